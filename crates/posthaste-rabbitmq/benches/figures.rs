@@ -3,7 +3,7 @@
 //! `cargo bench -p posthaste-rabbitmq` prints them. The broker is the one that the tests use.
 #![allow(clippy::unwrap_used, reason = "a benchmark may panic")]
 
-#[path = "../tests/support/mod.rs"]
+#[path = "../tests/rabbitmq/support/mod.rs"]
 mod support;
 
 use std::sync::Arc;

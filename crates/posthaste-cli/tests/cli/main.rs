@@ -5,7 +5,7 @@ mod admin;
 mod bad_input;
 mod bench;
 mod broker;
-#[path = "../../../posthaste-postgres/tests/support/cluster.rs"]
+#[path = "../../../posthaste-postgres/tests/postgres/support/cluster.rs"]
 #[allow(dead_code, unreachable_pub, reason = "it is shared, and used in part")]
 mod cluster;
 mod config;
@@ -21,7 +21,7 @@ mod logs;
 mod migrate;
 mod mysql;
 mod mysql_server;
-#[path = "../../../posthaste-rabbitmq/tests/support/node.rs"]
+#[path = "../../../posthaste-rabbitmq/tests/rabbitmq/support/node.rs"]
 #[allow(dead_code, unreachable_pub, reason = "it is shared, and used in part")]
 mod node;
 mod ops;

@@ -8,7 +8,7 @@ mod latency;
 mod measure;
 mod producer;
 mod store;
-#[path = "../../tests/support/mod.rs"]
+#[path = "../../tests/mysql/support/mod.rs"]
 mod support;
 mod velmie;
 

@@ -7,7 +7,7 @@ mod drain;
 mod enqueue;
 mod latency;
 mod measure;
-#[path = "../../tests/support/mod.rs"]
+#[path = "../../tests/postgres/support/mod.rs"]
 mod support;
 
 #[tokio::main(flavor = "multi_thread", worker_threads = 2)]

@@ -1,6 +1,7 @@
 //! What SQLite brings with it, beside what every store promises.
 #![expect(clippy::unwrap_used, reason = "helpers of tests may panic")]
 
+mod conformance;
 mod enqueue;
 mod files;
 mod locks;

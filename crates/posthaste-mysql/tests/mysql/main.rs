@@ -1,0 +1,16 @@
+//! Integration tests of the MySQL and MariaDB store, on real servers.
+#![allow(clippy::unwrap_used, reason = "a test may panic")]
+
+mod adoption;
+mod conformance;
+mod conformance_partitioned;
+mod freeze;
+mod locking;
+mod network;
+mod own_server;
+mod partitions;
+mod plain_sql;
+mod roles;
+mod support;
+mod trouble;
+mod upgrade;

@@ -1,0 +1,254 @@
+//! Messages that programs without this crate insert, whatever they write.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use mysql_async::prelude::Queryable;
+use posthaste::{
+    Admin, BoxError, DeadSelection, LeaseRequest, ListFilter, MessageId, Mode, Outcome, Purge, Record,
+    RecordRef, Relay, RelayId, SettleRequest, Settlement, State, Store, publish_fn,
+};
+use posthaste_mysql::MySqlStore;
+use tokio::task::JoinHandle;
+
+use crate::support::{Database, Fixture, SERVERS, Server, everything};
+
+async fn read(fixture: &Fixture) -> BTreeMap<String, Record> {
+    let records = fixture.store.read(&everything()).await.unwrap().records;
+    records.into_iter().map(|record| (record.event_type.clone(), record)).collect()
+}
+
+/// Settles records. Returns how many rows were found for them.
+async fn settle(fixture: &Fixture, records: impl Iterator<Item = &Record>, outcome: Outcome) -> usize {
+    let relay = RelayId::random();
+    let leases = fixture.store.lease(&LeaseRequest::new(relay, Duration::from_mins(1))).await.unwrap();
+    let settlement = |record: &Record| Settlement {
+        record: RecordRef {
+            id: record.id,
+            position: record.position,
+            lane: record.lane,
+            token: leases.lanes.iter().find(|lease| lease.lane == record.lane).unwrap().token,
+        },
+        outcome: outcome.clone(),
+    };
+    let settlements = records.map(settlement).collect();
+    let request = SettleRequest { relay, delete_processed: false, settlements };
+    let report = fixture.store.settle(&request).await.unwrap();
+    fixture.store.leave(relay).await.unwrap();
+    report.applied
+}
+
+fn dead() -> Outcome {
+    Outcome::Dead { attempts: 1, error: "no".into(), park: true }
+}
+
+/// The statements of docs/sql-contract.md for these servers, as they stand there.
+fn contract() -> Vec<&'static str> {
+    let docs = include_str!("../../../../docs/sql-contract.md");
+    let (_, mysql) = docs.split_once("## MySQL and MariaDB").unwrap();
+    mysql.split("```sql\n").skip(1).map(|block| block.split("```").next().unwrap()).collect()
+}
+
+#[tokio::test]
+async fn what_the_contract_says_to_insert_is_published() {
+    let [order, key] = contract()[..] else { panic!("the contract has other statements") };
+    for server in SERVERS {
+        let fixture = Fixture::migrated(server, |options| options).await;
+        let mut client = fixture.database.client().await;
+        client.query_drop("CREATE TABLE orders (id INT, state TEXT)").await.unwrap();
+        client.query_drop(key).await.unwrap();
+        // It was there before; the transaction goes on.
+        let (before, after) = order.split_once("COMMIT;").unwrap();
+        client.query_drop(before).await.unwrap();
+        let error = client.query_drop(key).await.unwrap_err();
+        assert!(matches!(&error, mysql_async::Error::Server(error) if error.code == 1062), "{error}");
+        client.query_drop(format!("COMMIT{after}")).await.unwrap();
+
+        let records = Arc::new(Mutex::new(Vec::new()));
+        let publisher = publish_fn({
+            let records = records.clone();
+            move |record| {
+                records.lock().unwrap().push(record);
+                async { Ok::<_, BoxError>(()) }
+            }
+        });
+        let relay = Relay::builder(Arc::new(fixture.store.clone())).publisher(publisher).build().unwrap();
+        relay.drain().await.unwrap();
+        let records = records.lock().unwrap();
+        assert_eq!(records.len(), 1, "{server:?}");
+        assert_eq!(records[0].event_type, "order.paid");
+        assert_eq!(records[0].aggregate.aggregate_id(), "7");
+        assert_eq!(records[0].payload.as_deref(), Some(&br#"{"id": 7}"#[..]));
+        assert_eq!(records[0].headers["tenant"], "acme");
+    }
+}
+
+/// One row that cannot be read would stop the whole outbox.
+#[tokio::test]
+async fn no_row_stops_the_others() {
+    for server in SERVERS {
+        let fixture = Fixture::migrated(server, |options| options).await;
+        // As old programs do: no date is refused, nor a value that is missing.
+        fixture.database.execute("SET sql_mode = ''").await;
+        let rows = [
+            (
+                "id, idempotency_key",
+                "X'01A28414709C735E9F310D3202A05E01', X'4FC0A37E8F5D4D5A9B7C2D1F8E6A0B11'",
+            ),
+            ("id, created_at", "X'01A28414709C735E9F310D3202A05E02', '0000-00-00'"),
+            ("id, next_attempt_at", "X'01A28414709C735E9F310D3202A05E03', '0000-00-00'"),
+            ("id, headers", "X'01A28414709C735E9F310D3202A05E04', '[1, 2]'"),
+            ("id, attempt_count", "X'01A28414709C735E9F310D3202A05E05', -7"),
+            ("id, parked", "X'01A28414709C735E9F310D3202A05E06', 7"),
+            ("id, idempotency_key", "X'01A28414709C735E9F310D3202A05E07', ''"),
+            ("id", "'short'"),
+            ("id", "X'FFFFFFFFFFFFFFFFFFFFFFFFFFFFFFFF'"),
+            ("aggregate_id", "'no id at all'"),
+        ];
+        for (place, (columns, values)) in rows.iter().enumerate() {
+            let insert = format!(
+                "INSERT INTO outbox (event_type, payload, aggregate_type, {columns}) VALUES ('{place}', '1', 'a', {values})"
+            );
+            fixture.database.execute(&insert).await;
+        }
+        let records = read(&fixture).await;
+        assert_eq!(records.len(), rows.len(), "{server:?}: {:?}", records.keys());
+        assert_eq!(records["0"].idempotency_key.as_deref(), Some("0x4fc0a37e8f5d4d5a9b7c2d1f8e6a0b11"));
+        assert_eq!(records["3"].headers["headers"], "[1, 2]");
+        assert_eq!(records["6"].idempotency_key, None, "an empty key would make one message of many");
+
+        assert_eq!(settle(&fixture, records.values(), dead()).await, rows.len(), "{server:?}");
+        let listed =
+            fixture.store.list(&ListFilter { state: None, event_type: None, limit: 100 }).await.unwrap();
+        assert_eq!(listed.len(), rows.len(), "{server:?}");
+        for info in listed {
+            let shown = fixture.store.show(info.id).await.unwrap().unwrap();
+            assert_eq!((shown.info.state, shown.info.last_error.as_deref()), (State::Dead, Some("no")));
+        }
+        let redriven = fixture.store.redrive(&DeadSelection::All, Mode::UpTo(100)).await.unwrap();
+        assert_eq!(redriven, rows.len() as u64, "{server:?}");
+        let records = read(&fixture).await;
+        assert_eq!(settle(&fixture, records.values(), Outcome::Processed).await, rows.len(), "{server:?}");
+        let purge = Purge { older_than: Duration::from_micros(1), include_dead: true, limit: 100 };
+        assert_eq!(fixture.store.purge(&purge).await.unwrap().processed, rows.len() as u64, "{server:?}");
+    }
+}
+
+/// On MariaDB `created_ts` is a plain column. Where it is wrong no settle finds the row, which would be published for ever.
+#[tokio::test]
+async fn a_row_with_the_time_of_another_id_is_put_right() {
+    let fixture = Fixture::migrated(Server::MariaDb, |options| options).await;
+    let insert = "INSERT INTO outbox (event_type, payload, id, created_ts, next_attempt_at) VALUES
+        ('one', '1', X'01A28414709C735E9F310D3202A05E01', 1, NULL),
+        ('its twin', '1', X'01A28414709C735E9F310D3202A05E01', 2, NULL),
+        ('due', '1', X'01A28414709C735E9F310D3202A05E02', 3, '2020-01-01')";
+    fixture.database.execute(insert).await;
+    let records = read(&fixture).await;
+    assert_eq!(records.keys().collect::<Vec<_>>(), ["due", "one"]);
+    assert_eq!(settle(&fixture, records.values(), Outcome::Processed).await, 2);
+    assert!(read(&fixture).await.is_empty());
+    let dead = "SELECT CONCAT(event_type, ': ', last_error) FROM outbox WHERE status = -1";
+    assert_eq!(fixture.database.values::<String>(dead).await, ["its twin: another message has the same id"]);
+}
+
+/// Where much is pending, rows are read with their neighbours in the primary key, among which a twin that was given up may be.
+#[tokio::test]
+async fn a_twin_that_was_given_up_is_not_taken_for_a_message() {
+    let fixture = Fixture::migrated(Server::MariaDb, |options| options).await;
+    let row = |n: i32| format!("('ready', '1', X'01A28414709C735E9F310D32{n:08X}')");
+    let rows: Vec<_> = (0..1_100).map(row).collect();
+    let insert = format!("INSERT INTO outbox (event_type, payload, id) VALUES {}", rows.join(","));
+    fixture.database.execute(&insert).await;
+    let twins = "INSERT INTO outbox (event_type, payload, id, created_ts, status, created_at)
+        SELECT 'its twin', '2', id, created_ts + 1, -1, created_at FROM outbox LIMIT 500";
+    fixture.database.execute(twins).await;
+    let records = fixture.store.read(&everything()).await.unwrap().records;
+    assert_eq!(records.len(), 1_100);
+    assert!(records.iter().all(|record| record.event_type == "ready"));
+}
+
+/// A header is what stands there: the server's word on MySQL, which keeps numbers as numbers, and the producer's on MariaDB.
+#[tokio::test]
+async fn headers_come_as_they_stand() {
+    for server in SERVERS {
+        let fixture = Fixture::migrated(server, |options| options).await;
+        let mut headers =
+            vec![r#"{"tenant":"acme","x":1.10}"#, r#"{"tenant":"acme","x":12345678901234567890123}"#];
+        if server == Server::MariaDb {
+            headers.push(r#"{"tenant":"acme","x":1e400}"#);
+        }
+        for json in headers {
+            let id = MessageId::generate();
+            let hex = id.as_uuid().simple();
+            let insert = format!(
+                "INSERT INTO outbox (id, event_type, payload, headers) VALUES (X'{hex}', 'e', '1', '{json}')"
+            );
+            fixture.database.execute(&insert).await;
+            let stored = format!("SELECT CAST(headers AS CHAR) FROM outbox WHERE id = X'{hex}'");
+            let stored: String = fixture.database.value(&stored).await;
+            let headers = fixture.store.show(id).await.unwrap().unwrap().headers;
+            assert_eq!(headers["tenant"], "acme", "{server:?} {json}");
+            let x = format!("\"x\":{}", headers["x"]);
+            assert!(stored.replace(' ', "").contains(&x), "{server:?} {stored}: {headers:?}");
+            assert_eq!(
+                fixture.store.read(&everything()).await.unwrap().records.last().unwrap().headers.len(),
+                2
+            );
+        }
+    }
+}
+
+/// The rows of one statement, of which the last has the lowest id, are all read or none: a message must not go before another
+/// one of its key that was committed with it.
+#[tokio::test(flavor = "multi_thread")]
+async fn what_a_statement_inserts_is_read_as_a_whole_while_others_insert() {
+    const PRODUCERS: usize = 4;
+    const STATEMENTS: usize = 150;
+    const ROWS: usize = 8;
+    for server in SERVERS {
+        let database = Arc::new(Database::new(server).await);
+        let store = MySqlStore::new(database.options().lanes(1)).unwrap();
+        store.migrate().await.unwrap();
+        let produce = |producer: usize, database: Arc<Database>| async move {
+            let mut conn = database.client().await;
+            for statement in 0..STATEMENTS {
+                let mut ids: Vec<_> = (0..ROWS).map(|_| MessageId::generate()).collect();
+                ids.reverse();
+                let row = |id: &MessageId| {
+                    let id = id.as_uuid().simple();
+                    format!("(X'{id}', 'a', '{producer}-{statement}', 'e', '1')")
+                };
+                let rows = ids.iter().map(row).collect::<Vec<_>>().join(", ");
+                let insert =
+                    "INSERT INTO outbox (id, aggregate_type, aggregate_id, event_type, payload) VALUES";
+                conn.query_drop(format!("{insert} {rows}")).await.unwrap();
+            }
+        };
+        let producers: Vec<_> = (0..PRODUCERS).map(|n| tokio::spawn(produce(n, database.clone()))).collect();
+        // Without gap locks, at which the producers' transactions would be lost.
+        database.execute("SET SESSION TRANSACTION ISOLATION LEVEL READ COMMITTED").await;
+        let mut statements = 0;
+        loop {
+            let is_over = producers.iter().all(JoinHandle::is_finished);
+            let page = store.read(&everything()).await.unwrap();
+            let mut keys: BTreeMap<&str, usize> = BTreeMap::new();
+            for record in &page.records {
+                *keys.entry(record.key().unwrap().aggregate_id()).or_default() += 1;
+            }
+            assert!(keys.values().all(|rows| *rows == ROWS), "{server:?}: {keys:?}");
+            statements += keys.len();
+            let ids = page.records.iter().map(|record| format!("X'{}'", record.id.as_uuid().simple()));
+            let ids = ids.collect::<Vec<_>>().join(", ");
+            if !ids.is_empty() {
+                database.execute(&format!("DELETE FROM outbox WHERE id IN ({ids})")).await;
+            } else if is_over {
+                break;
+            }
+        }
+        assert_eq!(statements, PRODUCERS * STATEMENTS);
+        for producer in producers {
+            producer.await.unwrap();
+        }
+    }
+}

@@ -1,0 +1,31 @@
+//! A server that takes over may know less than the one before it.
+
+use posthaste::{Position, Store};
+
+use crate::support::{PostgresFixture, all_lanes, until};
+
+/// Up to where nothing new can appear, by the store's last read.
+async fn firm(fixture: &PostgresFixture) -> Option<Position> {
+    fixture.store.read(&all_lanes()).await.ok()?.reached[0].firm
+}
+
+#[tokio::test]
+async fn what_was_firm_on_the_server_before_is_not_on_the_next_one() {
+    let Some(fixture) = PostgresFixture::direct(|options| options).await else { return };
+    let schema = &fixture.schema;
+    schema.execute("INSERT INTO {}outbox (event_type) SELECT 'e' FROM generate_series(1, 100)").await;
+    until("all of it is firm", async || firm(&fixture).await == Some(Position::from_sequence(100))).await;
+
+    // The last rows had not come to the standby, nor the numbers they had.
+    schema
+        .execute("DELETE FROM {}outbox WHERE seq > 40; ALTER TABLE {}outbox ALTER seq RESTART WITH 41")
+        .await;
+    schema
+        .execute(
+            "SELECT pg_terminate_backend(pid) FROM pg_stat_activity
+             WHERE pid <> pg_backend_pid() AND position('{}' IN query) > 0",
+        )
+        .await;
+    until("it reads again", async || firm(&fixture).await.is_some()).await;
+    assert_eq!(firm(&fixture).await, Some(Position::from_sequence(40)));
+}

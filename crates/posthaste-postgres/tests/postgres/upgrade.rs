@@ -1,0 +1,95 @@
+//! Tables that the version before made are taken over while its relays still run.
+
+use std::time::Duration;
+
+use posthaste::{
+    Admin, ErrorKind, LeaseRequest, Outcome, RecordRef, RelayId, SettleRequest, Settlement, Store,
+};
+
+use crate::support::{PostgresFixture, all_lanes};
+
+const LEASE: Duration = Duration::from_mins(10);
+
+/// The tables as they were, with a relay that holds all lanes, in the words of its version.
+async fn of_the_version_before() -> Option<(PostgresFixture, RelayId)> {
+    let fixture = PostgresFixture::with(|options| options).await?;
+    for migration in fixture.store.migration_sql().iter().filter(|migration| migration.version <= 2) {
+        fixture.schema.client.batch_execute(&migration.sql).await.unwrap();
+    }
+    let old = RelayId::random();
+    let lease = format!(
+        "INSERT INTO {{}}outbox_relay (id, name, leased_until) VALUES ('{old}', 'old', now() + interval '10 minutes');
+         UPDATE {{}}outbox_lane SET owner = '{old}', token = token + 1, revision = 7 WHERE lane >= 0;
+         INSERT INTO {{}}outbox (event_type) VALUES ('a'), ('b')"
+    );
+    fixture.schema.execute(&lease).await;
+    Some((fixture, old))
+}
+
+fn serving(destination: &str) -> LeaseRequest {
+    LeaseRequest { destinations: vec![destination.to_owned()], ..LeaseRequest::new(RelayId::random(), LEASE) }
+}
+
+#[tokio::test]
+async fn a_relay_before_the_migration_is_told_to_migrate() {
+    let Some((fixture, _)) = of_the_version_before().await else { return };
+    let error = fixture.store.lease(&serving("default")).await.unwrap_err();
+    assert_eq!(error.kind(), ErrorKind::NotMigrated, "{error}");
+    assert_eq!(fixture.store.paused().await.unwrap_err().kind(), ErrorKind::NotMigrated);
+    let pending = fixture.store.pending_migrations().await.unwrap();
+    assert_eq!(pending.iter().map(|migration| migration.version).collect::<Vec<_>>(), [3]);
+}
+
+#[tokio::test]
+async fn lanes_of_a_relay_of_the_version_before_are_its_own_until_its_lease_is_over() {
+    let Some((fixture, old)) = of_the_version_before().await else { return };
+    assert_eq!(fixture.store.migrate().await.unwrap().len(), 1);
+    let (new, audit) = (serving("default"), serving("audit"));
+    for request in [&new, &audit] {
+        let leases = fixture.store.lease(request).await.unwrap();
+        assert!(leases.lanes.is_empty() && leases.total == 64, "they are held: {leases:?}");
+    }
+    fixture.store.leave(audit.relay).await.unwrap();
+    // What it had in flight is settled under the token that it knows, and so is not published again.
+    let page = fixture.store.read(&all_lanes()).await.unwrap();
+    assert!(page.reached.iter().all(|reached| reached.revision == 7));
+    let settle = |record: &posthaste::Record| Settlement {
+        record: RecordRef { id: record.id, position: record.position, lane: record.lane, token: 1 },
+        outcome: Outcome::Processed,
+    };
+    let settlements = |records: &[posthaste::Record]| SettleRequest {
+        relay: old,
+        delete_processed: false,
+        settlements: records.iter().map(settle).collect(),
+    };
+    let report = fixture.store.settle(&settlements(&page.records[..1])).await.unwrap();
+    assert_eq!((report.applied, report.stale), (1, 0));
+    let stats = fixture.store.stats(Some(0)).await.unwrap();
+    let held = stats.destinations.iter().map(|it| (it.name.as_str(), it.lanes)).collect::<Vec<_>>();
+    assert_eq!((stats.lanes_leased, held), (64, vec![("audit", 0), ("default", 64)]));
+
+    posthaste_testkit::StoreFixture::advance(&fixture, LEASE).await;
+    let leases = fixture.store.lease(&new).await.unwrap();
+    assert!(
+        leases.lanes.len() == 64 && leases.lanes.iter().all(|lease| lease.from_expired && lease.token == 2)
+    );
+    let report = fixture.store.settle(&settlements(&page.records[1..])).await.unwrap();
+    assert_eq!((report.applied, report.stale), (0, 1), "it is too late");
+}
+
+/// A relay that is stopped in a rolling deployment gives its lanes back in the words of its version.
+#[tokio::test]
+async fn lanes_that_a_relay_of_the_version_before_gives_back_are_free_at_once() {
+    let Some((fixture, old)) = of_the_version_before().await else { return };
+    fixture.store.migrate().await.unwrap();
+    let audit = serving("audit");
+    fixture.store.lease(&audit).await.unwrap();
+    let leave = format!(
+        "WITH held AS MATERIALIZED (SELECT lane FROM {{}}outbox_lane WHERE owner = '{old}' ORDER BY lane FOR UPDATE)
+         UPDATE {{}}outbox_lane l SET owner = NULL, token = l.token + 1, leased_until = NULL FROM held h WHERE l.lane = h.lane;
+         DELETE FROM {{}}outbox_relay WHERE id = '{old}'"
+    );
+    fixture.schema.execute(&leave).await;
+    let leases = fixture.store.lease(&audit).await.unwrap();
+    assert!(leases.lanes.len() == 64 && leases.lanes.iter().all(|lease| !lease.from_expired));
+}
