@@ -4,6 +4,7 @@ mod admin;
 mod clock;
 mod drivers;
 mod error;
+mod fetch;
 mod id;
 mod memory;
 mod message;
@@ -40,6 +41,7 @@ pub use drivers::sqlx_0_9;
 #[cfg(feature = "tokio-postgres-0_7")]
 pub use drivers::tokio_postgres_0_7;
 pub use error::{BoxError, Error, ErrorKind};
+pub use fetch::{DueCursor, DueProgress, FetchRequest, Fetched};
 pub use id::{IdGenerator, MessageId};
 pub use memory::{BlockingMemoryTransaction, MemoryStore, MemoryTransaction};
 pub use message::{Due, JSON, Message};

@@ -10,6 +10,7 @@ use async_trait::async_trait;
 
 use crate::error::BoxError;
 use crate::record::Record;
+use crate::retry::RetryPolicy;
 
 /// A destination, or the user's own handler.
 ///
@@ -57,12 +58,20 @@ pub struct PublishError {
     class: FailureClass,
     reason: Cow<'static, str>,
     source: Option<BoxError>,
+    exemption: Option<Exemption>,
+}
+
+/// Why a failure costs no attempt, and the delay before the next try.
+#[derive(Debug, Clone, Copy)]
+enum Exemption {
+    Backpressure(Duration),
+    GracePeriod(Duration),
 }
 
 impl PublishError {
     /// An error of a class, with a safe reason.
     pub fn new(class: FailureClass, reason: impl Into<Cow<'static, str>>) -> Self {
-        Self { class, reason: reason.into(), source: None }
+        Self { class, reason: reason.into(), source: None, exemption: None }
     }
 
     /// The destination is down.
@@ -83,6 +92,30 @@ impl PublishError {
     /// This record can never be published.
     pub fn rejected(reason: impl Into<Cow<'static, str>>) -> Self {
         Self::new(FailureClass::Rejected, reason)
+    }
+
+    /// The destination cannot take this record now but may take others, for example because one queue is full.
+    ///
+    /// The record is retried after `retry_after` and no attempt is counted. Only its key waits. The class is
+    /// [`FailureClass::Failed`].
+    pub fn backpressure(retry_after: Duration, reason: impl Into<Cow<'static, str>>) -> Self {
+        Self { exemption: Some(Exemption::Backpressure(retry_after)), ..Self::failed(reason) }
+    }
+
+    /// This record failed for a reason that is expected to pass, for example because a binding does not exist yet.
+    ///
+    /// The relay treats it as [`backpressure`](Self::backpressure), unless the retry policy has an explicit
+    /// [`max_attempts`](RetryPolicy::max_attempts). The publisher decides when the grace period ends.
+    pub fn within_grace_period(retry_after: Duration, reason: impl Into<Cow<'static, str>>) -> Self {
+        Self { exemption: Some(Exemption::GracePeriod(retry_after)), ..Self::failed(reason) }
+    }
+
+    /// The delay before the next try, if this failure is retried under `policy` without counting an attempt.
+    pub fn uncounted_retry(&self, policy: &RetryPolicy) -> Option<Duration> {
+        match self.exemption.filter(|_| self.class == FailureClass::Failed)? {
+            Exemption::Backpressure(delay) => Some(delay),
+            Exemption::GracePeriod(delay) => (!policy.has_explicit_limit()).then_some(delay),
+        }
     }
 
     /// Adds the original error, for the error callback and the log.

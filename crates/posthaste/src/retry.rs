@@ -17,10 +17,18 @@ use crate::error::Error;
 /// let policy = RetryPolicy::fixed(Duration::from_secs(10)).max_attempts(3);
 /// assert!(policy.check().is_ok());
 /// ```
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, Eq)]
 pub struct RetryPolicy {
     backoff: Backoff,
     max_attempts: Option<u32>,
+    explicit_limit: bool,
+}
+
+/// Compares the backoff and the limit, whether that is the default or was set.
+impl PartialEq for RetryPolicy {
+    fn eq(&self, other: &Self) -> bool {
+        (self.backoff, self.max_attempts) == (other.backoff, other.max_attempts)
+    }
 }
 
 /// How long to wait between attempts.
@@ -56,9 +64,11 @@ impl RetryPolicy {
         Self { backoff: Backoff::Immediate, ..Self::default() }
     }
 
-    /// Gives up after so many attempts.
+    /// Dead-letters a record after this many attempts, also
+    /// [within a grace period](crate::PublishError::within_grace_period).
     pub fn max_attempts(mut self, attempts: u32) -> Self {
         self.max_attempts = Some(attempts);
+        self.explicit_limit = true;
         self
     }
 
@@ -66,6 +76,10 @@ impl RetryPolicy {
     pub fn unlimited_attempts(mut self) -> Self {
         self.max_attempts = None;
         self
+    }
+
+    pub(crate) fn has_explicit_limit(&self) -> bool {
+        self.explicit_limit && self.max_attempts.is_some()
     }
 
     /// Whether a record with so many failed attempts is given up.
@@ -102,7 +116,7 @@ impl RetryPolicy {
 impl Default for RetryPolicy {
     fn default() -> Self {
         let backoff = Backoff::Exponential { base: Duration::from_secs(1), cap: Duration::from_mins(5) };
-        Self { backoff, max_attempts: Some(5) }
+        Self { backoff, max_attempts: Some(5), explicit_limit: false }
     }
 }
 

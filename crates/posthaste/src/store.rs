@@ -6,6 +6,7 @@ use async_trait::async_trait;
 use uuid::Uuid;
 
 use crate::error::Error;
+use crate::fetch::{FetchRequest, Fetched};
 use crate::id::MessageId;
 use crate::record::{Key, Lane, Position, Record};
 
@@ -38,6 +39,20 @@ pub trait Store: Send + Sync + 'static {
 
     /// Reads pending records of some lanes, in order. Writes nothing, and needs no lease.
     async fn read(&self, request: &ReadRequest) -> Result<Page, Error>;
+
+    /// Like [`read`](Store::read), but efficient when many records are scheduled (delayed, waiting for a retry, or
+    /// parking their key). The relay calls only this method. The default calls `read`, which is correct but yields one
+    /// scheduled record per key at a time. A store that wraps another should forward it.
+    ///
+    /// - A record may be returned if every earlier scheduled record of its key is in the page or in
+    ///   [`FetchRequest::admitted`]. A ready record that is skipped because this does not hold counts as blocked.
+    /// - `max_per_key` keeps the lowest positions of a key, due and ready together.
+    /// - Due records may fill the part of the page that ready records do not need.
+    /// - The search for due records does bounded work and reports where to resume. It does not move past a record that
+    ///   was left out only because the page was full. With [`Keys::Only`] it looks the keys up and uses no cursor.
+    async fn fetch(&self, request: &FetchRequest) -> Result<Fetched, Error> {
+        self.read(&request.read).await.map(Fetched::new)
+    }
 
     /// Writes down that an attempt begins, before it is made. `false`: the lane is not ours any more, or the
     /// record is not pending; then nothing was written.

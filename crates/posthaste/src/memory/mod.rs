@@ -2,6 +2,7 @@
 
 mod admin;
 mod enqueue;
+mod fetch;
 mod lease;
 mod read;
 mod settle;

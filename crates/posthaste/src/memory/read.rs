@@ -21,7 +21,7 @@ impl Table {
         Page { records: reader.records, reached, gone: Vec::new(), blocked }
     }
 
-    fn revision(&self, lane: Lane) -> i64 {
+    pub(super) fn revision(&self, lane: Lane) -> i64 {
         self.lanes.get(usize::from(lane.0)).map_or(0, |lane| lane.revision)
     }
 }
@@ -105,7 +105,7 @@ impl<'a> Reader<'a> {
     fn note_blocked(&mut self, row: &'a Row) {
         if let Some(key) = row.record.key()
             && self.request.name_blocked
-            && self.is_asked_for(row)
+            && is_asked_for(self.request, row)
             && row.blocked_at(&self.held_back).is_some()
         {
             let (lane, position) = row.place();
@@ -115,19 +115,7 @@ impl<'a> Reader<'a> {
 
     /// Whether the record is one to read: asked for, and not blocked.
     fn wants(&self, row: &Row) -> bool {
-        self.is_asked_for(row) && row.blocked_at(&self.held_back).is_none()
-    }
-
-    /// Whether the record is not in hand, and its key asked for.
-    fn is_asked_for(&self, row: &Row) -> bool {
-        let in_hand = self.request.in_hand.binary_search(&row.record.position).is_ok();
-        let is_key_asked_for = match (&self.request.keys, row.record.key()) {
-            (Keys::Except(keys), Some(key)) => !keys.contains(key),
-            (Keys::Only(keys), Some(key)) => keys.contains(key),
-            (Keys::Except(_), None) => true,
-            (Keys::Only(_), None) => false,
-        };
-        !in_hand && is_key_asked_for
+        is_asked_for(self.request, row) && row.blocked_at(&self.held_back).is_none()
     }
 
     fn is_within_key(&self, row: &Row) -> bool {
@@ -156,7 +144,19 @@ impl<'a> Reader<'a> {
     }
 }
 
-fn asks_for_due(scan: &Scan, row: &Row) -> bool {
+/// Whether the request excludes neither the position nor the key of a row.
+pub(super) fn is_asked_for(request: &ReadRequest, row: &Row) -> bool {
+    let in_hand = request.in_hand.binary_search(&row.record.position).is_ok();
+    let is_key_asked_for = match (&request.keys, row.record.key()) {
+        (Keys::Except(keys), Some(key)) => !keys.contains(key),
+        (Keys::Only(keys), Some(key)) => keys.contains(key),
+        (Keys::Except(_), None) => true,
+        (Keys::Only(_), None) => false,
+    };
+    !in_hand && is_key_asked_for
+}
+
+pub(super) fn asks_for_due(scan: &Scan, row: &Row) -> bool {
     let is_passed = match scan.due {
         DueRecords::Skip => false,
         DueRecords::UpTo(position) => row.record.position <= position || row.record.key().is_none(),
@@ -166,12 +166,12 @@ fn asks_for_due(scan: &Scan, row: &Row) -> bool {
 }
 
 /// The rest of a lane behind a scan's start.
-fn behind(scan: &Scan) -> (Bound<Place>, Bound<Place>) {
+pub(super) fn behind(scan: &Scan) -> (Bound<Place>, Bound<Place>) {
     const LAST: Position = Position { major: i64::MAX, minor: u128::MAX };
     let start = scan.after.unwrap_or(Position::START);
     (Bound::Excluded((scan.lane, start)), Bound::Included((scan.lane, LAST)))
 }
 
-fn payload_bytes(row: &Row) -> usize {
+pub(super) fn payload_bytes(row: &Row) -> usize {
     row.record.payload.as_ref().map_or(0, Bytes::len)
 }

@@ -4,6 +4,7 @@ use async_trait::async_trait;
 
 use super::MemoryStore;
 use crate::error::Error;
+use crate::fetch::{FetchRequest, Fetched};
 use crate::store::{
     BeginAttempt, LeaseRequest, Leases, Page, ReadRequest, RelayId, SettleReport, SettleRequest, Store,
     UpkeepReport, UpkeepRequest,
@@ -22,6 +23,10 @@ impl Store for MemoryStore {
 
     async fn read(&self, request: &ReadRequest) -> Result<Page, Error> {
         Ok(self.table().read(request, self.clock.now()))
+    }
+
+    async fn fetch(&self, request: &FetchRequest) -> Result<Fetched, Error> {
+        Ok(self.table().fetch(request, self.clock.now()))
     }
 
     async fn begin_attempt(&self, attempt: &BeginAttempt) -> Result<bool, Error> {

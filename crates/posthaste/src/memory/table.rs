@@ -140,6 +140,11 @@ impl Table {
         Position::from_sequence(first_open.map_or(self.last_position, |open| open - 1))
     }
 
+    /// The highest position assigned so far.
+    pub(super) fn horizon(&self) -> Position {
+        Position::from_sequence(self.last_position)
+    }
+
     pub(super) fn next_transaction(&mut self) -> u64 {
         self.last_transaction += 1;
         self.last_transaction

@@ -153,12 +153,13 @@ impl Run {
     fn on_message_failed(&mut self, queued: &Queued, error: &PublishError) {
         self.destination_answered(queued.to);
         let policy = *self.parts.targets[queued.to].retries.of(&queued.record.event_type);
-        let attempts = queued.record.attempt();
+        let uncounted = error.uncounted_retry(&policy);
+        let attempts = if uncounted.is_some() { queued.record.attempts } else { queued.record.attempt() };
         if policy.is_exhausted(attempts) {
             self.die(queued, error);
             return;
         }
-        let after = policy.delay(attempts, &mut self.random).min(MAX_DELAY);
+        let after = uncounted.unwrap_or_else(|| policy.delay(attempts, &mut self.random)).min(MAX_DELAY);
         super::add(&self.parts.counters.retried, 1);
         self.parts.hooks.tell(&Event::Retried {
             destination: &self.parts.targets[queued.to].name,

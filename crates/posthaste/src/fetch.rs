@@ -1,0 +1,81 @@
+//! The request and result of [`Store::fetch`](crate::Store::fetch).
+
+use std::any::Any;
+use std::sync::Arc;
+
+use crate::record::Position;
+use crate::store::{Page, ReadRequest};
+
+/// A [`ReadRequest`] that also asks for runs of due records and resumes the search for them.
+#[derive(Debug, Clone)]
+#[non_exhaustive]
+pub struct FetchRequest {
+    /// The lanes, keys and limits.
+    pub read: ReadRequest,
+    /// The scheduled records that the relay has buffered, in ascending order: a subset of [`ReadRequest::in_hand`].
+    /// They do not block later records of their keys.
+    pub admitted: Vec<Position>,
+    /// For each scan, where the search for due records resumes. `None` starts a new search.
+    pub due_after: Vec<Option<DueCursor>>,
+}
+
+impl FetchRequest {
+    /// A request with no admitted records that starts a new search in every lane.
+    pub fn new(read: ReadRequest) -> Self {
+        Self { due_after: vec![None; read.scans.len()], admitted: Vec::new(), read }
+    }
+}
+
+/// The result of a fetch.
+#[derive(Debug, Clone)]
+#[non_exhaustive]
+pub struct Fetched {
+    /// The records, and the progress of each scan over ready records.
+    pub page: Page,
+    /// For each scan, the progress of the search for due records.
+    pub due: Vec<DueProgress>,
+    /// A position such that every record inserted after this fetch took its snapshot has a higher one. Records up to
+    /// it may still be uncommitted. It lets the relay page through a backlog when there is no visibility watermark.
+    pub horizon: Option<Position>,
+}
+
+impl Fetched {
+    /// A result without a horizon, in which every search for due records is complete.
+    pub fn new(page: Page) -> Self {
+        Self { due: vec![DueProgress::new(None, true); page.reached.len()], horizon: None, page }
+    }
+}
+
+/// The progress of the search for due records in one lane.
+#[derive(Debug, Clone)]
+#[non_exhaustive]
+pub struct DueProgress {
+    /// Where to resume. Resuming a complete search finds the records that have become due since.
+    pub cursor: Option<DueCursor>,
+    /// Whether the search has examined every record that is due.
+    pub end: bool,
+}
+
+impl DueProgress {
+    /// A search that stopped at `cursor`.
+    pub fn new(cursor: Option<DueCursor>, end: bool) -> Self {
+        Self { cursor, end }
+    }
+}
+
+/// A store's bookmark in its search for due records. The relay only hands it back.
+#[derive(Debug, Clone)]
+#[non_exhaustive]
+pub struct DueCursor(Arc<dyn Any + Send + Sync>);
+
+impl DueCursor {
+    /// Wraps the store's state.
+    pub fn new(state: impl Any + Send + Sync) -> Self {
+        Self(Arc::new(state))
+    }
+
+    /// The store's state, or `None` if it has another type.
+    pub fn get<T: Any>(&self) -> Option<&T> {
+        self.0.downcast_ref()
+    }
+}

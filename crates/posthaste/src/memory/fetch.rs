@@ -1,0 +1,162 @@
+//! The reference implementation of [`Store::fetch`](crate::Store::fetch).
+
+use std::collections::BTreeMap;
+use std::ops::Bound;
+use std::time::SystemTime;
+
+use super::read::{asks_for_due, behind, is_asked_for, payload_bytes};
+use super::table::{Row, Table};
+use crate::fetch::{DueCursor, DueProgress, FetchRequest, Fetched};
+use crate::record::{Key, Position, Record};
+use crate::store::{Blocked, DueRecords, Keys, Page, Reached, Scan};
+
+/// The order in which due rows are searched.
+type DueOrder = (Option<SystemTime>, Position);
+
+impl Table {
+    pub(super) fn fetch(&self, request: &FetchRequest, now: SystemTime) -> Fetched {
+        let mut page = PageBuilder::new(self, request, now);
+        let scans = &request.read.scans;
+        let searches = scans.iter().zip(&request.due_after);
+        let due = searches.map(|(scan, after)| page.search_due(scan, after.as_ref())).collect();
+        let reached = scans.iter().map(|scan| page.scan_ready(scan)).collect();
+        Fetched { page: page.finish(reached), due, horizon: Some(self.horizon()) }
+    }
+}
+
+struct PageBuilder<'a> {
+    table: &'a Table,
+    request: &'a FetchRequest,
+    now: SystemTime,
+    due: BTreeMap<DueOrder, &'a Row>,
+    /// For each key, the scheduled rows that are neither admitted nor in the page, the earliest last.
+    blockers: BTreeMap<&'a Key, Vec<&'a Row>>,
+    rows: Vec<&'a Row>,
+    bytes: usize,
+    /// The positions in the page for each key, in ascending order.
+    per_key: BTreeMap<&'a Key, Vec<Position>>,
+    blocked: BTreeMap<&'a Key, Blocked>,
+}
+
+impl<'a> PageBuilder<'a> {
+    fn new(table: &'a Table, request: &'a FetchRequest, now: SystemTime) -> Self {
+        let (mut due, mut blockers) = (BTreeMap::new(), BTreeMap::<_, Vec<_>>::new());
+        for row in table.rows.values().rev().filter(|row| row.next_attempt_at.is_some()) {
+            if row.is_due(now) {
+                due.insert((row.next_attempt_at, row.record.position), row);
+            }
+            if let Some(key) = row.record.key()
+                && request.admitted.binary_search(&row.record.position).is_err()
+            {
+                blockers.entry(key).or_default().push(row);
+            }
+        }
+        let (per_key, blocked) = (BTreeMap::new(), BTreeMap::new());
+        Self { table, request, now, due, blockers, rows: Vec::new(), bytes: 0, per_key, blocked }
+    }
+
+    fn search_due(&mut self, scan: &Scan, after: Option<&DueCursor>) -> DueProgress {
+        let read = &self.request.read;
+        if scan.due == DueRecords::Skip {
+            return DueProgress::new(after.cloned(), true);
+        }
+        if let Keys::Only(keys) = &read.keys {
+            return DueProgress::new(None, keys.iter().all(|key| self.take_run(scan, key)));
+        }
+        let mut cursor = after.and_then(DueCursor::get::<DueOrder>).copied();
+        let remaining = self.due.range((cursor.map_or(Bound::Unbounded, Bound::Excluded), Bound::Unbounded));
+        let in_lane = remaining.map(|(_, row)| *row).filter(|row| row.record.lane == scan.lane);
+        let rows: Vec<_> = in_lane.take(read.max_scanned.saturating_add(1)).collect();
+        for (examined, row) in rows.into_iter().enumerate() {
+            let is_handled = examined < read.max_scanned
+                && match row.record.key() {
+                    Some(key) => self.take_run(scan, key),
+                    None => !is_asked_for(read, row) || self.take_due(row),
+                };
+            if !is_handled {
+                return DueProgress::new(cursor.map(DueCursor::new), false);
+            }
+            cursor = Some((row.next_attempt_at, row.record.position));
+        }
+        DueProgress::new(cursor.map(DueCursor::new), true)
+    }
+
+    /// Takes the consecutive due rows of a key. Returns `false` if the page had no room for one of them.
+    fn take_run(&mut self, scan: &Scan, key: &Key) -> bool {
+        while let Some(row) = self.blocker(key)
+            && row.is_due(self.now)
+            && asks_for_due(scan, row)
+            && is_asked_for(&self.request.read, row)
+            && self.is_within_key_limit(row)
+        {
+            if !self.take_due(row) {
+                return false;
+            }
+            self.blockers.get_mut(key).and_then(Vec::pop);
+        }
+        true
+    }
+
+    fn take_due(&mut self, row: &'a Row) -> bool {
+        self.rows.len() < (self.request.read.max_rows / 2).max(1) && self.take(row)
+    }
+
+    fn scan_ready(&mut self, scan: &Scan) -> Reached {
+        let (read, revision) = (&self.request.read, self.table.revision(scan.lane));
+        let mut reached = Reached { position: None, end: false, revision, firm: Some(self.table.firm()) };
+        let rows = self.table.rows.range(behind(scan)).map(|(_, row)| row);
+        let rows = rows.take_while(|row| scan.until.is_none_or(|until| row.record.position <= until));
+        for (examined, row) in rows.filter(|row| row.is_ready()).enumerate() {
+            if examined == read.max_scanned || self.rows.len() >= read.max_rows {
+                return reached;
+            }
+            let (lane, position) = row.place();
+            if is_asked_for(read, row) {
+                let is_blocked =
+                    |key: &&Key| self.blocker(key).is_some_and(|by| by.record.position < position);
+                if let Some(key) = row.record.key().filter(is_blocked) {
+                    self.blocked.entry(key).or_insert_with(|| Blocked { lane, position, key: key.clone() });
+                } else if self.is_within_key_limit(row) && !self.take(row) {
+                    return reached;
+                }
+            }
+            reached.position = Some(position);
+        }
+        Reached { end: true, ..reached }
+    }
+
+    fn blocker(&self, key: &Key) -> Option<&'a Row> {
+        self.blockers.get(key)?.last().copied()
+    }
+
+    fn is_within_key_limit(&self, row: &Row) -> bool {
+        let taken = row.record.key().and_then(|key| self.per_key.get(key));
+        let earlier = taken.map_or(0, |taken| taken.partition_point(|other| *other < row.record.position));
+        earlier < self.request.read.max_per_key
+    }
+
+    /// Adds a row if its payload fits.
+    fn take(&mut self, row: &'a Row) -> bool {
+        if !self.rows.is_empty() && self.bytes + payload_bytes(row) > self.request.read.max_bytes {
+            return false;
+        }
+        self.bytes += payload_bytes(row);
+        self.rows.push(row);
+        if let Some(key) = row.record.key() {
+            let taken = self.per_key.entry(key).or_default();
+            taken.insert(taken.partition_point(|other| *other < row.record.position), row.record.position);
+        }
+        true
+    }
+
+    fn finish(mut self, reached: Vec<Reached>) -> Page {
+        self.rows.sort_unstable_by_key(|row| row.place());
+        // Ready rows may have pushed later due rows of their key past the limit.
+        let rows = self.rows.iter().filter(|row| self.is_within_key_limit(row));
+        let records = rows
+            .map(|row| Record { held_back: row.next_attempt_at.is_some(), ..row.record.clone() })
+            .collect();
+        let blocked = self.blocked.into_values().filter(|_| self.request.read.name_blocked).collect();
+        Page { records, reached, gone: Vec::new(), blocked }
+    }
+}
