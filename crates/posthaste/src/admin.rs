@@ -64,6 +64,11 @@ pub trait Admin: Send + Sync + 'static {
     /// [`ErrorKind::InvalidInput`](crate::ErrorKind::InvalidInput) if no relay ever served the destination, with the names
     /// of those that there are ([`unknown_destination`]).
     async fn set_paused(&self, destination: &str, paused: bool) -> Result<bool, Error>;
+
+    /// Describes problems in the database that need an operator, each with its fix. Default: none.
+    async fn warnings(&self) -> Result<Vec<String>, Error> {
+        Ok(Vec::new())
+    }
 }
 
 /// What every store answers about a destination that no relay ever served, given the names of those that there are.

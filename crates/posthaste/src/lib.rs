@@ -11,6 +11,7 @@ mod message;
 mod outbox;
 mod publisher;
 mod record;
+mod recovery;
 mod relay;
 mod retry;
 mod store;
@@ -73,4 +74,5 @@ pub mod dialect {
         mysql_breaks_connection, mysql_error, postgres_error, postgres_statements, quote, sqlite_code,
         sqlite_error,
     };
+    pub use crate::recovery::{RESTORE_MIGRATION, ReturnedIds, missing_rows, revision_in_epoch};
 }

@@ -79,6 +79,13 @@ fn describe_number(number: u16, said: &str, grants: &str) -> (ErrorKind, String)
         1264 | 1292 | 1300 | 1366 | 1406 | 3819 => {
             (Kind::InvalidMessage, format!("a value does not fit into its column ({said})"))
         }
+        1665 => (
+            Kind::Database,
+            text(
+                "binlog_format=STATEMENT does not allow writes under READ COMMITTED; run \
+                 `SET GLOBAL binlog_format = 'ROW'` (or 'MIXED') and change the server's configuration to match",
+            ),
+        ),
         1526 => (Kind::Database, text("no partition takes the message; run `posthaste partitions`")),
         1317 | 1927 => (Kind::Unavailable, text("the statement or its connection was killed")),
         1969 | 3024 => (Kind::Unavailable, text("it took longer than the server's time limit")),

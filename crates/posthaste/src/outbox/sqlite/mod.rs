@@ -196,6 +196,9 @@ impl Sql {
             Ok(answer) => match answer.row.and_then(|row| *row.first()?) {
                 Some(version) if version > SQLITE_SCHEMA => Err(self.too_new(version)),
                 Some(version) => Ok(Some(version)),
+                None if self.is_taken(io, &self.table.derived("lane")).await.unwrap_or(false) => {
+                    Err(crate::recovery::missing_rows(self.table.as_str()))
+                }
                 None => Err(foreign(&self.table.derived("migrations"))),
             },
             Err(error) if error.may_be_about_the_schema() => {
