@@ -17,7 +17,7 @@ use crate::connection::{Params, Use, no_row};
 use crate::partitions::PartitionPlan;
 use crate::schema::ALL;
 use crate::store::{Inner, PostgresStore};
-use crate::value::{attempts, count, duration, lane, limit, micros};
+use crate::value::{Text, attempts, count, duration, idempotency_key, lane, limit, micros, text, time};
 
 /// How many rows a page of a walk has.
 const PAGE: usize = 1_000;
@@ -81,6 +81,19 @@ impl Admin for PostgresStore {
             return Err(unknown_destination(destination, &known));
         }
         Ok(rows.iter().any(|row| row.get("changed")))
+    }
+
+    async fn warnings(&self) -> Result<Vec<String>, Error> {
+        let mut warnings = Vec::from_iter(self.0.sequence_lag().await?);
+        let wake = self.0.run(Use::Other, "checking the wake table", &self.0.sql.wake_missing, &[]).await;
+        // A monitoring role may lack the privilege.
+        if wake.is_ok_and(|rows| rows.iter().any(|row| row.get(0))) {
+            let table = self.0.table.qualified("wake");
+            warnings.push(format!(
+                "{table} is empty, so relays only poll; run `posthaste migrate` to restore it"
+            ));
+        }
+        Ok(warnings)
     }
 }
 
@@ -184,12 +197,12 @@ impl Inner {
             (&older_than as _, Type::INT8),
         ];
         let rows = self.run(Use::Other, doing, &self.sql.dead, &params).await?;
-        let last = rows.last().filter(|_| rows.len() == most).map(|row| row.get("seq"));
+        let last = rows.last().filter(|_| rows.len() >= most).map(|row| row.get("seq"));
         let dead = |row: &Row| Dead {
             id: row.get("id"),
             seq: row.get("seq"),
             lane: row.get("lane"),
-            event_type: row.get("event_type"),
+            event_type: text(row.get("event_type")),
             parks: row.get("parks"),
         };
         let mut dead: Vec<_> = rows.iter().map(dead).collect();
@@ -229,7 +242,9 @@ impl Inner {
         let (mut purged, mut after) = (0, i64::MIN);
         while purged < most as u64 {
             let page = PAGE.min(most - usize::try_from(purged).unwrap_or(most));
-            let (dead, last) = self.dead_page("purging", after, None, None, Some(older_than), page).await?;
+            let (mut dead, last) =
+                self.dead_page("purging", after, None, None, Some(older_than), page).await?;
+            dead.truncate(most - usize::try_from(purged).unwrap_or(most));
             purged += self.mend_page("purging", &dead, Mend::Purge(older_than)).await?;
             let Some(last) = last else { break };
             after = last;
@@ -239,6 +254,9 @@ impl Inner {
 
     async fn stats(&self, cap: Option<u64>) -> Result<Stats, Error> {
         let doing = "counting";
+        let session = self.session(Use::Other, doing).await?;
+        let visible = session.within(self.check_row_security(&session, &[""], &["SELECT"])).await;
+        session.done(visible).map_err(|failure| self.error(doing, failure))?;
         let look_at = cap.map(|cap| i64::try_from(cap).unwrap_or(i64::MAX).saturating_add(1));
         let params = [(&look_at as _, Type::INT8)];
         let rows = self.run(Use::Other, doing, &self.sql.stats, &params).await?;
@@ -264,7 +282,9 @@ impl Inner {
             ),
             blocked: capped(blocked, ready_partial || held_partial),
             dead: capped(get("dead"), false),
-            oldest_ready_age: row.get::<_, Option<i64>>("oldest_age").map(duration),
+            oldest_ready_age: row
+                .get::<_, Option<_>>("oldest")
+                .map(|oldest| time(row.get("now")).duration_since(time(oldest)).unwrap_or_default()),
             lanes_total: count(row.get("lanes")),
             lanes_leased: count(row.get("leased")),
             relays: relays.iter().map(to_relay).collect(),
@@ -305,14 +325,14 @@ fn to_info(row: &Row) -> MessageInfo {
     MessageInfo {
         id: MessageId::from_stored(row.get("id")),
         state,
-        event_type: row.get("event_type"),
-        aggregate_type: row.get("aggregate_type"),
-        aggregate_id: row.get("aggregate_id"),
+        event_type: text(row.get("event_type")),
+        aggregate_type: text(row.get("aggregate_type")),
+        aggregate_id: text(row.get("aggregate_id")),
         attempts: attempts(row.get("attempts")),
-        enqueued_at: row.get("created_at"),
-        next_attempt_at: row.get("next_attempt_at"),
-        settled_at: row.get("processed_at"),
-        last_error: row.get("last_error"),
+        enqueued_at: time(row.get("created_at")),
+        next_attempt_at: row.get::<_, Option<_>>("next_attempt_at").map(time),
+        settled_at: row.get::<_, Option<_>>("processed_at").map(time),
+        last_error: row.get::<_, Option<_>>("last_error").map(text),
     }
 }
 
@@ -321,9 +341,9 @@ fn to_details(row: &Row) -> MessageDetails {
     MessageDetails {
         info: to_info(row),
         lane: lane(row.get("lane")),
-        content_type: row.get("content_type"),
-        headers: headers_from_json(row.get::<_, &str>("headers").as_bytes()),
-        idempotency_key: row.get("idempotency_key"),
+        content_type: row.get::<_, Option<_>>("content_type").map(text),
+        headers: headers_from_json(row.get::<_, Text<'_>>("headers").0),
+        idempotency_key: idempotency_key(row.get("idempotency_key")),
         payload: payload.map(Bytes::copy_from_slice),
         blocked_by: row.get::<_, Option<Uuid>>("blocked_by").map(MessageId::from_stored),
     }

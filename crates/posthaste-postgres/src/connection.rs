@@ -358,7 +358,7 @@ impl Begin {
     fn new(mode: &str, limit: Duration) -> Self {
         let plain = format!("BEGIN ISOLATION LEVEL READ COMMITTED{mode}");
         let settings: Vec<_> = settings(limit).into_iter().map(|it| format!("; SET LOCAL {it}")).collect();
-        Self { anywhere: plain.clone() + &settings.concat(), plain, reads: false }
+        Self { anywhere: plain.clone() + &settings.concat() + &raw_text(true), plain, reads: false }
     }
 
     /// What begins a transaction of so many statements in a session with our settings, if they need one.
@@ -371,7 +371,14 @@ impl Begin {
 pub(crate) fn session_settings(limit: Duration) -> String {
     let ours = ["default_transaction_isolation = 'read committed'", "plan_cache_mode = force_generic_plan"];
     let all = settings(limit).into_iter().chain(ours.map(str::to_owned));
-    all.map(|it| format!("SET {it}")).collect::<Vec<_>>().join("; ")
+    all.map(|it| format!("SET {it}")).collect::<Vec<_>>().join("; ") + &raw_text(false)
+}
+
+/// Makes an `SQL_ASCII` database send text unchecked. Otherwise one value that is not UTF-8 fails the whole statement.
+fn raw_text(is_local: bool) -> String {
+    format!(
+        "; SELECT set_config('client_encoding', 'SQL_ASCII', {is_local}) WHERE getdatabaseencoding() = 'SQL_ASCII'"
+    )
 }
 
 fn settings(limit: Duration) -> Vec<String> {

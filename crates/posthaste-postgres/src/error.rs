@@ -1,6 +1,6 @@
 //! What the driver reports, as [`Error`]: by SQLSTATE, never by text.
 
-use posthaste::dialect::postgres_error;
+use posthaste::dialect::{PostgresTable, postgres_error};
 use posthaste::{Error, ErrorKind};
 use tokio_postgres::error::SqlState;
 
@@ -39,6 +39,30 @@ impl Failure {
             }
             Self::Ours(error) => error,
         }
+    }
+
+    /// Keeps the server's reason when a user's trigger or publication refuses a write. A trigger may raise any
+    /// SQLSTATE, so the usual text for that code would mislead. Class 53 (insufficient resources) keeps its meaning.
+    pub(crate) fn explain_refusal(self, doing: &str, table: &PostgresTable) -> Self {
+        let Self::Driver(error) = self else { return self };
+        let text = match error.as_db_error().map(|server| (server.routine(), server)) {
+            Some((Some("CheckCmdReplicaIdentity"), server)) => format!(
+                "{doing}: {} ({}); run `ALTER TABLE {table} REPLICA IDENTITY DEFAULT` (on each partition too), or \
+                 remove the table from the publication; on PostgreSQL 18, REPLICA IDENTITY FULL requires \
+                 `publish_generated_columns = stored` on the publication",
+                server.message(),
+                server.detail().unwrap_or(server.code().code()),
+            ),
+            Some((Some("exec_stmt_raise"), server)) if !server.code().code().starts_with("53") => {
+                format!(
+                    "{doing}: a trigger refused the change ({}: {})",
+                    server.code().code(),
+                    server.message()
+                )
+            }
+            _ => return Self::Driver(error),
+        };
+        Self::Ours(Error::new(ErrorKind::Database, text).with_source(error))
     }
 
     /// Whether a statement that was prepared in the session is not there.

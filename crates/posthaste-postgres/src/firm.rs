@@ -40,7 +40,7 @@ struct Followed {
 /// A look at who holds the lock, and up to where numbers were given out just before it.
 #[derive(Debug, Clone)]
 pub(crate) struct Look {
-    given_out: Option<i64>,
+    pub(crate) given_out: Option<i64>,
     holders: BTreeSet<String>,
 }
 

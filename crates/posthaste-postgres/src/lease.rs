@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use posthaste::dialect::missing_rows;
 use posthaste::{Error, Hold, LaneLease, LeaseRequest, Leases, RelayId};
 use tokio_postgres::Row;
 use tokio_postgres::types::Type;
@@ -35,7 +36,7 @@ impl Inner {
     async fn renew(&self, session: &Session, request: &LeaseRequest) -> Result<Leases, Failure> {
         let rows = self.renew_and_look(session, request).await?;
         let first = rows.first().ok_or_else(|| no_row(DOING))?;
-        check_version(first.get("version"))?;
+        self.check_tables(session, first).await?;
         let total = count(first.get("total"));
         let share = |row: &Row| total.div_ceil(count(row.get("live")).max(1));
         let shares: Vec<_> = rows.iter().map(share).collect();
@@ -55,6 +56,17 @@ impl Inner {
         };
         lanes.sort_unstable_by_key(|lease| (lease.lane, lease.destination));
         Ok(Leases { lanes, shares, total })
+    }
+
+    /// Fails if a row of `lease_held.sql` shows that the relay could not see or settle every message.
+    async fn check_tables(&self, session: &Session, row: &Row) -> Result<(), Failure> {
+        if row.get("row_security") {
+            self.check_row_security(session, &["", "lane"], &["SELECT", "UPDATE"]).await?;
+            self.check_row_security(session, &["migrations"], &["SELECT"]).await?;
+        }
+        let missing = || missing_rows(&self.table.to_string());
+        check_version(Some(row.get::<_, Option<i64>>("version").ok_or_else(missing)?))?;
+        if row.get("lanes_missing") { Err(missing().into()) } else { Ok(()) }
     }
 
     /// Gives lanes back and takes others, and ends the transaction. Returns what the relay holds then.

@@ -18,7 +18,11 @@ mod places;
 #[cfg(test)]
 mod plans;
 mod read;
+mod repair;
+mod rewind;
+mod row_security;
 mod schema;
+mod sequence;
 mod settle;
 mod sql;
 mod store;

@@ -6,11 +6,12 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use posthaste::{Error, ErrorKind};
+use tokio::time::Instant;
 use tokio_postgres::Row;
 use tokio_postgres::types::Type;
 use uuid::Uuid;
 
-use crate::connection::{Session, Use};
+use crate::connection::{Params, Session, Use};
 use crate::error::Failure;
 use crate::options::Partition;
 use crate::store::{Inner, PostgresStore};
@@ -20,6 +21,10 @@ use posthaste::dialect::{literal, quote};
 const DOING: &str = "looking after the partitions";
 /// How long a change may wait for its lock, and so how long it may make others wait behind it.
 const LOCK_TIMEOUT_MILLIS: u32 = 300;
+/// The same for a lock that a change can do without.
+const OPTIONAL_LOCK_TIMEOUT_MILLIS: u32 = 50;
+/// How often a maintainer checks whether another one has finished its change.
+const TURN_INTERVAL: Duration = Duration::from_millis(50);
 /// The most rows that are moved out of the default partition at a time. Where a stretch of time has more, several partitions
 /// share it.
 const MOST_MOVED: i64 = 100_000;
@@ -100,6 +105,13 @@ pub struct PartitionReport {
     pub postponed: Vec<String>,
 }
 
+/// What to do with a partition.
+#[derive(Clone, Copy)]
+enum Action {
+    Create { lower: Uuid, upper: Uuid },
+    Drop { include_dead: bool },
+}
+
 /// How one change went.
 enum Change {
     Done,
@@ -111,7 +123,7 @@ enum Change {
 impl PostgresStore {
     /// Makes partitions ahead and drops old ones, each in a transaction of its own, so that it can be stopped anywhere
     /// and run again. A change waits for its lock 300 ms at most: a long reader postpones it, and does not make
-    /// producers queue behind it. Of several at a time, one works.
+    /// producers queue behind it. Concurrent maintainers take turns, each waiting up to the migration timeout.
     ///
     /// A partition is dropped only if every message in it is processed (or dead, if the plan says so).
     ///
@@ -176,7 +188,7 @@ impl Inner {
             if stopping.load(Ordering::Relaxed) {
                 return Ok(report);
             }
-            match self.change(async |session| self.drop_old(session, &name, plan.include_dead).await).await? {
+            match self.change(&name, Action::Drop { include_dead: plan.include_dead }, stopping).await? {
                 Change::Done => report.dropped.push(name),
                 Change::NotNeeded => {}
                 Change::Kept => report.kept.push(name),
@@ -190,7 +202,7 @@ impl Inner {
     async fn partitions(&self) -> Result<(Vec<Stretch>, i64), Error> {
         let table = self.table.qualified("");
         let params = [(&table as _, Type::TEXT)];
-        let rows = self.run(Use::Other, DOING, &self.sql.partitions_found, &params).await?;
+        let rows = self.inspect(&self.sql.partitions_found, &params).await?;
         let Some(first) = rows.first() else {
             let text = format!("{DOING}: {} is missing; run `posthaste migrate`", self.table);
             return Err(Error::new(ErrorKind::NotMigrated, text));
@@ -222,7 +234,7 @@ impl Inner {
     ) -> Result<Option<Stretch>, Error> {
         let every = word(plan.every);
         let params = [(&every as _, Type::TEXT), (&after as _, Type::UUID), (&until as _, Type::UUID)];
-        let rows = self.run(Use::Other, DOING, &self.sql.partitions_missed, &params).await?;
+        let rows = self.inspect(&self.sql.partitions_missed, &params).await?;
         Ok(rows.first().map(stretch))
     }
 
@@ -240,7 +252,7 @@ impl Inner {
             }
             let params =
                 [(&lower as _, Type::UUID), (&room as _, Type::UUID), (&MOST_MOVED as _, Type::INT8)];
-            let full = self.run(Use::Other, DOING, &self.sql.partition_full, &params).await?;
+            let full = self.inspect(&self.sql.partition_full, &params).await?;
             let upper = full.first().map_or(room, |row| row.get("id"));
             // One that does not begin with its stretch is also named after where it begins.
             let part = if lower == stretch.lower {
@@ -249,7 +261,7 @@ impl Inner {
                 format!("_{:016x}", lower.as_u128() >> 64)
             };
             let name = self.table.derived(&format!("p{}{part}", stretch.name));
-            match self.change(async |session| self.create(session, &name, lower, upper).await).await? {
+            match self.change(&name, Action::Create { lower, upper }, stopping).await? {
                 Change::Done => {
                     report.created.push(name.clone());
                     found.push(Stretch { name, lower, upper });
@@ -265,31 +277,77 @@ impl Inner {
         Ok(())
     }
 
-    /// Makes one change in a transaction of its own, unless another maintainer is at it.
-    async fn change(
-        &self,
-        change: impl AsyncFnOnce(&Session) -> Result<Change, Failure>,
-    ) -> Result<Change, Error> {
+    /// The advisory lock by which maintainers take turns.
+    fn maintenance_lock(&self) -> i64 {
+        self.table.lock_key().wrapping_add(1)
+    }
+
+    /// Runs a query between other maintainers' changes, so that its table locks never postpone one.
+    async fn inspect(&self, sql: &str, params: Params<'_>) -> Result<Vec<Row>, Error> {
+        let lock = format!("SELECT pg_advisory_xact_lock_shared({})", self.maintenance_lock());
+        let session = self.session(Use::Other, DOING).await?;
+        let answers = session.run_all(&self.begin_write, &[(&lock, &[]), (sql, params)]).await;
+        Ok(session.done(answers).map_err(|failure| self.error(DOING, failure))?.pop().unwrap_or_default())
+    }
+
+    /// Makes one change as soon as no other maintainer is making one.
+    async fn change(&self, name: &str, action: Action, stopping: &AtomicBool) -> Result<Change, Error> {
+        let deadline = Instant::now() + self.options.migration_timeout;
+        loop {
+            if let Some(change) = self.try_change(name, action).await? {
+                return Ok(change);
+            }
+            if stopping.load(Ordering::Relaxed) || Instant::now() >= deadline {
+                return Ok(Change::Postponed);
+            }
+            tokio::time::sleep(TURN_INTERVAL).await;
+        }
+    }
+
+    /// Makes one change in a transaction of its own. `None`: another maintainer holds the lock.
+    async fn try_change(&self, name: &str, action: Action) -> Result<Option<Change>, Error> {
         let session = self.session(Use::Other, DOING).await?;
         let changing = async {
             let client = session.client();
             client.batch_execute(&self.begin_write.anywhere).await?;
             client.batch_execute(&format!("SET LOCAL lock_timeout = {LOCK_TIMEOUT_MILLIS}")).await?;
-            let lock = format!("SELECT pg_try_advisory_xact_lock({})", self.table.lock_key().wrapping_add(1));
-            let is_alone = client.query_typed_one(&lock, &[]).await?.get(0);
-            let changed = if is_alone { change(&session).await? } else { Change::Postponed };
+            let lock = format!("SELECT pg_try_advisory_xact_lock({})", self.maintenance_lock());
+            let is_alone: bool = client.query_typed_one(&lock, &[]).await?.get(0);
+            let changed = match action {
+                _ if !is_alone => None,
+                Action::Create { lower, upper } => Some(self.create(&session, name, lower, upper).await?),
+                Action::Drop { include_dead } => Some(self.drop_old(&session, name, include_dead).await?),
+            };
             client.batch_execute("COMMIT").await?;
             Ok::<_, Failure>(changed)
         };
         match session.within(changing).await {
             Ok(changed) => session.done(Ok(changed)).map_err(|failure| self.error(DOING, failure)),
-            Err(failure) if is_postponed(&failure) => Ok(Change::Postponed),
+            Err(failure) if is_postponed(&failure) => Ok(Some(Change::Postponed)),
             Err(failure) => Err(self.error(DOING, failure)),
         }
     }
 
-    /// Makes a partition beside the outbox and attaches it, which takes no lock that an INSERT elsewhere waits for.
-    /// Rows that have come to the default partition in the meantime are moved.
+    /// Locks the parent table before a partition is attached. `ATTACH PARTITION` locks only the default partition: an
+    /// INSERT that was already routed there would wait and then violate its new constraint, and a read would miss the
+    /// moved rows. For a range that is not in use, the lock is skipped if long transactions are in the way.
+    async fn lock_routing(&self, session: &Session, is_in_use: bool) -> Result<(), Failure> {
+        let client = session.client();
+        let lock = format!("LOCK TABLE ONLY {} IN ACCESS EXCLUSIVE MODE", self.table.qualified(""));
+        if is_in_use {
+            return Ok(client.batch_execute(&lock).await?);
+        }
+        let attempt = format!(
+            "SAVEPOINT routing; SET LOCAL lock_timeout = {OPTIONAL_LOCK_TIMEOUT_MILLIS}; {lock}; \
+             SET LOCAL lock_timeout = {LOCK_TIMEOUT_MILLIS}"
+        );
+        match client.batch_execute(&attempt).await.map_err(Failure::from) {
+            Err(failure) if is_postponed(&failure) => Ok(client.batch_execute("ROLLBACK TO routing").await?),
+            result => result,
+        }
+    }
+
+    /// Creates a partition, moves its rows out of the default partition, and attaches it.
     async fn create(
         &self,
         session: &Session,
@@ -306,24 +364,26 @@ impl Inner {
         }
         let default = self.table.qualified("default");
         let bounds = format!("id >= '{lower}' AND id < '{upper}'");
-        let misplaced = format!("SELECT EXISTS (SELECT FROM {default} WHERE {bounds})");
-        let misplaced: bool = client.query_typed_one(&misplaced, &[]).await?.get(0);
+        let is_in_use = format!(
+            "SELECT to_timestamp({}) < now() + interval '1 hour' OR EXISTS (SELECT FROM {default} WHERE {bounds})",
+            millis(lower) / 1_000
+        );
+        let is_in_use = client.query_typed_one(&is_in_use, &[]).await?.get(0);
         let make = format!(
             "CREATE TABLE {partition} (LIKE {outbox} INCLUDING DEFAULTS INCLUDING GENERATED INCLUDING CONSTRAINTS \
              INCLUDING INDEXES INCLUDING STORAGE){};",
             crate::schema::STORAGE
         );
         client.batch_execute(&make).await?;
-        if misplaced {
-            let columns = "seq, id, event_type, aggregate_type, aggregate_id, payload, content_type, headers, \
-                           idempotency_key, status, attempts, next_attempt_at, last_error, created_at, processed_at";
-            let shift = format!(
-                "LOCK TABLE {default} IN ACCESS EXCLUSIVE MODE; \
-                 WITH moved AS (DELETE FROM {default} WHERE {bounds} RETURNING {columns}) \
-                 INSERT INTO {partition} ({columns}) SELECT {columns} FROM moved"
-            );
-            client.batch_execute(&shift).await?;
-        }
+        self.lock_routing(session, is_in_use).await?;
+        let columns = "seq, id, event_type, aggregate_type, aggregate_id, payload, content_type, headers, \
+                       idempotency_key, status, attempts, next_attempt_at, last_error, created_at, processed_at";
+        let shift = format!(
+            "LOCK TABLE {default} IN ACCESS EXCLUSIVE MODE; \
+             WITH moved AS (DELETE FROM {default} WHERE {bounds} RETURNING {columns}) \
+             INSERT INTO {partition} ({columns}) SELECT {columns} FROM moved"
+        );
+        client.batch_execute(&shift).await?;
         let attach = format!(
             "ALTER TABLE {partition} ADD CONSTRAINT posthaste_bounds CHECK ({bounds}); \
              ALTER TABLE {outbox} ATTACH PARTITION {partition} FOR VALUES FROM ('{lower}') TO ('{upper}'); \

@@ -6,7 +6,7 @@ use std::mem::take;
 use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
-use posthaste::dialect::headers_from_json;
+use posthaste::dialect::{headers_from_json, revision_in_epoch};
 use posthaste::{
     DueRecords, Error, ErrorKind, Key, Keys, Lane, MessageId, Page, Position, Reached, ReadRequest, Record,
 };
@@ -18,8 +18,9 @@ use crate::blocked::Blocking;
 use crate::connection::{Asked, Params, Use};
 use crate::firm::Look;
 use crate::places::Place;
+use crate::rewind::{Evidence, OVERLAP};
 use crate::store::Inner;
-use crate::value::{attempts, lane, limit, sequence};
+use crate::value::{Text, attempts, idempotency_key, lane, limit, sequence, text, time};
 
 const DOING: &str = "reading";
 
@@ -33,6 +34,8 @@ mod kind {
     pub(super) const WANTED: i16 = 2;
     /// Some row may wait for its time.
     pub(super) const WAITING: i16 = 4;
+    /// The identity and the time of the server.
+    pub(super) const SERVER: i16 = 9;
 }
 
 /// The columns of fetch.sql.
@@ -68,14 +71,21 @@ impl Inner {
             return Ok(page);
         }
         // What is passed over has filled it: read again and look further, in a new snapshot and so from the start.
-        let further = request.scans.len().saturating_mul(request.max_scanned.saturating_add(1)).max(see);
+        let further = request
+            .scans
+            .len()
+            .saturating_mul(request.max_scanned.saturating_add(1 + usize::from(OVERLAP)))
+            .max(see);
         Ok(self.read_seeing(request, further).await?.0)
     }
 
     /// Reads, looking at no more than so many rows. Returns also whether the page is much shorter than it might be
     /// because most of these were passed over.
     async fn read_seeing(&self, request: &ReadRequest, see: usize) -> Result<(Page, bool), Error> {
-        let scans = Scans::new(request);
+        let mut scans = Scans::new(request);
+        if let Some(watermark) = self.rewinds().watermark() {
+            scans.after.iter_mut().for_each(|after| *after = watermark.overlap(*after));
+        }
         let in_hand: Vec<_> = request.in_hand.iter().map(|position| sequence(*position)).collect();
         let (only, keys) = match &request.keys {
             Keys::Only(keys) => (true, keys),
@@ -84,7 +94,8 @@ impl Inner {
         let types: Vec<_> = keys.iter().map(Key::aggregate_type).collect();
         let ids: Vec<_> = keys.iter().map(Key::aggregate_id).collect();
         let largest = i32::try_from(request.max_bytes / see).unwrap_or(i32::MAX);
-        let [due, scanned, most] = [most_due(request), request.max_scanned.saturating_add(1), see].map(limit);
+        let [due, scanned, most] =
+            [most_due(request), request.max_scanned.saturating_add(1 + usize::from(OVERLAP)), see].map(limit);
         let params: [(&(dyn tokio_postgres::types::ToSql + Sync), Type); 13] = [
             (&scans.lanes, Type::INT2_ARRAY),
             (&scans.after, Type::INT8_ARRAY),
@@ -100,13 +111,13 @@ impl Inner {
             (&scanned, Type::INT8),
             (&most, Type::INT8),
         ];
-        let mut filling = Filling::new(request, see);
+        let mut filling = Filling::new(self, request, see);
         let asks_for_due = self.rows_wait.load(Ordering::Relaxed);
         self.fetch(asks_for_due, &params, &mut filling).await?;
         self.rows_wait.store(filling.rows_wait, Ordering::Relaxed);
         if filling.rows_wait && !asks_for_due {
             // Then nothing else was read.
-            filling = Filling::new(request, see);
+            filling = Filling::new(self, request, see);
             self.fetch(true, &params, &mut filling).await?;
         }
         let Filled { mut page, left_out, places, saw_all_it_may } = filling.end()?;
@@ -115,6 +126,7 @@ impl Inner {
             self.load_payloads(&mut page, &left_out).await?;
         }
         self.places.note(places);
+        self.note_returned(&page);
         Ok((page, short))
     }
 
@@ -140,7 +152,9 @@ impl Inner {
         let now = Instant::now();
         if session.is_new() {
             self.firm.reset();
+            self.rewinds().restart();
         }
+        filling.evidence.watermark = self.rewinds().watermark();
         let table = self.table.qualified("");
         let look: [(&(dyn tokio_postgres::types::ToSql + Sync), Type); 1] = [(&table, Type::TEXT)];
         let looks: [Asked<'_>; 2] = [(&self.sql.given_out, &look), (&self.sql.holders, &look)];
@@ -150,12 +164,18 @@ impl Inner {
         let result = session.run_each(&self.begin_read, looks, fetch, |row| filling.add(&row)).await;
         // Noted while nobody else reads, so that looks are noted in their order.
         let result = result.map(|(answers, _)| {
-            if !looks.is_empty() {
-                self.firm.note_look(&Look::of(&answers), filling.last_read, now);
+            let (look, mut rewinds) = (Look::of(&answers), self.rewinds());
+            filling.evidence.note_sequence(look.given_out);
+            if rewinds.detect(&filling.evidence) {
+                self.firm.reset();
+            } else if !looks.is_empty() {
+                self.firm.note_look(&look, filling.last_read, now);
             }
             self.firm.note_found(filling.last_read.is_some());
             // What others look at later is newer than this snapshot.
             filling.firm = self.firm.position();
+            rewinds.set_watermark(filling.firm, &filling.evidence);
+            filling.epoch = rewinds.epoch();
         });
         session.done(result).map_err(|failure| self.error(DOING, failure))
     }
@@ -220,6 +240,11 @@ struct Filled {
 
 /// A page that is being filled, row by row in the order of the scans and positions.
 struct Filling<'a> {
+    store: &'a Inner,
+    evidence: Evidence,
+    epoch: u32,
+    /// How many rows came from before the start of their scans.
+    overlapped: u8,
     request: &'a ReadRequest,
     most: usize,
     reached: Vec<Reached>,
@@ -248,9 +273,13 @@ struct Filling<'a> {
 }
 
 impl<'a> Filling<'a> {
-    fn new(request: &'a ReadRequest, most: usize) -> Self {
+    fn new(store: &'a Inner, request: &'a ReadRequest, most: usize) -> Self {
         let nothing = Reached { position: None, end: true, revision: 0, firm: None };
         Self {
+            store,
+            evidence: Evidence::default(),
+            epoch: 0,
+            overlapped: 0,
             request,
             most,
             reached: vec![nothing; request.scans.len()],
@@ -274,7 +303,10 @@ impl<'a> Filling<'a> {
 
     /// Takes the next row that the database sent.
     fn add(&mut self, row: &Row) {
-        self.last_read = self.last_read.max(row.get(column::SEQ));
+        if let Some(seq) = row.get(column::SEQ) {
+            self.last_read = self.last_read.max(Some(seq));
+            self.evidence.note_row(seq, row.get(column::CREATED_AT));
+        }
         if !self.is_full && self.failed.is_none() {
             self.failed = self.look_at(row).err();
         }
@@ -284,6 +316,9 @@ impl<'a> Filling<'a> {
         match row.get(column::KIND) {
             kind::REVISION => self.note_revision(lane(row.get(column::LANE)), row.get(column::REVISION)),
             kind::WAITING => self.rows_wait = true,
+            kind::SERVER => {
+                self.evidence.server = Some((row.get(column::REVISION), row.get(column::CREATED_AT)));
+            }
             kind::DUE => self.hold(row),
             kind => {
                 self.seen += 1;
@@ -305,7 +340,9 @@ impl<'a> Filling<'a> {
             self.reached.iter_mut().skip(self.at.0).for_each(|reached| reached.end = false);
         }
         let firm = self.firm.map(Position::from_sequence);
-        self.reached.iter_mut().for_each(|reached| reached.firm = firm);
+        for reached in &mut self.reached {
+            (reached.firm, reached.revision) = (firm, revision_in_epoch(reached.revision, self.epoch));
+        }
         let (left_out, places) = (take(&mut self.left_out), take(&mut self.places));
         let saw_all_it_may = saw_all_it_may && !self.is_full;
         Ok(Filled { page: self.page(), left_out, places, saw_all_it_may })
@@ -328,7 +365,7 @@ impl<'a> Filling<'a> {
     /// Rows must come in order: what was looked at is reckoned from it.
     fn move_to(&mut self, row: &Row) -> Result<(), Error> {
         let at = (self.scan(row)?, Some(row.get(column::SEQ)));
-        if at <= self.at {
+        if at < self.at {
             return Err(out_of_order());
         }
         self.of_scan = if at.0 == self.at.0 { self.of_scan + 1 } else { 1 };
@@ -348,8 +385,22 @@ impl<'a> Filling<'a> {
     /// Takes a row in or passes over it. `false`: the page is full before it.
     fn take(&mut self, row: &Row, wanted: bool) -> bool {
         let scan = self.at.0;
+        let is_overlap = self.at.1 <= self.request.scans[scan].after.map(sequence);
+        if is_overlap && self.overlapped < OVERLAP {
+            // The statement's limit has room for these.
+            self.overlapped += 1;
+            self.of_scan -= 1;
+        }
         if self.of_scan > self.request.max_scanned {
             // The one row further, which says that there is more.
+            self.reached[scan].end = false;
+            return true;
+        }
+        if !self.reached[scan].end || is_overlap {
+            // The scan has stopped, or the row is in the overlap before its start.
+            return true;
+        }
+        if !wanted && self.is_shadowed(row) {
             self.reached[scan].end = false;
             return true;
         }
@@ -366,13 +417,19 @@ impl<'a> Filling<'a> {
         true
     }
 
+    /// Whether the row is excluded because the relay holds another message with the same position.
+    fn is_shadowed(&self, row: &Row) -> bool {
+        let (seq, id) = (row.get(column::SEQ), MessageId::from_stored(row.get(column::ID)));
+        self.request.in_hand.binary_search(&Position::from_sequence(seq)).is_ok()
+            && self.store.rewinds().returned.conflicts(seq, id)
+    }
+
     /// A record without a key is never blocked.
     fn note_blocked(&mut self, row: &Row) {
-        let id: &str = row.get(column::AGGREGATE_ID);
+        let Text(id) = row.get(column::AGGREGATE_ID);
         if let Some(blocking) = self.blocking.as_mut().filter(|_| !id.is_empty()) {
             let position = Position::from_sequence(row.get(column::SEQ));
-            let key = Key::new(row.get(column::AGGREGATE_TYPE), id);
-            blocking.note(self.request.scans[self.at.0].lane, position, key);
+            blocking.note(self.request.scans[self.at.0].lane, position, key_of(row));
         }
     }
 
@@ -419,7 +476,7 @@ impl<'a> Filling<'a> {
             before.is_none_or(|before| *before < most)
         });
         self.records.append(&mut self.due);
-        self.records.sort_unstable_by_key(|record| (record.lane, record.position));
+        self.records.sort_unstable_by_key(|record| (record.lane, record.position, record.id));
         let blocked = self.blocking.map(Blocking::into_found).unwrap_or_default();
         Page { records: self.records, reached: self.reached, gone: Vec::new(), blocked }
     }
@@ -439,20 +496,27 @@ fn payload_of(row: &Row, column: usize) -> Option<Bytes> {
     row.get::<_, Option<&[u8]>>(column).map(Bytes::copy_from_slice)
 }
 
+fn key_of(row: &Row) -> Key {
+    let part = |column: usize| row.get::<_, Text<'_>>(column).identifier();
+    Key::new(&part(column::AGGREGATE_TYPE), &part(column::AGGREGATE_ID))
+}
+
 /// A record of a lane. Columns that are not sent have their usual values.
 fn to_record(row: &Row, lane: Lane, held_back: bool) -> Record {
     Record {
         id: MessageId::from_stored(row.get(column::ID)),
         lane,
         position: Position::from_sequence(row.get(column::SEQ)),
-        event_type: row.get(column::EVENT_TYPE),
-        aggregate: Key::new(row.get(column::AGGREGATE_TYPE), row.get(column::AGGREGATE_ID)),
+        event_type: text(row.get(column::EVENT_TYPE)),
+        aggregate: key_of(row),
         payload: payload_of(row, column::PAYLOAD),
-        content_type: row.get(column::CONTENT_TYPE),
-        headers: headers_from_json(row.get::<_, Option<&str>>(column::HEADERS).unwrap_or("{}").as_bytes()),
-        idempotency_key: row.get(column::IDEMPOTENCY_KEY),
+        content_type: row.get::<_, Option<_>>(column::CONTENT_TYPE).map(text),
+        headers: headers_from_json(
+            row.get::<_, Option<Text<'_>>>(column::HEADERS).map_or(b"{}", |json| json.0),
+        ),
+        idempotency_key: idempotency_key(row.get(column::IDEMPOTENCY_KEY)),
         attempts: attempts(row.get::<_, Option<_>>(column::ATTEMPTS).unwrap_or_default()),
-        enqueued_at: row.get(column::CREATED_AT),
+        enqueued_at: time(row.get(column::CREATED_AT)),
         held_back,
     }
 }

@@ -8,6 +8,7 @@ use tokio_postgres::types::Type;
 use crate::connection::{Session, Use};
 use crate::error::Failure;
 use crate::options::Partition;
+use crate::repair::Scope;
 use crate::store::{Inner, PostgresStore};
 use crate::value::micros;
 
@@ -15,7 +16,7 @@ const OUTBOX: i64 = 1;
 const INBOX: i64 = 2;
 const DESTINATIONS: i64 = 3;
 /// The newest migration that this version knows.
-const NEWEST: i64 = DESTINATIONS;
+pub(crate) const NEWEST: i64 = DESTINATIONS;
 const DOING: &str = "migrating";
 const LOOKING: &str = "looking at the schema";
 
@@ -23,8 +24,11 @@ const LOOKING: &str = "looking at the schema";
 const LOCK_IN_USE: i64 = 1_000;
 
 /// How far a schema is.
+#[derive(Default)]
 struct Applied {
     versions: Vec<i64>,
+    /// Those of `versions` that were deleted from the history.
+    unrecorded: Vec<i64>,
     /// Whether a trigger calls for plain INSERTs.
     calls: bool,
 }
@@ -103,6 +107,12 @@ impl Inner {
             client.batch_execute(&migration.sql).await.map_err(|error| self.taken(error))?;
             tracing::info!(version = migration.version, name = migration.name, "migration applied");
         }
+        let checks_lanes = wanted.contains(&OUTBOX) && self.found(session).await?.reads_lanes;
+        let scope = if checks_lanes { Scope::All } else { Scope::History };
+        if let Some(repair) = self.repair(session, &applied.unrecorded, scope).await? {
+            client.batch_execute(&repair.sql).await?;
+            missing.push(repair);
+        }
         client.batch_execute("COMMIT").await?;
         Ok(missing)
     }
@@ -136,6 +146,8 @@ impl Inner {
             inbox: row.get("inbox"),
             schema: row.get("schema"),
             calls: row.get("calls"),
+            present: row.get("present"),
+            reads_lanes: row.get("reads_lanes"),
         })
     }
 
@@ -144,7 +156,7 @@ impl Inner {
             if found.outbox || found.inbox {
                 return Err(self.foreign().into());
             }
-            return Ok(Applied { versions: Vec::new(), calls: false });
+            return Ok(Applied::default());
         }
         let rows = match session.client().query_typed(&self.sql.migrations, &[]).await {
             Ok(rows) => rows,
@@ -153,12 +165,14 @@ impl Inner {
             }
             Err(error) => return Err(error.into()),
         };
-        let versions: Vec<i64> = rows.iter().map(|row| row.get("version")).collect();
+        let mut versions: Vec<i64> = rows.iter().map(|row| row.get("version")).collect();
+        let unrecorded: Vec<_> = found.present.iter().copied().filter(|it| !versions.contains(it)).collect();
+        versions.extend(&unrecorded);
         check_version(versions.iter().max().copied())?;
         if versions.contains(&OUTBOX) != found.outbox || found.outbox != found.ours {
             return Err(self.foreign().into());
         }
-        Ok(Applied { versions, calls: found.calls })
+        Ok(Applied { versions, unrecorded, calls: found.calls })
     }
 
     /// A table of that name that is no outbox.
@@ -194,14 +208,16 @@ impl Inner {
             session.client().batch_execute(&self.begin_write.anywhere).await?;
             let found = self.found(&session).await?;
             let applied = self.versions(&session, &found).await?;
+            let mut missing = self.missing(&applied);
+            let scope = if missing.is_empty() && found.reads_lanes { Scope::Lanes } else { Scope::History };
+            missing.extend(self.repair(&session, &applied.unrecorded, scope).await?);
             session.client().batch_execute("COMMIT").await?;
-            Ok::<_, Failure>(applied)
+            Ok::<_, Failure>(missing)
         });
-        let applied = match looked.await {
-            Ok(applied) => session.done(Ok(applied)).map_err(|failure| self.looking_error(failure))?,
-            Err(failure) => return Err(self.looking_error(failure)),
-        };
-        Ok(self.missing(&applied))
+        looked
+            .await
+            .and_then(|missing| session.done(Ok(missing)))
+            .map_err(|failure| self.looking_error(failure))
     }
 }
 
@@ -214,6 +230,10 @@ struct Found {
     inbox: bool,
     schema: bool,
     calls: bool,
+    /// The migrations whose tables and columns exist.
+    present: Vec<i64>,
+    /// Whether the role may read the lane and destination tables.
+    reads_lanes: bool,
 }
 
 impl PostgresStore {

@@ -4,7 +4,9 @@
 use std::borrow::Cow;
 use std::collections::BTreeSet;
 
-use posthaste::{BeginAttempt, Error, Outcome, RecordRef, SettleReport, SettleRequest, Settlement};
+use posthaste::{
+    BeginAttempt, Error, ErrorKind, Outcome, RecordRef, SettleReport, SettleRequest, Settlement,
+};
 use tokio_postgres::types::{ToSql, Type};
 use uuid::Uuid;
 
@@ -30,7 +32,29 @@ impl Inner {
         let rest = self.settle_rows(request, &batch).await?;
         let applied = found.saturating_add(rest.applied).min(all);
         let stale = rest.stale.min(all - applied);
+        if applied < all && rest.stale == 0 {
+            self.check_gone(&batch).await?;
+        }
         Ok(SettleReport { applied, stale, gone: all - applied - stale, ..rest })
+    }
+
+    /// Fails if the server skipped rows without an error. Reported as gone, they would be published again and again.
+    async fn check_gone(&self, batch: &Batch<'_>) -> Result<(), Error> {
+        let params: [(&(dyn ToSql + Sync), Type); 4] = [
+            (&batch.ids, Type::UUID_ARRAY),
+            (&batch.positions, Type::INT8_ARRAY),
+            (&batch.lanes, Type::INT2_ARRAY),
+            (&batch.outcomes, Type::INT2_ARRAY),
+        ];
+        if self.run(Use::Settle, DOING, &self.sql.still_pending, &params).await?.is_empty() {
+            return Ok(());
+        }
+        let text = format!(
+            "{DOING}: published messages stay pending because a trigger or a row-level security policy on {} skips \
+             the relay's UPDATE or DELETE; exempt the relay's role from it",
+            self.table
+        );
+        Err(Error::new(ErrorKind::Database, text))
     }
 
     /// Settles records by the places where they were read, if that is known and all were processed. Returns how many

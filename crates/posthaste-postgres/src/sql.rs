@@ -25,7 +25,7 @@ macro_rules! statements {
 }
 
 statements! {
-    version, migrations,
+    version, migrations, check_lanes, restore, row_security, sequence_lag, still_pending, wake_missing,
     lease_renew, lease_know, lease_held, lease_give_back, lease_free, lease_take, lease_lanes, leave_lanes, leave_relay,
     fetch, fetch_due, payloads, given_out, holders, begin_attempt, settle, settle_processed, settle_delete, mark_places, delete_places,
     paused, lock_wake, set_idle, set_wake,
@@ -35,7 +35,9 @@ statements! {
 }
 
 /// Parts that several statements share, by their placeholder: `{wanted:l}` is `wanted.sql` for the row `l`.
-const PARTS: [(&str, &str); 7] = [
+const PARTS: &[(&str, &str)] = &[
+    ("lanes_missing", include_str!("sql/lanes_missing.sql")),
+    ("lane_count", include_str!("sql/lane_count.sql")),
     ("looks", include_str!("sql/looks.sql")),
     ("marks", include_str!("sql/marks.sql")),
     ("ready", include_str!("sql/ready.sql")),

@@ -1,8 +1,8 @@
 //! The store: what the relay asks of PostgreSQL.
 
 use std::fmt;
-use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use async_trait::async_trait;
@@ -18,6 +18,7 @@ use crate::error::Failure;
 use crate::firm::Firm;
 use crate::options::PostgresOptions;
 use crate::places::Places;
+use crate::rewind::Rewinds;
 use crate::sql::Sql;
 use crate::target::Target;
 use crate::upkeep::Purger;
@@ -43,6 +44,7 @@ pub(crate) struct Inner {
     pub(crate) purger: Purger,
     pub(crate) firm: Firm,
     pub(crate) places: Places,
+    rewinds: Mutex<Rewinds>,
     /// Some row may have waited for its time when records were last read.
     pub(crate) rows_wait: AtomicBool,
     outbox: Outbox,
@@ -82,6 +84,7 @@ impl PostgresStore {
             purger: Purger::default(),
             firm: Firm::default(),
             places: Places::default(),
+            rewinds: Mutex::default(),
             rows_wait: AtomicBool::default(),
             outbox,
             inbox: Inbox::new(&table.to_string())?,
@@ -164,6 +167,10 @@ fn check(options: &PostgresOptions) -> Result<(), Error> {
 }
 
 impl Inner {
+    pub(crate) fn rewinds(&self) -> MutexGuard<'_, Rewinds> {
+        self.rewinds.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
     /// How long a step may take.
     pub(crate) fn limit(&self) -> Duration {
         // The server ends a statement first, so that its connection can be kept where that is possible.
@@ -171,6 +178,7 @@ impl Inner {
     }
 
     pub(crate) fn error(&self, doing: &str, failure: Failure) -> Error {
+        let failure = failure.explain_refusal(doing, &self.table);
         let grants =
             format!("SELECT, UPDATE and DELETE on {}, and the relay's rights on its side tables", self.table);
         failure.into_error(doing, &grants)

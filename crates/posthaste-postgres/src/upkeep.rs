@@ -53,6 +53,9 @@ impl Inner {
         self.run(Use::Other, DOING, &self.sql.purge_relays, &[]).await?;
         self.mend_wake().await?;
         let more = request.limit > 0 && purged.max(keys_purged).max(inbox_purged) >= request.limit;
+        if !more && let Some(warning) = self.sequence_lag().await? {
+            tracing::warn!("{warning}");
+        }
         Ok(UpkeepReport { ours: true, purged, keys_purged, inbox_purged, more })
     }
 

@@ -1,8 +1,46 @@
 //! Between Rust's values and the database's.
 
-use std::time::Duration;
+use std::borrow::Cow;
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use posthaste::{Lane, MAX_DELAY, Position};
+use posthaste::dialect::key_from_bytes;
+use posthaste::{BoxError, Lane, MAX_DELAY, Position};
+use tokio_postgres::types::{FromSql, Type};
+
+/// A text column that a producer wrote. In an `SQL_ASCII` database it may hold any bytes.
+#[derive(Clone, Copy)]
+pub(crate) struct Text<'a>(pub(crate) &'a [u8]);
+
+impl<'a> FromSql<'a> for Text<'a> {
+    fn from_sql(_: &Type, raw: &'a [u8]) -> Result<Self, BoxError> {
+        Ok(Self(raw))
+    }
+
+    fn accepts(ty: &Type) -> bool {
+        <&str as FromSql<'_>>::accepts(ty)
+    }
+}
+
+impl<'a> Text<'a> {
+    /// Decodes so that different values stay different.
+    pub(crate) fn identifier(self) -> Cow<'a, str> {
+        str::from_utf8(self.0).map_or_else(|_| key_from_bytes(self.0.to_vec()).into(), Cow::Borrowed)
+    }
+}
+
+pub(crate) fn text(stored: Text<'_>) -> String {
+    String::from_utf8_lossy(stored.0).into_owned()
+}
+
+/// An empty key counts as absent: it would give many messages the same id.
+pub(crate) fn idempotency_key(stored: Option<Text<'_>>) -> Option<String> {
+    stored.filter(|key| !key.0.is_empty()).map(|key| key.identifier().into_owned())
+}
+
+/// Clamps a stored time, which may be infinite, to the years 1970 to 9999.
+pub(crate) fn time(stored: SystemTime) -> SystemTime {
+    stored.clamp(UNIX_EPOCH, UNIX_EPOCH + Duration::from_secs(253_402_300_799))
+}
 
 /// Microseconds, rounded up. What is longer than a thousand years is a thousand years.
 pub(crate) fn micros(duration: Duration) -> i64 {

@@ -9,5 +9,8 @@ SELECT (SELECT array_agg(lane ORDER BY lane) FROM held WHERE destination = w.nam
        (SELECT count(*) FROM {outbox_lane} WHERE lane >= 0 AND destination = 'default') AS total,
        (SELECT count(*) FROM {outbox_relay} WHERE (leased_until > now() OR id = $1)
         AND (w.name = 'default' OR destinations && ARRAY[w.name, 'default'])) AS live,
-       (SELECT max(version) FROM {outbox_migrations}) AS version
+       (SELECT max(version) FROM {outbox_migrations}) AS version,
+       {lanes_missing:d} AS lanes_missing,
+       row_security_active({text:outbox}) OR row_security_active({text:outbox_lane})
+           OR row_security_active({text:outbox_migrations}) AS row_security
 FROM unnest($2) WITH ORDINALITY AS w(name, place) ORDER BY w.place

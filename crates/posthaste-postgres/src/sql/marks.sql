@@ -8,3 +8,8 @@ FROM {outbox_lane} l WHERE l.destination = 'default' AND l.revision <> 0
 UNION ALL
 SELECT 4::smallint, 0, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL
 FROM waiting WHERE exist
+UNION ALL
+-- The server's time, and a number that changes with the server process and with the table's file (see rewind.rs).
+SELECT 9::smallint, 0, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL, clock_timestamp(),
+       (date_part('epoch', pg_postmaster_start_time()) * 1000000)::bigint
+           + coalesce(pg_relation_filenode({text:outbox}::regclass)::bigint, 0), NULL

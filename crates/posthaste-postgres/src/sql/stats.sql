@@ -21,7 +21,7 @@ SELECT (SELECT count(*) FROM ready) AS ready_looked_at,
        (SELECT count(DISTINCT lane) FROM {outbox_lane} WHERE lane >= 0) AS lanes,
        (SELECT count(DISTINCT l.lane) FROM {outbox_lane} l JOIN {outbox_relay} r ON r.id = l.owner
         WHERE l.lane >= 0 AND r.leased_until > now()) AS leased,
-       (extract(epoch FROM now() - least(
+       now() AS now, least(
            (SELECT min(o.created_at) FROM {outbox_lane} l CROSS JOIN LATERAL (
                SELECT r.created_at FROM (
                    SELECT * FROM {outbox} t WHERE t.lane = l.lane AND t.status = 0 AND t.next_attempt_at IS NULL
@@ -38,4 +38,4 @@ SELECT (SELECT count(*) FROM ready) AS ready_looked_at,
                    SELECT FROM {outbox} b WHERE b.aggregate_type = r.aggregate_type AND b.aggregate_id = r.aggregate_id
                       AND b.aggregate_id <> '' AND b.next_attempt_at IS NOT NULL AND b.seq < r.seq)
                LIMIT 1) o WHERE l.lane >= 0 AND l.destination = 'default')
-       )) * 1000000)::bigint AS oldest_age
+       ) AS oldest

@@ -4,4 +4,11 @@ SELECT to_regclass($1) IS NOT NULL AS outbox, to_regclass($2) IS NOT NULL AS mig
        to_regclass($3) IS NOT NULL AS inbox, to_regnamespace($4) IS NOT NULL AS schema,
        EXISTS (SELECT FROM pg_catalog.pg_attribute WHERE attrelid = to_regclass($1) AND attname = 'lane'
                AND attgenerated = 's') AS ours,
-       EXISTS (SELECT FROM pg_catalog.pg_trigger WHERE tgrelid = to_regclass($1) AND tgname = $5) AS calls
+       EXISTS (SELECT FROM pg_catalog.pg_trigger WHERE tgrelid = to_regclass($1) AND tgname = $5) AS calls,
+       -- The migrations whose tables and columns exist, whatever the history says.
+       ARRAY(SELECT m.version::bigint
+             FROM (VALUES (1, {text:outbox_lane}, 'token'), (2, $3, 'seen_at'), (3, {text:outbox_lane}, 'destination'))
+                 AS m(version, relation, attribute)
+             JOIN pg_catalog.pg_attribute a ON a.attrelid = to_regclass(m.relation) AND a.attname = m.attribute::name) AS present,
+       (has_table_privilege(to_regclass({text:outbox_lane}), 'SELECT')
+        AND has_table_privilege(to_regclass({text:outbox_destination}), 'SELECT')) IS TRUE AS reads_lanes

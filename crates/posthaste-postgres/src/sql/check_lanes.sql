@@ -1,0 +1,2 @@
+-- Whether rows are missing from the lane table.
+SELECT {lanes_missing:d}
