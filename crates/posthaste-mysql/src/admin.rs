@@ -10,12 +10,14 @@ use posthaste::{
 };
 use uuid::Uuid;
 
-use crate::connection::{Use, first, get, get_uuid};
+use crate::connection::{Session, Use, first, get, get_uuid};
 use crate::error::Failure;
 use crate::mend::Mend;
 use crate::schema::ALL;
 use crate::store::{Inner, MySqlStore};
-use crate::value::{Literal, attempts, behind, bytes, duration, int, lane, limit, list, system_time, uuid};
+use crate::value::{
+    Literal, attempts, behind, bytes, duration, int, lane, limit, list, lossy, system_time, uuid,
+};
 
 /// How many rows a page of a walk has.
 const PAGE: usize = 1_000;
@@ -49,11 +51,10 @@ impl Admin for MySqlStore {
     }
 
     async fn show(&self, id: MessageId) -> Result<Option<MessageDetails>, Error> {
-        let id = *id.as_uuid();
-        let show = self.0.sql.show.bind(&[("id", uuid(id))]);
         let doing = "showing a message";
-        let rows = self.0.run(Use::Other, doing, &show).await?;
-        rows.first().map(to_details).transpose().map_err(|failure| self.0.error(doing, failure))
+        let mut session = self.0.session(Use::Other, doing).await?;
+        let details = self.0.show(&mut session, id).await;
+        session.done(details).await.map_err(|failure| self.0.error(doing, failure))
     }
 
     async fn redrive(&self, selection: &DeadSelection, mode: Mode) -> Result<u64, Error> {
@@ -84,9 +85,31 @@ impl Admin for MySqlStore {
         }
         Ok(changed)
     }
+
+    async fn warnings(&self) -> Result<Vec<String>, Error> {
+        let rows = self.0.run(Use::Other, "checking the server", &self.0.sql.statement_binlog.text()).await?;
+        let warning = "relays cannot write to a logged database with binlog_format=STATEMENT; run \
+                       `SET GLOBAL binlog_format = 'ROW'` (or 'MIXED') and change the server's configuration to match";
+        Ok(rows.iter().map(|_| warning.to_owned()).collect())
+    }
 }
 
 impl Inner {
+    async fn show(&self, session: &mut Session, id: MessageId) -> Result<Option<MessageDetails>, Failure> {
+        let show = self.sql.show.bind(&[("id", uuid(*id.as_uuid()))]);
+        let Some(row) = session.rows(&show).await?.pop() else { return Ok(None) };
+        let mut details = to_details(&row)?;
+        // An empty value may be JSON that the server truncated.
+        if details.payload.as_ref().is_some_and(Bytes::is_empty) {
+            details.payload = self.read_column(session, id, "payload").await?.map(Bytes::from);
+        }
+        if get::<Option<Vec<u8>>>(&row, "headers")?.is_some_and(|json| json.is_empty()) {
+            details.headers =
+                headers_from_json(&self.read_column(session, id, "headers").await?.unwrap_or_default());
+        }
+        Ok(Some(details))
+    }
+
     async fn list(&self, filter: &ListFilter) -> Result<Vec<MessageInfo>, Error> {
         let (index, condition) = match filter.state {
             None => ("PRIMARY", "TRUE"),
@@ -210,14 +233,14 @@ fn to_info(row: &Row) -> Result<MessageInfo, Failure> {
     Ok(MessageInfo {
         id: MessageId::from_stored(get_uuid(row, "id")?),
         state,
-        event_type: get(row, "event_type")?,
-        aggregate_type: get(row, "aggregate_type")?,
-        aggregate_id: get(row, "aggregate_id")?,
+        event_type: lossy(get(row, "event_type")?),
+        aggregate_type: lossy(get(row, "aggregate_type")?),
+        aggregate_id: lossy(get(row, "aggregate_id")?),
         attempts: attempts(get(row, "attempt_count")?),
         enqueued_at: system_time(get(row, "created")?),
         next_attempt_at: time("waits_until")?,
         settled_at: time("settled")?,
-        last_error: get(row, "last_error")?,
+        last_error: get::<Option<_>>(row, "last_error")?.map(lossy),
     })
 }
 
@@ -229,9 +252,11 @@ fn to_details(row: &Row) -> Result<MessageDetails, Failure> {
     Ok(MessageDetails {
         info: to_info(row)?,
         lane: lane(get(row, "lane")?),
-        content_type: get(row, "content_type")?,
+        content_type: get::<Option<_>>(row, "content_type")?.map(lossy),
         headers: headers_from_json(headers.as_deref().unwrap_or(b"{}")),
-        idempotency_key: get::<Option<_>>(row, "idempotency_key")?.map(key_from_bytes),
+        idempotency_key: get::<Option<Vec<u8>>>(row, "idempotency_key")?
+            .filter(|key| !key.is_empty())
+            .map(key_from_bytes),
         payload: payload.filter(|_| !tombstone).map(Bytes::from),
         blocked_by: blocker.and_then(|id| Uuid::from_slice(&id).ok()).map(MessageId::from_stored),
     })

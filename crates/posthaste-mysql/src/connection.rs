@@ -2,6 +2,7 @@
 
 use std::future::Future;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
 use mysql_async::prelude::Queryable;
@@ -27,6 +28,8 @@ pub(crate) enum Use {
 pub(crate) struct Connections {
     target: Target,
     slots: Vec<Arc<Mutex<Slot>>>,
+    /// Rises when any connection finds its server read-only. That retires all of them: they lead to the old primary.
+    epoch: Arc<AtomicU32>,
     connect_timeout: Duration,
     lock_timeout: Duration,
 }
@@ -35,6 +38,8 @@ pub(crate) struct Connections {
 #[derive(Default)]
 struct Slot {
     live: Option<Live>,
+    /// The epoch in which `live` was opened.
+    epoch: u32,
     /// How many attempts to connect have failed since the last that did not.
     failures: u32,
     not_before: Option<Instant>,
@@ -78,6 +83,9 @@ pub(crate) struct Session {
     deadline: Instant,
     /// Whether the connection was made for this session.
     is_new: bool,
+    current_epoch: Arc<AtomicU32>,
+    /// Whether the next round trip checks that the server is a primary.
+    checks_primary: bool,
 }
 
 /// What a statement answered.
@@ -99,7 +107,7 @@ impl Connections {
         lock_timeout: Duration,
     ) -> Self {
         let slots = (0..count.max(1)).map(|_| Arc::default()).collect();
-        Self { target, slots, connect_timeout, lock_timeout }
+        Self { target, slots, epoch: Arc::default(), connect_timeout, lock_timeout }
     }
 
     /// Takes the connection for a use, making it if need be. All that is done with it must be done within `limit`.
@@ -109,13 +117,23 @@ impl Connections {
         let taken = tokio::time::timeout_at(deadline, async {
             let mut slot = slot.lock_owned().await;
             let longest = patience(self.lock_timeout) / 2;
-            let kept = slot.live.take().filter(|live| live.used_at.elapsed() < longest);
+            let epoch = self.epoch.load(Ordering::Relaxed);
+            let kept =
+                slot.live.take().filter(|live| slot.epoch == epoch && live.used_at.elapsed() < longest);
+            slot.epoch = epoch;
             let is_new = kept.is_none();
             let live = match kept {
                 Some(live) => live,
                 None => self.connect(&mut slot).await?,
             };
-            Ok(Session { slot, live, deadline, is_new })
+            Ok(Session {
+                slot,
+                live,
+                deadline,
+                is_new,
+                current_epoch: self.epoch.clone(),
+                checks_primary: false,
+            })
         });
         taken.await.unwrap_or(Err(Failure::TimedOut))
     }
@@ -125,7 +143,14 @@ impl Connections {
         let deadline = Instant::now() + limit;
         let live = open(&self.target, self.connect_timeout, lock_timeout).await?;
         let slot = Arc::<Mutex<Slot>>::default().lock_owned().await;
-        Ok(Session { slot, live, deadline, is_new: true })
+        Ok(Session {
+            slot,
+            live,
+            deadline,
+            is_new: true,
+            current_epoch: self.epoch.clone(),
+            checks_primary: false,
+        })
     }
 
     /// Makes a connection that is nobody's place, as the driver makes it.
@@ -276,8 +301,41 @@ impl Session {
         self.is_new
     }
 
+    /// The number of switchovers that had been noticed when the connection was opened.
+    pub(crate) fn epoch(&self) -> u32 {
+        self.slot.epoch
+    }
+
+    /// Makes the next round trip fail on a read-only server, whose data may be stale. The server itself lets everybody
+    /// read, and under `read_only` it lets administrators write.
+    pub(crate) fn require_primary(&mut self) {
+        self.checks_primary = true;
+    }
+
+    /// Restarts the session's time limit.
+    pub(crate) fn set_time_limit(&mut self, limit: Duration) {
+        self.deadline = Instant::now() + limit;
+    }
+
     /// Sends statements in one round trip, within the session's time.
     pub(crate) async fn ask(&mut self, sql: &str) -> Result<Vec<Answer>, Failure> {
+        if !std::mem::take(&mut self.checks_primary) {
+            return self.send(sql).await;
+        }
+        let sql = format!("SELECT @@global.read_only AS server, @@global.innodb_read_only AS engine;{sql}");
+        let mut answers = self.send(&sql).await?.into_iter();
+        let flags = answers.next().ok_or_else(nothing_came_back)?.rows;
+        for flag in ["server", "engine"] {
+            if !matches!(first::<String>(&flags, flag)?.as_str(), "0" | "OFF") {
+                let text =
+                    "the server is read-only and may have become a replica; the relay needs the primary";
+                return Err(Error::new(ErrorKind::ReadOnly, text).into());
+            }
+        }
+        Ok(answers.collect())
+    }
+
+    async fn send(&mut self, sql: &str) -> Result<Vec<Answer>, Failure> {
         match tokio::time::timeout_at(self.deadline, self.live.ask(sql)).await {
             Ok(result) => Ok(result?),
             Err(_elapsed) => Err(Failure::TimedOut),
@@ -301,6 +359,9 @@ impl Session {
         self.live.used_at = Instant::now();
         match &result {
             Ok(_) => self.slot.live = Some(self.live),
+            Err(failure) if failure.is_read_only() => {
+                self.current_epoch.fetch_max(self.slot.epoch.saturating_add(1), Ordering::Relaxed);
+            }
             Err(failure) if failure.is_fatal() => {}
             Err(_) => {
                 if self.ask("ROLLBACK").await.is_ok() {

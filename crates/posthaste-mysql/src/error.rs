@@ -45,9 +45,24 @@ impl Failure {
     pub(crate) fn is_fatal(&self) -> bool {
         match self {
             Self::Ours(_) => false,
-            Self::Driver(Driver::Server(error)) => mysql_breaks_connection(error.code),
+            Self::Driver(Driver::Server(error)) => {
+                mysql_breaks_connection(error.code) || error.code == STATEMENT_BINLOG
+            }
             Self::TimedOut | Self::Driver(_) => true,
         }
+    }
+
+    /// Whether the server has stopped being a primary.
+    pub(crate) fn is_read_only(&self) -> bool {
+        matches!(self.code(), Some(1290 | 1792 | 1836))
+            || matches!(self, Self::Ours(error) if error.kind() == ErrorKind::ReadOnly)
+    }
+
+    /// Whether MariaDB refused to update a row because a JSON column, which the update does not touch, is invalid. A
+    /// producer can store such a row with `check_constraint_checks` off. The implicit constraint has the column's name.
+    pub(crate) fn is_invalid_stored_json(&self) -> bool {
+        matches!(self, Self::Driver(Driver::Server(error))
+            if error.code == 4025 && [".payload`", ".headers`"].iter().any(|name| error.message.contains(name)))
     }
 
     /// The number of the server's error.
@@ -59,6 +74,11 @@ impl Failure {
     }
 }
 
+/// The prefix with which a statement is repeated after [`Failure::is_invalid_stored_json`].
+pub(crate) const WITHOUT_CHECKS: &str = "SET STATEMENT check_constraint_checks = 0 FOR ";
+
+/// A session keeps its `binlog_format`, so only a new connection picks up the fix.
+const STATEMENT_BINLOG: u16 = 1665;
 pub(crate) const DEADLOCK: u16 = 1213;
 /// What the fence fails with.
 pub(crate) const OUT_OF_RANGE: u16 = 1690;

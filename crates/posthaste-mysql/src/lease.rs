@@ -1,9 +1,11 @@
 //! Who holds which lane, for which destination, and until when.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use mysql_async::Row;
+use posthaste::dialect::missing_rows;
 use posthaste::{DEFAULT_DESTINATION, Error, Hold, Lane, LaneLease, LeaseRequest, Leases, RelayId};
 
 use crate::connection::{Session, Use, first, get, get_uuid, nothing_came_back};
@@ -65,8 +67,12 @@ impl Inner {
     }
 
     async fn renew(&self, session: &mut Session, request: &LeaseRequest) -> Result<Leases, Failure> {
+        session.require_primary();
         if session.is_new() {
             self.check_table(session).await?;
+        }
+        if self.lane_count.load(Ordering::Relaxed) == 0 {
+            self.load_lane_count(session).await?;
         }
         let known = self.know(session, request).await?;
         let me = ("relay", uuid(request.relay.0));
@@ -104,10 +110,17 @@ impl Inner {
         let names = list(request.destinations.iter().map(|name| bytes(name.as_bytes())));
         let names = self.sql.lease_known.bind(&[("names", names)]);
         let (look, live) = (self.sql.lease_look.text(), self.sql.lease_live.text());
-        let mut looked = session.ask(&format!("{look};{own};{live};{names}")).await?.into_iter();
+        let check = self.sql.check_lanes.bind(&[("count", int(self.lane_count.load(Ordering::Relaxed)))]);
+        let mut looked = session.ask(&format!("{look};{own};{live};{names};{check}")).await?.into_iter();
         let mut next = || looked.next().map(|answer| answer.rows).unwrap_or_default();
         let (look, own, live, names) = (next(), lanes_of(&next())?, next(), next());
-        check_version(first(&look, "version")?)?;
+        let missing = || missing_rows(&self.table.to_string());
+        check_version(Some(first::<Option<i64>>(&look, "version")?.ok_or_else(missing)?))?;
+        if first(&next(), "missing")? {
+            // The table may have been recreated with fewer lanes.
+            self.lane_count.store(0, Ordering::Relaxed);
+            return Err(missing().into());
+        }
         let names: BTreeSet<String> =
             names.iter().map(|row| get(row, "name")).collect::<Result<_, Failure>>()?;
         let new: BTreeSet<_> = request.destinations.iter().filter(|name| !names.contains(*name)).collect();

@@ -9,6 +9,7 @@ mod cleanup;
 mod connection;
 mod error;
 mod inbox;
+mod large_json;
 mod layout;
 mod lease;
 mod mend;
@@ -19,6 +20,7 @@ mod pending;
 #[cfg(test)]
 mod plans;
 mod read;
+mod repair;
 mod row;
 mod rows;
 mod schema;

@@ -8,10 +8,10 @@ use posthaste::{DeadSelection, Error, Glob, Lane, MessageId, Mode};
 use uuid::Uuid;
 
 use crate::connection::{Session, Use, get, get_uuid};
-use crate::error::{DEADLOCK, Failure};
+use crate::error::{DEADLOCK, Failure, WITHOUT_CHECKS};
 use crate::settle::row;
 use crate::store::{Inner, TRIES};
-use crate::value::{Literal, behind, int, lane, limit, list, micros, uuid};
+use crate::value::{Literal, behind, int, lane, limit, list, lossy, micros, uuid};
 
 /// How many rows a page of a walk has, and so how many are mended in one transaction.
 const PAGE: usize = 500;
@@ -110,7 +110,7 @@ impl Inner {
             Ok::<_, Failure>(Dead {
                 id: get_uuid(row, "id")?,
                 lane: lane(get(row, "lane")?),
-                event_type: get(row, "event_type")?,
+                event_type: lossy(get(row, "event_type")?),
             })
         };
         let dead = rows.iter().map(dead).collect::<Result<Vec<_>, _>>();
@@ -179,7 +179,12 @@ impl Inner {
             Mend::Discard | Mend::Purge => self.sql.discard.bind(&rows),
         };
         let revise = self.sql.mend_revise.bind(&[("lanes", stored(&revised))]);
-        let answers = session.ask(&format!("{change};{revise};COMMIT")).await?;
+        let answers = match session.ask(&format!("{change};{revise};COMMIT")).await {
+            Err(failure) if failure.is_invalid_stored_json() => {
+                session.ask(&format!("{WITHOUT_CHECKS}{change};{revise};COMMIT")).await?
+            }
+            answers => answers?,
+        };
         Ok(answers.first().map_or(0, |answer| answer.affected))
     }
 }

@@ -6,6 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::atomic::Ordering;
 
+use posthaste::dialect::revision_in_epoch;
 use posthaste::{DueRecords, Error, Lane, Page, Position, ReadRequest, Scan};
 
 use crate::connection::{Session, Use, get, nothing_came_back};
@@ -37,8 +38,14 @@ impl Inner {
             return Ok(Page::default());
         }
         let mut session = self.session(Use::Read, DOING).await?;
-        let read = self.read_in(&mut session, request).await;
-        let page = session.done(read).await.map_err(|failure| self.error(DOING, failure))?;
+        session.require_primary();
+        let epoch = session.epoch();
+        let read = match self.read_in(&mut session, request).await {
+            Ok(page) => self.reload_truncated(&mut session, page).await,
+            failed => failed,
+        };
+        let mut page = session.done(read).await.map_err(|failure| self.error(DOING, failure))?;
+        page.reached.iter_mut().for_each(|it| it.revision = revision_in_epoch(it.revision, epoch));
         self.reads_find_much.store(page.records.len() >= request.scans.len(), Ordering::Relaxed);
         Ok(page)
     }

@@ -8,8 +8,9 @@ use posthaste::{Error, Key, MessageId, Record};
 use uuid::Uuid;
 
 use crate::error::Failure;
+use crate::large_json::{is_json, mark_truncated};
 use crate::page::{Looked, Read, Spot};
-use crate::value::{attempts, lane, position, system_time};
+use crate::value::{attempts, lane, lossy, position, system_time};
 
 /// A row of rows.sql, neighbours.sql or due.sql, with how many rows were looked at for it.
 pub(crate) fn to_looked(mut row: Row) -> Result<Looked, Failure> {
@@ -34,8 +35,9 @@ fn to_read(mut row: Row, created: i64, id: Uuid) -> Result<Read, Failure> {
     let status: i64 = take(&mut row, 3)?;
     let since: Option<i64> = take(&mut row, 5)?;
     let is_due: bool = take(&mut row, 6)?;
-    let (event_type, aggregate_type, aggregate_id): (String, String, String) =
-        (take(&mut row, 7)?, take(&mut row, 8)?, take(&mut row, 9)?);
+    let event_type = lossy(take(&mut row, 7)?);
+    let (aggregate_type, aggregate_id) =
+        (key_from_bytes(take(&mut row, 8)?), key_from_bytes(take(&mut row, 9)?));
     let headers: Option<Vec<u8>> = take(&mut row, 11)?;
     let idempotency_key: Option<Vec<u8>> = take(&mut row, 12)?;
     let tombstone: bool = take(&mut row, 14)?;
@@ -50,7 +52,7 @@ fn to_read(mut row: Row, created: i64, id: Uuid) -> Result<Read, Failure> {
         event_type,
         aggregate: Key::new(&aggregate_type, &aggregate_id),
         payload: payload.filter(|_| !tombstone).map(Bytes::from),
-        content_type: take(&mut row, 10)?,
+        content_type: take::<Option<_>>(&mut row, 10)?.map(lossy),
         headers: headers_from_json(headers.as_deref().unwrap_or(b"{}")),
         // An empty one would make one message of many.
         idempotency_key: idempotency_key.filter(|key| !key.is_empty()).map(key_from_bytes),
@@ -58,7 +60,7 @@ fn to_read(mut row: Row, created: i64, id: Uuid) -> Result<Read, Failure> {
         enqueued_at: system_time(created),
         held_back: false,
     };
-    Ok(Read {
+    let mut read = Read {
         bytes: if tombstone { 0 } else { bytes.unwrap_or_default() },
         deferred: !tombstone && record.payload.is_none(),
         is_blocked: blocker.is_some(),
@@ -66,7 +68,12 @@ fn to_read(mut row: Row, created: i64, id: Uuid) -> Result<Read, Failure> {
         due: is_due && status == 0,
         since: since.unwrap_or_default(),
         record,
-    })
+    };
+    let lost_payload = !tombstone && bytes == Some(0) && is_json(&row, 16);
+    if lost_payload || (headers.is_some_and(|json| json.is_empty()) && is_json(&row, 11)) {
+        mark_truncated(&mut read);
+    }
+    Ok(read)
 }
 
 pub(crate) fn take<T: FromValue>(row: &mut Row, place: usize) -> Result<T, Failure> {

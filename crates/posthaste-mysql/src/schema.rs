@@ -19,7 +19,7 @@ const OUTBOX: i64 = 1;
 const INBOX: i64 = 2;
 const DESTINATIONS: i64 = 3;
 /// The newest migration that this version knows.
-const NEWEST: i64 = DESTINATIONS;
+pub(crate) const NEWEST: i64 = DESTINATIONS;
 const DOING: &str = "migrating";
 const LOOKING: &str = "looking at the schema";
 /// How long a migration may take in all: a large table takes long to get an index.
@@ -47,6 +47,8 @@ const WAYS: [&str; 3] = ["ALGORITHM=INSTANT", "ALGORITHM=INPLACE, LOCK=NONE", "A
 /// How far a schema is.
 struct State {
     versions: Vec<i64>,
+    /// Those of `versions` that were deleted from the history.
+    unrecorded: Vec<i64>,
     outbox: Option<Found>,
 }
 
@@ -93,6 +95,10 @@ impl Inner {
         for migration in &missing {
             self.apply(session, migration).await?;
             tracing::info!(version = migration.version, name = migration.name, "migration applied");
+        }
+        if let Some(repair) = self.repair(session, &state.unrecorded, wanted.contains(&OUTBOX)).await? {
+            session.ask(&repair.sql).await?;
+            missing.push(repair);
         }
         Ok(missing)
     }
@@ -201,11 +207,11 @@ impl Inner {
                 if let Some(found) = &outbox {
                     found.check(&self.table)?;
                 }
-                return Ok(State { versions: Vec::new(), outbox });
+                return Ok(State { versions: Vec::new(), unrecorded: Vec::new(), outbox });
             }
             rows => rows?,
         };
-        let versions: Vec<i64> = rows.iter().map(|row| get(row, "version")).collect::<Result<_, _>>()?;
+        let mut versions: Vec<i64> = rows.iter().map(|row| get(row, "version")).collect::<Result<_, _>>()?;
         if versions.len() < ALL.len() {
             self.check_side_tables(session, &there).await?;
         }
@@ -221,7 +227,16 @@ impl Inner {
         if versions.contains(&OUTBOX) && !is_whole(&outbox) {
             return Err(self.foreign().into());
         }
-        Ok(State { versions, outbox })
+        // The last migration's table shows that the first was not merely interrupted: the history was emptied.
+        let mut unrecorded = Vec::new();
+        if !versions.contains(&OUTBOX)
+            && is_whole(&outbox)
+            && there.contains(&self.table.derived("destination"))
+        {
+            unrecorded.extend(ALL.into_iter().filter(|version| !versions.contains(version)));
+            versions.extend(&unrecorded);
+        }
+        Ok(State { versions, unrecorded, outbox })
     }
 
     /// Refuses side tables that are not ours, before a migration stumbles over them.
@@ -259,12 +274,17 @@ impl Inner {
 
     pub(crate) async fn pending_migrations(&self) -> Result<Vec<Migration>, Error> {
         let mut session = self.session(Use::Other, LOOKING).await?;
-        let state = self.state(&mut session).await;
-        let state = session.done(state).await.map_err(|failure| {
+        let pending = self.pending_in(&mut session).await;
+        session.done(pending).await.map_err(|failure| {
             failure.into_error(LOOKING, &format!("SELECT on {}", self.table.qualified("migrations")))
-        })?;
+        })
+    }
+
+    async fn pending_in(&self, session: &mut Session) -> Result<Vec<Migration>, Failure> {
+        let state = self.state(session).await?;
         let mut migrations = self.migrations();
         migrations.retain(|migration| !state.versions.contains(&migration.version));
+        migrations.extend(self.repair(session, &state.unrecorded, migrations.is_empty()).await?);
         Ok(migrations)
     }
 

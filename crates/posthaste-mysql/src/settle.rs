@@ -10,7 +10,7 @@ use posthaste::{
 use uuid::Uuid;
 
 use crate::connection::{Answer, Session, Use, get};
-use crate::error::{DEADLOCK, Failure, OUT_OF_RANGE};
+use crate::error::{DEADLOCK, Failure, OUT_OF_RANGE, WITHOUT_CHECKS};
 use crate::store::{Inner, TRIES};
 use crate::value::{Literal, bytes, created_ts, delay, int, lane, list, null, stored_attempts, text, uuid};
 
@@ -94,8 +94,15 @@ impl Inner {
             ("held", list(lanes.iter().map(pair))),
             ("count", int(lanes.len() as u64)),
         ]);
-        let statements = statements.concat();
-        match session.ask(&format!("START TRANSACTION;{fence};{statements}COMMIT")).await {
+        let mut result =
+            session.ask(&format!("START TRANSACTION;{fence};{}COMMIT", statements.concat())).await;
+        if result.as_ref().is_err_and(Failure::is_invalid_stored_json) {
+            let statements = statements.join(WITHOUT_CHECKS);
+            result = session
+                .ask(&format!("ROLLBACK;START TRANSACTION;{fence};{WITHOUT_CHECKS}{statements}COMMIT"))
+                .await;
+        }
+        match result {
             Ok(answers) => Ok(Some(applied(&answers))),
             Err(failure) if failure.code() == Some(OUT_OF_RANGE) => {
                 session.ask("ROLLBACK").await?;

@@ -2,7 +2,7 @@
 
 use std::fmt;
 use std::sync::Arc;
-use std::sync::atomic::AtomicBool;
+use std::sync::atomic::{AtomicBool, AtomicU16};
 use std::time::Duration;
 
 use async_trait::async_trait;
@@ -40,6 +40,8 @@ pub(crate) struct Inner {
     outbox: Outbox,
     inbox: Inbox,
     pub(crate) purger: Purger,
+    /// The number of lanes in the table's definition; 0 until it is loaded.
+    pub(crate) lane_count: AtomicU16,
     /// Whether the last read found about a record for each lane, or more.
     pub(crate) reads_find_much: AtomicBool,
     pub(crate) walks_rest: Rest,
@@ -72,6 +74,7 @@ impl MySqlStore {
             outbox,
             inbox,
             purger: Purger::default(),
+            lane_count: AtomicU16::default(),
             reads_find_much: AtomicBool::new(false),
             walks_rest: Rest::default(),
             database,

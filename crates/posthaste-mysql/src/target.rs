@@ -38,6 +38,8 @@ impl Target {
             // Rows that a settle finds count, whether it changes them or not.
             .client_found_rows(true)
             .stmt_cache_size(0)
+            // A stored row can be larger than the server's current limit, which applies only to what it receives.
+            .max_allowed_packet(Some(1 << 30))
             .ssl_opts(settings.tls(&host)?);
         Ok(Self { opts: builder.into(), database })
     }

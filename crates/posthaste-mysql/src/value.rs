@@ -134,6 +134,11 @@ pub(crate) fn system_time(micros: i64) -> SystemTime {
     UNIX_EPOCH + duration(micros)
 }
 
+/// Text that a producer wrote. The servers accept sequences that are not UTF-8, such as surrogates.
+pub(crate) fn lossy(stored: Vec<u8>) -> String {
+    String::from_utf8(stored).unwrap_or_else(|error| String::from_utf8_lossy(error.as_bytes()).into_owned())
+}
+
 pub(crate) fn lane(lane: i64) -> Lane {
     Lane(u16::try_from(lane).unwrap_or_default())
 }

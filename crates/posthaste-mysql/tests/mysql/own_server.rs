@@ -1,5 +1,7 @@
 //! Trouble that takes a server of the test's own: one that becomes read-only, restarts, or takes only small packets.
 
+mod relay;
+
 use std::net::TcpListener;
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
@@ -116,7 +118,7 @@ async fn a_server_that_becomes_read_only_or_restarts_is_ridden_out() {
     let enqueued = store.outbox().enqueue(&mut tx, &Message::new("e").payload("1")).await;
     assert_eq!(enqueued.unwrap_err().kind(), ErrorKind::ReadOnly);
     tx.rollback().await.unwrap();
-    store.read(&everything()).await.unwrap();
+    assert_eq!(store.read(&everything()).await.unwrap_err().kind(), ErrorKind::ReadOnly);
     conn.query_drop("SET GLOBAL super_read_only = 0").await.unwrap();
     store.lease(&lease(me)).await.unwrap();
 

@@ -1,0 +1,184 @@
+//! The whole relay on servers with unusual global settings.
+
+use std::sync::Arc;
+use std::time::{Duration, UNIX_EPOCH};
+
+use mysql_async::prelude::Queryable;
+use mysql_async::{Conn, TxOpts};
+use posthaste::{Admin, BoxError, Message, MessageId, Record, Relay, RelayId, State, Store, publish_fn};
+use posthaste_mysql::{MySqlOptions, MySqlStore};
+use posthaste_testkit::FaultProxy;
+use tokio::sync::mpsc;
+
+use super::{OwnServer, lease};
+use crate::support::{Fixture, Server, enqueue, until};
+
+const DEADLINE: Duration = Duration::from_secs(90);
+
+/// The records that a running relay publishes. The relay ends with the test's runtime.
+struct Published(mpsc::UnboundedReceiver<Arc<Record>>);
+
+impl Published {
+    fn by_relay_on(store: &MySqlStore) -> Self {
+        let (sender, receiver) = mpsc::unbounded_channel();
+        let publisher = publish_fn(move |record: Arc<Record>| {
+            std::future::ready(sender.send(record).map_err(BoxError::from))
+        });
+        let relay =
+            Relay::builder(Arc::new(store.clone())).publisher(publisher).idle_poll(Duration::from_millis(50));
+        tokio::spawn(relay.build().unwrap().run_until(std::future::pending()));
+        Self(receiver)
+    }
+
+    async fn next(&mut self) -> Arc<Record> {
+        tokio::time::timeout(DEADLINE, self.0.recv()).await.unwrap().unwrap()
+    }
+}
+
+fn open(url: String) -> MySqlStore {
+    MySqlStore::new(MySqlOptions::new(url).statement_timeout(DEADLINE).connect_timeout(DEADLINE)).unwrap()
+}
+
+/// Creates an outbox with JSON payloads, and returns a connection to its database.
+async fn create(server: &OwnServer, database: &str) -> Conn {
+    let mut conn = server.client().await;
+    conn.query_drop(format!("CREATE DATABASE {database}")).await.unwrap();
+    conn.query_drop(format!("USE {database}")).await.unwrap();
+    open(server.url(database)).migrate().await.unwrap();
+    conn
+}
+
+async fn insert(conn: &mut Conn, payload: &str, headers: &str) -> MessageId {
+    let id = Message::new("e").id();
+    let sql = "INSERT INTO outbox (id, event_type, aggregate_type, aggregate_id, payload, headers) \
+               VALUES (?, 'e', 't', '1', ?, ?)";
+    conn.exec_drop(sql, (id.as_uuid().as_bytes().to_vec(), payload, headers)).await.unwrap();
+    id
+}
+
+#[tokio::test]
+async fn json_larger_than_a_packet_is_delivered_whole_or_dead_lettered() {
+    let server = OwnServer::start("json", &[]);
+    let mut conn = create(&server, "d").await;
+    let array = format!("[{}]", vec!["false"; 30_000].join(", "));
+    let members = |count, value: &str| {
+        let members: Vec<_> = (0..count).map(|n| format!(r#""k{n:05}": {value}"#)).collect();
+        format!("{{{}}}", members.join(", "))
+    };
+    let half = format!("\"{}\"", "x".repeat(40_000));
+    // Payloads and headers, spelled as MySQL prints them.
+    let cases = [
+        (array.clone(), "1"),
+        (format!(r#"{{"": [], "*": null, "a\"\\.ü": [[{array}], 1.5]}}"#), "1"),
+        (members(2_000, "[18446744073709551615, \"some more text\"]"), "1"),
+        (format!("\"{}\"", "\\n".repeat(40_000)), "1"),
+        ("{}".to_owned(), &array),
+        (half.clone(), &format!("[{half}]")),
+    ];
+    let unreadable = insert(&mut conn, &members(10_000, "1"), "{}").await;
+    for (payload, header) in &cases {
+        insert(&mut conn, payload, &format!(r#"{{"h": {header}}}"#)).await;
+    }
+    conn.query_drop("SET GLOBAL max_allowed_packet = 65536").await.unwrap();
+
+    let store = open(server.url("d"));
+    let mut published = Published::by_relay_on(&store);
+    for (case, (payload, header)) in cases.iter().enumerate() {
+        let record = published.next().await;
+        assert!(record.payload.as_deref() == Some(payload.as_bytes()), "payload of case {case}");
+        assert!(record.headers == [("h".to_owned(), (*header).to_owned())].into(), "headers of case {case}");
+        let shown = store.show(record.id).await.unwrap().unwrap();
+        assert!(shown.payload == record.payload && shown.headers == record.headers, "show of case {case}");
+    }
+    conn.query_drop("SET GLOBAL max_allowed_packet = DEFAULT").await.unwrap();
+    let dead = open(server.url("d")).show(unreadable).await.unwrap().unwrap().info;
+    assert_eq!(dead.state, State::Dead);
+    assert!(dead.last_error.unwrap().contains("max_allowed_packet"));
+}
+
+#[tokio::test]
+async fn a_switchover_moves_every_connection_to_the_new_primary() {
+    let old = OwnServer::start("switchover", &[]);
+    // Under plain `read_only`, root can still write, so no statement fails by itself.
+    for setting in ["super_read_only", "read_only"] {
+        let new = Fixture::migrated(Server::MySql, |options| options).await;
+        let mut conn = create(&old, &new.database.name).await;
+        let proxy = FaultProxy::start(format!("127.0.0.1:{}", old.port));
+        let store = open(new.database.url().replace(&Server::MySql.address(), &proxy.address().to_string()));
+        let mut published = Published::by_relay_on(&store);
+        let before = insert(&mut conn, "1", "{}").await;
+        assert_eq!(published.next().await.id, before);
+        until("it is settled", async || store.stats(None).await.unwrap().ready.count == 0).await;
+
+        proxy.lead_to(Server::MySql.address());
+        conn.query_drop(format!("SET GLOBAL {setting} = 1")).await.unwrap();
+        let leased = "SELECT COUNT(owner) FROM outbox_lane WHERE lane >= 0";
+        until("the lanes are leased on the new primary", async || {
+            new.database.value::<u32>(leased).await == 64
+        })
+        .await;
+        let after: Vec<_> = (0..10).map(|_| Message::new("after").aggregate("t", 1)).collect();
+        enqueue(&new.database, &new.store.outbox(), &after).await;
+        // The two servers share no lease tokens, so a message may be repeated once they change.
+        let mut seen = Vec::new();
+        while seen.len() < after.len() {
+            let id = published.next().await.id;
+            if id != before && !seen.contains(&id) {
+                seen.push(id);
+            }
+        }
+        assert_eq!(seen, after.iter().map(Message::id).collect::<Vec<_>>(), "{setting}");
+        until("they are settled", async || new.store.stats(None).await.unwrap().ready.count == 0).await;
+        conn.query_drop("SET GLOBAL read_only = 0").await.unwrap();
+    }
+}
+
+#[tokio::test]
+async fn statement_logging_is_reported_with_a_fix_that_needs_no_restart() {
+    let server = OwnServer::start("binlog", &["--log-bin=binlog", "--sync-binlog=0"]);
+    let mut conn = create(&server, "d").await;
+    let id = insert(&mut conn, "1", "{}").await;
+    conn.query_drop("SET GLOBAL binlog_format = 'STATEMENT'").await.unwrap();
+    let store = open(server.url("d"));
+    let error = store.lease(&lease(RelayId::random())).await.unwrap_err().to_string();
+    assert!(error.contains("binlog_format=STATEMENT"), "{error}");
+    assert!(store.warnings().await.unwrap()[0].contains("binlog_format=STATEMENT"));
+
+    let mut published = Published::by_relay_on(&store);
+    conn.query_drop(error.split('`').nth(1).unwrap()).await.unwrap();
+    assert_eq!(published.next().await.id, id);
+    assert!(store.warnings().await.unwrap().is_empty());
+}
+
+#[tokio::test]
+async fn a_scheduled_time_is_exact_in_the_repeated_autumn_hour() {
+    /// 2024-10-27 01:00 UTC, when Central European clocks went back.
+    const CHANGE: u64 = 1_729_990_800;
+    let server = OwnServer::start("dst", &[]);
+    let mut conn = create(&server, "d").await;
+    for sql in [
+        "INSERT INTO mysql.time_zone VALUES (1, 'N')",
+        "INSERT INTO mysql.time_zone_name VALUES ('Autumn', 1)",
+        "INSERT INTO mysql.time_zone_transition_type VALUES (1, 0, 3600, 0, 'CET'), (1, 1, 7200, 1, 'CEST')",
+        &format!("INSERT INTO mysql.time_zone_transition VALUES (1, 1711846800, 1), (1, {CHANGE}, 0)"),
+        "SET time_zone = 'Autumn'",
+    ] {
+        conn.query_drop(sql).await.unwrap();
+    }
+    let store = open(server.url("d"));
+    for now in [CHANGE - 1_800, CHANGE + 1_800] {
+        conn.query_drop(format!("SET timestamp = {now}")).await.unwrap();
+        let due = UNIX_EPOCH + Duration::from_secs(now + 60);
+        for message in [Message::new("e").available_at(due), Message::new("e").delay(Duration::from_mins(1))]
+        {
+            let mut tx = conn.start_transaction(TxOpts::default()).await.unwrap();
+            store.outbox().enqueue(&mut tx, &message).await.unwrap();
+            tx.commit().await.unwrap();
+            assert_eq!(store.show(message.id()).await.unwrap().unwrap().info.next_attempt_at, Some(due));
+        }
+    }
+    let mut published = Published::by_relay_on(&store);
+    for _ in 0..4 {
+        assert!(published.next().await.held_back);
+    }
+}
