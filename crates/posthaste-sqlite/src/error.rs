@@ -12,7 +12,14 @@ pub(crate) fn map(doing: &str, source: rusqlite::Error) -> Error {
         Some(code) => sqlite_code(code),
         None => (ErrorKind::Database, "SQLite reported an error"),
     };
-    Error::new(kind, format!("{doing}: {text}")).with_source(source)
+    let text = match extended_code(&source) {
+        Some(ffi::SQLITE_CONSTRAINT_TRIGGER) => format!("{doing}: a trigger refused the change ({source})"),
+        _ if matches!(kind, ErrorKind::Database | ErrorKind::InvalidMessage) => {
+            format!("{doing}: {text}: {source}")
+        }
+        _ => format!("{doing}: {text}"),
+    };
+    Error::new(kind, text).with_source(source)
 }
 
 /// The extended result code, where there is one.

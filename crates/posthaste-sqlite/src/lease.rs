@@ -28,6 +28,8 @@ pub(crate) fn lease(database: &mut Database, request: &LeaseRequest) -> Result<L
         let unrouted = i64::try_from(request.unrouted).unwrap_or(i64::MAX);
         let values = params![relay, request.name, until, step.now.millis, destinations, unrouted];
         step.execute(&step.sql.lease_renew, values)?;
+        // This row holds the revision, whichever destinations are served.
+        step.execute(&step.sql.lane_restore, params![LANE.0, DEFAULT_DESTINATION, step.now.millis])?;
         for name in &request.destinations {
             step.execute(&step.sql.destination_note, [name])?;
             step.execute(&step.sql.lane_restore, params![LANE.0, name, step.now.millis])?;

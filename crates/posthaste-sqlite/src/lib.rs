@@ -14,6 +14,7 @@ mod pause;
 mod plans;
 mod purge;
 mod read;
+mod rewind;
 mod schema;
 mod settle;
 mod sql;
@@ -21,6 +22,7 @@ mod stats;
 mod store;
 mod time;
 mod upkeep;
+mod value;
 mod watch;
 
 pub use options::{SqliteOptions, Synchronous};

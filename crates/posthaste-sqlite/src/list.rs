@@ -1,13 +1,15 @@
 //! Showing messages to operators.
 
+use std::collections::HashSet;
+
 use posthaste::{Error, Glob, ListFilter, MessageDetails, MessageId, MessageInfo, State};
 use rusqlite::Row;
 use rusqlite::types::ValueRef;
 
 use crate::database::{Database, Statement, Step};
 use crate::lease::LANE;
-use crate::read::{attempts, bytes, headers, idempotency_key, message_id, optional_text, text};
 use crate::time;
+use crate::value::{attempts, headers, idempotency_key, integer, message_id, optional_text, payload, text};
 
 /// Lists messages, oldest first.
 pub(crate) fn list(database: &mut Database, filter: &ListFilter) -> Result<Vec<MessageInfo>, Error> {
@@ -37,9 +39,11 @@ pub(crate) fn list(database: &mut Database, filter: &ListFilter) -> Result<Vec<M
 /// Shows one message whole.
 pub(crate) fn show(database: &mut Database, id: MessageId) -> Result<Option<MessageDetails>, Error> {
     database.read("showing a message", |step| {
-        let Some(seq) = step.first(&step.sql.by_id, [id.to_string()], |row| row.get::<_, i64>(0))? else {
-            return Ok(None);
+        let seq = match step.first(&step.sql.by_id, [id.to_string()], |row| row.get::<_, i64>(0))? {
+            None => find_irregular(step, &HashSet::from([id]), true)?.pop(),
+            found => found,
         };
+        let Some(seq) = seq else { return Ok(None) };
         let mut viewer = Viewer::new(step)?;
         let Some(info) = viewer.info(seq, None)? else { return Ok(None) };
         let blocked_by = match info.state {
@@ -53,11 +57,30 @@ pub(crate) fn show(database: &mut Database, id: MessageId) -> Result<Option<Mess
                 content_type: optional_text(row.get_ref(0)?),
                 headers: headers(row.get_ref(1)?),
                 idempotency_key: idempotency_key(row.get_ref(2)?),
-                payload: bytes(row.get_ref(3)?).map(bytes::Bytes::copy_from_slice),
+                payload: payload(row.get_ref(3)?),
                 blocked_by,
             })
         })
     })
+}
+
+/// The positions of dead, and optionally pending, messages whose ids are stored in a form that the index does not find.
+pub(crate) fn find_irregular(
+    step: &Step<'_>,
+    ids: &HashSet<MessageId>,
+    pending: bool,
+) -> rusqlite::Result<Vec<i64>> {
+    let mut statement = step.prepare(&step.sql.unsettled_ids)?;
+    let mut rows = statement.query([pending])?;
+    let mut found = Vec::new();
+    while found.len() < ids.len()
+        && let Some(row) = rows.next()?
+    {
+        if ids.contains(&message_id(row.get_ref(1)?)) {
+            found.push(row.get(0)?);
+        }
+    }
+    Ok(found)
 }
 
 /// Looks at rows one by one.
@@ -87,8 +110,8 @@ impl<'s> Viewer<'s> {
         if !is_wanted {
             return Ok(None);
         }
-        let Some(mut info) = info(row)? else { return Ok(None) };
-        let (status, status_at): (i64, i64) = (row.get(2)?, row.get(9)?);
+        let mut info = info(row)?;
+        let (status, status_at) = (integer(row.get_ref(2)?), integer(row.get_ref(9)?));
         drop(rows);
         info.state = match status {
             0 => {
@@ -117,27 +140,23 @@ impl<'s> Viewer<'s> {
             return Ok(None);
         }
         let mut rows = self.earlier.query((aggregate_type, aggregate_id, seq))?;
-        Ok(rows.next()?.map(|row| row.get_ref(1).map(message_id)).transpose()?.flatten())
+        rows.next()?.map(|row| row.get_ref(1).map(message_id)).transpose()
     }
 }
 
 /// A row as it is stored. The state is to be judged by the caller.
-fn info(row: &Row<'_>) -> rusqlite::Result<Option<MessageInfo>> {
-    let Some(id) = message_id(row.get_ref(1)?) else { return Ok(None) };
+fn info(row: &Row<'_>) -> rusqlite::Result<MessageInfo> {
     let waits_until = row.get_ref(8)?;
-    Ok(Some(MessageInfo {
-        id,
+    Ok(MessageInfo {
+        id: message_id(row.get_ref(1)?),
         state: State::Ready,
         event_type: text(row.get_ref(3)?).into_owned(),
         aggregate_type: text(row.get_ref(4)?).into_owned(),
         aggregate_id: text(row.get_ref(5)?).into_owned(),
-        attempts: attempts(row.get(6)?),
-        enqueued_at: time::from_millis(row.get(7)?),
-        next_attempt_at: match waits_until {
-            ValueRef::Integer(millis) => Some(time::from_millis(millis)),
-            _ => None,
-        },
+        attempts: attempts(row.get_ref(6)?),
+        enqueued_at: time::from_millis(integer(row.get_ref(7)?)),
+        next_attempt_at: (waits_until != ValueRef::Null).then(|| time::from_millis(integer(waits_until))),
         settled_at: None,
         last_error: optional_text(row.get_ref(10)?),
-    }))
+    })
 }

@@ -1,11 +1,14 @@
 //! What operators do about dead messages.
 
+use std::collections::HashSet;
+
 use posthaste::{DeadSelection, Error, Glob, MessageId, Mode};
 use rusqlite::params;
 
 use crate::connection::Connection;
 use crate::database::{Database, Step};
-use crate::read::text;
+use crate::list::find_irregular;
+use crate::value::{integer, text};
 
 const DEAD: i64 = -1;
 /// The most rows to touch in one transaction; more are touched in several.
@@ -95,12 +98,15 @@ fn find(step: &Step<'_>, selection: &DeadSelection, after: i64, limit: u64) -> r
 
 fn by_id(step: &Step<'_>, ids: &[MessageId], after: i64, limit: u64) -> rusqlite::Result<Vec<i64>> {
     let mut found = Vec::with_capacity(ids.len());
+    let mut unknown = HashSet::new();
     for id in ids {
         let row = step.first(&step.sql.by_id, [id.to_string()], |row| {
-            Ok((row.get::<_, i64>(0)?, row.get::<_, i64>(1)?))
+            Ok((row.get::<_, i64>(0)?, integer(row.get_ref(1)?)))
         })?;
         found.extend(row.filter(|(seq, status)| *seq > after && *status == DEAD).map(|(seq, _)| seq));
+        unknown.extend(row.is_none().then_some(*id));
     }
+    found.extend(find_irregular(step, &unknown, false)?.into_iter().filter(|seq| *seq > after));
     found.sort_unstable();
     found.dedup();
     found.truncate(usize::try_from(limit).unwrap_or(usize::MAX));

@@ -7,6 +7,7 @@ use rusqlite::params;
 
 use crate::connection::Connection;
 use crate::database::Step;
+use crate::value::integer;
 
 const PROCESSED: i64 = 1;
 const DEAD: i64 = -1;
@@ -85,8 +86,8 @@ pub(crate) fn find(step: &Step<'_>, after: i64, until: i64, wanted: &Wanted) -> 
     let mut rows = statement.query(params![after, i64::try_from(SCANNED).unwrap_or(i64::MAX)])?;
     let (mut looked_at, mut young) = (0, 0);
     while let Some(row) = rows.next()? {
-        let (seq, status): (i64, i64) = (row.get(0)?, row.get(1)?);
-        let (status_at, created_at): (i64, i64) = (row.get(2)?, row.get(3)?);
+        let (seq, status): (i64, i64) = (row.get(0)?, integer(row.get_ref(1)?));
+        let (status_at, created_at) = (integer(row.get_ref(2)?), integer(row.get_ref(3)?));
         looked_at += 1;
         young = if created_at >= settled_before { young + 1 } else { 0 };
         if seq > until || young >= YOUNG_ROWS {

@@ -1,25 +1,29 @@
 //! Reading records: walk an index, pass over what is not wanted, fetch the rest.
 
-use std::collections::{BTreeMap, HashMap, HashSet};
+use std::collections::{HashMap, HashSet};
 
 use bytes::Bytes;
-use posthaste::dialect::{headers_from_json, key_from_bytes};
-use posthaste::{
-    Blocked, DueRecords, Error, Key, Keys, MessageId, Page, Position, Reached, ReadRequest, Record, Scan,
-};
-use rusqlite::types::{ToSqlOutput, ValueRef};
+use posthaste::dialect::revision_in_epoch;
+use posthaste::{Blocked, DueRecords, Error, Key, Keys, Page, Position, Reached, ReadRequest, Record, Scan};
+use rusqlite::types::ToSqlOutput;
 use rusqlite::{Row, params};
-use uuid::Uuid;
 
 use crate::database::{Database, DuePlace, Statement, Step};
 use crate::lease::LANE;
+use crate::rewind::Rewinds;
 use crate::time;
+use crate::value::{attempts, headers, idempotency_key, integer, message_id, optional_text, payload, text};
 
 /// Reads a page in one snapshot.
-pub(crate) fn read(database: &mut Database, request: &ReadRequest) -> Result<Page, Error> {
+pub(crate) fn read(
+    database: &mut Database,
+    request: &ReadRequest,
+    rewinds: &mut Rewinds,
+) -> Result<Page, Error> {
     let from = database.due_from.take();
     let (page, from) = database.read("reading messages", |step| {
-        let mut reader = Reader::new(step, request)?;
+        rewinds.detect(step)?;
+        let mut reader = Reader::new(step, request, rewinds)?;
         let (due, from) = reader.due(from)?;
         let mut page = Page::default();
         for scan in &request.scans {
@@ -32,6 +36,7 @@ pub(crate) fn read(database: &mut Database, request: &ReadRequest) -> Result<Pag
         Ok((page, from))
     })?;
     database.due_from = from;
+    rewinds.note_returned(&page.records);
     Ok(page)
 }
 
@@ -69,6 +74,7 @@ impl<'s> Blocks<'s> {
 struct Reader<'s, 'r> {
     step: &'s Step<'s>,
     request: &'r ReadRequest,
+    rewinds: &'r Rewinds,
     keys: Choice<'r>,
     blocks: Blocks<'s>,
     row: Statement<'s>,
@@ -84,14 +90,18 @@ struct Reader<'s, 'r> {
 }
 
 impl<'s, 'r> Reader<'s, 'r> {
-    fn new(step: &'s Step<'s>, request: &'r ReadRequest) -> rusqlite::Result<Self> {
+    fn new(step: &'s Step<'s>, request: &'r ReadRequest, rewinds: &'r Rewinds) -> rusqlite::Result<Self> {
         Ok(Self {
             step,
             request,
+            rewinds,
             keys: Choice::new(&request.keys),
             blocks: Blocks::new(step)?,
             row: step.prepare(&step.sql.fetch_row)?,
-            revision: step.first(&step.sql.revision, [], |row| row.get(0))?.unwrap_or(0),
+            revision: revision_in_epoch(
+                step.first(&step.sql.revision, [], |row| row.get(0))?.unwrap_or(0),
+                rewinds.epoch(),
+            ),
             records: Vec::new(),
             rows: 0,
             bytes: 0,
@@ -125,7 +135,7 @@ impl<'s, 'r> Reader<'s, 'r> {
                 return Ok((records, last));
             }
             looked_at += 1;
-            last = Some(DuePlace { at: row.get(3)?, seq: row.get(0)? });
+            last = Some(DuePlace { at: integer(row.get_ref(3)?), seq: row.get(0)? });
             let Some((position, key)) = self.asked_for(row)? else { continue };
             if self.blocks.holds_up(row)? {
                 continue;
@@ -177,9 +187,13 @@ impl<'s, 'r> Reader<'s, 'r> {
         Ok(reached)
     }
 
-    /// Takes a ready row, or passes it over. `false`: the page has no room for it.
+    /// Takes a ready row, or passes it over. `false`: the scan must stop before it.
     fn look_at(&mut self, row: &Row<'_>) -> rusqlite::Result<bool> {
-        let Some((position, key)) = self.asked_for(row)? else { return Ok(true) };
+        let Some((position, key)) = self.asked_for(row)? else {
+            let seq = row.get(0)?;
+            let is_excluded = self.request.in_hand.binary_search(&Position::from_sequence(seq)).is_ok();
+            return Ok(!(is_excluded && self.rewinds.is_shadowed(self.step, seq)?));
+        };
         if self.blocks.holds_up(row)? {
             self.note_blocked(position, key);
             return Ok(true);
@@ -220,11 +234,7 @@ impl<'s, 'r> Reader<'s, 'r> {
     /// Loads the rest of a row.
     fn load(&mut self, position: Position, key: Key, held_back: bool) -> rusqlite::Result<Option<Record>> {
         let mut rows = self.row.query([position.major])?;
-        let record = rows.next()?.map(|row| record(row, position, key, held_back)).transpose()?.flatten();
-        if record.is_none() {
-            tracing::error!(position = position.major, "a message has no valid id, and is passed over");
-        }
-        Ok(record)
+        rows.next()?.map(|row| record(row, position, key, held_back)).transpose()
     }
 
     /// Whether the page has room for the record, which it then takes.
@@ -247,27 +257,21 @@ fn asks_for(due: DueRecords, position: Position, key: &Key) -> bool {
     }
 }
 
-fn record(
-    row: &Row<'_>,
-    position: Position,
-    aggregate: Key,
-    held_back: bool,
-) -> rusqlite::Result<Option<Record>> {
-    let Some(id) = message_id(row.get_ref(0)?) else { return Ok(None) };
-    Ok(Some(Record {
-        id,
+fn record(row: &Row<'_>, position: Position, aggregate: Key, held_back: bool) -> rusqlite::Result<Record> {
+    Ok(Record {
+        id: message_id(row.get_ref(0)?),
         lane: LANE,
         position,
         event_type: text(row.get_ref(1)?).into_owned(),
         aggregate,
-        payload: bytes(row.get_ref(7)?).map(Bytes::copy_from_slice),
+        payload: payload(row.get_ref(7)?),
         content_type: optional_text(row.get_ref(4)?),
         headers: headers(row.get_ref(5)?),
         idempotency_key: idempotency_key(row.get_ref(6)?),
-        attempts: attempts(row.get(2)?),
-        enqueued_at: time::from_millis(row.get(3)?),
+        attempts: attempts(row.get_ref(2)?),
+        enqueued_at: time::from_millis(integer(row.get_ref(3)?)),
         held_back,
-    }))
+    })
 }
 
 /// A choice of keys, made to be asked often.
@@ -296,34 +300,4 @@ impl<'r> Choice<'r> {
             Self::Only(keys) => keys.contains(&key),
         }
     }
-}
-
-pub(crate) fn message_id(value: ValueRef<'_>) -> Option<MessageId> {
-    Uuid::try_parse_ascii(value.as_bytes().ok()?).ok().map(MessageId::from_stored)
-}
-
-/// A text; SQLite does not promise that it is UTF-8.
-pub(crate) fn text(value: ValueRef<'_>) -> std::borrow::Cow<'_, str> {
-    String::from_utf8_lossy(value.as_bytes().unwrap_or_default())
-}
-
-pub(crate) fn optional_text(value: ValueRef<'_>) -> Option<String> {
-    (value != ValueRef::Null).then(|| text(value).into_owned())
-}
-
-/// A payload, as text or blob: its bytes as they are stored.
-pub(crate) fn bytes(value: ValueRef<'_>) -> Option<&[u8]> {
-    value.as_bytes().ok()
-}
-
-pub(crate) fn headers(value: ValueRef<'_>) -> BTreeMap<String, String> {
-    headers_from_json(bytes(value).unwrap_or(b"{}"))
-}
-
-pub(crate) fn idempotency_key(value: ValueRef<'_>) -> Option<String> {
-    bytes(value).map(|key| key_from_bytes(key.to_vec()))
-}
-
-pub(crate) fn attempts(stored: i64) -> u32 {
-    u32::try_from(stored).unwrap_or(if stored < 0 { 0 } else { u32::MAX })
 }

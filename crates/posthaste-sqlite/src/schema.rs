@@ -6,7 +6,7 @@ use rusqlite::Connection;
 use crate::database::{Database, prepare};
 use crate::error;
 use crate::sql::Sql;
-use posthaste::dialect::SqliteTable as TableName;
+use posthaste::dialect::{RESTORE_MIGRATION, SqliteTable as TableName, missing_rows};
 
 /// The version that this crate works with.
 pub(crate) const VERSION: i64 = posthaste::dialect::SQLITE_SCHEMA;
@@ -37,6 +37,7 @@ pub(crate) fn migrations(table: &TableName) -> Vec<Migration> {
 pub(crate) fn check(connection: &Connection, sql: &Sql) -> Result<(), Error> {
     match version(connection, sql)? {
         Some(VERSION) => Ok(()),
+        Some(recorded) if recorded < present(connection, sql)? => Err(missing_rows(sql.table.as_str())),
         Some(_) => Err(not_migrated(sql, "is older than this version needs")),
         None => Err(not_migrated(sql, "does not exist")),
     }
@@ -44,8 +45,33 @@ pub(crate) fn check(connection: &Connection, sql: &Sql) -> Result<(), Error> {
 
 /// The migrations that are not applied yet.
 pub(crate) fn pending(connection: &Connection, sql: &Sql) -> Result<Vec<Migration>, Error> {
-    let version = version(connection, sql)?.unwrap_or(0);
-    Ok(migrations(&sql.table).into_iter().filter(|migration| migration.version > version).collect())
+    // Read before the history, so that a concurrent migration is not mistaken for a lost one.
+    let present = present(connection, sql)?;
+    let Some(recorded) = version(connection, sql)? else { return Ok(migrations(&sql.table)) };
+    let unrecorded = migrations(&sql.table).into_iter().filter(|migration| migration.version > recorded);
+    let (lost, mut pending): (Vec<_>, Vec<_>) =
+        unrecorded.partition(|migration| migration.version <= present);
+    if !lost.is_empty() {
+        let rows: Vec<_> = lost.iter().map(|it| format!("({}, '{}')", it.version, it.name)).collect();
+        let insert = sql.table.fill_names("INSERT INTO main.{outbox_migrations} (version, name) VALUES ");
+        let (name, sql) = (RESTORE_MIGRATION.to_owned(), format!("{insert}{};", rows.join(", ")));
+        pending.push(Migration { version: VERSION, name, sql });
+    }
+    Ok(pending)
+}
+
+/// The last migration whose tables exist, whatever the history says: a database cleaner may have emptied it.
+fn present(connection: &Connection, sql: &Sql) -> Result<i64, Error> {
+    let mut version = 0;
+    for (suffix, column) in [("lane", "token"), ("inbox", "seen_at"), ("lane", "destination")] {
+        let exists = prepare(connection, &sql.has_column)
+            .and_then(|mut statement| statement.exists([sql.table.derived(suffix).as_str(), column]));
+        if !exists.map_err(|source| error::map("looking at the schema", source))? {
+            break;
+        }
+        version += 1;
+    }
+    Ok(version)
 }
 
 /// Brings the schema up to date, in one transaction.
@@ -112,6 +138,7 @@ fn ask_version(connection: &Connection, sql: &Sql) -> Result<i64, Error> {
             ),
         )),
         Some(version) => Ok(version),
+        None if present(connection, sql)? > 0 => Ok(0),
         None => Err(foreign(&sql.table.derived("migrations"))),
     }
 }

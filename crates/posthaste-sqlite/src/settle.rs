@@ -5,11 +5,13 @@ use std::collections::HashMap;
 use posthaste::{
     BeginAttempt, Error, Lane, Outcome, RecordRef, RelayId, SettleReport, SettleRequest, Settlement,
 };
-use rusqlite::params;
+use rusqlite::types::ToSqlOutput;
+use rusqlite::{ToSql, ffi, params};
 use uuid::fmt::Hyphenated;
 
 use crate::database::{Database, Statement, Step};
 use crate::lease;
+use crate::value::message_id;
 
 const MAX_ERROR_CHARS: usize = 1024;
 
@@ -25,7 +27,7 @@ pub(crate) fn settle(database: &mut Database, request: &SettleRequest) -> Result
             if !settler.fence.is_held(step, record)? {
                 report.stale += 1;
                 report.stale_tokens.push((record.lane, record.token));
-            } else if settler.settle(settlement)? {
+            } else if write_row(step, record, |id| settler.settle(settlement, id))? {
                 report.applied += 1;
             } else {
                 report.gone += 1;
@@ -43,10 +45,10 @@ pub(crate) fn begin_attempt(database: &mut Database, attempt: &BeginAttempt) -> 
         if !Fence::new(attempt.relay).is_held(step, &attempt.record)? {
             return Ok(false);
         }
-        let mut buffer = [0; Hyphenated::LENGTH];
-        let id = id_text(&attempt.record, &mut buffer);
         let seq = attempt.record.position.major;
-        Ok(step.execute(&step.sql.settle_attempts, params![seq, id, attempt.attempts])? > 0)
+        write_row(step, &attempt.record, |id| {
+            step.execute(&step.sql.settle_attempts, params![seq, id, attempt.attempts])
+        })
     })
 }
 
@@ -87,11 +89,9 @@ impl<'s> Settler<'s> {
         Ok(Self { step, fence: Fence::new(request.relay), processed: step.prepare(sql)?, deletes })
     }
 
-    /// Writes one outcome. `false`: there is no such pending record.
-    fn settle(&mut self, settlement: &Settlement) -> rusqlite::Result<bool> {
+    /// Writes one outcome. Returns the number of rows changed.
+    fn settle(&mut self, settlement: &Settlement, id: &dyn ToSql) -> rusqlite::Result<usize> {
         let Step { sql, now, .. } = self.step;
-        let mut buffer = [0; Hyphenated::LENGTH];
-        let id = id_text(&settlement.record, &mut buffer);
         let seq = settlement.record.position.major;
         let changed = match &settlement.outcome {
             Outcome::Processed if self.deletes => self.processed.execute(params![seq, id])?,
@@ -112,12 +112,35 @@ impl<'s> Settler<'s> {
                 self.step.execute(&sql.settle_attempts, params![seq, id, attempts])?
             }
         };
-        Ok(changed > 0)
+        Ok(changed)
     }
 }
 
-fn id_text<'b>(record: &RecordRef, buffer: &'b mut [u8; Hyphenated::LENGTH]) -> &'b str {
-    record.id.as_uuid().hyphenated().encode_lower(buffer)
+/// Runs `write` with a record's id as the table stores it. `false`: there is no such pending record.
+fn write_row(
+    step: &Step<'_>,
+    record: &RecordRef,
+    mut write: impl FnMut(&dyn ToSql) -> rusqlite::Result<usize>,
+) -> rusqlite::Result<bool> {
+    let mut buffer = [0; Hyphenated::LENGTH];
+    let canonical: &str = record.id.as_uuid().hyphenated().encode_lower(&mut buffer);
+    if write(&canonical)? > 0 {
+        return Ok(true);
+    }
+    // A row that is still pending must not count as gone: it would be published again and again.
+    let found = step.first(&step.sql.pending_id, [record.position.major], |row| {
+        let stored = row.get_ref(0)?;
+        let is_same = message_id(stored) == record.id;
+        if is_same && write(&ToSqlOutput::Borrowed(stored))? == 0 {
+            let reason = "published messages stay pending because of RAISE(IGNORE)".to_owned();
+            return Err(rusqlite::Error::SqliteFailure(
+                ffi::Error::new(ffi::SQLITE_CONSTRAINT_TRIGGER),
+                Some(reason),
+            ));
+        }
+        Ok(is_same)
+    })?;
+    Ok(found.unwrap_or(false))
 }
 
 /// The first characters of an error.

@@ -23,7 +23,7 @@ macro_rules! statements {
 }
 
 statements! {
-    version, tables,
+    version, tables, has_column, anchor, pending_id, unsettled_ids,
     destination_note, destination_names, destination_pause, destinations, paused,
     lease_renew, lane_holds, lane_restore, lane_take, leave_lanes, leave_relay, fence,
     fetch, fetch_due, fetch_row, held_any, held_before, revision, revise,

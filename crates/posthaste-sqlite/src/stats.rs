@@ -5,6 +5,7 @@ use rusqlite::{Rows, params};
 
 use crate::database::{Database, Step};
 use crate::read::Blocks;
+use crate::value::integer;
 
 /// Counts in one snapshot, at most `cap` rows of each kind.
 pub(crate) fn stats(database: &mut Database, cap: Option<u64>) -> Result<Stats, Error> {
@@ -57,7 +58,7 @@ impl Walk {
 /// The rows that were never held back, where nothing can be blocked: counted in the index alone.
 fn fresh_unblocked(step: &Step<'_>, cap: u64) -> rusqlite::Result<Walk> {
     let counted = capped_count(step, &step.sql.count_ready, cap)?;
-    let oldest = step.first(&step.sql.first_ready, [], |row| row.get(0))?;
+    let oldest = step.first(&step.sql.first_ready, [], |row| row.get_ref(0).map(integer))?;
     Ok(Walk { ready: counted.count, capped: counted.capped, oldest, ..Walk::default() })
 }
 
@@ -81,7 +82,7 @@ fn walk(mut rows: Rows<'_>, cap: u64, blocks: &mut Blocks<'_>, now: i64) -> rusq
             break;
         }
         looked_at += 1;
-        let since: i64 = row.get(3)?;
+        let since = integer(row.get_ref(3)?);
         match (since <= now, blocks.holds_up(row)?) {
             (true, false) => {
                 walk.ready += 1;

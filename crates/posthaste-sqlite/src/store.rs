@@ -1,7 +1,7 @@
 //! [`Store`] for SQLite.
 
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, PoisonError};
 
 use async_trait::async_trait;
 use posthaste::dialect::SqliteTable as TableName;
@@ -13,6 +13,7 @@ use posthaste::{
 use crate::connection::Connection;
 use crate::database::Settings;
 use crate::options::SqliteOptions;
+use crate::rewind::Rewinds;
 use crate::sql::Sql;
 use crate::{lease, pause, read, settle, upkeep};
 
@@ -28,6 +29,7 @@ pub struct SqliteStore {
     pub(crate) connection: Connection,
     /// Reads messages, and nothing else.
     reader: Connection,
+    rewinds: Arc<Mutex<Rewinds>>,
     outbox: Outbox,
     inbox: Inbox,
     waker: Waker,
@@ -60,7 +62,14 @@ impl SqliteStore {
         let inbox = Inbox::new(&options.table)?.with_clock(Arc::clone(clock));
         let settings = Arc::new(Settings { path, options, sql });
         let reader = Connection::start(Arc::clone(&settings))?;
-        Ok(Self { connection: Connection::start(settings)?, reader, outbox, inbox, waker })
+        Ok(Self {
+            connection: Connection::start(settings)?,
+            reader,
+            rewinds: Arc::default(),
+            outbox,
+            inbox,
+            waker,
+        })
     }
 
     /// The producer's side, on the same table and clock, for transactions of any driver. Its receipts wake the relay on
@@ -98,7 +107,12 @@ impl Store for SqliteStore {
 
     async fn read(&self, request: &ReadRequest) -> Result<Page, Error> {
         let request = request.clone();
-        self.reader.run(move |database| read::read(database, &request)).await
+        let rewinds = Arc::clone(&self.rewinds);
+        self.reader
+            .run(move |database| {
+                read::read(database, &request, &mut rewinds.lock().unwrap_or_else(PoisonError::into_inner))
+            })
+            .await
     }
 
     async fn begin_attempt(&self, attempt: &BeginAttempt) -> Result<bool, Error> {

@@ -49,9 +49,9 @@ pub(crate) fn whole_millis(at: SystemTime) -> i64 {
     i64::try_from(age.as_millis()).unwrap_or(i64::MAX)
 }
 
-/// A stored time.
+/// A stored time, clamped to the years 1970 to 9999.
 pub(crate) fn from_millis(millis: i64) -> SystemTime {
-    let age = Duration::from_millis(u64::try_from(millis).unwrap_or(0));
+    let age = Duration::from_millis(u64::try_from(millis).unwrap_or(0).min(253_402_300_799_999));
     UNIX_EPOCH.checked_add(age).unwrap_or(UNIX_EPOCH)
 }
 
