@@ -11,13 +11,14 @@ mod url;
 use std::sync::Arc;
 
 use async_trait::async_trait;
+use posthaste::dialect::{RESTORE_MIGRATION, missing_rows};
 use posthaste::{Admin, Error, ErrorKind, Migration, RelayId, Rules, Store};
 
 pub(crate) use self::extras::{CleanupDone, CleanupWork, Extras, Keep, PartitionsDone, PartitionsWork};
 use self::settings::Kind;
 pub(crate) use self::settings::{Every, Layout, ListenArgs, SchemaArgs, Settings};
 pub(crate) use self::url::{DatabaseUrl, has_password, redact};
-use crate::failure::Failure;
+use crate::failure::{Failure, tell};
 use crate::ndjson::Input;
 
 /// Which outbox is meant.
@@ -52,6 +53,13 @@ pub(crate) trait Producer: Send + Sync {
 pub(crate) type Inputs<'a> = dyn Iterator<Item = Result<Input, Failure>> + Send + 'a;
 
 impl Database {
+    /// Prints the store's warnings to stderr. The checks are advisory: a user who cannot run them sees none.
+    pub(crate) async fn print_warnings(&self) {
+        for warning in self.admin.warnings().await.unwrap_or_default() {
+            tell("warning", &warning);
+        }
+    }
+
     /// Finds out whether this user may write, without changing anything.
     pub(crate) async fn check_writable(&self) -> Result<(), Failure> {
         // A relay that does not exist has nothing to give back; but to find out, a write is begun.
@@ -79,15 +87,20 @@ impl Target {
     /// finds out.
     pub(crate) async fn open_to_enqueue(&self) -> Result<Database, Failure> {
         let database = self.connect(false)?;
-        match self.check_migrated(&database).await {
+        match database.admin.pending_migrations().await {
+            // Producers need no lanes.
+            Ok(pending) if pending.iter().any(|migration| migration.name != RESTORE_MIGRATION) => {
+                Err(not_migrated(&self.table, &pending).into())
+            }
             Err(error) if error.kind() != ErrorKind::PermissionDenied => Err(error.into()),
-            Ok(()) | Err(_) => Ok(database),
+            Ok(_) | Err(_) => Ok(database),
         }
     }
 
     async fn check_migrated(&self, database: &Database) -> Result<(), Error> {
         match database.admin.pending_migrations().await?.as_slice() {
             [] => Ok(()),
+            [only] if only.name == RESTORE_MIGRATION => Err(missing_rows(&self.table)),
             pending => Err(not_migrated(&self.table, pending)),
         }
     }

@@ -113,6 +113,10 @@ impl From<posthaste::Error> for Failure {
             _ => Self::failed(message),
         };
         failure.may_pass = matches!(error.kind(), ErrorKind::Unavailable | ErrorKind::Conflict);
+        if error.kind() == ErrorKind::PayloadTooLarge && failure.message.contains("max_allowed_packet") {
+            return failure
+                .hint("send a reference to the data instead, or raise max_allowed_packet on the server");
+        }
         match hint_for(error.kind()) {
             // The store may have said it already, and better.
             Some(hint)

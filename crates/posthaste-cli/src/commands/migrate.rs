@@ -82,6 +82,9 @@ async fn migrate(target: &Target) -> Result<(), Failure> {
         _ => database.admin.migrate().await?,
     };
     list("applied", &applied)?;
+    if !schema.inbox_only {
+        database.print_warnings().await;
+    }
     if applied.iter().any(|migration| migration.name == OUTBOX) {
         return Ok(());
     }

@@ -48,7 +48,9 @@ Examples:
 
 pub(crate) async fn run(target: &Target, args: Args) -> Result<(), Failure> {
     let cap = (!args.exact).then_some(CAP);
-    let stats = target.open().await?.admin.stats(cap).await?;
+    let database = target.open().await?;
+    let stats = database.admin.stats(cap).await?;
+    database.print_warnings().await;
     let mut output = Output::new();
     if args.json {
         output.json(&Status::new(&stats, cap))?;

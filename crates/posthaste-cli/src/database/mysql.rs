@@ -7,6 +7,7 @@ use async_trait::async_trait;
 use mysql_async::{IsolationLevel, Transaction, TxOpts};
 use posthaste::{Admin, Error, ErrorKind, Message, Migration, Outbox, Rules, Store};
 use posthaste_mysql::{Cleanup, MySqlOptions, MySqlStore, Partition, PartitionPlan, Payload};
+use tokio::time::{Instant, sleep};
 
 use super::{
     CleanupDone, CleanupWork, Database, Every, Extras, Inputs, Keep, Layout, PartitionsDone, PartitionsWork,
@@ -81,7 +82,13 @@ impl Extras for MySqlStore {
         plan.lookahead = work.lookahead.unwrap_or(plan.lookahead);
         plan.retention = work.retention.map_or(plan.retention, Keep::time);
         plan.lock_name = work.lock_name.clone();
-        let report = self.maintain_partitions(&plan).await?;
+        // Wait for another maintainer: its plan may differ from this one.
+        let deadline = Instant::now() + Duration::from_mins(1);
+        let mut report = self.maintain_partitions(&plan).await?;
+        while !report.ours && Instant::now() < deadline {
+            sleep(Duration::from_millis(200)).await;
+            report = self.maintain_partitions(&plan).await?;
+        }
         let mut postponed = report.postponed;
         if !report.ours {
             postponed.push("everything".to_owned());

@@ -11,6 +11,7 @@ mod cluster;
 mod config;
 mod crash;
 mod crowd;
+mod database_faults;
 mod demo;
 mod destinations;
 mod door;

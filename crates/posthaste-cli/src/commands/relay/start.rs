@@ -43,5 +43,8 @@ async fn open_once(target: &Target) -> Result<Database, Failure> {
     let database = target.open().await?;
     // The relay itself rides out what may go away; a file without write permission will not.
     database.check_writable().await?;
+    for warning in database.admin.warnings().await.unwrap_or_default() {
+        tracing::warn!("{warning}");
+    }
     Ok(database)
 }

@@ -1,0 +1,114 @@
+//! The relay and the commands on databases that were damaged, restricted or replaced.
+
+/// Runs functions that take a [`Db`] as tests on every database.
+macro_rules! on_every_database {
+    ($($test:ident),*) => {
+        on_every_database!(@ sqlite, Sqlite, $($test),*);
+        on_every_database!(@ postgres, Postgres, $($test),*);
+        on_every_database!(@ mysql, MySql, $($test),*);
+        on_every_database!(@ mariadb, MariaDb, $($test),*);
+    };
+    (@ $module:ident, $engine:ident, $($test:ident),*) => {
+        mod $module {
+            use crate::database_faults::{Db, Engine};
+            $(#[test] fn $test() { Db::new(Engine::$engine, &[]).iter().for_each(super::$test); })*
+        }
+    };
+}
+
+mod odd_rows;
+mod partitions;
+mod refused_writes;
+mod rewinds;
+mod side_tables;
+
+use std::time::Duration;
+
+use serde_json::Value;
+
+use crate::http::Asked;
+use crate::mysql_server::Kind;
+use crate::support::{Bed, Running};
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Engine {
+    Sqlite,
+    Postgres,
+    MySql,
+    MariaDb,
+}
+
+/// A migrated outbox that the test can reach with plain SQL.
+struct Db {
+    bed: Bed,
+    engine: Engine,
+}
+
+impl std::ops::Deref for Db {
+    type Target = Bed;
+
+    fn deref(&self) -> &Bed {
+        &self.bed
+    }
+}
+
+impl Db {
+    /// On servers it has more lanes than the default, so that a repair that assumes the default loses some.
+    fn new(engine: Engine, options: &[&str]) -> Option<Self> {
+        let bed = match engine {
+            Engine::Sqlite => return Some(Self { bed: Bed::new(), engine }),
+            Engine::Postgres => Bed::bare_on_postgres()?,
+            Engine::MySql => Bed::bare_on_mysql(Kind::MySql),
+            Engine::MariaDb => Bed::bare_on_mysql(Kind::MariaDb),
+        };
+        bed.ok(&[&["migrate", "--lanes", "70"], options].concat());
+        Some(Self { bed, engine })
+    }
+
+    /// Runs statements in one session, with unqualified table names.
+    fn sql(&self, sql: &str) {
+        match self.engine {
+            Engine::Sqlite => {
+                let connection = rusqlite::Connection::open(self.database()).unwrap();
+                connection.busy_timeout(Duration::from_mins(1)).unwrap();
+                connection.execute_batch(sql).unwrap();
+            }
+            Engine::Postgres => drop(self.schema().sql(&format!("SET search_path = {{}}; {sql}"))),
+            Engine::MySql | Engine::MariaDb => block_on(async {
+                use mysql_async::prelude::Queryable;
+                let mut conn =
+                    mysql_async::Conn::from_url(self.url() + "?prefer_socket=false").await.unwrap();
+                for statement in sql.split(';') {
+                    conn.query_drop(statement).await.unwrap_or_else(|error| panic!("{statement}: {error}"));
+                }
+                conn.disconnect().await.unwrap();
+            }),
+        }
+    }
+
+    fn until_settled(&self) {
+        Asked::until_there_is("an empty outbox", || (self.status()["ready"] == 0).then_some(()));
+    }
+}
+
+fn block_on<T>(future: impl Future<Output = T>) -> T {
+    tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap().block_on(future)
+}
+
+/// Runs statements on any PostgreSQL server.
+fn postgres_sql(url: &str, sql: &str) {
+    block_on(async {
+        let (client, connection) = tokio_postgres::connect(url, tokio_postgres::NoTls).await.unwrap();
+        tokio::spawn(connection);
+        client.batch_execute(sql).await.unwrap();
+    });
+}
+
+fn next_messages(relay: &mut Running, count: usize) -> Vec<Value> {
+    (0..count).map(|_| serde_json::from_str(&relay.line()).unwrap()).collect()
+}
+
+/// The first statement that an error quotes in backticks.
+fn suggested_fix(text: &str) -> &str {
+    text.split('`').nth(1).unwrap_or_else(|| panic!("no fix in {text}"))
+}

@@ -1,0 +1,77 @@
+//! Partition maintenance beside other maintainers and producers.
+
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::thread;
+
+use super::{Db, Engine, block_on};
+use crate::http::Asked;
+use crate::server::server_url;
+
+fn check_concurrent_runs(engine: Engine) {
+    let Some(db) = Db::new(engine, &["--partition", "month"]) else { return };
+    let mut command = vec!["partitions", "--once", "--lookahead", "300d"];
+    if engine != Engine::Postgres {
+        // The default name is shared with other tests on the server.
+        command.extend(["--lock-name", &db.mysql().name]);
+    }
+    let output: String = thread::scope(|scope| {
+        let runs: Vec<_> = (0..5).map(|_| scope.spawn(|| db.ok(&command))).collect();
+        runs.into_iter().map(|run| run.join().unwrap()).collect()
+    });
+    assert!(output.contains("created"), "{output}");
+    // One day less, in case midnight has passed.
+    command[3] = "299d";
+    assert_eq!(db.ok(&command), "nothing to do\n");
+}
+
+#[test]
+fn postgres_concurrent_runs_all_succeed() {
+    check_concurrent_runs(Engine::Postgres);
+}
+
+#[test]
+fn mysql_concurrent_runs_all_succeed() {
+    check_concurrent_runs(Engine::MySql);
+}
+
+#[test]
+fn mariadb_concurrent_runs_all_succeed() {
+    check_concurrent_runs(Engine::MariaDb);
+}
+
+#[test]
+fn postgres_attaching_a_partition_fails_no_insert() {
+    let Some(db) = Db::new(Engine::Postgres, &["--partition", "month"]) else { return };
+    db.sql(
+        "DO $$ DECLARE p text; BEGIN
+             FOR p IN SELECT inhrelid::regclass FROM pg_inherits
+                      WHERE inhparent = 'outbox'::regclass AND inhrelid <> 'outbox_default'::regclass
+             LOOP EXECUTE 'DROP TABLE ' || p; END LOOP;
+         END $$",
+    );
+    let done = AtomicBool::new(false);
+    let produce = async || {
+        let (client, connection) =
+            tokio_postgres::connect(&server_url(), tokio_postgres::NoTls).await.unwrap();
+        tokio::spawn(connection);
+        let insert = format!("INSERT INTO {}.outbox (event_type) VALUES ('e')", db.schema().name);
+        let mut count = 0;
+        while count < 20_000 && !done.load(Ordering::Relaxed) {
+            client.batch_execute(&insert).await.unwrap();
+            count += 1;
+        }
+        count
+    };
+    let inserted = thread::scope(|scope| {
+        let producer = scope.spawn(|| block_on(produce()));
+        Asked::until_there_is("a message", || db.list(&["--limit", "1"]).pop());
+        // A slow commit may postpone a change.
+        Asked::until_there_is("a complete run", || {
+            (db.run(&["partitions", "--once", "--partition", "month"]).code == 0).then_some(())
+        });
+        done.store(true, Ordering::Relaxed);
+        producer.join().unwrap()
+    });
+    assert_eq!(db.schema().sql("SELECT count(*) FROM {}.outbox_default"), "0");
+    assert_eq!(db.drain().len(), inserted);
+}

@@ -1,0 +1,111 @@
+//! Positions that go back or occur twice.
+
+use std::sync::Arc;
+
+use posthaste::{DueRecords, Keys, Lane, Position, ReadRequest, Scan, Store};
+use posthaste_postgres::{PostgresOptions, PostgresStore};
+use posthaste_sqlite::{SqliteOptions, SqliteStore};
+use posthaste_testkit::FaultProxy;
+
+use super::{Db, Engine, next_messages, postgres_sql};
+use crate::cluster::{Cluster, Halt};
+use crate::support::{Bed, check_numbered};
+
+const RELAY: [&str; 7] = ["relay", "--to", "stdout", "--lease", "5m", "--idle-poll", "50ms"];
+const RESET_SQLITE: &str = "DELETE FROM outbox; DELETE FROM sqlite_sequence";
+const SETVAL: &str = "SELECT setval('outbox_seq_seq', 1, false)";
+
+/// An INSERT of `count` messages over ten keys, numbered as `check_numbered` expects.
+fn insert(prefix: &str, count: usize) -> String {
+    let rows: Vec<_> =
+        (0..count).map(|n| format!("('e', 't', '{prefix}{}', '{}')", n % 10, n / 10)).collect();
+    format!(
+        "INSERT INTO outbox (event_type, aggregate_type, aggregate_id, payload) VALUES {}",
+        rows.join(", ")
+    )
+}
+
+/// Rewinds and refills the table in one transaction, both past the relay's cursor and short of it.
+fn check_rewinds(engine: Engine, rewind: &str) {
+    let Some(db) = Db::new(engine, &[]) else { return };
+    db.sql(&insert("a", 200));
+    let mut relay = db.start(&RELAY);
+    assert_eq!(check_numbered(&next_messages(&mut relay, 200), 200), 0);
+    for count in [400, 100, 300] {
+        db.until_settled();
+        db.sql(&format!("BEGIN; {rewind}; {}; COMMIT", insert("a", count)));
+        assert_eq!(check_numbered(&next_messages(&mut relay, count), count), 0);
+    }
+}
+
+#[test]
+fn sqlite_keeps_order_after_its_sequence_is_reset() {
+    check_rewinds(Engine::Sqlite, RESET_SQLITE);
+}
+
+#[test]
+fn postgres_keeps_order_after_truncate_restart_identity() {
+    check_rewinds(Engine::Postgres, "TRUNCATE outbox RESTART IDENTITY");
+}
+
+#[test]
+fn postgres_keeps_order_after_setval() {
+    check_rewinds(Engine::Postgres, SETVAL);
+}
+
+#[test]
+fn postgres_keeps_order_after_promotion_of_a_lagging_standby() {
+    let (primary, bed) = (Cluster::start(&[]), Bed::bare());
+    let proxy = FaultProxy::start(primary.address());
+    let url = primary.url("postgres").replace(&primary.address(), &proxy.address().to_string());
+    bed.ok(&["migrate", "--database-url", &url]);
+    let mut relay = bed.start(&[&RELAY[..], &["--database-url", &url]].concat());
+    relay.wait_for_log("relay started");
+    // The standby has the relay's lease, but none of the messages.
+    let standby = primary.standby(&[]);
+    standby.promote();
+    postgres_sql(&standby.url("postgres"), &insert("new", 400));
+    for prefix in ["a", "b", "c", "d"] {
+        postgres_sql(&url, &insert(prefix, 50));
+        next_messages(&mut relay, 50);
+    }
+    proxy.lead_to(standby.address());
+    primary.halt(Halt::Immediate);
+    assert_eq!(check_numbered(&next_messages(&mut relay, 400), 400), 0);
+}
+
+#[test]
+fn postgres_and_sqlite_do_not_skip_a_message_at_the_position_of_a_buffered_one() {
+    for (engine, rewind) in
+        [(Engine::Sqlite, RESET_SQLITE), (Engine::Postgres, "TRUNCATE outbox RESTART IDENTITY")]
+    {
+        let Some(db) = Db::new(engine, &[]) else { continue };
+        let runtime = tokio::runtime::Runtime::new().unwrap();
+        let store: Arc<dyn Store> = match engine {
+            Engine::Sqlite => Arc::new(SqliteStore::open(db.database(), SqliteOptions::default()).unwrap()),
+            _ => Arc::new(PostgresStore::new(PostgresOptions::new(db.url())).unwrap()),
+        };
+        let read = |in_hand| {
+            let scan = |lane| Scan { lane: Lane(lane), after: None, until: None, due: DueRecords::All };
+            let request = ReadRequest {
+                scans: (0..70).map(scan).collect(),
+                keys: Keys::Except(Vec::new()),
+                in_hand,
+                max_rows: 100,
+                max_per_key: 100,
+                max_bytes: 1 << 20,
+                max_scanned: 100,
+                name_blocked: false,
+            };
+            runtime.block_on(store.read(&request)).unwrap()
+        };
+        db.sql(&insert("a", 1));
+        let before = read(Vec::new());
+        db.sql(&format!("{rewind}; {}", insert("a", 20)));
+        let after = read(vec![Position::from_sequence(1)]);
+        assert_ne!(after.reached[0].revision, before.reached[0].revision);
+        assert!(after.records.iter().all(|record| record.aggregate.aggregate_id() != "a0"), "{engine:?}");
+        assert!(!after.reached[usize::from(before.records[0].lane.0)].end);
+        assert_eq!(read(Vec::new()).records.len(), 20);
+    }
+}

@@ -1,0 +1,70 @@
+//! Side tables that a database cleaner has emptied.
+
+use super::{Db, Engine};
+use crate::support::{check_numbered, json_lines, numbered_lines};
+
+on_every_database!(migrate_restores_missing_rows, a_running_relay_reports_the_cause_and_recovers);
+
+const CAUSE: &str = "rows are missing from the side tables";
+const NAMED: &str = "[destinations.out]\nto = 'stdout'\n[[routes]]\nevent_type = '*'\nto = 'out'\n";
+
+fn migrate_restores_missing_rows(db: &Db) {
+    let config = db.file("named.toml", NAMED);
+    let drain = || json_lines(&db.ok(&["relay", "--drain", "--quiet", "--config", &config]));
+    let lanes = db.status()["lanes"]["total"].clone();
+    assert!(drain().is_empty());
+    for tables in [
+        &["lane"][..],
+        &["lane WHERE lane > 40"],
+        &["lane WHERE destination = 'out'"],
+        &["migrations"],
+        &["destination", "relay"],
+        &["lane", "migrations", "destination", "relay", "key", "inbox"],
+    ] {
+        db.enqueue(&numbered_lines(200, 100));
+        for table in tables {
+            db.sql(&format!("DELETE FROM outbox_{table}"));
+        }
+        // Relays restore their own rows, and on SQLite the lane too.
+        if tables.contains(&"migrations") || (tables[0].starts_with("lane") && db.engine != Engine::Sqlite) {
+            db.run(&["status"]).failed_with(1, &[CAUSE, "posthaste migrate"]);
+            let relay = db.run(&["relay", "--drain"]);
+            assert!(relay.code == 1 && relay.stderr.contains(CAUSE), "{relay:?}");
+            assert_eq!(db.run(&["migrate", "--check"]).code, 1);
+            assert!(db.ok(&["migrate"]).contains("restore side table rows"), "{tables:?}");
+        }
+        assert_eq!(check_numbered(&drain(), 200), 0, "{tables:?}");
+        assert_eq!(db.status()["lanes"]["total"], lanes);
+    }
+    assert_eq!(db.ok(&["migrate"]), "up to date\n");
+}
+
+fn a_running_relay_reports_the_cause_and_recovers(db: &Db) {
+    let mut relay = db.start(&["relay", "--to", "stdout"]);
+    db.enqueue_one(&["--event-type", "before"]);
+    relay.line();
+    db.until_settled();
+    // One row only: deleting several could deadlock with a lease renewal.
+    db.sql("DELETE FROM outbox_lane WHERE lane = 0");
+    if db.engine == Engine::Sqlite {
+        db.sql("DELETE FROM outbox_migrations");
+    }
+    relay.wait_for_log(CAUSE);
+    db.ok(&["migrate"]);
+    db.enqueue(&numbered_lines(400, 400));
+    let mut published = std::collections::BTreeSet::new();
+    while published.len() < 400 {
+        published.extend(json_lines(&relay.line()).iter().map(|message| message["id"].to_string()));
+    }
+}
+
+#[test]
+fn postgres_warns_of_an_empty_wake_table_and_restores_it() {
+    let Some(db) = Db::new(Engine::Postgres, &[]) else { return };
+    db.sql("DELETE FROM outbox_wake");
+    db.enqueue_one(&["--event-type", "e"]);
+    assert_eq!(db.drain().len(), 1);
+    assert!(db.run(&["status"]).stderr.contains("is empty, so relays only poll"));
+    db.ok(&["migrate"]);
+    assert_eq!(db.schema().sql("SELECT count(*) FROM {}.outbox_wake"), "1");
+}
