@@ -4,6 +4,7 @@
 //! `in_flight.rs` → the broker → `in_flight.rs` (its answer) → `channel.rs`. `supervisor.rs` keeps the connection that
 //! `link.rs` makes.
 
+mod backpressure;
 mod bells;
 mod channel;
 mod content;

@@ -36,6 +36,9 @@ pub struct RabbitOptions {
     /// Whether a message that no queue takes has failed (`unroutable`). Without it, such a message is lost, and counts
     /// as published. Default: yes.
     pub mandatory: bool,
+    /// How long an unroutable message is retried without counting attempts, unless the relay's retry policy has an
+    /// explicit attempt limit. Zero disables the grace period. Default: 15 min.
+    pub unroutable_grace: Duration,
     /// Whether messages survive a restart of the broker, where their queue does. Default: yes.
     pub persistent: bool,
     /// How many channels share the work, 1 to 64. Default: 4.
@@ -66,6 +69,7 @@ impl RabbitOptions {
             exchange: String::new(),
             routing_key: "{event_type}".to_owned(),
             mandatory: true,
+            unroutable_grace: Duration::from_mins(15),
             persistent: true,
             channels: 4,
             connect_timeout: Duration::from_secs(3),
@@ -79,7 +83,7 @@ impl RabbitOptions {
     }
 
     /// Options from a URL that may carry some of them behind a question mark: `exchange`, `routing_key`, `mandatory`
-    /// and `persistent` (`true` or `false`), `channels`, `heartbeat` and `connect_timeout` (whole seconds), `cacertfile`
+    /// and `persistent` (`true` or `false`), `channels`, `heartbeat`, `unroutable_grace` and `connect_timeout` (whole seconds), `cacertfile`
     /// and `declare` (`direct`, `fanout`, `topic` or `headers`: the exchange's type).
     ///
     /// # Errors
@@ -121,6 +125,12 @@ impl RabbitOptions {
     /// Switches whether a message that no queue takes has failed.
     pub fn mandatory(mut self, on: bool) -> Self {
         self.mandatory = on;
+        self
+    }
+
+    /// Sets how long an unroutable message is retried without counting attempts.
+    pub fn unroutable_grace(mut self, period: Duration) -> Self {
+        self.unroutable_grace = period;
         self
     }
 
@@ -186,6 +196,7 @@ impl fmt::Debug for RabbitOptions {
             .field("exchange", &self.exchange)
             .field("routing_key", &self.routing_key)
             .field("mandatory", &self.mandatory)
+            .field("unroutable_grace", &self.unroutable_grace)
             .field("persistent", &self.persistent)
             .field("channels", &self.channels)
             .field("connect_timeout", &self.connect_timeout)

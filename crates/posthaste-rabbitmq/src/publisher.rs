@@ -10,6 +10,7 @@ use tokio::runtime::Handle;
 use tokio::sync::{oneshot, watch};
 use tokio::time::{Instant, timeout_at};
 
+use crate::backpressure::Backpressure;
 use crate::content::Content;
 use crate::failure::Trouble;
 use crate::in_flight::Job;
@@ -28,8 +29,9 @@ const GRACE: Duration = Duration::from_millis(500);
 /// is replaced in the background. Clones are the same publisher; it is closed with the last of them.
 ///
 /// What a failed publish means is documented in `docs/rabbitmq.md`; in short: where the broker, the connection, the
-/// exchange or the login is at fault, the destination is unavailable and no attempt is counted; where the broker
-/// answers for this record (`unroutable`, `nacked`), the record has failed; what AMQP has no room for is rejected.
+/// exchange or the login is at fault, the destination is unavailable and no attempt is counted. A nacked record is
+/// retried without counting an attempt, and so is an unroutable one during its
+/// [grace period](RabbitOptions::unroutable_grace). A record that exceeds AMQP's limits is rejected.
 ///
 /// Every publish ends within [`publish_timeout`](RabbitOptions::publish_timeout), half a second more at the very most.
 /// A record may be published twice if its confirmation is lost with the connection; its message id is the same.
@@ -56,6 +58,7 @@ pub struct RabbitPublisher(Arc<Inner>);
 
 struct Inner {
     settings: Arc<Settings>,
+    backpressure: Backpressure,
     state: watch::Receiver<State>,
     stop: watch::Sender<bool>,
 }
@@ -71,12 +74,13 @@ impl RabbitPublisher {
         let runtime = Handle::try_current().map_err(|source| {
             invalid("a RabbitMQ publisher has to be started on a tokio runtime").with_source(source)
         })?;
+        let backpressure = Backpressure::new(options.unroutable_grace, options.publish_timeout);
         let settings = Arc::new(Settings::check(options)?);
         let (state, states) = watch::channel(State::Connecting);
         let (stop, stops) = watch::channel(false);
         let supervisor = Supervisor { settings: settings.clone(), state, stop: stops, reported: None };
         runtime.spawn(supervisor.run());
-        Ok(Self(Arc::new(Inner { settings, state: states, stop })))
+        Ok(Self(Arc::new(Inner { settings, backpressure, state: states, stop })))
     }
 
     /// Waits until there is a connection that can be published on, or it is known that there is none now.
@@ -156,10 +160,10 @@ impl Publisher for RabbitPublisher {
     async fn publish(&self, record: Arc<Record>) -> Result<(), PublishError> {
         let settings = &self.0.settings;
         let content = Content::of(&record, &settings.routing_key, settings.persistent)?;
-        drop(record);
         let deadline = Instant::now() + settings.publish_timeout;
+        let permit = self.0.backpressure.admit(content.routing_key.as_str()).await?;
         match timeout_at(deadline + GRACE, self.send(content, deadline)).await {
-            Ok(result) => result,
+            Ok(answer) => permit.complete(&record, answer),
             Err(_elapsed) => Err(Trouble::NO_ANSWER.unavailable()),
         }
     }

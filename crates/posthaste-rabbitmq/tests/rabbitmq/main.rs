@@ -2,6 +2,7 @@
 #![allow(clippy::unwrap_used, reason = "a test may panic")]
 
 mod answers;
+mod backpressure;
 mod conformance;
 mod network;
 mod node;
