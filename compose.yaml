@@ -4,6 +4,8 @@
 #   docker compose run --rm relay enqueue --event-type order.created --payload '{"id":7}'
 #   docker compose run --rm relay status
 #   curl http://127.0.0.1:9186/readyz
+#
+# Messages arrive in the queue `events`: see http://127.0.0.1:15672 (user and password: guest).
 
 services:
   database:
@@ -13,7 +15,8 @@ services:
       POSTGRES_PASSWORD: shop
       POSTGRES_DB: shop
     healthcheck:
-      test: ["CMD", "pg_isready", "-U", "shop"]
+      # Over TCP: the temporary server that initializes the database listens only on the Unix socket.
+      test: ["CMD", "pg_isready", "-h", "127.0.0.1", "-U", "shop"]
       interval: 1s
       retries: 60
 
@@ -21,8 +24,13 @@ services:
     image: rabbitmq:4-management
     ports:
       - "127.0.0.1:15672:15672"
+    # Declares the exchange `events` and binds a queue to it.
+    volumes:
+      - ./ops/docker/rabbitmq.conf:/etc/rabbitmq/conf.d/20-definitions.conf:ro
+      - ./ops/docker/rabbitmq-definitions.json:/etc/rabbitmq/definitions.json:ro
     healthcheck:
-      test: ["CMD", "rabbitmq-diagnostics", "-q", "check_port_connectivity"]
+      # RabbitMQ's own tools would run as root and could create an Erlang cookie that the server cannot read.
+      test: ["CMD", "bash", "-c", "exec 3<>/dev/tcp/127.0.0.1/5672"]
       interval: 2s
       retries: 60
 

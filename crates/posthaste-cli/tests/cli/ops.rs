@@ -192,7 +192,22 @@ fn units_images_and_manifests_name_the_programs_options_variables_and_paths() {
     // So that a relay has the time to drain.
     let grace = deployment["spec"]["template"]["spec"]["terminationGracePeriodSeconds"].as_i64().unwrap();
     assert!(grace > 30 && printed.contains("drain_timeout = \"30s\"  # file"), "{printed}");
-    yaml("compose.yaml");
+}
+
+#[test]
+fn compose_loads_the_broker_definitions_and_checks_health_over_tcp() {
+    let services = &yaml("compose.yaml")[0]["services"];
+    let mount =
+        |index: usize| services["broker"]["volumes"][index].as_str().unwrap().split(':').collect::<Vec<_>>();
+    assert_eq!(file(mount(0)[0]).trim(), format!("load_definitions = {}", mount(1)[1]));
+    let definitions: Value = serde_json::from_str(&file(mount(1)[0])).unwrap();
+    let exchange = definitions["bindings"][0]["source"].as_str().unwrap();
+    let to = services["relay"]["environment"]["POSTHASTE_TO"].as_str().unwrap();
+    assert!(to.contains(&format!("exchange={exchange}&")), "{to}");
+    for service in ["database", "broker"] {
+        let check = services[service]["healthcheck"]["test"].as_vec().unwrap();
+        assert!(check.iter().any(|word| word.as_str().unwrap().contains("127.0.0.1")), "{check:?}");
+    }
 }
 
 #[test]
@@ -208,6 +223,7 @@ fn the_unit_is_understood_by_systemd_and_says_what_the_relay_relies_on() {
     ] {
         assert!(unit.lines().any(|line| line == setting), "no {setting}");
     }
+    assert!(!unit.contains("ExecStartPre="), "RestartPreventExitStatus covers only the main process");
     if Command::new("systemd-analyze").arg("--version").output().is_err() {
         eprintln!("skipped: there is no systemd-analyze");
         return;
