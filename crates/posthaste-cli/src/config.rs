@@ -11,6 +11,7 @@ mod layer;
 mod nearest;
 mod outlets;
 mod sources;
+mod text_file;
 mod variables;
 
 use std::path::PathBuf;
@@ -24,7 +25,7 @@ use crate::failure::Failure;
 pub(crate) use self::effective::print;
 pub(crate) use self::nearest::nearest;
 pub(crate) use self::outlets::{Backoff, DestinationArgs};
-pub(crate) use self::sources::{Sourced, Sources};
+pub(crate) use self::sources::Sources;
 
 /// Parses the command line `arguments`, with the values of the file that it or the environment names, if any.
 pub(crate) fn parse(

@@ -7,6 +7,7 @@ use std::process::ExitCode;
 use posthaste::ErrorKind;
 
 use crate::database::redact;
+use crate::output::printable;
 
 /// Why a command did not do what it was asked to.
 #[derive(Debug)]
@@ -21,6 +22,8 @@ pub(crate) struct Failure {
 
 const FAILED: u8 = 1;
 const BAD_INPUT: u8 = 2;
+/// Longer messages are truncated.
+pub(crate) const MAX_MESSAGE_BYTES: usize = 1_500;
 
 impl Failure {
     /// The command could not be carried out: exit code 1.
@@ -70,7 +73,7 @@ impl Failure {
 
     /// What went wrong, without passwords.
     pub(crate) fn text(&self) -> String {
-        redact(&self.message)
+        sanitize(&self.message)
     }
 
     /// Leaves only the exit code: the rest has been said, in the log.
@@ -94,8 +97,19 @@ impl Failure {
 
 /// Writes one line `label: text` to stderr, without passwords. Where stderr is closed, nobody wants to know.
 pub(crate) fn tell(label: &str, text: &str) {
-    let one_line = redact(text).split_whitespace().collect::<Vec<_>>().join(" ");
-    let _ = writeln!(io::stderr(), "{label}: {one_line}");
+    let _ = writeln!(io::stderr(), "{label}: {}", sanitize(text));
+}
+
+/// Makes a message that may quote input safe to print: one short line without passwords or control characters.
+pub(crate) fn sanitize(text: &str) -> String {
+    let line = printable(&redact(text).split_whitespace().collect::<Vec<_>>().join(" "));
+    if line.len() <= MAX_MESSAGE_BYTES {
+        return line;
+    }
+    // The cause may come before or after the quoted input, so both ends are kept.
+    let kept = MAX_MESSAGE_BYTES / 4;
+    let (head, tail) = (line.floor_char_boundary(kept), line.floor_char_boundary(line.len() - kept));
+    format!("{}[... {} bytes omitted ...]{}", &line[..head], tail - head, &line[tail..])
 }
 
 /// Writes one line to stderr that is neither an error nor a hint.

@@ -26,7 +26,7 @@ mod stdout_publisher;
 
 use std::process::ExitCode;
 
-use clap::error::ErrorKind;
+use clap::error::{ContextValue, ErrorKind};
 use clap::parser::ValueSource;
 use clap::{ArgMatches, CommandFactory, FromArgMatches};
 
@@ -34,7 +34,7 @@ use crate::cli::{Cli, Command};
 use crate::commands::config::What;
 use crate::config::{Sources, Trouble};
 use crate::database::{Settings, Target, has_password, redact};
-use crate::failure::{Failure, note, tell};
+use crate::failure::{Failure, MAX_MESSAGE_BYTES, note, sanitize, tell};
 
 fn main() -> ExitCode {
     let Parsed { cli, sources, with_password } = match parse() {
@@ -137,6 +137,10 @@ fn usage_error(error: &clap::Error) -> ExitCode {
             let _ = error.print();
             ExitCode::SUCCESS
         }
+        _ if error.context().any(|(_, value)| is_unprintable(value)) => {
+            note(&sanitize(&error.to_string()));
+            ExitCode::from(2)
+        }
         _ if has_password(&error.to_string()) => {
             note(redact(&error.to_string()).trim_end());
             ExitCode::from(2)
@@ -146,4 +150,8 @@ fn usage_error(error: &clap::Error) -> ExitCode {
             ExitCode::from(2)
         }
     }
+}
+
+fn is_unprintable(value: &ContextValue) -> bool {
+    matches!(value, ContextValue::String(text) if text.len() > MAX_MESSAGE_BYTES || text.contains(char::is_control))
 }

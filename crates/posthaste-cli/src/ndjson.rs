@@ -213,7 +213,7 @@ impl<R: BufRead> Reader<R> {
         let limit = self.rules.max_payload_bytes.saturating_mul(6).saturating_add(2 * 1024 * 1024);
         self.buffer.clear();
         self.line += 1;
-        let mut limited = io::Read::take(&mut self.input, limit as u64 + 1);
+        let mut limited = io::Read::take(&mut self.input, (limit as u64).saturating_add(1));
         let read = limited
             .read_until(b'\n', &mut self.buffer)
             .map_err(|error| Failure::failed(format!("the input cannot be read: {error}")))?;

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::fs::File;
-use std::io::{self, BufReader, Read, Seek};
+use std::io::{self, BufReader, Read, Seek, Write};
 use std::num::NonZeroUsize;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -92,7 +92,7 @@ Prints the id of the message; with --ndjson, the number of messages.
 A line of --ndjson has event_type, and may have aggregate_type, aggregate_id, content_type, \
 headers (a flat object), idempotency_key, delay (\"30s\", or a number of seconds), id, and \
 payload or payload_base64. Unknown fields are errors. After an error, which names the line, \
-nothing is enqueued.
+nothing is enqueued. A line is limited to six times --max-payload-bytes plus 2 MiB.
   payload         a text: the payload itself
                   an object or array: its JSON text, byte for byte, with content type
                   application/json unless another one is given
@@ -170,10 +170,9 @@ fn message(event_type: String, args: Single, max_payload_bytes: usize) -> Result
 }
 
 async fn many(target: &Target, source: &Path, rules: Rules) -> Result<(), Failure> {
-    let mut file = open_rereadable(source)?;
     // Everything is checked before the transaction begins: what is wrong is found before any SQL, and a slow
     // source does not hold a lock.
-    Reader::new(BufReader::new(&file), rules.clone()).try_for_each(|input| input.map(drop))?;
+    let mut file = validate(source, &rules)?;
     file.rewind().map_err(|error| cannot_read(source, &error))?;
     let database = target.open_to_enqueue().await?;
     let mut reader = Reader::new(BufReader::new(&file), rules.clone());
@@ -183,23 +182,46 @@ async fn many(target: &Target, source: &Path, rules: Rules) -> Result<(), Failur
     Ok(output.finish()?)
 }
 
-/// Opens a source so that it can be read twice: stdin and pipes are copied to a temporary file.
-fn open_rereadable(source: &Path) -> Result<File, Failure> {
+/// Validates every line and returns a file to read them from again. Stdin and pipes are copied to a temporary file as
+/// they are validated, so the first bad line ends the copying.
+fn validate(source: &Path, rules: &Rules) -> Result<File, Failure> {
+    let check = |input: &mut dyn Read| {
+        Reader::new(BufReader::new(input), rules.clone()).try_for_each(|line| line.map(drop))
+    };
     let read_failed = |error: io::Error| cannot_read(source, &error);
-    let mut input: Box<dyn Read> = if is_stdin(source) {
+    let input: Box<dyn Read> = if is_stdin(source) {
         Box::new(io::stdin().lock())
     } else {
         let file = File::open(source).map_err(read_failed)?;
-        if file.metadata().map_err(read_failed)?.is_file() {
+        let metadata = file.metadata().map_err(read_failed)?;
+        if metadata.is_dir() {
+            return Err(read_failed(io::ErrorKind::IsADirectory.into()));
+        }
+        if metadata.is_file() {
+            check(&mut &file)?;
             return Ok(file);
         }
         Box::new(file)
     };
-    let mut copy = tempfile::tempfile()
+    let copy = tempfile::tempfile()
         .map_err(|error| Failure::failed(format!("a temporary file cannot be made: {error}")))?;
-    io::copy(&mut input, &mut copy).map_err(read_failed)?;
-    copy.rewind().map_err(read_failed)?;
+    check(&mut Tee { input, copy: &copy })?;
     Ok(copy)
+}
+
+/// A reader that copies what it reads to a file.
+struct Tee<'a> {
+    input: Box<dyn Read>,
+    copy: &'a File,
+}
+
+impl Read for Tee<'_> {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        let count = self.input.read(buffer)?;
+        let copied = self.copy.write_all(&buffer[..count]);
+        copied.map_err(|error| io::Error::other(format!("writing its temporary copy failed: {error}")))?;
+        Ok(count)
+    }
 }
 
 fn read_payload(path: &Path, max_bytes: usize) -> Result<Vec<u8>, Failure> {
@@ -211,8 +233,9 @@ fn read_payload(path: &Path, max_bytes: usize) -> Result<Vec<u8>, Failure> {
 }
 
 fn read_headers(path: &Path) -> Result<BTreeMap<String, String>, Failure> {
-    let text = read_at_most(path, MAX_HEADERS_FILE)?
-        .ok_or_else(|| Failure::bad_input("the headers file is too large to be one").at(path.display()))?;
+    let text = read_at_most(path, MAX_HEADERS_FILE)?.ok_or_else(|| {
+        Failure::bad_input("the headers file is too large: the limit is 16 MiB").at(path.display())
+    })?;
     let headers: Headers = serde_json::from_slice(&text)
         .map_err(|error| Failure::bad_input(error.to_string()).at(path.display()))?;
     Ok(headers.0)

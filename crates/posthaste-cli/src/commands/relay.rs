@@ -2,6 +2,7 @@
 
 mod args;
 mod destination;
+mod implicit_stdout;
 mod monitor;
 mod start;
 
@@ -37,6 +38,10 @@ async fn publish(
 ) -> Result<(), Failure> {
     let logs = &settings.logs;
     let plan = Plan::of(settings, sources)?;
+    // Before signals are handled, so that Ctrl-C ends the prompt.
+    if sources.outlets.is_empty() && !sources.is_set("to") && !sources.is_set("to_file") {
+        implicit_stdout::confirm()?;
+    }
     let mut requests = StopRequests::listen()?;
     let monitor = Monitor::start(&settings.http, settings.limits.idle_poll, &plan.names()).await?;
     let patient = until.is_never() && !settings.limits.fail_fast;

@@ -1,14 +1,18 @@
 //! What results of file, environment and command line, as a file again, without secrets.
 
+use std::any::TypeId;
 use std::io;
 
-use clap::{ArgAction, Command};
+use clap::{Arg, Command};
 
 use super::keys::KEYS;
-use super::outlets::{Outlets, destination_keys};
+use super::outlets::{self, Outlets};
 use super::sources::Sources;
 use crate::database::redact;
 use crate::output::Output;
+
+/// Options that behave differently when they are set, even to their default value.
+const SIGNIFICANT_WHEN_SET: [&str; 2] = ["to", "max_attempts"];
 
 /// Prints every setting with where it comes from. What has no value is a comment.
 pub(crate) fn print(output: &mut Output, command: &Command, sources: &Sources) -> io::Result<()> {
@@ -20,15 +24,9 @@ pub(crate) fn print(output: &mut Output, command: &Command, sources: &Sources) -
             output.line(format_args!("{}[{}]", if table.is_empty() { "" } else { "\n" }, key.table))?;
             table = key.table;
         }
-        let Some(value) = sources.get(key.option) else {
-            output.line(format_args!("# {} is not set", key.name))?;
-            continue;
-        };
-        let is_switch = options
-            .iter()
-            .any(|option| option.get_id() == key.option && matches!(option.get_action(), ArgAction::SetTrue));
-        let shown = if key.option == "serve" { list(&value.text) } else { shown(&value.text, is_switch) };
-        output.line(format_args!("{} = {shown}  # {}", key.name, value.source.as_str()))?;
+        let option = options.iter().find(|option| option.get_id() == key.option);
+        let line = option.and_then(|option| setting(key.name, option, sources));
+        output.line(line.unwrap_or_else(|| format!("# {} is not set", key.name)))?;
     }
     print_outlets(output, &sources.outlets)
 }
@@ -36,11 +34,10 @@ pub(crate) fn print(output: &mut Output, command: &Command, sources: &Sources) -
 fn print_outlets(output: &mut Output, outlets: &Outlets) -> io::Result<()> {
     for destination in &outlets.destinations {
         output.line(format_args!("\n[destinations.{}]", quoted_key(&destination.name)))?;
-        for key in destination_keys() {
-            let Some(value) = destination.sources.get(&key) else { continue };
-            let is_switch = ["mandatory", "persistent"].contains(&&*key);
-            let shown = shown(&value.text, is_switch);
-            output.line(format_args!("{key} = {shown}  # {}", value.source.as_str()))?;
+        for option in outlets::command().get_arguments() {
+            if let Some(line) = setting(option.get_id().as_str(), option, &destination.sources) {
+                output.line(line)?;
+            }
         }
     }
     for route in &outlets.routes {
@@ -55,11 +52,24 @@ fn print_outlets(output: &mut Output, outlets: &Outlets) -> io::Result<()> {
     Ok(())
 }
 
-/// A value as TOML has it, without passwords.
-fn shown(text: &str, is_switch: bool) -> String {
-    let text = redact(text);
-    let is_number = !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit());
-    if is_switch || is_number { text } else { quoted(&text) }
+/// The line for an option that has a value. It is a comment if reading it back would change the configuration.
+fn setting(name: &str, option: &Arg, sources: &Sources) -> Option<String> {
+    let id = option.get_id().as_str();
+    let value = sources.get(id)?;
+    let is_comment = sources.is_overridden(id) || SIGNIFICANT_WHEN_SET.contains(&id) && !sources.is_set(id);
+    let prefix = if is_comment { "# " } else { "" };
+    Some(format!("{prefix}{name} = {}  # {}", shown(option, &value.text), value.source.as_str()))
+}
+
+/// A value as TOML of the option's type, without passwords.
+fn shown(option: &Arg, text: &str) -> String {
+    let value_type = option.get_value_parser().type_id();
+    match text.parse::<i64>() {
+        _ if option.get_value_delimiter().is_some() => list(text),
+        _ if value_type == TypeId::of::<bool>() => text.to_owned(),
+        Ok(number) if value_type != TypeId::of::<String>() => number.to_string(),
+        _ => quoted(&redact(text)),
+    }
 }
 
 fn list(text: &str) -> String {

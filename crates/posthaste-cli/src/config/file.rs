@@ -7,7 +7,10 @@ use toml::Spanned;
 use toml::de::{DeTable, DeValue};
 
 use super::nearest::nearest;
+use super::text_file;
 use crate::failure::Failure;
+
+const MAX_BYTES: usize = 1024 * 1024;
 
 /// A file as it was read.
 #[derive(Debug)]
@@ -59,7 +62,7 @@ impl File {
     /// Reads a file.
     pub(crate) fn read(path: &Path) -> Result<Self, Failure> {
         let name = path.display().to_string();
-        let text = std::fs::read_to_string(path).map_err(|error| {
+        let text = text_file::read(path, MAX_BYTES).map_err(|error| {
             Failure::bad_input(format!("the configuration {name} cannot be read: {error}"))
         })?;
         Ok(Self { name, text })
@@ -92,6 +95,11 @@ impl File {
             path.push(key.get_ref().to_string());
             let key_at = key.span().start;
             match value.get_ref() {
+                DeValue::Table(table) if *path == ["routes"] && is_unordered(table) => {
+                    let failure =
+                        self.wrong(key_at, "routes must be an array of tables, because their order matters");
+                    return Err(failure.hint("start each route with [[routes]]"));
+                }
                 DeValue::Table(table) => self.walk(path, table, entries)?,
                 DeValue::Array(array)
                     if array.iter().any(|item| matches!(item.get_ref(), DeValue::Table(_))) =>
@@ -162,4 +170,10 @@ impl File {
             None => failure,
         }
     }
+}
+
+/// Whether a table has several entries that are not numbered like those of an array.
+fn is_unordered(table: &DeTable<'_>) -> bool {
+    let is_index = |key: &str| key.parse::<usize>().is_ok_and(|index| index.to_string() == key);
+    table.len() > 1 && !table.keys().all(|key| is_index(key.get_ref()))
 }

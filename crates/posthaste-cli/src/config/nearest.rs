@@ -1,8 +1,11 @@
 //! The name that somebody may have meant.
 
+/// Edit distance takes quadratic time, so only the start of a long name is compared.
+const MAX_COMPARED_BYTES: usize = 256;
+
 /// The known name that is nearest to one that is not known. In `table.name`, the name says more than the table.
 pub(crate) fn nearest<'a>(unknown: &str, known: impl IntoIterator<Item = &'a str>) -> Option<&'a str> {
-    let (table, name) = split(unknown);
+    let (table, name) = split(&unknown[..unknown.floor_char_boundary(MAX_COMPARED_BYTES)]);
     known.into_iter().min_by_key(|known| {
         let (known_table, known_name) = split(known);
         let distance = strsim::damerau_levenshtein;

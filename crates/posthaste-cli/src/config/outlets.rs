@@ -47,6 +47,9 @@ pub(crate) struct DestinationArgs {
     /// RabbitMQ: whether a message that no queue takes has failed
     #[arg(long)]
     pub(crate) mandatory: Option<bool>,
+    /// RabbitMQ: how long an unroutable message is retried without counting attempts
+    #[arg(long, value_parser = durations::parse_wait)]
+    pub(crate) unroutable_grace: Option<Duration>,
     /// RabbitMQ: whether messages survive a restart of the broker
     #[arg(long)]
     pub(crate) persistent: Option<bool>,
@@ -100,6 +103,7 @@ impl DestinationArgs {
             ("exchange", self.exchange.is_some()),
             ("routing_key", self.routing_key.is_some()),
             ("mandatory", self.mandatory.is_some()),
+            ("unroutable_grace", self.unroutable_grace.is_some()),
             ("persistent", self.persistent.is_some()),
             ("channels", self.channels.is_some()),
             ("heartbeat", self.heartbeat.is_some()),
@@ -137,7 +141,8 @@ pub(crate) struct Outlets {
 /// The keys of a route.
 pub(super) const ROUTE_KEYS: [&str; 3] = ["event_type", "aggregate_type", "to"];
 
-fn command() -> Command {
+/// The options of one destination.
+pub(super) fn command() -> Command {
     DestinationArgs::augment_args(Command::new("destination").no_binary_name(true).disable_help_flag(true))
 }
 

@@ -8,7 +8,10 @@ use clap::parser::ValueSource;
 use super::keys::{KEYS, Key};
 use super::layer::Given;
 use super::outlets::Outlets;
+use super::text_file;
 use crate::failure::Failure;
+
+const MAX_SECRET_BYTES: usize = 64 * 1024;
 
 /// Where a value comes from; a later one goes before an earlier one.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -73,6 +76,17 @@ impl Sources {
         self.values.get(option).filter(|sourced| !sourced.text.is_empty())
     }
 
+    /// Whether the user set the option, as opposed to leaving it at its default.
+    pub(crate) fn is_set(&self, option: &str) -> bool {
+        self.get(option).is_some_and(|sourced| sourced.source > Source::Default)
+    }
+
+    /// Whether a URL is overridden by its `_file` option, or the reverse.
+    pub(super) fn is_overridden(&self, option: &str) -> bool {
+        let other = option.strip_suffix("_file").map_or_else(|| format!("{option}_file"), str::to_owned);
+        self.get(option).zip(self.get(&other)).is_some_and(|(own, other)| other.source > own.source)
+    }
+
     /// The value of an option that may be given by another one that names a file. `None`: by neither, or by itself, so
     /// that nothing is to be read.
     pub(crate) fn secret(&self, option: &str, file_option: &str) -> Result<Option<String>, Failure> {
@@ -87,8 +101,8 @@ impl Sources {
             return Err(Failure::bad_input(text).hint("leave one of them out"));
         }
         let wrong = |what: String| Failure::bad_input(format!("{path}: {} {what}", file.text));
-        let text =
-            std::fs::read_to_string(&file.text).map_err(|error| wrong(format!("cannot be read: {error}")))?;
+        let text = text_file::read(&file.text, MAX_SECRET_BYTES)
+            .map_err(|error| wrong(format!("cannot be read: {error}")))?;
         match text.trim() {
             "" => Err(wrong("is empty".to_owned())),
             secret if secret.lines().count() > 1 => Err(wrong("has more than one line".to_owned())),
@@ -120,10 +134,5 @@ impl Sourced {
         // A switch on the command line has no text.
         let text = if texts.is_empty() { "true".to_owned() } else { texts.join(",") };
         Some(Self { text, source })
-    }
-
-    /// Whether somebody said so.
-    pub(crate) fn is_set(&self) -> bool {
-        self.source > Source::Default
     }
 }

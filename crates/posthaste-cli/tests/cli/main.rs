@@ -18,8 +18,10 @@ mod door;
 mod enqueue;
 mod everywhere;
 mod http;
+mod limits;
 mod logs;
 mod migrate;
+mod misconfiguration;
 mod mysql;
 mod mysql_server;
 #[path = "../../../posthaste-rabbitmq/tests/rabbitmq/support/node.rs"]

@@ -28,7 +28,8 @@ pub(crate) struct Args {
 #[derive(Debug, clap::Args)]
 pub(crate) struct RelayArgs {
     /// Where the messages go: `stdout` (one JSON object a line, flushed; a message counts as published when its line
-    /// was written), `null` (nowhere: every message counts as published), or the URL of a RabbitMQ broker
+    /// was written), `null` (nowhere: every message counts as published), or the URL of a RabbitMQ broker. If no
+    /// destination is set, the relay warns, or asks first on a terminal
     #[arg(
         long,
         env = "POSTHASTE_TO",
@@ -84,7 +85,7 @@ pub(super) struct OutletArgs {
 #[group(multiple = false)]
 #[command(next_help_heading = "When to end [default: on SIGTERM or Ctrl-C]")]
 pub(super) struct Until {
-    /// After one round: publish one page of what is ready now (at most 1,024 messages), once
+    /// After one round, which publishes up to 2,048 messages that are ready now
     #[arg(long)]
     pub(super) once: bool,
 
@@ -164,10 +165,14 @@ pub(crate) struct Limits {
 #[derive(Debug, clap::Args)]
 #[command(next_help_heading = "What becomes of messages")]
 struct Failures {
-    /// Give a message up after so many failed attempts; an outage of the destination is no attempt
+    /// Dead-letter a message after this many failed attempts. Outages and backpressure do not count. Setting this also
+    /// disables the grace period for unroutable messages
     #[arg(long, value_name = "N", env = "POSTHASTE_MAX_ATTEMPTS")]
     #[arg(default_value = "5", value_parser = at_least_one_u32, allow_hyphen_values = true)]
     max_attempts: NonZeroU32,
+
+    #[arg(skip)]
+    max_attempts_is_set: bool,
 
     /// How the waits between attempts grow
     #[arg(long, value_enum, value_name = "HOW", env = "POSTHASTE_RETRY_BACKOFF")]
@@ -234,7 +239,7 @@ A tombstone has neither. When the reader of stdout goes away, the relay ends wit
 what was not written stays in the table, and no attempt is counted.
 
 A RabbitMQ URL takes exchange, routing_key (such as {aggregate_type}.{event_type}), mandatory, \
-persistent, channels, heartbeat, connect_timeout, cacertfile and declare behind a question mark; \
+unroutable_grace, persistent, channels, heartbeat, connect_timeout, cacertfile and declare behind a question mark; \
 docs/rabbitmq.md explains them. With a password in it, better set POSTHASTE_TO.
 
 Examples:
@@ -252,8 +257,9 @@ impl Until {
 }
 
 impl RelayArgs {
-    /// Reads what stands in files of its own.
+    /// Reads secrets from their files, and records whether the attempt limit is explicit.
     pub(crate) fn resolve(&mut self, sources: &Sources) -> Result<(), Failure> {
+        self.failures.max_attempts_is_set = sources.is_set("max_attempts");
         if let Some(to) = sources.secret("to", "to_file")? {
             self.to = to;
         }
@@ -278,7 +284,9 @@ impl RelayArgs {
             }
             Backoff::Fixed => RetryPolicy::fixed(base),
         };
-        policy.max_attempts(destination.max_attempts.unwrap_or(of.max_attempts).get())
+        // The policy has the same default limit, but an explicit one overrides grace periods.
+        let limit = destination.max_attempts.or(of.max_attempts_is_set.then_some(of.max_attempts));
+        limit.map_or(policy, |limit| policy.max_attempts(limit.get()))
     }
 
     /// Hands everything to the relay but the destination.

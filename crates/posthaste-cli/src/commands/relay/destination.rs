@@ -7,7 +7,7 @@ use posthaste::{DEFAULT_DESTINATION, PublishError, Publisher, RelayBuilder, Rout
 use posthaste_rabbitmq::{RabbitOptions, RabbitPublisher};
 
 use super::args::RelayArgs;
-use crate::config::{DestinationArgs, Sourced, Sources, nearest};
+use crate::config::{DestinationArgs, Sources, nearest};
 use crate::failure::Failure;
 use crate::health::Look;
 use crate::stdout_check::check_stdout;
@@ -67,6 +67,7 @@ impl Kind {
             options.routing_key.clone_from(routing_key);
         }
         options.mandatory = args.mandatory.unwrap_or(options.mandatory);
+        options.unroutable_grace = args.unroutable_grace.unwrap_or(options.unroutable_grace);
         options.persistent = args.persistent.unwrap_or(options.persistent);
         options.channels = args.channels.unwrap_or(options.channels);
         options.heartbeat = args.heartbeat.unwrap_or(options.heartbeat);
@@ -88,30 +89,23 @@ impl Plan {
         } else {
             Self::of_several(settings, sources)?
         };
+        plan.check_serve(&settings.outlets.serve)?;
         plan.check(settings)?;
         Ok(plan)
     }
 
     fn of_several(settings: &RelayArgs, sources: &Sources) -> Result<Self, Failure> {
-        if sources.get("to").is_some_and(Sourced::is_set) || sources.get("to_file").is_some() {
+        if sources.is_set("to") || sources.is_set("to_file") {
             let failure = Failure::bad_input("relay.to and [destinations] both say where messages go");
             return Err(failure.hint("leave one of them out"));
         }
         let outlets = &sources.outlets;
-        let names = || outlets.destinations.iter().map(|destination| destination.name.as_str());
-        if let Some(unknown) = settings.outlets.serve.iter().find(|name| !names().any(|known| known == *name))
-        {
-            let failure = Failure::bad_input(format!("relay.serve names {unknown}, which is no destination"));
-            return Err(match nearest(unknown, names()) {
-                Some(nearest) => failure.hint(format!("the nearest destination is {nearest}")),
-                None => failure,
-            });
-        }
         let destinations = outlets.destinations.iter().map(|destination| {
             let (name, args) = (destination.name.clone(), destination.args.clone());
             let to = args.to.as_deref().unwrap_or_default();
             let kind = Kind::parse(to, &format!("destinations.{name}.to"))?.with(&args, &name)?;
-            let served = settings.outlets.serve.is_empty() || settings.outlets.serve.contains(&name);
+            let served =
+                settings.outlets.serve.iter().all(String::is_empty) || settings.outlets.serve.contains(&name);
             Ok(Planned { name, kind, args, served })
         });
         let routes = outlets.routes.iter().map(|route| {
@@ -125,6 +119,18 @@ impl Plan {
             routes.push(Route::to(&only.name));
         }
         Ok(Self { destinations, routes })
+    }
+
+    fn check_serve(&self, serve: &[String]) -> Result<(), Failure> {
+        let names = || self.destinations.iter().map(|planned| planned.name.as_str());
+        // An empty variable counts as not set.
+        let is_unknown = |name: &&String| !name.is_empty() && !names().any(|known| known == *name);
+        let Some(unknown) = serve.iter().find(is_unknown) else { return Ok(()) };
+        let failure = Failure::bad_input(format!("relay.serve names {unknown}, which is no destination"));
+        Err(match nearest(unknown, names().filter(|name| *name != DEFAULT_DESTINATION)) {
+            Some(nearest) => failure.hint(format!("the nearest destination is {nearest}")),
+            None => failure.hint("define it as [destinations.NAME] in the --config file, or omit --serve"),
+        })
     }
 
     fn check(&self, settings: &RelayArgs) -> Result<(), Failure> {
