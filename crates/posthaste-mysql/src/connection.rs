@@ -40,6 +40,8 @@ struct Slot {
     live: Option<Live>,
     /// The epoch in which `live` was opened.
     epoch: u32,
+    /// When a `read_only` server that lets this user write last caused a reconnect.
+    reconnected_at: Option<Instant>,
     /// How many attempts to connect have failed since the last that did not.
     failures: u32,
     not_before: Option<Instant>,
@@ -59,6 +61,9 @@ pub(crate) struct Server {
     pub(crate) is_mariadb: bool,
     pub(crate) version: (u16, u16),
 }
+
+/// How often to look for a new primary while writing to a `read_only` server as an administrator.
+const RECONNECT_INTERVAL: Duration = Duration::from_secs(5);
 
 /// How long a connection may take to say goodbye.
 const GOODBYE: Duration = Duration::from_secs(1);
@@ -306,8 +311,8 @@ impl Session {
         self.slot.epoch
     }
 
-    /// Makes the next round trip fail on a read-only server, whose data may be stale. The server itself lets everybody
-    /// read, and under `read_only` it lets administrators write.
+    /// Makes the next round trip fail on a server that refuses this user's writes, since its data may be stale. That
+    /// round trip must only read: it may be sent twice.
     pub(crate) fn require_primary(&mut self) {
         self.checks_primary = true;
     }
@@ -322,17 +327,32 @@ impl Session {
         if !std::mem::take(&mut self.checks_primary) {
             return self.send(sql).await;
         }
-        let sql = format!("SELECT @@global.read_only AS server, @@global.innodb_read_only AS engine;{sql}");
-        let mut answers = self.send(&sql).await?.into_iter();
+        let checked =
+            format!("SELECT @@global.read_only AS server, @@global.innodb_read_only AS engine;{sql}");
+        let mut answers = self.send(&checked).await?.into_iter();
         let flags = answers.next().ok_or_else(nothing_came_back)?.rows;
-        for flag in ["server", "engine"] {
-            if !matches!(first::<String>(&flags, flag)?.as_str(), "0" | "OFF") {
-                let text =
-                    "the server is read-only and may have become a replica; the relay needs the primary";
-                return Err(Error::new(ErrorKind::ReadOnly, text).into());
-            }
+        let is_set = |flag| first::<String>(&flags, flag).map(|value| !matches!(value.as_str(), "0" | "OFF"));
+        if is_set("engine")? {
+            let text =
+                "the server has innodb_read_only set and may be a replica; the relay needs the primary";
+            return Err(Error::new(ErrorKind::ReadOnly, text).into());
         }
-        Ok(answers.collect())
+        if !is_set("server")? {
+            return Ok(answers.collect());
+        }
+        // This fails unless the user is exempt from `read_only`. Then no error will ever reveal a switchover.
+        self.send("START TRANSACTION READ WRITE;COMMIT").await?;
+        if self.slot.reconnected_at.is_none_or(|at| at.elapsed() >= RECONNECT_INTERVAL) {
+            tracing::warn!("the server has read_only set; reconnecting in case the primary has changed");
+            self.slot.reconnected_at = Some(Instant::now());
+            self.retire_connections();
+        }
+        self.send(sql).await
+    }
+
+    /// Makes the store replace each of its connections before the next use.
+    fn retire_connections(&self) {
+        self.current_epoch.fetch_max(self.slot.epoch.saturating_add(1), Ordering::Relaxed);
     }
 
     async fn send(&mut self, sql: &str) -> Result<Vec<Answer>, Failure> {
@@ -359,9 +379,7 @@ impl Session {
         self.live.used_at = Instant::now();
         match &result {
             Ok(_) => self.slot.live = Some(self.live),
-            Err(failure) if failure.is_read_only() => {
-                self.current_epoch.fetch_max(self.slot.epoch.saturating_add(1), Ordering::Relaxed);
-            }
+            Err(failure) if failure.is_read_only() => self.retire_connections(),
             Err(failure) if failure.is_fatal() => {}
             Err(_) => {
                 if self.ask("ROLLBACK").await.is_ok() {
