@@ -107,7 +107,8 @@ async fn the_log_stays_small_under_load() {
         tokio::task::block_in_place(|| tokio::runtime::Handle::current().block_on(relay));
     });
     // The messages are 60 MB, and each is written twice. How large the log was in between is the scheduler's affair.
-    database.store.leave(holder.relay).await.unwrap();
+    // A new store, because one that met a busy checkpoint leaves the log alone for a while.
+    database.second().leave(holder.relay).await.unwrap();
     assert!(log_size(&database) <= LIMIT, "{} bytes", log_size(&database));
 }
 
