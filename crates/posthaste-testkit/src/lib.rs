@@ -22,6 +22,7 @@ pub mod network;
 mod proxy;
 pub mod publisher;
 mod run;
+mod shared;
 pub mod simulation;
 pub mod store;
 

@@ -1,44 +1,115 @@
-//! Many relays on one store under faults, on virtual time; each test goes through its own seeds.
+//! Relays on a simulated database, under faults, on virtual time.
 //!
-//! `POSTHASTE_SEEDS` sets how many seeds each test takes (default 400). `POSTHASTE_SEED` runs one seed alone, and then
-//! `POSTHASTE_TIMES` says how often: the order in which hash tables are walked differs from run to run.
+//! - `POSTHASTE_SEED`: the first seed. Without `POSTHASTE_SEEDS`, the only one.
+//! - `POSTHASTE_SEEDS`: the number of seeds for each random test. Scenarios and replays run a hundredth as many.
+//! - `POSTHASTE_HISTORY`: if set, a failure prints every event.
 
-use posthaste_testkit::simulation::{Weather, simulate_seeds};
+use std::ops::Range;
 
-fn run(weather: Weather, part: u64) {
-    if let Some(seed) = number("POSTHASTE_SEED") {
-        let times = number("POSTHASTE_TIMES").unwrap_or(1);
-        return (0..times).for_each(|_| simulate_seeds(weather, seed..seed + 1));
-    }
-    let seeds = number("POSTHASTE_SEEDS").unwrap_or(400);
-    simulate_seeds(weather, part * 1_000_000..part * 1_000_000 + seeds);
+use posthaste_testkit::simulation::{Scenario, Weather, check_replay, simulate, simulate_scenario};
+
+const RANDOM_SEEDS: u64 = 25;
+const MAX_FAILURES: usize = 20;
+
+fn seeds(first: u64, count: u64, scale: fn(u64) -> u64) -> Range<u64> {
+    let number = |name| std::env::var(name).ok().map(|text| text.parse::<u64>().expect("a number"));
+    let (first, count) = number("POSTHASTE_SEED").map_or((first, count), |seed| (seed, 1));
+    first..first + number("POSTHASTE_SEEDS").map_or(count, scale)
 }
 
-fn number(name: &str) -> Option<u64> {
-    std::env::var(name).ok().map(|text| text.parse().expect("it is a number"))
+fn few_seeds() -> Range<u64> {
+    seeds(0, Scenario::PROFILES, |count| (count / 100).max(Scenario::PROFILES))
+}
+
+/// Reports the first failure in full and the others in one line each.
+fn check(seeds: Range<u64>, run: impl Fn(u64) -> Result<(), String>) {
+    let failures = seeds.filter_map(|seed| Some(format!("POSTHASTE_SEED={seed}: {}", run(seed).err()?)));
+    let failures: Vec<_> = failures.take(MAX_FAILURES).collect();
+    let others: Vec<_> = failures.iter().skip(1).filter_map(|failure| failure.lines().next()).collect();
+    assert!(failures.is_empty(), "{}\n{}", failures[0], others.join("\n"));
+}
+
+fn random(weather: Weather, part: u64) {
+    check(seeds(part * 1_000_000, RANDOM_SEEDS, |count| count), |seed| simulate(weather, seed));
+}
+
+fn scenario(scenario: Scenario) {
+    check(few_seeds(), |seed| simulate_scenario(scenario, seed));
 }
 
 #[test]
 fn in_calm_weather_everything_is_published_exactly_once() {
-    run(Weather::Calm, 0);
+    random(Weather::Calm, 0);
 }
 
 #[test]
 fn in_rough_weather_nothing_is_published_again_without_need() {
-    run(Weather::Rough, 1);
+    random(Weather::Rough, 1);
 }
 
 #[test]
 fn in_a_storm_nothing_is_lost_and_order_holds() {
-    run(Weather::Storm, 2);
+    random(Weather::Storm, 2);
 }
 
 #[test]
-fn in_another_storm_nothing_is_lost_and_order_holds() {
-    run(Weather::Storm, 3);
+fn a_seed_replays_exactly() {
+    for weather in [Weather::Rough, Weather::Storm] {
+        check(few_seeds(), |seed| check_replay(weather, seed));
+    }
 }
 
 #[test]
-fn in_a_third_storm_nothing_is_lost_and_order_holds() {
-    run(Weather::Storm, 4);
+fn a_delayed_backlog_drains_quickly() {
+    scenario(Scenario::DelayedBacklog);
+}
+
+#[test]
+fn a_paused_destination_starves_no_other() {
+    scenario(Scenario::PausedDestination);
+}
+
+#[test]
+fn a_down_destination_starves_no_other() {
+    scenario(Scenario::DownDestination);
+}
+
+#[test]
+fn a_slow_destination_starves_no_other() {
+    scenario(Scenario::SlowDestination);
+}
+
+#[test]
+fn a_retry_does_not_wait_for_the_backlog() {
+    scenario(Scenario::RetryBeforeBacklog);
+}
+
+#[test]
+fn due_messages_are_found_after_a_blocked_due_backlog() {
+    scenario(Scenario::BlockedDueBacklog);
+}
+
+#[test]
+fn due_messages_are_found_after_a_blocked_ready_backlog() {
+    scenario(Scenario::BlockedReadyBacklog);
+}
+
+#[test]
+fn a_late_commit_is_not_overtaken() {
+    scenario(Scenario::LateCommit);
+}
+
+#[test]
+fn vanishing_rows_leave_their_key_in_order() {
+    scenario(Scenario::VanishingRows);
+}
+
+#[test]
+fn a_new_key_does_not_wait_for_busy_keys() {
+    scenario(Scenario::NewKey);
+}
+
+#[test]
+fn four_down_destinations_do_not_delay_a_fifth() {
+    scenario(Scenario::MostDestinationsDown);
 }

@@ -1,107 +1,161 @@
-//! A store that is slow, fails before or after it did what it was asked, and panics.
+//! One relay's connection to the store: adds latency and errors, and reports to the oracle.
 
-use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
+use fastrand::Rng;
 use posthaste::{
-    BeginAttempt, Error, ErrorKind, LeaseRequest, Leases, MemoryStore, Page, ReadRequest, RelayId,
-    SettleReport, SettleRequest, Store, UpkeepReport, UpkeepRequest,
+    BeginAttempt, DueRecords, Error, ErrorKind, FetchRequest, Fetched, Key, Keys, LeaseRequest, Leases, Page,
+    Position, ReadRequest, Record, RelayId, SettleReport, SettleRequest, Store, UpkeepReport, UpkeepRequest,
 };
+use tokio::time::sleep;
 
-use super::{Plan, Weather};
+use super::Weather;
+use super::config::Config;
+use super::memory_meter::MemoryMeter;
+use super::oracle::Oracle;
+use crate::shared::Shared;
 
-/// The view that one relay has of the store.
 pub(super) struct FaultyStore {
-    store: MemoryStore,
-    plan: Plan,
-    random: Mutex<fastrand::Rng>,
-    healed: Arc<AtomicBool>,
-}
-
-enum Fate {
-    Works,
-    FailsBefore,
-    FailsAfter,
+    pub(super) store: Arc<dyn Store>,
+    pub(super) config: Arc<Config>,
+    pub(super) oracle: Shared<Oracle>,
+    pub(super) meter: Shared<MemoryMeter>,
+    pub(super) rng: Shared<Rng>,
+    pub(super) relay: usize,
 }
 
 impl FaultyStore {
-    pub(super) fn new(store: MemoryStore, plan: Plan, seed: u64, healed: Arc<AtomicBool>) -> Self {
-        Self { store, plan, random: Mutex::new(fastrand::Rng::with_seed(seed)), healed }
-    }
-
-    /// Takes its time, and says what becomes of a call.
-    async fn fate(&self) -> Fate {
-        let (delay, dice) = {
-            let mut random = self.random.lock().unwrap_or_else(PoisonError::into_inner);
-            let slow = self.plan.weather == Weather::Storm && random.u32(0..100) == 0;
-            let lease = u64::try_from(self.plan.lease.as_millis()).unwrap_or(1_000);
-            (if slow { random.u64(0..2 * lease) } else { random.u64(0..8) }, random.u32(0..1_000))
+    async fn call<T>(&self, name: &str, call: impl Future<Output = Result<T, Error>>) -> Result<T, Error> {
+        let mut rng = self.rng.lock().fork();
+        let roll = (self.config.weather == Weather::Storm).then(|| rng.u32(..1_000));
+        let mut latency = |stalls: bool| {
+            let stall = if stalls { self.config.lease * rng.u32(..200) / 100 } else { Duration::ZERO };
+            stall + Duration::from_millis(rng.u64(..=self.config.store_ms))
         };
-        tokio::time::sleep(Duration::from_millis(delay)).await;
-        if self.plan.weather != Weather::Storm || self.healed.load(Ordering::SeqCst) {
-            return Fate::Works;
-        }
-        match dice {
-            0..25 => Fate::FailsBefore,
-            25..45 => Fate::FailsAfter,
-            45..48 => panic!("the store adapter panics"),
-            _ => Fate::Works,
-        }
+        let failure = |when: &str| {
+            self.log(&format!("{name} fails {when} it takes effect"));
+            Error::new(ErrorKind::Unavailable, "injected failure")
+        };
+        // Every call takes time, so that a relay in a busy loop cannot stop the virtual clock.
+        sleep(latency(matches!(roll, Some(0..4))).max(Duration::from_millis(1))).await;
+        let result = match roll {
+            Some(10..35) => Err(failure("before")),
+            Some(35..55) => call.await.and_then(|_| Err(failure("after"))),
+            Some(55..58) => std::panic::resume_unwind(Box::new(failure("with a panic before"))),
+            _ => call.await,
+        };
+        sleep(latency(matches!(roll, Some(4..8)))).await;
+        result
     }
 
-    async fn call<T>(&self, call: impl Future<Output = Result<T, Error>> + Send) -> Result<T, Error> {
-        match self.fate().await {
-            Fate::Works => call.await,
-            Fate::FailsBefore => Err(Error::new(ErrorKind::Unavailable, "failed before")),
-            Fate::FailsAfter => {
-                let _ = call.await;
-                Err(Error::new(ErrorKind::Unavailable, "failed after"))
-            }
-        }
+    fn log(&self, text: &str) {
+        self.oracle.lock().log(format!("relay {} {text}", self.relay));
+    }
+
+    fn track(&self, page: &mut Page) {
+        page.records.iter_mut().for_each(|record| MemoryMeter::track(&self.meter, record));
     }
 }
 
 #[async_trait]
 impl Store for FaultyStore {
     async fn lease(&self, request: &LeaseRequest) -> Result<Leases, Error> {
-        self.call(self.store.lease(request)).await
+        self.call("lease", self.store.lease(request)).await
     }
 
     async fn leave(&self, relay: RelayId) -> Result<(), Error> {
-        self.call(self.store.leave(relay)).await
+        self.call("leave", self.store.leave(relay)).await
     }
 
     async fn read(&self, request: &ReadRequest) -> Result<Page, Error> {
-        // What was read may be old when it arrives.
-        let page = self.call(self.store.read(request)).await;
-        let delay = self.random.lock().unwrap_or_else(PoisonError::into_inner).u64(0..6);
-        tokio::time::sleep(Duration::from_millis(delay)).await;
-        page
+        let read =
+            async { self.store.read(request).await.inspect(|page| self.log(&describe(request, page))) };
+        let mut page = self.call("read", read).await?;
+        self.track(&mut page);
+        Ok(page)
+    }
+
+    async fn fetch(&self, request: &FetchRequest) -> Result<Fetched, Error> {
+        let fetch = async {
+            let fetched = self.store.fetch(request).await?;
+            let (read, horizon) = (describe(&request.read, &fetched.page), show(fetched.horizon));
+            let unfinished = fetched.due.iter().filter(|search| !search.end).count();
+            self.log(&format!("{read} horizon={horizon} unfinished-due={unfinished}"));
+            Ok(fetched)
+        };
+        let mut fetched = self.call("fetch", fetch).await?;
+        self.track(&mut fetched.page);
+        Ok(fetched)
     }
 
     async fn begin_attempt(&self, attempt: &BeginAttempt) -> Result<bool, Error> {
-        self.call(self.store.begin_attempt(attempt)).await
+        self.call("begin_attempt", self.store.begin_attempt(attempt)).await
     }
 
     async fn settle(&self, request: &SettleRequest) -> Result<SettleReport, Error> {
-        self.call(self.store.settle(request)).await
+        let settle = async {
+            self.store.settle(request).await.inspect(|report| self.oracle.lock().settled(request, report))
+        };
+        self.call("settle", settle).await
     }
 
     async fn upkeep(&self, request: &UpkeepRequest) -> Result<UpkeepReport, Error> {
-        self.call(self.store.upkeep(request)).await
+        self.call("upkeep", self.store.upkeep(request)).await
     }
 
     async fn paused(&self) -> Result<Vec<String>, Error> {
-        self.call(self.store.paused()).await
+        self.call("paused", self.store.paused()).await
     }
 
     async fn set_idle(&self, relay: RelayId, idle: bool) -> Result<(), Error> {
-        self.call(self.store.set_idle(relay, idle)).await
+        self.call("set_idle", self.store.set_idle(relay, idle)).await
     }
 
     async fn rung(&self) {
         self.store.rung().await;
     }
+}
+
+/// A read as one line of history. Simulated positions equal message numbers until the first failover.
+fn describe(request: &ReadRequest, page: &Page) -> String {
+    let scans = request.scans.iter().zip(&page.reached).map(|(scan, reached)| {
+        let due = match scan.due {
+            DueRecords::Skip => String::new(),
+            DueRecords::UpTo(position) => format!("+due..{}", position.major),
+            DueRecords::All => "+due".to_owned(),
+        };
+        let stop = if reached.end { "end".to_owned() } else { show(reached.position) };
+        format!(
+            "L{}r{}({},{}]{due}>{stop}",
+            scan.lane.0,
+            reached.revision,
+            show(scan.after),
+            show(scan.until)
+        )
+    });
+    let (filter, keys) = match &request.keys {
+        Keys::Only(keys) => ("only", keys),
+        Keys::Except(keys) => ("except", keys),
+    };
+    let positions =
+        |records: &[Record]| records.iter().map(|record| record.position.major).collect::<Vec<_>>();
+    format!(
+        "reads {} {filter}=[{}] excluded={} rows={} per-key={} scan={}: {:?} gone={:?} blocked={:?} watermark={}",
+        scans.collect::<Vec<_>>().join(" "),
+        keys.iter().map(Key::aggregate_id).collect::<Vec<_>>().join(","),
+        request.in_hand.len(),
+        request.max_rows,
+        request.max_per_key,
+        request.max_scanned,
+        positions(&page.records),
+        positions(&page.gone),
+        page.blocked.iter().map(|blocked| blocked.position.major).collect::<Vec<_>>(),
+        show(page.reached.first().and_then(|reached| reached.firm)),
+    )
+}
+
+fn show(position: Option<Position>) -> String {
+    position.map_or_else(|| "-".to_owned(), |position| position.major.to_string())
 }

@@ -1,134 +1,89 @@
-//! A destination that takes messages, refuses them, is away, hangs, and lies.
+//! A destination that fails in every way a publisher can.
 
-use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
+use fastrand::Rng;
 use posthaste::{PublishError, Publisher, Record};
-use tokio::time::Instant;
+use tokio::time::sleep;
 
-use super::check::Ledger;
-use super::{Plan, Weather};
+use super::Weather;
+use super::config::Config;
+use super::oracle::{Answer, Health, Oracle, Publish};
+use crate::shared::Shared;
+
+pub(super) const PUBLISH_TIMEOUT: Duration = Duration::from_millis(600);
+const SLOW: Duration = Duration::from_millis(500);
 
 pub(super) struct FaultyPublisher {
-    plan: Plan,
-    /// The number of the destination; `None`: it takes everything.
-    number: Option<usize>,
-    away_until: Mutex<Option<Instant>>,
-    random: Mutex<fastrand::Rng>,
-    ledger: Arc<Ledger>,
-    healed: Arc<AtomicBool>,
+    pub(super) config: Arc<Config>,
+    pub(super) oracle: Shared<Oracle>,
+    pub(super) rng: Shared<Rng>,
+    pub(super) relay: usize,
+    pub(super) destination: usize,
+}
+
+/// Reports the end of a publish, even if its future is dropped.
+struct Guard<'a> {
+    oracle: &'a Shared<Oracle>,
+    publish: Publish,
+    answer: Answer,
+}
+
+impl Guard<'_> {
+    fn set_answer(&mut self, answer: Answer) {
+        self.answer = answer;
+    }
+}
+
+impl Drop for Guard<'_> {
+    fn drop(&mut self) {
+        self.oracle.lock().answered(self.publish, self.answer);
+    }
 }
 
 impl FaultyPublisher {
-    pub(super) fn new(
-        plan: Plan,
-        number: Option<usize>,
-        seed: u64,
-        ledger: Arc<Ledger>,
-        healed: Arc<AtomicBool>,
-    ) -> Self {
-        let random = Mutex::new(fastrand::Rng::with_seed(seed));
-        Self { plan, number, away_until: Mutex::default(), random, ledger, healed }
+    fn health(&self) -> Health {
+        self.oracle.lock().health(self.destination)
     }
-
-    fn dice(&self, most: u64) -> u64 {
-        self.random.lock().unwrap_or_else(PoisonError::into_inner).u64(0..most)
-    }
-
-    fn is_away(&self) -> bool {
-        let until = *self.away_until.lock().unwrap_or_else(PoisonError::into_inner);
-        until.is_some_and(|until| Instant::now() < until)
-    }
-
-    fn go_away(&self) {
-        let until = Instant::now() + Duration::from_millis(self.dice(1_500));
-        *self.away_until.lock().unwrap_or_else(PoisonError::into_inner) = Some(until);
-    }
-
-    fn fails(&self) -> Option<Failure> {
-        if self.plan.weather == Weather::Calm || self.healed.load(Ordering::SeqCst) {
-            return None;
-        }
-        if self.is_away() {
-            return Some(Failure::Unavailable);
-        }
-        match self.dice(100) {
-            0..8 => Some(Failure::Failed),
-            8..10 => Some(Failure::Rejected),
-            10..12 => Some(Failure::Unavailable),
-            12..14 => Some(Failure::Throttled),
-            14..16 => Some(Failure::Panics),
-            16..18 => Some(Failure::Hangs),
-            18..20 => Some(Failure::TakesAndFails),
-            20 => Some(Failure::TakesAndIsUnavailable),
-            21 if self.number.is_some() => {
-                self.go_away();
-                Some(Failure::Unavailable)
-            }
-            _ => None,
-        }
-    }
-}
-
-enum Failure {
-    Failed,
-    Rejected,
-    Unavailable,
-    Throttled,
-    Panics,
-    Hangs,
-    TakesAndFails,
-    TakesAndIsUnavailable,
 }
 
 #[async_trait]
 impl Publisher for FaultyPublisher {
     async fn publish(&self, record: Arc<Record>) -> Result<(), PublishError> {
-        self.ledger.tried(&record);
-        if self.number.is_some_and(|number| record.event_type != Plan::event_type(number)) {
-            self.ledger.misrouted(&record);
+        let publish = self.oracle.lock().publishing(self.relay, self.destination, &record);
+        let mut guard = Guard { oracle: &self.oracle, publish, answer: Answer::Cancelled };
+        let mut rng = self.rng.lock().fork();
+        if self.health() == Health::Slow {
+            sleep(SLOW).await;
+        } else if self.config.publish_ms > 0 {
+            sleep(Duration::from_millis(rng.u64(1..=self.config.publish_ms))).await;
         }
-        tokio::time::sleep(Duration::from_millis(self.dice(15))).await;
-        let failure = self.fails();
-        match failure {
-            None => {
-                self.ledger.published(&record, true);
-                // The answer takes its time, too.
-                tokio::time::sleep(Duration::from_millis(self.dice(5))).await;
-                Ok(())
+        let roll = (self.config.weather != Weather::Calm).then(|| rng.u8(..200));
+        let delay = Duration::from_millis(rng.u64(..100));
+        // A message that has failed is likely to fail again, so that some use up their attempts.
+        let fails_again = roll.is_some() && record.attempts > 0 && rng.u8(..3) == 0;
+        let (answer, result) = match (self.health(), if fails_again { Some(10) } else { roll }) {
+            (Health::Full, _) => (Answer::Refused, Err(PublishError::backpressure(SLOW + delay, "full"))),
+            (Health::Down, _) | (_, Some(0..3)) => (Answer::Refused, Err(PublishError::unavailable("down"))),
+            (_, Some(3..5)) => (Answer::Refused, Err(PublishError::throttled(Some(delay), "throttled"))),
+            (_, Some(5..10)) => (Answer::Refused, Err(PublishError::backpressure(delay, "full"))),
+            (_, Some(10..24)) => (Answer::Failed, Err(PublishError::failed("failed"))),
+            (_, Some(24..27)) => (Answer::Rejected, Err(PublishError::rejected("rejected"))),
+            (_, Some(27)) => {
+                guard.set_answer(Answer::Failed);
+                // Unlike `panic!`, this prints nothing.
+                std::panic::resume_unwind(Box::new("the publisher panics"));
             }
-            Some(Failure::Failed) => {
-                self.ledger.failed(&record);
-                Err(PublishError::failed("failed"))
+            (_, Some(28)) => {
+                guard.set_answer(Answer::Failed);
+                sleep(PUBLISH_TIMEOUT * 2).await;
+                (Answer::Failed, Err(PublishError::failed("timed out")))
             }
-            Some(Failure::Rejected) => {
-                self.ledger.rejected(&record);
-                Err(PublishError::rejected("rejected"))
-            }
-            Some(Failure::Unavailable) => Err(PublishError::unavailable("away")),
-            Some(Failure::Throttled) => {
-                let after = Duration::from_millis(self.dice(100));
-                Err(PublishError::throttled(Some(after), "slow down"))
-            }
-            Some(Failure::Panics) => {
-                self.ledger.failed(&record);
-                panic!("the handler panics");
-            }
-            Some(Failure::Hangs) => {
-                self.ledger.failed(&record);
-                std::future::pending().await
-            }
-            Some(Failure::TakesAndFails) => {
-                self.ledger.published(&record, false);
-                self.ledger.failed(&record);
-                Err(PublishError::failed("took it, but said no"))
-            }
-            Some(Failure::TakesAndIsUnavailable) => {
-                self.ledger.published(&record, false);
-                Err(PublishError::unavailable("took it, but went away"))
-            }
-        }
+            _ => (Answer::Acknowledged, Ok(())),
+        };
+        guard.set_answer(answer);
+        result
     }
 }

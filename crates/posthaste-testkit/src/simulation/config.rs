@@ -1,0 +1,158 @@
+//! The parameters of one run.
+
+use std::time::Duration;
+
+use fastrand::Rng;
+use posthaste::DeadPolicy;
+
+use super::Weather;
+
+pub(super) const MAX_ATTEMPTS: u32 = 4;
+/// The destination names, which are also the event types routed to them.
+pub(super) const DESTINATIONS: [&str; 5] = ["a", "b", "c", "d", "e"];
+
+#[derive(Debug, Clone)]
+pub(super) struct Config {
+    pub(super) seed: u64,
+    pub(super) weather: Weather,
+    pub(super) profile: Profile,
+    pub(super) lanes: u16,
+    pub(super) destinations: usize,
+    pub(super) keys: usize,
+    /// Whether a key can have messages for several destinations.
+    pub(super) mixed_keys: bool,
+    pub(super) max_payload: usize,
+    pub(super) on_dead: DeadPolicy,
+    pub(super) lease: Duration,
+    pub(super) idle_poll: Duration,
+    pub(super) in_flight: usize,
+    pub(super) window_rows: usize,
+    pub(super) window_bytes: usize,
+    pub(super) settle_batch: usize,
+    /// The maximum latency of a healthy destination. With 0, a publish completes without yielding.
+    pub(super) publish_ms: u64,
+    /// The maximum latency of a store call, both before and after it takes effect.
+    pub(super) store_ms: u64,
+}
+
+impl Config {
+    /// The base for scenarios: no random faults, and a window small enough to overflow cheaply.
+    pub(super) fn plain(seed: u64, profile: Profile) -> Self {
+        Self {
+            seed,
+            weather: Weather::Calm,
+            profile,
+            lanes: 4,
+            destinations: 1,
+            keys: 10,
+            mixed_keys: false,
+            max_payload: 8,
+            on_dead: DeadPolicy::Skip,
+            lease: Duration::from_secs(10),
+            idle_poll: Duration::from_millis(500),
+            in_flight: 16,
+            window_rows: 128,
+            window_bytes: 64 << 20,
+            settle_batch: 1_000,
+            publish_ms: 0,
+            store_ms: 1,
+        }
+    }
+
+    pub(super) fn random(weather: Weather, seed: u64) -> Self {
+        let rng = &mut Rng::with_seed(seed);
+        Self {
+            seed,
+            weather,
+            profile: Profile::random(weather, rng),
+            lanes: pick(rng, &[1, 3, 8]),
+            destinations: rng.usize(1..=3),
+            keys: pick(rng, &[1, 4, 12, 150]),
+            mixed_keys: rng.u8(..3) > 0,
+            max_payload: pick(rng, &[8, 2_000, 20_000]),
+            on_dead: pick(rng, &[DeadPolicy::Skip, DeadPolicy::Park]),
+            lease: Duration::from_millis(rng.u64(600..3_000)),
+            idle_poll: Duration::from_millis(pick(rng, &[100, 500])),
+            in_flight: pick(rng, &[1, 3, 10, 64]),
+            window_rows: pick(rng, &[3, 8, 24, 80, 300]) + rng.usize(..4),
+            window_bytes: pick(rng, &[12_000, 100_000, 64 << 20]),
+            settle_batch: pick(rng, &[1, 7, 1_000]),
+            publish_ms: pick(rng, &[0, 3, 15]),
+            store_ms: pick(rng, &[0, 2, 8]),
+        }
+    }
+
+    /// How long a destination may be idle while a message is deliverable: a few sweeps, plus circuit breaker delays and
+    /// lease takeovers where those occur.
+    pub(super) fn stall_limit(&self) -> Duration {
+        Duration::from_secs(match self.weather {
+            Weather::Calm => 15,
+            Weather::Rough => 30,
+            Weather::Storm => 60,
+        })
+    }
+}
+
+/// How the simulated database uses the freedom that the `Store` contract gives it.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Profile {
+    pub(super) watermark: Watermark,
+    pub(super) fetch: Fetch,
+    /// Some reads stop before they reach the request's limits.
+    pub(super) short_pages: bool,
+    /// The number of due rows per lane that `read` examines. Only `fetch` gets past them.
+    pub(super) due_scan: Option<usize>,
+    /// The percentage of pages that lose a row between the scan and the loading of payloads.
+    pub(super) vanish_percent: u8,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Watermark {
+    Exact,
+    Lagging,
+    Absent,
+    /// Absent for seconds at a time.
+    Lost,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Fetch {
+    /// The trait's default, which calls `read`.
+    Default,
+    WithoutHorizon,
+    WithHorizon,
+}
+
+impl Profile {
+    /// Modelled on SQLite, PostgreSQL, MySQL and three third-party stores.
+    pub(super) const TYPICAL: [(Watermark, Fetch); 6] = [
+        (Watermark::Exact, Fetch::WithHorizon),
+        (Watermark::Lagging, Fetch::WithHorizon),
+        (Watermark::Absent, Fetch::WithHorizon),
+        (Watermark::Lost, Fetch::WithoutHorizon),
+        (Watermark::Exact, Fetch::Default),
+        (Watermark::Absent, Fetch::Default),
+    ];
+
+    pub(super) fn typical(seed: u64) -> Self {
+        let index = usize::try_from(seed).unwrap_or_default() % Self::TYPICAL.len();
+        let (watermark, fetch) = Self::TYPICAL[index];
+        let due_scan = (fetch != Fetch::Default).then_some(256);
+        Self { watermark, fetch, short_pages: false, due_scan, vanish_percent: 0 }
+    }
+
+    fn random(weather: Weather, rng: &mut Rng) -> Self {
+        let fetch = pick(rng, &[Fetch::Default, Fetch::WithoutHorizon, Fetch::WithHorizon]);
+        Self {
+            watermark: pick(rng, &[Watermark::Exact, Watermark::Lagging, Watermark::Absent, Watermark::Lost]),
+            fetch,
+            short_pages: rng.bool(),
+            due_scan: (fetch != Fetch::Default && rng.bool()).then_some(8),
+            vanish_percent: if weather == Weather::Calm { 0 } else { pick(rng, &[0, 3]) },
+        }
+    }
+}
+
+pub(super) fn pick<T: Copy>(rng: &mut Rng, values: &[T]) -> T {
+    values[rng.usize(..values.len())]
+}

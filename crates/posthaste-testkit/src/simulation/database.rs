@@ -1,0 +1,333 @@
+//! The simulated database: a `MemoryStore` with a [`Profile`], deletions, failovers and a count of rows scanned.
+//!
+//! `MemoryStore` never yields, so each method here is atomic on the simulation's single thread.
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::ops::Bound;
+use std::time::{Duration, SystemTime};
+
+use async_trait::async_trait;
+use fastrand::Rng;
+use posthaste::{
+    BeginAttempt, Clock, Due, DueCursor, DueRecords, Error, FetchRequest, Fetched, Keys, Lane, LeaseRequest,
+    Leases, MemoryStore, MemoryTransaction, Message, MessageId, Outcome, Page, Position, ReadRequest,
+    RecordRef, RelayId, SettleReport, SettleRequest, Settlement, Store, UpkeepReport, UpkeepRequest,
+};
+use tokio::time::Instant;
+
+use super::config::{Config, Fetch, Profile, Watermark};
+use super::oracle::Oracle;
+use super::sequence::Sequence;
+use crate::shared::Shared;
+use crate::{FixtureTransaction, VirtualClock};
+
+const WATERMARK_LAG: Duration = Duration::from_millis(30);
+
+/// The order in which due rows are searched, and the content of `MemoryStore`'s due cursor.
+type DueOrder = (Option<SystemTime>, Position);
+
+#[derive(Clone)]
+pub(super) struct Database {
+    store: MemoryStore,
+    profile: Profile,
+    clock: VirtualClock,
+    start: Instant,
+    oracle: Shared<Oracle>,
+    state: Shared<State>,
+}
+
+struct State {
+    rng: Rng,
+    sequence: Sequence,
+    /// Every row that exists, even uncommitted or dead, by internal position.
+    rows: BTreeMap<Position, Row>,
+    lanes: Vec<LaneIndex>,
+    watermarks: VecDeque<(Instant, Option<Position>)>,
+    scanned: usize,
+}
+
+#[derive(Clone, Copy)]
+struct Row {
+    id: MessageId,
+    lane: Lane,
+    due: Option<SystemTime>,
+}
+
+#[derive(Clone, Default)]
+struct LaneIndex {
+    ready: BTreeSet<Position>,
+    scheduled: BTreeSet<DueOrder>,
+    /// The latest lease, which `delete` borrows.
+    owner: Option<(RelayId, i64)>,
+}
+
+impl State {
+    fn insert(&mut self, position: Position, row: Row) {
+        let index = &mut self.lanes[usize::from(row.lane.0)];
+        match row.due {
+            Some(_) => index.scheduled.insert((row.due, position)),
+            None => index.ready.insert(position),
+        };
+        self.rows.insert(position, row);
+    }
+
+    fn remove(&mut self, position: Position) {
+        if let Some(row) = self.rows.remove(&position) {
+            let index = &mut self.lanes[usize::from(row.lane.0)];
+            index.ready.remove(&position);
+            index.scheduled.remove(&(row.due, position));
+        }
+    }
+
+    /// Counts the index entries that a SQL store would have visited.
+    fn count_scanned(&mut self, request: &FetchRequest, fetched: &Fetched) {
+        let order =
+            |cursor: &DueCursor| *cursor.get::<DueOrder>().expect("MemoryStore's cursor is a DueOrder");
+        self.scanned += fetched.page.records.iter().filter(|record| record.held_back).count();
+        for (number, scan) in request.read.scans.iter().enumerate() {
+            let index = &self.lanes[usize::from(scan.lane.0)];
+            self.scanned += count_range(&index.ready, scan.after, fetched.page.reached[number].position);
+            if scan.due != DueRecords::Skip && matches!(request.read.keys, Keys::Except(_)) {
+                let (after, until) = (&request.due_after[number], &fetched.due[number].cursor);
+                self.scanned +=
+                    count_range(&index.scheduled, after.as_ref().map(order), until.as_ref().map(order));
+            }
+        }
+    }
+
+    fn lagging_watermark(&mut self, exact: Option<Position>) -> Option<Position> {
+        let is_old = |entry: &&(Instant, _)| entry.0.elapsed() >= WATERMARK_LAG;
+        self.watermarks.push_back((Instant::now(), exact));
+        while self.watermarks.get(1).as_ref().is_some_and(is_old) {
+            self.watermarks.pop_front();
+        }
+        self.watermarks.front().filter(is_old)?.1
+    }
+}
+
+fn count_range<T: Ord + Copy>(index: &BTreeSet<T>, after: Option<T>, until: Option<T>) -> usize {
+    let start = after.map_or(Bound::Unbounded, Bound::Excluded);
+    until.filter(|_| after < until).map_or(0, |until| index.range((start, Bound::Included(until))).count())
+}
+
+impl Database {
+    pub(super) fn new(config: &Config, oracle: Shared<Oracle>, rng: Rng) -> Self {
+        let clock = VirtualClock::start();
+        let state = Shared::new(State {
+            rng,
+            sequence: Sequence::default(),
+            rows: BTreeMap::new(),
+            lanes: vec![LaneIndex::default(); config.lanes.into()],
+            watermarks: VecDeque::new(),
+            scanned: 0,
+        });
+        let store = MemoryStore::new(config.lanes).with_clock(clock);
+        Self { store, profile: config.profile, clock, start: Instant::now(), oracle, state }
+    }
+
+    pub(super) fn admin(&self) -> MemoryStore {
+        self.store.clone()
+    }
+
+    pub(super) fn begin(&self) -> Box<dyn FixtureTransaction> {
+        Box::new(Transaction { inner: self.store.begin(), database: self.clone(), rows: Vec::new() })
+    }
+
+    pub(super) fn rows_scanned(&self) -> usize {
+        self.state.lock().scanned
+    }
+
+    /// Deletes a random scheduled row as plain SQL would: without changing the lane's revision.
+    pub(super) async fn delete_blocker(&self, rng: &mut Rng) {
+        let is_scheduled = |(position, row): (&Position, &Row)| row.due.map(|_| *position);
+        let scheduled: Vec<_> = self.state.lock().rows.iter().filter_map(is_scheduled).collect();
+        if let Some(position) = rng.choice(scheduled) {
+            self.delete(position).await;
+        }
+    }
+
+    /// Fails over to a replica that lacks up to `lost` of the newest rows and reuses their positions.
+    pub(super) async fn fail_over(&self, lost: usize) {
+        self.oracle.lock().disrupted("the database fails over".to_owned());
+        for _ in 0..lost {
+            let Some(newest) = self.state.lock().sequence.newest() else { break };
+            if !self.delete(newest).await {
+                break;
+            }
+            self.state.lock().sequence.rewind();
+        }
+    }
+
+    /// Deletes a row if it is pending and its lane is leased. Returns whether the position is now vacant.
+    async fn delete(&self, position: Position) -> bool {
+        let Some(Row { id, lane, .. }) = self.state.lock().rows.get(&position).copied() else { return true };
+        let Some((relay, token)) = self.state.lock().lanes[usize::from(lane.0)].owner else { return false };
+        let settlement =
+            Settlement { record: RecordRef { id, position, lane, token }, outcome: Outcome::Processed };
+        let request = SettleRequest { relay, delete_processed: true, settlements: vec![settlement] };
+        let deleted = self.store.settle(&request).await.is_ok_and(|report| report.applied == 1);
+        if deleted {
+            self.state.lock().remove(position);
+            self.oracle.lock().removing(id);
+        }
+        deleted
+    }
+
+    async fn query(&self, mut request: FetchRequest, fetch: Fetch) -> Result<Fetched, Error> {
+        let mut rng = self.state.lock().rng.fork();
+        self.state.lock().sequence.internalize_request(&mut request);
+        if self.profile.short_pages && rng.u8(..3) == 0 {
+            let read = &mut request.read;
+            let limit = if rng.bool() { &mut read.max_rows } else { &mut read.max_scanned };
+            *limit = rng.usize(1..12).min(*limit);
+        }
+        let mut fetched = match fetch {
+            Fetch::Default => Fetched::new(self.bound_due_scan(self.store.read(&request.read).await?)),
+            Fetch::WithHorizon | Fetch::WithoutHorizon => self.store.fetch(&request).await?,
+        };
+        self.state.lock().count_scanned(&request, &fetched);
+        fetched.horizon = fetched.horizon.filter(|_| fetch == Fetch::WithHorizon);
+        let page = &mut fetched.page;
+        let watermark = self.watermark(page.reached.first().and_then(|reached| reached.firm));
+        page.reached.iter_mut().for_each(|reached| reached.firm = watermark);
+        if rng.u8(..100) < self.profile.vanish_percent
+            && let Some(index) = rng.choice(0..page.records.len())
+            && self.delete(page.records[index].position).await
+        {
+            page.gone.push(page.records.remove(index));
+        }
+        self.state.lock().sequence.externalize_result(&mut fetched);
+        Ok(fetched)
+    }
+
+    fn bound_due_scan(&self, mut page: Page) -> Page {
+        if let Some(limit) = self.profile.due_scan {
+            let state = self.state.lock();
+            page.records.retain(|record| {
+                let mut examined = state.lanes[usize::from(record.lane.0)].scheduled.iter().take(limit);
+                !record.held_back || examined.any(|(_, position)| *position == record.position)
+            });
+        }
+        page
+    }
+
+    fn watermark(&self, exact: Option<Position>) -> Option<Position> {
+        match self.profile.watermark {
+            Watermark::Exact => exact,
+            Watermark::Lagging => self.state.lock().lagging_watermark(exact),
+            Watermark::Absent => None,
+            Watermark::Lost => exact.filter(|_| self.start.elapsed().as_millis() % 4_000 < 700),
+        }
+    }
+}
+
+#[async_trait]
+impl Store for Database {
+    async fn lease(&self, request: &LeaseRequest) -> Result<Leases, Error> {
+        let leases = self.store.lease(request).await?;
+        for lease in &leases.lanes {
+            self.state.lock().lanes[usize::from(lease.lane.0)].owner = Some((request.relay, lease.token));
+        }
+        Ok(leases)
+    }
+
+    async fn leave(&self, relay: RelayId) -> Result<(), Error> {
+        self.store.leave(relay).await
+    }
+
+    async fn read(&self, request: &ReadRequest) -> Result<Page, Error> {
+        Ok(self.query(FetchRequest::new(request.clone()), Fetch::Default).await?.page)
+    }
+
+    async fn fetch(&self, request: &FetchRequest) -> Result<Fetched, Error> {
+        self.query(request.clone(), self.profile.fetch).await
+    }
+
+    async fn begin_attempt(&self, attempt: &BeginAttempt) -> Result<bool, Error> {
+        let mut attempt = *attempt;
+        self.state.lock().sequence.internalize(&mut attempt.record.position);
+        self.store.begin_attempt(&attempt).await
+    }
+
+    async fn settle(&self, request: &SettleRequest) -> Result<SettleReport, Error> {
+        // Processed rows would only slow down `MemoryStore`'s scans.
+        let mut request = SettleRequest { delete_processed: true, ..request.clone() };
+        for settlement in &mut request.settlements {
+            self.state.lock().sequence.internalize(&mut settlement.record.position);
+        }
+        let report = self.store.settle(&request).await?;
+        let mut state = self.state.lock();
+        for Settlement { record, outcome } in request.settlements {
+            let is_stale = report.stale_tokens.contains(&(record.lane, record.token));
+            let row = state.rows.get(&record.position).filter(|row| row.id == record.id && !is_stale);
+            let Some(&row) = row else { continue };
+            state.remove(record.position);
+            let due = match outcome {
+                Outcome::Processed => continue,
+                Outcome::Retry { after, .. } => Some(self.clock.now() + after),
+                Outcome::Dead { .. } => None,
+                Outcome::Released { .. } => row.due,
+            };
+            state.insert(record.position, Row { due, ..row });
+        }
+        Ok(report)
+    }
+
+    async fn upkeep(&self, request: &UpkeepRequest) -> Result<UpkeepReport, Error> {
+        self.store.upkeep(request).await
+    }
+
+    async fn paused(&self) -> Result<Vec<String>, Error> {
+        self.store.paused().await
+    }
+
+    async fn set_idle(&self, relay: RelayId, idle: bool) -> Result<(), Error> {
+        self.store.set_idle(relay, idle).await
+    }
+
+    async fn rung(&self) {
+        self.store.rung().await;
+    }
+}
+
+struct Transaction {
+    inner: MemoryTransaction,
+    database: Database,
+    rows: Vec<Position>,
+}
+
+#[async_trait]
+impl FixtureTransaction for Transaction {
+    async fn enqueue(&mut self, message: &Message) -> Result<MessageId, Error> {
+        Ok(self.enqueue_all(std::slice::from_ref(message)).await?[0])
+    }
+
+    async fn enqueue_all(&mut self, messages: &[Message]) -> Result<Vec<MessageId>, Error> {
+        self.inner.enqueue_all(messages)?;
+        // A store reveals the lanes only of committed messages.
+        let scratch = MemoryStore::new(self.database.store.lanes());
+        let mut copy = scratch.begin();
+        copy.enqueue_all(messages)?;
+        copy.commit();
+        let mut state = self.database.state.lock();
+        for (message, stored) in messages.iter().zip(scratch.messages()) {
+            let due = match message.due() {
+                Due::Now => None,
+                Due::After(delay) => Some(self.database.clock.now() + delay),
+                Due::At(time) => Some(time),
+            };
+            let position = state.sequence.assign();
+            state.insert(position, Row { id: message.id(), lane: stored.lane, due });
+            self.rows.push(position);
+        }
+        Ok(messages.iter().map(Message::id).collect())
+    }
+
+    async fn commit(self: Box<Self>) {
+        self.inner.commit();
+    }
+
+    async fn rollback(self: Box<Self>) {
+        self.rows.iter().for_each(|position| self.database.state.lock().remove(*position));
+    }
+}

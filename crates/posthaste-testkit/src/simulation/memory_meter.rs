@@ -1,0 +1,85 @@
+//! Measures the records that a relay keeps in memory by tracking the lifetime of their payloads.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use posthaste::Record;
+use tokio::time::Instant;
+
+use super::config::{Config, DESTINATIONS};
+use super::oracle::Oracle;
+use crate::shared::Shared;
+
+#[derive(Debug, Clone, Copy, Default)]
+struct Usage {
+    rows: usize,
+    bytes: usize,
+}
+
+pub(super) struct MemoryMeter {
+    config: Arc<Config>,
+    oracle: Shared<Oracle>,
+    /// The number of destinations that share the window.
+    served: usize,
+    usage: [Usage; DESTINATIONS.len()],
+    changed_at: Instant,
+}
+
+impl MemoryMeter {
+    pub(super) fn new(config: Arc<Config>, oracle: Shared<Oracle>, served: usize) -> Self {
+        Self { config, oracle, served, usage: Default::default(), changed_at: Instant::now() }
+    }
+
+    /// Counts the record until its payload is dropped.
+    pub(super) fn track(meter: &Shared<Self>, record: &mut Record) {
+        let payload = record.payload.take().unwrap_or_default();
+        let destination = DESTINATIONS.iter().position(|name| *name == record.event_type).unwrap_or_default();
+        meter.lock().update(destination, payload.len(), usize::saturating_add);
+        record.payload = Some(Bytes::from_owner(Tracked { meter: meter.clone(), destination, payload }));
+    }
+
+    fn update(&mut self, destination: usize, bytes: usize, operation: fn(usize, usize) -> usize) {
+        // A page is admitted or dropped in the instant it arrives. Only what outlives that instant is buffered.
+        let now = Instant::now();
+        if std::mem::replace(&mut self.changed_at, now) < now {
+            self.check();
+        }
+        let usage = &mut self.usage[destination];
+        *usage = Usage { rows: operation(usage.rows, 1), bytes: operation(usage.bytes, bytes) };
+    }
+
+    fn check(&self) {
+        let (config, usage) = (&self.config, &self.usage[..self.config.destinations]);
+        let exceeds = |usage: &[Usage], shares: usize| {
+            let rows = config.window_rows * shares / self.served + shares;
+            let bytes = config.window_bytes * shares / self.served + shares * config.max_payload;
+            usage.iter().map(|usage| usage.rows).sum::<usize>() > rows
+                || usage.iter().map(|usage| usage.bytes).sum::<usize>() > bytes
+        };
+        if exceeds(usage, self.served) {
+            self.oracle.lock().fail(&[], &format!("a relay exceeded its window: {usage:?}"));
+        }
+        // With mixed keys, a record may be charged to the destination that its key waits for.
+        if !config.mixed_keys && usage.chunks(1).any(|one| exceeds(one, 1)) {
+            self.oracle.lock().fail(&[], &format!("a destination exceeded its quota: {usage:?}"));
+        }
+    }
+}
+
+struct Tracked {
+    meter: Shared<MemoryMeter>,
+    destination: usize,
+    payload: Bytes,
+}
+
+impl AsRef<[u8]> for Tracked {
+    fn as_ref(&self) -> &[u8] {
+        &self.payload
+    }
+}
+
+impl Drop for Tracked {
+    fn drop(&mut self) {
+        self.meter.lock().update(self.destination, self.payload.len(), usize::saturating_sub);
+    }
+}

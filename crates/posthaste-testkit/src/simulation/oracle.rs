@@ -1,0 +1,360 @@
+//! The oracle: a model of the outbox, built from what producers, destinations and operators observe.
+//!
+//! It knows nothing of lanes, positions or reads. Messages are numbered from 1 in the order of enqueueing.
+
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::sync::Arc;
+use std::time::Duration;
+
+use posthaste::{MessageId, Outcome, Record, SettleReport, SettleRequest};
+use tokio::time::Instant;
+
+use super::Weather;
+use super::config::{Config, DESTINATIONS, MAX_ATTEMPTS};
+use super::history::History;
+use super::workload::{NEVER, Spec};
+
+/// The condition of a destination. Progress is required only of those that are up.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Health {
+    Up,
+    Paused,
+    Down,
+    Slow,
+    /// It answers every message with backpressure.
+    Full,
+}
+
+/// How a publish ended.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Answer {
+    Acknowledged,
+    Failed,
+    Rejected,
+    /// A failure that must not cost an attempt.
+    Refused,
+    Cancelled,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum State {
+    Uncommitted,
+    Pending,
+    Processed,
+    Dead,
+    Removed,
+}
+
+/// The unit of ordering.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Stream {
+    Key(usize),
+    Unkeyed(usize),
+}
+
+struct Entry {
+    id: MessageId,
+    spec: Spec,
+    stream: Stream,
+    state: State,
+    /// The first message of the same transaction.
+    transaction: usize,
+    /// The last message enqueued before the commit returned. All later ones are ordered after this message.
+    overlaps_until: usize,
+    due: Instant,
+    /// The number of messages delivered before this one.
+    rank: Option<usize>,
+    /// It was dead-lettered without parking its key, and so lost its place in the order.
+    skipped: bool,
+    failures: u32,
+    stalled: Duration,
+}
+
+/// One call to a publisher.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) struct Publish {
+    relay: usize,
+    destination: usize,
+    stream: Stream,
+    number: usize,
+}
+
+pub(super) struct Oracle {
+    config: Arc<Config>,
+    entries: Vec<Entry>,
+    numbers: HashMap<MessageId, usize>,
+    /// The pending and parked messages.
+    queues: BTreeMap<Stream, BTreeSet<usize>>,
+    in_flight: Vec<Publish>,
+    health: Vec<Health>,
+    /// The destinations that acknowledged a message since the last progress check.
+    active: BTreeSet<usize>,
+    delivered: usize,
+    duplicates: usize,
+    disruptions: u32,
+    history: History,
+    violation: Option<String>,
+}
+
+impl Oracle {
+    pub(super) fn new(config: Arc<Config>) -> Self {
+        Self {
+            health: vec![Health::Up; config.destinations],
+            config,
+            entries: Vec::new(),
+            numbers: HashMap::new(),
+            queues: BTreeMap::new(),
+            in_flight: Vec::new(),
+            active: BTreeSet::new(),
+            delivered: 0,
+            duplicates: 0,
+            disruptions: 0,
+            history: History::new(),
+            violation: None,
+        }
+    }
+
+    pub(super) fn log(&mut self, text: String) {
+        self.history.push(None, text);
+    }
+
+    pub(super) fn history(&self) -> &History {
+        &self.history
+    }
+
+    /// Records a violation that involves `messages`. Only the first is reported.
+    pub(super) fn fail(&mut self, messages: &[usize], text: &str) {
+        if self.violation.is_none() {
+            self.violation = Some(format!("{text}\n{:?}\n{}", self.config, self.history.excerpt(messages)));
+        }
+    }
+
+    pub(super) fn verdict(&self) -> Result<(), String> {
+        self.violation.clone().map_or(Ok(()), Err)
+    }
+
+    pub(super) fn enqueuing(&mut self, id: MessageId, spec: Spec, transaction: Option<usize>) -> usize {
+        let number = self.entries.len() + 1;
+        self.numbers.insert(id, number);
+        self.entries.push(Entry {
+            id,
+            spec,
+            stream: spec.key.map_or(Stream::Unkeyed(number), Stream::Key),
+            state: State::Uncommitted,
+            transaction: transaction.unwrap_or(number),
+            overlaps_until: usize::MAX,
+            due: Instant::now() + spec.delay,
+            rank: None,
+            skipped: false,
+            failures: 0,
+            stalled: Duration::ZERO,
+        });
+        self.history.push(Some(number), format!("enqueued {spec:?}"));
+        number
+    }
+
+    pub(super) fn committing(&mut self, numbers: &[usize]) {
+        numbers.iter().for_each(|number| self.make_pending(*number, "committed"));
+    }
+
+    pub(super) fn committed(&mut self, numbers: &[usize]) {
+        let last = self.entries.len();
+        numbers.iter().for_each(|number| self.entry_mut(*number).overlaps_until = last);
+    }
+
+    pub(super) fn redriving(&mut self, id: MessageId) {
+        self.make_pending(self.numbers[&id], "redriven");
+    }
+
+    /// The row is deleted. A relay that has buffered the message may still publish it.
+    pub(super) fn removing(&mut self, id: MessageId) {
+        let number = self.numbers[&id];
+        self.dequeue(number, State::Removed);
+        self.history.push(Some(number), "removed".to_owned());
+    }
+
+    /// Records a crash, an expired lease or a failover. Each excuses one window of duplicates.
+    pub(super) fn disrupted(&mut self, text: String) {
+        self.disruptions += 1;
+        self.log(text);
+    }
+
+    pub(super) fn set_health(&mut self, destination: usize, health: Health) {
+        self.health[destination] = health;
+        self.log(format!("destination {} is {health:?}", DESTINATIONS[destination]));
+    }
+
+    pub(super) fn health(&self, destination: usize) -> Health {
+        self.health[destination]
+    }
+
+    pub(super) fn publishing(&mut self, relay: usize, destination: usize, record: &Record) -> Publish {
+        let number = self.numbers[&record.id];
+        let publish = Publish { relay, destination, stream: self.entry(number).stream, number };
+        self.history.push(Some(number), format!("relay {relay} publishes, attempt {}", record.attempt()));
+        self.duplicates += usize::from(self.entry(number).rank.is_some());
+        if let Some(fault) = self.fault_in(publish, record) {
+            self.fail(&[number], &format!("#{number} was published {fault}"));
+        }
+        if let Some(earlier) = self.overtaken_by(number) {
+            self.fail(&[number, earlier], &format!("#{number} overtook #{earlier}"));
+        }
+        self.entry_mut(number).stalled = Duration::ZERO;
+        self.in_flight.push(publish);
+        publish
+    }
+
+    fn fault_in(&self, publish: Publish, record: &Record) -> Option<&'static str> {
+        let (entry, config) = (self.entry(publish.number), &self.config);
+        let own = || self.in_flight.iter().filter(|other| other.relay == publish.relay);
+        let to_destination = own().filter(|other| other.destination == publish.destination).count();
+        let excused = self.disruptions as usize * (config.window_rows + config.destinations);
+        let faults = [
+            (entry.state == State::Uncommitted, "without a commit"),
+            (matches!(entry.state, State::Processed | State::Dead), "after it was settled"),
+            (entry.spec.destination != publish.destination, "to the wrong destination"),
+            (entry.due > Instant::now(), "before it was due"),
+            (record.attempt() > MAX_ATTEMPTS, "with no attempts left"),
+            (self.duplicates > excused, "again after it was acknowledged"),
+            (self.in_flight.iter().any(|other| other.number == publish.number), "twice at once"),
+            (own().any(|other| other.stream == publish.stream), "while its key was in flight"),
+            (to_destination >= config.in_flight, "in excess of max_in_flight"),
+        ];
+        faults.into_iter().find_map(|(applies, fault)| applies.then_some(fault))
+    }
+
+    /// An undelivered message that is ordered before this one. Overlapping transactions have no mutual order.
+    fn overtaken_by(&self, number: usize) -> Option<usize> {
+        let entry = self.entry(number);
+        self.queues.get(&entry.stream)?.range(..number).copied().find(|earlier| {
+            let earlier = self.entry(*earlier);
+            let is_ordered = earlier.transaction == entry.transaction || earlier.overlaps_until < number;
+            is_ordered && earlier.rank.is_none() && !earlier.skipped
+        })
+    }
+
+    pub(super) fn answered(&mut self, publish: Publish, answer: Answer) {
+        self.in_flight.retain(|other| *other != publish);
+        self.history.push(Some(publish.number), format!("{answer:?}"));
+        let entry = &mut self.entries[publish.number - 1];
+        match answer {
+            Answer::Acknowledged if entry.rank.is_none() => {
+                entry.rank = Some(self.delivered);
+                self.delivered += 1;
+                self.active.insert(publish.destination);
+            }
+            Answer::Failed => entry.failures += 1,
+            Answer::Rejected => entry.failures += MAX_ATTEMPTS,
+            Answer::Acknowledged | Answer::Refused | Answer::Cancelled => {}
+        }
+    }
+
+    pub(super) fn settled(&mut self, request: &SettleRequest, report: &SettleReport) {
+        for settlement in &request.settlements {
+            let (record, number) = (settlement.record, self.numbers[&settlement.record.id]);
+            let is_stale = report.stale_tokens.contains(&(record.lane, record.token));
+            if !is_stale && self.entry(number).state == State::Pending {
+                self.apply(number, &settlement.outcome);
+            }
+        }
+    }
+
+    fn apply(&mut self, number: usize, outcome: &Outcome) {
+        self.history.push(Some(number), format!("settled {outcome:?}"));
+        let entry = &mut self.entries[number - 1];
+        let chargeable = entry.failures + self.disruptions;
+        let is_justified = match *outcome {
+            Outcome::Processed => entry.rank.is_some(),
+            Outcome::Dead { .. } => chargeable >= MAX_ATTEMPTS,
+            Outcome::Retry { attempts, .. } | Outcome::Released { attempts } => chargeable >= attempts,
+        };
+        match *outcome {
+            Outcome::Processed => self.dequeue(number, State::Processed),
+            Outcome::Retry { after, .. } => entry.due = Instant::now() + after,
+            Outcome::Dead { park: true, .. } => entry.state = State::Dead,
+            Outcome::Dead { park: false, .. } => {
+                entry.skipped = true;
+                self.dequeue(number, State::Dead);
+            }
+            Outcome::Released { .. } => {}
+        }
+        if !is_justified {
+            self.fail(&[number], &format!("#{number} was wrongly settled as {outcome:?}"));
+        }
+    }
+
+    /// Charges `elapsed` to each deliverable message whose destination delivered nothing in that time.
+    pub(super) fn check_progress(&mut self, elapsed: Duration) {
+        let (active, limit) = (std::mem::take(&mut self.active), self.config.stall_limit());
+        for number in self.deliverable(Instant::now()).collect::<Vec<_>>() {
+            let entry = self.entry_mut(number);
+            if !active.contains(&entry.spec.destination) {
+                entry.stalled += elapsed;
+            }
+            if entry.stalled > limit {
+                self.fail(&[number], &format!("#{number} starved: its destination was idle for {limit:?}"));
+            }
+        }
+        if self.config.weather != Weather::Storm && self.disruptions > 0 {
+            self.fail(&[], "a lease expired although the store was healthy");
+        }
+    }
+
+    /// The messages that are first in their key, due by `time`, and for a healthy destination.
+    pub(super) fn deliverable(&self, time: Instant) -> impl Iterator<Item = usize> {
+        self.queues.values().filter_map(|queue| queue.first().copied()).filter(move |number| {
+            let entry = self.entry(*number);
+            entry.state == State::Pending
+                && entry.due <= time
+                && self.health[entry.spec.destination] == Health::Up
+        })
+    }
+
+    /// Whether nothing is deliverable, now or after a short delay.
+    pub(super) fn is_quiescent(&self) -> bool {
+        self.deliverable(Instant::now() + NEVER / 2).next().is_none()
+    }
+
+    pub(super) fn is_publishing(&self) -> bool {
+        !self.in_flight.is_empty()
+    }
+
+    pub(super) fn delivered(&self) -> usize {
+        self.delivered
+    }
+
+    /// The number of messages delivered before this one, once it is delivered.
+    pub(super) fn rank(&self, number: usize) -> Option<usize> {
+        self.entry(number).rank
+    }
+
+    pub(super) fn dead(&self) -> Vec<MessageId> {
+        self.entries.iter().filter(|entry| entry.state == State::Dead).map(|entry| entry.id).collect()
+    }
+
+    pub(super) fn pending(&self) -> usize {
+        self.entries.iter().filter(|entry| entry.state == State::Pending).count()
+    }
+
+    fn make_pending(&mut self, number: usize, cause: &str) {
+        self.entry_mut(number).state = State::Pending;
+        self.queues.entry(self.entry(number).stream).or_default().insert(number);
+        self.history.push(Some(number), cause.to_owned());
+    }
+
+    fn dequeue(&mut self, number: usize, state: State) {
+        self.entry_mut(number).state = state;
+        let stream = self.entry(number).stream;
+        if self.queues.get_mut(&stream).is_some_and(|queue| queue.remove(&number) && queue.is_empty()) {
+            self.queues.remove(&stream);
+        }
+    }
+
+    fn entry(&self, number: usize) -> &Entry {
+        &self.entries[number - 1]
+    }
+
+    fn entry_mut(&mut self, number: usize) -> &mut Entry {
+        &mut self.entries[number - 1]
+    }
+}

@@ -1,0 +1,237 @@
+//! Scripts for situations that random seeds rarely reach. Backlogs are multiples of the window.
+
+use std::fmt::Debug;
+use std::time::Duration;
+
+use tokio::time::{Instant, sleep};
+
+use super::config::{Config, Fetch, Profile, Watermark};
+use super::oracle::{Health, Oracle};
+use super::workload::{NEVER, Spec};
+use super::world::World;
+
+const DELAY: Duration = Duration::from_millis(100);
+/// A key that no backlog uses.
+const OTHER_KEY: usize = 1_000_000;
+
+/// A scripted workload with expectations of its own, in addition to the oracle's.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Scenario {
+    /// Delayed messages that are due drain at a quarter of the undelayed rate or better, for one, ten or many keys.
+    DelayedBacklog,
+    /// Each key has messages for two destinations, in either order. One is paused; the other must proceed.
+    PausedDestination,
+    /// The same with a destination that is down.
+    DownDestination,
+    /// The same with a destination that is slow.
+    SlowDestination,
+    /// A due retry does not wait for a backlog of ready messages.
+    RetryBeforeBacklog,
+    /// Due messages are found after many due messages of a blocked key.
+    BlockedDueBacklog,
+    /// Due messages are found after many ready messages of a blocked key.
+    BlockedReadyBacklog,
+    /// A transaction commits late while a later message of its key is in flight and then fails.
+    LateCommit,
+    /// Rows are deleted while they are being read, or while they block their key.
+    VanishingRows,
+    /// A new key does not wait for the backlogs of keys that fill the window.
+    NewKey,
+    /// Four destinations that are down do not delay a fifth.
+    MostDestinationsDown,
+}
+
+impl Scenario {
+    /// The number of store profiles that [`simulate_scenario`](super::simulate_scenario) cycles through.
+    pub const PROFILES: u64 = Profile::TYPICAL.len() as u64;
+
+    pub(super) fn configure(self, base: Config) -> Config {
+        match self {
+            Self::DelayedBacklog | Self::RetryBeforeBacklog | Self::BlockedDueBacklog => base,
+            Self::PausedDestination | Self::DownDestination | Self::SlowDestination => {
+                Config { destinations: 2, mixed_keys: true, in_flight: 4, ..base }
+            }
+            Self::BlockedReadyBacklog => Config { lanes: 16, ..base },
+            Self::LateCommit => Config { lanes: 1, window_rows: 16, idle_poll: DELAY, ..base },
+            Self::VanishingRows => {
+                let profile = Profile { vanish_percent: 50, ..base.profile };
+                Config { lanes: 1, window_rows: 40, in_flight: 4, profile, ..base }
+            }
+            Self::NewKey => Config { lanes: 1, window_rows: 40, in_flight: 4, publish_ms: 40, ..base },
+            Self::MostDestinationsDown => Config { destinations: 5, ..base },
+        }
+    }
+
+    pub(super) async fn run(self, world: &World) -> Result<(), String> {
+        match self {
+            Self::DelayedBacklog => delayed_backlog(world).await,
+            Self::PausedDestination => impaired_destination(world, Health::Paused).await,
+            Self::DownDestination => impaired_destination(world, Health::Down).await,
+            Self::SlowDestination => impaired_destination(world, Health::Slow).await,
+            Self::RetryBeforeBacklog => retry_before_backlog(world).await,
+            Self::BlockedDueBacklog => blocked_backlog(world, DELAY / 2).await,
+            Self::BlockedReadyBacklog => blocked_backlog(world, Duration::ZERO).await,
+            Self::LateCommit => late_commit(world).await,
+            Self::VanishingRows => vanishing_rows(world).await,
+            Self::NewKey => new_key(world).await,
+            Self::MostDestinationsDown => most_destinations_down(world).await,
+        }
+    }
+}
+
+async fn delayed_backlog(world: &World) -> Result<(), String> {
+    // The default `fetch` yields one scheduled record per key at a time, so only order is required of it.
+    let reads_runs = world.config.profile.fetch != Fetch::Default;
+    let count = world.config.window_rows * if reads_runs { 4 } else { 1 };
+    for keys in [1, 10, count] {
+        let drain = async |delay| {
+            world.enqueue((0..count).map(|n| Spec::keyed(n % keys).delayed(delay))).await;
+            sleep(delay).await;
+            let start = Instant::now();
+            world.drain().await.map(|()| start.elapsed())
+        };
+        let (undelayed, delayed) = (drain(Duration::ZERO).await?, drain(DELAY).await?);
+        if reads_runs {
+            at_most(&format!("time to drain {keys} delayed keys"), &delayed, &(undelayed * 4))?;
+        }
+    }
+    check_scan_cost(world, 10)
+}
+
+async fn impaired_destination(world: &World, health: Health) -> Result<(), String> {
+    let keys = world.config.window_rows * 3;
+    let relay = world.start();
+    for order in [[0, 1], [1, 0]] {
+        world.set_health(1, health).await;
+        // Relays poll for pauses once a second.
+        sleep(Duration::from_secs(1)).await;
+        let start = Instant::now();
+        let pairs = (0..keys).flat_map(|key| order.map(|destination| Spec::keyed(key).to(destination)));
+        let numbers = world.enqueue(pairs.chain((keys..keys + keys / 3).map(Spec::keyed))).await;
+        let (pairs, singles) = numbers.split_at(keys * 2);
+        let unblocked = || pairs.iter().step_by(2).filter(|_| order[0] == 0).chain(singles);
+        world.until(|oracle| unblocked().all(|number| oracle.rank(*number).is_some())).await;
+        at_most("time to serve the healthy destination", &start.elapsed(), &Duration::from_secs(6))?;
+        world.set_health(1, Health::Up).await;
+        world.quiesce().await;
+    }
+    world.stop(relay).await?;
+    check_scan_cost(world, 30)
+}
+
+async fn retry_before_backlog(world: &World) -> Result<(), String> {
+    let window = world.config.window_rows;
+    world.set_health(0, Health::Slow).await;
+    let retry = world.enqueue([Spec::keyed(OTHER_KEY)]).await[0];
+    let relay = world.start();
+    world.until(Oracle::is_publishing).await;
+    world.set_health(0, Health::Full).await;
+    world.stop(relay).await?;
+    world.set_health(0, Health::Up).await;
+    world.enqueue((0..window * 10).map(Spec::keyed)).await;
+    sleep(Duration::from_secs(1)).await;
+    world.drain().await?;
+    let rank = world.oracle().rank(retry).unwrap_or(usize::MAX);
+    at_most("messages delivered before the retry", &rank, &(window * 3))?;
+    check_scan_cost(world, 10)
+}
+
+async fn blocked_backlog(world: &World, delay: Duration) -> Result<(), String> {
+    let (window, blocked) = (world.config.window_rows, Spec::keyed(OTHER_KEY));
+    let others = |delay| (0..window).map(move |key| Spec::keyed(key).delayed(delay));
+    world.enqueue([blocked.delayed(NEVER)]).await;
+    world.enqueue(vec![blocked.delayed(delay); window * 5]).await;
+    world.enqueue(others(DELAY)).await;
+    sleep(DELAY).await;
+    world.drain().await?;
+
+    // These become due after the relay has gone idle.
+    world.enqueue(others(Duration::from_secs(2))).await;
+    let (start, relay) = (Instant::now(), world.start());
+    world.quiesce().await;
+    at_most("time to deliver the due messages", &start.elapsed(), &Duration::from_secs(4))?;
+    world.stop(relay).await?;
+    check_scan_cost(world, 50)
+}
+
+async fn late_commit(world: &World) -> Result<(), String> {
+    let (relay, rng, spec) = (world.start(), &mut world.rng(), Spec::keyed(0));
+    for _ in 0..12 {
+        world.set_health(0, Health::Slow).await;
+        let mut late = world.begin();
+        late.enqueue(vec![spec; rng.usize(1..12)]).await;
+        world.enqueue(vec![spec; rng.usize(1..3)]).await;
+        world.until(Oracle::is_publishing).await;
+        late.commit().await;
+        world.set_health(0, Health::Down).await;
+        sleep(Duration::from_millis(rng.u64(400..600))).await;
+        // Other keys compete for the window, so that part of the key's queue is evicted.
+        world.enqueue((0..rng.usize(1..24)).map(Spec::keyed)).await;
+        sleep(DELAY * 2).await;
+        world.set_health(0, Health::Up).await;
+        world.enqueue([spec]).await;
+        world.quiesce().await;
+    }
+    world.stop(relay).await
+}
+
+async fn vanishing_rows(world: &World) -> Result<(), String> {
+    let (relay, spec) = (world.start(), Spec::keyed(0));
+    world.enqueue(vec![spec; world.config.window_rows * 4]).await;
+    world.quiesce().await;
+    for delay in [DELAY, DELAY, DELAY, DELAY, NEVER] {
+        world.enqueue([spec.delayed(delay), spec, spec, spec]).await;
+        sleep(Duration::from_millis(700)).await;
+        world.database().delete_blocker(&mut world.rng()).await;
+        world.enqueue([spec; 3]).await;
+        world.quiesce().await;
+    }
+    world.stop(relay).await
+}
+
+async fn new_key(world: &World) -> Result<(), String> {
+    let (relay, window) = (world.start(), world.config.window_rows);
+    for keys in [1, world.config.in_flight + 1, window / 2] {
+        let warm = world.oracle().delivered() + window / 2;
+        world.enqueue((0..window * 12).map(|n| Spec::keyed(n % keys))).await;
+        world.until(|oracle| oracle.delivered() >= warm).await;
+        let new = world.enqueue([Spec::keyed(OTHER_KEY)]).await[0];
+        world.quiesce().await;
+        let waited = world.oracle().rank(new).unwrap_or(usize::MAX) - warm;
+        at_most(&format!("messages of {keys} busy keys before the new key"), &waited, &(window * 5))?;
+    }
+    world.stop(relay).await
+}
+
+async fn most_destinations_down(world: &World) -> Result<(), String> {
+    let window = world.config.window_rows;
+    for destination in 1..world.config.destinations {
+        world.set_health(destination, Health::Down).await;
+        world.enqueue((0..window / 2).map(|n| Spec::keyed(destination * window + n).to(destination))).await;
+    }
+    let relay = world.start();
+    for _ in 0..5 {
+        sleep(DELAY).await;
+        let start = Instant::now();
+        world.enqueue((0..50).map(|n| Spec::keyed(n % 10))).await;
+        world.quiesce().await;
+        at_most("time to serve the healthy destination", &start.elapsed(), &Duration::from_secs(2))?;
+    }
+    world.stop(relay).await?;
+    check_scan_cost(world, 30)
+}
+
+fn check_scan_cost(world: &World, rows_per_delivery: usize) -> Result<(), String> {
+    let limit = match world.config.profile.watermark {
+        Watermark::Exact | Watermark::Lagging => rows_per_delivery,
+        // Without a watermark, polls have to start at the beginning of the lane.
+        Watermark::Absent | Watermark::Lost => rows_per_delivery * 10,
+    };
+    let cost = world.database().rows_scanned() / world.oracle().delivered().max(1);
+    at_most("rows scanned per delivery", &cost, &limit)
+}
+
+fn at_most<T: PartialOrd + Debug>(what: &str, value: &T, limit: &T) -> Result<(), String> {
+    if value <= limit { Ok(()) } else { Err(format!("{what}: {value:?}, expected at most {limit:?}")) }
+}
