@@ -156,8 +156,8 @@ fn reasons(now: &Snapshot, idle_poll: Duration) -> Vec<String> {
     if now.lanes_held > 0 && is_idle && now.last_read.is_none_or(|ago| ago > longest) {
         say("nothing was read for two intervals".to_owned());
     }
-    if !now.ready && reasons.is_empty() {
-        reasons.push("reading fails".to_owned());
+    if !now.ready {
+        reasons.extend(now.store_error.as_deref().map(redact));
     }
     for of in &now.destinations {
         if matches!(of.state, DestinationState::Unavailable { .. }) {

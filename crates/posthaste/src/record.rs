@@ -157,3 +157,22 @@ impl Position {
         Self { major: sequence, minor: 0 }
     }
 }
+
+/// A record of a fixed key, for unit tests.
+#[cfg(test)]
+pub(crate) fn test_record(sequence: i64) -> Record {
+    Record {
+        id: MessageId::generate(),
+        lane: Lane(0),
+        position: Position::from_sequence(sequence),
+        event_type: "tested".into(),
+        aggregate: Key::new("key", "1"),
+        payload: None,
+        content_type: None,
+        headers: BTreeMap::new(),
+        idempotency_key: None,
+        attempts: 0,
+        enqueued_at: SystemTime::UNIX_EPOCH,
+        held_back: false,
+    }
+}

@@ -109,6 +109,14 @@ impl Stopping<'_> {
 
     /// Whether everything that was being published was finished.
     fn check(&self, summary: &Summary) -> Result<(), Failure> {
+        if summary.unsettled > 0 {
+            let cause =
+                self.handle.snapshot().store_error.map(|error| format!(": {error}")).unwrap_or_default();
+            let text = format!("the outcome of {} could not be recorded{cause}", messages(summary.unsettled));
+            return Err(
+                Failure::failed(text).hint("they are still pending, and the next relay publishes them again")
+            );
+        }
         match self.before.map_or(0, |before| summary.abandoned - before.abandoned) {
             0 => Ok(()),
             count => Err(Failure::failed(format!("abandoned {} while being published", messages(count)))
@@ -144,6 +152,7 @@ fn summary_line(summary: &Summary, took: Duration) -> String {
         (summary.dead, "dead"),
         (summary.stale, "published but lost to another relay"),
         (summary.abandoned, "abandoned"),
+        (summary.unsettled, "not settled"),
     ];
     let counts = others.iter().filter(|(count, _)| *count > 0).map(|(count, what)| format!("{count} {what}"));
     let parts: Vec<_> =

@@ -3,11 +3,13 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use super::config::Config;
 use super::destination::Destination;
+use super::driver::Shared;
 use super::events::{Hooks, Observer};
+use super::handle::Relay;
 use super::route::{Route, Routing};
-use super::settings::{DeadPolicy, Retain, Settings};
-use super::{Parts, Relay};
+use super::settings::{DeadPolicy, Limits, Retain, Settings};
 use crate::admin::Glob;
 use crate::error::Error;
 use crate::publisher::{FailureClass, PublishError, Publisher};
@@ -26,9 +28,10 @@ pub struct RelayBuilder {
     hooks: Hooks,
 }
 
-impl RelayBuilder {
-    pub(super) fn new(store: Arc<dyn Store>) -> Self {
-        Self {
+impl Relay {
+    /// Starts building a relay for a store.
+    pub fn builder(store: Arc<dyn Store>) -> RelayBuilder {
+        RelayBuilder {
             store,
             publisher: None,
             destinations: Vec::new(),
@@ -37,7 +40,9 @@ impl RelayBuilder {
             hooks: Hooks::default(),
         }
     }
+}
 
+impl RelayBuilder {
     /// Where all records go, if there is only one place; its name is `default`.
     pub fn publisher(mut self, publisher: impl Publisher) -> Self {
         self.publisher = Some(Arc::new(publisher));
@@ -218,6 +223,13 @@ impl RelayBuilder {
         self
     }
 
+    /// For the simulation only: divides the engine's internal limits and asserts its invariants after every step.
+    #[doc(hidden)]
+    pub fn simulated(mut self, divisor: usize) -> Self {
+        self.settings.limits = Limits { check_invariants: true, ..Limits::divided_by(divisor) };
+        self
+    }
+
     /// The relay.
     ///
     /// # Errors
@@ -243,8 +255,9 @@ impl RelayBuilder {
                 (destinations, routing)
             }
         };
-        let targets = destinations.into_iter().filter_map(|one| one.into_target(&settings)).collect();
-        Ok(Relay::new(Parts::new(store, targets, routing, settings, hooks)))
+        let (destinations, publishers) =
+            destinations.into_iter().filter_map(|one| one.resolve(&settings)).unzip();
+        Ok(Relay::new(Shared::new(Config { settings, destinations, routing }, store, publishers, hooks)))
     }
 }
 

@@ -4,15 +4,7 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
-use tokio::time::Instant;
-
-use super::breaker::Breaker;
-use super::burst::Burst;
-use super::rate::{Pacer, RateLimit};
 use super::settings::Settings;
-use super::snapshot::DestinationHealth;
-use super::tempo::Tempo;
-use super::window::Queued;
 use crate::admin::Glob;
 use crate::error::Error;
 use crate::publisher::Publisher;
@@ -154,16 +146,16 @@ impl Destination {
         self.retry_for.iter().map(|(_, policy)| policy).chain(&self.retry).try_for_each(RetryPolicy::check)
     }
 
-    /// The destination as the relay works with it; `None`: it serves it not.
-    pub(super) fn into_target(self, settings: &Settings) -> Option<Target> {
-        Some(Target {
+    /// Fills in the relay's defaults. Returns `None` if the destination is served elsewhere.
+    pub(super) fn resolve(self, settings: &Settings) -> Option<(DestinationConfig, Arc<dyn Publisher>)> {
+        let config = DestinationConfig {
             name: self.name,
-            publisher: self.publisher?,
             max_in_flight: self.max_in_flight.unwrap_or(settings.max_in_flight),
             rate_limit: self.rate_limit,
             retries: settings.retries.with(self.retry, self.retry_for),
             publish_timeout: self.publish_timeout.unwrap_or(settings.publish_timeout),
-        })
+        };
+        Some((config, self.publisher?))
     }
 }
 
@@ -174,70 +166,34 @@ impl fmt::Debug for Destination {
 }
 
 /// A destination that is served.
-pub(super) struct Target {
+#[derive(Debug)]
+pub(super) struct DestinationConfig {
     pub(super) name: String,
-    pub(super) publisher: Arc<dyn Publisher>,
     pub(super) max_in_flight: usize,
     pub(super) rate_limit: Option<RateLimit>,
     pub(super) retries: RetryPolicies,
     pub(super) publish_timeout: Duration,
 }
 
-/// What the loop knows about a destination.
-#[derive(Debug)]
-pub(super) struct Outlet {
-    /// Whether an operator paused it. `None`: not known yet, and so nothing starts.
-    pub(super) paused: Option<bool>,
-    pub(super) breaker: Breaker,
-    pub(super) pacer: Pacer,
-    pub(super) succeeded_at: Option<Instant>,
-    pub(super) burst: Burst,
-    pub(super) tempo: Tempo,
-    /// Records that have started and are to be handed over together.
-    pub(super) next_burst: Vec<Queued>,
+/// How many records may start in a time.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) struct RateLimit {
+    pub(super) records: u32,
+    pub(super) per: Duration,
 }
 
-impl Outlet {
-    pub(super) fn new(target: &Target) -> Self {
-        Self {
-            paused: None,
-            breaker: Breaker::new(),
-            pacer: Pacer::new(target.rate_limit),
-            succeeded_at: None,
-            burst: Burst::new(),
-            tempo: Tempo::default(),
-            next_burst: Vec::new(),
+impl RateLimit {
+    pub(super) fn check(&self, destination: &str) -> Result<(), Error> {
+        let wrong =
+            |what: &str| Err(Error::invalid_input(format!("the rate limit of `{destination}` {what}")));
+        match self {
+            Self { records: 0, .. } => wrong("allows 0 records; pause the destination instead"),
+            Self { per, .. } if per.is_zero() => wrong("is per no time at all"),
+            Self { per, .. } if *per > MAX_DELAY => wrong("is per more than ten years"),
+            Self { records, per } if per.as_nanos() < u128::from(*records) => {
+                wrong("allows more than one record in a nanosecond")
+            }
+            Self { .. } => Ok(()),
         }
-    }
-
-    /// Whether a record may start now, as far as the destination is concerned.
-    pub(super) fn may_start(&self, now: Instant) -> bool {
-        self.paused == Some(false) && self.breaker.may_start() && self.pacer.not_before(now).is_none()
-    }
-
-    /// Whether an operator paused it.
-    pub(super) fn is_paused(&self) -> bool {
-        self.paused == Some(true)
-    }
-
-    /// Whether it is paused, or known to be away.
-    pub(super) fn is_away(&self) -> bool {
-        self.is_paused() || !self.breaker.is_open()
-    }
-
-    /// When something may change by itself: its pause ends, or a record that waits may start.
-    pub(super) fn next_at(&self, is_waiting: bool, now: Instant) -> Option<Instant> {
-        let paced = if is_waiting { self.pacer.not_before(now) } else { None };
-        self.breaker.paused_until().or(paced)
-    }
-
-    pub(super) fn started(&mut self, queued: &Queued, now: Instant) {
-        self.breaker.started(queued.record.position, queued.token);
-        self.pacer.started(now);
-    }
-
-    pub(super) fn health(&self, in_flight: usize, now: Instant) -> DestinationHealth {
-        let (outage, succeeded_at) = (self.breaker.outage(now), self.succeeded_at);
-        DestinationHealth { outage, paused: self.is_paused(), in_flight, succeeded_at }
     }
 }

@@ -123,7 +123,7 @@ pub(super) type Classifier = Box<dyn Fn(&Record, &PublishError) -> FailureClass 
 
 /// The user's hooks.
 #[derive(Default)]
-pub(super) struct Hooks {
+pub(crate) struct Hooks {
     pub(super) observer: Option<Box<dyn Observer>>,
     pub(super) on_error: Option<ErrorCallback>,
     pub(super) classify: Option<Classifier>,

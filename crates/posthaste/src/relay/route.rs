@@ -47,7 +47,7 @@ impl Route {
 
 /// Where a record goes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Course {
+pub(super) enum Routed {
     /// To the served destination of this number.
     To(usize),
     /// To a destination that other relays serve.
@@ -60,7 +60,7 @@ pub(super) enum Course {
 #[derive(Debug, Default)]
 pub(super) struct Routing {
     /// Empty: everything goes to the only destination.
-    routes: Vec<(Route, Course)>,
+    routes: Vec<(Route, Routed)>,
 }
 
 impl Routing {
@@ -69,12 +69,12 @@ impl Routing {
         let mut served = destinations.iter().filter(|destination| destination.is_served());
         let resolve = |route: Route| {
             let mut served = destinations.iter().filter(|destination| destination.is_served());
-            let course = match served.position(|destination| destination.name() == route.to) {
-                Some(number) => Course::To(number),
-                None if destinations.iter().any(|one| one.name() == route.to) => Course::Elsewhere,
+            let result = match served.position(|destination| destination.name() == route.to) {
+                Some(number) => Routed::To(number),
+                None if destinations.iter().any(|one| one.name() == route.to) => Routed::Elsewhere,
                 None => return Err(unknown(&route.to, destinations)),
             };
-            Ok((route, course))
+            Ok((route, result))
         };
         let routes: Vec<_> = routes.into_iter().map(resolve).collect::<Result<_, _>>()?;
         if let Some(idle) = served.find(|one| routes.iter().all(|(route, _)| route.to != one.name())) {
@@ -89,12 +89,12 @@ impl Routing {
         !self.routes.is_empty()
     }
 
-    pub(super) fn of(&self, record: &Record) -> Course {
+    pub(super) fn of(&self, record: &Record) -> Routed {
         if self.routes.is_empty() {
-            return Course::To(0);
+            return Routed::To(0);
         }
         let found = self.routes.iter().find(|(route, _)| route.matches(record));
-        found.map_or(Course::Unrouted, |(_, course)| *course)
+        found.map_or(Routed::Unrouted, |(_, routed)| *routed)
     }
 }
 

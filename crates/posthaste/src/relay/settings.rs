@@ -53,6 +53,37 @@ pub(super) struct Settings {
     pub(super) keep_inbox: Option<Duration>,
     pub(super) upkeep_every: Duration,
     pub(super) seed: Option<u64>,
+    pub(super) limits: Limits,
+}
+
+/// The engine's internal limits.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Limits {
+    /// Records returned by one fetch.
+    pub(super) page_rows: usize,
+    /// Rows examined by one fetch.
+    pub(super) scan_rows: usize,
+    /// Keys named in one fetch.
+    pub(super) request_keys: usize,
+    /// Keys with deferred rows.
+    pub(super) deferred_keys: usize,
+    /// Positions in the exclusion cache, for ready rows and for due rows each.
+    pub(super) exclusions: usize,
+    pub(super) check_invariants: bool,
+}
+
+impl Limits {
+    pub(super) fn divided_by(divisor: usize) -> Self {
+        let scaled = |limit: usize| (limit / divisor.max(1)).max(2);
+        Self {
+            page_rows: scaled(2_048),
+            scan_rows: scaled(16_384),
+            request_keys: scaled(1_024),
+            deferred_keys: scaled(262_144),
+            exclusions: scaled(65_536),
+            check_invariants: false,
+        }
+    }
 }
 
 impl Default for Settings {
@@ -75,6 +106,7 @@ impl Default for Settings {
             keep_inbox: Some(Duration::from_hours(30 * 24)),
             upkeep_every: Duration::from_mins(1),
             seed: None,
+            limits: Limits::divided_by(1),
         }
     }
 }

@@ -2,10 +2,6 @@
 
 use std::time::Duration;
 
-use tokio::time::Instant;
-
-use super::{Parts, Risk, get};
-
 /// How a relay does at one moment, as its loop left it at its last turn. Taking it costs next to nothing.
 ///
 /// A task that serves HTTP can take it as often as it likes: it asks no database.
@@ -14,6 +10,8 @@ use super::{Parts, Risk, get};
 pub struct Snapshot {
     /// As [`RelayHandle::is_ready`](super::RelayHandle::is_ready).
     pub ready: bool,
+    /// The store's error while settles, reads or lease renewals fail.
+    pub store_error: Option<String>,
     /// How long ago the loop last turned; `None`: it does not run. It turns at least once a second.
     pub last_turn: Option<Duration>,
     /// How long the lease lasts from now; `None`: there is none.
@@ -92,91 +90,20 @@ impl DestinationState {
     }
 }
 
-/// What the loop writes down at every turn.
-#[derive(Debug, Default)]
-pub(super) struct Health {
-    pub(super) turned_at: Option<Instant>,
-    pub(super) lease_until: Option<Instant>,
-    pub(super) reads_fail: bool,
-    pub(super) leases_lapsed: u64,
-    pub(super) lanes_lost: u64,
-    pub(super) lanes_held: usize,
-    pub(super) lanes_total: usize,
-    pub(super) read_at: Option<Instant>,
-    pub(super) settled_at: Option<Instant>,
-    pub(super) queued: usize,
-    pub(super) unsettled: usize,
-    pub(super) retries_known: usize,
-    pub(super) unrouted: u64,
-    pub(super) destinations: Vec<DestinationHealth>,
-}
-
-/// The same about one destination.
-#[derive(Debug, Clone, Copy, Default)]
-pub(super) struct DestinationHealth {
-    pub(super) outage: Outage,
-    pub(super) paused: bool,
-    pub(super) in_flight: usize,
-    pub(super) succeeded_at: Option<Instant>,
-}
-
-/// Whether a destination is known to be away, and until when it is left alone.
+/// What a relay did.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub(super) enum Outage {
-    #[default]
-    None,
-    Unavailable(Instant),
-    Throttled(Instant),
-}
-
-impl Health {
-    /// Whether the relay works.
-    pub(super) fn is_ready(&self, now: Instant) -> bool {
-        self.turned_at.is_some_and(|at| now - at < Duration::from_secs(5))
-            && self.lease_until.is_some_and(|until| now < until)
-            && !self.reads_fail
-    }
-}
-
-/// How the relay does now.
-pub(super) fn take(parts: &Parts) -> Snapshot {
-    let (health, now) = (parts.health(), Instant::now());
-    let ago = |at: Option<Instant>| at.map(|at| now - at);
-    let destinations = parts.destination_names().zip(&health.destinations).zip(&parts.counters.risks);
-    let destinations = destinations.map(|((name, health), risk)| health.snapshot(name, risk, now)).collect();
-    Snapshot {
-        ready: health.is_ready(now),
-        last_turn: ago(health.turned_at),
-        lease_left: health.lease_until.map(|until| until - now).filter(|left| !left.is_zero()),
-        leases_lapsed: health.leases_lapsed,
-        lanes_lost: health.lanes_lost,
-        lanes_held: health.lanes_held,
-        lanes_total: health.lanes_total,
-        last_read: ago(health.read_at),
-        last_settle: ago(health.settled_at),
-        queued: health.queued,
-        unsettled: health.unsettled,
-        retries_known: health.retries_known,
-        unrouted: health.unrouted,
-        destinations,
-    }
-}
-
-impl DestinationHealth {
-    fn snapshot(&self, name: &str, risk: &Risk, now: Instant) -> DestinationSnapshot {
-        let state = match self.outage {
-            _ if self.paused => DestinationState::Paused,
-            Outage::None => DestinationState::Running,
-            Outage::Unavailable(until) => DestinationState::Unavailable { retry_in: until - now },
-            Outage::Throttled(until) => DestinationState::Throttled { retry_in: until - now },
-        };
-        DestinationSnapshot {
-            name: name.to_owned(),
-            state,
-            in_flight: self.in_flight,
-            last_success: self.succeeded_at.map(|at| now - at),
-            stale: get(&risk.stale),
-            abandoned: get(&risk.abandoned),
-        }
-    }
+#[non_exhaustive]
+pub struct Summary {
+    /// Records that a destination confirmed.
+    pub published: u64,
+    /// Failed attempts for which a retry was scheduled.
+    pub retried: u64,
+    /// Records that were dead-lettered.
+    pub dead: u64,
+    /// Published records that could not be settled because another relay had taken their lane. It may publish them again.
+    pub stale: u64,
+    /// Attempts that were cancelled in flight. Their records may be published again.
+    pub abandoned: u64,
+    /// Outcomes that were not persisted when the relay stopped. Their records may be published again.
+    pub unsettled: u64,
 }

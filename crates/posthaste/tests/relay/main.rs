@@ -4,6 +4,7 @@ mod bounds;
 mod bursts;
 mod care;
 mod dead;
+mod degraded;
 mod delays;
 mod destinations;
 mod destinations_away;

@@ -1,0 +1,30 @@
+//! The validated configuration of a relay.
+
+use super::destination::DestinationConfig;
+use super::route::Routing;
+use super::settings::Settings;
+use crate::record::Record;
+use crate::retry::RetryPolicy;
+
+#[derive(Debug)]
+pub(crate) struct Config {
+    pub(super) settings: Settings,
+    /// The destinations that the relay serves; never empty. Everything else refers to them by index.
+    pub(super) destinations: Vec<DestinationConfig>,
+    pub(super) routing: Routing,
+}
+
+impl Config {
+    pub(super) fn retry_policy(&self, to: usize, record: &Record) -> &RetryPolicy {
+        self.destinations[to].retries.of(&record.event_type)
+    }
+
+    #[cfg(test)]
+    pub(super) fn with_window(window_rows: usize) -> Self {
+        let settings = Settings { window_rows, ..Settings::default() };
+        let publisher = crate::publish_fn(async |_| Ok::<_, crate::BoxError>(()));
+        let (destination, _) =
+            super::destination::Destination::new("tested", publisher).resolve(&settings).unwrap();
+        Self { settings, destinations: vec![destination], routing: Routing::default() }
+    }
+}

@@ -1,0 +1,221 @@
+//! The loop that turns results into the engine's inputs, and its actions into tasks.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::task::JoinError;
+use tokio::time::{Instant, sleep_until};
+use tracing::Instrument;
+
+use super::attempt::Attempted;
+use super::heartbeat::{Grant, Heartbeat};
+use super::publish::{Completed, Publishing};
+use super::report::Reporter;
+use super::shared::{Shared, Stop};
+use super::tasks::{Call, result_of};
+use crate::error::Error;
+use crate::fetch::{FetchRequest, Fetched};
+use crate::relay::engine::Engine;
+use crate::relay::engine::protocol::{Action, AttemptResult, Goal, Input};
+use crate::relay::events::Event;
+use crate::relay::failpoint;
+use crate::relay::settings::Retain;
+use crate::store::{RelayId, SettleReport, SettleRequest, Settlement};
+
+/// The loop runs at least this often, which health checks rely on.
+const MAX_SLEEP: Duration = Duration::from_secs(1);
+
+pub(super) struct EventLoop {
+    shared: Arc<Shared>,
+    relay: RelayId,
+    heartbeat: Arc<Heartbeat>,
+    engine: Engine,
+    reporter: Reporter,
+    publishing: Publishing,
+    fetching: Call<Fetched>,
+    settling: Call<(SettleReport, Duration)>,
+    setting_idle: Call<()>,
+    /// The deadline of the last renewal that the engine was given.
+    granted: Option<Instant>,
+}
+
+impl EventLoop {
+    pub(super) fn new(shared: Arc<Shared>, relay: RelayId, heartbeat: Arc<Heartbeat>, goal: Goal) -> Self {
+        Self {
+            engine: Engine::new(shared.config.clone(), goal, shared.random(), Instant::now().into_std()),
+            reporter: Reporter::default(),
+            publishing: Publishing::new(shared.clone(), relay),
+            fetching: None,
+            settling: None,
+            setting_idle: None,
+            granted: None,
+            shared,
+            relay,
+            heartbeat,
+        }
+    }
+
+    pub(super) async fn run(mut self) {
+        let (shared, mut actions) = (self.shared.clone(), Vec::new());
+        let (mut stop, mut grants) = (shared.stop_requests(), self.heartbeat.subscribe());
+        // A settle that a panicked loop left running could reschedule records after this loop has read them.
+        tokio::select! {
+            biased;
+            _ = shared.settling.lock() => {}
+            _ = stop.wait_for(|stop| *stop != Stop::No) => {}
+        }
+        stop.mark_changed();
+        grants.mark_changed();
+        loop {
+            failpoint::turn().await;
+            let now = self.step(&mut actions);
+            if self.engine.is_stopped() {
+                return shared.counters.unsettled.add(self.engine.status().unsettled);
+            }
+            let wake_at = self.engine.timeout(now).map_or(now + MAX_SLEEP, |at| at.min(now + MAX_SLEEP));
+            tokio::select! {
+                biased;
+                _ = stop.changed() => self.on_stop(*stop.borrow_and_update()),
+                _ = grants.changed() => self.on_grant(grants.borrow_and_update().clone()),
+                result = result_of(&mut self.settling) => self.on_settled(result),
+                result = result_of(&mut self.fetching) => self.on_fetched(result),
+                Some(result) = self.publishing.next() => self.on_attempts(result),
+                result = result_of(&mut self.setting_idle) => self.on_idle_set(&result),
+                () = shared.store.rung(), if self.engine.wants_notification(now) => self.input(Input::Notified),
+                () = sleep_until(wake_at.into()) => {}
+            }
+        }
+    }
+
+    fn step(&mut self, actions: &mut Vec<Action>) -> std::time::Instant {
+        let now = Instant::now();
+        self.engine.step(now.into_std(), actions);
+        actions.drain(..).for_each(|action| self.perform(action));
+        self.publishing.flush(self.granted.unwrap_or(now));
+        let mut health = self.shared.health();
+        (health.status, health.stepped_at) = (self.engine.status(), Some(now));
+        now.into_std()
+    }
+
+    fn perform(&mut self, action: Action) {
+        match action {
+            Action::Fetch(request) => self.fetch(request),
+            Action::Publish(attempt) => self.publishing.start(attempt),
+            Action::Cancel(ticket, to) => {
+                self.publishing.cancel(ticket);
+                self.shared.counters.abandoned[to].add(1);
+            }
+            Action::Settle(settlements) => self.settle(settlements),
+            Action::Release(holds) => self.heartbeat.release(&holds),
+            Action::RenewLease => self.heartbeat.renew_soon(),
+            Action::SetIdle(idle) => {
+                let (store, relay) = (self.shared.store.clone(), self.relay);
+                self.setting_idle = Some(tokio::spawn(async move { store.set_idle(relay, idle).await }));
+            }
+            Action::Report(notice) => self.reporter.report(&self.shared, &notice),
+        }
+    }
+
+    fn fetch(&mut self, request: FetchRequest) {
+        let span = tracing::debug_span!(
+            "read",
+            lanes = request.read.scans.len(),
+            in_hand = request.read.in_hand.len()
+        );
+        let store = self.shared.store.clone();
+        let fetch = async move {
+            failpoint::hit(failpoint::BEFORE_READ);
+            let result = store.fetch(&request).await;
+            failpoint::hit(failpoint::AFTER_READ);
+            result
+        };
+        self.fetching = Some(tokio::spawn(fetch.instrument(span)));
+    }
+
+    fn settle(&mut self, settlements: Vec<Settlement>) {
+        let span = tracing::debug_span!("settle", outcomes = settlements.len());
+        let delete_processed = self.shared.config.settings.retain == Retain::DeleteOnSettle;
+        let request = SettleRequest { relay: self.relay, delete_processed, settlements };
+        let (store, guard) = (self.shared.store.clone(), self.shared.settling.clone().try_lock_owned());
+        let settle = async move {
+            let (_guard, began) = (guard, Instant::now());
+            failpoint::hit(failpoint::BEFORE_SETTLE);
+            let result = store.settle(&request).await;
+            failpoint::hit(failpoint::AFTER_SETTLE);
+            Ok((result?, began.elapsed()))
+        };
+        self.settling = Some(tokio::spawn(settle.instrument(span)));
+    }
+
+    fn input(&mut self, input: Input) {
+        self.engine.handle(Instant::now().into_std(), input);
+    }
+
+    fn on_stop(&mut self, stop: Stop) {
+        match stop {
+            Stop::No => {}
+            Stop::Gracefully => self.input(Input::Stop),
+            Stop::Now => self.input(Input::Abort),
+        }
+    }
+
+    fn on_grant(&mut self, grant: Grant) {
+        if let Some(paused) = grant.paused {
+            self.input(Input::Paused(paused));
+        }
+        // A renewal is applied once: repeating it would bring back a lane that has been lost since.
+        if let Some(until) = grant.until.filter(|until| self.granted.replace(*until) != Some(*until)) {
+            self.input(Input::Lease(grant.leases, until.into_std()));
+        }
+    }
+
+    fn on_fetched(&mut self, result: Result<Fetched, Error>) {
+        match &result {
+            Ok(_) => self.shared.health().read_at = Some(Instant::now()),
+            Err(error) => self.shared.store_failed("read", error),
+        }
+        self.input(Input::Fetched(result.ok()));
+    }
+
+    fn on_attempts(&mut self, first: Result<Completed, JoinError>) {
+        let ended = self.publishing.collect(first, |ticket| self.engine.is_in_flight(ticket));
+        let (shared, now) = (&self.shared, Instant::now().into_std());
+        for Attempted { attempt, mut result, took } in ended {
+            let (record, destination) = (&*attempt.record, &shared.config.destinations[attempt.to].name);
+            match &mut result {
+                AttemptResult::Published => {
+                    shared.counters.published.add(1);
+                    shared.hooks.tell(&Event::Published { destination, record, took });
+                    tracing::trace!(id = %record.id, event_type = record.event_type, "published");
+                }
+                AttemptResult::Failed(error) => shared.hooks.failed(record, error),
+                AttemptResult::NotStarted | AttemptResult::Refused => {}
+            }
+            self.engine.handle(now, Input::Attempted(attempt, result));
+        }
+    }
+
+    fn on_settled(&mut self, result: Result<(SettleReport, Duration), Error>) {
+        match &result {
+            Ok((report, took)) => {
+                self.shared.health().settled_at = Some(Instant::now());
+                self.shared.hooks.tell(&Event::Settled { report, took: *took });
+                tracing::debug!(
+                    applied = report.applied,
+                    stale = report.stale,
+                    gone = report.gone,
+                    "settled"
+                );
+            }
+            Err(error) => self.shared.store_failed("settle", error),
+        }
+        self.input(Input::Settled(result.map(|(report, _)| report).map_err(|error| error.kind())));
+    }
+
+    fn on_idle_set(&mut self, result: &Result<(), Error>) {
+        if let Err(error) = result {
+            self.shared.store_failed("set idle", error);
+        }
+        self.input(Input::IdleSet(result.is_ok()));
+    }
+}

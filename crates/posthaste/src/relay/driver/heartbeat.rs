@@ -1,0 +1,206 @@
+//! Lease renewal and polling for pauses, on their own tasks so that nothing delays them.
+
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
+
+use tokio::sync::{Notify, watch};
+use tokio::time::Instant;
+
+use super::shared::Shared;
+use super::tasks::store_call;
+use crate::error::Error;
+use crate::relay::failpoint;
+use crate::retry::full_jitter;
+use crate::store::{Hold, LaneLease, LeaseRequest, Leases, RelayId};
+
+/// The longest time between two attempts to get lanes while the relay has fewer than its share.
+const ACQUIRE_INTERVAL: Duration = Duration::from_secs(1);
+/// How often to ask what operators paused: so that it holds within a second.
+const PAUSE_POLL_INTERVAL: Duration = Duration::from_millis(750);
+
+/// What the relay may do, as it was last told.
+#[derive(Debug, Clone, Default)]
+pub(super) struct Grant {
+    pub(super) leases: Leases,
+    /// Until when records may be published: counted from before the renewal was sent, on this process's own
+    /// monotonic clock, so never later than the database thinks. `None`: no lease yet.
+    pub(super) until: Option<Instant>,
+    /// The destinations that are paused. `None`: not known yet.
+    pub(super) paused: Option<Vec<String>>,
+}
+
+/// What the relay's loop and the task that keeps the lease share.
+#[derive(Debug)]
+pub(super) struct Heartbeat {
+    relay: RelayId,
+    releases: Mutex<Vec<Hold>>,
+    nudge: Notify,
+    /// Held by every call about the lease until it is over, also if nobody waits for it any more. Says whether the last
+    /// one failed: it may have taken lanes all the same.
+    calling: Arc<tokio::sync::Mutex<bool>>,
+    grant: watch::Sender<Grant>,
+}
+
+impl Heartbeat {
+    pub(super) fn new(relay: RelayId) -> Self {
+        let (grant, _) = watch::channel(Grant::default());
+        Self { relay, releases: Mutex::default(), nudge: Notify::new(), calling: Arc::default(), grant }
+    }
+
+    pub(super) fn subscribe(&self) -> watch::Receiver<Grant> {
+        self.grant.subscribe()
+    }
+
+    /// Releases lanes with the next renewal, which is made at once.
+    pub(super) fn release(&self, holds: &[Hold]) {
+        self.pending_releases().extend_from_slice(holds);
+        self.nudge.notify_one();
+    }
+
+    /// Renews the lease at once.
+    pub(super) fn renew_soon(&self) {
+        self.nudge.notify_one();
+    }
+
+    fn pending_releases(&self) -> std::sync::MutexGuard<'_, Vec<Hold>> {
+        self.releases.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Renews the lease for ever.
+    pub(super) async fn keep_lease(self: Arc<Self>, shared: Arc<Shared>) {
+        let mut random = shared.random();
+        let mut failures = 0;
+        loop {
+            let wait = if let Ok(leases) = self.renew(&shared).await {
+                failures = 0;
+                let interval = shared.config.settings.lease / 3;
+                if has_its_share(&leases) { interval } else { interval.min(ACQUIRE_INTERVAL) }
+            } else {
+                failures += 1;
+                let longest = shared.config.settings.lease / 6;
+                longest / 10 + full_jitter(longest / 20, longest, failures, &mut random)
+            };
+            let _ = tokio::time::timeout(wait, self.nudge.notified()).await;
+        }
+    }
+
+    /// Polls for paused destinations until it is aborted.
+    pub(super) async fn watch_pauses(self: Arc<Self>, shared: Arc<Shared>) {
+        loop {
+            tokio::time::sleep(PAUSE_POLL_INTERVAL).await;
+            // What was known holds until the store answers again.
+            let _ = self.poll_pauses(&shared).await;
+        }
+    }
+
+    /// Asks what is paused.
+    pub(super) async fn poll_pauses(&self, shared: &Shared) -> Result<(), Error> {
+        let store = shared.store.clone();
+        let paused = store_call(async move { store.paused().await }).await;
+        let paused = Some(paused.inspect_err(|error| shared.store_failed("paused", error))?);
+        self.grant.send_if_modified(|grant| {
+            let is_news = grant.paused != paused;
+            grant.paused = paused;
+            is_news
+        });
+        Ok(())
+    }
+
+    /// Releases all lanes, after the last renewal is over. The task that keeps the lease must have ended.
+    pub(super) async fn leave(&self, shared: &Shared) -> Result<(), Error> {
+        failpoint::hit(failpoint::BEFORE_LEAVE);
+        let calling = self.calling.clone().lock_owned().await;
+        let (store, relay) = (shared.store.clone(), self.relay);
+        let left = store_call(async move {
+            let _calling = calling;
+            store.leave(relay).await
+        })
+        .await;
+        failpoint::hit(failpoint::AFTER_LEAVE);
+        left
+    }
+
+    /// Renews the lease.
+    pub(super) async fn renew(&self, shared: &Shared) -> Result<Leases, Error> {
+        let give_back = std::mem::take(&mut *self.pending_releases());
+        let request = LeaseRequest {
+            relay: self.relay,
+            name: shared.config.settings.name.clone(),
+            duration: shared.config.settings.lease,
+            destinations: shared
+                .config
+                .destinations
+                .iter()
+                .map(|destination| destination.name.clone())
+                .collect(),
+            unrouted: shared.health().status.unrouted,
+            give_back: give_back.clone(),
+        };
+        failpoint::hit(failpoint::BEFORE_LEASE);
+        let mut failed = self.calling.clone().lock_owned().await;
+        let (store, sent) = (shared.store.clone(), Instant::now());
+        let result = store_call(async move {
+            let failed_before = std::mem::replace(&mut *failed, true);
+            let leases = store.lease(&request).await?;
+            *failed = false;
+            Ok((leases, failed_before))
+        })
+        .await;
+        failpoint::hit(failpoint::AFTER_LEASE);
+        match result {
+            Ok((mut leases, failed_before)) => {
+                shared.health().errors.remove("lease");
+                self.grant.send_modify(|grant| {
+                    carry_over_expired(&mut leases, &grant.leases, failed_before);
+                    grant.leases = leases.clone();
+                    grant.until = Some(sent + shared.config.settings.lease);
+                });
+                Ok(leases)
+            }
+            Err(error) => {
+                self.pending_releases().extend(give_back);
+                shared.store_failed("lease", &error);
+                Err(error)
+            }
+        }
+    }
+}
+
+/// A store says only once that lanes were lost by their owner, in the answer to the call that took them. The relay may not
+/// have seen it: the next answer came before it looked, or the call failed after the lanes were taken.
+fn carry_over_expired(leases: &mut Leases, before: &Leases, failed_before: bool) {
+    for lease in &mut leases.lanes {
+        let is_same =
+            |known: &&LaneLease| LaneLease { from_expired: lease.from_expired, ..**known } == *lease;
+        lease.from_expired |=
+            before.lanes.iter().find(is_same).map_or(failed_before, |known| known.from_expired);
+    }
+}
+
+/// Whether a relay holds as many lanes as it should for each of its destinations.
+fn has_its_share(leases: &Leases) -> bool {
+    let held = |to| leases.lanes.iter().filter(|lease| lease.destination == to).count();
+    leases.shares.iter().enumerate().all(|(to, share)| held(to) >= *share)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::record::Lane;
+
+    #[test]
+    fn lanes_of_the_dead_are_known_as_such_for_as_long_as_they_are_held() {
+        let lease =
+            |lane, token, from_expired| LaneLease { lane: Lane(lane), destination: 0, token, from_expired };
+        let leases = |lanes: &[LaneLease]| Leases { lanes: lanes.to_vec(), ..Leases::default() };
+        let before = leases(&[lease(1, 1, true), lease(2, 1, false), lease(3, 1, true)]);
+        let now = [lease(1, 1, false), lease(2, 1, false), lease(3, 2, false), lease(4, 1, false)];
+        for (failed_before, expected) in
+            [(false, [true, false, false, false]), (true, [true, false, true, true])]
+        {
+            let mut answer = leases(&now);
+            carry_over_expired(&mut answer, &before, failed_before);
+            assert_eq!(answer.lanes.iter().map(|lease| lease.from_expired).collect::<Vec<_>>(), expected);
+        }
+    }
+}

@@ -1,0 +1,59 @@
+//! Retention cleanup, in small steps, by one relay at a time.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use super::shared::Shared;
+use super::tasks::store_call;
+use crate::relay::events::Event;
+use crate::relay::failpoint;
+use crate::relay::settings::Retain;
+use crate::store::{RelayId, UpkeepRequest};
+
+const LIMIT: usize = 1_000;
+/// The pause between two steps while there is more to do.
+const BETWEEN_STEPS: Duration = Duration::from_millis(50);
+
+/// Runs the cleanup periodically until it is aborted.
+pub(super) async fn run(shared: Arc<Shared>, relay: RelayId) {
+    let every = shared.config.settings.upkeep_every;
+    let mut random = shared.random();
+    loop {
+        // Relays that started together do not ask together.
+        let wait = every / 2 + every.mul_f64(random.f64()) / 2;
+        tokio::time::sleep(wait).await;
+        while step(&shared, relay).await {
+            tokio::time::sleep(BETWEEN_STEPS).await;
+        }
+    }
+}
+
+/// Does one step. Returns whether there is more to do.
+async fn step(shared: &Shared, relay: RelayId) -> bool {
+    let settings = &shared.config.settings;
+    let request = UpkeepRequest {
+        relay,
+        lease: settings.upkeep_every.saturating_mul(3),
+        keep_processed: match settings.retain {
+            Retain::For(duration) => Some(duration),
+            Retain::Forever | Retain::DeleteOnSettle => None,
+        },
+        keep_keys: Some(settings.keep_keys),
+        keep_inbox: settings.keep_inbox,
+        limit: LIMIT,
+    };
+    failpoint::hit(failpoint::BEFORE_UPKEEP);
+    let store = shared.store.clone();
+    let done = store_call(async move { store.upkeep(&request).await }).await;
+    failpoint::hit(failpoint::AFTER_UPKEEP);
+    match done {
+        Ok(report) => {
+            shared.hooks.tell(&Event::Upkeep { report: &report });
+            report.ours && report.more
+        }
+        Err(error) => {
+            shared.store_failed("upkeep", &error);
+            false
+        }
+    }
+}

@@ -1,0 +1,74 @@
+//! All I/O of a relay: the event loop around the engine, and the tasks beside it.
+
+mod attempt;
+mod event_loop;
+mod heartbeat;
+mod maintenance;
+mod publish;
+mod report;
+mod shared;
+mod tasks;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::task::JoinSet;
+
+use self::event_loop::EventLoop;
+use self::heartbeat::Heartbeat;
+pub(super) use self::shared::{Shared, Stop};
+use self::tasks::supervise;
+use super::engine::protocol::Goal;
+use super::snapshot::Summary;
+use crate::error::{Error, ErrorKind};
+use crate::store::RelayId;
+
+const LEAVE_TIMEOUT: Duration = Duration::from_secs(5);
+
+pub(super) async fn run(shared: Arc<Shared>, goal: Goal) -> Result<Summary, Error> {
+    let relay = RelayId::random();
+    let heartbeat = Arc::new(Heartbeat::new(relay));
+    match heartbeat.renew(&shared).await {
+        Err(error) if is_fatal(&error) => return Err(error),
+        Err(_) => {}
+        Ok(_) => {
+            if let Some(error) = heartbeat.poll_pauses(&shared).await.err().filter(is_fatal) {
+                leave(&shared, &heartbeat).await;
+                return Err(error);
+            }
+        }
+    }
+    tracing::info!(%relay, name = shared.config.settings.name, "relay started");
+    let (mut background, lease, pauses) = (JoinSet::new(), heartbeat.clone(), heartbeat.clone());
+    background.spawn(supervise("lease", shared.clone(), move |shared| lease.clone().keep_lease(shared)));
+    background.spawn(supervise("pauses", shared.clone(), move |shared| pauses.clone().watch_pauses(shared)));
+    background.spawn(supervise("upkeep", shared.clone(), move |shared| maintenance::run(shared, relay)));
+    supervise("loop", shared.clone(), |shared| EventLoop::new(shared, relay, heartbeat.clone(), goal).run())
+        .await;
+    shared.health().stepped_at = None;
+    background.shutdown().await;
+    leave(&shared, &heartbeat).await;
+    let summary = shared.summary();
+    tracing::info!(%relay, ?summary, "relay stopped");
+    Ok(summary)
+}
+
+/// Releases all lanes, without letting an unresponsive database delay the exit.
+async fn leave(shared: &Shared, heartbeat: &Heartbeat) {
+    match tokio::time::timeout(shared.config.settings.lease.min(LEAVE_TIMEOUT), heartbeat.leave(shared)).await
+    {
+        Ok(Ok(())) => {}
+        Ok(Err(error)) => shared.store_failed("leave", &error),
+        Err(_elapsed) => {
+            tracing::warn!("releasing the lanes timed out; they are free when the lease expires");
+        }
+    }
+}
+
+/// Whether an error at start-up will not go away by itself.
+fn is_fatal(error: &Error) -> bool {
+    !matches!(
+        error.kind(),
+        ErrorKind::Unavailable | ErrorKind::Conflict | ErrorKind::ReadOnly | ErrorKind::Database
+    )
+}

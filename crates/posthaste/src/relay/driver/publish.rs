@@ -1,0 +1,207 @@
+//! The tasks that run attempts.
+//!
+//! A task per record costs more than everything else the relay does for it. While a destination answers without waiting,
+//! one task therefore polls a *burst* of attempts once each, and only those that must wait get their own task.
+
+use std::future::poll_fn;
+use std::pin::{Pin, pin};
+use std::sync::Arc;
+use std::task::Poll;
+use std::time::Duration;
+
+use hashbrown::HashMap;
+use tokio::task::{AbortHandle, JoinError, JoinSet};
+use tokio::time::Instant;
+
+use super::attempt::{self, Attempted};
+use super::shared::Shared;
+use crate::relay::engine::protocol::{Attempt, AttemptResult, Ticket};
+use crate::store::RelayId;
+
+const MAX_BURST: usize = 64;
+/// Bursts grow while they take no longer than this.
+const FAST_BURST: Duration = Duration::from_micros(250);
+/// No attempt starts later than this in a burst, so a publisher that blocks delays few others.
+const MAX_BURST_DURATION: Duration = Duration::from_millis(1);
+
+type Pending = Pin<Box<dyn Future<Output = Attempted> + Send>>;
+
+/// The result of a task.
+pub(super) struct Completed {
+    to: usize,
+    ended: Vec<Attempted>,
+    pending: Vec<(Ticket, Pending)>,
+    /// How long it took, if nothing had to wait.
+    immediate: Option<Duration>,
+}
+
+struct Burst {
+    size: usize,
+    attempts: Vec<Attempt>,
+}
+
+pub(super) struct Publishing {
+    shared: Arc<Shared>,
+    relay: RelayId,
+    tasks: JoinSet<Completed>,
+    /// The attempts that have their own task.
+    handles: HashMap<Ticket, AbortHandle>,
+    /// By destination.
+    bursts: Vec<Burst>,
+}
+
+impl Publishing {
+    pub(super) fn new(shared: Arc<Shared>, relay: RelayId) -> Self {
+        let bursts = shared.publishers.iter().map(|_| Burst { size: 1, attempts: Vec::new() }).collect();
+        Self { shared, relay, tasks: JoinSet::new(), handles: HashMap::new(), bursts }
+    }
+
+    /// Starts an attempt, at the latest with the next `flush`.
+    pub(super) fn start(&mut self, attempt: Attempt) {
+        let burst = &mut self.bursts[attempt.to];
+        if burst.size == 1 || attempt.suspect {
+            let ticket = attempt.ticket;
+            let task = run_alone(attempt::run(self.shared.clone(), self.relay, attempt), 0);
+            self.handles.insert(ticket, self.tasks.spawn(task));
+        } else {
+            burst.attempts.push(attempt);
+        }
+    }
+
+    /// Starts the collected bursts. No attempt in them starts after `deadline`.
+    pub(super) fn flush(&mut self, deadline: Instant) {
+        for (to, burst) in self.bursts.iter_mut().enumerate() {
+            let mut attempts = burst.attempts.drain(..);
+            while attempts.len() > 0 {
+                let next = attempts.by_ref().take(burst.size).collect();
+                self.tasks.spawn(run_burst(self.shared.clone(), self.relay, to, next, deadline));
+            }
+        }
+    }
+
+    pub(super) fn cancel(&mut self, ticket: Ticket) {
+        if let Some(handle) = self.handles.remove(&ticket) {
+            handle.abort();
+        }
+    }
+
+    /// Waits for a task to end. Cancel safe.
+    pub(super) async fn next(&mut self) -> Option<Result<Completed, JoinError>> {
+        self.tasks.join_next().await
+    }
+
+    /// Returns the attempts that ended in `first` and in all other finished tasks.
+    pub(super) fn collect(
+        &mut self,
+        first: Result<Completed, JoinError>,
+        is_wanted: impl Fn(Ticket) -> bool,
+    ) -> Vec<Attempted> {
+        let (mut next, mut ended) = (Some(first), Vec::new());
+        while let Some(result) = next {
+            match result {
+                Ok(completed) => {
+                    let size = &mut self.bursts[completed.to].size;
+                    *size = match completed.immediate {
+                        Some(took) if took <= FAST_BURST && completed.ended.len() >= *size => {
+                            (*size * 2).min(MAX_BURST)
+                        }
+                        Some(took) if took <= MAX_BURST_DURATION => *size,
+                        _ => 1,
+                    };
+                    for (ticket, pending) in
+                        completed.pending.into_iter().filter(|(ticket, _)| is_wanted(*ticket))
+                    {
+                        self.handles.insert(ticket, self.tasks.spawn(run_alone(pending, 1)));
+                    }
+                    ended.extend(completed.ended);
+                }
+                // The relay's own panic, not the publisher's. The record's state is unknown, so the loop restarts.
+                Err(error) if error.is_panic() => std::panic::resume_unwind(error.into_panic()),
+                Err(_cancelled) => {}
+            }
+            next = self.tasks.try_join_next();
+        }
+        for attempted in &ended {
+            self.handles.remove(&attempted.attempt.ticket);
+        }
+        ended
+    }
+}
+
+/// Completes an attempt that has been polled `polls` times.
+async fn run_alone(attempt: impl Future<Output = Attempted>, mut polls: u64) -> Completed {
+    let mut attempt = pin!(attempt);
+    let attempted = poll_fn(|context| {
+        polls += 1;
+        attempt.as_mut().poll(context)
+    })
+    .await;
+    let (to, immediate) = (attempted.attempt.to, (polls == 1).then_some(attempted.took));
+    Completed { to, ended: vec![attempted], pending: Vec::new(), immediate }
+}
+
+async fn run_burst(
+    shared: Arc<Shared>,
+    relay: RelayId,
+    to: usize,
+    attempts: Vec<Attempt>,
+    deadline: Instant,
+) -> Completed {
+    let began = Instant::now();
+    let deadline = deadline.min(began + MAX_BURST_DURATION);
+    let (mut ended, mut pending) = (Vec::with_capacity(attempts.len()), Vec::<(_, Pending)>::new());
+    // The allocation of the last finished attempt is reused.
+    let mut spare = None;
+    for attempt in attempts {
+        if Instant::now() >= deadline {
+            ended.push(Attempted { attempt, result: AttemptResult::NotStarted, took: Duration::ZERO });
+            continue;
+        }
+        let (ticket, future) = (attempt.ticket, attempt::run(shared.clone(), relay, attempt));
+        let mut future = match spare.take() {
+            Some(mut spare) => {
+                Pin::<Box<_>>::set(&mut spare, future);
+                spare
+            }
+            None => Box::pin(future),
+        };
+        match poll_fn(|context| Poll::Ready(future.as_mut().poll(context))).await {
+            Poll::Ready(attempted) => {
+                ended.push(attempted);
+                spare = Some(future);
+            }
+            Poll::Pending => pending.push((ticket, future)),
+        }
+    }
+    Completed { to, immediate: pending.is_empty().then(|| began.elapsed()), ended, pending }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::record::test_record;
+    use crate::relay::config::Config;
+    use crate::relay::events::Hooks;
+    use crate::{BoxError, MemoryStore, publish_fn};
+
+    #[tokio::test(start_paused = true)]
+    async fn no_record_of_a_burst_begins_when_the_lease_is_over() {
+        let publisher = Arc::new(publish_fn(async |_| Ok::<_, BoxError>(())));
+        let store = Arc::new(MemoryStore::new(1));
+        let shared = Arc::new(Shared::new(Config::with_window(8), store, vec![publisher], Hooks::default()));
+        let deadline = Instant::now() + Duration::from_micros(1);
+        for (wait, is_published) in [(0, true), (1, false)] {
+            tokio::time::advance(Duration::from_micros(wait)).await;
+            let record = Arc::new(test_record(1));
+            let attempt = Attempt {
+                ticket: Ticket { id: record.id, serial: 0 },
+                record,
+                to: 0,
+                token: 1,
+                suspect: false,
+            };
+            let completed = run_burst(shared.clone(), RelayId::random(), 0, vec![attempt], deadline).await;
+            assert_eq!(matches!(completed.ended[0].result, AttemptResult::Published), is_published);
+        }
+    }
+}

@@ -1,0 +1,177 @@
+//! What the tasks of a relay and its handles share.
+
+use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use tokio::sync::watch;
+use tokio::time::Instant;
+
+use crate::error::Error;
+use crate::publisher::Publisher;
+use crate::relay::config::Config;
+use crate::relay::engine::protocol::{Outage, Status};
+use crate::relay::events::{Event, Hooks};
+use crate::relay::snapshot::{DestinationSnapshot, DestinationState, Snapshot, Summary};
+use crate::store::Store;
+
+/// A relay whose loop has not run for this long is not ready.
+const MAX_STALL: Duration = Duration::from_secs(5);
+
+/// How urgently the relay has been told to stop.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Stop {
+    No,
+    Gracefully,
+    Now,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Counter(AtomicU64);
+
+impl Counter {
+    pub(super) fn add(&self, count: usize) {
+        self.0.fetch_add(count as u64, Ordering::Relaxed);
+    }
+
+    fn get(&self) -> u64 {
+        self.0.load(Ordering::Relaxed)
+    }
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Counters {
+    pub(super) published: Counter,
+    pub(super) retried: Counter,
+    pub(super) dead: Counter,
+    pub(super) unsettled: Counter,
+    pub(super) leases_expired: Counter,
+    pub(super) lanes_lost: Counter,
+    /// By destination.
+    pub(super) stale: Vec<Counter>,
+    pub(super) abandoned: Vec<Counter>,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Health {
+    pub(super) status: Status,
+    pub(super) stepped_at: Option<Instant>,
+    pub(super) read_at: Option<Instant>,
+    pub(super) settled_at: Option<Instant>,
+    /// The last error of each store operation.
+    pub(super) errors: BTreeMap<&'static str, String>,
+}
+
+pub(crate) struct Shared {
+    pub(crate) config: Arc<Config>,
+    pub(super) store: Arc<dyn Store>,
+    /// By destination.
+    pub(super) publishers: Vec<Arc<dyn Publisher>>,
+    pub(super) hooks: Hooks,
+    pub(super) counters: Counters,
+    /// Locked during a settle, even if the loop that started it has panicked.
+    pub(super) settling: Arc<tokio::sync::Mutex<()>>,
+    health: Mutex<Health>,
+    stop: watch::Sender<Stop>,
+}
+
+impl Shared {
+    pub(crate) fn new(
+        config: Config,
+        store: Arc<dyn Store>,
+        publishers: Vec<Arc<dyn Publisher>>,
+        hooks: Hooks,
+    ) -> Self {
+        let zeros = || publishers.iter().map(|_| Counter::default()).collect();
+        let counters = Counters { stale: zeros(), abandoned: zeros(), ..Counters::default() };
+        let (settling, health, stop) = (Arc::default(), Mutex::default(), watch::Sender::new(Stop::No));
+        Self { config: Arc::new(config), store, publishers, hooks, counters, settling, health, stop }
+    }
+
+    pub(super) fn random(&self) -> fastrand::Rng {
+        fastrand::Rng::with_seed(
+            self.config.settings.seed.unwrap_or_else(|| uuid::Uuid::new_v4().as_u64_pair().1),
+        )
+    }
+
+    pub(super) fn health(&self) -> MutexGuard<'_, Health> {
+        self.health.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(crate) fn request_stop(&self, urgency: Stop) {
+        self.stop.send_if_modified(|stop| std::mem::replace(stop, urgency.max(*stop)) < urgency);
+    }
+
+    pub(super) fn stop_requests(&self) -> watch::Receiver<Stop> {
+        self.stop.subscribe()
+    }
+
+    pub(super) fn store_failed(&self, operation: &'static str, error: &Error) {
+        let cause = error as &dyn std::error::Error;
+        // These two can cause duplicates.
+        if ["begin attempt", "settle"].contains(&operation) {
+            tracing::error!(operation, error = cause, "the database failed; trying again");
+        } else {
+            tracing::warn!(operation, error = cause, "the database failed; trying again");
+        }
+        self.health().errors.insert(operation, format!("{operation} failed: {error}"));
+        self.hooks.tell(&Event::StoreFailed { operation, error });
+    }
+
+    pub(crate) fn summary(&self) -> Summary {
+        let counters = &self.counters;
+        Summary {
+            published: counters.published.get(),
+            retried: counters.retried.get(),
+            dead: counters.dead.get(),
+            stale: counters.stale.iter().map(Counter::get).sum(),
+            abandoned: counters.abandoned.iter().map(Counter::get).sum(),
+            unsettled: counters.unsettled.get(),
+        }
+    }
+
+    pub(crate) fn snapshot(&self) -> Snapshot {
+        let (health, now) = (self.health(), Instant::now().into_std());
+        let (status, ago) = (&health.status, |at: Instant| now - at.into_std());
+        let destinations =
+            status.destinations.iter().enumerate().map(|(to, destination)| DestinationSnapshot {
+                name: self.config.destinations[to].name.clone(),
+                state: match destination.outage {
+                    _ if destination.paused => DestinationState::Paused,
+                    None => DestinationState::Running,
+                    Some(Outage { throttled: true, retry_at }) => {
+                        DestinationState::Throttled { retry_in: retry_at - now }
+                    }
+                    Some(Outage { retry_at, .. }) => {
+                        DestinationState::Unavailable { retry_in: retry_at - now }
+                    }
+                },
+                in_flight: destination.in_flight,
+                last_success: destination.succeeded_at.map(|at| now - at),
+                stale: self.counters.stale[to].get(),
+                abandoned: self.counters.abandoned[to].get(),
+            });
+        let lease_left = status.lease_until.map(|until| until - now).filter(|left| !left.is_zero());
+        let checks =
+            [("settle", status.settles_fail), ("read", status.reads_fail), ("lease", lease_left.is_none())];
+        let failing = checks.into_iter().find_map(|(operation, fails)| fails.then_some(operation));
+        Snapshot {
+            ready: failing.is_none() && health.stepped_at.is_some_and(|at| ago(at) < MAX_STALL),
+            store_error: health.errors.get(failing.unwrap_or("lease")).cloned(),
+            last_turn: health.stepped_at.map(ago),
+            lease_left,
+            leases_lapsed: self.counters.leases_expired.get(),
+            lanes_lost: self.counters.lanes_lost.get(),
+            lanes_held: status.lanes_held,
+            lanes_total: status.lanes_total,
+            last_read: health.read_at.map(ago),
+            last_settle: health.settled_at.map(ago),
+            queued: status.queued,
+            unsettled: status.unsettled,
+            retries_known: status.retries_known,
+            unrouted: status.unrouted,
+            destinations: destinations.collect(),
+        }
+    }
+}

@@ -1,0 +1,48 @@
+//! Store calls and supervised tasks.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::task::{JoinError, JoinHandle, JoinSet};
+
+use super::shared::Shared;
+use crate::error::{Error, ErrorKind};
+use crate::relay::events::Event;
+
+const RESTART_DELAY: Duration = Duration::from_millis(100);
+
+/// A store call on its own task, so that its future is never dropped halfway and a panic becomes an error.
+pub(super) type Call<T> = Option<JoinHandle<Result<T, Error>>>;
+
+pub(super) async fn store_call<T: Send + 'static>(
+    call: impl Future<Output = Result<T, Error>> + Send + 'static,
+) -> Result<T, Error> {
+    result_of(&mut Some(tokio::spawn(call))).await
+}
+
+/// Waits for a call to end, or forever if there is none. Cancel safe.
+pub(super) async fn result_of<T>(call: &mut Call<T>) -> Result<T, Error> {
+    let Some(task) = call else { return std::future::pending().await };
+    let result = task.await;
+    *call = None;
+    result.map_err(|cause: JoinError| {
+        Error::new(ErrorKind::Database, "the store adapter panicked or was shut down").with_source(cause)
+    })?
+}
+
+/// Runs a task and restarts it whenever it panics. Dropping the future aborts the task.
+pub(super) async fn supervise<F>(task: &'static str, shared: Arc<Shared>, start: impl Fn(Arc<Shared>) -> F)
+where
+    F: Future<Output = ()> + Send + 'static,
+{
+    let mut running = JoinSet::new();
+    loop {
+        running.spawn(start(shared.clone()));
+        if !matches!(running.join_next().await, Some(Err(error)) if error.is_panic()) {
+            return;
+        }
+        tracing::error!(task, "a task of the relay panicked and is started anew");
+        shared.hooks.tell(&Event::TaskRestarted { task });
+        tokio::time::sleep(RESTART_DELAY).await;
+    }
+}

@@ -1,0 +1,138 @@
+//! One destination's share of the buffer.
+
+use std::time::{Duration, Instant};
+
+use crate::relay::config::Config;
+
+/// A full share that drains more slowly than one record in this time is congested.
+const SLOW_RECORD: Duration = Duration::from_micros(200);
+const CONGESTION_PERIOD: Duration = Duration::from_secs(10);
+
+/// Free space.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Capacity {
+    pub(crate) rows: usize,
+    pub(crate) bytes: usize,
+}
+
+/// A record counts against its own destination: its row until it is settled, its bytes until it is published.
+#[derive(Debug)]
+pub(crate) struct Quota {
+    share: Capacity,
+    max_in_flight: usize,
+    /// Fewer free rows than this are not worth a fetch.
+    min_fetch: usize,
+    rows: usize,
+    /// The rows whose payload is in memory.
+    loaded: usize,
+    bytes: usize,
+    /// The largest record since no payload was in memory.
+    largest: usize,
+    keys: usize,
+    full_since: Option<Instant>,
+    congested_until: Option<Instant>,
+    /// Whether records were admitted since long queues were last trimmed.
+    has_grown: bool,
+}
+
+impl Quota {
+    pub(super) fn new(config: &Config, to: usize) -> Self {
+        let (settings, count) = (&config.settings, config.destinations.len());
+        let rows = (settings.window_rows / count).max(1);
+        Self {
+            share: Capacity { rows, bytes: (settings.window_bytes / count).max(1) },
+            max_in_flight: config.destinations[to].max_in_flight,
+            min_fetch: (rows / 4).min(settings.limits.page_rows / 2).max(1),
+            rows: 0,
+            loaded: 0,
+            bytes: 0,
+            largest: 0,
+            keys: 0,
+            full_since: None,
+            congested_until: None,
+            has_grown: false,
+        }
+    }
+
+    pub(super) fn add(&mut self, bytes: usize) {
+        self.rows += 1;
+        self.loaded += 1;
+        self.bytes += bytes;
+        self.largest = self.largest.max(bytes);
+        self.has_grown = true;
+    }
+
+    pub(super) fn remove_payload(&mut self, bytes: usize) {
+        self.loaded -= 1;
+        self.bytes -= bytes;
+        if self.loaded == 0 {
+            self.largest = 0;
+        }
+    }
+
+    pub(super) fn remove_row(&mut self) {
+        self.rows -= 1;
+    }
+
+    pub(super) fn add_key(&mut self) {
+        self.keys += 1;
+    }
+
+    pub(super) fn remove_key(&mut self) {
+        self.keys -= 1;
+    }
+
+    /// Whether one more record fits. The last one may exceed the share of bytes.
+    pub(crate) fn fits(&self) -> bool {
+        self.rows < self.share.rows && self.bytes < self.share.bytes
+    }
+
+    /// The free space, if it is worth a fetch. It is not while pending settles are about to free more than that.
+    pub(crate) fn capacity(&self) -> Option<Capacity> {
+        let rows = self.share.rows - self.rows;
+        let is_worthwhile = !self.is_full() && rows >= self.min_fetch.max(self.rows - self.loaded);
+        is_worthwhile.then(|| Capacity { rows, bytes: self.share.bytes - self.bytes })
+    }
+
+    fn is_full(&self) -> bool {
+        self.loaded + self.min_fetch > self.share.rows || self.bytes + self.largest > self.share.bytes
+    }
+
+    pub(crate) fn is_congested(&self) -> bool {
+        self.congested_until.is_some()
+    }
+
+    /// The maximum number of buffered records of one key.
+    ///
+    /// Under congestion the keys that can be in flight get half of the share, which leaves room for new keys. Otherwise
+    /// the limit is generous, because reading skipped records again costs a third of the throughput.
+    pub(crate) fn key_limit(&self) -> usize {
+        let keys = self.keys.max(1);
+        if !self.is_congested() {
+            return (self.share.rows.saturating_mul(16) / keys).min(self.share.rows / 2).max(1);
+        }
+        let average = (self.bytes / self.loaded.max(1)).max(1);
+        (self.share.rows.min(self.share.bytes / average) / (2 * keys.min(self.max_in_flight))).max(1)
+    }
+
+    /// When the share counts as congested if it stays full.
+    pub(super) fn timeout(&self) -> Option<Instant> {
+        Some(self.full_since? + SLOW_RECORD * u32::try_from(self.min_fetch).ok()?)
+    }
+
+    /// Updates the congestion state. Returns whether long queues should be trimmed now.
+    pub(super) fn tick(&mut self, now: Instant) -> bool {
+        self.full_since = self.is_full().then(|| self.full_since.unwrap_or(now));
+        if self.timeout().is_some_and(|at| now >= at) {
+            self.congested_until = Some(now + CONGESTION_PERIOD);
+            return std::mem::take(&mut self.has_grown);
+        }
+        self.congested_until.take_if(|until| now >= *until);
+        false
+    }
+
+    pub(super) fn check(&self, rows: usize, bytes: usize) {
+        assert_eq!((self.rows, self.bytes), (rows, bytes), "the quota matches the buffer");
+        assert!(rows <= self.share.rows && bytes.saturating_sub(self.largest) < self.share.bytes, "{self:?}");
+    }
+}

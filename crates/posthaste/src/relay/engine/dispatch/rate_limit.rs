@@ -1,0 +1,86 @@
+//! Rate limiter that spaces the attempts to one destination evenly.
+
+use std::time::{Duration, Instant};
+
+use crate::relay::destination::RateLimit;
+
+/// How far attempts may run ahead of even spacing, because timers have a resolution of a millisecond.
+const SLACK: Duration = Duration::from_millis(10);
+
+#[derive(Debug)]
+pub(super) struct RateLimiter {
+    spacing: Option<Duration>,
+    /// When the next attempt would start with even spacing.
+    next: Option<Instant>,
+}
+
+impl RateLimiter {
+    pub(super) fn new(limit: Option<RateLimit>) -> Self {
+        Self { spacing: limit.map(|limit| limit.per / limit.records), next: None }
+    }
+
+    /// When the next attempt may start, if that is in the future.
+    pub(super) fn not_before(&self, now: Instant) -> Option<Instant> {
+        self.next?.checked_sub(SLACK.saturating_sub(self.spacing?)).filter(|at| *at > now)
+    }
+
+    pub(super) fn started(&mut self, now: Instant) {
+        self.next = self.spacing.map(|spacing| self.next.map_or(now, |next| next.max(now)) + spacing);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+
+    proptest! {
+        #[test]
+        fn never_more_than_the_limit_and_a_few_start_in_a_time(
+            records in 1_u32..5_000,
+            millis in 1_u64..5_000,
+            steps in prop::collection::vec(0_u64..3_000, 1..400),
+        ) {
+            let per = Duration::from_millis(millis);
+            let mut limiter = RateLimiter::new(Some(RateLimit { records, per }));
+            let (mut now, mut starts) = (Instant::now(), Vec::new());
+            for step in steps {
+                now += Duration::from_micros(step);
+                while limiter.not_before(now).is_none() && starts.len() < 4_000 {
+                    limiter.started(now);
+                    starts.push(now);
+                }
+            }
+            let few = 1 + SLACK.as_nanos() / (per / records).as_nanos().max(1);
+            let mut first = 0;
+            for (index, start) in starts.iter().enumerate() {
+                while *start - starts[first] >= per {
+                    first += 1;
+                }
+                let within = (index - first + 1) as u128;
+                prop_assert!(within <= u128::from(records) + few + 1, "{within}");
+            }
+        }
+    }
+
+    #[test]
+    fn a_slow_limit_starts_one_at_a_time() {
+        let (mut limiter, now) =
+            (RateLimiter::new(Some(RateLimit { records: 2, per: Duration::from_secs(1) })), Instant::now());
+        assert_eq!(limiter.not_before(now), None);
+        limiter.started(now);
+        assert_eq!(limiter.not_before(now), Some(now + Duration::from_millis(500)));
+        assert_eq!(limiter.not_before(now + Duration::from_millis(500)), None);
+    }
+
+    #[test]
+    fn time_without_records_is_not_saved_up() {
+        let (mut limiter, now) =
+            (RateLimiter::new(Some(RateLimit { records: 1, per: Duration::from_secs(1) })), Instant::now());
+        limiter.started(now);
+        let later = now + Duration::from_secs(100);
+        limiter.started(later);
+        assert_eq!(limiter.not_before(later), Some(later + Duration::from_secs(1)));
+    }
+}

@@ -1,0 +1,73 @@
+//! Poison-message isolation after a crash.
+//!
+//! One of the records that a dead relay had in flight may have killed it. The first records of its lanes are therefore
+//! *suspects*: each is published alone, after its attempt is persisted. A record that kills the process then runs out of
+//! attempts, and no other record does.
+
+use std::collections::BTreeSet;
+use std::time::{Duration, Instant};
+
+use crate::record::Lane;
+use crate::relay::engine::protocol::Ticket;
+
+const MAX_DURATION: Duration = Duration::from_secs(10);
+/// A suspect that takes longer than this no longer delays the others.
+const MAX_ISOLATION: Duration = Duration::from_secs(1);
+
+#[derive(Debug, Default)]
+pub(crate) struct Recovery {
+    deadline: Option<Instant>,
+    lanes: BTreeSet<Lane>,
+    /// How many more suspects to collect.
+    wanted: usize,
+    /// The suspect that runs alone, and until when at most.
+    isolated: Option<(Ticket, Instant)>,
+}
+
+impl Recovery {
+    pub(crate) fn begin(&mut self, lane: Lane, suspects: usize, now: Instant) {
+        (self.deadline, self.wanted) = (Some(now + MAX_DURATION), suspects);
+        self.lanes.insert(lane);
+    }
+
+    pub(crate) fn wanted(&self) -> Option<usize> {
+        (self.wanted > 0).then_some(self.wanted)
+    }
+
+    /// Whether the next record of this lane is a suspect.
+    pub(crate) fn collect(&mut self, lane: Lane) -> bool {
+        let is_suspect = self.wanted > 0 && self.lanes.contains(&lane);
+        self.wanted -= usize::from(is_suspect);
+        is_suspect
+    }
+
+    pub(crate) fn stop_collecting(&mut self) {
+        self.wanted = 0;
+    }
+
+    pub(crate) fn is_isolating(&self, now: Instant) -> bool {
+        self.isolated.is_some_and(|(_, until)| now < until)
+    }
+
+    pub(super) fn isolate(&mut self, ticket: Ticket, now: Instant) {
+        self.isolated = Some((ticket, now + MAX_ISOLATION));
+    }
+
+    /// The outcome of an attempt is persisted.
+    pub(crate) fn resolved(&mut self, ticket: Ticket) {
+        self.isolated.take_if(|(isolated, _)| *isolated == ticket);
+    }
+
+    /// Ends the recovery at its deadline. Returns whether it ended now.
+    pub(super) fn expire(&mut self, now: Instant) -> bool {
+        let is_over = self.deadline.is_some_and(|deadline| now >= deadline);
+        if is_over {
+            *self = Self::default();
+        }
+        is_over
+    }
+
+    pub(super) fn timeouts(&self) -> impl Iterator<Item = Instant> {
+        self.deadline.into_iter().chain(self.isolated.map(|(_, until)| until))
+    }
+}

@@ -1,0 +1,55 @@
+//! Schedules the probes that decide when a drain is complete.
+
+use std::time::{Duration, Instant};
+
+use super::fetch::{Probe, Verdict};
+use crate::fetch::Fetched;
+use crate::record::Record;
+
+const MIN_INTERVAL: Duration = Duration::from_millis(20);
+const MAX_INTERVAL: Duration = Duration::from_millis(320);
+
+#[derive(Debug, Default)]
+pub(super) struct Drain {
+    probe: Option<Probe>,
+    /// Grows while the deliverable rows belong to other relays.
+    interval: Duration,
+    not_before: Option<Instant>,
+    /// A probe found work, and no fetch has looked for it yet.
+    awaits_fetch: bool,
+}
+
+impl Drain {
+    pub(super) fn probe(&self) -> Option<&Probe> {
+        self.probe.as_ref()
+    }
+
+    pub(super) fn is_due(&self, can_fetch: bool, now: Instant) -> bool {
+        self.not_before <= Some(now) && !(self.awaits_fetch && can_fetch)
+    }
+
+    pub(super) fn timeout(&self) -> Option<Instant> {
+        self.not_before
+    }
+
+    pub(super) fn begin(&mut self, probe: Probe) {
+        self.probe = Some(probe);
+    }
+
+    /// A regular fetch has ended.
+    pub(super) fn fetched(&mut self) {
+        self.awaits_fetch = false;
+    }
+
+    pub(super) fn receive(
+        &mut self,
+        fetched: Fetched,
+        is_served: impl Fn(&Record) -> bool,
+        now: Instant,
+    ) -> Option<Verdict> {
+        let verdict = self.probe.as_mut()?.receive(fetched, is_served)?;
+        let interval = (self.interval * 2).clamp(MIN_INTERVAL, MAX_INTERVAL);
+        *self = Self { probe: None, interval, not_before: Some(now + interval), awaits_fetch: true };
+        Some(verdict)
+    }
+}

@@ -1,0 +1,259 @@
+//! The one place that records "an earlier row of this key is not in memory".
+//!
+//! Every key follows exactly one cursor: the lane's tail if it has no entry here, otherwise the cursor of its entry.
+
+use std::collections::BTreeMap;
+use std::hash::{DefaultHasher, Hash, Hasher};
+
+use hashbrown::HashMap;
+
+use crate::record::{Key, Position};
+
+/// The first batch of a key that was blocked. It grows with every fetch, so that little is discarded if the key fails again.
+const FIRST_BATCH: usize = 16;
+
+/// The positions after `after`, up to and including `last`.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) struct Span {
+    pub(super) after: Position,
+    pub(super) last: Position,
+}
+
+impl Span {
+    pub(super) fn inclusive(first: Position, last: Position) -> Self {
+        let after = match first.minor.checked_sub(1) {
+            Some(minor) => Position { minor, ..first },
+            None => Position { major: first.major.saturating_sub(1), minor: u128::MAX },
+        };
+        Self { after, last }
+    }
+
+    pub(super) fn is_empty(self) -> bool {
+        self.after >= self.last
+    }
+
+    pub(super) fn union(self, other: Self) -> Self {
+        Self { after: self.after.min(other.after), last: self.last.max(other.last) }
+    }
+
+    /// The part after `position`, if there is one.
+    fn beyond(self, position: Position) -> Option<Self> {
+        Some(Self { after: self.after.max(position), ..self }).filter(|rest| !rest.is_empty())
+    }
+}
+
+/// The cursor that will read deferred rows.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Cursor {
+    /// The key's own, which runs when its queue is half empty. Holds the destination of the next row, if that is known.
+    Key(Option<usize>),
+    /// Shared by the keys and unkeyed rows that wait for room in this destination's share.
+    Destination(usize),
+    /// The running sweep.
+    Sweep,
+    /// The next sweep, for keys that wait for a scheduled row or for another relay.
+    NextSweep,
+}
+
+/// A 128-bit hash that stands in for a key, so that memory use does not depend on key lengths.
+pub(super) fn fingerprint(key: &Key) -> u128 {
+    let mut hasher = DefaultHasher::new();
+    (key.aggregate_type(), key.aggregate_id()).hash(&mut hasher);
+    let high = hasher.finish();
+    hasher.write_u8(0);
+    u128::from(high) << 64 | u128::from(hasher.finish())
+}
+
+#[derive(Debug)]
+struct KeyCursor {
+    span: Span,
+    destination: Option<usize>,
+    batch: usize,
+    served: u64,
+}
+
+/// A cursor that many keys follow. Advancing it advances all of them.
+#[derive(Debug)]
+struct SharedCursor {
+    span: Span,
+    /// A member has no deferred rows once the cursor has passed its span; it is removed lazily.
+    members: HashMap<u128, Span>,
+    furthest: Position,
+    advances: usize,
+}
+
+/// The deferred rows of one lane.
+#[derive(Debug, Default)]
+pub(super) struct Deferred {
+    keys: BTreeMap<Key, KeyCursor>,
+    shared: BTreeMap<Cursor, SharedCursor>,
+    /// Counts the fetches by key.
+    round: u64,
+}
+
+impl Deferred {
+    /// The number of keys tracked.
+    pub(super) fn len(&self) -> usize {
+        self.keys.len() + self.shared.values().map(|shared| shared.members.len()).sum::<usize>()
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.keys.is_empty() && self.shared.is_empty()
+    }
+
+    /// The cursor that a key follows, and where its deferred rows are.
+    pub(super) fn find(&self, key: &Key) -> Option<(Cursor, Span)> {
+        if let Some(own) = self.keys.get(key) {
+            return Some((Cursor::Key(own.destination), own.span));
+        }
+        let mut populated = self.shared.iter().filter(|(_, shared)| !shared.members.is_empty()).peekable();
+        let member = populated.peek().map(|_| fingerprint(key))?;
+        populated.find_map(|(cursor, shared)| {
+            Some((*cursor, shared.members.get(&member)?.beyond(shared.span.after)?))
+        })
+    }
+
+    /// Records that a span may hold unread rows of a key. The key's earliest span decides which cursor it follows.
+    pub(super) fn defer(&mut self, key: &Key, cursor: Cursor, span: Span) {
+        match self.find(key) {
+            Some((current, known)) if known.after <= span.after => {
+                self.assign(key, current, known.union(span));
+            }
+            Some((_, known)) => self.assign(key, cursor, known.union(span)),
+            None => self.assign(key, cursor, span),
+        }
+    }
+
+    fn assign(&mut self, key: &Key, cursor: Cursor, span: Span) {
+        let (member, own) = (fingerprint(key), self.keys.remove(key));
+        let mut previous = None;
+        for (followed, shared) in &mut self.shared {
+            let removed = shared.members.remove(&member);
+            previous =
+                previous.or(removed.filter(|_| *followed == cursor && span.after == shared.span.after));
+        }
+        if let Cursor::Key(destination) = cursor {
+            let (batch, served) = own.map_or((usize::MAX, self.round), |own| (own.batch, own.served));
+            self.keys.insert(key.clone(), KeyCursor { span, destination, batch, served });
+        } else if !span.is_empty() {
+            // A member that is only extended keeps its start, which tells `begin_sweep` that its first row was read.
+            self.extend(cursor, span)
+                .members
+                .insert(member, previous.map_or(span, |previous| previous.union(span)));
+        }
+    }
+
+    /// Records an unkeyed row that waits for room.
+    pub(super) fn defer_unkeyed(&mut self, to: usize, position: Position) {
+        self.extend(Cursor::Destination(to), Span::inclusive(position, position));
+    }
+
+    fn extend(&mut self, cursor: Cursor, span: Span) -> &mut SharedCursor {
+        let new = || SharedCursor { span, members: HashMap::new(), furthest: Position::START, advances: 0 };
+        let shared = self.shared.entry(cursor).or_insert_with(new);
+        shared.span = shared.span.union(span);
+        shared
+    }
+
+    /// Gives a key that waits for a sweep its own cursor, because the row that blocked it is on its way.
+    pub(super) fn unblock(&mut self, key: &Key) {
+        if let Some((Cursor::Sweep | Cursor::NextSweep, span)) = self.find(key) {
+            self.assign(key, Cursor::Key(None), span);
+            self.keys.entry(key.clone()).and_modify(|own| own.batch = FIRST_BATCH);
+        }
+    }
+
+    /// What a shared cursor has yet to read.
+    pub(super) fn remaining(&self, cursor: Cursor) -> Option<Span> {
+        self.shared.get(&cursor).map(|shared| shared.span)
+    }
+
+    pub(super) fn advance_shared(&mut self, cursor: Cursor, reached: Position) {
+        let Some(shared) = self.shared.get_mut(&cursor) else { return };
+        let Some(rest) = shared.span.beyond(reached) else {
+            self.shared.remove(&cursor);
+            return;
+        };
+        (shared.span, shared.furthest) = (rest, shared.furthest.max(reached));
+        shared.advances += 1;
+        // Amortized, so that an advance costs the same however many members there are.
+        if shared.advances > shared.members.len() / 4_096 {
+            shared.members.retain(|_, span| span.last > reached);
+            shared.advances = 0;
+        }
+    }
+
+    /// Starts a sweep of everything up to `last`. It also takes over the members of a congested destination whose first
+    /// row has been read, because their next row may be for another destination.
+    pub(super) fn begin_sweep(&mut self, last: Position, is_congested: impl Fn(usize) -> bool) {
+        let mut members = self.shared.remove(&Cursor::NextSweep).map(|next| next.members).unwrap_or_default();
+        for (cursor, shared) in &mut self.shared {
+            if matches!(*cursor, Cursor::Destination(to) if is_congested(to)) {
+                let furthest = std::mem::replace(&mut shared.furthest, shared.span.after);
+                let started = shared.members.extract_if(|_, span| span.after < furthest);
+                members.extend(
+                    started.filter_map(|(member, span)| Some((member, span.beyond(shared.span.after)?))),
+                );
+            }
+        }
+        debug_assert!(!self.shared.contains_key(&Cursor::Sweep), "one sweep at a time");
+        self.extend(Cursor::Sweep, Span { after: Position::START, last }).members = members;
+    }
+
+    /// The keys whose own cursor reads everything that a scan from `after` would find of them.
+    pub(super) fn keys_to_skip(&self, after: Option<Position>) -> impl Iterator<Item = &Key> {
+        self.keys.iter().filter(move |(_, own)| Some(own.span.after) <= after).map(|(key, _)| key)
+    }
+
+    /// The keys to read next, with their spans and the rows that they want: the key that has waited longest, then those
+    /// that the same scan passes.
+    pub(super) fn keys_to_read(
+        &self,
+        demand: impl Fn(&Key, Option<usize>) -> usize,
+    ) -> Vec<(&Key, Span, usize)> {
+        let mut runnable: Vec<_> = (self.keys.iter())
+            .map(|(key, own)| (key, own, demand(key, own.destination).min(own.batch)))
+            .filter(|(.., rows)| *rows > 0)
+            .collect();
+        let start =
+            runnable.iter().map(|(_, own, _)| (own.served, own.span.after)).min().map(|(_, after)| after);
+        runnable.retain(|(_, own, _)| Some(own.span.after) >= start || own.span.is_empty());
+        runnable.sort_by_key(|(_, own, _)| (own.span.after, own.served));
+        runnable.into_iter().map(|(key, own, rows)| (key, own.span, rows)).collect()
+    }
+
+    /// Advances the cursors of some keys. Those that have caught up return to the tail.
+    pub(super) fn advance_keys(&mut self, keys: &[Key], reached: Position) {
+        self.round += 1;
+        for key in keys {
+            let Some(own) = self.keys.get_mut(key) else { continue };
+            match own.span.beyond(reached) {
+                Some(span) if span == own.span => {}
+                Some(span) => {
+                    *own = KeyCursor {
+                        span,
+                        destination: None,
+                        batch: own.batch.saturating_mul(2),
+                        served: self.round,
+                    };
+                }
+                None => {
+                    self.keys.remove(key);
+                }
+            }
+        }
+    }
+
+    /// Asserts the invariants.
+    pub(super) fn check(&self, covered: Option<Position>) {
+        let mut seen: HashMap<_, _> =
+            self.keys.iter().map(|(key, own)| (fingerprint(key), own.span)).collect();
+        for shared in self.shared.values() {
+            for (member, span) in &shared.members {
+                assert!(seen.insert(*member, *span).is_none(), "a key follows one cursor");
+                assert!(span.last <= shared.span.last, "a cursor reads all rows of its members");
+            }
+        }
+        assert!(seen.values().all(|span| Some(span.last) <= covered), "no key's cursor passes the tail");
+    }
+}

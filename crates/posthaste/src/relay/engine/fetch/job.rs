@@ -1,0 +1,132 @@
+//! The kinds of fetch, their scan budgets, and one lane's part of a fetch.
+
+use std::collections::BTreeMap;
+use std::time::Instant;
+
+use hashbrown::HashMap;
+
+use crate::fetch::{DueCursor, DueProgress, Fetched};
+use crate::record::{Key, Lane, Position, Record};
+use crate::store::{Blocked, Reached, Scan};
+
+/// The cursors that a fetch advances.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Job {
+    /// New rows and due rows.
+    Tail,
+    /// Keys that have their own cursor.
+    Keys,
+    /// Rows that were deferred while this destination's share was full.
+    Destination(usize),
+    /// Everything before the tail, for changes that nobody announces: another relay's settles and manual edits.
+    Sweep,
+}
+
+/// The scheduling state of a job.
+#[derive(Debug)]
+pub(super) struct Schedule {
+    job: Job,
+    not_before: Option<Instant>,
+    /// The lane that was read first last time. Lanes take turns, because the first ones can fill a page.
+    first_lane: Option<Lane>,
+    /// The rows to scan for each row wanted.
+    scan_factor: usize,
+}
+
+impl Schedule {
+    pub(super) fn new(job: Job) -> Self {
+        Self { job, not_before: None, first_lane: None, scan_factor: 1 }
+    }
+
+    pub(super) fn job(&self) -> Job {
+        self.job
+    }
+
+    pub(super) fn not_before(&self) -> Option<Instant> {
+        self.not_before
+    }
+
+    pub(super) fn first_lane(&self) -> Option<Lane> {
+        self.first_lane
+    }
+
+    /// Starts a fetch. Returns how many rows to scan for `rows` records.
+    pub(super) fn start(&mut self, first_lane: Lane, rows: usize, max: usize) -> usize {
+        self.first_lane = Some(first_lane);
+        self.scan_factor = self.scan_factor.min(max.div_ceil(rows));
+        rows * self.scan_factor
+    }
+
+    /// Scans more after a sparse page that ran out of budget, and less after a dense one.
+    pub(super) fn finish(&mut self, is_dense: bool, is_complete: bool, not_before: Instant) {
+        self.not_before = Some(not_before);
+        if is_dense {
+            self.scan_factor = self.scan_factor.div_ceil(2);
+        } else if !is_complete {
+            self.scan_factor *= 2;
+        }
+    }
+}
+
+#[derive(Debug)]
+pub(super) struct LanePlan {
+    pub(super) scan: Scan,
+    /// The keys to read for [`Job::Keys`], otherwise the keys to skip.
+    pub(super) keys: Vec<Key>,
+    /// For [`Job::Keys`], the rows that each key wants.
+    pub(super) demand: Vec<usize>,
+    pub(super) due_after: Option<DueCursor>,
+}
+
+#[derive(Debug)]
+pub(super) struct LanePage {
+    pub(super) reached: Reached,
+    pub(super) due: DueProgress,
+    /// In ascending order.
+    pub(super) records: Vec<Record>,
+    pub(super) blocked: Vec<Blocked>,
+    pub(super) gone: Vec<Record>,
+}
+
+impl LanePage {
+    /// Splits a result by the lanes that were scanned.
+    pub(super) fn split(lanes: impl Iterator<Item = Lane>, fetched: Fetched) -> BTreeMap<Lane, Self> {
+        let page = fetched.page;
+        let empty = |(reached, due)| Self {
+            reached,
+            due,
+            records: Vec::new(),
+            blocked: Vec::new(),
+            gone: Vec::new(),
+        };
+        let mut pages: BTreeMap<_, _> =
+            lanes.zip(page.reached.into_iter().zip(fetched.due).map(empty)).collect();
+        for record in page.records {
+            pages.entry(record.lane).and_modify(|page| page.records.push(record));
+        }
+        for blocked in page.blocked {
+            pages.entry(blocked.lane).and_modify(|page| page.blocked.push(blocked));
+        }
+        for record in page.gone {
+            pages.entry(record.lane).and_modify(|page| page.gone.push(record));
+        }
+        pages
+    }
+
+    /// The keys that reached the per-key limit, each with its last position: the store may have skipped later rows.
+    pub(super) fn truncated_keys(&self, max_per_key: usize) -> Vec<(Key, Position)> {
+        let (mut counts, mut truncated) = (HashMap::<_, usize>::new(), Vec::new());
+        if self.records.len() >= max_per_key {
+            for (key, position) in
+                self.records.iter().filter_map(|record| Some((record.key()?, record.position)))
+            {
+                let count = counts.entry(key).or_default();
+                *count += 1;
+                if *count == max_per_key {
+                    truncated.push((key.clone(), position));
+                }
+            }
+        }
+        truncated
+    }
+}

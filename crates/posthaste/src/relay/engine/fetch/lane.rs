@@ -1,0 +1,425 @@
+//! The read state of one lane, with the admission rule and the eviction path.
+
+use std::time::{Duration, Instant};
+
+use hashbrown::HashMap;
+
+use super::deferred::{Cursor, Deferred, Span};
+use super::exclusions::Exclusions;
+use super::job::{Job, LanePage, LanePlan};
+use super::tail::{DueSearch, Observation, Tail};
+use crate::record::{Key, Lane, Position, Record};
+use crate::relay::engine::buffer::{Buffer, Capacity, Metadata};
+use crate::relay::route::{Routed, Routing};
+use crate::store::{DueRecords, Reached, Scan};
+
+/// A smaller buffer shows the tail too few keys at a time to get past a backlog of them, so up to this many keys keep their
+/// own cursors, and stay skipped, until the tail is at its end.
+const TINY_WINDOW: usize = 16;
+
+/// What the lanes of one page share while their records are admitted.
+pub(super) struct Intake<'a> {
+    pub(super) buffer: &'a mut Buffer,
+    pub(super) routing: &'a Routing,
+    pub(super) job: Job,
+    /// The room of each destination when the fetch was planned. One that had none admits nothing, so that a busy job
+    /// cannot take each freed slot before the job that waits for it.
+    pub(super) capacities: &'a [Option<Capacity>],
+    pub(super) window_rows: usize,
+    pub(super) max_per_key: usize,
+    pub(super) horizon: Option<Position>,
+    /// A lane with this many deferred keys is saturated.
+    pub(super) max_deferred: usize,
+    /// Whether the exclusion cache has room for ready rows, and for due rows.
+    pub(super) may_exclude: (bool, bool),
+    pub(super) took: Duration,
+    pub(super) now: Instant,
+    /// The records admitted, by destination.
+    pub(super) admitted: Vec<usize>,
+}
+
+/// Why a record is not admitted.
+enum Refusal {
+    /// The tail has not covered it yet and will find it again.
+    NotCovered,
+    Unrouted,
+    Deferred(Cursor),
+}
+
+#[derive(Debug)]
+pub(super) struct LaneReader {
+    lane: Lane,
+    /// The lease token for each destination that this relay serves in the lane.
+    tokens: Vec<Option<i64>>,
+    revision: Option<i64>,
+    tail: Tail,
+    due: DueSearch,
+    deferred: Deferred,
+    exclusions: Exclusions,
+    /// Rows without a route, counted since the previous and since the latest sweep began.
+    unrouted: [u64; 2],
+}
+
+impl LaneReader {
+    pub(super) fn new(lane: Lane, tokens: Vec<Option<i64>>) -> Self {
+        let (tail, due, deferred, exclusions) = Default::default();
+        Self { lane, tokens, revision: None, tail, due, deferred, exclusions, unrouted: [0; 2] }
+    }
+
+    pub(super) fn tokens(&self) -> &[Option<i64>] {
+        &self.tokens
+    }
+
+    pub(super) fn deferred(&self) -> &Deferred {
+        &self.deferred
+    }
+
+    pub(super) fn exclusions(&self) -> &Exclusions {
+        &self.exclusions
+    }
+
+    pub(super) fn unrouted(&self) -> u64 {
+        self.unrouted[0].max(self.unrouted[1])
+    }
+
+    /// Whether rows may have appeared before the cursors, after an operator's repair or a failover.
+    pub(super) fn is_invalidated_by(&self, reached: &Reached) -> bool {
+        self.revision.is_some_and(|revision| revision != reached.revision)
+            || reached.firm.is_some() && reached.firm < self.tail.floor()
+    }
+
+    /// The position up to which nothing is left to read, and the revision for which that holds.
+    pub(super) fn completed(&self) -> Option<(Position, i64)> {
+        self.tail.floor().zip(self.revision).filter(|_| self.deferred.is_empty())
+    }
+
+    pub(super) fn has_unread_rows(&self) -> bool {
+        !self.tail.is_at_end()
+    }
+
+    /// Whether the tail has work that need not wait for the next poll. `exhaustive`: there will be no poll.
+    pub(super) fn has_tail_work(&self, capacities: &[Option<Capacity>], exhaustive: bool) -> bool {
+        let can_release =
+            |to: usize| capacities[to].is_some() && self.exclusions.has_due(Cursor::Destination(to));
+        self.has_unread_rows()
+            || self.due.is_scanning()
+            || exhaustive && self.due.is_woken()
+            || (0..capacities.len()).any(can_release)
+    }
+
+    /// Plans a scan of the tail. `room` is how many excluded due rows each destination can still take.
+    pub(super) fn plan_tail(
+        &mut self,
+        room: &mut [usize],
+        exhaustive: bool,
+        max_keys: usize,
+        now: Instant,
+    ) -> LanePlan {
+        if !self.due.is_scanning() {
+            for (to, room) in room.iter_mut().enumerate() {
+                *room -= self.release_due(Cursor::Destination(to), *room);
+            }
+        }
+        // Due rows beyond the tail would be loaded only to be refused, unless this scan reaches the end.
+        let may_end = exhaustive || self.tail.is_at_end() || self.revision.is_none();
+        let due = if may_end { DueRecords::All } else { self.covered_due() };
+        let scan = Scan { lane: self.lane, after: self.tail.start(now), until: None, due };
+        LanePlan { due_after: self.due.start(now), ..self.skipping_keys(scan, max_keys) }
+    }
+
+    pub(super) fn plan_rescan(&self, cursor: Cursor, max_keys: usize) -> Option<LanePlan> {
+        Some(self.skipping_keys(self.scan(self.deferred.remaining(cursor)?, DueRecords::Skip), max_keys))
+    }
+
+    pub(super) fn plan_keys(
+        &self,
+        demand: impl Fn(&Key, Option<usize>) -> usize,
+        max_keys: usize,
+    ) -> Option<LanePlan> {
+        let mut chosen = self.deferred.keys_to_read(demand);
+        chosen.truncate(max_keys);
+        // A key with an empty span wants only its due rows.
+        let spans = chosen.iter().map(|(_, span, _)| *span).filter(|span| !span.is_empty());
+        let scan = self.scan(spans.reduce(Span::union).unwrap_or(chosen.first()?.1), self.covered_due());
+        let (keys, demand) = chosen.into_iter().map(|(key, _, rows)| (key.clone(), rows)).unzip();
+        Some(LanePlan { scan, keys, demand, due_after: None })
+    }
+
+    fn scan(&self, span: Span, due: DueRecords) -> Scan {
+        let after = Some(span.after).filter(|after| *after != Position::START);
+        Scan { lane: self.lane, after, until: Some(span.last), due }
+    }
+
+    fn skipping_keys(&self, scan: Scan, max_keys: usize) -> LanePlan {
+        let keys = self.deferred.keys_to_skip(scan.after).take(max_keys).cloned().collect();
+        LanePlan { scan, keys, demand: Vec::new(), due_after: None }
+    }
+
+    fn covered_due(&self) -> DueRecords {
+        DueRecords::UpTo(self.tail.covered().unwrap_or(Position::START))
+    }
+
+    /// Applies a page in three steps: advance the cursor that read it, defer the rows that the store left out, and admit
+    /// or defer each record.
+    pub(super) fn receive(&mut self, plan: &LanePlan, page: LanePage, intake: &mut Intake<'_>) {
+        let (Scan { after, until, .. }, reached) = (plan.scan, page.reached);
+        let (is_first, known) = (after <= self.tail.floor(), self.tail.covered());
+        self.revision = Some(reached.revision);
+        let start = after.unwrap_or(Position::START);
+        let scanned = Span { after: start, last: reached.position.unwrap_or(start) };
+        let end = until.filter(|_| reached.end).unwrap_or(scanned.last);
+        self.advance(plan, &page, Span { after: start, last: end }, intake);
+
+        if intake.job == Job::Tail && !scanned.is_empty() {
+            plan.keys.iter().for_each(|key| self.defer(key, Cursor::Key(None), scanned));
+        }
+        for blocked in &page.blocked {
+            self.defer(&blocked.key, Cursor::NextSweep, Span::inclusive(blocked.position, scanned.last));
+        }
+        // Whoever changed such a row may also have rescheduled it, so the rest of its key is read again.
+        let last_seen = page
+            .records
+            .iter()
+            .chain(&page.gone)
+            .map(|record| record.position)
+            .fold(scanned.last, Position::max);
+        for (key, position) in page.gone.iter().filter_map(|record| Some((record.key()?, record.position))) {
+            self.defer(key, Cursor::Key(None), Span { after: position, last: last_seen });
+        }
+
+        let truncated = page.truncated_keys(intake.max_per_key);
+        let misses_due = page.records.iter().any(|record| record.held_back && !self.covers(record));
+        let buffered = intake.buffer.len();
+        let refused = self.admit_all(page.records, known, intake);
+        for (key, last) in truncated {
+            let cursor = refused.get(&key).copied().unwrap_or(Cursor::Key(None));
+            self.defer(&key, cursor, Span { after: last.max(start), last: last.max(scanned.last) });
+        }
+
+        if intake.job == Job::Tail {
+            let wasted = if intake.buffer.len() > buffered { Duration::ZERO } else { intake.took };
+            self.tail.pace(is_first, wasted, intake.now);
+            self.due.advance(plan.due_after.is_none(), page.due, wasted, intake.now);
+            let was_partial = misses_due || reached.end && plan.scan.due != DueRecords::All;
+            if was_partial && self.deferred.len() < intake.max_deferred {
+                self.due.wake();
+            }
+        } else if intake.job == Job::Keys {
+            self.after_keys(&plan.keys, intake.window_rows);
+        }
+    }
+
+    fn advance(&mut self, plan: &LanePlan, page: &LanePage, read: Span, intake: &Intake<'_>) {
+        match intake.job {
+            Job::Tail => {
+                self.tail.advance(&Observation {
+                    after: plan.scan.after,
+                    reached: page.reached,
+                    last_record: page.records.last().map(|record| record.position),
+                    horizon: intake.horizon,
+                    saturated: self.deferred.len() >= intake.max_deferred,
+                });
+                if let Some(last) = self.tail.floor() {
+                    self.exclusions.forget_ready(Span { after: Position::START, last });
+                }
+            }
+            Job::Keys => self.deferred.advance_keys(&plan.keys, read.last),
+            Job::Destination(to) => self.deferred.advance_shared(Cursor::Destination(to), read.last),
+            Job::Sweep => {
+                self.deferred.advance_shared(Cursor::Sweep, read.last);
+                self.exclusions.forget_ready(read);
+            }
+        }
+    }
+
+    fn after_keys(&mut self, keys: &[Key], window_rows: usize) {
+        self.exclusions.release_due(Cursor::Key(None), usize::MAX);
+        for key in keys {
+            if self.deferred.find(key).is_some() {
+                continue;
+            }
+            // The search skipped this key while it had its own cursor.
+            self.due.wake();
+            let keeps_cursor =
+                window_rows < TINY_WINDOW && self.deferred.len() < TINY_WINDOW && self.has_unread_rows();
+            if let Some(last) = self.tail.covered().filter(|_| keeps_cursor) {
+                self.defer(key, Cursor::Key(None), Span { after: last, last });
+            }
+        }
+    }
+
+    /// Returns the keys of which a due record was refused. Such a record needs no entry in `deferred`, because the table
+    /// blocks its successors in later fetches.
+    fn admit_all(
+        &mut self,
+        records: Vec<Record>,
+        known: Option<Position>,
+        intake: &mut Intake<'_>,
+    ) -> HashMap<Key, Cursor> {
+        let mut refused = HashMap::new();
+        for record in records {
+            if intake.buffer.contains(record.id) {
+                continue;
+            }
+            let cursor = match self.admission(&record, &refused, intake) {
+                Ok((to, token)) => {
+                    self.exclusions.remove(record.position);
+                    if let Some(key) = record.key().filter(|_| record.held_back) {
+                        self.deferred.unblock(key);
+                    }
+                    intake.buffer.insert(record, to, token);
+                    intake.admitted[to] += 1;
+                    continue;
+                }
+                Err(Refusal::NotCovered) => continue,
+                Err(Refusal::Unrouted) => {
+                    self.count_unrouted(&record, known, intake);
+                    Cursor::NextSweep
+                }
+                Err(Refusal::Deferred(cursor)) => cursor,
+            };
+            match (record.key(), cursor) {
+                (Some(key), _) => {
+                    if record.held_back {
+                        refused.insert(key.clone(), cursor);
+                    }
+                    if !record.held_back || matches!(cursor, Cursor::Key(_)) {
+                        self.defer(key, cursor, Span::inclusive(record.position, record.position));
+                    }
+                }
+                (None, Cursor::Destination(to)) if !record.held_back => {
+                    self.deferred.defer_unkeyed(to, record.position);
+                }
+                (None, _) => {}
+            }
+            self.exclude(&record, cursor, intake);
+        }
+        refused
+    }
+
+    /// The admission rule, the same for every kind of fetch. Returns the destination and the lease token.
+    fn admission(
+        &self,
+        record: &Record,
+        refused: &HashMap<Key, Cursor>,
+        intake: &Intake<'_>,
+    ) -> Result<(usize, i64), Refusal> {
+        if !self.covers(record) {
+            return Err(Refusal::NotCovered);
+        }
+        if let Some(key) = record.key() {
+            // A deferred ready row is left to its cursor. Rescans skip due rows, so one may be taken from the start of a span.
+            let own = Span::inclusive(record.position, record.position);
+            let limit = if record.held_back { own.after } else { own.last };
+            let earlier = self.deferred.find(key).filter(|(_, span)| span.after < limit);
+            if let Some(cursor) = earlier.map(|(cursor, _)| cursor).or_else(|| refused.get(key).copied()) {
+                return Err(Refusal::Deferred(cursor));
+            }
+        }
+        let to = match intake.routing.of(record) {
+            Routed::To(to) => to,
+            Routed::Elsewhere => return Err(Refusal::Deferred(Cursor::NextSweep)),
+            Routed::Unrouted => return Err(Refusal::Unrouted),
+        };
+        let token = self.tokens[to].ok_or(Refusal::Deferred(Cursor::NextSweep))?;
+        if record.key().is_some_and(|key| intake.buffer.key_room(key, to) == 0) {
+            return Err(Refusal::Deferred(Cursor::Key(Some(to))));
+        }
+        if intake.capacities[to].is_none() || !intake.buffer.quota(to).fits() {
+            return Err(Refusal::Deferred(Cursor::Destination(to)));
+        }
+        Ok((to, token))
+    }
+
+    fn covers(&self, record: &Record) -> bool {
+        record.key().is_none() || Some(record.position) <= self.tail.covered()
+    }
+
+    /// Defers the part of a span that the tail has covered. The tail itself finds the rest.
+    fn defer(&mut self, key: &Key, cursor: Cursor, span: Span) {
+        if let Some(covered) = self.tail.covered().filter(|covered| span.after <= *covered) {
+            self.deferred.defer(key, cursor, Span { last: span.last.min(covered), ..span });
+        }
+    }
+
+    fn exclude(&mut self, record: &Record, cursor: Cursor, intake: &Intake<'_>) {
+        let (ready, due) = intake.may_exclude;
+        if if record.held_back { due } else { ready && Some(record.position) > self.tail.floor() } {
+            let waits_for = match cursor {
+                Cursor::Key(_) => Cursor::Key(None),
+                Cursor::Destination(to) if intake.routing.of(record) == Routed::To(to) => cursor,
+                _ => Cursor::NextSweep,
+            };
+            self.exclusions.insert(record, waits_for);
+        }
+    }
+
+    /// Counts each row once per sweep. `known` is how far the tail had covered the lane before this page.
+    fn count_unrouted(&mut self, record: &Record, known: Option<Position>, intake: &Intake<'_>) {
+        let position = Some(record.position);
+        let is_new = !record.held_back && position > known && position <= self.tail.covered();
+        let is_recounted =
+            intake.job == Job::Sweep || intake.job == Job::Tail && record.held_back && intake.may_exclude.1;
+        self.unrouted[0] += u64::from(is_new);
+        self.unrouted[1] += u64::from(is_new || is_recounted);
+    }
+
+    /// The eviction path: removes the waiting records of a key from a position on, and defers them.
+    pub(super) fn evict(&mut self, buffer: &mut Buffer, key: &Key, from: Position, cursor: Cursor) {
+        if let Some((first, last)) = buffer.truncate(key, from) {
+            self.defer(key, cursor, Span::inclusive(first, last));
+        }
+    }
+
+    /// Has a record whose state in the table is uncertain read again, with the rest of its key.
+    pub(super) fn reread(&mut self, buffer: &mut Buffer, record: &Metadata) {
+        match &record.key {
+            Some(key) => {
+                self.evict(buffer, key, Position::START, Cursor::Key(None));
+                self.defer(key, Cursor::Key(None), Span::inclusive(record.position, record.position));
+            }
+            None => self.deferred.defer_unkeyed(record.to, record.position),
+        }
+    }
+
+    /// A scheduled row was settled, which may make later rows of its key deliverable.
+    pub(super) fn unblock(&mut self, key: &Key) {
+        self.deferred.unblock(key);
+        if !matches!(self.deferred.find(key), Some((Cursor::Key(_), _))) {
+            self.due.wake();
+        }
+    }
+
+    pub(super) fn wake_due(&mut self) {
+        self.due.wake();
+    }
+
+    pub(super) fn wake_tail(&mut self) {
+        self.tail.wake();
+    }
+
+    fn release_due(&mut self, waits_for: Cursor, limit: usize) -> usize {
+        let released = self.exclusions.release_due(waits_for, limit);
+        if released > 0 {
+            self.due.wake();
+        }
+        released
+    }
+
+    /// Starts a sweep, unless the tail reads the whole lane anyway and nothing waits. Returns the due rows to be read again.
+    pub(super) fn begin_sweep(&mut self, is_congested: impl Fn(usize) -> bool) -> usize {
+        let is_needed =
+            self.tail.floor().is_some() || !self.deferred.is_empty() || self.exclusions.len().0 > 0;
+        if let Some(last) = self.tail.covered().filter(|_| is_needed) {
+            self.deferred.begin_sweep(last, is_congested);
+        }
+        self.unrouted = [self.unrouted[1], 0];
+        self.release_due(Cursor::NextSweep, usize::MAX) + self.release_due(Cursor::Key(None), usize::MAX)
+    }
+
+    /// Asserts the invariants.
+    pub(super) fn check(&self) {
+        assert!(self.tail.floor() <= self.tail.covered());
+        self.deferred.check(self.tail.covered());
+    }
+}

@@ -1,0 +1,481 @@
+//! Decides what to read next, and moves records between the table and the buffer.
+//!
+//! One fetch runs at a time, and the runnable job that has waited longest goes first. Records leave the buffer only
+//! between fetches, so a page always meets the cursors and exclusions that it was planned with. The exception is a lane
+//! reset, which discards that lane's part of the page.
+
+mod deferred;
+mod exclusions;
+mod job;
+mod lane;
+mod poll;
+mod probe;
+mod sweep;
+mod tail;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use hashbrown::HashMap;
+
+use self::deferred::Cursor;
+use self::job::{Job, LanePage, LanePlan, Schedule};
+use self::lane::{Intake, LaneReader};
+use self::poll::Poll;
+pub(super) use self::probe::{Probe, Verdict};
+use self::sweep::SweepPacer;
+use super::buffer::{Buffer, Capacity, Quota};
+use super::protocol::Ticket;
+use crate::fetch::{FetchRequest, Fetched};
+use crate::record::{Key, Lane, Position};
+use crate::relay::config::Config;
+use crate::store::{Keys, ReadRequest};
+
+const MIN_SCAN_ROWS: usize = 16;
+/// The least that a fetch is assumed to cost, and the pause of a job whose fetch admitted nothing.
+const MIN_FETCH_COST: Duration = Duration::from_millis(1);
+/// Pages shrink after a failure, down to this size, so that large records get through a slow network.
+const MIN_PAGE_BYTES: usize = 64 * 1024;
+/// They grow again while fetches take less than this.
+const FAST_FETCH: Duration = Duration::from_millis(500);
+
+/// The state in which a record's row is left when the record leaves the buffer.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum RowState {
+    Processed,
+    /// It is dead, and its key proceeds without it.
+    Dead,
+    /// It waits for a retry or parks its key.
+    Blocking,
+    Unknown,
+}
+
+/// Restrictions on the next fetch.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Scope {
+    /// For a single round: read only the tail, and at most this many records.
+    pub(super) round_rows: Option<usize>,
+    pub(super) may_poll: bool,
+    /// After a crash: spread this many records evenly over the lanes.
+    pub(super) sample_rows: Option<usize>,
+}
+
+/// What a page added to the buffer.
+pub(super) struct Received {
+    /// By destination.
+    pub(super) admitted: Vec<usize>,
+    pub(super) took: Duration,
+    pub(super) is_saturated: bool,
+}
+
+/// The fetch in flight.
+#[derive(Debug)]
+struct Plan {
+    job: Job,
+    is_poll: bool,
+    lanes: Vec<LanePlan>,
+    capacities: Vec<Option<Capacity>>,
+    page: Capacity,
+    max_per_key: usize,
+    /// The lanes of which positions were excluded.
+    excluding: BTreeSet<Lane>,
+    /// The lanes that were reset since it began.
+    reset: BTreeSet<Lane>,
+    began: Instant,
+}
+
+#[derive(Debug)]
+pub(super) struct Fetcher {
+    config: Arc<Config>,
+    lanes: BTreeMap<Lane, LaneReader>,
+    /// The job that ran last is at the end.
+    schedules: Vec<Schedule>,
+    in_flight: Option<Plan>,
+    /// Records that leave the buffer before the next fetch.
+    retired: Vec<(Ticket, RowState)>,
+    poll: Poll,
+    sweep: SweepPacer,
+    page_bytes: usize,
+    last_duration: Duration,
+}
+
+impl Fetcher {
+    pub(super) fn new(config: Arc<Config>, now: Instant) -> Self {
+        let destinations = (0..config.destinations.len()).map(Job::Destination);
+        Self {
+            lanes: BTreeMap::new(),
+            schedules: [Job::Tail, Job::Keys, Job::Sweep]
+                .into_iter()
+                .chain(destinations)
+                .map(Schedule::new)
+                .collect(),
+            in_flight: None,
+            retired: Vec::new(),
+            poll: Poll::new(config.settings.idle_poll, now),
+            sweep: SweepPacer::new(now),
+            page_bytes: usize::MAX,
+            last_duration: Duration::ZERO,
+            config,
+        }
+    }
+
+    pub(super) fn is_fetching(&self) -> bool {
+        self.in_flight.is_some()
+    }
+
+    pub(super) fn has_lanes(&self) -> bool {
+        !self.lanes.is_empty()
+    }
+
+    pub(super) fn is_idle(&self) -> bool {
+        self.poll.is_idle()
+    }
+
+    /// Whether a notification would bring the next fetch forward.
+    pub(super) fn awaits_poll(&self, now: Instant) -> bool {
+        self.has_lanes() && !self.is_fetching() && now < self.poll.at()
+    }
+
+    pub(super) fn retired(&self) -> usize {
+        self.retired.len()
+    }
+
+    pub(super) fn retries_known(&self) -> usize {
+        self.poll.retries_known()
+    }
+
+    pub(super) fn unrouted(&self) -> u64 {
+        self.lanes.values().map(LaneReader::unrouted).sum()
+    }
+
+    pub(super) fn timeouts(&self) -> impl Iterator<Item = Instant> {
+        let times = self.schedules.iter().filter_map(Schedule::not_before).chain([self.poll.at()]);
+        times.filter(|_| self.has_lanes() && !self.is_fetching())
+    }
+
+    pub(super) fn notify(&mut self, now: Instant) {
+        self.poll.hint(now);
+    }
+
+    pub(super) fn expect_retry(&mut self, at: Instant) {
+        self.poll.add_retry(at);
+    }
+
+    /// Forgets everything about a lane, and reads it from its start if it has a token for any destination.
+    pub(super) fn reset_lane(&mut self, lane: Lane, tokens: Vec<Option<i64>>, buffer: &mut Buffer) {
+        buffer.reset_lane(lane);
+        if let Some(plan) = &mut self.in_flight {
+            plan.reset.insert(lane);
+        }
+        self.lanes.remove(&lane);
+        if tokens.iter().any(Option::is_some) {
+            self.lanes.insert(lane, LaneReader::new(lane, tokens));
+        }
+    }
+
+    /// Schedules a finished record to leave the buffer.
+    pub(super) fn retire(&mut self, ticket: Ticket, state: RowState) {
+        self.retired.push((ticket, state));
+    }
+
+    /// Unless a fetch is in flight, removes retired records and trims the queues that congest a destination.
+    pub(super) fn reclaim(&mut self, buffer: &mut Buffer, now: Instant) {
+        if self.is_fetching() {
+            return;
+        }
+        for (ticket, state) in self.retired.drain(..) {
+            let Some(record) = buffer.get(ticket) else { continue };
+            if (record.scheduled || state != RowState::Processed)
+                && let Some(lane) = self.lanes.get_mut(&record.lane)
+            {
+                let record = record.clone();
+                // After a reset, a fetch may have found the row redriven and skipped it as already buffered.
+                let is_unknown =
+                    state == RowState::Unknown || record.outdated && state != RowState::Processed;
+                match &record.key {
+                    _ if is_unknown => lane.reread(buffer, &record),
+                    Some(key) if state == RowState::Blocking => {
+                        lane.evict(buffer, key, record.position, Cursor::NextSweep);
+                    }
+                    Some(key) if record.scheduled => lane.unblock(key),
+                    _ => {}
+                }
+                if is_unknown || state == RowState::Blocking {
+                    lane.wake_due();
+                }
+                self.poll.soon(now);
+            }
+            buffer.remove(ticket.id);
+        }
+        for record in buffer.excess(now) {
+            if let Some((lane, key)) = self.lanes.get_mut(&record.lane).zip(record.key) {
+                lane.evict(buffer, &key, record.position, Cursor::Key(Some(record.to)));
+            }
+        }
+    }
+
+    /// Starts the next fetch, if a job is runnable.
+    pub(super) fn start(&mut self, buffer: &Buffer, scope: Scope, now: Instant) -> Option<FetchRequest> {
+        let destinations = 0..self.config.destinations.len();
+        let open = destinations.clone().map(|to| buffer.quota(to)).filter(|quota| quota.capacity().is_some());
+        let key_limit = open.map(Quota::key_limit).max()?;
+        let capacities: Vec<_> = destinations.map(|to| buffer.quota(to).capacity()).collect();
+        let is_poll = scope.may_poll && self.poll.is_due(now);
+        let demand = |key: &Key, to: Option<usize>| {
+            let Some(to) = to.or_else(|| buffer.last_destination(key)) else { return key_limit };
+            let room = buffer.key_room(key, to);
+            if room * 2 >= buffer.quota(to).key_limit() { room } else { 0 }
+        };
+        let (index, lanes) = (0..self.schedules.len())
+            .map(|index| {
+                (
+                    index,
+                    self.plan_lanes(index, &capacities, Scope { may_poll: is_poll, ..scope }, demand, now),
+                )
+            })
+            .find(|(_, lanes)| !lanes.is_empty())?;
+        let job = self.schedules[index].job();
+        self.schedules[index..].rotate_left(1);
+
+        let room = if let Job::Destination(to) = job { &capacities[to..=to] } else { &capacities };
+        let demand = lanes.iter().flat_map(|lane| &lane.demand).copied();
+        let wanted = demand.clone().reduce(usize::saturating_add).or(scope.round_rows).unwrap_or(usize::MAX);
+        let page = Capacity {
+            rows: room
+                .iter()
+                .flatten()
+                .map(|room| room.rows)
+                .sum::<usize>()
+                .min(wanted)
+                .min(self.config.settings.limits.page_rows),
+            bytes: room.iter().flatten().map(|room| room.bytes).sum::<usize>().min(self.page_bytes),
+        };
+        let (max_per_key, is_poll) = (demand.max().unwrap_or(key_limit), is_poll && job == Job::Tail);
+        let (excluding, reset) = Default::default();
+        let mut plan =
+            Plan { job, is_poll, lanes, capacities, page, max_per_key, excluding, reset, began: now };
+        let request = self.request(&mut plan, buffer, scope.sample_rows)?;
+        self.in_flight = Some(plan);
+        Some(request)
+    }
+
+    /// The lanes in which a job has work now.
+    fn plan_lanes(
+        &mut self,
+        index: usize,
+        capacities: &[Option<Capacity>],
+        scope: Scope,
+        demand: impl Fn(&Key, Option<usize>) -> usize + Copy,
+        now: Instant,
+    ) -> Vec<LanePlan> {
+        let (schedule, is_round) = (&self.schedules[index], scope.round_rows.is_some());
+        let job = schedule.job();
+        if schedule.not_before() > Some(now) || is_round && job != Job::Tail {
+            return Vec::new();
+        }
+        let has_work = |lane: &LaneReader| match job {
+            Job::Tail => scope.may_poll || lane.has_tail_work(capacities, is_round),
+            Job::Destination(to) => capacities[to].is_some() && !lane.deferred().is_empty(),
+            Job::Keys | Job::Sweep => !lane.deferred().is_empty(),
+        };
+        let mut lanes: Vec<_> = self.lanes.iter_mut().filter(|(_, lane)| has_work(lane)).collect();
+        let first = lanes.partition_point(|(lane, _)| Some(**lane) <= schedule.first_lane());
+        lanes.rotate_left(first);
+        let mut room: Vec<_> = capacities.iter().map(|room| room.map_or(0, |room| room.rows)).collect();
+        let mut max_keys = self.config.settings.limits.request_keys;
+        let plans = lanes.into_iter().filter_map(|(_, lane)| {
+            let plan = match job {
+                Job::Tail => lane.plan_tail(&mut room, is_round, max_keys, now),
+                Job::Keys if max_keys == 0 => return None,
+                Job::Keys => lane.plan_keys(demand, max_keys)?,
+                Job::Destination(to) => lane.plan_rescan(Cursor::Destination(to), max_keys)?,
+                Job::Sweep => lane.plan_rescan(Cursor::Sweep, max_keys)?,
+            };
+            max_keys -= plan.keys.len();
+            Some(plan)
+        });
+        plans.take(if job == Job::Sweep { self.sweep.max_lanes() } else { usize::MAX }).collect()
+    }
+
+    fn request(
+        &mut self,
+        plan: &mut Plan,
+        buffer: &Buffer,
+        sample_rows: Option<usize>,
+    ) -> Option<FetchRequest> {
+        let scans: Vec<_> = plan.lanes.iter().map(|lane| lane.scan).collect();
+        let starts: HashMap<_, _> = scans.iter().map(|scan| (scan.lane, scan.after)).collect();
+        let (mut in_hand, mut admitted) = (Vec::<Position>::new(), Vec::new());
+        for record in buffer.iter().filter(|record| !record.outdated) {
+            if starts
+                .get(&record.lane)
+                .is_some_and(|after| record.scheduled || Some(record.position) > *after)
+            {
+                in_hand.push(record.position);
+                admitted.extend(record.scheduled.then_some(record.position));
+                plan.excluding.insert(record.lane);
+            }
+        }
+
+        // Each lane with a backlog gets an equal part of the budget: their rows are neighbours on disk.
+        let tails =
+            || scans.iter().filter(|_| plan.job == Job::Tail).map(|scan| (scan, &self.lanes[&scan.lane]));
+        let busy = Some(tails().filter(|(_, lane)| lane.has_unread_rows()).count()).filter(|busy| *busy > 0);
+        let cached: usize = tails().map(|(_, lane)| lane.exclusions().len().0).sum();
+        let max = self.config.settings.limits.scan_rows;
+        let rows = sample_rows.map_or(plan.page.rows, |rows| rows.min(plan.page.rows));
+        let budget = self.schedules.last_mut()?.start(scans.first()?.lane, rows, max);
+        let budget = (budget + cached).min(max) + in_hand.len() - admitted.len();
+        let min = if sample_rows.is_some() { 1 } else { MIN_SCAN_ROWS };
+        let max_scanned = (budget / busy.unwrap_or(scans.len())).max(min);
+
+        for (scan, lane) in tails().filter(|(_, lane)| lane.exclusions().len() != (0, 0)) {
+            in_hand.extend(lane.exclusions().positions(scan.after, max_scanned));
+            plan.excluding.insert(scan.lane);
+        }
+        in_hand.sort_unstable();
+        admitted.sort_unstable();
+        let keys = plan.lanes.iter().flat_map(|lane| &lane.keys).cloned().collect();
+        let read = ReadRequest {
+            scans,
+            keys: if plan.job == Job::Keys { Keys::Only(keys) } else { Keys::Except(keys) },
+            in_hand,
+            max_rows: plan.page.rows,
+            max_per_key: plan.max_per_key,
+            max_bytes: plan.page.bytes,
+            max_scanned,
+            name_blocked: true,
+        };
+        Some(FetchRequest {
+            read,
+            admitted,
+            due_after: plan.lanes.iter().map(|lane| lane.due_after.clone()).collect(),
+        })
+    }
+
+    pub(super) fn failed(&mut self) {
+        if let Some(plan) = self.in_flight.take() {
+            self.page_bytes = (plan.page.bytes / 4).max(MIN_PAGE_BYTES);
+        }
+    }
+
+    pub(super) fn receive(
+        &mut self,
+        fetched: Fetched,
+        buffer: &mut Buffer,
+        now: Instant,
+    ) -> Option<Received> {
+        let (horizon, rows) = (fetched.horizon, fetched.page.records.len());
+        let is_complete = fetched.page.reached.iter().all(|reached| reached.end);
+        let mut pages =
+            LanePage::split(self.in_flight.as_ref()?.lanes.iter().map(|lane| lane.scan.lane), fetched);
+        for (id, page) in &pages {
+            if let Some(lane) = self.lanes.get(id).filter(|lane| lane.is_invalidated_by(&page.reached)) {
+                self.reset_lane(*id, lane.tokens().to_vec(), buffer);
+            }
+        }
+        let plan = self.in_flight.take()?;
+        // After a failover, a position that was excluded for one lane may belong to a new row of any other.
+        if !plan.reset.is_disjoint(&plan.excluding) {
+            return None;
+        }
+        pages.retain(|lane, _| !plan.reset.contains(lane));
+
+        let (limits, took) = (self.config.settings.limits, now - plan.began);
+        let total = |count: fn(&LaneReader) -> usize| self.lanes.values().map(count).sum::<usize>();
+        let is_saturated = total(|lane| lane.deferred().len()) >= limits.deferred_keys;
+        let mut intake = Intake {
+            buffer,
+            routing: &self.config.routing,
+            job: plan.job,
+            capacities: &plan.capacities,
+            window_rows: self.config.settings.window_rows,
+            max_per_key: plan.max_per_key,
+            horizon,
+            max_deferred: if is_saturated {
+                limits.deferred_keys.div_ceil(self.lanes.len())
+            } else {
+                usize::MAX
+            },
+            may_exclude: (
+                total(|lane| lane.exclusions().len().0) < limits.exclusions,
+                total(|lane| lane.exclusions().len().1) < limits.exclusions,
+            ),
+            took: took.max(MIN_FETCH_COST),
+            now,
+            admitted: vec![0; plan.capacities.len()],
+        };
+        for part in &plan.lanes {
+            if let Some((lane, page)) = self.lanes.get_mut(&part.scan.lane).zip(pages.remove(&part.scan.lane))
+            {
+                lane.receive(part, page, &mut intake);
+            }
+        }
+        let admitted = intake.admitted;
+        self.pace(&plan, rows, admitted.iter().any(|count| *count > 0), is_complete, now);
+        if plan.is_poll {
+            self.begin_sweep(buffer, now);
+        }
+        Some(Received { admitted, took, is_saturated })
+    }
+
+    fn pace(&mut self, plan: &Plan, rows: usize, is_productive: bool, is_complete: bool, now: Instant) {
+        let took = now - plan.began;
+        if took < FAST_FETCH {
+            self.page_bytes = self.page_bytes.saturating_mul(2);
+        }
+        if plan.is_poll {
+            self.poll.polled(!is_productive, now);
+        }
+        if is_productive {
+            self.poll.found_work(now);
+        }
+        if plan.job == Job::Sweep {
+            self.sweep.fetched(plan.lanes.len(), rows, took, self.last_duration, now);
+        } else {
+            self.last_duration = took;
+        }
+        let pause = match plan.job {
+            Job::Sweep if !is_productive => took * 4,
+            Job::Keys | Job::Destination(_) if !is_productive => MIN_FETCH_COST,
+            _ => Duration::ZERO,
+        };
+        if let Some(schedule) = self.schedules.last_mut() {
+            schedule.finish(rows * 2 >= plan.page.rows, is_complete, now + pause);
+        }
+    }
+
+    fn begin_sweep(&mut self, buffer: &Buffer, now: Instant) {
+        if self.sweep.is_due(now)
+            && self.lanes.values().all(|lane| lane.deferred().remaining(Cursor::Sweep).is_none())
+        {
+            let is_congested = |to| self.config.destinations.len() > 1 && buffer.quota(to).is_congested();
+            self.sweep.began(self.lanes.values_mut().map(|lane| lane.begin_sweep(is_congested)).sum(), now);
+        }
+    }
+
+    /// A probe of the whole table that skips what the cursors have completed.
+    pub(super) fn probe(&self, lanes: usize, buffer: &Buffer) -> Probe {
+        // With routes, a row before the floor may be left to another relay without being deferred.
+        let is_exact = buffer.len() == 0 && !self.config.routing.is_partial();
+        Probe::new(lanes, self.config.settings.limits, |lane| {
+            self.lanes.get(&lane)?.completed().filter(|_| is_exact)
+        })
+    }
+
+    /// Ends the pauses of a lane in which a probe found a deliverable row.
+    pub(super) fn expedite(&mut self, lane: Lane, now: Instant) {
+        if let Some(lane) = self.lanes.get_mut(&lane) {
+            lane.wake_tail();
+            lane.wake_due();
+            self.sweep.expedite();
+        }
+        self.poll.soon(now);
+    }
+
+    /// Asserts the invariants.
+    pub(super) fn check(&self) {
+        self.lanes.values().for_each(LaneReader::check);
+    }
+}

@@ -1,0 +1,134 @@
+//! The check that ends a drain: is any row deliverable by this relay, whoever owns its lane?
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use hashbrown::HashMap;
+
+use super::deferred::fingerprint;
+use super::job::LanePage;
+use crate::fetch::{DueCursor, FetchRequest, Fetched};
+use crate::record::{Lane, Position, Record};
+use crate::relay::settings::Limits;
+use crate::store::{DueRecords, Keys, ReadRequest, Scan};
+
+const PAGE_BYTES: usize = 1024 * 1024;
+
+pub(crate) enum Verdict {
+    Deliverable(Lane),
+    Drained,
+}
+
+#[derive(Debug)]
+struct Progress {
+    after: Option<Position>,
+    revision: Option<i64>,
+    due_after: Option<DueCursor>,
+}
+
+/// Reads every lane to its end without admitting anything.
+#[derive(Debug)]
+pub(crate) struct Probe {
+    limits: Limits,
+    lanes: BTreeMap<Lane, Progress>,
+    /// The first undeliverable row of each key.
+    waiting: HashMap<u128, Position>,
+    undeliverable_due: BTreeSet<Position>,
+    /// Starts small, because the first record usually decides.
+    page_rows: usize,
+}
+
+impl Probe {
+    /// `completed` gives the position up to which a lane is known to be empty, and at which revision.
+    pub(super) fn new(
+        lanes: usize,
+        limits: Limits,
+        completed: impl Fn(Lane) -> Option<(Position, i64)>,
+    ) -> Self {
+        let lanes = (0..=u16::MAX).take(lanes).map(Lane).map(|lane| {
+            let (after, revision) = completed(lane).unzip();
+            (lane, Progress { after, revision, due_after: None })
+        });
+        Self {
+            limits,
+            lanes: lanes.collect(),
+            waiting: HashMap::new(),
+            undeliverable_due: BTreeSet::new(),
+            page_rows: 2,
+        }
+    }
+
+    pub(crate) fn request(&self, max_rows: usize, max_bytes: usize) -> FetchRequest {
+        let scan = |(lane, progress): (&Lane, &Progress)| Scan {
+            lane: *lane,
+            after: progress.after,
+            until: None,
+            due: DueRecords::All,
+        };
+        let read = ReadRequest {
+            scans: self.lanes.iter().map(scan).collect(),
+            keys: Keys::Except(Vec::new()),
+            in_hand: self.undeliverable_due.iter().copied().collect(),
+            // One row could be taken by a due record every time, and the scans would never advance.
+            max_rows: self.page_rows.min(max_rows).max(2),
+            max_per_key: 1,
+            max_bytes: PAGE_BYTES.min(max_bytes),
+            max_scanned: self.limits.scan_rows.div_ceil(self.lanes.len()),
+            name_blocked: false,
+        };
+        let due_after = self.lanes.values().map(|progress| progress.due_after.clone()).collect();
+        FetchRequest { read, admitted: Vec::new(), due_after }
+    }
+
+    /// Applies a result. Returns `None` if more must be read.
+    pub(crate) fn receive(
+        &mut self,
+        fetched: Fetched,
+        is_served: impl Fn(&Record) -> bool,
+    ) -> Option<Verdict> {
+        self.page_rows = (self.page_rows * 4).min(self.limits.page_rows);
+        // A store without a cursor shows further due rows only when these are excluded.
+        let may_hide_due = fetched.page.records.iter().any(|record| record.held_back)
+            && self.undeliverable_due.len() < self.limits.exclusions;
+        for (lane, page) in LanePage::split(self.lanes.keys().copied(), fetched) {
+            let (mut progress, reached) = (self.lanes.remove(&lane)?, page.reached);
+            progress.after = progress.after.max(reached.position);
+            let is_covered = |record: &&Record| {
+                reached.end || record.key().is_none() || Some(record.position) <= progress.after
+            };
+            if *progress.revision.get_or_insert(reached.revision) != reached.revision
+                || !page.gone.is_empty()
+                || page
+                    .records
+                    .iter()
+                    .filter(is_covered)
+                    .any(|record| self.is_deliverable(record, &is_served))
+            {
+                return Some(Verdict::Deliverable(lane));
+            }
+            if page.records.iter().all(|record| is_covered(&record)) {
+                progress.due_after = page.due.cursor;
+            }
+            if !reached.end || !page.due.end || may_hide_due {
+                self.lanes.insert(lane, progress);
+            }
+        }
+        self.lanes.is_empty().then_some(Verdict::Drained)
+    }
+
+    fn is_deliverable(&mut self, record: &Record, is_served: impl Fn(&Record) -> bool) -> bool {
+        let (key, is_saturated) =
+            (record.key().map(fingerprint), self.waiting.len() >= self.limits.deferred_keys);
+        let waits = key.is_some_and(|key| {
+            self.waiting.get(&key).map_or(is_saturated, |first| *first <= record.position)
+        });
+        if !waits && is_served(record) {
+            return true;
+        }
+        if !record.held_back {
+            self.waiting.extend(key.filter(|_| !waits).map(|key| (key, record.position)));
+        } else if self.undeliverable_due.len() < self.limits.exclusions {
+            self.undeliverable_due.insert(record.position);
+        }
+        false
+    }
+}

@@ -1,0 +1,79 @@
+//! Pacing of sweeps.
+
+use std::time::{Duration, Instant};
+
+const MIN_INTERVAL: Duration = Duration::from_secs(2);
+/// The time between sweeps is at least this many times the cost of the last one.
+const REST_FACTOR: u32 = 20;
+/// The least that loading a row again is assumed to cost.
+const ROW_COST: Duration = Duration::from_micros(10);
+/// A fetch of a sweep should take no longer than this, or than four other fetches. An old snapshot can keep many settled
+/// rows in an index, which no scan budget counts.
+const TARGET_DURATION: Duration = Duration::from_millis(4);
+
+#[derive(Debug)]
+pub(super) struct SweepPacer {
+    /// `None`: the next sweep is due.
+    last_active: Option<Instant>,
+    cost: Duration,
+    max_lanes: usize,
+}
+
+impl SweepPacer {
+    pub(super) fn new(now: Instant) -> Self {
+        Self { last_active: Some(now), cost: Duration::ZERO, max_lanes: usize::MAX }
+    }
+
+    pub(super) fn is_due(&self, now: Instant) -> bool {
+        self.last_active.is_none_or(|at| now >= at + MIN_INTERVAL.max(self.cost * REST_FACTOR))
+    }
+
+    pub(super) fn expedite(&mut self) {
+        self.last_active = None;
+    }
+
+    /// How many lanes one fetch may sweep.
+    pub(super) fn max_lanes(&self) -> usize {
+        self.max_lanes
+    }
+
+    pub(super) fn began(&mut self, due_rows: usize, now: Instant) {
+        (self.last_active, self.cost) = (Some(now), cost_of(due_rows));
+    }
+
+    /// Accounts for a fetch. `usual` is the duration of the last other fetch.
+    pub(super) fn fetched(
+        &mut self,
+        lanes: usize,
+        rows: usize,
+        took: Duration,
+        usual: Duration,
+        now: Instant,
+    ) {
+        self.max_lanes = if took > TARGET_DURATION.max(usual * 4) { lanes.div_ceil(2) } else { lanes * 2 };
+        self.cost += took.max(cost_of(rows));
+        self.last_active = Some(now);
+    }
+}
+
+fn cost_of(rows: usize) -> Duration {
+    ROW_COST * u32::try_from(rows).unwrap_or(u32::MAX)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_slow_sweep_reads_fewer_lanes_at_a_time() {
+        let (now, millis) = (Instant::now(), Duration::from_millis);
+        let mut pacer = SweepPacer::new(now);
+        let mut swept = |took, usual| {
+            let lanes = pacer.max_lanes().min(64);
+            pacer.fetched(lanes, 0, millis(took), millis(usual), now);
+            lanes
+        };
+        assert_eq!([swept(40, 1), swept(40, 1), swept(1, 1), swept(40, 20)], [64, 32, 16, 32]);
+        assert_eq!(swept(1, 1), 64, "unless every fetch is slow");
+    }
+}

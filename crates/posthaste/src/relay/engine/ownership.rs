@@ -1,0 +1,129 @@
+//! The lease, and the lanes that it covers for each destination.
+
+use std::collections::BTreeMap;
+use std::time::Instant;
+
+use crate::record::Lane;
+use crate::store::{Hold, LaneLease, Leases};
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Phase {
+    Active,
+    /// Beyond this relay's share; released once its records are settled.
+    Leaving,
+    /// The next renewal releases it.
+    Released,
+}
+
+#[derive(Debug, Clone, Copy)]
+struct Assignment {
+    token: i64,
+    phase: Phase,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Ownership {
+    assignments: BTreeMap<Hold, Assignment>,
+    deadline: Option<Instant>,
+    total_lanes: usize,
+}
+
+impl Ownership {
+    /// Until when records may be published.
+    pub(super) fn deadline(&self) -> Option<Instant> {
+        self.deadline
+    }
+
+    pub(super) fn total_lanes(&self) -> usize {
+        self.total_lanes
+    }
+
+    pub(super) fn lanes(&self) -> impl Iterator<Item = Lane> {
+        let mut previous = None;
+        self.assignments
+            .keys()
+            .map(|hold| hold.lane)
+            .filter(move |lane| previous.replace(*lane) != Some(*lane))
+    }
+
+    /// The token under which new records of a lane may be published to a destination.
+    pub(super) fn active_token(&self, lane: Lane, destination: usize) -> Option<i64> {
+        let assignment = self.assignments.get(&Hold { lane, destination })?;
+        (assignment.phase == Phase::Active).then_some(assignment.token)
+    }
+
+    pub(super) fn holds(&self, lane: Lane, token: i64) -> bool {
+        self.find(lane, token).is_some()
+    }
+
+    fn find(&self, lane: Lane, token: i64) -> Option<Hold> {
+        let mut of_lane =
+            self.assignments.range(Hold { lane, destination: 0 }..=Hold { lane, destination: usize::MAX });
+        of_lane.find(|(_, assignment)| assignment.token == token).map(|(hold, _)| *hold)
+    }
+
+    /// Applies a renewal. Returns the lanes that were lost and the assignments that are new.
+    pub(super) fn renew(&mut self, leases: &Leases, deadline: Instant) -> (Vec<Lane>, Vec<LaneLease>) {
+        (self.deadline, self.total_lanes) = (Some(deadline), leases.total);
+        let mut previous = std::mem::take(&mut self.assignments);
+        let mut acquired = Vec::new();
+        for lease in &leases.lanes {
+            let hold = Hold { lane: lease.lane, destination: lease.destination };
+            let kept = previous.get(&hold).copied().filter(|known| known.token == lease.token);
+            if kept.is_some() {
+                previous.remove(&hold);
+            } else {
+                acquired.push(*lease);
+            }
+            self.assignments
+                .insert(hold, kept.unwrap_or(Assignment { token: lease.token, phase: Phase::Active }));
+        }
+        previous.retain(|_, assignment| assignment.phase != Phase::Released);
+        (previous.into_keys().map(|hold| hold.lane).collect(), acquired)
+    }
+
+    /// Keeps as many lanes active as each destination's share allows. Returns the lanes that changed.
+    pub(super) fn rebalance(&mut self, shares: &[usize]) -> Vec<Lane> {
+        let mut candidates: Vec<_> = self
+            .assignments
+            .iter_mut()
+            .filter(|(_, assignment)| assignment.phase != Phase::Released)
+            .collect();
+        candidates.sort_by_key(|(_, assignment)| assignment.phase != Phase::Active);
+        let (mut remaining, mut changed) = (shares.to_vec(), Vec::new());
+        for (hold, assignment) in candidates {
+            let Some(share) = remaining.get_mut(hold.destination) else { continue };
+            let phase = if *share > 0 { Phase::Active } else { Phase::Leaving };
+            *share = share.saturating_sub(1);
+            if std::mem::replace(&mut assignment.phase, phase) != phase {
+                changed.push(hold.lane);
+            }
+        }
+        changed
+    }
+
+    /// Marks as released, and returns, the leaving assignments that are no longer in use.
+    pub(super) fn release(&mut self, is_in_use: impl Fn(Lane, i64) -> bool) -> Vec<Hold> {
+        let mut released = Vec::new();
+        for (hold, assignment) in &mut self.assignments {
+            if assignment.phase == Phase::Leaving && !is_in_use(hold.lane, assignment.token) {
+                assignment.phase = Phase::Released;
+                released.push(*hold);
+            }
+        }
+        released
+    }
+
+    /// Removes an assignment whose token the store refused. Returns whether it was still known.
+    pub(super) fn revoke(&mut self, lane: Lane, token: i64) -> bool {
+        self.find(lane, token).and_then(|hold| self.assignments.remove(&hold)).is_some()
+    }
+
+    /// If the lease has expired, removes all assignments and returns their lanes.
+    pub(super) fn expire(&mut self, now: Instant) -> Option<Vec<Lane>> {
+        self.deadline.take_if(|deadline| now >= *deadline)?;
+        let lanes = self.lanes().collect();
+        self.assignments.clear();
+        Some(lanes)
+    }
+}
