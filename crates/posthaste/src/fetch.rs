@@ -17,12 +17,14 @@ pub struct FetchRequest {
     pub admitted: Vec<Position>,
     /// For each scan, where the search for due records resumes. `None` starts a new search.
     pub due_after: Vec<Option<DueCursor>>,
+    /// Whether rows are waiting in these lanes, so that [`Fetched::horizon`] is worth an extra query.
+    pub wants_horizon: bool,
 }
 
 impl FetchRequest {
     /// A request with no admitted records that starts a new search in every lane.
     pub fn new(read: ReadRequest) -> Self {
-        Self { due_after: vec![None; read.scans.len()], admitted: Vec::new(), read }
+        Self { due_after: vec![None; read.scans.len()], admitted: Vec::new(), wants_horizon: false, read }
     }
 }
 
@@ -34,15 +36,23 @@ pub struct Fetched {
     pub page: Page,
     /// For each scan, the progress of the search for due records.
     pub due: Vec<DueProgress>,
-    /// A position such that every record inserted after this fetch took its snapshot has a higher one. Records up to
-    /// it may still be uncommitted. It lets the relay page through a backlog when there is no visibility watermark.
+    /// A position such that every record inserted after this fetch took its snapshot has a higher one. It lets the
+    /// relay page through a backlog without a visibility watermark. A store that sets it must also fill in `uncommitted`.
     pub horizon: Option<Position>,
+    /// For each scan, a position at or before the first ready record in the scanned range that was inserted but not yet
+    /// visible. `None` if there was no such record.
+    pub uncommitted: Vec<Option<Position>>,
 }
 
 impl Fetched {
     /// A result without a horizon, in which every search for due records is complete.
     pub fn new(page: Page) -> Self {
-        Self { due: vec![DueProgress::new(None, true); page.reached.len()], horizon: None, page }
+        Self {
+            due: vec![DueProgress::new(None, true); page.reached.len()],
+            horizon: None,
+            uncommitted: vec![None; page.reached.len()],
+            page,
+        }
     }
 }
 

@@ -82,6 +82,12 @@ impl Config {
         }
     }
 
+    /// The divisor of the engine's internal limits, so that small workloads exceed them.
+    pub(super) fn limit_divisor(&self) -> usize {
+        // Scenarios compare rates, so their limits shrink with the window.
+        if self.window_rows == 128 { 32 } else { pick(&mut Rng::with_seed(self.seed ^ 1), &[1, 32, 512]) }
+    }
+
     /// How long a destination may be idle while a message is deliverable: a few sweeps, plus circuit breaker delays and
     /// lease takeovers where those occur.
     pub(super) fn stall_limit(&self) -> Duration {

@@ -192,7 +192,7 @@ async fn vanishing_rows(world: &World) -> Result<(), String> {
 
 async fn new_key(world: &World) -> Result<(), String> {
     let (relay, window) = (world.start(), world.config.window_rows);
-    for keys in [1, world.config.in_flight + 1, window / 2] {
+    for keys in [1, world.config.in_flight, world.config.in_flight + 1] {
         let warm = world.oracle().delivered() + window / 2;
         world.enqueue((0..window * 12).map(|n| Spec::keyed(n % keys))).await;
         world.until(|oracle| oracle.delivered() >= warm).await;

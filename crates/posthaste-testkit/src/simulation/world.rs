@@ -256,8 +256,8 @@ impl World {
             .retry(retry.max_attempts(MAX_ATTEMPTS))
             .on_dead(config.on_dead)
             .observer(Events { oracle: self.oracle.clone(), relay: number })
-            .seed(self.rng().u64(..));
-        // ENGINE LIMITS: scale the engine's internal limits here, from `config`.
+            .seed(self.rng().u64(..))
+            .simulated(config.limit_divisor());
         (number, self.add_routes(builder, number, roles).build().expect("the settings are valid"))
     }
 

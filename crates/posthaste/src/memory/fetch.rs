@@ -20,7 +20,11 @@ impl Table {
         let searches = scans.iter().zip(&request.due_after);
         let due = searches.map(|(scan, after)| page.search_due(scan, after.as_ref())).collect();
         let reached = scans.iter().map(|scan| page.scan_ready(scan)).collect();
-        Fetched { page: page.finish(reached), due, horizon: Some(self.horizon()) }
+        let first_open =
+            |scan: &Scan| self.open_positions.iter().copied().find(|open| Some(*open) > scan.after);
+        let (horizon, uncommitted) =
+            (request.wants_horizon.then(|| self.horizon()), scans.iter().map(first_open).collect());
+        Fetched { page: page.finish(reached), due, horizon, uncommitted }
     }
 }
 

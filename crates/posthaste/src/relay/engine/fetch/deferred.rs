@@ -19,13 +19,17 @@ pub(super) struct Span {
     pub(super) last: Position,
 }
 
+/// The highest position that is lower than this one.
+pub(super) fn before(position: Position) -> Position {
+    match position.minor.checked_sub(1) {
+        Some(minor) => Position { minor, ..position },
+        None => Position { major: position.major.saturating_sub(1), minor: u128::MAX },
+    }
+}
+
 impl Span {
     pub(super) fn inclusive(first: Position, last: Position) -> Self {
-        let after = match first.minor.checked_sub(1) {
-            Some(minor) => Position { minor, ..first },
-            None => Position { major: first.major.saturating_sub(1), minor: u128::MAX },
-        };
-        Self { after, last }
+        Self { after: before(first), last }
     }
 
     pub(super) fn is_empty(self) -> bool {
@@ -201,8 +205,12 @@ impl Deferred {
     }
 
     /// The keys whose own cursor reads everything that a scan from `after` would find of them.
-    pub(super) fn keys_to_skip(&self, after: Option<Position>) -> impl Iterator<Item = &Key> {
-        self.keys.iter().filter(move |(_, own)| Some(own.span.after) <= after).map(|(key, _)| key)
+    pub(super) fn keys_to_skip(
+        &self,
+        after: Option<Position>,
+        stable: Option<Position>,
+    ) -> impl Iterator<Item = &Key> {
+        self.keys.iter().filter(move |(_, own)| Some(own.span.after).min(stable) <= after).map(|(key, _)| key)
     }
 
     /// The keys to read next, with their spans and the rows that they want: the key that has waited longest, then those

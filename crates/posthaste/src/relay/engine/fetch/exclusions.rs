@@ -1,4 +1,4 @@
-//! A cache of rows that the tail need not load again. It saves work and never decides admission.
+//! A cache of rows that scans need not load again. It saves work and never decides admission.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
@@ -31,10 +31,12 @@ impl Exclusions {
         }
     }
 
-    /// The positions to exclude from a scan of at most `limit` rows.
-    pub(super) fn positions(&self, after: Option<Position>, limit: usize) -> impl Iterator<Item = Position> {
-        let ready = self.ready.range((after.map_or(Bound::Unbounded, Bound::Excluded), Bound::Unbounded));
-        ready.take(limit).chain(self.due.values().flatten()).copied()
+    pub(super) fn ready_after(&self, after: Option<Position>) -> impl Iterator<Item = Position> {
+        self.ready.range((after.map_or(Bound::Unbounded, Bound::Excluded), Bound::Unbounded)).copied()
+    }
+
+    pub(super) fn due(&self) -> impl Iterator<Item = Position> {
+        self.due.values().flatten().copied()
     }
 
     pub(super) fn forget_ready(&mut self, span: Span) {

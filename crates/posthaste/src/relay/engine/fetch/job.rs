@@ -7,7 +7,7 @@ use hashbrown::HashMap;
 
 use crate::fetch::{DueCursor, DueProgress, Fetched};
 use crate::record::{Key, Lane, Position, Record};
-use crate::store::{Blocked, Reached, Scan};
+use crate::store::{Blocked, Page, Reached, Scan};
 
 /// The cursors that a fetch advances.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -22,6 +22,24 @@ pub(super) enum Job {
     Sweep,
 }
 
+/// What the scheduler needs to know about a page.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct PageShape {
+    pub(super) rows: usize,
+    is_complete: bool,
+    is_crowded: bool,
+}
+
+impl PageShape {
+    pub(super) fn of(page: &Page) -> Self {
+        let unfinished = page.reached.iter().find(|reached| !reached.end);
+        let is_crowded = unfinished.is_some_and(|reached| reached.position.is_none())
+            && !page.records.is_empty()
+            && page.records.iter().all(|record| record.held_back);
+        Self { rows: page.records.len(), is_complete: unfinished.is_none(), is_crowded }
+    }
+}
+
 /// The scheduling state of a job.
 #[derive(Debug)]
 pub(super) struct Schedule {
@@ -31,11 +49,13 @@ pub(super) struct Schedule {
     first_lane: Option<Lane>,
     /// The rows to scan for each row wanted.
     scan_factor: usize,
+    /// Due rows filled the last page before any scan advanced, so the next fetch asks for none.
+    skips_due: bool,
 }
 
 impl Schedule {
     pub(super) fn new(job: Job) -> Self {
-        Self { job, not_before: None, first_lane: None, scan_factor: 1 }
+        Self { job, not_before: None, first_lane: None, scan_factor: 1, skips_due: false }
     }
 
     pub(super) fn job(&self) -> Job {
@@ -50,6 +70,10 @@ impl Schedule {
         self.first_lane
     }
 
+    pub(super) fn skips_due(&self) -> bool {
+        self.skips_due
+    }
+
     /// Starts a fetch. Returns how many rows to scan for `rows` records.
     pub(super) fn start(&mut self, first_lane: Lane, rows: usize, max: usize) -> usize {
         self.first_lane = Some(first_lane);
@@ -58,11 +82,11 @@ impl Schedule {
     }
 
     /// Scans more after a sparse page that ran out of budget, and less after a dense one.
-    pub(super) fn finish(&mut self, is_dense: bool, is_complete: bool, not_before: Instant) {
-        self.not_before = Some(not_before);
-        if is_dense {
+    pub(super) fn finish(&mut self, page: PageShape, max_rows: usize, not_before: Instant) {
+        (self.not_before, self.skips_due) = (Some(not_before), page.is_crowded);
+        if page.rows * 2 >= max_rows {
             self.scan_factor = self.scan_factor.div_ceil(2);
-        } else if !is_complete {
+        } else if !page.is_complete {
             self.scan_factor *= 2;
         }
     }
@@ -82,6 +106,7 @@ pub(super) struct LanePlan {
 pub(super) struct LanePage {
     pub(super) reached: Reached,
     pub(super) due: DueProgress,
+    pub(super) uncommitted: Option<Position>,
     /// In ascending order.
     pub(super) records: Vec<Record>,
     pub(super) blocked: Vec<Blocked>,
@@ -92,15 +117,17 @@ impl LanePage {
     /// Splits a result by the lanes that were scanned.
     pub(super) fn split(lanes: impl Iterator<Item = Lane>, fetched: Fetched) -> BTreeMap<Lane, Self> {
         let page = fetched.page;
-        let empty = |(reached, due)| Self {
+        let empty = |((reached, due), uncommitted)| Self {
+            uncommitted,
             reached,
             due,
             records: Vec::new(),
             blocked: Vec::new(),
             gone: Vec::new(),
         };
-        let mut pages: BTreeMap<_, _> =
-            lanes.zip(page.reached.into_iter().zip(fetched.due).map(empty)).collect();
+        let mut pages: BTreeMap<_, _> = lanes
+            .zip(page.reached.into_iter().zip(fetched.due).zip(fetched.uncommitted).map(empty))
+            .collect();
         for record in page.records {
             pages.entry(record.lane).and_modify(|page| page.records.push(record));
         }

@@ -4,10 +4,10 @@ use std::time::{Duration, Instant};
 
 use hashbrown::HashMap;
 
-use super::deferred::{Cursor, Deferred, Span};
+use super::deferred::{Cursor, Deferred, Span, before};
 use super::exclusions::Exclusions;
 use super::job::{Job, LanePage, LanePlan};
-use super::tail::{DueSearch, Observation, Tail};
+use super::tail::{DueSearch, Observation, Sightings, Tail};
 use crate::record::{Key, Lane, Position, Record};
 use crate::relay::engine::buffer::{Buffer, Capacity, Metadata};
 use crate::relay::route::{Routed, Routing};
@@ -16,6 +16,10 @@ use crate::store::{DueRecords, Reached, Scan};
 /// A smaller buffer shows the tail too few keys at a time to get past a backlog of them, so up to this many keys keep their
 /// own cursors, and stay skipped, until the tail is at its end.
 const TINY_WINDOW: usize = 16;
+
+/// How much further the exclusion cache grows for rows that a scan could not otherwise get past.
+const PINNED_FACTOR: usize = 4;
+const MAX_SCAN_ROWS: usize = 1 << 30;
 
 /// What the lanes of one page share while their records are admitted.
 pub(super) struct Intake<'a> {
@@ -30,8 +34,10 @@ pub(super) struct Intake<'a> {
     pub(super) horizon: Option<Position>,
     /// A lane with this many deferred keys is saturated.
     pub(super) max_deferred: usize,
-    /// Whether the exclusion cache has room for ready rows, and for due rows.
-    pub(super) may_exclude: (bool, bool),
+    /// The ready rows and the due rows in all exclusion caches.
+    pub(super) excluded: (usize, usize),
+    pub(super) max_excluded: usize,
+    pub(super) max_scanned: usize,
     pub(super) took: Duration,
     pub(super) now: Instant,
     /// The records admitted, by destination.
@@ -54,16 +60,30 @@ pub(super) struct LaneReader {
     revision: Option<i64>,
     tail: Tail,
     due: DueSearch,
+    sightings: Sightings,
     deferred: Deferred,
     exclusions: Exclusions,
+    /// The scan budget that gets past the undeliverable rows after the stable position, where scans cannot resume.
+    min_scan: usize,
     /// Rows without a route, counted since the previous and since the latest sweep began.
     unrouted: [u64; 2],
 }
 
 impl LaneReader {
     pub(super) fn new(lane: Lane, tokens: Vec<Option<i64>>) -> Self {
-        let (tail, due, deferred, exclusions) = Default::default();
-        Self { lane, tokens, revision: None, tail, due, deferred, exclusions, unrouted: [0; 2] }
+        let (tail, due, sightings, deferred, exclusions) = Default::default();
+        Self {
+            lane,
+            tokens,
+            revision: None,
+            tail,
+            due,
+            sightings,
+            deferred,
+            exclusions,
+            min_scan: 0,
+            unrouted: [0; 2],
+        }
     }
 
     pub(super) fn tokens(&self) -> &[Option<i64>] {
@@ -146,13 +166,35 @@ impl LaneReader {
     }
 
     fn scan(&self, span: Span, due: DueRecords) -> Scan {
-        let after = Some(span.after).filter(|after| *after != Position::START);
+        let after = Some(span.after).filter(|after| *after != Position::START).min(self.tail.stable());
         Scan { lane: self.lane, after, until: Some(span.last), due }
     }
 
     fn skipping_keys(&self, scan: Scan, max_keys: usize) -> LanePlan {
-        let keys = self.deferred.keys_to_skip(scan.after).take(max_keys).cloned().collect();
+        let keys =
+            self.deferred.keys_to_skip(scan.after, self.tail.stable()).take(max_keys).cloned().collect();
         LanePlan { scan, keys, demand: Vec::new(), due_after: None }
+    }
+
+    pub(super) fn min_scan(&self) -> usize {
+        self.min_scan
+    }
+
+    pub(super) fn wants_horizon(&self, scan: &Scan) -> bool {
+        scan.after > self.tail.floor() || !self.deferred.is_empty() || self.exclusions.len().0 > 0
+    }
+
+    /// The refused rows that a job's scan of up to `limit` rows should not return again.
+    pub(super) fn excluded(&self, job: Job, scan: &Scan, limit: usize) -> impl Iterator<Item = Position> {
+        let cursor = |cursor| self.deferred.remaining(cursor).map(|span| span.after);
+        let passed = match job {
+            Job::Tail | Job::Keys => None,
+            Job::Destination(to) => cursor(Cursor::Destination(to)),
+            Job::Sweep => cursor(Cursor::Sweep),
+        };
+        let ready = self.exclusions.ready_after(scan.after).take(limit);
+        let due = self.exclusions.due().take_while(move |_| job == Job::Tail);
+        ready.take_while(move |position| job == Job::Tail || Some(*position) <= passed).chain(due)
     }
 
     fn covered_due(&self) -> DueRecords {
@@ -164,6 +206,7 @@ impl LaneReader {
     pub(super) fn receive(&mut self, plan: &LanePlan, page: LanePage, intake: &mut Intake<'_>) {
         let (Scan { after, until, .. }, reached) = (plan.scan, page.reached);
         let (is_first, known) = (after <= self.tail.floor(), self.tail.covered());
+        let is_contiguous = after <= self.tail.stable();
         self.revision = Some(reached.revision);
         let start = after.unwrap_or(Position::START);
         let scanned = Span { after: start, last: reached.position.unwrap_or(start) };
@@ -188,18 +231,44 @@ impl LaneReader {
         }
 
         let truncated = page.truncated_keys(intake.max_per_key);
-        let misses_due = page.records.iter().any(|record| record.held_back && !self.covers(record));
+        // Beyond the stable position, a row's predecessors are known only if this very snapshot was scanned up to it.
+        let seen = if reached.end && until.is_none() { self.tail.covered() } else { Some(end) };
+        let safe = self.tail.stable().max(seen.filter(|_| is_contiguous)).min(self.tail.covered());
+        if intake.job == Job::Tail {
+            self.sightings.confirm(safe);
+        }
+        let mut misses_due = false;
+        for record in page.records.iter().filter(|record| record.held_back && record.key().is_some()) {
+            if Some(record.position) > safe && !self.sightings.is_confirmed(record.position) {
+                self.sightings.insert(record.position);
+                misses_due = true;
+            }
+        }
+        let found_ready = page.records.iter().any(|record| !record.held_back);
         let buffered = intake.buffer.len();
-        let refused = self.admit_all(page.records, known, intake);
+        let refused = self.admit_all(page.records, safe, known, intake);
         for (key, last) in truncated {
             let cursor = refused.get(&key).copied().unwrap_or(Cursor::Key(None));
             self.defer(&key, cursor, Span { after: last.max(start), last: last.max(scanned.last) });
         }
 
+        let is_productive = intake.buffer.len() > buffered;
+        let is_pinned = is_contiguous && !reached.end && reached.position > self.tail.stable();
+        if is_pinned && !is_productive && !found_ready {
+            self.min_scan = (intake.max_scanned * 2).min(MAX_SCAN_ROWS);
+        }
         if intake.job == Job::Tail {
-            let wasted = if intake.buffer.len() > buffered { Duration::ZERO } else { intake.took };
+            if reached.position <= self.tail.stable() && (reached.end || reached.position.is_some()) {
+                self.min_scan = 0;
+            }
+            if is_pinned && !is_productive && intake.excluded.0 >= intake.max_excluded * PINNED_FACTOR {
+                self.tail.suspend();
+            }
+            let wasted = if is_productive { Duration::ZERO } else { intake.took };
             self.tail.pace(is_first, wasted, intake.now);
-            self.due.advance(plan.due_after.is_none(), page.due, wasted, intake.now);
+            if plan.scan.due != DueRecords::Skip {
+                self.due.advance(plan.due_after.is_none(), page.due, wasted, intake.now);
+            }
             let was_partial = misses_due || reached.end && plan.scan.due != DueRecords::All;
             if was_partial && self.deferred.len() < intake.max_deferred {
                 self.due.wake();
@@ -217,6 +286,7 @@ impl LaneReader {
                     reached: page.reached,
                     last_record: page.records.last().map(|record| record.position),
                     horizon: intake.horizon,
+                    before_uncommitted: page.uncommitted.map(before),
                     saturated: self.deferred.len() >= intake.max_deferred,
                 });
                 if let Some(last) = self.tail.floor() {
@@ -226,8 +296,10 @@ impl LaneReader {
             Job::Keys => self.deferred.advance_keys(&plan.keys, read.last),
             Job::Destination(to) => self.deferred.advance_shared(Cursor::Destination(to), read.last),
             Job::Sweep => {
+                if let Some(remaining) = self.deferred.remaining(Cursor::Sweep) {
+                    self.exclusions.forget_ready(Span { after: remaining.after, ..read });
+                }
                 self.deferred.advance_shared(Cursor::Sweep, read.last);
-                self.exclusions.forget_ready(read);
             }
         }
     }
@@ -253,6 +325,7 @@ impl LaneReader {
     fn admit_all(
         &mut self,
         records: Vec<Record>,
+        safe: Option<Position>,
         known: Option<Position>,
         intake: &mut Intake<'_>,
     ) -> HashMap<Key, Cursor> {
@@ -261,9 +334,10 @@ impl LaneReader {
             if intake.buffer.contains(record.id) {
                 continue;
             }
-            let cursor = match self.admission(&record, &refused, intake) {
+            let cursor = match self.admission(&record, safe, &refused, intake) {
                 Ok((to, token)) => {
                     self.exclusions.remove(record.position);
+                    self.sightings.remove(record.position);
                     if let Some(key) = record.key().filter(|_| record.held_back) {
                         self.deferred.unblock(key);
                     }
@@ -280,6 +354,8 @@ impl LaneReader {
             };
             match (record.key(), cursor) {
                 (Some(key), _) => {
+                    // After a late commit, later records of the key may be buffered already.
+                    self.evict(intake.buffer, key, record.position, cursor);
                     if record.held_back {
                         refused.insert(key.clone(), cursor);
                     }
@@ -301,16 +377,19 @@ impl LaneReader {
     fn admission(
         &self,
         record: &Record,
+        safe: Option<Position>,
         refused: &HashMap<Key, Cursor>,
         intake: &Intake<'_>,
     ) -> Result<(usize, i64), Refusal> {
-        if !self.covers(record) {
+        if record.key().is_some()
+            && Some(record.position) > safe
+            && !self.sightings.is_confirmed(record.position)
+        {
             return Err(Refusal::NotCovered);
         }
         if let Some(key) = record.key() {
             // A deferred ready row is left to its cursor. Rescans skip due rows, so one may be taken from the start of a span.
-            let own = Span::inclusive(record.position, record.position);
-            let limit = if record.held_back { own.after } else { own.last };
+            let limit = if record.held_back { before(record.position) } else { record.position };
             let earlier = self.deferred.find(key).filter(|(_, span)| span.after < limit);
             if let Some(cursor) = earlier.map(|(cursor, _)| cursor).or_else(|| refused.get(key).copied()) {
                 return Err(Refusal::Deferred(cursor));
@@ -331,10 +410,6 @@ impl LaneReader {
         Ok((to, token))
     }
 
-    fn covers(&self, record: &Record) -> bool {
-        record.key().is_none() || Some(record.position) <= self.tail.covered()
-    }
-
     /// Defers the part of a span that the tail has covered. The tail itself finds the rest.
     fn defer(&mut self, key: &Key, cursor: Cursor, span: Span) {
         if let Some(covered) = self.tail.covered().filter(|covered| span.after <= *covered) {
@@ -343,8 +418,14 @@ impl LaneReader {
     }
 
     fn exclude(&mut self, record: &Record, cursor: Cursor, intake: &Intake<'_>) {
-        let (ready, due) = intake.may_exclude;
-        if if record.held_back { due } else { ready && Some(record.position) > self.tail.floor() } {
+        let ((ready, due), position) = (intake.excluded, Some(record.position));
+        let max_ready = intake.max_excluded * if position > self.tail.stable() { PINNED_FACTOR } else { 1 };
+        let is_cached = if record.held_back {
+            due < intake.max_excluded
+        } else {
+            ready < max_ready && position > self.tail.floor()
+        };
+        if is_cached {
             let waits_for = match cursor {
                 Cursor::Key(_) => Cursor::Key(None),
                 Cursor::Destination(to) if intake.routing.of(record) == Routed::To(to) => cursor,
@@ -358,8 +439,8 @@ impl LaneReader {
     fn count_unrouted(&mut self, record: &Record, known: Option<Position>, intake: &Intake<'_>) {
         let position = Some(record.position);
         let is_new = !record.held_back && position > known && position <= self.tail.covered();
-        let is_recounted =
-            intake.job == Job::Sweep || intake.job == Job::Tail && record.held_back && intake.may_exclude.1;
+        let is_recounted = intake.job == Job::Sweep
+            || intake.job == Job::Tail && record.held_back && intake.excluded.1 < intake.max_excluded;
         self.unrouted[0] += u64::from(is_new);
         self.unrouted[1] += u64::from(is_new || is_recounted);
     }
@@ -419,7 +500,7 @@ impl LaneReader {
 
     /// Asserts the invariants.
     pub(super) fn check(&self) {
-        assert!(self.tail.floor() <= self.tail.covered());
+        assert!(self.tail.floor() <= self.tail.stable() && self.tail.stable() <= self.tail.covered());
         self.deferred.check(self.tail.covered());
     }
 }

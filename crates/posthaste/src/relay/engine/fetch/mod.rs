@@ -20,7 +20,7 @@ use std::time::{Duration, Instant};
 use hashbrown::HashMap;
 
 use self::deferred::Cursor;
-use self::job::{Job, LanePage, LanePlan, Schedule};
+use self::job::{Job, LanePage, LanePlan, PageShape, Schedule};
 use self::lane::{Intake, LaneReader};
 use self::poll::Poll;
 pub(super) use self::probe::{Probe, Verdict};
@@ -30,7 +30,7 @@ use super::protocol::Ticket;
 use crate::fetch::{FetchRequest, Fetched};
 use crate::record::{Key, Lane, Position};
 use crate::relay::config::Config;
-use crate::store::{Keys, ReadRequest};
+use crate::store::{DueRecords, Keys, ReadRequest};
 
 const MIN_SCAN_ROWS: usize = 16;
 /// The least that a fetch is assumed to cost, and the pause of a job whose fetch admitted nothing.
@@ -78,6 +78,7 @@ struct Plan {
     capacities: Vec<Option<Capacity>>,
     page: Capacity,
     max_per_key: usize,
+    max_scanned: usize,
     /// The lanes of which positions were excluded.
     excluding: BTreeSet<Lane>,
     /// The lanes that were reset since it began.
@@ -253,8 +254,18 @@ impl Fetcher {
         };
         let (max_per_key, is_poll) = (demand.max().unwrap_or(key_limit), is_poll && job == Job::Tail);
         let (excluding, reset) = Default::default();
-        let mut plan =
-            Plan { job, is_poll, lanes, capacities, page, max_per_key, excluding, reset, began: now };
+        let mut plan = Plan {
+            job,
+            is_poll,
+            lanes,
+            capacities,
+            page,
+            max_per_key,
+            max_scanned: 0,
+            excluding,
+            reset,
+            began: now,
+        };
         let request = self.request(&mut plan, buffer, scope.sample_rows)?;
         self.in_flight = Some(plan);
         Some(request)
@@ -285,13 +296,16 @@ impl Fetcher {
         let mut room: Vec<_> = capacities.iter().map(|room| room.map_or(0, |room| room.rows)).collect();
         let mut max_keys = self.config.settings.limits.request_keys;
         let plans = lanes.into_iter().filter_map(|(_, lane)| {
-            let plan = match job {
+            let mut plan = match job {
                 Job::Tail => lane.plan_tail(&mut room, is_round, max_keys, now),
                 Job::Keys if max_keys == 0 => return None,
                 Job::Keys => lane.plan_keys(demand, max_keys)?,
                 Job::Destination(to) => lane.plan_rescan(Cursor::Destination(to), max_keys)?,
                 Job::Sweep => lane.plan_rescan(Cursor::Sweep, max_keys)?,
             };
+            if schedule.skips_due() {
+                plan.scan.due = DueRecords::Skip;
+            }
             max_keys -= plan.keys.len();
             Some(plan)
         });
@@ -328,10 +342,13 @@ impl Fetcher {
         let budget = self.schedules.last_mut()?.start(scans.first()?.lane, rows, max);
         let budget = (budget + cached).min(max) + in_hand.len() - admitted.len();
         let min = if sample_rows.is_some() { 1 } else { MIN_SCAN_ROWS };
-        let max_scanned = (budget / busy.unwrap_or(scans.len())).max(min);
+        let lanes = || scans.iter().map(|scan| (scan, &self.lanes[&scan.lane]));
+        let min = lanes().map(|(_, lane)| lane.min_scan()).fold(min, usize::max);
+        plan.max_scanned = (budget / busy.unwrap_or(scans.len())).max(min);
+        let wants_horizon = tails().any(|(scan, lane)| lane.wants_horizon(scan));
 
-        for (scan, lane) in tails().filter(|(_, lane)| lane.exclusions().len() != (0, 0)) {
-            in_hand.extend(lane.exclusions().positions(scan.after, max_scanned));
+        for (scan, lane) in lanes().filter(|(_, lane)| lane.exclusions().len() != (0, 0)) {
+            in_hand.extend(lane.excluded(plan.job, scan, plan.max_scanned));
             plan.excluding.insert(scan.lane);
         }
         in_hand.sort_unstable();
@@ -344,12 +361,13 @@ impl Fetcher {
             max_rows: plan.page.rows,
             max_per_key: plan.max_per_key,
             max_bytes: plan.page.bytes,
-            max_scanned,
+            max_scanned: plan.max_scanned,
             name_blocked: true,
         };
         Some(FetchRequest {
             read,
             admitted,
+            wants_horizon,
             due_after: plan.lanes.iter().map(|lane| lane.due_after.clone()).collect(),
         })
     }
@@ -366,8 +384,7 @@ impl Fetcher {
         buffer: &mut Buffer,
         now: Instant,
     ) -> Option<Received> {
-        let (horizon, rows) = (fetched.horizon, fetched.page.records.len());
-        let is_complete = fetched.page.reached.iter().all(|reached| reached.end);
+        let (horizon, shape) = (fetched.horizon, PageShape::of(&fetched.page));
         let mut pages =
             LanePage::split(self.in_flight.as_ref()?.lanes.iter().map(|lane| lane.scan.lane), fetched);
         for (id, page) in &pages {
@@ -398,10 +415,9 @@ impl Fetcher {
             } else {
                 usize::MAX
             },
-            may_exclude: (
-                total(|lane| lane.exclusions().len().0) < limits.exclusions,
-                total(|lane| lane.exclusions().len().1) < limits.exclusions,
-            ),
+            excluded: (total(|lane| lane.exclusions().len().0), total(|lane| lane.exclusions().len().1)),
+            max_excluded: limits.exclusions,
+            max_scanned: plan.max_scanned,
             took: took.max(MIN_FETCH_COST),
             now,
             admitted: vec![0; plan.capacities.len()],
@@ -413,14 +429,14 @@ impl Fetcher {
             }
         }
         let admitted = intake.admitted;
-        self.pace(&plan, rows, admitted.iter().any(|count| *count > 0), is_complete, now);
+        self.pace(&plan, shape, admitted.iter().any(|count| *count > 0), now);
         if plan.is_poll {
             self.begin_sweep(buffer, now);
         }
         Some(Received { admitted, took, is_saturated })
     }
 
-    fn pace(&mut self, plan: &Plan, rows: usize, is_productive: bool, is_complete: bool, now: Instant) {
+    fn pace(&mut self, plan: &Plan, shape: PageShape, is_productive: bool, now: Instant) {
         let took = now - plan.began;
         if took < FAST_FETCH {
             self.page_bytes = self.page_bytes.saturating_mul(2);
@@ -432,7 +448,7 @@ impl Fetcher {
             self.poll.found_work(now);
         }
         if plan.job == Job::Sweep {
-            self.sweep.fetched(plan.lanes.len(), rows, took, self.last_duration, now);
+            self.sweep.fetched(plan.lanes.len(), shape.rows, took, self.last_duration, now);
         } else {
             self.last_duration = took;
         }
@@ -442,7 +458,7 @@ impl Fetcher {
             _ => Duration::ZERO,
         };
         if let Some(schedule) = self.schedules.last_mut() {
-            schedule.finish(rows * 2 >= plan.page.rows, is_complete, now + pause);
+            schedule.finish(shape, plan.page.rows, now + pause);
         }
     }
 

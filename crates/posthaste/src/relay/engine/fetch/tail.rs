@@ -1,5 +1,6 @@
 //! The two cursors that discover a lane's rows: the tail for ready rows, and the search for due rows.
 
+use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use crate::fetch::{DueCursor, DueProgress};
@@ -8,6 +9,7 @@ use crate::store::Reached;
 
 /// After a pass, the next waits this many times as long as the pass spent on fetches that admitted nothing.
 const REST_FACTOR: u32 = 10;
+const MAX_SIGHTINGS: usize = 1_024;
 const MAX_REST: Duration = Duration::from_secs(30);
 
 /// Keeps repeated passes over undeliverable rows to a small share of the time.
@@ -50,31 +52,32 @@ pub(super) struct Observation {
     pub(super) reached: Reached,
     pub(super) last_record: Option<Position>,
     pub(super) horizon: Option<Position>,
+    pub(super) before_uncommitted: Option<Position>,
     /// No more keys can be deferred, so no more keyed rows may be covered.
     pub(super) saturated: bool,
 }
 
-/// Reads a lane's ready rows in passes, each starting at the visibility watermark.
+/// Reads a lane's ready rows.
 ///
-/// Rows can still commit after the watermark, so a pass of several fetches may miss one. That is harmless up to the
-/// *horizon*, the highest position known when the pass began: a row up to there was inserted before the pass, so every
-/// transaction that must precede it had committed and is seen. A row beyond the horizon needs a new pass. With an exact
-/// watermark, every fetch is a pass of its own.
+/// Rows can still commit after the watermark, so a scan normally starts there and sees the rest in one snapshot.
+///
+/// A store that reports a *horizon* and its uncommitted rows allows a pass of several fetches instead. The pass never
+/// resumes beyond an uncommitted row, so it splits no transaction. A row up to the horizon was inserted before the pass
+/// began, so the transactions that precede its own had committed and are seen. A row beyond it needs a new pass.
 #[derive(Debug, Default)]
 pub(super) struct Tail {
     state: State,
     /// Everything up to here has been seen, and nothing can commit there any more.
     floor: Option<Position>,
-    position: Option<Position>,
+    stable: Option<Position>,
     covered: Option<Position>,
+    /// Where this pass continues.
+    position: Option<Position>,
     highest: Option<Position>,
-    /// The watermark and the horizon when this pass began.
+    /// The store's watermark and horizon, and the highest known position, when this pass began.
     watermark: Option<Position>,
     horizon: Option<Position>,
-    /// The fetches that this pass may still spend beyond its horizon: as many as it took to get there, so that the
-    /// next horizon is twice as far.
-    lookahead: u32,
-    found_beyond: bool,
+    limit: Option<Position>,
     rest: Rest,
 }
 
@@ -83,7 +86,12 @@ impl Tail {
         self.floor
     }
 
-    /// For each row up to here, every ready row that must precede it is settled, buffered or deferred.
+    /// No open transaction has a row up to here. Every scan that admits keyed rows starts here at the latest.
+    pub(super) fn stable(&self) -> Option<Position> {
+        self.stable
+    }
+
+    /// Every ready row that was visible up to here is settled, buffered or deferred.
     pub(super) fn covered(&self) -> Option<Position> {
         self.covered
     }
@@ -100,35 +108,36 @@ impl Tail {
 
     pub(super) fn advance(&mut self, seen: &Observation) {
         let Observation { after, reached, last_record, saturated, .. } = *seen;
-        let (is_first, is_further) = (after <= self.floor, reached.position > self.highest);
         self.highest =
             self.highest.max(reached.position).max(last_record).max(reached.firm).max(seen.horizon);
-        if is_first {
-            (self.watermark, self.horizon) = (reached.firm, self.highest);
-            (self.lookahead, self.found_beyond) = (0, false);
+        if after <= self.floor {
+            (self.watermark, self.horizon, self.limit) = (reached.firm, seen.horizon, self.highest);
         }
         if saturated {
-            self.horizon = self.covered;
+            self.limit = self.covered;
         }
         let scanned = after.max(reached.position);
-        let safe = if reached.end { self.horizon } else { scanned.min(self.horizon) };
-        self.covered = self.covered.max(safe);
-        self.floor = self.floor.max(safe.min(self.watermark));
-        self.position = if reached.end && !saturated { safe } else { scanned };
-
-        self.found_beyond |= last_record > self.horizon || reached.end && after > self.horizon;
-        self.lookahead = if self.found_beyond {
-            self.lookahead.saturating_sub(1)
-        } else {
-            self.lookahead.saturating_add(1)
-        };
-        let is_exhausted = is_first && is_further && !reached.end && scanned >= self.horizon;
-        let needs_pass = is_exhausted || self.found_beyond && (reached.end || self.lookahead == 0);
+        let done = if reached.end { self.limit } else { scanned.min(self.limit) };
+        if after <= self.stable {
+            self.covered = self.covered.max(done);
+            self.floor = self.floor.max(done.min(self.watermark));
+            let stable = self.stable.max(done).min(self.horizon).filter(|_| seen.horizon.is_some());
+            self.stable =
+                seen.before_uncommitted.map_or(stable, |open| stable.min(Some(open))).max(self.floor);
+        }
+        // A saturated lane reads on for its unkeyed rows.
+        self.position = if saturated { scanned } else { done.min(self.stable) };
+        let needs_pass = last_record > self.limit || !reached.end && scanned > self.limit;
         self.state = match (needs_pass && !saturated, reached.end) {
             (true, _) => State::Restart,
             (false, true) => State::AtEnd,
             (false, false) => State::Scanning,
         };
+    }
+
+    /// Leaves the rest of the lane to the next poll.
+    pub(super) fn suspend(&mut self) {
+        self.state = State::AtEnd;
     }
 
     /// Accounts for the time of a fetch. `is_first`: it started at the floor.
@@ -172,5 +181,31 @@ impl DueSearch {
         self.is_woken &= !is_first;
         self.rest.record(is_first, progress.end, wasted, now);
         (self.cursor, self.is_scanning) = (progress.cursor, !progress.end);
+    }
+}
+
+/// Due rows that were returned without a scan up to them, because they left no room in the page. Their predecessors had
+/// committed by then, so any later scan up to such a row confirms it.
+#[derive(Debug, Default)]
+pub(super) struct Sightings(BTreeMap<Position, bool>);
+
+impl Sightings {
+    pub(super) fn insert(&mut self, position: Position) {
+        if self.0.len() >= MAX_SIGHTINGS {
+            self.0.pop_first();
+        }
+        self.0.insert(position, false);
+    }
+
+    pub(super) fn confirm(&mut self, scanned: Option<Position>) {
+        self.0.range_mut(..=scanned.unwrap_or(Position::START)).for_each(|(_, confirmed)| *confirmed = true);
+    }
+
+    pub(super) fn is_confirmed(&self, position: Position) -> bool {
+        self.0.get(&position) == Some(&true)
+    }
+
+    pub(super) fn remove(&mut self, position: Position) {
+        self.0.remove(&position);
     }
 }
