@@ -10,7 +10,8 @@
 //! - [`FaultProxy`]: a TCP proxy that does to connections what networks do; [`network_matrix!`]: every operation of a store
 //!   behind it.
 //! - [`damaged`]: input that is nearly right, for tests of what is parsed.
-//! - [`simulation`]: many relays on one store, under faults, on virtual time.
+//! - [`simulation`]: many relays on one store, under faults, on virtual time; [`store_simulation!`]: its workloads and
+//!   oracle on a real database.
 
 mod clock;
 mod damage;

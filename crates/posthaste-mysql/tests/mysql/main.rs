@@ -11,6 +11,7 @@ mod own_server;
 mod partitions;
 mod plain_sql;
 mod roles;
+mod simulation;
 mod support;
 mod trouble;
 mod upgrade;

@@ -12,6 +12,7 @@ mod places;
 mod relay;
 mod roles;
 mod server;
+mod simulation;
 mod stuck;
 mod support;
 mod trouble;

@@ -12,18 +12,20 @@ use tempfile::TempDir;
 
 store_conformance!(SqliteFixture);
 
-struct SqliteFixture {
+/// With `REAL_TIME`, the store follows the system clock and `advance` has no effect.
+pub(crate) struct SqliteFixture<const REAL_TIME: bool = false> {
     store: SqliteStore,
     options: SqliteOptions,
     clock: ManualClock,
     directory: TempDir,
 }
 
-impl SqliteFixture {
+impl<const REAL_TIME: bool> SqliteFixture<REAL_TIME> {
     fn empty() -> Self {
         let directory = tempfile::tempdir().unwrap();
         let clock = ManualClock::new(whole_millisecond(SystemClock.now()));
-        let options = SqliteOptions::default().create(true).with_clock(Arc::new(clock.clone()));
+        let options = SqliteOptions::default().create(true);
+        let options = if REAL_TIME { options } else { options.with_clock(Arc::new(clock.clone())) };
         let store = SqliteStore::open(directory.path().join("outbox.db"), options.clone()).unwrap();
         Self { store, options, clock, directory }
     }
@@ -36,7 +38,7 @@ fn whole_millisecond(time: SystemTime) -> SystemTime {
 }
 
 #[async_trait]
-impl StoreFixture for SqliteFixture {
+impl<const REAL_TIME: bool> StoreFixture for SqliteFixture<REAL_TIME> {
     async fn new() -> Option<Self> {
         let fixture = Self::empty();
         fixture.store.migrate().await.unwrap();
@@ -77,6 +79,7 @@ impl StoreFixture for SqliteFixture {
 
     async fn begin(&self) -> Box<dyn FixtureTransaction> {
         let connection = Connection::open(self.directory.path().join("outbox.db")).unwrap();
+        connection.busy_timeout(Duration::from_secs(60)).unwrap();
         connection.execute_batch("BEGIN IMMEDIATE").unwrap();
         Box::new(Transaction { connection, outbox: self.store.outbox() })
     }

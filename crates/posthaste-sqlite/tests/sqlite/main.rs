@@ -10,4 +10,5 @@ mod plain_sql;
 mod purge;
 mod read;
 mod schema;
+mod simulation;
 mod support;

@@ -15,6 +15,8 @@ pub(super) const DESTINATIONS: [&str; 5] = ["a", "b", "c", "d", "e"];
 pub(super) struct Config {
     pub(super) seed: u64,
     pub(super) weather: Weather,
+    /// Whether the run uses a real database. Nothing that depends on timing is checked then.
+    pub(super) real_time: bool,
     pub(super) profile: Profile,
     pub(super) lanes: u16,
     pub(super) destinations: usize,
@@ -41,6 +43,7 @@ impl Config {
         Self {
             seed,
             weather: Weather::Calm,
+            real_time: false,
             profile,
             lanes: 4,
             destinations: 1,
@@ -64,6 +67,7 @@ impl Config {
         Self {
             seed,
             weather,
+            real_time: false,
             profile: Profile::random(weather, rng),
             lanes: pick(rng, &[1, 3, 8]),
             destinations: rng.usize(1..=3),
@@ -86,6 +90,19 @@ impl Config {
     pub(super) fn limit_divisor(&self) -> usize {
         // Scenarios compare rates, so their limits shrink with the window.
         if self.window_rows == 128 { 32 } else { pick(&mut Rng::with_seed(self.seed ^ 1), &[1, 32, 512]) }
+    }
+
+    /// Adapts the run to a real database: the lease outlasts it, and the limits need fewer round trips.
+    pub(super) fn in_real_time(self) -> Self {
+        Self {
+            real_time: true,
+            profile: Profile::typical(0),
+            lease: Duration::from_mins(30),
+            window_rows: self.window_rows.max(12) * 2,
+            settle_batch: self.settle_batch.max(7),
+            store_ms: 0,
+            ..self
+        }
     }
 
     /// How long a destination may be idle while a message is deliverable: a few sweeps, plus circuit breaker delays and

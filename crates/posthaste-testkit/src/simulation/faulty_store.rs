@@ -55,7 +55,12 @@ impl FaultyStore {
     }
 
     fn track(&self, page: &mut Page) {
-        page.records.iter_mut().for_each(|record| MemoryMeter::track(&self.meter, record));
+        if !page.records.is_empty() {
+            self.oracle.lock().count_page();
+        }
+        if !self.config.real_time {
+            page.records.iter_mut().for_each(|record| MemoryMeter::track(&self.meter, record));
+        }
     }
 }
 

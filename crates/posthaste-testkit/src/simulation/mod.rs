@@ -19,10 +19,12 @@ mod workload;
 mod world;
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use self::config::{Config, Profile};
 pub use self::scenarios::Scenario;
 use self::world::World;
+use crate::StoreFixture;
 
 /// Which faults a simulation injects.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -76,6 +78,76 @@ pub fn check_replay(weather: Weather, seed: u64) -> Result<(), String> {
     let run = || on_virtual_time(Config::random(weather, seed), random_run::run);
     let (first, second) = (run()?, run()?);
     first.oracle().history().compare(second.oracle().history())
+}
+
+/// Runs a scenario on a real database, in real time. It checks order and counts, but not durations.
+///
+/// The fixture's store must follow the system clock. [`store_simulation!`](crate::store_simulation) calls this.
+///
+/// # Panics
+/// If a guarantee is violated, or if the scenario needs the simulated database, as [`Scenario::VanishingRows`] does.
+pub fn run_scenario_on<F: StoreFixture>(scenario: Scenario) {
+    let config = scenario.configure(Config::plain(0, Profile::typical(0)));
+    in_real_time::<F>(config, async |world| scenario.run(world).await);
+}
+
+/// Runs the [`Weather::Rough`] workload of a seed on a real database, like [`run_scenario_on`].
+///
+/// # Panics
+/// If a guarantee is violated.
+pub fn run_seed_on<F: StoreFixture>(seed: u64) {
+    in_real_time::<F>(Config::random(Weather::Rough, seed), random_run::run);
+}
+
+/// Defines tests that run a relay with the simulation's workloads and oracle on a [`StoreFixture`].
+///
+/// The store must follow the system clock and implement `Store::fetch`. Longer tests are in a module named `slow`.
+#[macro_export]
+macro_rules! store_simulation {
+    ($fixture:ty) => {
+        type SimulationFixture = $fixture;
+
+        $crate::store_simulation! { @scenarios SimulationFixture,
+            a_delayed_backlog_is_read_in_runs: DelayedBacklog,
+            a_paused_destination_starves_no_other: PausedDestination,
+            a_retry_does_not_wait_for_the_backlog: RetryBeforeBacklog,
+            due_messages_are_found_after_a_blocked_due_backlog: BlockedDueBacklog,
+        }
+
+        #[test]
+        fn a_random_workload_is_delivered_in_order() {
+            $crate::simulation::run_seed_on::<SimulationFixture>(1);
+        }
+
+        mod slow {
+            $crate::store_simulation! { @scenarios super::SimulationFixture,
+                a_down_destination_starves_no_other: DownDestination,
+                a_slow_destination_starves_no_other: SlowDestination,
+                due_messages_are_found_after_a_blocked_ready_backlog: BlockedReadyBacklog,
+            }
+
+            #[test]
+            fn more_random_workloads_are_delivered_in_order() {
+                (2..5).for_each($crate::simulation::run_seed_on::<super::SimulationFixture>);
+            }
+        }
+    };
+    (@scenarios $fixture:ty, $($name:ident: $scenario:ident,)*) => {$(
+        #[test]
+        fn $name() {
+            $crate::simulation::run_scenario_on::<$fixture>($crate::simulation::Scenario::$scenario);
+        }
+    )*};
+}
+
+fn in_real_time<F: StoreFixture>(config: Config, script: impl AsyncFnOnce(&World) -> Result<(), String>) {
+    crate::run::run(Duration::from_mins(10), async {
+        let Some(fixture) = F::new().await else { return };
+        let config = Config { lanes: fixture.lanes(), ..config.in_real_time() };
+        if let Err(violation) = World::real(Arc::new(config), fixture).run(script).await {
+            panic!("{violation}");
+        }
+    });
 }
 
 fn on_virtual_time(

@@ -90,6 +90,8 @@ pub(super) struct Oracle {
     /// The destinations that acknowledged a message since the last progress check.
     active: BTreeSet<usize>,
     delivered: usize,
+    refusals: usize,
+    pages: usize,
     duplicates: usize,
     disruptions: u32,
     history: History,
@@ -107,6 +109,8 @@ impl Oracle {
             in_flight: Vec::new(),
             active: BTreeSet::new(),
             delivered: 0,
+            refusals: 0,
+            pages: 0,
             duplicates: 0,
             disruptions: 0,
             history: History::new(),
@@ -159,7 +163,14 @@ impl Oracle {
 
     pub(super) fn committed(&mut self, numbers: &[usize]) {
         let last = self.entries.len();
-        numbers.iter().for_each(|number| self.entry_mut(*number).overlaps_until = last);
+        for number in numbers {
+            let entry = &mut self.entries[number - 1];
+            entry.overlaps_until = last;
+            if self.config.real_time {
+                // The database started the delay at an unknown moment before now.
+                entry.due = entry.due.max(Instant::now() + entry.spec.delay);
+            }
+        }
     }
 
     pub(super) fn redriving(&mut self, id: MessageId) {
@@ -213,7 +224,7 @@ impl Oracle {
             (entry.state == State::Uncommitted, "without a commit"),
             (matches!(entry.state, State::Processed | State::Dead), "after it was settled"),
             (entry.spec.destination != publish.destination, "to the wrong destination"),
-            (entry.due > Instant::now(), "before it was due"),
+            (!config.real_time && entry.due > Instant::now(), "before it was due"),
             (record.attempt() > MAX_ATTEMPTS, "with no attempts left"),
             (self.duplicates > excused, "again after it was acknowledged"),
             (self.in_flight.iter().any(|other| other.number == publish.number), "twice at once"),
@@ -245,7 +256,8 @@ impl Oracle {
             }
             Answer::Failed => entry.failures += 1,
             Answer::Rejected => entry.failures += MAX_ATTEMPTS,
-            Answer::Acknowledged | Answer::Refused | Answer::Cancelled => {}
+            Answer::Refused => self.refusals += 1,
+            Answer::Acknowledged | Answer::Cancelled => {}
         }
     }
 
@@ -291,7 +303,7 @@ impl Oracle {
             if !active.contains(&entry.spec.destination) {
                 entry.stalled += elapsed;
             }
-            if entry.stalled > limit {
+            if entry.stalled > limit && !self.config.real_time {
                 self.fail(&[number], &format!("#{number} starved: its destination was idle for {limit:?}"));
             }
         }
@@ -317,6 +329,19 @@ impl Oracle {
 
     pub(super) fn is_publishing(&self) -> bool {
         !self.in_flight.is_empty()
+    }
+
+    pub(super) fn refusals(&self) -> usize {
+        self.refusals
+    }
+
+    pub(super) fn count_page(&mut self) {
+        self.pages += 1;
+    }
+
+    /// The number of reads that returned records.
+    pub(super) fn pages(&self) -> usize {
+        self.pages
     }
 
     pub(super) fn delivered(&self) -> usize {

@@ -10,7 +10,10 @@ use super::oracle::Health;
 use super::workload::batch;
 use super::world::{Member, Role, World};
 
-const MAX_RELAYS: usize = 3;
+/// In real time the lease is too long to wait for lanes to be rebalanced.
+fn max_relays(world: &World) -> usize {
+    if world.config.real_time { 1 } else { 3 }
+}
 
 pub(super) async fn run(world: &World) -> Result<(), String> {
     let (rng, destinations) = (&mut world.rng(), world.config.destinations);
@@ -42,7 +45,7 @@ pub(super) async fn run(world: &World) -> Result<(), String> {
         world.enqueue(batch(&world.config, rng)).await;
     }
     pause(rng, 600).await;
-    let other = rng.bool().then(|| world.start());
+    let other = (rng.bool() && max_relays(world) > 1).then(|| world.start());
     world.drain().await?;
     match other {
         Some(relay) => world.stop(relay).await,
@@ -52,18 +55,22 @@ pub(super) async fn run(world: &World) -> Result<(), String> {
 
 /// Runs producers whose transactions overlap, also on the same key.
 async fn produce(world: &World) {
-    tokio::join!(producer(world), producer(world), producer(world));
+    if world.concurrent_transactions() {
+        tokio::join!(producer(world), producer(world), producer(world));
+    } else {
+        producer(world).await;
+    }
 }
 
 async fn producer(world: &World) {
     let rng = &mut world.rng();
     for _ in 0..rng.u8(2..8) {
         pause(rng, 400).await;
-        let mut transaction = world.begin();
+        let mut transaction = world.begin().await;
         let specs = batch(&world.config, rng);
         for chunk in specs.chunks(specs.len().div_ceil(rng.usize(1..4))) {
             transaction.enqueue(chunk.iter().copied()).await;
-            let max_ms = pick(rng, &[0, 0, 10, 40, 700]);
+            let max_ms = if world.concurrent_transactions() { pick(rng, &[0, 0, 10, 40, 700]) } else { 0 };
             pause(rng, max_ms).await;
         }
         if rng.u8(..8) == 0 {
@@ -83,7 +90,7 @@ async fn churn(world: &World) -> Result<Vec<Member>, String> {
         pause(rng, 400).await;
         let (victim, destination) = (rng.usize(..relays.len()), rng.usize(..config.destinations));
         match (rng.u8(..12), config.weather) {
-            (0 | 1, _) if relays.len() < MAX_RELAYS => relays.push(join(world, destination, rng)),
+            (0 | 1, _) if relays.len() < max_relays(world) => relays.push(join(world, destination, rng)),
             (2, _) => world.stop(relays.swap_remove(victim)).await?,
             (3, Weather::Storm) => world.crash(&relays.swap_remove(victim)),
             (4, Weather::Storm) => world.abandon(&relays.swap_remove(victim)),
@@ -109,9 +116,10 @@ fn serve_all_destinations(world: &World, relays: &mut Vec<Member>, rng: &mut Rng
 
 /// Starts a relay that serves `destination` and probably others.
 fn join(world: &World, destination: usize, rng: &mut Rng) -> Member {
+    let is_optional = |index| index != destination && max_relays(world) > 1;
     let role = |index| match rng.u8(..8) {
-        0 if index != destination => Role::Unrouted,
-        1 if index != destination => Role::Elsewhere,
+        0 if is_optional(index) => Role::Unrouted,
+        1 if is_optional(index) => Role::Elsewhere,
         2 => Role::RateLimited,
         _ => Role::Served,
     };

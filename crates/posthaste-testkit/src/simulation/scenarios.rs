@@ -91,9 +91,16 @@ async fn delayed_backlog(world: &World) -> Result<(), String> {
             let start = Instant::now();
             world.drain().await.map(|()| start.elapsed())
         };
-        let (undelayed, delayed) = (drain(Duration::ZERO).await?, drain(DELAY).await?);
+        let undelayed = drain(Duration::ZERO).await?;
+        let pages = world.oracle().pages();
+        let delayed = drain(DELAY).await?;
         if reads_runs {
-            at_most(&format!("time to drain {keys} delayed keys"), &delayed, &(undelayed * 4))?;
+            check_time(world, &format!("time to drain {keys} delayed keys"), delayed, undelayed * 4)?;
+            at_most(
+                &format!("pages read for {keys} delayed keys"),
+                &(world.oracle().pages() - pages),
+                &(count / 2),
+            )?;
         }
     }
     check_scan_cost(world, 10)
@@ -112,7 +119,7 @@ async fn impaired_destination(world: &World, health: Health) -> Result<(), Strin
         let (pairs, singles) = numbers.split_at(keys * 2);
         let unblocked = || pairs.iter().step_by(2).filter(|_| order[0] == 0).chain(singles);
         world.until(|oracle| unblocked().all(|number| oracle.rank(*number).is_some())).await;
-        at_most("time to serve the healthy destination", &start.elapsed(), &Duration::from_secs(6))?;
+        check_time(world, "time to serve the healthy destination", start.elapsed(), Duration::from_secs(6))?;
         world.set_health(1, Health::Up).await;
         world.quiesce().await;
     }
@@ -122,11 +129,10 @@ async fn impaired_destination(world: &World, health: Health) -> Result<(), Strin
 
 async fn retry_before_backlog(world: &World) -> Result<(), String> {
     let window = world.config.window_rows;
-    world.set_health(0, Health::Slow).await;
+    world.set_health(0, Health::Full).await;
     let retry = world.enqueue([Spec::keyed(OTHER_KEY)]).await[0];
     let relay = world.start();
-    world.until(Oracle::is_publishing).await;
-    world.set_health(0, Health::Full).await;
+    world.until(|oracle| oracle.refusals() > 0).await;
     world.stop(relay).await?;
     world.set_health(0, Health::Up).await;
     world.enqueue((0..window * 10).map(Spec::keyed)).await;
@@ -141,7 +147,8 @@ async fn blocked_backlog(world: &World, delay: Duration) -> Result<(), String> {
     let (window, blocked) = (world.config.window_rows, Spec::keyed(OTHER_KEY));
     let others = |delay| (0..window).map(move |key| Spec::keyed(key).delayed(delay));
     world.enqueue([blocked.delayed(NEVER)]).await;
-    world.enqueue(vec![blocked.delayed(delay); window * 5]).await;
+    let backlog = if world.config.real_time { 5_000 } else { window * 5 };
+    world.enqueue(vec![blocked.delayed(delay); backlog]).await;
     world.enqueue(others(DELAY)).await;
     sleep(DELAY).await;
     world.drain().await?;
@@ -150,7 +157,7 @@ async fn blocked_backlog(world: &World, delay: Duration) -> Result<(), String> {
     world.enqueue(others(Duration::from_secs(2))).await;
     let (start, relay) = (Instant::now(), world.start());
     world.quiesce().await;
-    at_most("time to deliver the due messages", &start.elapsed(), &Duration::from_secs(4))?;
+    check_time(world, "time to deliver the due messages", start.elapsed(), Duration::from_secs(4))?;
     world.stop(relay).await?;
     check_scan_cost(world, 50)
 }
@@ -159,15 +166,15 @@ async fn late_commit(world: &World) -> Result<(), String> {
     let (relay, rng, spec) = (world.start(), &mut world.rng(), Spec::keyed(0));
     for _ in 0..12 {
         world.set_health(0, Health::Slow).await;
-        let mut late = world.begin();
-        late.enqueue(vec![spec; rng.usize(1..12)]).await;
+        let mut late = world.begin().await;
+        late.enqueue(vec![spec; rng.usize(1..7)]).await;
         world.enqueue(vec![spec; rng.usize(1..3)]).await;
         world.until(Oracle::is_publishing).await;
         late.commit().await;
         world.set_health(0, Health::Down).await;
         sleep(Duration::from_millis(rng.u64(400..600))).await;
         // Other keys compete for the window, so that part of the key's queue is evicted.
-        world.enqueue((0..rng.usize(1..24)).map(Spec::keyed)).await;
+        world.enqueue((1..rng.usize(8..40)).map(Spec::keyed)).await;
         sleep(DELAY * 2).await;
         world.set_health(0, Health::Up).await;
         world.enqueue([spec]).await;
@@ -216,13 +223,16 @@ async fn most_destinations_down(world: &World) -> Result<(), String> {
         let start = Instant::now();
         world.enqueue((0..50).map(|n| Spec::keyed(n % 10))).await;
         world.quiesce().await;
-        at_most("time to serve the healthy destination", &start.elapsed(), &Duration::from_secs(2))?;
+        check_time(world, "time to serve the healthy destination", start.elapsed(), Duration::from_secs(2))?;
     }
     world.stop(relay).await?;
     check_scan_cost(world, 30)
 }
 
 fn check_scan_cost(world: &World, rows_per_delivery: usize) -> Result<(), String> {
+    if world.config.real_time {
+        return Ok(());
+    }
     let limit = match world.config.profile.watermark {
         Watermark::Exact | Watermark::Lagging => rows_per_delivery,
         // Without a watermark, polls have to start at the beginning of the lane.
@@ -230,6 +240,10 @@ fn check_scan_cost(world: &World, rows_per_delivery: usize) -> Result<(), String
     };
     let cost = world.database().rows_scanned() / world.oracle().delivered().max(1);
     at_most("rows scanned per delivery", &cost, &limit)
+}
+
+fn check_time(world: &World, what: &str, time: Duration, limit: Duration) -> Result<(), String> {
+    if world.config.real_time { Ok(()) } else { at_most(what, &time, &limit) }
 }
 
 fn at_most<T: PartialOrd + Debug>(what: &str, value: &T, limit: &T) -> Result<(), String> {

@@ -7,6 +7,7 @@ use fastrand::Rng;
 use posthaste::{
     Admin, DEFAULT_DESTINATION, DeadSelection, Destination, Error, Event, IdGenerator, LeaseRequest,
     MessageId, Mode, Observer, Relay, RelayBuilder, RelayHandle, RelayId, RetryPolicy, Store, Summary,
+    SystemClock,
 };
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep};
@@ -20,7 +21,7 @@ use super::oracle::{Health, Oracle};
 use super::publisher::{FaultyPublisher, PUBLISH_TIMEOUT};
 use super::workload::Spec;
 use crate::shared::Shared;
-use crate::{FixtureTransaction, VirtualClock};
+use crate::{FixtureTransaction, StoreFixture, VirtualClock};
 
 const CHECK_INTERVAL: Duration = Duration::from_millis(250);
 /// A run fails if it neither ends nor delivers a message for this long.
@@ -49,9 +50,14 @@ pub(super) struct Member {
     task: JoinHandle<Result<Summary, Error>>,
 }
 
+enum Backend {
+    Simulated(Database),
+    Real(Box<dyn StoreFixture>),
+}
+
 pub(super) struct World {
     pub(super) config: Arc<Config>,
-    database: Database,
+    backend: Backend,
     store: Arc<dyn Store>,
     admin: Arc<dyn Admin>,
     oracle: Shared<Oracle>,
@@ -71,8 +77,21 @@ impl World {
             rng: Shared::new(rng),
             relays_started: Shared::new(0),
             config,
-            database,
+            backend: Backend::Simulated(database),
             oracle,
+        }
+    }
+
+    pub(super) fn real(config: Arc<Config>, fixture: impl StoreFixture) -> Self {
+        Self {
+            store: fixture.store(),
+            admin: fixture.admin(),
+            ids: IdGenerator::new(SystemClock, config.seed),
+            rng: Shared::new(Rng::with_seed(!config.seed)),
+            relays_started: Shared::new(0),
+            oracle: Shared::new(Oracle::new(config.clone())),
+            backend: Backend::Real(Box::new(fixture)),
+            config,
         }
     }
 
@@ -133,8 +152,19 @@ impl World {
         self.oracle.lock()
     }
 
+    /// The simulated database. Scripts that need it cannot run on a real one.
     pub(super) fn database(&self) -> &Database {
-        &self.database
+        match &self.backend {
+            Backend::Simulated(database) => database,
+            Backend::Real(_) => panic!("this script needs the simulated database"),
+        }
+    }
+
+    pub(super) fn concurrent_transactions(&self) -> bool {
+        match &self.backend {
+            Backend::Simulated(_) => true,
+            Backend::Real(fixture) => fixture.concurrent_transactions(),
+        }
     }
 
     pub(super) fn rng(&self) -> Rng {
@@ -145,13 +175,17 @@ impl World {
         if self.config.destinations == 1 { DEFAULT_DESTINATION } else { DESTINATIONS[destination] }
     }
 
-    pub(super) fn begin(&self) -> Transaction<'_> {
-        Transaction { world: self, inner: self.database.begin(), numbers: Vec::new() }
+    pub(super) async fn begin(&self) -> Transaction<'_> {
+        let inner = match &self.backend {
+            Backend::Simulated(database) => database.begin(),
+            Backend::Real(fixture) => fixture.begin().await,
+        };
+        Transaction { world: self, inner, numbers: Vec::new() }
     }
 
     /// Commits messages in one transaction and returns their numbers.
     pub(super) async fn enqueue(&self, specs: impl IntoIterator<Item = Spec>) -> Vec<usize> {
-        let mut transaction = self.begin();
+        let mut transaction = self.begin().await;
         transaction.enqueue(specs).await;
         transaction.commit().await
     }
@@ -251,7 +285,8 @@ impl World {
             .window_rows(config.window_rows)
             .window_bytes(config.window_bytes)
             .settle_batch(config.settle_batch)
-            .publish_timeout(PUBLISH_TIMEOUT)
+            .publish_timeout(if config.real_time { DEADLINE } else { PUBLISH_TIMEOUT })
+            .drain_timeout(DEADLINE / 2)
             .idle_poll(config.idle_poll)
             .retry(retry.max_attempts(MAX_ATTEMPTS))
             .on_dead(config.on_dead)
