@@ -35,6 +35,8 @@ use crate::store::{DueRecords, Keys, ReadRequest};
 const MIN_SCAN_ROWS: usize = 16;
 /// The least that a fetch is assumed to cost, and the pause of a job whose fetch admitted nothing.
 const MIN_FETCH_COST: Duration = Duration::from_millis(1);
+/// A slower fetch was probably stalled, which must not lengthen the pauses that follow from its cost.
+const MAX_FETCH_COST: Duration = Duration::from_millis(200);
 /// Pages shrink after a failure, down to this size, so that large records get through a slow network.
 const MIN_PAGE_BYTES: usize = 64 * 1024;
 /// They grow again while fetches take less than this.
@@ -418,7 +420,7 @@ impl Fetcher {
             excluded: (total(|lane| lane.exclusions().len().0), total(|lane| lane.exclusions().len().1)),
             max_excluded: limits.exclusions,
             max_scanned: plan.max_scanned,
-            took: took.max(MIN_FETCH_COST),
+            took: took.clamp(MIN_FETCH_COST, MAX_FETCH_COST),
             now,
             admitted: vec![0; plan.capacities.len()],
         };
@@ -441,6 +443,7 @@ impl Fetcher {
         if took < FAST_FETCH {
             self.page_bytes = self.page_bytes.saturating_mul(2);
         }
+        let took = took.min(MAX_FETCH_COST);
         if plan.is_poll {
             self.poll.polled(!is_productive, now);
         }
