@@ -7,9 +7,9 @@ use posthaste_postgres::{PostgresOptions, PostgresStore};
 use posthaste_sqlite::{SqliteOptions, SqliteStore};
 use posthaste_testkit::FaultProxy;
 
-use super::{Db, Engine, next_messages, postgres_sql};
+use super::{Db, Engine, next_messages, postgres_sql, suggested_fix};
 use crate::cluster::{Cluster, Halt};
-use crate::support::{Bed, check_numbered};
+use crate::support::{Bed, check_numbered, json_lines};
 
 const RELAY: [&str; 7] = ["relay", "--to", "stdout", "--lease", "5m", "--idle-poll", "50ms"];
 const RESET_SQLITE: &str = "DELETE FROM outbox; DELETE FROM sqlite_sequence";
@@ -72,6 +72,28 @@ fn postgres_keeps_order_after_promotion_of_a_lagging_standby() {
     proxy.lead_to(standby.address());
     primary.halt(Halt::Immediate);
     assert_eq!(check_numbered(&next_messages(&mut relay, 400), 400), 0);
+}
+
+#[test]
+fn postgres_delivers_duplicate_positions_and_names_the_fix() {
+    let Some(db) = Db::new(Engine::Postgres, &[]) else { return };
+    db.sql(&insert("a", 100));
+    db.sql(SETVAL);
+    assert!(db.run(&["status"]).stderr.contains("it is at 0, and a message has seq 100"));
+    // With 100 keys at one position, some share a lane.
+    db.sql(
+        "INSERT INTO outbox (seq, event_type, aggregate_type, aggregate_id, payload) OVERRIDING SYSTEM VALUE
+         SELECT 7, 'e', 't', n, '0' FROM generate_series(1, 100) n",
+    );
+    db.sql(&insert("b", 50));
+    let relay = db.run(&["relay", "--drain"]);
+    assert!(relay.stderr.contains("two pending messages have seq"), "{}", relay.stderr);
+    assert_eq!(check_numbered(&json_lines(&relay.succeeded()), 250), 0);
+    assert_eq!(db.status()["ready"], 0);
+    db.sql(suggested_fix(&db.run(&["status"]).stderr));
+    assert!(!db.run(&["status"]).stderr.contains("sequence"));
+    db.sql("ALTER TABLE outbox ALTER seq RESTART WITH 101");
+    assert!(!db.run(&["status"]).stderr.contains("sequence"));
 }
 
 #[test]
