@@ -2,9 +2,10 @@
 
 use super::{Db, Engine, postgres_sql, suggested_fix};
 use crate::cluster::Cluster;
+use crate::http::Asked;
 use crate::support::{Bed, json_lines};
 
-on_every_database!(a_refused_settle_is_logged_with_the_reason);
+on_every_database!(a_refused_settle_fails_readiness_and_the_exit_code);
 
 fn postgres_trigger(body: &str) -> String {
     format!(
@@ -20,8 +21,22 @@ fn sqlite_trigger(raise: &str) -> String {
 fn check_trigger(db: &Db, trigger: &str, reason: &str) {
     db.enqueue_one(&["--event-type", "e"]);
     db.sql(trigger);
-    let mut relay = db.start(&["relay", "--to", "null"]);
-    relay.wait_for_log(reason);
+    let start_failing = || {
+        let asked = Asked::start(db, &["--drain-timeout", "1s"]);
+        Asked::until_there_is("the reason in /readyz", || {
+            let (status, body) = asked.get("/readyz");
+            (status == 503 && body.contains(reason)).then_some(())
+        });
+        asked
+    };
+    let stopped = start_failing();
+    stopped.relay.signal("TERM");
+    let (code, _, log) = stopped.relay.end();
+    assert!(code == Some(1) && log.contains(reason), "{code:?}: {log}");
+    let drained = db.run(&["relay", "--to", "null", "--drain", "--drain-timeout", "1s"]);
+    assert!(drained.code == 1 && drained.stderr.contains(reason), "{drained:?}");
+
+    let recovering = start_failing();
     assert_eq!(db.status()["ready"], 1);
     db.sql(if db.engine == Engine::Postgres {
         "DROP TRIGGER refuse ON outbox"
@@ -29,9 +44,10 @@ fn check_trigger(db: &Db, trigger: &str, reason: &str) {
         "DROP TRIGGER refuse"
     });
     db.until_settled();
+    Asked::until_there_is("readiness", || (recovering.get("/readyz").0 == 200).then_some(()));
 }
 
-fn a_refused_settle_is_logged_with_the_reason(db: &Db) {
+fn a_refused_settle_fails_readiness_and_the_exit_code(db: &Db) {
     let trigger = match db.engine {
         Engine::Sqlite => sqlite_trigger("ABORT, 'append only'"),
         Engine::Postgres => postgres_trigger("RAISE 'append only' USING ERRCODE = 'check_violation'"),
@@ -66,7 +82,7 @@ fn postgres_names_the_fix_for_a_replica_identity_that_forbids_updates() {
     );
     let mut relay = bed.start(&["relay", "--to", "null", "--database-url", &url]);
     postgres_sql(&url, &suggested_fix(&relay.wait_for_log("cannot update table")).replace('\\', ""));
-    crate::http::Asked::until_there_is("a processed message", || {
+    Asked::until_there_is("a processed message", || {
         json_lines(&bed.ok(&["list", "--json", "--state", "processed", "--database-url", &url])).pop()
     });
 }
