@@ -319,7 +319,24 @@ impl Oracle {
             entry.state == State::Pending
                 && entry.due <= time
                 && self.health[entry.spec.destination] == Health::Up
+                && !self.may_wait(entry)
         })
+    }
+
+    /// Whether a relay may have buffered another message of the key first, for an impaired destination: one of an
+    /// overlapping transaction, or one whose row has been deleted since.
+    fn may_wait(&self, entry: &Entry) -> bool {
+        let may_precede = |other: &Entry| match other.state {
+            State::Pending => other.transaction != entry.transaction,
+            State::Removed => other.rank.is_none(),
+            _ => false,
+        };
+        self.health.iter().any(|health| *health != Health::Up)
+            && self.entries.iter().take(entry.overlaps_until).any(|other| {
+                other.stream == entry.stream
+                    && self.health[other.spec.destination] != Health::Up
+                    && may_precede(other)
+            })
     }
 
     /// Whether nothing is deliverable, now or after a short delay.

@@ -46,11 +46,9 @@ pub(super) async fn run(world: &World) -> Result<(), String> {
     }
     pause(rng, 600).await;
     let other = (rng.bool() && max_relays(world) > 1).then(|| world.start());
-    world.drain().await?;
-    match other {
-        Some(relay) => world.stop(relay).await,
-        None => Ok(()),
-    }
+    let Some(relay) = other else { return world.drain().await };
+    world.drain_beside_another().await?;
+    world.stop(relay).await
 }
 
 /// Runs producers whose transactions overlap, also on the same key.

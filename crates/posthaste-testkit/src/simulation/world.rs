@@ -255,10 +255,20 @@ impl World {
 
     /// Drains with a new relay, which must leave nothing deliverable that was due when it started.
     pub(super) async fn drain(&self) -> Result<(), String> {
+        self.drain_expecting(|_| true).await
+    }
+
+    /// The same beside another relay, which can unblock further messages just as the drain ends.
+    pub(super) async fn drain_beside_another(&self) -> Result<(), String> {
+        let deliverable: Vec<_> = self.oracle().deliverable(Instant::now()).collect();
+        self.drain_expecting(|number| deliverable.contains(number)).await
+    }
+
+    async fn drain_expecting(&self, is_expected: impl Fn(&usize) -> bool) -> Result<(), String> {
         let (start, (_, relay)) = (Instant::now(), self.relay(&vec![Role::Served; self.config.destinations]));
         relay.drain().await.map_err(|error| format!("the drain failed: {error}"))?;
         let mut oracle = self.oracle();
-        let left: Vec<_> = oracle.deliverable(start).collect();
+        let left: Vec<_> = oracle.deliverable(start).filter(is_expected).collect();
         if let Some(first) = left.first() {
             oracle.fail(&[*first], &format!("the drain left {} deliverable, such as #{first}", left.len()));
         }

@@ -82,7 +82,6 @@ struct SharedCursor {
     span: Span,
     /// A member has no deferred rows once the cursor has passed its span; it is removed lazily.
     members: HashMap<u128, Span>,
-    furthest: Position,
     advances: usize,
 }
 
@@ -130,20 +129,14 @@ impl Deferred {
 
     fn assign(&mut self, key: &Key, cursor: Cursor, span: Span) {
         let (member, own) = (fingerprint(key), self.keys.remove(key));
-        let mut previous = None;
-        for (followed, shared) in &mut self.shared {
-            let removed = shared.members.remove(&member);
-            previous =
-                previous.or(removed.filter(|_| *followed == cursor && span.after == shared.span.after));
+        for shared in self.shared.values_mut() {
+            shared.members.remove(&member);
         }
         if let Cursor::Key(destination) = cursor {
             let (batch, served) = own.map_or((usize::MAX, self.round), |own| (own.batch, own.served));
             self.keys.insert(key.clone(), KeyCursor { span, destination, batch, served });
         } else if !span.is_empty() {
-            // A member that is only extended keeps its start, which tells `begin_sweep` that its first row was read.
-            self.extend(cursor, span)
-                .members
-                .insert(member, previous.map_or(span, |previous| previous.union(span)));
+            self.extend(cursor, span).members.insert(member, span);
         }
     }
 
@@ -153,7 +146,7 @@ impl Deferred {
     }
 
     fn extend(&mut self, cursor: Cursor, span: Span) -> &mut SharedCursor {
-        let new = || SharedCursor { span, members: HashMap::new(), furthest: Position::START, advances: 0 };
+        let new = || SharedCursor { span, members: HashMap::new(), advances: 0 };
         let shared = self.shared.entry(cursor).or_insert_with(new);
         shared.span = shared.span.union(span);
         shared
@@ -178,7 +171,7 @@ impl Deferred {
             self.shared.remove(&cursor);
             return;
         };
-        (shared.span, shared.furthest) = (rest, shared.furthest.max(reached));
+        shared.span = rest;
         shared.advances += 1;
         // Amortized, so that an advance costs the same however many members there are.
         if shared.advances > shared.members.len() / 4_096 {
@@ -187,16 +180,15 @@ impl Deferred {
         }
     }
 
-    /// Starts a sweep of everything up to `last`. It also takes over the members of a congested destination whose first
-    /// row has been read, because their next row may be for another destination.
+    /// Starts a sweep of everything up to `last`. It also takes over the members of a congested destination,
+    /// because the rows that they waited for may be gone and the next may be for another destination.
     pub(super) fn begin_sweep(&mut self, last: Position, is_congested: impl Fn(usize) -> bool) {
         let mut members = self.shared.remove(&Cursor::NextSweep).map(|next| next.members).unwrap_or_default();
         for (cursor, shared) in &mut self.shared {
             if matches!(*cursor, Cursor::Destination(to) if is_congested(to)) {
-                let furthest = std::mem::replace(&mut shared.furthest, shared.span.after);
-                let started = shared.members.extract_if(|_, span| span.after < furthest);
+                let adopted = std::mem::take(&mut shared.members).into_iter();
                 members.extend(
-                    started.filter_map(|(member, span)| Some((member, span.beyond(shared.span.after)?))),
+                    adopted.filter_map(|(member, span)| Some((member, span.beyond(shared.span.after)?))),
                 );
             }
         }

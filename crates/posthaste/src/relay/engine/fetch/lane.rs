@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use hashbrown::HashMap;
+use hashbrown::{HashMap, HashSet};
 
 use super::deferred::{Cursor, Deferred, Span, before};
 use super::exclusions::Exclusions;
@@ -46,8 +46,6 @@ pub(super) struct Intake<'a> {
 
 /// Why a record is not admitted.
 enum Refusal {
-    /// The tail has not covered it yet and will find it again.
-    NotCovered,
     Unrouted,
     Deferred(Cursor),
 }
@@ -203,7 +201,7 @@ impl LaneReader {
 
     /// Applies a page in three steps: advance the cursor that read it, defer the rows that the store left out, and admit
     /// or defer each record.
-    pub(super) fn receive(&mut self, plan: &LanePlan, page: LanePage, intake: &mut Intake<'_>) {
+    pub(super) fn receive(&mut self, plan: &LanePlan, mut page: LanePage, intake: &mut Intake<'_>) {
         let (Scan { after, until, .. }, reached) = (plan.scan, page.reached);
         let (is_first, known) = (after <= self.tail.floor(), self.tail.covered());
         let is_contiguous = after <= self.tail.stable();
@@ -237,16 +235,10 @@ impl LaneReader {
         if intake.job == Job::Tail {
             self.sightings.confirm(safe);
         }
-        let mut misses_due = false;
-        for record in page.records.iter().filter(|record| record.held_back && record.key().is_some()) {
-            if Some(record.position) > safe && !self.sightings.is_confirmed(record.position) {
-                self.sightings.insert(record.position);
-                misses_due = true;
-            }
-        }
         let found_ready = page.records.iter().any(|record| !record.held_back);
+        let misses_due = self.drop_uncovered(&mut page.records, safe);
         let buffered = intake.buffer.len();
-        let refused = self.admit_all(page.records, safe, known, intake);
+        let refused = self.admit_all(page.records, known, intake);
         for (key, last) in truncated {
             let cursor = refused.get(&key).copied().unwrap_or(Cursor::Key(None));
             self.defer(&key, cursor, Span { after: last.max(start), last: last.max(scanned.last) });
@@ -304,6 +296,25 @@ impl LaneReader {
         }
     }
 
+    /// Drops the keyed records whose predecessors may not have been seen; the tail finds them again. Returns whether any of
+    /// them was a due record.
+    fn drop_uncovered(&mut self, records: &mut Vec<Record>, safe: Option<Position>) -> bool {
+        let (mut dropped, mut any_due) = (HashSet::new(), false);
+        records.retain(|record| {
+            let Some(key) = record.key().filter(|_| Some(record.position) > safe) else { return true };
+            if self.sightings.is_confirmed(record.position) {
+                return !dropped.contains(key);
+            }
+            if record.held_back {
+                self.sightings.insert(record.position);
+                any_due = true;
+            }
+            dropped.insert(key.clone());
+            false
+        });
+        any_due
+    }
+
     fn after_keys(&mut self, keys: &[Key], window_rows: usize) {
         self.exclusions.release_due(Cursor::Key(None), usize::MAX);
         for key in keys {
@@ -325,7 +336,6 @@ impl LaneReader {
     fn admit_all(
         &mut self,
         records: Vec<Record>,
-        safe: Option<Position>,
         known: Option<Position>,
         intake: &mut Intake<'_>,
     ) -> HashMap<Key, Cursor> {
@@ -334,7 +344,7 @@ impl LaneReader {
             if intake.buffer.contains(record.id) {
                 continue;
             }
-            let cursor = match self.admission(&record, safe, &refused, intake) {
+            let cursor = match self.admission(&record, &refused, intake) {
                 Ok((to, token)) => {
                     self.exclusions.remove(record.position);
                     self.sightings.remove(record.position);
@@ -345,7 +355,6 @@ impl LaneReader {
                     intake.admitted[to] += 1;
                     continue;
                 }
-                Err(Refusal::NotCovered) => continue,
                 Err(Refusal::Unrouted) => {
                     self.count_unrouted(&record, known, intake);
                     Cursor::NextSweep
@@ -377,16 +386,9 @@ impl LaneReader {
     fn admission(
         &self,
         record: &Record,
-        safe: Option<Position>,
         refused: &HashMap<Key, Cursor>,
         intake: &Intake<'_>,
     ) -> Result<(usize, i64), Refusal> {
-        if record.key().is_some()
-            && Some(record.position) > safe
-            && !self.sightings.is_confirmed(record.position)
-        {
-            return Err(Refusal::NotCovered);
-        }
         if let Some(key) = record.key() {
             // A deferred ready row is left to its cursor. Rescans skip due rows, so one may be taken from the start of a span.
             let limit = if record.held_back { before(record.position) } else { record.position };

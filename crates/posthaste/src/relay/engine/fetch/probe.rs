@@ -23,6 +23,8 @@ struct Progress {
     after: Option<Position>,
     revision: Option<i64>,
     due_after: Option<DueCursor>,
+    /// Skipped while ready rows are being scanned, because due rows could fill every page.
+    due: DueRecords,
 }
 
 /// Reads every lane to its end without admitting anything.
@@ -46,7 +48,7 @@ impl Probe {
     ) -> Self {
         let lanes = (0..=u16::MAX).take(lanes).map(Lane).map(|lane| {
             let (after, revision) = completed(lane).unzip();
-            (lane, Progress { after, revision, due_after: None })
+            (lane, Progress { after, revision, due_after: None, due: DueRecords::All })
         });
         Self {
             limits,
@@ -62,14 +64,13 @@ impl Probe {
             lane: *lane,
             after: progress.after,
             until: None,
-            due: DueRecords::All,
+            due: progress.due,
         };
         let read = ReadRequest {
             scans: self.lanes.iter().map(scan).collect(),
             keys: Keys::Except(Vec::new()),
             in_hand: self.undeliverable_due.iter().copied().collect(),
-            // One row could be taken by a due record every time, and the scans would never advance.
-            max_rows: self.page_rows.min(max_rows).max(2),
+            max_rows: self.page_rows.min(max_rows),
             max_per_key: 1,
             max_bytes: PAGE_BYTES.min(max_bytes),
             max_scanned: self.limits.scan_rows.div_ceil(self.lanes.len()),
@@ -105,10 +106,12 @@ impl Probe {
             {
                 return Some(Verdict::Deliverable(lane));
             }
-            if page.records.iter().all(|record| is_covered(&record)) {
+            let has_searched = reached.end && progress.due == DueRecords::All;
+            progress.due = if reached.end { DueRecords::All } else { DueRecords::Skip };
+            if has_searched {
                 progress.due_after = page.due.cursor;
             }
-            if !reached.end || !page.due.end || may_hide_due {
+            if !has_searched || !page.due.end || may_hide_due {
                 self.lanes.insert(lane, progress);
             }
         }
