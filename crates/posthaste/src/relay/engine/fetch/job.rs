@@ -32,11 +32,9 @@ pub(super) struct PageShape {
 
 impl PageShape {
     pub(super) fn of(page: &Page) -> Self {
-        let unfinished = page.reached.iter().find(|reached| !reached.end);
-        let is_crowded = unfinished.is_some_and(|reached| reached.position.is_none())
-            && !page.records.is_empty()
-            && page.records.iter().all(|record| record.held_back);
-        Self { rows: page.records.len(), is_complete: unfinished.is_none(), is_crowded }
+        let is_complete = page.reached.iter().all(|reached| reached.end);
+        let is_all_due = !page.records.is_empty() && page.records.iter().all(|record| record.held_back);
+        Self { rows: page.records.len(), is_complete, is_crowded: is_all_due && !is_complete }
     }
 }
 
@@ -49,7 +47,7 @@ pub(super) struct Schedule {
     first_lane: Option<Lane>,
     /// The rows to scan for each row wanted.
     scan_factor: usize,
-    /// Due rows filled the last page before any scan advanced, so the next fetch asks for none.
+    /// Due rows may have left no room for ready rows in the last page, so the next fetch asks for none.
     skips_due: bool,
 }
 
