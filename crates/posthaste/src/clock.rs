@@ -72,3 +72,9 @@ impl Clock for ManualClock {
         *self.lock()
     }
 }
+
+/// An arbitrary start time for unit tests of code that has no clock.
+#[cfg(test)]
+pub(crate) fn test_instant() -> std::time::Instant {
+    tokio::time::Instant::now().into_std()
+}

@@ -126,7 +126,7 @@ mod tests {
 
     /// How long one outcome waits after a batch of this size.
     fn wait_after(outcomes: i64, window_rows: usize) -> Duration {
-        let now = Instant::now();
+        let now = crate::clock::test_instant();
         let mut settler = Settler::new(&Settings { window_rows, ..Settings::default() }, now);
         let push = |settler: &mut Settler, sequence| {
             let (id, position) = (MessageId::generate(), Position::from_sequence(sequence));

@@ -111,7 +111,7 @@ mod tests {
 
     #[test]
     fn a_pause_is_tried_with_one_message_before_the_rest_follows() {
-        let (now, mut random) = (Instant::now(), fastrand::Rng::with_seed(1));
+        let (now, mut random) = (crate::clock::test_instant(), fastrand::Rng::with_seed(1));
         let mut breaker = Breaker::default();
         let pause = breaker.open(FailureClass::Unavailable, now, &mut random).unwrap();
         assert!(pause >= FIRST_PAUSE / 2 && pause <= FIRST_PAUSE, "{pause:?}");
@@ -131,7 +131,7 @@ mod tests {
 
     #[test]
     fn pauses_grow_to_a_limit_and_reset_after_an_answer() {
-        let (mut now, mut random) = (Instant::now(), fastrand::Rng::with_seed(2));
+        let (mut now, mut random) = (crate::clock::test_instant(), fastrand::Rng::with_seed(2));
         let mut breaker = Breaker::default();
         for _ in 0..40 {
             now += breaker.open(FailureClass::Unavailable, now, &mut random).unwrap();
@@ -147,7 +147,7 @@ mod tests {
 
     #[test]
     fn late_failures_of_the_same_outage_do_not_prolong_it_but_a_longer_retry_after_does() {
-        let (now, mut random) = (Instant::now(), fastrand::Rng::with_seed(3));
+        let (now, mut random) = (crate::clock::test_instant(), fastrand::Rng::with_seed(3));
         let mut breaker = Breaker::default();
         breaker.open(throttled(100), now, &mut random);
         assert_eq!(breaker.open(FailureClass::Unavailable, now, &mut random), None);

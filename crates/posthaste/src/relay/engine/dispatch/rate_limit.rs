@@ -44,7 +44,7 @@ mod tests {
         ) {
             let per = Duration::from_millis(millis);
             let mut limiter = RateLimiter::new(Some(RateLimit { records, per }));
-            let (mut now, mut starts) = (Instant::now(), Vec::new());
+            let (mut now, mut starts) = (crate::clock::test_instant(), Vec::new());
             for step in steps {
                 now += Duration::from_micros(step);
                 while limiter.not_before(now).is_none() && starts.len() < 4_000 {
@@ -66,8 +66,10 @@ mod tests {
 
     #[test]
     fn a_slow_limit_starts_one_at_a_time() {
-        let (mut limiter, now) =
-            (RateLimiter::new(Some(RateLimit { records: 2, per: Duration::from_secs(1) })), Instant::now());
+        let (mut limiter, now) = (
+            RateLimiter::new(Some(RateLimit { records: 2, per: Duration::from_secs(1) })),
+            crate::clock::test_instant(),
+        );
         assert_eq!(limiter.not_before(now), None);
         limiter.started(now);
         assert_eq!(limiter.not_before(now), Some(now + Duration::from_millis(500)));
@@ -76,8 +78,10 @@ mod tests {
 
     #[test]
     fn time_without_records_is_not_saved_up() {
-        let (mut limiter, now) =
-            (RateLimiter::new(Some(RateLimit { records: 1, per: Duration::from_secs(1) })), Instant::now());
+        let (mut limiter, now) = (
+            RateLimiter::new(Some(RateLimit { records: 1, per: Duration::from_secs(1) })),
+            crate::clock::test_instant(),
+        );
         limiter.started(now);
         let later = now + Duration::from_secs(100);
         limiter.started(later);

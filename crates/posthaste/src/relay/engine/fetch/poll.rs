@@ -95,7 +95,7 @@ mod tests {
 
     #[test]
     fn polls_back_off_and_reset_after_work() {
-        let now = Instant::now();
+        let now = crate::clock::test_instant();
         let idle = Duration::from_millis(250);
         let mut poll = Poll::new(idle, now);
         let mut waits = Vec::new();
@@ -115,7 +115,7 @@ mod tests {
 
     #[test]
     fn a_pause_in_much_work_is_not_slept_through() {
-        let now = Instant::now();
+        let now = crate::clock::test_instant();
         let mut poll = Poll::new(Duration::from_secs(1), now);
         let waits = |poll: &mut Poll, worked| {
             (0..worked).for_each(|_| poll.found_work(now));
@@ -130,7 +130,7 @@ mod tests {
 
     #[test]
     fn a_known_due_time_is_not_slept_through() {
-        let now = Instant::now();
+        let now = crate::clock::test_instant();
         let mut poll = Poll::new(Duration::from_secs(1), now);
         (0..IDLE_POLLS).for_each(|_| poll.polled(true, now));
         poll.add_retry(now + MIN_BACKOFF * 7);

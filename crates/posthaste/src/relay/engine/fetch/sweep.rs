@@ -66,7 +66,7 @@ mod tests {
 
     #[test]
     fn a_slow_sweep_reads_fewer_lanes_at_a_time() {
-        let (now, millis) = (Instant::now(), Duration::from_millis);
+        let (now, millis) = (crate::clock::test_instant(), Duration::from_millis);
         let mut pacer = SweepPacer::new(now);
         let mut swept = |took, usual| {
             let lanes = pacer.max_lanes().min(64);
