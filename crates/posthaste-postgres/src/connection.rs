@@ -403,10 +403,7 @@ mod tests {
     /// A connection whose session is changed behind its back, as a pooler would that cannot be told from a server.
     #[tokio::test]
     async fn a_session_that_is_not_ours_after_all_is_used_without_prepared_statements() {
-        let Ok(url) = std::env::var("POSTHASTE_TEST_POSTGRES") else {
-            assert!(std::env::var_os("CI").is_none(), "POSTHASTE_TEST_POSTGRES is not set");
-            return;
-        };
+        let url = std::env::var("POSTHASTE_TEST_POSTGRES").expect("POSTHASTE_TEST_POSTGRES is not set");
         let limit = Duration::from_secs(5);
         let target = Target::parse("database", &url, limit, limit).unwrap();
         let connections = Connections::new(target, session_settings(limit), 1, limit);

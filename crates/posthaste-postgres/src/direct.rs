@@ -84,23 +84,23 @@ mod tests {
     use crate::connection;
     use crate::target::Target;
 
-    /// What is found out about the server that a variable names; `None` where there is none.
-    async fn looks_direct(variable: &str, parameters: &str) -> Option<bool> {
-        let url = std::env::var(variable).ok()?;
+    /// What is found out about the server that a variable names.
+    async fn looks_direct(variable: &str, parameters: &str) -> bool {
+        let url = std::env::var(variable).expect(variable);
         let separator = if url.contains('?') { '&' } else { '?' };
         let limit = Duration::from_secs(5);
         let target =
             Target::parse("database", &format!("{url}{separator}{parameters}"), limit, limit).unwrap();
         let (client, _task) = connection::start(&target, limit).await.unwrap();
-        Some(is_direct_to_primary(&client).await.unwrap())
+        is_direct_to_primary(&client).await.unwrap()
     }
 
     #[tokio::test]
     async fn a_server_is_told_from_a_pooler() {
         for mode in ["sslmode=disable", "sslmode=prefer"] {
-            assert_ne!(looks_direct("POSTHASTE_TEST_POSTGRES", mode).await, Some(false), "{mode}");
+            assert!(looks_direct("POSTHASTE_TEST_POSTGRES", mode).await, "{mode}");
         }
-        assert_ne!(looks_direct("POSTHASTE_TEST_POSTGRES_POOLER", "sslmode=disable").await, Some(true));
+        assert!(!looks_direct("POSTHASTE_TEST_POSTGRES_POOLER", "sslmode=disable").await);
     }
 
     #[test]

@@ -32,11 +32,7 @@ async fn fixture_with(options: impl FnOnce(PostgresOptions) -> PostgresOptions) 
         .unwrap_or_else(|_| "postgres://postgres@127.0.0.1:5432/test".to_owned());
     let (client, connection) = match tokio_postgres::connect(&url, NoTls).await {
         Ok(connected) => connected,
-        Err(error) => {
-            assert!(std::env::var_os("CI").is_none(), "no PostgreSQL at {url}: {error}");
-            eprintln!("SKIPPED: no PostgreSQL at {url}: {error}");
-            return None;
-        }
+        Err(error) => panic!("no PostgreSQL at {url}: {error}"),
     };
     tokio::spawn(connection);
     let schema = format!("posthaste_test_{}", Uuid::new_v4().simple());

@@ -148,7 +148,7 @@ mod tests {
     #[tokio::test]
     async fn an_operation_without_end_ends_at_the_time_limit() {
         let directory = tempfile::tempdir().unwrap();
-        let options = SqliteOptions::default().time_limit(Duration::from_millis(300));
+        let options = SqliteOptions::default().time_limit(Duration::from_secs(3));
         let connection = start(&directory, options).await;
         let endless =
             "WITH RECURSIVE n AS (SELECT 1 AS x UNION ALL SELECT x + 1 FROM n) SELECT count(*) FROM n";

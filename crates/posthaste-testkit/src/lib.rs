@@ -16,6 +16,7 @@
 mod clock;
 mod damage;
 pub mod doubles;
+mod host;
 mod invariants;
 #[cfg(unix)]
 pub mod network;
@@ -30,6 +31,7 @@ pub mod store;
 pub use clock::VirtualClock;
 pub use damage::{damaged, damaged_text};
 pub use doubles::{Call, End, Gate, PublishLog, RecordingPublisher, ScriptedPublisher, Step};
+pub use host::{avoid_midnight, reserve_port};
 pub use invariants::{Disorder, InvariantChecker, Violations};
 #[cfg(unix)]
 pub use proxy::{Fault, FaultProxy};

@@ -259,11 +259,11 @@ fn table_names_that_are_none() {
 #[test]
 fn a_password_is_never_printed() {
     let urls = [
-        "postgres://ann:s3cret@host/db",
-        "mysql://ann:s3cret@host/db",
-        "oracle://ann:s3cret@host/db",
-        "postgres://ann:p/w@s3cret@host/db",
-        "postgres://host/db?password=s3cret",
+        "postgres://ann:s3cret@127.0.0.1:1/db",
+        "mysql://ann:s3cret@127.0.0.1:1/db",
+        "oracle://ann:s3cret@127.0.0.1:1/db",
+        "postgres://ann:p/w@s3cret@127.0.0.1:1/db",
+        "postgres://127.0.0.1:1/db?password=s3cret",
     ];
     let commands: &[&[&str]] = &[
         &["status"],

@@ -16,7 +16,7 @@ pub(crate) struct Door {
 impl Door {
     /// A closed door before a server (`host:port`).
     pub(crate) fn before(server: impl Into<String>) -> Self {
-        let address = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
+        let address = SocketAddr::from(([127, 0, 0, 1], posthaste_testkit::reserve_port()));
         Self { address, server: server.into(), passing: Arc::default(), opened: None }
     }
 

@@ -77,7 +77,9 @@ impl Http {
     /// The status and the body of an answer.
     pub(crate) fn ask(&self, request: &str) -> (u16, String) {
         let mut stream = TcpStream::connect(&self.0).unwrap();
-        let _ = write!(stream, "{request} HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n");
+        // One write: bytes that arrive after a refusal would make the server reset the connection.
+        let _ = stream
+            .write_all(format!("{request} HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n").as_bytes());
         let mut answer = String::new();
         stream.read_to_string(&mut answer).unwrap();
         let status = answer.split(' ').nth(1).unwrap_or_default().parse().unwrap();

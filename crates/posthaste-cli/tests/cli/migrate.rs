@@ -147,8 +147,8 @@ fn a_database_file_that_is_read_only() {
     // Root may write everything, so the command runs as somebody else.
     let is_root = fs::OpenOptions::new().append(true).open(bed.database()).is_ok();
     for arguments in [&["enqueue", "--event-type", "e"][..], &["relay", "--drain"]] {
-        let mut command = std::process::Command::new(&binary);
-        command.args(arguments).env("POSTHASTE_DATABASE_URL", bed.url()).env_remove("RUST_LOG");
+        let mut command = crate::support::isolated_command(&binary, arguments);
+        command.env("POSTHASTE_DATABASE_URL", bed.url()).current_dir(bed.path(""));
         if is_root {
             command.uid(65_534).gid(65_534);
         }

@@ -149,6 +149,7 @@ fn payloads_that_are_no_json_are_refused_by_the_json_layout() {
 
 #[test]
 fn partitions_are_made_and_dropped() {
+    posthaste_testkit::avoid_midnight();
     for kind in KINDS {
         let bed = Bed::bare_on_mysql(kind);
         bed.ok(&["migrate", "--partition", "day"]);

@@ -224,10 +224,6 @@ fn the_unit_is_understood_by_systemd_and_says_what_the_relay_relies_on() {
         assert!(unit.lines().any(|line| line == setting), "no {setting}");
     }
     assert!(!unit.contains("ExecStartPre="), "RestartPreventExitStatus covers only the main process");
-    if Command::new("systemd-analyze").arg("--version").output().is_err() {
-        eprintln!("skipped: there is no systemd-analyze");
-        return;
-    }
     let bed = Bed::bare();
     let unit = unit.replace("/usr/local/bin/posthaste", env!("CARGO_BIN_EXE_posthaste"));
     let unit = bed.file("posthaste.service", unit);

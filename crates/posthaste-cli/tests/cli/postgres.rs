@@ -188,7 +188,7 @@ fn two_relays_share_the_work_and_publish_each_message_once() {
     let names = ["first", "second"];
     let relays = names.map(|name| {
         let stdout = File::create(bed.path(name)).unwrap();
-        bed.start_into(&["relay", "--idle-poll", "20ms", "--lease", "2s", "--name", name], stdout)
+        bed.start_into(&["relay", "--idle-poll", "20ms", "--name", name], stdout)
     });
     bed.wait_for_status("shared by two relays", |status| {
         let relays = status["relays"].as_array().unwrap();
@@ -271,7 +271,7 @@ fn a_wrong_role_host_or_database() {
     let cases = [
         (url_with("no_such_role:s3cret", None, None), 1, "the server refused the user"),
         (url_with("ann:s3cret", Some("127.0.0.1:1"), None), 1, "the server cannot be reached"),
-        (url_with("ann:s3cret", Some("no-such-host.invalid"), None), 1, "the server cannot be reached"),
+        (url_with("ann:s3cret", Some("empty-label..invalid"), None), 1, "the server cannot be reached"),
         (url_with(&known, None, Some("no_such_database")), 2, "does not exist"),
         ("postgres://ann:s3cret@:x/d".to_owned(), 2, "the database URL cannot be used"),
         ("postgres://ann:s3cret@/d".to_owned(), 2, "names no host"),
@@ -337,6 +337,7 @@ fn plain_sql_is_a_whole_message() {
 
 #[test]
 fn partitions_are_made_ahead_and_old_ones_dropped() {
+    posthaste_testkit::avoid_midnight();
     let Some(bed) = Bed::bare_on_postgres() else { return };
     bed.ok(&["migrate", "--partition", "day"]);
     assert_eq!(bed.ok(&["migrate", "--partition", "day"]), "up to date\n");
@@ -366,6 +367,7 @@ fn partitions_are_made_ahead_and_old_ones_dropped() {
 
 #[test]
 fn partitions_from_printed_sql_need_a_length_once() {
+    posthaste_testkit::avoid_midnight();
     let Some(bed) = Bed::bare_on_postgres() else { return };
     bed.schema().sql_as_it_is(&bed.ok(&["migrate", "--print", "--partition", "month"]));
     bed.run(&["partitions", "--once"]).failed_with(2, &["there is no partition yet", "--partition month"]);
@@ -410,6 +412,7 @@ fn a_maintainer_with_much_to_do_ends_when_it_is_asked_to() {
 
 #[test]
 fn a_long_reader_postpones_a_drop() {
+    posthaste_testkit::avoid_midnight();
     let Some(bed) = Bed::bare_on_postgres() else { return };
     bed.ok(&["migrate", "--partition", "day"]);
     let bounds = "FROM ('0193a000-0000-0000-0000-000000000000') TO ('0193a001-0000-0000-0000-000000000000')";

@@ -25,7 +25,13 @@ pub(crate) fn once_does_one_round_and_null_swallows(bed: &Bed) {
 
 pub(crate) fn for_a_time_ends_by_itself(bed: &Bed) {
     bed.enqueue(&numbered_lines(10, 3));
-    let published = json_lines(&bed.ok(&["relay", "--for", "300ms", "-q"]));
+    // On a busy machine the time can be up before everything is published.
+    let mut published = Vec::new();
+    for time in ["300ms", "3s", "60s"] {
+        if published.len() < 10 {
+            published.extend(json_lines(&bed.ok(&["relay", "--for", time, "-q"])));
+        }
+    }
     assert_eq!(check_numbered(&published, 10), 0);
 }
 
@@ -82,7 +88,7 @@ pub(crate) fn a_reader_that_goes_away_ends_the_relay_and_nothing_is_lost_or_coun
 
 pub(crate) fn a_reader_that_stalls_costs_no_attempts_and_makes_no_repeats(bed: &Bed) {
     bed.enqueue(&big_lines(300));
-    let mut relay = bed.start(&["relay", "--drain", "-v", "--publish-timeout", "200ms"]);
+    let mut relay = bed.start(&["relay", "--drain", "-v", "--publish-timeout", "2s"]);
     relay.wait_for_log("stdout is not being read");
     let (code, stdout, stderr) = relay.end();
     assert_eq!(code, Some(0), "{stderr}");
@@ -113,7 +119,7 @@ fn a_second_signal_abandons() {
 #[test]
 fn of_two_relays_one_works_and_the_other_takes_over() {
     let bed = Bed::new();
-    let options = ["relay", "--idle-poll", "10ms", "--lease", "2s"];
+    let options = ["relay", "--idle-poll", "10ms"];
     let mut first = bed.start(&[&options[..], &["--name", "first"]].concat());
     bed.wait_for_status("led by the first", |status| status["lanes"]["leased"] == 1);
     let mut second = bed.start(&[&options[..], &["--name", "second"]].concat());

@@ -27,15 +27,12 @@ pub(crate) fn url_with(user: &str, host: Option<&str>, database: Option<&str>) -
 }
 
 impl Schema {
-    /// A new one; `None`, loudly, where there is no server and it is not required (`CI`).
+    /// Creates a schema. A missing server fails the test.
+    #[expect(clippy::unnecessary_wraps, reason = "the same signature as the store fixtures")]
     pub(crate) fn new() -> Option<Self> {
         let name = format!("posthaste_test_{}", uuid::Uuid::new_v4().simple());
         match execute(&format!("CREATE SCHEMA {name}")) {
             Ok(_) => Some(Self { name }),
-            Err(error) if std::env::var_os("CI").is_none() && error.as_db_error().is_none() => {
-                eprintln!("SKIPPED: no PostgreSQL at {}: {error}", server_url());
-                None
-            }
             Err(error) => panic!("no PostgreSQL at {}: {error}", server_url()),
         }
     }

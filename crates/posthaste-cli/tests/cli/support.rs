@@ -40,7 +40,7 @@ impl Bed {
         Self { directory: tempfile::tempdir().unwrap(), schema: None, mysql: None }
     }
 
-    /// A schema on PostgreSQL without tables; `None`, loudly, where there is no server.
+    /// A schema on PostgreSQL without tables.
     pub(crate) fn bare_on_postgres() -> Option<Self> {
         Some(Self { schema: Some(Schema::new()?), ..Self::bare() })
     }
@@ -191,7 +191,8 @@ impl Bed {
     /// Asks for the status until it is as wished. Each question takes a process, so it is no busy loop.
     pub(crate) fn wait_for_status(&self, what: &str, wished: impl Fn(&Value) -> bool) {
         let mut status = Value::Null;
-        for _ in 0..2_000 {
+        let began = tokio::time::Instant::now();
+        while began.elapsed() < Duration::from_mins(2) {
             status = self.status();
             if wished(&status) {
                 return;
@@ -203,17 +204,14 @@ impl Bed {
 
 /// The command, on no database.
 pub(crate) fn bare_command(arguments: &[&str]) -> Command {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_posthaste"));
-    command.args(arguments);
-    for name in ["RUST_LOG", "NO_COLOR", "RUST_BACKTRACE"] {
-        command.env_remove(name);
-    }
-    // Any setting may be in the environment.
-    std::env::vars_os().filter(|(name, _)| name.to_string_lossy().starts_with("POSTHASTE_")).for_each(
-        |(name, _)| {
-            command.env_remove(name);
-        },
-    );
+    isolated_command(env!("CARGO_BIN_EXE_posthaste"), arguments)
+}
+
+/// A command that inherits none of the caller's settings.
+pub(crate) fn isolated_command(program: impl AsRef<std::ffi::OsStr>, arguments: &[&str]) -> Command {
+    let kept = std::env::vars_os().filter(|(name, _)| name == "PATH" || name == "TMPDIR");
+    let mut command = Command::new(program);
+    command.args(arguments).env_clear().envs(kept);
     command
 }
 
@@ -328,7 +326,7 @@ impl Running {
     }
 }
 
-/// Kills a process that runs for a minute, so that a test that would hang fails.
+/// Kills a process that runs for three minutes, so that a test that would hang fails.
 pub(crate) struct Watchdog(#[expect(dead_code, reason = "its drop is the signal")] mpsc::Sender<()>);
 
 impl Watchdog {
@@ -336,7 +334,7 @@ impl Watchdog {
         let (over, ended) = mpsc::channel();
         let process = child.id().to_string();
         thread::spawn(move || {
-            if ended.recv_timeout(Duration::from_mins(1)) == Err(mpsc::RecvTimeoutError::Timeout) {
+            if ended.recv_timeout(Duration::from_mins(3)) == Err(mpsc::RecvTimeoutError::Timeout) {
                 let _ = Command::new("kill").args(["-s", "KILL", &process]).status();
             }
         });

@@ -425,13 +425,11 @@ fn soak_on_postgres() {
 }
 
 #[test]
-#[ignore = "a part of ./test --faults"]
 fn soak_on_mysql() {
     soak(Database::MySql);
 }
 
 #[test]
-#[ignore = "a part of ./test --faults"]
 fn soak_on_mariadb() {
     soak(Database::MariaDb);
 }

@@ -63,8 +63,9 @@ async fn freeze_with_locks(fixture: &Fixture, proxy: &FaultProxy, frozen: &Froze
     blocker.query_drop("START TRANSACTION").await.unwrap();
     blocker.query_drop("SELECT * FROM outbox_lane FOR UPDATE").await.unwrap();
     let waits = format!(
-        "SELECT COUNT(*) FROM information_schema.PROCESSLIST WHERE DB = '{}' AND INFO LIKE '%outbox_lane%FOR UPDATE%' \
+        "SELECT COUNT(*) FROM {} WHERE DB = '{}' AND INFO LIKE '%outbox_lane%FOR UPDATE%' \
          AND ID NOT IN (CONNECTION_ID(), {})",
+        fixture.database.server.processlist(),
         fixture.database.name,
         blocker.id()
     );

@@ -50,8 +50,11 @@ impl<const MARIADB: bool> NetworkFixture for Fixture<MARIADB> {
     }
 
     async fn sessions(&self) -> usize {
-        let sql = "SELECT count(*) FROM information_schema.processlist WHERE db = DATABASE() AND id <> CONNECTION_ID()";
-        self.database.value(sql).await
+        let sql = format!(
+            "SELECT count(*) FROM {} WHERE db = DATABASE() AND id <> CONNECTION_ID()",
+            self.database.server.processlist()
+        );
+        self.database.value(&sql).await
     }
 
     async fn produce(&self) -> Result<(), Error> {

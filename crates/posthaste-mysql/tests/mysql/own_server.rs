@@ -2,7 +2,6 @@
 
 mod relay;
 
-use std::net::TcpListener;
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
@@ -24,7 +23,7 @@ struct OwnServer {
 
 impl OwnServer {
     fn start(name: &str, flags: &[&str]) -> Self {
-        let port = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port();
+        let port = posthaste_testkit::reserve_port();
         let folder = std::env::temp_dir().join(format!("posthaste-{name}-{}-{port}", std::process::id()));
         std::fs::create_dir_all(&folder).unwrap();
         let child = Self::spawn(&folder, port, flags);

@@ -125,7 +125,7 @@ async fn one_instance_works_at_a_time() {
         let name = plan.lock_name.clone().unwrap();
         let _: Option<i64> = conn.query_first(format!("SELECT GET_LOCK('{name}', 0)")).await.unwrap();
         assert!(!fixture.store.maintain_partitions(&plan).await.unwrap().ours);
-        drop(conn.disconnect().await);
+        conn.query_drop(format!("DO RELEASE_LOCK('{name}')")).await.unwrap();
         assert!(fixture.store.maintain_partitions(&plan).await.unwrap().ours);
     }
 }

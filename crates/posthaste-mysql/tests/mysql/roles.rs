@@ -246,6 +246,7 @@ async fn a_cleanup_needs_select_and_delete_on_the_outbox() {
 
 #[tokio::test]
 async fn partitions_need_no_drop_unless_something_is_to_be_dropped() {
+    posthaste_testkit::avoid_midnight();
     for server in SERVERS {
         let fixture = Fixture::migrated(server, |options| options.partition(Partition::Day)).await;
         let migrations = ("SELECT", "outbox_migrations");

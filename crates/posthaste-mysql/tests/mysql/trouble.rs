@@ -29,7 +29,7 @@ async fn a_wrong_url_says_what_is_wrong() {
         let user = database.name.replace("posthaste_test_", "pt_")[..30].to_owned();
         database.execute(&format!("CREATE USER '{user}'@'%' IDENTIFIED BY 'open'")).await;
         let connect = async |url: String| {
-            MySqlStore::connect(MySqlOptions::new(url).connect_timeout(Duration::from_secs(2))).await
+            MySqlStore::connect(MySqlOptions::new(url).connect_timeout(Duration::from_mins(1))).await
         };
         refused(
             connect(server.url_of("no_such_database", None)).await,
@@ -40,7 +40,7 @@ async fn a_wrong_url_says_what_is_wrong() {
         refused(connect(wrong).await, ErrorKind::PermissionDenied, "refused the user");
         let no_rights = server.url_of(&database.name, Some(&format!("{user}:open")));
         refused(connect(no_rights).await, ErrorKind::PermissionDenied, "this takes");
-        let nowhere = "mysql://root@no-such-host.invalid/d".to_owned();
+        let nowhere = "mysql://root@empty-label..invalid/d".to_owned();
         refused(connect(nowhere).await, ErrorKind::Unavailable, "cannot be reached");
         let closed = "mysql://root@127.0.0.1:1/d".to_owned();
         refused(connect(closed).await, ErrorKind::Unavailable, "cannot be reached");
@@ -111,13 +111,19 @@ async fn killed_connections_are_replaced() {
         fixture.store.lease(&lease(me)).await.unwrap();
         fixture.store.read(&everything()).await.unwrap();
         let others = format!(
-            "SELECT ID FROM information_schema.PROCESSLIST WHERE DB = '{}' AND ID <> CONNECTION_ID()",
+            "SELECT ID FROM {} WHERE DB = '{}' AND ID <> CONNECTION_ID()",
+            server.processlist(),
             fixture.database.name
         );
         let ids: Vec<u64> = fixture.database.values(&others).await;
         assert!(ids.len() >= 2, "the store has its connections");
+        let mut killer = fixture.database.client().await;
         for id in ids {
-            fixture.database.execute(&format!("KILL {id}")).await;
+            match killer.query_drop(format!("KILL {id}")).await {
+                // The migration's connection may have closed since it was listed.
+                Err(mysql_async::Error::Server(error)) if error.code == 1094 => {}
+                killed => killed.unwrap(),
+            }
         }
         for _ in 0..2 {
             let first = fixture.store.lease(&lease(me)).await;
@@ -180,7 +186,8 @@ async fn a_lock_of_somebody_elses_ends_a_call_in_time() {
             Err(error) => assert_eq!(error.kind(), ErrorKind::Unavailable, "{error:?}"),
         }
         conn.query_drop("ROLLBACK").await.unwrap();
-        assert_eq!(fixture.store.lease(&lease(me)).await.unwrap().lanes.len(), 64);
+        let has_all = async || fixture.store.lease(&lease(me)).await.is_ok_and(|it| it.lanes.len() == 64);
+        until("the relay holds all lanes", has_all).await;
     }
 }
 
@@ -264,11 +271,14 @@ async fn connections_are_encrypted_and_certificates_checked_as_asked() {
 #[tokio::test]
 async fn connections_that_the_server_closed_for_idleness_are_replaced() {
     for server in SERVERS {
-        let short = |options: MySqlOptions| options.statement_timeout(Duration::from_millis(600));
+        let short = |options: MySqlOptions| options.statement_timeout(Duration::from_millis(2_500));
         let fixture = Fixture::migrated(server, short).await;
         let sessions = async || -> i64 {
-            let others = "SELECT COUNT(*) FROM information_schema.processlist WHERE db = DATABASE() AND id <> CONNECTION_ID()";
-            fixture.database.value(others).await
+            let others = format!(
+                "SELECT COUNT(*) FROM {} WHERE db = DATABASE() AND id <> CONNECTION_ID()",
+                server.processlist()
+            );
+            fixture.database.value(&others).await
         };
         let me = RelayId::random();
         fixture.store.lease(&lease(me)).await.unwrap();

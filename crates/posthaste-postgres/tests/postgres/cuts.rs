@@ -390,6 +390,7 @@ async fn a_migration_that_is_cut_is_whole_or_nothing() {
 
 #[tokio::test]
 async fn maintenance_of_partitions_that_is_cut_goes_on_where_it_was() {
+    posthaste_testkit::avoid_midnight();
     let Some(bed) = Bed::new(|options| options.partition(Partition::Day)).await else { return };
     let plan = PartitionPlan::new(Partition::Day).lookahead(31 * DAY);
     let partitions = "pg_inherits WHERE inhparent = '{}outbox'::regclass";

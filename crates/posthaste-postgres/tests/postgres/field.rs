@@ -66,11 +66,10 @@ async fn no_transaction_is_open_while_publishing() {
         "SELECT count(*) FROM pg_stat_activity WHERE application_name = '{name}'
          AND (state LIKE 'idle in transaction%' OR (state = 'idle' AND (backend_xmin IS NOT NULL OR backend_xid IS NOT NULL)))"
     );
-    for _ in 0..50 {
-        assert_eq!(schema.value::<i64>(&busy).await, 0);
-    }
+    // Lease renewal and maintenance open short transactions. One that spans a publish would last until the gate opens.
+    until("no transaction is open", async || schema.value::<i64>(&busy).await == 0).await;
     let locks = "SELECT count(*) FROM pg_locks WHERE granted AND relation = '{}outbox'::regclass AND mode <> 'AccessShareLock'";
-    assert_eq!(schema.value::<i64>(locks).await, 0);
+    until("no lock is held", async || schema.value::<i64>(locks).await == 0).await;
     gate.open();
     until("all is published", async || handle.summary().published == 50).await;
     handle.stop();

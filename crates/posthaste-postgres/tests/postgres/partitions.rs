@@ -14,6 +14,7 @@ store_conformance!(PartitionedFixture);
 const DAY: Duration = Duration::from_hours(24);
 
 async fn partitioned() -> Option<PostgresFixture> {
+    posthaste_testkit::avoid_midnight();
     PostgresFixture::direct(|options| options.partition(Partition::Day)).await
 }
 

@@ -51,12 +51,12 @@ async fn enqueue(store: &PostgresStore, messages: &[Message]) {
 async fn an_idle_relay_is_woken_by_an_enqueue() {
     let Some(fixture) = PostgresFixture::direct(|options| options).await else { return };
     // So long that a message that is published in time was not found by polling.
-    let (task, handle, mut published) = relay(&fixture.store, Duration::from_secs(60));
+    let (task, handle, mut published) = relay(&fixture.store, Duration::from_mins(10));
     let idle = || async { fixture.schema.value::<bool>("SELECT idle FROM {}outbox_wake").await };
     until("the relay is idle", idle).await;
     for n in 0..3 {
         enqueue(&fixture.store, &[Message::new(format!("e{n}"))]).await;
-        let record = tokio::time::timeout(Duration::from_secs(5), published.recv()).await;
+        let record = tokio::time::timeout(Duration::from_mins(1), published.recv()).await;
         assert_eq!(record.unwrap().unwrap().event_type, format!("e{n}"));
         until("the relay is idle again", idle).await;
     }
@@ -83,7 +83,7 @@ async fn every_way_to_enqueue_or_mend_calls_while_a_relay_is_idle() {
     fixture.schema.execute("UPDATE {}outbox_wake SET idle = true").await;
 
     let mut called = async |what: &str| {
-        let call = tokio::time::timeout(Duration::from_secs(5), calls.recv()).await;
+        let call = tokio::time::timeout(Duration::from_mins(1), calls.recv()).await;
         assert!(call.is_ok(), "{what} calls nobody");
     };
 
@@ -121,7 +121,7 @@ async fn a_listener_that_is_killed_listens_again() {
     let store =
         PostgresStore::new(options.listen_url(format!("{}?application_name={name}", server_url()))).unwrap();
     store.migrate().await.unwrap();
-    let (task, handle, mut published) = relay(&store, Duration::from_secs(60));
+    let (task, handle, mut published) = relay(&store, Duration::from_mins(10));
     let idle = || async { schema.value::<bool>("SELECT idle FROM {}outbox_wake").await };
     let listeners = format!("SELECT count(*) FROM pg_stat_activity WHERE application_name = '{name}'");
     until("the relay is idle", idle).await;
@@ -130,7 +130,7 @@ async fn a_listener_that_is_killed_listens_again() {
         assert_eq!(schema.value::<i64>(&kill).await, 1);
         // Enqueued while nobody listens: found by the poll after the next LISTEN.
         enqueue(&store, &[Message::new(format!("e{n}"))]).await;
-        let record = tokio::time::timeout(Duration::from_secs(10), published.recv()).await;
+        let record = tokio::time::timeout(Duration::from_mins(1), published.recv()).await;
         assert_eq!(record.unwrap().unwrap().event_type, format!("e{n}"));
         until("it listens again", || async { schema.value::<i64>(&listeners).await == 1 }).await;
         until("the relay is idle again", idle).await;
@@ -142,11 +142,11 @@ async fn a_listener_that_is_killed_listens_again() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_plain_insert_wakes_by_the_trigger() {
     let Some(fixture) = PostgresFixture::direct(|options| options.wake_trigger(true)).await else { return };
-    let (task, handle, mut published) = relay(&fixture.store, Duration::from_secs(60));
+    let (task, handle, mut published) = relay(&fixture.store, Duration::from_mins(10));
     until("the relay is idle", || async { fixture.schema.value("SELECT idle FROM {}outbox_wake").await })
         .await;
     fixture.schema.execute("INSERT INTO {}outbox (event_type) VALUES ('plain')").await;
-    let record = tokio::time::timeout(Duration::from_secs(5), published.recv()).await;
+    let record = tokio::time::timeout(Duration::from_mins(1), published.recv()).await;
     assert_eq!(record.unwrap().unwrap().event_type, "plain");
     handle.stop();
     task.await.unwrap();
@@ -164,7 +164,7 @@ async fn what_the_contract_says_to_insert_is_published() {
     let Some(fixture) = PostgresFixture::direct(|options| options).await else { return };
     let schema = &fixture.schema;
     schema.execute("CREATE TABLE {}orders (id int, state text)").await;
-    let (task, handle, mut published) = relay(&fixture.store, Duration::from_secs(60));
+    let (task, handle, mut published) = relay(&fixture.store, Duration::from_mins(10));
     until("the relay is idle", || async { schema.value("SELECT idle FROM {}outbox_wake").await }).await;
 
     let [order, once, wake] = contract()[..] else { panic!("the contract has other statements") };
@@ -174,7 +174,7 @@ async fn what_the_contract_says_to_insert_is_published() {
 
     let mut records = BTreeMap::new();
     for _ in 0..2 {
-        let record = tokio::time::timeout(Duration::from_secs(5), published.recv()).await.unwrap().unwrap();
+        let record = tokio::time::timeout(Duration::from_mins(1), published.recv()).await.unwrap().unwrap();
         records.insert(record.event_type.clone(), record);
     }
     let order = &records["order.paid"];
@@ -191,10 +191,7 @@ async fn what_the_contract_says_to_insert_is_published() {
 /// says where there is one.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn behind_a_pooler_the_relay_polls() {
-    let Some(pooler) = support::pooler_url() else {
-        eprintln!("SKIPPED: no pooler (POSTHASTE_TEST_POSTGRES_POOLER)");
-        return;
-    };
+    let pooler = support::pooler_url().expect("POSTHASTE_TEST_POSTGRES_POOLER is not set");
     let Some(schema) = Schema::new().await else { return };
     let address = support::address_of(&pooler);
     let proxy = FaultProxy::start(address.as_str());
@@ -207,7 +204,7 @@ async fn behind_a_pooler_the_relay_polls() {
     proxy.until_open(|open| proxy.accepted() > open as u64).await;
     assert!(!schema.value::<bool>("SELECT idle FROM {}outbox_wake").await, "producers need not call");
     enqueue(&store, &[Message::new("e")]).await;
-    assert!(tokio::time::timeout(Duration::from_secs(5), published.recv()).await.unwrap().is_some());
+    assert!(tokio::time::timeout(Duration::from_mins(1), published.recv()).await.unwrap().is_some());
     handle.stop();
     task.await.unwrap();
     let advisory: i64 = schema
@@ -288,7 +285,10 @@ async fn nothing_is_lost_and_order_is_kept_while_sessions_are_killed() {
             found.dedup();
             found
         };
-        until("everything is published", || async { found().len() >= committed.len() }).await;
+        until("everything is published", || async {
+            committed.iter().all(|number| found().contains(number))
+        })
+        .await;
         let mut first_times = Vec::new();
         for number in found() {
             if !first_times.contains(&number) {

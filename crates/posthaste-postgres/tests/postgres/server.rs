@@ -232,6 +232,9 @@ async fn a_server_without_a_free_connection_says_so_and_the_relay_waits() {
                  GRANT ALL ON ALL SEQUENCES IN SCHEMA public TO app";
     owner.batch_execute(grant).await.unwrap();
     let app = cluster.url("app");
+    let sessions = "SELECT count(*) = 1 FROM pg_stat_activity WHERE backend_type = 'client backend'";
+    until("the migration has disconnected", async || owner.query_one(sessions, &[]).await.unwrap().get(0))
+        .await;
     let mut taken = take_all_places(&app).await;
     let store = PostgresStore::new(PostgresOptions::new(&app)).unwrap();
     let error = PostgresStore::connect(PostgresOptions::new(&app)).await.unwrap_err();
@@ -308,10 +311,7 @@ impl Drop for SmallDisk {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_full_disk_is_waited_for() {
     let cluster = Cluster::start(&[]);
-    let Some(disk) = SmallDisk::mount(&cluster) else {
-        eprintln!("SKIPPED: a file system cannot be mounted here");
-        return;
-    };
+    let disk = SmallDisk::mount(&cluster).expect("this test needs permission to mount a tmpfs");
     let url = cluster.url("postgres");
     let owner = connect(&url).await;
     owner.batch_execute(&format!("CREATE TABLESPACE small LOCATION '{}'", disk.0.display())).await.unwrap();

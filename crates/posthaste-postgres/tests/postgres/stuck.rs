@@ -19,6 +19,8 @@ struct Bed {
     schema: Schema,
     proxy: FaultProxy,
     store: PostgresStore,
+    /// A store with the default timeouts, for steps that must succeed.
+    direct: PostgresStore,
     relay: RelayId,
     record: RecordRef,
 }
@@ -41,16 +43,17 @@ impl Bed {
         store.outbox().enqueue(&tx, &Message::new("e").aggregate("a", 1)).await.unwrap();
         tx.commit().await.unwrap();
         let relay = RelayId::random();
-        let lanes = store.lease(&lease(relay)).await.unwrap().lanes;
-        let record = store.read(&all_lanes()).await.unwrap().records.remove(0);
+        let direct = PostgresStore::new(schema.options()).unwrap();
+        let lanes = direct.lease(&lease(relay)).await.unwrap().lanes;
+        let record = direct.read(&all_lanes()).await.unwrap().records.remove(0);
         let token = lanes[usize::from(record.lane.0)].token;
         let record = RecordRef { id: record.id, position: record.position, lane: record.lane, token };
-        Some(Self { schema, proxy, store, relay, record })
+        Some(Self { schema, proxy, store, direct, relay, record })
     }
 
     /// Does an operation, with a deadline of the test's own: far behind that of any operation.
     async fn run(&self, name: &str) -> Result<(), Error> {
-        let ended = tokio::time::timeout(Duration::from_secs(15), self.operation(name)).await;
+        let ended = tokio::time::timeout(Duration::from_mins(1), self.operation(name)).await;
         ended.unwrap_or_else(|_| panic!("{name} goes on and on"))
     }
 
@@ -145,7 +148,7 @@ async fn every_operation_that_meets_a_lock_ends_in_time() {
     // Partitions put it off instead.
     bed.schema.execute("BEGIN; LOCK TABLE {}outbox IN ACCESS SHARE MODE").await;
     let plan = PartitionPlan::new(Partition::Month).lookahead(90 * DAY);
-    bed.store.maintain_partitions(&plan).await.unwrap();
+    bed.direct.maintain_partitions(&plan).await.unwrap();
     bed.schema.execute("ROLLBACK").await;
 }
 
@@ -175,11 +178,11 @@ async fn a_commit_that_fails_for_want_of_room_undoes_all_of_it() {
     assert!(enqueue(&mut client).await.is_err());
     assert_eq!(bed.schema.value::<i64>("SELECT count(*) FROM {}outbox").await, 1);
     assert_eq!(bed.schema.value::<i64>("SELECT count(*) FROM {}outbox_key").await, 0, "the key goes with it");
-    let error = bed.store.settle(&settle(bed.relay, bed.record)).await.unwrap_err();
+    let error = bed.direct.settle(&settle(bed.relay, bed.record)).await.unwrap_err();
     assert_eq!(error.kind(), ErrorKind::Unavailable, "{error:?}");
     assert!(error.to_string().contains("disk is full"), "{error}");
     assert_eq!(bed.schema.value::<i64>("SELECT count(*) FROM {}outbox WHERE status = 0").await, 1);
     bed.schema.execute("UPDATE {}disk SET is_full = false").await;
     enqueue(&mut client).await.unwrap();
-    assert_eq!(bed.store.settle(&settle(bed.relay, bed.record)).await.unwrap().applied, 1);
+    assert_eq!(bed.direct.settle(&settle(bed.relay, bed.record)).await.unwrap().applied, 1);
 }

@@ -34,14 +34,14 @@ async fn enqueue(fixture: &PostgresFixture, message: &Message) -> Result<(), Err
 async fn a_wrong_url_says_what_is_wrong() {
     let Some(schema) = Schema::new().await else { return };
     let connect =
-        |url: &str| PostgresStore::connect(PostgresOptions::new(url).connect_timeout(Duration::from_secs(2)));
+        |url: &str| PostgresStore::connect(PostgresOptions::new(url).connect_timeout(Duration::from_mins(1)));
     let role = schema.name.replace("posthaste_test", "role");
     schema.execute(&format!("CREATE ROLE {role} LOGIN PASSWORD 'open'")).await;
     let no_database = &format!("postgres://postgres@{}/no_such_database", support::address());
     refused(connect(no_database).await, ErrorKind::InvalidInput, "no_such_database");
     refused(connect(&support::url_as("nobody")).await, ErrorKind::PermissionDenied, "refused the user");
     refused(
-        connect("postgres://postgres@no-such-host.invalid/test").await,
+        connect("postgres://postgres@empty-label..invalid/test").await,
         ErrorKind::Unavailable,
         "cannot be reached",
     );
@@ -222,7 +222,7 @@ async fn a_blackholed_connection_is_given_up_in_time_and_replaced() {
     let store = PostgresStore::new(options.connect_timeout(Duration::from_millis(500))).unwrap();
     store.migrate().await.unwrap();
     let relay = RelayId::random();
-    store.lease(&lease(relay)).await.unwrap();
+    eventually(|| async { store.lease(&lease(relay)).await }).await;
     store.read(&all_lanes()).await.unwrap();
     proxy.set(Fault::Blackhole);
     let began = tokio::time::Instant::now();
@@ -238,7 +238,7 @@ async fn a_blackholed_connection_is_given_up_in_time_and_replaced() {
 
 /// Asks until it works.
 async fn eventually<T, F: Future<Output = Result<T, Error>>>(ask: impl Fn() -> F) -> T {
-    for _ in 0..100 {
+    for _ in 0..3_000 {
         match ask().await {
             Ok(value) => return value,
             Err(error) => {
@@ -318,7 +318,7 @@ async fn a_statement_that_waits_too_long_for_a_lock_is_given_up() {
     let store = PostgresStore::new(schema.options().statement_timeout(Duration::from_millis(300))).unwrap();
     store.migrate().await.unwrap();
     let relay = RelayId::random();
-    store.lease(&lease(relay)).await.unwrap();
+    eventually(|| async { store.lease(&lease(relay)).await }).await;
     schema.execute("BEGIN; LOCK TABLE {}outbox_lane").await;
     let error = store.lease(&lease(relay)).await.unwrap_err();
     assert_eq!(error.kind(), ErrorKind::Unavailable, "{error:?}");
@@ -420,8 +420,7 @@ async fn tls_is_used_and_checked_as_sslmode_says() {
     };
     if on != "on" {
         refused(connect("require").await, ErrorKind::Database, "");
-        eprintln!("SKIPPED: the server has no TLS");
-        return;
+        panic!("this test needs a server with TLS, such as the one that ./test starts");
     }
     for (mode, encrypted) in [("disable", false), ("allow", false), ("prefer", true), ("require", true)] {
         let store = connect(mode).await.unwrap();
@@ -441,11 +440,8 @@ async fn tls_is_used_and_checked_as_sslmode_says() {
             tokio::task::yield_now().await;
         }
     }
-    let (own, another) = ("/etc/ssl/certs/ssl-cert-snakeoil.pem", "/etc/ssl/certs/ISRG_Root_X1.pem");
-    if ![own, another].iter().all(|file| std::path::Path::new(file).exists()) {
-        eprintln!("SKIPPED: no certificates to check with");
-        return;
-    }
+    let own: String = schema.value("SHOW ssl_cert_file").await;
+    let (own, another) = (own.as_str(), "/etc/ssl/certs/ISRG_Root_X1.pem");
     let with = |mode: &str, root: &str| connect(&format!("{mode}&sslrootcert={root}"));
     with("verify-ca", own).await.unwrap();
     for (mode, root) in

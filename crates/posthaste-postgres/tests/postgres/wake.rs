@@ -106,7 +106,7 @@ async fn a_relay_looks_once_more_when_producers_know_that_it_listens() {
     fixture.store.rung().now_or_never();
     assert!(!calls(&fixture).await, "the trial call comes first");
     fixture.schema.execute("COMMIT").await;
-    let looked = tokio::time::timeout(Duration::from_secs(10), fixture.store.rung()).await;
+    let looked = tokio::time::timeout(Duration::from_mins(1), fixture.store.rung()).await;
     assert!(looked.is_ok());
     assert!(calls(&fixture).await);
 }

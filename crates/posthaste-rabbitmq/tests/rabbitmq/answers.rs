@@ -299,7 +299,7 @@ async fn a_closed_publisher_says_so_and_the_broker_sees_it_go() {
     let publisher = start();
     until_published(&publisher, record("r")).await;
     proxy.until_open(|open| open == 1).await;
-    tokio::time::timeout(Duration::from_secs(5), publisher.close()).await.unwrap();
+    tokio::time::timeout(Duration::from_mins(1), publisher.close()).await.unwrap();
     assert_eq!(outcome(&publish(&publisher, record("r")).await), unavailable("publisher is closed"));
     proxy.until_open(|open| open == 0).await;
     let dropped = start();

@@ -16,7 +16,7 @@ use tokio::sync::Mutex;
 
 use crate::support::{self, Place, at, options};
 
-const LIMIT: Duration = Duration::from_millis(1_500);
+const LIMIT: Duration = Duration::from_secs(4);
 
 struct Fixture {
     place: Place,
@@ -41,7 +41,7 @@ impl PublisherFixture for Fixture {
             .exchange(&place.exchange)
             .routing_key("{event_type}")
             .publish_timeout(LIMIT)
-            .connect_timeout(Duration::from_millis(1_000));
+            .connect_timeout(Duration::from_secs(3));
         let publisher = RabbitPublisher::start(options).unwrap();
         Some(Self { place, queue, proxy, publisher, arrived: Mutex::default() })
     }

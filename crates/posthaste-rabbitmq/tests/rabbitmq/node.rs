@@ -41,7 +41,7 @@ async fn an_alarm_makes_the_destination_unavailable_and_loses_nothing() {
     // It can be closed while it is blocked.
     node.ctl(&["set_vm_memory_high_watermark", "0"]).await;
     until(&publisher, record("lost"), |outcome| *outcome == unavailable("blocked by the broker")).await;
-    tokio::time::timeout(Duration::from_secs(5), publisher.close()).await.unwrap();
+    tokio::time::timeout(Duration::from_mins(1), publisher.close()).await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -69,6 +69,10 @@ impl<const REAL_TIME: bool> StoreFixture for SqliteFixture<REAL_TIME> {
         false
     }
 
+    fn reports_watermark(&self) -> bool {
+        true
+    }
+
     fn payloads(&self) -> Payloads {
         Payloads::AnyBytes
     }

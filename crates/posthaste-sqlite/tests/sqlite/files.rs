@@ -204,13 +204,22 @@ async fn a_commit_can_wait_for_the_disk() {
     assert_eq!(holder.settle(&database.read().await, &Outcome::Processed).await.applied, 1);
 }
 
-/// Whether file permissions mean anything to this user. To root they do not.
-fn is_bound_by_permissions(directory: &Path) -> bool {
-    let bound = fs::File::create(directory.join("probe")).is_err();
-    if !bound {
-        eprintln!("SKIPPED: this user may write to read-only files");
+/// Runs a test of this binary as an unprivileged user, because root ignores file permissions.
+#[cfg(unix)]
+fn run_unprivileged(test: &str, directory: &Path) {
+    use std::os::unix::process::CommandExt;
+
+    const NOBODY: u32 = 65_534;
+    // That user may be unable to read the build directory.
+    let binary = directory.join("tests");
+    fs::copy(std::env::current_exe().unwrap(), &binary).unwrap();
+    for path in [directory, &binary] {
+        std::os::unix::fs::chown(path, Some(NOBODY), None).unwrap();
     }
-    bound
+    let mut command = std::process::Command::new(binary);
+    command.args(["--exact", test]).env("TMPDIR", directory).current_dir(directory).uid(NOBODY).gid(NOBODY);
+    let output = command.output().unwrap();
+    assert!(String::from_utf8_lossy(&output.stdout).contains("ok. 1 passed"), "{output:?}");
 }
 
 #[cfg(unix)]
@@ -243,7 +252,9 @@ async fn a_file_that_may_only_be_read_can_be_looked_at() {
         fs::set_permissions(&directory, fs::Permissions::from_mode(mode)).unwrap();
     };
     protect(0o555);
-    if is_bound_by_permissions(&directory) {
+    if fs::File::create(directory.join("probe")).is_ok() {
+        run_unprivileged("files::a_file_that_may_only_be_read_can_be_looked_at", &database.beside(""));
+    } else {
         let store = SqliteStore::open(&path, database.options.clone()).unwrap();
         for _ in 0..2 {
             assert_eq!(store.stats(None).await.unwrap().ready.count, 1);

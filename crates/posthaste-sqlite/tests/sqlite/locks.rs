@@ -102,6 +102,7 @@ fn enqueue_many(path: &std::path::Path) {
 
 /// Not a test by itself: what the next test runs as other processes.
 #[test]
+#[ignore = "run as a child process by another test"]
 fn a_producer_in_another_process() {
     if let Some(path) = std::env::var_os(PATH) {
         enqueue_many(path.as_ref());
@@ -110,6 +111,7 @@ fn a_producer_in_another_process() {
 
 /// Not a test by itself, either: a process that dies with a transaction open.
 #[test]
+#[ignore = "run as a child process by another test"]
 fn a_producer_that_dies() {
     if let Some(path) = std::env::var_os(DIE) {
         enqueue_many(path.as_ref());
@@ -124,7 +126,7 @@ fn a_producer_that_dies() {
 
 fn start(test: &str, variable: &str, database: &Database) -> Child {
     let mut command = Command::new(std::env::current_exe().unwrap());
-    command.args(["--exact", test]).env(variable, database.path()).spawn().unwrap()
+    command.args(["--ignored", "--exact", test]).env(variable, database.path()).spawn().unwrap()
 }
 
 #[tokio::test]

@@ -73,7 +73,10 @@ pub async fn is_woken_again<F: NetworkFixture>(fault: Fault) {
     }
     let relay = RelayId::random();
     works(&fixture, relay, Operation::Lease).await;
-    fixture.store().set_idle(relay, true).await.unwrap_or_else(|error| panic!("{error:?}"));
+    let deadline = Instant::now() + Duration::from_mins(1);
+    while let Err(error) = fixture.store().set_idle(relay, true).await {
+        assert!(error.kind() == ErrorKind::Unavailable && Instant::now() < deadline, "{error:?}");
+    }
     rings(&fixture).await;
     fixture.proxy().set(fault);
     // Whoever waits meanwhile is not told anything, or is told for nothing; it is not told less afterwards.

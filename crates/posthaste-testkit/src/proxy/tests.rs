@@ -104,8 +104,9 @@ async fn a_reset_ends_connections_and_new_ones() {
         timeout(ENOUGH, client.read_u8()).await.unwrap().unwrap_err().kind(),
         ErrorKind::ConnectionReset
     );
-    let mut late = TcpStream::connect(proxy.address()).await.unwrap();
-    assert!(timeout(ENOUGH, late.read_u8()).await.unwrap().is_err());
+    // The reset can arrive before `connect` returns.
+    let late = async { TcpStream::connect(proxy.address()).await?.read_u8().await };
+    assert!(timeout(ENOUGH, late).await.unwrap().is_err());
     proxy.heal();
     let mut again = TcpStream::connect(proxy.address()).await.unwrap();
     assert_eq!(ask(&mut again, 1).await.unwrap(), 2);

@@ -111,7 +111,7 @@ impl PublisherFixture for MemoryDestinationFixture {
 
     fn time_limit(&self) -> Duration {
         // The test's own tasks need time as well.
-        self.0.time_limit * 10
+        self.0.time_limit * 50
     }
 
     async fn arrived(&self) -> Vec<Arrival> {

@@ -115,6 +115,7 @@ pub async fn nothing_new_appears_up_to_a_firm_position(f: &dyn StoreFixture) {
         firm.check(f).await;
     }
     assert!(firm.seen.len() > 20, "the test enqueues something");
+    assert!(!f.reports_watermark() || !firm.positions.is_empty(), "no read reported a watermark");
 }
 
 /// It says something about the lane, not about the records that were passed over in it.

@@ -41,6 +41,11 @@ pub trait StoreFixture: Send + Sync + 'static {
     /// Whether two transactions can be open at once and both enqueue, so that the later one commits first.
     fn concurrent_transactions(&self) -> bool;
 
+    /// Whether reads report a watermark (`Reached::firm`). If so, the suite requires one.
+    fn reports_watermark(&self) -> bool {
+        false
+    }
+
     /// Which payloads the outbox takes.
     fn payloads(&self) -> Payloads;
 

@@ -48,6 +48,10 @@ impl<const LANES: u16> StoreFixture for MemoryFixture<LANES> {
         true
     }
 
+    fn reports_watermark(&self) -> bool {
+        true
+    }
+
     fn payloads(&self) -> Payloads {
         Payloads::AnyBytes
     }

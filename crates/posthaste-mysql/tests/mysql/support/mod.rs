@@ -34,6 +34,14 @@ pub enum Server {
 pub const SERVERS: [Server; 2] = [Server::MySql, Server::MariaDb];
 
 impl Server {
+    /// The table of sessions. MySQL's `information_schema.processlist` fails while any session runs a statement that is not UTF-8.
+    pub fn processlist(self) -> &'static str {
+        match self {
+            Self::MySql => "performance_schema.processlist",
+            Self::MariaDb => "information_schema.processlist",
+        }
+    }
+
     /// Where it is; `ci/mysql-server` and `ci/mariadb-server` start them.
     pub fn url(self) -> String {
         let (variable, otherwise) = match self {
@@ -200,6 +208,8 @@ impl<const MARIADB: bool, const BINARY: bool, const PARTITIONED: bool> On<MARIAD
 
     fn options(options: MySqlOptions) -> MySqlOptions {
         let options = options.payload(if BINARY { Payload::Binary } else { Payload::Json });
+        let options =
+            options.connect_timeout(Duration::from_mins(1)).statement_timeout(Duration::from_mins(1));
         if PARTITIONED { options.partition(Partition::Month) } else { options }
     }
 

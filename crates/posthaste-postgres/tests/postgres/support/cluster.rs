@@ -37,8 +37,7 @@ impl Cluster {
 
     /// A port that was free a moment ago, and a directory that is not there yet.
     fn bare() -> Self {
-        let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
-        let port = listener.local_addr().unwrap().port();
+        let port = posthaste_testkit::reserve_port();
         let name = format!("posthaste-cluster-{}-{port}", std::process::id());
         Self { directory: std::env::temp_dir().join(name), port }
     }

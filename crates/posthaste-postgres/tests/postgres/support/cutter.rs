@@ -99,21 +99,24 @@ async fn serve(client: TcpStream, state: Arc<State>) {
     // Message by message: without this, each would wait for the one before to be acknowledged.
     client.set_nodelay(true).unwrap();
     server.set_nodelay(true).unwrap();
-    let (client_read, client_write) = client.into_split();
-    let (server_read, server_write) = server.into_split();
+    let (mut client_read, mut client_write) = client.into_split();
+    let (mut server_read, mut server_write) = server.into_split();
     let answered = AtomicBool::new(false);
     tokio::select! {
         biased;
         _ = cuts.changed() => {}
-        () = pump(client_read, server_write, true, &answered, &state) => {}
-        () = pump(server_read, client_write, false, &answered, &state) => {}
+        () = pump(&mut client_read, &mut server_write, true, &answered, &state) => {}
+        () = pump(&mut server_read, &mut client_write, false, &answered, &state) => {}
     }
+    // The client sees the cut only when the backend has exited, so that the next step does not race with its locks.
+    drop(server_write);
+    let _ = tokio::io::copy(&mut server_read, &mut tokio::io::sink()).await;
 }
 
 /// Passes messages on one by one. The first one of a client has no type.
 async fn pump(
-    from: OwnedReadHalf,
-    mut to: OwnedWriteHalf,
+    from: &mut OwnedReadHalf,
+    to: &mut OwnedWriteHalf,
     is_client: bool,
     answered: &AtomicBool,
     state: &State,

@@ -63,16 +63,12 @@ pub fn pooler_url() -> Option<String> {
     std::env::var("POSTHASTE_TEST_POSTGRES_POOLER").ok().filter(|url| !url.is_empty())
 }
 
-/// A connection of the test's own, or `None`, loudly, where there is no server and it is not required (`CI`).
+/// A connection of the test's own. A missing server fails the test.
 pub async fn client() -> Option<Client> {
     match tokio_postgres::connect(&server_url(), NoTls).await {
         Ok((client, connection)) => {
             tokio::spawn(connection);
             Some(client)
-        }
-        Err(error) if std::env::var_os("CI").is_none() => {
-            eprintln!("SKIPPED: no PostgreSQL at {}: {error}", server_url());
-            None
         }
         Err(error) => panic!("no PostgreSQL at {}: {error}", server_url()),
     }
@@ -172,7 +168,10 @@ impl PostgresFixture {
 #[async_trait]
 impl StoreFixture for PostgresFixture {
     async fn new() -> Option<Self> {
-        Self::migrated(|options| options).await
+        Self::migrated(|options| {
+            options.connect_timeout(Duration::from_mins(1)).statement_timeout(Duration::from_mins(1))
+        })
+        .await
     }
 
     async fn unmigrated() -> Option<Self> {
@@ -198,6 +197,10 @@ impl StoreFixture for PostgresFixture {
     }
 
     fn concurrent_transactions(&self) -> bool {
+        true
+    }
+
+    fn reports_watermark(&self) -> bool {
         true
     }
 
@@ -361,6 +364,10 @@ impl StoreFixture for PartitionedFixture {
         true
     }
 
+    fn reports_watermark(&self) -> bool {
+        true
+    }
+
     fn payloads(&self) -> Payloads {
         Payloads::AnyBytes
     }
@@ -390,11 +397,7 @@ impl StoreFixture for PooledFixture {
     }
 
     async fn unmigrated() -> Option<Self> {
-        let Some(pooler) = pooler_url() else {
-            assert!(std::env::var_os("CI").is_none(), "no pooler: POSTHASTE_TEST_POSTGRES_POOLER is not set");
-            eprintln!("SKIPPED: no pooler (POSTHASTE_TEST_POSTGRES_POOLER)");
-            return None;
-        };
+        let pooler = pooler_url().expect("POSTHASTE_TEST_POSTGRES_POOLER is not set");
         PostgresFixture::at(pooler, |options| options).await.map(Self)
     }
 
@@ -415,6 +418,10 @@ impl StoreFixture for PooledFixture {
     }
 
     fn concurrent_transactions(&self) -> bool {
+        true
+    }
+
+    fn reports_watermark(&self) -> bool {
         true
     }
 

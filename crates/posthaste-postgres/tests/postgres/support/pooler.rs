@@ -12,9 +12,7 @@ pub struct Pooler {
 impl Pooler {
     /// One before the server at a URL, with settings as `name=value`.
     pub fn start(server: &str, settings: &[&str]) -> Self {
-        let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
-        let port = listener.local_addr().unwrap().port();
-        drop(listener);
+        let port = posthaste_testkit::reserve_port();
         let name = format!("posthaste-pooler-{}-{port}", std::process::id());
         let pooler = Self { directory: std::env::temp_dir().join(name), port };
         pooler.run("make", &[&[port.to_string().as_str(), server], settings].concat());

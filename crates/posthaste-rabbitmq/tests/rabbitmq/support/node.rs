@@ -1,6 +1,5 @@
 //! A broker of the test's own, to be stopped, restarted and alarmed.
 
-use std::net::TcpListener;
 use std::path::PathBuf;
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
@@ -21,8 +20,8 @@ pub struct Node {
 impl Node {
     /// A node with lines of `rabbitmq.conf`.
     pub async fn start(config: &str) -> Self {
-        let port = free_ports();
-        let dir = std::env::temp_dir().join(format!("posthaste_rabbitmq_{port}"));
+        let port = posthaste_testkit::reserve_port();
+        let dir = std::env::temp_dir().join(format!("posthaste_rabbitmq_{}_{port}", std::process::id()));
         std::fs::create_dir_all(&dir).unwrap();
         std::fs::write(dir.join("rabbitmq.conf"), config).unwrap();
         let mut node = Self { dir, port, child: None };
@@ -90,16 +89,5 @@ impl Drop for Node {
             self.kill();
         }
         let _ = std::fs::remove_dir_all(&self.dir);
-    }
-}
-
-/// A port that is free, and so is the next.
-fn free_ports() -> u16 {
-    loop {
-        let first = TcpListener::bind("127.0.0.1:0").unwrap();
-        let port = first.local_addr().unwrap().port();
-        if port < u16::MAX && TcpListener::bind(("127.0.0.1", port + 1)).is_ok() {
-            return port;
-        }
     }
 }
