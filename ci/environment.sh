@@ -1,0 +1,58 @@
+# Sourced by ./test: the environment variables and programs that tests run with.
+
+# Tests call ci/mysql-server, which has to find its download.
+[ -z "${POSTHASTE_MYSQL_HOME:-}" ] || export POSTHASTE_TEST_MYSQL_HOME=$POSTHASTE_MYSQL_HOME
+for name in $(compgen -e); do
+  case $name in
+    POSTHASTE_TEST_* | POSTHASTE_SEED | POSTHASTE_SEEDS | POSTHASTE_TIMES) ;;
+    POSTHASTE_* | PG* | MYSQL_* | MARIADB_* | RABBITMQ_* | DATABASE_URL | RUST_LOG | NOTIFY_SOCKET | WATCHDOG_* | \
+      CLICOLOR* | COLUMNS | NEXTEST_RETRIES | NEXTEST_PROFILE) unset "$name" ;;
+  esac
+done
+
+# The workspaces share one target directory, so that common dependencies are built once.
+CARGO_TARGET_DIR=$(realpath -m "${CARGO_TARGET_DIR:-target}")
+export CARGO_TARGET_DIR CARGO_INCREMENTAL="${CARGO_INCREMENTAL:-0}"
+export CARGO_NET_RETRY="${CARGO_NET_RETRY:-10}" CARGO_HTTP_TIMEOUT="${CARGO_HTTP_TIMEOUT:-120}"
+export CI=true PATH=$PATH:/usr/sbin:/sbin
+# Property tests draw the same cases in every run, unless the caller chooses another seed.
+export PROPTEST_RNG_SEED="${PROPTEST_RNG_SEED:-1}"
+# Under root, some servers run as another user and must be able to read their files.
+umask 022
+
+install_packages() {
+  { apt-get -qq update && DEBIAN_FRONTEND=noninteractive apt-get -qq -y install "$@"; } >&2 </dev/null
+}
+
+need_programs() { # PROGRAM:DEBIAN_PACKAGE…
+  local pair missing=()
+  for pair in "$@"; do
+    type -P "${pair%:*}" >/dev/null || missing+=("${pair#*:}")
+  done
+  [ ${#missing[@]} = 0 ] || retry_download install_packages "${missing[@]}"
+}
+
+need_tools() {
+  step "tools and dependencies"
+  cargo --version
+  cargo nextest --version >/dev/null 2>&1 || retry_download cargo install --locked cargo-nextest
+  need_programs kill:procps openssl:openssl flock:util-linux update-ca-certificates:ca-certificates
+  retry_download cargo fetch
+}
+
+# Diesel's blocking connections link to the C clients.
+need_client_libraries() {
+  pkg-config --exists libpq 2>/dev/null || need_programs pg_config:libpq-dev
+  pkg-config --exists libmariadb 2>/dev/null || pkg-config --exists mysqlclient 2>/dev/null ||
+    need_programs mysql_config:libmariadb-dev
+}
+
+# Prints a nextest filter for the tests that this machine cannot run, so that they count as skipped.
+unsupported_tests() {
+  printf 'none()'
+  skip() { echo "skipping $1: $2" >&2; printf ' | test(%s)' "$1"; }
+  type -P systemd-analyze >/dev/null || skip the_unit_is_understood_by_systemd "systemd-analyze is not installed"
+  mkdir -p "$scratch/mount"
+  { mount -t tmpfs -o size=1m tmpfs "$scratch/mount" && umount "$scratch/mount"; } 2>/dev/null ||
+    skip a_full_disk_is_waited_for "this user cannot mount a file system"
+}
