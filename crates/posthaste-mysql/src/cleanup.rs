@@ -6,7 +6,7 @@ use posthaste::{Error, ErrorKind};
 use tokio::time::Instant;
 use uuid::Uuid;
 
-use crate::partitions::{check_lock_name, take_lock};
+use crate::partitions::{check_lock_name, release_lock, take_lock};
 use crate::store::{Inner, MySqlStore};
 use crate::upkeep::{DEAD, Looked, PROCESSED};
 
@@ -109,7 +109,7 @@ impl MySqlStore {
                 report.dead = self.0.sweep(DEAD, cleanup.retention, left).await? as u64;
             }
         }
-        drop(session);
+        release_lock(session, &name).await;
         Ok(report)
     }
 

@@ -264,6 +264,7 @@ impl Inner {
         let drops = plan.retention.is_some();
         let mut session = session.map_err(|failure| self.partition_error(failure, drops))?;
         let maintained = self.maintain_in(&mut session, plan, &name).await;
+        release_lock(session, &name).await;
         maintained.map_err(|failure| self.partition_error(failure, drops))
     }
 
@@ -409,6 +410,13 @@ pub(crate) fn check_lock_name(name: &str) -> Result<(), Error> {
 pub(crate) async fn take_lock(session: &mut Session, name: &str) -> Result<bool, Failure> {
     let lock = format!("SELECT GET_LOCK({}, 0) AS locked", text(name).as_sql());
     Ok(first::<Option<i64>>(&session.rows(&lock).await?, "locked")? == Some(1))
+}
+
+/// Releases the lock and closes the session. Closing alone releases it a moment later, when the next call may have found it taken.
+pub(crate) async fn release_lock(mut session: Session, name: &str) {
+    let release = format!("DO RELEASE_LOCK({})", text(name).as_sql());
+    // If this fails, the lock ends with the connection.
+    let _ = tokio::time::timeout(Duration::from_secs(5), session.ask(&release)).await;
 }
 
 /// Whether a change was done; `false`: somebody held the table for too long.

@@ -122,7 +122,7 @@ async fn killed_connections_are_replaced() {
             match killer.query_drop(format!("KILL {id}")).await {
                 // The migration's connection may have closed since it was listed.
                 Err(mysql_async::Error::Server(error)) if error.code == 1094 => {}
-                killed => killed.unwrap(),
+                result => result.unwrap(),
             }
         }
         for _ in 0..2 {
