@@ -4,6 +4,7 @@
 //! MySQL 8.0 and later, MariaDB 10.6 and later, on `InnoDB`. The way of a message through this crate: the core's
 //! `outbox/mysql/` → `read.rs` → `rows.rs` → the relay → `settle.rs` → `sql/settle_processed.sql`.
 
+mod additions;
 mod admin;
 mod cleanup;
 mod connection;

@@ -37,6 +37,14 @@ impl Admin for PostgresStore {
         self.0.pending_migrations().await
     }
 
+    async fn additions(&self) -> Result<Vec<posthaste::Addition>, Error> {
+        self.0.additions().await
+    }
+
+    async fn apply_addition(&self, name: &str) -> Result<bool, Error> {
+        self.0.apply_addition(name).await
+    }
+
     fn migration_sql(&self) -> Vec<Migration> {
         self.0.migrations()
     }

@@ -4,6 +4,7 @@
 //! PostgreSQL 13 and later; no extension, no superuser. The way of a message through this crate: the core's
 //! `outbox/postgres/` → `read.rs` → `sql/fetch.sql` → the relay → `settle.rs` → `sql/settle.sql`.
 
+mod additions;
 mod admin;
 mod blocked;
 mod connection;

@@ -32,6 +32,7 @@ statements! {
     upkeep_lease, purge_processed, purge_dead, purge_keys, purge_relays, purge_inbox,
     list_by_id, list_dead, list_pending, show, dead, redrive, discard, stats, relays, destinations, set_paused,
     partitions_wanted, partitions_missed, partition_full, partitions_found,
+    index_state, index_targets,
 }
 
 /// Parts that several statements share, by their placeholder: `{wanted:l}` is `wanted.sql` for the row `l`.

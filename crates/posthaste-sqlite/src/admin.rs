@@ -26,6 +26,15 @@ impl Admin for SqliteStore {
         }
     }
 
+    async fn additions(&self) -> Result<Vec<posthaste::Addition>, Error> {
+        self.connection.run(crate::additions::list).await
+    }
+
+    async fn apply_addition(&self, name: &str) -> Result<bool, Error> {
+        let name = name.to_owned();
+        self.connection.run(move |database| crate::additions::apply(database, &name)).await
+    }
+
     fn migration_sql(&self) -> Vec<Migration> {
         schema::migrations(&self.connection.settings().sql.table)
     }

@@ -7,6 +7,7 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use wildmatch::WildMatch;
 
+use crate::addition::Addition;
 use crate::error::Error;
 use crate::id::MessageId;
 use crate::record::Lane;
@@ -30,6 +31,25 @@ pub trait Admin: Send + Sync + 'static {
 
     /// All migrations as plain SQL, for other migration tools.
     fn migration_sql(&self) -> Vec<Migration>;
+
+    /// The optional schema additions that this store offers, and whether each is applied.
+    async fn additions(&self) -> Result<Vec<Addition>, Error> {
+        Ok(Vec::new())
+    }
+
+    /// Applies an optional addition, which [`migrate`](Self::migrate) never does. Returns `false` if it was applied already.
+    ///
+    /// An index build reads the whole table. Producers continue meanwhile on PostgreSQL, MySQL and MariaDB, and wait on SQLite.
+    ///
+    /// # Errors
+    /// [`InvalidInput`](crate::ErrorKind::InvalidInput) for an unknown name, [`NotMigrated`](crate::ErrorKind::NotMigrated)
+    /// while migrations are pending, and [`Unavailable`](crate::ErrorKind::Unavailable) if other transactions keep the table locked.
+    ///
+    /// # Cancel safety
+    /// The server may continue the build. Calling it again completes an interrupted one.
+    async fn apply_addition(&self, name: &str) -> Result<bool, Error> {
+        Err(Addition::unknown(name, &[]))
+    }
 
     /// How many records there are in each state. Counts stop at `cap` unless it is `None`, so that the cost does
     /// not grow with the table.

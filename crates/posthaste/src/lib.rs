@@ -1,5 +1,6 @@
 #![doc = include_str!("../README.md")]
 
+mod addition;
 mod admin;
 mod clock;
 mod drivers;
@@ -20,6 +21,7 @@ mod telemetry;
 mod validate;
 mod wake;
 
+pub use addition::Addition;
 pub use admin::{
     Admin, Count, DeadSelection, DestinationInfo, Glob, ListFilter, MessageDetails, MessageInfo, Migration,
     Mode, Purge, Purged, RelayInfo, State, Stats, unknown_destination,

@@ -1,6 +1,6 @@
 //! `posthaste migrate`: create the tables, or bring them up to date.
 
-use posthaste::Migration;
+use posthaste::{Addition, Admin, Migration};
 
 use crate::database::{Every, SchemaArgs, Settings, Target};
 use crate::failure::{Failure, note};
@@ -16,6 +16,10 @@ pub(crate) struct Args {
     /// Change nothing; exit with 1 if migrations are pending
     #[arg(long)]
     check: bool,
+
+    /// Also apply an optional schema addition; older versions keep working. Indexes are built online, except on SQLite
+    #[arg(long, value_name = "NAME", value_parser = [Addition::IDEMPOTENCY_KEY_INDEX], conflicts_with_all = ["print", "inbox_only"])]
+    add: Vec<String>,
 
     #[command(flatten)]
     schema: SchemaArgs,
@@ -33,6 +37,7 @@ Examples:
   posthaste migrate --database-url postgres://migrator@host/shop --table billing.outbox
   posthaste migrate --database-url mysql://migrator@host/shop --payload binary
   posthaste migrate --partition day --lanes 128
+  posthaste migrate --add idempotency-key-index
   posthaste migrate --check || echo 'run posthaste migrate'
   posthaste migrate --print > migrations/0042_outbox.sql";
 
@@ -46,9 +51,9 @@ pub(crate) async fn run(target: &Target, args: Args) -> Result<(), Failure> {
         target.settings.schema.choose(&mut migrations);
         print(&migrations)
     } else if args.check {
-        check(&target).await
+        check(&target, &args.add).await
     } else {
-        migrate(&target).await
+        migrate(&target, &args.add).await
     }
 }
 
@@ -64,14 +69,22 @@ fn print(migrations: &[Migration]) -> Result<(), Failure> {
     Ok(output.finish()?)
 }
 
-async fn check(target: &Target) -> Result<(), Failure> {
-    let mut pending = target.open_any()?.admin.pending_migrations().await?;
+async fn check(target: &Target, additions: &[String]) -> Result<(), Failure> {
+    let admin = target.open_any()?.admin;
+    let mut pending = admin.pending_migrations().await?;
     target.settings.schema.choose(&mut pending);
-    list("pending", &pending)?;
-    if pending.is_empty() { Ok(()) } else { Err(Failure::silent()) }
+    let mut lines = describe("pending", &pending);
+    if !additions.is_empty() {
+        let offered = admin.additions().await?;
+        let missing =
+            offered.iter().filter(|addition| !addition.applied && additions.contains(&addition.name));
+        lines.extend(missing.map(|addition| format!("pending {}", addition.name)));
+    }
+    report(&lines)?;
+    if lines.is_empty() { Ok(()) } else { Err(Failure::silent()) }
 }
 
-async fn migrate(target: &Target) -> Result<(), Failure> {
+async fn migrate(target: &Target, additions: &[String]) -> Result<(), Failure> {
     let schema = &target.settings.schema;
     let database = target.open_or_create()?;
     if let Some(extras) = database.extras.as_ref().filter(|_| !schema.inbox_only) {
@@ -81,7 +94,7 @@ async fn migrate(target: &Target) -> Result<(), Failure> {
         Some(extras) if schema.inbox_only => extras.migrate_inbox().await?,
         _ => database.admin.migrate().await?,
     };
-    list("applied", &applied)?;
+    report(&[describe("applied", &applied), add(&*database.admin, additions).await?].concat())?;
     if !schema.inbox_only {
         database.print_warnings().await;
     }
@@ -126,13 +139,27 @@ fn check_partitions(there: Option<Every>, wanted: Every) -> Result<(), Failure> 
     }
 }
 
-/// Prints migrations, and what was or is to be done about them.
-fn list(done: &str, migrations: &[Migration]) -> Result<(), Failure> {
-    let mut output = Output::new();
-    for migration in migrations {
-        output.line(format_args!("{done} {}: {}", migration.version, migration.name))?;
+/// Applies additions and returns a line for each one that was missing.
+async fn add(admin: &dyn Admin, additions: &[String]) -> Result<Vec<String>, Failure> {
+    let mut lines = Vec::new();
+    for name in additions {
+        if admin.apply_addition(name).await? {
+            lines.push(format!("added {name}"));
+        }
     }
-    if migrations.is_empty() {
+    Ok(lines)
+}
+
+fn describe(state: &str, migrations: &[Migration]) -> Vec<String> {
+    migrations.iter().map(|migration| format!("{state} {}: {}", migration.version, migration.name)).collect()
+}
+
+fn report(lines: &[String]) -> Result<(), Failure> {
+    let mut output = Output::new();
+    for line in lines {
+        output.line(line)?;
+    }
+    if lines.is_empty() {
         output.line("up to date")?;
     }
     Ok(output.finish()?)

@@ -1,6 +1,7 @@
 //! Integration tests of the MySQL and MariaDB store, on real servers.
 #![allow(clippy::unwrap_used, reason = "a test may panic")]
 
+mod additions;
 mod adoption;
 mod conformance;
 mod conformance_partitioned;

@@ -1,6 +1,7 @@
 //! Integration tests of the PostgreSQL store, on real servers.
 #![allow(clippy::unwrap_used, reason = "a test may panic")]
 
+mod additions;
 mod conformance;
 mod cuts;
 mod failover;

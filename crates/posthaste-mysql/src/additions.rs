@@ -1,0 +1,82 @@
+//! Optional indexes, built without blocking writes (ADR 0040).
+
+use std::time::Duration;
+
+use posthaste::{Addition, Error, ErrorKind};
+
+use crate::connection::{Use, get};
+use crate::error::Failure;
+use crate::store::Inner;
+use crate::value::text;
+
+struct Index {
+    addition: &'static str,
+    name: &'static str,
+    columns: &'static str,
+}
+
+const INDEXES: [Index; 1] = [Index {
+    addition: Addition::IDEMPOTENCY_KEY_INDEX,
+    name: "posthaste_by_idempotency_key",
+    columns: "idempotency_key",
+}];
+
+const BUILD_TIMEOUT: Duration = Duration::from_hours(24);
+/// An online build takes a metadata lock at its start and its end, and writes queue behind the request.
+const LOCK_TIMEOUT: Duration = Duration::from_secs(1);
+const ATTEMPTS: u32 = 5;
+const RETRY_PAUSE: Duration = Duration::from_secs(1);
+
+impl Inner {
+    pub(crate) async fn additions(&self) -> Result<Vec<Addition>, Error> {
+        let table = [("database", text(&self.database)), ("table", text(&self.table.derived("")))];
+        let rows =
+            self.run(Use::Other, "listing schema additions", &self.sql.indexes_found.bind(&table)).await?;
+        let exists =
+            |name| rows.iter().any(|row| get::<String>(row, "name").is_ok_and(|found| found == name));
+        Ok(INDEXES.iter().map(|index| Addition::new(index.addition, exists(index.name))).collect())
+    }
+
+    pub(crate) async fn apply_addition(&self, name: &str) -> Result<bool, Error> {
+        let index = INDEXES.iter().find(|index| index.addition == name);
+        let index = index.ok_or_else(|| Addition::unknown(name, &INDEXES.map(|index| index.addition)))?;
+        if !self.pending_migrations().await?.is_empty() {
+            return Err(Error::new(
+                ErrorKind::NotMigrated,
+                "migrations are pending; run `posthaste migrate`",
+            ));
+        }
+        if self.additions().await?.contains(&Addition::new(name, true)) {
+            return Ok(false);
+        }
+        for _ in 0..ATTEMPTS {
+            let Err(failure) = self.build_index(index).await else { return Ok(true) };
+            match failure.code() {
+                // Duplicate index name: another process has just added it.
+                Some(1061) => return Ok(false),
+                // Lock wait timeout, or deadlock.
+                Some(1205 | 1213) => tokio::time::sleep(RETRY_PAUSE).await,
+                _ => {
+                    return Err(
+                        failure.into_error(&format!("adding {name}"), &format!("ALTER on {}", self.table))
+                    );
+                }
+            }
+        }
+        let text = format!(
+            "adding {name}: a long transaction or another schema change is using {}; try again later",
+            self.table
+        );
+        Err(Error::new(ErrorKind::Unavailable, text))
+    }
+
+    /// With `LOCK=NONE`, a server that would have to block writes refuses instead.
+    async fn build_index(&self, index: &Index) -> Result<(), Failure> {
+        let Index { addition, name, columns } = index;
+        let mut session = self.connections.apart(BUILD_TIMEOUT, LOCK_TIMEOUT).await?;
+        tracing::info!(table = %self.table, addition, "building an index");
+        let alter =
+            format!("ALTER TABLE {} ADD INDEX {name} ({columns}), ALGORITHM=INPLACE, LOCK=NONE", self.table);
+        session.ask(&alter).await.map(drop)
+    }
+}

@@ -1,0 +1,30 @@
+//! Optional schema additions, which leave the schema version unchanged.
+
+use crate::error::Error;
+
+/// An optional, named extension of the schema. Programs that do not know it keep working when it is applied, and programs
+/// that know it work without it.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Addition {
+    /// The name to pass to [`Admin::apply_addition`](crate::Admin::apply_addition).
+    pub name: String,
+    /// Whether it is complete in this database. An interrupted index build is not.
+    pub applied: bool,
+}
+
+impl Addition {
+    /// The name of the index for finding a message by its idempotency key.
+    pub const IDEMPOTENCY_KEY_INDEX: &'static str = "idempotency-key-index";
+
+    /// Describes an addition, for implementations of [`Admin::additions`](crate::Admin::additions).
+    pub fn new(name: impl Into<String>, applied: bool) -> Self {
+        Self { name: name.into(), applied }
+    }
+
+    /// The error for a name that is not among the additions a store offers.
+    pub fn unknown(name: &str, offered: &[&str]) -> Error {
+        let offered = if offered.is_empty() { "none".to_owned() } else { offered.join(", ") };
+        Error::invalid_input(format!("unknown schema addition {name:?}; available: {offered}"))
+    }
+}
