@@ -8,6 +8,7 @@ mod broker;
 #[path = "../../../posthaste-postgres/tests/postgres/support/cluster.rs"]
 #[allow(dead_code, unreachable_pub, reason = "it is shared, and used in part")]
 mod cluster;
+mod compatibility;
 mod config;
 mod crash;
 mod crowd;

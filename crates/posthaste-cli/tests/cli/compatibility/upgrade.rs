@@ -1,0 +1,102 @@
+//! Tables that the released binary wrote (`ci/record-fixtures`) keep their meaning.
+
+use posthaste::Inbox;
+use posthaste_mysql::{MySqlOptions, MySqlStore};
+use posthaste_postgres::{PostgresOptions, PostgresStore};
+use serde_json::{Value, json};
+
+use super::{ADD_INDEX, recorded};
+use crate::support::Bed;
+
+fn restore(bed: &Bed, database: &str) {
+    let sql = recorded(&format!("{database}.sql"));
+    match database {
+        "sqlite" => rusqlite::Connection::open(bed.database()).unwrap().execute_batch(&sql).unwrap(),
+        "postgres" => drop(bed.schema().sql_as_it_is(&sql.replace("posthaste_fixture", &bed.schema().name))),
+        _ => drop(bed.mysql().sql(&format!("USE {{}}; {sql}"))),
+    }
+}
+
+#[tokio::main(flavor = "current_thread")]
+async fn is_new_to_the_inbox(bed: &Bed, database: &str, id: &str) -> bool {
+    match database {
+        "sqlite" => {
+            let mut connection = rusqlite::Connection::open(bed.database()).unwrap();
+            let tx = connection.transaction().unwrap();
+            Inbox::new("outbox").unwrap().first_time(&tx, "billing", id).unwrap()
+        }
+        "postgres" => {
+            let store = PostgresStore::new(PostgresOptions::new(bed.url())).unwrap();
+            let mut client = store.client().await.unwrap();
+            let tx = client.transaction().await.unwrap();
+            store.inbox().first_time(&tx, "billing", id).await.unwrap()
+        }
+        _ => {
+            let store = MySqlStore::new(MySqlOptions::new(bed.url())).unwrap();
+            let mut client = store.client().await.unwrap();
+            let mut tx = client.start_transaction(mysql_async::TxOpts::default()).await.unwrap();
+            store.inbox().first_time(&mut tx, "billing", id).await.unwrap()
+        }
+    }
+}
+
+fn event_types(messages: &[Value]) -> Vec<&str> {
+    messages.iter().map(|message| message["event_type"].as_str().unwrap()).collect()
+}
+
+fn check_contents(bed: &Bed, database: &str) {
+    for (state, expected) in [
+        ("processed", &["processed"][..]),
+        ("dead", &["dead", "parking"]),
+        ("waiting", &["behind-parking", "delayed", "behind-delayed"]),
+        ("ready", &["ready"]),
+    ] {
+        assert_eq!(event_types(&bed.list(&["--state", state])), expected);
+    }
+    // Before a relay runs, because it may purge entries of this age.
+    bed.run(&["enqueue", "--event-type", "e", "--idempotency-key", "used"])
+        .failed_with(1, &["idempotency key"]);
+    assert!(!is_new_to_the_inbox(bed, database, "seen"));
+    assert!(is_new_to_the_inbox(bed, database, "unseen"));
+
+    bed.enqueue_one(&["--event-type", "new", "--aggregate", "order/2"]);
+    let published = bed.drain();
+    assert_eq!(event_types(&published), ["ready", "new"]);
+    assert_eq!(published[0]["payload"], "\"grüße\"");
+    assert_eq!(published[0]["headers"], json!({ "tenant": "acme" }));
+
+    bed.ok(&["redrive", "--event-type", "parking"]);
+    assert_eq!(event_types(&bed.drain()), ["parking", "behind-parking"]);
+    bed.ok(&["redrive", "--all"]);
+    assert_eq!(event_types(&bed.drain()), ["dead"]);
+    assert_eq!(event_types(&bed.list(&["--state", "waiting"])), ["delayed", "behind-delayed"]);
+}
+
+on_each_database!(released_tables_work_without_migrating);
+
+fn released_tables_work_without_migrating(bed: &Bed, database: &str) {
+    restore(bed, database);
+    assert_eq!(bed.ok(&["migrate", "--check"]), "up to date\n");
+    check_contents(bed, database);
+}
+
+on_each_database!(released_tables_take_additions);
+
+fn released_tables_take_additions(bed: &Bed, database: &str) {
+    restore(bed, database);
+    assert_eq!(bed.ok(&["migrate"]), "up to date\n");
+    let check = [&ADD_INDEX[..], &["--check"]].concat();
+    let pending = bed.run(&check);
+    assert_eq!((pending.code, pending.stdout.as_str()), (1, "pending idempotency-key-index\n"));
+    assert_eq!(bed.ok(&ADD_INDEX), "added idempotency-key-index\n");
+    assert_eq!(bed.ok(&ADD_INDEX), "up to date\n");
+    assert_eq!(bed.ok(&check), "up to date\n");
+    check_contents(bed, database);
+}
+
+#[test]
+fn an_unknown_addition_is_refused_before_anything_is_created() {
+    let bed = Bed::bare();
+    bed.run(&["migrate", "--add", "other"]).failed_with(2, &["idempotency-key-index"]);
+    assert!(!bed.database().exists());
+}
