@@ -86,7 +86,8 @@ async fn the_schema_has_no_trigger_or_type_and_indexes_no_content() {
         ("triggers", format!("SELECT count(*) FROM pg_trigger t JOIN pg_class c ON c.oid = tgrelid WHERE relnamespace = {here}")),
         ("functions but the lane's", format!("SELECT count(*) FROM pg_proc WHERE pronamespace = {here} AND proname <> 'outbox_lane_of'")),
         ("enums", format!("SELECT count(*) FROM pg_type WHERE typnamespace = {here} AND typtype = 'e'")),
-        ("indexes of content", format!("SELECT count(*) FROM pg_indexes WHERE schemaname = '{}' AND indexdef ~ 'payload|headers|last_error'", fixture.schema.name)),
+        // OFFSET keeps the planner from rendering the indexes of other tests, which may be dropped meanwhile.
+        ("indexes of content", format!("SELECT count(*) FROM (SELECT indexdef FROM pg_indexes WHERE schemaname = '{}' OFFSET 0) own WHERE indexdef ~ 'payload|headers|last_error'", fixture.schema.name)),
         ("whole indexes besides the key", "SELECT count(*) FROM pg_index WHERE indrelid = '{}outbox'::regclass AND indpred IS NULL AND NOT indisprimary".to_owned()),
     ] {
         assert_eq!(fixture.schema.value::<i64>(&sql).await, 0, "{what}");
