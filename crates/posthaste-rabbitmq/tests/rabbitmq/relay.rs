@@ -143,11 +143,14 @@ async fn nothing_is_lost_and_every_key_is_in_order_whatever_happens_to_the_broke
     trouble(&mut node, &handle, &reasons).await;
     stop.send_replace(true);
     let rounds = producer.await.unwrap();
-    eventually("all is published", async || {
+    let backlog = async || {
         let stats = store.stats(None).await.unwrap();
-        stats.ready.count + stats.waiting.count == 0
-    })
-    .await;
+        stats.ready.count + stats.waiting.count
+    };
+    // Slow restarts leave a larger backlog, so the deadline applies to progress.
+    while let before @ 1.. = backlog().await {
+        eventually("the backlog shrinks", async || backlog().await <= before.saturating_sub(1_000)).await;
+    }
     handle.stop();
     let summary = running.await.unwrap().unwrap();
     publisher.close().await;
