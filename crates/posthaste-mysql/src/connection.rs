@@ -1,6 +1,5 @@
 //! The store's own few connections: made when they are needed, closed when anything about them is in doubt.
 
-use std::future::Future;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
@@ -115,11 +114,12 @@ impl Connections {
         Self { target, slots, epoch: Arc::default(), connect_timeout, lock_timeout }
     }
 
-    /// Takes the connection for a use, making it if need be. All that is done with it must be done within `limit`.
+    /// Takes the connection for a use, making it if need be. All that is done with it must be done within `limit`,
+    /// plus any time that the URL allows for connecting.
     pub(crate) async fn session(&self, usage: Use, limit: Duration) -> Result<Session, Failure> {
-        let deadline = Instant::now() + limit;
+        let latest = Instant::now() + limit + self.target.connect_timeout.unwrap_or_default();
         let slot = self.slots[usage as usize % self.slots.len()].clone();
-        let taken = tokio::time::timeout_at(deadline, async {
+        let taken = tokio::time::timeout_at(latest, async {
             let mut slot = slot.lock_owned().await;
             let longest = patience(self.lock_timeout) / 2;
             let epoch = self.epoch.load(Ordering::Relaxed);
@@ -131,6 +131,7 @@ impl Connections {
                 Some(live) => live,
                 None => self.connect(&mut slot).await?,
             };
+            let deadline = latest.min(Instant::now() + limit);
             Ok(Session {
                 slot,
                 live,
@@ -145,8 +146,8 @@ impl Connections {
 
     /// A session of its own, with nobody waiting for its place, for work that takes long.
     pub(crate) async fn apart(&self, limit: Duration, lock_timeout: Duration) -> Result<Session, Failure> {
-        let deadline = Instant::now() + limit;
         let live = open(&self.target, self.connect_timeout, lock_timeout).await?;
+        let deadline = Instant::now() + limit;
         let slot = Arc::<Mutex<Slot>>::default().lock_owned().await;
         Ok(Session {
             slot,
@@ -160,7 +161,7 @@ impl Connections {
 
     /// Makes a connection that is nobody's place, as the driver makes it.
     pub(crate) async fn start(&self) -> Result<Conn, Failure> {
-        within(self.connect_timeout, Conn::new(self.target.opts.clone())).await
+        crate::connect::open(&self.target, self.connect_timeout).await
     }
 
     async fn connect(&self, slot: &mut Slot) -> Result<Live, Failure> {
@@ -183,19 +184,9 @@ fn pause(failures: u32) -> Duration {
     longest / 2 + longest.mul_f64(fastrand::f64()) / 2
 }
 
-async fn within<T>(
-    limit: Duration,
-    step: impl Future<Output = Result<T, mysql_async::Error>>,
-) -> Result<T, Failure> {
-    match tokio::time::timeout(limit, step).await {
-        Ok(result) => Ok(result?),
-        Err(_elapsed) => Err(Failure::TimedOut),
-    }
-}
-
 /// Makes a connection and sets up its session.
 async fn open(target: &Target, limit: Duration, lock_timeout: Duration) -> Result<Live, Failure> {
-    let conn = within(limit, Conn::new(target.opts.clone())).await?;
+    let conn = crate::connect::open(target, limit).await?;
     let server = Server { is_mariadb: false, version: (0, 0) };
     let mut live = Live { conn: Some(conn), server, used_at: Instant::now() };
     let set_up = tokio::time::timeout(limit, async {

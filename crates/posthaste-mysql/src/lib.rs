@@ -7,6 +7,7 @@
 mod additions;
 mod admin;
 mod cleanup;
+mod connect;
 mod connection;
 mod error;
 mod inbox;

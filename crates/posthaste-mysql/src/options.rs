@@ -20,9 +20,9 @@ use posthaste::Rules;
 #[derive(Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct MySqlOptions {
-    /// Where the database is: a `mysql://` or `mariadb://` URL that names the database, with `ssl-mode` (`disabled`,
-    /// `required`, `verify_ca`, `verify_identity`; default: `disabled`), `ssl-ca` (a PEM file instead of the system's
-    /// roots) and `socket` (a Unix socket instead of TCP).
+    /// Where the database is: a `mysql://` or `mariadb://` URL that names the database, with the `mysql`
+    /// client's `ssl-mode`, `ssl-ca`, `ssl-cert`, `ssl-key` and `socket`. JDBC URLs and Go DSNs work too; see
+    /// `docs/connecting.md`.
     pub url: String,
     /// The name of the outbox table, as `table` (in the database of the URL) or `database.table`. The side tables are
     /// named after it. Default: `outbox`.
@@ -32,7 +32,7 @@ pub struct MySqlOptions {
     pub lanes: u16,
     /// The most connections for leases, reading, settling and the rest, at least 1. Default: 4.
     pub connections: usize,
-    /// How long making a connection may take. Default: 3 s.
+    /// How long making a connection may take, unless the URL has a `connect_timeout`. Default: 3 s.
     pub connect_timeout: Duration,
     /// How long one step (a statement or a short transaction) may take; then its connection is closed. Keep it
     /// shorter than the relay's lease. Default: 5 s.

@@ -1,154 +1,131 @@
-//! Where to connect, and how.
+//! A MySQL URL or Go DSN, interpreted.
 
+use std::fmt;
+use std::net::IpAddr;
+use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
-use mysql_async::{Opts, OptsBuilder, SslOpts};
-use posthaste::{Error, ErrorKind};
+use mysql_async::{Opts, OptsBuilder};
+use posthaste::Error;
+use posthaste_connect::{ConnectionString, Engine, Host, Parameters, Tls, invalid};
 
-/// A checked URL.
-#[derive(Debug, Clone)]
+use crate::connect::ssl::{self, SslMode};
+
+/// Parameters that tune another client's pool, statement cache or type mapping, or that the store sets itself. None of
+/// them selects a server or protects a connection.
+const IGNORED: &str = "
+    charset collation encoding characterEncoding characterSetResults connectionCollation useUnicode binary_prefix
+    parseTime loc timeTruncate time_zone serverTimezone connectionTimeZone forceConnectionTimeZoneToSession
+    preserveInstants useLegacyDatetimeCode useJDBCCompliantTimezoneShift zeroDateTimeBehavior dateStrings
+    sql_mode autocommit transaction_isolation tx_isolation wait_timeout readTimeout writeTimeout socket_timeout
+    interpolateParams multiStatements multipleStatements allowMultiQueries clientFoundRows useAffectedRows
+    columnsWithAlias checkConnLiveness rejectReadOnly maxAllowedPacket connectionAttributes program_name
+    compress compression useCompression connection_limit pool pool_size pool_min pool_max pool_timeout pool_recycle
+    max_connection_lifetime max_idle_connection_lifetime waitForConnections queueLimit reconnect autoReconnect
+    maxReconnects failOverReadOnly statement_cache_size statement_cache_capacity stmt_cache_size cachePrepStmts
+    prepStmtCacheSize prepStmtCacheSqlLimit useServerPrepStmts rewriteBatchedStatements useLocalSessionState
+    cacheResultSetMetadata cacheServerConfiguration elideSetAutoCommits maintainTimeStats useCursorFetch
+    defaultFetchSize tinyInt1isBit nullCatalogMeansCurrent createDatabaseIfNotExist supportBigNumbers
+    bigNumberStrings decimalNumbers tcpKeepAlive tcpNoDelay prefer_socket serverVersion permitMysqlScheme";
+
+/// A database to connect to.
+#[derive(Clone)]
 pub(crate) struct Target {
+    /// The driver's settings, without TLS.
     pub(crate) opts: Opts,
     pub(crate) database: String,
+    pub(crate) mode: SslMode,
+    pub(crate) tls: Tls,
+    /// Set once the tunnel has succeeded where the driver's own TLS failed.
+    pub(crate) needs_tunnel: Arc<AtomicBool>,
+    /// The URL's connect timeout. It replaces the store's, and does not count against an operation's time limit.
+    pub(crate) connect_timeout: Option<Duration>,
 }
 
 impl Target {
-    /// Takes a `mysql://` or `mariadb://` URL that names a database.
     pub(crate) fn parse(url: &str) -> Result<Self, Error> {
-        let behind = url.strip_prefix("mysql://").or_else(|| url.strip_prefix("mariadb://"));
-        let behind = behind.ok_or_else(|| invalid("it must begin with mysql:// or mariadb://"))?;
-        let (place, query) = behind.split_once('?').unwrap_or((behind, ""));
-        let opts = Opts::from_url(&format!("mysql://{place}"))
-            .map_err(|_said| invalid("it is no URL of the form mysql://user:password@host:port/database"))?;
-        let Some(database) = opts.db_name().map(str::to_owned) else {
-            return Err(invalid("it names no database, as in mysql://user@host/database"));
-        };
-        let mut settings = Settings::default();
-        for pair in query.split('&').filter(|pair| !pair.is_empty()) {
-            let (name, value) = pair.split_once('=').unwrap_or((pair, ""));
-            settings.set(name, &decode(value)?)?;
+        Self::interpret(url).map_err(|error| invalid(format!("the database's URL cannot be used: {error}")))
+    }
+
+    fn interpret(url: &str) -> Result<Self, Error> {
+        let ConnectionString { hosts, mut parameters, .. } = ConnectionString::parse(url, Engine::MySql)?;
+        for (alias, name) in [
+            ("username", "user"),
+            ("unix_socket", "socket"),
+            ("socketPath", "socket"),
+            ("localSocket", "socket"),
+        ] {
+            parameters.alias(alias, name);
         }
-        let host = opts.ip_or_hostname().to_owned();
-        let builder = OptsBuilder::from_opts(opts)
+        let [database] = <[String; 1]>::try_from(parameters.take_all("dbname"))
+            .map_err(|_| invalid("it names no database, or several; write mysql://user@host/database"))?;
+        let address = address(&mut parameters, &hosts)?;
+        let host = address.ip_or_hostname();
+        let is_socket = address.socket().is_some();
+        let is_local =
+            is_socket || host == "localhost" || host.parse::<IpAddr>().is_ok_and(|ip| ip.is_loopback());
+        let (mode, tls) = ssl::configure(&mut parameters, is_local)?;
+        let cleartext =
+            ssl::allows_cleartext_password(&mut parameters, is_socket || mode >= SslMode::Required)?;
+        let builder = OptsBuilder::from_opts(address)
+            .user(parameters.take("user"))
+            .pass(parameters.take("password").or_else(|| std::env::var("MYSQL_PWD").ok()))
+            .db_name(Some(&database))
+            .enable_cleartext_plugin(cleartext)
             // Left to itself, the driver would leave the connection it was given for a Unix socket.
             .prefer_socket(false)
-            .socket(settings.socket.clone())
             .tcp_keepalive(Some(Duration::from_secs(30)))
             .tcp_nodelay(true)
             // Rows that a settle finds count, whether it changes them or not.
             .client_found_rows(true)
             .stmt_cache_size(0)
             // A stored row can be larger than the server's current limit, which applies only to what it receives.
-            .max_allowed_packet(Some(1 << 30))
-            .ssl_opts(settings.tls(&host)?);
-        Ok(Self { opts: builder.into(), database })
+            .max_allowed_packet(Some(1 << 30));
+        let connect_timeout = connect_timeout(&mut parameters)?;
+        parameters.finish(IGNORED)?;
+        Ok(Self { opts: builder.into(), database, mode, tls, needs_tunnel: Arc::default(), connect_timeout })
     }
 }
 
-#[derive(Default)]
-struct Settings {
-    mode: Mode,
-    roots: Option<String>,
-    socket: Option<String>,
-}
-
-#[derive(Default, Clone, Copy, PartialEq, Eq)]
-enum Mode {
-    #[default]
-    Disabled,
-    Required,
-    VerifyCa,
-    VerifyIdentity,
-}
-
-impl Settings {
-    fn set(&mut self, name: &str, value: &str) -> Result<(), Error> {
-        match name.to_ascii_lowercase().replace('_', "-").as_str() {
-            "ssl-mode" => self.mode = mode(value)?,
-            "ssl-ca" => self.roots = Some(value.to_owned()),
-            "socket" => self.socket = Some(value.to_owned()),
-            _ => {
-                let text =
-                    format!("it has an unknown parameter {name:?}; known are ssl-mode, ssl-ca and socket");
-                return Err(invalid(&text));
-            }
-        }
-        Ok(())
-    }
-
-    fn tls(&self, host: &str) -> Result<Option<SslOpts>, Error> {
-        if self.mode == Mode::Disabled {
-            return Ok(None);
-        }
-        let mut tls = SslOpts::default().with_disable_built_in_roots(true);
-        if self.mode == Mode::Required {
-            // The server's certificate is its own; any root serves to set up what does not check it.
-            tls = tls
-                .with_danger_accept_invalid_certs(true)
-                .with_danger_skip_domain_validation(true)
-                .with_disable_built_in_roots(false);
-        } else {
-            tls = tls.with_root_certs(self.root_certificates()?.into_iter().map(Into::into).collect());
-        }
-        if self.mode == Mode::VerifyCa {
-            tls = tls.with_danger_skip_domain_validation(true);
-        }
-        Ok(Some(tls.with_danger_tls_hostname_override(Some(host.to_owned()))))
-    }
-
-    fn root_certificates(&self) -> Result<Vec<Vec<u8>>, Error> {
-        if let Some(file) = &self.roots {
-            let read = std::fs::read(file);
-            let read = read.map_err(|source| {
-                Error::new(ErrorKind::InvalidInput, format!("ssl-ca {file:?} cannot be read"))
-                    .with_source(source)
-            });
-            return Ok(vec![read?]);
-        }
-        let found = rustls_native_certs::load_native_certs().certs;
-        if found.is_empty() {
-            let text = "no root certificate to check the server with; name a PEM file as ssl-ca";
-            return Err(Error::new(ErrorKind::InvalidInput, text));
-        }
-        Ok(found.into_iter().map(|certificate| certificate.to_vec()).collect())
+impl fmt::Debug for Target {
+    /// Omits the driver's settings, which hold the password.
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Target").field("database", &self.database).finish_non_exhaustive()
     }
 }
 
-fn mode(value: &str) -> Result<Mode, Error> {
-    match value.to_ascii_lowercase().replace('-', "_").as_str() {
-        "disabled" => Ok(Mode::Disabled),
-        "required" => Ok(Mode::Required),
-        "verify_ca" => Ok(Mode::VerifyCa),
-        "verify_identity" => Ok(Mode::VerifyIdentity),
-        _ => {
-            let text =
-                format!("ssl-mode is {value:?}; it must be disabled, required, verify_ca or verify_identity");
-            Err(invalid(&text))
-        }
+fn address(parameters: &mut Parameters, hosts: &[Host]) -> Result<Opts, Error> {
+    if hosts.len() > 1 {
+        return Err(invalid(
+            "it lists several hosts; name the primary, or a proxy or DNS name that follows it",
+        ));
     }
+    let Host { mut name, port, .. } = hosts.first().cloned().unwrap_or_default();
+    if name.starts_with('/') {
+        parameters.set_default("socket", std::mem::take(&mut name));
+    }
+    // Prisma allows parentheses around the path.
+    let socket = parameters.take("socket").map(|path| {
+        path.strip_prefix('(').and_then(|path| path.strip_suffix(')')).unwrap_or(&path).to_owned()
+    });
+    if name.is_empty() && socket.is_none() {
+        return Err(invalid("it names no host; write mysql://user@host/database, or add ?socket=PATH"));
+    }
+    let name = if name.is_empty() { "localhost" } else { &name };
+    Ok(OptsBuilder::default().ip_or_hostname(name).tcp_port(port.unwrap_or(3306)).socket(socket).into())
 }
 
-/// Undoes percent encoding.
-fn decode(value: &str) -> Result<String, Error> {
-    let mut bytes = Vec::with_capacity(value.len());
-    let mut rest = value.as_bytes();
-    while let Some((first, behind)) = rest.split_first() {
-        if *first == b'%' {
-            let digits = behind.get(..2).and_then(|digits| std::str::from_utf8(digits).ok());
-            let byte = digits.and_then(|digits| u8::from_str_radix(digits, 16).ok());
-            bytes.push(byte.ok_or_else(|| invalid("it has a % that two hexadecimal digits must follow"))?);
-            rest = &behind[2..];
-        } else {
-            bytes.push(*first);
-            rest = behind;
-        }
-    }
-    String::from_utf8(bytes).map_err(|_bytes| invalid("it has a parameter that is no UTF-8"))
-}
-
-/// Says what is wrong with a URL, without the URL: it may hold a password.
-fn invalid(complaint: &str) -> Error {
-    Error::new(ErrorKind::InvalidInput, format!("the database's URL cannot be used: {complaint}"))
+/// `connect_timeout` in seconds, JDBC's `connectTimeout` in milliseconds, or Go's `timeout` with a unit.
+fn connect_timeout(parameters: &mut Parameters) -> Result<Option<Duration>, Error> {
+    const MAX: Duration = Duration::from_hours(24);
+    let unit = Duration::from_millis(if parameters.has_spelling("connectTimeout") { 1 } else { 1000 });
+    let counted = parameters.take_integer::<u32>("connect_timeout")?.map(|count| unit * count);
+    // Without a unit it is another driver's query timeout.
+    let go = parameters.take("timeout").filter(|text| text.parse::<u64>().is_err());
+    let go = go.map(|text| humantime::parse_duration(&text)).transpose();
+    let go = go.map_err(|_| invalid("timeout must be a duration such as 10s"))?;
+    Ok(counted.or(go).filter(|timeout| !timeout.is_zero()).map(|timeout| timeout.min(MAX)))
 }
 
 #[cfg(test)]
@@ -163,10 +140,19 @@ mod tests {
         assert_eq!(target.opts.user(), Some("us@er"));
         assert_eq!(target.opts.pass(), Some("p:ss"));
         assert_eq!((target.opts.ip_or_hostname(), target.opts.tcp_port()), ("db.example", 3311));
-        assert!(target.opts.ssl_opts().is_some());
-        assert!(Target::parse("mysql://h/d").unwrap().opts.ssl_opts().is_none());
+        assert_eq!(target.mode, SslMode::Required);
+        assert_eq!(Target::parse("mysql://h/d").unwrap().mode, SslMode::Preferred);
+        assert_eq!(Target::parse("mysql://[::1]/d").unwrap().mode, SslMode::OnDemand);
         let socket = Target::parse("mysql://h/d?socket=%2Ftmp%2Fs").unwrap();
         assert_eq!(socket.opts.socket(), Some("/tmp/s"));
+    }
+
+    #[test]
+    fn connect_timeouts_have_the_unit_of_their_driver() {
+        for parameter in ["connect_timeout=90", "connectTimeout=90000", "timeout=1m30s"] {
+            let target = Target::parse(&format!("mysql://h/d?{parameter}")).unwrap();
+            assert_eq!(target.connect_timeout, Some(Duration::from_secs(90)), "{parameter}");
+        }
     }
 
     #[test]

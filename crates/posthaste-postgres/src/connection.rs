@@ -35,7 +35,6 @@ pub(crate) struct Connections {
     /// What is set once on a connection that leads straight to a server.
     settings: String,
     slots: Vec<Arc<Mutex<Slot>>>,
-    connect_timeout: Duration,
 }
 
 /// The place of one connection.
@@ -81,16 +80,17 @@ pub(crate) struct Session {
 const LONGEST_PAUSE: Duration = Duration::from_secs(1);
 
 impl Connections {
-    pub(crate) fn new(target: Target, settings: String, count: usize, connect_timeout: Duration) -> Self {
+    pub(crate) fn new(target: Target, settings: String, count: usize) -> Self {
         let slots = (0..count.max(1)).map(|_| Arc::default()).collect();
-        Self { target, settings, slots, connect_timeout }
+        Self { target, settings, slots }
     }
 
-    /// Takes the connection for a use, making it if need be. All that is done with it must be done within `limit`.
+    /// Takes the connection for a use, making it if need be. All that is done with it must be done within `limit`,
+    /// plus any time that the URL allows for connecting.
     pub(crate) async fn session(&self, usage: Use, limit: Duration) -> Result<Session, Failure> {
-        let deadline = Instant::now() + limit;
+        let latest = Instant::now() + limit + self.target.extra_time;
         let slot = self.slots[usage as usize % self.slots.len()].clone();
-        let taken = tokio::time::timeout_at(deadline, async {
+        let taken = tokio::time::timeout_at(latest, async {
             let mut slot = slot.lock_owned().await;
             let kept = slot.live.take().filter(|live| !live.client.is_closed());
             let is_new = kept.is_none();
@@ -98,6 +98,7 @@ impl Connections {
                 Some(live) => live,
                 None => self.connect(&mut slot).await?,
             };
+            let deadline = latest.min(Instant::now() + limit);
             Ok(Session { slot, live, deadline, is_new })
         });
         taken.await.unwrap_or(Err(Failure::TimedOut))
@@ -105,7 +106,7 @@ impl Connections {
 
     /// Makes a connection that is nobody's place.
     pub(crate) async fn start(&self) -> Result<Client, Failure> {
-        Ok(start(&self.target, self.connect_timeout).await?.0)
+        Ok(start(&self.target).await?.0)
     }
 
     async fn connect(&self, slot: &mut Slot) -> Result<Live, Failure> {
@@ -116,7 +117,7 @@ impl Connections {
         slot.failures = slot.failures.saturating_add(1);
         slot.not_before = Some(Instant::now() + pause(slot.failures));
         let settings = (!slot.moves).then_some(self.settings.as_str());
-        let live = connect(&self.target, settings, self.connect_timeout).await?;
+        let live = connect(&self.target, settings).await?;
         (slot.failures, slot.not_before) = (0, None);
         Ok(live)
     }
@@ -130,10 +131,10 @@ fn pause(failures: u32) -> Duration {
 }
 
 /// Makes a connection for the store's own statements. `settings` are made if the session is ours; `None`: it is not.
-async fn connect(target: &Target, settings: Option<&str>, limit: Duration) -> Result<Live, Failure> {
-    let (client, task) = start(target, limit).await?;
+async fn connect(target: &Target, settings: Option<&str>) -> Result<Live, Failure> {
+    let (client, task) = start(target).await?;
     let mut live = Live { client, task, prepared: None };
-    let setting_up = tokio::time::timeout(limit, async {
+    let setting_up = tokio::time::timeout(target.connect_timeout, async {
         if let Some(settings) = settings
             && is_direct_to_primary(&live.client).await?
         {
@@ -146,31 +147,14 @@ async fn connect(target: &Target, settings: Option<&str>, limit: Duration) -> Re
 }
 
 /// Makes a connection that ends with its client.
-pub(crate) async fn start(target: &Target, limit: Duration) -> Result<(Client, JoinHandle<()>), Failure> {
-    let connecting = tokio::time::timeout(limit, target.connect());
-    let connected = connecting.await.map_err(|_elapsed| Failure::TimedOut)?;
-    let (client, connection) = connected.map_err(|error| refused(target, error))?;
+pub(crate) async fn start(target: &Target) -> Result<(Client, JoinHandle<()>), Failure> {
+    let (client, connection) = crate::connect::open(target).await?;
     let task = tokio::spawn(async move {
         if let Err(error) = connection.await {
             tracing::debug!(error = &error as &dyn std::error::Error, "a database connection ended");
         }
     });
     Ok((client, task))
-}
-
-/// Where the server wants more than the user's name, the driver reports no error of the server.
-pub(crate) fn refused(target: &Target, error: tokio_postgres::Error) -> Failure {
-    let of_driver = error.as_db_error().is_none() && !error.is_closed();
-    let source = std::error::Error::source(&error).filter(|source| !source.is::<std::io::Error>());
-    match source {
-        Some(source) if of_driver && target.config.get_password().is_none() => {
-            let text = format!(
-                "connecting: the server does not let the user in ({source}); put the password into the URL"
-            );
-            Failure::Ours(Error::new(ErrorKind::PermissionDenied, text))
-        }
-        Some(_) | None => error.into(),
-    }
 }
 
 /// Parameters of a statement with their types, so that it needs no round trip to be prepared and leaves nothing behind
@@ -406,7 +390,7 @@ mod tests {
         let url = std::env::var("POSTHASTE_TEST_POSTGRES").expect("POSTHASTE_TEST_POSTGRES is not set");
         let limit = Duration::from_secs(5);
         let target = Target::parse("database", &url, limit, limit).unwrap();
-        let connections = Connections::new(target, session_settings(limit), 1, limit);
+        let connections = Connections::new(target, session_settings(limit), 1);
         let begin = Begin::read(limit);
         let ask = async || {
             let session = connections.session(Use::Read, limit).await.unwrap();

@@ -91,7 +91,7 @@ mod tests {
         let limit = Duration::from_secs(5);
         let target =
             Target::parse("database", &format!("{url}{separator}{parameters}"), limit, limit).unwrap();
-        let (client, _task) = connection::start(&target, limit).await.unwrap();
+        let (client, _task) = connection::start(&target).await.unwrap();
         is_direct_to_primary(&client).await.unwrap()
     }
 

@@ -7,6 +7,7 @@
 mod additions;
 mod admin;
 mod blocked;
+mod connect;
 mod connection;
 mod direct;
 mod error;
@@ -28,7 +29,6 @@ mod settle;
 mod sql;
 mod store;
 mod target;
-mod tls;
 mod upkeep;
 mod value;
 mod wake;

@@ -19,8 +19,9 @@ use posthaste::Rules;
 #[derive(Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct PostgresOptions {
-    /// Where the database is: a `postgres://` URL or a `key=value` connection string, with the usual `sslmode`
-    /// (`disable`, `prefer`, `require`, `verify-ca`, `verify-full`) and `sslrootcert`. A `schema` parameter says
+    /// Where the database is: a `postgres://` URL or a `key=value` connection string, with libpq's parameters,
+    /// environment variables and password file; `docs/connecting.md` lists them and the other accepted forms.
+    /// A `schema` parameter says
     /// in which schema [`table`](Self::table) is, where that does not say it itself.
     pub url: String,
     /// The name of the outbox table, as `table` (in the schema `public`) or `schema.table`. The side tables and
@@ -32,7 +33,7 @@ pub struct PostgresOptions {
     /// The most connections for leases, reading, settling and the rest, at least 1; the one that listens comes on top.
     /// Default: 4.
     pub connections: usize,
-    /// How long making a connection may take. Default: 3 s.
+    /// How long making a connection may take for each host, unless the URL has a `connect_timeout`. Default: 3 s.
     pub connect_timeout: Duration,
     /// How long one step (a statement or a short transaction) may take; then its connection is closed. Keep it
     /// shorter than the relay's lease. Default: 5 s.

@@ -77,7 +77,6 @@ impl PostgresStore {
                 target,
                 session_settings(options.statement_timeout),
                 options.connections,
-                options.connect_timeout,
             ),
             waker,
             bell,

@@ -1,144 +1,121 @@
-//! Where to connect: a URL or a connection string, with the parameters that the driver does not know taken out.
+//! A connection string, interpreted as libpq interprets it.
 
-use std::net::IpAddr;
+use std::path::PathBuf;
 use std::time::Duration;
 
-use posthaste::{Error, ErrorKind};
-use tokio_postgres::config::Host;
-use tokio_postgres::error::SqlState;
-use tokio_postgres::tls::MakeTlsConnect;
-use tokio_postgres::{Client, Config, Connection, Socket};
+use posthaste::Error;
+use posthaste_connect::{ConnectionString, Engine, Parameters, Tls, invalid};
+use tokio_postgres::Config;
 
-use crate::tls::{SslMode, Tls};
-
-type TlsStream = <Tls as MakeTlsConnect<Socket>>::Stream;
+use crate::connect::hosts::{Server, SessionAttrs};
+use crate::connect::ssl::{self, SslMode};
+use crate::connect::{defaults, dialects};
 
 /// A database to connect to.
 #[derive(Clone)]
 pub(crate) struct Target {
+    /// The driver's settings, without host and port.
     pub(crate) config: Config,
-    tls: Tls,
-    mode: SslMode,
+    pub(crate) servers: Vec<Server>,
+    pub(crate) shuffle: bool,
+    pub(crate) session_attrs: SessionAttrs,
+    pub(crate) tls: Tls,
+    pub(crate) mode: SslMode,
+    pub(crate) password_file: Option<PathBuf>,
+    /// The time limit for each address.
+    pub(crate) connect_timeout: Duration,
+    /// How much connecting may add to an operation's time limit. Zero unless the URL has a timeout or several hosts.
+    pub(crate) extra_time: Duration,
     /// The `schema` parameter, if there is one.
     pub(crate) schema: Option<String>,
 }
 
 impl Target {
-    /// `what` is what the URL is called in an error.
+    /// `what` is what the URL is called in an error. The timeouts apply unless the URL has its own.
     pub(crate) fn parse(
         what: &str,
         url: &str,
         connect_timeout: Duration,
         io_timeout: Duration,
     ) -> Result<Self, Error> {
-        let (rest, ours) = take_out(url, &["sslmode", "sslrootcert", "schema"]);
-        let mut config: Config = rest.parse().map_err(|source: tokio_postgres::Error| {
-            let why = std::error::Error::source(&source).map(ToString::to_string).unwrap_or_default();
-            let why = without_values(&why);
-            Error::new(ErrorKind::InvalidInput, format!("{what} cannot be used: {why}"))
-        })?;
-        if config.get_hosts().is_empty() && config.get_hostaddrs().is_empty() {
-            let text = format!("{what} names no host; write postgres://user@host/database");
-            return Err(Error::new(ErrorKind::InvalidInput, text));
-        }
-        let of = |name: &str| ours.iter().rev().find(|(key, _)| key == name).map(|(_, value)| value.as_str());
-        // On the same machine there is nobody to hide from, and TLS is a fifth of the work of reading.
-        let default = if is_local(&config) { SslMode::Allow } else { SslMode::Prefer };
-        let mode = of("sslmode").map_or(Ok(default), SslMode::parse)?;
-        let tls = Tls::new(mode, of("sslrootcert"))?;
-        config.ssl_mode(mode.of_driver());
-        config.connect_timeout(
-            config.get_connect_timeout().copied().unwrap_or(connect_timeout).min(connect_timeout),
-        );
-        config.tcp_user_timeout(io_timeout);
-        // The system counts these in whole seconds.
-        let second = Duration::from_secs(1);
-        config.keepalives_idle(io_timeout.max(second));
-        config.keepalives_interval((io_timeout / 3).max(second));
-        config.keepalives_retries(3);
-        if config.get_application_name().is_none() {
-            config.application_name("posthaste");
-        }
-        Ok(Self { config, tls, mode, schema: of("schema").map(str::to_owned) })
+        Self::interpret(url, connect_timeout, io_timeout)
+            .map_err(|error| invalid(format!("{what} cannot be used: {error}")))
     }
 
-    /// Connects, and hands over the connection that is to be driven.
-    pub(crate) async fn connect(
-        &self,
-    ) -> Result<(Client, Connection<Socket, TlsStream>), tokio_postgres::Error> {
-        let connected = self.config.connect(self.tls.clone()).await;
-        let refused = |error: &tokio_postgres::Error| {
-            error.code() == Some(&SqlState::INVALID_AUTHORIZATION_SPECIFICATION)
+    fn interpret(url: &str, default_timeout: Duration, io_timeout: Duration) -> Result<Self, Error> {
+        let mut parameters = dialects::to_libpq(ConnectionString::parse(url, Engine::Postgres)?)?;
+        defaults::apply(&mut parameters)?;
+        let servers = Server::list(&mut parameters)?;
+        let mut config = startup(&mut parameters);
+        configure_tcp(&mut parameters, &mut config, io_timeout)?;
+        let (mode, tls) = ssl::configure(&mut parameters, &mut config, &servers)?;
+        let requested = positive(&mut parameters, "connect_timeout")?.map(Duration::from_secs);
+        let connect_timeout = requested.unwrap_or(default_timeout);
+        let extra_time = match (requested, servers.len()) {
+            (None, 1) => Duration::ZERO,
+            _ => servers.iter().map(|_| connect_timeout).sum(),
         };
-        if self.mode == SslMode::Allow && connected.as_ref().is_err_and(refused) {
-            let encrypted =
-                self.config.clone().ssl_mode(SslMode::Prefer.of_driver()).connect(self.tls.clone()).await;
-            return encrypted;
-        }
-        connected
+        let orders = [("disable", false), ("random", true), ("false", false), ("true", true)];
+        let target = Self {
+            config,
+            servers,
+            shuffle: parameters.take_choice("load_balance_hosts", &orders)?.unwrap_or(false),
+            session_attrs: SessionAttrs::take(&mut parameters)?,
+            tls,
+            mode,
+            password_file: parameters
+                .take("passfile")
+                .map(Into::into)
+                .or_else(|| defaults::in_home(".pgpass")),
+            connect_timeout,
+            extra_time,
+            schema: parameters.take_all("schema").pop(),
+        };
+        parameters.finish(dialects::IGNORED)?;
+        Ok(target)
     }
 }
 
-/// The driver's text, which names a parameter and never its value; but of a URL whose scheme is mistyped it takes all that
-/// stands before the first `=` for a name.
-fn without_values(why: &str) -> &str {
-    let is_name = |quoted: &str| quoted.bytes().all(|byte| byte.is_ascii_lowercase() || byte == b'_');
-    match why.split_once('`').and_then(|(_, quoted)| quoted.rsplit_once('`')) {
-        Some((quoted, _)) if !is_name(quoted) => {
-            "it is no URL of the form postgres://user:password@host/database"
-        }
-        _ => why,
+fn startup(parameters: &mut Parameters) -> Config {
+    let mut config = Config::new();
+    if let Some(user) = parameters.take("user").or_else(|| whoami::username().ok()) {
+        config.user(user);
     }
-}
-
-/// Whether every host is this machine.
-fn is_local(config: &Config) -> bool {
-    let is_loopback = |host: &Host| match host {
-        Host::Tcp(name) => {
-            name == "localhost" || name.parse::<IpAddr>().is_ok_and(|address| address.is_loopback())
-        }
-        #[cfg(unix)]
-        Host::Unix(_) => true,
-    };
-    let by_address = || config.get_hostaddrs().iter().all(IpAddr::is_loopback);
-    if config.get_hostaddrs().is_empty() { config.get_hosts().iter().all(is_loopback) } else { by_address() }
-}
-
-/// Takes parameters out of a URL or a connection string.
-fn take_out(url: &str, names: &[&str]) -> (String, Vec<(String, String)>) {
-    let mut ours = Vec::new();
-    let mut is_ours = |pair: &str, decode: bool| {
-        let Some((key, value)) = pair.split_once('=') else { return false };
-        if !names.contains(&key) {
-            return false;
-        }
-        let value = if decode { percent_decoded(value) } else { value.trim_matches('\'').to_owned() };
-        ours.push((key.to_owned(), value));
-        true
-    };
-    let rest = if url.starts_with("postgres://") || url.starts_with("postgresql://") {
-        let (base, query) = url.split_once('?').unwrap_or((url, ""));
-        let rest: Vec<_> = query.split('&').filter(|pair| !pair.is_empty() && !is_ours(pair, true)).collect();
-        if rest.is_empty() { base.to_owned() } else { format!("{base}?{}", rest.join("&")) }
-    } else {
-        url.split(' ').filter(|pair| !is_ours(pair, false)).collect::<Vec<_>>().join(" ")
-    };
-    (rest, ours)
-}
-
-fn percent_decoded(text: &str) -> String {
-    let mut bytes = Vec::with_capacity(text.len());
-    let mut rest = text.as_bytes();
-    while let [first, behind @ ..] = rest {
-        let escaped = (*first == b'%')
-            .then(|| {
-                behind.get(..2).and_then(|hex| u8::from_str_radix(std::str::from_utf8(hex).ok()?, 16).ok())
-            })
-            .flatten();
-        bytes.push(escaped.unwrap_or(*first));
-        rest = if escaped.is_some() { &behind[2..] } else { behind };
+    if let Some(password) = parameters.take("password") {
+        config.password(password);
     }
-    String::from_utf8_lossy(&bytes).into_owned()
+    if let Some(database) = parameters.take("dbname") {
+        config.dbname(database);
+    }
+    if let Some(options) = parameters.take("options") {
+        config.options(options);
+    }
+    let name = parameters.take("application_name").or(parameters.take("fallback_application_name"));
+    config.application_name(name.as_deref().unwrap_or("posthaste"));
+    config
+}
+
+fn configure_tcp(
+    parameters: &mut Parameters,
+    config: &mut Config,
+    io_timeout: Duration,
+) -> Result<(), Error> {
+    config.tcp_user_timeout(io_timeout);
+    config.keepalives(parameters.take_integer::<i32>("keepalives")? != Some(0));
+    // The system counts these in whole seconds.
+    let second = Duration::from_secs(1);
+    config.keepalives_idle(io_timeout.max(second));
+    config.keepalives_interval((io_timeout / 3).max(second));
+    config.keepalives_retries(3);
+    Ok(())
+}
+
+/// Takes an integer for which zero or less means "not set".
+fn positive(parameters: &mut Parameters, name: &str) -> Result<Option<u64>, Error> {
+    Ok(parameters
+        .take_integer::<i32>(name)?
+        .filter(|value| *value > 0)
+        .map(|value| value.unsigned_abs().into()))
 }
 
 #[cfg(test)]

@@ -16,7 +16,7 @@ use tokio::task::JoinHandle;
 use tokio_postgres::AsyncMessage;
 use tokio_postgres::types::Type;
 
-use crate::connection::{Params, Use, refused};
+use crate::connection::{Params, Use};
 use crate::error::Failure;
 use crate::options::PostgresOptions;
 use crate::store::Inner;
@@ -215,9 +215,7 @@ async fn listen_on(
     limit: Duration,
     was_up: &AtomicBool,
 ) -> Result<Ended, Failure> {
-    let connecting = tokio::time::timeout(limit, target.connect());
-    let connected = connecting.await.map_err(|_elapsed| Failure::TimedOut)?;
-    let (client, mut connection) = connected.map_err(|error| refused(target, error))?;
+    let (client, mut connection) = crate::connect::open(target).await?;
     // Not the last call but this one: others may come right after it.
     let (word, trial) = (RelayId::random().to_string(), Notify::new());
     let waker = store.upgrade().map(|inner| inner.bell.waker.clone()).unwrap_or_default();

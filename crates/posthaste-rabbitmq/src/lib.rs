@@ -19,8 +19,8 @@ mod settings;
 mod stream;
 mod supervisor;
 mod target;
-mod tls;
 mod topology;
+mod transport;
 
 pub use options::RabbitOptions;
 pub use publisher::RabbitPublisher;

@@ -86,11 +86,7 @@ impl Link {
         settings: Arc<Settings>,
         suspects: Arc<Suspects>,
     ) -> Result<(Arc<Self>, Vec<UnboundedReceiver<Job>>), Trouble> {
-        let authority = &settings.uri.authority;
-        let (stream, socket) = stream::connect(&authority.host, authority.port, settings.tls.as_ref())
-            .await
-            .map_err(Trouble::of_socket)?;
-        let connection = login(&settings, stream).await?;
+        let (connection, socket) = connect(&settings).await?;
         let missing = !prepare(&connection, &settings).await?;
         let (mut channels, mut jobs) = (Vec::new(), Vec::new());
         for _ in 0..settings.channels {
@@ -256,6 +252,15 @@ impl Link {
         }
         self.socket.shut();
     }
+}
+
+/// Connects and logs in. Dropping the socket ends the connection.
+pub(crate) async fn connect(settings: &Settings) -> Result<(Connection, Socket), Trouble> {
+    let authority = &settings.uri.authority;
+    let (stream, socket) = stream::connect(&authority.host, authority.port, settings.tls.as_ref())
+        .await
+        .map_err(Trouble::of_socket)?;
+    Ok((login(settings, stream).await?, socket))
 }
 
 async fn login(settings: &Settings, stream: stream::Stream) -> Result<Connection, Trouble> {

@@ -4,10 +4,12 @@ use std::fmt;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use posthaste::Error;
+use posthaste::{Error, ErrorKind};
 
+use crate::failure::Trouble;
 use crate::settings::Settings;
 use crate::topology::Topology;
+use crate::transport::Transport;
 
 /// How a [`RabbitPublisher`](crate::RabbitPublisher) connects and publishes.
 ///
@@ -59,6 +61,7 @@ pub struct RabbitOptions {
     pub ca_file: Option<PathBuf>,
     /// What to declare with every new connection. Default: nothing; the exchange has to be there.
     pub declare: Option<Topology>,
+    pub(crate) transport: Transport,
 }
 
 impl RabbitOptions {
@@ -79,6 +82,7 @@ impl RabbitOptions {
             connection_name: "posthaste".to_owned(),
             ca_file: None,
             declare: None,
+            transport: Transport::default(),
         }
     }
 
@@ -86,8 +90,11 @@ impl RabbitOptions {
     /// and `persistent` (`true` or `false`), `channels`, `heartbeat`, `unroutable_grace` and `connect_timeout` (whole seconds), `cacertfile`
     /// and `declare` (`direct`, `fanout`, `topic` or `headers`: the exchange's type).
     ///
+    /// RabbitMQ's standard parameters work too: `certfile`, `keyfile`, `verify`, `server_name_indication`,
+    /// `auth_mechanism`, `connection_timeout` (milliseconds), `channel_max` and `frame_max`.
+    ///
     /// # Errors
-    /// [`ErrorKind::InvalidInput`](posthaste::ErrorKind::InvalidInput) if it is no such URL or has an unknown option.
+    /// [`ErrorKind::InvalidInput`] if it is no such URL or has an unknown option.
     /// The error never quotes the URL.
     ///
     /// ```
@@ -104,10 +111,22 @@ impl RabbitOptions {
     /// Checks the options as [`RabbitPublisher::start`](crate::RabbitPublisher::start) does, and connects to nothing.
     ///
     /// # Errors
-    /// [`ErrorKind::InvalidInput`](posthaste::ErrorKind::InvalidInput) if an option makes no sense, or a file with
+    /// [`ErrorKind::InvalidInput`] if an option makes no sense, or a file with
     /// certificates cannot be read. The error never quotes the URL.
     pub fn check(&self) -> Result<(), Error> {
         Settings::check(self.clone()).map(|_| ())
+    }
+
+    /// Opens a bare lapin connection for `posthaste bench`. Dropping the second value ends it. Not a stable API.
+    #[doc(hidden)]
+    pub async fn connect_bare(&self) -> Result<(lapin::Connection, Box<dyn Send + Sync>), Error> {
+        let settings = Settings::check(self.clone())?;
+        let connected = tokio::time::timeout(settings.connect_timeout, crate::link::connect(&settings)).await;
+        let (connection, socket) = connected.unwrap_or(Err(Trouble::NO_ANSWER)).map_err(|trouble| {
+            Error::new(ErrorKind::Unavailable, "cannot connect to the broker")
+                .with_source(trouble.unavailable())
+        })?;
+        Ok((connection, Box::new(socket)))
     }
 
     /// Sets the exchange.
@@ -179,6 +198,13 @@ impl RabbitOptions {
     /// Sets the PEM file with the certificates to trust.
     pub fn ca_file(mut self, file: impl Into<PathBuf>) -> Self {
         self.ca_file = Some(file.into());
+        self
+    }
+
+    /// Sets the client certificate and its unencrypted private key. Both files are read again for each connection.
+    pub fn client_certificate(mut self, certificate: impl Into<PathBuf>, key: impl Into<PathBuf>) -> Self {
+        self.transport.tls.cert_file = Some(certificate.into());
+        self.transport.tls.key_file = Some(key.into());
         self
     }
 

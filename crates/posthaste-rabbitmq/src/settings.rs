@@ -3,13 +3,13 @@
 use std::time::Duration;
 
 use lapin::types::ShortString;
-use lapin::uri::{AMQPScheme, AMQPUri};
+use lapin::uri::AMQPUri;
 use posthaste::Error;
+use posthaste_connect::Tls;
 
 use crate::options::RabbitOptions;
 use crate::routing_key::RoutingKey;
 use crate::target::{self, check_name, invalid};
-use crate::tls::Tls;
 use crate::topology::Topology;
 
 const MAX_CHANNELS: u16 = 64;
@@ -47,13 +47,7 @@ impl Settings {
         if let Some(topology) = &options.declare {
             check_topology(topology, &options.exchange)?;
         }
-        if options.ca_file.is_some() && uri.scheme == AMQPScheme::AMQP {
-            return Err(invalid("there is a CA file, but the RabbitMQ URL is amqp://, without TLS"));
-        }
-        let tls = match uri.scheme {
-            AMQPScheme::AMQP => None,
-            AMQPScheme::AMQPS => Some(Tls::new(options.ca_file.as_deref())?),
-        };
+        let tls = options.transport.load_tls(&uri.scheme, options.ca_file)?;
         Ok(Self {
             uri,
             tls,
@@ -61,7 +55,7 @@ impl Settings {
             routing_key: RoutingKey::parse(&options.routing_key)?,
             mandatory: options.mandatory,
             persistent: options.persistent,
-            channels: options.channels,
+            channels: options.channels.min(options.transport.max_channels()),
             connect_timeout: options.connect_timeout,
             publish_timeout: options.publish_timeout,
             reconnect_max: options.reconnect_max,

@@ -16,11 +16,10 @@ use async_rs::util::RuntimeParts;
 use async_rs::{Runtime, Tokio};
 use futures_core::Stream as Items;
 use futures_io::{AsyncRead, AsyncWrite};
+use posthaste_connect::Tls;
 use tokio::io::{AsyncRead as _, AsyncWrite as _, ReadBuf};
 use tokio::net::TcpStream;
 use tokio_rustls::client::TlsStream;
-
-use crate::tls::Tls;
 
 /// A stream to the broker.
 pub(crate) enum Stream {
@@ -54,7 +53,7 @@ pub(crate) async fn connect(host: &str, port: u16, tls: Option<&Tls>) -> io::Res
     let stream = TcpStream::from_std(stream)?;
     let stream = match tls {
         None => Stream::Plain(stream),
-        Some(tls) => Stream::Tls(Box::new(tls.connect(host, stream).await?)),
+        Some(tls) => Stream::Tls(Box::new(tls.connector().connect(tls.server_name(host)?, stream).await?)),
     };
     Ok((stream, socket))
 }

@@ -3,7 +3,9 @@
 use std::time::Duration;
 
 use lapin::uri::{AMQPAuthority, AMQPQueryString, AMQPScheme, AMQPUri, AMQPUserInfo};
-use posthaste::{Error, ErrorKind};
+use posthaste::Error;
+use posthaste_connect::escape_credentials;
+pub(crate) use posthaste_connect::invalid;
 use url::{Host, Url};
 
 use crate::options::RabbitOptions;
@@ -19,14 +21,12 @@ const KNOWN: &[&str] = &[
     "channels",
     "heartbeat",
     "connect_timeout",
+    "connection_timeout",
+    "connection_name",
     "cacertfile",
     "declare",
 ];
 const EXAMPLE: &str = "amqp://user:password@host/vhost";
-
-pub(crate) fn invalid(text: impl Into<String>) -> Error {
-    Error::new(ErrorKind::InvalidInput, text)
-}
 
 /// Options from a URL that carries some of them.
 pub(crate) fn options(text: &str) -> Result<RabbitOptions, Error> {
@@ -42,16 +42,27 @@ pub(crate) fn options(text: &str) -> Result<RabbitOptions, Error> {
             "unroutable_grace" => options.unroutable_grace = Duration::from_secs(number(&name, &value)?),
             "persistent" => options.persistent = switch(&name, &value)?,
             "channels" => options.channels = number(&name, &value)?,
+            // Other clients turn heartbeats off this way. The publisher needs them to detect a dead connection.
+            "heartbeat" if value == "0" => {}
             "heartbeat" => options.heartbeat = Duration::from_secs(number(&name, &value)?),
             "connect_timeout" => options.connect_timeout = Duration::from_secs(number(&name, &value)?),
+            "connection_timeout" => options.connect_timeout = Duration::from_millis(number(&name, &value)?),
+            "connection_name" => options.connection_name = value,
             "cacertfile" => options.ca_file = Some(value.into()),
             "declare" => {
                 let kind = ExchangeType::parse(&value)
                     .ok_or_else(|| invalid("declare must be direct, fanout, topic or headers"))?;
                 options.declare = Some(Topology::new(kind));
             }
+            _ if options.transport.set(&name, &value)? => {}
+            // The name may be a piece of the password.
+            _ if value.contains('@') && value.contains('/') => {
+                return Err(invalid(
+                    "the RabbitMQ URL is ambiguous; percent-encode special characters in the password",
+                ));
+            }
             _ => {
-                let known = KNOWN.join(", ");
+                let known = format!("{}, {}", KNOWN.join(", "), crate::transport::KNOWN);
                 return Err(invalid(format!(
                     "the RabbitMQ URL has an unknown option {name:?}; known are {known}"
                 )));
@@ -88,7 +99,7 @@ pub(crate) fn uri(options: &RabbitOptions) -> Result<AMQPUri, Error> {
     };
     check_name("the vhost", &vhost)?;
     let port = url.port().unwrap_or(if scheme == AMQPScheme::AMQPS { 5671 } else { 5672 });
-    let query = AMQPQueryString { heartbeat: Some(heartbeat(options)?), ..AMQPQueryString::default() };
+    let query = AMQPQueryString { heartbeat: Some(heartbeat(options)?), ..options.transport.query.clone() };
     Ok(AMQPUri { scheme, authority: AMQPAuthority { userinfo, host, port }, vhost, query })
 }
 
@@ -112,7 +123,7 @@ pub(crate) fn check_name(what: &str, name: &str) -> Result<(), Error> {
 
 fn parse(text: &str) -> Result<Url, Error> {
     // The parser's own error says where, never what.
-    let url = Url::parse(text.trim()).map_err(|source| {
+    let url = Url::parse(&escape_credentials(text.trim())).map_err(|source| {
         invalid(format!("the RabbitMQ URL is no URL; it is written {EXAMPLE}")).with_source(source)
     })?;
     if !["amqp", "amqps"].contains(&url.scheme()) || url.cannot_be_a_base() {
@@ -134,12 +145,14 @@ fn switch(name: &str, value: &str) -> Result<bool, Error> {
     value.parse().map_err(|_| invalid(format!("{name} in the RabbitMQ URL must be true or false")))
 }
 
-fn number<N: std::str::FromStr>(name: &str, value: &str) -> Result<N, Error> {
+pub(crate) fn number<N: std::str::FromStr>(name: &str, value: &str) -> Result<N, Error> {
     value.parse().map_err(|_| invalid(format!("{name} in the RabbitMQ URL must be a whole number")))
 }
 
 #[cfg(test)]
 mod tests {
+    use posthaste::ErrorKind;
+
     use super::*;
 
     fn of(url: &str) -> AMQPUri {

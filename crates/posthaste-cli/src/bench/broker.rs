@@ -6,7 +6,7 @@ use std::time::UNIX_EPOCH;
 
 use lapin::options::{BasicPublishOptions, ConfirmSelectOptions, QueueDeclareOptions};
 use lapin::types::{AMQPValue, FieldTable};
-use lapin::{BasicProperties, Channel, Connection, ConnectionProperties};
+use lapin::{BasicProperties, Channel, Connection};
 use posthaste::{Message, Publisher};
 use posthaste_rabbitmq::{RabbitOptions, RabbitPublisher};
 use tokio::task::JoinSet;
@@ -26,13 +26,15 @@ pub(super) struct Broker {
     options: RabbitOptions,
     queue: String,
     connection: Connection,
+    /// Keeps the connection open.
+    _socket: Box<dyn Send + Sync>,
     publisher: RabbitPublisher,
 }
 
 impl Broker {
     /// Refuses what is no URL of a broker, before anything is made.
     pub(super) fn check(url: &str) -> Result<(), Failure> {
-        if url.starts_with("amqp:") {
+        if url.starts_with("amqp:") || url.starts_with("amqps:") {
             return Ok(RabbitOptions::from_url(url).map(drop)?);
         }
         Err(Failure::bad_input("--to takes null or an amqp:// URL")
@@ -42,15 +44,14 @@ impl Broker {
     pub(super) async fn open(url: &str, queue: String) -> Result<Self, Failure> {
         // Its exchange and routing key are replaced: a benchmark is not for other people's queues.
         let options = RabbitOptions::from_url(url)?.exchange("").routing_key(queue.clone());
-        let connection =
-            Connection::connect(&options.url, ConnectionProperties::default()).await.map_err(failed)?;
+        let (connection, socket) = options.connect_bare().await?;
         let channel = connection.create_channel().await.map_err(failed)?;
         let mut bounds = FieldTable::default();
         bounds.insert("x-max-length".into(), AMQPValue::LongInt(KEPT));
         let declare = QueueDeclareOptions { exclusive: true, ..QueueDeclareOptions::default() };
         channel.queue_declare(queue.as_str().into(), declare, bounds).await.map_err(failed)?;
         let publisher = RabbitPublisher::start(options.clone())?;
-        Ok(Self { options, queue, connection, publisher })
+        Ok(Self { options, queue, connection, _socket: socket, publisher })
     }
 
     pub(super) fn publisher(&self) -> Arc<dyn Publisher> {

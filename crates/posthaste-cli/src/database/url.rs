@@ -2,6 +2,9 @@
 
 use std::path::PathBuf;
 
+use posthaste_connect::Engine;
+pub(crate) use posthaste_connect::redact;
+
 use crate::failure::Failure;
 
 /// A database URL that this build has a store for.
@@ -10,9 +13,9 @@ use crate::failure::Failure;
 pub(crate) enum DatabaseUrl {
     /// `sqlite:` and the path of a file.
     Sqlite(PathBuf),
-    /// `postgres://`, whole.
+    /// A PostgreSQL connection string in any supported form.
     Postgres(String),
-    /// `mysql://` or `mariadb://`, whole.
+    /// A MySQL or MariaDB connection string in any supported form.
     MySql(String),
 }
 
@@ -25,27 +28,22 @@ impl DatabaseUrl {
         }
         let (scheme, rest) = match text.split_once(':') {
             Some((scheme, rest)) if is_scheme(scheme) => (scheme.to_ascii_lowercase(), rest),
-            _ => {
-                let failure =
-                    Failure::bad_input("the database URL has no scheme, such as sqlite: or postgres:");
-                return Err(failure.hint(EXAMPLE));
-            }
+            _ => (String::new(), ""),
         };
-        match scheme.as_str() {
-            "sqlite" => sqlite_path(rest).map(Self::Sqlite),
-            "postgres" | "postgresql" if rest.starts_with("//") => {
-                Ok(Self::Postgres(format!("{scheme}:{rest}")))
-            }
-            "postgres" | "postgresql" => {
-                Err(Failure::bad_input("the PostgreSQL URL names no server").hint(EXAMPLE))
-            }
-            "mysql" | "mariadb" if rest.starts_with("//") => Ok(Self::MySql(format!("{scheme}:{rest}"))),
-            "mysql" | "mariadb" => Err(Failure::bad_input("the MySQL URL names no server").hint(EXAMPLE)),
-            _ => {
-                let text = format!("unknown database scheme {scheme:?}; known are {KNOWN}");
-                Err(Failure::bad_input(text).hint(EXAMPLE))
-            }
-        }
+        // In a Go DSN the user name comes before the colon, and its case matters.
+        let whole = if rest.starts_with("//") { format!("{scheme}:{rest}") } else { text.to_owned() };
+        let problem = match (scheme.as_str(), Engine::detect(text)) {
+            ("sqlite", _) => return sqlite_path(rest).map(Self::Sqlite),
+            ("jdbc", _) if rest.starts_with("sqlite:") => return Self::parse(rest),
+            (_, Some(Engine::Postgres)) => return Ok(Self::Postgres(whole)),
+            (_, Some(Engine::MySql)) => return Ok(Self::MySql(whole)),
+            ("", _) => "the database URL has no scheme, such as sqlite: or postgres:".to_owned(),
+            ("postgres" | "postgresql", _) => "the PostgreSQL URL names no server".to_owned(),
+            ("mysql" | "mariadb", _) => "the MySQL URL names no server".to_owned(),
+            ("jdbc", _) => "unknown JDBC scheme; known are jdbc:postgresql://, jdbc:mysql://, jdbc:mariadb:// and jdbc:sqlite:".to_owned(),
+            _ => format!("unknown database scheme {scheme:?}; known are {KNOWN}"),
+        };
+        Err(Failure::bad_input(problem).hint(EXAMPLE))
     }
 }
 
@@ -76,40 +74,9 @@ fn sqlite_path(rest: &str) -> Result<PathBuf, Failure> {
     Ok(PathBuf::from(path))
 }
 
-/// Replaces what may be a password by `***`, in a URL or in any text that may quote one.
-pub(crate) fn redact(text: &str) -> String {
-    text.lines().map(|line| redact_options(&redact_user_info(line))).collect::<Vec<_>>().join("\n")
-}
-
 /// Whether a URL holds a password.
 pub(crate) fn has_password(url: &str) -> bool {
     redact(url) != url.lines().collect::<Vec<_>>().join("\n")
-}
-
-/// `scheme://user:password@host`. Passwords may hold anything, `@` and quotes too, so everything up to the last
-/// `@` of the line goes.
-fn redact_user_info(line: &str) -> String {
-    let Some(start) = line.find("://").map(|at| at + 3) else { return line.to_owned() };
-    let Some(end) = line.rfind('@').filter(|end| *end > start) else { return line.to_owned() };
-    match line[start..end].find(':') {
-        Some(colon) => format!("{}:***{}", &line[..start + colon], &line[end..]),
-        None => line.to_owned(),
-    }
-}
-
-/// `?password=…` and its like.
-fn redact_options(line: &str) -> String {
-    let mut kept = String::with_capacity(line.len());
-    let mut rest = line;
-    while let Some(at) = rest.to_ascii_lowercase().find("password=") {
-        let value = at + "password=".len();
-        kept.push_str(&rest[..value]);
-        kept.push_str("***");
-        let end = rest[value..].find(['&', ' ', '\'', '"']).map_or(rest.len(), |length| value + length);
-        rest = &rest[end..];
-    }
-    kept.push_str(rest);
-    kept
 }
 
 #[cfg(test)]

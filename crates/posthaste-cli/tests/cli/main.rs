@@ -10,6 +10,7 @@ mod broker;
 mod cluster;
 mod compatibility;
 mod config;
+mod connecting;
 mod crash;
 mod crowd;
 mod database_faults;

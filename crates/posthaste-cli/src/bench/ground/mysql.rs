@@ -7,6 +7,7 @@ use async_trait::async_trait;
 use mysql_async::prelude::Queryable;
 use mysql_async::{Conn, IsolationLevel, Row, Statement, TxOpts, Value};
 use posthaste::{Admin, Message, Outbox, Store};
+use posthaste_connect::with_database;
 use posthaste_mysql::{MySqlOptions, MySqlStore, Partition, Payload};
 use tokio::sync::Mutex;
 
@@ -104,17 +105,6 @@ async fn process(conn: &mut Conn) -> Option<u32> {
         std::path::PathBuf::from(data?).join(relative)
     };
     std::fs::read_to_string(path).ok()?.trim().parse().ok()
-}
-
-/// The same URL with another database.
-fn with_database(url: &str, name: &str) -> String {
-    let (url, parameters) = url.split_once('?').map_or((url, None), |(url, rest)| (url, Some(rest)));
-    let host = url.find("://").map_or(0, |at| at + 3);
-    let server = url[host..].rfind('/').map_or(url, |at| &url[..host + at]);
-    match parameters {
-        Some(parameters) => format!("{server}/{name}?{parameters}"),
-        None => format!("{server}/{name}"),
-    }
 }
 
 #[async_trait]

@@ -1,0 +1,22 @@
+//! Certificates as administrators make them with `openssl`.
+
+use std::path::Path;
+use std::process::Command;
+
+/// Writes `NAME.crt` and `NAME.key` for each certificate in the script.
+pub(super) fn create(directory: &Path) {
+    let mut command = Command::new("bash");
+    let output =
+        command.args(["-euc", include_str!("certificates.sh")]).current_dir(directory).output().unwrap();
+    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+}
+
+/// Makes a certificate the `server.crt` and `server.key` of `to`.
+pub(super) fn install(from: &Path, name: &str, to: &Path) {
+    use std::os::unix::fs::{MetadataExt, chown};
+    for extension in ["crt", "key"] {
+        let file = to.join(format!("server.{extension}"));
+        std::fs::copy(from.join(format!("{name}.{extension}")), &file).unwrap();
+        chown(file, Some(to.metadata().unwrap().uid()), None).unwrap();
+    }
+}

@@ -1,0 +1,233 @@
+//! Database connection strings, in the forms that common drivers and frameworks use.
+
+use percent_encoding::{NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
+use posthaste::Error;
+
+use crate::url::{Parts, go_address_start, split_port, split_scheme};
+use crate::{Parameters, invalid, keywords};
+
+const MAX_BYTES: usize = 64 * 1024;
+
+/// The kind of server that a connection string is for.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Engine {
+    /// PostgreSQL.
+    Postgres,
+    /// MySQL or MariaDB.
+    MySql,
+}
+
+impl Engine {
+    /// Recognizes a URL by its scheme, a libpq `keyword=value` string, or a DSN of Go's MySQL driver.
+    pub fn detect(text: &str) -> Option<Self> {
+        let text = text.trim_start();
+        if let Some((scheme, _)) = split_scheme(text) {
+            let scheme = scheme.to_ascii_lowercase();
+            return match scheme.trim_start_matches("jdbc:").split('+').next()? {
+                "postgres" | "postgresql" | "postgis" | "pgsql" | "pgx" | "pgx5" => Some(Self::Postgres),
+                "mysql" | "mariadb" | "mysql2" | "trilogy" => Some(Self::MySql),
+                _ => None,
+            };
+        }
+        if keywords::split_keyword(text).is_some() {
+            return Some(Self::Postgres);
+        }
+        (go_address_start(text).is_some() || text.contains("@/")).then_some(Self::MySql)
+    }
+}
+
+/// One entry of a host list.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Host {
+    /// A host name, an IP address without brackets, or a socket path. May be empty.
+    pub name: String,
+    /// The port, if given.
+    pub port: Option<u16>,
+}
+
+/// A decoded connection string. It has no `Debug`, because it holds the password.
+#[derive(Default)]
+#[non_exhaustive]
+pub struct ConnectionString {
+    /// The hosts before the path of a URL.
+    pub hosts: Vec<Host>,
+    /// The parameters. A URL's credentials and path appear as `user`, `password` and `dbname`, and the `unix(…)` of a
+    /// Go DSN as `socket`.
+    pub parameters: Parameters,
+    /// Whether the URL begins with `jdbc:`.
+    pub is_jdbc: bool,
+}
+
+impl ConnectionString {
+    /// Parses a connection string of at most 64 KiB.
+    ///
+    /// # Errors
+    /// It is malformed, too long, or not for `engine`.
+    pub fn parse(text: &str, engine: Engine) -> Result<Self, Error> {
+        if text.len() > MAX_BYTES {
+            return Err(invalid("it is longer than 64 KiB"));
+        }
+        if Engine::detect(text) != Some(engine) {
+            return Err(invalid(match engine {
+                Engine::Postgres => "expected a URL such as postgres://user@host/database",
+                Engine::MySql => "expected a URL such as mysql://user@host/database",
+            }));
+        }
+        let text = text.trim();
+        let (scheme, rest) = split_scheme(text).unwrap_or(("", text));
+        if scheme.is_empty() && engine == Engine::Postgres {
+            return Ok(Self { parameters: keywords::parse(text)?, ..Self::default() });
+        }
+        let is_go = scheme.is_empty();
+        let parts = Parts::split(rest);
+        let mut parsed = Self { is_jdbc: scheme.contains(':'), ..Self::default() };
+        let credentials = parts.credentials.unwrap_or_default();
+        let (user, password) = credentials.split_once(':').unwrap_or((credentials, ""));
+        for (name, value) in [("user", user), ("password", password)] {
+            if !value.is_empty() {
+                // Go's driver takes credentials literally.
+                parsed.parameters.push(name, if is_go { value.to_owned() } else { decode(value)? });
+            }
+        }
+        if let Some(database) = parts.path.strip_prefix('/').filter(|name| !name.is_empty()) {
+            parsed.parameters.push("dbname", decode(database)?);
+        }
+        parsed.read_address(if is_go && matches!(parts.address, "" | "tcp()") {
+            "127.0.0.1"
+        } else {
+            parts.address
+        })?;
+        parsed.read_query(parts.query.get(1..).unwrap_or_default(), engine)?;
+        Ok(parsed)
+    }
+
+    fn read_address(&mut self, address: &str) -> Result<(), Error> {
+        let hosts = match address.strip_suffix(')').and_then(|address| address.split_once('(')) {
+            Some(("unix", path)) => {
+                self.parameters.push("socket", path);
+                ""
+            }
+            Some(("tcp" | "tcp4" | "tcp6", host)) => host,
+            _ => address,
+        };
+        for host in hosts.split_terminator(',') {
+            let (name, port) = split_port(host).ok_or_else(|| invalid("its host or port is invalid"))?;
+            self.hosts.push(Host { name: decode(name)?, port });
+        }
+        Ok(())
+    }
+
+    fn read_query(&mut self, query: &str, engine: Engine) -> Result<(), Error> {
+        let mut follows_password = false;
+        for pair in query.split('&').filter(|pair| !pair.is_empty()) {
+            let (name, value) = match pair.split_once('=') {
+                Some(pair) => pair,
+                None if pair == "ssl" => (pair, "true"),
+                None if follows_password || !crate::url::is_name(pair) => {
+                    return Err(invalid("a parameter has no value; write & in a password as %26"));
+                }
+                None => return Err(invalid(format!("the parameter {pair:?} has no value"))),
+            };
+            follows_password = name.to_ascii_lowercase().ends_with("password");
+            let is_escape = |rest: &str| rest.bytes().take(2).filter(u8::is_ascii_hexdigit).count() == 2;
+            if engine == Engine::MySql && !follows_password && !value.split('%').skip(1).all(is_escape) {
+                return Err(invalid("a % must be followed by two hexadecimal digits"));
+            }
+            // JDBC drivers decode the query as an HTML form.
+            let value = if self.is_jdbc { decode(&value.replace('+', " ")) } else { decode(value) };
+            self.parameters.push(&decode(name)?, value?);
+        }
+        Ok(())
+    }
+}
+
+fn decode(text: &str) -> Result<String, Error> {
+    let decoded = percent_decode_str(text).decode_utf8().ok().filter(|text| !text.contains('\0'));
+    decoded
+        .map(Into::into)
+        .ok_or_else(|| invalid("it encodes a NUL or invalid UTF-8; write a literal % as %25"))
+}
+
+/// Returns a URL or Go DSN with its path replaced by another database name.
+pub fn with_database(url: &str, database: &str) -> String {
+    let Parts { path, query, .. } = Parts::split(split_scheme(url).map_or(url, |(_, rest)| rest));
+    let server = &url[..url.len() - path.len() - query.len()];
+    format!("{server}/{}{query}", utf8_percent_encode(database, NON_ALPHANUMERIC))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::redact;
+
+    /// `user|password|database|hosts`
+    fn summary(text: &str) -> String {
+        let parsed = ConnectionString::parse(text, Engine::detect(text).unwrap()).unwrap();
+        let named =
+            ["user", "password", "dbname"].map(|name| parsed.parameters.get(name).unwrap_or_default());
+        let hosts: Vec<_> =
+            parsed.hosts.iter().map(|host| format!("{} {}", host.name, host.port.unwrap_or(0))).collect();
+        format!("{}|{}", named.join("|"), hosts.join(","))
+    }
+
+    #[test]
+    fn every_form_is_parsed() {
+        for (text, expected) in [
+            ("postgresql+psycopg://u:p%40+@a:1,[::1]:2/d", "u|p@+|d|a 1,::1 2"),
+            ("jdbc:postgresql://h:1/d?user=u@x&password=a+b@c/d", "u@x|a b@c/d|d|h 1"),
+            ("postgres://h?user=u@x&sslrootcert=/ca", "u@x|||h 0"),
+            ("postgres://u@x:p@h/d@e?application_name=a@b", "u@x|p|d@e|h 0"),
+            ("postgres://%2Frun%2Fpg/d", "||d|/run/pg 0"),
+            (r"user = u password='a \' ://b' dbname=d\ e", "u|a ' ://b|d e|"),
+            ("mysql:p%40@tcp(h:1)/d?loc=Asia/Tokyo", "mysql|p%40|d|h 1"),
+            ("mysql://u:p%40@tcp(h:1)/d", "u|p@|d|h 1"),
+            ("u@unix(/run/my.sock)/d", "u||d|"),
+            ("u:p@/d", "u|p|d|127.0.0.1 0"),
+        ] {
+            assert_eq!(summary(text), expected, "{text}");
+        }
+    }
+
+    #[test]
+    fn unescaped_passwords_are_parsed_and_redacted_whole() {
+        for password in [
+            "a?b",
+            "a@b",
+            "a/b",
+            "a#b",
+            "a?b=c",
+            "1?b=c",
+            "?",
+            "a@b?c=d&e",
+            "1/b",
+            "a b'c",
+            "a://b",
+            "é%",
+            "password=a&b",
+        ] {
+            for form in ["postgres://u:PW@h:1/d", "mysql://u:PW@h:1/d?a=b", "u:PW@tcp(h:1)/d?a=b"] {
+                let text = form.replace("PW", password);
+                assert_eq!(summary(&text), format!("u|{password}|d|h 1"), "{text}");
+                assert_eq!(summary(&with_database(&text, "x_y")), format!("u|{password}|x_y|h 1"), "{text}");
+                assert_eq!(redact(&text), form.replace("PW", "***"), "{text}");
+            }
+        }
+    }
+
+    #[test]
+    fn errors_do_not_quote_pieces_of_a_password() {
+        for text in [
+            "postgres://u:a@b/c?secret=x@h/d",
+            "postgres://h/d?password=a&secret",
+            "password=a secret",
+            "password='secret",
+        ] {
+            let parsed = ConnectionString::parse(text, Engine::Postgres);
+            let error =
+                parsed.and_then(|parsed| parsed.parameters.finish("user password dbname")).unwrap_err();
+            assert!(!error.to_string().contains("secret"), "{error}");
+        }
+    }
+}

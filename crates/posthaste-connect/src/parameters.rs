@@ -1,0 +1,124 @@
+//! The named parameters of a connection string.
+
+use std::str::FromStr;
+
+use posthaste::Error;
+
+use crate::invalid;
+use crate::url::{contains_address, is_name};
+
+/// Parameters that have not been interpreted yet. A store takes those that it knows and then calls
+/// [`finish`](Self::finish), so none is dropped by accident.
+///
+/// Names match regardless of case, `-` and `_`: `ssl-mode`, `ssl_mode` and `sslMode` are one parameter. The last
+/// occurrence wins.
+#[derive(Clone, Default)]
+pub struct Parameters(Vec<(String, String)>);
+
+impl Parameters {
+    /// Adds a parameter, overriding earlier ones of that name.
+    pub fn push(&mut self, name: &str, value: impl Into<String>) {
+        self.0.push((name.to_owned(), value.into()));
+    }
+
+    /// Adds a parameter unless it is present.
+    pub fn set_default(&mut self, name: &str, value: impl Into<String>) {
+        if self.get(name).is_none() {
+            self.push(name, value);
+        }
+    }
+
+    /// Treats `alias` as another name for `name`.
+    pub fn alias(&mut self, alias: &str, name: &str) {
+        self.0.iter_mut().filter(|(key, _)| same(key, alias)).for_each(|(key, _)| name.clone_into(key));
+    }
+
+    /// Whether a parameter is present in exactly this spelling, which can tell which driver it was written for.
+    pub fn has_spelling(&self, name: &str) -> bool {
+        self.0.iter().any(|(key, _)| key == name)
+    }
+
+    /// Returns a value without taking it.
+    pub fn get(&self, name: &str) -> Option<&str> {
+        self.0.iter().rfind(|(key, _)| same(key, name)).map(|(_, value)| value.as_str())
+    }
+
+    /// Takes every occurrence of a parameter.
+    pub fn take_all(&mut self, name: &str) -> Vec<String> {
+        self.0.extract_if(.., |(key, _)| same(key, name)).map(|(_, value)| value).collect()
+    }
+
+    /// Takes a value. An empty one counts as absent.
+    pub fn take(&mut self, name: &str) -> Option<String> {
+        self.take_all(name).pop().filter(|value| !value.is_empty())
+    }
+
+    /// Takes one of a fixed set of values.
+    ///
+    /// # Errors
+    /// As [`choose`].
+    pub fn take_choice<T: Copy>(&mut self, name: &str, choices: &[(&str, T)]) -> Result<Option<T>, Error> {
+        self.take_all(name).pop().map(|value| choose(name, &value, choices)).transpose()
+    }
+
+    /// Takes a boolean.
+    ///
+    /// # Errors
+    /// The value is not `true`, `false`, `1`, `0`, `yes` or `no`.
+    pub fn take_bool(&mut self, name: &str) -> Result<Option<bool>, Error> {
+        let choices =
+            [("true", true), ("false", false), ("1", true), ("0", false), ("yes", true), ("no", false)];
+        self.take_choice(name, &choices)
+    }
+
+    /// Takes an integer.
+    ///
+    /// # Errors
+    /// The value is not an integer in the range of `N`.
+    pub fn take_integer<N: FromStr>(&mut self, name: &str) -> Result<Option<N>, Error> {
+        let number = self.take(name).map(|value| value.trim().parse()).transpose();
+        number.map_err(|_| invalid(format!("{name} is not an integer, or is out of range")))
+    }
+
+    /// Checks that only parameters in `ignored`, a list separated by whitespace, are left.
+    ///
+    /// # Errors
+    /// Names the first other parameter, unless it may be a piece of a password.
+    pub fn finish(self, ignored: &str) -> Result<(), Error> {
+        let is_ignored = |name: &str| ignored.split_whitespace().any(|known| same(known, name));
+        let Some((name, _)) = self.0.iter().find(|(name, _)| !is_ignored(name)) else { return Ok(()) };
+        if !is_name(name) || self.0.iter().any(|(_, value)| contains_address(value)) {
+            return Err(invalid(
+                "it has a malformed parameter; percent-encode special characters in the password",
+            ));
+        }
+        let lowercase = name.to_ascii_lowercase();
+        let topics = ["ssl", "tls", "cert", "auth", "trust", "keystore", "require", "gss", "rsa", "pubkey"];
+        Err(invalid(if topics.iter().any(|topic| lowercase.contains(topic)) {
+            format!(
+                "it has an unsupported or unknown parameter {name:?}, and security settings are never ignored; \
+                 see docs/connecting.md"
+            )
+        } else {
+            format!("it has an unknown parameter {name:?}; see docs/connecting.md")
+        }))
+    }
+}
+
+/// Looks up the value of parameter `name` in `choices`, regardless of case, `-` and `_`.
+///
+/// # Errors
+/// The value is not among the choices, which the error lists.
+pub fn choose<T: Copy>(name: &str, value: &str, choices: &[(&str, T)]) -> Result<T, Error> {
+    choices.iter().find(|(text, _)| same(text, value)).map(|(_, choice)| *choice).ok_or_else(|| {
+        let known: Vec<_> = choices.iter().map(|(text, _)| *text).collect();
+        invalid(format!("{name} has an unsupported value; use one of: {}", known.join(", ")))
+    })
+}
+
+fn same(left: &str, right: &str) -> bool {
+    fn folded(text: &str) -> impl Iterator<Item = u8> {
+        text.bytes().filter(|byte| !b"-_".contains(byte)).map(|byte| byte.to_ascii_lowercase())
+    }
+    folded(left).eq(folded(right))
+}

@@ -1,0 +1,92 @@
+//! Fills in what a connection string omits: first from the service file, then from libpq's environment variables.
+
+use std::fs::File;
+use std::io::{self, Read};
+use std::path::{Path, PathBuf};
+
+use posthaste::Error;
+use posthaste_connect::{Parameters, invalid};
+
+const MAX_FILE_BYTES: u64 = 1 << 20;
+
+/// Includes unsupported security settings, so that they are refused instead of ignored.
+const VARIABLES: &[(&str, &str)] = &[
+    ("PGHOST", "host"),
+    ("PGHOSTADDR", "hostaddr"),
+    ("PGPORT", "port"),
+    ("PGDATABASE", "dbname"),
+    ("PGUSER", "user"),
+    ("PGPASSWORD", "password"),
+    ("PGPASSFILE", "passfile"),
+    ("PGOPTIONS", "options"),
+    ("PGAPPNAME", "application_name"),
+    ("PGCONNECT_TIMEOUT", "connect_timeout"),
+    ("PGTARGETSESSIONATTRS", "target_session_attrs"),
+    ("PGLOADBALANCEHOSTS", "load_balance_hosts"),
+    ("PGCHANNELBINDING", "channel_binding"),
+    ("PGSSLMODE", "sslmode"),
+    ("PGSSLNEGOTIATION", "sslnegotiation"),
+    ("PGSSLROOTCERT", "sslrootcert"),
+    ("PGSSLCERT", "sslcert"),
+    ("PGSSLKEY", "sslkey"),
+    ("PGSSLCERTMODE", "sslcertmode"),
+    ("PGSSLCRL", "sslcrl"),
+    ("PGSSLCRLDIR", "sslcrldir"),
+    ("PGSSLSNI", "sslsni"),
+    ("PGSSLMINPROTOCOLVERSION", "ssl_min_protocol_version"),
+    ("PGSSLMAXPROTOCOLVERSION", "ssl_max_protocol_version"),
+    ("PGGSSENCMODE", "gssencmode"),
+    ("PGREQUIREAUTH", "require_auth"),
+    ("PGREQUIREPEER", "requirepeer"),
+];
+
+pub(crate) fn apply(parameters: &mut Parameters) -> Result<(), Error> {
+    if let Some(service) = parameters.take("service").or_else(|| variable("PGSERVICE")) {
+        apply_service(parameters, &service)?;
+    }
+    for (name, parameter) in VARIABLES {
+        if let Some(value) = variable(name) {
+            parameters.set_default(parameter, value);
+        }
+    }
+    if variable("PGREQUIRESSL").as_deref() == Some("1") {
+        parameters.set_default("sslmode", "require");
+    }
+    Ok(())
+}
+
+fn apply_service(parameters: &mut Parameters, service: &str) -> Result<(), Error> {
+    let user = variable("PGSERVICEFILE").map(PathBuf::from).or_else(|| in_home(".pg_service.conf"));
+    let system = variable("PGSYSCONFDIR").map(|directory| Path::new(&directory).join("pg_service.conf"));
+    let header = format!("[{service}]");
+    for path in user.into_iter().chain(system).filter(|path| path.exists()) {
+        let unusable = |reason: &str| invalid(format!("the service file {} {reason}", path.display()));
+        let text = read(&path).map_err(|error| unusable(&format!("cannot be read: {error}")))?;
+        let mut lines = text.lines().map(str::trim).filter(|line| !line.is_empty() && !line.starts_with('#'));
+        if lines.any(|line| line == header) {
+            for line in lines.take_while(|line| !line.starts_with('[')) {
+                let (name, value) = line.split_once('=').ok_or_else(|| unusable("has a line without ="))?;
+                parameters.set_default(name, value);
+            }
+            return Ok(());
+        }
+    }
+    Err(invalid("its service is not defined in PGSERVICEFILE, ~/.pg_service.conf or PGSYSCONFDIR"))
+}
+
+fn variable(name: &str) -> Option<String> {
+    std::env::var_os(name).filter(|value| !value.is_empty()).map(|value| value.to_string_lossy().into_owned())
+}
+
+pub(crate) fn in_home(name: &str) -> Option<PathBuf> {
+    std::env::home_dir().map(|home| home.join(name))
+}
+
+/// Reads a service or password file.
+pub(super) fn read(path: &Path) -> io::Result<String> {
+    let mut bytes = Vec::new();
+    if File::open(path)?.take(MAX_FILE_BYTES + 1).read_to_end(&mut bytes)? as u64 > MAX_FILE_BYTES {
+        return Err(io::Error::other("it is larger than 1 MiB"));
+    }
+    Ok(String::from_utf8_lossy(&bytes).into_owned())
+}

@@ -1,0 +1,113 @@
+//! The servers that a connection string lists, and which of them are acceptable.
+
+use std::net::IpAddr;
+
+use posthaste::Error;
+use posthaste_connect::{Parameters, invalid};
+
+/// One entry of the host list.
+#[derive(Clone)]
+pub(crate) struct Server {
+    /// A host name, an IP address, or the directory of a Unix socket.
+    pub(crate) host: String,
+    /// `hostaddr`: where to connect, without resolving `host`.
+    pub(crate) address: Option<IpAddr>,
+    pub(crate) port: u16,
+}
+
+impl Server {
+    /// Takes `host`, `hostaddr` and `port`. The result is never empty.
+    pub(crate) fn list(parameters: &mut Parameters) -> Result<Vec<Self>, Error> {
+        let lists = ["host", "hostaddr", "port"].map(|name| parameters.take(name));
+        let [hosts, addresses, ports] = lists
+            .each_ref()
+            .map(|list| list.iter().flat_map(|list| list.split(',')).map(str::trim).collect::<Vec<_>>());
+        let count = hosts.len().max(addresses.len()).max(1);
+        if !hosts.is_empty() && !addresses.is_empty() && hosts.len() != addresses.len() {
+            return Err(invalid("host and hostaddr must have the same number of entries"));
+        }
+        if ports.len() > 1 && ports.len() != count {
+            return Err(invalid("port must have one entry, or one for each host"));
+        }
+        let server = |n: usize| {
+            let port = ports.get(n).or(ports.first());
+            Self::parse(hosts.get(n).unwrap_or(&""), addresses.get(n).unwrap_or(&""), port.unwrap_or(&""))
+        };
+        (0..count).map(server).collect()
+    }
+
+    fn parse(host: &str, address: &str, port: &str) -> Result<Self, Error> {
+        let has_address = !address.is_empty();
+        let host = if host.is_empty() || (has_address && host.starts_with('/')) { address } else { host };
+        if host.is_empty() {
+            return Err(invalid(
+                "it names no host; write postgres://user@host/database, add ?host=/var/run/postgresql for a Unix \
+                 socket, or set PGHOST",
+            ));
+        }
+        let address = has_address.then(|| address.parse()).transpose();
+        Ok(Self {
+            host: host.to_owned(),
+            address: address.map_err(|_| invalid("hostaddr must be an IP address"))?,
+            port: if port.is_empty() {
+                5432
+            } else {
+                port.parse().map_err(|_| invalid("its port is invalid"))?
+            },
+        })
+    }
+
+    pub(crate) fn is_socket(&self) -> bool {
+        cfg!(unix) && self.host.starts_with('/')
+    }
+
+    pub(crate) fn is_local(&self) -> bool {
+        match self.address.or_else(|| self.host.parse().ok()) {
+            Some(address) => address.is_loopback(),
+            None => self.is_socket() || self.host == "localhost",
+        }
+    }
+}
+
+/// The values of `target_session_attrs`.
+#[derive(Clone, Copy)]
+pub(crate) enum SessionAttrs {
+    Any,
+    ReadWrite,
+    ReadOnly,
+    Primary,
+    Standby,
+    PreferPrimary,
+    PreferStandby,
+}
+
+impl SessionAttrs {
+    pub(crate) fn take(parameters: &mut Parameters) -> Result<Self, Error> {
+        let choices = [
+            ("any", Self::Any),
+            ("read-write", Self::ReadWrite),
+            ("read-only", Self::ReadOnly),
+            ("primary", Self::Primary),
+            ("standby", Self::Standby),
+            ("prefer-primary", Self::PreferPrimary),
+            ("prefer-standby", Self::PreferStandby),
+        ];
+        Ok(parameters.take_choice("target_session_attrs", &choices)?.unwrap_or(Self::Any))
+    }
+
+    /// A query that returns true on a matching server.
+    pub(crate) fn query(self) -> Option<&'static str> {
+        match self {
+            Self::Any => None,
+            Self::ReadWrite => Some("SELECT pg_catalog.current_setting('transaction_read_only') = 'off'"),
+            Self::ReadOnly => Some("SELECT pg_catalog.current_setting('transaction_read_only') = 'on'"),
+            Self::Primary | Self::PreferPrimary => Some("SELECT NOT pg_catalog.pg_is_in_recovery()"),
+            Self::Standby | Self::PreferStandby => Some("SELECT pg_catalog.pg_is_in_recovery()"),
+        }
+    }
+
+    /// Whether any server will do if none matches.
+    pub(crate) fn is_preference(self) -> bool {
+        matches!(self, Self::PreferPrimary | Self::PreferStandby)
+    }
+}
