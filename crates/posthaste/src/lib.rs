@@ -10,6 +10,7 @@ mod id;
 mod memory;
 mod message;
 mod outbox;
+mod paging;
 mod publisher;
 mod record;
 mod recovery;
@@ -69,7 +70,7 @@ pub mod driver {
     pub use crate::outbox::{Answer, Dialect, DriverError, ErrorCode, Progress, Script, Step, Value, Work};
 }
 
-/// For stores: what they have in common with the producer's side of their database.
+/// For stores: what they have in common with each other and with the producer's side of their database.
 pub mod dialect {
     pub use crate::outbox::{
         MySqlTable, PostgresTable, SQLITE_SCHEMA, SqliteTable, headers_from_json, key_from_bytes, literal,
@@ -77,4 +78,8 @@ pub mod dialect {
         sqlite_error,
     };
     pub use crate::recovery::{RESTORE_MIGRATION, ReturnedIds, missing_rows, revision_in_epoch};
+    pub use crate::paging::{
+        DueBatch, DueEntry, DueRange, DueSearch, KeyRange, LoadedRow, PageBuilder, ScheduleIndex, ScheduledRow,
+        Selection, fill_payloads,
+    };
 }

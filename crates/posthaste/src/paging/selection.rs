@@ -1,0 +1,76 @@
+//! The filters of a read or a fetch.
+
+use hashbrown::HashSet;
+
+use crate::fetch::{DueCursor, FetchRequest};
+use crate::record::{Key, Lane, Position};
+use crate::store::{DueRecords, Keys, ReadRequest};
+
+/// A read or fetch request, indexed for testing rows against it.
+#[derive(Debug)]
+#[non_exhaustive]
+pub struct Selection<'a> {
+    /// The lanes, keys and limits.
+    pub read: &'a ReadRequest,
+    /// See [`FetchRequest::admitted`].
+    pub admitted: &'a [Position],
+    /// Whether a due record in the page unblocks later records of its key. True for a fetch.
+    pub takes_runs: bool,
+    /// See [`FetchRequest::due_after`]. Scans without an element start a new search.
+    pub due_after: &'a [Option<DueCursor>],
+    keys: HashSet<&'a Key>,
+}
+
+impl<'a> Selection<'a> {
+    /// The selection of [`Store::read`](crate::Store::read).
+    pub fn read(read: &'a ReadRequest) -> Self {
+        let (Keys::Except(keys) | Keys::Only(keys)) = &read.keys;
+        let keys = keys.iter().filter(|key| is_ordered(key)).collect();
+        Self { read, admitted: &[], takes_runs: false, due_after: &[], keys }
+    }
+
+    /// The selection of [`Store::fetch`](crate::Store::fetch).
+    pub fn fetch(request: &'a FetchRequest) -> Self {
+        let FetchRequest { read, admitted, due_after } = request;
+        Self { admitted, due_after, takes_runs: true, ..Self::read(read) }
+    }
+
+    /// Whether the request excludes this position.
+    pub fn is_in_hand(&self, position: Position) -> bool {
+        self.read.in_hand.binary_search(&position).is_ok()
+    }
+
+    /// Whether the request excludes neither the position nor the key.
+    pub fn includes(&self, position: Position, key: &Key) -> bool {
+        self.keys.contains(key) == matches!(self.read.keys, Keys::Only(_)) && !self.is_in_hand(position)
+    }
+
+    /// Whether the request asks for a due row.
+    pub(super) fn includes_due(&self, lane: Lane, position: Position, key: &Key) -> bool {
+        self.includes(position, key)
+            && self.read.scans.iter().filter(|scan| scan.lane == lane).any(|scan| match scan.due {
+                DueRecords::Skip => false,
+                DueRecords::UpTo(last) => position <= last || !is_ordered(key),
+                DueRecords::All => true,
+            })
+    }
+
+    /// The number of ready rows to examine at first: a page, plus a margin for skipped rows.
+    pub fn lookahead(&self) -> usize {
+        self.read.max_rows.saturating_add(self.read.max_rows / 8).saturating_add(64)
+    }
+
+    pub(super) fn max_rows(&self) -> usize {
+        self.read.max_rows.max(1)
+    }
+
+    /// The number of due rows that take precedence over ready rows.
+    pub(super) fn due_share(&self) -> usize {
+        (self.read.max_rows / 2).max(1)
+    }
+}
+
+/// An aggregate without an id orders nothing.
+pub(super) fn is_ordered(key: &Key) -> bool {
+    !key.aggregate_id().is_empty()
+}
