@@ -17,7 +17,7 @@ use tokio::time::Instant;
 
 use crate::connection::{Session, get};
 use crate::error::Failure;
-use crate::page::Read;
+use crate::row::Read;
 use crate::store::Inner;
 use crate::value::{Literal, int, list, text, uuid};
 

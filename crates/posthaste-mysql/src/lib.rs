@@ -16,20 +16,23 @@ mod layout;
 mod lease;
 mod mend;
 mod options;
-mod page;
 mod partitions;
 mod pending;
 #[cfg(test)]
 mod plans;
+mod range;
 mod read;
 mod repair;
 mod row;
 mod rows;
+mod schedule;
 mod schema;
 mod settle;
+mod snapshot;
 mod sql;
 mod store;
 mod target;
+mod uncommitted;
 mod upkeep;
 mod value;
 

@@ -10,17 +10,17 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use mysql_async::Row;
-use posthaste::{Lane, Page, Position, ReadRequest, Scan};
+use posthaste::dialect::{DueSearch, PageBuilder, Selection};
+use posthaste::{DueRecords, Fetched, Lane, MessageId, Position, ReadRequest, Scan};
 use tokio::time::Instant;
 
 use crate::connection::{Answer, Session, get, nothing_came_back};
 use crate::error::Failure;
-use crate::page::{Filling, Looked, Place, Read, Sight};
-use crate::read::asks_for_due;
-use crate::row::{take, to_looked, to_uuid};
-use crate::rows::{CHUNK, key, largest, wanted};
+use crate::row::{Read, RowId, take};
+use crate::rows::{Rows, to_rows};
+use crate::schedule::Cursor;
 use crate::store::Inner;
-use crate::value::{Literal, bytes, lane, limit, list, position};
+use crate::value::{lane, limit};
 
 /// The most entries of a walk. Where there are more, the lanes are looked into.
 const MOST: usize = 1_024;
@@ -36,8 +36,7 @@ pub(crate) struct Rest(Mutex<Option<Instant>>);
 /// An entry of the ready index.
 struct Entry {
     lane: Lane,
-    position: Position,
-    created_ts: i64,
+    id: RowId,
     state: State,
 }
 
@@ -55,70 +54,57 @@ struct Stretch<'e> {
     is_cut: bool,
 }
 
-/// What a snapshot showed of the rows that a walk had found.
-#[derive(Default)]
-struct Seen {
-    ready: Vec<Read>,
-    due: Vec<Looked>,
-}
-
 impl Inner {
-    /// Reads a page, if little enough is pending.
+    /// Returns a page and its deferred payloads, if little is pending and nothing is due.
     pub(crate) async fn read_pending(
         &self,
         session: &mut Session,
-        request: &ReadRequest,
-    ) -> Result<Option<Page>, Failure> {
-        // What another relay is just putting off could be in neither of two walks, and yet in front of a row.
-        if request.name_blocked || self.walks_rest.is_on() {
+        selection: &Selection<'_>,
+    ) -> Result<Option<(Fetched, Vec<MessageId>)>, Failure> {
+        // A walk misses a row that another relay is just rescheduling or parking, so it needs the lanes to itself. The
+        // caller of a read says whether it shares them; a fetch relies on the lane table.
+        let request = selection.read;
+        if (request.name_blocked && !selection.takes_runs) || self.walks_rest.is_on() {
             return Ok(None);
         }
-        let page = self.walk_and_read(session, request).await?;
-        if page.is_none() {
-            self.walks_rest.begin();
-        }
-        Ok(page)
-    }
-
-    async fn walk_and_read(
-        &self,
-        session: &mut Session,
-        request: &ReadRequest,
-    ) -> Result<Option<Page>, Failure> {
-        let answers = session.ask(&format!("{};{}", self.sql.revisions.text(), self.walk())).await?;
-        let revisions = revisions(answers.first())?;
-        let mut entries = entries(answers)?;
+        let sql = &self.sql;
+        let statements = [sql.revisions.text(), self.walk(), sql.shared_lanes.text()];
+        let answers = session.ask(&statements.join(";")).await?;
+        let [revisions, _, walk, shared] =
+            <[Answer; 4]>::try_from(answers).map_err(|_| nothing_came_back())?;
+        let is_shared = request.name_blocked && !shared.rows.is_empty();
+        let mut entries = entries(walk)?;
         for _ in 0..TRIES {
-            let is_new = |entry: &&Entry| request.in_hand.binary_search(&entry.position).is_err();
-            let is_due = |entry: &&Entry| entry.state == State::Due && asks_for_due(request, entry.lane);
-            let stretches = stretches(request, &entries);
-            let ready: Vec<_> = stretches.iter().flat_map(|it| &it.entries).copied().filter(is_new).collect();
-            let due: Vec<_> = entries.iter().filter(is_due).filter(is_new).collect();
-            if entries.len() >= MOST || due.len() > CHUNK {
+            if is_shared || entries.len() >= MOST {
+                break;
+            }
+            if entries.iter().any(|entry| needs_search(selection, entry)) {
                 return Ok(None);
             }
-            let mut seen = Seen::default();
-            if !ready.is_empty() || !due.is_empty() {
+            let stretches = stretches(request, &entries);
+            let mut ids: Vec<_> = stretches.iter().flat_map(|it| &it.entries).map(|entry| entry.id).collect();
+            ids.retain(|id| !selection.is_in_hand(id.position));
+            let mut rows = Rows::new();
+            if !ids.is_empty() {
                 let later;
-                (seen, later) = self.look_up(session, request, &ready, &due).await?;
-                if seen.rows().any(|row| row.stray().is_some()) {
+                (rows, later) = self.look_up(session, request, &ids).await?;
+                if needs_snapshot(selection, &rows) {
                     return Ok(None);
                 }
-                if later.len() >= MOST || seen.is_overtaking(&entries, &later) {
+                if later.len() >= MOST || is_overtaking(&rows, &entries, &later) {
                     entries = later;
                     continue;
                 }
             }
-            let mut filling = Filling::new(request, Sight { rows: usize::MAX, due: usize::MAX });
-            filling.set_revisions(|lane| Some(revisions.get(&lane).copied().unwrap_or_default()));
-            filling.hold(seen.due);
-            let all: Vec<_> = (0..request.scans.len()).collect();
-            filling.fill(places(&stretches, seen.ready, |entry| !is_new(&entry)));
-            filling.end(&all);
-            let is_cut = |scan: &usize| stretches[*scan].is_cut;
-            filling.leave(all.into_iter().filter(is_cut));
-            return self.finish(session, filling).await.map(Some);
+            let search = DueSearch::<Cursor, RowId>::new(selection);
+            let mut page = search.page();
+            for row in &revisions.rows {
+                page.set_revision(lane(get(row, "lane")?), get(row, "revision")?);
+            }
+            fill(&mut page, &stretches, rows);
+            return Ok(Some(search.finish(page)));
         }
+        self.walks_rest.begin();
         Ok(None)
     }
 
@@ -133,43 +119,17 @@ impl Inner {
         &self,
         session: &mut Session,
         request: &ReadRequest,
-        ready: &[&Entry],
-        due: &[&Entry],
-    ) -> Result<(Seen, Vec<Entry>), Failure> {
-        let values =
-            [("largest", largest(request, ready.len() + due.len())), ("wanted", wanted(&request.keys))];
-        let with = |value| [vec![value], values.to_vec()].concat();
-        let chunks = ready.chunks(CHUNK);
-        let of_ready = chunks.len();
-        let mut lookups: Vec<_> = chunks
-            .map(|chunk| {
-                self.sql
-                    .rows
-                    .bind(&with(("rows", list(chunk.iter().map(|it| key(it.position, it.created_ts))))))
-            })
-            .collect();
-        if !due.is_empty() {
-            lookups.push(self.sql.due.bind(&with(("arms", arms(due)))));
-        }
-        // The answers before theirs are of what begins a snapshot. A single statement has one of its own.
-        let (count, mut before, mut sql) = (lookups.len(), 0, lookups.join(";"));
-        if count > 1 {
-            (before, sql) = (2, format!("{};{sql};COMMIT", self.sql.begin_read.text()));
+        ids: &[RowId],
+    ) -> Result<(Rows, Vec<Entry>), Failure> {
+        let lookups = self.row_lookups(request, ids, false);
+        let mut sql = lookups.join(";");
+        // A single statement has a snapshot of its own.
+        if lookups.len() > 1 {
+            sql = format!("{};{sql};COMMIT", self.sql.begin_read.text());
         }
         let mut answers = session.ask(&format!("{sql};{}", self.walk())).await?;
-        if answers.len() < before + count {
-            return Err(nothing_came_back());
-        }
-        let mut seen = Seen::default();
-        for (place, answer) in answers.drain(before..before + count).enumerate() {
-            let looked = answer.rows.into_iter().map(to_looked).collect::<Result<Vec<_>, _>>()?;
-            if place < of_ready {
-                seen.ready.extend(looked.into_iter().map(|it| it.read));
-            } else {
-                seen.due.extend(looked);
-            }
-        }
-        Ok((seen, entries(answers)?))
+        let later = entries(answers.pop().ok_or_else(nothing_came_back)?)?;
+        Ok((to_rows(answers)?, later))
     }
 }
 
@@ -187,45 +147,43 @@ impl Rest {
     }
 }
 
-impl Seen {
-    fn rows(&self) -> impl Iterator<Item = &Read> {
-        self.ready.iter().chain(self.due.iter().map(|it| &it.read))
-    }
-
-    /// Whether anything that came between two walks stands in front of a row, in its lane.
-    fn is_overtaking(&self, before: &[Entry], later: &[Entry]) -> bool {
-        let known: HashSet<_> = before.iter().map(|entry| entry.position.minor).collect();
-        let mut first: HashMap<Lane, Position> = HashMap::new();
-        for entry in later.iter().filter(|entry| !known.contains(&entry.position.minor)) {
-            let first = first.entry(entry.lane).or_insert(entry.position);
-            *first = entry.position.min(*first);
-        }
-        let is_behind = |row: &Read| first.get(&row.record.lane).is_some_and(|it| *it < row.record.position);
-        !first.is_empty() && self.rows().any(is_behind)
-    }
+/// Whether an entry is a due row that the request may ask for.
+fn needs_search(selection: &Selection<'_>, entry: &Entry) -> bool {
+    entry.state == State::Due
+        && !selection.is_in_hand(entry.id.position)
+        && selection.read.scans.iter().any(|scan| scan.lane == entry.lane && scan.due != DueRecords::Skip)
 }
 
-/// The revisions of lanes; those that are missing are 0.
-fn revisions(answer: Option<&Answer>) -> Result<HashMap<Lane, i64>, Failure> {
-    let rows = &answer.ok_or_else(nothing_came_back)?.rows;
-    rows.iter().map(|row| Ok((lane(get(row, "lane")?), get(row, "revision")?))).collect()
+/// Whether a row needs repair, has been rescheduled since the walk, or follows an admitted row and so has an unknown blocker.
+fn needs_snapshot(selection: &Selection<'_>, rows: &Rows) -> bool {
+    let admitted: HashSet<_> = selection.admitted.iter().map(|position| position.minor).collect();
+    let follows_admitted = |row: &Read| row.blocker.is_some_and(|id| admitted.contains(&id.as_u128()));
+    rows.iter().any(|(id, row)| id.stray().is_some() || !row.is_ready || follows_admitted(row))
 }
 
-/// What a walk found: the last answer.
-fn entries(answers: Vec<Answer>) -> Result<Vec<Entry>, Failure> {
-    let rows = answers.into_iter().next_back().ok_or_else(nothing_came_back)?.rows;
-    rows.into_iter().map(entry).collect()
+/// Whether anything that came between two walks stands in front of a row, in its lane.
+fn is_overtaking(rows: &Rows, before: &[Entry], later: &[Entry]) -> bool {
+    let known: HashSet<_> = before.iter().map(|entry| entry.id.position.minor).collect();
+    let mut first: HashMap<Lane, Position> = HashMap::new();
+    for entry in later.iter().filter(|entry| !known.contains(&entry.id.position.minor)) {
+        let first = first.entry(entry.lane).or_insert(entry.id.position);
+        *first = entry.id.position.min(*first);
+    }
+    let is_behind = |row: &Read| first.get(&row.record.lane).is_some_and(|it| *it < row.record.position);
+    !first.is_empty() && rows.values().any(is_behind)
+}
+
+fn entries(walk: Answer) -> Result<Vec<Entry>, Failure> {
+    walk.rows.into_iter().map(entry).collect()
 }
 
 fn entry(mut row: Row) -> Result<Entry, Failure> {
-    let id = to_uuid(&take::<Vec<u8>>(&mut row, 2)?)?;
     let state = match take::<i64>(&mut row, 4)? {
         0 => State::Ready,
         1 => State::Waiting,
         _ => State::Due,
     };
-    let position = position(take(&mut row, 1)?, id);
-    Ok(Entry { lane: lane(take(&mut row, 0)?), position, created_ts: take(&mut row, 3)?, state })
+    Ok(Entry { lane: lane(take(&mut row, 0)?), id: RowId::decode(&mut row)?, state })
 }
 
 /// The ready entries in the stretch of each scan, in order, as many as may be looked at.
@@ -234,11 +192,11 @@ fn stretches<'e>(request: &ReadRequest, entries: &'e [Entry]) -> Vec<Stretch<'e>
     for entry in entries.iter().filter(|entry| entry.state == State::Ready) {
         of_lane.entry(entry.lane).or_default().push(entry);
     }
-    of_lane.values_mut().for_each(|entries| entries.sort_unstable_by_key(|entry| entry.position));
+    of_lane.values_mut().for_each(|entries| entries.sort_unstable_by_key(|entry| entry.id.position));
     let stretch = |scan: &Scan| {
         let is_in = |entry: &&&Entry| {
-            scan.after.is_none_or(|after| entry.position > after)
-                && scan.until.is_none_or(|until| entry.position <= until)
+            scan.after.is_none_or(|after| entry.id.position > after)
+                && scan.until.is_none_or(|until| entry.id.position <= until)
         };
         let entries = of_lane.get(&scan.lane).into_iter().flatten().filter(is_in);
         let is_cut = entries.clone().nth(request.max_scanned).is_some();
@@ -247,26 +205,23 @@ fn stretches<'e>(request: &ReadRequest, entries: &'e [Entry]) -> Vec<Stretch<'e>
     request.scans.iter().map(stretch).collect()
 }
 
-/// Where rows stand in the scans. What was neither read nor is in hand is not committed, or settled by now.
-fn places(stretches: &[Stretch<'_>], ready: Vec<Read>, is_in_hand: impl Fn(&Entry) -> bool) -> Vec<Place> {
-    let mut ready: HashMap<_, _> = ready.into_iter().map(|read| (read.record.position.minor, read)).collect();
-    let mut places = Vec::new();
+/// An entry without a row is in hand, not committed yet, or settled by now.
+fn fill(page: &mut PageBuilder<'_>, stretches: &[Stretch<'_>], mut rows: Rows) {
     for (scan, stretch) in stretches.iter().enumerate() {
-        for entry in &stretch.entries {
-            let read = ready.remove(&entry.position.minor);
-            if read.is_some() || is_in_hand(entry) {
-                places.push(Place { scan, position: entry.position, read });
+        for Entry { id, .. } in &stretch.entries {
+            let Some(row) = rows.remove(id) else {
+                page.skip(scan, id.position);
+                continue;
+            };
+            if row.blocker.is_some() {
+                page.block(row.record.aggregate.clone(), id.position);
+            }
+            if page.visit(scan, id.position, &row.record.aggregate) {
+                page.push(scan, row.loaded());
             }
         }
+        if !stretch.is_cut {
+            page.end(scan);
+        }
     }
-    places
-}
-
-/// Rows by their whole primary keys, as a table.
-fn arms(entries: &[&Entry]) -> Literal {
-    let arm = |entry: &&Entry| {
-        let id = bytes(&entry.position.minor.to_be_bytes());
-        format!("SELECT {} AS id, {} AS created_ts", id.as_sql(), entry.created_ts)
-    };
-    Literal::made(entries.iter().map(arm).collect::<Vec<_>>().join(" UNION ALL "))
 }

@@ -34,13 +34,14 @@ fn statements(sql: &Sql) -> Vec<(&'static str, String, &'static [&'static str])>
                 ("lane", int(lane)),
                 ("most", limit(100)),
                 ("stretch", made("TRUE")),
+                ("key_columns", made("")),
+                ("hashes", made("1, 2")),
             ])
         };
         made(&(0..64).map(arm).collect::<Vec<_>>().join(" UNION ALL "))
     };
     let (largest, all) = (("largest", limit(16_384)), ("wanted", made("TRUE")));
-    let due = [("arms", arms(&sql.due_arm)), largest.clone(), all.clone()];
-    let wanted = [rows.clone(), largest, all];
+    let wanted = [rows.clone(), largest, all, ("with_blocker", int(1))];
     let outcomes = ids().into_iter().map(|id| {
         format!(
             "SELECT {} AS id, {} AS created_ts, 2 AS kind, 1 AS attempts, 5 AS wait, 'x' AS error",
@@ -61,10 +62,11 @@ fn statements(sql: &Sql) -> Vec<(&'static str, String, &'static [&'static str])>
     let one = ids()[0];
     vec![
         ("probe", sql.probe.bind(std::slice::from_ref(&lanes)), &["posthaste_ready"]),
-        ("probe_due", sql.probe_due.bind(&[("lane", int(7))]), &["posthaste_ready"]),
+        ("any_scheduled", sql.any_scheduled.text(), &["posthaste_held"]),
         ("read_lanes", sql.read_lanes.bind(&[lanes]), &["posthaste_ready"]),
         ("places", arms(&sql.places).as_sql().to_owned(), &["posthaste_ready"]),
-        ("due", sql.due.bind(&due), &["posthaste_ready", "PRIMARY", "posthaste_held"]),
+        ("due_by_time", arms(&sql.due_by_time).as_sql().to_owned(), &["posthaste_ready"]),
+        ("scheduled_by_key", arms(&sql.scheduled_by_key).as_sql().to_owned(), &["posthaste_held"]),
         ("payloads", sql.payloads.bind(&named), &["PRIMARY"]),
         ("walk", sql.walk.bind(&[("most", limit(4_096))]), &["posthaste_ready"]),
         ("rows", sql.rows.bind(&wanted), &["PRIMARY", "posthaste_held"]),

@@ -3,74 +3,101 @@
 use bytes::Bytes;
 use mysql_async::Row;
 use mysql_async::prelude::FromValue;
-use posthaste::dialect::{headers_from_json, key_from_bytes};
-use posthaste::{Error, Key, MessageId, Record};
+use posthaste::dialect::{LoadedRow, headers_from_json, key_from_bytes};
+use posthaste::{Error, Key, MessageId, Position, Record};
 use uuid::Uuid;
 
 use crate::error::Failure;
 use crate::large_json::{is_json, mark_truncated};
-use crate::page::{Looked, Read, Spot};
-use crate::value::{attempts, lane, lossy, position, system_time};
+use crate::value::{attempts, created_ts, lane, lossy, position, system_time};
 
-/// A row of rows.sql, neighbours.sql or due.sql, with how many rows were looked at for it.
-pub(crate) fn to_looked(mut row: Row) -> Result<Looked, Failure> {
-    let looked_at: usize = take(&mut row, 0)?;
-    let (created, id): (i64, Vec<u8>) = (take(&mut row, 1)?, take(&mut row, 2)?);
-    Ok(Looked { looked_at, read: to_read(row, created, to_uuid(&id)?)? })
+/// A row of rows.sql.
+#[derive(Debug)]
+pub(crate) struct Read {
+    pub(crate) record: Record,
+    /// The size of the payload.
+    pub(crate) bytes: usize,
+    /// Whether the payload was left out.
+    deferred: bool,
+    pub(crate) is_ready: bool,
+    /// The first scheduled row of the key, if it is earlier and was asked for.
+    pub(crate) blocker: Option<Uuid>,
+    created_ts: i64,
 }
 
-/// A row of places.sql.
-pub(crate) fn to_spot(mut row: Row) -> Result<Spot, Failure> {
-    let (scan, created, id): (usize, i64, Vec<u8>) =
-        (take(&mut row, 0)?, take(&mut row, 1)?, take(&mut row, 2)?);
-    Ok(Spot { scan, position: position(created, to_uuid(&id)?), created_ts: take(&mut row, 3)? })
+impl Read {
+    pub(crate) fn id(&self) -> RowId {
+        RowId { position: self.record.position, created_ts: self.created_ts }
+    }
+
+    pub(crate) fn loaded(self) -> LoadedRow {
+        LoadedRow::new(self.record, self.bytes, self.deferred)
+    }
 }
 
-pub(crate) fn to_uuid(id: &[u8]) -> Result<Uuid, Failure> {
+/// The position of a row, which includes its id, and the rest of its primary key.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+pub(crate) struct RowId {
+    pub(crate) position: Position,
+    pub(crate) created_ts: i64,
+}
+
+impl RowId {
+    /// Decodes entry.sql, which follows the first column.
+    pub(crate) fn decode(row: &mut Row) -> Result<Self, Failure> {
+        let id = to_uuid(&take::<Vec<u8>>(row, 2)?)?;
+        Ok(Self { position: position(take(row, 1)?, id), created_ts: take(row, 3)? })
+    }
+
+    /// The id, if `created_ts` does not match it. No settle finds such a row, so it would be published forever.
+    pub(crate) fn stray(&self) -> Option<Uuid> {
+        Some(Uuid::from_u128(self.position.minor)).filter(|id| created_ts(*id) != self.created_ts)
+    }
+}
+
+/// Decodes the fifth and sixth column, where every statement of the read path has the key.
+pub(crate) fn to_key(row: &mut Row) -> Result<Key, Failure> {
+    Ok(Key::new(&key_from_bytes(take(row, 4)?), &key_from_bytes(take(row, 5)?)))
+}
+
+fn to_uuid(id: &[u8]) -> Result<Uuid, Failure> {
     Uuid::from_slice(id).map_err(|_| unreadable(2))
 }
 
-/// The columns of record.sql and what is behind them, by their places.
-fn to_read(mut row: Row, created: i64, id: Uuid) -> Result<Read, Failure> {
-    let status: i64 = take(&mut row, 3)?;
-    let since: Option<i64> = take(&mut row, 5)?;
-    let is_due: bool = take(&mut row, 6)?;
-    let event_type = lossy(take(&mut row, 7)?);
-    let (aggregate_type, aggregate_id) =
-        (key_from_bytes(take(&mut row, 8)?), key_from_bytes(take(&mut row, 9)?));
-    let headers: Option<Vec<u8>> = take(&mut row, 11)?;
-    let idempotency_key: Option<Vec<u8>> = take(&mut row, 12)?;
-    let tombstone: bool = take(&mut row, 14)?;
-    let bytes: Option<usize> = take(&mut row, 15)?;
-    let payload: Option<Vec<u8>> = take(&mut row, 16)?;
-    let created_ts: i64 = take(&mut row, 17)?;
-    let blocker: Option<Vec<u8>> = take(&mut row, 18)?;
+pub(crate) fn to_read(mut row: Row) -> Result<Read, Failure> {
+    let (created, id) = (take(&mut row, 1)?, to_uuid(&take::<Vec<u8>>(&mut row, 2)?)?);
+    let headers: Option<Vec<u8>> = take(&mut row, 8)?;
+    let idempotency_key: Option<Vec<u8>> = take(&mut row, 9)?;
+    let tombstone: bool = take(&mut row, 11)?;
+    let bytes: Option<usize> = take(&mut row, 12)?;
+    let payload: Option<Vec<u8>> = take(&mut row, 13)?;
+    let created_ts: i64 = take(&mut row, 14)?;
+    let blocker: Option<Vec<u8>> = take(&mut row, 15)?;
     let record = Record {
         id: MessageId::from_stored(id),
-        lane: lane(take(&mut row, 4)?),
+        lane: lane(take(&mut row, 3)?),
         position: position(created, id),
-        event_type,
-        aggregate: Key::new(&aggregate_type, &aggregate_id),
+        event_type: lossy(take(&mut row, 6)?),
+        aggregate: to_key(&mut row)?,
         payload: payload.filter(|_| !tombstone).map(Bytes::from),
-        content_type: take::<Option<_>>(&mut row, 10)?.map(lossy),
+        content_type: take::<Option<_>>(&mut row, 7)?.map(lossy),
         headers: headers_from_json(headers.as_deref().unwrap_or(b"{}")),
         // An empty one would make one message of many.
         idempotency_key: idempotency_key.filter(|key| !key.is_empty()).map(key_from_bytes),
-        attempts: attempts(take(&mut row, 13)?),
+        attempts: attempts(take(&mut row, 10)?),
         enqueued_at: system_time(created),
         held_back: false,
     };
     let mut read = Read {
         bytes: if tombstone { 0 } else { bytes.unwrap_or_default() },
         deferred: !tombstone && record.payload.is_none(),
-        is_blocked: blocker.is_some(),
+        is_ready: take(&mut row, 0)?,
+        blocker: blocker.as_deref().map(to_uuid).transpose()?,
         created_ts,
-        due: is_due && status == 0,
-        since: since.unwrap_or_default(),
         record,
     };
-    let lost_payload = !tombstone && bytes == Some(0) && is_json(&row, 16);
-    if lost_payload || (headers.is_some_and(|json| json.is_empty()) && is_json(&row, 11)) {
+    let lost_payload = !tombstone && bytes == Some(0) && is_json(&row, 13);
+    if lost_payload || (headers.is_some_and(|json| json.is_empty()) && is_json(&row, 8)) {
         mark_truncated(&mut read);
     }
     Ok(read)

@@ -3,60 +3,49 @@
 use std::collections::HashMap;
 
 use ::bytes::Bytes;
-use posthaste::{Key, Keys, Position, ReadRequest};
-use uuid::Uuid;
+use posthaste::{Key, Keys, MessageId, ReadRequest};
 
-use crate::connection::{Session, get_uuid};
+use crate::connection::{Answer, Session, get_uuid};
 use crate::error::Failure;
-use crate::page::{Read, Spot};
-use crate::row::{take, to_looked};
+use crate::row::{Read, RowId, take, to_read};
 use crate::store::Inner;
 use crate::value::{Literal, bytes, created_ts, int, limit, list, uuid};
 
 /// How many rows one statement names. MariaDB makes a join of a list of a thousand values, and each row has two.
-pub(crate) const CHUNK: usize = 499;
+const CHUNK: usize = 499;
 /// The largest payload that comes with its row. Larger ones are read by themselves, when it is clear that they fit into the page.
 const LARGE: usize = 16 * 1024;
 
-/// Rows by their ids, and by the time beside them: an id may occur twice.
-pub(crate) type Rows = HashMap<(u128, i64), Read>;
+pub(crate) type Rows = HashMap<RowId, Read>;
 
 impl Inner {
-    /// Reads ready rows in the snapshot of the session.
-    pub(crate) async fn read_rows(
+    /// The statements that load rows. Unless the rows are `prefiltered` by key and blocker, the server does that.
+    pub(crate) fn row_lookups(
         &self,
-        session: &mut Session,
         request: &ReadRequest,
-        spots: &[Spot],
-    ) -> Result<Rows, Failure> {
-        let largest = largest(request, spots.len());
-        let of_chunk = |chunk: &[Spot]| {
-            let rows = list(chunk.iter().map(|spot| key(spot.position, spot.created_ts)));
+        rows: &[RowId],
+        prefiltered: bool,
+    ) -> Vec<String> {
+        let wanted = if prefiltered { int(1) } else { wanted(&request.keys) };
+        let lookup = |chunk: &[RowId]| {
             self.sql.rows.bind(&[
-                ("rows", rows),
-                ("largest", largest.clone()),
-                ("wanted", wanted(&request.keys)),
+                ("rows", list(chunk.iter().map(primary_key))),
+                ("largest", limit((request.max_bytes / rows.len()).min(LARGE))),
+                ("wanted", wanted.clone()),
+                ("with_blocker", int(!prefiltered)),
             ])
         };
-        let statements: Vec<_> = spots.chunks(CHUNK).map(of_chunk).collect();
-        if statements.is_empty() {
-            return Ok(Rows::new());
-        }
-        let answers = session.ask(&statements.join(";")).await?;
-        let looked = answers.into_iter().flat_map(|answer| answer.rows).map(to_looked);
-        looked
-            .map(|row| row.map(|it| ((it.read.record.position.minor, it.read.created_ts), it.read)))
-            .collect()
+        rows.chunks(CHUNK).map(lookup).collect()
     }
 
     /// Reads payloads that were left out. Of a record that is not there any more there is none: somebody settled it.
     pub(crate) async fn read_payloads(
         &self,
         session: &mut Session,
-        positions: &[Position],
+        messages: &[MessageId],
     ) -> Result<HashMap<u128, Bytes>, Failure> {
         let mut payloads = HashMap::new();
-        for chunk in positions.chunks(CHUNK) {
+        for chunk in messages.chunks(CHUNK) {
             let (ids, from, until) = named(chunk);
             let sql = self.sql.payloads.bind(&[("ids", ids), ("from", from), ("until", until)]);
             for mut row in session.rows(&sql).await? {
@@ -69,14 +58,15 @@ impl Inner {
     }
 }
 
-/// The largest payload that comes with its row, where so many rows are looked at.
-pub(crate) fn largest(request: &ReadRequest, seen: usize) -> Literal {
-    limit((request.max_bytes / seen.max(1)).min(LARGE))
+/// Decodes the results of [`Inner::row_lookups`].
+pub(crate) fn to_rows(answers: impl IntoIterator<Item = Answer>) -> Result<Rows, Failure> {
+    let rows = answers.into_iter().flat_map(|answer| answer.rows);
+    rows.map(|row| to_read(row).map(|read| (read.id(), read))).collect()
 }
 
 /// Rows by their ids, and the stretch of `created_ts` in which they lie, by which partitions are left out.
-fn named(positions: &[Position]) -> (Literal, Literal, Literal) {
-    let ids = || positions.iter().map(|position| Uuid::from_u128(position.minor));
+fn named(messages: &[MessageId]) -> (Literal, Literal, Literal) {
+    let ids = || messages.iter().map(|id| *id.as_uuid());
     let times = || ids().map(created_ts);
     let (from, until) = (times().min().unwrap_or_default(), times().max().unwrap_or_default());
     (list(ids().map(uuid)), int(from), int(until))
@@ -84,7 +74,7 @@ fn named(positions: &[Position]) -> (Literal, Literal, Literal) {
 
 /// The condition that a row's key is asked for, by which payloads are spared. It may say so of too many or too few where a
 /// column is in another character set: what counts is decided later.
-pub(crate) fn wanted(keys: &Keys) -> Literal {
+fn wanted(keys: &Keys) -> Literal {
     let (Keys::Except(listed) | Keys::Only(listed)) = keys;
     if listed.is_empty() {
         return Literal::made("TRUE".to_owned());
@@ -100,8 +90,7 @@ pub(crate) fn wanted(keys: &Keys) -> Literal {
     ))
 }
 
-/// A row by its whole primary key.
-pub(crate) fn key(position: Position, created_ts: i64) -> Literal {
-    let id = bytes(&position.minor.to_be_bytes());
-    Literal::made(format!("({},{created_ts})", id.as_sql()))
+fn primary_key(row: &RowId) -> Literal {
+    let id = bytes(&row.position.minor.to_be_bytes());
+    Literal::made(format!("({},{})", id.as_sql(), row.created_ts))
 }

@@ -37,8 +37,8 @@ statements! {
     lease_look, lease_own, lease_live, lease_known, lease_know, lease_make, lease_renew, lease_give_back, lease_held,
     lease_free, lease_lock, lease_still_free, lease_take, lease_lanes,
     leave_lanes, leave_relay, paused,
-    begin_read, probe, probe_due, read_lanes, places, rows, due, due_arm, payloads, put_right,
-    revisions, walk,
+    begin_read, probe, clock, any_scheduled, read_lanes, places, rows, due_by_time, scheduled_by_key, key_charsets, payloads, put_right,
+    revisions, walk, shared_lanes,
     fence, held, begin_attempt, settle_processed, settle_delete, settle,
     upkeep_lease, purge_look, purge_delete, purge_keys, purge_relays, purge_inbox,
     list, show, dead, mend_lock_lanes, mend_lock_rows, mend_revise, redrive, discard,
@@ -57,7 +57,8 @@ enum Piece {
 }
 
 /// Parts that several statements share, by their placeholder: `{blocker:t}` is `blocker.sql` for the row `t`.
-const PARTS: [(&str, &str); 3] = [
+const PARTS: [(&str, &str); 4] = [
+    ("entry", include_str!("sql/entry.sql")),
     ("blocker", include_str!("sql/blocker.sql")),
     ("info", include_str!("sql/info.sql")),
     ("record", include_str!("sql/record.sql")),

@@ -7,9 +7,10 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use mysql_async::Row;
+use posthaste::dialect::Selection;
 use posthaste::{
-    BeginAttempt, Error, ErrorKind, Inbox, LeaseRequest, Leases, Outbox, Page, ReadRequest, RelayId,
-    SettleReport, SettleRequest, Store, UpkeepReport, UpkeepRequest, Waker,
+    BeginAttempt, Error, ErrorKind, FetchRequest, Fetched, Inbox, LeaseRequest, Leases, Outbox, Page,
+    ReadRequest, RelayId, SettleReport, SettleRequest, Store, UpkeepReport, UpkeepRequest, Waker,
 };
 
 use crate::connection::{Connections, Session, Use};
@@ -42,7 +43,7 @@ pub(crate) struct Inner {
     pub(crate) purger: Purger,
     /// The number of lanes in the table's definition; 0 until it is loaded.
     pub(crate) lane_count: AtomicU16,
-    /// Whether the last read found about a record for each lane, or more.
+    /// Whether the last read found about a record for each lane, or more, and no key had a scheduled row.
     pub(crate) reads_find_much: AtomicBool,
     pub(crate) walks_rest: Rest,
 }
@@ -212,7 +213,11 @@ impl Store for MySqlStore {
     }
 
     async fn read(&self, request: &ReadRequest) -> Result<Page, Error> {
-        self.0.read(request).await
+        Ok(self.0.fetch(&Selection::read(request)).await?.page)
+    }
+
+    async fn fetch(&self, request: &FetchRequest) -> Result<Fetched, Error> {
+        self.0.fetch(&Selection::fetch(request)).await
     }
 
     async fn begin_attempt(&self, attempt: &BeginAttempt) -> Result<bool, Error> {

@@ -6,7 +6,6 @@
 
 mod additions;
 mod admin;
-mod blocked;
 mod connect;
 mod connection;
 mod direct;
@@ -15,6 +14,7 @@ mod firm;
 mod inbox;
 mod lease;
 mod options;
+mod page;
 mod partitions;
 mod places;
 #[cfg(test)]
@@ -23,6 +23,7 @@ mod read;
 mod repair;
 mod rewind;
 mod row_security;
+mod schedule;
 mod schema;
 mod sequence;
 mod settle;

@@ -11,6 +11,7 @@ use uuid::Uuid;
 
 use crate::options::{Partition, PostgresOptions};
 use crate::places::Place;
+use crate::schedule::Timestamp;
 use crate::store::PostgresStore;
 
 type Values = Vec<(Box<dyn ToSql + Sync + Send>, Type)>;
@@ -136,13 +137,13 @@ fn fetch_params(rows: i64, scanned: i64, after: i64) -> Values {
         value(lanes, Type::INT2_ARRAY),
         value(vec![after; 64], Type::INT8_ARRAY),
         value(vec![i64::MAX; 64], Type::INT8_ARRAY),
-        value(vec![2_i16; 64], Type::INT2_ARRAY),
-        value(vec![i64::MAX; 64], Type::INT8_ARRAY),
+        value(vec![Timestamp::NEGATIVE_INFINITY; 64], Type::TIMESTAMPTZ_ARRAY),
+        value(vec![Uuid::nil(); 100], Type::UUID_ARRAY),
         value((1..=1_000).collect::<Vec<i64>>(), Type::INT8_ARRAY),
         value(false, Type::BOOL),
         value(vec!["order".to_owned(); 50], Type::TEXT_ARRAY),
         value((0..50).map(|n| format!("none {n}")).collect::<Vec<_>>(), Type::TEXT_ARRAY),
-        value(rows / 2, Type::INT8),
+        value((1..=100).collect::<Vec<i64>>(), Type::INT8_ARRAY),
         value(65_536_i32, Type::INT4),
         value(scanned + 1, Type::INT8),
         value(rows + rows / 8 + 64, Type::INT8),
@@ -195,7 +196,25 @@ impl Fixture {
         ]
     }
 
+    async fn check_search(&self, state: &str) {
+        let sql = &self.store.0.sql;
+        let numbers = |number: i64| value(vec![number; 64], Type::INT8_ARRAY);
+        let by_time = vec![
+            value((0..64).collect::<Vec<i16>>(), Type::INT2_ARRAY),
+            value(vec![Timestamp::NEGATIVE_INFINITY; 64], Type::TIMESTAMPTZ_ARRAY),
+            numbers(0),
+            numbers(16),
+            value([true, false].repeat(32), Type::BOOL_ARRAY),
+            numbers(1),
+        ];
+        self.check(state, "due_by_time", &sql.due_by_time, &by_time, 2_000).await;
+        let texts = |text: &'static str| value(vec![text; 64], Type::TEXT_ARRAY);
+        let by_key = vec![texts("order"), texts("2"), numbers(0), numbers(16), numbers(1)];
+        self.check(state, "scheduled_by_key", &sql.scheduled_by_key, &by_key, 2_000).await;
+    }
+
     async fn check_all(&self, state: &str, relay: Uuid, after: i64) {
+        self.check_search(state).await;
         let sql = &self.store.0.sql;
         self.check(state, "fetch", &sql.fetch, &fetch_params(1_024, 256, after), 12_000).await;
         self.check(state, "fetch_due", &sql.fetch_due, &fetch_params(1_024, 256, after), 12_000).await;
@@ -274,6 +293,21 @@ async fn an_empty_table_that_was_just_analysed_is_read_by_index_also_when_it_gro
     fixture.execute(&format!("{INSERT} FROM generate_series(1, 50000) n")).await;
     fixture.check_all("grown since it was analysed", relay, i64::MIN).await;
     fixture.end().await;
+}
+
+#[tokio::test]
+async fn due_rows_are_searched_by_index_whatever_the_statistics() {
+    let months = fixture_with(|options| options.partition(Partition::Month)).await;
+    for fixture in [fixture().await, months].into_iter().flatten() {
+        fixture.execute("VACUUM ANALYZE {}outbox").await;
+        let insert = "INSERT INTO {}outbox (event_type, aggregate_type, aggregate_id, next_attempt_at)
+            SELECT 'e', 'order', n % 10, now() FROM generate_series(1, 50000) n";
+        fixture.execute(insert).await;
+        fixture.check_search("due since it was analysed").await;
+        fixture.execute("ANALYZE {}outbox").await;
+        fixture.check_search("due").await;
+        fixture.end().await;
+    }
 }
 
 #[tokio::test]

@@ -7,9 +7,10 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use posthaste::dialect::PostgresTable as TableName;
+use posthaste::dialect::Selection;
 use posthaste::{
-    BeginAttempt, Error, ErrorKind, Inbox, LeaseRequest, Leases, Outbox, Page, ReadRequest, RelayId,
-    SettleReport, SettleRequest, Store, UpkeepReport, UpkeepRequest, Waker,
+    BeginAttempt, Error, ErrorKind, FetchRequest, Fetched, Inbox, LeaseRequest, Leases, Outbox, Page,
+    ReadRequest, RelayId, SettleReport, SettleRequest, Store, UpkeepReport, UpkeepRequest, Waker,
 };
 use tokio_postgres::Row;
 
@@ -47,6 +48,8 @@ pub(crate) struct Inner {
     rewinds: Mutex<Rewinds>,
     /// Some row may have waited for its time when records were last read.
     pub(crate) rows_wait: AtomicBool,
+    /// Whether the last search for due rows saw any, so that the next read starts with a search.
+    pub(crate) rows_due: AtomicBool,
     outbox: Outbox,
     inbox: Inbox,
 }
@@ -85,6 +88,7 @@ impl PostgresStore {
             places: Places::default(),
             rewinds: Mutex::default(),
             rows_wait: AtomicBool::default(),
+            rows_due: AtomicBool::default(),
             outbox,
             inbox: Inbox::new(&table.to_string())?,
             table,
@@ -230,7 +234,11 @@ impl Store for PostgresStore {
     }
 
     async fn read(&self, request: &ReadRequest) -> Result<Page, Error> {
-        self.0.read(request).await
+        Ok(self.0.fetch(&Selection::read(request)).await?.page)
+    }
+
+    async fn fetch(&self, request: &FetchRequest) -> Result<Fetched, Error> {
+        self.0.fetch(&Selection::fetch(request)).await
     }
 
     async fn begin_attempt(&self, attempt: &BeginAttempt) -> Result<bool, Error> {

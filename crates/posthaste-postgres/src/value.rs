@@ -3,12 +3,13 @@
 use std::borrow::Cow;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
+use bytes::BytesMut;
 use posthaste::dialect::key_from_bytes;
 use posthaste::{BoxError, Lane, MAX_DELAY, Position};
-use tokio_postgres::types::{FromSql, Type};
+use tokio_postgres::types::{FromSql, IsNull, ToSql, Type, to_sql_checked};
 
 /// A text column that a producer wrote. In an `SQL_ASCII` database it may hold any bytes.
-#[derive(Clone, Copy)]
+#[derive(Debug, Clone, Copy)]
 pub(crate) struct Text<'a>(pub(crate) &'a [u8]);
 
 impl<'a> FromSql<'a> for Text<'a> {
@@ -19,6 +20,18 @@ impl<'a> FromSql<'a> for Text<'a> {
     fn accepts(ty: &Type) -> bool {
         <&str as FromSql<'_>>::accepts(ty)
     }
+}
+
+impl ToSql for Text<'_> {
+    fn to_sql(&self, ty: &Type, out: &mut BytesMut) -> Result<IsNull, BoxError> {
+        self.0.to_sql(ty, out)
+    }
+
+    fn accepts(ty: &Type) -> bool {
+        *ty == Type::TEXT
+    }
+
+    to_sql_checked!();
 }
 
 impl<'a> Text<'a> {
@@ -65,6 +78,14 @@ pub(crate) fn lane(lane: i16) -> Lane {
 
 pub(crate) fn sequence(position: Position) -> i64 {
     position.major
+}
+
+pub(crate) fn sequences(positions: &[Position]) -> Vec<i64> {
+    positions.iter().copied().map(sequence).collect()
+}
+
+pub(crate) fn stored_lane(lane: Lane) -> i16 {
+    i16::try_from(lane.0).unwrap_or(i16::MAX)
 }
 
 pub(crate) fn count(count: i64) -> usize {

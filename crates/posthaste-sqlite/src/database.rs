@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use posthaste::{Error, ErrorKind};
+use posthaste::{DueCursor, Error, ErrorKind};
 use rusqlite::{Connection, OpenFlags, Params, Row, Transaction, TransactionBehavior, ffi};
 
 use crate::options::{SqliteOptions, Synchronous};
@@ -47,17 +47,10 @@ pub(crate) struct Database {
     log_left_alone_until: Option<Instant>,
     /// Opened without locks, which is good for one operation only.
     unlocked: bool,
-    /// Behind which row the next look for due rows starts, if the last one did not come to the end.
-    pub(crate) due_from: Option<DuePlace>,
+    /// Where the next `Store::read` resumes the search for due rows.
+    pub(crate) due_after: Option<DueCursor>,
     /// Behind which position the next look for rows to purge starts.
     pub(crate) purge_from: i64,
-}
-
-/// A row among those that wait: the time it waits for, and its position.
-#[derive(Debug, Clone, Copy)]
-pub(crate) struct DuePlace {
-    pub(crate) at: i64,
-    pub(crate) seq: i64,
 }
 
 impl Database {
@@ -89,7 +82,7 @@ impl Database {
             journal_checked: false,
             log_left_alone_until: None,
             unlocked,
-            due_from: None,
+            due_after: None,
             purge_from: i64::MIN,
         })
     }

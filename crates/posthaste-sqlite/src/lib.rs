@@ -16,6 +16,7 @@ mod plans;
 mod purge;
 mod read;
 mod rewind;
+mod schedule;
 mod schema;
 mod settle;
 mod sql;

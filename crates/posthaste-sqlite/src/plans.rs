@@ -13,8 +13,24 @@ fn expected(sql: &Sql) -> Vec<(&str, &[&str])> {
         (&sql.version, &["SEARCH outbox_migrations"]),
         (&sql.fetch, &["SEARCH outbox USING INDEX outbox_ready (status=? AND rowid>? AND rowid<?)"]),
         (
-            &sql.fetch_due,
-            &["SEARCH outbox USING INDEX outbox_waiting (next_attempt_at>? AND next_attempt_at<?)"],
+            &sql.due_by_time,
+            &[
+                "MERGE (UNION ALL)",
+                "LEFT",
+                "SEARCH outbox USING INDEX outbox_waiting (next_attempt_at=? AND rowid>?)",
+                "RIGHT",
+                "SEARCH outbox USING INDEX outbox_waiting (next_attempt_at>? AND next_attempt_at<?)",
+            ],
+        ),
+        (
+            &sql.scheduled_by_key,
+            &[
+                "SEARCH outbox USING INDEX outbox_held (aggregate_type=? AND aggregate_id=? AND rowid>?)",
+                "SCALAR SUBQUERY 1",
+                "SEARCH outbox USING INTEGER PRIMARY KEY (rowid=?)",
+                "SCALAR SUBQUERY 2",
+                "SEARCH outbox USING INTEGER PRIMARY KEY (rowid=?)",
+            ],
         ),
         (&sql.fetch_row, BY_SEQ),
         (&sql.held_any, &["SCAN CONSTANT ROW", "SCALAR SUBQUERY 1", "SCAN outbox USING INDEX outbox_held"]),

@@ -4,7 +4,7 @@ use posthaste::{Count, DestinationInfo, Error, RelayInfo, Stats};
 use rusqlite::{Rows, params};
 
 use crate::database::{Database, Step};
-use crate::read::Blocks;
+use crate::schedule::Blocks;
 use crate::value::integer;
 
 /// Counts in one snapshot, at most `cap` rows of each kind.

@@ -4,10 +4,11 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
 
 use async_trait::async_trait;
+use posthaste::dialect::Selection;
 use posthaste::dialect::SqliteTable as TableName;
 use posthaste::{
-    BeginAttempt, Error, ErrorKind, Inbox, LeaseRequest, Leases, Outbox, Page, ReadRequest, RelayId,
-    SettleReport, SettleRequest, Store, UpkeepReport, UpkeepRequest, Waker,
+    BeginAttempt, Error, ErrorKind, FetchRequest, Fetched, Inbox, LeaseRequest, Leases, Outbox, Page,
+    ReadRequest, RelayId, SettleReport, SettleRequest, Store, UpkeepReport, UpkeepRequest, Waker,
 };
 
 use crate::connection::Connection;
@@ -111,6 +112,16 @@ impl Store for SqliteStore {
         self.reader
             .run(move |database| {
                 read::read(database, &request, &mut rewinds.lock().unwrap_or_else(PoisonError::into_inner))
+            })
+            .await
+    }
+
+    async fn fetch(&self, request: &FetchRequest) -> Result<Fetched, Error> {
+        let (request, rewinds) = (request.clone(), Arc::clone(&self.rewinds));
+        self.reader
+            .run(move |database| {
+                let mut rewinds = rewinds.lock().unwrap_or_else(PoisonError::into_inner);
+                read::fetch(database, &Selection::fetch(&request), &mut rewinds)
             })
             .await
     }

@@ -77,9 +77,9 @@ pub mod dialect {
         mysql_breaks_connection, mysql_error, postgres_error, postgres_statements, quote, sqlite_code,
         sqlite_error,
     };
-    pub use crate::recovery::{RESTORE_MIGRATION, ReturnedIds, missing_rows, revision_in_epoch};
     pub use crate::paging::{
-        DueBatch, DueEntry, DueRange, DueSearch, KeyRange, LoadedRow, PageBuilder, ScheduleIndex, ScheduledRow,
-        Selection, fill_payloads,
+        DueBatch, DueEntry, DueRange, DueSearch, KeyRange, LoadedRow, PageBuilder, ScheduleIndex,
+        ScheduledRow, Selection, fill_payloads, may_be_encoded,
     };
+    pub use crate::recovery::{RESTORE_MIGRATION, ReturnedIds, missing_rows, revision_in_epoch};
 }

@@ -1,4 +1,5 @@
--- Rows that are ready, by whole primary keys.
-SELECT 1 AS looked_at, CAST(UNIX_TIMESTAMP(t.created_at) * 1000000 AS SIGNED) AS created, t.id, {record:t}, {blocker:t} AS blocker
+-- Pending rows by whole primary keys. The blocker is looked up only if the caller has not done so for each key.
+SELECT t.next_attempt_at IS NULL AS ready, CAST(UNIX_TIMESTAMP(t.created_at) * 1000000 AS SIGNED) AS created, t.id, {record:t},
+       IF(:with_blocker, {blocker:t}, NULL) AS blocker
 FROM {outbox} t FORCE INDEX (PRIMARY)
-WHERE (t.id, t.created_ts) IN (:rows) AND t.status = 0 AND t.next_attempt_at IS NULL
+WHERE (t.id, t.created_ts) IN (:rows) AND t.status = 0

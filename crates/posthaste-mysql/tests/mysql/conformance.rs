@@ -5,6 +5,7 @@ mod mysql_binary {
 
     type Fixture = crate::support::On<false, true>;
     store_conformance!(Fixture);
+    posthaste_testkit::fetch_conformance!(Fixture);
 }
 
 mod mysql_json {
@@ -12,6 +13,7 @@ mod mysql_json {
 
     type Fixture = crate::support::On<false, false>;
     store_conformance!(Fixture);
+    posthaste_testkit::fetch_conformance!(Fixture);
 }
 
 mod mariadb_binary {
@@ -19,6 +21,7 @@ mod mariadb_binary {
 
     type Fixture = crate::support::On<true, true>;
     store_conformance!(Fixture);
+    posthaste_testkit::fetch_conformance!(Fixture);
 }
 
 mod mariadb_json {
@@ -26,4 +29,5 @@ mod mariadb_json {
 
     type Fixture = crate::support::On<true, false>;
     store_conformance!(Fixture);
+    posthaste_testkit::fetch_conformance!(Fixture);
 }

@@ -5,6 +5,7 @@ mod mysql_partitioned {
 
     type Fixture = crate::support::On<false, true, true>;
     store_conformance!(Fixture);
+    posthaste_testkit::fetch_conformance!(Fixture);
 }
 
 mod mariadb_partitioned {
@@ -12,4 +13,5 @@ mod mariadb_partitioned {
 
     type Fixture = crate::support::On<true, true, true>;
     store_conformance!(Fixture);
+    posthaste_testkit::fetch_conformance!(Fixture);
 }

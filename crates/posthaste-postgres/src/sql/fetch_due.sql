@@ -1,41 +1,60 @@
--- Reads as fetch.sql does, and also what was held back and is due.
-WITH {looks:b}, scan AS MATERIALIZED (
-    SELECT * FROM unnest($1, $2, $3, $4, $5) WITH ORDINALITY AS s(lane, after, until, due, up_to, ord)
-), due_seen AS MATERIALIZED (
-    SELECT w.* FROM scan s
-    CROSS JOIN LATERAL (
-        (SELECT * FROM (
-            SELECT t.* FROM {outbox} t
-            WHERE t.lane = s.lane AND t.status = 0 AND t.next_attempt_at <= now()
-              AND (s.due = 2 OR t.seq <= s.up_to OR t.aggregate_id = '')
-            ORDER BY t.next_attempt_at LIMIT greatest($12, 1024)
-         ) w
-         WHERE {wanted:w}
-         LIMIT $10)
-        UNION ALL
-        -- However many rows of one key come before the row that holds them back: that row is found.
-        (SELECT w.* FROM (
-            SELECT aggregate_type, aggregate_id FROM {outbox} t
-            WHERE t.lane = s.lane AND t.status = 0 AND t.next_attempt_at <= now()
-            ORDER BY t.next_attempt_at LIMIT 1
-         ) f CROSS JOIN LATERAL (
-            SELECT h.* FROM {outbox} h
-            WHERE h.aggregate_type = f.aggregate_type AND h.aggregate_id = f.aggregate_id
-              AND h.aggregate_id <> '' AND h.next_attempt_at IS NOT NULL
-            ORDER BY h.seq LIMIT 1
-         ) w
-         WHERE f.aggregate_id <> '' AND w.status = 0 AND w.next_attempt_at <= now()
-           AND (s.due = 2 OR w.seq <= s.up_to) AND {wanted:w})
-    ) w
-    WHERE s.due > 0
+-- fetch.sql for an outbox with scheduled rows. It also loads the due rows that the search chose ($5), and returns each
+-- key's blocker: its first scheduled row that is neither chosen nor admitted ($10). The search used earlier snapshots,
+-- so order rests on this statement alone.
+--
+-- If the search was omitted, $4 has for each scan the time from which it would have started. If a row is due there, the
+-- statement says so and reads nothing else.
+--
+-- A first pass over the ready rows collects their keys, so that each key takes one probe. Keys that are blocked from their
+-- first row on get no payloads. They pass through arrays, whose small row estimate guarantees a hashed subplan.
+WITH {looks:b}, missed AS MATERIALIZED (
+    SELECT FROM unnest($1, $4) AS s(lane, since) CROSS JOIN LATERAL (
+        SELECT FROM {outbox} t
+        WHERE t.lane = s.lane AND t.status = 0 AND t.next_attempt_at >= s.since AND t.next_attempt_at <= now()
+        LIMIT 1
+    ) t
+    WHERE s.since IS NOT NULL LIMIT 1
+), scan AS MATERIALIZED (
+    SELECT * FROM unnest($1, $2, $3) WITH ORDINALITY AS s(lane, after, until, ord) WHERE NOT EXISTS (SELECT FROM missed)
 ), due AS MATERIALIZED (
-    SELECT DISTINCT ON (next_attempt_at, seq) * FROM due_seen ORDER BY next_attempt_at, seq LIMIT $10
+    -- OFFSET 0 keeps the conditions below from making the waiting index a candidate.
+    SELECT t.* FROM unnest($5) AS c(id) CROSS JOIN LATERAL (
+        SELECT t.*, CASE WHEN t.tableoid = {text:outbox}::regclass THEN t.ctid END AS place
+        FROM {outbox} t WHERE t.id = c.id OFFSET 0
+    ) t
+    WHERE t.status = 0 AND t.next_attempt_at <= now()
+), blocker AS MATERIALIZED (
+    SELECT k.*, b.seq FROM (
+        SELECT aggregate_type, aggregate_id, min(seq) AS lowest FROM (
+            (SELECT r.* FROM scan s CROSS JOIN LATERAL (
+                SELECT t.aggregate_type, t.aggregate_id, t.seq FROM {outbox} t
+                WHERE t.lane = s.lane AND t.status = 0 AND t.next_attempt_at IS NULL AND t.seq > s.after AND t.seq <= s.until
+                ORDER BY t.seq LIMIT $12
+             ) r LIMIT $13)
+            UNION ALL
+            SELECT aggregate_type, aggregate_id, seq FROM due
+        ) r
+        WHERE (SELECT blocks FROM held) AND aggregate_id <> '' AND {wanted:r}
+        GROUP BY aggregate_type, aggregate_id
+    ) k CROSS JOIN LATERAL (
+        SELECT b.seq FROM {outbox} b
+        WHERE b.aggregate_type = k.aggregate_type AND b.aggregate_id = k.aggregate_id
+          AND b.aggregate_id <> '' AND b.next_attempt_at IS NOT NULL AND b.status <> 1 AND b.seq NOT IN (SELECT unnest($10))
+        ORDER BY b.seq LIMIT 1
+    ) b
+), blocked AS MATERIALIZED (
+    SELECT array_agg(aggregate_type) AS types, array_agg(aggregate_id) AS ids FROM blocker WHERE seq < lowest
 )
 {marks:l}
 UNION ALL
+SELECT 5::smallint, 0, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL FROM missed
+UNION ALL
+SELECT 6::smallint, 0, seq, NULL, NULL, NULL, aggregate_type, aggregate_id, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL
+FROM blocker
+UNION ALL
 SELECT 1::smallint, 0, seq, id, lane, event_type, aggregate_type, aggregate_id,
-       CASE WHEN octet_length(payload) <= $11 THEN payload END, octet_length(payload), content_type, headers::text,
-       idempotency_key, attempts, created_at, 0, NULL
+       CASE WHEN octet_length(payload) <= $11 THEN payload END, octet_length(payload), content_type,
+       CASE WHEN pg_column_size(headers) > 8 THEN headers::text END, idempotency_key, attempts, created_at, NULL, place
 FROM due
 UNION ALL
-{ready:r}
+{ready:(t.aggregate_type, t.aggregate_id) NOT IN (SELECT unnest(types), unnest(ids) FROM blocked)}

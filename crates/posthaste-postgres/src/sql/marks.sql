@@ -1,5 +1,5 @@
 -- What a read tells besides rows: the revisions of lanes in which anything was ever changed behind a relay's back (of all others it
--- is 0), and whether any row may wait for its time.
+-- is 0), and whether any row may be scheduled.
 SELECT 0::smallint AS kind, 0::bigint AS ord, NULL::bigint AS seq, NULL::uuid AS id, l.lane, NULL AS event_type,
        NULL AS aggregate_type, NULL AS aggregate_id, NULL::bytea AS payload, NULL::integer AS size, NULL AS content_type,
        NULL AS headers, NULL AS idempotency_key, NULL::integer AS attempts, NULL::timestamptz AS created_at,
@@ -7,7 +7,7 @@ SELECT 0::smallint AS kind, 0::bigint AS ord, NULL::bigint AS seq, NULL::uuid AS
 FROM {outbox_lane} l WHERE l.destination = 'default' AND l.revision <> 0
 UNION ALL
 SELECT 4::smallint, 0, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL
-FROM waiting WHERE exist
+FROM waiting, held WHERE exist OR blocks
 UNION ALL
 -- The server's time, and a number that changes with the server process and with the table's file (see rewind.rs).
 SELECT 9::smallint, 0, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL, clock_timestamp(),

@@ -1,4 +1,4 @@
--- The ready rows of the scans, one after another.
+-- The ready rows of the scans, one after another. The argument is the condition that the row t is not blocked.
 (SELECT CASE WHEN r.wanted THEN 2::smallint ELSE 3::smallint END, s.ord, r.seq, r.id, NULL, r.event_type, r.aggregate_type,
        r.aggregate_id, CASE WHEN r.wanted AND octet_length(r.payload) <= $11 THEN r.payload END,
        CASE WHEN r.wanted AND octet_length(r.payload) > $11 THEN octet_length(r.payload) END, r.content_type,
@@ -6,7 +6,7 @@
        CASE WHEN r.attempts <> 0 THEN r.attempts END, r.created_at, NULL, r.place
 FROM scan s
 CROSS JOIN LATERAL (
-    SELECT t.*, CASE WHEN t.tableoid = {text:outbox}::regclass THEN t.ctid END AS place, {wanted:t} AS wanted
+    SELECT t.*, CASE WHEN t.tableoid = {text:outbox}::regclass THEN t.ctid END AS place, {wanted:t} AND {row} AS wanted
     FROM {outbox} t
     WHERE t.lane = s.lane AND t.status = 0 AND t.next_attempt_at IS NULL AND t.seq > s.after AND t.seq <= s.until
     ORDER BY t.seq LIMIT $12

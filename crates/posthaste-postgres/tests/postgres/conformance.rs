@@ -5,6 +5,7 @@ use posthaste_testkit::store_conformance;
 use crate::support::PostgresFixture;
 
 store_conformance!(PostgresFixture);
+posthaste_testkit::fetch_conformance!(PostgresFixture);
 
 mod pooled {
     use posthaste_testkit::store_conformance;
@@ -12,4 +13,5 @@ mod pooled {
     use crate::support::PooledFixture;
 
     store_conformance!(PooledFixture);
+    posthaste_testkit::fetch_conformance!(PooledFixture);
 }

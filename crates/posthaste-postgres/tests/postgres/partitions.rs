@@ -10,6 +10,7 @@ use posthaste_testkit::store_conformance;
 use crate::support::{self, PartitionedFixture, PostgresFixture, Schema};
 
 store_conformance!(PartitionedFixture);
+posthaste_testkit::fetch_conformance!(PartitionedFixture);
 
 const DAY: Duration = Duration::from_hours(24);
 

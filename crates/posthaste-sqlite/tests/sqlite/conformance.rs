@@ -11,6 +11,7 @@ use posthaste_testkit::{FixtureTransaction, Payloads, StoreFixture, store_confor
 use tempfile::TempDir;
 
 store_conformance!(SqliteFixture);
+posthaste_testkit::fetch_conformance!(SqliteFixture);
 
 /// With `REAL_TIME`, the store follows the system clock and `advance` has no effect.
 pub(crate) struct SqliteFixture<const REAL_TIME: bool = false> {

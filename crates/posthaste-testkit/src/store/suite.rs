@@ -151,6 +151,11 @@ macro_rules! store_conformance {
                     what_was_not_looked_at_is_not_named,
                     a_record_is_named_until_the_one_before_it_is_settled,
                 }
+                fetch from new {
+                    random_requests_keep_order_and_account_for_every_row,
+                    fetching_and_settling_delivers_exactly_what_is_deliverable,
+                    later_records_are_after_the_horizon,
+                }
                 firm from new {
                     what_an_open_transaction_enqueued_is_not_firm,
                     a_transaction_that_goes_on_enqueueing_is_not_firm,
@@ -353,6 +358,28 @@ macro_rules! __store_tests {
     };
 }
 
+/// Additional tests for a store that overrides [`Store::fetch`](posthaste::Store::fetch). Use it next to
+/// [`store_conformance!`], with the same fixture.
+#[macro_export]
+macro_rules! fetch_conformance {
+    ($fixture:ty) => {
+        mod fetch_conformance {
+            #[allow(unused_imports, reason = "the fixture may be named by a path from the root")]
+            use super::*;
+
+            $crate::__store_tests! {
+                $fixture;
+                due_runs from new {
+                    a_run_continues_after_admitted_records_until_one_is_not_due,
+                    one_search_with_small_pages_misses_nothing,
+                    the_search_passes_blocked_records_with_the_same_due_time,
+                    a_complete_search_resumes_with_what_has_become_due,
+                }
+            }
+        }
+    };
+}
+
 /// How long one behaviour may take.
 const TIME_LIMIT: Duration = Duration::from_mins(2);
 
@@ -381,8 +408,10 @@ mod tests {
             include_str!("blocked.rs"),
             include_str!("content.rs"),
             include_str!("destinations.rs"),
+            include_str!("due_runs.rs"),
             include_str!("enqueue.rs"),
             include_str!("fence.rs"),
+            include_str!("fetch.rs"),
             include_str!("firm.rs"),
             include_str!("held_back.rs"),
             include_str!("lease.rs"),

@@ -5,9 +5,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use posthaste::{
-    BeginAttempt, Error, ErrorKind, Hold, Key, Keys, Lane, LaneLease, LeaseRequest, Leases, Message,
-    MessageDetails, MessageId, Outcome, Page, Position, ReadRequest, Record, RecordRef, RelayId, Scan,
-    SettleReport, SettleRequest, Settlement, Store,
+    BeginAttempt, Error, ErrorKind, FetchRequest, Fetched, Hold, Key, Keys, Lane, LaneLease, LeaseRequest,
+    Leases, Message, MessageDetails, MessageId, Outcome, Page, Position, ReadRequest, Record, RecordRef,
+    RelayId, Scan, SettleReport, SettleRequest, Settlement, Store,
 };
 
 use super::fixture::StoreFixture;
@@ -100,6 +100,14 @@ pub(super) async fn read(store: &Arc<dyn Store>, request: &ReadRequest) -> Page 
     let page = ok(store.read(request).await, "read");
     check_page(request, &page);
     page
+}
+
+/// Fetches, and checks what holds for every result.
+pub(super) async fn fetch(f: &dyn StoreFixture, request: &FetchRequest) -> Fetched {
+    let fetched = ok(f.store().fetch(request).await, "fetch");
+    check_page(&request.read, &fetched.page);
+    assert_eq!(fetched.due.len(), request.read.scans.len(), "every scan must report its search");
+    fetched
 }
 
 /// Reads everything that can be read.

@@ -103,8 +103,8 @@ impl<C, R> DueBatch<C, R> {
         Self { entries, next: None, end }
     }
 
-    /// Sets where to resume once every entry has been consumed.
-    pub fn resume_at(self, next: C) -> Self {
-        Self { next: Some(next), ..self }
+    /// Sets where to resume once every entry has been consumed, if not after the last one.
+    pub fn resume_at(self, next: Option<C>) -> Self {
+        Self { next, ..self }
     }
 }

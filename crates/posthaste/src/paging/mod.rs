@@ -13,4 +13,4 @@ mod selection;
 pub use index::{DueBatch, DueEntry, DueRange, KeyRange, ScheduleIndex, ScheduledRow};
 pub use page::{LoadedRow, PageBuilder, fill_payloads};
 pub use search::DueSearch;
-pub use selection::Selection;
+pub use selection::{Selection, may_be_encoded};

@@ -12,17 +12,14 @@ use crate::store::{Blocked, Page, Reached};
 #[derive(Debug)]
 pub struct LoadedRow {
     record: Record,
-    deferred_bytes: Option<usize>,
+    bytes: usize,
+    is_deferred: bool,
 }
 
 impl LoadedRow {
-    /// `deferred_bytes` is the size of a payload that will be loaded only if the record fits into the page.
-    pub fn new(record: Record, deferred_bytes: Option<usize>) -> Self {
-        Self { record, deferred_bytes }
-    }
-
-    fn bytes(&self) -> usize {
-        self.deferred_bytes.unwrap_or_else(|| self.record.payload.as_ref().map_or(0, Bytes::len))
+    /// `bytes` is the size of the payload. A deferred payload is loaded only if the record fits into the page.
+    pub fn new(record: Record, bytes: usize, is_deferred: bool) -> Self {
+        Self { record, bytes, is_deferred }
     }
 }
 
@@ -127,7 +124,7 @@ impl<'a> PageBuilder<'a> {
     pub fn add_due(&mut self, mut row: LoadedRow) -> bool {
         debug_assert!(!self.has_reserved, "due rows precede ready rows");
         row.record.held_back = true;
-        self.due_bytes += row.bytes();
+        self.due_bytes = self.due_bytes.saturating_add(row.bytes);
         self.waiting.insert(row.record.position, Some(row));
         self.due_bytes <= self.selection.read.max_bytes
     }
@@ -190,7 +187,11 @@ impl<'a> PageBuilder<'a> {
         while let Some(state) = self.keys.get_mut(key) {
             if state.is_blocked(position) {
                 if read.name_blocked && !std::mem::replace(&mut state.is_reported, true) {
-                    self.page.blocked.push(Blocked { lane: read.scans[scan].lane, position, key: key.clone() });
+                    self.page.blocked.push(Blocked {
+                        lane: read.scans[scan].lane,
+                        position,
+                        key: key.clone(),
+                    });
                 }
                 return false;
             }
@@ -246,12 +247,12 @@ impl<'a> PageBuilder<'a> {
 
     fn fits(&self, row: &LoadedRow) -> bool {
         self.page.records.is_empty()
-            || self.capacity() > 0 && self.bytes + row.bytes() <= self.selection.read.max_bytes
+            || self.capacity() > 0 && self.bytes + row.bytes <= self.selection.read.max_bytes
     }
 
     fn take(&mut self, row: LoadedRow) {
-        self.bytes += row.bytes();
-        self.deferred.extend(row.deferred_bytes.map(|_| row.record.id));
+        self.bytes += row.bytes;
+        self.deferred.extend(row.is_deferred.then_some(row.record.id));
         self.page.records.push(row.record);
     }
 
@@ -287,7 +288,7 @@ impl<'a> PageBuilder<'a> {
         self.reserve();
         let has_due = !self.expected.is_empty();
         let left_out = self.take_remaining();
-        self.page.records.sort_unstable_by_key(|record| (record.lane, record.position));
+        self.page.records.sort_unstable_by_key(|record| (record.lane, record.position, record.id));
         if has_due {
             // Ready rows may have pushed later due rows of their key past the limit.
             let mut counts = HashMap::<Key, usize>::new();
@@ -305,7 +306,11 @@ impl<'a> PageBuilder<'a> {
 
 /// Completes the records whose payloads were deferred. Those for which `payload` returns `None` were settled or deleted
 /// in the meantime, and move to [`Page::gone`].
-pub fn fill_payloads(page: &mut Page, deferred: &[MessageId], mut payload: impl FnMut(MessageId) -> Option<Bytes>) {
+pub fn fill_payloads(
+    page: &mut Page,
+    deferred: &[MessageId],
+    mut payload: impl FnMut(MessageId) -> Option<Bytes>,
+) {
     let deferred: HashSet<_> = deferred.iter().collect();
     page.gone.extend(page.records.extract_if(.., |record| {
         if !deferred.contains(&record.id) {

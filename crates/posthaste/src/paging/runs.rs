@@ -5,7 +5,7 @@ use std::collections::VecDeque;
 use hashbrown::{HashMap, HashSet};
 
 use super::index::{KeyRange, ScheduleIndex, ScheduledRow};
-use super::selection::{Selection, is_ordered};
+use super::selection::{Selection, is_ordered, may_be_encoded};
 use crate::record::{Key, Lane, Position};
 
 /// A lookup takes no further keys once it asks for this many rows.
@@ -80,6 +80,12 @@ impl<'a, R: Copy> Runs<'a, R> {
 
     pub(super) fn lane(&self, key: &Key) -> Option<Lane> {
         Some(self.by_key.get(key)?.last_seen?.lane)
+    }
+
+    /// Forgets empty lookups of keys that may be the hexadecimal form of invalid UTF-8. A store can look such a key up
+    /// only after it has read a row with the original bytes.
+    pub(super) fn forget_undecodable(&mut self) {
+        self.by_key.retain(|key, run| run.seen > 0 || !may_be_encoded(key));
     }
 
     /// Pursues the goals in order. Returns for each whether it was reached, or cut short by a full page.

@@ -105,6 +105,7 @@ impl<'a, C: Clone + Send + Sync + 'static, R: Copy> DueSearch<'a, C, R> {
         for lane in self.lanes.iter_mut().filter(|lane| lane.scan.due != DueRecords::Skip) {
             lane.end = !unfinished.contains(&None) && !unfinished.contains(&Some(lane.scan.lane));
         }
+        self.runs.forget_undecodable();
         Ok(())
     }
 
@@ -212,7 +213,7 @@ impl<'a, C: Clone + Send + Sync + 'static, R: Copy> DueSearch<'a, C, R> {
     pub fn finish(&self, page: PageBuilder<'_>) -> (Fetched, Vec<MessageId>) {
         let (page, left_out, deferred) = page.finish();
         let due = self.lanes.iter().map(|lane| lane.progress(&left_out)).collect();
-        (Fetched { page, due, horizon: None }, deferred)
+        (Fetched { due, ..Fetched::new(page) }, deferred)
     }
 }
 
@@ -239,7 +240,8 @@ impl<C: Clone + Send + Sync + 'static> LaneSearch<C> {
     }
 
     fn progress(&self, left_out: &LeftOut) -> DueProgress {
-        let fits = |row: &Option<(Key, Position)>| row.as_ref().is_none_or(|it| !left_out.has_row(&it.0, it.1));
+        let fits =
+            |row: &Option<(Key, Position)>| row.as_ref().is_none_or(|it| !left_out.has_row(&it.0, it.1));
         let after = self.cursor(self.trail.iter().take_while(|(_, row)| fits(row)).count());
         let end = self.end && !left_out.has_lane(self.scan.lane);
         let skipped = if end { 0 } else { self.skipped };

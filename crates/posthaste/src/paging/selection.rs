@@ -18,6 +18,8 @@ pub struct Selection<'a> {
     pub takes_runs: bool,
     /// See [`FetchRequest::due_after`]. Scans without an element start a new search.
     pub due_after: &'a [Option<DueCursor>],
+    /// See [`FetchRequest::wants_horizon`].
+    pub wants_horizon: bool,
     keys: HashSet<&'a Key>,
 }
 
@@ -26,13 +28,13 @@ impl<'a> Selection<'a> {
     pub fn read(read: &'a ReadRequest) -> Self {
         let (Keys::Except(keys) | Keys::Only(keys)) = &read.keys;
         let keys = keys.iter().filter(|key| is_ordered(key)).collect();
-        Self { read, admitted: &[], takes_runs: false, due_after: &[], keys }
+        Self { read, admitted: &[], takes_runs: false, due_after: &[], wants_horizon: false, keys }
     }
 
     /// The selection of [`Store::fetch`](crate::Store::fetch).
     pub fn fetch(request: &'a FetchRequest) -> Self {
-        let FetchRequest { read, admitted, due_after } = request;
-        Self { admitted, due_after, takes_runs: true, ..Self::read(read) }
+        let FetchRequest { read, admitted, due_after, wants_horizon } = request;
+        Self { admitted, due_after, takes_runs: true, wants_horizon: *wants_horizon, ..Self::read(read) }
     }
 
     /// Whether the request excludes this position.
@@ -73,4 +75,10 @@ impl<'a> Selection<'a> {
 /// An aggregate without an id orders nothing.
 pub(super) fn is_ordered(key: &Key) -> bool {
     !key.aggregate_id().is_empty()
+}
+
+/// Whether part of a key may be invalid UTF-8 that [`key_from_bytes`](crate::dialect::key_from_bytes) has encoded. The
+/// database cannot find such a key by its text.
+pub fn may_be_encoded(key: &Key) -> bool {
+    key.aggregate_type().starts_with("0x") || key.aggregate_id().starts_with("0x")
 }

@@ -16,9 +16,9 @@ use async_trait::async_trait;
 use mysql_async::prelude::{FromValue, Queryable};
 use mysql_async::{Conn, Opts, OptsBuilder, TxOpts};
 use posthaste::{
-    Admin, BeginAttempt, DueRecords, Error, Keys, Lane, LeaseRequest, Leases, Message, MessageId, Outbox,
-    Page, ReadRequest, Receipt, RelayId, Scan, SettleReport, SettleRequest, Store, UpkeepReport,
-    UpkeepRequest,
+    Admin, BeginAttempt, DueRecords, Error, FetchRequest, Fetched, Keys, Lane, LeaseRequest, Leases, Message,
+    MessageId, Outbox, Page, ReadRequest, Receipt, RelayId, Scan, SettleReport, SettleRequest, Store,
+    UpkeepReport, UpkeepRequest,
 };
 use posthaste_mysql::{MySqlOptions, MySqlStore, Partition, Payload};
 use posthaste_testkit::{FixtureTransaction, Payloads, StoreFixture};
@@ -219,7 +219,7 @@ impl<const MARIADB: bool, const BINARY: bool, const PARTITIONED: bool> On<MARIAD
     }
 }
 
-/// A store that always looks into the lanes.
+/// A store whose `read` always looks into the lanes.
 struct ByLanes(MySqlStore);
 
 #[async_trait]
@@ -227,6 +227,10 @@ impl Store for ByLanes {
     async fn read(&self, request: &ReadRequest) -> Result<Page, Error> {
         let page = self.0.read(&ReadRequest { name_blocked: true, ..request.clone() }).await?;
         Ok(if request.name_blocked { page } else { Page { blocked: Vec::new(), ..page } })
+    }
+
+    async fn fetch(&self, request: &FetchRequest) -> Result<Fetched, Error> {
+        self.0.fetch(request).await
     }
 
     async fn lease(&self, request: &LeaseRequest) -> Result<Leases, Error> {
