@@ -7,6 +7,7 @@
 
 mod book;
 mod broker;
+mod degraded;
 mod destination;
 mod drafts;
 pub(crate) mod drain;

@@ -9,7 +9,8 @@ use super::load::{Content, Load};
 /// What random payloads are cut from: long enough that no two neighbours are alike.
 const POOL: usize = 2 * 1024 * 1024;
 /// When the messages that hold up their keys are due.
-const HELD_UP: Duration = Duration::from_secs(3_600);
+pub(super) const HELD_UP: Duration = Duration::from_secs(3_600);
+pub(super) const EVENT_TYPE: &str = "bench.happened";
 
 /// Makes the messages of a load, the same each time.
 #[derive(Debug)]
@@ -30,10 +31,15 @@ impl Drafts {
 
     /// Makes a message.
     pub(super) fn message(&self, number: u64) -> Message {
-        let message = Message::new("bench.happened").payload(self.payload(number)).content_type(JSON);
+        let message = Message::new(EVENT_TYPE).payload(self.payload(number)).content_type(JSON);
         let Some(key) = self.key(number) else { return message };
         let message = message.aggregate("bench", key);
         if key < self.load.blocked_keys && number < self.load.keys { message.delay(HELD_UP) } else { message }
+    }
+
+    /// The message in a row of a filled outbox.
+    pub(super) fn row(&self, row: u64) -> Message {
+        self.load.degraded.map_or_else(|| self.message(row), |it| it.message(row, self.load.messages(), self))
     }
 
     /// The key of a message: in turn, or by chance where they are skewed.
@@ -70,7 +76,7 @@ impl Drafts {
         }
     }
 
-    fn payload(&self, number: u64) -> String {
+    pub(super) fn payload(&self, number: u64) -> String {
         let mut payload = format!("{{\"n\":{number},\"x\":\"");
         let filling = self.load.payload_bytes.get().saturating_sub(payload.len() + 2);
         let begin = usize::try_from(number).unwrap_or(0).wrapping_mul(7_919) % (POOL - filling);

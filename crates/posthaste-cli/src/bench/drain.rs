@@ -1,8 +1,9 @@
 //! How fast relays empty a full outbox, against a loop on the server that marks (or deletes) the same rows.
 
 use std::sync::Arc;
+use std::time::Duration;
 
-use posthaste::{Relay, Retain};
+use posthaste::{Error, Relay, Retain, Summary};
 use tokio::task::JoinSet;
 
 use super::book::Book;
@@ -20,7 +21,7 @@ pub(super) async fn run(stage: &Stage) -> Result<Run, Failure> {
     if let Some(warm) = stage.warming_up() {
         drain(&warm).await?;
     }
-    if stage.how.no_floor {
+    if stage.how.no_floor || stage.load.degraded.is_some() {
         return drain(stage).await;
     }
     let what = floor::name(stage);
@@ -39,6 +40,10 @@ pub(super) async fn run(stage: &Stage) -> Result<Run, Failure> {
 
 async fn drain(stage: &Stage) -> Result<Run, Failure> {
     stage.fill().await?;
+    if let Some(degraded) = stage.load.degraded {
+        degraded.prepare(&*stage.ground).await?;
+    }
+    let retries = stage.load.degraded.map_or(0, |degraded| degraded.retries(stage.load.messages()));
     let held = if stage.load.hold_snapshot { Some(stage.ground.hold_snapshot().await?) } else { None };
     let expected = stage.drafts.expected();
     let book = Arc::new(Book::new(stage.load.messages()).in_order_of(stage.load.keys));
@@ -48,12 +53,14 @@ async fn drain(stage: &Stage) -> Result<Run, Failure> {
     let relays: Vec<_> =
         (0..stage.load.relays.get()).map(|_| relay(stage, &noting)).collect::<Result<_, _>>()?;
     let gauge = Gauge::start();
-    stage.watched(expected, "published", || book.published(), drain_by(relays)).await?;
+    let running =
+        relays.into_iter().map(|relay| deliver(relay, stage.load.degraded.map(|_| (book.clone(), expected))));
+    stage.watched(expected, "published", || book.published(), join(running.collect(), retries)).await?;
     let taken = gauge.stop();
     book.check(expected)?;
     drop(held);
     // An update or a delete of each message.
-    let written = before.dead_rows.map_or(0, |_| stage.load.messages() + expected);
+    let written = before.dead_rows.map_or(0, |_| stage.load.rows() + expected + retries);
     let server = stage.ground.counters(written).await?.since(&before);
     check_table(stage, expected).await?;
     stage.ground.empty().await?;
@@ -65,21 +72,38 @@ pub(super) fn relay(stage: &Stage, noting: &Noting) -> Result<Relay, Failure> {
     let load = &stage.load;
     let in_flight = load.in_flight.get();
     let mut builder = Relay::builder(stage.ground.store()?)
-        .publisher(noting.clone())
         .name("bench")
         .max_in_flight(in_flight)
         .retain(if load.delete { Retain::DeleteOnSettle } else { Retain::Forever });
+    builder = match load.degraded {
+        Some(degraded) => degraded.configure(builder, noting.clone()),
+        None => builder.publisher(noting.clone()),
+    };
     if let Some(outcomes) = load.settle_batch {
         builder = builder.settle_batch(outcomes.get());
     }
     Ok(builder.build()?)
 }
 
-async fn drain_by(relays: Vec<Relay>) -> Result<(), Failure> {
-    let mut running: JoinSet<_> = relays.into_iter().map(Relay::drain).collect();
+/// Drains, or runs until the book has a number of messages: a drain does not wait for retries.
+async fn deliver(relay: Relay, until: Option<(Arc<Book>, u64)>) -> Result<Summary, Error> {
+    let Some((book, expected)) = until else { return relay.drain().await };
+    let complete = async move {
+        while book.published() < expected {
+            tokio::time::sleep(Duration::from_millis(2)).await;
+        }
+    };
+    relay.run_until(complete).await
+}
+
+async fn join(mut running: JoinSet<Result<Summary, Error>>, expected_retries: u64) -> Result<(), Failure> {
+    let mut retries = 0;
     while let Some(joined) = running.join_next().await {
         let summary = joined.map_err(|panic| Failure::failed(format!("a relay ended early: {panic}")))??;
-        if summary.stale + summary.retried + summary.dead + summary.abandoned > 0 {
+        retries += summary.retried;
+        if summary.stale + summary.dead + summary.abandoned > 0
+            || (running.is_empty() && retries != expected_retries)
+        {
             return Err(Failure::failed(format!(
                 "not everything went well, so the figures are void: {summary:?}"
             )));
@@ -92,7 +116,7 @@ async fn drain_by(relays: Vec<Relay>) -> Result<(), Failure> {
 pub(super) async fn check_table(stage: &Stage, published: u64) -> Result<(), Failure> {
     let found = stage.ground.count().await?;
     let processed = if stage.load.delete { 0 } else { published };
-    let expected = Count { pending: stage.load.messages() - published, processed };
+    let expected = Count { pending: stage.load.rows() - published, processed };
     if found == expected {
         return Ok(());
     }

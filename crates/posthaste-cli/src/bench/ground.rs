@@ -8,7 +8,7 @@ use std::any::Any;
 use std::sync::Arc;
 
 use async_trait::async_trait;
-use posthaste::{Message, Store};
+use posthaste::{Admin, Message, Store};
 
 use super::gauge::Counters;
 use super::load::Load;
@@ -26,6 +26,9 @@ pub(super) trait Ground: Send + Sync {
 
     /// The outbox as a relay sees it, with connections of its own.
     fn store(&self) -> Result<Arc<dyn Store>, Failure>;
+
+    /// The outbox as an operator sees it.
+    fn admin(&self) -> Result<Arc<dyn Admin>, Failure>;
 
     /// A connection that writes messages.
     async fn hand(&self, way: Way) -> Result<Box<dyn Hand>, Failure>;

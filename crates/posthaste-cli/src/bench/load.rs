@@ -5,6 +5,7 @@ use std::num::{NonZeroU64, NonZeroUsize};
 use clap::ValueEnum;
 use serde::{Deserialize, Serialize};
 
+use super::degraded::Degraded;
 use crate::database::{Every, Layout};
 use crate::failure::Failure;
 use crate::numbers::{at_least_one, at_least_one_u64};
@@ -55,6 +56,11 @@ pub(crate) struct Load {
     /// So many of the keys are held up by a first message that is not due
     #[arg(long, value_name = "N", default_value = "0", conflicts_with = "skewed")]
     pub(crate) blocked_keys: u64,
+
+    /// Drain under an adverse condition; implies --no-floor [drain]
+    #[arg(long, value_enum, value_name = "CASE", conflicts_with = "blocked_keys")]
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) degraded: Option<Degraded>,
 
     /// How many connections enqueue
     #[arg(long, value_name = "N", default_value = "8", value_parser = at_least_one)]
@@ -134,6 +140,11 @@ impl Load {
     /// How many messages are measured.
     pub(crate) fn messages(&self) -> u64 {
         self.messages.get()
+    }
+
+    /// How many rows fill the outbox, including those that a degraded run leaves pending.
+    pub(super) fn rows(&self) -> u64 {
+        self.degraded.map_or(self.messages(), |degraded| degraded.rows(self.messages()))
     }
 
     /// The same load for the warm-up: fewer messages, of as many keys as they allow, none of them held up.

@@ -110,9 +110,9 @@ pub(super) async fn fill(
     let mut hand = ground.hand(Way::Outbox).await?;
     let step = FILL_MESSAGES.min(FILL_BYTES / load.payload_bytes.get() as u64).max(1);
     let mut first = 0;
-    while first < load.messages() {
-        let end = (first + step).min(load.messages());
-        let messages: Vec<Message> = (first..end).map(|number| drafts.message(number)).collect();
+    while first < load.rows() {
+        let end = (first + step).min(load.rows());
+        let messages: Vec<Message> = (first..end).map(|row| drafts.row(row)).collect();
         hand.put(&messages).await?;
         done.store(end, Relaxed);
         first = end;

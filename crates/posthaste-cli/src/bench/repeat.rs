@@ -85,8 +85,8 @@ impl Stage {
         let done = AtomicU64::new(0);
         let filling = super::produce::fill(&*self.ground, &self.load, &self.drafts, &done);
         let count = || done.load(std::sync::atomic::Ordering::Relaxed);
-        self.watched(self.load.messages(), "filled in", count, filling).await?;
-        self.ground.tidy(self.load.messages() >= MUCH).await
+        self.watched(self.load.rows(), "filled in", count, filling).await?;
+        self.ground.tidy(self.load.rows() >= MUCH).await
     }
 
     /// The same place for the warm-up.

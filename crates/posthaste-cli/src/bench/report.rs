@@ -135,6 +135,9 @@ impl Report {
             if runs == 1 { "run" } else { "runs" }
         ))?;
         let mut table = Table::new();
+        if let Some(case) = load.degraded.as_ref().and_then(clap::ValueEnum::to_possible_value) {
+            table.field("  degraded", format!("{}, {} rows in the outbox", case.get_name(), load.rows()));
+        }
         if run.messages > 0 {
             table.field("  messages", format!("{} of {} bytes", run.messages, load.payload_bytes));
             table.field("  throughput", format!("{} msgs/s in {:.2} s", whole(run.per_second), run.seconds));

@@ -101,6 +101,7 @@ Examples:
   posthaste --database-url sqlite:bench.db bench drain
   posthaste bench enqueue --producers 32 --messages 100000
   posthaste bench drain --messages 200000 --keys 1 --delete
+  posthaste bench drain --messages 100000 --degraded blocked-key
   posthaste bench mixed --rate 1000 --messages 20000 --json
   posthaste bench suite --plan mini --out bench-today";
 
@@ -118,6 +119,9 @@ pub(crate) async fn run(target: &Target, args: Args) -> Result<(), Failure> {
         return Err(
             Failure::bad_input("--to is for drain and mixed").hint("leave it out; nothing is published here")
         );
+    }
+    if measure.load.degraded.is_some() && !matches!(what, What::Drain) {
+        return Err(Failure::bad_input("--degraded applies only to `bench drain`"));
     }
     let how = How { to, no_floor: measure.no_floor, quiet: measure.quiet, with_parent: measure.with_parent };
     let report = repeat(target, measure.load, what, how).await?;

@@ -58,6 +58,18 @@ fn sqlite_is_measured_and_its_file_removed() {
 }
 
 #[test]
+fn degraded_drains_report_the_delivered_messages() {
+    let bed = Bed::bare();
+    for case in ["delayed", "failing", "blocked-key", "paused"] {
+        let report = bench(&bed, &["drain", "--degraded", case, "--keys", "10"]);
+        assert_eq!(report["load"]["degraded"], case);
+        assert_eq!(report["median"]["messages"], 200, "{case}");
+    }
+    let refused = bed.run(&["bench", "enqueue", "--degraded", "paused"]);
+    assert!(refused.stderr.contains("only to `bench drain`"), "{}", refused.stderr);
+}
+
+#[test]
 fn postgres_is_measured_and_its_schemas_removed() {
     let Some(bed) = Bed::bare_on_postgres() else { return };
     let reports = check_all(&bed);

@@ -125,6 +125,10 @@ impl Ground for MySqlGround {
         Ok(Arc::new(MySqlStore::new(self.options.clone())?))
     }
 
+    fn admin(&self) -> Result<Arc<dyn Admin>, Failure> {
+        Ok(Arc::new(MySqlStore::new(self.options.clone())?))
+    }
+
     async fn hand(&self, way: Way) -> Result<Box<dyn Hand>, Failure> {
         let store = MySqlStore::new(self.options.clone())?;
         let mut conn = store.client().await?;

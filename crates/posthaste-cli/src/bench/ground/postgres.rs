@@ -128,6 +128,10 @@ impl Ground for PostgresGround {
         Ok(Arc::new(PostgresStore::new(self.options.clone())?))
     }
 
+    fn admin(&self) -> Result<Arc<dyn Admin>, Failure> {
+        Ok(Arc::new(PostgresStore::new(self.options.clone())?))
+    }
+
     async fn hand(&self, way: Way) -> Result<Box<dyn Hand>, Failure> {
         let client = PostgresStore::new(self.options.clone())?.client().await?;
         let how = match way {

@@ -97,6 +97,10 @@ impl Ground for SqliteGround {
         Ok(Arc::new(SqliteStore::open(&self.path, SqliteOptions::default())?))
     }
 
+    fn admin(&self) -> Result<Arc<dyn Admin>, Failure> {
+        Ok(Arc::new(SqliteStore::open(&self.path, SqliteOptions::default())?))
+    }
+
     async fn hand(&self, way: Way) -> Result<Box<dyn Hand>, Failure> {
         Ok(Box::new(SqliteHand { connection: connect(&self.path)?, outbox: self.outbox.clone(), way }))
     }
