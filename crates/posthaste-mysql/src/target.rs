@@ -167,7 +167,7 @@ mod tests {
             "mysql://u:secret@h/d?socket=%zz",
         ] {
             let error = Target::parse(url).unwrap_err();
-            assert_eq!(error.kind(), ErrorKind::InvalidInput, "{url}");
+            assert_eq!(error.kind(), posthaste::ErrorKind::InvalidInput, "{url}");
             assert!(!format!("{error:?} {error}").contains("secret"), "{error:?}");
         }
     }

@@ -165,7 +165,7 @@ mod tests {
             "postgres://u:secret@h/d?sslmode=verify-full&sslrootcert=/no/such/file",
         ] {
             let error = parse(url).err().unwrap();
-            assert_eq!(error.kind(), ErrorKind::InvalidInput, "{url}");
+            assert_eq!(error.kind(), posthaste::ErrorKind::InvalidInput, "{url}");
             assert!(!format!("{error:?} {error}").contains("secret"), "{error:?}");
         }
     }

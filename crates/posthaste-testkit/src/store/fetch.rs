@@ -10,8 +10,8 @@ use posthaste::{
 
 use super::fixture::StoreFixture;
 use super::support::{
-    LONG, Relay, bytes, dead, enqueue, enqueue_all, everything, fetch, find_now, key, keyed, loose, read,
-    read_all, retry,
+    LONG, Relay, bytes, dead, enqueue, enqueue_all, everything, fetch, key, keyed, loose, ok, read, read_all,
+    retry,
 };
 
 #[derive(Debug, Clone, Copy, PartialEq)]
