@@ -65,9 +65,9 @@ pub async fn one_search_with_small_pages_misses_nothing(f: &dyn StoreFixture) {
 pub async fn the_search_passes_blocked_records_with_the_same_due_time(f: &dyn StoreFixture) {
     let keys = keys_in_one_lane(f, 2).await;
     enqueue(f, &[keyed(&keys[0], "head").delay(VERY_LONG)]).await;
-    let mut messages = vec![keyed(&keys[0], "blocked").delay(LONG); 6_000];
-    messages.extend(vec![keyed(&keys[1], "free").delay(LONG); 40]);
-    messages.extend(vec![loose("free").delay(LONG); 100]);
+    let mut messages: Vec<_> = (0..6_000).map(|_| keyed(&keys[0], "blocked").delay(LONG)).collect();
+    messages.extend((0..40).map(|_| keyed(&keys[1], "free").delay(LONG)));
+    messages.extend((0..100).map(|_| loose("free").delay(LONG)));
     enqueue_all(f, &messages).await;
     f.advance(LONG).await;
     let mut request = FetchRequest::new(ReadRequest { max_rows: 30, max_scanned: 1_000, ..everything(f) });
