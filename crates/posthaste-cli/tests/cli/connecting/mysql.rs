@@ -110,7 +110,7 @@ const URLS: &str = "
     app:$PW@tcp($HOST)/shop?tls=true                             | | certificate
     root@unix($SOCKET)/shop                                      | | ok";
 
-async fn check_tls(script: &str, reload: &str) {
+async fn check_tls(script: &str, reload: &str, loads: fn(&str) -> bool) {
     let server = Server::start(script, true).await;
     server.check(URLS);
     for (certificate, root, identity) in [
@@ -121,6 +121,9 @@ async fn check_tls(script: &str, reload: &str) {
         ("other-name", "ca", "certificate"),
         ("nameless", "ca", "certificate"),
     ] {
+        if !loads(certificate) {
+            continue;
+        }
         eprintln!("certificate: {certificate}");
         certificates::install(server.home.path(), certificate, server.home.path());
         server.execute(reload);
@@ -149,12 +152,14 @@ async fn check_tls(script: &str, reload: &str) {
 
 #[tokio::test]
 async fn urls_and_certificates_work_on_mysql() {
-    check_tls("mysql-server", "ALTER INSTANCE RELOAD TLS").await;
+    // MySQL validates its own certificate and refuses to load an X.509 v1 one.
+    check_tls("mysql-server", "ALTER INSTANCE RELOAD TLS", |name| ["modern", "other-name"].contains(&name))
+        .await;
 }
 
 #[tokio::test]
 async fn urls_and_certificates_work_on_mariadb() {
-    check_tls("mariadb-server", "FLUSH SSL").await;
+    check_tls("mariadb-server", "FLUSH SSL", |_| true).await;
 }
 
 #[tokio::test]
