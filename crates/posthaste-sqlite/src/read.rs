@@ -85,10 +85,11 @@ impl Reader<'_, '_> {
         }
         let revision = self.step.first(&self.step.sql.revision, [], |row| row.get(0))?.unwrap_or(0);
         let (mut fetched, _) = self.search.finish(page);
+        let last = fetched.page.records.last().map(|record| record.position);
         for reached in &mut fetched.page.reached {
             reached.revision = revision_in_epoch(revision, self.rewinds.epoch());
             // SQLite has one writer at a time, so nothing can come before what this snapshot shows.
-            reached.firm = reached.position;
+            reached.firm = reached.position.max(last);
         }
         Ok(fetched)
     }

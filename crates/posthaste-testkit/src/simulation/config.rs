@@ -132,6 +132,8 @@ pub(super) struct Profile {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Watermark {
     Exact,
+    /// No further than each scan has read, so a rescan reports a lower one.
+    Scanned,
     Lagging,
     Absent,
     /// Absent for seconds at a time.
@@ -149,7 +151,7 @@ pub(super) enum Fetch {
 impl Profile {
     /// Modelled on SQLite, PostgreSQL, MySQL and three third-party stores.
     pub(super) const TYPICAL: [(Watermark, Fetch); 6] = [
-        (Watermark::Exact, Fetch::WithHorizon),
+        (Watermark::Scanned, Fetch::WithoutHorizon),
         (Watermark::Lagging, Fetch::WithHorizon),
         (Watermark::Absent, Fetch::WithHorizon),
         (Watermark::Lost, Fetch::WithoutHorizon),
@@ -167,7 +169,16 @@ impl Profile {
     fn random(weather: Weather, rng: &mut Rng) -> Self {
         let fetch = pick(rng, &[Fetch::Default, Fetch::WithoutHorizon, Fetch::WithHorizon]);
         Self {
-            watermark: pick(rng, &[Watermark::Exact, Watermark::Lagging, Watermark::Absent, Watermark::Lost]),
+            watermark: pick(
+                rng,
+                &[
+                    Watermark::Exact,
+                    Watermark::Scanned,
+                    Watermark::Lagging,
+                    Watermark::Absent,
+                    Watermark::Lost,
+                ],
+            ),
             fetch,
             short_pages: rng.bool(),
             due_scan: (fetch != Fetch::Default && rng.bool()).then_some(8),

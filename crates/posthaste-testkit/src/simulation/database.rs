@@ -189,7 +189,10 @@ impl Database {
         fetched.horizon = fetched.horizon.filter(|_| fetch == Fetch::WithHorizon);
         let page = &mut fetched.page;
         let watermark = self.watermark(page.reached.first().and_then(|reached| reached.firm));
-        page.reached.iter_mut().for_each(|reached| reached.firm = watermark);
+        for reached in &mut page.reached {
+            let is_limited = self.profile.watermark == Watermark::Scanned;
+            reached.firm = if is_limited { watermark.min(reached.position) } else { watermark };
+        }
         if rng.u8(..100) < self.profile.vanish_percent
             && let Some(index) = rng.choice(0..page.records.len())
             && self.delete(page.records[index].position).await
@@ -213,7 +216,7 @@ impl Database {
 
     fn watermark(&self, exact: Option<Position>) -> Option<Position> {
         match self.profile.watermark {
-            Watermark::Exact => exact,
+            Watermark::Exact | Watermark::Scanned => exact,
             Watermark::Lagging => self.state.lock().lagging_watermark(exact),
             Watermark::Absent => None,
             Watermark::Lost => exact.filter(|_| self.start.elapsed().as_millis() % 4_000 < 700),

@@ -234,7 +234,7 @@ fn check_scan_cost(world: &World, rows_per_delivery: usize) -> Result<(), String
         return Ok(());
     }
     let limit = match world.config.profile.watermark {
-        Watermark::Exact | Watermark::Lagging => rows_per_delivery,
+        Watermark::Exact | Watermark::Scanned | Watermark::Lagging => rows_per_delivery,
         // Without a watermark, polls have to start at the beginning of the lane.
         Watermark::Absent | Watermark::Lost => rows_per_delivery * 10,
     };

@@ -28,13 +28,18 @@ pub(super) struct PageShape {
     pub(super) rows: usize,
     is_complete: bool,
     is_crowded: bool,
+    /// The first lane that the page had no room to scan.
+    unscanned: Option<Lane>,
 }
 
 impl PageShape {
-    pub(super) fn of(page: &Page) -> Self {
+    pub(super) fn of(lanes: &[LanePlan], page: &Page) -> Self {
+        let unscanned =
+            lanes.iter().zip(&page.reached).filter(|(_, reached)| !reached.end && reached.position.is_none());
+        let unscanned = unscanned.map(|(plan, _)| plan.scan.lane).next();
         let is_complete = page.reached.iter().all(|reached| reached.end);
         let is_all_due = !page.records.is_empty() && page.records.iter().all(|record| record.held_back);
-        Self { rows: page.records.len(), is_complete, is_crowded: is_all_due && !is_complete }
+        Self { rows: page.records.len(), is_complete, unscanned, is_crowded: is_all_due && !is_complete }
     }
 }
 
@@ -43,8 +48,8 @@ impl PageShape {
 pub(super) struct Schedule {
     job: Job,
     not_before: Option<Instant>,
-    /// The lane that was read first last time. Lanes take turns, because the first ones can fill a page.
-    first_lane: Option<Lane>,
+    /// The lane to read first. Lanes take turns, because the first ones can fill a page.
+    first_lane: Lane,
     /// The rows to scan for each row wanted.
     scan_factor: usize,
     /// Due rows may have left no room for ready rows in the last page, so the next fetch asks for none.
@@ -53,7 +58,7 @@ pub(super) struct Schedule {
 
 impl Schedule {
     pub(super) fn new(job: Job) -> Self {
-        Self { job, not_before: None, first_lane: None, scan_factor: 1, skips_due: false }
+        Self { job, not_before: None, first_lane: Lane(0), scan_factor: 1, skips_due: false }
     }
 
     pub(super) fn job(&self) -> Job {
@@ -64,7 +69,7 @@ impl Schedule {
         self.not_before
     }
 
-    pub(super) fn first_lane(&self) -> Option<Lane> {
+    pub(super) fn first_lane(&self) -> Lane {
         self.first_lane
     }
 
@@ -74,7 +79,7 @@ impl Schedule {
 
     /// Starts a fetch. Returns how many rows to scan for `rows` records.
     pub(super) fn start(&mut self, first_lane: Lane, rows: usize, max: usize) -> usize {
-        self.first_lane = Some(first_lane);
+        self.first_lane = Lane(first_lane.0.wrapping_add(1));
         self.scan_factor = self.scan_factor.min(max.div_ceil(rows));
         rows * self.scan_factor
     }
@@ -82,6 +87,7 @@ impl Schedule {
     /// Scans more after a sparse page that ran out of budget, and less after a dense one.
     pub(super) fn finish(&mut self, page: PageShape, max_rows: usize, not_before: Instant) {
         (self.not_before, self.skips_due) = (Some(not_before), page.is_crowded);
+        self.first_lane = page.unscanned.unwrap_or(self.first_lane);
         if page.rows * 2 >= max_rows {
             self.scan_factor = self.scan_factor.div_ceil(2);
         } else if !page.is_complete {

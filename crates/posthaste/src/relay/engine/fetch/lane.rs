@@ -103,7 +103,6 @@ impl LaneReader {
     /// Whether rows may have appeared before the cursors, after an operator's repair or a failover.
     pub(super) fn is_invalidated_by(&self, reached: &Reached) -> bool {
         self.revision.is_some_and(|revision| revision != reached.revision)
-            || reached.firm.is_some() && reached.firm < self.tail.floor()
     }
 
     /// The position up to which nothing is left to read, and the revision for which that holds.
@@ -139,7 +138,7 @@ impl LaneReader {
             }
         }
         // Due rows beyond the tail would be loaded only to be refused, unless this scan reaches the end.
-        let may_end = exhaustive || self.tail.is_at_end() || self.revision.is_none();
+        let may_end = exhaustive || self.tail.is_at_end() || self.tail.covered().is_none();
         let due = if may_end { DueRecords::All } else { self.covered_due() };
         let scan = Scan { lane: self.lane, after: self.tail.start(now), until: None, due };
         LanePlan { due_after: self.due.start(now), ..self.skipping_keys(scan, max_keys) }
@@ -158,7 +157,11 @@ impl LaneReader {
         chosen.truncate(max_keys);
         // A key with an empty span wants only its due rows.
         let spans = chosen.iter().map(|(_, span, _)| *span).filter(|span| !span.is_empty());
-        let scan = self.scan(spans.reduce(Span::union).unwrap_or(chosen.first()?.1), self.covered_due());
+        let mut scan = self.scan(spans.reduce(Span::union).unwrap_or(chosen.first()?.1), self.covered_due());
+        if self.tail.stable() < self.tail.covered() {
+            // Due rows beyond the stable position are admitted only if the scan reaches them.
+            scan.until = self.tail.covered();
+        }
         let (keys, demand) = chosen.into_iter().map(|(key, _, rows)| (key.clone(), rows)).unzip();
         Some(LanePlan { scan, keys, demand, due_after: None })
     }

@@ -293,7 +293,7 @@ impl Fetcher {
             Job::Keys | Job::Sweep => !lane.deferred().is_empty(),
         };
         let mut lanes: Vec<_> = self.lanes.iter_mut().filter(|(_, lane)| has_work(lane)).collect();
-        let first = lanes.partition_point(|(lane, _)| Some(**lane) <= schedule.first_lane());
+        let first = lanes.partition_point(|(lane, _)| **lane < schedule.first_lane());
         lanes.rotate_left(first);
         let mut room: Vec<_> = capacities.iter().map(|room| room.map_or(0, |room| room.rows)).collect();
         let mut max_keys = self.config.settings.limits.request_keys;
@@ -343,7 +343,7 @@ impl Fetcher {
         let rows = sample_rows.map_or(plan.page.rows, |rows| rows.min(plan.page.rows));
         let budget = self.schedules.last_mut()?.start(scans.first()?.lane, rows, max);
         let budget = (budget + cached).min(max) + in_hand.len() - admitted.len();
-        let min = if sample_rows.is_some() { 1 } else { MIN_SCAN_ROWS };
+        let min = if sample_rows.is_some() || busy.is_some() { 1 } else { MIN_SCAN_ROWS };
         let lanes = || scans.iter().map(|scan| (scan, &self.lanes[&scan.lane]));
         let min = lanes().map(|(_, lane)| lane.min_scan()).fold(min, usize::max);
         plan.max_scanned = (budget / busy.unwrap_or(scans.len())).max(min);
@@ -386,7 +386,8 @@ impl Fetcher {
         buffer: &mut Buffer,
         now: Instant,
     ) -> Option<Received> {
-        let (horizon, shape) = (fetched.horizon, PageShape::of(&fetched.page));
+        let (horizon, shape) =
+            (fetched.horizon, PageShape::of(&self.in_flight.as_ref()?.lanes, &fetched.page));
         let mut pages =
             LanePage::split(self.in_flight.as_ref()?.lanes.iter().map(|lane| lane.scan.lane), fetched);
         for (id, page) in &pages {
