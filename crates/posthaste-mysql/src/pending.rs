@@ -6,6 +6,7 @@
 //! anything new in front of a row, all is read again.
 
 use std::collections::{HashMap, HashSet};
+use std::sync::atomic::Ordering;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -67,12 +68,18 @@ impl Inner {
         if (request.name_blocked && !selection.takes_runs) || self.walks_rest.is_on() {
             return Ok(None);
         }
-        let sql = &self.sql;
-        let statements = [sql.revisions.text(), self.walk(), sql.shared_lanes.text()];
-        let answers = session.ask(&statements.join(";")).await?;
-        let [revisions, _, walk, shared] =
-            <[Answer; 4]>::try_from(answers).map_err(|_| nothing_came_back())?;
-        let is_shared = request.name_blocked && !shared.rows.is_empty();
+        let mut statements = vec![self.sql.revisions.text(), self.walk()];
+        if request.name_blocked && self.may_share_lanes.load(Ordering::Relaxed) {
+            statements.push(self.sql.shared_lanes.text());
+        }
+        let mut answers = session.ask(&statements.join(";")).await?.into_iter();
+        let (revisions, walk) = answers.next().zip(answers.nth(1)).ok_or_else(nothing_came_back)?;
+        let is_shared = answers.next().is_some_and(|shared| !shared.rows.is_empty());
+        if let Some(row) = revisions.rows.first()
+            && get::<bool>(row, "is_read_only")?
+        {
+            return Ok(None);
+        }
         let mut entries = entries(walk)?;
         for _ in 0..TRIES {
             if is_shared || entries.len() >= MOST {

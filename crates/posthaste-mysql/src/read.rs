@@ -15,15 +15,16 @@ impl Inner {
             return Ok(Fetched::new(Page::default()));
         }
         let mut session = self.session(Use::Read, DOING).await?;
-        session.require_primary();
         let fetched = self.fetch_in(&mut session, selection).await;
         session.done(fetched).await.map_err(|failure| self.error(DOING, failure))
     }
 
     async fn fetch_in(&self, session: &mut Session, selection: &Selection<'_>) -> Result<Fetched, Failure> {
-        let (mut fetched, deferred) = match self.read_pending(session, selection).await? {
-            Some(found) => found,
-            None => self.read_snapshot(session, selection).await?,
+        let (mut fetched, deferred) = if let Some(found) = self.read_pending(session, selection).await? {
+            found
+        } else {
+            session.require_primary();
+            self.read_snapshot(session, selection).await?
         };
         let mut payloads = self.read_payloads(session, &deferred).await?;
         fill_payloads(&mut fetched.page, &deferred, |id| payloads.remove(&id.as_uuid().as_u128()));

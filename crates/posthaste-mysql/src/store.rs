@@ -2,7 +2,7 @@
 
 use std::fmt;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU16};
+use std::sync::atomic::{AtomicBool, AtomicU16, Ordering};
 use std::time::Duration;
 
 use async_trait::async_trait;
@@ -45,6 +45,8 @@ pub(crate) struct Inner {
     pub(crate) lane_count: AtomicU16,
     /// Whether the last read found about a record for each lane, or more, and no key had a scheduled row.
     pub(crate) reads_find_much: AtomicBool,
+    /// Whether a relay has leased lanes for named destinations. A lease for the default one excludes all others.
+    pub(crate) may_share_lanes: AtomicBool,
     pub(crate) walks_rest: Rest,
 }
 
@@ -77,6 +79,7 @@ impl MySqlStore {
             purger: Purger::default(),
             lane_count: AtomicU16::default(),
             reads_find_much: AtomicBool::new(false),
+            may_share_lanes: AtomicBool::new(false),
             walks_rest: Rest::default(),
             database,
             table,
@@ -205,6 +208,9 @@ pub(crate) const TRIES: usize = 4;
 #[async_trait]
 impl Store for MySqlStore {
     async fn lease(&self, request: &LeaseRequest) -> Result<Leases, Error> {
+        self.0
+            .may_share_lanes
+            .fetch_or(request.destinations != [posthaste::DEFAULT_DESTINATION], Ordering::Relaxed);
         self.0.lease(request).await
     }
 
