@@ -80,6 +80,11 @@ fn a_slow_destination_starves_no_other() {
 }
 
 #[test]
+fn a_mixed_backlog_drains_beside_a_paused_destination() {
+    scenario(Scenario::MixedBacklog);
+}
+
+#[test]
 fn a_retry_does_not_wait_for_the_backlog() {
     scenario(Scenario::RetryBeforeBacklog);
 }

@@ -110,6 +110,7 @@ macro_rules! store_simulation {
         $crate::store_simulation! { @scenarios SimulationFixture,
             a_delayed_backlog_is_read_in_runs: DelayedBacklog,
             a_paused_destination_starves_no_other: PausedDestination,
+            a_mixed_backlog_drains_beside_a_paused_destination: MixedBacklog,
             a_retry_does_not_wait_for_the_backlog: RetryBeforeBacklog,
             due_messages_are_found_after_a_blocked_due_backlog: BlockedDueBacklog,
         }

@@ -26,6 +26,8 @@ pub enum Scenario {
     DownDestination,
     /// The same with a destination that is slow.
     SlowDestination,
+    /// Keys mix ready and due messages for two destinations, one of which is paused.
+    MixedBacklog,
     /// A due retry does not wait for a backlog of ready messages.
     RetryBeforeBacklog,
     /// Due messages are found after many due messages of a blocked key.
@@ -52,6 +54,7 @@ impl Scenario {
             Self::PausedDestination | Self::DownDestination | Self::SlowDestination => {
                 Config { destinations: 2, mixed_keys: true, in_flight: 4, ..base }
             }
+            Self::MixedBacklog => Config { lanes: 1, destinations: 2, mixed_keys: true, ..base },
             Self::BlockedReadyBacklog => Config { lanes: 16, ..base },
             Self::LateCommit => Config { lanes: 1, window_rows: 16, idle_poll: DELAY, ..base },
             Self::VanishingRows => {
@@ -72,6 +75,7 @@ impl Scenario {
             Self::RetryBeforeBacklog => retry_before_backlog(world).await,
             Self::BlockedDueBacklog => blocked_backlog(world, DELAY / 2).await,
             Self::BlockedReadyBacklog => blocked_backlog(world, Duration::ZERO).await,
+            Self::MixedBacklog => mixed_backlog(world).await,
             Self::LateCommit => late_commit(world).await,
             Self::VanishingRows => vanishing_rows(world).await,
             Self::NewKey => new_key(world).await,
@@ -125,6 +129,18 @@ async fn impaired_destination(world: &World, health: Health) -> Result<(), Strin
     }
     world.stop(relay).await?;
     check_scan_cost(world, 30)
+}
+
+async fn mixed_backlog(world: &World) -> Result<(), String> {
+    let (window, rng) = (world.config.window_rows, &mut world.rng());
+    world.set_health(1, Health::Paused).await;
+    let spec = |_| {
+        let spec = Spec::keyed(rng.usize(..window / 2)).to(usize::from(rng.u8(..5) == 0));
+        if rng.bool() { spec.delayed(DELAY) } else { spec }
+    };
+    world.enqueue((0..window * 6).map(spec)).await;
+    sleep(DELAY).await;
+    world.drain().await
 }
 
 async fn retry_before_backlog(world: &World) -> Result<(), String> {
