@@ -212,7 +212,7 @@ fn stretches<'e>(request: &ReadRequest, entries: &'e [Entry]) -> Vec<Stretch<'e>
     request.scans.iter().map(stretch).collect()
 }
 
-/// An entry without a row is in hand, not committed yet, or settled by now.
+/// An entry without a row is excluded, not committed yet, or settled by now.
 fn fill(page: &mut PageBuilder<'_>, stretches: &[Stretch<'_>], mut rows: Rows) {
     for (scan, stretch) in stretches.iter().enumerate() {
         for Entry { id, .. } in &stretch.entries {

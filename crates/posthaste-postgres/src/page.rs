@@ -16,7 +16,7 @@ mod kind {
     pub(super) const REVISION: i16 = 0;
     /// A record that was held back and is due.
     pub(super) const DUE: i16 = 1;
-    /// A record. All else is one that is passed over, without payload and headers.
+    /// A record. All else is one that is skipped, without payload and headers.
     pub(super) const WANTED: i16 = 2;
     /// Some row may be scheduled.
     pub(super) const WAITING: i16 = 4;

@@ -12,7 +12,7 @@ const MIN_BACKOFF: Duration = Duration::from_millis(100);
 const MAX_BACKOFF: Duration = Duration::from_secs(5);
 /// The limit of the backoff when many routing keys share the probe rate.
 const MAX_SHARED_BACKOFF: Duration = Duration::from_mins(1);
-/// The number of accepted messages that earn one more slot, which bounds the share of messages that are sent in vain.
+/// The number of accepted messages that earn one more slot, which bounds the share of messages that the broker refuses.
 const ACCEPTS_PER_SLOT: u32 = 8;
 const ACCEPTS_TO_RECOVER: u32 = 4_096;
 const MAX_GATES: usize = 16_384;

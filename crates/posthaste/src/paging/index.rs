@@ -11,7 +11,7 @@ pub trait ScheduleIndex {
     /// The store's error.
     type Error;
 
-    /// Returns the due rows of each range, ordered by due time. Rows that are in hand may be omitted.
+    /// Returns the due rows of each range, ordered by due time. Rows that the request excludes may be omitted.
     fn by_time(
         &mut self,
         ranges: &[DueRange<Self::Cursor>],
