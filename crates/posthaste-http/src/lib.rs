@@ -1,0 +1,1 @@
+//! Webhooks for Posthaste: an HTTP publisher with Standard Webhooks signatures.

@@ -1,0 +1,1 @@
+//! Kafka for Posthaste: an idempotent producer.

@@ -1,0 +1,1 @@
+//! NATS `JetStream` for Posthaste: a publisher with acknowledgements.

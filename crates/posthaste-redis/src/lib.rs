@@ -1,0 +1,1 @@
+//! Redis Streams for Posthaste: a publisher that appends to streams.
