@@ -109,19 +109,21 @@ impl Stopping<'_> {
 
     /// Whether everything that was being published was finished.
     fn check(&self, summary: &Summary) -> Result<(), Failure> {
+        let abandoned = self.before.map_or(0, |before| summary.abandoned - before.abandoned);
+        let cause = self.handle.snapshot().store_error.map(|error| format!(": {error}")).unwrap_or_default();
+        let mut problems = Vec::new();
+        if abandoned > 0 {
+            problems.push(format!("abandoned {} while being published", messages(abandoned)));
+        }
         if summary.unsettled > 0 {
-            let cause =
-                self.handle.snapshot().store_error.map(|error| format!(": {error}")).unwrap_or_default();
-            let text = format!("the outcome of {} could not be recorded{cause}", messages(summary.unsettled));
-            return Err(
-                Failure::failed(text).hint("they are still pending, and the next relay publishes them again")
-            );
+            problems
+                .push(format!("the outcome of {} could not be recorded{cause}", messages(summary.unsettled)));
         }
-        match self.before.map_or(0, |before| summary.abandoned - before.abandoned) {
-            0 => Ok(()),
-            count => Err(Failure::failed(format!("abandoned {} while being published", messages(count)))
-                .hint("the next relay publishes them, perhaps for the second time")),
+        if problems.is_empty() {
+            return Ok(());
         }
+        Err(Failure::failed(problems.join("; "))
+            .hint("the next relay publishes them, perhaps for the second time"))
     }
 }
 
