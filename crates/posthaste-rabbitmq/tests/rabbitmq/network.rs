@@ -123,8 +123,9 @@ impl Scene {
         self.proxy.set(if operation == Operation::PublishMany { Fault::Mute } else { fault });
         let began = Instant::now();
         if operation == Operation::PublishMany {
-            let publishing = publish_all(publisher, records.iter().cloned());
-            return (tokio::join!(publishing, self.breaks_in(fault)).0, began.elapsed());
+            let publishing =
+                async { (publish_all(publisher, records.iter().cloned()).await, began.elapsed()) };
+            return tokio::join!(publishing, self.breaks_in(fault)).0;
         }
         if operation == Operation::Declare {
             until(publisher, record("lost"), |outcome| *outcome != missing).await;
