@@ -4,6 +4,7 @@ use std::fmt::Display;
 use std::fs::File;
 use std::io::Read;
 use std::path::Path;
+use std::sync::OnceLock;
 
 use posthaste::Error;
 use tokio_rustls::rustls::RootCertStore;
@@ -46,16 +47,23 @@ pub(super) fn objects<T: PemObject + From<Vec<u8>>>(what: &str, path: &Path) -> 
     }
 }
 
+/// Reading the system's store takes milliseconds, so a successful result is kept for the life of the process.
+static SYSTEM_ROOTS: OnceLock<Vec<CertificateDer<'static>>> = OnceLock::new();
+
 pub(super) fn roots(file: Option<&Path>) -> Result<Vec<CertificateDer<'static>>, Error> {
-    let mut roots = match file {
-        Some(path) => objects("CA file", path)?,
-        None => rustls_native_certs::load_native_certs().certs,
+    let mut roots = match (file, SYSTEM_ROOTS.get()) {
+        (Some(path), _) => objects("CA file", path)?,
+        (None, Some(roots)) => return Ok(roots.clone()),
+        (None, None) => rustls_native_certs::load_native_certs().certs,
     };
     roots.retain(|root| RootCertStore::empty().add(root.clone()).is_ok());
     match file {
-        _ if !roots.is_empty() => Ok(roots),
-        Some(path) => Err(unusable("CA file", path, "it contains no valid certificate")),
-        None => Err(invalid("the system has no root certificate to verify the server with; name a CA file")),
+        Some(path) if roots.is_empty() => Err(unusable("CA file", path, "it contains no valid certificate")),
+        Some(_) => Ok(roots),
+        None if roots.is_empty() => {
+            Err(invalid("the system has no root certificate to verify the server with; name a CA file"))
+        }
+        None => Ok(SYSTEM_ROOTS.get_or_init(|| roots).clone()),
     }
 }
 
