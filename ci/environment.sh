@@ -40,6 +40,15 @@ need_tools() {
   retry_download cargo fetch
 }
 
+# Installs the pinned Python and Node.js packages, and exports the variables by which tests find them.
+need_script_packages() {
+  need_programs python3:python3 node:nodejs npm:npm
+  python3 -c 'import ensurepip' 2>/dev/null || retry_download install_packages python3-venv
+  POSTHASTE_TEST_PYTHON=$(retry_download ci/python/install)
+  POSTHASTE_TEST_NODE_MODULES=$(retry_download ci/node/install)
+  export POSTHASTE_TEST_PYTHON POSTHASTE_TEST_NODE_MODULES
+}
+
 # Diesel's blocking connections link to the C clients.
 need_client_libraries() {
   pkg-config --exists libpq 2>/dev/null || need_programs pg_config:libpq-dev
