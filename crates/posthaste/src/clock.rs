@@ -3,13 +3,13 @@
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-/// Where wall-clock time comes from.
+/// A source of wall-clock time.
 ///
-/// Stores that have no server of their own ([`MemoryStore`](crate::MemoryStore), `SQLite`) judge leases, delays
-/// and backoff by it, and [`IdGenerator`](crate::IdGenerator) stamps ids with it. Database servers judge by their
-/// own clock. Monotonic time inside the relay is tokio's, which tests pause with `tokio::time::pause`.
+/// Stores without a server ([`MemoryStore`](crate::MemoryStore), SQLite) use it for leases, delays and backoff, and
+/// [`IdGenerator`](crate::IdGenerator) uses it for timestamps. Database servers use their own clock. The relay uses
+/// Tokio's monotonic clock, which tests can control with `tokio::time::pause`.
 pub trait Clock: Send + Sync + 'static {
-    /// The time now.
+    /// Returns the current time.
     fn now(&self) -> SystemTime;
 }
 
@@ -25,7 +25,7 @@ impl Clock for SystemClock {
     }
 }
 
-/// A clock that moves only when told to. Clones share their time.
+/// A manually advanced clock for tests. Clones share the same time.
 ///
 /// ```
 /// use std::time::Duration;
@@ -40,7 +40,7 @@ impl Clock for SystemClock {
 pub struct ManualClock(Arc<Mutex<SystemTime>>);
 
 impl ManualClock {
-    /// A clock that stands at `start`.
+    /// Creates a clock set to `start`.
     pub fn new(start: SystemTime) -> Self {
         Self(Arc::new(Mutex::new(start)))
     }

@@ -6,41 +6,41 @@ use std::fmt;
 /// A boxed error of any kind.
 pub type BoxError = Box<dyn StdError + Send + Sync>;
 
-/// What a caller may want to tell apart.
+/// The category of an error.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 #[non_exhaustive]
 pub enum ErrorKind {
-    /// A message breaks a rule (empty event type, name too long, payload that is no JSON, …). Mend the message.
+    /// The message failed validation: for example, an empty event type, an overlong name or invalid JSON.
     InvalidMessage,
-    /// A payload is larger than the limit allows. Send less, or raise the limit.
+    /// The payload exceeds the size limit.
     PayloadTooLarge,
-    /// The idempotency key is there already: the message was enqueued before. The transaction stays usable.
+    /// A message with this idempotency key was already enqueued. The transaction remains usable.
     DuplicateKey,
-    /// A message with this id is there already. The transaction stays usable.
+    /// A message with this id already exists. The transaction remains usable.
     DuplicateId,
-    /// A setting or an argument makes no sense (zero duration, invalid table name, …).
+    /// A setting or argument is invalid, such as a zero duration or a malformed table name.
     InvalidInput,
-    /// The tables are missing or older than this version needs: run `posthaste migrate`.
+    /// The tables are missing or out of date. Run `posthaste migrate`.
     NotMigrated,
-    /// The tables were made by a newer version: upgrade this program.
+    /// The schema is newer than this program supports. Upgrade the program.
     SchemaTooNew,
-    /// A table of that name exists, but it is not an outbox: choose another name.
+    /// A table with that name exists but is not a Posthaste outbox. Choose another name.
     ForeignTable,
-    /// The database, or this user, may not write (or read) here.
+    /// The user lacks the required privileges.
     PermissionDenied,
-    /// The database cannot be written to now: a read-only file, or a server that became a standby.
+    /// The database is read-only, for example a read-only file or a standby server.
     ReadOnly,
-    /// The database cannot be reached, is locked for too long, or did not answer in time. Try again.
+    /// The database is unreachable, or a lock or statement timed out. The operation can be retried.
     Unavailable,
-    /// The transaction lost against another one (serialization failure, deadlock). Run it again from its start.
+    /// A serialization failure or deadlock occurred. Retry the whole transaction.
     Conflict,
-    /// Anything else that the database reported.
+    /// Any other database error.
     Database,
 }
 
-/// What went wrong, and what to do about it.
+/// An error from an outbox operation.
 ///
-/// Its text never holds a payload or a password. The driver's own error is its [`source`](StdError::source).
+/// Its message never contains a payload or a password. The driver's error is its [`source`](StdError::source).
 pub struct Error(Box<Inner>);
 
 struct Inner {
@@ -50,7 +50,7 @@ struct Inner {
 }
 
 impl Error {
-    /// An error of a kind, with a text that says what was wrong and what to do.
+    /// Creates an error. The message should name the cause and, if possible, the remedy.
     pub fn new(kind: ErrorKind, message: impl Into<String>) -> Self {
         Self(Box::new(Inner { kind, message: message.into(), source: None }))
     }
@@ -62,7 +62,7 @@ impl Error {
         self
     }
 
-    /// What kind of error it is.
+    /// Returns the error's category.
     pub fn kind(&self) -> ErrorKind {
         self.0.kind
     }

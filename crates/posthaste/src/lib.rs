@@ -65,12 +65,12 @@ pub use store::{
 pub use validate::{MAX_DELAY, MAX_IDEMPOTENCY_KEY_BYTES, MAX_NAME_CHARS, Rules};
 pub use wake::{Receipt, Waker};
 
-/// For adapters of drivers: what [`OutboxTransaction`] is made of.
+/// Building blocks for implementing [`OutboxTransaction`] for a database driver.
 pub mod driver {
     pub use crate::outbox::{Answer, Dialect, DriverError, ErrorCode, Progress, Script, Step, Value, Work};
 }
 
-/// For stores: what they have in common with each other and with the producer's side of their database.
+/// SQL dialect and paging support shared by the store crates.
 pub mod dialect {
     pub use crate::outbox::{
         MySqlTable, PostgresTable, SQLITE_SCHEMA, SqliteTable, headers_from_json, key_from_bytes, literal,

@@ -14,9 +14,9 @@ pub const JSON: &str = "application/json";
 
 /// A message to enqueue.
 ///
-/// Only the event type is required; it is the default routing key, subject or topic. Messages with the same
-/// aggregate (type and id: the *key*) are published in the order in which they were enqueued; messages without
-/// one have no order. A message without a payload is a tombstone, which is not the same as an empty payload.
+/// Only the event type is required. It is the default routing key, subject or topic. Messages with the same *key*
+/// (aggregate type and id) are published in enqueue order; messages without a key are unordered. A message without a
+/// payload is a tombstone, which differs from an empty payload.
 ///
 /// ```
 /// use std::time::Duration;
@@ -45,20 +45,20 @@ pub struct Message {
     due: Due,
 }
 
-/// When a message may be published for the first time.
+/// The earliest time at which a message may be published.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum Due {
     /// As soon as its transaction has committed.
     #[default]
     Now,
-    /// So long after it was enqueued, by the database's clock.
+    /// After this delay, measured from enqueue on the database's clock.
     After(Duration),
     /// Not before this time, by the database's clock.
     At(SystemTime),
 }
 
 impl Message {
-    /// A message of this event type, with a new id and nothing else. The rules are checked at enqueue.
+    /// Creates a message with this event type and a new id. It is validated when it is enqueued.
     pub fn new(event_type: impl Into<String>) -> Self {
         Self {
             id: MessageId::generate(),
@@ -73,13 +73,13 @@ impl Message {
         }
     }
 
-    /// Sets the id, instead of the one made for it.
+    /// Replaces the generated id.
     pub fn with_id(mut self, id: MessageId) -> Self {
         self.id = id;
         self
     }
 
-    /// Sets the aggregate: the key whose order is kept. An empty id means no key and no order.
+    /// Sets the aggregate, which is the ordering key. With an empty id, the message is unordered.
     #[expect(clippy::needless_pass_by_value, reason = "so that ids of any type can be given as they are")]
     pub fn aggregate(mut self, aggregate_type: impl Into<String>, aggregate_id: impl ToString) -> Self {
         self.aggregate_type = aggregate_type.into();
@@ -87,19 +87,19 @@ impl Message {
         self
     }
 
-    /// Sets the payload to the JSON text of `value`, and the content type to `application/json`.
+    /// Serializes `value` as the payload and sets the content type to `application/json`.
     ///
     /// # Errors
-    /// [`ErrorKind::InvalidMessage`] if `value` cannot be written as JSON (a map with keys that are no strings,
-    /// or a `Serialize` that fails).
+    /// [`ErrorKind::InvalidMessage`] if `value` cannot be serialized as JSON.
     pub fn json<T: Serialize + ?Sized>(self, value: &T) -> Result<Self, Error> {
         let text = serde_json::to_vec(value).map_err(|source| {
-            Error::new(ErrorKind::InvalidMessage, "the payload cannot be written as JSON").with_source(source)
+            Error::new(ErrorKind::InvalidMessage, "the payload cannot be serialized as JSON")
+                .with_source(source)
         })?;
         Ok(self.payload(text).content_type(JSON))
     }
 
-    /// Sets the payload to a text, and the content type to `text/plain; charset=utf-8`.
+    /// Sets a string payload and the content type `text/plain; charset=utf-8`.
     pub fn text(self, text: impl Into<String>) -> Self {
         self.payload(text.into()).content_type("text/plain; charset=utf-8")
     }
@@ -109,7 +109,7 @@ impl Message {
         self.payload(bytes).content_type("application/octet-stream")
     }
 
-    /// Sets the payload to bytes, which nobody parses or changes on their way, and leaves the content type alone.
+    /// Sets the payload without changing the content type.
     pub fn payload(mut self, payload: impl Into<Bytes>) -> Self {
         self.payload = Some(payload.into());
         self
@@ -127,7 +127,7 @@ impl Message {
         self
     }
 
-    /// Sets the idempotency key: published as the broker's message id instead of the id, and enqueued once only.
+    /// Sets the idempotency key. Each key can be enqueued only once, and is published as the broker's message id.
     pub fn idempotency_key(mut self, key: impl Into<String>) -> Self {
         self.idempotency_key = Some(key.into());
         self
@@ -159,12 +159,12 @@ impl Message {
         &self.event_type
     }
 
-    /// The type of the aggregate, or an empty text.
+    /// The aggregate type, or an empty string.
     pub fn aggregate_type(&self) -> &str {
         &self.aggregate_type
     }
 
-    /// The id of the aggregate, or an empty text where the message has no key.
+    /// The aggregate id, or an empty string if the message has no key.
     pub fn aggregate_id(&self) -> &str {
         &self.aggregate_id
     }
@@ -189,7 +189,7 @@ impl Message {
         self.idempotency_key.as_deref()
     }
 
-    /// When it may be published for the first time.
+    /// The earliest time at which the message may be published.
     pub fn due(&self) -> Due {
         self.due
     }

@@ -12,18 +12,18 @@ use hashbrown::DefaultHashBuilder;
 
 use crate::id::MessageId;
 
-/// A stored message, as it is handed to a [`Publisher`](crate::Publisher).
+/// A stored message, as passed to a [`Publisher`](crate::Publisher).
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Record {
     /// The id, the same on every attempt.
     pub id: MessageId,
-    /// The lane it lies in.
+    /// The lane that contains the record.
     pub lane: Lane,
-    /// Where it stands in its lane.
+    /// The record's position in its lane.
     pub position: Position,
-    /// What happened; the default routing key, subject or topic.
+    /// The event type, which is the default routing key, subject or topic.
     pub event_type: String,
-    /// The aggregate it belongs to; where its id is not empty, the key whose order is kept.
+    /// The aggregate. It is the ordering key unless its id is empty.
     pub aggregate: Key,
     /// The payload as it was enqueued, byte for byte; `None` is a tombstone.
     pub payload: Option<Bytes>,
@@ -37,7 +37,7 @@ pub struct Record {
     pub attempts: u32,
     /// When it was enqueued, by the database's clock.
     pub enqueued_at: SystemTime,
-    /// Whether it waited for a delay or a backoff. While it is stored, later records of its key are not read.
+    /// Whether the record was scheduled by a delay or a retry. A scheduled record blocks later records of its key.
     pub held_back: bool,
 }
 
@@ -47,24 +47,24 @@ impl Record {
         self.attempts.saturating_add(1)
     }
 
-    /// What a broker should take as the message's id: the idempotency key, or else the id.
+    /// The message id for the broker: the idempotency key if set, otherwise the id.
     pub fn message_id(&self) -> String {
         self.idempotency_key.clone().unwrap_or_else(|| self.id.to_string())
     }
 
-    /// The key whose order is kept, or `None` where the aggregate has no id.
+    /// The ordering key, or `None` if the aggregate id is empty.
     pub fn key(&self) -> Option<&Key> {
         (!self.aggregate.aggregate_id().is_empty()).then_some(&self.aggregate)
     }
 
-    /// About how many bytes of memory it takes.
+    /// The approximate size in memory, in bytes.
     pub fn size(&self) -> usize {
         let headers: usize = self.headers.iter().map(|(name, value)| name.len() + value.len() + 64).sum();
         size_of::<Self>() + self.payload.as_ref().map_or(0, Bytes::len) + self.event_type.len() + headers
     }
 }
 
-/// The aggregate of a message, as type and id: what its order is kept by. Cheap to clone, to compare and to hash.
+/// An ordering key: the aggregate type and id. Cheap to clone, compare and hash.
 #[derive(Clone)]
 pub struct Key {
     /// The type, and behind it the id.
@@ -75,7 +75,7 @@ pub struct Key {
 }
 
 impl Key {
-    /// An aggregate. Both parts may be empty; one with an empty id orders nothing.
+    /// Creates a key. Either part may be empty. A key with an empty id imposes no order.
     pub fn new(aggregate_type: &str, aggregate_id: &str) -> Self {
         static HASHER: LazyLock<DefaultHashBuilder> = LazyLock::new(DefaultHashBuilder::default);
         let mut text = String::with_capacity(aggregate_type.len() + aggregate_id.len());
@@ -85,12 +85,12 @@ impl Key {
         Self { text: text.into(), id_at: aggregate_type.len(), hash }
     }
 
-    /// The type of the aggregate, or an empty text.
+    /// The aggregate type, or an empty string.
     pub fn aggregate_type(&self) -> &str {
         &self.text[..self.id_at]
     }
 
-    /// The id of the aggregate, or an empty text.
+    /// The aggregate id, or an empty string.
     pub fn aggregate_id(&self) -> &str {
         &self.text[self.id_at..]
     }
@@ -132,27 +132,26 @@ impl fmt::Debug for Key {
     }
 }
 
-/// One of the fixed slices of the table. Each key always falls into the same lane.
+/// A shard of the outbox table. The number of lanes is fixed, and a key always maps to the same lane.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Lane(pub u16);
 
-/// Where a record stands in its lane: records of one key are published in rising order.
+/// A record's sort position, unique within a table. Records of a key are published in ascending order.
 ///
-/// Stores with a sequence use [`Position::from_sequence`]; stores that order by time and then id use both parts.
-/// It is unique within a table.
+/// Stores with a sequence use [`Position::from_sequence`]. Stores that order by time and id use both fields.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Position {
-    /// The first thing to order by.
+    /// The primary sort value.
     pub major: i64,
-    /// What decides where `major` is equal.
+    /// The tie-breaker for equal `major` values.
     pub minor: u128,
 }
 
 impl Position {
-    /// Before every record.
+    /// A position before every record.
     pub const START: Self = Self { major: i64::MIN, minor: 0 };
 
-    /// The position of a record in a store that numbers its records.
+    /// Creates a position from a sequence number.
     pub fn from_sequence(sequence: i64) -> Self {
         Self { major: sequence, minor: 0 }
     }

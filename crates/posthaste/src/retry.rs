@@ -1,14 +1,13 @@
-//! When a failed record is tried again, and when it is given up.
+//! Retry backoff and attempt limits.
 
 use std::time::Duration;
 
 use crate::admin::Glob;
 use crate::error::Error;
 
-/// How often and after what time a failed record is tried again.
+/// The backoff and attempt limit for failed publishes.
 ///
-/// The default doubles from 1 s up to 5 min with full jitter (each wait is a random time between zero and the
-/// doubled one), and gives up after 5 attempts.
+/// The default is exponential backoff from 1 s to 5 min with full jitter. A record is dead-lettered after 5 attempts.
 ///
 /// ```
 /// use std::time::Duration;
@@ -31,24 +30,24 @@ impl PartialEq for RetryPolicy {
     }
 }
 
-/// How long to wait between attempts.
+/// The delay between attempts.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Backoff {
-    /// Not at all.
+    /// No delay.
     Immediate,
-    /// Always as long; zero: not at all.
+    /// A constant delay, which may be zero.
     Fixed(Duration),
-    /// A random time up to `base` doubled with every attempt, at most `cap`.
+    /// Exponential backoff with full jitter: a random delay up to a bound that doubles with each attempt.
     Exponential {
-        /// The longest wait after the first attempt; zero: there is never one.
+        /// The maximum delay after the first attempt. Zero disables the backoff.
         base: Duration,
-        /// The longest wait at all.
+        /// The maximum delay after any attempt.
         cap: Duration,
     },
 }
 
 impl RetryPolicy {
-    /// Waits a random time up to `base` doubled with every failed attempt, but never longer than `cap`.
+    /// Waits a random time up to a bound that starts at `base` and doubles after each failure, up to `cap`.
     pub fn exponential(base: Duration, cap: Duration) -> Self {
         Self { backoff: Backoff::Exponential { base, cap }, ..Self::default() }
     }
@@ -58,8 +57,7 @@ impl RetryPolicy {
         Self { backoff: Backoff::Fixed(delay), ..Self::default() }
     }
 
-    /// Does not wait. A message that keeps failing is then tried as fast as the database and the destination answer: limit
-    /// its attempts.
+    /// Retries without delay. Keep an attempt limit, or a failing message is retried in a tight loop.
     pub fn immediate() -> Self {
         Self { backoff: Backoff::Immediate, ..Self::default() }
     }
@@ -72,7 +70,7 @@ impl RetryPolicy {
         self
     }
 
-    /// Never gives up.
+    /// Retries indefinitely.
     pub fn unlimited_attempts(mut self) -> Self {
         self.max_attempts = None;
         self
@@ -82,12 +80,12 @@ impl RetryPolicy {
         self.explicit_limit && self.max_attempts.is_some()
     }
 
-    /// Whether a record with so many failed attempts is given up.
+    /// Whether this many failed attempts reach the limit.
     pub fn is_exhausted(&self, attempts: u32) -> bool {
         self.max_attempts.is_some_and(|most| attempts >= most)
     }
 
-    /// How long to wait after so many failed attempts (at least 1).
+    /// The delay after `attempts` failed attempts (at least 1).
     pub fn delay(&self, attempts: u32, random: &mut fastrand::Rng) -> Duration {
         match self.backoff {
             Backoff::Immediate => Duration::ZERO,
@@ -96,17 +94,18 @@ impl RetryPolicy {
         }
     }
 
-    /// Checks that the policy makes sense.
+    /// Validates the policy.
     ///
     /// # Errors
-    /// [`ErrorKind::InvalidInput`](crate::ErrorKind::InvalidInput): zero attempts, or a cap below the base.
+    /// [`ErrorKind::InvalidInput`](crate::ErrorKind::InvalidInput) if the attempt limit is zero or the cap is below the
+    /// base delay.
     pub fn check(&self) -> Result<(), Error> {
         if self.max_attempts == Some(0) {
             return Err(Error::invalid_input("max attempts is 0; it must be at least 1"));
         }
         match self.backoff {
             Backoff::Exponential { base, cap } if cap < base => {
-                Err(Error::invalid_input("the backoff's cap is below its start"))
+                Err(Error::invalid_input("the backoff cap is below the base delay"))
             }
             Backoff::Immediate | Backoff::Fixed(_) | Backoff::Exponential { .. } => Ok(()),
         }

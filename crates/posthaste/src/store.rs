@@ -1,4 +1,4 @@
-//! What the relay asks of a database.
+//! The relay's interface to a database.
 
 use std::time::Duration;
 
@@ -10,34 +10,31 @@ use crate::fetch::{FetchRequest, Fetched};
 use crate::id::MessageId;
 use crate::record::{Key, Lane, Position, Record};
 
-/// A database adapter, as the relay sees it.
+/// The relay's interface to a database.
 ///
-/// Every promise the relay makes about a database rests on this trait; `store_conformance!` of
-/// `posthaste-testkit` is its contract as tests. All times are judged by the database's clock.
+/// The `store_conformance!` macro of `posthaste-testkit` tests this contract. All times use the database's clock.
 ///
 /// # Cancel safety
-/// The relay calls every method but [`rung`](Store::rung) on a task of its own and never drops the future
-/// half-way. Each method has a time limit of its own and ends with [`ErrorKind::Unavailable`] when it is over.
+/// The relay runs every method except [`rung`](Store::rung) to completion on a separate task. Each of them must enforce
+/// its own timeout and return [`ErrorKind::Unavailable`] when it expires.
 ///
 /// [`ErrorKind::Unavailable`]: crate::ErrorKind::Unavailable
 #[async_trait]
 pub trait Store: Send + Sync + 'static {
-    /// Renews the relay's lease, gives back the lanes it no longer wants, and takes free lanes up to its share.
+    /// Renews the relay's lease, releases the requested lanes, and acquires free lanes up to the relay's share.
     ///
-    /// A lane has an owner for each destination. It is free for a destination when nobody holds it for that one, or
-    /// the holder's lease is over. [`DEFAULT_DESTINATION`] takes every message: a lane is free for it only when it is
-    /// free for all destinations, and while somebody holds it for that one, it is free for none. Whoever takes a lane
-    /// ends each hold that stood in the way.
+    /// A lane is owned separately for each destination, and is free if it has no owner or the owner's lease has
+    /// expired. [`DEFAULT_DESTINATION`] covers every message, so it conflicts with every other destination on the same
+    /// lane. Acquiring a lane revokes all conflicting expired assignments.
     ///
-    /// Every change of owner raises the token of the lane for that destination, and no two destinations of a lane ever
-    /// have the same token. The answer lists every hold that the relay has now, with its token.
+    /// Each change of owner increases the fencing token, and two destinations of a lane never share a token. The result
+    /// lists all of the relay's current assignments.
     async fn lease(&self, request: &LeaseRequest) -> Result<Leases, Error>;
 
-    /// Gives all lanes and the upkeep back, and removes the relay from the table of relays. Calling it again does
-    /// nothing.
+    /// Releases the relay's lanes and maintenance lease, and deregisters it. Idempotent.
     async fn leave(&self, relay: RelayId) -> Result<(), Error>;
 
-    /// Reads pending records of some lanes, in order. Writes nothing, and needs no lease.
+    /// Reads pending records from the given lanes, in order. Writes nothing and needs no lease.
     async fn read(&self, request: &ReadRequest) -> Result<Page, Error>;
 
     /// Like [`read`](Store::read), but efficient when many records are scheduled (delayed, waiting for a retry, or
@@ -54,36 +51,35 @@ pub trait Store: Send + Sync + 'static {
         self.read(&request.read).await.map(Fetched::new)
     }
 
-    /// Writes down that an attempt begins, before it is made. `false`: the lane is not ours any more, or the
-    /// record is not pending; then nothing was written.
+    /// Persists the attempt count before a publish. Returns `false` without writing if the relay has lost the lane or
+    /// the record is no longer pending.
     async fn begin_attempt(&self, attempt: &BeginAttempt) -> Result<bool, Error>;
 
-    /// Writes down what became of records, all in one transaction.
+    /// Persists publish outcomes in one transaction. Idempotent.
     ///
-    /// Nothing is written for a lane that is not ours by that token any more (stale), nor for a record that is not
-    /// pending any more (gone). Writing the same outcomes twice does no harm. Error texts are cut to 1,024
-    /// characters, and whatever they hold, a batch does not fail for it.
+    /// An outcome is skipped if its token is outdated (stale) or its record is no longer pending (gone). Error messages
+    /// are truncated to 1,024 characters, and their content must never make the batch fail.
     async fn settle(&self, request: &SettleRequest) -> Result<SettleReport, Error>;
 
-    /// Does a bounded piece of upkeep, if no other relay is at it: purges processed records, old idempotency
-    /// keys and relays that died more than 30 days ago.
+    /// Runs one bounded maintenance batch, unless another relay holds the maintenance lease. Deletes expired processed
+    /// records, idempotency keys and inbox entries, and relays that have been inactive for 30 days.
     async fn upkeep(&self, request: &UpkeepRequest) -> Result<UpkeepReport, Error>;
 
-    /// The names of the destinations that operators paused ([`Admin::set_paused`](crate::Admin::set_paused)). Relays ask
-    /// more than once a second, so it should cost next to nothing.
+    /// Returns the destinations paused with [`Admin::set_paused`](crate::Admin::set_paused). Must be cheap, because
+    /// relays call it more than once a second.
     async fn paused(&self) -> Result<Vec<String>, Error>;
 
-    /// Tells producers whether this relay wants to be woken. Stores without a way to wake do nothing.
+    /// Tells producers whether this relay needs wake-up notifications. A no-op for stores without notifications.
     async fn set_idle(&self, relay: RelayId, idle: bool) -> Result<(), Error>;
 
-    /// Waits until there may be work: a hint, never the truth, and possibly never.
+    /// Waits for a notification of new messages. Notifications are hints: they may be spurious or never arrive.
     ///
     /// # Cancel safety
-    /// Safe. A hint that comes while nobody waits is kept for the next call.
+    /// This method is cancel safe. A notification that arrives between calls is kept for the next call.
     async fn rung(&self);
 }
 
-/// A relay, by a random id that it takes at every start of its process.
+/// A relay's identifier, generated randomly at each start.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct RelayId(pub Uuid);
 
@@ -100,148 +96,147 @@ impl std::fmt::Display for RelayId {
     }
 }
 
-/// The destination of relays that publish every message to one place.
+/// The destination name used by a relay that has a single publisher and no routes.
 pub const DEFAULT_DESTINATION: &str = "default";
 
-/// What a relay asks for when it renews its lease.
+/// A request to acquire or renew a lease.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct LeaseRequest {
     /// The relay.
     pub relay: RelayId,
-    /// A name for people (host and process id, say); nothing is decided by it.
+    /// A display name, such as the host and process id.
     pub name: String,
-    /// How long the lease shall last from now.
+    /// The lease duration, measured from now.
     pub duration: Duration,
-    /// The destinations that the relay serves, each once and always the same in its life: names of 1 to 64 letters,
-    /// digits, `_`, `-` and `.`, or [`DEFAULT_DESTINATION`] alone.
+    /// The destinations that the relay serves. The list has no duplicates and never changes. It contains either names
+    /// of 1 to 64 letters, digits, `_`, `-` and `.`, or only [`DEFAULT_DESTINATION`].
     pub destinations: Vec<String>,
-    /// How many messages without a route the relay knows of, for operators.
+    /// The number of unrouted messages that the relay has seen, for status reports.
     pub unrouted: u64,
-    /// Holds to give back. They are not taken again in the same call.
+    /// Lane assignments to release. The same call does not reacquire them.
     pub give_back: Vec<Hold>,
 }
 
 impl LeaseRequest {
-    /// A request of a relay without a name that publishes every message to one place, and gives nothing back.
+    /// Creates a request for an unnamed relay that serves the default destination and releases no lanes.
     pub fn new(relay: RelayId, duration: Duration) -> Self {
         let (name, destinations) = (String::new(), vec![DEFAULT_DESTINATION.to_owned()]);
         Self { relay, name, duration, destinations, unrouted: 0, give_back: Vec::new() }
     }
 }
 
-/// A lane that is held for a destination, as a relay names it.
+/// A lane assignment: one lane for one destination.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Hold {
     /// The lane.
     pub lane: Lane,
-    /// The place of the destination in [`LeaseRequest::destinations`].
+    /// The destination's index in [`LeaseRequest::destinations`].
     pub destination: usize,
 }
 
-/// What a relay holds.
+/// A relay's current lane assignments.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Leases {
-    /// Every lane that the relay holds now, once for each destination for which it holds it.
+    /// One entry for each lane and destination that the relay owns.
     pub lanes: Vec<LaneLease>,
-    /// For each destination, how many lanes the relay should hold: `ceil(lanes / live relays)`, this one included. For a
-    /// destination other than [`DEFAULT_DESTINATION`] only relays count that serve that one or it.
+    /// The relay's fair share of lanes for each destination: `ceil(lanes / live relays)`, including this relay. For a
+    /// named destination, only relays that serve it or [`DEFAULT_DESTINATION`] are counted.
     pub shares: Vec<usize>,
     /// How many lanes the table has.
     pub total: usize,
 }
 
-/// A hold on one lane, for one destination.
+/// A lease on one lane for one destination.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct LaneLease {
     /// The lane.
     pub lane: Lane,
-    /// The place of the destination in [`LeaseRequest::destinations`].
+    /// The destination's index in [`LeaseRequest::destinations`].
     pub destination: usize,
-    /// What every settle has to name. It rises with every change of owner, and is never that of another destination.
+    /// The fencing token that each settle must present. It increases with every change of owner and differs between the
+    /// lane's destinations.
     pub token: i64,
-    /// Whether this call took the lane from a relay whose lease ran out: records of it may have been in flight
-    /// when that relay died, and may be why it died.
+    /// Whether this call took the lane from a relay whose lease expired. One of the lane's records may have caused that
+    /// relay to crash.
     pub from_expired: bool,
 }
 
 /// Which records to read.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ReadRequest {
-    /// The stretches of lanes to read, each in order of position. A lane occurs once.
+    /// The ranges to read in position order, at most one per lane.
     pub scans: Vec<Scan>,
     /// Which keys to read. Records without a key match [`Keys::Except`] always and [`Keys::Only`] never.
     pub keys: Keys,
-    /// Positions that the relay has in hand, rising: not read again.
+    /// Positions to exclude from the result, in ascending order.
     pub in_hand: Vec<Position>,
-    /// The most records to return; those that were held back and are due take at most half of it (at least one).
+    /// Maximum number of records to return. Due scheduled records may use half of this limit (at least one record).
     pub max_rows: usize,
-    /// The most records of one key to return; more of it are passed over, so that a key with a long backlog cannot
-    /// fill the page. Records without a key are not limited.
+    /// Maximum number of records per key. The rest are skipped, so one key cannot fill the page. Does not apply to
+    /// records without a key.
     pub max_per_key: usize,
-    /// The most bytes of payload to return; a page holds at least one record where there is one.
+    /// Maximum total payload size in bytes. The first record is returned even if it exceeds this.
     pub max_bytes: usize,
-    /// The most records to look at for each scan, those passed over included.
+    /// Maximum number of records to examine per scan, including skipped records.
     pub max_scanned: usize,
-    /// Whether to name in [`Page::blocked`] what is blocked: for relays that leave some records to others.
+    /// Whether to report blocked keys in [`Page::blocked`].
     pub name_blocked: bool,
 }
 
-/// A stretch of a lane.
+/// A range of positions in a lane.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Scan {
     /// The lane.
     pub lane: Lane,
-    /// Read only behind this position.
+    /// The exclusive lower bound.
     pub after: Option<Position>,
-    /// Read only up to and including this position.
+    /// The inclusive upper bound.
     pub until: Option<Position>,
-    /// Which records of the lane to read as well that were held back and are due now. They need not lie between
-    /// `after` and `until`.
+    /// Which of the lane's due scheduled records to include. They may be outside the range.
     pub due: DueRecords,
 }
 
-/// Which records that were held back (by a delay or a backoff) and are due now are read.
+/// Selects scheduled records whose delay or retry backoff has elapsed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum DueRecords {
     /// None.
     Skip,
-    /// Those up to and including this position, and those without a key wherever they stand.
+    /// Keyed records up to and including this position, and all records without a key.
     UpTo(Position),
-    /// All. Such a record may be handed on only if the scan came past it or to its end: otherwise an earlier one of
-    /// its key may be unread.
+    /// All due records. One may be published only if the scan passed its position or finished, because an earlier
+    /// record of its key could otherwise be unread.
     All,
 }
 
-/// A choice of keys.
+/// A filter on keys.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Keys {
-    /// All but these. The relay has plenty of each in hand.
+    /// All keys except these.
     Except(Vec<Key>),
-    /// These only.
+    /// Only these keys.
     Only(Vec<Key>),
 }
 
-/// What was read.
+/// The result of a read.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Page {
-    /// The records, in order of position within their lane. Left out are records that wait, that have an earlier
-    /// record of their key that was held back (waiting, due again, or dead and parking its key), that are in
-    /// hand, whose key was not asked for, or that are more of one key than asked for.
+    /// The records, in position order within each lane. Omits records that are not yet due, that the request excludes,
+    /// or that follow a scheduled record of their key (waiting, due, or dead and parking the key).
     ///
-    /// A record that was held back itself and is due stands here too, with [`Record::held_back`] set, unless an
-    /// earlier record of its key is held back.
+    /// A due scheduled record is included with [`Record::held_back`] set, unless it follows another scheduled record of
+    /// its key.
     pub records: Vec<Record>,
-    /// How far each scan came, in the order of the request.
+    /// The progress of each scan, in request order.
     pub reached: Vec<Reached>,
-    /// Records that were found, and were gone before all of them was loaded, because somebody else settled or removed them
-    /// meanwhile: others of their keys may have been left out on account of them.
+    /// Records that were concurrently settled or deleted before they were fully loaded. Other records of their keys may
+    /// have been omitted because of them.
     pub gone: Vec<Record>,
-    /// If asked for: of each key the first record that a scan looked at and left out only because an earlier one of the
-    /// key is held back. Another relay may settle that one, and then the records behind it must not be overtaken.
+    /// If requested, each key's first record that was skipped only because an earlier record of the key is scheduled.
+    /// The relay needs this to preserve order if another relay settles the earlier record.
     pub blocked: Vec<Blocked>,
 }
 
-/// A record that waits for an earlier one of its key, which is held back.
+/// A record that is blocked by an earlier scheduled record of its key.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Blocked {
     /// Its lane.
@@ -252,24 +247,23 @@ pub struct Blocked {
     pub key: Key,
 }
 
-/// How far a scan came.
+/// The progress of a scan.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Reached {
-    /// The last position looked at; `None` where there was nothing to look at, or the page was full before.
+    /// The last position examined. `None` if the range was empty or the page was already full.
     pub position: Option<Position>,
-    /// Whether the scan came to the end of its stretch. If not, go on behind `position`.
+    /// Whether the scan reached the end of its range. If not, resume after `position`.
     pub end: bool,
-    /// The lane's revision in the same snapshot. It changes whenever a redrive, discard or purge lets records go on
-    /// that were hidden behind a dead one, so that the relay reads the lane from its start again.
+    /// The lane's revision in the same snapshot. It changes when a redrive, discard or purge unblocks records, which
+    /// makes the relay rescan the lane from the start.
     pub revision: i64,
-    /// Up to and including this position nothing new can appear in the lane: every transaction that enqueued there
-    /// was over when this read looked. The relay does not look there again but to make sure. `None` where that is
-    /// not known; then the relay reads from where it last was known, so that a slow transaction is neither skipped
-    /// nor overtaken.
+    /// The visibility watermark: no new record can appear at or before this position, because all transactions that
+    /// inserted there have ended. If `None`, the relay resumes from the last known watermark, so that it cannot skip a
+    /// slow transaction.
     pub firm: Option<Position>,
 }
 
-/// A record whose attempt begins.
+/// A request to persist an attempt before publishing.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct BeginAttempt {
     /// The relay.
@@ -280,7 +274,7 @@ pub struct BeginAttempt {
     pub attempts: u32,
 }
 
-/// A record as a settle names it.
+/// Identifies a record and the lease under which it is settled.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct RecordRef {
     /// The record's id.
@@ -293,97 +287,96 @@ pub struct RecordRef {
     pub token: i64,
 }
 
-/// Outcomes to write down.
+/// A batch of outcomes to persist.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct SettleRequest {
     /// The relay.
     pub relay: RelayId,
-    /// Whether processed records are deleted at once instead of being kept.
+    /// Whether to delete processed records instead of retaining them.
     pub delete_processed: bool,
-    /// The records and what became of them. Each record occurs once.
+    /// The outcomes, at most one per record.
     pub settlements: Vec<Settlement>,
 }
 
-/// What became of one record.
+/// A record and its outcome.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Settlement {
     /// The record.
     pub record: RecordRef,
-    /// What became of it.
+    /// The outcome.
     pub outcome: Outcome,
 }
 
-/// What became of a record. See docs/lifecycle.md for the transitions.
+/// The outcome of a publish attempt. See `docs/lifecycle.md` for the state transitions.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Outcome {
-    /// The destination took responsibility for it.
+    /// The destination confirmed the record.
     Processed,
-    /// It failed and is tried again later.
+    /// The attempt failed and will be retried.
     Retry {
-        /// How long to wait from now. Zero: at once.
+        /// The delay from now, which may be zero.
         after: Duration,
         /// How many attempts failed so far.
         attempts: u32,
-        /// Safe text that says why.
+        /// A description of the failure that is safe to store and log.
         error: String,
     },
-    /// It is given up.
+    /// The record is dead-lettered.
     Dead {
         /// How many attempts were made.
         attempts: u32,
-        /// Safe text that says why.
+        /// A description of the failure that is safe to store and log.
         error: String,
         /// Whether later records of its key wait until it is redriven or discarded.
         park: bool,
     },
-    /// It was not tried after all, although an attempt was written down.
+    /// An attempt was persisted in advance but does not count.
     Released {
         /// How many attempts failed so far.
         attempts: u32,
     },
 }
 
-/// What a settle did. The three counts add up to the number of settlements.
+/// The result of a settle. The three counts add up to the number of settlements.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct SettleReport {
     /// Outcomes written.
     pub applied: usize,
-    /// Outcomes refused because their lane is not ours by that token any more.
+    /// Outcomes rejected because their fencing token is outdated.
     pub stale: usize,
-    /// Outcomes without a pending record: settled before, or deleted by somebody.
+    /// Outcomes whose record was already settled or deleted.
     pub gone: usize,
     /// The lanes and tokens of the stale outcomes, each pair once.
     pub stale_tokens: Vec<(Lane, i64)>,
 }
 
-/// What to tidy up.
+/// The retention settings for one maintenance batch.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct UpkeepRequest {
     /// The relay.
     pub relay: RelayId,
-    /// How long the upkeep's own lease lasts from now; it may outlive the relay's.
+    /// The duration of the maintenance lease, which may outlast the relay's lease.
     pub lease: Duration,
-    /// How long processed records are kept; `None`: for ever.
+    /// Retention period for processed records. `None` keeps them forever.
     pub keep_processed: Option<Duration>,
-    /// How long idempotency keys are kept; `None`: for ever.
+    /// Retention period for idempotency keys. `None` keeps them forever.
     pub keep_keys: Option<Duration>,
-    /// How long the inbox remembers which message a consumer has seen; `None`: for ever. A store without an inbox has
-    /// nothing to do here.
+    /// Retention period for inbox entries. `None` keeps them forever. Ignored by stores without an inbox.
     pub keep_inbox: Option<Duration>,
-    /// The most rows to delete in this call, of each kind.
+    /// Maximum number of rows of each kind to delete.
     pub limit: usize,
 }
 
-/// What was tidied up.
+/// The result of a maintenance batch.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct UpkeepReport {
-    /// Whether it was this relay's turn; if not, another relay is at it and nothing was done.
+    /// Whether this relay holds the maintenance lease. If not, nothing was deleted.
     pub ours: bool,
     /// Processed records deleted.
     pub purged: usize,
     /// Idempotency keys deleted.
     pub keys_purged: usize,
-    /// Entries of the inbox deleted.
+    /// Inbox entries deleted.
     pub inbox_purged: usize,
     /// Whether the limit was reached, so that there may be more to do.
     pub more: bool,

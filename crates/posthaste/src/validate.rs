@@ -8,14 +8,14 @@ use serde::de::IgnoredAny;
 use crate::error::{Error, ErrorKind};
 use crate::message::{Due, Message};
 
-/// The most characters that `event_type`, `aggregate_type`, `aggregate_id` and `content_type` may have.
+/// Maximum length of `event_type`, `aggregate_type`, `aggregate_id` and `content_type`, in characters.
 pub const MAX_NAME_CHARS: usize = 128;
-/// The most bytes that an idempotency key may have: what every broker takes as a message id.
+/// Maximum length of an idempotency key, in bytes. It fits the message id of every supported broker.
 pub const MAX_IDEMPOTENCY_KEY_BYTES: usize = 255;
-/// The longest delay: ten years.
+/// Maximum delay: ten years.
 pub const MAX_DELAY: Duration = Duration::from_hours(10 * 366 * 24);
 
-/// What is checked at enqueue, and how large a payload may be.
+/// Validation rules applied at enqueue.
 ///
 /// ```
 /// use posthaste::{Message, Rules};
@@ -27,11 +27,11 @@ pub const MAX_DELAY: Duration = Duration::from_hours(10 * 366 * 24);
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Rules {
-    /// The largest payload, in bytes. Default: 1 MiB.
+    /// Maximum payload size in bytes. Default: 1 MiB.
     pub max_payload_bytes: usize,
-    /// Whether a payload whose content type is JSON must be valid JSON. Default: yes.
+    /// Whether a payload with a JSON content type must be valid JSON. Default: `true`.
     pub validate_payload: bool,
-    /// Whether header names must be 1 to 128 characters and all headers together at most 64 KiB. Default: yes.
+    /// Whether to limit header names to 1–128 characters and all headers to 64 KiB in total. Default: `true`.
     pub validate_headers: bool,
 }
 
@@ -44,28 +44,28 @@ impl Default for Rules {
 const MAX_HEADER_BYTES: usize = 64 * 1024;
 
 impl Rules {
-    /// Sets the largest payload, in bytes.
+    /// Sets the maximum payload size in bytes.
     pub fn max_payload_bytes(mut self, bytes: usize) -> Self {
         self.max_payload_bytes = bytes;
         self
     }
 
-    /// Switches the check that a JSON payload is valid JSON.
+    /// Enables or disables validation of JSON payloads.
     pub fn validate_payload(mut self, on: bool) -> Self {
         self.validate_payload = on;
         self
     }
 
-    /// Switches the check of header names and sizes.
+    /// Enables or disables validation of header names and sizes.
     pub fn validate_headers(mut self, on: bool) -> Self {
         self.validate_headers = on;
         self
     }
 
-    /// Checks a message.
+    /// Validates a message.
     ///
     /// # Errors
-    /// [`ErrorKind::PayloadTooLarge`], or [`ErrorKind::InvalidMessage`] with the rule that was broken.
+    /// [`ErrorKind::PayloadTooLarge`], or [`ErrorKind::InvalidMessage`] naming the violated rule.
     pub fn check(&self, message: &Message) -> Result<(), Error> {
         if message.event_type().is_empty() {
             return Err(invalid("event_type is empty; it must name what happened, as in \"order.created\""));
@@ -96,7 +96,7 @@ impl Rules {
         for (name, value) in headers {
             if name.contains('\0') || value.contains('\0') {
                 return Err(invalid(format!(
-                    "header {name:?} holds a NUL character, which databases refuse"
+                    "header {name:?} contains a NUL character, which is not allowed"
                 )));
             }
             bytes += name.len() + value.len();
@@ -141,7 +141,7 @@ fn check_name(field: &str, value: &str) -> Result<(), Error> {
         return Err(invalid(format!("{field} has {length} characters, more than {MAX_NAME_CHARS}")));
     }
     if value.contains('\0') {
-        return Err(invalid(format!("{field} holds a NUL character, which databases refuse")));
+        return Err(invalid(format!("{field} contains a NUL character, which is not allowed")));
     }
     Ok(())
 }
@@ -153,7 +153,7 @@ fn check_idempotency_key(key: &str) -> Result<(), Error> {
         return Err(invalid(text));
     }
     if key.contains('\0') {
-        return Err(invalid("idempotency_key holds a NUL character, which databases refuse"));
+        return Err(invalid("idempotency_key contains a NUL character, which is not allowed"));
     }
     Ok(())
 }

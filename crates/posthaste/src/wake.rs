@@ -6,7 +6,7 @@ use tokio::sync::Notify;
 
 use crate::id::MessageId;
 
-/// Wakes the relays of a store in this process: a hint that saves a polling interval. Clones wake the same relays.
+/// Wakes a store's in-process relays before their next poll. Clones wake the same relays.
 #[derive(Debug, Clone, Default)]
 pub struct Waker(Arc<Notify>);
 
@@ -18,16 +18,16 @@ impl Waker {
         self.0.notify_one();
     }
 
-    /// Waits for a call of [`wake`](Self::wake); one that came before counts. For store adapters.
+    /// Waits for [`wake`](Self::wake), or returns immediately if a wake-up is pending. For store implementations.
     ///
     /// # Cancel safety
-    /// Safe.
+    /// This method is cancel safe.
     pub async fn woken(&self) {
         self.0.notified().await;
     }
 }
 
-/// What an enqueue returns: the message's id, and a way to wake a relay in the same process.
+/// The result of an enqueue: the message id and a handle to wake an in-process relay.
 #[derive(Debug, Clone)]
 pub struct Receipt {
     id: MessageId,
@@ -35,7 +35,7 @@ pub struct Receipt {
 }
 
 impl Receipt {
-    /// A receipt for a message that was enqueued. For store adapters.
+    /// Creates a receipt. For store implementations.
     pub fn new(id: MessageId, waker: Waker) -> Self {
         Self { id, waker }
     }
@@ -45,8 +45,7 @@ impl Receipt {
         self.id
     }
 
-    /// Wakes a relay in the same process. Call it after the transaction has committed; to leave it out costs no
-    /// more than a polling interval.
+    /// Wakes an in-process relay. Call it after the commit. Without it, the relay finds the message at its next poll.
     pub fn wake(&self) {
         self.waker.wake();
     }

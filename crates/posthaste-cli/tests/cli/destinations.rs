@@ -101,7 +101,7 @@ fn what_makes_no_sense_is_refused() {
         ("[destinations.a]\nto = \"null\"\n[[routes]]\nevent_type = \"x\"\n", "route 1 has no `to`"),
         ("[relay]\nto = \"null\"\n[destinations.a]\nto = \"null\"\n", "both say where messages go"),
         ("[relay]\nserve = [\"b\"]\n[destinations.a]\nto = \"null\"\n", "relay.serve names b"),
-        ("[destinations.a]\nto = \"null\"\nretry_cap = \"1ms\"\n", "the backoff's cap is below its start"),
+        ("[destinations.a]\nto = \"null\"\nretry_cap = \"1ms\"\n", "the backoff cap is below the base delay"),
     ];
     for (text, said) in cases {
         let file = bed.file("posthaste.toml", text);

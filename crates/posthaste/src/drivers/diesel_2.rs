@@ -10,11 +10,10 @@ use super::run::no_transaction;
 use crate::error::Error;
 use crate::outbox::{Answer, OutboxTransaction, Progress, Step, Work};
 
-/// A connection of diesel in a transaction: within `connection.transaction(|connection| …)`.
+/// A Diesel connection inside `connection.transaction(|connection| …)`.
 ///
-/// That is checked: on a connection on which diesel has begun none, the call fails with
-/// [`ErrorKind::InvalidInput`](crate::ErrorKind::InvalidInput). One that was begun by a plain `BEGIN` counts as none, as
-/// diesel does not know of it.
+/// Calls fail with [`ErrorKind::InvalidInput`](crate::ErrorKind::InvalidInput) unless Diesel started the transaction.
+/// Diesel cannot detect a plain `BEGIN`.
 #[derive(Debug)]
 pub struct InTransaction<'t, C>(pub &'t mut C);
 

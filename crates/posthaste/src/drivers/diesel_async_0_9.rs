@@ -11,11 +11,10 @@ use super::diesel_error::driver_error;
 use super::run::no_transaction;
 use crate::outbox::{Answer, OutboxTransaction, Pending, Progress, Step, Work};
 
-/// A connection of diesel-async in a transaction: within `connection.transaction(async |connection| …)`.
+/// A diesel-async connection inside `connection.transaction(async |connection| …)`.
 ///
-/// That is checked: on a connection on which diesel-async has begun none, the call fails with
-/// [`ErrorKind::InvalidInput`](crate::ErrorKind::InvalidInput). One that was begun by a plain `BEGIN` counts as none, as
-/// diesel-async does not know of it.
+/// Calls fail with [`ErrorKind::InvalidInput`](crate::ErrorKind::InvalidInput) unless diesel-async started the
+/// transaction. It cannot detect a plain `BEGIN`.
 #[derive(Debug)]
 pub struct InTransaction<'t, C>(pub &'t mut C);
 

@@ -10,11 +10,11 @@ use crate::outbox::{
     Answer, Dialect, DriverError, ErrorCode, OutboxTransaction, Pending, Progress, Step, Value, Work,
 };
 
-/// A connection of which the caller knows that it is in a transaction (begun by a plain `START TRANSACTION`, say).
+/// A connection with an open transaction, for example after a plain `START TRANSACTION`.
 ///
-/// That is checked, as far as the server's last answer says it: on a connection that is in none, the call fails with
-/// [`ErrorKind::InvalidInput`](crate::ErrorKind::InvalidInput). After a statement that failed nobody knows; so do not go on
-/// after a deadlock, which ends the transaction on the server, and what follows is committed at once.
+/// Calls fail with [`ErrorKind::InvalidInput`](crate::ErrorKind::InvalidInput) if the server's last response shows no
+/// open transaction. The state is unknown after a failed statement, so do not continue after a deadlock: the server has
+/// rolled back, and later statements are autocommitted.
 #[derive(Debug)]
 pub struct InTransaction<'t>(pub &'t mut Conn);
 

@@ -6,7 +6,7 @@ use crate::outbox::{Dialect, ErrorCode};
 
 /// What `InTransaction` says of a connection that is in none.
 pub(super) fn no_transaction() -> Error {
-    let text = "the connection is in no transaction: begin one, and enqueue in it";
+    let text = "the connection has no transaction open; begin one before enqueueing";
     Error::new(ErrorKind::InvalidInput, text)
 }
 
@@ -21,7 +21,7 @@ pub(super) fn dialect_of(name: &str) -> Result<Dialect, Error> {
 }
 
 pub(super) fn other_database(name: &str) -> Error {
-    let text = format!("{name} is no database that messages can be enqueued in");
+    let text = format!("enqueueing is not supported on {name}");
     Error::new(ErrorKind::InvalidInput, text)
 }
 

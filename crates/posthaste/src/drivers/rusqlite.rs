@@ -8,8 +8,8 @@ use crate::outbox::{
     Answer, Dialect, DriverError, ErrorCode, OutboxTransaction, Progress, Step, Value, Work,
 };
 
-/// A connection of which the caller knows that it is in a transaction. That is checked: on a connection that is in
-/// none, the call fails with [`ErrorKind::InvalidInput`](crate::ErrorKind::InvalidInput).
+/// A connection with an open transaction. Calls fail with [`ErrorKind::InvalidInput`](crate::ErrorKind::InvalidInput)
+/// if there is none.
 #[derive(Debug)]
 pub struct InTransaction<'t>(pub &'t mut Connection);
 

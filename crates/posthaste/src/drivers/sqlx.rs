@@ -16,14 +16,14 @@ macro_rules! sqlx_adapter {
             Answer, Dialect, DriverError, ErrorCode, OutboxTransaction, Pending, Progress, Step, Value, Work,
         };
 
-        /// A connection of which the caller knows that it is in a transaction, as one that a function was handed as
-        /// `&mut PgConnection`. That is checked: on a connection on which sqlx has begun none, the call fails with
-        /// [`ErrorKind::InvalidInput`](crate::ErrorKind::InvalidInput). One that was begun by a plain `BEGIN` counts as
-        /// none, as sqlx does not know of it: begin it with `begin()` or `begin_with()`.
+        /// A connection with an open transaction, such as a `&mut PgConnection` passed to a function.
+        ///
+        /// Calls fail with [`ErrorKind::InvalidInput`](crate::ErrorKind::InvalidInput) unless the transaction was
+        /// started with `begin()` or `begin_with()`. sqlx cannot detect a plain `BEGIN`.
         #[derive(Debug)]
         pub struct InTransaction<'t, C>(pub &'t mut C);
 
-        /// A database of sqlx: `sqlx::Postgres`, `sqlx::MySql`, or `sqlx::Sqlite`.
+        /// A supported sqlx database: `sqlx::Postgres`, `sqlx::MySql` or `sqlx::Sqlite`.
         pub trait Backend: Database {
             #[doc(hidden)]
             fn run<'a>(

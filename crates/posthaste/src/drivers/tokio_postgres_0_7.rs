@@ -42,10 +42,10 @@ impl OutboxTransaction for &mut Transaction<'_> {
     }
 }
 
-/// A connection of which the caller knows that it is in a transaction (begun by a plain `BEGIN`, say).
+/// A connection with an open transaction, for example after a plain `BEGIN`.
 ///
-/// Nobody checks that: neither the driver nor a statement can ask whether a transaction is open. Where none is, a message is
-/// committed at once and by itself, whatever becomes of the change that it announces.
+/// This is **not checked**, because the driver does not expose the transaction state. Without a transaction, the
+/// message is autocommitted independently of the business change.
 ///
 /// ```no_run
 /// # use posthaste::{BoxError, Message, Outbox};
@@ -74,9 +74,10 @@ impl OutboxTransaction for InTransaction<'_, Client> {
     }
 }
 
-/// The statements of an outbox, prepared on one connection, so that the server plans them once: for a producer that keeps
-/// its connection and enqueues much. (deadpool-postgres, sqlx and diesel keep theirs by themselves.) Not for
-/// connections through a pooler in transaction mode.
+/// An outbox's statements, prepared on one long-lived connection to avoid repeated planning.
+///
+/// deadpool-postgres, sqlx and Diesel cache statements themselves. Do not use this through a pooler in transaction
+/// mode.
 ///
 /// ```no_run
 /// # use posthaste::{BoxError, Message, Outbox};
@@ -93,13 +94,13 @@ impl OutboxTransaction for InTransaction<'_, Client> {
 pub struct Prepared(Vec<(Arc<str>, Statement)>);
 
 impl Prepared {
-    /// Prepares them.
+    /// Prepares the statements.
     ///
     /// # Errors
-    /// What the database reports.
+    /// If the connection fails or the server rejects a statement, for example because the table is missing.
     ///
     /// # Cancel safety
-    /// Safe.
+    /// This method is cancel safe.
     pub async fn new(client: &Client, outbox: &Outbox) -> Result<Self, Error> {
         let mut prepared = Vec::new();
         for sql in outbox.hot_statements()? {
@@ -110,7 +111,7 @@ impl Prepared {
         Ok(Self(prepared))
     }
 
-    /// A transaction that uses them. It has to be one of the same connection.
+    /// Uses the prepared statements in `tx`, which must belong to the same connection.
     pub fn on<'t>(&'t self, tx: &'t Transaction<'t>) -> PreparedTransaction<'t> {
         PreparedTransaction { tx, prepared: self }
     }

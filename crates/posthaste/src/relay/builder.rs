@@ -17,8 +17,8 @@ use crate::record::Record;
 use crate::retry::RetryPolicy;
 use crate::store::{DEFAULT_DESTINATION, Store};
 
-/// Puts a [`Relay`] together. Only where the records go has no default: a [`publisher`](Self::publisher), or
-/// [`destination`](Self::destination)s with [`route`](Self::route)s.
+/// Configures a [`Relay`]. It requires either a [`publisher`](Self::publisher), or [`destination`](Self::destination)s
+/// with [`route`](Self::route)s. All other settings have defaults.
 pub struct RelayBuilder {
     store: Arc<dyn Store>,
     publisher: Option<Arc<dyn Publisher>>,
@@ -43,13 +43,13 @@ impl Relay {
 }
 
 impl RelayBuilder {
-    /// Where all records go, if there is only one place; its name is `default`.
+    /// Publishes all records to a single destination, named `default`.
     pub fn publisher(mut self, publisher: impl Publisher) -> Self {
         self.publisher = Some(Arc::new(publisher));
         self
     }
 
-    /// One of several places where records go. Which records is said by routes.
+    /// Adds a named destination. Routes select the records that it receives.
     ///
     /// ```
     /// use std::sync::Arc;
@@ -73,68 +73,68 @@ impl RelayBuilder {
         self
     }
 
-    /// Sends records whose event type matches a pattern (`*` for any characters, `?` for one) to a destination. Of all
-    /// routes the first that matches counts.
+    /// Routes records whose event type matches a pattern (`*` for any characters, `?` for one) to a destination. The
+    /// first matching route wins.
     ///
-    /// A message that no route matches stays pending: it costs no attempts, is counted as
-    /// [unrouted](super::Snapshot::unrouted), and goes out once a relay runs that knows a route. Later messages of its
-    /// key wait for it, and so they do for messages of destinations that are served elsewhere.
+    /// A message that matches no route stays pending without using attempts, and is counted as
+    /// [unrouted](super::Snapshot::unrouted) until a relay with a matching route runs. Later messages of its key wait
+    /// for it, as they do for a message whose destination is served by another relay.
     pub fn route(self, event_type: impl Into<String>, destination: impl Into<String>) -> Self {
         self.route_by(Route::to(destination).event_type(event_type))
     }
 
-    /// As [`route`](Self::route), by other things than the event type.
+    /// Like [`route`](Self::route), but can also match on the aggregate type.
     pub fn route_by(mut self, route: Route) -> Self {
         self.routes.push(route);
         self
     }
 
-    /// A name for people to know this relay by; nothing is decided by it. Default: its process id.
+    /// Sets the relay's display name. Default: its process id.
     pub fn name(mut self, name: impl Into<String>) -> Self {
         self.settings.name = name.into();
         self
     }
 
-    /// The most records being published at the same time to one destination. Default: 256.
+    /// Maximum number of concurrent publishes per destination. Default: 256.
     pub fn max_in_flight(mut self, records: usize) -> Self {
         self.settings.max_in_flight = records;
         self
     }
 
-    /// The most records in memory; each destination may have an equal share of them. Default: 4,096.
+    /// Maximum number of buffered records, divided equally between destinations. Default: 4,096.
     pub fn window_rows(mut self, records: usize) -> Self {
         self.settings.window_rows = records;
         self
     }
 
-    /// The most bytes of records in memory; one record larger than that is taken alone. Each destination
-    /// may have an equal share of them. Default: 64 MiB.
+    /// Maximum size of buffered records in bytes, divided equally between destinations. A larger record is still
+    /// published. Default: 64 MiB.
     pub fn window_bytes(mut self, bytes: usize) -> Self {
         self.settings.window_bytes = bytes;
         self
     }
 
-    /// The most outcomes written in one transaction. Default: 1,000.
+    /// Maximum number of outcomes persisted in one transaction. Default: 1,000.
     pub fn settle_batch(mut self, outcomes: usize) -> Self {
         self.settings.settle_batch = outcomes;
         self
     }
 
-    /// How long an outcome may wait for others to be written with it; up to ten times as long while many come. Default: 2 ms;
-    /// zero: not at all.
+    /// How long to collect outcomes into a batch. Under load the relay waits up to ten times as long. Zero disables the
+    /// wait. Default: 2 ms.
     pub fn settle_linger(mut self, linger: Duration) -> Self {
         self.settings.settle_linger = linger;
         self
     }
 
-    /// How long the lease lasts: after a crash, other relays take over after at most this time. It is renewed
-    /// three times as often. Default: 10 s.
+    /// Lease duration. Other relays take over a crashed relay's lanes when it expires. It is renewed three times per
+    /// period. Default: 10 s.
     pub fn lease(mut self, lease: Duration) -> Self {
         self.settings.lease = lease;
         self
     }
 
-    /// How long one attempt to publish may take before it counts as failed. Default: 10 s.
+    /// Timeout for one publish attempt. Default: 10 s.
     pub fn publish_timeout(mut self, timeout: Duration) -> Self {
         self.settings.publish_timeout = timeout;
         self
@@ -146,31 +146,31 @@ impl RelayBuilder {
         self
     }
 
-    /// How often an idle relay looks for work unless it is woken. Default: 500 ms.
+    /// Polling interval while the relay is idle. Default: 500 ms.
     pub fn idle_poll(mut self, interval: Duration) -> Self {
         self.settings.idle_poll = interval;
         self
     }
 
-    /// When failed records are tried again, and when they are given up. Default: [`RetryPolicy::default`].
+    /// Sets the backoff and attempt limit. Default: [`RetryPolicy::default`].
     pub fn retry(mut self, policy: RetryPolicy) -> Self {
         self.settings.retries.default = policy;
         self
     }
 
-    /// The same for some event types; the first pattern that matches counts.
+    /// Overrides the retry policy for matching event types. The first matching pattern wins.
     pub fn retry_for(mut self, event_type: Glob, policy: RetryPolicy) -> Self {
         self.settings.retries.by_event_type.push((event_type, policy));
         self
     }
 
-    /// What becomes of the later messages of a key when one is given up. Default: [`DeadPolicy::Skip`].
+    /// Whether a dead letter blocks later messages of its key. Default: [`DeadPolicy::Skip`].
     pub fn on_dead(mut self, policy: DeadPolicy) -> Self {
         self.settings.on_dead = policy;
         self
     }
 
-    /// What becomes of processed records. Default: kept for seven days.
+    /// Retention policy for processed records. Default: seven days.
     pub fn retain(mut self, retain: Retain) -> Self {
         self.settings.retain = retain;
         self
@@ -182,33 +182,32 @@ impl RelayBuilder {
         self
     }
 
-    /// How long the inbox remembers which message a consumer has seen, in a store that has an inbox; `None`: for ever.
-    /// Keep it longer than a message may be delivered again, redriven ones included: one that comes again later is
-    /// taken for new. Default: 30 days.
+    /// Retention period for inbox entries. `None` keeps them forever. It must cover the latest possible redelivery,
+    /// including redrives, or the consumer treats the duplicate as new. Default: 30 days.
     pub fn keep_inbox(mut self, duration: Option<Duration>) -> Self {
         self.settings.keep_inbox = duration;
         self
     }
 
-    /// How often upkeep (purging what is kept no longer) is looked after. Default: 1 min.
+    /// Interval between retention cleanups. One relay runs them at a time. Default: 1 min.
     pub fn upkeep_every(mut self, interval: Duration) -> Self {
         self.settings.upkeep_every = interval;
         self
     }
 
-    /// Gets told what happens: for metrics and tests.
+    /// Registers an observer of relay events, for metrics and tests.
     pub fn observer(mut self, observer: impl Observer) -> Self {
         self.hooks.observer = Some(Box::new(observer));
         self
     }
 
-    /// Gets every failed publish with its original error, which is stored nowhere.
+    /// Registers a callback for failed publishes. It receives the original error, which is never stored.
     pub fn on_error(mut self, callback: impl Fn(&Record, &PublishError) + Send + Sync + 'static) -> Self {
         self.hooks.on_error = Some(Box::new(callback));
         self
     }
 
-    /// Decides the class of a failure in the publisher's place; timeouts and panics come here too.
+    /// Overrides the publisher's classification of failures, including timeouts and panics.
     pub fn classify(
         mut self,
         classifier: impl Fn(&Record, &PublishError) -> FailureClass + Send + Sync + 'static,
@@ -217,7 +216,7 @@ impl RelayBuilder {
         self
     }
 
-    /// Seeds the relay's randomness (jitter), so that a test can be repeated.
+    /// Seeds the retry jitter, for reproducible tests.
     pub fn seed(mut self, seed: u64) -> Self {
         self.settings.seed = Some(seed);
         self
@@ -230,11 +229,11 @@ impl RelayBuilder {
         self
     }
 
-    /// The relay.
+    /// Builds the relay.
     ///
     /// # Errors
-    /// [`ErrorKind::InvalidInput`](crate::ErrorKind::InvalidInput) if there is nowhere to send records, a route leads to
-    /// a destination that is not known, no route leads to one that is served, or a setting makes no sense.
+    /// [`ErrorKind::InvalidInput`](crate::ErrorKind::InvalidInput) if there is no publisher, a route names an unknown
+    /// destination, a served destination has no route, or a setting is invalid.
     pub fn build(self) -> Result<Relay, Error> {
         self.settings.check()?;
         let Self { store, publisher, destinations, routes, settings, hooks } = self;
@@ -243,7 +242,7 @@ impl RelayBuilder {
                 (vec![Destination::only(DEFAULT_DESTINATION, publisher)], Routing::default())
             }
             Some(_) => {
-                let text = "the relay has a publisher for everything, and destinations or routes: choose one";
+                let text = "the relay has both a single publisher and destinations or routes: choose one";
                 return Err(Error::invalid_input(text));
             }
             None if destinations.is_empty() => {
@@ -266,7 +265,7 @@ fn check_destinations(destinations: &[Destination], settings: &Settings) -> Resu
         destination.check()?;
         if destinations[..place].iter().any(|other| other.name() == destination.name()) {
             let name = destination.name();
-            return Err(Error::invalid_input(format!("there are two destinations of the name `{name}`")));
+            return Err(Error::invalid_input(format!("there are two destinations named `{name}`")));
         }
     }
     let served = destinations.iter().filter(|destination| destination.is_served()).count();

@@ -7,10 +7,10 @@ use super::engine::protocol::Goal;
 use super::snapshot::{Snapshot, Summary};
 use crate::error::Error;
 
-/// Publishes the messages of an outbox: at least once, in order per key.
+/// Publishes an outbox's messages at least once, in order per key.
 ///
-/// Several relays may work on one table, in one process or in many: they share the lanes, and take over those of a
-/// relay that died when its lease is over. As long as a relay keeps its lease, no message is published twice.
+/// Several relays, in one process or many, can share a table. They divide its lanes and take over those of a relay
+/// whose lease expires. A message can be published twice after a crash, a lost lease or a lost confirmation.
 ///
 /// ```
 /// use std::sync::Arc;

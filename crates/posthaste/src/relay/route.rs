@@ -5,8 +5,7 @@ use crate::admin::Glob;
 use crate::error::Error;
 use crate::record::Record;
 
-/// Sends some records to a destination: those that match all of its patterns. Of several routes the first that matches
-/// counts.
+/// Sends records that match all of its patterns to a destination. The first matching route wins.
 ///
 /// ```
 /// use posthaste::Route;
@@ -22,18 +21,18 @@ pub struct Route {
 }
 
 impl Route {
-    /// A route to the destination of this name, for every record unless it is narrowed.
+    /// Creates a route to the named destination. Without patterns, it matches every record.
     pub fn to(destination: impl Into<String>) -> Self {
         Self { to: destination.into(), event_type: None, aggregate_type: None }
     }
 
-    /// Only records whose event type matches.
+    /// Restricts the route to matching event types.
     pub fn event_type(mut self, pattern: impl Into<String>) -> Self {
         self.event_type = Some(Glob::new(pattern));
         self
     }
 
-    /// Only records whose aggregate type matches. It is an empty text where a record has none.
+    /// Restricts the route to matching aggregate types. A missing type is matched as an empty string.
     pub fn aggregate_type(mut self, pattern: impl Into<String>) -> Self {
         self.aggregate_type = Some(Glob::new(pattern));
         self

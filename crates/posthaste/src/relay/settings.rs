@@ -6,24 +6,24 @@ use crate::error::Error;
 use crate::retry::RetryPolicies;
 use crate::validate::MAX_DELAY;
 
-/// What becomes of the later messages of a key when one of them is given up.
+/// How a dead letter affects later messages of its key.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum DeadPolicy {
-    /// They go on without it.
+    /// Later messages are published without it.
     #[default]
     Skip,
-    /// They wait until it is redriven or discarded.
+    /// Later messages wait until it is redriven or discarded.
     Park,
 }
 
-/// What becomes of processed records.
+/// Retention policy for processed records.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Retain {
-    /// They are kept for so long and then purged by upkeep.
+    /// Keep them for this period, then delete them.
     For(Duration),
-    /// They are kept for ever.
+    /// Keep them forever.
     Forever,
-    /// They are deleted when they are settled.
+    /// Delete them as soon as they are settled.
     DeleteOnSettle,
 }
 
@@ -134,7 +134,7 @@ impl Settings {
         ];
         for (name, duration) in durations {
             if duration.is_zero() {
-                return Err(Error::invalid_input(format!("{name} is 0; it must be longer")));
+                return Err(Error::invalid_input(format!("{name} is 0; it must be greater than zero")));
             }
         }
         for (name, duration) in durations.into_iter().chain([("settle_linger", self.settle_linger)]) {
@@ -149,9 +149,11 @@ impl Settings {
 
     fn check_keep_inbox(&self) -> Result<(), Error> {
         match self.keep_inbox {
-            Some(Duration::ZERO) => Err(Error::invalid_input("keep_inbox is 0; it must be longer")),
+            Some(Duration::ZERO) => {
+                Err(Error::invalid_input("keep_inbox is 0; it must be greater than zero"))
+            }
             Some(keep) if keep > MAX_DELAY => {
-                let text = "keep_inbox is longer than ten years; leave it out to keep entries for ever";
+                let text = "keep_inbox is longer than ten years; use `forever` (`None` in Rust) for unlimited retention";
                 Err(Error::invalid_input(text))
             }
             Some(_) | None => Ok(()),
@@ -160,10 +162,10 @@ impl Settings {
 
     fn check_retain(&self) -> Result<(), Error> {
         if self.retain == Retain::For(Duration::ZERO) {
-            return Err(Error::invalid_input("retain is 0; say `delete` to keep no processed records"));
+            return Err(Error::invalid_input("retain is 0; use `delete` to keep no processed records"));
         }
         if matches!(self.retain, Retain::For(duration) if duration > MAX_DELAY) {
-            let text = "retain is longer than ten years; say `forever` to keep processed records for ever";
+            let text = "retain is longer than ten years; use `forever` for unlimited retention";
             return Err(Error::invalid_input(text));
         }
         Ok(())

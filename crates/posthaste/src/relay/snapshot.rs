@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-/// How a relay does at one moment, as its loop left it at its last turn. Taking it costs next to nothing.
+/// A relay's state as of the last iteration of its event loop.
 ///
-/// A task that serves HTTP can take it as often as it likes: it asks no database.
+/// Taking a snapshot is cheap and does not query the database.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Snapshot {
@@ -12,66 +12,66 @@ pub struct Snapshot {
     pub ready: bool,
     /// The store's error while settles, reads or lease renewals fail.
     pub store_error: Option<String>,
-    /// How long ago the loop last turned; `None`: it does not run. It turns at least once a second.
+    /// Time since the last loop iteration, or `None` if the loop is not running. It iterates at least once a second.
     pub last_turn: Option<Duration>,
-    /// How long the lease lasts from now; `None`: there is none.
+    /// Time until the lease expires, or `None` without a lease.
     pub lease_left: Option<Duration>,
-    /// How often the lease could not be renewed in time.
+    /// The number of times the lease expired before it was renewed.
     pub leases_lapsed: u64,
-    /// How many lanes went to other relays because the lease had run out.
+    /// The number of lanes lost to other relays after the lease expired.
     pub lanes_lost: u64,
     /// How many lanes the relay holds.
     pub lanes_held: usize,
-    /// How many lanes the table has, as far as is known.
+    /// The last known number of lanes in the table.
     pub lanes_total: usize,
-    /// How long ago a read last succeeded; `None`: none did.
+    /// Time since the last successful read, if any.
     pub last_read: Option<Duration>,
-    /// How long ago a settle last succeeded; `None`: none did.
+    /// Time since the last successful settle, if any.
     pub last_settle: Option<Duration>,
-    /// How many records wait in memory for their turn.
+    /// The number of buffered records waiting to be published.
     pub queued: usize,
-    /// How many attempts are over, but not yet written down.
+    /// The number of outcomes that are not yet persisted.
     pub unsettled: usize,
-    /// How many failed records this relay knows of that are to be tried again later. Others may wait in the table.
+    /// The number of scheduled retries that this relay tracks. The table may contain more.
     pub retries_known: usize,
-    /// How many messages without a route the relay came across since it last read its lanes from their start, at least.
+    /// A lower bound on the unrouted messages seen since the last full scan of the relay's lanes.
     pub unrouted: u64,
-    /// The destinations that the relay serves, in the order in which they were given to it.
+    /// The destinations that the relay serves, in configuration order.
     pub destinations: Vec<DestinationSnapshot>,
 }
 
-/// How a destination does at one moment.
+/// A destination's current state and counters.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct DestinationSnapshot {
-    /// Its name.
+    /// The destination's name.
     pub name: String,
-    /// Whether messages go to it.
+    /// Whether the relay is publishing to it.
     pub state: DestinationState,
-    /// How many records are being published to it.
+    /// The number of publishes in flight.
     pub in_flight: usize,
-    /// How long ago it last took responsibility for a record; `None`: it never did.
+    /// Time since the last confirmed publish, if any.
     pub last_success: Option<Duration>,
-    /// As [`Summary::stale`](super::Summary::stale), of this destination.
+    /// This destination's part of [`Summary::stale`](super::Summary::stale).
     pub stale: u64,
-    /// As [`Summary::abandoned`](super::Summary::abandoned), of this destination.
+    /// This destination's part of [`Summary::abandoned`](super::Summary::abandoned).
     pub abandoned: u64,
 }
 
-/// Whether messages go to a destination.
+/// Whether the relay is publishing to a destination.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 #[non_exhaustive]
 pub enum DestinationState {
-    /// They do.
+    /// Publishing normally.
     Running,
-    /// It is down, and is tried again after this time with one message. Zero: that one is on its way, or there is none.
+    /// The destination is down. The relay probes it with one message at a time.
     Unavailable {
-        /// From now.
+        /// Time until the next probe. Zero if a probe is in flight or there is no message to send.
         retry_in: Duration,
     },
-    /// It wants to be left alone for so long.
+    /// The destination asked the relay to back off.
     Throttled {
-        /// From now.
+        /// Time until publishing resumes.
         retry_in: Duration,
     },
     /// An operator paused it.
@@ -79,7 +79,7 @@ pub enum DestinationState {
 }
 
 impl DestinationState {
-    /// The word for it.
+    /// The state's lowercase name.
     pub fn as_str(self) -> &'static str {
         match self {
             Self::Running => "running",
@@ -90,7 +90,7 @@ impl DestinationState {
     }
 }
 
-/// What a relay did.
+/// Totals for a relay's run.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 #[non_exhaustive]
 pub struct Summary {

@@ -109,7 +109,7 @@ impl Plague {
             (State::Dead, MAX_ATTEMPTS)
         );
         let error = last_error(&self.store, self.poison).expect("it says why");
-        assert!(error.contains("a relay died while publishing it"), "{error}");
+        assert!(error.contains("a relay died while publishing this message"), "{error}");
         assert_eq!(count(&self.store, State::Ready) + count(&self.store, State::Waiting), 0);
     }
 }

@@ -262,7 +262,7 @@ async fn destinations_and_routes_that_make_no_sense_are_refused() {
     refused(one("with space"), "cannot be the name");
     refused(one(&"x".repeat(65)), "cannot be the name");
     refused(one("default"), "choose another name");
-    refused(one("a").destination(destination("a")), "two destinations of the name `a`");
+    refused(one("a").destination(destination("a")), "two destinations named `a`");
     refused(one("a").route("*", "b"), "leads to `b`, which is not one of the destinations: `a`");
     refused(one("a").destination(destination("b")), "no route leads to the destination `b`");
     refused(one("a").publisher(ScriptedPublisher::default()), "choose one");

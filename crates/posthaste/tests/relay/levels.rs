@@ -72,7 +72,7 @@ async fn everything_is_logged_at_the_level_that_its_meaning_asks_for() {
         ("the message is dead".to_owned(), Level::ERROR),
         (failed("settle"), Level::ERROR),
         (failed("begin attempt"), Level::ERROR),
-        ("a task of the relay panicked and is started anew".to_owned(), Level::ERROR),
+        ("a relay task panicked; restarting it".to_owned(), Level::ERROR),
         ("publishing failed; trying again later".to_owned(), Level::WARN),
         ("the destination is unavailable; pausing".to_owned(), Level::WARN),
         ("the lease could not be renewed in time; publishing stopped until it is".to_owned(), Level::WARN),

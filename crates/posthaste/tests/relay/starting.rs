@@ -38,12 +38,12 @@ const TIMES: [(&str, fn(RelayBuilder, Duration) -> RelayBuilder); 6] = [
 async fn times_of_zero_are_refused() {
     for (name, set) in TIMES {
         let text = refusal(|relay| set(relay, Duration::ZERO));
-        assert_eq!(text, format!("{name} is 0; it must be longer"));
+        assert_eq!(text, format!("{name} is 0; it must be greater than zero"));
     }
     let text = refusal(|relay| relay.retain(Retain::For(Duration::ZERO)));
-    assert_eq!(text, "retain is 0; say `delete` to keep no processed records");
+    assert_eq!(text, "retain is 0; use `delete` to keep no processed records");
     let text = refusal(|relay| relay.keep_inbox(Some(Duration::ZERO)));
-    assert_eq!(text, "keep_inbox is 0; it must be longer");
+    assert_eq!(text, "keep_inbox is 0; it must be greater than zero");
 }
 
 #[tokio::test(start_paused = true)]
@@ -55,9 +55,12 @@ async fn times_that_never_end_are_refused() {
     let text = refusal(|relay| relay.settle_linger(Duration::MAX));
     assert_eq!(text, "settle_linger is longer than ten years");
     let text = refusal(|relay| relay.retain(Retain::For(Duration::MAX)));
-    assert_eq!(text, "retain is longer than ten years; say `forever` to keep processed records for ever");
+    assert_eq!(text, "retain is longer than ten years; use `forever` for unlimited retention");
     let text = refusal(|relay| relay.keep_inbox(Some(Duration::MAX)));
-    assert_eq!(text, "keep_inbox is longer than ten years; leave it out to keep entries for ever");
+    assert_eq!(
+        text,
+        "keep_inbox is longer than ten years; use `forever` (`None` in Rust) for unlimited retention"
+    );
 }
 
 #[tokio::test(start_paused = true)]
@@ -65,7 +68,7 @@ async fn retry_policies_that_make_no_sense_are_refused() {
     let text = refusal(|relay| relay.retry(RetryPolicy::default().max_attempts(0)));
     assert_eq!(text, "max attempts is 0; it must be at least 1");
     let text = refusal(|relay| relay.retry_for(Glob::new("a"), RetryPolicy::exponential(secs(2), secs(1))));
-    assert_eq!(text, "the backoff's cap is below its start");
+    assert_eq!(text, "the backoff cap is below the base delay");
 }
 
 #[tokio::test(start_paused = true)]

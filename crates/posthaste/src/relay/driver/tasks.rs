@@ -41,7 +41,7 @@ where
         if !matches!(running.join_next().await, Some(Err(error)) if error.is_panic()) {
             return;
         }
-        tracing::error!(task, "a task of the relay panicked and is started anew");
+        tracing::error!(task, "a relay task panicked; restarting it");
         shared.hooks.tell(&Event::TaskRestarted { task });
         tokio::time::sleep(RESTART_DELAY).await;
     }

@@ -36,7 +36,8 @@ use crate::store::{Leases, Outcome, SettleReport, Settlement};
 use crate::validate::MAX_DELAY;
 
 /// The error of a record that is dead-lettered without another attempt.
-const OUT_OF_ATTEMPTS: &str = "no attempts left: a relay died while publishing it, or fewer are allowed now";
+const OUT_OF_ATTEMPTS: &str =
+    "no attempts left: a relay died while publishing this message, or the attempt limit was lowered";
 
 #[derive(Debug)]
 enum Lifecycle {
