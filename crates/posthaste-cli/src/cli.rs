@@ -11,7 +11,7 @@ use crate::commands::{
 use crate::config::Sources;
 use crate::failure::Failure;
 
-/// Writes events in the transaction that makes them true, and ships them at least once, in order per key.
+/// A transactional outbox: publishes committed events at least once, in order per key.
 #[derive(Debug, Parser)]
 #[command(name = "posthaste", version, max_term_width = 100, arg_required_else_help = true)]
 #[command(after_help = EXAMPLES)]
@@ -25,17 +25,17 @@ pub(crate) struct Cli {
 
 const EXAMPLES: &str = "\
 Examples:
-  posthaste demo                                       see it work; needs nothing
+  posthaste demo                                       run a self-contained demo
   export POSTHASTE_DATABASE_URL=sqlite:outbox.db
-  posthaste migrate                                    make the tables (and the SQLite file)
+  posthaste migrate                                    create the tables (and the SQLite file)
   posthaste enqueue --event-type order.created --aggregate order/7 --payload '{\"total\":12}'
-  posthaste relay --to stdout --drain                  publish all there is as JSON lines, then end
-  posthaste status                                     how many messages are ready, waiting, dead
-  posthaste redrive --all                              give dead messages another try
+  posthaste relay --to stdout --drain                  publish the backlog as JSON lines, then exit
+  posthaste status                                     count ready, waiting and dead messages
+  posthaste redrive --all                              requeue all dead letters
 
 Exit codes:
-  0  done
-  1  failed: the database, the destination, or what was asked for is not there
+  0  success
+  1  database or destination failure, or the requested item was not found
   2  bad usage or bad input; nothing was changed";
 
 /// Options that every command takes.
@@ -43,21 +43,21 @@ Exit codes:
 pub(crate) struct Global {
     #[arg(long, global = true, value_name = "URL", env = "POSTHASTE_DATABASE_URL", hide_env_values = true)]
     #[arg(help_heading = "Global options", allow_hyphen_values = true)]
-    #[arg(help = "The database: sqlite:PATH, postgres://USER@HOST/DATABASE[?schema=SCHEMA] or \
-                  mysql://USER@HOST/DATABASE[?ssl-mode=MODE] (better set in the environment if it holds a password)")]
+    #[arg(help = "Database URL: sqlite:PATH, postgres://USER@HOST/DATABASE[?schema=SCHEMA] or \
+     mysql://USER@HOST/DATABASE[?ssl-mode=MODE]. Use the environment variable if it contains a password")]
     pub(crate) database_url: Option<String>,
 
-    /// A file with the database's URL
+    /// Read the database URL from a file
     #[arg(long, global = true, value_name = "FILE", env = "POSTHASTE_DATABASE_URL_FILE")]
     #[arg(help_heading = "Global options")]
     database_url_file: Option<String>,
 
-    /// The outbox table, on servers also SCHEMA.TABLE; the tables beside it are named after it
+    /// Outbox table name, or SCHEMA.TABLE on PostgreSQL and MySQL. Also the prefix of the side tables
     #[arg(long, global = true, value_name = "TABLE", default_value = "outbox", env = "POSTHASTE_TABLE")]
     #[arg(help_heading = "Global options")]
     pub(crate) table: String,
 
-    /// A file with settings; see `posthaste config check --help`
+    /// Configuration file; see `posthaste config check --help`
     #[arg(long, global = true, value_name = "FILE", env = "POSTHASTE_CONFIG")]
     #[arg(help_heading = "Global options")]
     config: Option<PathBuf>,
@@ -83,9 +83,9 @@ impl Cli {
 /// What to do.
 #[derive(Debug, Subcommand)]
 pub(crate) enum Command {
-    /// Show it at work: producers, failing deliveries, and a check of every promise
+    /// Run a demo with injected failures and verify the delivery guarantees
     Demo(demo::Args),
-    /// Create the tables, or bring them up to date
+    /// Create or upgrade the tables
     Migrate(migrate::Args),
     /// Enqueue one message, or many from newline-delimited JSON
     Enqueue(enqueue::Args),
@@ -95,25 +95,25 @@ pub(crate) enum Command {
     Config(config::Args),
     /// Show how many messages are ready, waiting and dead, and which relays run
     Status(status::Args),
-    /// Let all relays leave a destination alone
+    /// Pause publishing to a destination on all relays
     Pause(pause::Args),
-    /// Let a paused destination go on
+    /// Resume publishing to a paused destination
     Resume(resume::Args),
     /// List messages, oldest first
     List(list::Args),
-    /// Show one message whole
+    /// Show a message with its headers and payload
     Show(show::Args),
     /// Make dead messages pending again
     Redrive(redrive::Args),
     /// Delete dead messages
     Discard(discard::Args),
-    /// Delete messages that were settled long ago
+    /// Delete old processed messages, and optionally dead letters
     Purge(purge::Args),
-    /// Delete old messages, by a role that may do nothing else (MySQL)
+    /// Delete old messages using only SELECT and DELETE privileges (MySQL)
     Cleanup(cleanup::Args),
-    /// Make partitions ahead, and drop old ones (PostgreSQL, MySQL)
+    /// Create future partitions and drop expired ones (PostgreSQL, MySQL)
     Partitions(partitions::Args),
-    /// Measure how fast it is here, against what the database does without it
+    /// Benchmark throughput and latency against a plain SQL baseline
     Bench(bench::Args),
 }
 

@@ -24,6 +24,6 @@ use posthaste::MessageId;
 /// version of UUID.
 fn stored_id(text: &str) -> Result<MessageId, String> {
     uuid::Uuid::parse_str(text).map(MessageId::from_stored).map_err(|_| {
-        "is no message id; ids are UUIDs such as 01890a5d-ac96-774b-bcce-b302099a8057".to_owned()
+        "is not a message id; ids are UUIDs such as 01890a5d-ac96-774b-bcce-b302099a8057".to_owned()
     })
 }

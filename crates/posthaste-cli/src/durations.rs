@@ -23,7 +23,7 @@ pub(crate) fn parse_wait(text: &str) -> Result<Duration, String> {
         return if number == 0.0 { Ok(Duration::ZERO) } else { Err(needs_unit) };
     }
     humantime::parse_duration(trimmed)
-        .map_err(|_| "is no length of time; write it as 500ms, 30s, 5m, 12h, 7d or \"1h 30m\"".to_owned())
+        .map_err(|_| "is not a duration; write it as 500ms, 30s, 5m, 12h, 7d or \"1h 30m\"".to_owned())
 }
 
 /// Parses a delay: a length of time of at most ten years.
@@ -41,7 +41,7 @@ pub(crate) fn parse_or_forever(text: &str) -> Result<OrForever, String> {
         "forever" => Ok(OrForever(None)),
         _ => parse_delay(text)
             .map(|time| OrForever(Some(time)))
-            .map_err(|error| format!("{error}; or say forever")),
+            .map_err(|error| format!("{error}; or use `forever`")),
     }
 }
 
@@ -113,7 +113,7 @@ mod tests {
     fn a_number_needs_a_unit_and_words_are_refused() {
         assert!(parse("30").unwrap_err().contains("30s"));
         for text in ["", "soon", "s", "1 parsec", "99999999999999999999s"] {
-            assert!(parse(text).unwrap_err().contains("no length of time"), "{text}");
+            assert!(parse(text).unwrap_err().contains("not a duration"), "{text}");
         }
     }
 
@@ -132,7 +132,7 @@ mod tests {
         assert_eq!(parse_or_forever("forever"), Ok(OrForever(None)));
         assert_eq!(parse_or_forever("7d"), Ok(OrForever(Some(Duration::from_hours(7 * 24)))));
         for text in ["0", "-1d", "never", "11y"] {
-            assert!(parse_or_forever(text).unwrap_err().ends_with("; or say forever"), "{text}");
+            assert!(parse_or_forever(text).unwrap_err().ends_with("; or use `forever`"), "{text}");
         }
     }
 

@@ -134,7 +134,9 @@ impl From<posthaste::Error> for Failure {
         match hint_for(error.kind()) {
             // The store may have said it already, and better.
             Some(hint)
-                if !["posthaste migrate", "this takes"].iter().any(|said| failure.message.contains(said)) =>
+                if !["posthaste migrate", "this takes", "this requires"]
+                    .iter()
+                    .any(|said| failure.message.contains(said)) =>
             {
                 failure.hint(hint)
             }
@@ -148,17 +150,19 @@ fn hint_for(kind: ErrorKind) -> Option<&'static str> {
         ErrorKind::PayloadTooLarge => {
             Some("send a reference to the data instead of the data, or raise --max-payload-bytes")
         }
-        ErrorKind::DuplicateKey => Some("the message was enqueued before; if this is a repeat, all is well"),
+        ErrorKind::DuplicateKey => {
+            Some("the message was enqueued before; if this was a retry, no action is needed")
+        }
         ErrorKind::NotMigrated => Some("run `posthaste migrate` (with the same --database-url and --table)"),
         ErrorKind::SchemaTooNew => Some("upgrade this program; a newer version has migrated the table"),
         ErrorKind::ForeignTable => Some("choose another name with --table"),
         ErrorKind::PermissionDenied => {
-            Some("check the rights of the user, or those of the database file and its directory")
+            Some("check the user's privileges, or the permissions of the database file and its directory")
         }
-        ErrorKind::ReadOnly => {
-            Some("name a server that takes writes; for a file, check its rights and those of its directory")
-        }
-        ErrorKind::Conflict => Some("another transaction got in between; run the command again"),
+        ErrorKind::ReadOnly => Some(
+            "connect to a writable primary; for SQLite, check the permissions of the file and its directory",
+        ),
+        ErrorKind::Conflict => Some("the command conflicted with another transaction; run the command again"),
         _ => None,
     }
 }

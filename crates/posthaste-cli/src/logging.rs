@@ -17,11 +17,11 @@ use crate::output::wants_colours;
 #[derive(Debug, clap::Args)]
 #[command(next_help_heading = "Logs (on stderr)")]
 pub(crate) struct LogArgs {
-    /// How a line of the log is written
+    /// Log format
     #[arg(long, value_enum, default_value = "text", value_name = "FORMAT", env = "POSTHASTE_LOG_FORMAT")]
     log_format: Format,
 
-    /// How much is logged; -q, -v and `RUST_LOG` go before it
+    /// Log level; overridden by -q, -v and `RUST_LOG`
     #[arg(long, value_enum, default_value = "info", value_name = "LEVEL", env = "POSTHASTE_LOG_LEVEL")]
     log_level: Level,
 
@@ -36,21 +36,21 @@ pub(crate) struct LogArgs {
 
 #[derive(Debug, Clone, Copy, ValueEnum)]
 enum Format {
-    /// For people
+    /// Human-readable text
     Text,
-    /// One JSON object a line
+    /// One JSON object per line
     Json,
 }
 
 #[derive(Debug, Clone, Copy, ValueEnum)]
 enum Level {
-    /// Dead messages and failed bookkeeping
+    /// Dead letters and failures that need attention
     Error,
-    /// Retries, pauses, a lost database or broker
+    /// Retries, outages and lost connections
     Warn,
-    /// The beginning and end of things
+    /// Startup, shutdown and state changes
     Info,
-    /// Cycles
+    /// Fetches and settles
     Debug,
     /// Every message
     Trace,

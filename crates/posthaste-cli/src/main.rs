@@ -43,7 +43,7 @@ fn main() -> ExitCode {
     };
     for (_, option, variable) in URLS.iter().filter(|(id, ..)| with_password.contains(id)) {
         let text = format!(
-            "the password in {option} can be seen by other users of this machine; better set {variable}"
+            "the password in {option} can be seen by other users of this machine; set {variable} instead"
         );
         tell("warning", &text);
     }

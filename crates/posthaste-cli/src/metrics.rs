@@ -110,40 +110,40 @@ impl Counts {
             pauses: counts(
                 registry,
                 "destination_pauses",
-                "Times that a destination was left alone because it was unavailable or throttled",
+                "Times that publishing was suspended because the destination was unavailable or throttling",
             ),
             read_records: count(registry, "read_records", "Records read from the table"),
-            read_duration: seconds(registry, "read_duration", "How long a read took that brought records"),
+            read_duration: seconds(registry, "read_duration", "Duration of reads that returned records"),
             settled: count(registry, "settled", "Outcomes written to the table"),
             stale_settles: count(
                 registry,
                 "stale_settles",
-                "Outcomes refused because the lane had gone to another relay",
+                "Outcomes rejected because another relay had taken the lane",
             ),
             gone_settles: count(
                 registry,
                 "gone_settles",
-                "Outcomes of records that were settled or deleted by somebody else",
+                "Outcomes whose record was already settled or deleted",
             ),
             settle_duration: seconds(
                 registry,
                 "settle_duration",
-                "How long it took to write a batch of outcomes",
+                "Duration of writing one batch of outcomes",
             ),
             lanes_taken: count(registry, "lanes_taken", "Lanes taken"),
             lanes_taken_expired: count(
                 registry,
                 "lanes_taken_expired",
-                "Lanes taken from relays whose lease had run out",
+                "Lanes taken over from relays whose lease expired",
             ),
-            store_failures: counts(registry, "store_failures", "Calls to the database that failed"),
-            task_restarts: counts(
+            store_failures: counts(registry, "store_failures", "Failed database calls"),
+            task_restarts: counts(registry, "task_restarts", "Relay tasks restarted after a panic"),
+            upkeep_runs: counts(
                 registry,
-                "task_restarts",
-                "Tasks of the relay that panicked and were started anew",
+                "upkeep_runs",
+                "Retention cleanup runs, by whether this relay held the maintenance lease",
             ),
-            upkeep_runs: counts(registry, "upkeep_runs", "Pieces of upkeep, by whose turn it was"),
-            upkeep_deleted: counts(registry, "upkeep_deleted", "Rows deleted by upkeep"),
+            upkeep_deleted: counts(registry, "upkeep_deleted", "Rows deleted by retention cleanup"),
             clock: SystemClock,
         };
         for operation in ["lease", "read", "settle", "upkeep", "leave", "begin attempt", "set idle"] {

@@ -7,7 +7,7 @@ pub(crate) fn at_least_one(text: &str) -> Result<NonZeroUsize, String> {
     if text.trim().starts_with('-') {
         return Err("must not be negative".into());
     }
-    let number: usize = text.trim().parse().map_err(|_| "is no whole number in range".to_owned())?;
+    let number: usize = text.trim().parse().map_err(|_| "is not a whole number in range".to_owned())?;
     NonZeroUsize::new(number).ok_or_else(|| "must be at least 1".to_owned())
 }
 

@@ -15,7 +15,7 @@ impl StopRequests {
     pub(crate) fn listen() -> Result<Self, Failure> {
         use tokio::signal::unix::{SignalKind, signal};
 
-        let failed = |error| Failure::failed(format!("signals cannot be received: {error}"));
+        let failed = |error| Failure::failed(format!("cannot install signal handlers: {error}"));
         Ok(Self {
             interrupt: signal(SignalKind::interrupt()).map_err(failed)?,
             terminate: signal(SignalKind::terminate()).map_err(failed)?,

@@ -18,7 +18,7 @@ const DOING: &str = "cleaning up";
 /// How many rows are looked at in one step.
 const STEP: usize = 2_000;
 
-/// What to clean up.
+/// Settings for retention cleanup.
 ///
 /// ```
 /// use std::time::Duration;
@@ -30,46 +30,46 @@ const STEP: usize = 2_000;
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Cleanup {
-    /// How long messages are kept after they were processed or given up; more than zero.
+    /// How long to keep messages after they are processed or dead-lettered. Must be greater than zero.
     pub retention: Duration,
-    /// The most messages to delete in a pass; 0 stands for the default. Default: 10,000.
+    /// Maximum number of messages to delete per pass. Zero selects the default of 10,000.
     pub limit: usize,
-    /// Whether dead messages are deleted too. Default: no.
+    /// Whether to delete dead letters too. Default: `false`.
     pub include_dead: bool,
-    /// The name of the lock under which one instance works at a time, 1 to 64 characters. Default:
+    /// The name of the advisory lock that prevents concurrent runs, 1 to 64 characters. Default:
     /// `outbox:cleanup:<table>`.
     pub lock_name: Option<String>,
 }
 
 impl Cleanup {
-    /// The defaults, for a retention.
+    /// Creates default settings for a retention period.
     pub fn new(retention: Duration) -> Self {
         Self { retention, limit: LIMIT, include_dead: false, lock_name: None }
     }
 
-    /// Sets the most messages to delete in a pass; 0 stands for 10,000.
+    /// Sets the maximum number of messages to delete per pass. Zero selects 10,000.
     pub fn limit(mut self, limit: usize) -> Self {
         self.limit = limit;
         self
     }
 
-    /// Switches whether dead messages are deleted too.
+    /// Sets whether to delete dead letters too.
     pub fn include_dead(mut self, on: bool) -> Self {
         self.include_dead = on;
         self
     }
 
-    /// Sets the name of the lock under which one instance works at a time.
+    /// Sets the name of the advisory lock that prevents concurrent runs.
     pub fn lock_name(mut self, name: impl Into<String>) -> Self {
         self.lock_name = Some(name.into());
         self
     }
 }
 
-/// What was cleaned up.
+/// The result of one cleanup pass.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct CleanupReport {
-    /// Whether it was our turn; if not, another instance has the lock and nothing was done.
+    /// Whether this call acquired the advisory lock. If not, it changed nothing.
     pub ours: bool,
     /// Processed messages deleted.
     pub processed: u64,
@@ -78,17 +78,17 @@ pub struct CleanupReport {
 }
 
 impl MySqlStore {
-    /// Does one pass: deletes old processed messages (and dead ones, if asked), oldest first. Messages that are pending,
-    /// waiting ones too, are never touched. Of several instances at a time, one works.
+    /// Runs one pass that deletes expired processed messages, and optionally dead letters, oldest first. It never
+    /// deletes pending messages or dead letters that park a key. Only one instance runs at a time.
     ///
-    /// It takes SELECT and DELETE on the outbox. Dead messages that park their key are let be: they are for `discard`.
+    /// Requires SELECT and DELETE on the outbox.
     ///
     /// # Errors
-    /// [`ErrorKind::InvalidInput`] if the retention is zero or the lock's name has not 1 to 64 characters; and what the
-    /// database reports.
+    /// [`ErrorKind::InvalidInput`] if the retention is zero or the lock name is not 1 to 64 characters long, or a
+    /// database error.
     ///
     /// # Cancel safety
-    /// What was deleted stays deleted.
+    /// Completed deletions are not rolled back.
     pub async fn clean_up(&self, cleanup: &Cleanup) -> Result<CleanupReport, Error> {
         if cleanup.retention.is_zero() {
             return Err(Error::new(ErrorKind::InvalidInput, "the retention must be more than zero"));
@@ -113,14 +113,13 @@ impl MySqlStore {
         Ok(report)
     }
 
-    /// Does a pass now and then every so often, until `stop` is over. What goes wrong is logged, and tried again the next
-    /// time.
+    /// Runs a pass now and then periodically until `stop` completes. Later failures are logged and retried.
     ///
     /// # Errors
-    /// As the first pass of [`clean_up`](Self::clean_up): what is wrong from the beginning.
+    /// The errors of [`clean_up`](Self::clean_up), in the first pass only.
     ///
     /// # Cancel safety
-    /// What was deleted stays deleted.
+    /// Completed deletions are not rolled back.
     pub async fn clean_up_until(
         &self,
         cleanup: &Cleanup,

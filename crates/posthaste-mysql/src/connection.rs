@@ -73,7 +73,10 @@ impl Drop for Live {
         if let (Some(conn), Ok(runtime)) = (self.conn.take(), tokio::runtime::Handle::try_current()) {
             runtime.spawn(async move {
                 if let Ok(Err(error)) = tokio::time::timeout(GOODBYE, conn.disconnect()).await {
-                    tracing::debug!(error = &error as &dyn std::error::Error, "a connection ended badly");
+                    tracing::debug!(
+                        error = &error as &dyn std::error::Error,
+                        "a database connection closed with an error"
+                    );
                 }
             });
         }
@@ -384,14 +387,14 @@ impl Session {
 
 /// An error for an operation that gave no row where it must.
 pub(crate) fn nothing_came_back() -> Failure {
-    Failure::Ours(Error::new(ErrorKind::Database, "the database answered without a row"))
+    Failure::Ours(Error::new(ErrorKind::Database, "the database returned no row"))
 }
 
 /// The value of a column that must be there.
 pub(crate) fn get<T: mysql_async::prelude::FromValue>(row: &Row, column: &str) -> Result<T, Failure> {
     let value = row.get_opt::<T, _>(column);
     value.and_then(Result::ok).ok_or_else(|| {
-        let text = format!("the database answered without a {column} that can be read");
+        let text = format!("the database returned a missing or unreadable {column}");
         Failure::Ours(Error::new(ErrorKind::Database, text))
     })
 }
@@ -400,7 +403,7 @@ pub(crate) fn get<T: mysql_async::prelude::FromValue>(row: &Row, column: &str) -
 pub(crate) fn get_uuid(row: &Row, column: &str) -> Result<uuid::Uuid, Failure> {
     let bytes: Vec<u8> = get(row, column)?;
     uuid::Uuid::from_slice(&bytes).map_err(|source| {
-        let text = format!("the database answered with a {column} that is no UUID");
+        let text = format!("the database returned a {column} that is not a UUID");
         Failure::Ours(Error::new(ErrorKind::Database, text).with_source(source))
     })
 }

@@ -92,10 +92,10 @@ fn map(doing: &str, grants: &str, source: Driver) -> Error {
             (ErrorKind::Unavailable, format!("the server cannot be reached ({error})"))
         }
         Driver::Io(IoError::Tls(error)) => {
-            (ErrorKind::Unavailable, format!("an encrypted connection was not to be had ({error})"))
+            (ErrorKind::Unavailable, format!("an encrypted connection could not be established ({error})"))
         }
         Driver::Driver(DriverError::NoClientSslFlagFromServer) => {
-            (ErrorKind::InvalidInput, "the server offers no TLS, which ssl-mode asks for".to_owned())
+            (ErrorKind::InvalidInput, "the server offers no TLS, which ssl-mode requires".to_owned())
         }
         _ => return mysql_error(doing, grants, source.into()),
     };

@@ -7,14 +7,14 @@ use posthaste::Error;
 use crate::store::MySqlStore;
 
 impl MySqlStore {
-    /// Deletes entries of the inbox that are older than an age, oldest first, in one step of at most `limit`. Returns
-    /// how many. Keep them longer than a message may be delivered again, redriven ones included.
+    /// Deletes up to `limit` inbox entries older than `older_than`, oldest first, and returns the count. Keep entries
+    /// until the latest possible redelivery, including redrives.
     ///
     /// # Errors
-    /// What the database reports.
+    /// If the database is unavailable, the inbox table is missing, or the user lacks privileges.
     ///
     /// # Cancel safety
-    /// What was deleted stays deleted.
+    /// Completed deletions are not rolled back.
     pub async fn purge_inbox(&self, older_than: Duration, limit: usize) -> Result<usize, Error> {
         self.0.purge_inbox(older_than, limit).await
     }

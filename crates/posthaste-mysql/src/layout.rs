@@ -166,13 +166,13 @@ impl Found {
                 None if name == CREATED_TS.0 && self.is_partitioned_mariadb => {}
                 None => {
                     return refused(format!(
-                        "{table} exists but is no outbox: it has no column {name}; choose another name"
+                        "{table} exists but is not an outbox: it has no column {name}; choose another name"
                     ));
                 }
                 Some((_, found)) if !types.iter().any(|it| found.starts_with(it)) => {
                     let types = types.join(" or ");
                     return refused(format!(
-                        "{table} exists but is no outbox: {name} is {found}, not {types}"
+                        "{table} exists but is not an outbox: {name} is {found}, not {types}"
                     ));
                 }
                 Some(_) => {}

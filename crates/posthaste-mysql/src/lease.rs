@@ -220,7 +220,7 @@ impl Inner {
 
     /// Gives everything back.
     pub(crate) async fn leave(&self, relay: RelayId) -> Result<(), Error> {
-        let doing = "giving the lanes back";
+        let doing = "releasing lanes";
         let mut tries = 0;
         loop {
             tries += 1;
@@ -245,7 +245,7 @@ impl Inner {
 
     /// The names of the destinations that are paused. It shares the connection of leases, which nothing holds up for long.
     pub(crate) async fn paused(&self) -> Result<Vec<String>, Error> {
-        let doing = "looking for what is paused";
+        let doing = "reading paused destinations";
         let rows = self.run(Use::Lease, doing, &self.sql.paused.text()).await?;
         let names = rows.iter().map(|row| get(row, "name")).collect::<Result<_, _>>();
         names.map_err(|failure| self.error(doing, failure))

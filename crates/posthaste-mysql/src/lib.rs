@@ -1,8 +1,7 @@
-//! MySQL and MariaDB for [Posthaste](posthaste): [`MySqlStore`] is what a relay and an operator work with. Producers and
-//! consumers use [`posthaste::Outbox`] and [`posthaste::Inbox`] with the driver that they have.
+//! The MySQL and MariaDB store for [Posthaste](posthaste). Relays and administration use [`MySqlStore`]. Producers and
+//! consumers use [`posthaste::Outbox`] and [`posthaste::Inbox`] with their own driver.
 //!
-//! MySQL 8.0 and later, MariaDB 10.6 and later, on `InnoDB`. The way of a message through this crate: the core's
-//! `outbox/mysql/` → `read.rs` → `rows.rs` → the relay → `settle.rs` → `sql/settle_processed.sql`.
+//! Requires MySQL 8.0 or MariaDB 10.6 or later, with `InnoDB`.
 
 mod additions;
 mod admin;

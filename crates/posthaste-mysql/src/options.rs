@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use posthaste::Rules;
 
-/// How a [`MySqlStore`](crate::MySqlStore) connects and what it works on.
+/// Connection and table settings for a [`MySqlStore`](crate::MySqlStore).
 ///
 /// ```
 /// use std::time::Duration;
@@ -20,45 +20,43 @@ use posthaste::Rules;
 #[derive(Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct MySqlOptions {
-    /// Where the database is: a `mysql://` or `mariadb://` URL that names the database, with the `mysql`
-    /// client's `ssl-mode`, `ssl-ca`, `ssl-cert`, `ssl-key` and `socket`. JDBC URLs and Go DSNs work too; see
-    /// `docs/connecting.md`.
+    /// A `mysql://` or `mariadb://` URL that names the database. It accepts the `mysql` client's `ssl-mode`, `ssl-ca`,
+    /// `ssl-cert`, `ssl-key` and `socket`. JDBC URLs and Go DSNs work too; see `docs/connecting.md`.
     pub url: String,
     /// The name of the outbox table, as `table` (in the database of the URL) or `database.table`. The side tables are
     /// named after it. Default: `outbox`.
     pub table: String,
-    /// How many lanes a migration makes, 1 to 1,024. It is fixed from then on: stores of an outbox that is there take
-    /// the number from it. Default: 64.
+    /// The number of lanes in a new outbox, from 1 to 1,024. An existing outbox keeps its lane count. Default: 64.
     pub lanes: u16,
-    /// The most connections for leases, reading, settling and the rest, at least 1. Default: 4.
+    /// Maximum pool size, at least 1. Default: 4.
     pub connections: usize,
-    /// How long making a connection may take, unless the URL has a `connect_timeout`. Default: 3 s.
+    /// Connection timeout. The URL's `connect_timeout` overrides it. Default: 3 s.
     pub connect_timeout: Duration,
-    /// How long one step (a statement or a short transaction) may take; then its connection is closed. Keep it
-    /// shorter than the relay's lease. Default: 5 s.
+    /// Timeout for one statement or short transaction, after which the connection is closed. Keep it shorter than the
+    /// relay's lease. Default: 5 s.
     pub statement_timeout: Duration,
-    /// How long a statement of a migration may wait for a lock that somebody else has. Default: 10 s.
+    /// Lock timeout for migrations. Default: 10 s.
     pub migration_timeout: Duration,
-    /// What is checked at enqueue. Default: [`Rules::default`].
+    /// Validation rules applied at enqueue. Default: [`Rules::default`].
     pub rules: Rules,
-    /// How payloads are stored by an outbox that is made. Default: [`Payload::Json`].
+    /// The payload column type of a new outbox. Default: [`Payload::Json`].
     pub payload: Payload,
-    /// How the outbox is partitioned when it is made. Default: not at all.
+    /// The partition interval of a new outbox. Default: not partitioned.
     pub partition: Option<Partition>,
 }
 
 /// How an outbox stores its payloads.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Default)]
 pub enum Payload {
-    /// In a column of type JSON. MySQL parses what is written there: it sorts and drops keys, and changes spaces and the
-    /// spelling of numbers. MariaDB keeps the text, but it must be JSON. A payload that is no JSON is refused.
+    /// A JSON column, which rejects other payloads. MySQL normalizes key order, duplicate keys, whitespace and numbers.
+    /// MariaDB preserves the text.
     #[default]
     Json,
-    /// In a column of type LONGBLOB: bytes in, bytes out.
+    /// A LONGBLOB column, which preserves any payload byte for byte.
     Binary,
 }
 
-/// How long a stretch of time a partition holds.
+/// The time range covered by one partition.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum Partition {
     /// A day, in UTC.
@@ -68,7 +66,7 @@ pub enum Partition {
 }
 
 impl MySqlOptions {
-    /// The defaults, for a database.
+    /// Creates default options for a URL.
     pub fn new(url: impl Into<String>) -> Self {
         Self {
             url: url.into(),
@@ -90,49 +88,49 @@ impl MySqlOptions {
         self
     }
 
-    /// Sets how many lanes a migration makes.
+    /// Sets the number of lanes in a new outbox.
     pub fn lanes(mut self, lanes: u16) -> Self {
         self.lanes = lanes;
         self
     }
 
-    /// Sets the most connections.
+    /// Sets the maximum pool size.
     pub fn connections(mut self, connections: usize) -> Self {
         self.connections = connections;
         self
     }
 
-    /// Sets how long making a connection may take.
+    /// Sets the connection timeout.
     pub fn connect_timeout(mut self, timeout: Duration) -> Self {
         self.connect_timeout = timeout;
         self
     }
 
-    /// Sets how long one step may take.
+    /// Sets the timeout for one statement or short transaction.
     pub fn statement_timeout(mut self, timeout: Duration) -> Self {
         self.statement_timeout = timeout;
         self
     }
 
-    /// Sets how long a statement of a migration may wait for a lock.
+    /// Sets the lock timeout for migrations.
     pub fn migration_timeout(mut self, timeout: Duration) -> Self {
         self.migration_timeout = timeout;
         self
     }
 
-    /// Sets the rules that messages are held to.
+    /// Sets the validation rules applied at enqueue.
     pub fn rules(mut self, rules: Rules) -> Self {
         self.rules = rules;
         self
     }
 
-    /// Sets how payloads are stored by an outbox that is made.
+    /// Sets the payload column type of a new outbox.
     pub fn payload(mut self, payload: Payload) -> Self {
         self.payload = payload;
         self
     }
 
-    /// Sets how the outbox is partitioned when it is made.
+    /// Sets the partition interval of a new outbox.
     pub fn partition(mut self, partition: Partition) -> Self {
         self.partition = Some(partition);
         self

@@ -13,14 +13,14 @@ use crate::store::{Inner, MySqlStore};
 use crate::value::{Literal, date, days, text};
 use posthaste::dialect::MySqlTable;
 
-const DOING: &str = "looking after the partitions";
+const DOING: &str = "maintaining partitions";
 /// How long a change may wait for its lock, and so how long it may make others wait behind it.
 const LOCK_TIMEOUT: Duration = Duration::from_secs(1);
 /// How long all changes together may take.
 const LONGEST: Duration = Duration::from_hours(1);
 const DAY: i64 = 86_400;
 
-/// How to look after the partitions of an outbox.
+/// Settings for partition maintenance.
 ///
 /// ```
 /// use std::time::Duration;
@@ -32,19 +32,19 @@ const DAY: i64 = 86_400;
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct PartitionPlan {
-    /// How long a stretch of time a new partition holds.
+    /// The time range covered by each new partition.
     pub every: Partition,
-    /// How far ahead partitions are made. Default: 30 days for days, 90 for months.
+    /// How far in advance to create partitions. Default: 30 days for daily partitions, 90 for monthly.
     pub lookahead: Duration,
-    /// How long after its end a partition is kept; `None`: for ever. Default: for ever.
+    /// How long to keep a partition after its range ends. Default: `None`, which keeps it forever.
     pub retention: Option<Duration>,
-    /// The name of the lock under which one instance works at a time, 1 to 64 characters. Default:
+    /// The name of the advisory lock that prevents concurrent runs, 1 to 64 characters. Default:
     /// `outbox:partitions:<table>`.
     pub lock_name: Option<String>,
 }
 
 impl PartitionPlan {
-    /// The defaults, for days or months.
+    /// Creates a default plan for daily or monthly partitions.
     pub fn new(every: Partition) -> Self {
         let ahead = match every {
             Partition::Day => 30,
@@ -53,69 +53,66 @@ impl PartitionPlan {
         Self { every, lookahead: Duration::from_hours(ahead * 24), retention: None, lock_name: None }
     }
 
-    /// Sets how far ahead partitions are made.
+    /// Sets how far in advance to create partitions.
     pub fn lookahead(mut self, lookahead: Duration) -> Self {
         self.lookahead = lookahead;
         self
     }
 
-    /// Sets how long after its end a partition is kept; `None`: for ever.
+    /// Sets how long to keep a partition after its range ends. `None` keeps it forever.
     pub fn retention(mut self, retention: Option<Duration>) -> Self {
         self.retention = retention;
         self
     }
 
-    /// Sets the name of the lock under which one instance works at a time.
+    /// Sets the name of the advisory lock that prevents concurrent runs.
     pub fn lock_name(mut self, name: impl Into<String>) -> Self {
         self.lock_name = Some(name.into());
         self
     }
 }
 
-/// What was done about the partitions.
+/// The result of one partition maintenance run. The next run retries postponed changes.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct PartitionReport {
-    /// Whether it was our turn; if not, another instance has the lock and nothing was done.
+    /// Whether this call acquired the advisory lock. If not, it changed nothing.
     pub ours: bool,
-    /// Partitions made.
+    /// Partitions created.
     pub created: Vec<String>,
     /// Partitions dropped.
     pub dropped: Vec<String>,
-    /// Old partitions that hold something that is not over. While there is one, none is dropped.
+    /// Expired partitions that contain unfinished messages. If there are any, no partition is dropped.
     pub kept: Vec<String>,
-    /// Changes that were put off because somebody held the table for too long: `create` and `drop`.
+    /// Changes postponed because of a lock timeout: `create` or `drop`.
     pub postponed: Vec<String>,
 }
 
 impl MySqlStore {
-    /// Makes partitions ahead by splitting the last one, and with a retention drops old ones. Of several instances at a
-    /// time, one works.
+    /// Creates future partitions by splitting the last one, and drops expired ones if a retention is set. Only one
+    /// instance runs at a time.
     ///
-    /// Partitions are dropped only if they ended longer ago than the retention and every message in all of them is
-    /// processed or dead. This is checked and done while the table is locked for writing, so that nothing can be enqueued
-    /// into a partition that was checked; one message that is not over keeps all of them. A change waits a second for
-    /// its lock at most.
+    /// If any expired partition contains a pending message, none is dropped. The check and the drop run under one write
+    /// lock, so no message can be inserted between them. A change waits at most one second for its lock.
     ///
-    /// It takes SELECT, ALTER, CREATE and INSERT on the outbox, and with a retention DROP and LOCK TABLES too.
+    /// Requires SELECT, ALTER, CREATE and INSERT on the outbox. Retention also requires DROP and LOCK TABLES.
     ///
     /// # Errors
-    /// [`ErrorKind::InvalidInput`] if the outbox is not partitioned by `RANGE (created_ts)` with a last partition for what is
-    /// later than all others, or a setting makes no sense; and what the database reports.
+    /// [`ErrorKind::InvalidInput`] if a setting is invalid or the outbox is not partitioned by `RANGE (created_ts)`
+    /// with a `MAXVALUE` partition, or a database error.
     ///
     /// # Cancel safety
-    /// Each change is either done or undone.
+    /// Each change is atomic.
     pub async fn maintain_partitions(&self, plan: &PartitionPlan) -> Result<PartitionReport, Error> {
         self.0.maintain_partitions(plan).await
     }
 
-    /// Does a pass now and then every so often, until `stop` is over. What goes wrong is logged, and tried again the next
-    /// time.
+    /// Runs a pass now and then periodically until `stop` completes. Later failures are logged and retried.
     ///
     /// # Errors
-    /// As the first pass of [`maintain_partitions`](Self::maintain_partitions): what is wrong from the beginning.
+    /// The errors of [`maintain_partitions`](Self::maintain_partitions), in the first pass only.
     ///
     /// # Cancel safety
-    /// Each change is either done or undone.
+    /// Each change is atomic.
     pub async fn maintain_partitions_until(
         &self,
         plan: &PartitionPlan,
@@ -125,7 +122,7 @@ impl MySqlStore {
         let mut stop = std::pin::pin!(stop);
         let mut report = self.maintain_partitions(plan).await?;
         loop {
-            tracing::debug!(?report, "looked after the partitions");
+            tracing::debug!(?report, "partition maintenance finished");
             let next = Instant::now() + every;
             tokio::select! {
                 biased;
@@ -133,22 +130,19 @@ impl MySqlStore {
                 () = tokio::time::sleep_until(next) => {}
             }
             report = self.maintain_partitions(plan).await.unwrap_or_else(|error| {
-                tracing::warn!(
-                    error = &error as &dyn std::error::Error,
-                    "looking after the partitions failed"
-                );
+                tracing::warn!(error = &error as &dyn std::error::Error, "partition maintenance failed");
                 PartitionReport::default()
             });
         }
     }
 
-    /// How long a stretch of time the newest partition holds; `None` where there is none besides the last one.
+    /// Returns the interval of the newest partition, or `None` if there is only the catch-all partition.
     ///
     /// # Errors
-    /// As [`maintain_partitions`](Self::maintain_partitions).
+    /// See [`maintain_partitions`](Self::maintain_partitions).
     ///
     /// # Cancel safety
-    /// Safe.
+    /// This method is cancel safe.
     pub async fn partitioned_by(&self) -> Result<Option<Partition>, Error> {
         let session = self.0.connections.apart(LONGEST, LOCK_TIMEOUT).await;
         let mut session = session.map_err(|failure| self.0.partition_error(failure, false))?;

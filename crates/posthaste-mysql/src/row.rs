@@ -108,6 +108,6 @@ pub(crate) fn take<T: FromValue>(row: &mut Row, place: usize) -> Result<T, Failu
 }
 
 fn unreadable(place: usize) -> Failure {
-    let text = format!("reading: the database answered with a value in place {place} that cannot be read");
+    let text = format!("reading: the database returned an unreadable value in column {place}");
     Failure::Ours(Error::new(posthaste::ErrorKind::Database, text))
 }

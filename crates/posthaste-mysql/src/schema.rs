@@ -21,7 +21,7 @@ const DESTINATIONS: i64 = 3;
 /// The newest migration that this version knows.
 pub(crate) const NEWEST: i64 = DESTINATIONS;
 const DOING: &str = "migrating";
-const LOOKING: &str = "looking at the schema";
+const LOOKING: &str = "checking the schema";
 /// How long a migration may take in all: a large table takes long to get an index.
 const LONGEST: Duration = Duration::from_hours(24);
 
@@ -86,7 +86,7 @@ impl Inner {
         );
         let locked: Option<i64> = first(&session.rows(&lock).await?, "locked")?;
         if locked != Some(1) {
-            let text = "another migration of the same outbox is at it; try again when it is done";
+            let text = "another migration of the same outbox is running; try again when it has finished";
             return Err(Error::new(ErrorKind::Unavailable, text).into());
         }
         let state = self.state(session).await?;
@@ -261,7 +261,7 @@ impl Inner {
     /// A table of that name that is no outbox.
     fn foreign(&self) -> Error {
         let text = format!(
-            "{} exists, but was not made by posthaste, or not all of it is there; choose another name",
+            "{} exists, but is incomplete or was not created by posthaste; choose another name",
             self.table
         );
         Error::new(ErrorKind::ForeignTable, text)
@@ -306,29 +306,29 @@ impl Inner {
 }
 
 impl MySqlStore {
-    /// Brings only the inbox up to date, for a service that consumes and has no outbox.
+    /// Migrates only the inbox, for a consumer that has no outbox.
     ///
     /// # Errors
-    /// As [`Admin::migrate`](posthaste::Admin::migrate).
+    /// See [`Admin::migrate`](posthaste::Admin::migrate).
     ///
     /// # Cancel safety
-    /// A dropped future leaves the migration done in part; the next one completes it.
+    /// Cancelling may leave the migration incomplete. The next run completes it.
     pub async fn migrate_inbox(&self) -> Result<Vec<Migration>, Error> {
         self.0.migrate(&[INBOX]).await
     }
 
-    /// What a migration would change about an outbox that is there and was made by somebody else, as parts of
-    /// `ALTER TABLE`. Nothing where there is no such table, or nothing is missing.
+    /// Returns the `ALTER TABLE` clauses that a migration would apply to adopt an existing outbox table. Empty if the
+    /// table is missing or needs no change.
     ///
-    /// Each is done without copying the table where the server can (`ALGORITHM=INSTANT`, then `INPLACE, LOCK=NONE`);
-    /// adding an index reads the whole table. A change for which the server copies the table, while producers wait, says so in a
-    /// comment (MariaDB does that to partitioned tables), and before it is made a warning is logged.
+    /// The migration tries `ALGORITHM=INSTANT`, then `INPLACE, LOCK=NONE`. Adding an index reads the whole table. A
+    /// clause that copies the table and blocks producers, as on partitioned MariaDB tables, is marked with a comment
+    /// and logs a warning before it runs.
     ///
     /// # Errors
-    /// [`ErrorKind::ForeignTable`] if the table cannot be an outbox, and what the database reports.
+    /// [`ErrorKind::ForeignTable`] if the table cannot be adopted, or a database error.
     ///
     /// # Cancel safety
-    /// Safe.
+    /// This method is cancel safe.
     pub async fn changes_to_adopt(&self) -> Result<Vec<String>, Error> {
         self.0.changes().await
     }
@@ -337,7 +337,7 @@ impl MySqlStore {
 /// A side table of somebody else's.
 fn not_ours(name: &str) -> Error {
     let name = MySqlTable::quote(name);
-    let text = format!("{name} was not made by posthaste; choose another name");
+    let text = format!("{name} was not created by posthaste; choose another name");
     Error::new(ErrorKind::ForeignTable, text)
 }
 
@@ -346,7 +346,8 @@ pub(crate) fn check_version(version: Option<i64>) -> Result<(), Error> {
     match version {
         Some(version) if version > NEWEST => {
             let text = format!(
-                "the tables are of schema version {version}, this program knows versions up to {NEWEST}; upgrade it"
+                "the tables have schema version {version}, but this program supports versions up to {NEWEST}; \
+                 upgrade it"
             );
             Err(Error::new(ErrorKind::SchemaTooNew, text))
         }

@@ -41,7 +41,7 @@ impl Inner {
                 Ok(false) => {
                     return Err(Error::new(
                         ErrorKind::Unavailable,
-                        "settling: the lanes keep changing hands",
+                        "settling: lane ownership keeps changing",
                     ));
                 }
                 Err(failure) if failure.code() == Some(DEADLOCK) && tries < TRIES => {}
@@ -139,7 +139,7 @@ impl Inner {
     }
 
     pub(crate) async fn begin_attempt(&self, attempt: &BeginAttempt) -> Result<bool, Error> {
-        let doing = "noting an attempt";
+        let doing = "recording an attempt";
         let mut session = self.session(Use::Settle, doing).await?;
         let begun = self.begin_attempt_in(&mut session, attempt).await;
         session.done(begun).await.map_err(|failure| self.error(doing, failure))

@@ -22,10 +22,9 @@ use crate::target::Target;
 use crate::upkeep::Purger;
 use posthaste::dialect::MySqlTable;
 
-/// An outbox in MySQL 8.0 or MariaDB 10.6, or later. Clones share the same connections.
+/// An outbox in MySQL 8.0 or MariaDB 10.6 or later. Clones share a connection pool.
 ///
-/// It makes its own few connections when it needs them, and replaces them when they break: a restart or a failover of
-/// the server is ridden out.
+/// The store connects on demand and reconnects after a server restart or failover.
 #[derive(Clone)]
 pub struct MySqlStore(pub(crate) Arc<Inner>);
 
@@ -51,10 +50,10 @@ pub(crate) struct Inner {
 }
 
 impl MySqlStore {
-    /// A store that connects when it is used.
+    /// Creates a store that connects on first use.
     ///
     /// # Errors
-    /// [`ErrorKind::InvalidInput`] if a setting makes no sense.
+    /// [`ErrorKind::InvalidInput`] if a setting is invalid.
     pub fn new(options: MySqlOptions) -> Result<Self, Error> {
         check(&options)?;
         let target = Target::parse(&options.url)?;
@@ -87,14 +86,14 @@ impl MySqlStore {
         })))
     }
 
-    /// A store whose first connection is made at once, so that a wrong URL, user, database or server is found out now, and
-    /// a table that is there but cannot be an outbox. The tables need not be there yet.
+    /// Creates a store and connects immediately to verify the URL, the credentials, the server version and the layout
+    /// of an existing table. The tables need not exist yet.
     ///
     /// # Errors
-    /// As [`new`](Self::new), and what is wrong with the connection or the table.
+    /// The errors of [`new`](Self::new), a connection error, or an incompatible table.
     ///
     /// # Cancel safety
-    /// Safe.
+    /// This method is cancel safe.
     pub async fn connect(options: MySqlOptions) -> Result<Self, Error> {
         let store = Self::new(options)?;
         let mut session = store.0.session(Use::Other, "connecting").await?;
@@ -103,20 +102,19 @@ impl MySqlStore {
         Ok(store)
     }
 
-    /// A connection of the caller's own to the same database, for a producer that has no other. It is made with the
-    /// URL's TLS and the store's time limit.
+    /// Opens a dedicated connection for a producer, with the store's TLS settings and connection timeout.
     ///
     /// # Errors
-    /// What is wrong with the connection.
+    /// If the server is unreachable, or TLS or authentication fails.
     ///
     /// # Cancel safety
-    /// Safe.
+    /// This method is cancel safe.
     pub async fn client(&self) -> Result<mysql_async::Conn, Error> {
         self.0.connections.start().await.map_err(|failure| self.0.error("connecting", failure))
     }
 
-    /// The producer's side of this outbox, for transactions of any driver. Its receipts wake the relays of this store in
-    /// this process.
+    /// Returns a producer for this outbox, usable with any supported driver. Its receipts wake this store's in-process
+    /// relays.
     ///
     /// ```no_run
     /// use mysql_async::TxOpts;
@@ -136,12 +134,12 @@ impl MySqlStore {
         self.0.outbox.clone()
     }
 
-    /// The inbox of the same name.
+    /// Returns the inbox that belongs to this outbox.
     pub fn inbox(&self) -> Inbox {
         self.0.inbox.clone()
     }
 
-    /// What wakes the relays of this store in this process.
+    /// Returns the waker for this store's in-process relays.
     pub fn waker(&self) -> &Waker {
         &self.0.waker
     }
@@ -175,8 +173,10 @@ impl Inner {
     }
 
     pub(crate) fn error(&self, doing: &str, failure: Failure) -> Error {
-        let grants =
-            format!("SELECT, UPDATE and DELETE on {}, and the relay's rights on its side tables", self.table);
+        let grants = format!(
+            "SELECT, UPDATE and DELETE on {}, and the relay's privileges on its side tables",
+            self.table
+        );
         failure.into_error(doing, &grants)
     }
 

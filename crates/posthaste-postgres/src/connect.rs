@@ -145,8 +145,8 @@ fn explain(config: &Config, error: tokio_postgres::Error) -> Failure {
     if config.get_password().is_none()
         && error.source().is_some_and(|it| it.to_string() == "password missing")
     {
-        let text = "connecting: the server does not let the user in (password missing); \
-                    put the password into the URL, PGPASSWORD or ~/.pgpass";
+        let text = "connecting: the server refused the user (password missing); set the password in the URL, PGPASSWORD or \
+         ~/.pgpass";
         return Error::new(ErrorKind::PermissionDenied, text).into();
     }
     error.into()

@@ -376,7 +376,7 @@ fn settings(limit: Duration) -> Vec<String> {
 
 /// An error for an operation that gave no row where it must.
 pub(crate) fn no_row(doing: &str) -> Failure {
-    let text = format!("{doing}: the database answered without a row");
+    let text = format!("{doing}: the database returned no row");
     Failure::Ours(Error::new(ErrorKind::Database, text))
 }
 

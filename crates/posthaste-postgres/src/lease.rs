@@ -171,7 +171,7 @@ impl Inner {
 
     /// Gives everything back.
     pub(crate) async fn leave(&self, relay: RelayId) -> Result<(), Error> {
-        let doing = "giving the lanes back";
+        let doing = "releasing lanes";
         let session = self.session(Use::Lease, doing).await?;
         let own = [(&relay.0 as _, Type::UUID)];
         let statements: [(&str, Params<'_>); 4] = [
@@ -187,7 +187,7 @@ impl Inner {
 
     /// The names of the destinations that are paused. It shares the connection of leases, which nothing holds up for long.
     pub(crate) async fn paused(&self) -> Result<Vec<String>, Error> {
-        let rows = self.run(Use::Lease, "looking for what is paused", &self.sql.paused, &[]).await?;
+        let rows = self.run(Use::Lease, "reading paused destinations", &self.sql.paused, &[]).await?;
         Ok(rows.iter().map(|row| row.get("name")).collect())
     }
 }

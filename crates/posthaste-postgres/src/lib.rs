@@ -1,8 +1,7 @@
-//! PostgreSQL for [Posthaste](posthaste): [`PostgresStore`] is what a relay and an operator work with. Producers and
-//! consumers use [`posthaste::Outbox`] and [`posthaste::Inbox`] with the driver that they have.
+//! The PostgreSQL store for [Posthaste](posthaste). Relays and administration use [`PostgresStore`]. Producers and
+//! consumers use [`posthaste::Outbox`] and [`posthaste::Inbox`] with their own driver.
 //!
-//! PostgreSQL 13 and later; no extension, no superuser. The way of a message through this crate: the core's
-//! `outbox/postgres/` → `read.rs` → `sql/fetch.sql` → the relay → `settle.rs` → `sql/settle.sql`.
+//! Requires PostgreSQL 13 or later. No extension or superuser is needed.
 
 mod additions;
 mod admin;

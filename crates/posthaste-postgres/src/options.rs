@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use posthaste::Rules;
 
-/// How a [`PostgresStore`](crate::PostgresStore) connects and what it works on.
+/// Connection and table settings for a [`PostgresStore`](crate::PostgresStore).
 ///
 /// ```
 /// use std::time::Duration;
@@ -19,42 +19,38 @@ use posthaste::Rules;
 #[derive(Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct PostgresOptions {
-    /// Where the database is: a `postgres://` URL or a `key=value` connection string, with libpq's parameters,
-    /// environment variables and password file; `docs/connecting.md` lists them and the other accepted forms.
-    /// A `schema` parameter says
-    /// in which schema [`table`](Self::table) is, where that does not say it itself.
+    /// A `postgres://` URL or `key=value` connection string. libpq's parameters, environment variables and password
+    /// file apply; see `docs/connecting.md`. A `schema` parameter qualifies an unqualified [`table`](Self::table).
     pub url: String,
     /// The name of the outbox table, as `table` (in the schema `public`) or `schema.table`. The side tables and
     /// indexes are named after it. Default: `outbox`.
     pub table: String,
-    /// How many lanes a migration makes, 1 to 1,024. It is fixed from then on: stores of an outbox that is there take
-    /// the number from it. Default: 64.
+    /// The number of lanes in a new outbox, from 1 to 1,024. An existing outbox keeps its lane count. Default: 64.
     pub lanes: u16,
-    /// The most connections for leases, reading, settling and the rest, at least 1; the one that listens comes on top.
-    /// Default: 4.
+    /// Maximum pool size, at least 1. `LISTEN` uses one additional connection. Default: 4.
     pub connections: usize,
-    /// How long making a connection may take for each host, unless the URL has a `connect_timeout`. Default: 3 s.
+    /// Connection timeout for each host. The URL's `connect_timeout` overrides it. Default: 3 s.
     pub connect_timeout: Duration,
-    /// How long one step (a statement or a short transaction) may take; then its connection is closed. Keep it
-    /// shorter than the relay's lease. Default: 5 s.
+    /// Timeout for one statement or short transaction, after which the connection is closed. Keep it shorter than the
+    /// relay's lease. Default: 5 s.
     pub statement_timeout: Duration,
-    /// How long a migration may wait for a lock that somebody else has. Default: 10 s.
+    /// Lock timeout for migrations. Default: 10 s.
     pub migration_timeout: Duration,
-    /// Whether producers wake an idle relay (LISTEN and NOTIFY). Behind a pooler that cannot do that the store finds
-    /// out by itself and polls. Default: yes.
+    /// Whether producers wake an idle relay with `LISTEN`/`NOTIFY`. The store falls back to polling if notifications do
+    /// not arrive, as with some poolers. Default: `true`.
     pub wake: bool,
-    /// Where to listen if not at [`url`](Self::url): a direct connection beside a pooler. Default: none.
+    /// A direct connection for `LISTEN`, for when [`url`](Self::url) points to a pooler. Default: none.
     pub listen_url: Option<String>,
-    /// What is checked at enqueue. Default: [`Rules::default`].
+    /// Validation rules applied at enqueue. Default: [`Rules::default`].
     pub rules: Rules,
-    /// How the outbox is partitioned when it is made. Default: not at all.
+    /// The partition interval of a new outbox. Default: not partitioned.
     pub partition: Option<Partition>,
-    /// Whether a migration adds a trigger by which plain INSERTs wake an idle relay, also to an outbox that is there.
-    /// Default: no; then a trigger that is there stays.
+    /// Whether migrating adds a trigger that wakes an idle relay after a plain `INSERT`. Also applies to an existing
+    /// outbox. Default: `false`, which leaves an existing trigger in place.
     pub wake_trigger: bool,
 }
 
-/// How long a stretch of time a partition holds.
+/// The time range covered by one partition.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum Partition {
     /// A day, in UTC.
@@ -64,7 +60,7 @@ pub enum Partition {
 }
 
 impl PostgresOptions {
-    /// The defaults, for a database.
+    /// Creates default options for a URL.
     pub fn new(url: impl Into<String>) -> Self {
         Self {
             url: url.into(),
@@ -88,61 +84,61 @@ impl PostgresOptions {
         self
     }
 
-    /// Sets how many lanes a migration makes.
+    /// Sets the number of lanes in a new outbox.
     pub fn lanes(mut self, lanes: u16) -> Self {
         self.lanes = lanes;
         self
     }
 
-    /// Sets the most connections.
+    /// Sets the maximum pool size.
     pub fn connections(mut self, connections: usize) -> Self {
         self.connections = connections;
         self
     }
 
-    /// Sets how long making a connection may take.
+    /// Sets the connection timeout.
     pub fn connect_timeout(mut self, timeout: Duration) -> Self {
         self.connect_timeout = timeout;
         self
     }
 
-    /// Sets how long one step may take.
+    /// Sets the timeout for one statement or short transaction.
     pub fn statement_timeout(mut self, timeout: Duration) -> Self {
         self.statement_timeout = timeout;
         self
     }
 
-    /// Sets how long a migration may wait for a lock.
+    /// Sets the lock timeout for migrations.
     pub fn migration_timeout(mut self, timeout: Duration) -> Self {
         self.migration_timeout = timeout;
         self
     }
 
-    /// Switches whether producers wake an idle relay.
+    /// Enables or disables wake-up notifications.
     pub fn wake(mut self, wake: bool) -> Self {
         self.wake = wake;
         self
     }
 
-    /// Sets where to listen.
+    /// Sets the URL of the `LISTEN` connection.
     pub fn listen_url(mut self, url: impl Into<String>) -> Self {
         self.listen_url = Some(url.into());
         self
     }
 
-    /// Sets the rules that messages are held to.
+    /// Sets the validation rules applied at enqueue.
     pub fn rules(mut self, rules: Rules) -> Self {
         self.rules = rules;
         self
     }
 
-    /// Sets how the outbox is partitioned when it is made.
+    /// Sets the partition interval of a new outbox.
     pub fn partition(mut self, partition: Partition) -> Self {
         self.partition = Some(partition);
         self
     }
 
-    /// Switches whether a migration adds a trigger by which plain INSERTs wake an idle relay.
+    /// Sets whether migrating adds a trigger that wakes an idle relay after a plain `INSERT`.
     pub fn wake_trigger(mut self, on: bool) -> Self {
         self.wake_trigger = on;
         self

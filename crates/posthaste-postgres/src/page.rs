@@ -196,7 +196,7 @@ pub(crate) fn ordinal(number: i64, count: usize) -> Result<usize, Error> {
 }
 
 fn out_of_order() -> Error {
-    Error::new(ErrorKind::Database, "reading: the database answered out of order")
+    Error::new(ErrorKind::Database, "reading: the database returned rows out of order")
 }
 
 pub(crate) fn payload_of(row: &Row, column: usize) -> Option<Bytes> {

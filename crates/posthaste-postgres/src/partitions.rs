@@ -18,7 +18,7 @@ use crate::store::{Inner, PostgresStore};
 use crate::value::micros;
 use posthaste::dialect::{literal, quote};
 
-const DOING: &str = "looking after the partitions";
+const DOING: &str = "maintaining partitions";
 /// How long a change may wait for its lock, and so how long it may make others wait behind it.
 const LOCK_TIMEOUT_MILLIS: u32 = 300;
 /// The same for a lock that a change can do without.
@@ -29,7 +29,7 @@ const TURN_INTERVAL: Duration = Duration::from_millis(50);
 /// share it.
 const MOST_MOVED: i64 = 100_000;
 
-/// How to look after the partitions of an outbox.
+/// Settings for partition maintenance.
 ///
 /// ```
 /// use std::time::Duration;
@@ -41,20 +41,20 @@ const MOST_MOVED: i64 = 100_000;
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct PartitionPlan {
-    /// How long a stretch of time a new partition holds.
+    /// The time range covered by each new partition.
     pub every: Partition,
-    /// How far ahead partitions are made. Default: 30 days.
+    /// How far in advance to create partitions. Default: 30 days.
     pub lookahead: Duration,
-    /// How long after its end a partition is kept; `None`: for ever. Default: 7 days.
+    /// How long to keep a partition after its range ends. `None` keeps it forever. Default: 7 days.
     pub retention: Option<Duration>,
-    /// Whether a partition may be dropped that holds dead messages. Default: no.
+    /// Whether partitions that contain dead letters may be dropped. Default: `false`.
     pub include_dead: bool,
-    /// How often [`PostgresStore::keep_partitions`] looks after them. Default: 1 h.
+    /// Interval between runs of [`PostgresStore::keep_partitions`]. Default: 1 h.
     pub check_every: Duration,
 }
 
 impl PartitionPlan {
-    /// The defaults, for days or months.
+    /// Creates a default plan for daily or monthly partitions.
     pub fn new(every: Partition) -> Self {
         let day = Duration::from_hours(24);
         Self {
@@ -66,42 +66,41 @@ impl PartitionPlan {
         }
     }
 
-    /// Sets how far ahead partitions are made.
+    /// Sets how far in advance to create partitions.
     pub fn lookahead(mut self, lookahead: Duration) -> Self {
         self.lookahead = lookahead;
         self
     }
 
-    /// Sets how long after its end a partition is kept; `None`: for ever.
+    /// Sets how long to keep a partition after its range ends. `None` keeps it forever.
     pub fn retention(mut self, retention: Option<Duration>) -> Self {
         self.retention = retention;
         self
     }
 
-    /// Switches whether a partition may be dropped that holds dead messages.
+    /// Sets whether partitions that contain dead letters may be dropped.
     pub fn include_dead(mut self, on: bool) -> Self {
         self.include_dead = on;
         self
     }
 
-    /// Sets how often [`PostgresStore::keep_partitions`] looks after them.
+    /// Sets the interval between runs of [`PostgresStore::keep_partitions`].
     pub fn check_every(mut self, interval: Duration) -> Self {
         self.check_every = interval;
         self
     }
 }
 
-/// What was done about the partitions. What could not be done now is done the next time.
+/// The result of one partition maintenance run. The next run retries postponed changes.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct PartitionReport {
-    /// Partitions made.
+    /// Partitions created.
     pub created: Vec<String>,
     /// Partitions dropped.
     pub dropped: Vec<String>,
-    /// Old partitions that were kept because something in them is not over.
+    /// Expired partitions that were kept because they contain pending messages or dead letters.
     pub kept: Vec<String>,
-    /// Partitions about which nothing was done because somebody held a lock for too long, or another maintainer was
-    /// at it.
+    /// Partitions skipped because of a lock timeout or concurrent maintenance.
     pub postponed: Vec<String>,
 }
 
@@ -121,28 +120,28 @@ enum Change {
 }
 
 impl PostgresStore {
-    /// Makes partitions ahead and drops old ones, each in a transaction of its own, so that it can be stopped anywhere
-    /// and run again. A change waits for its lock 300 ms at most: a long reader postpones it, and does not make
-    /// producers queue behind it. Concurrent maintainers take turns, each waiting up to the migration timeout.
+    /// Creates future partitions and drops expired ones, each in its own transaction.
     ///
-    /// A partition is dropped only if every message in it is processed (or dead, if the plan says so).
+    /// A change waits at most 300 ms for its lock, so a long-running query postpones it instead of blocking producers.
+    /// Concurrent runs wait for each other, up to the migration timeout. A partition is dropped only if all of its
+    /// messages are processed (or dead, if the plan includes dead letters).
     ///
     /// # Errors
-    /// [`ErrorKind::InvalidInput`] if the outbox is not partitioned, and what the database reports.
+    /// [`ErrorKind::InvalidInput`] if the outbox is not partitioned, or a database error.
     ///
     /// # Cancel safety
-    /// Each change is either done or undone.
+    /// Each change is atomic.
     pub async fn maintain_partitions(&self, plan: &PartitionPlan) -> Result<PartitionReport, Error> {
         self.0.maintain_partitions(plan, &AtomicBool::new(false)).await
     }
 
-    /// How long a stretch of time the newest partition holds; `None` where there is none besides the default one.
+    /// Returns the interval of the newest partition, or `None` if there is only the catch-all partition.
     ///
     /// # Errors
-    /// As [`maintain_partitions`](Self::maintain_partitions).
+    /// See [`maintain_partitions`](Self::maintain_partitions).
     ///
     /// # Cancel safety
-    /// Safe.
+    /// This method is cancel safe.
     pub async fn partitioned_by(&self) -> Result<Option<Partition>, Error> {
         let (found, _) = self.0.partitions().await?;
         Ok(found.iter().max_by_key(|found| found.upper).map(Stretch::holds))
@@ -208,7 +207,10 @@ impl Inner {
             return Err(Error::new(ErrorKind::NotMigrated, text));
         };
         if !first.get::<_, bool>("partitioned") {
-            let text = format!("{} is not partitioned; that is decided when it is migrated", self.table);
+            let text = format!(
+                "{} is not partitioned; partitioning must be chosen when the outbox is created",
+                self.table
+            );
             return Err(Error::new(ErrorKind::InvalidInput, text));
         }
         let found = rows.iter().filter_map(|row| {

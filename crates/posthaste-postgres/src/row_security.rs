@@ -23,9 +23,9 @@ impl Inner {
             let evaluate = format!("SELECT ({passes_all}) IS TRUE");
             if !session.client().query_typed_one(&evaluate, &[]).await?.get::<_, bool>(0) {
                 let text = format!(
-                    "row-level security on {table} can hide rows from {command} by the role {role}; this takes \
-                     `CREATE POLICY posthaste ON {table} TO {role} USING (true)` and no restrictive policy for \
-                     that role, or `ALTER ROLE {role} BYPASSRLS`"
+                    "row-level security on {table} can hide rows from {command} by the role {role}; this \
+                     requires `CREATE POLICY posthaste ON {table} TO {role} USING (true)` and no restrictive \
+                     policy for that role, or `ALTER ROLE {role} BYPASSRLS`"
                 );
                 return Err(Error::new(ErrorKind::PermissionDenied, text).into());
             }

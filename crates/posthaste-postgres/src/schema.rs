@@ -18,7 +18,7 @@ const DESTINATIONS: i64 = 3;
 /// The newest migration that this version knows.
 pub(crate) const NEWEST: i64 = DESTINATIONS;
 const DOING: &str = "migrating";
-const LOOKING: &str = "looking at the schema";
+const LOOKING: &str = "checking the schema";
 
 /// How many milliseconds the change of a table that is in use may wait for its lock.
 const LOCK_IN_USE: i64 = 1_000;
@@ -178,7 +178,7 @@ impl Inner {
     /// A table of that name that is no outbox.
     fn foreign(&self) -> Error {
         let text = format!(
-            "{} or one of its side tables exists, but was not made by posthaste; choose another name",
+            "{} or one of its side tables exists, but was not created by posthaste; choose another name",
             self.table
         );
         Error::new(ErrorKind::ForeignTable, text)
@@ -237,13 +237,13 @@ struct Found {
 }
 
 impl PostgresStore {
-    /// Brings only the inbox up to date, for a service that consumes and has no outbox.
+    /// Migrates only the inbox, for a consumer that has no outbox.
     ///
     /// # Errors
-    /// As [`Admin::migrate`](posthaste::Admin::migrate).
+    /// See [`Admin::migrate`](posthaste::Admin::migrate).
     ///
     /// # Cancel safety
-    /// It is either done or undone.
+    /// The migration is atomic.
     pub async fn migrate_inbox(&self) -> Result<Vec<Migration>, Error> {
         self.0.migrate(&[INBOX]).await
     }
@@ -266,7 +266,8 @@ pub(crate) fn check_version(version: Option<i64>) -> Result<(), Error> {
     match version {
         Some(version) if version > NEWEST => {
             let text = format!(
-                "the tables are of schema version {version}, this program knows versions up to {NEWEST}; upgrade it"
+                "the tables have schema version {version}, but this program supports versions up to {NEWEST}; \
+                 upgrade it"
             );
             Err(Error::new(ErrorKind::SchemaTooNew, text))
         }

@@ -116,7 +116,7 @@ impl Inner {
             (&position, Type::INT8),
             (&attempts, Type::INT4),
         ];
-        let rows = self.run(Use::Settle, "noting an attempt", &self.sql.begin_attempt, &params).await?;
+        let rows = self.run(Use::Settle, "recording an attempt", &self.sql.begin_attempt, &params).await?;
         Ok(!rows.is_empty())
     }
 }

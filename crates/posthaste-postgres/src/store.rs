@@ -25,10 +25,10 @@ use crate::target::Target;
 use crate::upkeep::Purger;
 use crate::wake::Bell;
 
-/// An outbox in PostgreSQL 13 or later. Clones share the same connections.
+/// An outbox in PostgreSQL 13 or later. Clones share a connection pool.
 ///
-/// It makes its own few connections when it needs them, and replaces them when they break: a restart or a failover of
-/// the server is ridden out. Nothing it does depends on a session, so it works behind a pooler in transaction mode.
+/// The store connects on demand and reconnects after a server restart or failover. It needs no session state, so it
+/// works through a pooler in transaction mode.
 #[derive(Clone)]
 pub struct PostgresStore(pub(crate) Arc<Inner>);
 
@@ -55,17 +55,17 @@ pub(crate) struct Inner {
 }
 
 impl PostgresStore {
-    /// A store that connects when it is used.
+    /// Creates a store that connects on first use.
     ///
     /// # Errors
-    /// [`ErrorKind::InvalidInput`] if a setting makes no sense.
+    /// [`ErrorKind::InvalidInput`] if a setting is invalid.
     pub fn new(options: PostgresOptions) -> Result<Self, Error> {
         check(&options)?;
         let (connect, statement) = (options.connect_timeout, options.statement_timeout);
         let target = Target::parse("the database URL", &options.url, connect, statement)?;
         let table = TableName::parse_in(&options.table, target.schema.as_deref().unwrap_or("public"))?;
         let listen = match &options.listen_url {
-            Some(url) => Target::parse("the URL to listen at", url, connect, statement)?,
+            Some(url) => Target::parse("the listen URL", url, connect, statement)?,
             None => target.clone(),
         };
         let waker = Waker::default();
@@ -96,14 +96,13 @@ impl PostgresStore {
         })))
     }
 
-    /// A store whose first connection is made at once, so that a wrong URL, user or database is found out now. The
-    /// tables need not be there yet.
+    /// Creates a store and connects immediately to verify the URL and credentials. The tables need not exist yet.
     ///
     /// # Errors
-    /// As [`new`](Self::new), and what is wrong with the connection.
+    /// The errors of [`new`](Self::new), or a connection error.
     ///
     /// # Cancel safety
-    /// Safe.
+    /// This method is cancel safe.
     pub async fn connect(options: PostgresOptions) -> Result<Self, Error> {
         let store = Self::new(options)?;
         let session = store.0.connections.session(Use::Other, store.0.limit()).await;
@@ -113,36 +112,35 @@ impl PostgresStore {
         Ok(store)
     }
 
-    /// A connection of the caller's own to the same database, for a producer that has no other. It is made with the
-    /// URL's TLS and the store's time limit, and closed when the client is dropped.
+    /// Opens a dedicated connection for a producer, with the store's TLS settings and connection timeout.
     ///
     /// # Errors
-    /// What is wrong with the connection.
+    /// If the server is unreachable, or TLS or authentication fails.
     ///
     /// # Cancel safety
-    /// Safe.
+    /// This method is cancel safe.
     pub async fn client(&self) -> Result<tokio_postgres::Client, Error> {
         self.0.connections.start().await.map_err(|failure| self.0.error("connecting", failure))
     }
 
-    /// The producer's side of this outbox, for transactions of any driver. Its receipts wake the relays of this store in
-    /// this process.
+    /// Returns a producer for this outbox, usable with any supported driver. Its receipts wake this store's in-process
+    /// relays.
     pub fn outbox(&self) -> Outbox {
         self.0.outbox.clone()
     }
 
-    /// The inbox of the same name.
+    /// Returns the inbox that belongs to this outbox.
     pub fn inbox(&self) -> Inbox {
         self.0.inbox.clone()
     }
 
-    /// Whether producers anywhere can wake this store's relays at this moment. It begins to listen when one of them is idle for
-    /// the first time; while nothing can be heard, they poll.
+    /// Whether the store is receiving notifications. It starts listening when a relay first becomes idle. Relays poll
+    /// while it is not listening.
     pub fn is_listening(&self) -> bool {
         self.0.bell.is_up()
     }
 
-    /// What wakes the relays of this store in this process.
+    /// Returns the waker for this store's in-process relays.
     pub fn waker(&self) -> &Waker {
         &self.0.waker
     }
@@ -182,8 +180,10 @@ impl Inner {
 
     pub(crate) fn error(&self, doing: &str, failure: Failure) -> Error {
         let failure = failure.explain_refusal(doing, &self.table);
-        let grants =
-            format!("SELECT, UPDATE and DELETE on {}, and the relay's rights on its side tables", self.table);
+        let grants = format!(
+            "SELECT, UPDATE and DELETE on {}, and the relay's privileges on its side tables",
+            self.table
+        );
         failure.into_error(doing, &grants)
     }
 

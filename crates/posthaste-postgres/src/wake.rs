@@ -108,7 +108,7 @@ impl Inner {
 
     async fn note_idle(&self, relay: RelayId, idle: bool) -> Result<(), Error> {
         let params = [(&relay.0 as _, Type::UUID), (&idle as _, Type::BOOL)];
-        self.change_wake("telling producers whether to call", Some(&params)).await
+        self.change_wake("updating the wake-up flag", Some(&params)).await
     }
 
     /// In one round trip: locks the one row, so that relays change it one after another, notes what has changed, and
@@ -173,7 +173,7 @@ async fn keep_listening(store: Weak<Inner>) {
             Ended::Deaf => {
                 if deaf == 0 {
                     tracing::info!(
-                        "calls of producers do not arrive here (a pooler, perhaps); polling instead"
+                        "notifications are not arriving, possibly because of a pooler; polling instead"
                     );
                 }
                 // Once may have been bad luck.

@@ -79,7 +79,7 @@ impl Courier {
                 Err(trouble) => return self.link.end(trouble),
             };
             match self.serve(&channel).await {
-                End::Channel => tracing::debug!("a channel is opened anew"),
+                End::Channel => tracing::debug!("reopening a channel"),
                 End::Link => return,
             }
         }

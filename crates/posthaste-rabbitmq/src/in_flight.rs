@@ -212,7 +212,7 @@ impl InFlight {
         if let Some(sent) = self.sent.iter_mut().find(|sent| !sent.mark.returned && sent.is(message)) {
             self.returns.returned(&mut sent.mark);
         } else {
-            tracing::debug!("a message was returned that nobody waits for");
+            tracing::debug!("the broker returned a message that is no longer in flight");
         }
     }
 

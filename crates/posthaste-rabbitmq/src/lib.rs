@@ -1,8 +1,5 @@
-//! RabbitMQ for [Posthaste](posthaste): [`RabbitPublisher`] publishes to an exchange, with publisher confirms.
-//!
-//! The way of a record through this crate: `publisher.rs` → `content.rs` (the record as AMQP has it) → `channel.rs` →
-//! `in_flight.rs` → the broker → `in_flight.rs` (its answer) → `channel.rs`. `supervisor.rs` keeps the connection that
-//! `link.rs` makes.
+//! The RabbitMQ destination for [Posthaste](posthaste). [`RabbitPublisher`] publishes to an exchange with publisher
+//! confirms.
 
 mod backpressure;
 mod bells;

@@ -11,7 +11,7 @@ use crate::settings::Settings;
 use crate::topology::Topology;
 use crate::transport::Transport;
 
-/// How a [`RabbitPublisher`](crate::RabbitPublisher) connects and publishes.
+/// Connection and publishing settings for a [`RabbitPublisher`](crate::RabbitPublisher).
 ///
 /// ```
 /// use std::time::Duration;
@@ -29,43 +29,42 @@ pub struct RabbitOptions {
     /// `amqp://user:password@host:port/vhost`, or `amqps://` for TLS. User and password are percent-encoded, and so is
     /// the vhost; without one it is `/`. The port is 5672, or 5671 with TLS, unless given.
     pub url: String,
-    /// The exchange to publish to, at most 255 bytes. Default: the empty name, RabbitMQ's default exchange, which
-    /// takes the routing key for the name of a queue.
+    /// The exchange name, at most 255 bytes. Default: the default exchange (an empty name), which routes to the queue
+    /// named by the routing key.
     pub exchange: String,
-    /// The template of the routing key. `{event_type}`, `{aggregate_type}`, `{aggregate_id}` and `{header.NAME}` stand
-    /// for what the message has; `{{` and `}}` for braces. Default: `{event_type}`.
+    /// The routing key template. The placeholders are `{event_type}`, `{aggregate_type}`, `{aggregate_id}` and
+    /// `{header.NAME}`. Write `{{` and `}}` for literal braces. Default: `{event_type}`.
     pub routing_key: String,
-    /// Whether a message that no queue takes has failed (`unroutable`). Without it, such a message is lost, and counts
-    /// as published. Default: yes.
+    /// Whether an unroutable message counts as a failure. If `false`, the broker drops it and it counts as published.
+    /// Default: `true`.
     pub mandatory: bool,
     /// How long an unroutable message is retried without counting attempts, unless the relay's retry policy has an
     /// explicit attempt limit. Zero disables the grace period. Default: 15 min.
     pub unroutable_grace: Duration,
-    /// Whether messages survive a restart of the broker, where their queue does. Default: yes.
+    /// Whether messages in durable queues survive a broker restart. Default: `true`.
     pub persistent: bool,
-    /// How many channels share the work, 1 to 64. Default: 4.
+    /// The number of publishing channels, from 1 to 64. Default: 4.
     pub channels: u16,
-    /// How long making a connection may take, with TLS, login and declarations. Default: 3 s.
+    /// Timeout for connecting, including TLS, authentication and declarations. Default: 3 s.
     pub connect_timeout: Duration,
-    /// How long one publish may take, waiting for the connection included. Keep it shorter than the relay's
-    /// `publish_timeout`: what the relay ends counts as a failed attempt, what ends here does not. Default: 8 s.
+    /// Timeout for one publish, including the wait for a connection. Keep it shorter than the relay's
+    /// `publish_timeout`, which counts as a failed attempt while this one does not. Default: 8 s.
     pub publish_timeout: Duration,
-    /// How often both sides show that they are alive, in whole seconds; a connection that is silent for twice as long
-    /// is dead. Default: 10 s.
+    /// The heartbeat interval, in whole seconds. The connection is closed after two silent intervals. Default: 10 s.
     pub heartbeat: Duration,
-    /// The longest pause between attempts to connect. They begin at 100 ms and double, with jitter. Default: 5 s.
+    /// Maximum reconnect delay. The delay starts at 100 ms and doubles, with jitter. Default: 5 s.
     pub reconnect_max: Duration,
-    /// What the broker shows as the connection's name. Default: `posthaste`.
+    /// The connection name shown by the broker. Default: `posthaste`.
     pub connection_name: String,
-    /// A PEM file with the certificates to trust, instead of those that the system trusts. Default: none.
+    /// A PEM file of CA certificates that replaces the system trust store. Default: none.
     pub ca_file: Option<PathBuf>,
-    /// What to declare with every new connection. Default: nothing; the exchange has to be there.
+    /// The topology to declare on each new connection. Default: none, so the exchange must exist.
     pub declare: Option<Topology>,
     pub(crate) transport: Transport,
 }
 
 impl RabbitOptions {
-    /// The defaults, for a broker.
+    /// Creates default options for a URL.
     pub fn new(url: impl Into<String>) -> Self {
         Self {
             url: url.into(),
@@ -86,16 +85,15 @@ impl RabbitOptions {
         }
     }
 
-    /// Options from a URL that may carry some of them behind a question mark: `exchange`, `routing_key`, `mandatory`
-    /// and `persistent` (`true` or `false`), `channels`, `heartbeat`, `unroutable_grace` and `connect_timeout` (whole seconds), `cacertfile`
-    /// and `declare` (`direct`, `fanout`, `topic` or `headers`: the exchange's type).
+    /// Parses a URL with optional query parameters: `exchange`, `routing_key`, `mandatory` and `persistent` (`true` or
+    /// `false`), `channels`, `heartbeat`, `unroutable_grace` and `connect_timeout` (whole seconds), `cacertfile` and
+    /// `declare` (the exchange type: `direct`, `fanout`, `topic` or `headers`).
     ///
     /// RabbitMQ's standard parameters work too: `certfile`, `keyfile`, `verify`, `server_name_indication`,
     /// `auth_mechanism`, `connection_timeout` (milliseconds), `channel_max` and `frame_max`.
     ///
     /// # Errors
-    /// [`ErrorKind::InvalidInput`] if it is no such URL or has an unknown option.
-    /// The error never quotes the URL.
+    /// [`ErrorKind::InvalidInput`] if the URL is invalid or has an unknown parameter. The error never quotes the URL.
     ///
     /// ```
     /// use posthaste_rabbitmq::RabbitOptions;
@@ -108,11 +106,11 @@ impl RabbitOptions {
         crate::target::options(url)
     }
 
-    /// Checks the options as [`RabbitPublisher::start`](crate::RabbitPublisher::start) does, and connects to nothing.
+    /// Validates the options as [`RabbitPublisher::start`](crate::RabbitPublisher::start) does, without connecting.
     ///
     /// # Errors
-    /// [`ErrorKind::InvalidInput`] if an option makes no sense, or a file with
-    /// certificates cannot be read. The error never quotes the URL.
+    /// [`ErrorKind::InvalidInput`] if an option is invalid or a certificate file cannot be read. The error never quotes
+    /// the URL.
     pub fn check(&self) -> Result<(), Error> {
         Settings::check(self.clone()).map(|_| ())
     }
@@ -141,7 +139,7 @@ impl RabbitOptions {
         self
     }
 
-    /// Switches whether a message that no queue takes has failed.
+    /// Sets whether an unroutable message counts as a failure.
     pub fn mandatory(mut self, on: bool) -> Self {
         self.mandatory = on;
         self
@@ -153,19 +151,19 @@ impl RabbitOptions {
         self
     }
 
-    /// Switches whether messages survive a restart of the broker.
+    /// Sets whether messages are persistent.
     pub fn persistent(mut self, on: bool) -> Self {
         self.persistent = on;
         self
     }
 
-    /// Sets how many channels share the work.
+    /// Sets the number of publishing channels.
     pub fn channels(mut self, channels: u16) -> Self {
         self.channels = channels;
         self
     }
 
-    /// Sets how long making a connection may take.
+    /// Sets the connection timeout.
     pub fn connect_timeout(mut self, timeout: Duration) -> Self {
         self.connect_timeout = timeout;
         self
@@ -177,19 +175,19 @@ impl RabbitOptions {
         self
     }
 
-    /// Sets how often both sides show that they are alive.
+    /// Sets the heartbeat interval.
     pub fn heartbeat(mut self, interval: Duration) -> Self {
         self.heartbeat = interval;
         self
     }
 
-    /// Sets the longest pause between attempts to connect.
+    /// Sets the maximum reconnect delay.
     pub fn reconnect_max(mut self, pause: Duration) -> Self {
         self.reconnect_max = pause;
         self
     }
 
-    /// Sets what the broker shows as the connection's name.
+    /// Sets the connection name shown by the broker.
     pub fn connection_name(mut self, name: impl Into<String>) -> Self {
         self.connection_name = name.into();
         self
@@ -208,7 +206,7 @@ impl RabbitOptions {
         self
     }
 
-    /// Sets what to declare with every new connection.
+    /// Sets the topology to declare on each new connection.
     pub fn declare(mut self, topology: Topology) -> Self {
         self.declare = Some(topology);
         self

@@ -23,21 +23,20 @@ use crate::target::invalid;
 /// A channel tells what became of a publish when its time is over. If it does not, something is wrong with us.
 const GRACE: Duration = Duration::from_millis(500);
 
-/// Publishes records to an exchange of RabbitMQ, and is done with one only when the broker has confirmed it.
+/// Publishes records to a RabbitMQ exchange and waits for publisher confirms.
 ///
-/// It keeps one connection with a few channels, on which many records are under way at once. A connection that is gone
-/// is replaced in the background. Clones are the same publisher; it is closed with the last of them.
+/// It pipelines publishes over several channels of one connection and reconnects in the background. Clones share the
+/// connection, which closes when the last clone is dropped.
 ///
-/// What a failed publish means is documented in `docs/rabbitmq.md`; in short: where the broker, the connection, the
-/// exchange or the login is at fault, the destination is unavailable and no attempt is counted. A nacked record is
-/// retried without counting an attempt, and so is an unroutable one during its
-/// [grace period](RabbitOptions::unroutable_grace). A record that exceeds AMQP's limits is rejected.
+/// A broker, connection, exchange or authentication failure makes the destination unavailable and counts no attempt. A
+/// nacked record is retried without counting an attempt, as is an unroutable one during its [grace
+/// period](RabbitOptions::unroutable_grace). A record that exceeds AMQP's limits is rejected. See `docs/rabbitmq.md`.
 ///
-/// Every publish ends within [`publish_timeout`](RabbitOptions::publish_timeout), half a second more at the very most.
-/// A record may be published twice if its confirmation is lost with the connection; its message id is the same.
+/// Every publish ends within [`publish_timeout`](RabbitOptions::publish_timeout) plus half a second. If a confirmation
+/// is lost, the record is published again with the same message id.
 ///
 /// # Cancel safety
-/// A publish may be dropped at any time. What was sent of it is published nevertheless, and harms no other.
+/// A publish can be cancelled at any time without affecting others. The message may still be delivered.
 ///
 /// ```no_run
 /// # async fn example() -> Result<(), posthaste::BoxError> {
@@ -64,12 +63,12 @@ struct Inner {
 }
 
 impl RabbitPublisher {
-    /// Starts a publisher. It connects in the background: a broker that is not there does not fail this, but makes
-    /// publishes fail as unavailable until it is.
+    /// Starts a publisher that connects in the background. Publishes fail as unavailable while the broker is
+    /// unreachable.
     ///
     /// # Errors
-    /// [`ErrorKind::InvalidInput`](posthaste::ErrorKind::InvalidInput) if an option makes no sense, a file with
-    /// certificates cannot be read, or this is not called on a tokio runtime.
+    /// [`ErrorKind::InvalidInput`](posthaste::ErrorKind::InvalidInput) if an option is invalid, a certificate file
+    /// cannot be read, or there is no Tokio runtime.
     pub fn start(options: RabbitOptions) -> Result<Self, Error> {
         let runtime = Handle::try_current().map_err(|source| {
             invalid("a RabbitMQ publisher has to be started on a tokio runtime").with_source(source)
@@ -83,20 +82,20 @@ impl RabbitPublisher {
         Ok(Self(Arc::new(Inner { settings, backpressure, state: states, stop })))
     }
 
-    /// Waits until there is a connection that can be published on, or it is known that there is none now.
+    /// Waits until the publisher is connected or a connection attempt has failed.
     ///
     /// # Errors
-    /// Why there is none, as a publish would say it.
+    /// The error that a publish would return.
     ///
     /// # Cancel safety
-    /// Safe.
+    /// This method is cancel safe.
     pub async fn connected(&self) -> Result<(), PublishError> {
         let link = self.link().await.map_err(|trouble| trouble.unavailable())?;
         link.check().map_err(|trouble| trouble.unavailable())
     }
 
-    /// What keeps publishes from being made at this moment: no connection, an alarm of the broker, a missing exchange.
-    /// `None`: nothing that is known of.
+    /// The known condition that currently prevents publishing, if any: for example, a lost connection, a broker alarm
+    /// or a missing exchange.
     pub fn trouble(&self) -> Option<&'static str> {
         match &*self.0.state.borrow() {
             State::Connecting => Some("connecting"),
@@ -106,11 +105,11 @@ impl RabbitPublisher {
         }
     }
 
-    /// Closes the connection and waits until that is done, a second or two at most. Publishes that are under way, and
-    /// all later ones, fail as unavailable: stop the relay first.
+    /// Closes the connection, waiting up to about two seconds. In-flight and later publishes fail as unavailable, so
+    /// stop the relay first.
     ///
     /// # Cancel safety
-    /// Once called, it is closed, whether it is waited for or not.
+    /// Once started, closing continues even if the future is dropped.
     pub async fn close(&self) {
         self.0.stop.send_replace(true);
         let mut state = self.0.state.clone();

@@ -68,7 +68,7 @@ impl Settings {
 fn check_topology(topology: &Topology, exchange: &str) -> Result<(), Error> {
     if exchange.is_empty() || exchange.starts_with("amq.") {
         return Err(invalid(format!(
-            "the exchange {exchange:?} is RabbitMQ's own and cannot be declared; name another"
+            "the exchange {exchange:?} is reserved by RabbitMQ and cannot be declared; choose another name"
         )));
     }
     for (what, name) in topology.names() {
@@ -104,7 +104,7 @@ mod tests {
             (base().exchange("amq.topic").declare(topic()), "declared"),
             (base().declare(topic().queue(QueueSpec::new(""))), "no name"),
             (base().declare(topic().queue(QueueSpec::new("q").bind("k".repeat(256)))), "binding"),
-            (base().ca_file("/nowhere.pem"), "without TLS"),
+            (base().ca_file("/nowhere.pem"), "requires TLS"),
             (RabbitOptions::new("amqps://ann:secret@host/").ca_file("/nowhere.pem"), "/nowhere.pem"),
         ];
         assert!(Settings::check(base()).is_ok());

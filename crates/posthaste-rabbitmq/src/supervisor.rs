@@ -100,7 +100,7 @@ impl Supervisor {
         let stopping = *self.stop.borrow();
         if !stopping {
             self.reported = None;
-            self.report("the connection to RabbitMQ is gone", &trouble);
+            self.report("the connection to RabbitMQ was lost", &trouble);
         }
         good
     }
@@ -133,7 +133,7 @@ async fn watch_over(link: &Link) -> Trouble {
             return Trouble::LOST;
         }
         if std::mem::replace(&mut blocked, link.is_blocked()) != blocked {
-            tracing::warn!(blocked, "RabbitMQ's alarm: the connection's state has changed");
+            tracing::warn!(blocked, "RabbitMQ's resource alarm state changed");
         }
         let now_missing = *exchange.borrow_and_update();
         if std::mem::replace(&mut missing, now_missing) != missing {

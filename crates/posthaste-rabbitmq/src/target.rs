@@ -64,7 +64,7 @@ pub(crate) fn options(text: &str) -> Result<RabbitOptions, Error> {
             _ => {
                 let known = format!("{}, {}", KNOWN.join(", "), crate::transport::KNOWN);
                 return Err(invalid(format!(
-                    "the RabbitMQ URL has an unknown option {name:?}; known are {known}"
+                    "the RabbitMQ URL has an unknown option {name:?}; supported options: {known}"
                 )));
             }
         }
@@ -77,7 +77,7 @@ pub(crate) fn uri(options: &RabbitOptions) -> Result<AMQPUri, Error> {
     let url = parse(&options.url)?;
     if url.query().is_some() || url.fragment().is_some() {
         return Err(invalid(
-            "the RabbitMQ URL carries options; make the options by `RabbitOptions::from_url`",
+            "the RabbitMQ URL has query parameters; parse it with `RabbitOptions::from_url`",
         ));
     }
     let scheme = if url.scheme() == "amqps" { AMQPScheme::AMQPS } else { AMQPScheme::AMQP };
@@ -85,11 +85,11 @@ pub(crate) fn uri(options: &RabbitOptions) -> Result<AMQPUri, Error> {
         Some(Host::Ipv6(address)) => address.to_string(),
         Some(Host::Ipv4(address)) => address.to_string(),
         Some(Host::Domain(name)) if !name.is_empty() => decode("host", name)?,
-        _ => return Err(invalid(format!("the RabbitMQ URL names no host; it is written {EXAMPLE}"))),
+        _ => return Err(invalid(format!("the RabbitMQ URL names no host; expected {EXAMPLE}"))),
     };
     let path = url.path().strip_prefix('/').unwrap_or_default();
     if path.contains('/') {
-        return Err(invalid("the vhost in the RabbitMQ URL holds a /; write %2F for it"));
+        return Err(invalid("the vhost in the RabbitMQ URL contains a /; write %2F instead"));
     }
     let vhost = if path.is_empty() { "/".to_owned() } else { decode("vhost", path)? };
     let username = if url.username().is_empty() { "guest" } else { url.username() };
@@ -113,10 +113,7 @@ fn heartbeat(options: &RabbitOptions) -> Result<u16, Error> {
 /// AMQP counts the length of a name in one byte.
 pub(crate) fn check_name(what: &str, name: &str) -> Result<(), Error> {
     if name.len() > 255 {
-        return Err(invalid(format!(
-            "{what} has {} bytes, more than the 255 that AMQP has room for",
-            name.len()
-        )));
+        return Err(invalid(format!("{what} has {} bytes, more than the 255 that AMQP allows", name.len())));
     }
     Ok(())
 }
@@ -124,7 +121,7 @@ pub(crate) fn check_name(what: &str, name: &str) -> Result<(), Error> {
 fn parse(text: &str) -> Result<Url, Error> {
     // The parser's own error says where, never what.
     let url = Url::parse(&escape_credentials(text.trim())).map_err(|source| {
-        invalid(format!("the RabbitMQ URL is no URL; it is written {EXAMPLE}")).with_source(source)
+        invalid(format!("the RabbitMQ URL is invalid; expected {EXAMPLE}")).with_source(source)
     })?;
     if !["amqp", "amqps"].contains(&url.scheme()) || url.cannot_be_a_base() {
         return Err(invalid(format!(

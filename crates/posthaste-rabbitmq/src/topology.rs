@@ -4,8 +4,8 @@ use lapin::options::{ExchangeDeclareOptions, QueueBindOptions, QueueDeclareOptio
 use lapin::types::{AMQPValue, FieldTable, ShortString};
 use lapin::{Channel, ExchangeKind};
 
-/// What a publisher declares: its exchange, and queues bound to it. All of it is durable. What is there already has
-/// to be the same; otherwise the broker refuses it, and the destination is unavailable (`declaration refused`).
+/// The durable exchange and queues that a publisher declares. If they exist with different settings, the destination is
+/// unavailable (`declaration refused`).
 ///
 /// ```
 /// use posthaste_rabbitmq::{ExchangeType, QueueSpec, RabbitOptions, Topology};
@@ -45,12 +45,12 @@ pub struct QueueSpec {
     pub name: String,
     /// The routing keys or patterns it is bound with.
     pub bindings: Vec<String>,
-    /// Whether it is replicated over the broker's nodes. Default: no.
+    /// Whether it is a quorum queue. Default: `false`.
     pub quorum: bool,
 }
 
 impl Topology {
-    /// An exchange of a type, and no queues.
+    /// Creates a topology with an exchange of this type and no queues.
     pub fn new(exchange_type: ExchangeType) -> Self {
         Self { exchange_type, queues: Vec::new() }
     }

@@ -89,9 +89,9 @@ impl Transport {
             ("verify=verify_peer", self.verify_peer),
         ];
         match settings.iter().find(|(_, is_set)| *is_set) {
-            Some((name, _)) => Err(invalid(format!(
-                "there is {name}, but the RabbitMQ URL is amqp://, without TLS; use amqps://"
-            ))),
+            Some((name, _)) => {
+                Err(invalid(format!("{name} requires TLS, but the RabbitMQ URL is amqp://; use amqps://")))
+            }
             None => Ok(None),
         }
     }

@@ -28,7 +28,7 @@ impl Connection {
         let worker = Worker { settings: Arc::clone(&settings), database: None };
         thread::Builder::new().name("posthaste-sqlite".to_owned()).spawn(|| worker.work(queue)).map_err(
             |source| {
-                Error::new(ErrorKind::Unavailable, "cannot start the thread of the database connection")
+                Error::new(ErrorKind::Unavailable, "cannot start the database connection thread")
                     .with_source(source)
             },
         )?;
@@ -51,9 +51,8 @@ impl Connection {
             // Nobody waits for an answer that comes too late.
             let _ = answer.send(worker.run(asked, job));
         });
-        let lost = || {
-            Error::new(ErrorKind::Database, "the operation panicked on the thread of the database connection")
-        };
+        let lost =
+            || Error::new(ErrorKind::Database, "the operation panicked on the database connection thread");
         self.jobs.send(job).map_err(|_| lost())?;
         answered.await.unwrap_or_else(|_| Err(lost()))
     }

@@ -188,7 +188,7 @@ impl Database {
             return;
         }
         if let Err(error) = self.without_patience(pragma("PRAGMA main.journal_mode = WAL")) {
-            tracing::warn!(%error, "the database was left without a write-ahead log");
+            tracing::warn!(%error, "write-ahead logging could not be enabled for the database");
         }
     }
 

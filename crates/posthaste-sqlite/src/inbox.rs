@@ -8,14 +8,14 @@ use rusqlite::params;
 use crate::store::SqliteStore;
 
 impl SqliteStore {
-    /// Deletes entries of the inbox that are older than an age, oldest first, in one step of at most `limit`. Returns
-    /// how many. Keep them longer than a message may be delivered again, redriven ones included.
+    /// Deletes up to `limit` inbox entries older than `older_than`, oldest first, and returns the count. Keep entries
+    /// until the latest possible redelivery, including redrives.
     ///
     /// # Errors
-    /// What the database reports.
+    /// If the database is unavailable, the inbox table is missing, or the user lacks privileges.
     ///
     /// # Cancel safety
-    /// The step is either done or undone.
+    /// The deletion is atomic.
     pub async fn purge_inbox(&self, older_than: Duration, limit: usize) -> Result<usize, Error> {
         let limit = i64::try_from(limit).unwrap_or(i64::MAX);
         self.connection

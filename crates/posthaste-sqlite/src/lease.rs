@@ -62,7 +62,7 @@ pub(crate) fn lease(database: &mut Database, request: &LeaseRequest) -> Result<L
 /// Gives everything back, and forgets the relay.
 pub(crate) fn leave(database: &mut Database, relay: RelayId) -> Result<(), Error> {
     let relay = relay.to_string();
-    database.write("giving lanes back", |step| {
+    database.write("releasing lanes", |step| {
         step.execute(&step.sql.leave_lanes, [&relay])?;
         step.execute(&step.sql.leave_relay, [&relay]).map(drop)
     })

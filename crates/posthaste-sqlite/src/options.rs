@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use posthaste::{Clock, SystemClock};
 
-/// How a [`SqliteStore`](crate::SqliteStore) opens and uses its database.
+/// Settings for a [`SqliteStore`](crate::SqliteStore).
 ///
 /// ```
 /// use posthaste_sqlite::SqliteOptions;
@@ -20,32 +20,31 @@ pub struct SqliteOptions {
     /// The name of the outbox table, 1 to 63 bytes. The side tables and indexes are named after it
     /// (`<table>_lane`, …). Default: `outbox`.
     pub table: String,
-    /// Whether to create the database file if it is missing. Default: no.
+    /// Whether to create the database file if it is missing. Default: `false`.
     pub create: bool,
-    /// Whether to open the file for reading only, so that nothing can be written. Default: no.
+    /// Whether to open the file read-only. Default: `false`.
     pub read_only: bool,
     /// How long to wait while another connection writes. Default: 5 s.
     pub busy_timeout: Duration,
-    /// How long one operation may take, waiting included. Default: 15 s.
+    /// Timeout for one operation, including lock waits. Default: 15 s.
     pub time_limit: Duration,
-    /// How hard a commit waits for the disk. Default: [`Synchronous::Normal`].
+    /// The durability of the store's commits. Default: [`Synchronous::Normal`].
     pub synchronous: Synchronous,
     /// How large the write-ahead log may become, in bytes, before the store truncates it. Default: 64 MiB.
     pub wal_limit: u64,
-    /// The time by which leases, delays and retries are judged. Default: the system's clock.
+    /// The clock for leases, delays and retries. Default: the system clock.
     pub clock: Arc<dyn Clock>,
 }
 
-/// How hard a commit waits for the disk (`PRAGMA synchronous`). It concerns the store's own writes only: settling
-/// and leases; what a producer commits is the producer's own setting.
+/// The `PRAGMA synchronous` level for the store's own writes. It does not affect producers' connections.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 #[non_exhaustive]
 pub enum Synchronous {
-    /// A commit does not wait. The database stays sound, but a power failure may undo the last settles, so that
-    /// their messages are published again.
+    /// Commits are not synced. A power failure cannot corrupt the database, but may undo recent settles and cause
+    /// duplicates.
     #[default]
     Normal,
-    /// A commit waits until its data is on the disk.
+    /// Each commit is synced to disk.
     Full,
 }
 
@@ -56,13 +55,13 @@ impl SqliteOptions {
         self
     }
 
-    /// Switches whether a missing database file is created.
+    /// Sets whether to create a missing database file.
     pub fn create(mut self, create: bool) -> Self {
         self.create = create;
         self
     }
 
-    /// Switches whether the file is opened for reading only.
+    /// Sets whether to open the file read-only.
     pub fn read_only(mut self, read_only: bool) -> Self {
         self.read_only = read_only;
         self
@@ -80,7 +79,7 @@ impl SqliteOptions {
         self
     }
 
-    /// Sets how hard a commit waits for the disk.
+    /// Sets the durability of the store's commits.
     pub fn synchronous(mut self, synchronous: Synchronous) -> Self {
         self.synchronous = synchronous;
         self

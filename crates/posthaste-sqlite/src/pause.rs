@@ -7,7 +7,7 @@ use crate::database::{Database, Step};
 
 /// What is paused.
 pub(crate) fn paused(database: &mut Database) -> Result<Vec<String>, Error> {
-    database.read("asking what is paused", |step| names(step, &step.sql.paused))
+    database.read("reading paused destinations", |step| names(step, &step.sql.paused))
 }
 
 /// Pauses a destination, or lets it go on. `false`: it was so already.

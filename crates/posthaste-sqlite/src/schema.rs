@@ -66,7 +66,7 @@ fn present(connection: &Connection, sql: &Sql) -> Result<i64, Error> {
     for (suffix, column) in [("lane", "token"), ("inbox", "seen_at"), ("lane", "destination")] {
         let exists = prepare(connection, &sql.has_column)
             .and_then(|mut statement| statement.exists([sql.table.derived(suffix).as_str(), column]));
-        if !exists.map_err(|source| error::map("looking at the schema", source))? {
+        if !exists.map_err(|source| error::map("checking the schema", source))? {
             break;
         }
         version += 1;
@@ -129,11 +129,12 @@ fn version(connection: &Connection, sql: &Sql) -> Result<Option<i64>, Error> {
 fn ask_version(connection: &Connection, sql: &Sql) -> Result<i64, Error> {
     let asked = prepare(connection, &sql.version)
         .and_then(|mut statement| statement.query_row([], |row| row.get::<_, Option<i64>>(0)));
-    match asked.map_err(|source| error::map("looking at the schema", source))? {
+    match asked.map_err(|source| error::map("checking the schema", source))? {
         Some(version) if version > VERSION => Err(Error::new(
             ErrorKind::SchemaTooNew,
             format!(
-                "the schema of {:?} has version {version}, and this program knows {VERSION}: upgrade this program",
+                "the schema of {:?} has version {version}, but this program supports {VERSION}: upgrade this \
+                 program",
                 sql.table.as_str()
             ),
         )),
@@ -159,7 +160,7 @@ fn find(connection: &Connection, sql: &Sql, name: &str) -> Result<Option<String>
         let mut rows = statement.query([name])?;
         rows.next()?.map(|row| row.get(0)).transpose()
     });
-    found.map_err(|source| error::map("looking at the schema", source))
+    found.map_err(|source| error::map("checking the schema", source))
 }
 
 fn foreign(name: &str) -> Error {

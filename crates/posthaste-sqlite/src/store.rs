@@ -18,13 +18,12 @@ use crate::rewind::Rewinds;
 use crate::sql::Sql;
 use crate::{lease, pause, read, settle, upkeep};
 
-/// An outbox in an SQLite database, as the relay and operators use it.
+/// An outbox in an SQLite database.
 ///
-/// It has two connections, one of them to read messages while others are settled, each on a thread of its own that ends
-/// when the last clone is dropped. An outbox in SQLite has one lane: one relay publishes, others stand by.
+/// The store has two connections, so it can read while it settles. Each runs on a dedicated thread until the last clone
+/// is dropped. An SQLite outbox has one lane: one relay publishes, and others stand by.
 ///
-/// The time by which leases and delays are judged is the process's own ([`SqliteOptions::clock`]), so relays on one
-/// file, which are on one machine, share it.
+/// Leases and delays use the process's clock ([`SqliteOptions::clock`]).
 #[derive(Debug, Clone)]
 pub struct SqliteStore {
     pub(crate) connection: Connection,
@@ -37,21 +36,23 @@ pub struct SqliteStore {
 }
 
 impl SqliteStore {
-    /// A store on a database file. The file is opened at the first operation, and again when it was replaced or
-    /// came back after a failure.
+    /// Creates a store for a database file. The file is opened on first use, and reopened after a failure or if it is
+    /// replaced.
     ///
     /// # Errors
-    /// [`ErrorKind::InvalidInput`] where the table's name, the path or a time makes no sense.
+    /// [`ErrorKind::InvalidInput`] if the table name, the path or a timeout is invalid.
     pub fn open(path: impl AsRef<Path>, options: SqliteOptions) -> Result<Self, Error> {
         let path = path.as_ref();
         if path.as_os_str().is_empty() || path == Path::new(":memory:") {
             let shown = path.display();
-            let text =
-                format!("\"{shown}\" is no database file; other programs have to reach the outbox too");
+            let text = format!(
+                "\"{shown}\" is not a database file; the outbox must be in a file that other connections can \
+                 open"
+            );
             return Err(Error::new(ErrorKind::InvalidInput, text));
         }
         if options.time_limit.is_zero() {
-            return Err(Error::new(ErrorKind::InvalidInput, "time_limit is 0; it must be longer"));
+            return Err(Error::new(ErrorKind::InvalidInput, "time_limit is 0; it must be greater than zero"));
         }
         let path: PathBuf = std::path::absolute(path).map_err(|source| {
             let text = format!("the path {} cannot be resolved", path.display());
@@ -73,23 +74,23 @@ impl SqliteStore {
         })
     }
 
-    /// The producer's side, on the same table and clock, for transactions of any driver. Its receipts wake the relay on
-    /// this store.
+    /// Returns a producer for this outbox, usable with any supported driver. Its receipts wake this store's in-process
+    /// relays.
     pub fn outbox(&self) -> Outbox {
         self.outbox.clone()
     }
 
-    /// The inbox on the same table and clock.
+    /// Returns the inbox that belongs to this outbox.
     pub fn inbox(&self) -> Inbox {
         self.inbox.clone()
     }
 
-    /// Wakes the relay on this store.
+    /// Returns the waker for this store's in-process relays.
     pub fn waker(&self) -> Waker {
         self.waker.clone()
     }
 
-    /// The path of the database file, absolute.
+    /// The absolute path of the database file.
     pub fn path(&self) -> &Path {
         &self.connection.settings().path
     }

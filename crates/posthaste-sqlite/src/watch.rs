@@ -19,14 +19,14 @@ pub(crate) fn real_now() -> Instant {
     Instant::now()
 }
 
-/// Has a producer's connection wait for the write lock for up to `timeout`, with as good a chance as any other.
+/// Installs a busy handler that retries the write lock every millisecond for up to `timeout`.
 ///
-/// SQLite's own busy timeout sleeps for up to 100 ms between two attempts, and so loses, time and again, against
-/// connections that write without a break: measured with eight of those and a relay on two cores, one transaction in
-/// a thousand was refused after 5 s. With this, which tries every millisecond, none waited for much longer than 1 s.
+/// SQLite's default handler sleeps for up to 100 ms between attempts, so continuous writers can starve a producer. With
+/// eight writers and a relay on two cores, one transaction in a thousand timed out after 5 s. With this handler, the
+/// longest wait was about 1 s.
 ///
 /// # Errors
-/// Those of the driver.
+/// If SQLite rejects the handler.
 pub fn fair_busy_timeout(connection: &mut Connection, timeout: Duration) -> rusqlite::Result<()> {
     connection.busy_handler(Some(handler_of(timeout)))
 }

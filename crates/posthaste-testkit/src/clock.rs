@@ -5,8 +5,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use posthaste::Clock;
 use tokio::time::Instant;
 
-/// A wall clock that goes as tokio's monotonic clock goes: with the runtime's time paused, it stands until the
-/// runtime moves on.
+/// A wall clock that follows Tokio's monotonic clock, including when time is paused.
 #[derive(Debug, Clone, Copy)]
 pub struct VirtualClock {
     start: Instant,

@@ -52,11 +52,11 @@ const PIECES: &[&[u8]] = &[
     "\u{feff}".as_bytes(),
 ];
 
-/// Tries a test on valid inputs and on many that are damaged: cut, doubled, mixed, and sprinkled with what parsers stumble
-/// over. `POSTHASTE_TEST_DAMAGED` says how many (default: 3,000); they are the same in every run.
+/// Runs a test on valid inputs and on deterministic mutations of them. `POSTHASTE_TEST_DAMAGED` sets the number of
+/// mutations (default: 3,000).
 ///
 /// # Panics
-/// When the test does; the input is printed.
+/// If the test panics. The failing input is printed.
 pub fn damaged(valid: &[&str], test: impl Fn(&[u8])) {
     let count =
         std::env::var("POSTHASTE_TEST_DAMAGED").ok().and_then(|count| count.parse().ok()).unwrap_or(3_000);
@@ -69,10 +69,10 @@ pub fn damaged(valid: &[&str], test: impl Fn(&[u8])) {
     }
 }
 
-/// The same for what is parsed as text.
+/// Like [`damaged`], for string inputs.
 ///
 /// # Panics
-/// When the test does; the input is printed.
+/// If the test panics. The failing input is printed.
 pub fn damaged_text(valid: &[&str], test: impl Fn(&str)) {
     damaged(valid, |bytes| test(&String::from_utf8_lossy(bytes)));
 }

@@ -5,8 +5,7 @@ use std::fmt;
 
 use posthaste::{Key, Message, MessageId};
 
-/// Compares what was enqueued with what was published: no message lost, none of a rolled back transaction
-/// published, order kept within each key, and how many were published more than once.
+/// Compares enqueued and published messages to find losses, published rollbacks, order violations and duplicates.
 ///
 /// ```
 /// use posthaste::Message;
@@ -30,7 +29,7 @@ pub struct InvariantChecker {
     published: Vec<MessageId>,
 }
 
-/// What was found.
+/// The result of an invariant check.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Violations {
     /// Committed, and never published.
@@ -39,13 +38,13 @@ pub struct Violations {
     pub leaked: Vec<MessageId>,
     /// Published, but never enqueued.
     pub unknown: Vec<MessageId>,
-    /// Published more than once, and how often in all. At least once allows it.
+    /// The publish count of each duplicated message. At-least-once delivery permits duplicates.
     pub duplicates: BTreeMap<MessageId, usize>,
-    /// Published in another order than that in which they were enqueued.
+    /// Pairs of messages that were published out of order.
     pub disorders: Vec<Disorder>,
 }
 
-/// Two messages of a key, of which the later one was published first.
+/// An order violation between two messages of a key.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Disorder {
     /// The key.
@@ -69,17 +68,17 @@ impl InvariantChecker {
         self.rolled_back.insert(message.id());
     }
 
-    /// A message was given up: it need not be published, and its order does not count.
+    /// Marks a message as dead-lettered, which exempts it from the loss and order checks.
     pub fn given_up(&mut self, id: MessageId) {
         self.given_up.insert(id);
     }
 
-    /// A message was published. Call it in the order of publishing, for every time.
+    /// Records a publish. Call it for every publish, in order.
     pub fn published(&mut self, id: MessageId) {
         self.published.push(id);
     }
 
-    /// Compares.
+    /// Returns the violations found so far.
     pub fn check(&self) -> Violations {
         let mut times: BTreeMap<MessageId, usize> = BTreeMap::new();
         let mut firsts = Vec::new();
@@ -121,7 +120,7 @@ impl InvariantChecker {
 }
 
 impl Violations {
-    /// Whether every promise of at-least-once in order is kept; duplicates are allowed.
+    /// Whether delivery was at least once and in order. Duplicates are allowed.
     pub fn is_at_least_once(&self) -> bool {
         let Self { lost, leaked, unknown, disorders, duplicates: _ } = self;
         lost.is_empty() && leaked.is_empty() && unknown.is_empty() && disorders.is_empty()

@@ -1,17 +1,14 @@
 //! Conformance suites and test doubles for Posthaste.
 //!
-//! - [`store_conformance!`]: the contract of a store, as one named test for every behaviour. A store adapter brings a
-//!   [`StoreFixture`]; [`MemoryFixture`] is the one of `MemoryStore`.
-//! - [`publisher_conformance!`]: the same for publishers and [`PublisherFixture`], with [`MemoryDestination`] as the
-//!   destination to compare with.
-//! - [`ScriptedPublisher`], [`RecordingPublisher`], [`Gate`]: publishers that do what a test says and keep a record of
-//!   it. They signal; nothing has to sleep.
-//! - [`InvariantChecker`]: whether what was published is what was promised.
-//! - [`FaultProxy`]: a TCP proxy that does to connections what networks do; [`network_matrix!`]: every operation of a store
-//!   behind it.
-//! - [`damaged`]: input that is nearly right, for tests of what is parsed.
-//! - [`simulation`]: many relays on one store, under faults, on virtual time; [`store_simulation!`]: its workloads and
-//!   oracle on a real database.
+//! - [`store_conformance!`] tests a store through a [`StoreFixture`]. [`MemoryFixture`] is the reference.
+//! - [`publisher_conformance!`] tests a publisher through a [`PublisherFixture`]. [`MemoryDestination`] is the
+//!   reference.
+//! - [`ScriptedPublisher`], [`RecordingPublisher`] and [`Gate`] control and observe publishes without sleeping.
+//! - [`InvariantChecker`] verifies the delivery guarantees.
+//! - [`FaultProxy`] injects TCP faults, and [`network_matrix!`] runs every store operation through it.
+//! - [`damaged`] mutates valid input to fuzz parsers.
+//! - [`simulation`] runs several relays under faults on virtual time. [`store_simulation!`] runs its workloads on a
+//!   real database.
 
 mod clock;
 mod damage;

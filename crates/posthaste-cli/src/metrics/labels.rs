@@ -56,28 +56,24 @@ impl Messages {
     pub(super) fn new(destinations: &[String], registry: &mut Registry) -> Self {
         let of = "by destination and event type";
         let messages = Self {
-            published: counts(
-                registry,
-                "published",
-                &format!("Messages that a destination took responsibility for, {of}"),
-            ),
+            published: counts(registry, "published", &format!("Messages confirmed by the destination, {of}")),
             failed: counts(
                 registry,
                 "failed",
-                &format!("Attempts that failed, an outage of the destination aside, {of}"),
+                &format!("Failed attempts, excluding destination outages, {of}"),
             ),
-            retried: counts(registry, "retried", &format!("Failed attempts that are to be repeated, {of}")),
-            dead: counts(registry, "dead", &format!("Messages given up, {of}")),
+            retried: counts(registry, "retried", &format!("Retries scheduled, {of}")),
+            dead: counts(registry, "dead", &format!("Messages dead-lettered, {of}")),
             publish_duration: durations(
                 registry,
                 "publish_duration",
-                "How long a publish took until the destination confirmed it",
+                "Time from the start of a publish to its confirmation",
                 || Histogram::new(SECONDS),
             ),
             end_to_end: durations(
                 registry,
                 "end_to_end_duration",
-                "From enqueueing, by the database's clock, to the destination's confirmation, by this machine's",
+                "Time from enqueue (database clock) to confirmation (relay clock)",
                 || Histogram::new(LONG_SECONDS),
             ),
             destinations: Mutex::default(),

@@ -66,7 +66,7 @@ impl Collector for State {
             (parts.relay.clone(), parts.table.clone(), listening, parts.ready)
         };
         let mut families = Families(encoder);
-        families.gauge("ready", "Whether /readyz says yes", [([], Some(f64::from(u8::from(ready))))])?;
+        families.gauge("ready", "Whether /readyz reports ready", [([], Some(f64::from(u8::from(ready))))])?;
         let listening = [([], listening.map(|is| f64::from(u8::from(is))))];
         families.gauge("listening", "Whether producers can wake the relay; if not, it polls", listening)?;
         let version = [([("version", env!("CARGO_PKG_VERSION"))], Some(1.0))];
@@ -83,19 +83,19 @@ fn of_relay(families: &mut Families<'_>, snapshot: Option<&Snapshot>) -> fmt::Re
         families.gauge(name, help, [([], snapshot.and_then(value))])
     };
     gauge("lanes_held", "Lanes that this relay holds", |now| Some(now.lanes_held as f64))?;
-    gauge("lease_seconds", "How long the lease lasts from now; 0: there is none", |now| {
+    gauge("lease_seconds", "Time until the lease expires, or 0 without a lease", |now| {
         Some(now.lease_left.unwrap_or_default().as_secs_f64())
     })?;
-    gauge("last_turn_seconds", "How long ago the relay's loop last turned", |now| in_seconds(now.last_turn))?;
-    gauge("last_read_seconds", "How long ago a read last succeeded", |now| in_seconds(now.last_read))?;
-    gauge("last_settle_seconds", "How long ago a settle last succeeded", |now| in_seconds(now.last_settle))?;
-    gauge("queued", "Records in memory that wait for their turn", |now| Some(now.queued as f64))?;
-    gauge("unsettled", "Attempts that are over and not yet written down", |now| Some(now.unsettled as f64))?;
-    gauge("unrouted", "Messages without a route that this relay came across", |now| {
-        Some(now.unrouted as f64)
+    gauge("last_turn_seconds", "Time since the last iteration of the relay's event loop", |now| {
+        in_seconds(now.last_turn)
     })?;
+    gauge("last_read_seconds", "Time since the last successful read", |now| in_seconds(now.last_read))?;
+    gauge("last_settle_seconds", "Time since the last successful settle", |now| in_seconds(now.last_settle))?;
+    gauge("queued", "Buffered records waiting to be published", |now| Some(now.queued as f64))?;
+    gauge("unsettled", "Outcomes that are not yet persisted", |now| Some(now.unsettled as f64))?;
+    gauge("unrouted", "Messages seen by this relay that match no route", |now| Some(now.unrouted as f64))?;
     let lost = [([], snapshot.map(|now| now.lanes_lost))];
-    families.counter("lanes_lost", "Lanes that went to other relays because the lease had run out", lost)?;
+    families.counter("lanes_lost", "Lanes lost to other relays after the lease expired", lost)?;
     let lapsed = [([], snapshot.map(|now| now.leases_lapsed))];
     families.counter("lease_losses", "Times that the lease could not be renewed in time", lapsed)
 }
@@ -105,18 +105,14 @@ fn of_destinations(families: &mut Families<'_>, snapshot: Option<&Snapshot>) -> 
     let in_flight = all.iter().map(|of| ([("destination", &*of.name)], Some(of.in_flight as f64)));
     families.gauge("in_flight", "Records being published", in_flight)?;
     let last = all.iter().map(|of| ([("destination", &*of.name)], in_seconds(of.last_success)));
-    families.gauge(
-        "last_publish_seconds",
-        "How long ago a destination last took responsibility for a record",
-        last,
-    )?;
+    families.gauge("last_publish_seconds", "Time since the destination last confirmed a message", last)?;
     let risks = all.iter().flat_map(|of| {
         [("stale", of.stale), ("abandoned", of.abandoned)]
             .map(|(cause, count)| ([("destination", &*of.name), ("cause", cause)], Some(count)))
     });
     families.counter(
         "duplicate_risk",
-        "Messages that may be published twice: published under a lease that was over, or abandoned while being published",
+        "Messages that may be published twice because a lease expired or a publish was abandoned",
         risks,
     )?;
     let states = [
@@ -131,7 +127,7 @@ fn of_destinations(families: &mut Families<'_>, snapshot: Option<&Snapshot>) -> 
             ([("destination", &*of.name), ("state", state.as_str())], Some(f64::from(u8::from(is))))
         })
     });
-    families.gauge("destination_state", "1 for the state in which a destination is, 0 for the others", states)
+    families.gauge("destination_state", "1 for the destination's current state, 0 for the others", states)
 }
 
 /// Families that are written at every scrape.

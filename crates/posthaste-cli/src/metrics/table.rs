@@ -72,7 +72,7 @@ impl TableFigures {
                     counted.failures += 1;
                     tracing::debug!(
                         error = &error as &dyn std::error::Error,
-                        "the table's figures cannot be counted"
+                        "cannot collect table statistics"
                     );
                 }
             }
@@ -106,10 +106,10 @@ pub(super) fn encode(families: &mut Families<'_>, table: Option<&TableFigures>) 
     families.gauge("messages_capped", "Whether there are more messages than were counted", samples)?;
     families.gauge(
         "oldest_ready_age_seconds",
-        "How long the oldest ready message has been ready; 0: none is",
+        "How long the oldest ready message has been ready, or 0 if there is none",
         of(|stats| stats.oldest_ready_age.unwrap_or_default().as_secs_f64()),
     )?;
-    families.gauge("lanes", "Lanes of the table", of(|stats| stats.lanes_total as f64))?;
+    families.gauge("lanes", "Total number of lanes", of(|stats| stats.lanes_total as f64))?;
     families.gauge(
         "lanes_leased",
         "Lanes that any live relay holds",
@@ -117,19 +117,19 @@ pub(super) fn encode(families: &mut Families<'_>, table: Option<&TableFigures>) 
     )?;
     families.gauge(
         "relays",
-        "Live relays that the table knows",
+        "Relays with a valid lease",
         of(|stats| stats.relays.iter().filter(|relay| relay.lease_left.is_some()).count() as f64),
     )?;
     of_destinations(families, stats.map(|(stats, _)| stats.destinations.as_slice()).unwrap_or_default())?;
     let age = stats.map(|(_, at)| at.elapsed());
     families.gauge(
         "figures_age_seconds",
-        "How long ago the figures about the table were counted",
+        "Time since table statistics were last collected",
         [([], in_seconds(age))],
     )?;
     families.counter(
         "figures_failures",
-        "Times that they could not be counted",
+        "Failed attempts to collect table statistics",
         [([], counted.map(|(_, failures)| failures))],
     )
 }

@@ -42,7 +42,7 @@ fn ids_that_are_no_uuid_of_version_7() {
     let version_4 = "f47ac10b-58cc-4372-a567-0e02b2c3d479";
     refused(&["enqueue", "--event-type", "e", "--id", version_4], &["version 7"]);
     for command in ["show", "redrive", "discard"] {
-        refused(&[command, "7"], &["no message id"]);
+        refused(&[command, "7"], &["not a message id"]);
     }
 }
 

@@ -82,7 +82,7 @@ fn what_is_wrong_is_said_with_its_place_and_changes_nothing() {
     let cases = [
         ("[relay]\nmax_atempts = 3\n", "posthaste.toml, line 2, column 1: there is no key relay.max_atempts"),
         ("[relay]\nmax_atempts = 3\n", "hint: the nearest key is relay.max_attempts"),
-        ("[relay]\nlease = \"soon\"\n", "line 2, column 9: relay.lease: is no length of time"),
+        ("[relay]\nlease = \"soon\"\n", "line 2, column 9: relay.lease: is not a duration"),
         ("[relay]\nretry_base = \"10m\"\n", "the backoff cap is below the base delay"),
         ("[relay]\nto = \"rabbit\"\n", "--to names no destination"),
         ("[relay]\nto = \"amqp://ann:s3cret@h/?exchange=x&channels=65\"\n", "channels must be 1 to 64"),

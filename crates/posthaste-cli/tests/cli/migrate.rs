@@ -152,7 +152,7 @@ fn a_database_file_that_is_read_only() {
         if is_root {
             command.uid(65_534).gid(65_534);
         }
-        run(command, b"").failed_with(1, &["check its rights"]);
+        run(command, b"").failed_with(1, &["check the permissions of the file"]);
     }
     mode(&bed.path(""), 0o755);
     mode(&bed.database(), 0o644);

@@ -131,7 +131,7 @@ fn commands_say_that_the_tables_are_missing() {
             bed.run(arguments).failed_with(1, &["outbox", "posthaste migrate"]);
         }
         bed.mysql().sql("CREATE TABLE {}.outbox (id INT PRIMARY KEY)");
-        bed.run(&["migrate"]).failed_with(1, &["is no outbox"]);
+        bed.run(&["migrate"]).failed_with(1, &["is not an outbox"]);
     }
 }
 

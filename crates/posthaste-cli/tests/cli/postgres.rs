@@ -253,7 +253,7 @@ fn a_database_that_is_not_migrated_or_newer_or_of_somebody_else() {
     }
     bed.schema().sql("CREATE TABLE {}.outbox (letter text)");
     for arguments in COMMANDS.iter().chain([&["migrate"][..]].iter()) {
-        bed.run(arguments).failed_with(1, &["was not made by posthaste"]);
+        bed.run(arguments).failed_with(1, &["was not created by posthaste"]);
     }
     bed.schema().sql("DROP TABLE {}.outbox");
     bed.ok(&["migrate"]);

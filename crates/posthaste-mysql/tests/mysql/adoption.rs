@@ -288,7 +288,7 @@ async fn a_side_table_of_somebody_elses_is_refused_and_left_alone() {
             let error = store.migrate().await.unwrap_err();
             assert_eq!(error.kind(), ErrorKind::ForeignTable, "{server:?} {side}: {error}");
             let said = error.to_string();
-            assert!(said.contains(&format!("`outbox_{side}` was not made by posthaste")), "{said}");
+            assert!(said.contains(&format!("`outbox_{side}` was not created by posthaste")), "{said}");
             assert!(said.contains("choose another name"), "{said}");
             let tables: Vec<String> = database.values("SHOW TABLES").await;
             assert_eq!(tables, [format!("outbox_{side}")], "{server:?}: nothing was made beside it");

@@ -15,12 +15,12 @@ use crate::store::PostgresStore;
 const AGAIN_AFTER: Duration = Duration::from_mins(1);
 
 impl PostgresStore {
-    /// Does [`maintain_partitions`](Self::maintain_partitions) now and every [`check_every`](PartitionPlan::check_every)
-    /// until `stop` is done; then it finishes the change that is under way and returns. It may run in many places: of
-    /// several, one works at a time.
+    /// Runs [`maintain_partitions`](Self::maintain_partitions) now and every
+    /// [`check_every`](PartitionPlan::check_every). When `stop` completes, it finishes the current change and returns.
+    /// Several processes may run it concurrently.
     ///
-    /// `tell` hears of every round, and ends it all by [`ControlFlow::Break`]. What was postponed or failed is tried
-    /// again after a minute at the latest.
+    /// `tell` receives the result of each run and can end the loop with [`ControlFlow::Break`]. Postponed or failed
+    /// changes are retried within a minute.
     ///
     /// ```no_run
     /// use std::ops::ControlFlow;
@@ -41,11 +41,11 @@ impl PostgresStore {
     /// ```
     ///
     /// # Errors
-    /// [`ErrorKind::InvalidInput`] if the outbox is not partitioned or `check_every` is zero, and what else does not go
-    /// away by itself (no rights, no tables): in the first round only. `tell` hears of everything later.
+    /// [`ErrorKind::InvalidInput`] if the outbox is not partitioned or `check_every` is zero, or a permanent error in
+    /// the first run, such as missing privileges or tables. Later errors are passed to `tell`.
     ///
     /// # Cancel safety
-    /// Each change is either done or undone.
+    /// Each change is atomic.
     pub async fn keep_partitions(
         &self,
         plan: &PartitionPlan,
@@ -53,7 +53,10 @@ impl PostgresStore {
         mut tell: impl FnMut(Result<&PartitionReport, &Error>) -> ControlFlow<()>,
     ) -> Result<(), Error> {
         if plan.check_every.is_zero() {
-            return Err(Error::new(ErrorKind::InvalidInput, "check_every is 0; it must be longer"));
+            return Err(Error::new(
+                ErrorKind::InvalidInput,
+                "check_every is 0; it must be greater than zero",
+            ));
         }
         let mut stop = pin!(stop);
         let stopping = AtomicBool::new(false);

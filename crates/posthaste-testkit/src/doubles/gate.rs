@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use tokio::sync::watch;
 
-/// Holds up whoever passes until it is opened. Clones are the same gate.
+/// Blocks tasks until it is opened. Clones share the same gate.
 ///
 /// ```
 /// # #[tokio::main(flavor = "current_thread")]
@@ -33,38 +33,38 @@ struct State {
 }
 
 impl Gate {
-    /// A gate that lets nobody pass.
+    /// Creates a closed gate.
     pub fn closed() -> Self {
         Self(Arc::new(watch::Sender::new(State::default())))
     }
 
-    /// Lets everybody pass, now and later.
+    /// Opens the gate for current and future waiters.
     pub fn open(&self) {
         self.0.send_modify(|state| state.open = true);
     }
 
-    /// Lets nobody pass any more.
+    /// Closes the gate.
     pub fn close(&self) {
         self.0.send_modify(|state| (state.open, state.tickets) = (false, 0));
     }
 
-    /// Lets so many pass, now or later.
+    /// Admits `count` current or future waiters.
     pub fn let_through(&self, count: usize) {
         self.0.send_modify(|state| state.tickets += count);
     }
 
-    /// How many are waiting at the gate now.
+    /// The number of waiting tasks.
     pub fn waiting(&self) -> usize {
         self.0.borrow().waiting
     }
 
-    /// Waits until at least so many are waiting at the gate.
+    /// Waits until at least `count` tasks are waiting.
     pub async fn until_waiting(&self, count: usize) {
         // The gate holds the sender, so the channel does not close.
         let _ = self.0.subscribe().wait_for(|state| state.waiting >= count).await;
     }
 
-    /// Waits until it may pass.
+    /// Waits until the gate admits the caller.
     pub async fn pass(&self) {
         let mut changes = self.0.subscribe();
         let _waiting = Waiting::new(self);

@@ -37,7 +37,7 @@ pub struct Call {
 pub enum End {
     /// The record was published.
     Published,
-    /// It was not, for this reason.
+    /// The publish failed with this class.
     Failed(FailureClass),
     /// The publisher panicked.
     Panicked,
@@ -77,28 +77,28 @@ impl PublishLog {
         published.into_iter().map(|(_, id)| id).collect()
     }
 
-    /// How many calls are under way.
+    /// The number of calls in flight.
     pub fn in_flight(&self) -> usize {
         self.0.borrow().iter().filter(|call| call.end.is_none()).count()
     }
 
-    /// Waits until something holds of the calls.
+    /// Waits until the calls satisfy a predicate.
     pub async fn until(&self, holds: impl FnMut(&Vec<Call>) -> bool) {
         // The log holds the sender, so the channel does not close.
         let _ = self.0.subscribe().wait_for(holds).await;
     }
 
-    /// Waits until so many calls have begun.
+    /// Waits until `count` calls have started.
     pub async fn until_begun(&self, count: usize) {
         self.until(|calls| calls.len() >= count).await;
     }
 
-    /// Waits until so many calls have ended, however they did.
+    /// Waits until `count` calls have ended with any result.
     pub async fn until_ended(&self, count: usize) {
         self.until(|calls| calls.iter().filter(|call| call.end.is_some()).count() >= count).await;
     }
 
-    /// Waits until so many calls have published their record.
+    /// Waits until `count` calls have succeeded.
     pub async fn until_published(&self, count: usize) {
         let is_published = |call: &&Call| matches!(call.end, Some((End::Published, _)));
         self.until(|calls| calls.iter().filter(is_published).count() >= count).await;

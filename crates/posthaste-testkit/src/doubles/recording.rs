@@ -7,7 +7,7 @@ use posthaste::{PublishError, Publisher, Record};
 
 use super::log::PublishLog;
 
-/// Keeps a record of every call of the publisher inside.
+/// Wraps a publisher and logs every call.
 ///
 /// ```
 /// use posthaste_testkit::{MemoryDestination, RecordingPublisher};

@@ -9,8 +9,8 @@ use posthaste::{FailureClass, MessageId, PublishError, Publisher, Record};
 use super::gate::Gate;
 use super::log::PublishLog;
 
-/// Does what a script says, and keeps a record of every call. Without a script it publishes everything. Clones share
-/// the script and the record.
+/// A publisher that follows a script and logs every call. By default every publish succeeds. Clones share the script
+/// and the log.
 ///
 /// ```
 /// use posthaste::{FailureClass, Message};
@@ -28,7 +28,7 @@ pub struct ScriptedPublisher {
     log: PublishLog,
 }
 
-/// What to do when a record is to be published.
+/// The scripted response to one publish.
 #[derive(Debug, Clone)]
 pub enum Step {
     /// Publish it.
@@ -59,23 +59,22 @@ struct Script {
 }
 
 impl ScriptedPublisher {
-    /// What to do when this record is to be published: one step a time, and when they are used up what the rest of
-    /// the script says.
+    /// Queues one step for each publish of this record. The other rules apply once the steps are used up.
     pub fn on(&self, id: MessageId, steps: impl IntoIterator<Item = Step>) {
         self.script().of_ids.entry(id).or_default().extend(steps);
     }
 
-    /// What to do whenever this record is to be published and no step of [`on`](Self::on) is left.
+    /// Sets the step for this record after those of [`on`](Self::on) are used up.
     pub fn always(&self, id: MessageId, step: Step) {
         self.script().always.insert(id, step);
     }
 
-    /// What to do in the nth call, whatever the record, if the script says nothing about it. The first is 1.
+    /// Sets the step for the nth call, counting from 1. Rules for a specific record take precedence.
     pub fn on_call(&self, number: usize, step: Step) {
         self.script().of_calls.insert(number, step);
     }
 
-    /// What to do when nothing else in the script applies, from now on.
+    /// Sets the default step.
     pub fn otherwise(&self, step: Step) {
         self.script().otherwise = Some(step);
     }

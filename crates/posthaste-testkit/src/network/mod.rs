@@ -1,9 +1,8 @@
-//! The network matrix: every operation of a store, while the network does something to its connections.
+//! Runs every store operation under network faults.
 //!
-//! A store adapter brings a [`NetworkFixture`], and [`network_matrix!`](crate::network_matrix) makes a test of each fault. What
-//! is expected: the operation ends by itself within its time limits and says that the database is not available, on a
-//! connection that was there as on a new one; it works again once the fault is over; and the server keeps no session that
-//! nobody uses any more.
+//! [`network_matrix!`](crate::network_matrix) generates one test per fault for a [`NetworkFixture`]. On both existing
+//! and new connections, each operation must fail as unavailable within its timeout, succeed after the fault ends, and
+//! leak no server session.
 
 mod operation;
 mod suite;
@@ -22,39 +21,38 @@ use crate::FaultProxy;
 /// An outbox on a server, and a store that reaches it through a proxy.
 #[async_trait]
 pub trait NetworkFixture: Send + Sync + 'static {
-    /// A migrated outbox of its own. The store behind the proxy has `limit` to make a connection, to run a statement and to
-    /// wait for a lock in a migration. `None` skips the test, loudly.
+    /// Creates an isolated, migrated outbox. `limit` is the store's connection, statement and migration lock timeout.
+    /// Returning `None` skips the test.
     async fn new(limit: Duration) -> Option<Self>
     where
         Self: Sized;
 
-    /// The proxy before the server.
+    /// The proxy in front of the server.
     fn proxy(&self) -> &FaultProxy;
 
     /// The store behind the proxy.
     fn store(&self) -> Arc<dyn Store>;
 
-    /// The operator's side of it.
+    /// The store's administration interface.
     fn admin(&self) -> Arc<dyn Admin>;
 
-    /// The most connections that the store may have, the one on which it listens included.
+    /// The store's maximum number of connections, including any listener.
     fn connections(&self) -> usize;
 
     /// How many sessions the server has for the store now.
     async fn sessions(&self) -> usize;
 
-    /// Enqueues and commits a message in a transaction of its own, whose connection leads through the proxy. The connection
-    /// and the statements have the fixture's time limit, which is the producer's own.
+    /// Enqueues and commits a message through the proxy, with the fixture's timeout.
     async fn produce(&self) -> Result<(), Error>;
 
     /// Whether producers wake the store.
     fn is_woken(&self) -> bool;
 
-    /// Enqueues and commits a message without the proxy, and so that an idle relay is woken.
+    /// Enqueues and commits a message directly, notifying an idle relay.
     async fn ring(&self);
 }
 
-/// Makes a test of each fault of the network, for a [`NetworkFixture`].
+/// Generates one test per network fault for a [`NetworkFixture`].
 #[macro_export]
 macro_rules! network_matrix {
     ($fixture:ty) => {

@@ -14,31 +14,30 @@ use std::time::Duration;
 use tokio::net::{TcpListener, TcpSocket, TcpStream};
 use tokio::sync::{mpsc, watch};
 
-/// What happens to connections.
+/// A network fault.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum Fault {
-    /// Everything comes through.
+    /// Traffic is forwarded normally.
     #[default]
     None,
-    /// Connections stay open, new ones are accepted, and nothing comes through. What was sent meanwhile arrives when
-    /// the fault is over, as it does when a network drops packets for a while.
+    /// Connections stay open and new ones are accepted, but all data is withheld until the fault ends.
     Blackhole,
-    /// What the client sends arrives, and no answer comes back before the fault is over.
+    /// Requests are forwarded, but responses are withheld until the fault ends.
     Mute,
-    /// Connections are reset, also new ones.
+    /// Existing and new connections are reset.
     Reset,
     /// Connections are reset, and new ones are refused.
     Refuse,
-    /// The client reads the end of the stream, and what it sends goes nowhere; the server notices nothing. The same for
-    /// new connections. Those that were open stay so when the fault is over.
+    /// The client reads end-of-stream and its writes are discarded, without the server noticing. Affected connections
+    /// do not recover when the fault ends.
     HalfClose,
-    /// Everything comes through so much later; each piece waits for the one before.
+    /// Each chunk is delayed by this duration, in sequence.
     Delay(Duration),
-    /// So many bytes a second come through, in each direction of each connection.
+    /// Each direction of each connection is limited to this many bytes per second.
     Throttle(u64),
 }
 
-/// A proxy before a server. It runs on a thread of its own, on real time, and ends with its connections when it is dropped.
+/// A fault-injecting TCP proxy. It runs on its own thread in real time, and closes its connections when dropped.
 ///
 /// ```
 /// use posthaste_testkit::{Fault, FaultProxy};
@@ -72,10 +71,10 @@ struct Command {
 }
 
 impl FaultProxy {
-    /// Starts a proxy before a server at `host:port`.
+    /// Starts a proxy for the server at `host:port`.
     ///
     /// # Panics
-    /// When this machine has no port or no thread left.
+    /// If it cannot bind a port or spawn a thread.
     pub fn start(server: impl Into<String>) -> Self {
         let shared = Arc::new(Shared {
             fault: watch::Sender::default(),
@@ -99,15 +98,15 @@ impl FaultProxy {
         Self { address, shared, commands: Some(commands), thread: Some(thread) }
     }
 
-    /// Where clients are to connect to.
+    /// The address for clients to connect to.
     pub fn address(&self) -> SocketAddr {
         self.address
     }
 
-    /// Lets something happen to connections, from now on; returns when it does.
+    /// Injects a fault and returns once it is in effect.
     ///
     /// # Panics
-    /// When the proxy's thread has panicked.
+    /// If the proxy's thread has panicked.
     pub fn set(&self, fault: Fault) {
         let (done, is_done) = std::sync::mpsc::channel();
         let commands = self.commands.as_ref().expect("it is there until the drop");
@@ -115,12 +114,12 @@ impl FaultProxy {
         is_done.recv().expect("the proxy runs");
     }
 
-    /// Lets everything through again.
+    /// Ends the current fault.
     pub fn heal(&self) {
         self.set(Fault::None);
     }
 
-    /// Further connections go to another server.
+    /// Forwards new connections to another server.
     pub fn lead_to(&self, server: impl Into<String>) {
         *self.shared.server.lock().unwrap_or_else(PoisonError::into_inner) = server.into();
     }
@@ -135,10 +134,10 @@ impl FaultProxy {
         self.shared.accepted.load(Ordering::SeqCst)
     }
 
-    /// Waits until the number of open connections is as wished.
+    /// Waits until the number of open connections satisfies a predicate.
     ///
     /// # Panics
-    /// When that is not so within a minute.
+    /// If the wait times out.
     pub async fn until_open(&self, wished: impl Fn(usize) -> bool) {
         let mut open = self.shared.open.subscribe();
         let waited = tokio::time::timeout(Duration::from_mins(1), open.wait_for(|open| wished(*open))).await;
