@@ -38,7 +38,7 @@ const SIDE_TABLES: [(&str, &str); 6] = [
     ("inbox", "message_id"),
 ];
 
-/// What lets a settle change a row where it stands (ADR 0033). The outbox works without it.
+/// What lets a settle change a row where it stands (ADR 0016). The outbox works without it.
 const IN_PLACE: &str = " ROW_FORMAT=REDUNDANT";
 
 /// The ways in which a table can be changed, the gentlest first.

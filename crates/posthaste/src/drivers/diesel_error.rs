@@ -1,7 +1,7 @@
 //! What diesel and diesel-async report.
 //!
 //! Before diesel 2.4, and for SQLite and the numbers of MySQL still, they pass on no codes: of some errors what kind they
-//! were, of the others nothing but the text of the server. So here, and nowhere else, a text is looked at (ADR 0020): as the
+//! were, of the others nothing but the text of the server. So here, and nowhere else, a text is looked at (ADR 0015): as the
 //! code that says the same, where it is one that a caller would act upon. Where there is no other code either, a server that
 //! speaks another language than English is not understood; its errors are `ErrorKind::Database`.
 
