@@ -54,12 +54,12 @@ pub(crate) async fn against_velmie(server: Server) {
     let mut best = 0.0_f64;
     for ((workers, batch), runs) in SIZES.into_iter().zip(&theirs) {
         let took = medians(runs);
-        println!("{server:?} drain, velmie with {workers} workers and batches of {batch}: {took}");
+        println!("{server:?} drain, velmie stand-in, {workers} workers × {batch} rows: {took}");
         best = best.max(took.rate());
     }
     for (what, runs) in [("kept", kept), ("deleted", deleted)] {
         let took = medians(&runs);
-        println!("{server:?} drain, rows {what}: {took}, {:.2} of velmie's best", took.rate() / best);
+        println!("{server:?} drain, rows {what}: {took}, {:.2} of the stand-in's best", took.rate() / best);
     }
 }
 

@@ -145,11 +145,11 @@ pub(crate) async fn against_velmie(server: Server) {
     let (rate, mut best) = (rate(), f64::MAX);
     for ((workers, batch), runs) in SIZES.into_iter().zip(&theirs) {
         let (latency, text) = summary(runs);
-        println!("{server:?} {rate}/s, velmie with {workers} workers and batches of {batch}: {text}");
+        println!("{server:?} {rate}/s, velmie stand-in, {workers} workers × {batch} rows: {text}");
         best = best.min(latency.p99);
     }
     let (latency, text) = summary(&mine);
-    println!("{server:?} {rate}/s, ours: {text}; p99 {:.2} of velmie's best", latency.p99 / best);
+    println!("{server:?} {rate}/s, ours: {text}; p99 {:.2} of the stand-in's best", latency.p99 / best);
 }
 
 fn summary(runs: &[(Latency, Took)]) -> (Latency, String) {
