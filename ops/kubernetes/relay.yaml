@@ -1,4 +1,4 @@
-# Two relays that share the outbox's lanes. The URLs with their passwords are in a Secret that you make:
+# Two relays that share the outbox's lanes. Create a Secret with the URLs first:
 #
 #   kubectl create secret generic posthaste --from-file=database-url --from-file=rabbitmq-url
 #   kubectl apply -f ops/kubernetes/relay.yaml
@@ -33,7 +33,7 @@ spec:
     matchLabels: {app.kubernetes.io/name: posthaste}
   strategy:
     rollingUpdate:
-      # The one that goes gives its lanes back before it ends.
+      # A terminating relay releases its lanes before it exits.
       maxUnavailable: 0
       maxSurge: 1
   template:
@@ -44,7 +44,7 @@ spec:
         prometheus.io/port: "9186"
         prometheus.io/path: /metrics
     spec:
-      # A Service of the name `posthaste` would make variables that begin with POSTHASTE_.
+      # A Service named `posthaste` would inject variables that begin with POSTHASTE_.
       enableServiceLinks: false
       # Longer than drain_timeout.
       terminationGracePeriodSeconds: 45
@@ -74,7 +74,7 @@ spec:
           ports:
             - name: http
               containerPort: 9186
-          # It waits for a database or a broker that is away, and lives meanwhile; it is not ready.
+          # During a database or broker outage, the relay is live but not ready.
           livenessProbe:
             httpGet:
               path: /livez
@@ -92,7 +92,7 @@ spec:
               cpu: 100m
               memory: 64Mi
             limits:
-              # window_bytes, and as much again.
+              # Allow at least twice window_bytes.
               memory: 192Mi
           securityContext:
             allowPrivilegeEscalation: false
@@ -114,7 +114,7 @@ metadata:
   name: posthaste
   labels: {app.kubernetes.io/name: posthaste}
 spec:
-  # A relay that is not ready, because the broker is down, may go too.
+  # Allow evicting a relay that is not ready because the broker is down.
   unhealthyPodEvictionPolicy: AlwaysAllow
   minAvailable: 1
   selector:

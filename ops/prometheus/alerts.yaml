@@ -1,4 +1,5 @@
-# Alerting rules for Prometheus. Adjust the times to what your consumers expect.
+# Alerting rules for Prometheus. Adjust the thresholds to your needs, and prefix each runbook_url with the
+# address of your copy of this repository.
 groups:
   - name: posthaste
     rules:
@@ -7,36 +8,49 @@ groups:
         for: 2m
         labels: {severity: critical}
         annotations:
-          summary: No relay works on the outbox; messages stay in the table
-          description: See `posthaste status`, and the log of the relay.
+          summary: No relay is running
+          description: Check `posthaste status` and the relay's log.
+          runbook_url: docs/runbook.md#no-relay-is-ready
       - alert: PosthasteNotReady
         expr: posthaste_ready == 0
         for: 5m
         labels: {severity: warning}
         annotations:
           summary: A relay is not ready
-          description: /readyz says why.
+          description: Its /readyz response gives the reason.
+          runbook_url: docs/runbook.md#no-relay-is-ready
       - alert: PosthasteLag
         expr: max(posthaste_oldest_ready_age_seconds) > 60
         for: 5m
         labels: {severity: critical}
         annotations:
-          summary: The oldest message that could be published has been waiting for more than a minute
-          description: A destination is down or slow, or there are too few relays.
+          summary: The oldest ready message has waited for more than a minute
+          description: A destination is down or slow, or the relays cannot keep up.
+          runbook_url: docs/runbook.md#lag-is-growing
+      - alert: PosthasteBlockedMessages
+        expr: max(posthaste_messages{state="blocked"}) > 0
+        for: 30m
+        labels: {severity: warning}
+        annotations:
+          summary: The outbox has had blocked messages for 30 minutes
+          description: Run `posthaste explain`. Relax this alert if you delay keyed messages on purpose.
+          runbook_url: docs/runbook.md#a-key-is-stuck
       - alert: PosthasteDeadMessages
         expr: max(posthaste_messages{state="dead"}) > 0
         for: 1m
         labels: {severity: warning}
         annotations:
-          summary: Messages were given up
-          description: See `posthaste list --state dead`; then `posthaste redrive` or `posthaste discard`.
+          summary: The outbox contains dead letters
+          description: Inspect them with `posthaste list --state dead`, then redrive or discard them.
+          runbook_url: docs/runbook.md#dead-letters-or-failing-publishes
       - alert: PosthasteDestinationUnavailable
         expr: max by (destination) (posthaste_destination_state{state="unavailable"}) == 1
         for: 5m
         labels: {severity: critical}
         annotations:
           summary: The destination {{ $labels.destination }} is unavailable
-          description: No attempts are counted while it is; messages go out once it is back.
+          description: No attempts are counted, and publishing resumes when it recovers.
+          runbook_url: docs/runbook.md#a-destination-is-unavailable
       - alert: PosthasteDestinationPaused
         expr: max by (destination) (posthaste_destination_paused) == 1
         for: 1h
@@ -44,46 +58,57 @@ groups:
         annotations:
           summary: The destination {{ $labels.destination }} has been paused for an hour
           description: Messages wait until `posthaste resume {{ $labels.destination }}`.
+          runbook_url: docs/runbook.md#a-destination-is-unavailable
       - alert: PosthasteFailures
         expr: sum by (destination) (rate(posthaste_failed_total[10m])) > 0.1 * sum by (destination) (rate(posthaste_published_total[10m]) + rate(posthaste_failed_total[10m]))
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: More than a tenth of the attempts to {{ $labels.destination }} fail
-          description: See the last error in `posthaste list --state waiting`.
+          summary: More than 10% of publishes to {{ $labels.destination }} fail
+          description: See the errors in `posthaste list --state waiting`.
+          runbook_url: docs/runbook.md#dead-letters-or-failing-publishes
       - alert: PosthasteUnrouted
         expr: max(posthaste_unrouted) > 0
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: There are messages for which no relay has a route
-          description: They stay in the table until a relay that knows a route runs.
+          summary: Some messages match no route
+          description: They stay pending and block their keys until a relay has a route for them.
+          runbook_url: docs/runbook.md#messages-have-no-route
       - alert: PosthasteDuplicates
         expr: sum(increase(posthaste_duplicate_risk_total[15m])) > 0
         labels: {severity: info}
         annotations:
           summary: Messages may have been published twice
-          description: A relay lost its lease while it published, or was stopped the hard way. Consumers tell repeats by the id.
+          description: A relay lost its lease or was forced to stop while publishing.
+          runbook_url: docs/runbook.md#duplicates-or-lost-leases
       - alert: PosthasteLeaseLosses
         expr: sum(increase(posthaste_lease_losses_total[30m])) > 2
         labels: {severity: warning}
         annotations:
-          summary: A relay cannot renew its lease in time, again and again
-          description: The database answers slowly, or the relay gets too little CPU.
+          summary: Relays are repeatedly losing their leases
+          description: The database is slow, or a relay lacks CPU time.
+          runbook_url: docs/runbook.md#duplicates-or-lost-leases
       - alert: PosthasteDatabaseFailures
         expr: sum by (operation) (rate(posthaste_store_failures_total[5m])) > 0.2
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "Calls of the relay to the database fail ({{ $labels.operation }})"
+          summary: "Database calls are failing ({{ $labels.operation }})"
+          description: Check the relay's log and run `posthaste doctor`.
+          runbook_url: docs/runbook.md#database-errors-or-failover
       - alert: PosthasteTaskRestarts
         expr: increase(posthaste_task_restarts_total[15m]) > 0
         labels: {severity: critical}
         annotations:
-          summary: A task of the relay panicked; this is a defect, please report it
+          summary: A relay task panicked and was restarted
+          description: This is a bug. Report it with the panic from the log.
+          runbook_url: docs/runbook.md#no-relay-is-ready
       - alert: PosthasteFiguresStale
         expr: posthaste_figures_age_seconds > 120
         for: 5m
         labels: {severity: info}
         annotations:
-          summary: The figures about the table are old; counting them fails or takes long
+          summary: Table statistics are out of date
+          description: The queries that collect them are failing or slow.
+          runbook_url: docs/runbook.md#database-errors-or-failover
