@@ -27,6 +27,8 @@ pub use admin::{
     Admin, Count, DeadSelection, DestinationInfo, Glob, ListFilter, MessageDetails, MessageInfo, Migration,
     Mode, Purge, Purged, RelayInfo, State, Stats, unknown_destination,
 };
+/// The attribute for implementing [`Publisher`] and the other async traits of this crate.
+pub use async_trait::async_trait;
 pub use clock::{Clock, ManualClock, SystemClock};
 #[cfg(feature = "diesel-2")]
 pub use drivers::diesel_2;

@@ -1,8 +1,9 @@
-//! Where records go.
+//! The publisher trait and its errors.
 
 use std::borrow::Cow;
 use std::fmt;
 use std::future::Future;
+use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -18,27 +19,53 @@ use crate::retry::RetryPolicy;
 /// then is it settled as processed. `publisher_conformance!` of `posthaste-testkit` is the contract as tests.
 ///
 /// # Cancel safety
-/// The relay drops the future when the publish timeout is over, when its lease is lost, and when a shutdown is
+/// The relay drops the future when the publish timeout expires, when its lease is lost, and when a shutdown is
 /// abandoned. The record may then be published again.
 #[async_trait]
 pub trait Publisher: Send + Sync + 'static {
     /// Publishes one record. The relay calls it for many records at the same time, but never for two of one key.
     async fn publish(&self, record: Arc<Record>) -> Result<(), PublishError>;
+
+    /// The failure to report when the relay's publish timeout expires.
+    ///
+    /// The default counts a failed attempt, which suits a handler that hangs on one record. A publisher for a server
+    /// should return [`PublishError::unavailable`], so that a hung server dead-letters nothing.
+    fn timeout_error(&self) -> PublishError {
+        PublishError::failed(HANDLER_TIMED_OUT)
+    }
 }
 
-/// Why a record was not published, in the only four ways that make a difference.
+impl<P: Publisher + ?Sized> Publisher for Arc<P> {
+    // Written without `#[async_trait]`, which would box the future a second time.
+    fn publish<'this, 'future>(
+        &'this self,
+        record: Arc<Record>,
+    ) -> Pin<Box<dyn Future<Output = Result<(), PublishError>> + Send + 'future>>
+    where
+        'this: 'future,
+        Self: 'future,
+    {
+        P::publish(self, record)
+    }
+
+    fn timeout_error(&self) -> PublishError {
+        P::timeout_error(self)
+    }
+}
+
+/// Why a record was not published. The class decides how the relay retries.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum FailureClass {
-    /// The destination is down. It is paused with backoff; the record is not to blame and no attempt is counted.
+    /// The destination is down. It is paused with backoff; no attempt is counted.
     Unavailable,
-    /// The destination wants to be left alone for a while; otherwise as `Unavailable`.
+    /// The destination is overloaded or rate-limited. Otherwise like `Unavailable`.
     Throttled {
-        /// For how long, or `None` for the relay's own backoff.
+        /// How long to pause, or `None` for the relay's own backoff.
         retry_after: Option<Duration>,
     },
-    /// This record failed; it is tried again with backoff until its attempts are used up.
+    /// This record failed; it is retried with backoff until it reaches the attempt limit.
     Failed,
-    /// This record can never be published; it is dead at once.
+    /// This record can never be published; it is dead-lettered immediately.
     Rejected,
 }
 
@@ -79,7 +106,7 @@ impl PublishError {
         Self::new(FailureClass::Unavailable, reason)
     }
 
-    /// The destination wants to be left alone for a while.
+    /// The destination is overloaded or rate-limited.
     pub fn throttled(retry_after: Option<Duration>, reason: impl Into<Cow<'static, str>>) -> Self {
         Self::new(FailureClass::Throttled { retry_after }, reason)
     }
@@ -152,10 +179,10 @@ impl std::error::Error for PublishError {
     }
 }
 
-/// Makes a [`Publisher`] of a closure: the user's own handler.
+/// Creates a [`Publisher`] from an async closure.
 ///
 /// An error of the closure counts as [`FailureClass::Failed`] with the reason `handler failed`, whatever its text;
-/// a [`PublishError`] is taken as it is.
+/// a [`PublishError`] is passed through unchanged.
 ///
 /// ```
 /// use posthaste::{PublishError, publish_fn};

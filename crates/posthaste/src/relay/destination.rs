@@ -15,11 +15,11 @@ use crate::validate::MAX_DELAY;
 /// The most characters of a name.
 const MAX_NAME: usize = 64;
 
-/// Where some records go: a name, a publisher, and limits of its own.
+/// A named publisher with its own limits.
 ///
-/// Destinations do not hold each other up: each has its own records in flight, rate limit, retry policy, timeout and
-/// pauses, and its share of the relay's memory. Only the order of a key reaches across: a message waits for an earlier one of
-/// its key, wherever that goes.
+/// Destinations do not block each other: each has its own concurrency limit, rate limit, retry policy, timeout, circuit
+/// breaker and share of the relay's buffer. Only per-key order spans destinations: a message waits for earlier messages
+/// of its key, whatever their destination.
 ///
 /// ```
 /// use std::time::Duration;
@@ -64,33 +64,32 @@ impl Destination {
         }
     }
 
-    /// The most records being published to it at the same time. Default: that of the relay.
+    /// Maximum number of concurrent publishes. Default: the relay's.
     pub fn max_in_flight(mut self, records: usize) -> Self {
         self.max_in_flight = Some(records);
         self
     }
 
-    /// The most records that begin in a time, repeated attempts included. They are spread evenly over it; up to ten
-    /// milliseconds' worth may begin together. Every relay counts for itself. Default: no limit.
+    /// Limits the attempts started per period, retries included. They are spread evenly, in bursts of up to ten
+    /// milliseconds' worth. The limit applies to each relay separately. Default: no limit.
     pub fn rate_limit(mut self, records: u32, per: Duration) -> Self {
         self.rate_limit = Some(RateLimit { records, per });
         self
     }
 
-    /// When failed records are tried again, and when they are given up. Default: as the relay says, for all and by event
-    /// type.
+    /// The retry policy. Default: the relay's policies.
     pub fn retry(mut self, policy: RetryPolicy) -> Self {
         self.retry = Some(policy);
         self
     }
 
-    /// The same for some event types; the first pattern that matches counts, before what the relay says.
+    /// The retry policy for matching event types. The first match wins and overrides the relay's policies.
     pub fn retry_for(mut self, event_type: Glob, policy: RetryPolicy) -> Self {
         self.retry_for.push((event_type, policy));
         self
     }
 
-    /// How long one attempt may take before it counts as failed. Default: that of the relay.
+    /// Timeout for one attempt, after which [`Publisher::timeout_error`] is its result. Default: the relay's.
     pub fn publish_timeout(mut self, timeout: Duration) -> Self {
         self.publish_timeout = Some(timeout);
         self
@@ -188,10 +187,10 @@ impl RateLimit {
             |what: &str| Err(Error::invalid_input(format!("the rate limit of `{destination}` {what}")));
         match self {
             Self { records: 0, .. } => wrong("allows 0 records; pause the destination instead"),
-            Self { per, .. } if per.is_zero() => wrong("is per no time at all"),
-            Self { per, .. } if *per > MAX_DELAY => wrong("is per more than ten years"),
+            Self { per, .. } if per.is_zero() => wrong("needs a period greater than zero"),
+            Self { per, .. } if *per > MAX_DELAY => wrong("has a period longer than ten years"),
             Self { records, per } if per.as_nanos() < u128::from(*records) => {
-                wrong("allows more than one record in a nanosecond")
+                wrong("allows more than one record per nanosecond")
             }
             Self { .. } => Ok(()),
         }

@@ -10,7 +10,7 @@ use tracing::Instrument;
 
 use super::shared::Shared;
 use super::tasks::store_call;
-use crate::publisher::{HANDLER_PANICKED, HANDLER_TIMED_OUT, PublishError};
+use crate::publisher::{HANDLER_PANICKED, PublishError};
 use crate::relay::engine::protocol::{Attempt, AttemptResult};
 use crate::relay::failpoint;
 use crate::store::{BeginAttempt, RelayId};
@@ -40,12 +40,13 @@ pub(super) async fn run(shared: Arc<Shared>, relay: RelayId, attempt: Attempt) -
     // The timeout is inside, so that a panic while it drops the future is caught too.
     let publish = async {
         failpoint::hit(failpoint::IN_PUBLISH);
-        tokio::time::timeout(destination.publish_timeout, shared.publishers[attempt.to].publish(record)).await
+        let publisher = &shared.publishers[attempt.to];
+        let result = tokio::time::timeout(destination.publish_timeout, publisher.publish(record)).await;
+        result.unwrap_or_else(|_elapsed| Err(publisher.timeout_error()))
     };
     let result = match AssertUnwindSafe(publish.instrument(span)).catch_unwind().await {
-        Ok(Ok(Ok(()))) => AttemptResult::Published,
-        Ok(Ok(Err(error))) => AttemptResult::Failed(error),
-        Ok(Err(_elapsed)) => AttemptResult::Failed(PublishError::failed(HANDLER_TIMED_OUT)),
+        Ok(Ok(())) => AttemptResult::Published,
+        Ok(Err(error)) => AttemptResult::Failed(error),
         Err(_panic) => AttemptResult::Failed(PublishError::failed(HANDLER_PANICKED)),
     };
     failpoint::hit(failpoint::AFTER_PUBLISH);
