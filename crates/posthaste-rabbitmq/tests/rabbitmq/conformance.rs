@@ -16,9 +16,8 @@ use tokio::sync::Mutex;
 
 use crate::support::{self, Place, at, options};
 
-const LIMIT: Duration = Duration::from_secs(4);
-
 struct Fixture {
+    timeout: Duration,
     place: Place,
     queue: String,
     proxy: FaultProxy,
@@ -29,6 +28,10 @@ struct Fixture {
 #[async_trait]
 impl PublisherFixture for Fixture {
     async fn new() -> Option<Self> {
+        Self::with_timeout(Duration::from_mins(2)).await
+    }
+
+    async fn with_timeout(timeout: Duration) -> Option<Self> {
         let place = Place::new().await;
         // Everything that the suite publishes, but not what is spoiled.
         let queue = place.queue("thing.#", FieldTable::default()).await;
@@ -40,10 +43,10 @@ impl PublisherFixture for Fixture {
         let options = options(&at(&place.url, proxy.address()))
             .exchange(&place.exchange)
             .routing_key("{event_type}")
-            .publish_timeout(LIMIT)
-            .connect_timeout(Duration::from_secs(3));
+            .publish_timeout(timeout)
+            .connect_timeout(timeout.max(Duration::from_secs(3)));
         let publisher = RabbitPublisher::start(options).unwrap();
-        Some(Self { place, queue, proxy, publisher, arrived: Mutex::default() })
+        Some(Self { timeout, place, queue, proxy, publisher, arrived: Mutex::default() })
     }
 
     fn publisher(&self) -> Arc<dyn Publisher> {
@@ -56,7 +59,7 @@ impl PublisherFixture for Fixture {
     }
 
     fn time_limit(&self) -> Duration {
-        LIMIT + Duration::from_millis(500)
+        self.timeout + Duration::from_millis(500)
     }
 
     async fn arrived(&self) -> Vec<Arrival> {

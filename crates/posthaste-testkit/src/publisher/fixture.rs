@@ -1,4 +1,4 @@
-//! What a publisher has to bring along to be put through the conformance suite.
+//! The fixture that a publisher provides to the conformance suite.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -13,11 +13,21 @@ use posthaste::{Key, Publisher, Record};
 pub trait PublisherFixture: Send + Sync + 'static {
     /// A destination that is up and empty.
     ///
-    /// `None` skips the test: say loudly why (a broker that is not there), and panic instead where skipping is
-    /// not wanted.
+    /// `None` skips the test: print the reason, or panic if skipping is not acceptable.
     async fn new() -> Option<Self>
     where
         Self: Sized;
+
+    /// As [`new`](Self::new), with this publish timeout. The default ignores it.
+    ///
+    /// The suite asks for a short timeout where it waits for one to expire, and for a long one elsewhere, so that a
+    /// slow machine fails no test.
+    async fn with_timeout(_timeout: Duration) -> Option<Self>
+    where
+        Self: Sized,
+    {
+        Self::new().await
+    }
 
     /// The publisher under test; the same one every time.
     fn publisher(&self) -> Arc<dyn Publisher>;
@@ -25,12 +35,12 @@ pub trait PublisherFixture: Send + Sync + 'static {
     /// What the destination can carry.
     fn capabilities(&self) -> Capabilities;
 
-    /// The longest that one publish may take, whatever the destination does. Twice as long is waited for, and for
-    /// many at once no longer than for one.
+    /// The longest that one publish may take, whatever the destination does. The suite adds a margin for slow
+    /// machines.
     fn time_limit(&self) -> Duration;
 
     /// Everything that the destination took responsibility for since the fixture was made, in the order in which
-    /// it arrived. Asking for it takes nothing away.
+    /// it arrived. Calling this consumes nothing.
     async fn arrived(&self) -> Vec<Arrival>;
 
     /// Makes the destination unavailable to the publisher.
@@ -39,7 +49,7 @@ pub trait PublisherFixture: Send + Sync + 'static {
     /// Makes the destination available again.
     async fn heal(&self);
 
-    /// Sees to it that the destination refuses this record, however often it is tried, and no other: by changing the
+    /// Ensures that the destination refuses this record, however often it is tried, and no other: by changing the
     /// record (too large, unroutable) or by preparing the destination.
     async fn spoil(&self, record: Record) -> Record;
 }

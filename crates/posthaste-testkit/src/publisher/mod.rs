@@ -8,11 +8,13 @@ pub mod delivery;
 pub mod failure;
 mod fixture;
 mod memory;
+mod restart;
 mod suite;
 mod support;
 
 pub use fixture::{Arrival, Capabilities, Outage, PublisherFixture};
 pub use memory::{MemoryDestination, MemoryDestinationFixture};
+pub use restart::survives_restart;
 #[doc(hidden)]
-pub use suite::run;
+pub use suite::{run, timeout_for};
 pub use support::record;

@@ -66,13 +66,27 @@ macro_rules! __publisher_tests {
                 $(
                     #[test]
                     fn $behaviour() {
-                        let make = <$fixture as $crate::PublisherFixture>::new;
+                        let timeout = $crate::publisher::timeout_for(stringify!($behaviour));
+                        let make = || <$fixture as $crate::PublisherFixture>::with_timeout(timeout);
                         $crate::publisher::run(make, $crate::publisher::$topic::$behaviour);
                     }
                 )*
             }
         )*
     };
+}
+
+/// The publish timeout for a behaviour: short only if it causes an outage and waits for publishes to fail.
+#[doc(hidden)]
+pub fn timeout_for(behaviour: &str) -> Duration {
+    const OUTAGES: [&str; 5] = [
+        "while_the_destination_is_down_it_is_unavailable",
+        "an_outage_is_noticed_by_many_at_once_in_time",
+        "it_works_again_when_the_destination_is_back",
+        "what_is_in_flight_when_the_destination_breaks_down_ends_in_time",
+        "publishes_dropped_during_an_outage_do_no_harm",
+    ];
+    if OUTAGES.contains(&behaviour) { Duration::from_secs(1) } else { super::support::DEADLINE }
 }
 
 /// How long one behaviour may take.

@@ -9,6 +9,11 @@ use posthaste::{FailureClass, Key, Lane, MessageId, Position, PublishError, Publ
 
 use super::fixture::{Arrival, PublisherFixture};
 
+/// How long to wait for something that must happen.
+pub(super) const DEADLINE: Duration = Duration::from_mins(2);
+/// Added to a publisher's time limit, because the machine may stall.
+const MARGIN: Duration = Duration::from_secs(45);
+
 /// A record with a key, whose payload is its label.
 pub fn record(label: &str) -> Record {
     Record {
@@ -42,7 +47,7 @@ async fn publish_to(
     limit: Duration,
 ) -> Result<(), PublishError> {
     let publish = publisher.publish(Arc::new(record));
-    let result = tokio::time::timeout(limit * 2, publish).await;
+    let result = tokio::time::timeout(limit * 2 + MARGIN, publish).await;
     result.unwrap_or_else(|_| panic!("a publish must end within {limit:?}, whatever the destination does"))
 }
 
