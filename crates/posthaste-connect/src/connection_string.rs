@@ -6,7 +6,7 @@ use posthaste::Error;
 use crate::url::{Parts, go_address_start, split_port, split_scheme};
 use crate::{Parameters, invalid, keywords};
 
-const MAX_BYTES: usize = 64 * 1024;
+pub(crate) const MAX_BYTES: usize = 64 * 1024;
 
 /// The kind of server that a connection string is for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -47,6 +47,14 @@ pub struct Host {
     pub port: Option<u16>,
 }
 
+impl Host {
+    /// `host:port`, with brackets around an IPv6 address.
+    pub fn address(&self, default_port: u16) -> String {
+        let (name, port) = (&self.name, self.port.unwrap_or(default_port));
+        if name.contains(':') { format!("[{name}]:{port}") } else { format!("{name}:{port}") }
+    }
+}
+
 /// A decoded connection string. It has no `Debug`, because it holds the password.
 #[derive(Default)]
 #[non_exhaustive]
@@ -84,13 +92,9 @@ impl ConnectionString {
         let parts = Parts::split(rest);
         let mut parsed = Self { is_jdbc: scheme.contains(':'), ..Self::default() };
         let credentials = parts.credentials.unwrap_or_default();
-        let (user, password) = credentials.split_once(':').unwrap_or((credentials, ""));
-        for (name, value) in [("user", user), ("password", password)] {
-            if !value.is_empty() {
-                // Go's driver takes credentials literally.
-                parsed.parameters.push(name, if is_go { value.to_owned() } else { decode(value)? });
-            }
-        }
+        // Go's driver takes credentials literally.
+        parsed
+            .read_credentials(credentials, |text| if is_go { Ok(text.to_owned()) } else { decode(text) })?;
         if let Some(database) = parts.path.strip_prefix('/').filter(|name| !name.is_empty()) {
             parsed.parameters.push("dbname", decode(database)?);
         }
@@ -103,7 +107,21 @@ impl ConnectionString {
         Ok(parsed)
     }
 
-    fn read_address(&mut self, address: &str) -> Result<(), Error> {
+    pub(crate) fn read_credentials(
+        &mut self,
+        credentials: &str,
+        decode: impl Fn(&str) -> Result<String, Error>,
+    ) -> Result<(), Error> {
+        let (user, password) = credentials.split_once(':').unwrap_or((credentials, ""));
+        for (name, value) in [("user", user), ("password", password)] {
+            if !value.is_empty() {
+                self.parameters.push(name, decode(value)?);
+            }
+        }
+        Ok(())
+    }
+
+    pub(crate) fn read_address(&mut self, address: &str) -> Result<(), Error> {
         let hosts = match address.strip_suffix(')').and_then(|address| address.split_once('(')) {
             Some(("unix", path)) => {
                 self.parameters.push("socket", path);
@@ -119,7 +137,7 @@ impl ConnectionString {
         Ok(())
     }
 
-    fn read_query(&mut self, query: &str, engine: Engine) -> Result<(), Error> {
+    pub(crate) fn read_query(&mut self, query: &str, engine: Engine) -> Result<(), Error> {
         let mut follows_password = false;
         for pair in query.split('&').filter(|pair| !pair.is_empty()) {
             let (name, value) = match pair.split_once('=') {
@@ -130,7 +148,7 @@ impl ConnectionString {
                 }
                 None => return Err(invalid(format!("the parameter {pair:?} has no value"))),
             };
-            follows_password = name.to_ascii_lowercase().ends_with("password");
+            follows_password = crate::is_secret_name(name);
             let is_escape = |rest: &str| rest.bytes().take(2).filter(u8::is_ascii_hexdigit).count() == 2;
             if engine == Engine::MySql && !follows_password && !value.split('%').skip(1).all(is_escape) {
                 return Err(invalid("a % must be followed by two hexadecimal digits"));
@@ -143,7 +161,7 @@ impl ConnectionString {
     }
 }
 
-fn decode(text: &str) -> Result<String, Error> {
+pub(crate) fn decode(text: &str) -> Result<String, Error> {
     let decoded = percent_decode_str(text).decode_utf8().ok().filter(|text| !text.contains('\0'));
     decoded
         .map(Into::into)

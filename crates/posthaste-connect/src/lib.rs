@@ -1,18 +1,28 @@
-//! Connection strings, password redaction and TLS, shared by the stores and destinations of [Posthaste](posthaste).
+//! Connection strings, secret redaction, TLS, templates and message metadata, shared by the stores and destinations of
+//! [Posthaste](posthaste).
 //!
 //! This crate knows syntax and certificates. Each store or destination decides what its parameters mean. No error
 //! quotes a connection string, or any value from one other than a file name.
 
+mod cloud_events;
 mod connection_string;
+mod endpoint;
 mod keywords;
+pub mod metadata;
 mod parameters;
 mod redact;
+mod secret;
+mod template;
 mod tls;
 mod url;
 
+pub use cloud_events::CloudEvents;
 pub use connection_string::{ConnectionString, Engine, Host, with_database};
+pub use endpoint::Endpoint;
 pub use parameters::{Parameters, choose};
-pub use redact::redact;
+pub use redact::{is_secret_name, redact, redact_url};
+pub use secret::{Secret, read_text_file};
+pub use template::Template;
 pub use tls::{Tls, TlsOptions, TlsVersion, Verification, install_default_provider, is_tls_error};
 pub use url::escape_credentials;
 

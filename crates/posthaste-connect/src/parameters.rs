@@ -1,11 +1,12 @@
 //! The named parameters of a connection string.
 
 use std::str::FromStr;
+use std::time::Duration;
 
-use posthaste::Error;
+use posthaste::{Error, MAX_DELAY};
 
-use crate::invalid;
 use crate::url::{contains_address, is_name};
+use crate::{Secret, invalid, is_secret_name};
 
 /// Parameters that have not been interpreted yet. A store takes those that it knows and then calls
 /// [`finish`](Self::finish), so none is dropped by accident.
@@ -80,11 +81,73 @@ impl Parameters {
         number.map_err(|_| invalid(format!("{name} is not an integer, or is out of range")))
     }
 
+    /// Takes a positive duration, such as `500ms` or `10s`. A number without a unit is in seconds.
+    ///
+    /// # Errors
+    /// The value is malformed, zero, or longer than ten years.
+    pub fn take_duration(&mut self, name: &str) -> Result<Option<Duration>, Error> {
+        let Some(text) = self.take(name) else { return Ok(None) };
+        match text.trim().parse().map(Duration::from_secs).or_else(|_| humantime::parse_duration(&text)) {
+            Ok(duration) if !duration.is_zero() && duration <= MAX_DELAY => Ok(Some(duration)),
+            _ => Err(invalid(format!(
+                "{name} must be a positive duration of at most ten years, such as 500ms or 10s"
+            ))),
+        }
+    }
+
+    /// Takes a secret from `name`, or from the file that `name_file` names.
+    ///
+    /// # Errors
+    /// Both are given, or the file is unreadable or empty.
+    pub fn take_secret(&mut self, name: &str) -> Result<Option<Secret>, Error> {
+        match (self.take(name), self.take(&format!("{name}_file"))) {
+            (Some(_), Some(_)) => Err(invalid(format!("{name} and {name}_file are both given"))),
+            (None, Some(path)) => {
+                Secret::from_file(path).map(Some).map_err(|error| invalid(format!("{name}_file: {error}")))
+            }
+            (secret, None) => Ok(secret.map(Secret::from)),
+        }
+    }
+
+    /// Takes the parameters whose names match, in order and as they were spelled.
+    pub fn take_matching(&mut self, matches: impl Fn(&str) -> bool) -> Vec<(String, String)> {
+        self.0.extract_if(.., |(name, _)| matches(name)).collect()
+    }
+
+    /// Takes the parameters that begin with a prefix such as `headers.`, and removes it from their names.
+    pub fn take_prefixed(&mut self, prefix: &str) -> Vec<(String, String)> {
+        let taken = self.take_matching(|name| name.starts_with(prefix));
+        taken.into_iter().map(|(name, value)| (name[prefix.len()..].to_owned(), value)).collect()
+    }
+
+    /// Adds parameters that take precedence. For a secret, `NAME` also replaces `NAME_file`, and the reverse.
+    pub fn override_with(&mut self, other: Self) {
+        for (name, _) in &other.0 {
+            let stem = name.trim_end_matches("_file");
+            if is_secret_name(stem) {
+                self.0.retain(|(key, _)| !same(key.trim_end_matches("_file"), stem));
+            }
+        }
+        self.0.extend(other.0);
+    }
+
+    /// Checks that a destination has taken every parameter. `manual` is the page that lists its settings.
+    ///
+    /// # Errors
+    /// As [`finish`](Self::finish).
+    pub fn deny_unknown(self, manual: &str) -> Result<(), Error> {
+        self.check_rest("", manual).map_err(|error| invalid(format!("invalid destination: {error}")))
+    }
+
     /// Checks that only parameters in `ignored`, a list separated by whitespace, are left.
     ///
     /// # Errors
     /// Names the first other parameter, unless it may be a piece of a password.
     pub fn finish(self, ignored: &str) -> Result<(), Error> {
+        self.check_rest(ignored, "docs/connecting.md")
+    }
+
+    fn check_rest(self, ignored: &str, manual: &str) -> Result<(), Error> {
         let is_ignored = |name: &str| ignored.split_whitespace().any(|known| same(known, name));
         let Some((name, _)) = self.0.iter().find(|(name, _)| !is_ignored(name)) else { return Ok(()) };
         if !is_name(name) || self.0.iter().any(|(_, value)| contains_address(value)) {
@@ -97,10 +160,10 @@ impl Parameters {
         Err(invalid(if topics.iter().any(|topic| lowercase.contains(topic)) {
             format!(
                 "it has an unsupported or unknown parameter {name:?}, and security settings are never ignored; \
-                 see docs/connecting.md"
+                 see {manual}"
             )
         } else {
-            format!("it has an unknown parameter {name:?}; see docs/connecting.md")
+            format!("it has an unknown parameter {name:?}; see {manual}")
         }))
     }
 }

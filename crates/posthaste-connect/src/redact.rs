@@ -1,14 +1,57 @@
-//! Removes passwords from text that may quote a connection string.
+//! Removes passwords and tokens from text that may quote a connection string.
 
 use std::ops::Range;
 
 use crate::keywords::split_value;
-use crate::url::{contains_address, go_address_start, query_start};
+use crate::url::{contains_address, go_address_start, query_start, split_port};
 
-/// Replaces the passwords of URLs, Go DSNs and `keyword=value` strings with `***`. Where the end of a password is
+const HTTP_SCHEMES: &str = "http https";
+/// Schemes in which a user name without a password is a token.
+const TOKEN_SCHEMES: &str = "nats tls redis rediss valkey valkeys";
+const SECRET_SUFFIXES: &str = "password passwd pwd pass passphrase secret token apikey api_key api-key authorization \
+    signature sig seed nkey jwt credentials creds .pem jaas.config oauthbearer.config";
+
+/// Replaces the secrets in URLs, Go DSNs and `keyword=value` strings with `***`. Where the end of a secret is
 /// ambiguous, it removes too much rather than too little.
 pub fn redact(text: &str) -> String {
     text.lines().map(redact_line).collect::<Vec<_>>().join("\n")
+}
+
+/// As [`redact`], for text that is exactly one URL. A webhook URL is often a credential itself, so this also replaces
+/// its query values and any path segment that looks like a token.
+pub fn redact_url(url: &str) -> String {
+    const MIN_TOKEN_BYTES: usize = 16;
+    let url = redact(url);
+    let Some((scheme, rest)) = url.split_once("://").filter(|(scheme, _)| has_suffix(scheme, HTTP_SCHEMES))
+    else {
+        return url;
+    };
+    let (location, query) = rest.split_at(rest.find(['?', '#']).unwrap_or(rest.len()));
+    let is_token = |segment: &str| {
+        segment.len() >= MIN_TOKEN_BYTES
+            && segment.contains(|c: char| c.is_ascii_digit() || c.is_ascii_uppercase())
+    };
+    let segments =
+        location.split('/').enumerate().map(|(n, it)| if n > 0 && is_token(it) { "***" } else { it });
+    let pairs =
+        query.get(1..).unwrap_or_default().split_terminator('&').map(|pair| match pair.split_once('=') {
+            Some((name, _)) if !is_token(name) => format!("{name}=***"),
+            _ => "***".to_owned(),
+        });
+    let (location, pairs) = (segments.collect::<Vec<_>>().join("/"), pairs.collect::<Vec<_>>().join("&"));
+    format!("{scheme}://{location}{}{pairs}", query.get(..1).unwrap_or_default())
+}
+
+/// Whether the name of a parameter or property suggests that its value is a secret.
+pub fn is_secret_name(name: &str) -> bool {
+    has_suffix(name.trim_end_matches(['1', '2', '3']), SECRET_SUFFIXES)
+}
+
+/// Whether the text ends with one of a space-separated list, regardless of case.
+fn has_suffix(text: &str, suffixes: &str) -> bool {
+    suffixes.split(' ').any(|suffix| {
+        text.as_bytes()[text.len().saturating_sub(suffix.len())..].eq_ignore_ascii_case(suffix.as_bytes())
+    })
 }
 
 fn redact_line(line: &str) -> String {
@@ -43,7 +86,19 @@ fn in_urls(line: &str) -> Vec<Range<usize>> {
         let url = &line[range.clone()];
         let (head, query) = url.split_at(query_start(url));
         let end = if contains_address(query) || !head.contains('/') { url } else { head }.rfind('@')?;
-        let start = url[..end].find(':').filter(|colon| !url[..*colon].contains('/'))? + 1;
+        let scheme = &line[..range.start - "://".len()];
+        let user = url[..end].split(':').next()?;
+        if has_suffix(scheme, HTTP_SCHEMES) {
+            // Either half may be the secret, and the path may contain `@`.
+            let authority = url.split(['/', '?']).next()?;
+            let end = authority.rfind('@').or_else(|| split_port(authority).is_none().then_some(end))?;
+            return Some(range.start..range.start + end);
+        }
+        let start = match user.len() + 1 {
+            start if start >= end && has_suffix(scheme, TOKEN_SCHEMES) => 0,
+            start if start > end || user.contains('/') => return None,
+            start => start,
+        };
         Some(range.start + start..range.start + end)
     };
     urls.into_iter().filter_map(password).collect()
@@ -60,12 +115,10 @@ fn in_go_dsn(line: &str) -> Option<Range<usize>> {
 
 /// `password=…` and similar parameters. `known` are the passwords found so far.
 fn in_parameters(line: &str, known: &[Range<usize>]) -> Vec<Range<usize>> {
-    let lowercase = line.to_ascii_lowercase();
     let query = line.find('?').unwrap_or(line.len());
     let mut secrets = Vec::<Range<usize>>::new();
     for (at, _) in line.match_indices('=') {
-        let name = lowercase[..at].trim_end().trim_end_matches(['1', '2', '3']);
-        let is_secret = ["password", "passwd", "pwd", "secret"].iter().any(|suffix| name.ends_with(suffix));
+        let is_secret = is_secret_name(line[..at].trim_end());
         if !is_secret || secrets.last().is_some_and(|secret| secret.contains(&at)) {
             continue;
         }

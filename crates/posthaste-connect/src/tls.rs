@@ -16,7 +16,7 @@ use tokio_rustls::rustls::sign::SingleCertAndKey;
 use tokio_rustls::rustls::{ClientConfig, version};
 
 use self::verifier::Verifier;
-use crate::invalid;
+use crate::{Parameters, invalid};
 
 /// How much of the server's certificate is verified.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -67,6 +67,29 @@ pub struct TlsOptions {
 }
 
 impl TlsOptions {
+    /// Takes a destination's `ca_file`, `cert_file` and `key_file`. Returns `None` if it does not use TLS.
+    ///
+    /// # Errors
+    /// One of them is given although `uses_tls` is false.
+    pub fn take_from(parameters: &mut Parameters, uses_tls: bool) -> Result<Option<Self>, Error> {
+        let mut take = |name: &str, alias: &str| {
+            parameters.alias(alias, name);
+            match parameters.take(name) {
+                Some(_) if !uses_tls => {
+                    Err(invalid(format!("{name} is set, but the URL does not enable TLS")))
+                }
+                path => Ok(path.map(PathBuf::from)),
+            }
+        };
+        let options = Self {
+            ca_file: take("ca_file", "cacertfile")?,
+            cert_file: take("cert_file", "client_cert")?,
+            key_file: take("key_file", "client_key")?,
+            ..Self::default()
+        };
+        Ok(uses_tls.then_some(options))
+    }
+
     /// Loads the trusted roots, for a driver that builds its own TLS configuration.
     ///
     /// # Errors

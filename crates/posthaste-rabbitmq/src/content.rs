@@ -6,15 +6,8 @@ use bytes::Bytes;
 use lapin::BasicProperties;
 use lapin::types::{AMQPValue, FieldTable, ShortString};
 use posthaste::{MessageId, PublishError, Record};
-
-use crate::routing_key::{NoHeader, RoutingKey};
-
-/// The number of the attempt.
-const ATTEMPT: &str = "x-outbox-attempt";
-/// The type of the aggregate, a slash, and its id.
-const AGGREGATE_KEY: &str = "x-outbox-aggregate-key";
-/// The type of the aggregate, which says where its id begins.
-const AGGREGATE_TYPE: &str = "x-outbox-aggregate-type";
+use posthaste_connect::Template;
+use posthaste_connect::metadata::{AGGREGATE_KEY, AGGREGATE_TYPE, ATTEMPT, key_headers};
 
 const TRANSIENT: u8 = 1;
 const PERSISTENT: u8 = 2;
@@ -35,12 +28,10 @@ impl Content {
     /// Refuses what AMQP has no room for, before it comes near the connection.
     pub(crate) fn of(
         record: &Record,
-        routing_key: &RoutingKey,
+        routing_key: &Template,
         persistent: bool,
     ) -> Result<Self, PublishError> {
-        let key = routing_key.fill_in(record).map_err(|NoHeader(name)| {
-            PublishError::rejected(format!("no header {name:?}, which the routing key needs"))
-        })?;
+        let key = routing_key.render(record)?;
         let message_id = short("message id", record.message_id())?;
         let mut properties = BasicProperties::default()
             .with_message_id(message_id.clone())
@@ -80,10 +71,8 @@ fn headers(record: &Record) -> Result<FieldTable, PublishError> {
         table.insert(short("header name", name.clone())?, long(value));
     }
     table.insert(ATTEMPT.into(), AMQPValue::LongLongInt(record.attempt().into()));
-    if let Some(key) = record.key() {
-        let (kind, id) = (key.aggregate_type(), key.aggregate_id());
-        table.insert(AGGREGATE_KEY.into(), long(&format!("{kind}/{id}")));
-        table.insert(AGGREGATE_TYPE.into(), long(kind));
+    for (name, value) in key_headers(record) {
+        table.insert(name.into(), long(&value));
     }
     Ok(table)
 }
@@ -97,7 +86,7 @@ fn long(text: &str) -> AMQPValue {
 fn short(what: &str, text: String) -> Result<ShortString, PublishError> {
     let bytes = text.len();
     ShortString::try_new(text).map_err(|_| {
-        PublishError::rejected(format!("{what} has {bytes} bytes, more than the 255 that AMQP has room for"))
+        PublishError::rejected(format!("{what} has {bytes} bytes, more than the 255 that AMQP allows"))
     })
 }
 
@@ -134,7 +123,7 @@ mod tests {
     }
 
     fn content(record: &Record) -> Result<Content, PublishError> {
-        Content::of(record, &RoutingKey::parse("{event_type}").unwrap(), true)
+        Content::of(record, &Template::parse("routing_key", "{event_type}").unwrap(), true)
     }
 
     fn refusal(record: &Record) -> String {
@@ -184,7 +173,7 @@ mod tests {
         );
         let headers = BTreeMap::from([(long, "x".to_owned())]);
         assert!(refusal(&Record { headers, ..record() }).starts_with("header name"));
-        let by_id = RoutingKey::parse("{aggregate_type}.{aggregate_id}").unwrap();
+        let by_id = Template::parse("routing_key", "{aggregate_type}.{aggregate_id}").unwrap();
         let wide = Record { aggregate: Key::new(&"x".repeat(128), &"y".repeat(128)), ..record() };
         let error = Content::of(&wide, &by_id, true).unwrap_err();
         assert!(error.reason().starts_with("routing key has 257 bytes"), "{error}");

@@ -11,7 +11,6 @@ mod link;
 mod options;
 mod publisher;
 mod returns;
-mod routing_key;
 mod settings;
 mod stream;
 mod supervisor;

@@ -163,8 +163,12 @@ impl Publisher for RabbitPublisher {
         let permit = self.0.backpressure.admit(content.routing_key.as_str()).await?;
         match timeout_at(deadline + GRACE, self.send(content, deadline)).await {
             Ok(answer) => permit.complete(&record, answer),
-            Err(_elapsed) => Err(Trouble::NO_ANSWER.unavailable()),
+            Err(_elapsed) => Err(self.timeout_error()),
         }
+    }
+
+    fn timeout_error(&self) -> PublishError {
+        Trouble::NO_ANSWER.unavailable()
     }
 }
 

@@ -5,10 +5,9 @@ use std::time::Duration;
 use lapin::types::ShortString;
 use lapin::uri::AMQPUri;
 use posthaste::Error;
-use posthaste_connect::Tls;
+use posthaste_connect::{Template, Tls};
 
 use crate::options::RabbitOptions;
-use crate::routing_key::RoutingKey;
 use crate::target::{self, check_name, invalid};
 use crate::topology::Topology;
 
@@ -18,7 +17,7 @@ pub(crate) struct Settings {
     pub(crate) uri: AMQPUri,
     pub(crate) tls: Option<Tls>,
     pub(crate) exchange: ShortString,
-    pub(crate) routing_key: RoutingKey,
+    pub(crate) routing_key: Template,
     pub(crate) mandatory: bool,
     pub(crate) persistent: bool,
     pub(crate) channels: u16,
@@ -52,7 +51,7 @@ impl Settings {
             uri,
             tls,
             exchange: ShortString::try_new(options.exchange).unwrap_or_default(),
-            routing_key: RoutingKey::parse(&options.routing_key)?,
+            routing_key: Template::parse("routing_key", &options.routing_key)?,
             mandatory: options.mandatory,
             persistent: options.persistent,
             channels: options.channels.min(options.transport.max_channels()),

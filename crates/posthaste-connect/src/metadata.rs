@@ -1,0 +1,67 @@
+//! The headers that describe a record at its destination.
+//!
+//! Trace context needs no mapping: `traceparent` and `tracestate` are among the record's own headers.
+
+use std::borrow::Cow;
+
+use percent_encoding::{AsciiSet, CONTROLS, utf8_percent_encode};
+use posthaste::{PublishError, Record};
+
+/// The idempotency key, or else the id. Consumers deduplicate by it.
+pub const MESSAGE_ID: &str = "x-outbox-message-id";
+/// The event type.
+pub const EVENT_TYPE: &str = "x-outbox-event-type";
+/// The attempt number, starting at 1.
+pub const ATTEMPT: &str = "x-outbox-attempt";
+/// The aggregate type, a slash, and the aggregate id.
+pub const AGGREGATE_KEY: &str = "x-outbox-aggregate-key";
+/// The aggregate type, which tells where the id begins in [`AGGREGATE_KEY`].
+pub const AGGREGATE_TYPE: &str = "x-outbox-aggregate-type";
+/// `true` if the record has no payload, as opposed to an empty one.
+pub const TOMBSTONE: &str = "x-outbox-tombstone";
+
+const RESERVED: [&str; 6] = [MESSAGE_ID, EVENT_TYPE, ATTEMPT, AGGREGATE_KEY, AGGREGATE_TYPE, TOMBSTONE];
+
+/// A header's name and value.
+pub type Header<'a> = (&'static str, Cow<'a, str>);
+
+/// All `x-outbox-*` headers of a record.
+pub fn headers(record: &Record) -> impl Iterator<Item = Header<'_>> {
+    let always = [
+        (MESSAGE_ID, record.message_id().into()),
+        (EVENT_TYPE, record.event_type.as_str().into()),
+        (ATTEMPT, record.attempt().to_string().into()),
+    ];
+    let tombstone = record.payload.is_none().then_some((TOMBSTONE, Cow::Borrowed("true")));
+    always.into_iter().chain(key_headers(record)).chain(tombstone)
+}
+
+/// [`AGGREGATE_KEY`] and [`AGGREGATE_TYPE`], if the record has a key.
+pub fn key_headers(record: &Record) -> impl Iterator<Item = Header<'_>> {
+    record.key().into_iter().flat_map(|key| {
+        let (kind, id) = (key.aggregate_type(), key.aggregate_id());
+        [(AGGREGATE_KEY, format!("{kind}/{id}").into()), (AGGREGATE_TYPE, kind.into())]
+    })
+}
+
+/// Whether [`headers`] can produce this name, regardless of case.
+pub fn is_reserved(name: &str) -> bool {
+    RESERVED.iter().any(|reserved| reserved.eq_ignore_ascii_case(name))
+}
+
+/// Checks that a record's own headers cannot be mistaken for those that the publisher sets.
+///
+/// # Errors
+/// Rejects a record with a header that [is reserved](is_reserved), or for which `also_reserved` is true.
+pub fn check_reserved(record: &Record, also_reserved: impl Fn(&str) -> bool) -> Result<(), PublishError> {
+    match record.headers.keys().find(|name| is_reserved(name) || also_reserved(name)) {
+        Some(name) => Err(PublishError::rejected(format!("header {} is reserved", name.escape_debug()))),
+        None => Ok(()),
+    }
+}
+
+/// Percent-encodes space, `"`, `%` and everything but printable ASCII, as CloudEvents does for text headers.
+pub fn percent_encode(value: &str) -> Cow<'_, str> {
+    const ENCODED: &AsciiSet = &CONTROLS.add(b' ').add(b'"').add(b'%');
+    utf8_percent_encode(value, ENCODED).into()
+}

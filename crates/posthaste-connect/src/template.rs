@@ -1,0 +1,130 @@
+//! Templates for routing keys, topics, subjects, stream names and URL paths.
+
+use posthaste::{Error, PublishError, Record};
+
+use crate::invalid;
+
+const FIELDS: &str = "event_type, aggregate_type, aggregate_id, id, message_id and header.NAME";
+
+/// Text with placeholders for the fields of a record.
+///
+/// The placeholders are `{event_type}`, `{aggregate_type}`, `{aggregate_id}`, `{id}`, `{message_id}` (the idempotency
+/// key, or else the id) and `{header.NAME}`. Write `{{` and `}}` for literal braces.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Template {
+    setting: &'static str,
+    parts: Vec<Part>,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+enum Part {
+    Text(String),
+    EventType,
+    AggregateType,
+    AggregateId,
+    Id,
+    MessageId,
+    Header(String),
+}
+
+impl Template {
+    /// Parses a template. `setting` names it in errors, for example `"topic"`.
+    ///
+    /// # Errors
+    /// A field is unknown or a brace is unmatched.
+    pub fn parse(setting: &'static str, template: &str) -> Result<Self, Error> {
+        let (mut parts, mut text, mut rest) = (Vec::new(), String::new(), template);
+        while let Some(at) = rest.find(['{', '}']) {
+            text.push_str(&rest[..at]);
+            let brace = &rest[at..=at];
+            rest = &rest[at + 1..];
+            if let Some(after) = rest.strip_prefix(brace) {
+                text.push_str(brace);
+                rest = after;
+                continue;
+            }
+            let Some((field, after)) = rest.split_once('}').filter(|_| brace == "{") else {
+                return Err(invalid(format!(
+                    "{setting} has a single {brace:?}; write {{{{ or }}}} for a literal brace"
+                )));
+            };
+            if !text.is_empty() {
+                parts.push(Part::Text(std::mem::take(&mut text)));
+            }
+            parts.push(Part::field(field).ok_or_else(|| {
+                invalid(format!("{setting} has an unknown field {field:?}; the fields are {FIELDS}"))
+            })?);
+            rest = after;
+        }
+        text.push_str(rest);
+        if !text.is_empty() {
+            parts.push(Part::Text(text));
+        }
+        Ok(Self { setting, parts })
+    }
+
+    /// The text, if the template has no placeholder.
+    pub fn as_literal(&self) -> Option<&str> {
+        match self.parts.as_slice() {
+            [] => Some(""),
+            [Part::Text(text)] => Some(text),
+            _ => None,
+        }
+    }
+
+    /// The text with `x` for every placeholder, to validate the fixed parts at startup.
+    pub fn sample(&self) -> String {
+        self.parts.iter().map(|part| if let Part::Text(text) = part { text.as_str() } else { "x" }).collect()
+    }
+
+    /// Fills in the placeholders.
+    ///
+    /// # Errors
+    /// Rejects a record that lacks a header that the template uses.
+    pub fn render(&self, record: &Record) -> Result<String, PublishError> {
+        self.render_with(record, String::push_str)
+    }
+
+    /// As [`render`](Self::render), but `append` writes each field's value, and can escape it.
+    ///
+    /// # Errors
+    /// As [`render`](Self::render).
+    pub fn render_with(
+        &self,
+        record: &Record,
+        append: impl Fn(&mut String, &str),
+    ) -> Result<String, PublishError> {
+        let mut output = String::new();
+        for part in &self.parts {
+            match part {
+                Part::Text(text) => output.push_str(text),
+                Part::EventType => append(&mut output, &record.event_type),
+                Part::AggregateType => append(&mut output, record.aggregate.aggregate_type()),
+                Part::AggregateId => append(&mut output, record.aggregate.aggregate_id()),
+                Part::Id => append(&mut output, &record.id.to_string()),
+                Part::MessageId => append(&mut output, &record.message_id()),
+                Part::Header(name) => {
+                    let value = record.headers.get(name).ok_or_else(|| {
+                        let setting = self.setting.replace('_', " ");
+                        PublishError::rejected(format!("no header {name:?}, which the {setting} needs"))
+                    })?;
+                    append(&mut output, value);
+                }
+            }
+        }
+        Ok(output)
+    }
+}
+
+impl Part {
+    fn field(name: &str) -> Option<Self> {
+        Some(match name {
+            "event_type" => Self::EventType,
+            "aggregate_type" => Self::AggregateType,
+            "aggregate_id" => Self::AggregateId,
+            "id" => Self::Id,
+            "message_id" => Self::MessageId,
+            _ => Self::Header(name.strip_prefix("header.").filter(|name| !name.is_empty())?.to_owned()),
+        })
+    }
+}
