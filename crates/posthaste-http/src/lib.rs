@@ -1,1 +1,25 @@
-//! Webhooks for Posthaste: an HTTP publisher with Standard Webhooks signatures.
+//! Webhooks for [Posthaste](posthaste): an HTTP publisher with [Standard Webhooks](https://www.standardwebhooks.com)
+//! signatures and optional CloudEvents headers. `docs/webhooks.md` describes the requests and the failure classes.
+//!
+//! ```no_run
+//! # async fn example(store: std::sync::Arc<posthaste::MemoryStore>) -> Result<(), posthaste::Error> {
+//! use posthaste::Relay;
+//! use posthaste_http::{HttpOptions, HttpPublisher, Secret};
+//!
+//! let options = HttpOptions::new("https://example.com/hooks/{event_type}")
+//!     .secret(Secret::from_file("/run/secrets/webhook")?);
+//! Relay::builder(store).publisher(HttpPublisher::new(options)?).build()?.drain().await?;
+//! # Ok(())
+//! # }
+//! ```
+
+mod failure;
+mod headers;
+mod options;
+mod publisher;
+mod signature;
+mod target;
+
+pub use options::HttpOptions;
+pub use posthaste_connect::{CloudEvents, Parameters, Secret, TlsOptions};
+pub use publisher::HttpPublisher;

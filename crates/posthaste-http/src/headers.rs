@@ -1,0 +1,115 @@
+//! The headers of a request.
+
+use std::time::SystemTime;
+
+use posthaste::{Error, PublishError, Record};
+use posthaste_connect::metadata::{self, percent_encode};
+use posthaste_connect::{CloudEvents, invalid};
+use reqwest::header::{CONTENT_LENGTH, CONTENT_TYPE, HeaderMap, HeaderName, HeaderValue};
+
+use crate::options::HttpOptions;
+use crate::signature::{self, Signer};
+
+const MAX_HEADERS: usize = 1_000;
+const MAX_HEADER_BYTES: usize = 64 * 1024;
+
+/// Headers that control framing, the connection or the signature.
+const RESERVED: [&str; 12] = [
+    "connection",
+    "content-length",
+    "expect",
+    "keep-alive",
+    "proxy-connection",
+    "te",
+    "trailer",
+    "transfer-encoding",
+    "upgrade",
+    signature::ID,
+    signature::SIGNATURE,
+    signature::TIMESTAMP,
+];
+/// Headers that select a virtual host. The configuration may set them, but a message may not.
+const ROUTING: [&str; 3] = ["host", "x-forwarded-host", "forwarded"];
+
+pub(crate) struct Headers {
+    configured: HeaderMap,
+    cloud_events: Option<CloudEvents>,
+    signer: Signer,
+}
+
+impl Headers {
+    pub(crate) fn new(options: &HttpOptions) -> Result<Self, Error> {
+        if options.headers.len() > MAX_HEADERS {
+            return Err(invalid(format!("more than {MAX_HEADERS} headers are configured")));
+        }
+        let mut configured = HeaderMap::new();
+        for (name, value) in &options.headers {
+            if is_among(name, &RESERVED) || metadata::is_reserved(name) {
+                return Err(invalid(format!("header {name} is reserved")));
+            }
+            let (name, mut value) = parse(name, value.expose().trim()).map_err(invalid)?;
+            value.set_sensitive(true);
+            configured.insert(name, value);
+        }
+        Ok(Self {
+            configured,
+            cloud_events: options.cloud_events.clone(),
+            signer: Signer::new(&options.secrets)?,
+        })
+    }
+
+    pub(crate) fn for_record(&self, record: &Record, now: SystemTime) -> Result<HeaderMap, PublishError> {
+        metadata::check_reserved(record, |name| is_among(name, &RESERVED) || is_among(name, &ROUTING))?;
+        self.build(record, now).map_err(PublishError::rejected)
+    }
+
+    fn build(&self, record: &Record, now: SystemTime) -> Result<HeaderMap, String> {
+        let bytes: usize = record.headers.iter().map(|(name, value)| name.len() + value.len()).sum();
+        if record.headers.len() > MAX_HEADERS || bytes > MAX_HEADER_BYTES {
+            return Err(format!("headers are too large: the limits are {MAX_HEADERS} headers and 64 KiB"));
+        }
+        let mut headers = HeaderMap::with_capacity(record.headers.len() + 16);
+        for (name, value) in &record.headers {
+            let (name, value) = parse(name, value)?;
+            headers.append(name, value);
+        }
+        let mut set =
+            |name: &str, value: &str| parse(name, value).map(|(name, value)| headers.insert(name, value));
+        if let Some(content_type) = &record.content_type {
+            set(CONTENT_TYPE.as_str(), content_type.trim_matches(' '))?;
+        }
+        for (name, value) in metadata::headers(record) {
+            set(name, &percent_encode(&value))?;
+        }
+        for (name, value) in self.cloud_events.iter().flat_map(|events| events.attributes(record)) {
+            set(&format!("ce-{name}"), &percent_encode(&value))?;
+        }
+        for (name, value) in self.signer.headers(record, now) {
+            set(name, &value)?;
+        }
+        // Some servers require a length even for an empty body.
+        headers.insert(CONTENT_LENGTH, record.payload.as_deref().unwrap_or_default().len().into());
+        headers.extend(self.configured.clone());
+        Ok(headers)
+    }
+}
+
+fn is_among(name: &str, names: &[&str]) -> bool {
+    names.iter().any(|known| known.eq_ignore_ascii_case(name))
+}
+
+/// Refuses what HTTP would not carry unchanged. The error never quotes the value.
+fn parse(name: &str, value: &str) -> Result<(HeaderName, HeaderValue), String> {
+    let parsed = HeaderName::try_from(name).map_err(|_| {
+        // What follows a separator may be a misplaced value.
+        let start: String =
+            name.split_inclusive([':', ' ', '=']).take(1).flat_map(str::chars).take(64).collect();
+        format!("the header name that starts with {start:?} is not valid in HTTP")
+    })?;
+    if value.trim_matches([' ', '\t']) != value {
+        return Err(format!("header {name} starts or ends with whitespace, which HTTP would remove"));
+    }
+    let value = HeaderValue::from_bytes(value.as_bytes())
+        .map_err(|_| format!("header {name} contains CR, LF or another control character"))?;
+    Ok((parsed, value))
+}

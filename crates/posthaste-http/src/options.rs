@@ -1,0 +1,141 @@
+//! The settings of a webhook destination.
+
+use std::time::Duration;
+
+use posthaste::Error;
+use posthaste_connect::{CloudEvents, Parameters, Secret, TlsOptions, invalid};
+
+/// The settings of an [`HttpPublisher`](crate::HttpPublisher). `Debug` shows no URL, secret or header value.
+#[derive(Debug, Clone)]
+#[must_use]
+pub struct HttpOptions {
+    pub(crate) url: Secret,
+    pub(crate) secrets: Vec<Secret>,
+    pub(crate) headers: Vec<(String, Secret)>,
+    pub(crate) cloud_events: Option<CloudEvents>,
+    pub(crate) tls: TlsOptions,
+    pub(crate) unavailable_statuses: Vec<u16>,
+    pub(crate) max_message_bytes: usize,
+    pub(crate) connect_timeout: Option<Duration>,
+    pub(crate) publish_timeout: Duration,
+}
+
+impl HttpOptions {
+    /// Posts to an `http://` or `https://` URL. Its path and query may contain the placeholders of a
+    /// [`Template`](posthaste_connect::Template). Credentials in it are sent as basic authentication.
+    pub fn new(url: impl Into<String>) -> Self {
+        Self {
+            url: Secret::from(url),
+            secrets: Vec::new(),
+            headers: Vec::new(),
+            cloud_events: None,
+            tls: TlsOptions::default(),
+            unavailable_statuses: Vec::new(),
+            max_message_bytes: usize::MAX,
+            connect_timeout: None,
+            publish_timeout: Duration::from_secs(10),
+        }
+    }
+
+    /// Applies settings by their names in `docs/webhooks.md`. The URL's query belongs to the receiver and sets nothing.
+    ///
+    /// # Errors
+    /// A setting is unknown or invalid, or a file is unreadable.
+    pub fn from_settings(url: &str, mut settings: Parameters) -> Result<Self, Error> {
+        let mut options = Self::new(url);
+        // An unset variable in a deployment must not silently turn signing off.
+        let wants_signature = settings.get("secret").or(settings.get("secret_file")).is_some();
+        options
+            .secrets
+            .extend(settings.take_secret("secret")?.or_else(|| wants_signature.then(|| "".into())));
+        if let Some(path) = settings.take("headers_file") {
+            options.headers =
+                read_headers(&path).map_err(|error| invalid(format!("headers_file: {error}")))?;
+        }
+        for (name, value) in settings.take_prefixed("headers.") {
+            options = options.header(name, value);
+        }
+        if let Some(token) = settings.take_secret("token")? {
+            options = options.bearer_token(token);
+        }
+        for status in settings.take("unavailable_statuses").unwrap_or_default().split_terminator(',') {
+            let status = status
+                .trim()
+                .parse()
+                .map_err(|_| invalid("unavailable_statuses must be a list of numbers"))?;
+            options = options.unavailable_status(status);
+        }
+        options.cloud_events = CloudEvents::take_from(&mut settings)?;
+        options.tls = TlsOptions::take_from(&mut settings, true)?.unwrap_or_default();
+        options.max_message_bytes = settings.take_integer("max_message_bytes")?.unwrap_or(usize::MAX);
+        options.connect_timeout = settings.take_duration("connect_timeout")?;
+        settings.deny_unknown("docs/webhooks.md")?;
+        Ok(options)
+    }
+
+    /// Adds a signing secret (`whsec_` and the base64 of 24 to 64 bytes), or several separated by whitespace or commas.
+    /// Every request carries one signature per secret, which allows rotation. Default: requests are not signed.
+    pub fn secret(mut self, secret: impl Into<Secret>) -> Self {
+        self.secrets.push(secret.into());
+        self
+    }
+
+    /// Sets a header on every request. It replaces a message's header of the same name.
+    pub fn header(mut self, name: impl Into<String>, value: impl Into<Secret>) -> Self {
+        self.headers.push((name.into(), value.into()));
+        self
+    }
+
+    /// Sends `Authorization: Bearer` with this token.
+    pub fn bearer_token(self, token: impl Into<Secret>) -> Self {
+        self.header("authorization", format!("Bearer {}", token.into().expose()))
+    }
+
+    /// Adds the `ce-*` headers of CloudEvents binary mode.
+    pub fn cloud_events(mut self, cloud_events: CloudEvents) -> Self {
+        self.cloud_events = Some(cloud_events);
+        self
+    }
+
+    /// Sets the trusted roots and the client certificate. Default: the system's roots, and no client certificate.
+    pub fn tls(mut self, tls: TlsOptions) -> Self {
+        self.tls = tls;
+        self
+    }
+
+    /// Treats another status from 300 to 599 as an outage, which pauses the destination and counts no attempt.
+    pub fn unavailable_status(mut self, status: u16) -> Self {
+        self.unavailable_statuses.push(status);
+        self
+    }
+
+    /// Rejects larger payloads without sending them. Default: no limit.
+    pub fn max_message_bytes(mut self, bytes: usize) -> Self {
+        self.max_message_bytes = bytes;
+        self
+    }
+
+    /// Limits the time to connect, including the TLS handshake. Default: the publish timeout.
+    pub fn connect_timeout(mut self, timeout: Duration) -> Self {
+        self.connect_timeout = Some(timeout);
+        self
+    }
+
+    /// Limits the time for one request. Default: 10 s. The relay's own publish timeout applies too.
+    pub fn publish_timeout(mut self, timeout: Duration) -> Self {
+        self.publish_timeout = timeout;
+        self
+    }
+}
+
+/// Reads lines of the form `Name: value`. Blank lines and `#` comments are skipped.
+fn read_headers(path: &str) -> Result<Vec<(String, Secret)>, Error> {
+    let text = Secret::from_file(path)?;
+    let lines =
+        text.expose().lines().map(str::trim).filter(|line| !line.is_empty() && !line.starts_with('#'));
+    let headers =
+        lines.map(|line| line.split_once(':').map(|(name, value)| (name.trim().to_owned(), value.into())));
+    headers
+        .collect::<Option<_>>()
+        .ok_or_else(|| invalid(format!("every line of {path} must be `Name: value`")))
+}

@@ -1,0 +1,173 @@
+//! The publisher.
+
+use std::fmt;
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
+
+use posthaste::{Clock, Error, MAX_DELAY, PublishError, Publisher, Record, SystemClock, async_trait};
+use posthaste_connect::{Tls, TlsOptions, install_default_provider, invalid};
+use reqwest::{Client, Response, StatusCode, redirect, retry};
+use tokio::net::TcpStream;
+use tokio::time::{Instant, timeout};
+
+use crate::failure;
+use crate::headers::Headers;
+use crate::options::HttpOptions;
+use crate::target::Target;
+
+/// A response body is read, within these limits, only so that its connection can be reused.
+const MAX_BODY_BYTES: usize = 64 * 1024;
+const BODY_TIMEOUT: Duration = Duration::from_millis(250);
+/// Many servers close an idle connection after 5 s, which would race with the next request.
+const IDLE_TIMEOUT: Duration = Duration::from_secs(4);
+const MIN_TLS_RELOAD_INTERVAL: Duration = Duration::from_secs(1);
+
+/// Posts each record's payload to a URL. A record counts as published on a 2xx response.
+///
+/// Connection failures, timeouts, 429, 502 to 504 and 507 pause the destination and count no attempt. Redirects are not
+/// followed. Clones share one pool of HTTP/1.1 connections.
+///
+/// # Cancel safety
+/// A publish may be dropped at any time. The receiver may still process it; a repeat has the same `webhook-id`.
+#[derive(Clone)]
+pub struct HttpPublisher(Arc<Inner>);
+
+struct Inner {
+    options: HttpOptions,
+    target: Target,
+    headers: Headers,
+    tls: Option<Tls>,
+    /// The client, and when it was created.
+    client: Mutex<(Client, Instant)>,
+}
+
+impl HttpPublisher {
+    /// Creates a publisher without connecting.
+    ///
+    /// # Errors
+    /// [`InvalidInput`](posthaste::ErrorKind::InvalidInput) if an option is invalid or a TLS file is unreadable.
+    pub fn new(mut options: HttpOptions) -> Result<Self, Error> {
+        let mut target = Target::parse(options.url.expose())?;
+        check_limits(&options)?;
+        if let Some(credentials) = target.authorization.take() {
+            options.headers.insert(0, ("authorization".to_owned(), credentials));
+        }
+        // With placeholders, only one of many URLs is gone.
+        if target.is_fixed() {
+            options.unavailable_statuses.push(StatusCode::GONE.as_u16());
+        }
+        let tls = match target.url.scheme() {
+            "https" => Some(Tls::new(options.tls.clone())?),
+            _ if options.tls == TlsOptions::default() => None,
+            _ => return Err(invalid("ca_file, cert_file and key_file need an https:// URL")),
+        };
+        let client = Mutex::new((build_client(&options, tls.as_ref())?, Instant::now()));
+        Ok(Self(Arc::new(Inner { headers: Headers::new(&options)?, options, target, tls, client })))
+    }
+
+    /// Checks that the server accepts a connection and a TLS handshake. Sends no request.
+    ///
+    /// # Errors
+    /// The reason why the endpoint is unavailable.
+    pub async fn connected(&self) -> Result<(), PublishError> {
+        let Inner { options, target, tls, .. } = &*self.0;
+        let host = target.url.host_str().unwrap_or_default().trim_matches(['[', ']']);
+        let connect = async {
+            let stream =
+                TcpStream::connect((host, target.url.port_or_known_default().unwrap_or_default())).await?;
+            match tls {
+                Some(tls) => tls.connector().connect(tls.server_name(host)?, stream).await.map(drop),
+                None => Ok(()),
+            }
+        };
+        let limit = options.connect_timeout.unwrap_or(MAX_DELAY).min(options.publish_timeout);
+        timeout(limit, connect).await.map_err(|_| failure::timed_out())?.map_err(failure::of_transport)
+    }
+
+    /// Reads the TLS files again after a failure, which an expired or replaced certificate may have caused.
+    fn reload_tls(&self) {
+        let Some(tls) = self.0.tls.as_ref().filter(|tls| *tls.options() != TlsOptions::default()) else {
+            return;
+        };
+        let mut current = self.0.client.lock().unwrap_or_else(PoisonError::into_inner);
+        if current.1.elapsed() >= MIN_TLS_RELOAD_INTERVAL
+            && let Ok(client) = build_client(&self.0.options, Some(tls))
+        {
+            *current = (client, Instant::now());
+        }
+    }
+}
+
+#[async_trait]
+impl Publisher for HttpPublisher {
+    async fn publish(&self, record: Arc<Record>) -> Result<(), PublishError> {
+        let Inner { options, target, headers, client, .. } = &*self.0;
+        let (body, limit) = (record.payload.clone().unwrap_or_default(), options.max_message_bytes);
+        if body.len() > limit {
+            let reason =
+                format!("payload is too large: {} bytes, and max_message_bytes is {limit}", body.len());
+            return Err(PublishError::rejected(reason));
+        }
+        let (url, headers) = (target.url_for(&record)?, headers.for_record(&record, SystemClock.now())?);
+        let request = client.lock().unwrap_or_else(PoisonError::into_inner).0.post(url);
+        let response = request.headers(headers).body(body).send().await;
+        let response = response.map_err(failure::of_request).inspect_err(|_| self.reload_tls())?;
+        let result = failure::check_status(&response, &options.unavailable_statuses, SystemClock.now());
+        // The status has decided. A slow or broken body only costs the connection.
+        let _ = timeout(BODY_TIMEOUT, discard_body(response)).await;
+        result.inspect_err(|_| self.reload_tls())
+    }
+
+    fn timeout_error(&self) -> PublishError {
+        failure::timed_out()
+    }
+}
+
+impl fmt::Debug for HttpPublisher {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("HttpPublisher").field("host", &self.0.target.url.authority()).finish_non_exhaustive()
+    }
+}
+
+fn check_limits(options: &HttpOptions) -> Result<(), Error> {
+    let mut timeouts = options.connect_timeout.into_iter().chain([options.publish_timeout]);
+    Err(invalid(if timeouts.any(|timeout| timeout.is_zero() || timeout > MAX_DELAY) {
+        "connect_timeout and publish_timeout must be positive and at most ten years"
+    } else if options.max_message_bytes == 0 {
+        "max_message_bytes must be at least 1"
+    } else if options.unavailable_statuses.iter().any(|status| !(300..600).contains(status)) {
+        "unavailable_statuses must be from 300 to 599"
+    } else if options.tls.server_name.is_some() {
+        "webhooks do not support a TLS server name other than the URL's host"
+    } else {
+        return Ok(());
+    }))
+}
+
+fn build_client(options: &HttpOptions, tls: Option<&Tls>) -> Result<Client, Error> {
+    let builder = Client::builder()
+        .user_agent(concat!("posthaste/", env!("CARGO_PKG_VERSION")))
+        .redirect(redirect::Policy::none())
+        .retry(retry::never())
+        .no_proxy()
+        .pool_idle_timeout(IDLE_TIMEOUT)
+        .connect_timeout(options.connect_timeout.unwrap_or(options.publish_timeout))
+        .timeout(options.publish_timeout);
+    let builder = if let Some(tls) = tls {
+        builder.tls_backend_preconfigured(Arc::unwrap_or_clone(tls.config()))
+    } else {
+        // reqwest always sets up TLS. Plain HTTP must work on a system without root certificates.
+        install_default_provider();
+        builder.tls_certs_only([])
+    };
+    builder.build().map_err(|error| invalid("cannot create the HTTP client").with_source(error))
+}
+
+async fn discard_body(mut response: Response) {
+    let mut bytes = 0;
+    while bytes <= MAX_BODY_BYTES
+        && let Ok(Some(chunk)) = response.chunk().await
+    {
+        bytes += chunk.len();
+    }
+}

@@ -1,0 +1,91 @@
+//! The URL of a request. Message data can fill in its path and query, but never its origin.
+
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
+use posthaste::{Error, PublishError, Record};
+use posthaste_connect::{Secret, Template, invalid};
+use reqwest::Url;
+
+use crate::signature::SECRET_PREFIX;
+
+const MAX_URL_BYTES: usize = 8 * 1024;
+/// Everything but the unreserved characters of RFC 3986.
+const ENCODED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');
+
+pub(crate) struct Target {
+    /// Without credentials. If there are placeholders, its path and query are only a sample.
+    pub(crate) url: Url,
+    /// The `Authorization` value for the URL's credentials.
+    pub(crate) authorization: Option<Secret>,
+    path_and_query: Template,
+}
+
+impl Target {
+    /// Errors never quote the URL, which may be a secret.
+    pub(crate) fn parse(text: &str) -> Result<Self, Error> {
+        let error = |cause: &str| invalid(format!("invalid webhook URL: {cause}"));
+        let text = text.trim();
+        if text.len() > MAX_URL_BYTES || text.contains(|c: char| c.is_control() || c == '\\' || c == '#') {
+            return Err(error("it must be at most 8 KiB, with #, \\ and control characters percent-encoded"));
+        }
+        if text.contains(&format!("={SECRET_PREFIX}")) || text.contains("secret_file=") {
+            return Err(error(
+                "its query is sent to the receiver; use the setting `secret` or `secret_file` instead",
+            ));
+        }
+        let (scheme, rest) = text
+            .split_once("://")
+            .filter(|(scheme, _)| ["http", "https"].iter().any(|known| known.eq_ignore_ascii_case(scheme)))
+            .ok_or_else(|| error("it must begin with http:// or https://"))?;
+        let (authority, rest) = rest.split_at(rest.find(['/', '?']).unwrap_or(rest.len()));
+        if authority.contains(['{', '}']) {
+            return Err(error(
+                "placeholders are allowed only in the path and query, not in the host, port or credentials",
+            ));
+        }
+        let mut url =
+            Url::parse(&format!("{scheme}://{authority}")).map_err(|cause| error(&cause.to_string()))?;
+        let authorization = (!url.username().is_empty() || url.password().is_some()).then(|| {
+            let credentials = format!("{}:{}", url.username(), url.password().unwrap_or_default());
+            format!("Basic {}", STANDARD.encode(percent_decode_str(&credentials).collect::<Vec<_>>())).into()
+        });
+        url.set_password(None).and_then(|()| url.set_username("")).map_err(|()| error("it has no host"))?;
+        let path_and_query = Template::parse("webhook URL", rest)?;
+        let url = with_path_and_query(url, &path_and_query.sample()).map_err(error)?;
+        Ok(Self { url, authorization, path_and_query })
+    }
+
+    /// Whether every record goes to the same URL.
+    pub(crate) fn is_fixed(&self) -> bool {
+        self.path_and_query.as_literal().is_some()
+    }
+
+    pub(crate) fn url_for(&self, record: &Record) -> Result<Url, PublishError> {
+        if self.is_fixed() {
+            return Ok(self.url.clone());
+        }
+        let text = self
+            .path_and_query
+            .render_with(record, |text, value| text.extend(utf8_percent_encode(value, ENCODED)))?;
+        with_path_and_query(self.url.clone(), &text).map_err(PublishError::rejected)
+    }
+}
+
+fn with_path_and_query(mut url: Url, text: &str) -> Result<Url, &'static str> {
+    if text.len() > MAX_URL_BYTES {
+        return Err("the URL is longer than 8 KiB");
+    }
+    let (path, query) = text.split_once('?').map_or((text, None), |(path, query)| (path, Some(query)));
+    // Encoding cannot protect these: clients and servers also resolve `%2E%2E`, and some decode `%2F` first.
+    if percent_decode_str(path)
+        .decode_utf8_lossy()
+        .split(['/', '\\'])
+        .any(|segment| matches!(segment, "." | ".."))
+    {
+        return Err("the URL path has a `.` or `..` segment");
+    }
+    url.set_path(path);
+    url.set_query(query);
+    Ok(url)
+}

@@ -1,0 +1,78 @@
+//! A webhook receiver on its own thread. The command-line tests use it too.
+
+use std::collections::BTreeMap;
+use std::net::{Ipv4Addr, SocketAddr};
+use std::sync::{Arc, Mutex};
+use std::thread::JoinHandle;
+
+use axum::body::Bytes;
+use axum::http::{HeaderMap, StatusCode, Uri};
+use axum::routing::post;
+use tokio::net::TcpSocket;
+use tokio::sync::oneshot;
+
+#[derive(Debug, Clone)]
+pub(crate) struct Request {
+    pub(crate) uri: String,
+    pub(crate) headers: BTreeMap<String, String>,
+    pub(crate) body: Bytes,
+}
+
+/// Stores each POST and answers 204, unless its `reply-status` header asks for a refusal.
+pub(crate) struct Receiver {
+    pub(crate) address: SocketAddr,
+    requests: Arc<Mutex<Vec<Request>>>,
+    server: Mutex<Option<(oneshot::Sender<()>, JoinHandle<()>)>>,
+}
+
+impl Receiver {
+    pub(crate) fn new() -> Self {
+        let address = (Ipv4Addr::LOCALHOST, posthaste_testkit::reserve_port()).into();
+        let receiver = Self { address, requests: Arc::default(), server: Mutex::default() };
+        receiver.start();
+        receiver
+    }
+
+    pub(crate) fn url(&self, path: &str) -> String {
+        format!("http://{}{path}", self.address)
+    }
+
+    pub(crate) fn requests(&self) -> Vec<Request> {
+        self.requests.lock().unwrap().clone()
+    }
+
+    pub(crate) fn start(&self) {
+        let requests = self.requests.clone();
+        let handler = move |uri: Uri, map: HeaderMap, body: Bytes| async move {
+            if let Some(status) = map.get("reply-status") {
+                return StatusCode::from_bytes(status.as_bytes()).unwrap();
+            }
+            let text = |name| map.get_all(name).iter().map(|value| str::from_utf8(value.as_bytes()).unwrap());
+            let headers = map
+                .keys()
+                .map(|name| (name.to_string(), text(name).collect::<Vec<_>>().join(", ")))
+                .collect();
+            requests.lock().unwrap().push(Request { uri: uri.to_string(), headers, body });
+            StatusCode::NO_CONTENT
+        };
+        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
+        let socket = TcpSocket::new_v4().unwrap();
+        socket.set_reuseaddr(true).unwrap();
+        socket.bind(self.address).unwrap();
+        let listener = {
+            let _context = runtime.enter();
+            socket.listen(1024).unwrap()
+        };
+        runtime.spawn(axum::serve(listener, post(handler)).into_future());
+        let (stop, stopped) = oneshot::channel();
+        let thread = std::thread::spawn(move || runtime.block_on(stopped).unwrap_or_default());
+        *self.server.lock().unwrap() = Some((stop, thread));
+    }
+
+    /// Drops the listener and all connections, in the middle of their requests.
+    pub(crate) fn kill(&self) {
+        let (stop, thread) = self.server.lock().unwrap().take().unwrap();
+        stop.send(()).unwrap();
+        thread.join().unwrap();
+    }
+}

@@ -1,0 +1,95 @@
+//! How responses are classified and read.
+
+use std::time::Duration;
+
+use posthaste::FailureClass::{Failed, Rejected, Throttled, Unavailable};
+use posthaste::PublishError;
+use posthaste_http::HttpOptions;
+use posthaste_testkit::record;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::TcpListener;
+
+use crate::receiver::Receiver;
+use crate::{publish, with_headers};
+
+/// Publishes to a server that answers with `head`, and then repeats `filler` until the client hangs up.
+async fn answer(head: &str, filler: &str) -> Result<(), PublishError> {
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let options = HttpOptions::new(format!("http://{}", listener.local_addr().unwrap()));
+    let server = async {
+        let (mut stream, _) = listener.accept().await.unwrap();
+        let mut request = Vec::new();
+        while !request.ends_with(b"\r\n\r\nbody") {
+            assert_ne!(stream.read_buf(&mut request).await.unwrap(), 0);
+        }
+        stream.write_all(format!("HTTP/1.1 {}", head.replace('\n', "\r\n")).as_bytes()).await.unwrap();
+        while !filler.is_empty() && stream.write_all(filler.repeat(4096).as_bytes()).await.is_ok() {}
+        // Returning the stream keeps it open.
+        stream
+    };
+    tokio::join!(publish(options, record("body")), server).0
+}
+
+#[tokio::test]
+async fn the_status_decides_the_failure_class() {
+    let receiver = Receiver::new();
+    for (path, statuses, class) in [
+        ("/", "200 201 202 204 299", None),
+        ("/", "429 502 503 504 507", Some(Throttled { retry_after: None })),
+        ("/", "410 403", Some(Unavailable)),
+        ("/", "413 414 431", Some(Rejected)),
+        ("/", "304 400 401 404 422 500 599", Some(Failed)),
+        ("/{event_type}", "410", Some(Failed)),
+    ] {
+        for status in statuses.split(' ') {
+            let options = HttpOptions::new(receiver.url(path)).unavailable_status(403);
+            let error = publish(options, with_headers(&[("reply-status", status)])).await.err();
+            assert_eq!(error.as_ref().map(PublishError::class), class, "{status}");
+            assert!(error.is_none_or(|error| error.reason().starts_with(&format!("HTTP {status}"))));
+        }
+    }
+}
+
+#[tokio::test]
+async fn retry_after_is_seconds_or_a_date() {
+    for (value, seconds) in [
+        ("7", Some(7)),
+        ("99999999999999999999999", Some(86_400)),
+        ("Thu, 01 Jan 2026 00:01:30 GMT", Some(90)),
+        ("Wed, 31 Dec 2025 00:00:00 GMT", None),
+        ("-1", None),
+        ("NaN", None),
+        ("soon", None),
+    ] {
+        let head = format!(
+            "503 Busy\nDate: Thu, 01 Jan 2026 00:00:00 GMT\nRetry-After: {value}\nContent-Length: 0\n\n"
+        );
+        let class = answer(&head, "").await.unwrap_err().class();
+        assert_eq!(class, Throttled { retry_after: seconds.map(Duration::from_secs) }, "{value}");
+    }
+}
+
+#[tokio::test]
+async fn redirects_are_not_followed() {
+    let other = Receiver::new();
+    for status in [301, 302, 303, 307, 308] {
+        let head = format!("{status} Moved\nLocation: {}\nContent-Length: 0\n\n", other.url("/"));
+        let error = answer(&head, "").await.unwrap_err();
+        assert!(error.reason().ends_with("redirects are not followed"), "{error}");
+    }
+    assert!(other.requests().is_empty());
+}
+
+#[tokio::test]
+async fn endless_and_stalled_responses_are_cut_off() {
+    let cases = async {
+        answer("200 OK\n\n", "endless").await.unwrap();
+        answer("200 OK\nContent-Length: 9\n\n", "").await.unwrap();
+        assert_eq!(
+            answer("500 s3cret\n\n", "s3cret").await.unwrap_err().reason(),
+            "HTTP 500 Internal Server Error"
+        );
+        assert_eq!(answer("200 OK\nEndless: ", "header").await.unwrap_err().class(), Unavailable);
+    };
+    tokio::time::timeout(crate::DEADLINE, cases).await.unwrap();
+}
