@@ -6,7 +6,7 @@
 //! charts.
 
 mod book;
-mod broker;
+pub(crate) mod broker;
 mod degraded;
 mod destination;
 mod drafts;

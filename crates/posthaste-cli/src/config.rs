@@ -4,6 +4,7 @@
 //! file's values ([`file`]) are checked by the options that they stand for ([`layer`]), and become their defaults, so
 //! that nothing is said twice. [`keys`] says which key of the file is which option; [`effective`] prints what results.
 
+mod destination;
 mod effective;
 mod file;
 mod keys;
@@ -11,7 +12,6 @@ mod layer;
 mod nearest;
 mod outlets;
 mod sources;
-mod text_file;
 mod variables;
 
 use std::path::PathBuf;
@@ -22,9 +22,9 @@ use self::file::File;
 use self::outlets::Outlets;
 use crate::failure::Failure;
 
+pub(crate) use self::destination::{Backoff, Destination, DestinationArgs};
 pub(crate) use self::effective::print;
 pub(crate) use self::nearest::nearest;
-pub(crate) use self::outlets::{Backoff, DestinationArgs};
 pub(crate) use self::sources::Sources;
 
 /// Parses the command line `arguments`, with the values of the file that it or the environment names, if any.

@@ -9,6 +9,7 @@ mod commands;
 mod config;
 mod database;
 mod demo;
+mod destinations;
 mod durations;
 mod failure;
 mod health;
@@ -21,8 +22,6 @@ mod output;
 mod progress;
 mod service;
 mod shutdown;
-mod stdout_check;
-mod stdout_publisher;
 
 use std::process::ExitCode;
 
@@ -86,7 +85,7 @@ async fn dispatch(target: &Target, command: Command, sources: &Sources) -> Resul
         Command::Purge(args) => commands::purge::run(target, args).await,
         Command::Cleanup(args) => commands::cleanup::run(target, args).await,
         Command::Partitions(args) => commands::partitions::run(target, args).await,
-        Command::Bench(args) => commands::bench::run(target, args).await,
+        Command::Bench(args) => commands::bench::run(target, args, sources).await,
     }
 }
 

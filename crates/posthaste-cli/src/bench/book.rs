@@ -128,7 +128,7 @@ impl Book {
         if found.is_empty() {
             return Ok(());
         }
-        Err(Failure::failed(format!("of {expected} messages: {}; the figures are void", found.join(", "))))
+        Err(Failure::failed(format!("of {expected} messages: {}; the results are invalid", found.join(", "))))
     }
 }
 

@@ -1,156 +1,69 @@
-//! RabbitMQ as the destination: a queue of its own, and what the client does without us.
+//! The baseline of a destination: its throughput without a relay or a database.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
-use std::time::UNIX_EPOCH;
+use std::time::Duration;
 
-use lapin::options::{BasicPublishOptions, ConfirmSelectOptions, QueueDeclareOptions};
-use lapin::types::{AMQPValue, FieldTable};
-use lapin::{BasicProperties, Channel, Connection};
-use posthaste::{Message, Publisher};
-use posthaste_rabbitmq::{RabbitOptions, RabbitPublisher};
+use posthaste::{Clock, Key, Lane, Message, Position, PublishError, Publisher, Record, SystemClock};
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
-use super::drafts::Drafts;
 use super::repeat::Stage;
+use crate::destinations::Client;
 use crate::failure::Failure;
 
-/// What the floor is called.
+/// Generous, because a repeated publish would distort the results.
+pub(crate) const PUBLISH_TIMEOUT: Duration = Duration::from_secs(45);
+/// The baseline's name in reports.
 pub(super) const FLOOR: &str = "confirmed publishes by the same client";
-/// Nobody consumes, so the queue forgets.
-const KEPT: i32 = 1_000;
 
-/// A queue that goes away with this connection, however that ends.
-pub(super) struct Broker {
-    options: RabbitOptions,
-    queue: String,
-    connection: Connection,
-    /// Keeps the connection open.
-    _socket: Box<dyn Send + Sync>,
-    publisher: RabbitPublisher,
-}
-
-impl Broker {
-    /// Refuses what is no URL of a broker, before anything is made.
-    pub(super) fn check(url: &str) -> Result<(), Failure> {
-        if url.starts_with("amqp:") || url.starts_with("amqps:") {
-            return Ok(RabbitOptions::from_url(url).map(drop)?);
-        }
-        Err(Failure::bad_input("--to takes null or an amqp:// URL")
-            .hint("of a broker on which queues may be declared"))
-    }
-
-    pub(super) async fn open(url: &str, queue: String) -> Result<Self, Failure> {
-        // Its exchange and routing key are replaced: a benchmark is not for other people's queues.
-        let options = RabbitOptions::from_url(url)?.exchange("").routing_key(queue.clone());
-        let (connection, socket) = options.connect_bare().await?;
-        let channel = connection.create_channel().await.map_err(failed)?;
-        let mut bounds = FieldTable::default();
-        bounds.insert("x-max-length".into(), AMQPValue::LongInt(KEPT));
-        let declare = QueueDeclareOptions { exclusive: true, ..QueueDeclareOptions::default() };
-        channel.queue_declare(queue.as_str().into(), declare, bounds).await.map_err(failed)?;
-        let publisher = RabbitPublisher::start(options.clone())?;
-        Ok(Self { options, queue, connection, _socket: socket, publisher })
-    }
-
-    pub(super) fn publisher(&self) -> Arc<dyn Publisher> {
-        Arc::new(self.publisher.clone())
-    }
-
-    /// Publishes the messages of a run with the same client, as many at the same time, and gives how many a second.
-    pub(super) async fn alone(&self, stage: &Stage) -> Result<f64, Failure> {
-        let total = stage.drafts.expected();
-        let done = Arc::new(AtomicU64::new(0));
-        let mut channels = Vec::new();
-        for _ in 0..self.options.channels {
-            let channel = self.connection.create_channel().await.map_err(failed)?;
-            channel.confirm_select(ConfirmSelectOptions::default()).await.map_err(failed)?;
-            channels.push(channel);
-        }
-        let next = Arc::new(AtomicU64::new(0));
-        let begun = Instant::now();
-        let mut workers: JoinSet<_> = (0..stage.load.in_flight.get())
-            .map(|worker| Worker {
-                channel: channels[worker % channels.len()].clone(),
-                queue: self.queue.clone(),
-                drafts: stage.drafts.clone(),
-                persistent: self.options.persistent,
-                next: next.clone(),
-                total,
-                done: done.clone(),
-            })
-            .map(Worker::work)
-            .collect();
-        let work = async {
-            while let Some(joined) = workers.join_next().await {
-                joined.map_err(failed)??;
+/// Publishes the messages of a run with the relay's concurrency. Returns messages per second.
+pub(super) async fn baseline(stage: &Stage, client: &Arc<dyn Client>) -> Result<f64, Failure> {
+    let total = stage.drafts.expected();
+    let next = Arc::new(AtomicU64::new(0));
+    let started = Instant::now();
+    let mut workers = JoinSet::new();
+    for _ in 0..stage.load.in_flight.get() {
+        let (client, drafts, next) = (client.clone(), stage.drafts.clone(), next.clone());
+        workers.spawn(async move {
+            loop {
+                let number = next.fetch_add(1, Relaxed);
+                if number >= total {
+                    return Ok::<_, PublishError>(());
+                }
+                client.publish(Arc::new(record(&drafts.message(number)))).await?;
             }
-            Ok(())
-        };
-        stage.watched(total, "published (floor)", || done.load(Relaxed), work).await?;
-        Ok(total as f64 / begun.elapsed().as_secs_f64())
+        });
     }
-
-    pub(super) async fn close(&self) {
-        self.publisher.close().await;
-        // The queue goes with the connection, and that with the process.
-        let _ = self.connection.close(200, "done".into()).await;
-    }
-}
-
-/// One publish after another.
-struct Worker {
-    channel: Channel,
-    queue: String,
-    drafts: Arc<Drafts>,
-    persistent: bool,
-    next: Arc<AtomicU64>,
-    total: u64,
-    done: Arc<AtomicU64>,
-}
-
-impl Worker {
-    async fn work(self) -> Result<(), Failure> {
-        loop {
-            let number = self.next.fetch_add(1, Relaxed);
-            if number >= self.total {
-                return Ok(());
-            }
-            let message = self.drafts.message(number);
-            let properties = properties(&message, self.persistent);
-            let options = BasicPublishOptions { mandatory: true, ..BasicPublishOptions::default() };
-            let payload = message.payload_bytes().map_or(&[][..], AsRef::<[u8]>::as_ref);
-            let queue = self.queue.as_str().into();
-            let confirm = self.channel.basic_publish("".into(), queue, options, payload, properties).await;
-            let confirm = confirm.map_err(failed)?.await.map_err(failed)?;
-            if !confirm.is_ack() {
-                return Err(Failure::failed("the broker refused a message of the benchmark"));
-            }
-            self.done.fetch_add(1, Relaxed);
+    let work = async {
+        while let Some(joined) = workers.join_next().await {
+            joined.map_err(failed)?.map_err(failed)?;
         }
-    }
+        Ok(())
+    };
+    stage.watched(total, "published (baseline)", || next.load(Relaxed).min(total), work).await?;
+    Ok(total as f64 / started.elapsed().as_secs_f64())
 }
 
-/// The same properties and headers as a relay gives the message.
-fn properties(message: &Message, persistent: bool) -> BasicProperties {
-    let text = |text: &str| AMQPValue::LongString(text.into());
-    let mut headers = FieldTable::default();
-    headers.insert("x-outbox-attempt".into(), AMQPValue::LongLongInt(1));
-    let (kind, id) = (message.aggregate_type(), message.aggregate_id());
-    if !id.is_empty() {
-        headers.insert("x-outbox-aggregate-key".into(), text(&format!("{kind}/{id}")));
-        headers.insert("x-outbox-aggregate-type".into(), text(kind));
+fn record(message: &Message) -> Record {
+    Record {
+        id: message.id(),
+        lane: Lane(0),
+        position: Position::START,
+        event_type: message.event_type().to_owned(),
+        aggregate: Key::new(message.aggregate_type(), message.aggregate_id()),
+        payload: message.payload_bytes().cloned(),
+        content_type: message.content_type_str().map(str::to_owned),
+        headers: BTreeMap::new(),
+        idempotency_key: None,
+        attempts: 0,
+        enqueued_at: SystemClock.now(),
+        held_back: false,
     }
-    BasicProperties::default()
-        .with_message_id(message.id().to_string().into())
-        .with_type(message.event_type().into())
-        .with_content_type(message.content_type_str().unwrap_or_default().into())
-        .with_delivery_mode(if persistent { 2 } else { 1 })
-        .with_headers(headers)
-        .with_timestamp(UNIX_EPOCH.elapsed().unwrap_or_default().as_secs())
 }
 
 fn failed(error: impl std::fmt::Display) -> Failure {
-    Failure::failed(format!("the benchmark's own work with the broker failed: {error}"))
+    Failure::failed(format!("the destination's baseline failed: {error}"))
+        .hint("lower --in-flight, or skip the baselines with --no-floor")
 }

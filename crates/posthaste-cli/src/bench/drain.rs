@@ -7,7 +7,7 @@ use posthaste::{Error, Relay, Retain, Summary};
 use tokio::task::JoinSet;
 
 use super::book::Book;
-use super::broker::{self, Broker};
+use super::broker;
 use super::destination::Noting;
 use super::floor;
 use super::gauge::Gauge;
@@ -33,7 +33,7 @@ pub(super) async fn run(stage: &Stage) -> Result<Run, Failure> {
         run.over(what, floor::mark(stage).await?)
     };
     match &stage.broker {
-        Some(broker) => Ok(run.over(broker::FLOOR, broker.alone(stage).await?)),
+        Some(broker) => Ok(run.over(broker::FLOOR, broker::baseline(stage, &broker.baseline).await?)),
         None => Ok(run),
     }
 }
@@ -47,8 +47,7 @@ async fn drain(stage: &Stage) -> Result<Run, Failure> {
     let held = if stage.load.hold_snapshot { Some(stage.ground.hold_snapshot().await?) } else { None };
     let expected = stage.drafts.expected();
     let book = Arc::new(Book::new(stage.load.messages()).in_order_of(stage.load.keys));
-    let noting =
-        Noting::new(book.clone(), stage.drafts.clone(), stage.broker.as_deref().map(Broker::publisher));
+    let noting = Noting::new(book.clone(), stage.drafts.clone(), stage.publisher());
     let before = stage.ground.counters(0).await?;
     let relays: Vec<_> =
         (0..stage.load.relays.get()).map(|_| relay(stage, &noting)).collect::<Result<_, _>>()?;
@@ -73,6 +72,7 @@ pub(super) fn relay(stage: &Stage, noting: &Noting) -> Result<Relay, Failure> {
     let in_flight = load.in_flight.get();
     let mut builder = Relay::builder(stage.ground.store()?)
         .name("bench")
+        .publish_timeout(broker::PUBLISH_TIMEOUT * 2)
         .max_in_flight(in_flight)
         .retain(if load.delete { Retain::DeleteOnSettle } else { Retain::Forever });
     builder = match load.degraded {
@@ -105,7 +105,7 @@ async fn join(mut running: JoinSet<Result<Summary, Error>>, expected_retries: u6
             || (running.is_empty() && retries != expected_retries)
         {
             return Err(Failure::failed(format!(
-                "not everything went well, so the figures are void: {summary:?}"
+                "the results are invalid because publishes failed: {summary:?}"
             )));
         }
     }
@@ -120,5 +120,5 @@ pub(super) async fn check_table(stage: &Stage, published: u64) -> Result<(), Fai
     if found == expected {
         return Ok(());
     }
-    Err(Failure::failed(format!("{expected:?} should be in the table, and {found:?} are")))
+    Err(Failure::failed(format!("expected {expected:?} in the table, but found {found:?}")))
 }

@@ -42,7 +42,7 @@ async fn outbox(stage: &Stage) -> Result<Run, Failure> {
     let expected = Count { pending: stage.load.messages(), processed: 0 };
     let found = stage.ground.count().await?;
     if found != expected {
-        let text = format!("{} messages were enqueued, and {found:?} are there", expected.pending);
+        let text = format!("{} messages were enqueued, but the table has {found:?}", expected.pending);
         return Err(Failure::failed(text));
     }
     stage.ground.empty().await?;
@@ -54,7 +54,7 @@ async fn write(stage: &Stage, way: Way) -> Result<Run, Failure> {
     let before = stage.ground.counters(0).await?;
     let producers = Producers::connect(&*stage.ground, way, load.producers.get()).await?;
     let done = Arc::new(AtomicU64::new(0));
-    let what = if way == Way::Bare { "inserted (floor)" } else { "enqueued" };
+    let what = if way == Way::Bare { "inserted (baseline)" } else { "enqueued" };
     let gauge = Gauge::start();
     let writing = producers.write(load, &stage.drafts, &done, None);
     let micros = stage.watched(load.messages(), what, || done.load(Relaxed), writing).await?;

@@ -82,12 +82,12 @@ pub(super) trait Hand: Send {
 /// Makes a place beside what the database holds, whatever that is.
 pub(super) async fn make(target: &Target, load: &Load) -> Result<Arc<dyn Ground>, Failure> {
     let Some(url) = target.url.as_deref() else {
-        return Err(Failure::bad_input("no database is named")
+        return Err(Failure::bad_input("no database is configured")
             .hint("set POSTHASTE_DATABASE_URL or --database-url, for example to sqlite:bench.db"));
     };
     if target.table != "outbox" {
-        return Err(Failure::bad_input("bench works on no table of yours")
-            .hint("leave --table out; it makes a schema, a database or a file of its own, and removes it"));
+        return Err(Failure::bad_input("bench does not use an existing table")
+            .hint("omit --table; the benchmark uses a temporary schema, database or file"));
     }
     let name = format!("posthaste_bench_{}", &uuid::Uuid::new_v4().simple().to_string()[..16]);
     match DatabaseUrl::parse(url)? {
@@ -113,5 +113,5 @@ fn refuse(is_set: bool, option: &str) -> Result<(), Failure> {
 
 /// Says what of the benchmark's own work the database did not do.
 fn failed(error: impl std::fmt::Display) -> Failure {
-    Failure::failed(format!("the benchmark's own work failed: {error}"))
+    Failure::failed(format!("a benchmark query failed: {error}"))
 }

@@ -27,11 +27,11 @@ pub(crate) struct Load {
     #[arg(allow_hyphen_values = true)]
     pub(crate) messages: NonZeroU64,
 
-    /// How many messages go before, unmeasured
+    /// Number of unmeasured warm-up messages
     #[arg(long, value_name = "N", default_value = "1000")]
     pub(crate) warm_up: u64,
 
-    /// How often all is done; figures are medians
+    /// Number of runs. Results are medians
     #[arg(long, value_name = "N", default_value = "3", value_parser = at_least_one)]
     #[arg(allow_hyphen_values = true)]
     pub(crate) repeats: NonZeroUsize,
@@ -45,15 +45,15 @@ pub(crate) struct Load {
     #[arg(long, value_enum, value_name = "CONTENT", default_value = "random")]
     pub(crate) payload: Content,
 
-    /// How many keys the messages are of; 0: they have none
+    /// Number of distinct keys; 0 for unkeyed messages
     #[arg(long, value_name = "N", default_value = "1000")]
     pub(crate) keys: u64,
 
-    /// Half of the messages are of a tenth of the keys
+    /// Send half of the messages to a tenth of the keys
     #[arg(long)]
     pub(crate) skewed: bool,
 
-    /// So many of the keys are held up by a first message that is not due
+    /// Number of keys that are blocked by a delayed first message
     #[arg(long, value_name = "N", default_value = "0", conflicts_with = "skewed")]
     pub(crate) blocked_keys: u64,
 
@@ -72,29 +72,29 @@ pub(crate) struct Load {
     #[arg(allow_hyphen_values = true)]
     pub(crate) batch: NonZeroUsize,
 
-    /// How many messages a second are enqueued [default: as many as can be]
+    /// Messages enqueued per second [default: unlimited]
     #[arg(long, value_name = "N", value_parser = at_least_one_u64, allow_hyphen_values = true)]
     pub(crate) rate: Option<NonZeroU64>,
 
-    /// How many relays work, each with connections of its own
+    /// Number of relays, each with its own connections
     #[arg(long, value_name = "N", default_value = "1", value_parser = at_least_one)]
     #[arg(allow_hyphen_values = true)]
     pub(crate) relays: NonZeroUsize,
 
-    /// The most messages being published at the same time, by each relay
+    /// Maximum number of concurrent publishes per relay
     #[arg(long, value_name = "N", default_value = "256", value_parser = at_least_one)]
     #[arg(allow_hyphen_values = true)]
     pub(crate) in_flight: NonZeroUsize,
 
-    /// The most outcomes that are written down at a time [default: the relay's]
+    /// Maximum number of outcomes recorded per transaction [default: the relay's]
     #[arg(long, value_name = "N", value_parser = at_least_one, allow_hyphen_values = true)]
     pub(crate) settle_batch: Option<NonZeroUsize>,
 
-    /// Delete messages when they are published, and do not keep them
+    /// Delete messages once they are published
     #[arg(long)]
     pub(crate) delete: bool,
 
-    /// Somebody else's transaction holds an old snapshot all the time
+    /// Hold an old snapshot open in another transaction throughout the run
     #[arg(long)]
     pub(crate) hold_snapshot: bool,
 
@@ -106,7 +106,7 @@ pub(crate) struct Load {
     #[arg(long, value_enum, value_name = "LAYOUT")]
     pub(crate) layout: Option<Layout>,
 
-    /// Enqueue with statements that are not prepared beforehand [PostgreSQL]
+    /// Enqueue without prepared statements [PostgreSQL]
     #[arg(long)]
     pub(crate) unprepared: bool,
 }
@@ -115,9 +115,9 @@ pub(crate) struct Load {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub(crate) enum Content {
-    /// Letters and digits in no order
+    /// Random letters and digits
     Random,
-    /// The same letter again and again
+    /// One repeated letter
     Fixed,
 }
 

@@ -9,7 +9,6 @@ use tokio::task::JoinSet;
 use tokio::time::{MissedTickBehavior, interval};
 
 use super::book::Book;
-use super::broker::Broker;
 use super::destination::Noting;
 use super::drain::{check_table, relay};
 use super::enqueue::{FLOOR, bare};
@@ -44,8 +43,7 @@ async fn mixed(stage: &Stage) -> Result<Run, Failure> {
     let book = Book::new(load.messages()).with_times();
     // Transactions of one key that overlap have no defined order.
     let book = Arc::new(if load.producers.get() == 1 { book.in_order_of(load.keys) } else { book });
-    let noting =
-        Noting::new(book.clone(), stage.drafts.clone(), stage.broker.as_deref().map(Broker::publisher));
+    let noting = Noting::new(book.clone(), stage.drafts.clone(), stage.publisher());
     let before = stage.ground.counters(0).await?;
     let producers = Producers::connect(&*stage.ground, Way::Outbox, load.producers.get()).await?;
     let relays = Relays::start(stage, &noting)?;
@@ -97,7 +95,7 @@ impl Relays {
             let summary =
                 joined.map_err(|panic| Failure::failed(format!("a relay ended early: {panic}")))??;
             if summary.stale + summary.retried + summary.dead + summary.abandoned > 0 {
-                let text = format!("not everything went well, so the figures are void: {summary:?}");
+                let text = format!("the results are invalid because publishes failed: {summary:?}");
                 return Err(Failure::failed(text));
             }
         }

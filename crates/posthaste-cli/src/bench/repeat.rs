@@ -4,9 +4,9 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 use std::time::Duration;
 
+use posthaste::Publisher;
 use tokio::io::AsyncReadExt;
 
-use super::broker::Broker;
 use super::drafts::Drafts;
 use super::ground::{self, Ground};
 use super::load::Load;
@@ -14,6 +14,7 @@ use super::report::{Report, Run, median};
 use super::watched::{Shown, watched};
 use super::{drain, enqueue, floor, idle, mixed};
 use crate::database::Target;
+use crate::destinations::{Benchmark, Config, Kind};
 use crate::failure::{Failure, note};
 use crate::shutdown::StopRequests;
 
@@ -41,10 +42,10 @@ impl What {
 }
 
 /// How it is measured.
-#[derive(Debug, Clone)]
+#[derive(Clone)]
 pub(crate) struct How {
-    /// The URL of a broker to publish to.
-    pub(crate) to: Option<String>,
+    /// The destination, unless it is `null`.
+    pub(crate) to: Option<(&'static Kind, Arc<dyn Config>)>,
     /// Without the floor.
     pub(crate) no_floor: bool,
     /// Without progress.
@@ -62,13 +63,17 @@ pub(super) struct Stage {
     pub(super) load: Load,
     pub(super) drafts: Arc<Drafts>,
     /// The destination; none: nothing.
-    pub(super) broker: Option<Arc<Broker>>,
+    pub(super) broker: Option<Benchmark>,
     pub(super) how: How,
     /// Whether the floor comes before, which is so every other time.
     pub(super) floor_first: bool,
 }
 
 impl Stage {
+    pub(super) fn publisher(&self) -> Option<Arc<dyn Publisher>> {
+        Some(self.broker.as_ref()?.client.clone())
+    }
+
     /// Does something whose progress is shown.
     pub(super) async fn watched<T>(
         &self,
@@ -117,7 +122,6 @@ impl Stage {
 /// Does a benchmark as often as its load says.
 pub(crate) async fn repeat(target: &Target, load: Load, what: What, how: How) -> Result<Report, Failure> {
     load.check()?;
-    how.to.as_deref().map_or(Ok(()), Broker::check)?;
     let mut requests = StopRequests::listen()?;
     let drafts = Arc::new(Drafts::new(&load));
     let (mut runs, mut grounds, mut server) = (Vec::new(), Vec::new(), String::new());
@@ -128,7 +132,14 @@ pub(crate) async fn repeat(target: &Target, load: Load, what: What, how: How) ->
         }
         let work = async {
             let broker = match &how.to {
-                Some(url) => Some(Arc::new(Broker::open(url, queue_name(&*ground)).await?)),
+                Some((_, config)) => {
+                    let broker = config.start_benchmark(&queue_name(&*ground)).await?;
+                    let ready = broker.client.ready().await;
+                    ready.map_err(|error| {
+                        Failure::failed(format!("the destination cannot be reached: {error}"))
+                    })?;
+                    Some(broker)
+                }
                 None => None,
             };
             let stage = Stage {
@@ -141,13 +152,14 @@ pub(crate) async fn repeat(target: &Target, load: Load, what: What, how: How) ->
             };
             let run = stage.run(what).await;
             if let Some(broker) = broker {
-                broker.close().await;
+                broker.client.close().await;
+                broker.baseline.close().await;
             }
             Ok((ground.server().await?, run?))
         };
         let done = tokio::select! {
             done = work => done,
-            () = requests.next() => Err(Failure::failed("interrupted; what was made for the benchmark is removed")),
+            () = requests.next() => Err(Failure::failed("interrupted; the benchmark's temporary data was removed")),
             () = parent_gone(how.with_parent) => Err(Failure::silent()),
         };
         let removed = ground.remove().await;
@@ -158,7 +170,7 @@ pub(crate) async fn repeat(target: &Target, load: Load, what: What, how: How) ->
         grounds.push(ground.name().to_owned());
     }
     let median = median(&runs)?;
-    let to = if how.to.is_some() { "amqp" } else { "null" }.to_owned();
+    let to = how.to.map_or("null", |(kind, _)| kind.schemes[0]).to_owned();
     Ok(Report { benchmark: what.name().to_owned(), server, to, grounds, load, median, runs })
 }
 

@@ -98,7 +98,7 @@ impl Run {
 
 /// The median of each figure by itself: always one that was measured.
 pub(super) fn median(runs: &[Run]) -> Result<Run, Failure> {
-    let wrong = |error| Failure::failed(format!("the figures cannot be summed up: {error}"));
+    let wrong = |error| Failure::failed(format!("cannot summarize the results: {error}"));
     let values: Result<Vec<_>, _> = runs.iter().map(serde_json::to_value).collect();
     serde_json::from_value(median_of(&values.map_err(wrong)?)).map_err(wrong)
 }
@@ -144,7 +144,10 @@ impl Report {
         }
         for floor in &run.floors {
             let ratio = floor.ratio.map_or(String::new(), |ratio| format!("; ratio {ratio:.2}"));
-            table.field(&format!("  floor: {}", floor.what), format!("{}/s{ratio}", whole(floor.per_second)));
+            table.field(
+                &format!("  baseline: {}", floor.what),
+                format!("{}/s{ratio}", whole(floor.per_second)),
+            );
         }
         for (what, latency) in [("  latency", run.latency), ("  enqueue", run.enqueue_latency)] {
             if let Some(latency) = latency {
@@ -157,7 +160,7 @@ impl Report {
 }
 
 fn print_cost(table: &mut Table, run: &Run) {
-    let per = if run.messages == 0 { "a second" } else { "a message" };
+    let per = if run.messages == 0 { "per second" } else { "per message" };
     table.field("  CPU, this process", format!("{:.1} µs {per}", run.cpu_micros_per_message));
     if let Some(bytes) = run.peak_rss_bytes {
         table.field("  peak memory, this process", format!("{:.1} MiB", bytes as f64 / 1024.0 / 1024.0));

@@ -6,7 +6,6 @@ mod chart;
 mod page;
 pub(crate) mod plan;
 mod results;
-mod targets;
 
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
@@ -70,7 +69,7 @@ pub(crate) async fn run(target: &Target, suite: &Suite) -> Result<Done, Failure>
                 // It clears up first.
                 drop(open);
                 let _ = work.await;
-                return Err(Failure::failed("interrupted").hint("go on with --resume"));
+                return Err(Failure::failed("interrupted").hint("continue with --resume"));
             }
         };
         if let Err(error) = &result {
@@ -90,9 +89,8 @@ fn eta(begun: Instant, done: usize, all: usize) -> String {
 
 fn database(target: &Target) -> Result<(String, Engine), Failure> {
     let Some(url) = target.url.clone() else {
-        return Err(
-            Failure::bad_input("no database is named").hint("set POSTHASTE_DATABASE_URL or --database-url")
-        );
+        return Err(Failure::bad_input("no database is configured")
+            .hint("set POSTHASTE_DATABASE_URL or --database-url"));
     };
     let engine = match DatabaseUrl::parse(&url)? {
         DatabaseUrl::Sqlite(_) => Engine::Sqlite,
@@ -127,7 +125,7 @@ fn start(url: &str, point: &Point) -> Result<Child, Failure> {
 
 /// What a benchmark printed, or why it failed.
 async fn outcome(mut child: Child) -> Result<Result<Report, String>, Failure> {
-    let failed = |error| Failure::failed(format!("a benchmark cannot be waited for: {error}"));
+    let failed = |error| Failure::failed(format!("cannot wait for a benchmark: {error}"));
     let (mut stdout, mut stderr) = (String::new(), String::new());
     let (mut out, mut err) = (child.stdout.take(), child.stderr.take());
     let read_out = async {

@@ -44,7 +44,7 @@ pub(super) async fn watched<T>(
                 if done != last {
                     (last, moved_at) = (done, Instant::now());
                 } else if moved_at.elapsed() > STALLED {
-                    let text = format!("{done} of {} {}, and nothing moves any more", shown.total, shown.what);
+                    let text = format!("{done} of {} {}, then no progress for 60 s", shown.total, shown.what);
                     break Err(Failure::failed(text));
                 }
             }

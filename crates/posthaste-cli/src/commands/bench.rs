@@ -5,10 +5,12 @@ use std::time::Duration;
 
 use clap::Subcommand;
 
+use crate::bench::broker::PUBLISH_TIMEOUT;
 use crate::bench::load::Load;
 use crate::bench::repeat::{How, What, repeat};
 use crate::bench::suite::plan::Plan;
 use crate::bench::suite::{self, Suite};
+use crate::config::{Destination, Sources};
 use crate::database::Target;
 use crate::durations;
 use crate::failure::Failure;
@@ -24,17 +26,18 @@ pub(crate) struct Args {
 /// What is measured.
 #[derive(Debug, Subcommand)]
 enum Kind {
-    /// How fast producers write messages, against bare INSERTs
+    /// Measure enqueue throughput, compared with plain INSERTs
     Enqueue(Measure),
-    /// How fast relays empty a full outbox, against a loop on the server alone
+    /// Measure how fast relays empty a full outbox, compared with a server-side loop
     Drain(Measure),
-    /// How long messages take from commit to publish while both work
+    /// Measure commit-to-publish latency while producers and relays run together
+    #[command(visible_alias = "latency")]
     Mixed(Measure),
-    /// What the database does without an outbox
+    /// Measure the database's baseline without an outbox
     Floor(Measure),
-    /// What an idle relay costs
+    /// Measure the resource use of an idle relay
     Idle(IdleArgs),
-    /// All of it in many sizes, with a report and charts
+    /// Run all benchmarks at several sizes, and write a report with charts
     Suite(SuiteArgs),
 }
 
@@ -44,20 +47,25 @@ struct Measure {
     #[command(flatten)]
     load: Load,
 
-    /// Do not measure what the database does without an outbox
-    #[arg(long)]
+    /// Skip the baseline measurements
+    #[arg(long, visible_alias = "no-baseline")]
     no_floor: bool,
 
     /// Print one JSON object, with every run
     #[arg(long)]
     json: bool,
 
-    /// Where drain and mixed publish to: null (nowhere), or the amqp:// URL of a RabbitMQ broker, to a queue of its own
+    /// Destination URL for drain and mixed. RabbitMQ gets a temporary queue; any other destination receives the
+    /// benchmark's messages exactly where the URL says [default: null]
     #[arg(long = "to", value_name = "DESTINATION", env = "POSTHASTE_BENCH_TO", hide_env_values = true)]
     #[arg(default_value = "null", hide_default_value = true)]
     bench_to: String,
 
-    /// Show no progress
+    /// Set a key of the destination, as for `posthaste relay`
+    #[arg(long, value_name = "KEY=VALUE")]
+    set: Vec<String>,
+
+    /// Do not show progress
     #[arg(long)]
     quiet: bool,
 
@@ -68,7 +76,7 @@ struct Measure {
 
 #[derive(Debug, clap::Args)]
 struct IdleArgs {
-    /// How long it is watched
+    /// Duration of the measurement
     #[arg(long = "for", value_name = "TIME", default_value = "10s", value_parser = durations::parse)]
     #[arg(allow_hyphen_values = true)]
     watched: Duration,
@@ -79,7 +87,7 @@ struct IdleArgs {
 
 #[derive(Debug, clap::Args)]
 struct SuiteArgs {
-    /// How much is measured
+    /// Which set of benchmarks to run
     #[arg(long, value_enum, value_name = "PLAN", default_value = "mini")]
     plan: Plan,
 
@@ -87,15 +95,15 @@ struct SuiteArgs {
     #[arg(long, value_name = "DIRECTORY", default_value = "posthaste-bench")]
     out: PathBuf,
 
-    /// Go on where it was cut off, and try again what failed
+    /// Continue an interrupted suite, and retry failed benchmarks
     #[arg(long)]
     resume: bool,
 }
 
 const EXAMPLES: &str = "\
-Works in a schema (PostgreSQL), a database (MySQL) or a file (SQLite) of its own, which it removes, also on \
-Ctrl-C. Every message is accounted for: one that is lost, published twice or out of order is an error. Ratios to \
-the floor, what the database does without an outbox in the same run, say more than figures alone.
+Uses a temporary schema (PostgreSQL), database (MySQL) or file (SQLite), which is removed afterwards, also \
+on Ctrl-C. A lost, duplicated or reordered message is an error. Ratios compare with a baseline, the same work \
+without an outbox, measured in the same run.
 
 Examples:
   posthaste --database-url sqlite:bench.db bench drain
@@ -105,7 +113,7 @@ Examples:
   posthaste bench mixed --rate 1000 --messages 20000 --json
   posthaste bench suite --plan mini --out bench-today";
 
-pub(crate) async fn run(target: &Target, args: Args) -> Result<(), Failure> {
+pub(crate) async fn run(target: &Target, args: Args, sources: &Sources) -> Result<(), Failure> {
     let (what, measure) = match args.what {
         Kind::Enqueue(measure) => (What::Enqueue, measure),
         Kind::Drain(measure) => (What::Drain, measure),
@@ -116,13 +124,18 @@ pub(crate) async fn run(target: &Target, args: Args) -> Result<(), Failure> {
     };
     let to = (measure.bench_to != "null").then_some(measure.bench_to);
     if to.is_some() && !matches!(what, What::Drain | What::Mixed) {
-        return Err(
-            Failure::bad_input("--to is for drain and mixed").hint("leave it out; nothing is published here")
-        );
+        return Err(Failure::bad_input("--to is for drain and mixed")
+            .hint("remove it; this benchmark publishes nothing"));
     }
     if measure.load.degraded.is_some() && !matches!(what, What::Drain) {
         return Err(Failure::bad_input("--degraded applies only to `bench drain`"));
     }
+    let without_settings = Destination::default();
+    let destination = sources.outlets.unnamed.as_deref().unwrap_or(&without_settings);
+    let to = match to {
+        Some(to) => Some((destination.kind(&to)?, destination.configure(&to, PUBLISH_TIMEOUT)?.into())),
+        None => None,
+    };
     let how = How { to, no_floor: measure.no_floor, quiet: measure.quiet, with_parent: measure.with_parent };
     let report = repeat(target, measure.load, what, how).await?;
     let mut output = Output::new();

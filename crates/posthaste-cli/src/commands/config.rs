@@ -21,7 +21,7 @@ pub(crate) struct Args {
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum What {
-    /// Check the configuration of a relay, and print every setting with where it comes from
+    /// Validate a relay's configuration, and print every setting with its source
     Check(Box<Check>),
 }
 
@@ -33,10 +33,10 @@ pub(crate) struct Check {
 }
 
 const EXAMPLES: &str = "\
-The file (--config), the environment and the options are those of `posthaste relay`. What is \
-printed is a configuration file again; passwords are replaced by ***. Nothing is connected to.
+Takes the same file, variables and options as `posthaste relay`, and opens no connection. The output \
+is a configuration file with secrets replaced by ***.
 
-Exit code 2: a key is not known, or a value makes no sense; the line says where.
+Exits with code 2 if a key is unknown or a value is invalid.
 
 Examples:
   posthaste config check --config posthaste.toml

@@ -8,6 +8,7 @@ mod start;
 
 use std::time::Duration;
 
+use futures_util::FutureExt;
 use posthaste::{Error, Relay, RelayHandle, Summary};
 use tokio::time::Instant;
 
@@ -67,7 +68,7 @@ async fn publish(
     let summary = loop {
         tokio::select! {
             summary = &mut work => break summary?,
-            () = served.end().reached(), if !ended => {
+            _ = served.terminated(), if !ended => {
                 ended = true;
                 stopping.handle.stop();
             }
@@ -79,9 +80,9 @@ async fn publish(
     };
     served.close().await;
     logs.say(&summary_line(&summary, begun.elapsed()));
-    match served.end().reason() {
+    match served.terminated().now_or_never() {
         Some(reason) => Err(Failure::failed(reason)
-            .hint("what was not written is still in the table, and no attempt was counted")),
+            .hint("unwritten messages are still in the table, and no attempt was counted")),
         None => stopping.check(&summary),
     }
 }
@@ -99,10 +100,10 @@ impl Stopping<'_> {
         let text = if self.before.is_none() {
             self.before = Some(self.handle.summary());
             self.handle.stop();
-            "stopping: finishing what is being published (once more to abandon it)"
+            "stopping: finishing in-flight messages (signal again to abandon them)"
         } else {
             self.handle.abandon();
-            "abandoning what is being published"
+            "abandoning in-flight messages"
         };
         self.logs.say(text);
     }

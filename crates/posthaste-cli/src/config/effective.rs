@@ -4,11 +4,13 @@ use std::any::TypeId;
 use std::io;
 
 use clap::{Arg, Command};
+use posthaste_connect::redact_url;
 
+use super::destination::{self, Destination};
 use super::keys::KEYS;
-use super::outlets::{self, Outlets};
+use super::outlets::Outlets;
 use super::sources::Sources;
-use crate::database::redact;
+use crate::destinations::setting::{holds_secret, table_entry};
 use crate::output::Output;
 
 /// Options that behave differently when they are set, even to their default value.
@@ -32,13 +34,13 @@ pub(crate) fn print(output: &mut Output, command: &Command, sources: &Sources) -
 }
 
 fn print_outlets(output: &mut Output, outlets: &Outlets) -> io::Result<()> {
+    if let Some(unnamed) = outlets.unnamed.as_ref().filter(|unnamed| !unnamed.sources.all().is_empty()) {
+        output.line("\n[destination]")?;
+        print_destination(output, unnamed)?;
+    }
     for destination in &outlets.destinations {
         output.line(format_args!("\n[destinations.{}]", quoted_key(&destination.name)))?;
-        for option in outlets::command().get_arguments() {
-            if let Some(line) = setting(option.get_id().as_str(), option, &destination.sources) {
-                output.line(line)?;
-            }
-        }
+        print_destination(output, destination)?;
     }
     for route in &outlets.routes {
         output.line("\n[[routes]]")?;
@@ -48,6 +50,25 @@ fn print_outlets(output: &mut Output, outlets: &Outlets) -> io::Result<()> {
             }
         }
         output.line(format_args!("to = {}", quoted(&route.to)))?;
+    }
+    Ok(())
+}
+
+fn print_destination(output: &mut Output, destination: &Destination) -> io::Result<()> {
+    for option in destination::command(&destination.name).get_arguments() {
+        if let Some(line) = setting(option.get_id().as_str(), option, &destination.sources) {
+            output.line(line)?;
+        }
+    }
+    for (key, value) in destination.sources.all() {
+        if let Some((table, entry)) = table_entry(key) {
+            let text = shown(&Arg::new(key.to_owned()), &value.text);
+            output.line(format_args!(
+                "{table}.{} = {text}  # {}",
+                quoted_key(entry),
+                value.source.as_str()
+            ))?;
+        }
     }
     Ok(())
 }
@@ -65,10 +86,11 @@ fn setting(name: &str, option: &Arg, sources: &Sources) -> Option<String> {
 fn shown(option: &Arg, text: &str) -> String {
     let value_type = option.get_value_parser().type_id();
     match text.parse::<i64>() {
+        _ if holds_secret(option.get_id().as_str()) => quoted("***"),
         _ if option.get_value_delimiter().is_some() => list(text),
         _ if value_type == TypeId::of::<bool>() => text.to_owned(),
         Ok(number) if value_type != TypeId::of::<String>() => number.to_string(),
-        _ => quoted(&redact(text)),
+        _ => quoted(&redact_url(text)),
     }
 }
 
@@ -78,7 +100,11 @@ fn list(text: &str) -> String {
 
 /// A name as TOML has it.
 fn quoted_key(name: &str) -> String {
-    if name.contains('.') { quoted(name) } else { name.to_owned() }
+    if name.contains(|c: char| !c.is_ascii_alphanumeric() && !"-_".contains(c)) {
+        quoted(name)
+    } else {
+        name.to_owned()
+    }
 }
 
 /// A text as TOML has it.

@@ -3,11 +3,11 @@
 use std::ops::Range;
 use std::path::Path;
 
+use posthaste_connect::read_text_file;
 use toml::Spanned;
 use toml::de::{DeTable, DeValue};
 
 use super::nearest::nearest;
-use super::text_file;
 use crate::failure::Failure;
 
 const MAX_BYTES: usize = 1024 * 1024;
@@ -62,7 +62,7 @@ impl File {
     /// Reads a file.
     pub(crate) fn read(path: &Path) -> Result<Self, Failure> {
         let name = path.display().to_string();
-        let text = text_file::read(path, MAX_BYTES).map_err(|error| {
+        let text = read_text_file(path, MAX_BYTES).map_err(|error| {
             Failure::bad_input(format!("the configuration {name} cannot be read: {error}"))
         })?;
         Ok(Self { name, text })
@@ -130,13 +130,13 @@ impl File {
 
     fn value(&self, path: &[String], value: &Spanned<DeValue<'_>>) -> Result<Value, Failure> {
         let refuse = |what: &str| {
-            let text = format!("{} is {what}; write a text, a number, or true or false", path.join("."));
+            let text = format!("{} is {what}; write a string, a number, or true or false", path.join("."));
             self.wrong(value.span().start, &text)
         };
         match value.get_ref() {
             DeValue::String(text) => Ok(Value::Text(text.to_string())),
             DeValue::Integer(number) if number.radix() == 10 => Ok(Value::Number(number.as_str().to_owned())),
-            DeValue::Integer(_) => Err(refuse("a number in another base than ten")),
+            DeValue::Integer(_) => Err(refuse("a number in another base than 10")),
             DeValue::Float(number) => Ok(Value::Number(number.as_str().to_owned())),
             DeValue::Boolean(on) => Ok(Value::Switch(*on)),
             DeValue::Datetime(_) => Err(refuse("a date")),
@@ -144,9 +144,9 @@ impl File {
             DeValue::Array(array) => {
                 let items = array.iter().map(|item| match item.get_ref() {
                     DeValue::String(text) => Ok(text.to_string()),
-                    _ => {
-                        Err(self.wrong(item.span().start, &format!("{} is a list of texts", path.join("."))))
-                    }
+                    DeValue::Integer(number) if number.radix() == 10 => Ok(number.as_str().to_owned()),
+                    _ => Err(self
+                        .wrong(item.span().start, &format!("{} must be a list of strings", path.join(".")))),
                 });
                 Ok(Value::List(items.collect::<Result<_, _>>()?))
             }

@@ -54,7 +54,7 @@ pub(crate) fn check_value(option: Option<&Arg>, entry: &Entry) -> Result<(), Str
         (true, Value::Switch(_)) => return Ok(()),
         (true, _) => return Err("must be true or false, without quotes".to_owned()),
         (false, Value::Switch(_)) if !takes_switch(option) => {
-            return Err("takes a text or a number, not true or false".to_owned());
+            return Err("takes a string or a number, not true or false".to_owned());
         }
         (false, Value::List(_)) if option.get_value_delimiter().is_none() => {
             return Err("takes one value, not a list".to_owned());
@@ -79,7 +79,8 @@ pub(super) fn reason(error: &clap::Error) -> String {
     }
     match error.get(ContextKind::ValidValue) {
         Some(ContextValue::Strings(values)) => format!("must be one of {}", values.join(", ")),
-        _ => "has a value that makes no sense".to_owned(),
+        _ if error.kind() == clap::error::ErrorKind::ArgumentConflict => "is set more than once".to_owned(),
+        _ => "has an invalid value".to_owned(),
     }
 }
 
@@ -117,6 +118,8 @@ mod tests {
 
     use super::*;
     use crate::cli::Cli;
+    use crate::config::destination;
+    use crate::destinations::{Kind, setting};
 
     fn checked(text: &str) -> Result<Vec<Given>, String> {
         let file = File::of(text);
@@ -168,10 +171,19 @@ mod tests {
         });
         let file = File::of(&all);
         let entries = file.entries().unwrap();
+        // The sample also describes the kinds of destination that this build leaves out.
+        let is_built = |entry: &Entry| {
+            Kind::of("kafka://", "").is_ok() || !entry.name().starts_with("destinations.kafka.")
+        };
+        let entries: Vec<_> = entries.into_iter().filter(is_built).collect();
         check(&file, &entries, &Cli::command()).unwrap();
-        let held: BTreeSet<_> = entries.iter().map(Entry::name).collect();
-        let destination =
-            outlets::destination_keys().into_iter().map(|key| format!("destinations.rabbit.{key}"));
+        let key = |entry: &Entry| match destination::locate(entry) {
+            Some((_, key)) => key.split('.').next().unwrap().to_owned(),
+            None => entry.name(),
+        };
+        let held: BTreeSet<_> = entries.iter().map(key).collect();
+        let tables = setting::tables().map(|(name, _)| name.to_owned());
+        let destination = destination::keys("named").into_iter().chain(tables);
         let routes = outlets::ROUTE_KEYS.map(|key| format!("routes.0.{key}"));
         let keys: BTreeSet<_> = KEYS.iter().map(Key::path).chain(destination).chain(routes).collect();
         assert_eq!(held, keys);

@@ -1,17 +1,16 @@
 //! Where a value comes from, and secrets that stand in files of their own.
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 
 use clap::ArgMatches;
 use clap::parser::ValueSource;
+use posthaste_connect::Secret;
 
 use super::keys::{KEYS, Key};
 use super::layer::Given;
 use super::outlets::Outlets;
-use super::text_file;
+use crate::destinations::setting;
 use crate::failure::Failure;
-
-const MAX_SECRET_BYTES: usize = 64 * 1024;
 
 /// Where a value comes from; a later one goes before an earlier one.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -76,15 +75,22 @@ impl Sources {
         self.values.get(option).filter(|sourced| !sourced.text.is_empty())
     }
 
+    /// Every value, empty ones included.
+    pub(super) fn all(&self) -> BTreeMap<&str, &Sourced> {
+        self.values.iter().map(|(key, value)| (key.as_str(), value)).collect()
+    }
+
     /// Whether the user set the option, as opposed to leaving it at its default.
     pub(crate) fn is_set(&self, option: &str) -> bool {
         self.get(option).is_some_and(|sourced| sourced.source > Source::Default)
     }
 
-    /// Whether a URL is overridden by its `_file` option, or the reverse.
+    /// Whether a URL or secret is overridden by its `_file` option, or the reverse.
     pub(super) fn is_overridden(&self, option: &str) -> bool {
         let other = option.strip_suffix("_file").map_or_else(|| format!("{option}_file"), str::to_owned);
-        self.get(option).zip(self.get(&other)).is_some_and(|(own, other)| other.source > own.source)
+        // `key` and `key_file`, for example, are unrelated settings.
+        setting::find(option) == setting::find(&other)
+            && self.get(option).zip(self.get(&other)).is_some_and(|(own, other)| other.source > own.source)
     }
 
     /// The value of an option that may be given by another one that names a file. `None`: by neither, or by itself, so
@@ -98,16 +104,14 @@ impl Sources {
         let path = self.name(file_option);
         if own == file.source {
             let text = format!("{} and {path} are both given ({})", self.name(option), own.as_str());
-            return Err(Failure::bad_input(text).hint("leave one of them out"));
+            return Err(Failure::bad_input(text).hint("remove one of them"));
         }
-        let wrong = |what: String| Failure::bad_input(format!("{path}: {} {what}", file.text));
-        let text = text_file::read(&file.text, MAX_SECRET_BYTES)
-            .map_err(|error| wrong(format!("cannot be read: {error}")))?;
-        match text.trim() {
-            "" => Err(wrong("is empty".to_owned())),
-            secret if secret.lines().count() > 1 => Err(wrong("has more than one line".to_owned())),
-            secret => Ok(Some(secret.to_owned())),
+        let secret =
+            Secret::from_file(&file.text).map_err(|error| Failure::bad_input(format!("{path}: {error}")))?;
+        if secret.expose().contains('\n') {
+            return Err(Failure::bad_input(format!("{path}: {} has more than one line", file.text)));
         }
+        Ok(Some(secret.expose().to_owned()))
     }
 
     /// The key of an option, with its table.

@@ -3,8 +3,9 @@
 
 use clap::{ArgMatches, Command};
 
+use super::destination::DESTINATION_VARIABLE;
 use super::nearest::nearest;
-use super::outlets::{DESTINATION_VARIABLE, Outlets};
+use super::outlets::Outlets;
 use crate::failure::Failure;
 
 const OURS: &str = "POSTHASTE_";
@@ -25,7 +26,7 @@ pub(super) fn check(command: &Command, matches: &ArgMatches, outlets: &Outlets) 
         .collect();
     unknown.sort_unstable();
     match unknown.first() {
-        Some(name) => Err(refuse(name, &known)),
+        Some(name) => Err(refuse(name, &known, outlets)),
         None => Ok(()),
     }
 }
@@ -44,15 +45,18 @@ fn is_of_others(name: &str) -> bool {
         || name.split('_').any(|word| word == "PORT")
 }
 
-fn refuse(name: &str, known: &[String]) -> Failure {
+fn refuse(name: &str, known: &[String], outlets: &Outlets) -> Failure {
     let failure = Failure::bad_input(format!("there is no variable {name}"));
     let is_alike =
         |known: &&str| known.starts_with(DESTINATION_VARIABLE) == name.starts_with(DESTINATION_VARIABLE);
     match nearest(name, known.iter().map(String::as_str).filter(is_alike)) {
-        Some(nearest) => failure.hint(format!("the nearest variable is {nearest}")),
-        None => {
-            failure.hint("there are no destinations; one is a table [destinations.NAME] in the configuration")
+        Some(nearest) if outlets.is_empty() && name.starts_with(DESTINATION_VARIABLE) => {
+            failure.hint(format!(
+                "there are no destinations in [destinations]; the nearest variable for --to is {nearest}"
+            ))
         }
+        Some(nearest) => failure.hint(format!("the nearest variable is {nearest}")),
+        None => failure,
     }
 }
 
@@ -67,7 +71,7 @@ mod tests {
     fn no_setting_is_taken_for_a_variable_of_others() {
         let known = of_options(&Cli::command());
         assert!(known.len() > 30, "{known:?}");
-        let destination = super::super::outlets::destination_keys();
+        let destination = super::super::destination::keys("named");
         let all = known.into_iter().chain(destination.iter().map(|key| key.to_uppercase()));
         assert_eq!(all.filter(|name| is_of_others(name)).collect::<Vec<_>>(), Vec::<String>::new());
     }

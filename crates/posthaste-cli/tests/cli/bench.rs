@@ -152,8 +152,8 @@ fn an_interrupted_benchmark_removes_what_it_made() {
 fn what_is_there_is_left_alone() {
     let bed = Bed::new();
     bed.enqueue_one(&["--event-type", "precious"]);
-    bed.run(&["bench", "drain"]).failed_with(2, &["is there already", "name a file that is not there"]);
-    bed.run(&["bench", "drain", "--table", "mine"]).failed_with(2, &["no table of yours"]);
+    bed.run(&["bench", "drain"]).failed_with(2, &["already exists", "name a new file"]);
+    bed.run(&["bench", "drain", "--table", "mine"]).failed_with(2, &["does not use an existing table"]);
     assert_eq!(bed.drain().len(), 1);
 }
 
@@ -170,8 +170,9 @@ fn loads_that_make_no_sense_are_refused() {
         (&["drain", "--layout", "json"], "no --layout"),
         (&["enqueue", "--rate", "0"], "at least 1"),
         (&["enqueue", "--to", "amqp://localhost"], "--to is for drain and mixed"),
-        (&["drain", "--to", "kafka://localhost"], "null or an amqp:// URL"),
-        (&["suite", "--resume", "--out", "nowhere"], "no nowhere/results.jsonl to go on with"),
+        (&["drain", "--to", "rabbit"], "--to names no destination"),
+        (&["drain", "--to", "stdout"], "cannot publish to stdout"),
+        (&["suite", "--resume", "--out", "nowhere"], "no nowhere/results.jsonl to resume"),
         (&[], "Usage"),
     ];
     for (options, part) in cases {
@@ -211,7 +212,7 @@ fn killed_and_resumed(bed: &Bed) {
     assert_eq!(running.end().0, None);
     let file = bed.path("out/results.jsonl");
     let before = std::fs::read_to_string(&file).unwrap();
-    ran(suite(bed, &[])).failed_with(2, &["is there already", "--resume"]);
+    ran(suite(bed, &[])).failed_with(2, &["already exists", "--resume"]);
     ran(suite(bed, &["--resume"])).succeeded();
     let after = std::fs::read_to_string(&file).unwrap();
     let whole = before.rfind('\n').map_or("", |end| &before[..=end]);

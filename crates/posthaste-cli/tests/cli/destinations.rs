@@ -83,7 +83,7 @@ fn what_makes_no_sense_is_refused() {
         ("[destinations.a]\nto = \"amqp://h/\"\nmandatory = \"perhaps\"\n", "must be one of true, false"),
         ("[destinations.a]\nmax_in_flight = 1\n", "destinations.a has no `to`"),
         ("[destinations.a]\nto = \"rabbit\"\n", "destinations.a.to names no destination"),
-        ("[destinations.\"a b\"]\nto = \"null\"\n", "is no name of a destination"),
+        ("[destinations.\"a b\"]\nto = \"null\"\n", "is not a valid destination name"),
         ("[destinations.a-b]\nto = \"null\"\n[destinations.a_b]\nto = \"null\"\n", "the same variables"),
         ("[destinations.a]\nto = \"null\"\n[destinations.b]\nto = \"null\"\n", "no route says"),
         (

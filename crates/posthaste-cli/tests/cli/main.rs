@@ -40,3 +40,4 @@ mod server;
 mod service;
 mod shared_table;
 mod support;
+mod webhooks;

@@ -33,10 +33,10 @@ impl SqliteGround {
     /// Makes the file. One that is there is somebody's, and is left alone.
     pub(super) async fn make(path: PathBuf) -> Result<Self, Failure> {
         if path.exists() {
-            let text = format!("{} is there already, and may be somebody's outbox", path.display());
-            return Err(Failure::bad_input(text).hint(
-                "name a file that is not there; it is made for the benchmark, and removed afterwards",
-            ));
+            let text = format!("{} already exists, and may contain an outbox", path.display());
+            return Err(
+                Failure::bad_input(text).hint("name a new file; the benchmark creates and removes it")
+            );
         }
         let made = Self::fill(&path).await;
         if made.is_err() {

@@ -7,7 +7,6 @@ use std::path::Path;
 use super::chart::Chart;
 use super::plan::{GROUPS, Group, Shows};
 use super::results::{Entry, Heading, Results};
-use super::targets::targets;
 use crate::bench::report::{Report, whole};
 use crate::failure::Failure;
 
@@ -40,23 +39,14 @@ fn title(heading: &Heading, results: &Results) -> String {
     let server =
         results.entries.iter().find_map(|entry| entry.report.as_ref()).map(|report| report.server.as_str());
     let plan = format!("{:?}", heading.plan).to_lowercase();
-    let mut text = format!(
-        "# Benchmarks on {}\n\nPosthaste {}, plan `{plan}`, {}. Figures are medians (of a million messages there is one run), with the server on the same machine unless said \
-         otherwise; ratios are to what the database does without an outbox in the same run. CPU (this process and the server), bytes of WAL or redo log and dead \
-         rows are a message's, or a second's where there are none. docs/benchmarks.md of Posthaste explains how to read them.\n",
+    format!(
+        "# Benchmarks on {}\n\nPosthaste {}, plan `{plan}`, {}. Results are medians, except that a million messages are run once. \
+         Ratios compare with the database's baseline without an outbox in the same run. CPU time, WAL or redo log bytes and dead \
+         rows are per message, or per second for an idle relay. See docs/benchmarks.md in the Posthaste repository.\n",
         server.unwrap_or("nothing"),
         heading.version,
         heading.machine
-    );
-    let targets = targets(&results.entries);
-    if !targets.is_empty() {
-        text.push_str("\n| target | measured | |\n|---|---|---|\n");
-        for target in targets {
-            let verdict = if target.is_met { "met" } else { "**missed**" };
-            let _ = writeln!(text, "| {} | {} | {verdict} |", target.what, target.measured);
-        }
-    }
-    text
+    )
 }
 
 fn chart(group: &Group, entries: &[&Entry]) -> Option<Chart> {
@@ -79,7 +69,7 @@ fn chart(group: &Group, entries: &[&Entry]) -> Option<Chart> {
             (Shows::Throughput, _) => {
                 chart.add(&entry.series, &entry.x, run.per_second);
                 if let Some(floor) = run.floors.first() {
-                    chart.add(&format!("floor: {}", entry.series), &entry.x, floor.per_second);
+                    chart.add(&format!("baseline: {}", entry.series), &entry.x, floor.per_second);
                 }
             }
         }

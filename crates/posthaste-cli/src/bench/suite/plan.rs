@@ -7,9 +7,9 @@ use serde::{Deserialize, Serialize};
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub(crate) enum Plan {
-    /// The middle of every chart; minutes
+    /// The middle range of every chart; takes minutes
     Mini,
-    /// All of it; half an hour or more
+    /// Every point; takes half an hour or more
     Full,
     /// One point of each kind, to see that it works
     #[value(hide = true)]
@@ -51,13 +51,13 @@ const fn group(name: &'static str, title: &'static str, x: &'static str) -> Grou
 pub(crate) const GROUPS: [Group; 13] = [
     group("enqueue", "Enqueueing", "producers"),
     group("in-flight", "Draining by messages in flight", "in flight"),
-    group("settle-batch", "Draining by outcomes written at a time", "outcomes"),
+    group("settle-batch", "Draining by settle batch size", "outcomes"),
     group("payload", "Draining by size of payload", "bytes"),
     group("keys", "Draining by number of keys", "keys"),
     group("backlog", "Draining a backlog", "messages"),
-    group("snapshot", "Draining while somebody holds an old snapshot", "messages"),
+    group("snapshot", "Draining while an old snapshot is open", "messages"),
     group("partition", "Draining a partitioned outbox", "messages"),
-    group("blocked", "Draining beside keys that are held up", "held up of 1,000 keys"),
+    group("blocked", "Draining with blocked keys", "blocked keys of 1,000"),
     group("relays", "Draining by number of relays", "relays"),
     Group { shows: Shows::Latency, ..group("mixed", "From commit to publish", "msgs/s enqueued") },
     group("both", "Enqueueing and draining at the same time", "producers"),

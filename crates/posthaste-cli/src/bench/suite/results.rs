@@ -67,10 +67,8 @@ impl Results {
         fs::create_dir_all(directory).map_err(|error| failed(directory, &error))?;
         let path = directory.join("results.jsonl");
         let file = File::create_new(&path).map_err(|error| match error.kind() {
-            io::ErrorKind::AlreadyExists => {
-                Failure::bad_input(format!("{} is there already", path.display()))
-                    .hint("go on with --resume, or name another directory with --out")
-            }
+            io::ErrorKind::AlreadyExists => Failure::bad_input(format!("{} already exists", path.display()))
+                .hint("continue with --resume, or name another directory with --out"),
             _ => failed(&path, &error),
         })?;
         let mut results = Self { path, file, entries: Vec::new() };
@@ -83,8 +81,8 @@ impl Results {
         let path = directory.join("results.jsonl");
         let old = File::open(&path).map_err(|error| match error.kind() {
             io::ErrorKind::NotFound => {
-                Failure::bad_input(format!("there is no {} to go on with", path.display()))
-                    .hint("leave --resume out to begin")
+                Failure::bad_input(format!("there is no {} to resume", path.display()))
+                    .hint("omit --resume to start a new suite")
             }
             _ => failed(&path, &error),
         })?;
@@ -92,9 +90,9 @@ impl Results {
         let lines = lines.map_err(|error| failed(&path, &error))?;
         let found = lines.first().and_then(|line| serde_json::from_str::<Heading>(line).ok());
         if found.as_ref() != Some(heading) {
-            let text = format!("{} is of another plan, database, version or machine", path.display());
+            let text = format!("{} is from another plan, database, version or machine", path.display());
             return Err(
-                Failure::bad_input(text).hint("figures of one report must be comparable; begin a new one")
+                Failure::bad_input(text).hint("results in one report must be comparable; start a new suite")
             );
         }
         let entries = lines[1..].iter().filter_map(|line| serde_json::from_str::<Entry>(line).ok());

@@ -15,7 +15,7 @@ use crate::logging::LogArgs;
 use crate::numbers::{at_least_one, at_least_one_u32};
 
 #[derive(Debug, clap::Args)]
-#[command(after_help = EXAMPLES)]
+#[command(after_help = format!("{}\n\n{EXAMPLES}", crate::destinations::help()))]
 pub(crate) struct Args {
     #[command(flatten)]
     pub(super) until: Until,
@@ -27,9 +27,8 @@ pub(crate) struct Args {
 /// Everything that can be set about a relay, and so stands in a configuration file too.
 #[derive(Debug, clap::Args)]
 pub(crate) struct RelayArgs {
-    /// Where the messages go: `stdout` (one JSON object a line, flushed; a message counts as published when its line
-    /// was written), `null` (nowhere: every message counts as published), or the URL of a RabbitMQ broker. If no
-    /// destination is set, the relay warns, or asks first on a terminal
+    /// Destination: a webhook or broker URL (see below), `stdout` (JSON lines, unacknowledged) or `null` (discards
+    /// messages). If none is set, the relay warns, or asks first on a terminal
     #[arg(
         long,
         env = "POSTHASTE_TO",
@@ -39,7 +38,7 @@ pub(crate) struct RelayArgs {
     )]
     pub(crate) to: String,
 
-    /// A file with what --to would say, for a URL with a password
+    /// Read --to from a file, for a URL that contains a secret
     #[arg(long, env = "POSTHASTE_TO_FILE", value_name = "FILE")]
     to_file: Option<String>,
 
@@ -64,18 +63,18 @@ pub(crate) struct RelayArgs {
 
 /// Several destinations. They are described by the file, as are routes.
 #[derive(Debug, clap::Args)]
-#[command(next_help_heading = "Several destinations (see docs/relay.md)")]
+#[command(next_help_heading = "Destinations and routes (see docs/relay.md)")]
 pub(super) struct OutletArgs {
     /// Publish only to these destinations, and leave the others to other relays [default: all]
     #[arg(long, value_name = "NAME", env = "POSTHASTE_SERVE", value_delimiter = ',')]
     pub(super) serve: Vec<String>,
 
-    /// Which messages go where, instead of the file's routes: `EVENT_TYPE=DESTINATION`, or
-    /// `EVENT_TYPE@AGGREGATE_TYPE=DESTINATION`, with * and ? in the patterns; the first that matches counts
+    /// Replace the file's routes: `EVENT_TYPE=DESTINATION` or `EVENT_TYPE@AGGREGATE_TYPE=DESTINATION`. Patterns may
+    /// contain * and ?. The first match wins
     #[arg(long, value_name = "ROUTE", env = "POSTHASTE_ROUTE", value_delimiter = ',')]
     route: Vec<String>,
 
-    /// Set something about a destination: destinations.NAME.KEY=VALUE
+    /// Set a key of the --to destination (KEY=VALUE) or of a named one (destinations.NAME.KEY=VALUE)
     #[arg(long, value_name = "KEY=VALUE")]
     set: Vec<String>,
 }
@@ -83,13 +82,13 @@ pub(super) struct OutletArgs {
 /// When to end. Without any of these options: when asked to stop.
 #[derive(Debug, clap::Args)]
 #[group(multiple = false)]
-#[command(next_help_heading = "When to end [default: on SIGTERM or Ctrl-C]")]
+#[command(next_help_heading = "When to exit [default: on SIGTERM or Ctrl-C]")]
 pub(super) struct Until {
     /// After one round, which publishes up to 2,048 messages that are ready now
     #[arg(long)]
     pub(super) once: bool,
 
-    /// When the table has no ready message left, whoever published it
+    /// When no ready message remains in the table
     #[arg(long)]
     pub(super) drain: bool,
 
@@ -102,68 +101,68 @@ pub(super) struct Until {
 #[derive(Debug, clap::Args)]
 #[command(next_help_heading = "Limits")]
 pub(crate) struct Limits {
-    /// A name for people, shown by `posthaste status` [default: host and process id]
+    /// Relay name shown by `posthaste status` [default: host and process id]
     #[arg(long, value_name = "NAME", env = "POSTHASTE_NAME")]
     name: Option<String>,
 
-    /// The most messages being published at the same time
+    /// Maximum number of concurrent publishes
     #[arg(long, value_name = "N", env = "POSTHASTE_MAX_IN_FLIGHT")]
     #[arg(default_value = "256", value_parser = at_least_one, allow_hyphen_values = true)]
     max_in_flight: NonZeroUsize,
 
-    /// The most messages in memory
+    /// Maximum number of buffered messages
     #[arg(long, value_name = "N", env = "POSTHASTE_WINDOW_ROWS")]
     #[arg(default_value = "4096", value_parser = at_least_one, allow_hyphen_values = true)]
     window_rows: NonZeroUsize,
 
-    /// The most bytes of messages in memory; a larger message is taken alone
+    /// Maximum size of the buffer. A larger message is buffered alone
     #[arg(long, value_name = "BYTES", env = "POSTHASTE_WINDOW_BYTES")]
     #[arg(default_value = "67108864", value_parser = at_least_one, allow_hyphen_values = true)]
     window_bytes: NonZeroUsize,
 
-    /// The most outcomes written in one transaction
+    /// Maximum number of outcomes recorded per transaction
     #[arg(long, value_name = "N", env = "POSTHASTE_SETTLE_BATCH")]
     #[arg(default_value = "1000", value_parser = at_least_one, allow_hyphen_values = true)]
     settle_batch: NonZeroUsize,
 
-    /// How long an outcome waits for others, to be written with them
+    /// Time to wait for more outcomes before recording a batch
     #[arg(long, value_name = "TIME", env = "POSTHASTE_SETTLE_LINGER")]
     #[arg(default_value = "2ms", value_parser = durations::parse, allow_hyphen_values = true)]
     settle_linger: Duration,
 
-    /// How long the lease lasts: after a crash, another relay takes over after at most this time
+    /// Lease duration. After a crash, another relay takes over within this time
     #[arg(long, value_name = "TIME", env = "POSTHASTE_LEASE")]
     #[arg(default_value = "10s", value_parser = durations::parse, allow_hyphen_values = true)]
     pub(crate) lease: Duration,
 
-    /// How long one attempt to publish may take
+    /// Timeout for one publish attempt
     #[arg(long, value_name = "TIME", env = "POSTHASTE_PUBLISH_TIMEOUT")]
     #[arg(default_value = "10s", value_parser = durations::parse, allow_hyphen_values = true)]
     pub(crate) publish_timeout: Duration,
 
-    /// How long a stop waits for messages being published before it abandons them
+    /// Time to wait for in-flight messages at shutdown
     #[arg(long, value_name = "TIME", env = "POSTHASTE_DRAIN_TIMEOUT")]
     #[arg(default_value = "30s", value_parser = durations::parse, allow_hyphen_values = true)]
     drain_timeout: Duration,
 
-    /// How often an idle relay looks for work
+    /// Polling interval while idle
     #[arg(long, value_name = "TIME", env = "POSTHASTE_IDLE_POLL")]
     #[arg(default_value = "500ms", value_parser = durations::parse, allow_hyphen_values = true)]
     pub(crate) idle_poll: Duration,
 
-    /// How often the relay deletes what is kept no longer, if no other relay is at it
+    /// Interval between retention cleanups. One relay runs them at a time
     #[arg(long, value_name = "TIME", env = "POSTHASTE_UPKEEP_EVERY")]
     #[arg(default_value = "1m", value_parser = durations::parse, allow_hyphen_values = true)]
     upkeep_every: Duration,
 
-    /// End with an error if the database or the destination cannot be reached at the start, instead of waiting for it
+    /// Exit with an error if the database or a destination is unreachable at startup, instead of waiting
     #[arg(long, env = "POSTHASTE_FAIL_FAST")]
     pub(crate) fail_fast: bool,
 }
 
 /// What becomes of messages.
 #[derive(Debug, clap::Args)]
-#[command(next_help_heading = "What becomes of messages")]
+#[command(next_help_heading = "Retries and retention")]
 struct Failures {
     /// Dead-letter a message after this many failed attempts. Outages and backpressure do not count. Setting this also
     /// disables the grace period for unroutable messages
@@ -174,36 +173,36 @@ struct Failures {
     #[arg(skip)]
     max_attempts_is_set: bool,
 
-    /// How the waits between attempts grow
+    /// How the retry delay grows
     #[arg(long, value_enum, value_name = "HOW", env = "POSTHASTE_RETRY_BACKOFF")]
     #[arg(default_value = "exponential")]
     retry_backoff: Backoff,
 
-    /// The longest wait after the first failed attempt; fixed: the wait after each; 0s: none
+    /// Maximum delay before the first retry, or the exact delay with `--retry-backoff fixed`. May be 0s
     #[arg(long, value_name = "TIME", env = "POSTHASTE_RETRY_BASE")]
     #[arg(default_value = "1s", value_parser = durations::parse_wait, allow_hyphen_values = true)]
     retry_base: Duration,
 
-    /// The longest wait after any failed attempt; fixed: of no account
+    /// Maximum retry delay. Ignored with `--retry-backoff fixed`
     #[arg(long, value_name = "TIME", env = "POSTHASTE_RETRY_CAP")]
     #[arg(default_value = "5m", value_parser = durations::parse, allow_hyphen_values = true)]
     retry_cap: Duration,
 
-    /// What the later messages of a key do when one of them is given up
+    /// What happens to a key's later messages when one is dead-lettered
     #[arg(long, value_enum, value_name = "POLICY", env = "POSTHASTE_ON_DEAD", default_value = "skip")]
     on_dead: OnDead,
 
-    /// How long published messages are kept: a time, or `forever`, or `delete` for not at all
+    /// Retention of published messages: a duration, `forever`, or `delete` to delete them immediately
     #[arg(long, value_name = "TIME", env = "POSTHASTE_RETAIN")]
     #[arg(default_value = "7d", value_parser = retain, allow_hyphen_values = true)]
     retain: Retain,
 
-    /// How long idempotency keys are kept, within which a repeat is recognised
+    /// Retention of idempotency keys, during which duplicates are detected
     #[arg(long, value_name = "TIME", env = "POSTHASTE_KEEP_IDEMPOTENCY_KEYS")]
     #[arg(default_value = "30d", value_parser = durations::parse, allow_hyphen_values = true)]
     keep_idempotency_keys: Duration,
 
-    /// How long the inbox remembers what a consumer has seen: a time, or `forever`
+    /// Retention of inbox entries: a duration or `forever`
     #[arg(long, value_name = "TIME", env = "POSTHASTE_KEEP_INBOX")]
     #[arg(default_value = "30d", value_parser = durations::parse_or_forever, allow_hyphen_values = true)]
     keep_inbox: durations::OrForever,
@@ -211,41 +210,34 @@ struct Failures {
 
 #[derive(Debug, Clone, Copy, ValueEnum)]
 enum OnDead {
-    /// They go on without it
+    /// They are published without it
     Skip,
     /// They wait until it is redriven or discarded
     Park,
 }
 
 const EXAMPLES: &str = "\
-Messages are published at least once, and those of one key (aggregate type and id) one after \
-another in the order in which they were enqueued. Several relays may work on one table: they \
-share the lanes; on SQLite one works and the others stand by. On PostgreSQL an idle relay is woken \
-by producers; behind a pooler it needs --listen-url for that, and polls without it.
+Messages are published at least once, and in enqueue order per key (aggregate type and id). Several \
+relays can share a table; on SQLite one works and the others stand by. On PostgreSQL, producers wake \
+an idle relay. Through a connection pooler that needs --listen-url; otherwise the relay polls.
 
-Every setting can stand in a file (--config), in the environment and on the command line: the \
-command line goes before the environment, and that before the file. `posthaste config check` \
-shows what results. docs/relay.md has the whole.
+Options override environment variables, which override the --config file. `posthaste config check` \
+prints the result. See docs/relay.md.
 
-The first SIGTERM or Ctrl-C drains: no new message is taken, those being published are \
-finished. The second one abandons them; they are published again by the next relay. A database \
-or a broker that cannot be reached is waited for, unless --fail-fast says otherwise, or the relay \
-is to end by itself.
+The first SIGTERM or Ctrl-C finishes in-flight messages and exits. A second one abandons them, and the \
+next relay publishes them again. The relay waits for an unreachable destination unless --fail-fast is \
+set. It waits for the database too, except with --fail-fast, --once, --drain or --for.
 
-A line on stdout has id, idempotency_key, event_type, aggregate_type, aggregate_id, \
-content_type, headers, attempt and enqueued_at (null where there is no value), and the payload \
-as `payload` (a JSON string that holds its text) or `payload_base64` (where it is not UTF-8). \
-A tombstone has neither. When the reader of stdout goes away, the relay ends with exit code 1; \
-what was not written stays in the table, and no attempt is counted.
-
-A RabbitMQ URL takes exchange, routing_key (such as {aggregate_type}.{event_type}), mandatory, \
-unroutable_grace, persistent, channels, heartbeat, connect_timeout, cacertfile and declare behind a question mark; \
-docs/rabbitmq.md explains them. With a password in it, better set POSTHASTE_TO.
+Use stdout only to inspect or export messages: a line counts as published once it is written, even if \
+the reader never handles it. Each line has id, idempotency_key, event_type, aggregate_type, \
+aggregate_id, content_type, headers, attempt, enqueued_at, and `payload` (a string) or `payload_base64` \
+(if it is not UTF-8). A tombstone has neither. If stdout is closed, the relay exits with code 1 and \
+unwritten messages stay pending.
 
 Examples:
-  posthaste relay --to stdout --drain > events.ndjson
-  posthaste relay --to stdout | while read -r event; do handle \"$event\"; done
+  posthaste relay --to https://shop.example/hooks --set secret_file=/run/secrets/webhook
   posthaste relay --to 'amqp://rabbit.internal/shop?exchange=events'
+  posthaste relay --to stdout --drain > events.ndjson
   posthaste relay --config posthaste.toml --http 127.0.0.1:9186
   posthaste relay --to null --for 10s --lease 5s --log-format json";
 
@@ -330,7 +322,7 @@ fn retain(text: &str) -> Result<Retain, String> {
         "delete" => Ok(Retain::DeleteOnSettle),
         _ => match durations::parse(text) {
             Ok(time) => Ok(Retain::For(time)),
-            Err(error) => Err(format!("{error}; or say forever, or delete")),
+            Err(error) => Err(format!("{error}; or use `forever` or `delete`")),
         },
     }
 }

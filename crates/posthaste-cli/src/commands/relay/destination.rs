@@ -1,113 +1,55 @@
-//! Where a relay's messages go.
+//! Connects the configured destinations and routes to a relay.
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use posthaste::{DEFAULT_DESTINATION, PublishError, Publisher, RelayBuilder, Route, publish_fn};
-use posthaste_rabbitmq::{RabbitOptions, RabbitPublisher};
+use futures_util::future::{join_all, select_all};
+use posthaste::{DEFAULT_DESTINATION, RelayBuilder, Route};
 
 use super::args::RelayArgs;
-use crate::config::{DestinationArgs, Sources, nearest};
+use crate::config::{Destination, DestinationArgs, Sources, nearest};
+use crate::destinations::{Client, Config, Kind, Null};
 use crate::failure::Failure;
 use crate::health::Look;
-use crate::stdout_check::check_stdout;
-use crate::stdout_publisher::{End, StdoutPublisher};
 
-/// Everywhere a relay's messages go, checked.
+/// A relay's validated destinations and routes.
 pub(crate) struct Plan {
     destinations: Vec<Planned>,
-    /// Empty, with one destination: everything goes there.
+    /// Empty if everything goes to `--to`.
     routes: Vec<Route>,
 }
 
 struct Planned {
     name: String,
-    kind: Kind,
+    kind: &'static Kind,
     args: DestinationArgs,
-    /// Whether this relay publishes to it.
-    served: bool,
-}
-
-enum Kind {
-    Stdout,
-    Null,
-    RabbitMq(Box<RabbitOptions>),
-}
-
-impl Kind {
-    /// Errors never quote the text, which may hold a password.
-    fn parse(text: &str, place: &str) -> Result<Self, Failure> {
-        match text.trim() {
-            "stdout" => Ok(Self::Stdout),
-            "null" => Ok(Self::Null),
-            url if ["amqp:", "amqps:"].iter().any(|scheme| url.starts_with(scheme)) => {
-                Ok(Self::RabbitMq(Box::new(RabbitOptions::from_url(url)?)))
-            }
-            _ => Err(Failure::bad_input(format!(
-                "{place} names no destination; known are stdout, null and amqp:// or amqps:// URLs"
-            ))
-            .hint("a RabbitMQ broker is written amqp://user:password@host/vhost?exchange=events")),
-        }
-    }
-
-    /// With what stands beside the URL.
-    fn with(self, args: &DestinationArgs, name: &str) -> Result<Self, Failure> {
-        let Self::RabbitMq(mut options) = self else {
-            return match args.of_rabbitmq() {
-                Some(key) => Err(Failure::bad_input(format!(
-                    "destinations.{name}.{key} is for RabbitMQ, and `to` is not"
-                ))),
-                None => Ok(self),
-            };
-        };
-        if let Some(exchange) = &args.exchange {
-            options.exchange.clone_from(exchange);
-        }
-        if let Some(routing_key) = &args.routing_key {
-            options.routing_key.clone_from(routing_key);
-        }
-        options.mandatory = args.mandatory.unwrap_or(options.mandatory);
-        options.unroutable_grace = args.unroutable_grace.unwrap_or(options.unroutable_grace);
-        options.persistent = args.persistent.unwrap_or(options.persistent);
-        options.channels = args.channels.unwrap_or(options.channels);
-        options.heartbeat = args.heartbeat.unwrap_or(options.heartbeat);
-        options.connect_timeout = args.connect_timeout.unwrap_or(options.connect_timeout);
-        options.ca_file = args.ca_file.clone().map(Into::into).or(options.ca_file.take());
-        Ok(Self::RabbitMq(options))
-    }
+    /// Longer than the publisher's own timeout, whose error is more specific.
+    relay_timeout: Duration,
+    /// `None` if other relays serve it. Its secret files then need not exist here.
+    config: Option<Box<dyn Config>>,
 }
 
 impl Plan {
-    /// What the settings say; nothing is connected to.
+    /// Validates the settings without connecting.
     pub(crate) fn of(settings: &RelayArgs, sources: &Sources) -> Result<Self, Failure> {
-        let outlets = &sources.outlets;
-        let plan = if outlets.is_empty() {
-            let kind = Kind::parse(&settings.to, "--to")?;
-            let args = DestinationArgs::default();
-            let only = Planned { name: DEFAULT_DESTINATION.to_owned(), kind, args, served: true };
-            Self { destinations: vec![only], routes: Vec::new() }
-        } else {
-            Self::of_several(settings, sources)?
+        let plan = match &sources.outlets.unnamed {
+            Some(only) => Self { destinations: vec![Planned::of(only, settings)?], routes: Vec::new() },
+            None => Self::of_several(settings, sources)?,
         };
         plan.check_serve(&settings.outlets.serve)?;
-        plan.check(settings)?;
+        if plan.served().filter(|(planned, _)| planned.kind.is_stdout()).count() > 1 {
+            return Err(Failure::bad_input("two destinations are stdout"));
+        }
         Ok(plan)
     }
 
     fn of_several(settings: &RelayArgs, sources: &Sources) -> Result<Self, Failure> {
         if sources.is_set("to") || sources.is_set("to_file") {
             let failure = Failure::bad_input("relay.to and [destinations] both say where messages go");
-            return Err(failure.hint("leave one of them out"));
+            return Err(failure.hint("remove one of them"));
         }
         let outlets = &sources.outlets;
-        let destinations = outlets.destinations.iter().map(|destination| {
-            let (name, args) = (destination.name.clone(), destination.args.clone());
-            let to = args.to.as_deref().unwrap_or_default();
-            let kind = Kind::parse(to, &format!("destinations.{name}.to"))?.with(&args, &name)?;
-            let served =
-                settings.outlets.serve.iter().all(String::is_empty) || settings.outlets.serve.contains(&name);
-            Ok(Planned { name, kind, args, served })
-        });
+        let destinations = outlets.destinations.iter().map(|destination| Planned::of(destination, settings));
         let routes = outlets.routes.iter().map(|route| {
             let mut made = Route::to(&route.to);
             made = route.event_type.iter().fold(made, Route::event_type);
@@ -126,113 +68,89 @@ impl Plan {
         // An empty variable counts as not set.
         let is_unknown = |name: &&String| !name.is_empty() && !names().any(|known| known == *name);
         let Some(unknown) = serve.iter().find(is_unknown) else { return Ok(()) };
-        let failure = Failure::bad_input(format!("relay.serve names {unknown}, which is no destination"));
+        let failure = Failure::bad_input(format!("relay.serve names {unknown}, which is not a destination"));
         Err(match nearest(unknown, names().filter(|name| *name != DEFAULT_DESTINATION)) {
             Some(nearest) => failure.hint(format!("the nearest destination is {nearest}")),
             None => failure.hint("define it as [destinations.NAME] in the --config file, or omit --serve"),
         })
     }
 
-    fn check(&self, settings: &RelayArgs) -> Result<(), Failure> {
-        let mut to_stdout = 0;
-        for planned in self.served() {
-            match &planned.kind {
-                Kind::RabbitMq(options) => {
-                    let timeout = planned.timeout(settings);
-                    options.clone().publish_timeout(timeout).check()?;
-                }
-                Kind::Stdout => to_stdout += 1,
-                Kind::Null => {}
-            }
-        }
-        match to_stdout {
-            0 | 1 => Ok(()),
-            _ => Err(Failure::bad_input("two destinations are stdout")),
-        }
-    }
-
-    fn served(&self) -> impl Iterator<Item = &Planned> {
-        self.destinations.iter().filter(|planned| planned.served)
+    fn served(&self) -> impl Iterator<Item = (&Planned, &dyn Config)> {
+        self.destinations.iter().filter_map(|planned| Some((planned, planned.config.as_deref()?)))
     }
 
     /// The names of the destinations to which this relay publishes.
     pub(crate) fn names(&self) -> Vec<String> {
-        self.served().map(|planned| planned.name.clone()).collect()
+        self.served().map(|(planned, _)| planned.name.clone()).collect()
     }
 
-    /// Hands all of it to a relay that is not run.
-    pub(crate) fn try_on(&self, builder: RelayBuilder, settings: &RelayArgs) -> RelayBuilder {
-        let nowhere = || publish_fn(async |_| Ok::<_, PublishError>(()));
-        if self.routes.is_empty() {
-            return builder.publisher(nowhere());
-        }
-        let builder = self.destinations.iter().fold(builder, |builder, planned| {
-            builder.destination(planned.destination(planned.served.then(nowhere), settings))
+    /// Checks each served destination without publishing or changing anything. Returns its name, kind and result.
+    pub(crate) async fn probe(&self) -> Vec<(String, &'static str, Result<(), Failure>)> {
+        let probes = self.served().map(|(planned, config)| async move {
+            let result = tokio::time::timeout(planned.relay_timeout, config.probe()).await;
+            (
+                planned.name.clone(),
+                planned.kind.name,
+                result.unwrap_or_else(|_| Err(Failure::failed("timed out"))),
+            )
         });
-        self.routed(builder)
+        join_all(probes).await
     }
 
-    fn routed(&self, builder: RelayBuilder) -> RelayBuilder {
-        self.routes.iter().cloned().fold(builder, RelayBuilder::route_by)
+    /// Configures a relay that is only validated, not run.
+    pub(crate) fn try_on(&self, builder: RelayBuilder, settings: &RelayArgs) -> RelayBuilder {
+        self.attach(builder, settings, std::iter::repeat(Arc::new(Null) as Arc<dyn Client>))
     }
 
-    /// Starts all publishers, and hands them to the relay.
+    /// Starts the publishers and adds them to the relay.
     pub(super) fn start(
+        &self,
+        builder: RelayBuilder,
+        settings: &RelayArgs,
+    ) -> Result<(RelayBuilder, Served<'_>), Failure> {
+        let clients = self.served().map(|(planned, config)| Ok((planned, config.start()?)));
+        let clients = clients.collect::<Result<Vec<_>, Failure>>()?;
+        let builder = self.attach(builder, settings, clients.iter().map(|(_, client)| client.clone()));
+        Ok((builder, Served(clients)))
+    }
+
+    /// `clients` yields one client per served destination, in order.
+    fn attach(
         &self,
         mut builder: RelayBuilder,
         settings: &RelayArgs,
-    ) -> Result<(RelayBuilder, Served), Failure> {
-        let mut served = Served { end: Arc::default(), rabbits: Vec::new() };
+        mut clients: impl Iterator<Item = Arc<dyn Client>>,
+    ) -> RelayBuilder {
         for planned in &self.destinations {
-            let timeout = planned.timeout(settings);
-            builder = match &planned.kind {
-                _ if !planned.served => builder.destination(posthaste::Destination::elsewhere(&planned.name)),
-                Kind::Stdout => {
-                    check_stdout().map_err(Failure::failed)?;
-                    let publisher = StdoutPublisher::start(std::io::stdout(), timeout)
-                        .map_err(|error| Failure::failed(format!("a thread cannot be started: {error}")))?;
-                    served.end = publisher.end();
-                    planned.hand_over(builder, publisher, settings, self.routes.is_empty())
+            builder = match planned.config.as_ref().and_then(|_| clients.next()) {
+                Some(client) if self.routes.is_empty() => {
+                    builder.publish_timeout(planned.relay_timeout).publisher(client)
                 }
-                Kind::Null => {
-                    let publisher = publish_fn(async |_| Ok::<_, PublishError>(()));
-                    planned.hand_over(builder, publisher, settings, self.routes.is_empty())
-                }
-                Kind::RabbitMq(options) => {
-                    let options = options.clone().publish_timeout(timeout);
-                    let publisher = RabbitPublisher::start(options)?;
-                    served.rabbits.push((planned.name.clone(), publisher.clone()));
-                    planned.hand_over(builder, publisher, settings, self.routes.is_empty())
-                }
+                Some(client) => builder.destination(planned.destination(client, settings)),
+                None => builder.destination(posthaste::Destination::elsewhere(&planned.name)),
             };
         }
-        if !self.routes.is_empty() {
-            builder = self.routed(builder);
-        }
-        Ok((builder, served))
+        self.routes.iter().cloned().fold(builder, RelayBuilder::route_by)
     }
 }
 
 impl Planned {
-    /// How long the publisher may take.
-    fn timeout(&self, settings: &RelayArgs) -> Duration {
-        self.args.publish_timeout.unwrap_or(settings.limits.publish_timeout)
+    fn of(destination: &Destination, settings: &RelayArgs) -> Result<Self, Failure> {
+        let (name, args, serve) =
+            (destination.name.clone(), destination.args.clone(), &settings.outlets.serve);
+        let to = args.to.as_ref().unwrap_or(&settings.to);
+        let timeout = args.publish_timeout.unwrap_or(settings.limits.publish_timeout);
+        let is_served = serve.iter().all(String::is_empty) || serve.contains(&name);
+        let kind = destination.kind(to)?;
+        let config = is_served.then(|| destination.configure(to, timeout)).transpose()?;
+        let relay_timeout = timeout.saturating_mul(2).min(posthaste::MAX_DELAY).max(timeout);
+        Ok(Self { name, kind, args, relay_timeout, config })
     }
 
-    /// How long the relay waits for the publisher. The publisher's own time limit comes first: a destination that does
-    /// not answer is no message's fault.
-    fn patience(&self, settings: &RelayArgs) -> Duration {
-        match self.kind {
-            Kind::Null => self.timeout(settings),
-            Kind::Stdout | Kind::RabbitMq(_) => self.timeout(settings).saturating_mul(2),
-        }
-    }
-
-    fn destination(&self, publisher: Option<impl Publisher>, settings: &RelayArgs) -> posthaste::Destination {
+    fn destination(&self, client: Arc<dyn Client>, settings: &RelayArgs) -> posthaste::Destination {
         let args = &self.args;
-        let Some(publisher) = publisher else { return posthaste::Destination::elsewhere(&self.name) };
         let mut destination =
-            posthaste::Destination::new(&self.name, publisher).publish_timeout(self.patience(settings));
+            posthaste::Destination::new(&self.name, client).publish_timeout(self.relay_timeout);
         if let Some(records) = args.max_in_flight {
             destination = destination.max_in_flight(records.get());
         }
@@ -244,58 +162,37 @@ impl Planned {
         }
         destination
     }
-
-    fn hand_over(
-        &self,
-        builder: RelayBuilder,
-        publisher: impl Publisher,
-        settings: &RelayArgs,
-        is_only: bool,
-    ) -> RelayBuilder {
-        if is_only {
-            return builder.publish_timeout(self.patience(settings)).publisher(publisher);
-        }
-        builder.destination(self.destination(Some(publisher), settings))
-    }
 }
 
-/// The destinations that are served.
-pub(super) struct Served {
-    end: Arc<End>,
-    rabbits: Vec<(String, RabbitPublisher)>,
-}
+/// The running publishers. There is at least one.
+pub(super) struct Served<'a>(Vec<(&'a Planned, Arc<dyn Client>)>);
 
-impl Served {
-    /// Waits until all destinations are there, or one is known not to be.
+impl Served<'_> {
+    /// Waits until every destination is reachable, or one is known not to be.
     pub(super) async fn check(&self) -> Result<(), Failure> {
-        for (name, rabbit) in &self.rabbits {
-            rabbit.connected().await.map_err(|error| {
-                let text = format!("destination {name}: RabbitMQ cannot be reached: {}", error.reason());
+        for (Planned { name, kind, .. }, client) in &self.0 {
+            client.ready().await.map_err(|error| {
+                let text = format!("destination {name}: {} cannot be reached: {error}", kind.name);
                 Failure::failed(text).hint("without --fail-fast the relay waits for it")
             })?;
         }
         Ok(())
     }
 
-    /// What the destinations say about themselves.
+    /// The health check of each destination.
     pub(super) fn looks(&self) -> Vec<(String, Look)> {
-        let look = |(name, rabbit): &(String, RabbitPublisher)| {
-            let rabbit = rabbit.clone();
-            let look: Look = Box::new(move || rabbit.trouble().map(str::to_owned));
-            (name.clone(), look)
-        };
-        self.rabbits.iter().map(look).collect()
+        let clients = self.0.iter().cloned();
+        clients
+            .map(|(planned, client)| (planned.name.clone(), Box::new(move || client.fault()) as Look))
+            .collect()
     }
 
-    /// What ends the relay from a destination's side.
-    pub(super) fn end(&self) -> &End {
-        &self.end
+    /// Completes with the reason once a destination has failed permanently.
+    pub(super) async fn terminated(&self) -> String {
+        select_all(self.0.iter().map(|(_, client)| client.terminated())).await.0
     }
 
-    /// Says goodbye.
     pub(super) async fn close(&self) {
-        for (_, rabbit) in &self.rabbits {
-            rabbit.close().await;
-        }
+        join_all(self.0.iter().map(|(_, client)| client.close())).await;
     }
 }

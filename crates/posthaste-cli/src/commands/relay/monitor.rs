@@ -22,7 +22,7 @@ pub(crate) struct HttpArgs {
     #[arg(long, value_name = "ADDRESS", env = "POSTHASTE_HTTP", value_parser = address)]
     http: Option<SocketAddr>,
 
-    /// How often the figures about the table are counted at most, however often they are asked for
+    /// Minimum interval between the queries that count messages for /metrics
     #[arg(long, value_name = "TIME", env = "POSTHASTE_COUNT_EVERY")]
     #[arg(default_value = "10s", value_parser = durations::parse, allow_hyphen_values = true)]
     count_every: Duration,

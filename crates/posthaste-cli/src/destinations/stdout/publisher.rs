@@ -120,7 +120,11 @@ impl Publisher for StdoutPublisher {
         let ticket = self.submit(&record)?;
         let mut waiting = Waiting { publisher: self, id: record.id, ticket: Some(ticket) };
         let written = tokio::time::timeout(self.timeout, waiting.written()).await;
-        written.unwrap_or_else(|_| Err(PublishError::unavailable("stdout is not being read")))
+        written.unwrap_or_else(|_| Err(self.timeout_error()))
+    }
+
+    fn timeout_error(&self) -> PublishError {
+        PublishError::unavailable("stdout is not being read")
     }
 }
 

@@ -1,0 +1,272 @@
+//! The settings of one destination: `[destinations.NAME]`, or `[destination]` for the one that `--to` names.
+//!
+//! They are parsed like a command's options. The file's values are defaults, which variables and then `--set` override.
+
+use std::collections::{BTreeMap, HashMap};
+use std::num::{NonZeroU32, NonZeroUsize};
+use std::time::Duration;
+
+use clap::error::{ContextKind, ContextValue};
+use clap::{Arg, Args, Command, FromArgMatches, ValueEnum};
+use posthaste::DEFAULT_DESTINATION;
+use posthaste_connect::Parameters;
+
+use super::file::{Entry, File};
+use super::layer::{check_value, reason};
+use super::nearest::nearest;
+use super::sources::{Source, Sourced, Sources};
+use crate::destinations::{self, Config, Kind, Spec, setting};
+use crate::durations;
+use crate::failure::Failure;
+use crate::numbers::{at_least_one, at_least_one_u32};
+
+/// The prefix of every destination's variables.
+pub(super) const DESTINATION_VARIABLE: &str = "POSTHASTE_DESTINATION_";
+
+/// How the retry delay grows.
+#[derive(Debug, Clone, Copy, ValueEnum)]
+pub(crate) enum Backoff {
+    /// A random delay up to a limit that doubles with each attempt
+    Exponential,
+    /// The same delay after every attempt
+    Fixed,
+}
+
+/// The settings that all kinds of named destination share. The relay's settings are their defaults.
+#[derive(Debug, Clone, Default, clap::Args)]
+pub(crate) struct DestinationArgs {
+    #[arg(long)]
+    pub(crate) to: Option<String>,
+    #[arg(long)]
+    pub(crate) to_file: Option<String>,
+    #[arg(long, value_parser = at_least_one)]
+    pub(crate) max_in_flight: Option<NonZeroUsize>,
+    /// Messages per second
+    #[arg(long, value_parser = at_least_one_u32)]
+    pub(crate) rate_limit: Option<NonZeroU32>,
+    #[arg(long, value_parser = durations::parse)]
+    pub(crate) publish_timeout: Option<Duration>,
+    #[arg(long, value_parser = at_least_one_u32)]
+    pub(crate) max_attempts: Option<NonZeroU32>,
+    #[arg(long, value_enum)]
+    pub(crate) retry_backoff: Option<Backoff>,
+    #[arg(long, value_parser = durations::parse_wait)]
+    pub(crate) retry_base: Option<Duration>,
+    #[arg(long, value_parser = durations::parse)]
+    pub(crate) retry_cap: Option<Duration>,
+}
+
+impl DestinationArgs {
+    /// Whether it has its own retry policy.
+    pub(crate) fn retries_differ(&self) -> bool {
+        self.max_attempts.is_some()
+            || self.retry_backoff.is_some()
+            || self.retry_base.is_some()
+            || self.retry_cap.is_some()
+    }
+}
+
+/// A destination's settings from all sources.
+#[derive(Debug)]
+pub(crate) struct Destination {
+    /// [`DEFAULT_DESTINATION`] for the one that `--to` names.
+    pub(crate) name: String,
+    pub(crate) args: DestinationArgs,
+    pub(super) sources: Sources,
+}
+
+/// A destination's options, other than tables such as `headers`.
+pub(super) fn command(name: &str) -> Command {
+    let command = Command::new("destination").no_binary_name(true).disable_help_flag(true);
+    let command = if name == DEFAULT_DESTINATION { command } else { DestinationArgs::augment_args(command) };
+    command.args(setting::options())
+}
+
+pub(super) fn keys(name: &str) -> Vec<String> {
+    command(name).get_arguments().map(|option| option.get_id().to_string()).collect()
+}
+
+/// The destination and key that an entry of the file sets, if any.
+pub(super) fn locate(entry: &Entry) -> Option<(&str, String)> {
+    match entry.path.as_slice() {
+        [table, name, key @ ..] if table == "destinations" && !key.is_empty() => Some((name, key.join("."))),
+        [table, key @ ..] if table == "destination" && !key.is_empty() => {
+            Some((DEFAULT_DESTINATION, key.join(".")))
+        }
+        _ => None,
+    }
+}
+
+pub(super) fn check_entry(file: &File, entry: &Entry, name: &str, key: &str) -> Result<(), Failure> {
+    if setting::table_entry(key).is_some() {
+        return Ok(());
+    }
+    let command = command(name);
+    let Some(option) = command.get_arguments().find(|option| option.get_id() == key) else {
+        return Err(unknown_key(name, key, |text| file.wrong(entry.key_at, &text)));
+    };
+    check_value(Some(option), entry)
+        .map_err(|text| file.wrong(entry.value_at, &format!("{}: {text}", entry.name())))
+}
+
+fn unknown_key(name: &str, key: &str, failure: impl FnOnce(String) -> Failure) -> Failure {
+    let table = table(name);
+    let failure = failure(format!("there is no key {table}.{key}"));
+    if name == DEFAULT_DESTINATION && keys("").iter().any(|common| common == key) {
+        return failure.hint(format!("{key} belongs in a [destinations.NAME] table"));
+    }
+    let tables = setting::tables().map(|(table, _)| table.to_owned());
+    let known: Vec<_> = keys(name).into_iter().chain(tables).collect();
+    match nearest(key.split('.').next().unwrap_or(key), known.iter().map(String::as_str)) {
+        Some(key) if setting::tables().any(|(name, _)| name == key) => {
+            failure.hint(format!("the nearest key is {table}.{key}.NAME"))
+        }
+        Some(key) => failure.hint(format!("the nearest key is {table}.{key}")),
+        None => failure,
+    }
+}
+
+fn table(name: &str) -> String {
+    if name == DEFAULT_DESTINATION { "destination".to_owned() } else { format!("destinations.{name}") }
+}
+
+/// The variable of a destination's setting.
+pub(super) fn variable(name: &str, key: &str) -> String {
+    let suffix = if name == DEFAULT_DESTINATION { key.to_owned() } else { format!("{name}_{key}") };
+    format!("{DESTINATION_VARIABLE}{}", suffix.to_uppercase().replace(['-', '.'], "_"))
+}
+
+impl Default for Destination {
+    fn default() -> Self {
+        Self {
+            name: DEFAULT_DESTINATION.to_owned(),
+            args: DestinationArgs::default(),
+            sources: Sources::default(),
+        }
+    }
+}
+
+impl Destination {
+    /// Merges the file's entries, the environment, and the keys and values of `--set`.
+    pub(super) fn of(name: &str, entries: &[Entry], sets: &[(String, String)]) -> Result<Self, Failure> {
+        let in_file: BTreeMap<_, _> = entries
+            .iter()
+            .filter_map(|entry| {
+                Some((locate(entry).filter(|(owner, _)| *owner == name)?.1, entry.value.text()))
+            })
+            .collect();
+        let keys = keys(name);
+        let mut arguments = Vec::new();
+        for (key, value) in sets.iter().filter(|(key, _)| setting::table_entry(key).is_none()) {
+            if !keys.contains(&key.replace('-', "_")) {
+                return Err(unknown_key(name, key, Failure::bad_input));
+            }
+            arguments.push(format!("--{}={value}", key.replace('_', "-")));
+        }
+        let prepare = |option: Arg| {
+            let key = option.get_id().to_string();
+            in_file.get(&key).into_iter().fold(option.env(variable(name, &key)), Arg::default_value)
+        };
+        let invalid = |error| invalid_value(name, &error);
+        let matches = command(name).mut_args(prepare).try_get_matches_from(arguments).map_err(invalid)?;
+        let mut values = table_entries(name, &in_file, sets);
+        values.extend(keys.into_iter().filter_map(|key| {
+            Sourced::of(&matches, &key, in_file.contains_key(&key)).map(|value| (key, value))
+        }));
+        let sources = Sources::of_destination(name, values);
+        let mut args = DestinationArgs::default();
+        if name != DEFAULT_DESTINATION {
+            args = DestinationArgs::from_arg_matches(&matches).map_err(invalid)?;
+            args.to = sources.secret("to", "to_file")?.or(args.to);
+            if args.to.is_none() {
+                let failure = Failure::bad_input(format!("destinations.{name} has no `to`"));
+                return Err(failure
+                    .hint("set `to` to the destination's URL, or `to_file` to a file that contains it"));
+            }
+        }
+        Ok(Self { name: name.to_owned(), args, sources })
+    }
+
+    /// The variables that this destination reads.
+    pub(super) fn variables(&self) -> impl Iterator<Item = String> {
+        let set = self.sources.all().into_keys().map(str::to_owned);
+        keys(&self.name).into_iter().chain(set).map(|key| variable(&self.name, &key))
+    }
+
+    /// Finds the kind of `to`, and checks that no setting belongs to another kind.
+    pub(crate) fn kind(&self, to: &str) -> Result<&'static Kind, Failure> {
+        let table = table(&self.name);
+        let origin = if self.name == DEFAULT_DESTINATION { "--to".to_owned() } else { format!("{table}.to") };
+        let kind = Kind::of(to, &origin)?;
+        for key in self.sources.all().into_keys().filter(|key| !kind.accepts(key)) {
+            let owners: Vec<_> =
+                destinations::kinds().filter(|kind| kind.accepts(key)).map(|kind| kind.name).collect();
+            if !owners.is_empty() {
+                let text = format!(
+                    "{table}.{key} is for {}, but the destination is {}",
+                    owners.join(" or "),
+                    kind.name
+                );
+                return Err(Failure::bad_input(text));
+            }
+        }
+        Ok(kind)
+    }
+
+    /// Validates the destination and reads the files that it names, without connecting.
+    pub(crate) fn configure(&self, to: &str, publish_timeout: Duration) -> Result<Box<dyn Config>, Failure> {
+        let kind = self.kind(to)?;
+        let mut settings = Parameters::default();
+        for (key, value) in self.sources.all() {
+            if kind.accepts(key) && !self.sources.is_overridden(key) {
+                settings.push(key, &value.text);
+            }
+        }
+        (kind.configure)(Spec { url: to.trim(), settings, publish_timeout }).map_err(|error| {
+            match &*self.name {
+                DEFAULT_DESTINATION => Failure::from(error),
+                name => Failure::from(error).at(table(name)),
+            }
+        })
+    }
+}
+
+/// The entries of tables such as `headers`, with lowercase keys.
+fn table_entries(
+    name: &str,
+    in_file: &BTreeMap<String, String>,
+    sets: &[(String, String)],
+) -> HashMap<String, Sourced> {
+    let mut entries = HashMap::new();
+    let mut add = |key: &str, text: &str, source| {
+        if setting::table_entry(key).is_some() {
+            entries.insert(key.to_ascii_lowercase(), Sourced { text: text.to_owned(), source });
+        }
+    };
+    in_file.iter().for_each(|(key, text)| add(key, text, Source::File));
+    for (table, separator) in setting::tables() {
+        let prefix = variable(name, &format!("{table}_"));
+        for (variable, text) in std::env::vars_os() {
+            // `TABLE_file` is a setting of its own.
+            if let Some(key) = variable.to_string_lossy().strip_prefix(&prefix).filter(|key| *key != "FILE") {
+                add(
+                    &format!("{table}.{}", key.replace('_', separator)),
+                    &text.to_string_lossy(),
+                    Source::Environment,
+                );
+            }
+        }
+    }
+    sets.iter().for_each(|(key, text)| add(key, text, Source::CommandLine));
+    entries
+}
+
+/// An invalid variable or `--set`. The file has been checked already.
+fn invalid_value(name: &str, error: &clap::Error) -> Failure {
+    let option = match error.get(ContextKind::InvalidArg) {
+        Some(ContextValue::String(option)) => option.split(' ').next().unwrap_or_default(),
+        _ => "",
+    };
+    let key = option.trim_start_matches('-').replace('-', "_");
+    Failure::bad_input(format!("{}.{key}: {}", table(name), reason(error)))
+}

@@ -1,0 +1,115 @@
+//! Webhooks from the command line, and the settings that all destinations share.
+
+#[path = "../../../posthaste-http/tests/webhooks/receiver.rs"]
+mod receiver;
+
+use self::receiver::Receiver;
+use crate::support::{Bed, json_lines, run};
+
+const SECRET: &str = "whsec_s3crets3crets3crets3crets3cretAA";
+const DRAIN: [&str; 6] =
+    ["relay", "--drain", "--lease=5m", "--publish-timeout=2m", "--max-attempts=1", "--to"];
+
+#[test]
+fn a_relay_signs_requests_and_dead_letters_only_what_is_refused() {
+    let (bed, receiver) = (Bed::new(), Receiver::new());
+    bed.enqueue(r#"{"event_type":"bad","headers":{"note":"a\r\nb"}}"#);
+    bed.enqueue(r#"{"event_type":"bad","headers":{"reply-status":"413"}}"#);
+    let id = bed.enqueue_one(&["--event-type", "order.paid", "--payload", "{}"]);
+    let mut command = bed.command(&DRAIN);
+    command
+        .args([&receiver.url("/{event_type}?code=s3cret"), "--set", "cloudevents=true", "--fail-fast"])
+        .env(
+            "POSTHASTE_DESTINATION_SECRET_FILE",
+            bed.file("secrets", format!("{SECRET}\r\n{SECRET}BBBB\r\n")),
+        )
+        .env("POSTHASTE_DESTINATION_TOKEN_FILE", bed.file("token", "\u{feff}s3cret\n"))
+        .env("POSTHASTE_DESTINATION_HEADERS_FILE", bed.file("headers", "# comment\nTenant: a:b\n"))
+        .env("POSTHASTE_DESTINATION_HEADERS_X_API_KEY", "s3cret")
+        .env("RUST_LOG", "trace");
+    let ran = run(command, b"");
+    assert!(ran.code == 0 && !ran.stderr.contains("s3cret"), "{ran:?}");
+    let request = receiver.requests().remove(0);
+    assert_eq!((&*request.uri, &*request.body), ("/order.paid?code=s3cret", &b"{}"[..]));
+    let values =
+        ["webhook-id", "ce-id", "authorization", "tenant", "x-api-key"].map(|name| &*request.headers[name]);
+    assert_eq!(values, [&*id, &id, "Bearer s3cret", "a:b", "s3cret"]);
+    assert_eq!(request.headers["webhook-signature"].matches("v1,").count(), 2);
+    assert_eq!(bed.list(&["--state", "dead"]).len(), 2);
+}
+
+#[test]
+fn a_relay_waits_for_a_receiver_unless_it_is_to_fail_fast() {
+    let (bed, receiver) = (Bed::new(), Receiver::new());
+    receiver.kill();
+    bed.enqueue_one(&["--event-type", "waits"]);
+    let url = receiver.url("/");
+    bed.run(&[&DRAIN[..], &[&url, "--fail-fast"]].concat()).failed_with(1, &["connection refused"]);
+    let mut relay = bed.start(&[&DRAIN[..], &[&url]].concat());
+    relay.wait_for_log("connection refused");
+    receiver.start();
+    assert_eq!(relay.end().0, Some(0));
+    assert_eq!(receiver.requests()[0].headers["x-outbox-attempt"], "1");
+}
+
+#[test]
+fn config_check_layers_settings_and_prints_no_secret() {
+    let bed = Bed::bare();
+    let url = "to = 'http://s3cret@127.0.0.1/hook?code=s3cret'";
+    for (head, path, variable) in [
+        (format!("[relay]\n{url}\n[destination]"), "", "POSTHASTE_DESTINATION_TOKEN"),
+        (format!("[destinations.'a.b']\n{url}"), "destinations.a.b.", "POSTHASTE_DESTINATION_A_B_TOKEN"),
+    ] {
+        let text = format!(
+            "{head}\nsecret = ['{SECRET}', '{SECRET}']\ntoken_file = 'missing'\ncloudevents = true\n\
+             unavailable_statuses = [401, 403]\nheaders = {{ One = 's3cret', Two = 's3cret' }}\n"
+        );
+        let mut command = bed.command(&["config", "check", "--config", &bed.file("posthaste.toml", text)]);
+        command.arg(format!("--set={path}headers.TWO=s3cret")).env(variable, "s3cret");
+        let printed = run(command, b"").succeeded();
+        assert!(!printed.contains("s3cret"), "{printed}");
+        for line in [
+            r#"to = "http://***@127.0.0.1/hook?code=***"  # file"#,
+            r#"token = "***"  # environment"#,
+            r#"# token_file = "missing"  # file"#,
+            r#"headers.one = "***"  # file"#,
+            r#"headers.two = "***"  # command line"#,
+            "cloudevents = true  # file",
+        ] {
+            assert!(printed.lines().any(|printed| printed == line), "{line}: {printed}");
+        }
+    }
+}
+
+#[test]
+fn invalid_settings_are_named() {
+    let bed = Bed::bare();
+    for (set, cause) in [
+        ("secret=s3cret", "24 to 64 bytes"),
+        ("secret=", "secret is empty"),
+        ("secret_file=missing", "secret_file: missing cannot be read"),
+        ("secrets=s3cret", "the nearest key is destination.secret"),
+        ("header.a=s3cret", "the nearest key is destination.headers.NAME"),
+        ("headers.Authorization: Basic s3cret==", "--set is written"),
+        ("exchange=x", "is for RabbitMQ, but the destination is HTTP"),
+        ("ca_file=ca.pem", "https://"),
+        ("cloudevents_source=a b", "URI reference"),
+        ("max_message_bytes=-1", "non-negative integer"),
+        ("rate_limit=5", "[destinations.NAME]"),
+    ] {
+        let ran = bed.run(&["config", "check", "--to", "http://127.0.0.1/", "--set", set]);
+        assert!(!ran.failed_with(2, &[cause]).stderr.contains("s3cret"), "{ran:?}");
+    }
+}
+
+#[test]
+fn a_benchmark_publishes_to_a_webhook_with_its_settings() {
+    let (bed, receiver) = (Bed::bare(), Receiver::new());
+    let mut command =
+        bed.command(&["bench", "drain", "--messages=50", "--warm-up=0", "--repeats=1", "--json"]);
+    command.args(["--to", &receiver.url("/"), "--set", "headers.tenant=acme"]);
+    let report = json_lines(&run(command, b"").succeeded()).remove(0);
+    assert_eq!(report["to"], "http");
+    // The relay and the baseline each send every message.
+    assert!(receiver.requests().iter().filter(|request| request.headers["tenant"] == "acme").count() >= 100);
+}
