@@ -189,7 +189,7 @@ impl Engine {
             Lifecycle::Stopping(earlier) => Lifecycle::Stopping(earlier.min(deadline)),
             _ => Lifecycle::Stopping(deadline),
         };
-        self.ownership.lanes().collect::<Vec<_>>().into_iter().for_each(|lane| self.reset_lane(lane));
+        self.reset_all_lanes();
     }
 
     fn advance_lifecycle(&mut self, now: Instant) {
@@ -226,6 +226,10 @@ impl Engine {
             let paused = names.contains(&self.config.destinations[to].name);
             if self.dispatcher.set_paused(to, paused) {
                 self.report(Notice::PauseChanged { to, paused });
+                if !paused {
+                    // Buffered records may have been cancelled during the pause.
+                    self.reset_all_lanes();
+                }
                 if let Lifecycle::Draining(drain) = &mut self.lifecycle {
                     **drain = Drain::default();
                 }
@@ -260,6 +264,10 @@ impl Engine {
             self.fetcher.notify(now);
         }
         self.ownership.rebalance(&leases.shares).into_iter().for_each(|lane| self.reset_lane(lane));
+    }
+
+    fn reset_all_lanes(&mut self) {
+        self.ownership.lanes().collect::<Vec<_>>().into_iter().for_each(|lane| self.reset_lane(lane));
     }
 
     fn reset_lane(&mut self, lane: Lane) {

@@ -78,6 +78,8 @@ struct Share {
 pub(super) struct Buffer {
     entries: HashMap<MessageId, Entry>,
     keys: HashMap<Key, KeyQueue>,
+    /// Keys that admit nothing until this record has left. See [`Self::suspend_key`].
+    suspended: HashMap<Key, MessageId>,
     shares: Vec<Share>,
     serial: u64,
 }
@@ -86,7 +88,7 @@ impl Buffer {
     pub(super) fn new(config: &Config) -> Self {
         let share = |to| Share { quota: Quota::new(config, to), ready: VecDeque::new(), in_flight: 0 };
         let shares = (0..config.destinations.len()).map(share).collect();
-        Self { entries: HashMap::new(), keys: HashMap::new(), shares, serial: 0 }
+        Self { entries: HashMap::new(), keys: HashMap::new(), suspended: HashMap::new(), shares, serial: 0 }
     }
 
     pub(super) fn len(&self) -> usize {
@@ -142,6 +144,9 @@ impl Buffer {
     /// How many more records of a key may be buffered for a destination. A congested destination takes none that would
     /// wait for another destination.
     pub(super) fn key_room(&self, key: &Key, to: usize) -> usize {
+        if self.suspended.contains_key(key) {
+            return 0;
+        }
         let quota = self.quota(to);
         let Some(queue) = self.keys.get(key) else { return quota.key_limit() };
         let waits_elsewhere =
@@ -151,6 +156,16 @@ impl Buffer {
         } else {
             quota.key_limit().saturating_sub(queue.len())
         }
+    }
+
+    /// Handles a buffered record that a fetch returned again after a reset. If its attempt has ended, the row may have been
+    /// settled and replayed since, so its key has no room until the record leaves. Returns whether that is the case.
+    pub(super) fn suspend_key(&mut self, id: MessageId) -> bool {
+        let entry =
+            self.entries.get(&id).filter(|entry| entry.metadata.outdated && entry.stage == Stage::Finished);
+        let Some(key) = entry.and_then(|entry| entry.metadata.key.clone()) else { return false };
+        self.suspended.insert(key, id);
+        true
     }
 
     /// The destination of the last buffered record of a key.
@@ -273,6 +288,9 @@ impl Buffer {
         self.resume_key(id);
         if let Some(entry) = self.entries.remove(&id) {
             self.shares[entry.metadata.to].quota.remove_row();
+            if let Some(key) = entry.metadata.key.filter(|key| self.suspended.get(key) == Some(&id)) {
+                self.suspended.remove(&key);
+            }
         }
     }
 

@@ -105,6 +105,16 @@ impl LaneReader {
         self.revision.is_some_and(|revision| revision != reached.revision)
     }
 
+    /// A scan of no rows, which only reports the revision.
+    pub(super) fn empty_scan(&self) -> Scan {
+        Scan {
+            lane: self.lane,
+            after: self.tail.covered(),
+            until: self.tail.covered(),
+            due: DueRecords::Skip,
+        }
+    }
+
     /// The position up to which nothing is left to read, and the revision for which that holds.
     pub(super) fn completed(&self) -> Option<(Position, i64)> {
         self.tail.floor().zip(self.revision).filter(|_| self.deferred.is_empty())
@@ -344,7 +354,7 @@ impl LaneReader {
     ) -> HashMap<Key, Cursor> {
         let mut refused = HashMap::new();
         for record in records {
-            if intake.buffer.contains(record.id) {
+            if intake.buffer.contains(record.id) && !intake.buffer.suspend_key(record.id) {
                 continue;
             }
             let cursor = match self.admission(&record, &refused, intake) {

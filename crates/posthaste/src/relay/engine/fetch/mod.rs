@@ -10,6 +10,7 @@ mod job;
 mod lane;
 mod poll;
 mod probe;
+mod revision;
 mod sweep;
 mod tail;
 
@@ -24,13 +25,14 @@ use self::job::{Job, LanePage, LanePlan, PageShape, Schedule};
 use self::lane::{Intake, LaneReader};
 use self::poll::Poll;
 pub(super) use self::probe::{Probe, Verdict};
+use self::revision::RevisionCheck;
 use self::sweep::SweepPacer;
 use super::buffer::{Buffer, Capacity, Quota};
 use super::protocol::Ticket;
 use crate::fetch::{FetchRequest, Fetched};
 use crate::record::{Key, Lane, Position};
 use crate::relay::config::Config;
-use crate::store::{DueRecords, Keys, ReadRequest};
+use crate::store::{DueRecords, Keys, Reached, ReadRequest};
 
 const MIN_SCAN_ROWS: usize = 16;
 /// The least that a fetch is assumed to cost, and the pause of a job whose fetch admitted nothing.
@@ -95,6 +97,7 @@ pub(super) struct Fetcher {
     /// The job that ran last is at the end.
     schedules: Vec<Schedule>,
     in_flight: Option<Plan>,
+    revision_check: RevisionCheck,
     /// Records that leave the buffer before the next fetch.
     retired: Vec<(Ticket, RowState)>,
     poll: Poll,
@@ -114,6 +117,7 @@ impl Fetcher {
                 .map(Schedule::new)
                 .collect(),
             in_flight: None,
+            revision_check: RevisionCheck::Unneeded,
             retired: Vec::new(),
             poll: Poll::new(config.settings.idle_poll, now),
             sweep: SweepPacer::new(now),
@@ -124,7 +128,7 @@ impl Fetcher {
     }
 
     pub(super) fn is_fetching(&self) -> bool {
-        self.in_flight.is_some()
+        self.in_flight.is_some() || matches!(self.revision_check, RevisionCheck::InFlight(_))
     }
 
     pub(super) fn has_lanes(&self) -> bool {
@@ -154,7 +158,7 @@ impl Fetcher {
 
     pub(super) fn timeouts(&self) -> impl Iterator<Item = Instant> {
         let times = self.schedules.iter().filter_map(Schedule::not_before).chain([self.poll.at()]);
-        times.filter(|_| self.has_lanes() && !self.is_fetching())
+        times.chain(self.revision_check.timeout()).filter(|_| self.has_lanes() && !self.is_fetching())
     }
 
     pub(super) fn notify(&mut self, now: Instant) {
@@ -189,7 +193,7 @@ impl Fetcher {
         }
         for (ticket, state) in self.retired.drain(..) {
             let Some(record) = buffer.get(ticket) else { continue };
-            if (record.scheduled || state != RowState::Processed)
+            if (record.scheduled || record.outdated || state != RowState::Processed)
                 && let Some(lane) = self.lanes.get_mut(&record.lane)
             {
                 let record = record.clone();
@@ -204,7 +208,7 @@ impl Fetcher {
                     Some(key) if record.scheduled => lane.unblock(key),
                     _ => {}
                 }
-                if is_unknown || state == RowState::Blocking {
+                if is_unknown || record.outdated || state == RowState::Blocking {
                     lane.wake_due();
                 }
                 self.poll.soon(now);
@@ -222,7 +226,9 @@ impl Fetcher {
     pub(super) fn start(&mut self, buffer: &Buffer, scope: Scope, now: Instant) -> Option<FetchRequest> {
         let destinations = 0..self.config.destinations.len();
         let open = destinations.clone().map(|to| buffer.quota(to)).filter(|quota| quota.capacity().is_some());
-        let key_limit = open.map(Quota::key_limit).max()?;
+        let Some(key_limit) = open.map(Quota::key_limit).max() else {
+            return self.revision_check.start(self.lanes.values().map(LaneReader::empty_scan), now);
+        };
         let capacities: Vec<_> = destinations.map(|to| buffer.quota(to).capacity()).collect();
         let is_poll = scope.may_poll && self.poll.is_due(now);
         let demand = |key: &Key, to: Option<usize>| {
@@ -269,6 +275,9 @@ impl Fetcher {
             began: now,
         };
         let request = self.request(&mut plan, buffer, scope.sample_rows)?;
+        if is_poll {
+            self.revision_check = RevisionCheck::Unneeded;
+        }
         self.in_flight = Some(plan);
         Some(request)
     }
@@ -375,6 +384,7 @@ impl Fetcher {
     }
 
     pub(super) fn failed(&mut self) {
+        self.revision_check = RevisionCheck::Unneeded;
         if let Some(plan) = self.in_flight.take() {
             self.page_bytes = (plan.page.bytes / 4).max(MIN_PAGE_BYTES);
         }
@@ -386,14 +396,19 @@ impl Fetcher {
         buffer: &mut Buffer,
         now: Instant,
     ) -> Option<Received> {
+        if let RevisionCheck::InFlight(lanes) = &mut self.revision_check {
+            for (lane, reached) in std::mem::take(lanes).into_iter().zip(&fetched.page.reached) {
+                self.reset_if_revised(lane, reached, buffer);
+            }
+            self.revision_check = RevisionCheck::Unneeded;
+            return None;
+        }
         let (horizon, shape) =
             (fetched.horizon, PageShape::of(&self.in_flight.as_ref()?.lanes, &fetched.page));
         let mut pages =
             LanePage::split(self.in_flight.as_ref()?.lanes.iter().map(|lane| lane.scan.lane), fetched);
         for (id, page) in &pages {
-            if let Some(lane) = self.lanes.get(id).filter(|lane| lane.is_invalidated_by(&page.reached)) {
-                self.reset_lane(*id, lane.tokens().to_vec(), buffer);
-            }
+            self.reset_if_revised(*id, &page.reached, buffer);
         }
         let plan = self.in_flight.take()?;
         // After a failover, a position that was excluded for one lane may belong to a new row of any other.
@@ -437,6 +452,12 @@ impl Fetcher {
             self.begin_sweep(buffer, now);
         }
         Some(Received { admitted, took, is_saturated })
+    }
+
+    fn reset_if_revised(&mut self, id: Lane, reached: &Reached, buffer: &mut Buffer) {
+        if let Some(lane) = self.lanes.get(&id).filter(|lane| lane.is_invalidated_by(reached)) {
+            self.reset_lane(id, lane.tokens().to_vec(), buffer);
+        }
     }
 
     fn pace(&mut self, plan: &Plan, shape: PageShape, is_productive: bool, now: Instant) {
