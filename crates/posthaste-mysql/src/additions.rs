@@ -15,11 +15,18 @@ struct Index {
     columns: &'static str,
 }
 
-const INDEXES: [Index; 1] = [Index {
-    addition: Addition::IDEMPOTENCY_KEY_INDEX,
-    name: "posthaste_by_idempotency_key",
-    columns: "idempotency_key",
-}];
+const INDEXES: [Index; 2] = [
+    Index {
+        addition: Addition::IDEMPOTENCY_KEY_INDEX,
+        name: "posthaste_by_idempotency_key",
+        columns: "idempotency_key",
+    },
+    Index {
+        addition: Addition::AGGREGATE_INDEX,
+        name: "posthaste_by_aggregate",
+        columns: "aggregate_type, aggregate_id, id",
+    },
+];
 
 const BUILD_TIMEOUT: Duration = Duration::from_hours(24);
 /// An online build takes a metadata lock at its start and its end, and writes queue behind the request.

@@ -4,6 +4,8 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use mysql_async::Row;
 use posthaste::dialect::{headers_from_json, key_from_bytes};
+use posthaste::ops::store::{Enqueued, ScanPage, ScanRequest, Target};
+use posthaste::ops::{self, Action};
 use posthaste::{
     Admin, Count, DeadSelection, DestinationInfo, Error, ListFilter, MessageDetails, MessageId, MessageInfo,
     Migration, Mode, Purge, Purged, RelayInfo, State, Stats, unknown_destination,
@@ -13,20 +15,17 @@ use uuid::Uuid;
 use crate::connection::{Session, Use, first, get, get_uuid};
 use crate::error::Failure;
 use crate::mend::Mend;
+use crate::scan;
 use crate::schema::ALL;
 use crate::store::{Inner, MySqlStore};
-use crate::value::{
-    Literal, attempts, behind, bytes, duration, int, lane, limit, list, lossy, system_time, uuid,
-};
+use crate::value::{attempts, bytes, duration, int, lane, limit, list, lossy, system_time, uuid};
 
-/// How many rows a page of a walk has.
-const PAGE: usize = 1_000;
 const COUNTING: &str = "counting";
 
 #[async_trait]
 impl Admin for MySqlStore {
-    /// An outbox of velmie's is completed with what is ours. One that is to be partitioned gets its first partitions at
-    /// once. If it is cut off, running it again does the rest.
+    /// Also adds the missing columns and indexes to a velmie/outbox table, and creates the first partitions of a partitioned
+    /// one. If it is interrupted, run it again.
     async fn migrate(&self) -> Result<Vec<Migration>, Error> {
         let applied = self.0.migrate(&ALL).await?;
         self.make_first_partitions(&applied).await?;
@@ -55,7 +54,7 @@ impl Admin for MySqlStore {
 
     /// Lists in order of the ids, which hold the time at which they were made.
     async fn list(&self, filter: &ListFilter) -> Result<Vec<MessageInfo>, Error> {
-        self.0.list(filter).await
+        ops::store::list(self, filter).await
     }
 
     async fn show(&self, id: MessageId) -> Result<Option<MessageDetails>, Error> {
@@ -79,6 +78,18 @@ impl Admin for MySqlStore {
         let left = if purge.include_dead { purge.limit - processed } else { 0 };
         let dead = self.0.purge_dead(purge.older_than, left).await?;
         Ok(Purged { processed: processed as u64, dead })
+    }
+
+    async fn scan_messages(&self, request: &ScanRequest) -> Result<ScanPage, Error> {
+        scan::scan(&self.0, request).await
+    }
+
+    async fn repair_messages(&self, action: Action, targets: &[Target]) -> Result<u64, Error> {
+        self.0.repair_messages(action, targets).await
+    }
+
+    async fn count_enqueued(&self, mark: Option<i64>) -> Result<Enqueued, Error> {
+        scan::count_enqueued(&self.0, mark).await
     }
 
     async fn set_paused(&self, destination: &str, paused: bool) -> Result<bool, Error> {
@@ -116,40 +127,6 @@ impl Inner {
                 headers_from_json(&self.read_column(session, id, "headers").await?.unwrap_or_default());
         }
         Ok(Some(details))
-    }
-
-    async fn list(&self, filter: &ListFilter) -> Result<Vec<MessageInfo>, Error> {
-        let (index, condition) = match filter.state {
-            None => ("PRIMARY", "TRUE"),
-            Some(State::Processed) => ("idx_status_id", "t.status = 1"),
-            Some(State::Dead) => ("idx_status_id", "t.status = -1"),
-            Some(State::Ready | State::Waiting) => ("idx_status_id", "t.status = 0"),
-        };
-        let mut found = Vec::new();
-        let mut after = Uuid::nil();
-        while found.len() < filter.limit {
-            let page = self.sql.list.bind(&[
-                ("index", Literal::made(index.to_owned())),
-                ("condition", Literal::made(condition.to_owned())),
-                ("behind", behind(after)),
-                ("most", limit(PAGE)),
-            ]);
-            let rows = self.run(Use::Other, "listing", &page).await?;
-            for row in &rows {
-                let info = to_info(row).map_err(|failure| self.error("listing", failure))?;
-                after = *info.id.as_uuid();
-                if filter.state.is_none_or(|state| info.state == state)
-                    && filter.event_type.as_ref().is_none_or(|glob| glob.matches(&info.event_type))
-                {
-                    found.push(info);
-                }
-            }
-            if rows.len() < PAGE {
-                break;
-            }
-        }
-        found.truncate(filter.limit);
-        Ok(found)
     }
 
     async fn stats(&self, cap: Option<u64>) -> Result<Stats, Error> {
@@ -229,7 +206,7 @@ fn to_destination(row: &Row) -> Result<DestinationInfo, Failure> {
     })
 }
 
-fn to_info(row: &Row) -> Result<MessageInfo, Failure> {
+pub(crate) fn to_info(row: &Row) -> Result<MessageInfo, Failure> {
     let blocked = get::<Option<Vec<u8>>>(row, "blocked_by")?.is_some();
     let state = match get::<i64>(row, "status")? {
         0 if blocked || get::<bool>(row, "waits")? => State::Waiting,

@@ -24,6 +24,7 @@ mod read;
 mod repair;
 mod row;
 mod rows;
+mod scan;
 mod schedule;
 mod schema;
 mod settle;

@@ -1,9 +1,11 @@
-//! Redriving and discarding dead messages, in bounded steps.
+//! Operators' changes to messages, in bounded batches.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
 
 use mysql_async::Row;
+use posthaste::ops::store::{Target, unsupported};
+use posthaste::ops::{Action, CANCELLED};
 use posthaste::{DeadSelection, Error, Glob, Lane, MessageId, Mode};
 use uuid::Uuid;
 
@@ -11,7 +13,7 @@ use crate::connection::{Session, Use, get, get_uuid};
 use crate::error::{DEADLOCK, Failure, WITHOUT_CHECKS};
 use crate::settle::row;
 use crate::store::{Inner, TRIES};
-use crate::value::{Literal, behind, int, lane, limit, list, lossy, micros, uuid};
+use crate::value::{Literal, behind, int, lane, limit, list, lossy, micros, text, uuid};
 
 /// How many rows a page of a walk has, and so how many are mended in one transaction.
 const PAGE: usize = 500;
@@ -23,16 +25,34 @@ struct Dead {
     event_type: String,
 }
 
-/// What is done with dead rows.
+/// The change to make.
 #[derive(Clone, Copy)]
 pub(crate) enum Mend {
     Redrive,
     Discard,
     /// Deletes as a discard does, and waits for no lock on a row.
     Purge,
+    Cancel,
+    Retry,
+    Replay,
+    DeleteProcessed,
 }
 
 impl Inner {
+    pub(crate) async fn repair_messages(&self, action: Action, targets: &[Target]) -> Result<u64, Error> {
+        let mend = match action {
+            Action::Cancel => Mend::Cancel,
+            Action::Retry => Mend::Retry,
+            Action::Replay => Mend::Replay,
+            Action::Redrive => Mend::Redrive,
+            Action::Discard => Mend::Discard,
+            Action::Purge => Mend::DeleteProcessed,
+            _ => return Err(unsupported(action.as_str())),
+        };
+        let batch: Vec<_> = targets.iter().map(|target| (*target.id.as_uuid(), target.lane)).collect();
+        self.mend_page("changing messages", &batch, &everything(), mend).await
+    }
+
     /// Walks the dead rows of a selection, oldest first, and redrives or discards them in bounded steps.
     pub(crate) async fn mend(
         &self,
@@ -81,7 +101,10 @@ impl Inner {
             dead.truncate(left);
             mended += match mode {
                 Mode::DryRun => dead.len() as u64,
-                Mode::UpTo(_) => self.mend_page(doing, &dead, condition, mend).await?,
+                Mode::UpTo(_) => {
+                    let batch: Vec<_> = dead.iter().map(|dead| (dead.id, dead.lane)).collect();
+                    self.mend_page(doing, &batch, condition, mend).await?
+                }
             };
             let Some(last) = last.filter(|_| !cut) else {
                 // Somebody else may have mended some of the page: go on behind it.
@@ -123,18 +146,18 @@ impl Inner {
     async fn mend_page(
         &self,
         doing: &str,
-        dead: &[Dead],
+        batch: &[(Uuid, Lane)],
         condition: &Literal,
         mend: Mend,
     ) -> Result<u64, Error> {
-        if dead.is_empty() {
+        if batch.is_empty() {
             return Ok(0);
         }
         let mut tries = 0;
         loop {
             tries += 1;
             let mut session = self.session(Use::Other, doing).await?;
-            let mended = self.mend_in(&mut session, dead, condition, mend).await;
+            let mended = self.mend_in(&mut session, batch, condition, mend).await;
             match session.done(mended).await {
                 Err(failure) if failure.code() == Some(DEADLOCK) && tries < TRIES => {}
                 mended => {
@@ -145,40 +168,56 @@ impl Inner {
         }
     }
 
-    /// Locks the lanes, then the rows, as a settle does, and mends what is still dead.
+    /// Locks the lanes, then the rows, as a settle does, and changes the rows that are still eligible.
     async fn mend_in(
         &self,
         session: &mut Session,
-        dead: &[Dead],
+        batch: &[(Uuid, Lane)],
         condition: &Literal,
         mend: Mend,
     ) -> Result<u64, Failure> {
-        let lanes: BTreeSet<_> = dead.iter().map(|dead| dead.lane).collect();
+        let (eligible, change) = match mend {
+            Mend::Redrive => ("t.status = -1", &self.sql.redrive),
+            Mend::Discard | Mend::Purge => ("t.status = -1", &self.sql.discard),
+            Mend::Cancel => ("t.status = 0", &self.sql.cancel),
+            Mend::Retry => ("t.status = 0 AND t.next_attempt_at > NOW(6)", &self.sql.retry),
+            Mend::Replay => ("t.status = 1", &self.sql.replay),
+            Mend::DeleteProcessed => ("t.status = 1", &self.sql.delete_processed),
+        };
+        let affects_relays = !matches!(mend, Mend::DeleteProcessed);
+        let lanes: BTreeSet<_> = batch.iter().map(|(_, lane)| *lane).filter(|_| affects_relays).collect();
         let lock_lanes = self.sql.mend_lock_lanes.bind(&[("lanes", stored(&lanes))]);
-        let rows = list(dead.iter().map(|dead| row(dead.id)));
+        let rows = list(batch.iter().map(|(id, _)| row(*id)));
         let skip = if matches!(mend, Mend::Purge) { "SKIP LOCKED" } else { "" };
         let skip = Literal::made(skip.to_owned());
-        let values = [("rows", rows), ("condition", condition.clone()), ("skip", skip)];
+        let eligible = Literal::made(eligible.to_owned());
+        let values =
+            [("rows", rows), ("eligible", eligible), ("condition", condition.clone()), ("skip", skip)];
         let lock_rows = self.sql.mend_lock_rows.bind(&values);
         let locked = session.rows_of(&format!("START TRANSACTION;{lock_lanes};{lock_rows}"), 2).await?;
-        let (mut ids, mut revised) = (Vec::new(), BTreeSet::new());
+        let (mut ids, mut revised, mut fenced) = (Vec::new(), BTreeSet::new(), BTreeSet::new());
         for locked in &locked {
             ids.push(get_uuid(locked, "id")?);
-            // A redrive always moves a lane's revision on, a discard where a key goes on.
-            if matches!(mend, Mend::Redrive) || get::<bool>(locked, "parks")? {
-                revised.insert(lane(get(locked, "lane")?));
+            let lane = lane(get(locked, "lane")?);
+            if !matches!(mend, Mend::Discard | Mend::Purge | Mend::DeleteProcessed)
+                || get::<bool>(locked, "parks")?
+            {
+                revised.insert(lane);
+            }
+            if matches!(mend, Mend::Cancel) && !get::<bool>(locked, "waits")? {
+                fenced.insert(lane);
             }
         }
         if ids.is_empty() {
             session.ask("COMMIT").await?;
             return Ok(0);
         }
-        let rows = [("rows", list(ids.iter().map(|id| row(*id))))];
-        let change = match mend {
-            Mend::Redrive => self.sql.redrive.bind(&rows),
-            Mend::Discard | Mend::Purge => self.sql.discard.bind(&rows),
-        };
-        let revise = self.sql.mend_revise.bind(&[("lanes", stored(&revised))]);
+        let change =
+            change.bind(&[("rows", list(ids.iter().map(|id| row(*id)))), ("error", text(CANCELLED))]);
+        let mut revise = self.sql.mend_revise.bind(&[("lanes", stored(&revised))]);
+        if !fenced.is_empty() {
+            revise = format!("{revise};{}", self.sql.fence_old_relays.bind(&[("lanes", stored(&fenced))]));
+        }
         let answers = match session.ask(&format!("{change};{revise};COMMIT")).await {
             Err(failure) if failure.is_invalid_stored_json() => {
                 session.ask(&format!("{WITHOUT_CHECKS}{change};{revise};COMMIT")).await?

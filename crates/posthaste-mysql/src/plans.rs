@@ -3,6 +3,7 @@
 
 use mysql_async::prelude::Queryable;
 use mysql_async::{Conn, Opts, OptsBuilder, Row};
+use posthaste::ops::store::{ScanRequest, Source};
 use uuid::Uuid;
 
 use crate::layout;
@@ -51,13 +52,10 @@ fn statements(sql: &Sql) -> Vec<(&'static str, String, &'static [&'static str])>
     });
     let outcomes = made(&outcomes.collect::<Vec<_>>().join(" UNION ALL "));
     let look = [("status", int(1)), ("behind", behind(Uuid::nil())), ("age", int(1)), ("most", limit(1_000))];
-    let list_of = |index: &str, condition: &str| {
-        sql.list.bind(&[
-            ("index", made(index)),
-            ("condition", made(condition)),
-            ("behind", behind(ids()[7])),
-            ("most", limit(1_000)),
-        ])
+    let scan_of = |source| {
+        let mut request = ScanRequest::default();
+        request.source = source;
+        sql.scan.bind(&crate::scan::values(&request, Some(ids()[7])))
     };
     let one = ids()[0];
     vec![
@@ -90,8 +88,8 @@ fn statements(sql: &Sql) -> Vec<(&'static str, String, &'static [&'static str])>
         ),
         ("redrive", sql.redrive.bind(std::slice::from_ref(&rows)), &["PRIMARY"]),
         ("discard", sql.discard.bind(&[rows]), &["PRIMARY"]),
-        ("list", list_of("PRIMARY", "TRUE"), &["PRIMARY", "posthaste_held"]),
-        ("list dead", list_of("idx_status_id", "t.status = -1"), &["idx_status_id", "posthaste_held"]),
+        ("list", scan_of(Source::All), &["PRIMARY", "posthaste_held"]),
+        ("list dead", scan_of(Source::Dead), &["idx_status_id", "posthaste_held"]),
     ]
 }
 

@@ -41,7 +41,8 @@ statements! {
     revisions, walk, shared_lanes,
     fence, held, begin_attempt, settle_processed, settle_delete, settle,
     upkeep_lease, purge_look, purge_delete, purge_keys, purge_relays, purge_inbox,
-    list, show, dead, mend_lock_lanes, mend_lock_rows, mend_revise, redrive, discard,
+    scan, scan_edge, count_enqueued, cancel, retry, replay, delete_processed, fence_old_relays,
+    show, dead, mend_lock_lanes, mend_lock_rows, mend_revise, redrive, discard,
     stats_ready, stats_held, stats_dead, stats_oldest, stats_oldest_due, stats_lanes, relays, destinations, set_paused,
     partitions_found, partition_has_pending, forget_keys, forget_seen,
 }

@@ -20,11 +20,18 @@ struct Index {
     definition: &'static str,
 }
 
-const INDEXES: [Index; 1] = [Index {
-    addition: Addition::IDEMPOTENCY_KEY_INDEX,
-    suffix: "by_idempotency_key",
-    definition: "(idempotency_key) WHERE idempotency_key IS NOT NULL",
-}];
+const INDEXES: [Index; 2] = [
+    Index {
+        addition: Addition::IDEMPOTENCY_KEY_INDEX,
+        suffix: "by_idempotency_key",
+        definition: "(idempotency_key) WHERE idempotency_key IS NOT NULL",
+    },
+    Index {
+        addition: Addition::AGGREGATE_INDEX,
+        suffix: "by_aggregate",
+        definition: "(aggregate_type, aggregate_id, id) WHERE aggregate_id <> ''",
+    },
+];
 
 const BUILD_TIMEOUT: Duration = Duration::from_hours(24);
 const ATTEMPTS: u32 = 5;

@@ -5,6 +5,8 @@ use std::time::Duration;
 use async_trait::async_trait;
 use bytes::Bytes;
 use posthaste::dialect::headers_from_json;
+use posthaste::ops::store::{Enqueued, ScanPage, ScanRequest, Target};
+use posthaste::ops::{self, Action};
 use posthaste::{
     Admin, Count, DeadSelection, DestinationInfo, Error, Glob, ListFilter, MessageDetails, MessageId,
     MessageInfo, Migration, Mode, Purge, Purged, RelayInfo, State, Stats, unknown_destination,
@@ -13,11 +15,12 @@ use tokio_postgres::Row;
 use tokio_postgres::types::Type;
 use uuid::Uuid;
 
-use crate::connection::{Params, Use, no_row};
+use crate::connection::{Use, no_row};
 use crate::partitions::PartitionPlan;
 use crate::schema::ALL;
 use crate::store::{Inner, PostgresStore};
 use crate::value::{Text, attempts, count, duration, idempotency_key, lane, limit, micros, text, time};
+use crate::{actions, scan};
 
 /// How many rows a page of a walk has.
 const PAGE: usize = 1_000;
@@ -56,7 +59,7 @@ impl Admin for PostgresStore {
     /// Lists in order of enqueueing; where all states or the processed ones are asked for, in order of the ids, which
     /// hold the time at which they were made.
     async fn list(&self, filter: &ListFilter) -> Result<Vec<MessageInfo>, Error> {
-        self.0.list(filter).await
+        ops::store::list(self, filter).await
     }
 
     async fn show(&self, id: MessageId) -> Result<Option<MessageDetails>, Error> {
@@ -79,6 +82,18 @@ impl Admin for PostgresStore {
         let left = if purge.include_dead { purge.limit - processed } else { 0 };
         let dead = self.0.purge_dead(purge.older_than, left).await?;
         Ok(Purged { processed: processed as u64, dead })
+    }
+
+    async fn scan_messages(&self, request: &ScanRequest) -> Result<ScanPage, Error> {
+        scan::scan(&self.0, request).await
+    }
+
+    async fn repair_messages(&self, action: Action, targets: &[Target]) -> Result<u64, Error> {
+        actions::apply(&self.0, action, targets).await
+    }
+
+    async fn count_enqueued(&self, mark: Option<i64>) -> Result<Enqueued, Error> {
+        scan::count_enqueued(&self.0, mark).await
     }
 
     async fn set_paused(&self, destination: &str, paused: bool) -> Result<bool, Error> {
@@ -124,35 +139,6 @@ struct Dead {
 }
 
 impl Inner {
-    async fn list(&self, filter: &ListFilter) -> Result<Vec<MessageInfo>, Error> {
-        let mut found = Vec::new();
-        let (mut after_seq, mut after_id) = (i64::MIN, Uuid::nil());
-        let page = limit(PAGE);
-        while found.len() < filter.limit {
-            let by_seq = [(&after_seq as _, Type::INT8), (&page as _, Type::INT8)];
-            let status = (filter.state == Some(State::Processed)).then_some(1_i16);
-            let by_id = [(&after_id as _, Type::UUID), (&page as _, Type::INT8), (&status as _, Type::INT2)];
-            let (sql, params): (_, Params<'_>) = match filter.state {
-                None | Some(State::Processed) => (&self.sql.list_by_id, &by_id),
-                Some(State::Dead) => (&self.sql.list_dead, &by_seq),
-                Some(State::Ready | State::Waiting) => (&self.sql.list_pending, &by_seq),
-            };
-            let rows = self.run(Use::Other, "listing", sql, params).await?;
-            let Some(last) = rows.last() else { break };
-            (after_seq, after_id) = (last.get("seq"), last.get("id"));
-            let matches = |info: &MessageInfo| {
-                filter.state.is_none_or(|state| info.state == state)
-                    && filter.event_type.as_ref().is_none_or(|glob| glob.matches(&info.event_type))
-            };
-            found.extend(rows.iter().map(to_info).filter(matches));
-            if rows.len() < PAGE {
-                break;
-            }
-        }
-        found.truncate(filter.limit);
-        Ok(found)
-    }
-
     /// Walks the dead rows of a selection, oldest first, and redrives or discards them in bounded steps.
     async fn mend(
         &self,
@@ -322,7 +308,7 @@ fn to_destination(row: &Row) -> DestinationInfo {
     }
 }
 
-fn to_info(row: &Row) -> MessageInfo {
+pub(crate) fn to_info(row: &Row) -> MessageInfo {
     let blocked = row.get::<_, Option<Uuid>>("blocked_by").is_some();
     let state = match row.get::<_, i16>("status") {
         0 if blocked || row.get("waits") => State::Waiting,

@@ -3,6 +3,7 @@
 //!
 //! Requires PostgreSQL 13 or later. No extension or superuser is needed.
 
+mod actions;
 mod additions;
 mod admin;
 mod connect;
@@ -22,6 +23,7 @@ mod read;
 mod repair;
 mod rewind;
 mod row_security;
+mod scan;
 mod schedule;
 mod schema;
 mod sequence;

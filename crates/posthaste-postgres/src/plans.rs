@@ -246,8 +246,6 @@ impl Fixture {
         self.check(state, "purge_keys", &sql.purge_keys, &keys(), 400).await;
         self.check(state, "purge_inbox", &sql.purge_inbox, &keys(), 400).await;
         self.check(state, "stats", &sql.stats, &vec![value(Some(10_001_i64), Type::INT8)], 500_000).await;
-        let page = || vec![value(i64::MIN, Type::INT8), value(100_i64, Type::INT8)];
-        self.check(state, "list_dead", &sql.list_dead, &page(), 500).await;
         let dead = vec![
             value(i64::MIN, Type::INT8),
             value(100_i64, Type::INT8),
@@ -255,9 +253,6 @@ impl Fixture {
             value(None::<i64>, Type::INT8),
         ];
         self.check(state, "dead", &sql.dead, &dead, 500).await;
-        let by_id =
-            vec![value(Uuid::nil(), Type::UUID), value(100_i64, Type::INT8), value(None::<i16>, Type::INT2)];
-        self.check(state, "list_by_id", &sql.list_by_id, &by_id, 1_500).await;
         self.check(state, "show", &sql.show, &vec![value(Uuid::nil(), Type::UUID)], 10).await;
         self.check_rest(state, relay).await;
         self.check_enqueue(state).await;

@@ -14,11 +14,18 @@ struct Index {
     definition: &'static str,
 }
 
-const INDEXES: [Index; 1] = [Index {
-    addition: Addition::IDEMPOTENCY_KEY_INDEX,
-    suffix: "by_idempotency_key",
-    definition: "(idempotency_key) WHERE idempotency_key IS NOT NULL",
-}];
+const INDEXES: [Index; 2] = [
+    Index {
+        addition: Addition::IDEMPOTENCY_KEY_INDEX,
+        suffix: "by_idempotency_key",
+        definition: "(idempotency_key) WHERE idempotency_key IS NOT NULL",
+    },
+    Index {
+        addition: Addition::AGGREGATE_INDEX,
+        suffix: "by_aggregate",
+        definition: "(aggregate_type, aggregate_id) WHERE aggregate_id <> ''",
+    },
+];
 
 pub(crate) fn list(database: &mut Database) -> Result<Vec<Addition>, Error> {
     let describe = |index: &Index| {

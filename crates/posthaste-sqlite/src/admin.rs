@@ -1,6 +1,8 @@
 //! [`Admin`] for SQLite.
 
 use async_trait::async_trait;
+use posthaste::ops::store::{Enqueued, ScanPage, ScanRequest, Target};
+use posthaste::ops::{self, Action};
 use posthaste::{
     Admin, DeadSelection, Error, ErrorKind, ListFilter, MessageDetails, MessageId, MessageInfo, Migration,
     Mode, Purge, Purged, Stats,
@@ -8,7 +10,7 @@ use posthaste::{
 
 use crate::mend::{self, Mending};
 use crate::store::SqliteStore;
-use crate::{list, pause, purge, schema, stats};
+use crate::{actions, list, pause, purge, scan, schema, stats};
 
 #[async_trait]
 impl Admin for SqliteStore {
@@ -44,8 +46,7 @@ impl Admin for SqliteStore {
     }
 
     async fn list(&self, filter: &ListFilter) -> Result<Vec<MessageInfo>, Error> {
-        let filter = filter.clone();
-        self.connection.run(move |database| list::list(database, &filter)).await
+        ops::store::list(self, filter).await
     }
 
     async fn show(&self, id: MessageId) -> Result<Option<MessageDetails>, Error> {
@@ -63,6 +64,20 @@ impl Admin for SqliteStore {
     async fn purge(&self, request: &Purge) -> Result<Purged, Error> {
         request.check()?;
         purge::purge(&self.connection, request).await
+    }
+
+    async fn scan_messages(&self, request: &ScanRequest) -> Result<ScanPage, Error> {
+        let request = request.clone();
+        self.connection.run(move |database| scan::scan(database, &request)).await
+    }
+
+    async fn repair_messages(&self, action: Action, targets: &[Target]) -> Result<u64, Error> {
+        let targets = targets.to_vec();
+        self.connection.run(move |database| actions::apply(database, action, &targets)).await
+    }
+
+    async fn count_enqueued(&self, mark: Option<i64>) -> Result<Enqueued, Error> {
+        self.connection.run(move |database| scan::count_enqueued(database, mark)).await
     }
 
     async fn set_paused(&self, destination: &str, paused: bool) -> Result<bool, Error> {

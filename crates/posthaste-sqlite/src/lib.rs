@@ -1,5 +1,6 @@
 #![doc = include_str!("../README.md")]
 
+mod actions;
 mod additions;
 mod admin;
 mod connection;
@@ -16,6 +17,7 @@ mod plans;
 mod purge;
 mod read;
 mod rewind;
+mod scan;
 mod schedule;
 mod schema;
 mod settle;

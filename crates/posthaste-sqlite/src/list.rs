@@ -2,7 +2,8 @@
 
 use std::collections::HashSet;
 
-use posthaste::{Error, Glob, ListFilter, MessageDetails, MessageId, MessageInfo, State};
+use posthaste::ops::Entry;
+use posthaste::{Error, MessageDetails, MessageId, MessageInfo, State};
 use rusqlite::Row;
 use rusqlite::types::ValueRef;
 
@@ -11,45 +12,11 @@ use crate::lease::LANE;
 use crate::time;
 use crate::value::{attempts, headers, idempotency_key, integer, message_id, optional_text, payload, text};
 
-/// Lists messages, oldest first.
-pub(crate) fn list(database: &mut Database, filter: &ListFilter) -> Result<Vec<MessageInfo>, Error> {
-    database.read("listing messages", |step| {
-        let sql = match filter.state {
-            None => &step.sql.list_all,
-            Some(State::Ready | State::Waiting) => &step.sql.list_pending,
-            Some(State::Dead) => &step.sql.list_dead,
-            Some(State::Processed) => &step.sql.list_processed,
-        };
-        let mut viewer = Viewer::new(step)?;
-        let mut statement = step.prepare(sql)?;
-        let mut rows = statement.query([i64::MIN])?;
-        let mut found = Vec::new();
-        while found.len() < filter.limit
-            && let Some(row) = rows.next()?
-        {
-            let Some(info) = viewer.info(row.get(0)?, filter.event_type.as_ref())? else { continue };
-            if filter.state.is_none_or(|state| state == info.state) {
-                found.push(info);
-            }
-        }
-        Ok(found)
-    })
-}
-
 /// Shows one message whole.
 pub(crate) fn show(database: &mut Database, id: MessageId) -> Result<Option<MessageDetails>, Error> {
     database.read("showing a message", |step| {
-        let seq = match step.first(&step.sql.by_id, [id.to_string()], |row| row.get::<_, i64>(0))? {
-            None => find_irregular(step, &HashSet::from([id]), true)?.pop(),
-            found => found,
-        };
-        let Some(seq) = seq else { return Ok(None) };
-        let mut viewer = Viewer::new(step)?;
-        let Some(info) = viewer.info(seq, None)? else { return Ok(None) };
-        let blocked_by = match info.state {
-            State::Ready | State::Waiting => viewer.earlier(seq, &info.aggregate_type, &info.aggregate_id)?,
-            State::Dead | State::Processed => None,
-        };
+        let Some(seq) = locate(step, &[id])?.pop() else { return Ok(None) };
+        let Some(Entry { info, blocked_by, .. }) = Viewer::new(step)?.entry(seq)? else { return Ok(None) };
         step.first(&step.sql.details, [seq], |row| {
             Ok(MessageDetails {
                 info,
@@ -62,6 +29,18 @@ pub(crate) fn show(database: &mut Database, id: MessageId) -> Result<Option<Mess
             })
         })
     })
+}
+
+/// The positions of the messages with these ids.
+pub(crate) fn locate(step: &Step<'_>, ids: &[MessageId]) -> rusqlite::Result<Vec<i64>> {
+    let (mut found, mut unknown) = (Vec::new(), HashSet::new());
+    for id in ids {
+        let seq = step.first(&step.sql.by_id, [id.to_string()], |row| row.get::<_, i64>(0))?;
+        found.extend(seq);
+        unknown.extend(seq.is_none().then_some(*id));
+    }
+    found.extend(find_irregular(step, &unknown, true)?);
+    Ok(found)
 }
 
 /// The positions of dead, and optionally pending, messages whose ids are stored in a form that the index does not find.
@@ -84,14 +63,14 @@ pub(crate) fn find_irregular(
 }
 
 /// Looks at rows one by one.
-struct Viewer<'s> {
+pub(crate) struct Viewer<'s> {
     now: i64,
     info: Statement<'s>,
     earlier: Statement<'s>,
 }
 
 impl<'s> Viewer<'s> {
-    fn new(step: &Step<'s>) -> rusqlite::Result<Self> {
+    pub(crate) fn new(step: &Step<'s>) -> rusqlite::Result<Self> {
         Ok(Self {
             now: step.now.millis,
             info: step.prepare(&step.sql.info)?,
@@ -99,34 +78,27 @@ impl<'s> Viewer<'s> {
         })
     }
 
-    /// The row at a position, if its event type matches.
-    fn info(&mut self, seq: i64, event_type: Option<&Glob>) -> rusqlite::Result<Option<MessageInfo>> {
+    /// The row at a position.
+    pub(crate) fn entry(&mut self, seq: i64) -> rusqlite::Result<Option<Entry>> {
         let mut rows = self.info.query([seq])?;
         let Some(row) = rows.next()? else { return Ok(None) };
-        let is_wanted = match event_type {
-            Some(glob) => glob.matches(&text(row.get_ref(3)?)),
-            None => true,
-        };
-        if !is_wanted {
-            return Ok(None);
-        }
-        let mut info = info(row)?;
+        let mut entry = Entry::new(info(row)?, LANE, seq);
+        entry.idempotency_key = idempotency_key(row.get_ref(11)?);
         let (status, status_at) = (integer(row.get_ref(2)?), integer(row.get_ref(9)?));
         drop(rows);
-        info.state = match status {
-            0 => {
-                let is_due = info.next_attempt_at.is_none_or(|at| at <= time::from_millis(self.now));
-                let waits = !is_due || self.earlier(seq, &info.aggregate_type, &info.aggregate_id)?.is_some();
-                if waits { State::Waiting } else { State::Ready }
-            }
-            1 => State::Processed,
-            _ => State::Dead,
-        };
-        if status != 0 {
-            info.next_attempt_at = None;
+        let info = &mut entry.info;
+        if status == 0 {
+            entry.is_delayed = info.next_attempt_at > Some(time::from_millis(self.now));
+            entry.blocked_by = self.earlier(seq, &info.aggregate_type, &info.aggregate_id)?;
+            info.state =
+                if entry.is_delayed || entry.blocked_by.is_some() { State::Waiting } else { State::Ready };
+        } else {
+            info.state = if status == 1 { State::Processed } else { State::Dead };
             info.settled_at = Some(time::from_millis(status_at));
+            entry.parks_key =
+                info.next_attempt_at.take().is_some() && status != 1 && !info.aggregate_id.is_empty();
         }
-        Ok(Some(info))
+        Ok(Some(entry))
     }
 
     /// The first message of a key that holds up those behind it, if it stands before a position.

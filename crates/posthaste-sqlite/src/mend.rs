@@ -61,7 +61,7 @@ fn mend_some(
     after: i64,
     most: u64,
 ) -> Result<Vec<i64>, Error> {
-    database.write("mending dead messages", |step| {
+    database.write("changing dead messages", |step| {
         let found = find(step, selection, after, most)?;
         let mut lets_go = false;
         for seq in &found {

@@ -52,8 +52,10 @@ fn expected(sql: &Sql) -> Vec<(&str, &[&str])> {
         (&sql.first_ready, &["SEARCH outbox USING INDEX outbox_ready (status=?)"]),
         (&sql.walk_ready, &["SEARCH outbox USING INDEX outbox_ready (status=?)"]),
         (&sql.walk_waiting, &["SEARCH outbox USING INDEX outbox_waiting (next_attempt_at>?)"]),
-        (&sql.list_all, &["SEARCH outbox USING INTEGER PRIMARY KEY (rowid>?)"]),
-        (&sql.list_processed, &["SEARCH outbox USING INTEGER PRIMARY KEY (rowid>?)"]),
+        (&sql.cancel, BY_SEQ),
+        (&sql.retry, BY_SEQ),
+        (&sql.replay, BY_SEQ),
+        (&sql.scan_all, &["SEARCH outbox USING INTEGER PRIMARY KEY (rowid>? AND rowid<?)"]),
         (&sql.list_dead, &["SEARCH outbox USING INDEX outbox_dead (status=? AND rowid>?)"]),
         (&sql.by_id, &["SEARCH outbox USING INDEX outbox_id (id=?)"]),
     ]
@@ -135,11 +137,12 @@ fn statistics_that_lie_change_nothing() {
 fn pending_rows_are_listed_from_both_their_indexes() {
     let (connection, sql) = migrated();
     connection.execute_batch(FILL).unwrap();
-    let explained = format!("EXPLAIN QUERY PLAN {}", sql.list_pending);
+    let [edge, _] = crate::scan::statements(&sql, &posthaste::ops::store::Source::Pending, true);
+    let explained = format!("EXPLAIN QUERY PLAN {edge}");
     let mut explained = connection.prepare(&explained).unwrap();
     let plan: Vec<String> = explained.raw_query().mapped(|row| row.get(3)).map(Result::unwrap).collect();
     let plan = plan.join("\n");
-    assert!(plan.contains("outbox_ready (status=? AND rowid>?)"), "{plan}");
+    assert!(plan.contains("outbox_ready (status=? AND rowid>? AND rowid<?)"), "{plan}");
     assert!(plan.contains("outbox_waiting"), "{plan}");
     assert_eq!(plan.matches("USE TEMP B-TREE").count(), 1, "only the waiting rows are sorted: {plan}");
 }

@@ -30,5 +30,7 @@ statements! {
     settle_processed, settle_processed_held, settle_delete, settle_retry, settle_dead, settle_attempts,
     upkeep_lease, purge_scan, purge_processed, purge_dead, purge_keys, purge_inbox, purge_relays,
     count_ready, count_dead, first_ready, walk_ready, walk_waiting, relays,
-    list_all, list_processed, list_pending, list_dead, dead_event_type, info, details, by_id, redrive, discard,
+    scan_all, scan_pending, scan_dead, scan_aggregate, scan_idempotency_key, scan_matches, last_sequence,
+    cancel, retry, replay, fence_old_relays,
+    list_dead, dead_event_type, info, details, by_id, redrive, discard,
 }

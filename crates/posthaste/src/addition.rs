@@ -17,6 +17,9 @@ impl Addition {
     /// The name of the index for finding a message by its idempotency key.
     pub const IDEMPOTENCY_KEY_INDEX: &'static str = "idempotency-key-index";
 
+    /// The name of the index for finding the messages of one aggregate.
+    pub const AGGREGATE_INDEX: &'static str = "aggregate-index";
+
     /// Describes an addition, for implementations of [`Admin::additions`](crate::Admin::additions).
     pub fn new(name: impl Into<String>, applied: bool) -> Self {
         Self { name: name.into(), applied }

@@ -1,4 +1,4 @@
-//! What operators ask of a database.
+//! The administrative interface of a store.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, SystemTime};
@@ -10,16 +10,17 @@ use wildmatch::WildMatch;
 use crate::addition::Addition;
 use crate::error::Error;
 use crate::id::MessageId;
+use crate::ops::Action;
+use crate::ops::store::{Enqueued, ScanPage, ScanRequest, Target, unsupported};
 use crate::record::Lane;
 
-/// The operator's side of a database adapter: schema, figures, and mending.
+/// The administrative interface of a store: migrations, statistics and repairs.
 ///
 /// # Cancel safety
-/// Each call is a transaction of its own (purging and redriving in one bounded step each): a dropped future leaves
-/// the step either done or undone.
+/// Changes are made in bounded transactions. If a future is dropped, its current transaction commits or rolls back as a whole.
 #[async_trait]
 pub trait Admin: Send + Sync + 'static {
-    /// Brings the schema up to date; safe to run at the same time from many places, and again. Returns the
+    /// Brings the schema up to date; idempotent and safe to run concurrently. Returns the
     /// migrations applied now.
     async fn migrate(&self) -> Result<Vec<Migration>, Error>;
 
@@ -55,11 +56,10 @@ pub trait Admin: Send + Sync + 'static {
     /// not grow with the table.
     async fn stats(&self, cap: Option<u64>) -> Result<Stats, Error>;
 
-    /// Lists messages, oldest first. A store may take the order of the ids for that where it has no index in order of
-    /// enqueueing.
+    /// Lists messages, oldest first. A store may sort by id if it has no index in enqueue order.
     async fn list(&self, filter: &ListFilter) -> Result<Vec<MessageInfo>, Error>;
 
-    /// Shows one message whole, or `None` where there is no message with this id.
+    /// Returns a message with its payload and headers, or `None` if no message has this id.
     async fn show(&self, id: MessageId) -> Result<Option<MessageDetails>, Error>;
 
     /// Makes dead messages pending again, with no attempts, oldest first. Touches nothing that is not dead.
@@ -69,29 +69,50 @@ pub trait Admin: Send + Sync + 'static {
     async fn discard(&self, selection: &DeadSelection, mode: Mode) -> Result<u64, Error>;
 
     /// Deletes processed messages (and dead ones, if asked) that were settled longer ago than an age, in one
-    /// bounded step. Touches nothing that is pending. It may run beside a relay's upkeep and other purges: a message that
-    /// somebody has locked is passed over.
+    /// bounded step. Touches nothing that is pending. It skips locked rows, so it can run concurrently with a
+    /// relay's cleanup and other purges.
     ///
     /// # Errors
     /// As [`Purge::check`], and what the database reports.
     async fn purge(&self, purge: &Purge) -> Result<Purged, Error>;
 
-    /// Pauses a destination, or lets it go on. Relays obey within a second: they finish what is under way, start nothing
-    /// more, and keep their lanes. It holds until it is changed, whatever becomes of the relays. `false`: it was so
-    /// already, and nothing has changed.
+    /// Pauses or resumes a destination. Within a second, relays stop starting publishes; they finish those in flight and
+    /// keep their lanes. The setting survives relay restarts. Returns `false` if it was already set.
     ///
     /// # Errors
     /// [`ErrorKind::InvalidInput`](crate::ErrorKind::InvalidInput) if no relay ever served the destination, with the names
-    /// of those that there are ([`unknown_destination`]).
+    /// of the known ones ([`unknown_destination`]).
     async fn set_paused(&self, destination: &str, paused: bool) -> Result<bool, Error>;
 
     /// Describes problems in the database that need an operator, each with its fix. Default: none.
     async fn warnings(&self) -> Result<Vec<String>, Error> {
         Ok(Vec::new())
     }
+
+    /// Performs one bounded step of a scan. Applications use [`Operations`](crate::ops::Operations) instead.
+    async fn scan_messages(&self, _request: &ScanRequest) -> Result<ScanPage, Error> {
+        Err(unsupported("searching"))
+    }
+
+    /// Applies an action to up to 1,000 messages in one transaction, and returns how many changed. Applications use
+    /// [`Operations`](crate::ops::Operations) instead.
+    ///
+    /// - It skips messages to which the action no longer applies. [`Action::Purge`] deletes only processed ones.
+    /// - It changes the revision of each lane in which it modifies a message or unparks a key.
+    /// - A replayed message is scheduled for now, so that it blocks its key until it is published.
+    /// - Cancelling a message that is not delayed also increments its lane's tokens, if their owner's id is a version 4
+    ///   UUID. Such relays keep their buffer when the revision changes.
+    async fn repair_messages(&self, action: Action, _targets: &[Target]) -> Result<u64, Error> {
+        Err(unsupported(action.as_str()))
+    }
+
+    /// Estimates how many messages were enqueued since the call that returned `mark`. Without a mark the count is 0.
+    async fn count_enqueued(&self, _mark: Option<i64>) -> Result<Enqueued, Error> {
+        Err(unsupported("counting enqueued messages"))
+    }
 }
 
-/// What every store answers about a destination that no relay ever served, given the names of those that there are.
+/// The error for a destination that no relay has served. It lists the `known` ones.
 pub fn unknown_destination(name: &str, known: &[String]) -> Error {
     Error::invalid_input(match known {
         [] => format!("no relay ever served a destination {name:?}, nor any other"),
@@ -99,10 +120,10 @@ pub fn unknown_destination(name: &str, known: &[String]) -> Error {
     })
 }
 
-/// A step of the schema.
+/// A schema migration.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Migration {
-    /// Its version; versions rise.
+    /// Its version. Migrations are applied in ascending order.
     pub version: i64,
     /// What it does.
     pub name: String,
@@ -115,17 +136,16 @@ pub struct Migration {
 pub enum State {
     /// Pending, and may be published now.
     Ready,
-    /// Pending, but not yet: it waits for a delay or a backoff, or behind an earlier message of its key that was
-    /// held back.
+    /// Pending, but delayed, in backoff, or blocked by an earlier message of its key.
     Waiting,
-    /// Given up.
+    /// Dead-lettered or cancelled.
     Dead,
     /// Published and kept.
     Processed,
 }
 
 impl State {
-    /// The word for it.
+    /// The name in lower case.
     pub fn as_str(self) -> &'static str {
         match self {
             Self::Ready => "ready",
@@ -145,39 +165,39 @@ pub struct Count {
     pub capped: bool,
 }
 
-/// Figures about an outbox.
+/// Statistics of an outbox.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Stats {
     /// Messages that may be published now.
     pub ready: Count,
     /// Messages that wait, the blocked ones included.
     pub waiting: Count,
-    /// Those of the waiting that wait behind an earlier message of their key.
+    /// The waiting messages that are blocked by an earlier message of their key.
     pub blocked: Count,
-    /// Messages given up.
+    /// Dead letters.
     pub dead: Count,
-    /// How long the oldest ready message has been ready; `None` where nothing is.
+    /// How long the oldest ready message has been ready; `None` if there is none.
     pub oldest_ready_age: Option<Duration>,
     /// How many lanes there are.
     pub lanes_total: usize,
     /// How many of them a live relay holds, for any destination.
     pub lanes_leased: usize,
-    /// The relays that the table knows.
+    /// The registered relays.
     pub relays: Vec<RelayInfo>,
     /// The destinations that relays served at any time, by name.
     pub destinations: Vec<DestinationInfo>,
 }
 
-/// A relay as the table knows it.
+/// A registered relay.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RelayInfo {
     /// Its id.
     pub id: String,
-    /// Its name for people.
+    /// Its display name.
     pub name: String,
     /// How many lanes it holds, for any destination.
     pub lanes: usize,
-    /// How long its lease lasts from now; `None`: it is over.
+    /// How long its lease lasts from now; `None` if it has expired.
     pub lease_left: Option<Duration>,
     /// The destinations that it serves, in its own order.
     pub destinations: Vec<String>,
@@ -185,7 +205,7 @@ pub struct RelayInfo {
     pub unrouted: u64,
 }
 
-/// A destination as the table knows it.
+/// A destination that a relay has served.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct DestinationInfo {
     /// Its name.
@@ -205,7 +225,7 @@ pub struct ListFilter {
     pub state: Option<State>,
     /// Only messages whose event type matches.
     pub event_type: Option<Glob>,
-    /// The most messages to return.
+    /// The maximum number of messages to return.
     pub limit: usize,
 }
 
@@ -218,26 +238,26 @@ pub struct MessageInfo {
     pub state: State,
     /// Its event type.
     pub event_type: String,
-    /// The type of its aggregate, or an empty text.
+    /// The type of its aggregate, or an empty string.
     pub aggregate_type: String,
-    /// The id of its aggregate, or an empty text.
+    /// The id of its aggregate, or an empty string.
     pub aggregate_id: String,
-    /// How many attempts failed, or were made before it was given up.
+    /// How many attempts failed, or were made before it was dead-lettered.
     pub attempts: u32,
     /// When it was enqueued.
     pub enqueued_at: SystemTime,
-    /// Until when it waits, if it does.
+    /// When its delay or backoff ends.
     pub next_attempt_at: Option<SystemTime>,
-    /// When it was processed or given up.
+    /// When it was processed or dead-lettered.
     pub settled_at: Option<SystemTime>,
     /// Why the last attempt failed.
     pub last_error: Option<String>,
 }
 
-/// A message, whole.
+/// A message with its payload and headers.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct MessageDetails {
-    /// What a list shows of it.
+    /// Its summary.
     pub info: MessageInfo,
     /// Its lane.
     pub lane: Lane,
@@ -256,7 +276,7 @@ pub struct MessageDetails {
 /// Which dead messages to redrive or discard.
 #[derive(Debug, Clone)]
 pub enum DeadSelection {
-    /// These.
+    /// The messages with these ids.
     Ids(Vec<MessageId>),
     /// Those whose event type matches.
     EventType(Glob),
@@ -269,7 +289,7 @@ pub enum DeadSelection {
 pub enum Mode {
     /// Only count the messages that would be touched.
     DryRun,
-    /// Touch at most so many.
+    /// Change at most this many.
     UpTo(u64),
 }
 
@@ -280,16 +300,16 @@ pub struct Purge {
     pub older_than: Duration,
     /// Dead messages too.
     pub include_dead: bool,
-    /// The most messages to delete.
+    /// The maximum number of messages to delete.
     pub limit: usize,
 }
 
 impl Purge {
-    /// What every store checks before it purges.
+    /// Validates the request.
     ///
     /// # Errors
-    /// [`ErrorKind::InvalidInput`](crate::ErrorKind::InvalidInput) if the age is zero: what was published a moment ago
-    /// would be deleted, and with it what tells an operator that it was.
+    /// [`ErrorKind::InvalidInput`](crate::ErrorKind::InvalidInput) if the age is zero, which would delete the record of
+    /// messages that were just published.
     pub fn check(&self) -> Result<(), Error> {
         if self.older_than.is_zero() {
             return Err(Error::invalid_input("older_than is 0; a purge needs an age"));
@@ -322,7 +342,7 @@ pub struct Glob {
 }
 
 impl Glob {
-    /// A pattern. Every text is one.
+    /// Creates a pattern. Every string is valid.
     pub fn new(text: impl Into<String>) -> Self {
         let text = text.into();
         Self { pattern: WildMatch::new(&text), text }

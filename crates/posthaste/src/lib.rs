@@ -9,6 +9,7 @@ mod fetch;
 mod id;
 mod memory;
 mod message;
+pub mod ops;
 mod outbox;
 mod paging;
 mod publisher;

@@ -86,7 +86,9 @@ pub struct RelayId(pub Uuid);
 impl RelayId {
     /// A new random id.
     pub fn random() -> Self {
-        Self(Uuid::new_v4())
+        // UUID version 8 tells the stores that this relay drops its buffer when a lane's revision changes. Older relays
+        // use version 4 and keep it, so a cancellation has to invalidate their tokens.
+        Self(uuid::Builder::from_custom_bytes(Uuid::new_v4().into_bytes()).into_uuid())
     }
 }
 

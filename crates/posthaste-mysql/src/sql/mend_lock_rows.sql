@@ -1,4 +1,5 @@
--- Locks the rows of a page that are still dead. A purge passes over those that somebody else has locked (SKIP LOCKED).
-SELECT t.id, t.lane, t.parked AND OCTET_LENGTH(t.aggregate_id) > 0 AS parks
-FROM {outbox} t FORCE INDEX (PRIMARY) WHERE (t.id, t.created_ts) IN (:rows) AND t.status = -1 AND :condition
+-- Locks the rows of a batch to which the change still applies. A purge skips rows that are locked already.
+SELECT t.id, t.lane, t.status = -1 AND t.parked AND OCTET_LENGTH(t.aggregate_id) > 0 AS parks,
+       COALESCE(t.next_attempt_at > NOW(6), FALSE) AS waits
+FROM {outbox} t FORCE INDEX (PRIMARY) WHERE (t.id, t.created_ts) IN (:rows) AND :eligible AND :condition
 ORDER BY t.id FOR UPDATE :skip

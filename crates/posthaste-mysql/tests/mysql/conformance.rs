@@ -6,6 +6,7 @@ mod mysql_binary {
     type Fixture = crate::support::On<false, true>;
     store_conformance!(Fixture);
     posthaste_testkit::fetch_conformance!(Fixture);
+    posthaste_testkit::operations_conformance!(Fixture);
 }
 
 mod mysql_json {
@@ -14,6 +15,7 @@ mod mysql_json {
     type Fixture = crate::support::On<false, false>;
     store_conformance!(Fixture);
     posthaste_testkit::fetch_conformance!(Fixture);
+    posthaste_testkit::operations_conformance!(Fixture);
 }
 
 mod mariadb_binary {
@@ -22,6 +24,7 @@ mod mariadb_binary {
     type Fixture = crate::support::On<true, true>;
     store_conformance!(Fixture);
     posthaste_testkit::fetch_conformance!(Fixture);
+    posthaste_testkit::operations_conformance!(Fixture);
 }
 
 mod mariadb_json {
@@ -30,4 +33,5 @@ mod mariadb_json {
     type Fixture = crate::support::On<true, false>;
     store_conformance!(Fixture);
     posthaste_testkit::fetch_conformance!(Fixture);
+    posthaste_testkit::operations_conformance!(Fixture);
 }

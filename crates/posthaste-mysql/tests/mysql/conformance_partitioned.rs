@@ -6,6 +6,7 @@ mod mysql_partitioned {
     type Fixture = crate::support::On<false, true, true>;
     store_conformance!(Fixture);
     posthaste_testkit::fetch_conformance!(Fixture);
+    posthaste_testkit::operations_conformance!(Fixture);
 }
 
 mod mariadb_partitioned {
@@ -14,4 +15,5 @@ mod mariadb_partitioned {
     type Fixture = crate::support::On<true, true, true>;
     store_conformance!(Fixture);
     posthaste_testkit::fetch_conformance!(Fixture);
+    posthaste_testkit::operations_conformance!(Fixture);
 }

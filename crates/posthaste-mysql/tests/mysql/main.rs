@@ -8,6 +8,7 @@ mod conformance_partitioned;
 mod freeze;
 mod locking;
 mod network;
+mod operations;
 mod own_server;
 mod partitions;
 mod plain_sql;

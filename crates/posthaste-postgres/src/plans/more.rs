@@ -80,13 +80,35 @@ impl Fixture {
             ("set_wake", &sql.set_wake, vec![]),
             ("redrive", &sql.redrive, vec![ids(), lanes()]),
             ("discard", &sql.discard, vec![ids(), lanes()]),
+            ("change_state", &sql.change_state, vec![ids(), lanes(), text("cancel"), text("error")]),
+            ("delete_processed", &sql.delete_processed, vec![ids()]),
             ("purge_dead", &sql.purge_dead, vec![ids(), lanes(), minute()]),
         ];
         for (name, sql, params) in cases {
             self.check(state, name, sql, &params, 2_000).await;
         }
-        let page = vec![value(i64::MIN, Type::INT8), value(100_i64, Type::INT8)];
-        self.check(state, "list_pending", &sql.list_pending, &page, 1_500_000).await;
+        self.check_scans(state).await;
+    }
+
+    async fn check_scans(&self, state: &str) {
+        let sql = &self.store.0.sql;
+        let (id, seq) = (|| value(Uuid::nil(), Type::UUID), |seq: i64| value(seq, Type::INT8));
+        let edge = |start| vec![start, seq(100), value(false, Type::BOOL)];
+        let rows = |low, high| {
+            let (text, no) = (|| value(None::<String>, Type::TEXT), || value(false, Type::BOOL));
+            let time = || value(None::<std::time::SystemTime>, Type::TIMESTAMPTZ);
+            vec![low, high, text(), text(), text(), text(), time(), time(), no(), no(), seq(1)]
+        };
+        for (name, sql, params, max_buffers) in [
+            ("edge_all", &sql.edge_all, edge(id()), 1_500),
+            ("edge_dead", &sql.edge_dead, edge(seq(0)), 500),
+            ("edge_pending", &sql.edge_pending, edge(seq(0)), 1_500_000),
+            ("scan_all", &sql.scan_all, rows(id(), id()), 1_500),
+            ("scan_dead", &sql.scan_dead, rows(seq(0), seq(100)), 500),
+            ("scan_pending", &sql.scan_pending, rows(seq(0), seq(100)), 1_500_000),
+        ] {
+            self.check(state, name, sql, &params, max_buffers).await;
+        }
     }
 
     /// The producer's statements, with the planner as the producer has it.

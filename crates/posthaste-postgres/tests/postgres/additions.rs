@@ -66,3 +66,9 @@ async fn an_unknown_name_a_missing_outbox_and_a_pooler_are_refused() {
     fixture.store.migrate().await.unwrap();
     assert!(refusal(INDEX).await.to_string().contains("direct connection"));
 }
+
+#[tokio::test]
+async fn optional_indexes_avoid_scanning() {
+    let fixture = PostgresFixture::migrated(|options| options.partition(Partition::Month)).await.unwrap();
+    posthaste_testkit::store::search::optional_indexes_avoid_scanning(&fixture).await;
+}

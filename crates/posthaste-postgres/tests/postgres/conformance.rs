@@ -6,6 +6,7 @@ use crate::support::PostgresFixture;
 
 store_conformance!(PostgresFixture);
 posthaste_testkit::fetch_conformance!(PostgresFixture);
+posthaste_testkit::operations_conformance!(PostgresFixture);
 
 mod pooled {
     use posthaste_testkit::store_conformance;
@@ -14,4 +15,5 @@ mod pooled {
 
     store_conformance!(PooledFixture);
     posthaste_testkit::fetch_conformance!(PooledFixture);
+    posthaste_testkit::operations_conformance!(PooledFixture);
 }

@@ -11,6 +11,7 @@ use crate::support::{self, PartitionedFixture, PostgresFixture, Schema};
 
 store_conformance!(PartitionedFixture);
 posthaste_testkit::fetch_conformance!(PartitionedFixture);
+posthaste_testkit::operations_conformance!(PartitionedFixture);
 
 const DAY: Duration = Duration::from_hours(24);
 

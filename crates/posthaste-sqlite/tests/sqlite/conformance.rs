@@ -12,6 +12,7 @@ use tempfile::TempDir;
 
 store_conformance!(SqliteFixture);
 posthaste_testkit::fetch_conformance!(SqliteFixture);
+posthaste_testkit::operations_conformance!(SqliteFixture);
 
 /// With `REAL_TIME`, the store follows the system clock and `advance` has no effect.
 pub(crate) struct SqliteFixture<const REAL_TIME: bool = false> {
@@ -120,4 +121,12 @@ impl FixtureTransaction for Transaction {
     async fn rollback(self: Box<Self>) {
         self.connection.execute_batch("ROLLBACK").unwrap();
     }
+}
+
+#[test]
+fn optional_indexes_avoid_scanning() {
+    posthaste_testkit::store::run(
+        <SqliteFixture as StoreFixture>::new,
+        posthaste_testkit::store::search::optional_indexes_avoid_scanning,
+    );
 }

@@ -380,6 +380,38 @@ macro_rules! fetch_conformance {
     };
 }
 
+/// Additional tests for a store that supports [`posthaste::ops`]. Use it next to [`store_conformance!`], with the same fixture.
+#[macro_export]
+macro_rules! operations_conformance {
+    ($fixture:ty) => {
+        mod operations_conformance {
+            #[allow(unused_imports, reason = "the fixture may be named by a path from the root")]
+            use super::*;
+
+            $crate::__store_tests! {
+                $fixture;
+                search from new {
+                    every_condition_pages_in_both_directions,
+                    since_is_inclusive_and_until_is_exclusive,
+                    a_search_that_times_out_can_be_continued,
+                    a_key_is_listed_in_publishing_order,
+                    explanations_and_rankings_name_the_cause,
+                    enqueued_messages_are_counted,
+                }
+                repair from new {
+                    a_plan_selects_what_is_eligible_and_changes_nothing,
+                    cancelling_releases_no_selected_message_and_can_be_undone,
+                    a_retry_keeps_attempts_and_order,
+                    a_replay_keeps_the_original_order_across_batches,
+                    a_repair_applies_once_and_changes_the_revision,
+                    a_late_settle_does_not_undo_a_cancellation_and_old_relays_are_fenced,
+                    a_purge_by_filter_respects_age_and_limit,
+                }
+            }
+        }
+    };
+}
+
 /// How long one behaviour may take.
 const TIME_LIMIT: Duration = Duration::from_mins(2);
 
@@ -420,6 +452,7 @@ mod tests {
             include_str!("pausing.rs"),
             include_str!("per_key.rs"),
             include_str!("read.rs"),
+            include_str!("repair.rs"),
             include_str!("schema.rs"),
             include_str!("settle.rs"),
             include_str!("stats.rs"),

@@ -12,6 +12,8 @@ use crate::admin::{
 };
 use crate::error::Error;
 use crate::id::MessageId;
+use crate::ops::store::{Enqueued, ScanPage, ScanRequest, Target};
+use crate::ops::{self, Action};
 use crate::store::RelayId;
 
 #[async_trait]
@@ -34,7 +36,7 @@ impl Admin for MemoryStore {
     }
 
     async fn list(&self, filter: &ListFilter) -> Result<Vec<MessageInfo>, Error> {
-        Ok(self.table().list(filter, self.clock.now()))
+        ops::store::list(self, filter).await
     }
 
     async fn show(&self, id: MessageId) -> Result<Option<MessageDetails>, Error> {
@@ -71,6 +73,21 @@ impl Admin for MemoryStore {
     async fn purge(&self, purge: &Purge) -> Result<Purged, Error> {
         purge.check()?;
         Ok(self.table().purge(purge, self.clock.now()))
+    }
+
+    async fn scan_messages(&self, request: &ScanRequest) -> Result<ScanPage, Error> {
+        Ok(self.table().scan(request, self.clock.now()))
+    }
+
+    async fn repair_messages(&self, action: Action, targets: &[Target]) -> Result<u64, Error> {
+        let (mut table, now) = (self.table(), self.clock.now());
+        let changed = targets.iter().filter(|target| table.repair(action, target.id, now)).count();
+        self.waker.wake();
+        Ok(changed as u64)
+    }
+
+    async fn count_enqueued(&self, mark: Option<i64>) -> Result<Enqueued, Error> {
+        Ok(Enqueued::from_sequence(mark, self.table().horizon().major))
     }
 
     async fn set_paused(&self, destination: &str, paused: bool) -> Result<bool, Error> {
@@ -141,17 +158,6 @@ impl Table {
         Ok(changes)
     }
 
-    fn list(&self, filter: &ListFilter, now: SystemTime) -> Vec<MessageInfo> {
-        let held_back = self.held_back_keys();
-        let places = self.places_by_age().into_iter();
-        places
-            .map(|place| self.rows[&place].info(&held_back, now))
-            .filter(|info| filter.state.is_none_or(|state| state == info.state))
-            .filter(|info| filter.event_type.as_ref().is_none_or(|glob| glob.matches(&info.event_type)))
-            .take(filter.limit)
-            .collect()
-    }
-
     pub(super) fn details(&self, row: &Row, held_back: &HeldBackKeys, now: SystemTime) -> MessageDetails {
         let record = &row.record;
         let blocked_at = row.blocked_at(held_back).filter(|_| row.status == Status::Pending);
@@ -184,7 +190,7 @@ impl Table {
         places
     }
 
-    fn redrive(&mut self, place: Place) {
+    pub(super) fn redrive(&mut self, place: Place) {
         self.unpark(place);
         self.revise(place.0);
         if let Some(row) = self.rows.get_mut(&place) {

@@ -4,6 +4,7 @@ mod admin;
 mod enqueue;
 mod fetch;
 mod lease;
+mod ops;
 mod read;
 mod settle;
 mod store;

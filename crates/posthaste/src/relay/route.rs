@@ -38,9 +38,15 @@ impl Route {
         self
     }
 
+    /// The destination, if this route matches.
+    pub(crate) fn destination_for(&self, event_type: &str, aggregate_type: &str) -> Option<&str> {
+        let matches = self.event_type.as_ref().is_none_or(|glob| glob.matches(event_type))
+            && self.aggregate_type.as_ref().is_none_or(|glob| glob.matches(aggregate_type));
+        matches.then_some(&self.to)
+    }
+
     fn matches(&self, record: &Record) -> bool {
-        self.event_type.as_ref().is_none_or(|glob| glob.matches(&record.event_type))
-            && self.aggregate_type.as_ref().is_none_or(|glob| glob.matches(record.aggregate.aggregate_type()))
+        self.destination_for(&record.event_type, record.aggregate.aggregate_type()).is_some()
     }
 }
 

@@ -1,0 +1,30 @@
+-- Cancels, retries or replays ($3) the rows $1 in the lanes $2. $4 is the error of a cancelled row.
+--
+-- Locks lanes and then rows, as a settle does. Retried and replayed rows are scheduled for now, so that they block their
+-- keys. Relays whose ids are version 4 UUIDs keep their buffer when the revision changes, so a cancellation fences them.
+WITH lane AS MATERIALIZED (
+    SELECT lane FROM {outbox_lane} WHERE lane = ANY ($2) ORDER BY lane, destination FOR NO KEY UPDATE
+), picked AS MATERIALIZED (
+    SELECT t.id, t.lane, $3 = 'cancel' AND (t.next_attempt_at > clock_timestamp()) IS NOT TRUE AS may_be_buffered
+    FROM {outbox} t
+    WHERE t.id = ANY ($1) AND (SELECT count(*) FROM lane) >= 0
+      AND (CASE $3 WHEN 'cancel' THEN t.status = 0 WHEN 'replay' THEN t.status = 1
+           ELSE t.status = 0 AND t.next_attempt_at > now() END) IS TRUE
+    ORDER BY t.id FOR UPDATE OF t
+), changed AS (
+    UPDATE {outbox} t SET
+        status = CASE $3 WHEN 'cancel' THEN -1 ELSE 0 END,
+        attempts = CASE $3 WHEN 'replay' THEN 0 ELSE t.attempts END,
+        last_error = CASE $3 WHEN 'cancel' THEN $4 WHEN 'retry' THEN t.last_error END,
+        next_attempt_at = CASE WHEN $3 <> 'cancel' THEN now() END,
+        processed_at = CASE WHEN $3 = 'cancel' THEN now() END
+    FROM picked p WHERE t.id = ANY (ARRAY[p.id])
+    RETURNING p.lane, p.may_be_buffered
+), revised AS (
+    UPDATE {outbox_lane} l SET
+        revision = l.revision + (l.destination = 'default')::int,
+        token = l.token + CASE WHEN substr(l.owner::text, 15, 1) = '4'
+                                AND l.lane IN (SELECT lane FROM changed WHERE may_be_buffered) THEN 1 ELSE 0 END
+    WHERE l.lane IN (SELECT lane FROM changed)
+)
+SELECT count(*), (SELECT count(pg_notify({channel}, '')) FROM {outbox_wake} WHERE idle) FROM changed

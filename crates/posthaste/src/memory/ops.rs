@@ -1,0 +1,71 @@
+//! Scans and repairs.
+
+use std::time::SystemTime;
+
+use super::table::{Row, Status, Table};
+use crate::MessageId;
+use crate::ops::store::{ScanPage, ScanRequest, Source};
+use crate::ops::{Action, CANCELLED, Entry};
+
+impl Table {
+    pub(super) fn scan(&self, request: &ScanRequest, now: SystemTime) -> ScanPage {
+        let sequence = |row: &&Row| row.record.position.major;
+        let mut rows: Vec<_> = match &request.source {
+            Source::Ids(ids) => ids.iter().filter_map(|id| self.rows.get(self.ids.get(id)?)).collect(),
+            Source::Pending => self.rows.values().filter(|row| row.status == Status::Pending).collect(),
+            Source::Dead => self.rows.values().filter(|row| row.status == Status::Dead).collect(),
+            _ => self.rows.values().collect(),
+        };
+        let (low, high) = request.sequence_range(None);
+        rows.retain(|row| low < sequence(row) && sequence(row) < high);
+        rows.sort_unstable_by_key(|row| if request.descending { -sequence(row) } else { sequence(row) });
+        let edge = rows.get(request.rows.saturating_sub(1)).map(sequence);
+        rows.truncate(request.rows);
+        rows.retain(|row| request.older_than.is_none_or(|age| row.settled_before(age, now)));
+        let scheduled = self.held_back_keys();
+        let entry = |row: &&Row| {
+            let details = self.details(row, &scheduled, now);
+            Entry {
+                idempotency_key: details.idempotency_key,
+                blocked_by: details.blocked_by,
+                is_delayed: details.info.next_attempt_at > Some(now),
+                parks_key: row.status == Status::Dead
+                    && row.next_attempt_at.is_some()
+                    && row.record.key().is_some(),
+                ..Entry::new(details.info, details.lane, sequence(row))
+            }
+        };
+        ScanPage::by_sequence(request, rows.iter().map(entry).collect(), edge)
+    }
+
+    /// Returns whether the action applied.
+    pub(super) fn repair(&mut self, action: Action, id: MessageId, now: SystemTime) -> bool {
+        let Some(row) = self.ids.get(&id).and_then(|place| self.rows.get_mut(place)) else { return false };
+        let (place, is_delayed) = (row.place(), row.next_attempt_at > Some(now));
+        match (action, row.status) {
+            (Action::Cancel, Status::Pending) => {
+                (row.status, row.next_attempt_at, row.settled_at) = (Status::Dead, None, Some(now));
+                row.last_error = Some(CANCELLED.to_owned());
+                for hold in self.lanes[usize::from(place.0.0)].holds.values_mut() {
+                    hold.token += i64::from(
+                        !is_delayed && hold.owner.is_some_and(|owner| owner.0.get_version_num() == 4),
+                    );
+                }
+                self.revise(place.0);
+            }
+            (Action::Retry, Status::Pending) if is_delayed => {
+                row.next_attempt_at = Some(now);
+                self.revise(place.0);
+            }
+            (Action::Replay, Status::Processed) => {
+                (row.status, row.next_attempt_at, row.settled_at) = (Status::Pending, Some(now), None);
+                (row.record.attempts, row.last_error) = (0, None);
+                self.revise(place.0);
+            }
+            (Action::Redrive, Status::Dead) => self.redrive(place),
+            (Action::Discard, Status::Dead) | (Action::Purge, Status::Processed) => self.remove(place),
+            _ => return false,
+        }
+        true
+    }
+}

@@ -1,0 +1,104 @@
+//! Finds the message that another message or a key is waiting for.
+
+use super::finding::{self, Context};
+use super::scanner::Reader;
+use super::{Cause, Entry, Filter, Finding, StateFilter, format_aggregate};
+use crate::{Error, Key, MessageId, Route};
+
+/// Why a message or a key is in its state.
+#[derive(Debug, Clone)]
+#[non_exhaustive]
+pub struct Explanation {
+    /// The message. For a key: its first pending message that cannot be published, else its first pending message, else a
+    /// dead letter.
+    pub message: Option<Entry>,
+    /// The earlier message of the same key that it waits for.
+    pub blocker: Option<Entry>,
+    /// The causes, most direct first. Never empty.
+    pub findings: Vec<Finding>,
+    /// Whether the time limit ended the search for the key's other messages.
+    pub timed_out: bool,
+}
+
+pub(super) async fn message(
+    reader: Reader<'_>,
+    routes: &[Route],
+    id: MessageId,
+) -> Result<Option<Explanation>, Error> {
+    let Some(entry) = reader.find(Some(id)).await? else { return Ok(None) };
+    let context = Context::load(reader.admin, routes).await?;
+    let (mut blocker, mut timed_out) = (reader.find(entry.blocked_by).await?, false);
+    // The table does not show that an earlier message waits for another destination.
+    if blocker.is_none()
+        && entry.is_pending()
+        && !entry.info.aggregate_id.is_empty()
+        && context.is_routed()
+        && !context.is_stuck(&entry)
+    {
+        (blocker, timed_out) =
+            first(reader, &entry.aggregate(), StateFilter::Pending, |other| context.is_stuck(other)).await?;
+        blocker = blocker.filter(|other| other.order() < entry.order() && context.is_stuck(other));
+    }
+    Ok(Some(describe(&context, entry, blocker, timed_out)))
+}
+
+pub(super) async fn key(reader: Reader<'_>, routes: &[Route], key: &Key) -> Result<Explanation, Error> {
+    let context = Context::load(reader.admin, routes).await?;
+    let (mut entry, mut timed_out) =
+        first(reader, key, StateFilter::Pending, |entry| context.is_stuck(entry)).await?;
+    if entry.is_none() && !timed_out {
+        (entry, timed_out) = first(reader, key, StateFilter::Dead, |entry| entry.parks_key).await?;
+    }
+    if let Some(entry) = entry {
+        let blocker = reader.find(entry.blocked_by).await?;
+        return Ok(describe(&context, entry, blocker, timed_out));
+    }
+    let name = format_aggregate(key);
+    let (cause, summary) = if timed_out {
+        (Cause::Unknown, format!("The search reached its time limit before it found a message of {name}."))
+    } else {
+        (Cause::Idle, format!("{name} has no pending or dead messages."))
+    };
+    let commands = vec![Filter { aggregate: Some(key.clone()), ..Filter::default() }.command("list")];
+    Ok(Explanation {
+        message: None,
+        blocker: None,
+        findings: vec![Finding { cause, summary, commands }],
+        timed_out,
+    })
+}
+
+/// A key's first preferred message in a state, or else its first one, and whether the scan timed out.
+async fn first(
+    reader: Reader<'_>,
+    key: &Key,
+    state: StateFilter,
+    is_preferred: impl Fn(&Entry) -> bool + Send + Sync,
+) -> Result<(Option<Entry>, bool), Error> {
+    let filter = Filter { aggregate: Some(key.clone()), state: Some(state), ..Filter::default() };
+    let mut scanner = reader.scan(&filter).await?;
+    let mut best = None;
+    while scanner.can_continue() {
+        let entries = scanner.step().await?.into_iter().map(|(_, entry)| entry).chain(best);
+        best = entries.min_by_key(|entry| (!is_preferred(entry), entry.order()));
+        if best.as_ref().is_some_and(&is_preferred) {
+            return Ok((best, false));
+        }
+    }
+    Ok((best, !scanner.is_finished()))
+}
+
+fn describe(context: &Context<'_>, entry: Entry, blocker: Option<Entry>, timed_out: bool) -> Explanation {
+    let blocker = blocker.filter(|blocker| blocker.is_pending() || blocker.parks_key);
+    let mut findings = Vec::new();
+    if let Some(blocker) = &blocker {
+        findings.push(finding::blocked(&entry, blocker));
+        findings.extend(context.findings(blocker));
+    }
+    for own in context.findings(&entry) {
+        if findings.is_empty() || own.cause != Cause::Ready && !findings.contains(&own) {
+            findings.push(own);
+        }
+    }
+    Explanation { message: Some(entry), blocker, findings, timed_out }
+}

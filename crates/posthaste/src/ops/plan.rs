@@ -1,0 +1,263 @@
+//! A repair's fixed list of messages, applied in batches.
+
+use std::collections::{HashMap, HashSet};
+use std::fmt;
+use std::sync::Arc;
+
+use super::scanner::{Limits, Reader};
+use super::store::Target;
+use super::{Action, Entry, Filter, Repair};
+use crate::{Admin, Error, MessageId, State};
+
+const MAX_BATCH: usize = 1_000;
+const SAMPLE_SIZE: usize = 10;
+
+/// A message that was named by its id but is not part of a plan.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Skipped {
+    /// Its id.
+    pub id: MessageId,
+    /// Its state, or `None` if it does not exist.
+    pub state: Option<State>,
+    /// A phrase to print after the id, such as "is ready, not dead".
+    pub reason: String,
+}
+
+/// The messages that a repair will change. Dropping it without applying it is a dry run.
+///
+/// The list is fixed, so each message is changed at most once, and messages that match only later are not changed.
+#[non_exhaustive]
+pub struct Plan {
+    admin: Arc<dyn Admin>,
+    action: Action,
+    /// In the order of application. The dead messages come last.
+    targets: Vec<Target>,
+    dead: usize,
+    sample: Vec<Entry>,
+    skipped: Vec<Skipped>,
+    in_flight: u64,
+    still_blocked: u64,
+    done: usize,
+    changed: u64,
+}
+
+/// The number of selected messages by the message that blocks them.
+type Blocked = HashMap<MessageId, u64>;
+
+impl Plan {
+    /// The maximum number of messages in one repair. Each takes 32 bytes of memory.
+    pub const MAX_MESSAGES: usize = 20_000_000;
+
+    pub(super) async fn new(
+        admin: Arc<dyn Admin>,
+        limits: Limits,
+        repair: &Repair,
+        mut progress: impl FnMut(u64) + Send,
+    ) -> Result<Self, Error> {
+        let reader = Reader::new(&*admin, limits);
+        let mut plan = Self {
+            admin: admin.clone(),
+            action: repair.action,
+            targets: Vec::new(),
+            dead: 0,
+            sample: Vec::new(),
+            skipped: Vec::new(),
+            in_flight: 0,
+            still_blocked: 0,
+            done: 0,
+            changed: 0,
+        };
+        let (limit, mut blocked) = (repair.limit.unwrap_or(usize::MAX), Blocked::new());
+        for state in repair.states()? {
+            let (filter, first) =
+                (Filter { state: Some(state), ..repair.filter.clone() }, plan.targets.len());
+            let mut scanner = reader.scan(&filter).await?;
+            scanner.request.older_than = repair.older_than;
+            while !scanner.is_finished() && plan.targets.len() < limit {
+                let mut rows = scanner.step().await?;
+                rows.retain(|(_, entry)| repair.applies_to(entry));
+                rows.sort_unstable_by_key(|(_, entry)| entry.order());
+                rows.truncate(limit - plan.targets.len());
+                rows.into_iter().try_for_each(|(_, entry)| plan.add(entry, &mut blocked))?;
+                progress(plan.total());
+            }
+            plan.targets[first..].sort_unstable();
+        }
+        plan.assess(reader, blocked).await?;
+        plan.find_skipped(reader, repair).await?;
+        if plan.action == Action::Cancel {
+            // Cancelling a blocker first would release the messages that later batches are to cancel.
+            plan.targets.reverse();
+        }
+        Ok(plan)
+    }
+
+    fn add(&mut self, entry: Entry, blocked: &mut Blocked) -> Result<(), Error> {
+        if self.targets.len() == Self::MAX_MESSAGES {
+            let text = format!(
+                "more than {} messages match; narrow the filter, for example by time",
+                Self::MAX_MESSAGES
+            );
+            return Err(Error::invalid_input(text));
+        }
+        self.targets.push(target(&entry));
+        self.dead += usize::from(entry.info.state == State::Dead);
+        self.in_flight += u64::from(entry.info.state == State::Ready);
+        if let Some(blocker) = entry.blocked_by.filter(|_| self.action == Action::Retry || !entry.is_delayed)
+        {
+            *blocked.entry(blocker).or_default() += 1;
+        }
+        if self.sample.len() < SAMPLE_SIZE {
+            self.sample.push(entry);
+        }
+        Ok(())
+    }
+
+    /// Counts the messages on which the repair may not have the intended effect.
+    async fn assess(&mut self, reader: Reader<'_>, blocked: Blocked) -> Result<(), Error> {
+        let ids: Vec<_> = blocked.keys().copied().collect();
+        for entry in reader.lookup(&ids, None).await? {
+            let count = blocked.get(&entry.info.id).copied().unwrap_or_default();
+            match (self.action, entry.info.state == State::Ready) {
+                // Relays read a due message together with its successors.
+                (Action::Cancel, true) => self.in_flight += count,
+                (Action::Retry, false) if self.targets.binary_search(&target(&entry)).is_err() => {
+                    self.still_blocked += count;
+                }
+                _ => {}
+            }
+        }
+        if self.in_flight > 0 && self.admin.stats(Some(0)).await?.lanes_leased == 0 {
+            self.in_flight = 0;
+        }
+        Ok(())
+    }
+
+    async fn find_skipped(&mut self, reader: Reader<'_>, repair: &Repair) -> Result<(), Error> {
+        if repair.filter.ids.is_empty() {
+            return Ok(());
+        }
+        let mut seen: HashSet<_> = self.targets.iter().map(|target| target.id).collect();
+        let ids: Vec<_> = repair.filter.ids.iter().copied().filter(|id| seen.insert(*id)).collect();
+        let entries: HashMap<_, _> =
+            reader.lookup(&ids, None).await?.into_iter().map(|entry| (entry.info.id, entry)).collect();
+        self.skipped.extend(ids.into_iter().map(|id| match entries.get(&id) {
+            Some(entry) => Skipped { id, state: Some(entry.info.state), reason: repair.skip_reason(entry) },
+            None => Skipped { id, state: None, reason: "was not found".to_owned() },
+        }));
+        Ok(())
+    }
+
+    /// The number of messages selected.
+    pub fn total(&self) -> u64 {
+        self.targets.len() as u64
+    }
+
+    /// How many of them are dead.
+    pub fn dead(&self) -> u64 {
+        self.dead as u64
+    }
+
+    /// The first ten of them.
+    pub fn sample(&self) -> &[Entry] {
+        &self.sample
+    }
+
+    /// The ids in the filter that were not selected.
+    pub fn skipped(&self) -> &[Skipped] {
+        &self.skipped
+    }
+
+    /// How many messages to cancel a running relay may already have read.
+    pub fn may_be_in_flight(&self) -> u64 {
+        self.in_flight
+    }
+
+    /// What the operator should know before confirming.
+    pub fn warnings(&self) -> Vec<String> {
+        let messages = |count: u64| format!("{count} message{}", if count == 1 { "" } else { "s" });
+        let mut warnings = Vec::new();
+        if self.in_flight > 0 {
+            warnings.push(format!(
+                "{} may already be in flight and could still be delivered",
+                messages(self.in_flight)
+            ));
+        }
+        if self.still_blocked > 0 {
+            let count = messages(self.still_blocked);
+            warnings.push(format!(
+                "{count} will stay blocked by an earlier message of the same key; see `posthaste explain`"
+            ));
+        }
+        if self.action == Action::Replay && !self.targets.is_empty() {
+            warnings.extend([
+                "replayed messages keep their ids, so a broker or inbox that remembers them drops them as duplicates",
+                "consumers receive them after newer messages that were already published or may be in flight",
+            ].map(str::to_owned));
+        }
+        warnings
+    }
+
+    /// The number of messages that the batches so far have covered.
+    pub fn done(&self) -> u64 {
+        self.done as u64
+    }
+
+    /// How many of those were changed. The others had changed state since they were selected.
+    pub fn changed(&self) -> u64 {
+        self.changed
+    }
+
+    /// Whether every batch is applied.
+    pub fn is_finished(&self) -> bool {
+        self.done == self.targets.len()
+    }
+
+    /// Applies the next `max_rows` messages (1 to 1,000) in one transaction. Returns how many were changed.
+    ///
+    /// # Errors
+    /// The store's error. The next call repeats the batch.
+    ///
+    /// # Cancel safety
+    /// The batch is applied completely or not at all. The next call repeats it.
+    pub async fn apply_batch(&mut self, max_rows: usize) -> Result<u64, Error> {
+        let first_dead = self.targets.len() - self.dead;
+        let (action, end) = match self.action {
+            _ if self.is_finished() => return Ok(0),
+            Action::Purge if self.done < first_dead => (Action::Purge, first_dead),
+            Action::Purge => (Action::Discard, self.targets.len()),
+            action => (action, self.targets.len()),
+        };
+        let end = end.min(self.done + max_rows.clamp(1, MAX_BATCH));
+        let changed = self.admin.repair_messages(action, &self.targets[self.done..end]).await?;
+        self.done = end;
+        self.changed += changed;
+        Ok(changed)
+    }
+
+    /// Applies the remaining batches. Returns [`changed`](Self::changed).
+    ///
+    /// # Errors
+    /// As [`apply_batch`](Self::apply_batch). Earlier batches stay applied.
+    pub async fn apply_all(&mut self) -> Result<u64, Error> {
+        while !self.is_finished() {
+            self.apply_batch(MAX_BATCH).await?;
+        }
+        Ok(self.changed)
+    }
+}
+
+impl fmt::Debug for Plan {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Plan")
+            .field("action", &self.action)
+            .field("total", &self.total())
+            .field("done", &self.done)
+            .finish_non_exhaustive()
+    }
+}
+
+fn target(entry: &Entry) -> Target {
+    Target { sequence: entry.sequence, id: entry.info.id, lane: entry.lane }
+}

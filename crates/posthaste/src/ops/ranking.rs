@@ -1,0 +1,116 @@
+//! Dead letters by error, and keys by the number of messages that they block.
+
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, HashMap};
+use std::time::SystemTime;
+
+use super::finding::Context;
+use super::scanner::Reader;
+use super::{Entry, Filter, Finding, StateFilter};
+use crate::{Error, Key, MessageId, Route};
+
+/// The largest groups of messages.
+#[derive(Debug, Clone)]
+#[non_exhaustive]
+pub struct Ranking<T> {
+    /// The groups, largest first.
+    pub items: Vec<T>,
+    /// The number of groups found, including those beyond the limit.
+    pub total: usize,
+    /// Whether the time limit ended the scan, so that all counts are lower bounds.
+    pub timed_out: bool,
+}
+
+/// The dead letters with one error.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct ErrorGroup {
+    /// The error, empty if none was recorded. As [`Filter::exact_error`] it selects this group.
+    pub error: String,
+    /// The number of messages.
+    pub count: u64,
+    /// When the first was dead-lettered.
+    pub first_at: SystemTime,
+    /// When the last was dead-lettered.
+    pub last_at: SystemTime,
+    /// The oldest of them.
+    pub example: MessageId,
+}
+
+/// A key with blocked messages.
+#[derive(Debug, Clone)]
+#[non_exhaustive]
+pub struct BlockingKey {
+    /// The key.
+    pub key: Key,
+    /// The number of blocked messages, not counting the blocker.
+    pub blocked: u64,
+    /// The message that they wait for.
+    pub blocker: Entry,
+    /// Why the blocker is not published.
+    pub finding: Finding,
+}
+
+pub(super) async fn dead_letters(
+    reader: Reader<'_>,
+    filter: &Filter,
+    limit: usize,
+) -> Result<Ranking<ErrorGroup>, Error> {
+    let state = filter.state.unwrap_or(StateFilter::Dead);
+    if state.status() != StateFilter::Dead {
+        return Err(Error::invalid_input(format!(
+            "only dead messages can be grouped by error, not {state} ones"
+        )));
+    }
+    let mut groups = BTreeMap::new();
+    let add = |Entry { info, .. }| {
+        let at = info.settled_at.unwrap_or(info.enqueued_at);
+        let new = |error: &String| ErrorGroup {
+            error: error.clone(),
+            count: 0,
+            first_at: at,
+            last_at: at,
+            example: info.id,
+        };
+        let group = groups.entry(info.last_error.unwrap_or_default()).or_insert_with_key(new);
+        group.count += 1;
+        (group.first_at, group.last_at) = (group.first_at.min(at), group.last_at.max(at));
+    };
+    let timed_out = reader.visit(&Filter { state: Some(state), ..filter.clone() }, add).await?;
+    let total = groups.len();
+    let mut items: Vec<_> = groups.into_values().collect();
+    items.sort_by_key(|group| Reverse(group.count));
+    items.truncate(limit);
+    Ok(Ranking { items, total, timed_out })
+}
+
+pub(super) async fn blocking_keys(
+    reader: Reader<'_>,
+    routes: &[Route],
+    limit: usize,
+) -> Result<Ranking<BlockingKey>, Error> {
+    let mut counts = HashMap::<MessageId, u64>::new();
+    let add = |entry: Entry| entry.blocked_by.into_iter().for_each(|id| *counts.entry(id).or_default() += 1);
+    let timed_out =
+        reader.visit(&Filter { state: Some(StateFilter::Blocked), ..Filter::default() }, add).await?;
+    let mut ids: Vec<_> = counts.keys().copied().collect();
+    ids.sort_by_cached_key(|id| (Reverse(counts[id]), *id));
+    ids.truncate(limit);
+    let context = Context::load(reader.admin, routes).await?;
+    // A blocker may have been published since the scan.
+    let blockers =
+        reader.lookup(&ids, None).await?.into_iter().filter(|entry| entry.is_pending() || entry.parks_key);
+    let mut items: Vec<_> = blockers
+        .filter_map(|blocker| {
+            let finding = context.findings(&blocker).into_iter().next()?;
+            Some(BlockingKey {
+                key: blocker.aggregate(),
+                blocked: *counts.get(&blocker.info.id)?,
+                finding,
+                blocker,
+            })
+        })
+        .collect();
+    items.sort_by_key(|item| (Reverse(item.blocked), item.blocker.info.id));
+    Ok(Ranking { total: counts.len() - ids.len() + items.len(), items, timed_out })
+}

@@ -1,0 +1,151 @@
+//! Search with keyset paging.
+
+use std::fmt;
+use std::str::FromStr;
+
+use super::scanner::{Reader, Scanner};
+use super::{Entry, Filter};
+use crate::{Error, Position};
+
+/// Steps start small, because the first one usually fills the page.
+const FIRST_STEP_ROWS: usize = 500;
+
+/// A request for one page of messages.
+///
+/// Messages are listed in enqueue order. PostgreSQL and MySQL approximate it by the time in the id where they have no other
+/// index. With [`Filter::aggregate`], each scan step (32,000 rows) is sorted into exact publishing order.
+#[derive(Debug, Clone)]
+#[non_exhaustive]
+pub struct Search {
+    /// The messages to find.
+    pub filter: Filter,
+    /// Whether to reverse the order.
+    pub newest_first: bool,
+    /// The page size. Default: 50.
+    pub limit: usize,
+    /// The [`SearchPage::next`] of the previous page, which must have had the same filter and direction.
+    pub after: Option<Cursor>,
+}
+
+impl Search {
+    /// A request for the first page, oldest first.
+    pub fn new(filter: Filter) -> Self {
+        Self { filter, newest_first: false, limit: 50, after: None }
+    }
+}
+
+/// One page of a search.
+#[derive(Debug, Clone)]
+#[non_exhaustive]
+pub struct SearchPage {
+    /// The matches.
+    pub messages: Vec<Entry>,
+    /// Where to continue, if there are more matches or the search timed out.
+    pub next: Option<Cursor>,
+    /// Whether the time limit ended the search, so that the rest of the table may or may not hold matches.
+    pub timed_out: bool,
+    /// After a timeout, the [`Addition`](crate::Addition) that would make this search fast.
+    pub suggested_index: Option<&'static str>,
+}
+
+/// An opaque, URL-safe position in a search. It stays valid when messages change or are deleted.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Cursor {
+    /// The scan key after which to resume.
+    after: Option<Position>,
+    /// Within a segment that was sorted into publishing order: its last scan key, and the last message returned.
+    segment: Option<(Position, Position)>,
+}
+
+impl fmt::Display for Cursor {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let positions = self.after.into_iter().chain(self.segment.into_iter().flat_map(<[_; 2]>::from));
+        let parts: Vec<_> = positions.map(|at| format!("{:x}-{:032x}", at.major, at.minor)).collect();
+        f.write_str(&parts.join("_"))
+    }
+}
+
+impl FromStr for Cursor {
+    type Err = Error;
+
+    fn from_str(text: &str) -> Result<Self, Error> {
+        let position = |part: &str| {
+            let (major, minor) = part.split_once('-').filter(|(_, minor)| minor.len() == 32)?;
+            let major = u64::from_str_radix(major, 16).ok()?.cast_signed();
+            Some(Position { major, minor: u128::from_str_radix(minor, 16).ok()? })
+        };
+        match text.trim().splitn(3, '_').map(position).collect::<Option<Vec<_>>>().as_deref() {
+            Some(&[after]) => Ok(Self { after: Some(after), segment: None }),
+            Some(&[end, last]) => Ok(Self { after: None, segment: Some((end, last)) }),
+            Some(&[after, end, last]) => Ok(Self { after: Some(after), segment: Some((end, last)) }),
+            _ => Err(Error::invalid_input("invalid cursor; use the one that the previous page returned")),
+        }
+    }
+}
+
+pub(super) async fn run(reader: Reader<'_>, search: &Search) -> Result<SearchPage, Error> {
+    if search.limit == 0 {
+        return Err(Error::invalid_input("the page size must be at least 1"));
+    }
+    let mut scanner = reader.scan(&search.filter).await?;
+    let (after, mut segment) =
+        search.after.as_ref().map_or((None, None), |cursor| (cursor.after, cursor.segment));
+    (scanner.request.after, scanner.request.descending) = (after, search.newest_first);
+    let is_timeline = search.filter.aggregate.is_some();
+    if !is_timeline {
+        scanner.request.rows = scanner.request.rows.min(FIRST_STEP_ROWS);
+    }
+    let mut found = Vec::new();
+    while found.len() <= search.limit && scanner.can_continue() {
+        if is_timeline {
+            found.extend(sorted_segment(&mut scanner, segment.take()).await?);
+        } else {
+            let rows = scanner.step().await?.into_iter();
+            found.extend(rows.map(|(key, entry)| (Cursor { after: Some(key), segment: None }, entry)));
+        }
+    }
+    let has_more = found.len() > search.limit;
+    let timed_out = !has_more && !scanner.is_finished();
+    found.truncate(search.limit);
+    let next = match found.last() {
+        Some((cursor, _)) if has_more => Some(cursor.clone()),
+        _ => timed_out.then_some(Cursor { after: scanner.request.after, segment: None }),
+    };
+    Ok(SearchPage {
+        messages: found.into_iter().map(|(_, entry)| entry).collect(),
+        next,
+        timed_out,
+        suggested_index: scanner.missing_index.filter(|_| timed_out),
+    })
+}
+
+/// Returns the matches of one step in publishing order: ids from the same millisecond or from different clocks are not.
+/// A page that ended within a segment is resumed by reading the same range again.
+async fn sorted_segment(
+    scanner: &mut Scanner<'_>,
+    resume: Option<(Position, Position)>,
+) -> Result<Vec<(Cursor, Entry)>, Error> {
+    let after = scanner.request.after;
+    let mut rows = scanner.step().await?;
+    let Some(end) = resume.map(|(end, _)| end).or(rows.last().map(|(key, _)| *key)) else {
+        return Ok(Vec::new());
+    };
+    if let Some((_, last)) = resume {
+        while scanner.request.after.is_some_and(|edge| scanner.request.compare(edge, end).is_lt()) {
+            rows.extend(scanner.step().await?);
+        }
+        if rows.last().is_some_and(|(key, _)| scanner.request.compare(*key, end).is_gt()) {
+            scanner.rewind(end);
+        }
+        let request = &scanner.request;
+        rows.retain(|(key, entry)| {
+            request.compare(*key, end).is_le() && request.compare(entry.order(), last).is_gt()
+        });
+    }
+    rows.sort_unstable_by(|a, b| scanner.request.compare(a.1.order(), b.1.order()));
+    Ok(rows
+        .into_iter()
+        .map(|(_, entry)| (Cursor { after, segment: Some((end, entry.order())) }, entry))
+        .collect())
+}

@@ -1,0 +1,95 @@
+//! The parts of `posthaste::ops` that are the same for every store.
+
+use std::sync::Arc;
+use std::time::{Duration, UNIX_EPOCH};
+
+use posthaste::ops::{
+    Action, Cause, Cursor, Filter, Operations, Repair, Search, format_aggregate, parse_aggregate, shell_quote,
+};
+use posthaste::{Admin, ErrorKind, Glob, Key, LeaseRequest, MemoryStore, Message, RelayId, Route, Store};
+
+#[test]
+fn a_filter_is_spelled_as_a_command() {
+    let mut filter = Filter::default();
+    assert_eq!(
+        [filter.command("list"), filter.command("cancel")],
+        ["posthaste list", "posthaste cancel --all"]
+    );
+    filter.state = Some("Published".parse().unwrap());
+    filter.event_type = Some(Glob::new("order.*"));
+    filter.since = Some(UNIX_EPOCH);
+    filter.error = Some("-ERR".into());
+    assert_eq!(
+        filter.command("replay"),
+        "posthaste replay --state processed --event-type 'order.*' --since 1970-01-01T00:00:00Z --error=-ERR"
+    );
+}
+
+#[test]
+fn quoted_text_survives_the_shell() {
+    for text in ["", "order/7", "it's $PWD", "a\\b \"c\" *", "~", "ü\n'\u{1b}f\\"] {
+        let quoted = shell_quote(text);
+        assert!(!quoted.contains(char::is_control));
+        let output = std::process::Command::new("bash")
+            .args(["-c", &format!("printf '[%s]' {quoted}")])
+            .output()
+            .unwrap();
+        assert_eq!(String::from_utf8(output.stdout).unwrap(), format!("[{text}]"));
+    }
+}
+
+#[test]
+fn aggregates_may_contain_separators() {
+    assert_eq!(parse_aggregate(r"App\Order/2024/7").unwrap(), Key::new(r"App\Order", "2024/7"));
+    for key in [Key::new("shop/order", "a/b"), Key::new("a\\", "\\/"), Key::new("order", "")] {
+        assert_eq!(parse_aggregate(&format_aggregate(&key)).unwrap(), key);
+    }
+}
+
+#[tokio::test]
+async fn invalid_requests_are_refused() {
+    let operations = Operations::new(Arc::new(MemoryStore::new(1)));
+    let [mut reversed, mut nul, mut ready] = [(); 3].map(|()| Filter::default());
+    (reversed.since, reversed.until) = (Some(UNIX_EPOCH + Duration::from_secs(1)), Some(UNIX_EPOCH));
+    nul.idempotency_key = Some("\0".into());
+    ready.state = Some("ready".parse().unwrap());
+    for (error, expected) in [
+        (parse_aggregate("order").unwrap_err(), "TYPE/ID"),
+        ("1-00".parse::<Cursor>().unwrap_err(), "cursor"),
+        (operations.search(&Search::new(reversed)).await.unwrap_err(), "reversed"),
+        (operations.search(&Search::new(nul)).await.unwrap_err(), "NUL"),
+        (operations.dead_letters(&ready, 1).await.unwrap_err(), "only dead"),
+        (operations.plan(&Repair::new(Action::Discard, ready), |_| {}).await.unwrap_err(), "applies to dead"),
+    ] {
+        assert_eq!(error.kind(), ErrorKind::InvalidInput);
+        assert!(error.to_string().contains(expected), "{error}");
+    }
+}
+
+#[tokio::test]
+async fn routes_reveal_the_destination_that_a_key_waits_for() {
+    let store = MemoryStore::new(1);
+    let mut lease = LeaseRequest::new(RelayId::random(), Duration::from_hours(1));
+    lease.destinations = vec!["paused".into(), "up".into()];
+    store.lease(&lease).await.unwrap();
+    store.set_paused("paused", true).await.unwrap();
+    let routes = ["paused", "up", "unserved"].map(|name| Route::to(name).event_type(name));
+    let operations = Operations::new(Arc::new(store.clone())).with_routes(routes.into());
+    for (event_type, key, expected) in [
+        ("up", 1, &[Cause::Ready][..]),
+        ("paused", 1, &[Cause::Paused]),
+        ("up", 1, &[Cause::Blocked, Cause::Paused]),
+        ("unserved", 2, &[Cause::NoRelay]),
+        ("other", 3, &[Cause::NoRoute]),
+        ("up", 3, &[Cause::Blocked, Cause::NoRoute]),
+    ] {
+        let mut transaction = store.begin();
+        let id = transaction.enqueue(&Message::new(event_type).aggregate("order", key)).unwrap().id();
+        transaction.commit();
+        let findings = operations.explain(id).await.unwrap().unwrap().findings;
+        assert_eq!(findings.iter().map(|finding| finding.cause).collect::<Vec<_>>(), expected);
+    }
+    for (id, cause) in [("1", Cause::Paused), ("4", Cause::Idle)] {
+        assert_eq!(operations.explain_key(&Key::new("order", id)).await.unwrap().findings[0].cause, cause);
+    }
+}
