@@ -118,3 +118,18 @@ fn a_new_key_does_not_wait_for_busy_keys() {
 fn four_down_destinations_do_not_delay_a_fifth() {
     scenario(Scenario::MostDestinationsDown);
 }
+
+#[test]
+fn repairs_keep_each_key_in_order() {
+    scenario(Scenario::Repairs);
+}
+
+#[test]
+fn cancelled_messages_are_dropped_from_a_full_buffer() {
+    scenario(Scenario::CancelBuffered);
+}
+
+#[test]
+fn a_replay_during_a_settle_is_not_overtaken() {
+    scenario(Scenario::ReplayDuringSettle);
+}

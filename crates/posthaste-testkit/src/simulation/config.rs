@@ -25,6 +25,8 @@ pub(super) struct Config {
     pub(super) mixed_keys: bool,
     pub(super) max_payload: usize,
     pub(super) on_dead: DeadPolicy,
+    /// Whether an operator cancels, retries and replays. Other runs omit it, because the rescans would hide a stall.
+    pub(super) repairs: bool,
     pub(super) lease: Duration,
     pub(super) idle_poll: Duration,
     pub(super) in_flight: usize,
@@ -51,6 +53,7 @@ impl Config {
             mixed_keys: false,
             max_payload: 8,
             on_dead: DeadPolicy::Skip,
+            repairs: false,
             lease: Duration::from_secs(10),
             idle_poll: Duration::from_millis(500),
             in_flight: 16,
@@ -75,6 +78,7 @@ impl Config {
             mixed_keys: rng.u8(..3) > 0,
             max_payload: pick(rng, &[8, 2_000, 20_000]),
             on_dead: pick(rng, &[DeadPolicy::Skip, DeadPolicy::Park]),
+            repairs: seed.is_multiple_of(3),
             lease: Duration::from_millis(rng.u64(600..3_000)),
             idle_poll: Duration::from_millis(pick(rng, &[100, 500])),
             in_flight: pick(rng, &[1, 3, 10, 64]),
@@ -96,6 +100,8 @@ impl Config {
     pub(super) fn in_real_time(self) -> Self {
         Self {
             real_time: true,
+            // The oracle could not tell whether a random repair or a settle came first.
+            repairs: false,
             profile: Profile::typical(0),
             lease: Duration::from_mins(30),
             window_rows: self.window_rows.max(12) * 2,

@@ -30,6 +30,7 @@ type DueOrder = (Option<SystemTime>, Position);
 pub(super) struct Database {
     store: MemoryStore,
     profile: Profile,
+    keeps_processed: bool,
     clock: VirtualClock,
     start: Instant,
     oracle: Shared<Oracle>,
@@ -122,7 +123,15 @@ impl Database {
             scanned: 0,
         });
         let store = MemoryStore::new(config.lanes).with_clock(clock);
-        Self { store, profile: config.profile, clock, start: Instant::now(), oracle, state }
+        Self {
+            store,
+            profile: config.profile,
+            keeps_processed: config.repairs,
+            clock,
+            start: Instant::now(),
+            oracle,
+            state,
+        }
     }
 
     pub(super) fn admin(&self) -> MemoryStore {
@@ -135,6 +144,15 @@ impl Database {
 
     pub(super) fn rows_scanned(&self) -> usize {
         self.state.lock().scanned
+    }
+
+    /// Updates the indexes after a repair, which leaves a row either due now or unscheduled.
+    pub(super) fn repaired(&self, id: MessageId, is_due: bool) {
+        let mut state = self.state.lock();
+        if let Some((&position, &row)) = state.rows.iter().find(|(_, row)| row.id == id) {
+            state.remove(position);
+            state.insert(position, Row { due: is_due.then(|| self.clock.now()), ..row });
+        }
     }
 
     /// Deletes a random scheduled row as plain SQL would: without changing the lane's revision.
@@ -253,8 +271,8 @@ impl Store for Database {
     }
 
     async fn settle(&self, request: &SettleRequest) -> Result<SettleReport, Error> {
-        // Processed rows would only slow down `MemoryStore`'s scans.
-        let mut request = SettleRequest { delete_processed: true, ..request.clone() };
+        // Processed rows are needed only for replays, and slow down `MemoryStore`'s scans.
+        let mut request = SettleRequest { delete_processed: !self.keeps_processed, ..request.clone() };
         for settlement in &mut request.settlements {
             self.state.lock().sequence.internalize(&mut settlement.record.position);
         }
@@ -263,12 +281,12 @@ impl Store for Database {
         for Settlement { record, outcome } in request.settlements {
             let is_stale = report.stale_tokens.contains(&(record.lane, record.token));
             let row = state.rows.get(&record.position).filter(|row| row.id == record.id && !is_stale);
-            let Some(&row) = row else { continue };
+            let Some(&row) = row.filter(|row| self.oracle.lock().is_pending(row.id)) else { continue };
             state.remove(record.position);
             let due = match outcome {
-                Outcome::Processed => continue,
+                Outcome::Processed if !self.keeps_processed => continue,
                 Outcome::Retry { after, .. } => Some(self.clock.now() + after),
-                Outcome::Dead { .. } => None,
+                Outcome::Processed | Outcome::Dead { .. } => None,
                 Outcome::Released { .. } => row.due,
             };
             state.insert(record.position, Row { due, ..row });

@@ -13,6 +13,7 @@ mod memory_meter;
 mod oracle;
 mod publisher;
 mod random_run;
+mod repairs;
 mod scenarios;
 mod sequence;
 mod workload;
@@ -111,6 +112,7 @@ macro_rules! store_simulation {
             a_delayed_backlog_is_read_in_runs: DelayedBacklog,
             a_paused_destination_starves_no_other: PausedDestination,
             a_mixed_backlog_drains_beside_a_paused_destination: MixedBacklog,
+            repairs_keep_each_key_in_order: Repairs,
             a_retry_does_not_wait_for_the_backlog: RetryBeforeBacklog,
             due_messages_are_found_after_a_blocked_due_backlog: BlockedDueBacklog,
         }

@@ -6,6 +6,7 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 use std::time::Duration;
 
+use posthaste::ops::Action;
 use posthaste::{MessageId, Outcome, Record, SettleReport, SettleRequest};
 use tokio::time::Instant;
 
@@ -13,6 +14,9 @@ use super::Weather;
 use super::config::{Config, DESTINATIONS, MAX_ATTEMPTS};
 use super::history::History;
 use super::workload::{NEVER, Spec};
+
+/// How long a relay with a healthy store may take to notice a cancellation.
+pub(super) const CANCEL_LATENCY: Duration = Duration::from_millis(1_500);
 
 /// The condition of a destination. Progress is required only of those that are up.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -42,6 +46,7 @@ enum State {
     Pending,
     Processed,
     Dead,
+    Cancelled(Instant),
     Removed,
 }
 
@@ -50,6 +55,13 @@ enum State {
 enum Stream {
     Key(usize),
     Unkeyed(usize),
+}
+
+/// A replayed message is ordered before the later ones of the same repair, and before those enqueued afterwards.
+#[derive(Debug, Clone, Copy)]
+struct Replay {
+    repair: u64,
+    last_enqueued: usize,
 }
 
 struct Entry {
@@ -66,6 +78,9 @@ struct Entry {
     rank: Option<usize>,
     /// It was dead-lettered without parking its key, and so lost its place in the order.
     skipped: bool,
+    replay: Option<Replay>,
+    /// Each cancellation can void the settle of one delivery.
+    excused_repeats: u32,
     failures: u32,
     stalled: Duration,
 }
@@ -150,6 +165,8 @@ impl Oracle {
             due: Instant::now() + spec.delay,
             rank: None,
             skipped: false,
+            replay: None,
+            excused_repeats: 0,
             failures: 0,
             stalled: Duration::ZERO,
         });
@@ -175,6 +192,37 @@ impl Oracle {
 
     pub(super) fn redriving(&mut self, id: MessageId) {
         self.make_pending(self.numbers[&id], "redriven");
+    }
+
+    /// The messages to which an action applies, in order, with their keys.
+    pub(super) fn eligible(&self, action: Action) -> impl Iterator<Item = (MessageId, Option<usize>)> {
+        let applies = move |entry: &&Entry| match action {
+            Action::Replay => entry.state == State::Processed,
+            Action::Retry => entry.state == State::Pending && entry.due > Instant::now(),
+            _ => entry.state == State::Pending,
+        };
+        self.entries.iter().filter(applies).map(|entry| (entry.id, entry.spec.key))
+    }
+
+    /// Records a cancellation, retry or replay. The batches of one repair share its number.
+    pub(super) fn repairing(&mut self, action: Action, id: MessageId, repair: u64) {
+        let (number, last_enqueued) = (self.numbers[&id], self.entries.len());
+        let entry = self.entry_mut(number);
+        entry.due = Instant::now();
+        if action == Action::Cancel {
+            entry.skipped = true;
+            entry.excused_repeats += 1;
+            self.dequeue(number, State::Cancelled(Instant::now()));
+            return self.history.push(Some(number), "cancelled".to_owned());
+        }
+        if action == Action::Replay {
+            (entry.skipped, entry.rank, entry.replay) = (false, None, Some(Replay { repair, last_enqueued }));
+        }
+        self.make_pending(number, action.past_tense());
+    }
+
+    pub(super) fn is_pending(&self, id: MessageId) -> bool {
+        self.entry(self.numbers[&id]).state == State::Pending
     }
 
     /// The row is deleted. A relay that has buffered the message may still publish it.
@@ -203,7 +251,11 @@ impl Oracle {
         let number = self.numbers[&record.id];
         let publish = Publish { relay, destination, stream: self.entry(number).stream, number };
         self.history.push(Some(number), format!("relay {relay} publishes, attempt {}", record.attempt()));
-        self.duplicates += usize::from(self.entry(number).rank.is_some());
+        let entry = &mut self.entries[number - 1];
+        if entry.rank.is_some() {
+            self.duplicates += usize::from(entry.excused_repeats == 0);
+            entry.excused_repeats = entry.excused_repeats.saturating_sub(1);
+        }
         if let Some(fault) = self.fault_in(publish, record) {
             self.fail(&[number], &format!("#{number} was published {fault}"));
         }
@@ -220,7 +272,12 @@ impl Oracle {
         let own = || self.in_flight.iter().filter(|other| other.relay == publish.relay);
         let to_destination = own().filter(|other| other.destination == publish.destination).count();
         let excused = self.disruptions as usize * (config.window_rows + config.destinations);
+        let is_prompt = !config.real_time && config.weather != Weather::Storm;
         let faults = [
+            (
+                is_prompt && matches!(entry.state, State::Cancelled(at) if at.elapsed() > CANCEL_LATENCY),
+                "long after it was cancelled",
+            ),
             (entry.state == State::Uncommitted, "without a commit"),
             (matches!(entry.state, State::Processed | State::Dead), "after it was settled"),
             (entry.spec.destination != publish.destination, "to the wrong destination"),
@@ -240,7 +297,10 @@ impl Oracle {
         self.queues.get(&entry.stream)?.range(..number).copied().find(|earlier| {
             let earlier = self.entry(*earlier);
             let is_ordered = earlier.transaction == entry.transaction || earlier.overlaps_until < number;
-            is_ordered && earlier.rank.is_none() && !earlier.skipped
+            let follows = |replay: Replay| {
+                number > replay.last_enqueued || entry.replay.is_some_and(|own| own.repair == replay.repair)
+            };
+            is_ordered && earlier.replay.is_none_or(follows) && earlier.rank.is_none() && !earlier.skipped
         })
     }
 
@@ -276,7 +336,10 @@ impl Oracle {
         let entry = &mut self.entries[number - 1];
         let chargeable = entry.failures + self.disruptions;
         let is_justified = match *outcome {
-            Outcome::Processed => entry.rank.is_some(),
+            // A settle whose reply was lost is repeated, and can then undo a replay.
+            Outcome::Processed => {
+                entry.rank.is_some() || entry.replay.is_some() && self.config.weather == Weather::Storm
+            }
             Outcome::Dead { .. } => chargeable >= MAX_ATTEMPTS,
             Outcome::Retry { attempts, .. } | Outcome::Released { attempts } => chargeable >= attempts,
         };
@@ -328,7 +391,7 @@ impl Oracle {
     fn may_wait(&self, entry: &Entry) -> bool {
         let may_precede = |other: &Entry| match other.state {
             State::Pending => other.transaction != entry.transaction,
-            State::Removed => other.rank.is_none(),
+            State::Removed | State::Cancelled(_) => other.rank.is_none(),
             _ => false,
         };
         self.health.iter().any(|health| *health != Health::Up)
@@ -371,7 +434,11 @@ impl Oracle {
     }
 
     pub(super) fn dead(&self) -> Vec<MessageId> {
-        self.entries.iter().filter(|entry| entry.state == State::Dead).map(|entry| entry.id).collect()
+        self.entries
+            .iter()
+            .filter(|entry| matches!(entry.state, State::Dead | State::Cancelled(_)))
+            .map(|entry| entry.id)
+            .collect()
     }
 
     pub(super) fn pending(&self) -> usize {

@@ -7,6 +7,7 @@ use fastrand::Rng;
 use super::Weather;
 use super::config::pick;
 use super::oracle::Health;
+use super::repairs;
 use super::workload::batch;
 use super::world::{Member, Role, World};
 
@@ -18,7 +19,7 @@ fn max_relays(world: &World) -> usize {
 pub(super) async fn run(world: &World) -> Result<(), String> {
     let (rng, destinations) = (&mut world.rng(), world.config.destinations);
     world.enqueue(batch(&world.config, rng)).await;
-    let (relays, ()) = tokio::join!(churn(world), produce(world));
+    let (relays, (), ()) = tokio::join!(churn(world), produce(world), repairs::at_random(world));
     let relays = relays?;
 
     // The surviving relays must deliver all they can while one destination stays impaired.
@@ -140,6 +141,6 @@ async fn resolve_dead(world: &World, rng: &mut Rng) {
     }
 }
 
-async fn pause(rng: &mut Rng, max_ms: u64) {
+pub(super) async fn pause(rng: &mut Rng, max_ms: u64) {
     tokio::time::sleep(Duration::from_millis(rng.u64(..=max_ms))).await;
 }

@@ -7,6 +7,7 @@ use tokio::time::{Instant, sleep};
 
 use super::config::{Config, Fetch, Profile, Watermark};
 use super::oracle::{Health, Oracle};
+use super::repairs;
 use super::workload::{NEVER, Spec};
 use super::world::World;
 
@@ -42,6 +43,12 @@ pub enum Scenario {
     NewKey,
     /// Four destinations that are down do not delay a fifth.
     MostDestinationsDown,
+    /// Blocked keys are retried or cancelled, and then replayed, beside a running relay.
+    Repairs,
+    /// Messages that fill the buffer are cancelled while their destination is paused or down.
+    CancelBuffered,
+    /// Messages are replayed before the relay has the reply to their settle.
+    ReplayDuringSettle,
 }
 
 impl Scenario {
@@ -62,6 +69,10 @@ impl Scenario {
                 Config { lanes: 1, window_rows: 40, in_flight: 4, profile, ..base }
             }
             Self::NewKey => Config { lanes: 1, window_rows: 40, in_flight: 4, publish_ms: 40, ..base },
+            Self::Repairs | Self::CancelBuffered => Config { repairs: true, ..base },
+            Self::ReplayDuringSettle => {
+                Config { repairs: true, lanes: 1, store_ms: 20, publish_ms: 15, ..base }
+            }
             Self::MostDestinationsDown => Config { destinations: 5, ..base },
         }
     }
@@ -78,6 +89,9 @@ impl Scenario {
             Self::MixedBacklog => mixed_backlog(world).await,
             Self::LateCommit => late_commit(world).await,
             Self::VanishingRows => vanishing_rows(world).await,
+            Self::Repairs => repairs::blocked_keys(world).await,
+            Self::CancelBuffered => repairs::cancel_buffered(world).await,
+            Self::ReplayDuringSettle => repairs::replay_during_settle(world).await,
             Self::NewKey => new_key(world).await,
             Self::MostDestinationsDown => most_destinations_down(world).await,
         }

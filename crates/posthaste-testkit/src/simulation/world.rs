@@ -59,7 +59,7 @@ pub(super) struct World {
     pub(super) config: Arc<Config>,
     backend: Backend,
     store: Arc<dyn Store>,
-    admin: Arc<dyn Admin>,
+    pub(super) admin: Arc<dyn Admin>,
     oracle: Shared<Oracle>,
     ids: IdGenerator,
     rng: Shared<Rng>,
