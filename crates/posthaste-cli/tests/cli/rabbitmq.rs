@@ -46,7 +46,7 @@ async fn messages_go_to_the_broker() {
     });
     let (bed, ran) = run.await.unwrap();
     assert!(ran.stderr.contains("published 500 messages in "), "{}", ran.stderr);
-    assert!(ran.stderr.contains("better set POSTHASTE_TO"), "the password can be seen: {}", ran.stderr);
+    assert!(ran.stderr.contains("set POSTHASTE_TO"), "the password can be seen: {}", ran.stderr);
     assert!(!ran.stderr.contains("guest:guest"), "{}", ran.stderr);
     assert_eq!(ran.succeeded(), "");
     assert_eq!(bed.status()["ready"], 0);
@@ -78,7 +78,7 @@ fn what_is_wrong_with_the_url_is_said_without_the_password() {
     let bed = Bed::new();
     for (url, said) in [
         ("amqp://ann:s3cret@host/?exchnage=x", "\"exchnage\""),
-        ("amqp://ann:s3cret@host/?exchange=x&routing_key=%7Btype%7D", "known are event_type"),
+        ("amqp://ann:s3cret@host/?exchange=x&routing_key=%7Btype%7D", "the fields are event_type"),
         ("amqp://ann:s3cret@host/a/b", "%2F"),
         ("amqps://ann:s3cret@host/?cacertfile=/nowhere.pem", "/nowhere.pem"),
         ("rabbit://ann:s3cret@host/", "--to names no destination"),
