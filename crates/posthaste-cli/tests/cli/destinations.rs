@@ -140,8 +140,8 @@ fn each_message_goes_where_its_route_leads_and_without_one_it_stays() {
     asked.until_metric(&published("none", "mail.b"), 1.0);
     asked.until_metric("posthaste_unrouted", 1.0);
     asked.until_ready();
-    let (_, readiness) = asked.readiness();
-    assert_eq!(readiness["unrouted"], 1, "{readiness}");
+    let readiness =
+        Asked::until_there_is("the count", || Some(asked.readiness().1).filter(|it| it["unrouted"] == 1));
     assert_eq!(readiness["destinations"][1]["name"], "none", "{readiness}");
     let line: serde_json::Value = serde_json::from_str(&asked.relay.line()).unwrap();
     assert_eq!(line["event_type"], "order.a");

@@ -10,7 +10,7 @@ pub(crate) struct Door {
     address: SocketAddr,
     server: String,
     passing: Arc<Mutex<Vec<TcpStream>>>,
-    opened: Option<Arc<Mutex<bool>>>,
+    opened: Option<(Arc<Mutex<bool>>, thread::JoinHandle<()>)>,
 }
 
 impl Door {
@@ -28,7 +28,7 @@ impl Door {
         let listener = TcpListener::bind(self.address).unwrap();
         let open = Arc::new(Mutex::new(true));
         let (server, passing, is_open) = (self.server.clone(), self.passing.clone(), open.clone());
-        thread::spawn(move || {
+        let accepting = thread::spawn(move || {
             while let Ok((inside, _)) = listener.accept() {
                 if !*is_open.lock().unwrap() {
                     return;
@@ -43,15 +43,17 @@ impl Door {
                 }
             }
         });
-        self.opened = Some(open);
+        self.opened = Some((open, accepting));
     }
 
     /// Cuts every connection, and refuses new ones.
     pub(crate) fn close(&mut self) {
-        if let Some(open) = self.opened.take() {
+        if let Some((open, accepting)) = self.opened.take() {
             *open.lock().unwrap() = false;
             // It is let in, so that the listener notices.
             let _ = TcpStream::connect(self.address);
+            // Until the thread ends, it holds the port and may still add a connection.
+            let _ = accepting.join();
         }
         for stream in self.passing.lock().unwrap().drain(..) {
             let _ = stream.shutdown(Shutdown::Both);

@@ -168,8 +168,7 @@ fn what_was_published_failed_and_waits_is_counted() {
     assert!(text.contains(&count("posthaste_publish_duration_seconds")), "{text}");
     assert!(text.contains(&count("posthaste_end_to_end_duration_seconds")), "{text}");
     assert_eq!(value_of(&text, "posthaste_messages_capped{state=\"ready\"}"), Some(0.0), "{text}");
-    let (status, body) = asked.readiness();
-    assert_eq!(status, 200);
+    let (_, body) = Http::until("ready", || asked.readiness(), |(status, _)| *status == 200);
     assert_eq!(body["destinations"][0]["state"], "running");
     assert!(body["read"]["last_success_seconds_ago"].is_number(), "{body}");
     assert!(body["destinations"][0]["last_success_seconds_ago"].is_number(), "{body}");

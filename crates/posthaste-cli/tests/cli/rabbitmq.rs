@@ -62,11 +62,17 @@ async fn messages_go_to_the_broker() {
 fn a_broker_that_is_away_counts_no_attempts_and_shows_no_password() {
     let bed = Bed::new();
     bed.enqueue(&numbered_lines(5, 2));
-    let mut command = bed.command(&["relay", "--for", "2s", "--max-attempts", "1"]);
-    command.env("POSTHASTE_TO", "amqp://ann:s3cret@127.0.0.1:1/?exchange=x");
-    let output = command.output().unwrap();
-    let stderr = String::from_utf8(output.stderr).unwrap();
-    assert!(output.status.success(), "{stderr}");
+    let to = bed.file("to", "amqp://ann:s3cret@127.0.0.1:1/?exchange=x");
+    let mut relay = bed.start(&["relay", "--max-attempts", "1", "--to-file", &to]);
+    let mut stderr = String::new();
+    // Each pause follows a failed publish.
+    while stderr.matches("pause=").count() < 2 {
+        stderr += &relay.wait_for_log("");
+    }
+    relay.signal("TERM");
+    let (code, _, rest) = relay.end();
+    stderr += &rest;
+    assert_eq!(code, Some(0), "{stderr}");
     assert!(stderr.contains("connection refused") && !stderr.contains("s3cret"), "{stderr}");
     let left = bed.list(&["--state", "ready"]);
     assert_eq!(left.len(), 5);

@@ -6,7 +6,7 @@ use crate::support::{Bed, check_numbered, json_lines, numbered_lines};
 
 pub(crate) fn drain_publishes_everything_in_order_and_ends(bed: &Bed) {
     bed.enqueue(&numbered_lines(3_000, 7));
-    let ran = bed.run(&["relay", "--drain"]);
+    let ran = bed.run(&["relay", "--drain", "--lease", "5m"]);
     assert!(ran.stderr.contains("published 3000 messages in "), "{}", ran.stderr);
     assert_eq!(check_numbered(&json_lines(&ran.succeeded()), 3_000), 0);
     let status = bed.status();
@@ -50,7 +50,7 @@ pub(crate) fn retain_decides_what_is_kept(bed: &Bed) {
 fn a_relay_that_runs_publishes_what_comes_and_drains_on_sigterm_and_ctrl_c() {
     for signal in ["TERM", "INT"] {
         let bed = Bed::new();
-        let mut relay = bed.start(&["relay", "--idle-poll", "10ms"]);
+        let mut relay = bed.start(&["relay", "--idle-poll", "10ms", "--lease", "5m"]);
         let id = bed.enqueue_one(&["--event-type", "first"]);
         assert!(relay.line().contains(&id));
         bed.enqueue(&numbered_lines(2_000, 20));
@@ -119,7 +119,7 @@ fn a_second_signal_abandons() {
 #[test]
 fn of_two_relays_one_works_and_the_other_takes_over() {
     let bed = Bed::new();
-    let options = ["relay", "--idle-poll", "10ms"];
+    let options = ["relay", "--idle-poll", "10ms", "--lease", "5m"];
     let mut first = bed.start(&[&options[..], &["--name", "first"]].concat());
     bed.wait_for_status("led by the first", |status| status["lanes"]["leased"] == 1);
     let mut second = bed.start(&[&options[..], &["--name", "second"]].concat());

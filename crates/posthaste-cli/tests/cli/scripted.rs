@@ -178,7 +178,7 @@ fn publish_with_a_bad_one(answer: Answer) -> Value {
         "--to",
         &*url,
         "--publish-timeout",
-        "1s",
+        "30s",
         "--max-attempts",
         "2",
         "--retry-base",

@@ -25,5 +25,7 @@ fn the_service_manager_hears_of_the_beginning_the_life_and_the_end() {
     until("WATCHDOG=1\n");
     relay.signal("TERM");
     until("STOPPING=1\nSTATUS=stopping\n");
+    // Once the queue of an unread socket is full, a notification blocks.
+    drop(socket);
     assert_eq!(relay.end().0, Some(0));
 }

@@ -72,8 +72,11 @@ pub(crate) fn relays_that_serve_different_destinations_work_through_the_same_lan
     let served: Vec<_> =
         status["relays"].as_array().unwrap().iter().map(|relay| &relay["destinations"]).collect();
     assert!(served.contains(&&json!(["audit"])) && served.contains(&&json!(["rabbit"])), "{served:?}");
-    let text = bed.ok(&["status"]);
-    assert!(text.contains("unrouted  1") && text.contains("audit"), "{text}");
+    // Each sweep counts unrouted messages again, so the figure can be briefly off.
+    let text = Asked::until_there_is("the count", || {
+        Some(bed.ok(&["status"])).filter(|text| text.contains("unrouted  1"))
+    });
+    assert!(text.contains("audit"), "{text}");
     stop(audit);
     stop(rabbit);
     assert_eq!(bed.list(&["--state", "ready"]).len(), 1);
@@ -91,13 +94,14 @@ pub(crate) fn a_paused_destination_is_left_alone_until_it_is_resumed(bed: &Bed) 
     both.until_metric("posthaste_destination_paused{destination=\"audit\"}", 1.0);
     bed.enqueue(&"{\"event_type\":\"audit.a\"}\n{\"event_type\":\"order.a\"}\n".repeat(20));
     both.until_metric(ORDERS, 20.0);
-    let (status, readiness) = both.readiness();
-    assert_eq!((status, &readiness["destinations"][0]["state"]), (200, &json!("paused")), "{readiness}");
+    both.until_ready();
+    assert_eq!(both.readiness().1["destinations"][0]["state"], "paused");
     stop(both);
     // Whoever starts now obeys, too.
     bed.enqueue(&"{\"event_type\":\"order.a\"}\n".repeat(5));
     let both = serve(bed, &[]);
     both.until_metric(ORDERS, 5.0);
+    bed.wait_for_status("settled", |status| status["ready"] == 20);
     assert!(destination(bed, "audit")["paused_for_seconds"].is_number());
     assert!(bed.ok(&["status"]).contains("paused for"));
     let left = bed.list(&["--state", "ready"]);

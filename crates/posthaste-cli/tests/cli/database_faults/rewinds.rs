@@ -69,8 +69,8 @@ fn postgres_keeps_order_after_promotion_of_a_lagging_standby() {
         postgres_sql(&url, &insert(prefix, 50));
         next_messages(&mut relay, 50);
     }
-    proxy.lead_to(standby.address());
     primary.halt(Halt::Immediate);
+    proxy.lead_to(standby.address());
     assert_eq!(check_numbered(&next_messages(&mut relay, 400), 400), 0);
 }
 

@@ -44,11 +44,11 @@ fn a_running_relay_reports_the_cause_and_recovers(db: &Db) {
     db.enqueue_one(&["--event-type", "before"]);
     relay.line();
     db.until_settled();
-    // One row only: deleting several could deadlock with a lease renewal.
-    db.sql("DELETE FROM outbox_lane WHERE lane = 0");
     if db.engine == Engine::Sqlite {
         db.sql("DELETE FROM outbox_migrations");
     }
+    // One row only, by its whole key: locking several could deadlock with a lease renewal.
+    db.sql("DELETE FROM outbox_lane WHERE lane = 0 AND destination = 'default'");
     relay.wait_for_log(CAUSE);
     db.ok(&["migrate"]);
     db.enqueue(&numbered_lines(400, 400));
