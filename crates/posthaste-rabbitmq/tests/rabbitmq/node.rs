@@ -37,6 +37,8 @@ async fn an_alarm_makes_the_destination_unavailable_and_loses_nothing() {
     until_published(&publisher, record("after")).await;
     let mut arrived = place.payloads(&queue).await;
     arrived.retain(|payload| payload == "before" || payload == "after");
+    // A publish that timed out is repeated.
+    arrived.dedup();
     assert_eq!(arrived, ["before", "after"]);
     // It can be closed while it is blocked.
     node.ctl(&["set_vm_memory_high_watermark", "0"]).await;

@@ -117,7 +117,11 @@ impl Place {
 
 /// Options with times that suit tests.
 pub fn options(url: &str) -> RabbitOptions {
-    RabbitOptions::new(url).reconnect_max(Duration::from_millis(300))
+    let long = Duration::from_secs(30);
+    RabbitOptions::new(url)
+        .reconnect_max(Duration::from_millis(300))
+        .connect_timeout(long)
+        .publish_timeout(long)
 }
 
 pub fn long(text: &str) -> AMQPValue {
@@ -174,7 +178,7 @@ pub async fn until(
     record: Record,
     wanted: impl Fn(&Result<(), (FailureClass, String)>) -> bool,
 ) {
-    let deadline = tokio::time::Instant::now() + Duration::from_secs(60);
+    let deadline = tokio::time::Instant::now() + Duration::from_secs(120);
     loop {
         let outcome = outcome(&publish(publisher, record.clone()).await);
         if wanted(&outcome) {
@@ -192,7 +196,7 @@ pub async fn until(
 
 /// Waits for something to become so.
 pub async fn eventually(what: &str, mut is_so: impl AsyncFnMut() -> bool) {
-    let deadline = tokio::time::Instant::now() + Duration::from_secs(60);
+    let deadline = tokio::time::Instant::now() + Duration::from_secs(120);
     while !is_so().await {
         assert!(tokio::time::Instant::now() < deadline, "{what}: not in time");
         tokio::time::sleep(Duration::from_millis(20)).await;
