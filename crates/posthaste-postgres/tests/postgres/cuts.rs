@@ -26,7 +26,8 @@ impl Bed {
     async fn new(options: impl FnOnce(PostgresOptions) -> PostgresOptions) -> Option<Self> {
         let schema = Schema::new().await?;
         let cutter = Cutter::start().await;
-        let given = PostgresOptions::new(cutter.url()).table(schema.table()).connections(1).wake(false);
+        let mut given = schema.options().connections(1).wake(false);
+        given.url = cutter.url();
         let store = PostgresStore::new(options(given)).unwrap();
         store.migrate().await.unwrap();
         Some(Self { schema, cutter, store })
@@ -443,7 +444,7 @@ async fn listening_that_is_cut_begins_again() {
 
 async fn listens_again(schema: &Schema, messages: u64) {
     let cutter = Cutter::start().await;
-    let options = PostgresOptions::new(support::server_url()).table(schema.table()).connections(1);
+    let options = schema.options().connections(1);
     let store = PostgresStore::new(options.listen_url(cutter.url())).unwrap();
     let relay = RelayId::random();
     store.lease(&lease(relay)).await.unwrap();

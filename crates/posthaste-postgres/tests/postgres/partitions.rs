@@ -264,7 +264,10 @@ async fn the_maintainer_goes_on_until_it_is_stopped() {
     let every = Duration::from_millis(20);
     let (stop, mut rounds, task) = keep(&fixture, plan().check_every(every));
     assert_eq!(rounds.recv().await.unwrap(), Ok(PartitionReport::default()));
+    // The maintainer must not meet the partition before its row is in it.
+    fixture.schema.execute("BEGIN").await;
     let over = old_partition(&fixture, 20, "1").await;
+    fixture.schema.execute("COMMIT").await;
     loop {
         let report = rounds.recv().await.unwrap().unwrap();
         if report.dropped == [over.clone()] {

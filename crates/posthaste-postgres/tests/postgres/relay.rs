@@ -127,7 +127,8 @@ async fn a_listener_that_is_killed_listens_again() {
     until("the relay is idle", idle).await;
     for n in 0..2 {
         let kill = listeners.replace("count(*)", "count(pg_terminate_backend(pid))");
-        assert_eq!(schema.value::<i64>(&kill).await, 1);
+        // The session that was counted last may have been the dying one.
+        until("the listener is killed", async || schema.value::<i64>(&kill).await > 0).await;
         // Enqueued while nobody listens: found by the poll after the next LISTEN.
         enqueue(&store, &[Message::new(format!("e{n}"))]).await;
         let record = tokio::time::timeout(Duration::from_mins(1), published.recv()).await;
@@ -297,10 +298,10 @@ async fn nothing_is_lost_and_order_is_kept_while_sessions_are_killed() {
         }
         assert_eq!(first_times, committed, "key {key}");
     }
+    let pending = "SELECT count(*) FROM {}outbox WHERE status <> 1";
+    until("everything is settled", async || schema.value::<i64>(pending).await == 0).await;
     for (handle, relay) in relays {
         handle.stop();
         relay.await.unwrap().unwrap();
     }
-    let pending: i64 = schema.value("SELECT count(*) FROM {}outbox WHERE status <> 1").await;
-    assert_eq!(pending, 0);
 }

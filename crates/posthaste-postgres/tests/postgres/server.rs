@@ -10,7 +10,7 @@ use posthaste::{
     RelayId, Store, Summary, publish_fn,
 };
 use posthaste_postgres::{PostgresOptions, PostgresStore};
-use posthaste_testkit::FaultProxy;
+use posthaste_testkit::{Fault, FaultProxy};
 use tokio_postgres::{Client, NoTls};
 
 use crate::support::cluster::{Cluster, Halt};
@@ -105,6 +105,8 @@ async fn a_restart_is_ridden_out(how: Halt) {
         // It happens while work is under way, whatever the machine's speed.
         until("the relay is at it", async || published() > restart * 100).await;
         cluster.halt(how);
+        // A quick restart could fall between two polls.
+        until("the relay has noticed", async || relay.has_seen(ErrorKind::Unavailable, "")).await;
         cluster.again();
     }
     for producer in producers {
@@ -114,7 +116,6 @@ async fn a_restart_is_ridden_out(how: Halt) {
     assert_kept_its_place(&url).await;
     let found = checker.lock().unwrap().check();
     assert!(found.is_exactly_once(), "{how:?}: {found}");
-    assert!(relay.has_seen(ErrorKind::Unavailable, ""), "{how:?}: the relay must have noticed");
     relay.stop().await;
 }
 
@@ -224,7 +225,8 @@ async fn numbers_lost_in_a_crash_hold_up_nothing() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_server_without_a_free_connection_says_so_and_the_relay_waits() {
-    let cluster = Cluster::start(&["max_connections=8", "superuser_reserved_connections=3"]);
+    // There must be room for the five connections of the relay beside those of the test.
+    let cluster = Cluster::start(&["max_connections=12", "superuser_reserved_connections=3"]);
     let admin = cluster.url("postgres");
     migrated(&admin).await;
     let owner = connect(&admin).await;
@@ -376,8 +378,11 @@ async fn a_failover_is_ridden_out() {
     let producers: Vec<_> =
         (0..KEYS).map(|key| produce(url.clone(), "outbox".to_owned(), key, EACH, checker.clone())).collect();
     until("the relay is at it", async || relay.handle.summary().published > 100).await;
+    // Backends briefly outlive a killed postmaster, and could show a commit that the standby never receives.
+    proxy.set(Fault::Refuse);
     primary.halt(Halt::Kill);
     proxy.lead_to(standby.address());
+    proxy.heal();
     until("the relay has met the standby", async || relay.has_seen(ErrorKind::ReadOnly, "standby")).await;
     let at_standby = PostgresStore::new(PostgresOptions::new(standby.url("postgres"))).unwrap();
     let error = at_standby.read(&support::all_lanes()).await.unwrap_err();

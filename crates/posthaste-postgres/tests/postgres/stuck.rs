@@ -19,7 +19,7 @@ struct Bed {
     schema: Schema,
     proxy: FaultProxy,
     store: PostgresStore,
-    /// A store with the default timeouts, for steps that must succeed.
+    /// A store with long timeouts, for steps that must succeed.
     direct: PostgresStore,
     relay: RelayId,
     record: RecordRef,

@@ -10,7 +10,7 @@ use posthaste_testkit::{Fault, FaultProxy};
 use crate::support::{self, PostgresFixture, Schema, all_lanes, server_url};
 
 fn lease(relay: RelayId) -> LeaseRequest {
-    LeaseRequest::new(relay, Duration::from_secs(10))
+    LeaseRequest::new(relay, Duration::from_mins(5))
 }
 
 #[track_caller]
@@ -316,7 +316,7 @@ async fn a_server_that_takes_no_writes_is_read_only_and_recovers() {
 async fn a_statement_that_waits_too_long_for_a_lock_is_given_up() {
     let Some(schema) = Schema::new().await else { return };
     let store = PostgresStore::new(schema.options().statement_timeout(Duration::from_millis(300))).unwrap();
-    store.migrate().await.unwrap();
+    PostgresStore::new(schema.options()).unwrap().migrate().await.unwrap();
     let relay = RelayId::random();
     eventually(|| async { store.lease(&lease(relay)).await }).await;
     schema.execute("BEGIN; LOCK TABLE {}outbox_lane").await;

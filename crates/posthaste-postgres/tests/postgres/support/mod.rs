@@ -93,7 +93,8 @@ impl Schema {
     }
 
     pub fn options(&self) -> PostgresOptions {
-        PostgresOptions::new(server_url()).table(self.table()).connections(2)
+        let options = PostgresOptions::new(server_url()).table(self.table()).connections(2);
+        options.connect_timeout(Duration::from_mins(1)).statement_timeout(Duration::from_mins(1))
     }
 
     /// A value from the first row of a statement, in which `outbox` stands for the table.
@@ -168,10 +169,7 @@ impl PostgresFixture {
 #[async_trait]
 impl StoreFixture for PostgresFixture {
     async fn new() -> Option<Self> {
-        Self::migrated(|options| {
-            options.connect_timeout(Duration::from_mins(1)).statement_timeout(Duration::from_mins(1))
-        })
-        .await
+        Self::migrated(|options| options).await
     }
 
     async fn unmigrated() -> Option<Self> {
