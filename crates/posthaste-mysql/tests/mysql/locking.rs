@@ -155,8 +155,7 @@ async fn an_open_transaction_beside_the_rows_holds_up_no_settle() {
     for server in SERVERS {
         for (delete_processed, is_processed) in [(false, true), (true, true), (false, false)] {
             let database = Database::new(server).await;
-            let store =
-                MySqlStore::new(database.options().statement_timeout(Duration::from_mins(1))).unwrap();
+            let store = MySqlStore::new(database.options()).unwrap();
             store.migrate().await.unwrap();
             let message = || Message::new("e").aggregate("a", 1).payload("1");
             let mut conn = database.client().await;
@@ -200,7 +199,7 @@ async fn an_open_transaction_beside_the_rows_holds_up_no_settle() {
 async fn a_purge_of_any_kind_leaves_locked_rows_and_waits_for_none() {
     for server in SERVERS {
         let database = Database::new(server).await;
-        let store = MySqlStore::new(database.options().statement_timeout(Duration::from_mins(1))).unwrap();
+        let store = MySqlStore::new(database.options()).unwrap();
         store.migrate().await.unwrap();
         let message = |name: &str| Message::new(name).aggregate("a", name).payload("1");
         let messages = ["done 1", "done 2", "dead 1", "dead 2"].map(message);
@@ -304,7 +303,7 @@ async fn no_transaction_is_open_and_nothing_is_locked_while_messages_are_publish
 async fn a_settle_locks_no_gap() {
     for server in SERVERS {
         let database = Database::new(server).await;
-        let store = MySqlStore::new(database.options().statement_timeout(Duration::from_mins(1))).unwrap();
+        let store = MySqlStore::new(database.options()).unwrap();
         store.migrate().await.unwrap();
         let first = MessageId::generate().as_uuid().as_u128();
         let message = |n: u128| {

@@ -84,6 +84,7 @@ impl Drop for OwnServer {
 async fn migrated(server: &OwnServer) -> MySqlStore {
     server.client().await.query_drop("CREATE DATABASE IF NOT EXISTS d").await.unwrap();
     let options = MySqlOptions::new(server.url("d")).payload(Payload::Binary);
+    let options = options.connect_timeout(Duration::from_mins(1)).statement_timeout(Duration::from_mins(1));
     let store = MySqlStore::new(options).unwrap();
     store.migrate().await.unwrap();
     store

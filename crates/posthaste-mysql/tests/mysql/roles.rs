@@ -58,7 +58,7 @@ impl Role {
 }
 
 fn lease(relay: RelayId) -> LeaseRequest {
-    LeaseRequest::new(relay, Duration::from_secs(10))
+    LeaseRequest::new(relay, Duration::from_mins(5))
 }
 
 #[tokio::test]

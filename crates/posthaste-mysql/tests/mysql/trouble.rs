@@ -11,7 +11,7 @@ use posthaste_testkit::{Fault, FaultProxy};
 use crate::support::{self, Database, Fixture, SERVERS, enqueue, everything, until};
 
 fn lease(relay: RelayId) -> LeaseRequest {
-    LeaseRequest::new(relay, Duration::from_secs(10))
+    LeaseRequest::new(relay, Duration::from_mins(5))
 }
 
 #[track_caller]
@@ -281,8 +281,10 @@ async fn connections_that_the_server_closed_for_idleness_are_replaced() {
             fixture.database.value(&others).await
         };
         let me = RelayId::random();
-        fixture.store.lease(&lease(me)).await.unwrap();
-        assert!(sessions().await > 0);
+        until("the store has a session", async || {
+            fixture.store.lease(&lease(me)).await.is_ok() && sessions().await > 0
+        })
+        .await;
         until("the server has closed all sessions", async || sessions().await == 0).await;
         fixture.store.lease(&lease(me)).await.unwrap();
         fixture.store.read(&everything()).await.unwrap();

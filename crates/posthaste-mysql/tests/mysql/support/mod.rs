@@ -111,7 +111,8 @@ impl Database {
     }
 
     pub fn options(&self) -> MySqlOptions {
-        MySqlOptions::new(self.url()).connections(2).payload(Payload::Binary)
+        let options = MySqlOptions::new(self.url()).connections(2).payload(Payload::Binary);
+        options.connect_timeout(Duration::from_mins(1)).statement_timeout(Duration::from_mins(1))
     }
 
     pub async fn execute(&self, sql: &str) {
@@ -208,8 +209,6 @@ impl<const MARIADB: bool, const BINARY: bool, const PARTITIONED: bool> On<MARIAD
 
     fn options(options: MySqlOptions) -> MySqlOptions {
         let options = options.payload(if BINARY { Payload::Binary } else { Payload::Json });
-        let options =
-            options.connect_timeout(Duration::from_mins(1)).statement_timeout(Duration::from_mins(1));
         if PARTITIONED { options.partition(Partition::Month) } else { options }
     }
 
