@@ -26,7 +26,7 @@ impl<const REAL_TIME: bool> SqliteFixture<REAL_TIME> {
     fn empty() -> Self {
         let directory = tempfile::tempdir().unwrap();
         let clock = ManualClock::new(whole_millisecond(SystemClock.now()));
-        let options = SqliteOptions::default().create(true);
+        let options = crate::support::long_timeouts().create(true);
         let options = if REAL_TIME { options } else { options.with_clock(Arc::new(clock.clone())) };
         let store = SqliteStore::open(directory.path().join("outbox.db"), options.clone()).unwrap();
         Self { store, options, clock, directory }

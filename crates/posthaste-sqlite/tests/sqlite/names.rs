@@ -36,7 +36,8 @@ async fn go_through_everything(table: &str) {
     ];
     outbox.enqueue_all(&tx, &messages).unwrap();
     tx.commit().unwrap();
-    database.clock.advance(Duration::from_secs(3));
+    // This outbox follows the system clock, which has moved on since the database was created.
+    database.clock.advance(Duration::from_mins(10));
 
     let store = &database.store;
     let holder = Holder::new(store).await;

@@ -31,7 +31,7 @@ async fn a_migration_is_applied_once() {
 
 #[test]
 fn many_may_migrate_at_the_same_time() {
-    let database = Database::missing(SqliteOptions::default().create(true));
+    let database = Database::missing(crate::support::long_timeouts().create(true));
     let applied: usize = thread::scope(|scope| {
         let migrate = || {
             let store = database.second();

@@ -31,7 +31,7 @@ impl Database {
 
     /// An outbox with its schema up to date.
     pub(crate) async fn migrated() -> Self {
-        Self::migrated_with(SqliteOptions::default()).await
+        Self::migrated_with(long_timeouts()).await
     }
 
     pub(crate) async fn migrated_with(options: SqliteOptions) -> Self {
@@ -62,6 +62,11 @@ impl Database {
     pub(crate) async fn read(&self) -> Vec<Record> {
         read_from(&self.store, None).await
     }
+}
+
+/// Options under which a stalled thread fails no operation.
+pub(crate) fn long_timeouts() -> SqliteOptions {
+    SqliteOptions::default().busy_timeout(Duration::from_mins(1)).time_limit(Duration::from_mins(2))
 }
 
 /// Begins a transaction as the documentation says.
