@@ -4,8 +4,9 @@ use std::collections::HashSet;
 use std::time::Duration;
 
 use posthaste::{
-    Admin, DueRecords, Keys, Lane, LaneLease, LeaseRequest, MemoryStore, Message, MessageDetails, MessageId,
-    Outcome, ReadRequest, Receipt, RecordRef, RelayId, Scan, SettleRequest, Settlement, State, Store,
+    Admin, DueRecords, IdGenerator, Keys, Lane, LaneLease, LeaseRequest, ManualClock, MemoryStore, Message,
+    MessageDetails, MessageId, Outcome, ReadRequest, Receipt, RecordRef, RelayId, Scan, SettleRequest,
+    Settlement, State, Store,
 };
 use posthaste_testkit::{End, InvariantChecker, PublishLog, Violations};
 
@@ -18,7 +19,13 @@ pub(crate) fn keyed(key: impl ToString) -> Message {
 
 /// A message without a key.
 pub(crate) fn loose() -> Message {
-    Message::new("tested")
+    unkeyed("tested")
+}
+
+/// The same with an event type. The id selects the lane, so the ids are the same in every run.
+pub(crate) fn unkeyed(event_type: &str) -> Message {
+    thread_local!(static IDS: IdGenerator = IdGenerator::new(ManualClock::default(), 7));
+    Message::new(event_type).with_id(IDS.with(IdGenerator::generate))
 }
 
 pub(crate) fn many(count: usize, message: impl Fn(usize) -> Message) -> Vec<Message> {

@@ -42,12 +42,12 @@ pub(crate) fn builder(store: &TappedStore) -> RelayBuilder {
 
 /// A message for `a`.
 pub(crate) fn to_a() -> Message {
-    Message::new("a.created")
+    super::unkeyed("a.created")
 }
 
 /// A message for `b`.
 pub(crate) fn to_b() -> Message {
-    Message::new("b.created")
+    super::unkeyed("b.created")
 }
 
 /// Enqueues so many messages, in one transaction.
