@@ -205,11 +205,26 @@ async fn live_through(seed: u64) {
     }
 }
 
+/// Each seed takes about a second of CPU time.
+const QUICK_SEEDS: u64 = 12;
+
 #[test]
 fn relays_that_lived_through_trouble_do_all_the_work_afterwards() {
-    let seeds = std::env::var("POSTHASTE_SEEDS").map_or(60, |text| text.parse().expect("it is a number"));
+    let seeds =
+        std::env::var("POSTHASTE_SEEDS").map_or(QUICK_SEEDS, |text| text.parse().expect("it is a number"));
     let only = std::env::var("POSTHASTE_SEED").ok().map(|text| text.parse().expect("it is a number"));
-    for seed in only.map_or(0..seeds, |seed: u64| seed..seed + 1) {
+    run_seeds(only.map_or(0..seeds, |seed: u64| seed..seed + 1));
+}
+
+mod slow {
+    #[test]
+    fn relays_recover_with_more_seeds() {
+        super::run_seeds(super::QUICK_SEEDS..60);
+    }
+}
+
+fn run_seeds(seeds: std::ops::Range<u64>) {
+    for seed in seeds {
         let mut runtime = tokio::runtime::Builder::new_current_thread();
         let runtime = runtime.enable_time().start_paused(true).build().expect("a runtime can be made");
         let run = std::panic::AssertUnwindSafe(|| runtime.block_on(live_through(seed)));

@@ -9,7 +9,7 @@ use tokio::time::Instant;
 
 const SCRIPT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../ci/rabbitmq-server");
 /// Starting Erlang takes its time on a busy machine.
-const PATIENCE: Duration = Duration::from_secs(120);
+const PATIENCE: Duration = Duration::from_secs(300);
 
 pub struct Node {
     dir: PathBuf,
