@@ -7,23 +7,29 @@
 mod cloud_events;
 mod connection_string;
 mod endpoint;
+mod grace;
 mod keywords;
+mod lazy_connection;
 pub mod metadata;
 mod parameters;
 mod redact;
 mod secret;
 mod template;
 mod tls;
+mod unroutable;
 mod url;
 
 pub use cloud_events::CloudEvents;
 pub use connection_string::{ConnectionString, Engine, Host, with_database};
 pub use endpoint::Endpoint;
+pub use grace::GracePeriods;
+pub use lazy_connection::LazyConnection;
 pub use parameters::{Parameters, choose};
 pub use redact::{is_secret_name, redact, redact_url};
 pub use secret::{Secret, read_text_file};
 pub use template::Template;
 pub use tls::{Tls, TlsOptions, TlsVersion, Verification, install_default_provider, is_tls_error};
+pub use unroutable::UnroutablePolicy;
 pub use url::escape_credentials;
 
 /// An error of kind [`InvalidInput`](posthaste::ErrorKind::InvalidInput).

@@ -44,6 +44,13 @@ pub fn key_headers(record: &Record) -> impl Iterator<Item = Header<'_>> {
     })
 }
 
+/// The `content-type` header, unless the record has no content type or sets that header itself.
+pub fn content_type(record: &Record) -> Option<Header<'_>> {
+    const NAME: &str = "content-type";
+    let is_overridden = record.headers.keys().any(|name| name.eq_ignore_ascii_case(NAME));
+    record.content_type.as_deref().filter(|_| !is_overridden).map(|value| (NAME, value.into()))
+}
+
 /// Whether [`headers`] can produce this name, regardless of case.
 pub fn is_reserved(name: &str) -> bool {
     RESERVED.iter().any(|reserved| reserved.eq_ignore_ascii_case(name))

@@ -4,7 +4,6 @@
 //! (`gates.rs`). An unroutable message reaches no queue and is always sent, but only a grace period is free (`grace.rs`).
 
 mod gates;
-mod grace;
 mod pacer;
 
 use std::hash::{BuildHasher, RandomState};
@@ -12,11 +11,11 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use posthaste::{Clock, PublishError, Record, SystemClock};
+use posthaste_connect::GracePeriods;
 use tokio::sync::Notify;
 use tokio::time::{Instant, timeout_at};
 
 use self::gates::{Admission, Gates, Ticket};
-use self::grace::GracePeriods;
 use self::pacer::Pacer;
 use crate::failure::{NACKED, NOT_CONFIRMED, UNROUTABLE};
 

@@ -15,7 +15,8 @@ const MAX_KEYS: usize = 65_536;
 /// An outage is over when no message has been returned for this long.
 const EXPIRY: Duration = Duration::from_mins(10);
 
-pub(super) struct GracePeriods {
+/// Tracks for how long each routing key, topic or subject has been unroutable. They are identified by a hash.
+pub struct GracePeriods {
     length: Duration,
     /// By the hash of the routing key. Keys beyond `MAX_KEYS` share the entry `None`.
     outages: HashMap<Option<u64>, Outage>,
@@ -29,12 +30,13 @@ struct Outage {
 }
 
 impl GracePeriods {
-    pub(super) fn new(length: Duration, now: Instant) -> Self {
+    /// Creates a tracker for periods of this length.
+    pub fn new(length: Duration, now: Instant) -> Self {
         Self { length, outages: HashMap::new(), next_prune: now }
     }
 
     /// Records a returned message. Returns the delay before its next try, or `None` if its grace period is over.
-    pub(super) fn returned(
+    pub fn returned(
         &mut self,
         key: u64,
         id: MessageId,
@@ -54,7 +56,7 @@ impl GracePeriods {
 
     /// Records a confirmed message. Only one that had been returned ends the outage, because a headers exchange can
     /// route some messages of a routing key and never others.
-    pub(super) fn routed(&mut self, key: u64, id: MessageId) {
+    pub fn routed(&mut self, key: u64, id: MessageId) {
         if self.outages.get(&Some(key)).is_some_and(|outage| outage.last_returned == id) {
             self.outages.remove(&Some(key));
         }
