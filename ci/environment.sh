@@ -37,6 +37,9 @@ need_tools() {
   cargo --version
   cargo nextest --version >/dev/null 2>&1 || retry_download cargo install --locked cargo-nextest
   need_programs kill:procps openssl:openssl flock:util-linux update-ca-certificates:ca-certificates
+  # For librdkafka.
+  need_programs make:make g++:g++ pkg-config:pkg-config
+  pkg-config --exists openssl zlib || retry_download install_packages libssl-dev zlib1g-dev
   retry_download cargo fetch
 }
 

@@ -76,7 +76,7 @@ need_servers() {
   step "servers"
   need_scratch
   # Tests also start servers of their own, so all are installed whichever URLs are given.
-  need_programs psql:postgresql-client pgbouncer:pgbouncer
+  need_programs psql:postgresql-client pgbouncer:pgbouncer nats-server:nats-server redis-server:redis-server
   need_script_packages
   local server port pooled
   for server in postgres mysql mariadb rabbitmq; do retry_download "ci/$server-server" install; done

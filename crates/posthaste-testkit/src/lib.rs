@@ -10,6 +10,8 @@
 //! - [`simulation`] runs several relays under faults on virtual time. [`store_simulation!`] runs its workloads on a
 //!   real database.
 
+#[cfg(unix)]
+pub mod broker;
 mod clock;
 mod damage;
 pub mod doubles;

@@ -1,0 +1,82 @@
+//! Support for testing a publisher against a broker that the test starts.
+
+mod certificates;
+mod fixture;
+mod process;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use posthaste::{FailureClass, PublishError, Publisher, Record};
+use tokio::time::{Instant, sleep};
+
+pub use self::certificates::create_certificates;
+pub use self::fixture::{Broker, BrokerFixture, arrival};
+pub use self::process::ServerProcess;
+
+/// A publish timeout that does not expire on a slow machine.
+pub const LONG_TIMEOUT: Duration = Duration::from_secs(100);
+/// A publish timeout for tests that expect it to expire.
+pub const SHORT_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// Repeats an operation until it succeeds.
+///
+/// # Panics
+/// If it still fails after two minutes.
+pub async fn eventually<T, E: std::fmt::Debug, F: Future<Output = Result<T, E>>>(
+    operation: impl Fn() -> F,
+) -> T {
+    let deadline = Instant::now() + Duration::from_mins(2);
+    loop {
+        match operation().await {
+            Ok(value) => return value,
+            Err(error) => assert!(Instant::now() < deadline, "still failing: {error:?}"),
+        }
+        sleep(Duration::from_millis(20)).await;
+    }
+}
+
+/// Publishes a record until it is accepted.
+///
+/// # Panics
+/// If an error would have counted as an attempt, or after two minutes.
+pub async fn assert_recovers(publisher: &dyn Publisher, record: Record) {
+    let record = Arc::new(record);
+    eventually(|| async {
+        publisher.publish(record.clone()).await.inspect_err(|error| {
+            assert!(!matches!(error.class(), FailureClass::Failed | FailureClass::Rejected), "{error:?}");
+        })
+    })
+    .await;
+}
+
+/// Publishes a record that must fail, and returns the error.
+///
+/// # Panics
+/// Unless it fails with this class, and with a reason that contains `text`.
+pub async fn assert_fails(
+    publisher: &dyn Publisher,
+    record: Record,
+    class: FailureClass,
+    text: &str,
+) -> PublishError {
+    match publisher.publish(Arc::new(record)).await {
+        Err(error) if error.class() == class && error.reason().contains(text) => error,
+        other => panic!("expected {class:?} with {text:?}, got {other:?}"),
+    }
+}
+
+/// A record with this event type.
+pub fn with_event_type(event_type: &str) -> Record {
+    Record { event_type: event_type.into(), ..crate::record("r") }
+}
+
+/// A record with this header.
+pub fn with_header(name: &str, value: &str) -> Record {
+    Record { headers: [(name.into(), value.into())].into(), ..crate::record("r") }
+}
+
+/// A record with a payload of this many bytes.
+pub fn with_size(bytes: usize) -> Record {
+    Record { payload: Some(vec![b'x'; bytes].into()), ..crate::record("r") }
+}
