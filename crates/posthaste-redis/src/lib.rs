@@ -1,1 +1,21 @@
-//! Redis Streams for Posthaste: a publisher that appends to streams.
+//! A Redis Streams publisher for [Posthaste](posthaste). `docs/redis.md` describes the mapping, settings and failure classes.
+//!
+//! ```no_run
+//! # async fn example(store: std::sync::Arc<posthaste::MemoryStore>) -> Result<(), posthaste::BoxError> {
+//! use posthaste::Relay;
+//! use posthaste_redis::{RedisOptions, RedisPublisher};
+//!
+//! let publisher = RedisPublisher::new(RedisOptions::from_url("redis://localhost?stream=events")?);
+//! Relay::builder(store).publisher(publisher).build()?.drain().await?;
+//! # Ok(())
+//! # }
+//! ```
+
+mod connection;
+mod entry;
+mod options;
+mod publisher;
+
+pub use options::RedisOptions;
+pub use posthaste_connect::Parameters;
+pub use publisher::RedisPublisher;

@@ -1,0 +1,151 @@
+//! One pipelined connection.
+//!
+//! The client's `ConnectionManager` is not used, because `WAIT` covers only the writes of its own connection: after
+//! a transparent reconnect it would confirm nothing.
+
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::time::Duration;
+
+use posthaste::PublishError;
+use redis::aio::MultiplexedConnection;
+use redis::{AsyncConnectionConfig, Cmd, FromRedisValue, RedisConnectionInfo, RedisError, RedisResult};
+use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::net::TcpStream;
+use tokio::sync::Mutex;
+use tokio::task::JoinHandle;
+
+use crate::RedisOptions;
+
+const DEFAULT_PORT: u16 = 6379;
+
+pub(crate) struct Connection {
+    client: MultiplexedConnection,
+    driver: JoinHandle<()>,
+    is_discarded: AtomicBool,
+    lacks_replicas: AtomicBool,
+    waits_started: AtomicU64,
+    last_wait: Mutex<CompletedWait>,
+}
+
+#[derive(Default)]
+struct CompletedWait {
+    number: u64,
+    replicas: u16,
+}
+
+impl Connection {
+    pub(crate) async fn open(options: &RedisOptions) -> Result<Self, String> {
+        let address = options.host.address(DEFAULT_PORT);
+        let connect = async {
+            let socket = TcpStream::connect(&address).await?;
+            socket.set_nodelay(true)?;
+            let Some(tls) = &options.tls else { return Self::log_in(socket, options).await };
+            let socket = tls.connector().connect(tls.server_name(&options.host.name)?, socket).await?;
+            Self::log_in(socket, options).await
+        };
+        connect.await.map_err(|error| format!("cannot connect to Redis at {address}: {}", describe(&error)))
+    }
+
+    async fn log_in(
+        socket: impl AsyncRead + AsyncWrite + Unpin + Send + 'static,
+        options: &RedisOptions,
+    ) -> RedisResult<Self> {
+        let mut info = RedisConnectionInfo::default().set_db(options.database.into()).set_skip_set_lib_name();
+        if let Some(user) = &options.user {
+            info = info.set_username(user);
+        }
+        if let Some(password) = &options.password {
+            info = info.set_password(password.expose());
+        }
+        let config = AsyncConnectionConfig::new().set_response_timeout(None).set_pipeline_buffer_size(1024);
+        let (client, driver) = MultiplexedConnection::new_with_config(&info, socket, config).await?;
+        let connection = Self {
+            client,
+            driver: tokio::spawn(driver),
+            is_discarded: AtomicBool::new(false),
+            lacks_replicas: AtomicBool::new(false),
+            waits_started: AtomicU64::new(0),
+            last_wait: Mutex::default(),
+        };
+        // Without a login, a command as long as XADD gets a protocol error instead of NOAUTH.
+        connection.ping().await?;
+        Ok(connection)
+    }
+
+    pub(crate) fn is_usable(&self) -> bool {
+        !self.driver.is_finished() && !self.is_discarded.load(Ordering::Relaxed)
+    }
+
+    /// Makes later publishes use a new connection.
+    pub(crate) fn discard(&self) {
+        self.is_discarded.store(true, Ordering::Relaxed);
+    }
+
+    /// Reports an outage and discards the connection: after a failover, the host name may lead to another server.
+    pub(crate) fn unavailable(&self, error: &RedisError) -> PublishError {
+        self.discard();
+        PublishError::unavailable(format!("Redis is unavailable: {}", describe(error)))
+    }
+
+    pub(crate) async fn query<T: FromRedisValue>(&self, command: &Cmd) -> RedisResult<T> {
+        command.query_async(&mut self.client.clone()).await
+    }
+
+    pub(crate) async fn ping(&self) -> RedisResult<()> {
+        match self.query(&redis::cmd("PING")).await {
+            Err(error) if error.code() == Some("NOPERM") => Ok(()),
+            result => result,
+        }
+    }
+
+    /// A numeric server setting, if this user may read it.
+    pub(crate) async fn setting(&self, name: &str) -> Option<usize> {
+        let (_, value): (String, usize) = self.query(redis::cmd("CONFIG").arg("GET").arg(name)).await.ok()?;
+        Some(value)
+    }
+
+    /// Whether the last `WAIT` timed out.
+    pub(crate) fn lacks_replicas(&self) -> bool {
+        self.lacks_replicas.load(Ordering::Relaxed)
+    }
+
+    /// Waits until `required` replicas have every write that was answered before this call. `WAIT` blocks the
+    /// connection, so callers share the first one that starts after their call.
+    pub(crate) async fn wait(&self, required: u16, timeout: Duration) -> Result<(), PublishError> {
+        let started_before = self.waits_started.load(Ordering::SeqCst);
+        let mut last = self.last_wait.lock().await;
+        if last.number <= started_before {
+            let number = self.waits_started.fetch_add(1, Ordering::SeqCst) + 1;
+            // Zero would block forever.
+            let millis = timeout.as_millis().max(1).to_string();
+            let reply = self.query(redis::cmd("WAIT").arg(required).arg(millis)).await;
+            *last = CompletedWait { number, replicas: reply.map_err(|error| self.unavailable(&error))? };
+            self.lacks_replicas.store(last.replicas < required, Ordering::Relaxed);
+        }
+        if last.replicas < required {
+            let reason =
+                format!("WAIT timed out: {} of {required} Redis replicas acknowledged", last.replicas);
+            return Err(PublishError::unavailable(reason));
+        }
+        Ok(())
+    }
+}
+
+impl Drop for Connection {
+    fn drop(&mut self) {
+        self.driver.abort();
+    }
+}
+
+/// The text of an error, without the arguments that Redis quotes for an unknown command: they may hold a password.
+pub(crate) fn describe(error: &RedisError) -> String {
+    let mut text = match (error.code(), error.detail()) {
+        (Some("MOVED" | "ASK"), _) => {
+            "another node has the stream, and Redis Cluster is not supported".into()
+        }
+        (Some(code), Some(detail)) => format!("{code} {detail}"),
+        _ => error.to_string(),
+    };
+    text.truncate(text.find(", with args").unwrap_or(text.len()));
+    text
+}

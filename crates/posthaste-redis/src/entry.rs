@@ -1,0 +1,60 @@
+//! Maps a record to an `XADD` command.
+
+use posthaste::{PublishError, Record};
+use posthaste_connect::metadata;
+use redis::{Arg, Cmd};
+
+use crate::RedisOptions;
+
+const PAYLOAD: &str = "payload";
+
+pub(crate) struct Entry {
+    pub(crate) stream: String,
+    pub(crate) command: Cmd,
+}
+
+impl Entry {
+    pub(crate) fn new(record: &Record, options: &RedisOptions) -> Result<Self, PublishError> {
+        metadata::check_reserved(record, |name| name == PAYLOAD)?;
+        let stream = options.stream.render(record)?;
+        if stream.is_empty() {
+            return Err(PublishError::rejected("the stream name is empty"));
+        }
+        let mut command = Cmd::with_capacity(24 + 2 * record.headers.len(), record.size() + 256);
+        command.arg("XADD").arg(&stream);
+        if !options.create_stream {
+            command.arg("NOMKSTREAM");
+        }
+        if let Some(maxlen) = options.maxlen {
+            command.arg("MAXLEN").arg(options.maxlen_approximate.then_some("~")).arg(maxlen.get());
+        }
+        command.arg("*");
+        for (name, value) in metadata::headers(record).chain(metadata::content_type(record)) {
+            command.arg(name).arg(&*value);
+        }
+        command.arg(&record.headers);
+        if let Some(payload) = &record.payload {
+            command.arg(PAYLOAD).arg(&payload[..]);
+        }
+        Ok(Self { stream, command })
+    }
+
+    /// An upper bound for the size of the encoded command.
+    pub(crate) fn size(&self) -> usize {
+        const FRAMING: usize = 16;
+        self.command
+            .args_iter()
+            .map(|arg| if let Arg::Simple(bytes) = arg { bytes.len() + FRAMING } else { 0 })
+            .sum()
+    }
+
+    /// Rejects an entry that exceeds the limit called `setting`.
+    pub(crate) fn check_size(&self, setting: &str, limit: usize) -> Result<(), PublishError> {
+        match self.size() {
+            size if size > limit => Err(PublishError::rejected(format!(
+                "message too large: {size} bytes, but {setting} is {limit}"
+            ))),
+            _ => Ok(()),
+        }
+    }
+}

@@ -1,0 +1,116 @@
+//! Outages and refused messages.
+
+use posthaste::FailureClass::{Failed, Rejected, Throttled, Unavailable};
+use posthaste::{Publisher, RetryPolicy};
+use posthaste_testkit::broker::{
+    Broker, BrokerFixture, SHORT_TIMEOUT, assert_fails, assert_recovers, eventually, with_event_type,
+    with_header, with_size,
+};
+use posthaste_testkit::publisher::survives_restart;
+use posthaste_testkit::{Fault, FaultProxy, PublisherFixture, record};
+use tokio::task::JoinSet;
+
+use crate::server::{Server, publisher};
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_kill_under_load_loses_nothing() {
+    let fixture = BrokerFixture::<Server>::start(SHORT_TIMEOUT).await;
+    let process = &fixture.broker().process;
+    survives_restart(&fixture, async || process.kill(), async || process.start().await).await;
+}
+
+#[tokio::test]
+async fn network_faults_and_a_hung_server_are_outages() {
+    let fixture = BrokerFixture::<Server>::start(SHORT_TIMEOUT).await;
+    fixture.assert_survives_network_faults().await;
+    fixture.broker().process.freeze().await;
+    assert_fails(&fixture.publisher(), record("r"), Unavailable, "timed out waiting for Redis").await;
+    fixture.broker().process.resume();
+    assert_recovers(&fixture.publisher(), record("r")).await;
+}
+
+#[tokio::test]
+async fn a_full_server_and_missing_replicas_cost_no_attempt() {
+    let server = Server::start().await;
+    let publisher = publisher(&server.url("stream={event_type}"));
+    for (setting, class, text) in [
+        ("maxmemory", Throttled { retry_after: None }, "OOM"),
+        ("min-replicas-to-write", Unavailable, "NOREPLICAS"),
+    ] {
+        server.run(&format!("CONFIG SET {setting} 1"));
+        assert_fails(&publisher, record("r"), class, text).await;
+        server.run(&format!("CONFIG SET {setting} 0"));
+        publisher.publish(record("r").into()).await.unwrap();
+    }
+}
+
+#[tokio::test]
+async fn a_demoted_primary_is_left_for_the_new_one() {
+    let (old, new) = (Server::start().await, Server::start().await);
+    let proxy = FaultProxy::start(old.address());
+    let publisher = publisher(&format!("redis://{}?stream=events", proxy.address()));
+    publisher.connected().await.unwrap();
+    old.run(&format!("REPLICAOF 127.0.0.1 {}", new.port));
+    proxy.lead_to(new.address());
+    assert_fails(&publisher, record("r"), Unavailable, "Redis is unavailable").await;
+    publisher.publish(record("r").into()).await.unwrap();
+    assert_eq!(new.arrived().await.len(), 1);
+}
+
+#[tokio::test]
+async fn wait_confirms_only_replicated_entries() {
+    let (primary, replica) = (Server::start().await, Server::start().await);
+    let link = FaultProxy::start(primary.address());
+    replica.run(&format!("REPLICAOF 127.0.0.1 {}", link.address().port()));
+    let patient = publisher(&primary.url("stream=events&wait=1&wait_timeout=90s"));
+    let mut tasks = JoinSet::new();
+    for _ in 0..200 {
+        let publisher = patient.clone();
+        tasks.spawn(async move { publisher.publish(record("r").into()).await.unwrap() });
+    }
+    tasks.join_all().await;
+    assert_eq!(replica.arrived().await.len(), 200);
+
+    let publisher = publisher(&primary.url("stream=other&wait=1&wait_timeout=50ms"));
+    assert_recovers(&publisher, record("replicated")).await;
+    let before: usize = primary.query("XLEN other");
+    link.set(Fault::Blackhole);
+    for _ in 0..3 {
+        assert_fails(&publisher, record("r"), Unavailable, "0 of 1 Redis replicas").await;
+    }
+    assert_eq!(primary.query::<usize>("XLEN other"), before + 1, "retries append no copies");
+    link.heal();
+    eventually(|| publisher.publish(record("r").into())).await;
+}
+
+#[tokio::test]
+async fn an_unusable_stream_is_an_outage_only_if_it_is_the_only_one() {
+    let server = Server::start().await;
+    server.run("SET text value");
+    server.run("XADD events * field value");
+    let templated = publisher(&server.url("stream={event_type}&create_stream=false"));
+    for (stream, text) in [("text", "WRONGTYPE"), ("missing", "does not exist")] {
+        let fixed = publisher(&server.url(&format!("stream={stream}&create_stream=false")));
+        assert_fails(&fixed, record("r"), Unavailable, text).await;
+        let error = assert_fails(&templated, with_event_type(stream), Failed, text).await;
+        assert!(error.uncounted_retry(&RetryPolicy::default()).is_some(), "the grace period has begun");
+    }
+    templated.publish(with_event_type("events").into()).await.unwrap();
+}
+
+#[tokio::test]
+async fn unacceptable_messages_are_rejected_with_the_cause() {
+    let server = Server::start().await;
+    let publisher = publisher(&server.url("stream={event_type}&max_message_bytes=3000000"));
+    for (record, text) in [
+        (with_size(2_000_000), "proto-max-bulk-len is 1536000"),
+        (with_size(3_000_000), "max_message_bytes is 3000000"),
+        (with_header("payload", "x"), "payload is reserved"),
+        (with_event_type(""), "stream name is empty"),
+    ] {
+        assert_fails(&publisher, record, Rejected, text).await;
+    }
+    publisher.publish(with_size(1_400_000).into()).await.unwrap();
+    server.run("CONFIG SET client-query-buffer-limit 1mb");
+    assert_fails(&publisher, with_size(1_400_000), Rejected, "client-query-buffer-limit").await;
+}

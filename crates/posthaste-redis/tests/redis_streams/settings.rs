@@ -1,0 +1,51 @@
+//! URL parameters.
+
+use posthaste::Publisher;
+use posthaste_redis::RedisOptions;
+use posthaste_testkit::broker::Broker;
+use posthaste_testkit::record;
+
+use crate::server::{Server, publisher};
+
+#[tokio::test]
+async fn maxlen_trims_exactly_unless_it_is_approximate() {
+    let server = Server::start().await;
+    for (stream, query, length) in
+        [("a", "", 10), ("b", "maxlen=3", 3), ("c", "maxlen=3&maxlen_approximate=true", 5)]
+    {
+        server.run("CONFIG SET stream-node-max-entries 5");
+        let publisher = publisher(&server.url(&format!("stream={stream}&{query}")));
+        for _ in 0..10 {
+            publisher.publish(record("r").into()).await.unwrap();
+        }
+        assert_eq!(server.query::<usize>(&format!("XLEN {stream}")), length);
+    }
+}
+
+#[tokio::test]
+async fn the_path_selects_the_database() {
+    let server = Server::start().await;
+    publisher(&format!("redis://{}/3?stream=events", server.address()))
+        .publish(record("r").into())
+        .await
+        .unwrap();
+    assert!(server.query::<String>("INFO keyspace").contains("db3:keys=1"));
+}
+
+#[test]
+fn invalid_settings_are_named() {
+    for (rest, text) in [
+        ("", "stream is required"),
+        ("/events", "database number"),
+        (",other?stream=s", "one host"),
+        ("?stream={nope}", "nope"),
+        ("?stream=s&maxlen=0", "maxlen"),
+        ("?stream=s&wait=-1", "wait"),
+        ("?stream=s&wait_timeout=1s", "requires wait"),
+        ("?stream=s&ca_file=ca.pem", "TLS"),
+        ("?stream=s&cloudevents=true", "cloudevents"),
+    ] {
+        let error = RedisOptions::from_url(&format!("redis://:hunter2@host{rest}")).unwrap_err().to_string();
+        assert!(error.contains(text) && !error.contains("hunter2"), "{rest}: {error}");
+    }
+}
