@@ -1,1 +1,22 @@
-//! NATS `JetStream` for Posthaste: a publisher with acknowledgements.
+//! A NATS JetStream publisher for [Posthaste](posthaste). `docs/nats.md` describes the mapping, settings and failure classes.
+//!
+//! ```no_run
+//! # async fn example(store: std::sync::Arc<posthaste::MemoryStore>) -> Result<(), posthaste::BoxError> {
+//! use posthaste::Relay;
+//! use posthaste_nats::{NatsOptions, NatsPublisher};
+//!
+//! let publisher = NatsPublisher::new(NatsOptions::from_url("nats://localhost?subject=events.{event_type}")?);
+//! Relay::builder(store).publisher(publisher).build()?.drain().await?;
+//! # Ok(())
+//! # }
+//! ```
+
+mod connection;
+mod credentials;
+mod message;
+mod options;
+mod publisher;
+
+pub use options::NatsOptions;
+pub use posthaste_connect::Parameters;
+pub use publisher::NatsPublisher;

@@ -1,0 +1,134 @@
+//! A client whose requests end as soon as no reply can come.
+
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use async_nats::jetstream::response::Response;
+use async_nats::{Client, Event, Request, RequestErrorKind, ServerError};
+use posthaste::PublishError;
+use serde::Deserialize;
+use serde::de::DeserializeOwned;
+use tokio::sync::broadcast::{self, Receiver, error::RecvError};
+
+use crate::NatsOptions;
+
+/// The client reconnects by itself, also to servers that it has discovered. Without a limit it would go on after it
+/// is dropped, and never read renewed credentials.
+const EXTRA_RECONNECTS: usize = 9;
+
+pub(crate) struct Connection {
+    client: Client,
+    /// Closed once the client has stopped reconnecting.
+    events: Receiver<Event>,
+    is_inbox_forbidden: AtomicBool,
+}
+
+/// Why a request got no reply from JetStream.
+pub(crate) enum NoReply {
+    NoStream,
+    Forbidden,
+    Other(PublishError),
+}
+
+impl Connection {
+    pub(crate) async fn open(options: &NatsOptions) -> Result<Self, String> {
+        let (sender, events) = broadcast::channel(256);
+        let half_timeout = options.publish_timeout / 2;
+        let mut connect = options
+            .credentials
+            .connect_options()
+            .map_err(|error| error.to_string())?
+            .name("posthaste")
+            .custom_inbox_prefix(&options.inbox_prefix)
+            .connection_timeout(options.connect_timeout.unwrap_or(half_timeout))
+            .ping_interval(half_timeout.max(Duration::from_secs(1)))
+            .request_timeout(None)
+            .max_reconnects(options.servers.len() + EXTRA_RECONNECTS)
+            .event_callback(move |event| {
+                // An error means that the connection was dropped.
+                let _ = sender.send(event);
+                async {}
+            });
+        match &options.tls {
+            Some(tls) => connect = connect.require_tls(true).tls_client_config((*tls.config()).clone()),
+            // The client builds a TLS configuration of its own if the server requires one.
+            None => posthaste_connect::install_default_provider(),
+        }
+        match connect.connect(options.servers.clone()).await {
+            Ok(client) => Ok(Self { client, events, is_inbox_forbidden: AtomicBool::new(false) }),
+            Err(error) => Err(format!("cannot connect to NATS at {}: {error}", options.servers.join(","))),
+        }
+    }
+
+    pub(crate) fn is_usable(&self) -> bool {
+        !self.events.is_closed() && !self.is_inbox_forbidden.load(Ordering::Relaxed)
+    }
+
+    pub(crate) async fn request<T: DeserializeOwned>(
+        &self,
+        subject: &str,
+        request: Request,
+    ) -> Result<Response<T>, NoReply> {
+        let events = self.events.resubscribe();
+        let reply = tokio::select! {
+            biased;
+            reply = self.client.send_request(subject.to_owned(), request) => reply,
+            cause = self.interruption(events, subject) => return Err(cause),
+        };
+        let reply = reply.map_err(|error| match error.kind() {
+            RequestErrorKind::NoResponders => NoReply::NoStream,
+            RequestErrorKind::MaxPayloadExceeded => NoReply::Other(PublishError::rejected(format!(
+                "message too large: the server's max_payload is {} bytes, including headers",
+                self.client.max_payload()
+            ))),
+            _ => disconnected(),
+        })?;
+        // Any other reply comes from an ordinary subscriber.
+        serde_json::from_slice(&reply.payload).map_err(|_| NoReply::NoStream)
+    }
+
+    /// Whether a stream captures the subject.
+    pub(crate) async fn has_stream(&self, subject: &str) -> Result<bool, NoReply> {
+        #[derive(Deserialize)]
+        struct Names {
+            total: u64,
+        }
+        let query = Request::new().payload(serde_json::json!({ "subject": subject }).to_string().into());
+        match self.request::<Names>("$JS.API.STREAM.NAMES", query).await {
+            Ok(Response::Ok(names)) => Ok(names.total > 0),
+            Ok(Response::Err { error }) => Err(unavailable(format!("JetStream is unavailable: {error}"))),
+            Err(NoReply::NoStream) => Err(unavailable("JetStream is not running on the NATS server".into())),
+            Err(cause) => Err(cause),
+        }
+    }
+
+    /// Waits for an event that rules out a reply. The client does not relate these to requests.
+    async fn interruption(&self, mut events: Receiver<Event>, subject: &str) -> NoReply {
+        loop {
+            match events.recv().await {
+                Ok(Event::Disconnected) | Err(RecvError::Closed) => return disconnected(),
+                Ok(Event::ServerError(ServerError::Other(text))) => {
+                    if text.contains(&format!("Violation for Publish to {subject:?}")) {
+                        return NoReply::Forbidden;
+                    }
+                    if text.contains("Violation for Subscription") {
+                        // The client subscribes only once for each connection.
+                        self.is_inbox_forbidden.store(true, Ordering::Relaxed);
+                        return unavailable(
+                            "no permission to subscribe to NATS replies; check inbox_prefix".into(),
+                        );
+                    }
+                }
+                Ok(_) | Err(RecvError::Lagged(_)) => {}
+            }
+        }
+    }
+}
+
+fn disconnected() -> NoReply {
+    unavailable("the connection to NATS was lost".into())
+}
+
+fn unavailable(reason: String) -> NoReply {
+    NoReply::Other(PublishError::unavailable(reason))
+}

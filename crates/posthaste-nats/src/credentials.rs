@@ -1,0 +1,60 @@
+//! The ways to log in.
+
+use async_nats::ConnectOptions;
+use posthaste::Error;
+use posthaste_connect::{Parameters, Secret, invalid};
+
+#[derive(Debug, Clone)]
+pub(crate) enum Credentials {
+    None,
+    Password(String, Secret),
+    Token(Secret),
+    Nkey(Secret),
+    /// The path of a `.creds` file, which holds a JWT and a seed.
+    File(String),
+}
+
+impl Credentials {
+    pub(crate) fn take_from(parameters: &mut Parameters) -> Result<Self, Error> {
+        parameters.alias("creds", "credentials_file");
+        parameters.alias("creds_file", "credentials_file");
+        let login = match (parameters.take("user"), parameters.take_secret("password")?) {
+            (Some(user), Some(password)) => Some(Self::Password(user, password)),
+            (None, Some(_)) => return Err(invalid("password requires user")),
+            (token, None) => token.map(|token| Self::Token(token.into())),
+        };
+        let others = [
+            parameters.take_secret("token")?.map(Self::Token),
+            parameters.take_secret("nkey")?.map(Self::Nkey),
+            parameters.take("credentials_file").map(Self::File),
+        ];
+        let mut given = others.into_iter().flatten().chain(login);
+        let credentials = given.next().unwrap_or(Self::None);
+        if given.next().is_some() {
+            return Err(invalid("use only one of user and password, token, nkey and credentials_file"));
+        }
+        credentials.connect_options()?;
+        Ok(credentials)
+    }
+
+    pub(crate) fn connect_options(&self) -> Result<ConnectOptions, Error> {
+        let options = ConnectOptions::new();
+        Ok(match self {
+            Self::None => options,
+            Self::Password(user, password) => {
+                options.user_and_password(user.clone(), password.expose().into())
+            }
+            Self::Token(token) => options.token(token.expose().into()),
+            Self::Nkey(seed) if seed.expose().starts_with("SU") => options.nkey(seed.expose().into()),
+            Self::Nkey(_) => return Err(invalid("nkey must be a user's seed, which begins with SU")),
+            Self::File(path) => {
+                let content =
+                    Secret::from_file(path).map_err(|error| invalid(format!("credentials_file: {error}")))?;
+                // The client's parser needs the final line break.
+                options.credentials(&format!("{}\n", content.expose())).map_err(|_| {
+                    invalid(format!("credentials_file: {path} does not hold a user JWT and seed"))
+                })?
+            }
+        })
+    }
+}

@@ -1,0 +1,77 @@
+//! Maps a record to a subject and headers.
+
+use async_nats::header::NATS_MESSAGE_ID;
+use async_nats::{HeaderMap, HeaderName, HeaderValue};
+use posthaste::{PublishError, Record};
+use posthaste_connect::metadata;
+
+use crate::NatsOptions;
+
+/// The server closes the connection when a protocol line exceeds `max_control_line`, by default 4,096 bytes.
+const MAX_SUBJECT_BYTES: usize = 2048;
+
+/// Returns what is wrong with a subject, as the rest of a sentence.
+pub(crate) fn check_subject(subject: &str) -> Result<(), &'static str> {
+    if subject.len() > MAX_SUBJECT_BYTES {
+        Err("is longer than 2048 bytes")
+    } else if subject.contains(|c: char| c.is_whitespace() || c.is_control()) {
+        Err("contains whitespace or a control character")
+    } else if subject.contains(['*', '>']) {
+        Err("contains a wildcard (* or >)")
+    } else if subject.split('.').any(str::is_empty) {
+        Err("has an empty token")
+    } else {
+        Ok(())
+    }
+}
+
+pub(crate) fn subject(record: &Record, options: &NatsOptions) -> Result<String, PublishError> {
+    let subject = options.subject.render(record)?;
+    let reject = |cause| PublishError::rejected(format!("subject {:?} {cause}", format!("{subject:.100}")));
+    check_subject(&subject).map_err(reject)?;
+    // Message data must not reach the server's API, such as $JS.API.STREAM.DELETE.
+    if subject.starts_with('$') && !options.subject.sample().starts_with('$') {
+        return Err(reject("begins with $, which is reserved for the server"));
+    }
+    Ok(subject)
+}
+
+pub(crate) fn headers(record: &Record, options: &NatsOptions) -> Result<HeaderMap, PublishError> {
+    metadata::check_reserved(record, |name| {
+        name.get(..5).is_some_and(|start| start.eq_ignore_ascii_case("nats-"))
+    })?;
+    let mut headers = HeaderMap::new();
+    headers.insert(NATS_MESSAGE_ID, header_value("Nats-Msg-Id", &record.message_id())?);
+    for (name, value) in metadata::headers(record).chain(metadata::content_type(record)) {
+        headers.insert(HeaderName::from_static(name), header_value(name, &value)?);
+    }
+    for (name, value) in &record.headers {
+        headers.insert(header_name(name)?, header_value(name, value)?);
+    }
+    if let Some(cloud_events) = &options.cloud_events {
+        let content_type = record.content_type.as_deref().map(|value| ("datacontenttype", value.into()));
+        for (attribute, value) in cloud_events.attributes(record).into_iter().chain(content_type) {
+            let name = format!("ce-{attribute}");
+            metadata::check_reserved(record, |own| own.eq_ignore_ascii_case(&name))?;
+            headers.insert(header_name(&name)?, header_value(&name, &metadata::percent_encode(&value))?);
+        }
+    }
+    Ok(headers)
+}
+
+fn header_name(name: &str) -> Result<HeaderName, PublishError> {
+    let parsed = name.parse().ok().filter(|_| !name.is_empty());
+    parsed.ok_or_else(|| reject_header(name, "needs a name of printable ASCII without spaces or colons"))
+}
+
+fn header_value(name: &str, value: &str) -> Result<HeaderValue, PublishError> {
+    let parsed = value.parse().map_err(|_| reject_header(name, "contains a line break (CR or LF)"))?;
+    if value.trim_ascii() != value {
+        return Err(reject_header(name, "begins or ends with whitespace, which NATS does not preserve"));
+    }
+    Ok(parsed)
+}
+
+fn reject_header(name: &str, cause: &str) -> PublishError {
+    PublishError::rejected(format!("header {name:?} {cause}"))
+}

@@ -1,0 +1,9 @@
+//! Tests against `nats-server`. Each starts its own.
+#![allow(clippy::unwrap_used, reason = "all of it is tests")]
+
+mod failures;
+mod security;
+mod server;
+mod settings;
+
+posthaste_testkit::publisher_conformance!(posthaste_testkit::broker::BrokerFixture<server::Server>);

@@ -1,0 +1,82 @@
+//! URL parameters and deduplication.
+
+use std::process::Command;
+
+use posthaste::{Publisher, Record};
+use posthaste_nats::NatsOptions;
+use posthaste_testkit::broker::Broker;
+use posthaste_testkit::{record, reserve_port};
+use serde_json::{Value, json};
+
+use crate::server::{Server, publisher};
+
+#[tokio::test]
+async fn a_duplicate_is_confirmed_and_stored_once() {
+    let (server, first) = (Server::start().await, record("r"));
+    for attempts in 0..2 {
+        publisher(&server.url("subject=events"))
+            .publish(Record { attempts, ..first.clone() }.into())
+            .await
+            .unwrap();
+    }
+    assert_eq!(server.arrived().await.len(), 1);
+}
+
+#[tokio::test]
+async fn any_server_of_a_list_is_used() {
+    let server = Server::start().await;
+    server.configure("authorization { timeout: 100, user: u, password: p }").await;
+    for prefix in ["", "nats://", "nats://u:p@"] {
+        let url =
+            format!("nats://u:p@127.0.0.1:{},{prefix}{}/?subject=events", reserve_port(), server.address());
+        publisher(&url).publish(record("r").into()).await.unwrap();
+    }
+}
+
+#[tokio::test]
+async fn the_reference_sdk_reads_cloudevents() {
+    let (server, record) = (Server::start().await, record("grüße \"100%\""));
+    publisher(&server.url("subject=events&cloudevents_source=/shop"))
+        .publish(record.clone().into())
+        .await
+        .unwrap();
+    let headers = server.arrived().await.remove(0).headers;
+    assert!(headers.values().all(|value| value.is_ascii()));
+    let python = std::env::var("POSTHASTE_TEST_PYTHON").expect("./test sets POSTHASTE_TEST_PYTHON");
+    let output = Command::new(python)
+        .arg("tests/nats/parse_cloudevent.py")
+        .arg(json!(headers).to_string())
+        .output()
+        .unwrap();
+    assert!(output.status.success(), "{output:?}");
+    let expected = json!({
+        "specversion": "1.0",
+        "id": record.message_id(),
+        "source": "/shop",
+        "type": "thing.happened",
+        "time": "2026-01-01 00:00:00+00:00",
+        "datacontenttype": "text/plain",
+        "subject": "grüße \"100%\"",
+        "partitionkey": "thing/grüße \"100%\"",
+    });
+    assert_eq!(serde_json::from_slice::<Value>(&output.stdout).unwrap(), expected);
+}
+
+#[test]
+fn invalid_settings_are_named() {
+    for (rest, text) in [
+        ("", "subject is required"),
+        ("/events", "without a path"),
+        ("?subject=events.>", "wildcard"),
+        ("?subject=.{event_type}", "empty token"),
+        ("?subject=s&password=hunter2", "requires user"),
+        ("?subject=s&token=hunter2&user=u&password=p", "only one"),
+        ("?subject=s&nkey=hunter2", "seed"),
+        ("?subject=s&creds=/missing.creds", "/missing.creds"),
+        ("?subject=s&creds=Cargo.toml", "JWT"),
+        ("?subject=s&topic=t", "topic"),
+    ] {
+        let error = NatsOptions::from_url(&format!("nats://host{rest}")).unwrap_err().to_string();
+        assert!(error.contains(text) && !error.contains("hunter2"), "{rest}: {error}");
+    }
+}
