@@ -1,0 +1,190 @@
+//! Produces records and classifies their delivery reports.
+
+use std::fmt;
+use std::sync::Arc;
+use std::time::Duration;
+
+use posthaste::{PublishError, Publisher, Record, async_trait};
+use posthaste_connect::{LazyConnection, UnroutablePolicy};
+use rdkafka::error::RDKafkaErrorCode as Code;
+use rdkafka::producer::{BaseRecord, Producer as _};
+use tokio::sync::oneshot;
+use tokio::time::{sleep, timeout};
+
+use crate::KafkaOptions;
+use crate::producer::{self, Context, Producer};
+
+const CONNECTION_POLL_INTERVAL: Duration = Duration::from_millis(10);
+
+/// Errors with which a broker refuses a whole batch because of one record in it, or because of its total size.
+const BATCH_ERRORS: [Code; 5] = [
+    Code::MessageSizeTooLarge,
+    Code::MessageBatchTooLarge,
+    Code::InvalidMessage,
+    Code::InvalidRecord,
+    Code::InvalidDifferentRecord,
+];
+
+/// Publishes records to Kafka with an idempotent producer. A record is published once all in-sync replicas have it
+/// (`acks=all`). Clones share the producer.
+///
+/// # Cancel safety
+/// A dropped publish may still be delivered until its timeout. It does not affect others.
+#[derive(Clone)]
+pub struct KafkaPublisher(Arc<Shared>);
+
+struct Shared {
+    options: KafkaOptions,
+    context: Context,
+    batched: LazyConnection<Producer>,
+    unbatched: LazyConnection<Producer>,
+    unroutable: UnroutablePolicy,
+}
+
+#[derive(Clone, Copy, PartialEq)]
+enum Batching {
+    On,
+    Off,
+}
+
+impl KafkaPublisher {
+    /// Creates a publisher, which connects on first use.
+    pub fn new(options: KafkaOptions) -> Self {
+        Self(Arc::new(Shared {
+            unroutable: UnroutablePolicy::new(&options.mapping.topic),
+            options,
+            context: Context::default(),
+            batched: LazyConnection::default(),
+            unbatched: LazyConnection::default(),
+        }))
+    }
+
+    /// Waits until the producer has reached the cluster for the first time. It does not look up the topic, because
+    /// that could create it.
+    ///
+    /// # Errors
+    /// The TLS handshake or the login fails, or no broker answers within the publish timeout.
+    pub async fn connected(&self) -> Result<(), PublishError> {
+        let producer = self.producer(Batching::On).await?;
+        // librdkafka's own wait blocks a thread and cannot be cancelled.
+        let poll = async {
+            while producer.client().fetch_cluster_id(Duration::ZERO).is_none() {
+                if let Some(error) = self.0.context.last_error().filter(|error| error.is_security) {
+                    return Err(PublishError::unavailable(format!(
+                        "cannot connect to Kafka: {}",
+                        error.text
+                    )));
+                }
+                sleep(CONNECTION_POLL_INTERVAL).await;
+            }
+            Ok(())
+        };
+        timeout(self.0.options.publish_timeout, poll).await.map_err(|_| self.timeout_error())?
+    }
+
+    /// Stops the producer's threads. Dropping the last clone does that too, but blocks while they end.
+    pub async fn close(&self) {
+        let producers = [self.0.batched.close(), self.0.unbatched.close()];
+        // An error means that the runtime is shutting down, which drops them as well.
+        let _ = tokio::task::spawn_blocking(move || drop(producers)).await;
+    }
+
+    async fn producer(&self, batching: Batching) -> Result<Arc<Producer>, PublishError> {
+        let Shared { options, context, batched, unbatched, .. } = &*self.0;
+        let create = || async move {
+            let mut config = options.properties.client_config(options.publish_timeout);
+            config.set("bootstrap.servers", &options.brokers);
+            if batching == Batching::Off {
+                config.set("batch.num.messages", "1");
+            }
+            producer::create(&config, context.clone())
+        };
+        let slot = if batching == Batching::On { batched } else { unbatched };
+        slot.get(producer::is_usable, create).await
+    }
+
+    async fn deliver(&self, record: &Record) -> Result<(), PublishError> {
+        let topic = self.0.options.mapping.topic(record)?;
+        let mut report = self.send(record, &topic, Batching::On).await?;
+        if report.is_err_and(|code| BATCH_ERRORS.contains(&code)) {
+            report = self.send(record, &topic, Batching::Off).await?;
+        }
+        report.map_err(|code| self.classify(code, record, &topic))?;
+        self.0.unroutable.published(record, &topic);
+        Ok(())
+    }
+
+    /// Returns the delivery report, or an error if the record could not be queued.
+    async fn send(
+        &self,
+        record: &Record,
+        topic: &str,
+        batching: Batching,
+    ) -> Result<Result<(), Code>, PublishError> {
+        let mapping = &self.0.options.mapping;
+        let (key, headers) = (mapping.key(record)?, mapping.headers(record)?);
+        let producer = self.producer(batching).await?;
+        let (sender, report) = oneshot::channel();
+        let mut message = BaseRecord::with_opaque_to(topic, Box::new(sender)).headers(headers);
+        message.key = key.as_deref();
+        message.payload = record.payload.as_deref();
+        producer.send(message).map_err(|(error, _)| match producer::code(&error) {
+            Code::MessageSizeTooLarge => {
+                PublishError::rejected("message too large: it exceeds max_message_bytes")
+            }
+            code => self.classify(code, record, topic),
+        })?;
+        Ok(report.await.unwrap_or(Err(Code::BrokerDestroy)))
+    }
+
+    fn classify(&self, code: Code, record: &Record, topic: &str) -> PublishError {
+        let unroutable = |reason| self.0.unroutable.error(record, topic, reason);
+        let refusal = || format!("topic {topic:?} refused the message: {code}");
+        match code {
+            Code::MessageSizeTooLarge | Code::MessageBatchTooLarge => {
+                PublishError::rejected(format!("message too large for topic {topic:?}"))
+            }
+            Code::InvalidRecord => PublishError::rejected(refusal()),
+            Code::InvalidTopic if self.0.options.mapping.topic.as_literal().is_none() => {
+                PublishError::rejected(refusal())
+            }
+            Code::InvalidMessage | Code::PolicyViolation => PublishError::failed(refusal()),
+            Code::UnknownTopic | Code::UnknownTopicOrPartition | Code::UnknownPartition => {
+                unroutable(format!("topic {topic:?} does not exist"))
+            }
+            Code::TopicAuthorizationFailed => {
+                unroutable(format!("no permission to write to topic {topic:?}"))
+            }
+            Code::QueueFull => PublishError::throttled(None, "the Kafka producer's queue is full"),
+            Code::Inconsistent => PublishError::unavailable("Kafka did not confirm the message"),
+            Code::MessageTimedOut => self.timeout_error(),
+            _ => self.unavailable(format!("Kafka is unavailable: {code}")),
+        }
+    }
+
+    fn unavailable(&self, reason: String) -> PublishError {
+        PublishError::unavailable(match self.0.context.last_error() {
+            Some(error) => format!("{reason}; last error: {}", error.text),
+            None => reason,
+        })
+    }
+}
+
+#[async_trait]
+impl Publisher for KafkaPublisher {
+    async fn publish(&self, record: Arc<Record>) -> Result<(), PublishError> {
+        timeout(self.0.options.publish_timeout, self.deliver(&record))
+            .await
+            .map_err(|_| self.timeout_error())?
+    }
+
+    fn timeout_error(&self) -> PublishError {
+        self.unavailable("timed out waiting for Kafka".into())
+    }
+}
+
+impl fmt::Debug for KafkaPublisher {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_tuple("KafkaPublisher").field(&self.0.options).finish()
+    }
+}

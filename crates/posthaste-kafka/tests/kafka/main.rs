@@ -1,0 +1,10 @@
+//! Tests against in-process brokers that speak the Kafka protocol, or in part against `POSTHASTE_TEST_KAFKA`.
+#![allow(clippy::unwrap_used, reason = "all of it is tests")]
+
+mod cluster;
+mod failures;
+mod security;
+mod server;
+mod settings;
+
+posthaste_testkit::publisher_conformance!(posthaste_testkit::broker::BrokerFixture<server::Server>);
