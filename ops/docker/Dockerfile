@@ -3,14 +3,16 @@
 #   docker build -f ops/docker/Dockerfile -t posthaste .
 
 FROM rust:1.95-slim-bookworm AS build
+# For librdkafka.
+RUN apt-get update && apt-get install -y --no-install-recommends g++ libssl-dev make pkg-config zlib1g-dev
 WORKDIR /src
 # Without rust-toolchain.toml (.dockerignore), for which rustup would fetch another Rust than the image's.
 COPY . .
-RUN cargo build --release --locked -p posthaste-cli
+RUN cargo build --release --locked -p posthaste-cli --features kafka
 
 FROM debian:bookworm-slim
 RUN apt-get update \
-    && apt-get install -y --no-install-recommends ca-certificates \
+    && apt-get install -y --no-install-recommends ca-certificates libssl3 \
     && rm -rf /var/lib/apt/lists/* \
     && useradd --system --uid 10001 --no-create-home posthaste
 COPY --from=build /src/target/release/posthaste /usr/local/bin/posthaste

@@ -2,9 +2,15 @@
 
 #[cfg(feature = "http")]
 mod http;
+#[cfg(feature = "kafka")]
+mod kafka;
+#[cfg(feature = "nats")]
+mod nats;
 mod null;
 #[cfg(feature = "rabbitmq")]
 mod rabbitmq;
+#[cfg(feature = "redis")]
+mod redis;
 pub(crate) mod setting;
 mod stdout;
 
@@ -24,6 +30,12 @@ const KINDS: &[Kind] = &[
     http::KIND,
     #[cfg(feature = "rabbitmq")]
     rabbitmq::KIND,
+    #[cfg(feature = "kafka")]
+    kafka::KIND,
+    #[cfg(feature = "nats")]
+    nats::KIND,
+    #[cfg(feature = "redis")]
+    redis::KIND,
     stdout::KIND,
     null::KIND,
 ];

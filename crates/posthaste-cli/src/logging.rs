@@ -116,7 +116,7 @@ impl LogArgs {
 fn may_be_logged(metadata: &Metadata<'_>) -> bool {
     let name = metadata.target().split("::").next().unwrap_or_default();
     match name {
-        "lapin" => false,
+        "lapin" | "async_nats" => false,
         name if name == "posthaste" || name.starts_with("posthaste_") => true,
         _ => *metadata.level() <= tracing::Level::WARN,
     }

@@ -39,5 +39,6 @@ mod secrets;
 mod server;
 mod service;
 mod shared_table;
+mod streams;
 mod support;
 mod webhooks;

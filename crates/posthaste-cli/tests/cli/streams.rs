@@ -1,0 +1,94 @@
+//! The binary with Kafka, NATS JetStream and Redis Streams.
+
+use posthaste_testkit::broker::{LONG_TIMEOUT, ServerProcess};
+use posthaste_testkit::reserve_port;
+
+use crate::support::{Bed, numbered_lines};
+
+const DRAIN: [&str; 6] = ["relay", "--drain", "--fail-fast", "--publish-timeout=100s", "--lease=5m", "--to"];
+
+/// Relays 50 messages and one that is too large. The server's password is `hunter2`.
+fn relay_to(url: &str, target: &str) {
+    let bed = Bed::new();
+    bed.enqueue(&format!(r#"{{"event_type":"e","payload":"{}"}}"#, "x".repeat(1_000_001)));
+    bed.enqueue(&numbered_lines(50, 5));
+    let relay = |password: &str| {
+        let file = format!("password_file={}", bed.file("password", password));
+        let ran =
+            bed.run(&[&DRAIN[..], &[url, "--set", target, "--set", &file, "--log-level=trace"]].concat());
+        assert!(!ran.stderr.contains(password), "{}", ran.stderr);
+        ran
+    };
+    relay("hunter3").failed_with(1, &["cannot be reached"]);
+    let log = relay("hunter2").stderr;
+    let dead = bed.list(&["--state", "dead"]);
+    assert!(matches!(&dead[..], [dead] if dead.to_string().contains("too large")), "{dead:?}\n{log}");
+}
+
+#[cfg(feature = "kafka")]
+#[tokio::test(flavor = "multi_thread")]
+async fn kafka_receives_all_but_an_oversized_message() {
+    let broker = krafka::testing::FakeBroker::start().await.unwrap();
+    broker.require_sasl_plain("relay", "hunter2");
+    relay_to(&format!("kafka://relay@{}", broker.bootstrap_servers()), "topic=events.{event_type}");
+    assert_eq!(broker.all_records("events.e").unwrap().len(), 50);
+}
+
+#[cfg(not(feature = "kafka"))]
+#[test]
+fn a_binary_without_kafka_says_how_to_get_it() {
+    Bed::new()
+        .run(&["config", "check", "--to", "kafka://host?topic=t"])
+        .failed_with(2, &["--features kafka"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn nats_receives_all_but_an_oversized_message() {
+    let address = format!("127.0.0.1:{}", reserve_port());
+    let server = ServerProcess::new("nats-server -js -sd . -c nats.conf", "Server is ready");
+    let config = format!(
+        "listen: {address}\nmax_payload: 9000\nauthorization {{ user: relay, password: hunter2, timeout: 100 }}\n"
+    );
+    std::fs::write(server.directory().join("nats.conf"), config).unwrap();
+    server.start().await;
+    let options = async_nats::ConnectOptions::with_user_and_password("relay".into(), "hunter2".into());
+    let client =
+        options.connection_timeout(LONG_TIMEOUT).request_timeout(Some(LONG_TIMEOUT)).connect(&address);
+    let mut jetstream = async_nats::jetstream::new(client.await.unwrap());
+    jetstream.set_timeout(LONG_TIMEOUT);
+    let mut stream = jetstream.create_stream("e").await.unwrap();
+    relay_to(&format!("nats://relay@{address}"), "subject={event_type}");
+    assert_eq!(stream.info().await.unwrap().state.messages, 50);
+}
+
+#[tokio::test]
+async fn redis_receives_all_but_an_oversized_message() {
+    let port = reserve_port().to_string();
+    let server = ServerProcess::new(
+        &format!("redis-server --bind 127.0.0.1 --port {port} --requirepass hunter2"),
+        "Ready to accept",
+    );
+    server.start().await;
+    relay_to(&format!("redis://127.0.0.1:{port}?max_message_bytes=9000"), "stream=events:{event_type}");
+    let length = std::process::Command::new("redis-cli")
+        .args(["-p", &port, "-a", "hunter2", "XLEN", "events:e"])
+        .output();
+    assert_eq!(length.unwrap().stdout, b"50\n");
+}
+
+#[test]
+fn config_check_hides_broker_credentials() {
+    let bed = Bed::new();
+    for url in [
+        "nats://hunter2@a,nats://hunter2@b?subject=s",
+        "nats+tls://hunter2@host?subject=s",
+        "tls://host?subject=s&token=hunter2",
+        "nats://host?subject=s&nkey=SUhunter2",
+        "rediss://hunter2@host?stream=s",
+        #[cfg(feature = "kafka")]
+        "kafka://user:hunter2@host?topic=t&ssl.key.password=hunter2",
+    ] {
+        let shown = bed.ok(&["config", "check", "--to", url]);
+        assert!(shown.contains("***") && !shown.contains("hunter2"), "{shown}");
+    }
+}
