@@ -14,12 +14,14 @@ mod outlets;
 mod sources;
 mod variables;
 
+use std::ffi::OsString;
 use std::path::PathBuf;
 
 use clap::{ArgMatches, Command};
 
-use self::file::File;
+use self::file::{Entry, File};
 use self::outlets::Outlets;
+use crate::destinations::missing_feature;
 use crate::failure::Failure;
 
 pub(crate) use self::destination::{Backoff, Destination, DestinationArgs};
@@ -28,27 +30,37 @@ pub(crate) use self::nearest::nearest;
 pub(crate) use self::sources::Sources;
 
 /// Parses the command line `arguments`, with the values of the file that it or the environment names, if any.
-pub(crate) fn parse(
-    command: &Command,
-    arguments: &[std::ffi::OsString],
-) -> Result<(ArgMatches, Sources), Trouble> {
+pub(crate) fn parse(command: &Command, arguments: &[OsString]) -> Result<(ArgMatches, Sources), Trouble> {
     let matches = command.clone().try_get_matches_from(arguments).map_err(Trouble::Usage)?;
     let Some(path) = matches.get_one::<PathBuf>("config").filter(|path| !path.as_os_str().is_empty()) else {
-        let outlets = Outlets::of(&[], &matches).map_err(Trouble::File)?;
-        variables::check(command, &matches, &outlets).map_err(Trouble::File)?;
+        let invalid = |failure| explain(failure, arguments, &[]);
+        let outlets = Outlets::of(&[], &matches).map_err(invalid)?;
+        variables::check(command, &matches, &outlets).map_err(invalid)?;
         let sources = Sources::of(&matches, &[], outlets);
         return Ok((matches, sources));
     };
     let file = File::read(path).map_err(Trouble::File)?;
     let entries = file.entries().map_err(Trouble::File)?;
-    let given = layer::check(&file, &entries, command).map_err(Trouble::File)?;
+    let invalid = |failure| explain(failure, arguments, &entries);
+    let given = layer::check(&file, &entries, command).map_err(invalid)?;
     let matches = layer::with_defaults(command.clone(), &given)
         .try_get_matches_from(arguments)
         .map_err(Trouble::Usage)?;
-    let outlets = Outlets::of(&entries, &matches).map_err(Trouble::File)?;
-    variables::check(command, &matches, &outlets).map_err(Trouble::File)?;
+    let outlets = Outlets::of(&entries, &matches).map_err(invalid)?;
+    variables::check(command, &matches, &outlets).map_err(invalid)?;
     let sources = Sources::of(&matches, &given, outlets);
     Ok((matches, sources))
+}
+
+/// A build does not know the keys of a destination that it lacks, so a missing feature is reported first.
+fn explain(failure: Failure, arguments: &[OsString], entries: &[Entry]) -> Trouble {
+    let variables = std::env::vars_os().filter(|(name, _)| name.to_string_lossy().starts_with("POSTHASTE_"));
+    let given = arguments.iter().cloned().chain(variables.map(|(_, value)| value));
+    let mut texts = given
+        .filter_map(|text| text.into_string().ok())
+        .chain(entries.iter().map(|entry| entry.value.text()));
+    let missing = texts.find_map(|text| missing_feature(text.split_once("://")?.0.rsplit('=').next()?));
+    Trouble::File(missing.unwrap_or(failure))
 }
 
 /// What can be wrong.

@@ -133,13 +133,13 @@ impl Kind {
         if let Some(kind) = KINDS.iter().find(matches) {
             return Ok(kind);
         }
-        let is_built = |scheme: &str| KINDS.iter().any(|kind| kind.schemes.contains(&scheme));
-        Err(match FEATURES.iter().find(|(start, _)| scheme.starts_with(start) && !is_built(start)) {
-            Some((_, feature)) => Failure::bad_input(format!("{origin}: this binary was built without the `{feature}` feature"))
-                .hint(format!("run `cargo install --locked --path crates/posthaste-cli --features {feature}`, or build the image in ops/docker")),
-            None => Failure::bad_input(format!("{origin} names no destination that the relay supports"))
-                .hint(format!("use one of: {}", examples().join(", "))),
-        })
+        Err(missing_feature(&scheme).map_or_else(
+            || {
+                Failure::bad_input(format!("{origin} names no destination that the relay supports"))
+                    .hint(format!("use one of: {}", examples().join(", ")))
+            },
+            |failure| failure.at(origin),
+        ))
     }
 
     /// Whether a configuration key is one of this kind's.
@@ -154,6 +154,15 @@ impl Kind {
     fn keys(&self) -> impl Iterator<Item = &'static Setting> + use<> {
         self.settings.iter().copied().flatten()
     }
+}
+
+/// The error for a URL whose kind of destination was left out of this build.
+pub(crate) fn missing_feature(url: &str) -> Option<Failure> {
+    let is_built = |scheme: &str| kinds().any(|kind| kind.schemes.contains(&scheme));
+    let (_, feature) = FEATURES.iter().find(|(start, _)| url.starts_with(start) && !is_built(start))?;
+    let install = format!("cargo install --locked --path crates/posthaste-cli --features {feature}");
+    let failure = Failure::bad_input(format!("this binary was built without the `{feature}` feature"));
+    Some(failure.hint(format!("run `{install}`, or build the image in ops/docker")))
 }
 
 /// The kinds in this build.

@@ -115,7 +115,7 @@ impl Publisher for HttpPublisher {
         let result = failure::check_status(&response, &options.unavailable_statuses, SystemClock.now());
         // The status has decided. A slow or broken body only costs the connection.
         let _ = timeout(BODY_TIMEOUT, discard_body(response)).await;
-        result.inspect_err(|_| self.reload_tls())
+        result
     }
 
     fn timeout_error(&self) -> PublishError {

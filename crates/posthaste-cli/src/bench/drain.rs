@@ -79,6 +79,10 @@ pub(super) fn relay(stage: &Stage, noting: &Noting) -> Result<Relay, Failure> {
         Some(degraded) => degraded.configure(builder, noting.clone()),
         None => builder.publisher(noting.clone()),
     };
+    // If the lease expired on a saturated machine, the repeated publishes would invalidate the run.
+    if stage.broker.is_some() && load.relays.get() == 1 {
+        builder = builder.lease(Duration::from_mins(2));
+    }
     if let Some(outcomes) = load.settle_batch {
         builder = builder.settle_batch(outcomes.get());
     }

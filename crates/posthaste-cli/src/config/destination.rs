@@ -17,7 +17,7 @@ use super::nearest::nearest;
 use super::sources::{Source, Sourced, Sources};
 use crate::destinations::{self, Config, Kind, Spec, setting};
 use crate::durations;
-use crate::failure::Failure;
+use crate::failure::{Failure, tell};
 use crate::numbers::{at_least_one, at_least_one_u32};
 
 /// The prefix of every destination's variables.
@@ -160,6 +160,15 @@ impl Destination {
         for (key, value) in sets.iter().filter(|(key, _)| setting::table_entry(key).is_none()) {
             if !keys.contains(&key.replace('-', "_")) {
                 return Err(unknown_key(name, key, Failure::bad_input));
+            }
+            if setting::holds_secret(key) {
+                let variable = variable(name, key);
+                tell(
+                    "warning",
+                    &format!(
+                        "other users of this machine can see --set {key}; set {key}_file or {variable} instead"
+                    ),
+                );
             }
             arguments.push(format!("--{}={value}", key.replace('_', "-")));
         }

@@ -86,6 +86,7 @@ fn invalid_settings_are_named() {
     let bed = Bed::bare();
     for (set, cause) in [
         ("secret=s3cret", "24 to 64 bytes"),
+        ("secret=s3cret", "set secret_file or POSTHASTE_DESTINATION_SECRET instead"),
         ("secret=", "secret is empty"),
         ("secret_file=missing", "secret_file: missing cannot be read"),
         ("secrets=s3cret", "the nearest key is destination.secret"),
@@ -112,4 +113,11 @@ fn a_benchmark_publishes_to_a_webhook_with_its_settings() {
     assert_eq!(report["to"], "http");
     // The relay and the baseline each send every message.
     assert!(receiver.requests().iter().filter(|request| request.headers["tenant"] == "acme").count() >= 100);
+}
+
+#[test]
+fn a_benchmark_says_why_the_destination_refused_it() {
+    let (bed, receiver) = (Bed::bare(), Receiver::new());
+    bed.run(&["bench", "drain", "--warm-up=1", "--to", &receiver.url("/"), "--set=headers.reply-status=413"])
+        .failed_with(1, &["a publish failed: HTTP 413"]);
 }
