@@ -83,7 +83,13 @@ async fn a_later_batch_does_not_confirm_a_failed_first_one() {
         server.broker.on_once(ApiKey::Produce, move |_| failure.clone());
         let publisher =
             publisher(&server.url("topic=events&key=k&batch.num.messages=1&message.timeout.ms=3000"));
-        tokio::join!(assert_recovers(&publisher, record("a")), assert_recovers(&publisher, record("b")));
+        let publish = async |label: &str| {
+            publisher
+                .publish(record(label).into())
+                .await
+                .inspect_err(|error| eprintln!("{code:?}, record {label}: {error}"))
+        };
+        tokio::join!(eventually(|| publish("a")), eventually(|| publish("b")));
         let arrived: BTreeSet<_> =
             server.arrived().await.into_iter().map(|arrival| arrival.payload).collect();
         assert_eq!(arrived.len(), 2, "{code:?}: {arrived:?}");
