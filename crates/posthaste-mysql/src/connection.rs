@@ -25,7 +25,7 @@ pub(crate) enum Use {
 
 /// The connections.
 pub(crate) struct Connections {
-    target: Target,
+    pub(crate) target: Target,
     slots: Vec<Arc<Mutex<Slot>>>,
     /// Rises when any connection finds its server read-only. That retires all of them: they lead to the old primary.
     epoch: Arc<AtomicU32>,

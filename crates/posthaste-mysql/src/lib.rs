@@ -8,6 +8,7 @@ mod admin;
 mod cleanup;
 mod connect;
 mod connection;
+mod diagnostics;
 mod error;
 mod inbox;
 mod large_json;

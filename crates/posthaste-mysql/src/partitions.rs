@@ -385,6 +385,13 @@ impl Inner {
         Ok(found)
     }
 
+    /// How far into the future the bounded partitions reach.
+    pub(crate) async fn partitions_ahead(&self, session: &mut Session) -> Result<Duration, Failure> {
+        let Found { bounded, now, .. } = self.partitions(session).await?;
+        let end = bounded.last().map_or(now, |(_, upper)| now.max(*upper));
+        Ok(Duration::from_secs(end.abs_diff(now)))
+    }
+
     fn partition_error(&self, failure: Failure, drops: bool) -> Error {
         let more = if drops { ", DROP and LOCK TABLES" } else { "" };
         failure.into_error(DOING, &format!("SELECT, ALTER, CREATE, INSERT{more} on {}", self.table))

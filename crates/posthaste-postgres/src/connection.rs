@@ -31,7 +31,7 @@ pub(crate) enum Use {
 
 /// The connections.
 pub(crate) struct Connections {
-    target: Target,
+    pub(crate) target: Target,
     /// What is set once on a connection that leads straight to a server.
     settings: String,
     slots: Vec<Arc<Mutex<Slot>>>,

@@ -8,6 +8,7 @@ mod additions;
 mod admin;
 mod connect;
 mod connection;
+mod diagnostics;
 mod direct;
 mod error;
 mod firm;

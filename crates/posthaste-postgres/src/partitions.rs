@@ -220,6 +220,19 @@ impl Inner {
         Ok((found.collect(), first.get("now")))
     }
 
+    /// How far into the future partitions exist without a gap. `None`: the outbox is not partitioned.
+    pub(crate) async fn partitions_ahead(&self) -> Result<Option<Duration>, Error> {
+        let (found, now) = match self.partitions().await {
+            Err(error) if error.kind() == ErrorKind::InvalidInput => return Ok(None),
+            result => result?,
+        };
+        let mut end = now;
+        while let Some(next) = found.iter().find(|it| (millis(it.lower)..millis(it.upper)).contains(&end)) {
+            end = millis(next.upper);
+        }
+        Ok(Some(Duration::from_millis(end.abs_diff(now))))
+    }
+
     async fn wanted_partitions(&self, plan: &PartitionPlan) -> Result<Vec<Stretch>, Error> {
         let (every, lookahead) = (word(plan.every), micros(plan.lookahead));
         let params = [(&every as _, Type::TEXT), (&lookahead as _, Type::INT8)];

@@ -148,6 +148,25 @@ impl Inner {
     }
 }
 
+/// Whether a relay with these options would receive notifications. It uses a separate store, so that the state of a
+/// running listener is not affected.
+pub(crate) async fn probe(options: PostgresOptions) -> Result<bool, Error> {
+    let store = crate::PostgresStore::new(options)?.0;
+    let (bell, weak, was_up) = (&store.bell, Arc::downgrade(&store), AtomicBool::new(false));
+    let received = async {
+        while !bell.is_up() {
+            bell.rung().await;
+        }
+    };
+    tokio::select! {
+        () = received => Ok(true),
+        ended = listen(&weak, &bell.target, &bell.channel, bell.connect_timeout, &was_up) => match ended {
+            Ended::Deaf => Ok(false),
+            Ended::Failed(failure) => Err(failure.into_error("listening", "LISTEN")),
+        },
+    }
+}
+
 /// How listening ended.
 enum Ended {
     /// Calls do not arrive here.

@@ -5,6 +5,7 @@ mod additions;
 mod admin;
 mod connection;
 mod database;
+mod diagnostics;
 mod error;
 mod inbox;
 mod lease;

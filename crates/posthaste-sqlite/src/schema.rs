@@ -155,7 +155,7 @@ fn refuse_taken_names(connection: &Connection, sql: &Sql) -> Result<(), Error> {
 }
 
 /// The table or index of a name, if there is one.
-fn find(connection: &Connection, sql: &Sql, name: &str) -> Result<Option<String>, Error> {
+pub(crate) fn find(connection: &Connection, sql: &Sql, name: &str) -> Result<Option<String>, Error> {
     let found = prepare(connection, &sql.tables).and_then(|mut statement| {
         let mut rows = statement.query([name])?;
         rows.next()?.map(|row| row.get(0)).transpose()

@@ -3,6 +3,7 @@
 mod addition;
 mod admin;
 mod clock;
+mod diagnostics;
 mod drivers;
 mod error;
 mod fetch;
@@ -31,6 +32,7 @@ pub use admin::{
 /// The attribute for implementing [`Publisher`] and the other async traits of this crate.
 pub use async_trait::async_trait;
 pub use clock::{Clock, ManualClock, SystemClock};
+pub use diagnostics::{Diagnose, DiagnoseOptions, Finding, Severity};
 #[cfg(feature = "diesel-2")]
 pub use drivers::diesel_2;
 #[cfg(feature = "diesel-async-0_9")]
@@ -75,6 +77,7 @@ pub mod driver {
 
 /// SQL dialect and paging support shared by the store crates.
 pub mod dialect {
+    pub use crate::diagnostics::checks;
     pub use crate::outbox::{
         MySqlTable, PostgresTable, SQLITE_SCHEMA, SqliteTable, headers_from_json, key_from_bytes, literal,
         mysql_breaks_connection, mysql_error, postgres_error, postgres_statements, quote, sqlite_code,

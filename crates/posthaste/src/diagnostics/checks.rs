@@ -1,0 +1,213 @@
+//! Checks that the SQL stores share. A store collects the facts, and these functions judge them.
+
+use std::error::Error as _;
+use std::time::Duration;
+
+use super::Finding;
+use crate::admin::{Admin, Count, Migration, Stats};
+use crate::error::{Error, ErrorKind};
+use crate::recovery::RESTORE_MIGRATION;
+
+const MIGRATE: &str = "run `posthaste migrate` with the same --database-url and --table";
+const RECREATE: &str = "create what is missing with the statements from `posthaste migrate --print`";
+const MIN_PARTITIONS_AHEAD: Duration = Duration::from_hours(72);
+const MAX_COUNTED: u64 = 10_000;
+
+/// An error finding from a store's message of the form `problem; fix`.
+pub fn from_message(check: &'static str, text: &str, default_fix: &str) -> Finding {
+    let (message, fix) = text.split_once("; ").unwrap_or((text, default_fix));
+    Finding::error(check, message, fix)
+}
+
+/// The finding for an error that would also stop a relay.
+pub fn failed(check: &'static str, error: &Error) -> Finding {
+    let fix = match error.kind() {
+        ErrorKind::NotMigrated => MIGRATE,
+        ErrorKind::SchemaTooNew => "upgrade Posthaste",
+        ErrorKind::ForeignTable => "name the outbox with --table",
+        ErrorKind::PermissionDenied => "check the user's credentials and privileges",
+        ErrorKind::ReadOnly => "connect to a database that accepts writes",
+        _ => "check that the database is available, and the address and TLS settings in its URL",
+    };
+    let mut finding = from_message(check, &error.to_string(), fix);
+    let cause = std::iter::successors(error.source(), |&cause| cause.source()).last();
+    if let Some(cause) = cause.map(ToString::to_string).filter(|cause| !finding.message.contains(cause)) {
+        finding.message = format!("{}: {cause}", finding.message);
+    }
+    finding
+}
+
+/// The result of a check, or a warning that it could not run.
+pub fn or_incomplete(check: &'static str, result: Result<Finding, Error>) -> Finding {
+    result.unwrap_or_else(|error| incomplete(check, &error))
+}
+
+/// The warning that a check could not run.
+pub fn incomplete(check: &'static str, error: &Error) -> Finding {
+    let fix = "resolve the other findings, then run `posthaste doctor` again";
+    Finding::warning(check, format!("not checked: {error}"), fix)
+}
+
+/// How a connection is protected.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Encryption {
+    /// No TLS.
+    None,
+    /// TLS is optional, and a pooler hides whether it is in use.
+    Unknown,
+    /// TLS with any certificate.
+    Unverified,
+    /// TLS with a trusted certificate.
+    Verified,
+}
+
+/// Whether a host name or address is this machine's loopback interface.
+pub fn is_loopback(host: &str) -> bool {
+    host.eq_ignore_ascii_case("localhost")
+        || host.trim_matches(['[', ']']).parse().is_ok_and(|address: std::net::IpAddr| address.is_loopback())
+}
+
+/// Judges a connection's encryption. `parameters` are the URL parameters that enable verification.
+pub fn tls(encryption: Encryption, is_local: bool, parameters: &str) -> Finding {
+    let message = match encryption {
+        Encryption::Verified => return Finding::ok("tls", "encrypted, with a verified server certificate"),
+        Encryption::Unverified => "encrypted, but the server certificate is not verified",
+        Encryption::Unknown => "encryption is not required",
+        Encryption::None => "not encrypted",
+    };
+    if is_local {
+        return Finding::ok("tls", format!("{message} (local connection)"));
+    }
+    Finding::warning("tls", message, format!("enable TLS on the server and add `{parameters}` to the URL"))
+}
+
+/// The result of [`Admin::pending_migrations`], interpreted.
+#[derive(Debug)]
+pub struct Schema(Result<Vec<Migration>, Error>);
+
+impl Schema {
+    /// Reads the migration state.
+    pub async fn load(admin: &dyn Admin) -> Self {
+        Self(admin.pending_migrations().await)
+    }
+
+    /// Whether the tables may be those of this version, so that further checks make sense.
+    pub fn may_be_current(&self) -> bool {
+        match &self.0 {
+            Ok(pending) => pending.iter().all(|migration| migration.name == RESTORE_MIGRATION),
+            Err(error) => !matches!(error.kind(), ErrorKind::SchemaTooNew | ErrorKind::ForeignTable),
+        }
+    }
+
+    /// Judges the schema version.
+    pub fn version(&self) -> Finding {
+        match &self.0 {
+            Err(error) => failed("schema", error),
+            Ok(_) if self.may_be_current() => Finding::ok("schema", "up to date"),
+            Ok(pending) => {
+                let names: Vec<_> = pending.iter().map(|migration| migration.name.as_str()).collect();
+                Finding::error("schema", format!("migrations not applied: {}", names.join(", ")), MIGRATE)
+            }
+        }
+    }
+
+    /// Judges the side tables, given the names of those that do not exist.
+    pub fn side_tables(&self, missing: &[String]) -> Finding {
+        let check = "side_tables";
+        match &self.0 {
+            _ if !missing.is_empty() => {
+                Finding::error(check, format!("missing tables: {}", missing.join(", ")), RECREATE)
+            }
+            Ok(pending) if pending.is_empty() => Finding::ok(check, "complete"),
+            Ok(_) => {
+                Finding::error(check, "rows are missing from the lanes or the migration history", MIGRATE)
+            }
+            Err(error) => incomplete(check, error),
+        }
+    }
+}
+
+/// Judges the relay's indexes, given the names of those that are missing or invalid.
+pub fn indexes(missing: &[String]) -> Finding {
+    if missing.is_empty() {
+        return Finding::ok("indexes", "complete");
+    }
+    Finding::error("indexes", format!("missing or invalid indexes: {}", missing.join(", ")), RECREATE)
+}
+
+/// Judges a user's privileges, given the missing ones in the form `UPDATE, DELETE ON outbox`.
+pub fn privileges(user: &str, missing: &[String]) -> Finding {
+    if missing.is_empty() {
+        return Finding::ok("privileges", format!("{user} can run a relay"));
+    }
+    let grants: Vec<_> = missing.iter().map(|privileges| format!("GRANT {privileges} TO {user}")).collect();
+    let message = format!("{user} lacks privileges that a relay needs: {}", missing.join("; "));
+    Finding::error("privileges", message, format!("run `{}`", grants.join("; ")))
+}
+
+/// The warning about a long transaction. `statement` ends it.
+pub fn old_transaction(owner: &str, age: Duration, statement: &str) -> Finding {
+    let message = format!(
+        "the transaction of {owner} has been open for {} s; it keeps old row versions, which slows relays down",
+        age.as_secs()
+    );
+    Finding::warning("transactions", message, format!("commit it, or roll it back with `{statement}`"))
+}
+
+/// Judges how far into the future partitions exist without a gap. `None`: the outbox is not partitioned.
+pub fn partitions(ahead: Option<Duration>) -> Finding {
+    let check = "partitions";
+    let Some(ahead) = ahead else { return Finding::ok(check, "the outbox is not partitioned") };
+    let hours = ahead.as_secs() / 3_600;
+    if ahead >= MIN_PARTITIONS_AHEAD {
+        return Finding::ok(check, format!("partitions cover the next {} days", hours / 24));
+    }
+    let message = if ahead.is_zero() {
+        "no partition covers the current time, so messages go to the catch-all partition".to_owned()
+    } else {
+        format!("partitions cover only the next {hours} h; later messages go to the catch-all partition")
+    };
+    let fix = "run `posthaste partitions --once --retention forever`, and schedule `posthaste partitions`";
+    Finding::warning(check, message, fix)
+}
+
+/// Checks that relays are running, and reports messages and destinations that wait for an operator.
+pub async fn delivery(admin: &dyn Admin) -> Vec<Finding> {
+    match admin.stats(Some(MAX_COUNTED)).await {
+        Ok(stats) => judge_delivery(&stats),
+        Err(error) => vec![incomplete("relays", &error)],
+    }
+}
+
+fn judge_delivery(stats: &Stats) -> Vec<Finding> {
+    let live: Vec<_> = stats.relays.iter().filter(|relay| relay.lease_left.is_some()).collect();
+    let mut findings = vec![match live.len() {
+        0 => {
+            Finding::warning("relays", "no relay is running", "start one: `posthaste relay --to DESTINATION`")
+        }
+        count => {
+            let Stats { lanes_leased, lanes_total, .. } = stats;
+            Finding::ok("relays", format!("{count} running, {lanes_leased} of {lanes_total} lanes leased"))
+        }
+    }];
+    for destination in stats.destinations.iter().filter(|destination| destination.paused_for.is_some()) {
+        let name = &destination.name;
+        let fix = format!("run `posthaste resume {name}`");
+        findings.push(Finding::warning("paused", format!("destination {name} is paused"), fix));
+    }
+    if live.iter().any(|relay| relay.unrouted > 0) {
+        let fix = "add a route for them; `posthaste list --state ready` shows their event types";
+        findings.push(Finding::warning("routes", "some messages match no route", fix));
+    }
+    let total = |Count { count, capped }| format!("{count}{}", if capped { "+" } else { "" });
+    if stats.dead.count > 0 {
+        let fix = "inspect them with `posthaste list --group-by error`, then redrive or discard them";
+        findings.push(Finding::warning("dead_letters", format!("dead letters: {}", total(stats.dead)), fix));
+    }
+    if stats.blocked.count > 0 {
+        let message = format!("messages blocked by an earlier one of their key: {}", total(stats.blocked));
+        findings.push(Finding::info("blocked", message, "run `posthaste explain`"));
+    }
+    findings
+}
