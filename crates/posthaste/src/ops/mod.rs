@@ -35,6 +35,7 @@ mod ranking;
 mod scanner;
 mod search;
 pub mod store;
+mod time;
 
 use std::fmt;
 use std::sync::Arc;
@@ -51,6 +52,7 @@ pub use self::plan::{Plan, Skipped};
 pub use self::ranking::{BlockingKey, ErrorGroup, Ranking};
 use self::scanner::{Limits, Reader};
 pub use self::search::{Cursor, Search, SearchPage};
+pub use self::time::parse_time;
 use crate::{Admin, Error, Key, MessageId, Route};
 
 /// Search, explanation and repair for one outbox. Cheap to clone.
