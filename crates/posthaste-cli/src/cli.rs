@@ -5,8 +5,8 @@ use std::path::PathBuf;
 use clap::{Parser, Subcommand};
 
 use crate::commands::{
-    bench, cleanup, config, demo, discard, enqueue, list, migrate, partitions, pause, purge, redrive, relay,
-    resume, show, status,
+    bench, cleanup, config, demo, doctor, enqueue, explain, list, migrate, partitions, pause, purge, relay,
+    repair, show, status,
 };
 use crate::config::Sources;
 use crate::failure::Failure;
@@ -75,6 +75,7 @@ impl Cli {
                 let config::What::Check(check) = &mut args.command;
                 check.settings.resolve(sources)
             }
+            Command::Doctor(args) => args.settings.resolve(sources),
             _ => Ok(()),
         }
     }
@@ -95,19 +96,36 @@ pub(crate) enum Command {
     Config(config::Args),
     /// Show how many messages are ready, waiting and dead, and which relays run
     Status(status::Args),
-    /// Pause publishing to a destination on all relays
+    /// Check the database and the destinations, and suggest fixes
+    Doctor(Box<doctor::Args>),
+    /// Stop publishing to a destination, on all relays
+    #[command(after_help = pause::PAUSE_HELP)]
     Pause(pause::Args),
-    /// Resume publishing to a paused destination
-    Resume(resume::Args),
-    /// List messages, oldest first
+    /// Resume a paused destination
+    #[command(after_help = pause::RESUME_HELP)]
+    Resume(pause::Args),
+    /// Search for messages, or group dead letters by error
     List(list::Args),
-    /// Show a message with its headers and payload
+    /// Show one message with its headers and payload
     Show(show::Args),
+    /// Explain why a message or a key is stuck, and how to resolve it
+    Explain(explain::Args),
+    /// Withdraw pending messages; redrive restores them
+    #[command(after_help = repair::help::CANCEL)]
+    Cancel(repair::Args),
+    /// Make waiting messages due now
+    #[command(after_help = repair::help::RETRY)]
+    Retry(repair::Args),
+    /// Publish processed messages again
+    #[command(after_help = repair::help::REPLAY)]
+    Replay(repair::Args),
     /// Make dead messages pending again
-    Redrive(redrive::Args),
+    #[command(after_help = repair::help::REDRIVE)]
+    Redrive(repair::Args),
     /// Delete dead messages
-    Discard(discard::Args),
-    /// Delete old processed messages, and optionally dead letters
+    #[command(after_help = repair::help::DISCARD)]
+    Discard(repair::DiscardArgs),
+    /// Delete published messages by age or filter
     Purge(purge::Args),
     /// Delete old messages using only SELECT and DELETE privileges (MySQL)
     Cleanup(cleanup::Args),

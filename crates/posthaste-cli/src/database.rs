@@ -12,7 +12,7 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use posthaste::dialect::{RESTORE_MIGRATION, missing_rows};
-use posthaste::{Admin, Error, ErrorKind, Migration, RelayId, Rules, Store};
+use posthaste::{Admin, Diagnose, Error, ErrorKind, Migration, RelayId, Rules, Store};
 
 pub(crate) use self::extras::{CleanupDone, CleanupWork, Extras, Keep, PartitionsDone, PartitionsWork};
 use self::settings::Kind;
@@ -35,6 +35,8 @@ pub(crate) struct Database {
     pub(crate) store: Arc<dyn Store>,
     /// What operators work on.
     pub(crate) admin: Arc<dyn Admin>,
+    /// The checks of `posthaste doctor`.
+    pub(crate) diagnostics: Arc<dyn Diagnose>,
     /// What producers work on.
     pub(crate) producer: Box<dyn Producer>,
     /// What not every kind of database has.

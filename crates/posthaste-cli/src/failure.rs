@@ -76,6 +76,11 @@ impl Failure {
         sanitize(&self.message)
     }
 
+    /// The hint, or `default` if there is none.
+    pub(crate) fn hint_or(&self, default: &str) -> String {
+        sanitize(self.hint.as_deref().unwrap_or(default))
+    }
+
     /// Leaves only the exit code: the rest has been said, in the log.
     pub(crate) fn said(self) -> Self {
         Self { message: String::new(), place: None, hint: None, ..self }

@@ -7,6 +7,7 @@ mod bench;
 mod cli;
 mod commands;
 mod config;
+mod confirm;
 mod database;
 mod demo;
 mod destinations;
@@ -28,6 +29,7 @@ use std::process::ExitCode;
 use clap::error::{ContextValue, ErrorKind};
 use clap::parser::ValueSource;
 use clap::{ArgMatches, CommandFactory, FromArgMatches};
+use posthaste::ops::Action;
 
 use crate::cli::{Cli, Command};
 use crate::commands::config::What;
@@ -76,12 +78,17 @@ async fn dispatch(target: &Target, command: Command, sources: &Sources) -> Resul
             commands::config::run(target, &check, sources)
         }
         Command::Status(args) => commands::status::run(target, args).await,
-        Command::Pause(args) => commands::pause::run(target, args).await,
-        Command::Resume(args) => commands::resume::run(target, args).await,
+        Command::Doctor(args) => commands::doctor::run(target, &args, sources).await,
+        Command::Pause(args) => commands::pause::run(target, args, true).await,
+        Command::Resume(args) => commands::pause::run(target, args, false).await,
         Command::List(args) => commands::list::run(target, args).await,
         Command::Show(args) => commands::show::run(target, args).await,
-        Command::Redrive(args) => commands::redrive::run(target, args).await,
-        Command::Discard(args) => commands::discard::run(target, args).await,
+        Command::Explain(args) => commands::explain::run(target, args, sources).await,
+        Command::Cancel(args) => commands::repair::run(target, Action::Cancel, args).await,
+        Command::Retry(args) => commands::repair::run(target, Action::Retry, args).await,
+        Command::Replay(args) => commands::repair::run(target, Action::Replay, args).await,
+        Command::Redrive(args) => commands::repair::run(target, Action::Redrive, args).await,
+        Command::Discard(args) => commands::repair::run(target, Action::Discard, args.into()).await,
         Command::Purge(args) => commands::purge::run(target, args).await,
         Command::Cleanup(args) => commands::cleanup::run(target, args).await,
         Command::Partitions(args) => commands::partitions::run(target, args).await,

@@ -113,7 +113,7 @@ impl Table {
         self.row(vec![(name.to_owned(), Style::Faint), (value.into(), Style::Plain)]);
     }
 
-    fn render(&self, colours: bool) -> String {
+    pub(crate) fn render(&self, colours: bool) -> String {
         let columns = self.rows.iter().map(Vec::len).max().unwrap_or(0);
         let width_of = |column: usize| {
             self.rows.iter().filter_map(|row| row.get(column)).map(|cell| cell.0.chars().count()).max()

@@ -1,32 +1,68 @@
-//! `posthaste pause`: leave a destination alone.
+//! `posthaste pause` and `resume`: stop and restart publishing to a destination.
 
+use posthaste::{Admin, ErrorKind};
+use serde_json::json;
+
+use crate::config::nearest;
 use crate::database::Target;
 use crate::failure::Failure;
-use crate::output::Output;
+use crate::output::{Output, printable};
 
 #[derive(Debug, clap::Args)]
-#[command(after_help = EXAMPLES)]
 pub(crate) struct Args {
-    /// Its name, as in `posthaste status`
+    /// The destination's name. A relay without routes uses `default`
     #[arg(value_name = "DESTINATION")]
     destination: String,
+
+    /// Print one JSON object: destination, paused, changed
+    #[arg(long)]
+    json: bool,
 }
 
-const EXAMPLES: &str = "\
-All relays stop publishing to it within a second, and so does every relay that starts later, until \
-`posthaste resume`. What is being published is finished; messages stay in the table, no attempts are \
-counted, and other destinations go on, except for messages behind a paused one of their key.
-
-A relay without routes publishes everything to the destination `default`.
+pub(crate) const PAUSE_HELP: &str = "\
+All relays stop publishing to the destination within a second, until `posthaste resume`. The pause \
+survives restarts. Messages in flight complete; the others stay in the table and lose no attempts. \
+Other destinations continue, except for messages that follow a paused one of the same key.
 
 Examples:
   posthaste pause rabbit
   posthaste pause default";
 
-pub(crate) async fn run(target: &Target, args: Args) -> Result<(), Failure> {
-    let name = &args.destination;
-    let changed = target.open().await?.admin.set_paused(name, true).await?;
+pub(crate) const RESUME_HELP: &str = "\
+Relays continue within a second, in order per key.
+
+Examples:
+  posthaste resume rabbit";
+
+pub(crate) async fn run(target: &Target, args: Args, paused: bool) -> Result<(), Failure> {
+    let admin = target.open().await?.admin;
+    let changed = match admin.set_paused(&args.destination, paused).await {
+        Err(error) if error.kind() == ErrorKind::InvalidInput => {
+            return Err(Failure::from(error).hint(suggest(&*admin, &args.destination).await));
+        }
+        changed => changed?,
+    };
     let mut output = Output::new();
-    output.line(if changed { format!("paused {name}") } else { format!("{name} was paused before") })?;
+    if args.json {
+        output.json(&json!({ "destination": args.destination, "paused": paused, "changed": changed }))?;
+    } else {
+        let name = printable(&args.destination);
+        output.line(match (paused, changed) {
+            (true, true) => format!("paused {name}"),
+            (true, false) => format!("{name} was paused before"),
+            (false, true) => format!("resumed {name}"),
+            (false, false) => format!("{name} was not paused"),
+        })?;
+    }
     Ok(output.finish()?)
+}
+
+async fn suggest(admin: &dyn Admin, unknown: &str) -> String {
+    let rule =
+        "a destination is registered when its first relay starts; a relay without routes uses `default`";
+    let known = admin.stats(Some(1)).await.unwrap_or_default().destinations;
+    match nearest(unknown, known.iter().map(|destination| destination.name.as_str())) {
+        Some(name) => format!("the closest name is `{name}`; {rule}"),
+        None => rule.to_owned(),
+    }
 }

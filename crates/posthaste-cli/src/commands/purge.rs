@@ -1,74 +1,86 @@
-//! `posthaste purge`: delete messages that were settled long ago.
+//! `posthaste purge`: delete published messages.
 
 use std::num::NonZeroUsize;
 use std::time::Duration;
 
-use posthaste::{Admin, Purge, Purged};
+use posthaste::ops::{Action, Repair};
+use posthaste::{Admin, Error, Purge};
 
+use super::filter::{FILTER, FilterArgs};
+use super::repair::batches::{self, Batches};
+use super::repair::report::Report;
+use super::repair::{self, Options};
 use crate::database::Target;
 use crate::durations;
 use crate::failure::Failure;
 use crate::numbers::at_least_one;
-use crate::output::{Output, messages};
 
-/// The most rows that one transaction deletes.
-const STEP: usize = 10_000;
+const MAX_BATCH: usize = 10_000;
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = EXAMPLES)]
 pub(crate) struct Args {
-    /// Only messages that were settled longer ago than this (units: s, m, h, d)
+    /// Only messages that were settled longer ago than this (units: s, m, h, d). Required without a filter
     #[arg(long, value_name = "TIME", value_parser = durations::parse, allow_hyphen_values = true)]
-    older_than: Duration,
+    #[arg(required_unless_present = FILTER)]
+    older_than: Option<Duration>,
 
-    /// Delete dead messages too, not only published ones
+    /// Delete dead messages as well as published ones
     #[arg(long)]
     include_dead: bool,
 
-    /// Delete at most so many messages
+    /// Maximum number of messages to delete
     #[arg(long, value_name = "N", default_value = "10000", value_parser = at_least_one)]
     #[arg(allow_hyphen_values = true)]
     limit: NonZeroUsize,
+
+    #[command(flatten)]
+    options: Options,
+
+    #[command(flatten)]
+    filter: FilterArgs,
 }
 
 const EXAMPLES: &str = "\
-A running relay purges published messages by itself (see `posthaste relay --retain`). Pending \
-messages are never purged.
+A running relay purges published messages automatically (see `posthaste relay --retain`). Pending \
+messages are never purged. A purged message cannot be replayed.
 
 Examples:
-  posthaste purge --older-than 7d
-  posthaste purge --older-than 90d --include-dead --limit 1000000";
+  posthaste purge --older-than 7d --dry-run
+  posthaste purge --older-than 90d --include-dead --limit 1000000
+  posthaste purge --aggregate customer/7 --include-dead";
 
 pub(crate) async fn run(target: &Target, args: Args) -> Result<(), Failure> {
+    let Args { older_than, include_dead, limit, options, filter } = args;
+    let mut repair = Repair::new(Action::Purge, filter.into());
+    (repair.older_than, repair.include_dead, repair.limit) = (older_than, include_dead, Some(limit.get()));
     let database = target.open().await?;
-    let purged = purge(database.admin.as_ref(), &args).await?;
-    let total = purged.processed + purged.dead;
-    let mut output = Output::new();
-    if args.include_dead {
-        output.line(format_args!("purged {} ({} dead)", messages(total), purged.dead))?;
-    } else {
-        output.line(format_args!("purged {}", messages(total)))?;
+    match older_than {
+        Some(older_than) if repair.filter.is_empty() && !options.needs_count() => {
+            let left = Purge { older_than, include_dead, limit: limit.get() };
+            batches::run(&mut ByAge { admin: &*database.admin, left }, Report::new(&repair), &options).await
+        }
+        _ => repair::execute(&database, &repair, &options).await,
     }
-    if total >= args.limit.get() as u64 {
-        output.line("the limit was reached; there may be more")?;
-    }
-    Ok(output.finish()?)
 }
 
-async fn purge(admin: &dyn Admin, args: &Args) -> Result<Purged, Failure> {
-    let mut total = Purged::default();
-    let mut left = args.limit.get();
-    while left > 0 {
-        let limit = left.min(STEP);
-        let step = Purge { older_than: args.older_than, include_dead: args.include_dead, limit };
-        let purged = admin.purge(&step).await?;
-        total.processed += purged.processed;
-        total.dead += purged.dead;
-        let deleted = usize::try_from(purged.processed + purged.dead).unwrap_or(usize::MAX);
-        if deleted < limit {
-            break;
-        }
-        left = left.saturating_sub(deleted);
+/// A purge that needs no list of messages, and skips locked rows.
+struct ByAge<'a> {
+    admin: &'a dyn Admin,
+    left: Purge,
+}
+
+impl Batches for ByAge<'_> {
+    fn remaining(&self) -> u64 {
+        self.left.limit as u64
     }
-    Ok(total)
+
+    async fn apply(&mut self, max_rows: usize, report: &mut Report<'_>) -> Result<(), Error> {
+        let limit = self.left.limit.min(max_rows).min(MAX_BATCH);
+        let purged = self.admin.purge(&Purge { limit, ..self.left }).await?;
+        let deleted = purged.processed + purged.dead;
+        report.add(deleted, purged.dead);
+        self.left.limit = if deleted < limit as u64 { 0 } else { self.left.limit - limit };
+        Ok(())
+    }
 }

@@ -1,29 +1,34 @@
-//! `posthaste show`: one message whole.
+//! `posthaste show`: one message with its headers and payload.
 
 use std::collections::BTreeMap;
 
-use posthaste::{MessageDetails, MessageId};
+use posthaste::MessageDetails;
+use posthaste::ops::Search;
 use serde::Serialize;
 
-use super::list::{InfoJson, key_text, style_of};
-use super::stored_id;
+use super::filter::{FilterArgs, Timeout, not_found, warn_incomplete};
+use super::message::{InfoJson, key_text, style_of};
 use crate::database::Target;
 use crate::failure::Failure;
 use crate::output::{Output, PayloadFields, Style, Table, printable, timestamp};
 
 #[derive(Debug, clap::Args)]
-#[command(after_help = EXAMPLES)]
+#[command(after_help = EXAMPLES, override_usage = "posthaste show [OPTIONS] <ID | FILTER>")]
 pub(crate) struct Args {
-    /// The message's id, as `enqueue` printed it
-    #[arg(value_name = "ID", value_parser = stored_id)]
-    id: MessageId,
-
     /// Print one JSON object
     #[arg(long)]
     json: bool,
+
+    #[command(flatten)]
+    timeout: Timeout,
+
+    #[command(flatten)]
+    filter: FilterArgs,
 }
 
 const EXAMPLES: &str = "\
+The filter must match exactly one message.
+
 With --json, the object has the fields of `posthaste list --json`, and: lane, content_type, \
 headers, idempotency_key, blocked_by (the earlier message of its key that it waits for), and \
 the payload as `payload` (its text) or `payload_base64` (where it is not UTF-8). A tombstone \
@@ -31,13 +36,30 @@ has neither.
 
 Examples:
   posthaste show 01890a5d-ac96-774b-bcce-b302099a8057
-  posthaste show 01890a5d-ac96-774b-bcce-b302099a8057 --json | jq -r .payload";
+  posthaste show --idempotency-key payment-42 --json | jq -r .payload";
 
 pub(crate) async fn run(target: &Target, args: Args) -> Result<(), Failure> {
-    let Some(message) = target.open().await?.admin.show(args.id).await? else {
-        return Err(Failure::failed(format!("there is no message {}", args.id))
-            .hint("it may have been discarded, or purged after it was published"));
+    let mut search = Search::new(args.filter.into());
+    if search.filter.is_empty() {
+        return Err(Failure::bad_input("no message is selected")
+            .hint("give an ID, or a filter such as --idempotency-key"));
+    }
+    // A recent message is the most likely to be wanted, and a scan may time out.
+    (search.limit, search.newest_first) = (2, true);
+    let database = target.open().await?;
+    let page = args.timeout.operations(&database).search(&search).await?;
+    if page.timed_out {
+        warn_incomplete(page.suggested_index);
+    }
+    let message = match page.messages.as_slice() {
+        [] => None,
+        [only] => database.admin.show(only.info.id).await?,
+        _ => {
+            let hint = format!("choose an id from `{}`", search.filter.command("list"));
+            return Err(Failure::failed("more than one message matches").hint(hint));
+        }
     };
+    let message = message.ok_or_else(|| not_found(&search.filter))?;
     let mut output = Output::new();
     if args.json {
         output.json(&DetailsJson::new(&message))?;
@@ -119,6 +141,6 @@ fn payload_summary(message: &MessageDetails) -> String {
         None => "none (a tombstone)".into(),
         Some([]) => "empty".into(),
         Some(bytes) if std::str::from_utf8(bytes).is_ok() => format!("{} bytes:", bytes.len()),
-        Some(bytes) => format!("{} bytes that are no UTF-8; --json shows them as base64", bytes.len()),
+        Some(bytes) => format!("{} bytes (not UTF-8); --json shows them as base64", bytes.len()),
     }
 }

@@ -1,4 +1,4 @@
-//! `posthaste status`: figures about an outbox.
+//! `posthaste status`: message counts, relays and destinations.
 
 use std::time::Duration;
 
@@ -20,27 +20,26 @@ pub(crate) struct Args {
     #[arg(long)]
     json: bool,
 
-    /// Count to the end instead of stopping at 10000 rows a state; takes long on a large table
+    /// Count every message instead of stopping at 10000 per state; slow with a large backlog
     #[arg(long)]
     exact: bool,
 }
 
 const EXAMPLES: &str = "\
 States:
-  ready    may be published now
-  waiting  not yet: delayed, after a failure, or blocked behind an earlier message of its key
-  dead     given up; see `posthaste list --state dead`, `posthaste redrive`, `posthaste discard`
+  ready    can be published now
+  waiting  delayed, in backoff, or blocked by an earlier message of its key; see `posthaste explain`
+  dead     dead-lettered or cancelled; see `posthaste list --state dead`
 
 With --json:
-  ready, waiting, blocked, dead  counts (blocked ones are among the waiting)
-  capped, cap                    which counts stopped early, and where counting stops
-  oldest_ready_age_seconds       how long the oldest ready message has been so; 0: none is
-  lanes.total, lanes.leased      slices of the table, and those that a live relay holds
-  unrouted                       messages for which no route is known, at least, as live relays report
-  destinations[]                 name, paused_for_seconds (null: it is not), and how many live relays serve it
-                                 and hold lanes for it; `default` is that of relays without routes
-  relays[]                       id, name, lanes, destinations, unrouted, lease_left_seconds (null: the lease
-                                 is over)
+  ready, waiting, blocked, dead  counts (waiting includes blocked)
+  capped, cap                    the counts that reached the limit, and the limit
+  oldest_ready_age_seconds       how long the oldest ready message has waited; 0 if there is none
+  lanes.total, lanes.leased      shards of the table, and how many are leased to running relays
+  unrouted                       messages that match no route (a lower bound)
+  destinations[]                 name, paused_for_seconds (null if not paused), relays, lanes
+  relays[]                       id, name, lanes, destinations, unrouted, lease_left_seconds (null if
+                                 expired)
 
 Examples:
   posthaste status
@@ -160,13 +159,15 @@ fn print(output: &mut Output, stats: &Stats) -> std::io::Result<()> {
         table.row(vec![(name.into(), Style::Heading), (value, style), (remark, Style::Faint)]);
     };
     let oldest = match stats.oldest_ready_age {
-        Some(age) => format!("the oldest for {}", human(age)),
+        Some(age) => format!("the oldest has waited {}", human(age)),
         None => String::new(),
     };
     row("ready", count(stats.ready), Style::Plain, oldest);
     let blocked = match stats.blocked.count {
         0 => String::new(),
-        _ => format!("{} of them blocked behind an earlier message of their key", count(stats.blocked)),
+        _ => {
+            format!("{} of them blocked by an earlier message; see: posthaste explain", count(stats.blocked))
+        }
     };
     row("waiting", count(stats.waiting), Style::Plain, blocked);
     let (style, hint) = match stats.dead.count {
@@ -178,7 +179,7 @@ fn print(output: &mut Output, stats: &Stats) -> std::io::Result<()> {
     let style = if stats.lanes_leased < stats.lanes_total { Style::Warning } else { Style::Good };
     row("lanes", lanes, style, String::new());
     if let unrouted @ 1.. = unrouted(stats) {
-        let remark = "or more, for which no relay knows a route; they stay until one does";
+        let remark = "or more; they stay pending until a route matches";
         row("unrouted", unrouted.to_string(), Style::Warning, remark.into());
     }
     output.table(&table)?;
@@ -201,7 +202,7 @@ fn print_destinations(output: &mut Output, destinations: &[DestinationInfo]) -> 
     for destination in destinations {
         let (state, style) = match destination.paused_for {
             Some(time) => (format!("paused for {}", human(time)), Style::Warning),
-            None if destination.relays == 0 => ("nobody serves it".into(), Style::Warning),
+            None if destination.relays == 0 => ("no relay".into(), Style::Warning),
             None => ("running".into(), Style::Good),
         };
         table.row(vec![
@@ -223,7 +224,7 @@ fn print_relays(output: &mut Output, relays: &[RelayInfo]) -> std::io::Result<()
     for relay in relays {
         let (lease, style) = match relay.lease_left {
             Some(left) => (format!("{} left", human(left)), Style::Good),
-            None => ("over".into(), Style::Warning),
+            None => ("expired".into(), Style::Warning),
         };
         table.row(vec![
             (printable(&relay.id), Style::Plain),

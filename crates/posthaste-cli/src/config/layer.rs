@@ -17,7 +17,7 @@ pub(crate) struct Given {
 }
 
 /// The commands whose options a file sets.
-const COMMANDS: [&[&str]; 2] = [&["relay"], &["config", "check"]];
+const COMMANDS: [&[&str]; 3] = [&["relay"], &["doctor"], &["config", "check"]];
 
 /// Checks a file: every key is known, and every value is one that the option takes.
 pub(crate) fn check(file: &File, entries: &[Entry], command: &Command) -> Result<Vec<Given>, Failure> {

@@ -116,6 +116,18 @@ impl Outlets {
         self.destinations.iter().chain(self.unnamed.as_deref()).flat_map(Destination::variables)
     }
 
+    /// The routes as a relay applies them. A single destination without routes receives everything.
+    pub(crate) fn relay_routes(&self) -> Vec<posthaste::Route> {
+        if let ([only], []) = (self.destinations.as_slice(), self.routes.as_slice()) {
+            return vec![posthaste::Route::to(&only.name)];
+        }
+        let convert = |Route { event_type, aggregate_type, to }: &Route| {
+            let route = event_type.iter().fold(posthaste::Route::to(to), posthaste::Route::event_type);
+            aggregate_type.iter().fold(route, posthaste::Route::aggregate_type)
+        };
+        self.routes.iter().map(convert).collect()
+    }
+
     fn check_routes(&self) -> Result<(), Failure> {
         let names = || self.destinations.iter().map(|destination| destination.name.as_str());
         for route in &self.routes {

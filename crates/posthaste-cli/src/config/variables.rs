@@ -17,8 +17,7 @@ pub(super) fn check(command: &Command, matches: &ArgMatches, outlets: &Outlets) 
     let mut known = of_options(command);
     known.extend(outlets.variables());
     // Destinations are for relays only; other commands may run in the same environment without their file.
-    let has_destinations =
-        matches.subcommand_matches("relay").or(matches.subcommand_matches("config")).is_some();
+    let has_destinations = matches!(matches.subcommand_name(), Some("relay" | "config" | "doctor"));
     let names = std::env::vars_os().filter_map(|(name, _)| name.into_string().ok());
     let mut unknown: Vec<_> = names
         .filter(|name| name.starts_with(OURS) && !is_of_others(name) && !known.contains(name))

@@ -27,6 +27,7 @@ pub(super) fn open(url: &str, table: &str, settings: &Settings) -> Result<Databa
     Ok(Database {
         producer: Box::new(MySqlProducer { store: store.clone() }),
         extras: Some(Box::new(store.clone())),
+        diagnostics: Arc::new(store.clone()),
         admin: Arc::new(store.clone()) as Arc<dyn Admin>,
         store: Arc::new(store) as Arc<dyn Store>,
     })

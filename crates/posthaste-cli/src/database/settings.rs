@@ -22,7 +22,7 @@ pub(crate) struct Settings {
 #[derive(Debug, Clone, Default, clap::Args)]
 #[command(next_help_heading = "PostgreSQL and MySQL only")]
 pub(crate) struct SchemaArgs {
-    /// Make the outbox a partitioned table; see `posthaste partitions`
+    /// Create the outbox as a partitioned table; see `posthaste partitions`
     #[arg(long, value_enum, value_name = "LENGTH", conflicts_with = "inbox_only")]
     pub(crate) partition: Option<Every>,
 
@@ -34,12 +34,12 @@ pub(crate) struct SchemaArgs {
     #[arg(long, conflicts_with = "inbox_only")]
     pub(crate) wake_trigger: bool,
 
-    /// How many lanes the outbox has, 1 to 1024; they are fixed when it is made [default: 64]
+    /// Number of lanes (shards), from 1 to 1024; it cannot be changed later [default: 64]
     #[arg(long, value_name = "N", value_parser = lanes, conflicts_with = "inbox_only")]
     #[arg(allow_hyphen_values = true)]
     pub(crate) lanes: Option<u16>,
 
-    /// Only the inbox, for a service that consumes and has no outbox
+    /// Create only the inbox, for a service that only consumes
     #[arg(long)]
     pub(crate) inbox_only: bool,
 }
@@ -48,15 +48,15 @@ pub(crate) struct SchemaArgs {
 #[derive(Debug, Clone, Default, clap::Args)]
 #[command(next_help_heading = "PostgreSQL only")]
 pub(crate) struct ListenArgs {
-    /// Where to listen for producers: a direct connection beside a pooler [default: the database URL]
+    /// A direct connection for LISTEN, if the database URL points to a pooler [default: the database URL]
     #[arg(long, value_name = "URL", env = "POSTHASTE_LISTEN_URL", hide_env_values = true)]
     pub(crate) listen_url: Option<String>,
 
-    /// A file with what --listen-url would say
+    /// Read --listen-url from this file
     #[arg(long, value_name = "FILE", env = "POSTHASTE_LISTEN_URL_FILE")]
     listen_url_file: Option<String>,
 
-    /// Do not listen for producers, only look every --idle-poll; goes before --listen-url
+    /// Disable LISTEN and poll every --idle-poll; overrides --listen-url
     #[arg(long, env = "POSTHASTE_NO_LISTEN")]
     pub(crate) no_listen: bool,
 }
@@ -77,7 +77,7 @@ pub(crate) enum Every {
 pub(crate) enum Layout {
     /// A column of type JSON
     Json,
-    /// Bytes, which come out as they went in
+    /// Bytes, stored unchanged
     Binary,
 }
 
@@ -138,6 +138,6 @@ impl Settings {
         };
         let kinds: Vec<_> = kinds.iter().map(|kind| kind.as_str()).collect();
         let text = format!("{option} is for {}; the database is {}", kinds.join(" and "), database.as_str());
-        Err(Failure::bad_input(text).hint("leave it out, or name another kind of database"))
+        Err(Failure::bad_input(text).hint("remove the option"))
     }
 }

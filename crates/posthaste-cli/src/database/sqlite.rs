@@ -25,6 +25,7 @@ pub(super) fn open(path: &Path, table: &str, create: bool) -> Result<Database, F
     let producer = SqliteProducer { path: path.to_owned(), outbox: store.outbox() };
     let store: Arc<SqliteStore> = Arc::new(store);
     Ok(Database {
+        diagnostics: store.clone(),
         admin: store.clone() as Arc<dyn Admin>,
         store: store as Arc<dyn Store>,
         producer: Box::new(producer),

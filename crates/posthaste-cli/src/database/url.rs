@@ -40,16 +40,15 @@ impl DatabaseUrl {
             ("", _) => "the database URL has no scheme, such as sqlite: or postgres:".to_owned(),
             ("postgres" | "postgresql", _) => "the PostgreSQL URL names no server".to_owned(),
             ("mysql" | "mariadb", _) => "the MySQL URL names no server".to_owned(),
-            ("jdbc", _) => "unknown JDBC scheme; known are jdbc:postgresql://, jdbc:mysql://, jdbc:mariadb:// and jdbc:sqlite:".to_owned(),
-            _ => format!("unknown database scheme {scheme:?}; known are {KNOWN}"),
+            ("jdbc", _) => "unknown JDBC scheme; expected jdbc:postgresql://, jdbc:mysql://, jdbc:mariadb:// or jdbc:sqlite:".to_owned(),
+            _ => format!("unknown database scheme {scheme:?}; expected {KNOWN}"),
         };
         Err(Failure::bad_input(problem).hint(EXAMPLE))
     }
 }
 
-const KNOWN: &str = "sqlite:, postgres: and mysql: (or mariadb:)";
-const EXAMPLE: &str = "a SQLite file is written sqlite:outbox.db or sqlite:///var/lib/app/outbox.db, a PostgreSQL \
-                       server postgres://user@host/database, a MySQL or MariaDB server mysql://user@host/database";
+const KNOWN: &str = "sqlite:, postgres:, mysql: or mariadb:";
+const EXAMPLE: &str = "use sqlite:outbox.db, postgres://user@host/database or mysql://user@host/database";
 
 fn is_scheme(text: &str) -> bool {
     text.starts_with(|first: char| first.is_ascii_alphabetic())
@@ -63,13 +62,12 @@ fn sqlite_path(rest: &str) -> Result<PathBuf, Failure> {
     }
     if path == ":memory:" {
         return Err(Failure::bad_input(
-            "a SQLite database in memory ends with the command that made it; name a file",
+            "an in-memory SQLite database is lost when the command exits; name a file",
         )
         .hint(EXAMPLE));
     }
     if path.contains('?') {
-        return Err(Failure::bad_input("a SQLite URL takes a path and no options behind a question mark")
-            .hint(EXAMPLE));
+        return Err(Failure::bad_input("a SQLite URL takes a path and no query parameters").hint(EXAMPLE));
     }
     Ok(PathBuf::from(path))
 }

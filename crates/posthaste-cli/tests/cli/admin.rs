@@ -137,7 +137,7 @@ pub(crate) fn redrive_by_id_names_those_that_are_not_dead(bed: &Bed) {
     let ran = bed.run(&["redrive", &dead[0], &ready, nowhere, &dead[1]]);
     assert_eq!((ran.code, ran.stdout.as_str()), (1, "redriven 2 messages\n"), "{ran:?}");
     assert!(ran.stderr.contains(&format!("{ready} is ready, not dead")), "{ran:?}");
-    assert!(ran.stderr.contains(&format!("{nowhere} is not there")), "{ran:?}");
+    assert!(ran.stderr.contains(&format!("{nowhere} was not found")), "{ran:?}");
     let shown = bed.show(&dead[0]);
     assert_eq!((&shown["state"], &shown["attempts"]), (&json!("ready"), &json!(0)));
     assert_eq!(bed.ok(&["redrive", &dead[2]]), "redriven 1 message\n");

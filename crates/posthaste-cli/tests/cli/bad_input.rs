@@ -240,7 +240,10 @@ fn urls_that_are_none() {
     ];
     for (url, part) in cases {
         for command in ["status", "migrate"] {
-            run(bare_command(&[command, "--database-url", url]), b"").failed_with(2, &[part, "hint: "]);
+            run(bare_command(&[command, "--database-url", url]), b"").failed_with(
+                2,
+                &[part, "hint: use sqlite:outbox.db, postgres://user@host/database or mysql://user@"],
+            );
         }
     }
     run(bare_command(&["status"]), b"").failed_with(2, &["no database is named", "POSTHASTE_DATABASE_URL"]);

@@ -16,6 +16,8 @@ macro_rules! on_every_database {
     };
 }
 
+pub(crate) use on_every_database;
+
 mod odd_rows;
 mod partitions;
 mod refused_writes;
@@ -31,7 +33,7 @@ use crate::mysql_server::Kind;
 use crate::support::{Bed, Running};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Engine {
+pub(crate) enum Engine {
     Sqlite,
     Postgres,
     MySql,
@@ -39,7 +41,7 @@ enum Engine {
 }
 
 /// A migrated outbox that the test can reach with plain SQL.
-struct Db {
+pub(crate) struct Db {
     bed: Bed,
     engine: Engine,
 }
@@ -54,7 +56,7 @@ impl std::ops::Deref for Db {
 
 impl Db {
     /// On servers it has more lanes than the default, so that a repair that assumes the default loses some.
-    fn new(engine: Engine, options: &[&str]) -> Option<Self> {
+    pub(crate) fn new(engine: Engine, options: &[&str]) -> Option<Self> {
         let bed = match engine {
             Engine::Sqlite => return Some(Self { bed: Bed::new(), engine }),
             Engine::Postgres => Bed::bare_on_postgres()?,
@@ -66,7 +68,7 @@ impl Db {
     }
 
     /// Runs statements in one session, with unqualified table names.
-    fn sql(&self, sql: &str) {
+    pub(crate) fn sql(&self, sql: &str) {
         match self.engine {
             Engine::Sqlite => {
                 let connection = rusqlite::Connection::open(self.database()).unwrap();
@@ -96,7 +98,7 @@ fn block_on<T>(future: impl Future<Output = T>) -> T {
 }
 
 /// Runs statements on any PostgreSQL server.
-fn postgres_sql(url: &str, sql: &str) {
+pub(crate) fn postgres_sql(url: &str, sql: &str) {
     block_on(async {
         let (client, connection) = tokio_postgres::connect(url, tokio_postgres::NoTls).await.unwrap();
         tokio::spawn(connection);
@@ -109,6 +111,6 @@ fn next_messages(relay: &mut Running, count: usize) -> Vec<Value> {
 }
 
 /// The first statement that an error quotes in backticks.
-fn suggested_fix(text: &str) -> &str {
+pub(crate) fn suggested_fix(text: &str) -> &str {
     text.split('`').nth(1).unwrap_or_else(|| panic!("no fix in {text}"))
 }

@@ -29,6 +29,7 @@ mod mysql_server;
 #[path = "../../../posthaste-rabbitmq/tests/rabbitmq/support/node.rs"]
 #[allow(dead_code, unreachable_pub, reason = "it is shared, and used in part")]
 mod node;
+mod operations;
 mod ops;
 mod output;
 mod postgres;

@@ -14,7 +14,7 @@ const WARNING: &str = "no destination is set";
 const DESTINATIONS: &str = "[destinations.a]\nto = 'null'\n[destinations.b]\nto = 'null'\n";
 
 /// Runs a command with stdin and stderr on a terminal, and types `answer` if it asks a question.
-fn on_terminal(bed: &Bed, arguments: &[&str], answer: &str) -> Ran {
+pub(crate) fn on_terminal(bed: &Bed, arguments: &[&str], answer: &str) -> Ran {
     let mut controller = File::from(openpt(OpenptFlags::RDWR | OpenptFlags::NOCTTY).unwrap());
     grantpt(&controller).unwrap();
     unlockpt(&controller).unwrap();

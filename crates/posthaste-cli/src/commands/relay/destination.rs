@@ -50,17 +50,7 @@ impl Plan {
         }
         let outlets = &sources.outlets;
         let destinations = outlets.destinations.iter().map(|destination| Planned::of(destination, settings));
-        let routes = outlets.routes.iter().map(|route| {
-            let mut made = Route::to(&route.to);
-            made = route.event_type.iter().fold(made, Route::event_type);
-            route.aggregate_type.iter().fold(made, Route::aggregate_type)
-        });
-        let destinations = destinations.collect::<Result<Vec<_>, Failure>>()?;
-        let mut routes: Vec<_> = routes.collect();
-        if let ([only], true) = (destinations.as_slice(), routes.is_empty()) {
-            routes.push(Route::to(&only.name));
-        }
-        Ok(Self { destinations, routes })
+        Ok(Self { destinations: destinations.collect::<Result<_, _>>()?, routes: outlets.relay_routes() })
     }
 
     fn check_serve(&self, serve: &[String]) -> Result<(), Failure> {

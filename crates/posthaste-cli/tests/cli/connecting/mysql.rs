@@ -110,9 +110,24 @@ const URLS: &str = "
     app:$PW@tcp($HOST)/shop?tls=true                             | | certificate
     root@unix($SOCKET)/shop                                      | | ok";
 
+/// Checks what `doctor` reports about TLS and server-wide settings.
+fn check_doctor(server: &Server) {
+    for (setting, url, expected) in [
+        ("max_allowed_packet = 1048576", "$APP", "SET GLOBAL max_allowed_packet"),
+        ("max_allowed_packet = DEFAULT", "$APP", "is not verified"),
+        ("read_only = ON", "$APP", "is read-only"),
+        ("read_only = OFF", "$APP?ssl-ca=ca.crt", "a verified server certificate"),
+    ] {
+        server.execute(&format!("SET GLOBAL {setting}"));
+        let ran = server.posthaste(url, &["doctor"]);
+        assert!(ran.stdout.contains(expected), "{ran:?}");
+    }
+}
+
 async fn check_tls(script: &str, reload: &str, loads: fn(&str) -> bool) {
     let server = Server::start(script, true).await;
     server.check(URLS);
+    check_doctor(&server);
     for (certificate, root, identity) in [
         ("modern", "ca", "ok"),
         ("v1", "ca", "ok"),

@@ -105,6 +105,14 @@ impl Server {
 #[test]
 fn addresses_credentials_and_tls_modes_work_as_in_psql() {
     let server = Server::start();
+    for (url, expected) in [
+        ("postgres://plain@$DB", "not encrypted"),
+        ("$APP", "is not verified"),
+        ("$APP?sslrootcert=ca.crt", "a verified server certificate"),
+    ] {
+        let report = server.posthaste(url, "", &["doctor"]).succeeded();
+        assert!(report.contains(expected), "{url}: {report}");
+    }
     let passwords = format!("*:1:*:app:wrong\n127.0.0.1:$PORT:postgres:app:{PASSWORD}\n");
     server.write("readable", &passwords, 0o644);
     server.write(".pg_service.conf", "[a]\nuser=x\n[shop]\nhost=$DIR\nport=$PORT\nuser=postgres\n", 0o600);

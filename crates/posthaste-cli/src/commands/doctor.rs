@@ -1,0 +1,141 @@
+//! `posthaste doctor`: check the database and the destinations of a relay.
+
+use std::time::Duration;
+
+use posthaste::{DiagnoseOptions, Finding, Severity};
+use serde_json::json;
+
+use super::relay::{Plan, RelayArgs};
+use crate::config::Sources;
+use crate::database::{Target, redact};
+use crate::durations;
+use crate::failure::Failure;
+use crate::output::{Output, Style, Table, printable};
+
+#[derive(Debug, clap::Args)]
+#[command(after_help = EXAMPLES)]
+pub(crate) struct Args {
+    /// Print one JSON object: ok, errors, warnings, findings (check, severity, message, fix)
+    #[arg(long)]
+    json: bool,
+
+    /// Warn about transactions that have been open for longer
+    #[arg(long, value_name = "TIME", default_value = "1m", value_parser = durations::parse_wait)]
+    #[arg(allow_hyphen_values = true)]
+    max_transaction_age: Duration,
+
+    #[command(flatten)]
+    pub(crate) settings: RelayArgs,
+}
+
+const EXAMPLES: &str = "\
+Takes the options, variables and configuration file of `posthaste relay`. Run it as the relay's \
+database user. It changes no data and publishes nothing.
+
+The exit code is 1 if there is an error, and 0 if there are only warnings.
+
+Examples:
+  posthaste doctor
+  posthaste doctor --config posthaste.toml
+  posthaste doctor --json | jq '.findings[] | select(.fix)'";
+
+pub(crate) async fn run(target: &Target, args: &Args, sources: &Sources) -> Result<(), Failure> {
+    let target = target.with(args.settings.database_settings());
+    target.check()?;
+    let (mut findings, destinations) =
+        tokio::join!(database(&target, args), destinations(&args.settings, sources));
+    findings.extend(destinations);
+    for finding in &mut findings {
+        finding.message = redact(&finding.message);
+        finding.fix = finding.fix.as_deref().map(redact);
+    }
+    let printed = print(&findings, args.json);
+    if count(&findings, Severity::Error) > 0 { Err(Failure::silent()) } else { Ok(printed?) }
+}
+
+async fn database(target: &Target, args: &Args) -> Vec<Finding> {
+    let mut options = DiagnoseOptions::default();
+    options.max_transaction_age = args.max_transaction_age;
+    match target.open_any() {
+        Ok(database) => database.diagnostics.diagnose(&options).await,
+        Err(failure) => {
+            vec![Finding::error("connection", failure.text(), failure.hint_or("correct the database URL"))]
+        }
+    }
+}
+
+async fn destinations(settings: &RelayArgs, sources: &Sources) -> Vec<Finding> {
+    let check = "destination";
+    let plan = match Plan::of(settings, sources) {
+        Ok(plan) => plan,
+        Err(failure) => {
+            return vec![Finding::error(check, failure.text(), failure.hint_or("correct the setting"))];
+        }
+    };
+    if sources.outlets.is_empty() && !sources.is_set("to") && !sources.is_set("to_file") {
+        return vec![Finding::info(
+            check,
+            "none is configured",
+            "pass the relay's --to or --config to check it",
+        )];
+    }
+    let fix = "check that the destination is running, and its address, credentials and TLS settings";
+    let probes = plan.probe().await.into_iter().map(|(name, kind, result)| match result {
+        Ok(()) => Finding::ok(check, format!("{name} ({kind}) is available")),
+        Err(failure) => {
+            Finding::error(check, format!("{name} ({kind}): {}", failure.text()), failure.hint_or(fix))
+        }
+    });
+    probes.collect()
+}
+
+fn count(findings: &[Finding], severity: Severity) -> usize {
+    findings.iter().filter(|finding| finding.severity == severity).count()
+}
+
+fn print(findings: &[Finding], json: bool) -> std::io::Result<()> {
+    let (errors, warnings) = (count(findings, Severity::Error), count(findings, Severity::Warning));
+    let mut output = Output::new();
+    if json {
+        let findings = findings.iter().map(|Finding { check, severity, message, fix, .. }| {
+            json!({ "check": check, "severity": severity.as_str(), "message": message, "fix": fix })
+        });
+        let findings: Vec<_> = findings.collect();
+        output.json(
+            &json!({ "ok": errors == 0, "errors": errors, "warnings": warnings, "findings": findings }),
+        )?;
+    } else {
+        let plural = |count| if count == 1 { "" } else { "s" };
+        output.table(&table(findings))?;
+        output.line(format_args!(
+            "\n{errors} error{}, {warnings} warning{}",
+            plural(errors),
+            plural(warnings)
+        ))?;
+    }
+    output.finish()
+}
+
+fn table(findings: &[Finding]) -> Table {
+    let mut table = Table::new();
+    for finding in findings {
+        let style = match finding.severity {
+            Severity::Ok => Style::Good,
+            Severity::Warning => Style::Warning,
+            Severity::Error => Style::Bad,
+            _ => Style::Plain,
+        };
+        let mut row = |severity: &str, check: &str, text: &str| {
+            table.row(vec![
+                (severity.into(), style),
+                (check.into(), Style::Heading),
+                (printable(text), Style::Plain),
+            ]);
+        };
+        row(finding.severity.as_str(), &finding.check.replace('_', " "), &finding.message);
+        if let Some(fix) = &finding.fix {
+            row("", "", &format!("fix: {fix}"));
+        }
+    }
+    table
+}

@@ -1,0 +1,164 @@
+//! `posthaste explain`: why a message or a key is not being published.
+
+use std::io;
+use std::num::NonZeroUsize;
+
+use posthaste::ops::{
+    BlockingKey, Explanation, Filter, Finding, Operations, Ranking, Search, format_aggregate,
+};
+use serde_json::{Value, json};
+
+use super::filter::{FilterArgs, Timeout, not_found, note_omitted, warn_incomplete};
+use super::message::{InfoJson, key_text};
+use crate::config::Sources;
+use crate::database::Target;
+use crate::failure::{Failure, tell};
+use crate::numbers::at_least_one;
+use crate::output::{Output, Style, Table, messages, printable};
+
+#[derive(Debug, clap::Args)]
+#[command(after_help = EXAMPLES)]
+pub(crate) struct Args {
+    /// Maximum number of keys, or of messages that are not given by id
+    #[arg(long, value_name = "N", default_value = "10", value_parser = at_least_one)]
+    #[arg(allow_hyphen_values = true)]
+    limit: NonZeroUsize,
+
+    /// The relay's --route, if it overrides the routes in the configuration file
+    #[arg(long, value_name = "ROUTE", value_delimiter = ',')]
+    route: Vec<String>,
+
+    /// Print one JSON object per message or key
+    #[arg(long)]
+    json: bool,
+
+    #[command(flatten)]
+    timeout: Timeout,
+
+    #[command(flatten)]
+    filter: FilterArgs,
+}
+
+const EXAMPLES: &str = "\
+Prints each cause and the commands that resolve it. With --aggregate alone it explains the key, and \
+without a filter it lists the keys that block the most messages. If there are several destinations, \
+pass the relay's --config: the database does not store routes.
+
+With --json: cause, findings[] (cause, summary, commands), message, blocker, timed_out. A blocking \
+key has: aggregate, blocked, cause, findings[], blocker.
+
+Examples:
+  posthaste explain
+  posthaste explain --aggregate order/7
+  posthaste explain 01890a5d-ac96-774b-bcce-b302099a8057 --config posthaste.toml";
+
+pub(crate) async fn run(target: &Target, args: Args, sources: &Sources) -> Result<(), Failure> {
+    let operations =
+        args.timeout.operations(&target.open().await?).with_routes(sources.outlets.relay_routes());
+    let filter = Filter::from(args.filter);
+    let mut other_conditions = filter.clone();
+    match other_conditions.aggregate.take() {
+        _ if !other_conditions.is_empty() => {
+            explain_matches(&operations, filter, args.limit.get(), args.json).await
+        }
+        Some(key) => Ok(print(&operations.explain_key(&key).await?, args.json)?),
+        None => Ok(print_keys(&operations.blocking_keys(args.limit.get()).await?, args.json)?),
+    }
+}
+
+async fn explain_matches(
+    operations: &Operations,
+    filter: Filter,
+    limit: usize,
+    json: bool,
+) -> Result<(), Failure> {
+    let mut search = Search::new(filter);
+    search.limit = limit.max(search.filter.ids.len());
+    // As in `show`: a scan for one message should reach the recent ones before it times out.
+    search.newest_first = search.filter.idempotency_key.is_some();
+    let page = operations.search(&search).await?;
+    let mut explained = Vec::new();
+    for entry in &page.messages {
+        if let Some(explanation) = operations.explain(entry.info.id).await? {
+            print(&explanation, json)?;
+            explained.push(entry.info.id);
+        }
+    }
+    if page.timed_out {
+        warn_incomplete(page.suggested_index);
+    } else if page.next.is_some() {
+        tell("note", "more messages match; raise --limit to explain them");
+    }
+    match search.filter.ids.iter().find(|id| !explained.contains(id)) {
+        Some(missing) => Err(not_found(&Filter::by_ids([*missing]))),
+        None if explained.is_empty() => Err(not_found(&search.filter)),
+        None => Ok(()),
+    }
+}
+
+fn print(explanation: &Explanation, json: bool) -> io::Result<()> {
+    let Explanation { message, blocker, findings, timed_out, .. } = explanation;
+    let mut output = Output::new();
+    if json {
+        output.json(&json!({
+            "cause": findings.first().map(|finding| finding.cause.as_str()),
+            "findings": findings.iter().map(finding_json).collect::<Vec<_>>(),
+            "message": message.as_ref().map(|entry| InfoJson::new(&entry.info)),
+            "blocker": blocker.as_ref().map(|entry| InfoJson::new(&entry.info)),
+            "timed_out": timed_out,
+        }))?;
+    } else {
+        if let Some(info) = message.as_ref().map(|entry| &entry.info) {
+            let title =
+                format!("{}  {}  {}  {}", info.id, info.state.as_str(), info.event_type, key_text(info));
+            output.line(printable(&title))?;
+        }
+        output.table(&findings_table(findings))?;
+    }
+    output.finish()?;
+    if *timed_out {
+        warn_incomplete(None);
+    }
+    Ok(())
+}
+
+fn print_keys(keys: &Ranking<BlockingKey>, json: bool) -> io::Result<()> {
+    let mut output = Output::new();
+    for BlockingKey { key, blocked, blocker, finding, .. } in &keys.items {
+        let aggregate = format_aggregate(key);
+        if json {
+            output.json(&json!({
+                "aggregate": aggregate,
+                "blocked": blocked,
+                "cause": finding.cause.as_str(),
+                "findings": [finding_json(finding)],
+                "blocker": InfoJson::new(&blocker.info),
+            }))?;
+        } else {
+            output.line(format_args!("{}: {} blocked", printable(&aggregate), messages(*blocked)))?;
+            output.table(&findings_table(std::slice::from_ref(finding)))?;
+        }
+    }
+    if keys.items.is_empty() && !keys.timed_out && !json {
+        output.line("no key is blocked; `posthaste doctor` checks relays and destinations")?;
+    }
+    output.finish()?;
+    note_omitted(keys, "keys");
+    Ok(())
+}
+
+fn finding_json(finding: &Finding) -> Value {
+    json!({ "cause": finding.cause.as_str(), "summary": finding.summary, "commands": finding.commands })
+}
+
+fn findings_table(findings: &[Finding]) -> Table {
+    let mut table = Table::new();
+    for finding in findings {
+        let cause = format!("  {}", finding.cause.as_str().replace('_', " "));
+        table.row(vec![(cause, Style::Warning), (printable(&finding.summary), Style::Plain)]);
+        for (index, command) in finding.commands.iter().enumerate() {
+            table.field("", format!("{} {}", if index == 0 { "run:" } else { " or:" }, printable(command)));
+        }
+    }
+    table
+}

@@ -1,0 +1,138 @@
+//! The options that select messages, shared by every search and repair command.
+
+use std::time::{Duration, SystemTime};
+
+use clap::builder::{NonEmptyStringValueParser, PossibleValue, PossibleValuesParser, TypedValueParser};
+use posthaste::ops::{Filter, Operations, Ranking, StateFilter, parse_aggregate, parse_time};
+use posthaste::{Clock, Error, Glob, Key, MessageId, SystemClock};
+
+use crate::database::Database;
+use crate::durations::{self, OrForever};
+use crate::failure::{Failure, tell};
+
+/// The id of the argument group, for rules such as `required_unless_present`.
+pub(super) const FILTER: &str = "filter";
+
+#[derive(Debug, clap::Args)]
+#[group(id = FILTER)]
+#[command(next_help_heading = "Filter (a message must meet every condition)")]
+pub(super) struct FilterArgs {
+    /// Message ids
+    #[arg(value_name = "ID", value_parser = message_id, value_delimiter = ',')]
+    ids: Vec<MessageId>,
+
+    /// A message id; may be repeated
+    #[arg(long, value_name = "ID", value_parser = message_id, value_delimiter = ',')]
+    id: Vec<MessageId>,
+
+    /// The state. Pending is ready or waiting, waiting includes blocked, dead includes cancelled, and published is
+    /// the same as processed
+    #[arg(long, value_name = "STATE", value_parser = state(), ignore_case = true)]
+    state: Option<StateFilter>,
+
+    /// The ordering key, such as order/7
+    #[arg(long, value_name = "TYPE/ID", value_parser = parse_aggregate)]
+    aggregate: Option<Key>,
+
+    /// A pattern for the event type: * matches any characters, ? matches one
+    #[arg(long, value_name = "GLOB")]
+    event_type: Option<String>,
+
+    /// The id that consumers see: the idempotency key, or the id of a message without one
+    #[arg(long, value_name = "KEY", value_parser = NonEmptyStringValueParser::new())]
+    idempotency_key: Option<String>,
+
+    /// Enqueued at or after this time: an age (2h), yesterday, a date, or RFC 3339. UTC unless it has an offset
+    #[arg(long, value_name = "TIME", value_parser = time, allow_hyphen_values = true)]
+    since: Option<SystemTime>,
+
+    /// Enqueued before this time
+    #[arg(long, value_name = "TIME", value_parser = time, allow_hyphen_values = true)]
+    until: Option<SystemTime>,
+
+    /// The last error contains this text, ignoring case; * and ? are wildcards
+    #[arg(long, value_name = "TEXT", value_parser = NonEmptyStringValueParser::new())]
+    error: Option<String>,
+
+    /// The last error is exactly this text
+    #[arg(long, value_name = "TEXT")]
+    exact_error: Option<String>,
+}
+
+impl From<FilterArgs> for Filter {
+    fn from(args: FilterArgs) -> Self {
+        let mut filter = Self::default();
+        filter.ids = [args.ids, args.id].concat();
+        filter.state = args.state;
+        filter.aggregate = args.aggregate;
+        filter.event_type = args.event_type.map(Glob::new);
+        filter.idempotency_key = args.idempotency_key;
+        (filter.since, filter.until) = (args.since, args.until);
+        (filter.error, filter.exact_error) = (args.error, args.exact_error);
+        filter
+    }
+}
+
+/// Rows that other programs inserted may have any UUID version.
+fn message_id(text: &str) -> Result<MessageId, &'static str> {
+    uuid::Uuid::parse_str(text.trim()).map(MessageId::from_stored).map_err(|_| {
+        "not a message id; expected a UUID. To search by another value, use --idempotency-key or --aggregate"
+    })
+}
+
+fn state() -> impl TypedValueParser<Value = StateFilter> {
+    let names =
+        StateFilter::ALL.map(StateFilter::as_str).into_iter().chain(["published"]).map(PossibleValue::new);
+    let names = names.chain([PossibleValue::new("canceled").hide(true)]);
+    PossibleValuesParser::new(names).try_map(|name| name.parse::<StateFilter>())
+}
+
+fn time(text: &str) -> Result<SystemTime, Error> {
+    parse_time(text, SystemClock.now())
+}
+
+/// The time limit of a search.
+#[derive(Debug, clap::Args)]
+pub(super) struct Timeout {
+    /// Stop a search that has to scan the table after this time (or `forever`), and report the result as incomplete
+    #[arg(long, alias = "time-limit", value_name = "TIME", default_value = "5s")]
+    #[arg(value_parser = durations::parse_or_forever, allow_hyphen_values = true)]
+    timeout: OrForever,
+}
+
+impl Timeout {
+    pub(super) fn operations(&self, database: &Database) -> Operations {
+        Operations::new(database.admin.clone()).with_time_limit(self.timeout.0.unwrap_or(Duration::MAX))
+    }
+}
+
+/// Reports a search that timed out. `index` is the addition that would avoid the scan.
+pub(super) fn warn_incomplete(index: Option<&str>) {
+    tell(
+        "warning",
+        "the search reached its time limit before it scanned every message; the result is incomplete",
+    );
+    let index = index.map(|name| format!(", or add an index with `posthaste migrate --add {name}`"));
+    tell("hint", &format!("raise --timeout or narrow the search{}", index.unwrap_or_default()));
+}
+
+/// Reports a ranking that does not cover every group.
+pub(super) fn note_omitted<T>(ranking: &Ranking<T>, groups: &str) {
+    if ranking.timed_out {
+        warn_incomplete(None);
+    }
+    if ranking.total > ranking.items.len() {
+        let (shown, total) = (ranking.items.len(), ranking.total);
+        tell("note", &format!("showing {shown} of {total} {groups}; raise --limit for more"));
+    }
+}
+
+/// The failure of a command that needs a message and found none.
+pub(super) fn not_found(filter: &Filter) -> Failure {
+    let deleted = "it may have been discarded, or purged after it was published";
+    match filter.ids.as_slice() {
+        [id] => Failure::failed(format!("there is no message {id} that matches"))
+            .hint(format!("{deleted}; if a consumer reported this id, try --idempotency-key")),
+        _ => Failure::failed("no matching message was found").hint(deleted),
+    }
+}

@@ -1,0 +1,85 @@
+//! Messages without their payloads, as table rows and as JSON.
+
+use posthaste::ops::{Entry, format_aggregate};
+use posthaste::{Key, MessageInfo, State};
+use serde::Serialize;
+
+use crate::output::{Style, Table, non_empty, printable, timestamp};
+
+/// A message without its payload, in JSON.
+#[derive(Serialize)]
+pub(crate) struct InfoJson<'a> {
+    id: String,
+    state: &'static str,
+    event_type: &'a str,
+    aggregate_type: Option<&'a str>,
+    aggregate_id: Option<&'a str>,
+    attempts: u32,
+    enqueued_at: String,
+    next_attempt_at: Option<String>,
+    settled_at: Option<String>,
+    last_error: Option<&'a str>,
+}
+
+impl<'a> InfoJson<'a> {
+    pub(crate) fn new(info: &'a MessageInfo) -> Self {
+        Self {
+            id: info.id.to_string(),
+            state: info.state.as_str(),
+            event_type: &info.event_type,
+            aggregate_type: non_empty(&info.aggregate_type),
+            aggregate_id: non_empty(&info.aggregate_id),
+            attempts: info.attempts,
+            enqueued_at: timestamp(info.enqueued_at),
+            next_attempt_at: info.next_attempt_at.map(timestamp),
+            settled_at: info.settled_at.map(timestamp),
+            last_error: info.last_error.as_deref(),
+        }
+    }
+}
+
+pub(super) fn table(entries: &[Entry]) -> Table {
+    let mut table = Table::with_headings(&["id", "state", "event type", "key", "attempts", "enqueued", ""]);
+    for entry in entries {
+        let message = &entry.info;
+        table.row(vec![
+            (message.id.to_string(), Style::Plain),
+            (message.state.as_str().into(), style_of(message.state)),
+            (printable(&message.event_type), Style::Plain),
+            (printable(&key_text(message)), Style::Plain),
+            (message.attempts.to_string(), Style::Plain),
+            (timestamp(message.enqueued_at), Style::Faint),
+            (printable(&remark(entry)), Style::Faint),
+        ]);
+    }
+    table
+}
+
+/// `order/7`, or `-` where there is no key.
+pub(crate) fn key_text(message: &MessageInfo) -> String {
+    if message.aggregate_type.is_empty() && message.aggregate_id.is_empty() {
+        "-".into()
+    } else {
+        format_aggregate(&Key::new(&message.aggregate_type, &message.aggregate_id))
+    }
+}
+
+pub(crate) fn style_of(state: State) -> Style {
+    match state {
+        State::Ready => Style::Plain,
+        State::Waiting => Style::Warning,
+        State::Dead => Style::Bad,
+        State::Processed => Style::Good,
+    }
+}
+
+fn remark(entry: &Entry) -> String {
+    let until = entry.info.next_attempt_at.filter(|_| entry.is_delayed);
+    let parts = [
+        entry.blocked_by.map(|id| format!("blocked by {id}")),
+        until.map(|until| format!("until {}", timestamp(until))),
+        entry.parks_key.then(|| "parks its key".to_owned()),
+        entry.info.last_error.clone(),
+    ];
+    parts.into_iter().flatten().collect::<Vec<_>>().join("; ")
+}

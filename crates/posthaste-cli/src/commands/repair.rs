@@ -1,0 +1,144 @@
+//! `posthaste cancel`, `retry`, `replay`, `redrive` and `discard`: select messages, confirm, and change them.
+
+pub(super) mod batches;
+pub(crate) mod help;
+pub(super) mod report;
+
+use std::num::{NonZeroU32, NonZeroUsize};
+
+use indicatif::ProgressBar;
+use posthaste::ops::{Action, Filter, Operations, Plan, Repair};
+
+use self::report::Report;
+use super::filter::FilterArgs;
+use super::message;
+use crate::confirm;
+use crate::database::{Database, Target};
+use crate::failure::{Failure, note, tell};
+use crate::numbers::{at_least_one, at_least_one_u32};
+use crate::output::messages;
+
+#[derive(Debug, clap::Args)]
+pub(crate) struct Args {
+    /// Select every message to which the command applies
+    #[arg(long, conflicts_with = super::filter::FILTER)]
+    all: bool,
+
+    /// Change at most this many messages, the oldest that match
+    #[arg(long, value_name = "N", value_parser = at_least_one, allow_hyphen_values = true)]
+    limit: Option<NonZeroUsize>,
+
+    #[command(flatten)]
+    options: Options,
+
+    #[command(flatten)]
+    filter: FilterArgs,
+}
+
+#[derive(Debug, clap::Args)]
+pub(crate) struct DiscardArgs {
+    /// Select every dead message; the same as --all
+    #[arg(long, conflicts_with = super::filter::FILTER)]
+    all_dead: bool,
+
+    #[command(flatten)]
+    repair: Args,
+}
+
+impl From<DiscardArgs> for Args {
+    fn from(DiscardArgs { all_dead, repair }: DiscardArgs) -> Self {
+        Self { all: repair.all || all_dead, ..repair }
+    }
+}
+
+// The options that `purge` has too.
+#[derive(Debug, clap::Args)]
+pub(super) struct Options {
+    /// Print how many messages would change, and change nothing
+    #[arg(long)]
+    dry_run: bool,
+
+    /// Do not ask for confirmation. Without a terminal, or with ids, the command never asks
+    #[arg(long, short)]
+    yes: bool,
+
+    /// Maximum number of messages per second [default: unlimited]
+    #[arg(long, value_name = "N", value_parser = at_least_one_u32, allow_hyphen_values = true)]
+    rate: Option<NonZeroU32>,
+
+    /// Print the result as one JSON object
+    #[arg(long)]
+    json: bool,
+}
+
+impl Options {
+    fn asks(&self) -> bool {
+        !self.yes && confirm::is_interactive()
+    }
+
+    /// Whether the messages must be counted before any is changed.
+    pub(super) fn needs_count(&self) -> bool {
+        self.dry_run || self.asks()
+    }
+}
+
+pub(crate) async fn run(target: &Target, action: Action, args: Args) -> Result<(), Failure> {
+    let mut repair = Repair::new(action, Filter::from(args.filter));
+    if repair.filter.is_empty() && !args.all {
+        let hint = "give ids, a filter such as --aggregate or --event-type, or --all";
+        return Err(Failure::bad_input("no messages are selected").hint(hint));
+    }
+    repair.limit = args.limit.map(NonZeroUsize::get);
+    execute(&target.open().await?, &repair, &args.options).await
+}
+
+pub(super) async fn execute(database: &Database, repair: &Repair, options: &Options) -> Result<(), Failure> {
+    let mut plan = select(database, repair).await?;
+    plan.skipped().iter().for_each(|skipped| note(&format!("{} {}", skipped.id, skipped.reason)));
+    plan.warnings().iter().for_each(|warning| tell("warning", warning));
+    let report = Report::planned(repair, &plan);
+    if options.dry_run {
+        if confirm::is_interactive() && !options.json {
+            preview(&plan);
+        }
+        report.print(options)?;
+    } else {
+        if repair.filter.ids.is_empty() && plan.total() > 0 && options.asks() {
+            ask(repair.action, &plan)?;
+        }
+        batches::run(&mut plan, report, options).await?;
+    }
+    if plan.skipped().is_empty() { Ok(()) } else { Err(Failure::silent()) }
+}
+
+async fn select(database: &Database, repair: &Repair) -> Result<Plan, Failure> {
+    // It is drawn only on a terminal.
+    let spinner = ProgressBar::new_spinner();
+    let progress = |found| {
+        spinner.set_message(format!("searching: {found} found"));
+        spinner.tick();
+    };
+    let plan = Operations::new(database.admin.clone()).plan(repair, progress).await;
+    spinner.finish_and_clear();
+    Ok(plan?)
+}
+
+fn preview(plan: &Plan) {
+    if !plan.sample().is_empty() {
+        note(&message::table(plan.sample()).render(false));
+    }
+    if let more @ 1.. = plan.total() - plan.sample().len() as u64 {
+        note(&format!("and {more} more"));
+    }
+}
+
+fn ask(action: Action, plan: &Plan) -> Result<(), Failure> {
+    preview(plan);
+    let caution =
+        if matches!(action, Action::Discard | Action::Purge) { " and cannot be undone" } else { "" };
+    if confirm::ask(&format!("This will {} {}{caution}. Continue?", action.as_str(), messages(plan.total())))
+    {
+        return Ok(());
+    }
+    Err(Failure::failed("not confirmed; nothing was changed").hint("pass --yes to skip the question"))
+}

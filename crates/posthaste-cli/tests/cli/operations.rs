@@ -1,0 +1,65 @@
+//! The on-call commands: search, explain, repair and doctor.
+
+mod confirmation;
+mod doctor;
+mod doctor_mysql;
+mod doctor_postgres;
+mod explain;
+mod repair;
+mod search;
+
+use serde_json::Value;
+
+use crate::database_faults::Db;
+use crate::support::{Bed, Ran, json_lines};
+
+const UNKNOWN_ID: &str = "01890a5d-ac96-774b-bcce-b302099a8057";
+
+fn words(line: &str) -> Vec<&str> {
+    line.split_whitespace().collect()
+}
+
+/// Runs a command line whose arguments contain no spaces.
+fn run(bed: &Bed, line: &str) -> Ran {
+    bed.run(&words(line))
+}
+
+fn ok(bed: &Bed, line: &str) -> String {
+    run(bed, line).succeeded()
+}
+
+/// Runs a command with `--json`.
+fn objects(bed: &Bed, line: &str) -> Vec<Value> {
+    json_lines(&ok(bed, &format!("{line} --json")))
+}
+
+fn field(objects: &[Value], name: &str) -> Vec<String> {
+    objects.iter().map(|object| object[name].as_str().unwrap().to_owned()).collect()
+}
+
+/// Enqueues a message, given as its event type and further options. Returns its id.
+fn enqueue(bed: &Bed, message: &str) -> String {
+    bed.enqueue_one(&words(&format!("--payload 1 --event-type {message}")))
+}
+
+/// The event types of the messages that match a filter.
+fn listed(bed: &Bed, filter: &str) -> String {
+    field(&bed.list(&words(filter)), "event_type").join(" ")
+}
+
+/// Enqueues one message in each state, named after it, and two more dead letters.
+fn every_state(db: &Db) {
+    enqueue(db, "published --aggregate order/7 --idempotency-key pay-42");
+    for message in ["bad.a --aggregate order/8", "bad.b", "bad.c"] {
+        enqueue(db, message);
+    }
+    db.kill_bad_messages();
+    db.sql("UPDATE outbox SET last_error = 'Timeout' WHERE event_type = 'bad.c'");
+    for message in [
+        "delayed --aggregate order/7 --delay 300d",
+        "blocked --aggregate order/7",
+        "ready --aggregate order/70",
+    ] {
+        enqueue(db, message);
+    }
+}

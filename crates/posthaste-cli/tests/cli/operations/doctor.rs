@@ -1,0 +1,143 @@
+//! The checks of `doctor` that all databases share, those of SQLite, and destinations.
+
+use posthaste::Severity;
+use posthaste::dialect::checks::{self, Encryption};
+use serde_json::Value;
+
+use super::{every_state, ok, run, words};
+use crate::database_faults::{Db, Engine, on_every_database, suggested_fix};
+use crate::support::Bed;
+
+on_every_database!(warnings_do_not_fail_and_nothing_changes, damaged_side_tables_and_schemas_are_errors);
+
+pub(super) fn sqlite() -> Db {
+    Db::new(Engine::Sqlite, &[]).unwrap()
+}
+
+pub(super) struct Report(Vec<Value>);
+
+/// Runs `doctor`, and checks its exit code and that every problem has a fix.
+pub(super) fn doctor(bed: &Bed, options: &str) -> Report {
+    let ran = run(bed, &format!("doctor --json {options}"));
+    let report: Value = serde_json::from_str(&ran.stdout).unwrap_or_else(|_| panic!("{ran:?}"));
+    let findings = report["findings"].as_array().unwrap();
+    assert!(findings.iter().all(|it| it["fix"].is_null() == (it["severity"] == "ok")), "{report}");
+    let has_errors = findings.iter().any(|it| it["severity"] == "error");
+    assert_eq!((ran.code, report["ok"].as_bool()), (has_errors.into(), Some(!has_errors)), "{report}");
+    Report(findings.clone())
+}
+
+impl Report {
+    pub(super) fn find(&self, check: &str, severity: &str) -> Option<&Value> {
+        self.0.iter().find(|it| it["check"] == check && it["severity"] == severity)
+    }
+
+    /// Asserts that there is such a finding, and returns its message and fix.
+    #[track_caller]
+    pub(super) fn expect(&self, check: &str, severity: &str) -> String {
+        let Some(found) = self.find(check, severity) else {
+            panic!("no {severity} for {check} in {:#?}", self.0)
+        };
+        format!("{}; {}", found["message"].as_str().unwrap(), found["fix"].as_str().unwrap_or_default())
+    }
+}
+
+/// Asserts a finding, applies its fix, and asserts that the check then passes.
+#[track_caller]
+pub(super) fn fix(db: &Db, options: &str, check: &str, severity: &str) {
+    let finding = doctor(db, options).expect(check, severity);
+    let fix = suggested_fix(&finding);
+    match fix.strip_prefix("posthaste ") {
+        Some(command) => drop(ok(db, command)),
+        None => db.sql(fix),
+    }
+    doctor(db, options).expect(check, "ok");
+}
+
+fn warnings_do_not_fail_and_nothing_changes(db: &Db) {
+    every_state(db);
+    ok(db, "pause default");
+    let before = db.list(&[]);
+    let report = doctor(db, "--to stdout");
+    for check in ["connection", "schema", "side_tables", "privileges", "destination"] {
+        report.expect(check, "ok");
+    }
+    for check in ["relays", "paused", "dead_letters"] {
+        report.expect(check, "warning");
+    }
+    assert!(ok(db, "doctor").contains("fix: run `posthaste resume default`"));
+    assert_eq!(db.list(&[]), before);
+    let _relay = db.start(&words("relay --to null --quiet --lease 2m"));
+    db.wait_for_status("leased", |status| status["lanes"]["leased"] != 0);
+    doctor(db, "").expect("relays", "ok");
+}
+
+fn damaged_side_tables_and_schemas_are_errors(db: &Db) {
+    assert!(doctor(db, "--table other").expect("schema", "error").contains("posthaste migrate"));
+    db.sql("DELETE FROM outbox_lane; DELETE FROM outbox_migrations");
+    fix(db, "", "side_tables", "error");
+    db.sql("DROP TABLE outbox_key");
+    assert!(doctor(db, "").expect("side_tables", "error").contains("outbox_key"));
+    db.sql("INSERT INTO outbox_migrations (version, name) VALUES (99, 'future')");
+    assert!(doctor(db, "").expect("schema", "error").contains("upgrade"));
+}
+
+#[test]
+fn sqlite_files_are_checked() {
+    let bare = Bed::bare();
+    assert!(doctor(&bare, "").expect("connection", "error").contains("posthaste migrate"));
+    assert!(!bare.database().exists());
+    bare.file("outbox.db", "not a database ".repeat(100));
+    doctor(&bare, "").expect("connection", "error");
+
+    let db = sqlite();
+    db.sql("PRAGMA journal_mode = DELETE; CREATE TABLE big AS SELECT zeroblob(70000000); DROP TABLE big");
+    fix(&db, "", "vacuum", "info");
+    fix(&db, "", "journal", "warning");
+    let writer = rusqlite::Connection::open(db.database()).unwrap();
+    writer.execute_batch("DROP INDEX outbox_dead; BEGIN IMMEDIATE").unwrap();
+    let report = doctor(&db, "");
+    report.expect("transactions", "warning");
+    assert!(report.expect("indexes", "error").contains("outbox_dead"));
+}
+
+#[test]
+fn unreachable_servers_are_errors_without_their_passwords() {
+    let server = format!("ann:s3cret@127.0.0.1:{}/shop", posthaste_testkit::reserve_port());
+    for scheme in ["postgres", "mysql"] {
+        let options = format!(
+            "--database-url {scheme}://{server} --to amqp://{server}?exchange=x --publish-timeout 1s"
+        );
+        let report = doctor(&Bed::bare(), &options);
+        for check in ["connection", "destination"] {
+            assert!(!report.expect(check, "error").contains("s3cret"));
+        }
+    }
+}
+
+#[test]
+fn each_configured_rabbitmq_destination_is_checked() {
+    let (bed, broker) = (Bed::new(), crate::rabbitmq::broker());
+    let closed = posthaste_testkit::reserve_port();
+    bed.file("single.toml", format!("[relay]\nto = '{broker}?exchange=amq.topic'"));
+    doctor(&bed, "--config single.toml").expect("destination", "ok");
+    let destinations = format!(
+        "[destinations.up]\nto = '{broker}?exchange=amq.topic'\n\
+         [destinations.down]\nto = 'amqp://127.0.0.1:{closed}?exchange=x'\n\
+         [[routes]]\nevent_type = 'a'\nto = 'up'\n[[routes]]\nto = 'down'"
+    );
+    bed.file("routed.toml", destinations);
+    let report = doctor(&bed, "--config routed.toml");
+    assert!(report.expect("destination", "ok").starts_with("up "));
+    assert!(report.expect("destination", "error").starts_with("down "));
+}
+
+#[test]
+fn remote_connections_need_a_verified_certificate() {
+    let severity = |encryption, host| checks::tls(encryption, checks::is_loopback(host), "").severity;
+    for encryption in [Encryption::None, Encryption::Unknown, Encryption::Unverified] {
+        assert_eq!(severity(encryption, "db.example.com"), Severity::Warning);
+        assert_eq!(severity(encryption, "[::1]"), Severity::Ok);
+    }
+    assert_eq!(severity(Encryption::Verified, "db.example.com"), Severity::Ok);
+}

@@ -1,0 +1,100 @@
+//! `doctor` on PostgreSQL.
+
+use super::doctor::{doctor, fix};
+use super::{enqueue, ok};
+use crate::cluster::Cluster;
+use crate::database_faults::{Db, Engine, postgres_sql, suggested_fix};
+use crate::http::Asked;
+use crate::support::Bed;
+
+fn database(options: &[&str]) -> Db {
+    Db::new(Engine::Postgres, options).unwrap()
+}
+
+#[test]
+fn the_suggested_grants_and_policy_let_a_role_relay() {
+    let db = database(&[]);
+    enqueue(&db, "e");
+    let role = format!("--no-listen --database-url {}", db.schema().role());
+    fix(&db, &role, "privileges", "error");
+    fix(&db, &role, "sequence", "warning");
+    db.sql("ALTER TABLE outbox ENABLE ROW LEVEL SECURITY");
+    fix(&db, &role, "row_security", "error");
+    ok(&db, &format!("relay --to null --drain {role}"));
+    assert_eq!(db.status()["ready"], 0);
+}
+
+#[test]
+fn sequences_and_indexes_are_checked() {
+    let db = database(&[]);
+    enqueue(&db, "e");
+    for change in ["RESTART", "CACHE 20"] {
+        db.sql(&format!("ALTER SEQUENCE outbox_seq_seq {change}"));
+        fix(&db, "", "sequence", "error");
+    }
+    db.sql("DROP INDEX outbox_ready");
+    assert!(doctor(&db, "").expect("indexes", "error").contains("outbox_ready"));
+}
+
+#[test]
+fn a_pooler_needs_a_direct_connection_for_wake_up() {
+    let db = database(&[]);
+    let pooler = std::env::var("POSTHASTE_TEST_POSTGRES_POOLER").expect("the URL of a PgBouncer");
+    let pooled = format!("--database-url {pooler} --table {}.outbox", db.schema().name);
+    let until = |options: &str, severity| {
+        Asked::until_there_is(severity, || doctor(&db, options).find("wake_up", severity).cloned())
+    };
+    assert!(until(&pooled, "warning")["fix"].as_str().unwrap().contains("--listen-url"));
+    until(&format!("{pooled} --listen-url {}", db.url()), "ok");
+    db.sql("DELETE FROM outbox_wake");
+    assert!(doctor(&db, "").expect("wake_up", "warning").contains("posthaste migrate"));
+}
+
+#[test]
+fn a_gap_in_the_partitions_is_a_warning() {
+    let db = database(&["--partition", "day"]);
+    doctor(&db, "").expect("partitions", "ok");
+    let tomorrow = db.schema().sql("SELECT to_char(now() AT TIME ZONE 'UTC' + '1 day', 'YYYYMMDD')");
+    db.sql(&format!("DROP TABLE outbox_p{tomorrow}"));
+    fix(&db, "", "partitions", "warning");
+}
+
+#[test]
+fn an_open_transaction_is_a_warning() {
+    let db = database(&[]);
+    let _open = db.schema().hold("SELECT 1");
+    assert!(
+        doctor(&db, "--max-transaction-age 0").expect("transactions", "warning").contains("has been open")
+    );
+    doctor(&db, "--max-transaction-age 1000d").expect("transactions", "ok");
+}
+
+#[test]
+fn vacuum_prepared_transactions_and_read_only_servers_are_checked() {
+    let cluster =
+        Cluster::start(&["autovacuum=on", "autovacuum_naptime=86400", "max_prepared_transactions=1"]);
+    let (bed, url) = (Bed::bare(), cluster.url("postgres"));
+    ok(&bed, &format!("migrate --database-url {url}"));
+    let options = format!("--database-url {url} --max-transaction-age 0 --no-listen");
+    // Statistics are updated asynchronously.
+    let until = |check, severity| {
+        Asked::until_there_is(check, || doctor(&bed, &options).find(check, severity).cloned())
+    };
+    for (check, damage) in [
+        ("transactions", "BEGIN; PREPARE TRANSACTION 'forgotten'"),
+        (
+            "vacuum",
+            "ALTER TABLE outbox SET (autovacuum_enabled = off, autovacuum_vacuum_threshold = 1000000, autovacuum_vacuum_insert_threshold = -1)",
+        ),
+        (
+            "vacuum",
+            "BEGIN; INSERT INTO outbox (event_type) SELECT 'e' FROM generate_series(1, 20000); ROLLBACK",
+        ),
+    ] {
+        postgres_sql(&url, damage);
+        postgres_sql(&url, suggested_fix(until(check, "warning")["fix"].as_str().unwrap()));
+        until(check, "ok");
+    }
+    postgres_sql(&url, "ALTER ROLE postgres SET default_transaction_read_only = on");
+    assert!(doctor(&bed, &options).expect("connection", "error").contains("read-only"));
+}
