@@ -40,12 +40,12 @@ fn sequences_and_indexes_are_checked() {
 fn a_pooler_needs_a_direct_connection_for_wake_up() {
     let db = database(&[]);
     let pooler = std::env::var("POSTHASTE_TEST_POSTGRES_POOLER").expect("the URL of a PgBouncer");
-    let pooled = format!("--database-url {pooler} --table {}.outbox", db.schema().name);
+    let indirect = format!("--database-url {pooler} --table {}.outbox", db.schema().name);
     let until = |options: &str, severity| {
         Asked::until_there_is(severity, || doctor(&db, options).find("wake_up", severity).cloned())
     };
-    assert!(until(&pooled, "warning")["fix"].as_str().unwrap().contains("--listen-url"));
-    until(&format!("{pooled} --listen-url {}", db.url()), "ok");
+    assert!(until(&indirect, "warning")["fix"].as_str().unwrap().contains("--listen-url"));
+    until(&format!("{indirect} --listen-url {}", db.url()), "ok");
     db.sql("DELETE FROM outbox_wake");
     assert!(doctor(&db, "").expect("wake_up", "warning").contains("posthaste migrate"));
 }

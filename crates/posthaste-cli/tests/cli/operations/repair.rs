@@ -74,9 +74,9 @@ fn a_replay_of_several_batches_keeps_the_order(db: &Db) {
     db.enqueue(&numbered_lines(1_200, 40));
     db.drain();
     let mut relay = db.start(&words(RELAY));
-    let replay = db.start(&words("replay --all"));
+    let command = db.start(&words("replay --all"));
     check_numbered(&published(db, &mut relay, 1_200), 1_200);
-    let (code, stdout, stderr) = replay.end();
+    let (code, stdout, stderr) = command.end();
     assert_eq!((code, stdout.as_str()), (Some(0), "replayed 1200 messages\n"), "{stderr}");
     assert!(stderr.contains("duplicates"), "{stderr}");
 }
