@@ -20,6 +20,10 @@ impl Addition {
     /// The name of the index for finding the messages of one aggregate.
     pub const AGGREGATE_INDEX: &'static str = "aggregate-index";
 
+    /// The name of the SQL function (on MySQL, the procedure) `<table>_enqueue`. Unlike the other additions, it is applied by
+    /// [`Admin::migrate`](crate::Admin::migrate) if the user may create routines. SQLite does not offer it.
+    pub const ENQUEUE_FUNCTION: &'static str = "enqueue-function";
+
     /// Describes an addition, for implementations of [`Admin::additions`](crate::Admin::additions).
     pub fn new(name: impl Into<String>, applied: bool) -> Self {
         Self { name: name.into(), applied }

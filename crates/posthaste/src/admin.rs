@@ -38,7 +38,7 @@ pub trait Admin: Send + Sync + 'static {
         Ok(Vec::new())
     }
 
-    /// Applies an optional addition, which [`migrate`](Self::migrate) never does. Returns `false` if it was applied already.
+    /// Applies an optional addition. Returns `false` if it was applied already.
     ///
     /// An index build reads the whole table. Producers continue meanwhile on PostgreSQL, MySQL and MariaDB, and wait on SQLite.
     ///

@@ -12,7 +12,7 @@ use crate::error::{Error, ErrorKind};
 
 /// The id of a message: a UUID of version 7.
 ///
-/// It is given once, at enqueue, and is the same on every attempt to publish the message.
+/// It is the same on every attempt to publish the message.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct MessageId(Uuid);
 
@@ -23,22 +23,22 @@ impl MessageId {
         GENERATOR.get_or_init(IdGenerator::default).generate()
     }
 
-    /// Takes an id that must be a valid UUID v7.
+    /// Validates a UUID v7.
     ///
     /// # Errors
-    /// [`ErrorKind::InvalidMessage`] if the UUID is of another version or variant.
+    /// [`ErrorKind::InvalidMessage`] if the UUID has another version or variant.
     pub fn new(uuid: Uuid) -> Result<Self, Error> {
         if uuid.get_version() == Some(Version::SortRand) && uuid.get_variant() == Variant::RFC4122 {
             Ok(Self(uuid))
         } else {
             Err(Error::new(
                 ErrorKind::InvalidMessage,
-                format!("id {uuid} is not a UUID of version 7; leave the id out to have one made"),
+                format!("id {uuid} is not a UUID of version 7; omit the id to generate one"),
             ))
         }
     }
 
-    /// Takes an id as a store holds it, whatever its version. For store adapters.
+    /// Wraps a stored UUID of any version. For store adapters.
     pub fn from_stored(uuid: Uuid) -> Self {
         Self(uuid)
     }
@@ -60,18 +60,17 @@ impl FromStr for MessageId {
 
     fn from_str(text: &str) -> Result<Self, Error> {
         let uuid = Uuid::parse_str(text).map_err(|source| {
-            let message = format!("id {text:?} is not a UUID; leave the id out to have one made");
+            let message = format!("id {text:?} is not a UUID; omit the id to generate one");
             Error::new(ErrorKind::InvalidMessage, message).with_source(source)
         })?;
         Self::new(uuid)
     }
 }
 
-/// Makes UUIDs of version 7 that rise strictly within one generator, also when the clock stands still or goes
-/// backwards.
+/// Generates strictly increasing UUIDs of version 7, even if the clock stops or goes backwards.
 ///
-/// Within a millisecond (or while the clock is behind the last id) the 74 random bits are counted up by a random
-/// step; when they run out, the timestamp is moved on by a millisecond.
+/// Until the clock passes the last id, the 74 random bits are incremented by a random step. On overflow, the timestamp advances
+/// by a millisecond. See also [`Outbox::with_id_generator`](crate::Outbox::with_id_generator).
 ///
 /// ```
 /// use posthaste::{IdGenerator, ManualClock};

@@ -59,7 +59,7 @@ pub use publisher::{FailureClass, PublishError, PublishFn, Publisher, publish_fn
 pub use record::{Key, Lane, Position, Record};
 pub use relay::{
     DeadPolicy, Destination, DestinationSnapshot, DestinationState, Event, Observer, Relay, RelayBuilder,
-    RelayHandle, Retain, Route, Snapshot, Summary, failpoint,
+    RelayHandle, ReleaseReason, Released, Retain, Route, Snapshot, Summary, failpoint,
 };
 pub use retry::{Backoff, RetryPolicy};
 pub use store::{

@@ -35,6 +35,7 @@ pub const JSON: &str = "application/json";
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Message {
     id: MessageId,
+    id_origin: IdOrigin,
     event_type: String,
     aggregate_type: String,
     aggregate_id: String,
@@ -57,11 +58,25 @@ pub enum Due {
     At(SystemTime),
 }
 
+/// Whether an outbox's id generator may replace the id. It does not affect the equality of messages.
+#[derive(Debug, Clone, Copy, Eq)]
+enum IdOrigin {
+    Default,
+    Explicit,
+}
+
+impl PartialEq for IdOrigin {
+    fn eq(&self, _: &Self) -> bool {
+        true
+    }
+}
+
 impl Message {
     /// Creates a message with this event type and a new id. It is validated when it is enqueued.
     pub fn new(event_type: impl Into<String>) -> Self {
         Self {
             id: MessageId::generate(),
+            id_origin: IdOrigin::Default,
             event_type: event_type.into(),
             aggregate_type: String::new(),
             aggregate_id: String::new(),
@@ -76,6 +91,7 @@ impl Message {
     /// Replaces the generated id.
     pub fn with_id(mut self, id: MessageId) -> Self {
         self.id = id;
+        self.id_origin = IdOrigin::Explicit;
         self
     }
 
@@ -148,6 +164,10 @@ impl Message {
     /// The id.
     pub fn id(&self) -> MessageId {
         self.id
+    }
+
+    pub(crate) fn has_explicit_id(&self) -> bool {
+        matches!(self.id_origin, IdOrigin::Explicit)
     }
 
     pub(crate) fn id_ref(&self) -> &MessageId {

@@ -4,6 +4,7 @@
 mod conformance;
 mod enqueue;
 mod files;
+mod id_generator;
 mod locks;
 mod names;
 mod plain_sql;

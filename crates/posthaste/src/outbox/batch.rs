@@ -59,7 +59,7 @@ pub(super) fn at(index: usize, error: Error) -> Error {
 
 pub(super) fn duplicate_key(key: Option<&str>) -> Error {
     let text = match key {
-        Some(key) => format!("idempotency key {key:?} is there already: its message was enqueued before"),
+        Some(key) => format!("idempotency key {key:?} was already used"),
         None => "a message with one of these idempotency keys was enqueued before".to_owned(),
     };
     Error::new(ErrorKind::DuplicateKey, text)
@@ -67,7 +67,7 @@ pub(super) fn duplicate_key(key: Option<&str>) -> Error {
 
 pub(super) fn duplicate_id(message: Option<&Message>) -> Error {
     let text = match message {
-        Some(message) => format!("id {} is there already: the message was enqueued before", message.id()),
+        Some(message) => format!("id {} was already used", message.id()),
         None => "a message with one of these ids was enqueued before".to_owned(),
     };
     Error::new(ErrorKind::DuplicateId, text)

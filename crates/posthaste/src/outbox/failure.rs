@@ -4,7 +4,7 @@ use std::borrow::Cow;
 
 use crate::error::{BoxError, Error};
 
-/// An error of a driver, with what tells errors apart: never its text.
+/// A driver error with the code by which it is classified.
 #[derive(Debug)]
 pub struct DriverError {
     pub(super) code: ErrorCode,
@@ -19,7 +19,7 @@ pub(super) enum Cause {
     Ours(Error),
 }
 
-/// What a database or a driver tells errors apart by.
+/// The error code of a database or driver.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum ErrorCode {
@@ -31,12 +31,12 @@ pub enum ErrorCode {
     Sqlite(i32),
     /// The connection broke, or is closed.
     Connection,
-    /// The driver does not say.
+    /// The driver provides no code.
     Unknown,
 }
 
 impl DriverError {
-    /// An error of the driver. `said` is what the database said, for people to read.
+    /// Wraps a driver error. `said` is the database's message.
     pub fn new(code: ErrorCode, said: impl Into<String>, source: impl Into<BoxError>) -> Self {
         Self { code, said: said.into(), constraint: None, cause: Cause::Driver(source.into()) }
     }
@@ -74,7 +74,7 @@ impl DriverError {
     }
 }
 
-/// An error that is none of the driver's.
+/// Passes an error of this crate through unchanged.
 impl From<Error> for DriverError {
     fn from(error: Error) -> Self {
         Self { code: ErrorCode::Unknown, said: String::new(), constraint: None, cause: Cause::Ours(error) }

@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 
 use serde_json::value::RawValue;
 
-/// Headers from the JSON of a table. A value that is no text comes as the very text that stands there. What is no object of
-/// headers at all comes as one header named `headers`, so that nothing of it is lost.
+/// Parses stored headers. A value that is not a string keeps its JSON text. Anything but an object becomes a single header
+/// named `headers`.
 pub fn headers_from_json(json: &[u8]) -> BTreeMap<String, String> {
     if matches!(json, b"{}" | b"null") {
         return BTreeMap::new();
@@ -26,8 +26,7 @@ fn text(json: &str) -> String {
     serde_json::from_str(json).unwrap_or_else(|_| json.to_owned())
 }
 
-/// An idempotency key from the bytes of a table. One that is no text, such as a UUID in its 16 bytes, comes as `0x` and its
-/// hexadecimal digits: two that differ stay different.
+/// Decodes a stored idempotency key. Bytes that are not UTF-8 become `0x` and hexadecimal digits, so distinct keys stay distinct.
 pub fn key_from_bytes(key: Vec<u8>) -> String {
     String::from_utf8(key).unwrap_or_else(|error| {
         let digits = error.as_bytes().iter().map(|byte| format!("{byte:02x}"));

@@ -12,8 +12,8 @@ use crate::error::{Error, ErrorKind};
 const MAX_CONSUMER_CHARS: usize = 128;
 const MAX_ID_BYTES: usize = 255;
 
-/// The consumer's side: notes which messages it has seen, in the transaction in which it acts on them, so that one that
-/// is delivered twice takes effect once. It works with the same transactions as [`Outbox`](crate::Outbox).
+/// Deduplicates messages for a consumer by recording their ids in the transaction that processes them. It accepts the same
+/// transactions as [`Outbox`](crate::Outbox).
 ///
 /// ```
 /// use posthaste::{Inbox, MemoryStore};
@@ -37,34 +37,31 @@ pub struct Inbox {
 }
 
 impl Inbox {
-    /// The inbox that belongs to the outbox of this name, `<table>_inbox`; see [`Outbox::new`](crate::Outbox::new).
+    /// Creates a handle for `<table>_inbox`. See [`Outbox::new`](crate::Outbox::new) for table names.
     ///
     /// # Errors
-    /// [`ErrorKind::InvalidInput`] if the name can be that of no table.
+    /// [`ErrorKind::InvalidInput`] if no database accepts the name.
     pub fn new(table: &str) -> Result<Self, Error> {
         Ok(Self { statements: Arc::new(Statements::new(table)?), clock: Arc::new(SystemClock) })
     }
 
-    /// Sets the clock that stamps entries on SQLite, which has none of its own. Default: the system's.
+    /// Sets the clock for timestamps on SQLite. Default: the system clock.
     pub fn with_clock(mut self, clock: Arc<dyn Clock>) -> Self {
         self.clock = clock;
         self
     }
 
-    /// Notes that a consumer has seen a message, by the id that came with it, and says whether it is for the first time.
-    /// It counts once the transaction commits; while another open transaction has noted the same, this waits to see what
-    /// becomes of it, so two copies that are handled at the same moment have one effect.
-    ///
-    /// It remembers as long as entries are kept: a message that comes again after they were purged is new.
+    /// Records a message id for a consumer, and returns whether it is new. If an open transaction has recorded the same id, the
+    /// call waits for it to end, so concurrent deliveries take effect once. An id counts as new again after it is purged.
     ///
     /// # Errors
-    /// - [`ErrorKind::InvalidInput`]: the consumer's name is empty or longer than 128 characters, or the id is empty or
-    ///   longer than 255 bytes. Nothing was sent.
-    /// - [`ErrorKind::Conflict`]: the transaction lost against another one; run it again from its start.
-    /// - What the database reports; then roll the transaction back.
+    /// - [`ErrorKind::InvalidInput`]: the consumer name is empty or longer than 128 characters, or the id is empty or longer
+    ///   than 255 bytes. Nothing was sent.
+    /// - [`ErrorKind::Conflict`]: retry the whole transaction.
+    /// - Any other error: roll back.
     ///
     /// # Cancel safety
-    /// As [`Outbox::enqueue`](crate::Outbox::enqueue): drop the transaction.
+    /// Drop the transaction, as for [`Outbox::enqueue`](crate::Outbox::enqueue).
     pub fn first_time<'a, T>(
         &'a self,
         tx: T,
@@ -101,7 +98,7 @@ fn check(consumer: &str, id: &str) -> Result<(), Error> {
     } else if id.is_empty() || id.len() > MAX_ID_BYTES {
         format!("the message's id must have 1 to {MAX_ID_BYTES} bytes, not {}", id.len())
     } else if consumer.contains('\0') || id.contains('\0') {
-        "the consumer's name or the message's id holds a NUL character, which databases refuse".to_owned()
+        "the consumer's name or the message's id contains a NUL character, which databases refuse".to_owned()
     } else {
         return Ok(());
     };

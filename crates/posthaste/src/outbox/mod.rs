@@ -33,15 +33,16 @@ use self::script::Io;
 use self::trace::TraceContext;
 use crate::clock::{Clock, SystemClock};
 use crate::error::Error;
+use crate::id::MessageId;
 use crate::message::Message;
 use crate::validate::Rules;
 use crate::wake::{Receipt, Waker};
 
-/// The producer's side of an outbox: writes messages in a transaction that the caller has open, so that they exist if
-/// and only if it commits. It has no connection of its own. Cheap to clone.
+/// Writes messages in the caller's transaction, so that they exist if and only if it commits. It has no connection of its own
+/// and is cheap to clone.
 ///
-/// It works with every driver behind this crate's features ([`OutboxTransaction`] lists them), with the same two calls.
-/// With an asynchronous driver they return futures; with a blocking one, results.
+/// [`OutboxTransaction`] lists the supported drivers. The enqueue methods return a future with an asynchronous driver, and a
+/// result with a blocking one.
 ///
 /// ```
 /// use posthaste::{MemoryStore, Message, Outbox};
@@ -63,15 +64,18 @@ pub struct Outbox {
     rules: Rules,
     waker: Waker,
     clock: Arc<dyn Clock>,
+    id_generator: Option<Arc<GenerateId>>,
 }
 
+type GenerateId = dyn Fn() -> MessageId + Send + Sync;
+
 impl Outbox {
-    /// The outbox of this table: `table`, or on PostgreSQL `schema.table` (default schema: `public`), and on MySQL
-    /// `database.table` (default: that of the connection).
+    /// Creates a handle for `table`. PostgreSQL also accepts `schema.table` (default: `public`), and MySQL `database.table`
+    /// (default: the connection's database).
     ///
     /// # Errors
-    /// [`ErrorKind::InvalidInput`](crate::ErrorKind::InvalidInput) if the name can be that of no table. What only one of
-    /// the databases refuses is found at the first use.
+    /// [`ErrorKind::InvalidInput`](crate::ErrorKind::InvalidInput) if no database accepts the name. Database-specific limits
+    /// are checked on first use.
     pub fn new(table: &str) -> Result<Self, Error> {
         let statements = Arc::new(Statements::new(table)?);
         Ok(Self {
@@ -79,49 +83,56 @@ impl Outbox {
             rules: Rules::default(),
             waker: Waker::default(),
             clock: Arc::new(SystemClock),
+            id_generator: None,
         })
     }
 
-    /// Sets the rules that messages are held to. Default: [`Rules::default`].
+    /// Sets the validation rules. Default: [`Rules::default`].
     pub fn with_rules(mut self, rules: Rules) -> Self {
         self.rules = rules;
         self
     }
 
-    /// Sets whom [`wake`](Self::wake) wakes: the relay on the store with this waker. `outbox()` of a store does it.
+    /// Sets the waker that [`wake`](Self::wake) notifies. A store's `outbox()` method sets its own.
     pub fn with_waker(mut self, waker: Waker) -> Self {
         self.waker = waker;
         self
     }
 
-    /// Sets the clock that stamps messages on SQLite, which has none of its own. Default: the system's.
+    /// Sets the clock for timestamps on SQLite. Default: the system clock.
     pub fn with_clock(mut self, clock: Arc<dyn Clock>) -> Self {
         self.clock = clock;
         self
     }
 
-    /// Enqueues a message in a transaction: one statement, one round trip. (On MySQL two where it has
-    /// an idempotency key, and one more where it is larger than 64 KiB.)
+    /// Sets the source of ids for messages that were not given one by [`Message::with_id`].
     ///
-    /// On SQLite, begin the transaction with `BEGIN IMMEDIATE` if it reads before it writes: a deferred one that has read
-    /// cannot write any more once another connection wrote, however long it waits ([`ErrorKind::Conflict`]).
+    /// The generator is called at every enqueue, so read the id from the [`Receipt`], not from [`Message::id`]. Ids must be
+    /// unique UUIDs of version 7. Partitioned tables use the time in the id.
+    pub fn with_id_generator(mut self, generate: impl Fn() -> MessageId + Send + Sync + 'static) -> Self {
+        self.id_generator = Some(Arc::new(generate));
+        self
+    }
+
+    /// Enqueues a message in a transaction, in one round trip. MySQL needs one more for an idempotency key, and one more for a
+    /// message larger than 64 KiB.
+    ///
+    /// On SQLite, use `BEGIN IMMEDIATE` if the transaction reads before it writes. Otherwise a concurrent write makes it fail
+    /// with [`ErrorKind::Conflict`].
     ///
     /// # Errors
-    /// The transaction stays usable, and holds nothing of the message, after:
-    /// - [`ErrorKind::InvalidMessage`], [`ErrorKind::PayloadTooLarge`]: the message breaks a [rule](Rules); nothing was
-    ///   sent.
-    /// - [`ErrorKind::DuplicateKey`], [`ErrorKind::DuplicateId`]: one with the same was enqueued before. While another
-    ///   open transaction has enqueued the same, this waits to see what becomes of it.
+    /// After these errors the message is not written and the transaction remains usable:
+    /// - [`ErrorKind::InvalidMessage`], [`ErrorKind::PayloadTooLarge`]: the message violates a [rule](Rules).
+    /// - [`ErrorKind::DuplicateKey`], [`ErrorKind::DuplicateId`]: the key or id was already used. If an open transaction has used
+    ///   it, the call waits for that transaction to end.
     ///
-    /// After [`ErrorKind::Conflict`] the transaction lost against another one: roll it back, and run it again from its
-    /// start. After all others roll it back too ([`ErrorKind::NotMigrated`], [`ErrorKind::PermissionDenied`],
-    /// [`ErrorKind::Unavailable`], …). Diesel before 2.4 passes on no error codes: there, most errors are told apart by what a
-    /// server that speaks English says, and all others are an [`ErrorKind::Database`].
+    /// After [`ErrorKind::Conflict`], roll back and retry the whole transaction. After any other error, such as
+    /// [`ErrorKind::NotMigrated`], [`ErrorKind::PermissionDenied`] or [`ErrorKind::Unavailable`], roll back. Diesel before 2.4
+    /// exposes no error codes, so errors are classified by their English text and default to [`ErrorKind::Database`].
     ///
     /// # Cancel safety
-    /// Dropping the future leaves open whether the message is in the transaction: drop that too, which rolls it back. With
-    /// `mysql_async` do nothing else with it, nor call `rollback()`: what is asked next gets the answer to the dropped
-    /// statement.
+    /// If the future is dropped, the message may or may not have been written. Drop the transaction to roll it back. With
+    /// `mysql_async`, do not even call `rollback()`: the next statement would receive the dropped one's response.
     ///
     /// [`ErrorKind::InvalidMessage`]: crate::ErrorKind::InvalidMessage
     /// [`ErrorKind::PayloadTooLarge`]: crate::ErrorKind::PayloadTooLarge
@@ -137,7 +148,17 @@ impl Outbox {
         T: OutboxTransaction + 'a,
     {
         let trace = TraceContext::current();
+        let Some(generate) = self.id_generator.as_deref() else {
+            return tx.perform(self.insert(message, trace));
+        };
+        let message = assign_id(message, generate);
         tx.perform(Work::new(move |dialect, io| {
+            Box::pin(async move { io.run_nested(self.insert(&message?, trace).begin(dialect)).await })
+        }))
+    }
+
+    fn insert<'a>(&'a self, message: &'a Message, trace: TraceContext) -> Work<'a, Receipt> {
+        Work::new(move |dialect, io| {
             Box::pin(async move {
                 self.rules.check(message)?;
                 match dialect {
@@ -153,24 +174,34 @@ impl Outbox {
                 }
                 Ok(self.receipt(message))
             })
-        }))
+        })
     }
 
-    /// Enqueues messages in the order given: all, or on an error that leaves the transaction usable none. All are
-    /// checked before the first is sent. Many go in one statement (5,000 on PostgreSQL, 500 on MySQL; 50 on SQLite; fewer
-    /// where they are large), so that 100,000 can be given at once.
+    /// Enqueues messages in order, all or none. All are validated before the first is sent. A batch of any size is split into
+    /// statements of up to 5,000 messages on PostgreSQL, 500 on MySQL and 50 on SQLite.
     ///
     /// # Errors
-    /// As [`enqueue`](Self::enqueue).
+    /// See [`enqueue`](Self::enqueue).
     ///
     /// # Cancel safety
-    /// As [`enqueue`](Self::enqueue): drop the transaction.
+    /// Drop the transaction, as for [`enqueue`](Self::enqueue).
     pub fn enqueue_all<'a, T>(&'a self, tx: T, messages: &'a [Message]) -> T::Outcome<'a, Vec<Receipt>>
     where
         T: OutboxTransaction + 'a,
     {
         let trace = TraceContext::current();
+        let Some(generate) = self.id_generator.as_deref() else {
+            return tx.perform(self.insert_all(messages, trace));
+        };
+        let messages: Result<Vec<_>, _> =
+            messages.iter().map(|message| assign_id(message, generate)).collect();
         tx.perform(Work::new(move |dialect, io| {
+            Box::pin(async move { io.run_nested(self.insert_all(&messages?, trace).begin(dialect)).await })
+        }))
+    }
+
+    fn insert_all<'a>(&'a self, messages: &'a [Message], trace: TraceContext) -> Work<'a, Vec<Receipt>> {
+        Work::new(move |dialect, io| {
             Box::pin(async move {
                 for (index, message) in messages.iter().enumerate() {
                     self.rules.check(message).map_err(|error| batch::at(index, error))?;
@@ -180,7 +211,7 @@ impl Outbox {
                 }
                 Ok(messages.iter().map(|message| self.receipt(message)).collect())
             })
-        }))
+        })
     }
 
     async fn send_all<'a>(
@@ -204,8 +235,7 @@ impl Outbox {
         }
     }
 
-    /// Wakes the relays in this process that work on the same store: call it after the transaction has committed. To leave
-    /// it out costs no more than a polling interval.
+    /// Wakes the store's relays in this process. Call it after the commit; otherwise they find the message at their next poll.
     pub fn wake(&self) {
         self.waker.wake();
     }
@@ -228,6 +258,11 @@ impl fmt::Debug for Outbox {
             .field("rules", &self.rules)
             .finish_non_exhaustive()
     }
+}
+
+fn assign_id(message: &Message, generate: &GenerateId) -> Result<Message, Error> {
+    let id = if message.has_explicit_id() { message.id() } else { MessageId::new(*generate().as_uuid())? };
+    Ok(message.clone().with_id(id))
 }
 
 async fn in_memory<'a>(io: &Io<'a>, memory: Memory<'a>) -> Result<Answer, Error> {

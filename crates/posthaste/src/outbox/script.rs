@@ -17,7 +17,7 @@ use crate::message::Message;
 type Running<'a, R> = Pin<Box<dyn Future<Output = Result<R, Error>> + Send + 'a>>;
 type Begin<'a, R> = Box<dyn FnOnce(Dialect, Io<'a>) -> Running<'a, R> + Send + 'a>;
 
-/// Something to be done in a transaction, before it is known in which database.
+/// An operation in a transaction, independent of the SQL dialect.
 #[must_use = "nothing is done until it is performed"]
 pub struct Work<'a, R>(Begin<'a, R>);
 
@@ -26,16 +26,16 @@ impl<'a, R> Work<'a, R> {
         Self(Box::new(begin))
     }
 
-    /// Begins it.
+    /// Starts the operation in a dialect.
     pub fn begin(self, dialect: Dialect) -> Script<'a, R> {
         let io = Io::default();
         Script { running: (self.0)(dialect, io.clone()), io }
     }
 }
 
-/// What is to be done in a transaction, step by step.
+/// The steps of an operation in one dialect.
 ///
-/// A blocking driver runs it like this, an asynchronous one with `.await` where the step is run:
+/// A blocking driver runs it as follows. An asynchronous driver awaits each step.
 ///
 /// ```
 /// use posthaste::driver::{Answer, DriverError, Progress, Script, Step};
@@ -61,16 +61,16 @@ pub struct Script<'a, R> {
     io: Io<'a>,
 }
 
-/// How a script goes on.
+/// The state of a script.
 pub enum Progress<'a, R> {
-    /// With a step to run, whose answer it waits for.
+    /// Run this step and pass its result to [`Script::answer`].
     Run(Step<'a>),
-    /// It is over.
+    /// The script has finished.
     Done(Result<R, Error>),
 }
 
 impl<'a, R> Script<'a, R> {
-    /// The next step, or the end. Every step is to be answered before the next call.
+    /// Returns the next step or the final result. Answer each step before calling it again.
     #[expect(clippy::should_implement_trait, reason = "it is no iterator: each step needs an answer")]
     pub fn next(&mut self) -> Progress<'a, R> {
         if let Poll::Ready(result) = self.running.as_mut().poll(&mut Context::from_waker(Waker::noop())) {
@@ -79,7 +79,7 @@ impl<'a, R> Script<'a, R> {
         match std::mem::take(&mut *self.io.exchange()) {
             Exchange::Asked(step) => Progress::Run(step),
             Exchange::Idle | Exchange::Answered(_) => {
-                let text = "the driver went on without an answer to the last step";
+                let text = "the driver did not answer the last step";
                 Progress::Done(Err(Error::new(ErrorKind::Database, text)))
             }
         }
@@ -91,7 +91,7 @@ impl<'a, R> Script<'a, R> {
     }
 }
 
-/// One thing to send to the database.
+/// A statement to send to the database.
 #[derive(Debug, Clone)]
 #[non_exhaustive]
 pub struct Step<'a> {
@@ -100,10 +100,9 @@ pub struct Step<'a> {
     pub sql: Arc<str>,
     /// The values of its placeholders, in their order.
     pub values: Vec<Value<'a>>,
-    /// The names of the integer columns to read from its first row, where it has one. Empty: it returns nothing.
+    /// The integer columns to read from the first row. Empty if the statement returns no rows.
     pub columns: &'static [&'static str],
-    /// Whether it is to be sent as it is, by the simplest protocol that there is: it has no values, and is one that
-    /// not every database can prepare (`SAVEPOINT`).
+    /// Whether to send it without preparing it. Such a statement (`SAVEPOINT`, for example) has no parameters.
     pub is_plain: bool,
     /// A plain statement to run just before, along with it where the driver can pipeline.
     pub before: Option<Arc<str>>,
@@ -129,11 +128,10 @@ pub enum Value<'a> {
     Integer(Option<i64>),
 }
 
-/// What came back.
+/// The result of a step.
 #[derive(Debug, Clone, Default)]
 pub struct Answer {
-    /// The integers in the columns that were asked for (`None`: NULL, or there is no such column), or `None` where no
-    /// row came back.
+    /// The requested columns of the first row, or `None` if there is no row. A NULL or missing column is `None`.
     pub row: Option<Vec<Option<i64>>>,
 }
 
@@ -165,6 +163,20 @@ impl<'a> Step<'a> {
 
     pub(super) fn in_memory(memory: Memory<'a>) -> Self {
         Self { memory: Some(memory), ..Self::plain("") }
+    }
+
+    fn into_owned(self) -> Step<'static> {
+        let Self { sql, values, columns, is_plain, before, memory } = self;
+        let values = values.into_iter().map(|value| match value {
+            Value::Text(text) => Value::Text(text.map(|text| text.into_owned().into())),
+            Value::Bytes(bytes) => Value::Bytes(bytes.map(|bytes| bytes.into_owned().into())),
+            Value::Integer(integer) => Value::Integer(integer),
+        });
+        let memory = memory.map(|memory| match memory {
+            Memory::Enqueue(messages) => Memory::Enqueue(messages.into_owned().into()),
+            Memory::FirstTime(consumer, id) => Memory::FirstTime(consumer.into_owned().into(), id),
+        });
+        Step { sql, values: values.collect(), columns, is_plain, before, memory }
     }
 }
 
@@ -204,6 +216,17 @@ impl<'a> Io<'a> {
             }
         })
         .await
+    }
+
+    /// Runs a script that borrows the caller's local values, by copying each of its steps.
+    pub(super) async fn run_nested<R>(&self, mut script: Script<'_, R>) -> Result<R, Error> {
+        loop {
+            let step = match script.next() {
+                Progress::Run(step) => step.into_owned(),
+                Progress::Done(result) => return result,
+            };
+            script.answer(self.run(step).await);
+        }
     }
 
     fn exchange(&self) -> MutexGuard<'_, Exchange<'a>> {

@@ -8,9 +8,8 @@ use crate::error::Error;
 
 /// An open transaction of a database driver, in which messages can be enqueued.
 ///
-/// It is implemented for references to the transactions of the drivers behind this crate's features, for their
-/// `InTransaction` wrappers, and for [`MemoryTransaction`](crate::MemoryTransaction); on nothing that is not in a
-/// transaction. It may be implemented for other drivers: see [`Script`](crate::driver::Script).
+/// It is implemented for references to the supported drivers' transactions, for the `InTransaction` wrappers, and for
+/// [`MemoryTransaction`](crate::MemoryTransaction). To support another driver, see [`Script`](crate::driver::Script).
 ///
 /// | driver | feature | transaction |
 /// |---|---|---|
@@ -24,9 +23,9 @@ use crate::error::Error;
 /// | rusqlite 0.39 to 0.44 | `rusqlite` | `&rusqlite::Transaction<'_>`, `&rusqlite::Savepoint<'_>` (or `&mut`) |
 /// | rusqlite 0.32 to 0.38 | `rusqlite-0_32` | likewise |
 ///
-/// Where a function got a `&mut Transaction`, `&mut tx` works as well: there is no need to write `&mut *tx`.
+/// If `tx` is already a `&mut Transaction`, both `&mut tx` and `&mut *tx` work.
 #[diagnostic::on_unimplemented(
-    message = "messages are enqueued in an open transaction, and `{Self}` is none",
+    message = "messages are enqueued in an open transaction, and `{Self}` is not one",
     label = "not a reference to an open transaction, or not a `&mut` one where the driver takes that",
     note = "begin a transaction, write the business change in it, and pass it: `&mut tx` with sqlx and mysql_async, `&tx` with sea-orm, tokio-postgres, deadpool-postgres and rusqlite",
     note = "diesel has no type for one: `connection.transaction(|connection| {{ …; outbox.enqueue(posthaste::diesel_2::InTransaction(connection), &message) }})`, and with diesel-async likewise",
@@ -34,22 +33,21 @@ use crate::error::Error;
     note = "it may be that the feature of `posthaste` for this driver is off, as in `posthaste = {{ features = [\"sqlx-0_9\"] }}`, or is that of another version of the driver"
 )]
 pub trait OutboxTransaction: Sized {
-    /// How a call answers: `Result<R, Error>` with a blocking driver, [`Pending`] with an asynchronous one.
+    /// The return type: `Result<R, Error>` with a blocking driver, [`Pending`] with an asynchronous one.
     type Outcome<'a, R: Send + 'a>
     where
         Self: 'a;
 
-    /// Carries out work: begins its [`Script`](crate::driver::Script) in the dialect of the database, runs what that asks
-    /// for, one step after another, and gives back what it ends with.
+    /// Starts the work's [`Script`](crate::driver::Script) in the database's dialect, runs each step, and returns the result.
     fn perform<'a, R: Send + 'a>(self, work: Work<'a, R>) -> Self::Outcome<'a, R>
     where
         Self: 'a;
 }
 
-/// The answer of an asynchronous driver: a future of a result.
+/// The future that an asynchronous driver returns.
 pub type Pending<'a, R> = Pin<Box<dyn Future<Output = Result<R, Error>> + Send + 'a>>;
 
-/// Whose SQL a transaction speaks.
+/// The SQL dialect of a transaction.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 #[non_exhaustive]
 pub enum Dialect {
@@ -59,7 +57,7 @@ pub enum Dialect {
     MySql,
     /// SQLite.
     Sqlite,
-    /// None: a [`MemoryTransaction`](crate::MemoryTransaction).
+    /// No SQL: a [`MemoryTransaction`](crate::MemoryTransaction).
     Memory,
 }
 

@@ -6,11 +6,11 @@ use std::time::Duration;
 use super::config::Config;
 use super::destination::Destination;
 use super::driver::Shared;
-use super::events::{Hooks, Observer};
+use super::events::{Hooks, Observer, Sampling};
 use super::handle::Relay;
 use super::route::{Route, Routing};
 use super::settings::{DeadPolicy, Limits, Retain, Settings};
-use crate::admin::Glob;
+use crate::admin::{Admin, Glob};
 use crate::error::Error;
 use crate::publisher::{FailureClass, PublishError, Publisher};
 use crate::record::Record;
@@ -201,6 +201,15 @@ impl RelayBuilder {
         self
     }
 
+    /// Counts the pending messages for [`Observer::pending`] at start-up and then at this interval. Off by default.
+    ///
+    /// `admin` is normally the relay's store. Counting runs in the background and stops at 100,000 messages per state. A
+    /// short [`drain`](Relay::drain) can end before the first sample.
+    pub fn sample_pending(mut self, admin: Arc<dyn Admin>, interval: Duration) -> Self {
+        self.hooks.sampling = Some(Sampling { admin, interval });
+        self
+    }
+
     /// Registers a callback for failed publishes. It receives the original error, which is never stored.
     pub fn on_error(mut self, callback: impl Fn(&Record, &PublishError) + Send + Sync + 'static) -> Self {
         self.hooks.on_error = Some(Box::new(callback));
@@ -236,6 +245,9 @@ impl RelayBuilder {
     /// destination, a served destination has no route, or a setting is invalid.
     pub fn build(self) -> Result<Relay, Error> {
         self.settings.check()?;
+        if self.hooks.sampling.as_ref().is_some_and(|sampling| sampling.interval.is_zero()) {
+            return Err(Error::invalid_input("the interval of sample_pending must be greater than zero"));
+        }
         let Self { store, publisher, destinations, routes, settings, hooks } = self;
         let (destinations, routing) = match publisher {
             Some(publisher) if destinations.is_empty() && routes.is_empty() => {

@@ -1,9 +1,12 @@
 //! What a relay tells the program around it.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::sync::Arc;
 use std::time::Duration;
 
+use crate::admin::{Admin, Count, Stats};
 use crate::error::Error;
+use crate::id::MessageId;
 use crate::publisher::{FailureClass, PublishError};
 use crate::record::Record;
 use crate::store::{SettleReport, UpkeepReport};
@@ -12,76 +15,76 @@ use crate::store::{SettleReport, UpkeepReport};
 #[derive(Debug)]
 #[non_exhaustive]
 pub enum Event<'a> {
-    /// The relay took lanes.
+    /// The relay acquired lanes.
     LanesTaken {
-        /// How many.
+        /// The number of lanes.
         lanes: usize,
-        /// How many of them belonged to a relay whose lease had run out.
+        /// How many were taken over from an expired lease.
         from_expired: usize,
     },
-    /// The relay gave lanes back, to share them or to stop.
+    /// The relay released lanes, to rebalance or to stop.
     LanesGivenBack {
-        /// How many.
+        /// The number of lanes.
         lanes: usize,
     },
-    /// Another relay has lanes that this one held, because its lease had run out.
+    /// Another relay took over lanes because this relay's lease expired.
     LanesLost {
-        /// How many.
+        /// The number of lanes.
         lanes: usize,
     },
     /// The lease could not be renewed in time; publishing stopped.
     LeaseLapsed,
     /// Records were read.
     Read {
-        /// How many were taken in.
+        /// The number of records admitted to the buffer.
         records: usize,
         /// How long it took.
         took: Duration,
     },
-    /// A destination took responsibility for a record.
+    /// A destination acknowledged a record.
     Published {
-        /// Where it went.
+        /// The destination's name.
         destination: &'a str,
         /// The record.
         record: &'a Record,
         /// How long the publish took.
         took: Duration,
     },
-    /// A record failed and is tried again.
+    /// An attempt failed, and a retry is scheduled.
     Retried {
-        /// Where it was to go.
+        /// The destination's name.
         destination: &'a str,
         /// The record.
         record: &'a Record,
         /// The failure.
         error: &'a PublishError,
-        /// After what time.
+        /// The delay before the retry.
         after: Duration,
     },
-    /// A record was given up.
+    /// A record was dead-lettered.
     Died {
-        /// Where it was to go.
+        /// The destination's name.
         destination: &'a str,
         /// The record.
         record: &'a Record,
         /// The last failure.
         error: &'a PublishError,
     },
-    /// A destination is down or throttling and is left alone for a while.
+    /// The circuit breaker opened: a destination is unavailable or throttling. This is not an operator pause.
     Paused {
-        /// Which one.
+        /// Its name.
         destination: &'a str,
-        /// For how long.
+        /// The delay before the next try.
         pause: Duration,
-        /// Why.
+        /// The cause.
         reason: &'a str,
     },
-    /// A destination is back.
+    /// The circuit breaker closed.
     Resumed {
-        /// Which one.
+        /// Its name.
         destination: &'a str,
     },
-    /// Outcomes were written down.
+    /// Outcomes were persisted.
     Settled {
         /// What the settle did.
         report: &'a SettleReport,
@@ -90,30 +93,78 @@ pub enum Event<'a> {
     },
     /// The database failed; the relay tries again.
     StoreFailed {
-        /// What was tried: `lease`, `read`, `settle`, `upkeep`, …
+        /// The operation, such as `lease`, `read`, `settle` or `upkeep`.
         operation: &'static str,
         /// Why it failed.
         error: &'a Error,
     },
-    /// A task of the relay panicked and is started anew.
+    /// A relay task panicked and is being restarted.
     TaskRestarted {
-        /// Which one.
+        /// Its name.
         task: &'static str,
     },
-    /// Upkeep was done.
+    /// A retention cleanup step finished.
     Upkeep {
         /// What it did.
         report: &'a UpkeepReport,
     },
 }
 
-/// Gets told what happens in a relay: for metrics, logs and tests.
+/// Receives a relay's events, for metrics, logs and tests.
 ///
-/// It is called in the relay's own tasks, so it must be quick and must not block. A panic in it is caught and
-/// logged.
+/// Its methods run on the relay's tasks and must not block. A panic is caught and logged.
 pub trait Observer: Send + Sync + 'static {
-    /// Something happened.
+    /// Called for each event.
     fn event(&self, event: &Event<'_>);
+
+    /// Receives a sample of the table's pending messages, ready and waiting. Called only if
+    /// [`RelayBuilder::sample_pending`](crate::RelayBuilder::sample_pending) is set.
+    fn pending(&self, _pending: Count, _stats: &Stats) {}
+
+    /// Called when an attempt ends without being published, retried or dead-lettered. The message stays pending.
+    ///
+    /// Messages that were only buffered are not reported, because fetching does not claim them.
+    fn released(&self, _released: &Released<'_>) {}
+}
+
+/// A message whose attempt ended without an outcome. See [`Observer::released`].
+#[derive(Debug)]
+#[non_exhaustive]
+pub struct Released<'a> {
+    /// The message's id.
+    pub id: MessageId,
+    /// The destination's name.
+    pub destination: &'a str,
+    /// Why the attempt ended.
+    pub reason: ReleaseReason,
+}
+
+/// Why a message was [`Released`].
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum ReleaseReason {
+    /// The destination is unavailable.
+    Unavailable,
+    /// The destination asked the relay to slow down.
+    Throttled,
+    /// The relay stopped or lost its lease during the attempt. The destination may have received the message.
+    Abandoned,
+}
+
+impl ReleaseReason {
+    pub(super) fn of(class: FailureClass) -> Option<Self> {
+        match class {
+            FailureClass::Unavailable => Some(Self::Unavailable),
+            FailureClass::Throttled { .. } => Some(Self::Throttled),
+            FailureClass::Failed | FailureClass::Rejected => None,
+        }
+    }
+}
+
+/// Where and how often pending messages are counted.
+pub(super) struct Sampling {
+    pub(super) admin: Arc<dyn Admin>,
+    pub(super) interval: Duration,
 }
 
 /// Calls the user's hook with every failed publish, its original error included.
@@ -127,12 +178,21 @@ pub(crate) struct Hooks {
     pub(super) observer: Option<Box<dyn Observer>>,
     pub(super) on_error: Option<ErrorCallback>,
     pub(super) classify: Option<Classifier>,
+    pub(super) sampling: Option<Sampling>,
 }
 
 impl Hooks {
     pub(super) fn tell(&self, event: &Event<'_>) {
+        self.observe(|observer| observer.event(event));
+    }
+
+    pub(super) fn released(&self, id: MessageId, destination: &str, reason: ReleaseReason) {
+        self.observe(|observer| observer.released(&Released { id, destination, reason }));
+    }
+
+    pub(super) fn observe(&self, call: impl FnOnce(&dyn Observer)) {
         if let Some(observer) = &self.observer {
-            guard("observer", || observer.event(event));
+            guard("observer", || call(observer.as_ref()));
         }
     }
 

@@ -16,7 +16,7 @@ mod snapshot;
 
 pub use self::builder::RelayBuilder;
 pub use self::destination::Destination;
-pub use self::events::{Event, Observer};
+pub use self::events::{Event, Observer, ReleaseReason, Released};
 pub use self::handle::{Relay, RelayHandle};
 pub use self::route::Route;
 pub use self::settings::{DeadPolicy, Retain};

@@ -12,6 +12,7 @@ mod ending;
 mod errors;
 mod failures;
 mod fairness;
+mod hooks;
 mod idle;
 mod late_commits;
 mod leases;

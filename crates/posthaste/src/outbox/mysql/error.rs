@@ -3,7 +3,7 @@
 use crate::error::{Error, ErrorKind};
 use crate::outbox::failure::{DriverError, ErrorCode};
 
-/// Maps an error of a driver. `doing` says what failed, as in "settling"; `grants` which rights that needs.
+/// Classifies a driver error. `doing` names the operation, such as "settling", and `grants` the privileges it needs.
 pub fn mysql_error(doing: &str, grants: &str, error: DriverError) -> Error {
     error.into_error(|error| {
         let (kind, text) = describe(error, grants);
@@ -50,14 +50,12 @@ fn describe_number(number: u16, said: &str, grants: &str) -> (ErrorKind, String)
     let text = |text: &str| text.to_owned();
     match number {
         1213 | 1020 | 3572 | 1412 => {
-            (Kind::Conflict, text("the transaction lost against another one; run it again from its start"))
+            (Kind::Conflict, text("the transaction conflicted with another one; retry it from the start"))
         }
-        1205 => (Kind::Unavailable, text("a lock was not to be had in time")),
-        1290 | 1792 | 1836 => {
-            (Kind::ReadOnly, text("the server takes no writes now; it may have become a replica"))
-        }
+        1205 => (Kind::Unavailable, text("a lock was not granted in time")),
+        1290 | 1792 | 1836 => (Kind::ReadOnly, text("the server is read-only; it may have become a replica")),
         1044 | 1142 | 1143 | 1227 | 1370 => {
-            (Kind::PermissionDenied, format!("{said}; this takes {grants}, see docs/mysql.md"))
+            (Kind::PermissionDenied, format!("{said}; this requires {grants}, see docs/mysql.md"))
         }
         1045 | 1130 | 1131 | 1132 | 1133 | 1251 | 1396 | 1698 | 1820 | 1862 | 2054 | 2061 | 3118 | 3955
         | 4151 => (Kind::PermissionDenied, format!("the server refused the user ({said})")),
@@ -66,13 +64,13 @@ fn describe_number(number: u16, said: &str, grants: &str) -> (ErrorKind, String)
         1146 => (Kind::NotMigrated, format!("a table is missing ({said}); run `posthaste migrate`")),
         1054 | 1072 | 1176 => (
             Kind::NotMigrated,
-            format!("the tables are of another version ({said}); run `posthaste migrate`"),
+            format!("the tables have a different schema version ({said}); run `posthaste migrate`"),
         ),
         1153 | 1301 => {
             (Kind::PayloadTooLarge, format!("it is larger than the server's max_allowed_packet ({said})"))
         }
         3140 | 3141 | 3143 | 3144 | 4025 => {
-            let text = "the payload is no JSON, which this outbox stores (see `posthaste migrate --payload binary`), \
+            let text = "the payload is not JSON, which this outbox requires (see `posthaste migrate --payload binary`), \
                         or a value breaks a rule of the table";
             (Kind::InvalidMessage, format!("{text} ({said})"))
         }
@@ -86,15 +84,15 @@ fn describe_number(number: u16, said: &str, grants: &str) -> (ErrorKind, String)
                  `SET GLOBAL binlog_format = 'ROW'` (or 'MIXED') and change the server's configuration to match",
             ),
         ),
-        1526 => (Kind::Database, text("no partition takes the message; run `posthaste partitions`")),
+        1526 => (Kind::Database, text("no partition covers the message; run `posthaste partitions`")),
         1317 | 1927 => (Kind::Unavailable, text("the statement or its connection was killed")),
         1969 | 3024 => (Kind::Unavailable, text("it took longer than the server's time limit")),
         1040 | 1203 | 1226 => (Kind::Unavailable, format!("the server has no connection left ({said})")),
         1021 | 1037 | 1038 | 1041 | 1114 | 1135 => {
-            (Kind::Unavailable, format!("the server is short of memory or room ({said})"))
+            (Kind::Unavailable, format!("the server is out of memory or disk space ({said})"))
         }
         number if mysql_breaks_connection(number) => {
-            (Kind::Unavailable, format!("the server cannot be used now ({said})"))
+            (Kind::Unavailable, format!("the server is unavailable ({said})"))
         }
         number => (Kind::Database, format!("the server reported an error ({number}: {said})")),
     }
@@ -111,7 +109,7 @@ fn describe_state(state: &str, said: &str) -> (ErrorKind, String) {
         "70100" => describe_number(1317, said, ""),
         "28000" => describe_number(1045, said, ""),
         state if state.starts_with("08") => {
-            (Kind::Unavailable, format!("the server cannot be used now ({said})"))
+            (Kind::Unavailable, format!("the server is unavailable ({said})"))
         }
         state => (Kind::Database, format!("the server reported an error (SQLSTATE {state}: {said})")),
     }

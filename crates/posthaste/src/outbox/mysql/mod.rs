@@ -151,7 +151,7 @@ impl Sql {
             Err(error) if error.is_duplicate() => Ok(false),
             Err(error) => {
                 let grants = format!("INSERT on {}", self.table.qualified("inbox"));
-                Err(mysql_error("noting a message", &grants, error))
+                Err(mysql_error("recording a message in the inbox", &grants, error))
             }
         }
     }
@@ -190,7 +190,7 @@ impl Sql {
     /// delete keys, for a case that hardly ever comes; the caller rolls back, and that takes the key back as well.
     fn key_stays(&self, error: DriverError) -> Error {
         let key = self.table.qualified("key");
-        let doing = "enqueueing: the message's id is there already, and its idempotency key cannot be taken back; roll back";
+        let doing = "enqueueing: the message's id was already used, and its idempotency key cannot be deleted; roll back";
         mysql_error(doing, &format!("SELECT and DELETE on {key}"), error)
     }
 }

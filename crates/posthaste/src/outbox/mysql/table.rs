@@ -37,8 +37,7 @@ impl MySqlTable {
         self.database.as_deref()
     }
 
-    /// The name of a table that belongs to it: `<table>_<suffix>`. A name that would become too long is shortened, with a
-    /// hash of the whole instead of what is cut off.
+    /// The name `<table>_<suffix>` of a related object. If that is too long, the table name is shortened and a hash is added.
     pub fn derived(&self, suffix: &str) -> String {
         if suffix.is_empty() {
             return self.table.clone();
@@ -82,7 +81,7 @@ impl MySqlTable {
         format!("`{}`", name.replace('`', "``"))
     }
 
-    /// A number that stands for it and its database.
+    /// A hash of the database and table names.
     pub fn hash_in(&self, database: &str) -> u32 {
         fnv1a(&format!("{database}.{}", self.table))
     }
@@ -116,7 +115,7 @@ fn check(name: &str) -> Result<(), Error> {
         return Err(invalid(name, "is longer than 64 characters"));
     }
     if name.chars().any(|character| character.is_control() || character > '\u{FFFF}') {
-        return Err(invalid(name, "holds a character that the server takes in no name"));
+        return Err(invalid(name, "contains a character that MySQL does not allow in names"));
     }
     if name.ends_with(' ') {
         return Err(invalid(name, "ends with a space"));
@@ -138,7 +137,7 @@ fn split(name: &str) -> Result<Vec<String>, Error> {
             '`' if quoted => {
                 quoted = false;
                 if chars.peek().is_some_and(|next| *next != '.') {
-                    return Err(invalid(name, "has text behind a closing backtick"));
+                    return Err(invalid(name, "has text after a closing backtick"));
                 }
             }
             '`' if part_is_empty => quoted = true,

@@ -101,7 +101,7 @@ impl Sql {
         let grants = || format!("SELECT and DELETE on {}", self.table.qualified("key"));
         io.run(forget)
             .await
-            .map_err(|error| postgres_error("taking an idempotency key back", &grants(), error))?;
+            .map_err(|error| postgres_error("deleting an idempotency key", &grants(), error))?;
         Err(duplicate_id(Some(message)))
     }
 
@@ -154,7 +154,8 @@ impl Sql {
         let values = vec![Value::text(consumer), Value::text(id.to_owned())];
         let answer = io.run(Step::new(&self.first_time, values, &["first_time"])).await;
         let grants = || format!("INSERT on {}", self.table.qualified("inbox"));
-        let answer = answer.map_err(|error| postgres_error("noting a message", &grants(), error))?;
+        let answer =
+            answer.map_err(|error| postgres_error("recording a message in the inbox", &grants(), error))?;
         Ok(answer.row.is_some())
     }
 

@@ -49,11 +49,11 @@ impl PostgresTable {
                 return Err(invalid(name, "is longer than 63 bytes"));
             }
             if name.chars().any(char::is_control) {
-                return Err(invalid(name, "holds a control character"));
+                return Err(invalid(name, "contains a control character"));
             }
         }
         if schema.starts_with("pg_") || schema == "information_schema" {
-            return Err(invalid(schema, "is a schema that PostgreSQL keeps for itself"));
+            return Err(invalid(schema, "is a schema that PostgreSQL reserves"));
         }
         Ok(Self { schema: schema.to_owned(), table: table.to_owned() })
     }
@@ -63,8 +63,7 @@ impl PostgresTable {
         &self.schema
     }
 
-    /// The name of a table or an index that belongs to it: `<table>_<suffix>`. A name that would become too long is
-    /// shortened, with a hash of the whole instead of what is cut off.
+    /// The name `<table>_<suffix>` of a related object. If that is too long, the table name is shortened and a hash is added.
     pub fn derived(&self, suffix: &str) -> String {
         if suffix.is_empty() {
             return self.table.clone();
@@ -82,7 +81,7 @@ impl PostgresTable {
         format!("{}.{}", quote(&self.schema), quote(&self.derived(suffix)))
     }
 
-    /// The channel on which producers call.
+    /// The channel that producers notify.
     pub fn channel(&self) -> String {
         let whole = format!("{}.{}", self.schema, self.table);
         if whole.len() <= MAX_NAME_BYTES {
@@ -155,7 +154,7 @@ pub fn quote(name: &str) -> String {
     format!("\"{}\"", name.replace('"', "\"\""))
 }
 
-/// A text as a literal, whatever `standard_conforming_strings` says.
+/// Quotes a string literal, for any setting of `standard_conforming_strings`.
 pub fn literal(text: &str) -> String {
     if text.contains('\\') {
         return format!("E'{}'", text.replace('\\', "\\\\").replace('\'', "''"));
@@ -177,7 +176,7 @@ fn split(name: &str) -> Result<Vec<String>, Error> {
             '"' if quoted => {
                 quoted = false;
                 if chars.peek().is_some_and(|next| *next != '.') {
-                    return Err(invalid(name, "has text behind a closing quote"));
+                    return Err(invalid(name, "has text after a closing quote"));
                 }
             }
             '"' if part_is_empty => quoted = true,

@@ -127,7 +127,7 @@ impl Sql {
             vec![Value::text(consumer), Value::text(id.to_owned()), Value::Integer(Some(millis(now)))];
         match io.run(Step::new(&self.first_time, values, &["first_time"])).await {
             Ok(answer) => Ok(answer.row.is_some()),
-            Err(error) => Err(self.explain(io, "noting a message", error).await),
+            Err(error) => Err(self.explain(io, "recording a message in the inbox", error).await),
         }
     }
 
@@ -191,7 +191,7 @@ impl Sql {
 
     /// The version of the schema, or `None` where there is none.
     async fn version(&self, io: &Io<'_>) -> Result<Option<i64>, Error> {
-        const DOING: &str = "looking at the schema";
+        const DOING: &str = "inspecting the schema";
         match io.run(Step::new(&self.version, Vec::new(), &["version"])).await {
             Ok(answer) => match answer.row.and_then(|row| *row.first()?) {
                 Some(version) if version > SQLITE_SCHEMA => Err(self.too_new(version)),

@@ -19,9 +19,9 @@ impl SqliteTable {
         } else if name.len() > MAX_TABLE_BYTES {
             "is longer than 63 bytes"
         } else if name.chars().any(char::is_control) {
-            "holds a control character"
+            "contains a control character"
         } else if name.get(..7).is_some_and(|start| start.eq_ignore_ascii_case("sqlite_")) {
-            "starts with \"sqlite_\", which SQLite keeps for itself"
+            "starts with \"sqlite_\", which SQLite reserves"
         } else {
             return Ok(Self(name.to_owned()));
         };

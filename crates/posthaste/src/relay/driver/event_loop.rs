@@ -17,7 +17,7 @@ use crate::error::Error;
 use crate::fetch::{FetchRequest, Fetched};
 use crate::relay::engine::Engine;
 use crate::relay::engine::protocol::{Action, AttemptResult, Goal, Input};
-use crate::relay::events::Event;
+use crate::relay::events::{Event, ReleaseReason};
 use crate::relay::failpoint;
 use crate::relay::settings::Retain;
 use crate::store::{RelayId, SettleReport, SettleRequest, Settlement};
@@ -104,6 +104,8 @@ impl EventLoop {
             Action::Cancel(ticket, to) => {
                 self.publishing.cancel(ticket);
                 self.shared.counters.abandoned[to].add(1);
+                let destination = &self.shared.config.destinations[to].name;
+                self.shared.hooks.released(ticket.id, destination, ReleaseReason::Abandoned);
             }
             Action::Settle(settlements) => self.settle(settlements),
             Action::Release(holds) => self.heartbeat.release(&holds),
@@ -188,7 +190,12 @@ impl EventLoop {
                     shared.hooks.tell(&Event::Published { destination, record, took });
                     tracing::trace!(id = %record.id, event_type = record.event_type, "published");
                 }
-                AttemptResult::Failed(error) => shared.hooks.failed(record, error),
+                AttemptResult::Failed(error) => {
+                    shared.hooks.failed(record, error);
+                    if let Some(reason) = ReleaseReason::of(error.class()) {
+                        shared.hooks.released(record.id, destination, reason);
+                    }
+                }
                 AttemptResult::NotStarted | AttemptResult::Refused => {}
             }
             self.engine.handle(now, Input::Attempted(attempt, result));

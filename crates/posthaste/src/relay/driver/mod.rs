@@ -6,6 +6,7 @@ mod heartbeat;
 mod maintenance;
 mod publish;
 mod report;
+mod sampling;
 mod shared;
 mod tasks;
 
@@ -43,6 +44,7 @@ pub(super) async fn run(shared: Arc<Shared>, goal: Goal) -> Result<Summary, Erro
     background.spawn(supervise("lease", shared.clone(), move |shared| lease.clone().keep_lease(shared)));
     background.spawn(supervise("pauses", shared.clone(), move |shared| pauses.clone().watch_pauses(shared)));
     background.spawn(supervise("upkeep", shared.clone(), move |shared| maintenance::run(shared, relay)));
+    background.spawn(supervise("sampling", shared.clone(), sampling::run));
     supervise("loop", shared.clone(), |shared| EventLoop::new(shared, relay, heartbeat.clone(), goal).run())
         .await;
     shared.health().stepped_at = None;

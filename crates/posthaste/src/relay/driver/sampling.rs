@@ -1,0 +1,28 @@
+//! Periodic counts of pending messages, for the observer.
+
+use std::sync::Arc;
+
+use super::shared::Shared;
+use super::tasks::store_call;
+use crate::admin::Count;
+
+/// The limit per state, which bounds the cost of a sample.
+const MAX_COUNT: u64 = 100_000;
+
+/// Samples until it is aborted. Returns immediately if sampling is off.
+pub(super) async fn run(shared: Arc<Shared>) {
+    let Some(sampling) = &shared.hooks.sampling else { return };
+    loop {
+        let admin = sampling.admin.clone();
+        match store_call(async move { admin.stats(Some(MAX_COUNT)).await }).await {
+            Ok(stats) => {
+                let (ready, waiting) = (stats.ready, stats.waiting);
+                let pending =
+                    Count { count: ready.count + waiting.count, capped: ready.capped || waiting.capped };
+                shared.hooks.observe(|observer| observer.pending(pending, &stats));
+            }
+            Err(error) => shared.store_failed("count", &error),
+        }
+        tokio::time::sleep(sampling.interval).await;
+    }
+}

@@ -1,0 +1,81 @@
+//! The observer's pending counts and released messages.
+
+use std::sync::{Arc, Mutex};
+
+use posthaste::{
+    Count, ErrorKind, Event, MessageId, Observer, PublishError, Relay, RelayBuilder, ReleaseReason, Released,
+    State, Stats, publish_fn,
+};
+
+use crate::support::{
+    TappedStore, attempts, enqueue_loose, enqueue_one, loose, outbox, pass, secs, start, state,
+};
+
+#[derive(Clone, Default)]
+struct Seen {
+    pending: Arc<Mutex<Vec<u64>>>,
+    released: Arc<Mutex<Vec<(MessageId, ReleaseReason)>>>,
+}
+
+impl Observer for Seen {
+    fn event(&self, _: &Event<'_>) {}
+
+    fn pending(&self, pending: Count, _: &Stats) {
+        self.pending.lock().expect("not poisoned").push(pending.count);
+    }
+
+    fn released(&self, released: &Released<'_>) {
+        self.released.lock().expect("not poisoned").push((released.id, released.reason));
+    }
+}
+
+/// A relay whose publisher returns the errors in order, and then never answers.
+fn relay(store: &TappedStore, seen: &Seen, errors: Vec<PublishError>) -> RelayBuilder {
+    let errors = Mutex::new(errors.into_iter());
+    let publisher = publish_fn(move |_| {
+        let error = errors.lock().expect("not poisoned").next();
+        async move {
+            match error {
+                Some(error) => Err(error),
+                None => std::future::pending().await,
+            }
+        }
+    });
+    Relay::builder(Arc::new(store.clone()))
+        .publisher(publisher)
+        .publish_timeout(secs(3_600))
+        .observer(seen.clone())
+}
+
+#[tokio::test(start_paused = true)]
+async fn pending_messages_are_sampled_at_the_interval() {
+    let (store, seen) = (outbox(4), Seen::default());
+    let sampling = |interval| {
+        relay(&store, &seen, Vec::new()).sample_pending(Arc::new(store.memory().clone()), interval)
+    };
+    assert_eq!(sampling(secs(0)).build().unwrap_err().kind(), ErrorKind::InvalidInput);
+    enqueue_loose(&store, 2);
+    let _running = start(sampling(secs(10)));
+    pass(secs(15)).await;
+    enqueue_one(&store, loose().delay(secs(3_600)));
+    pass(secs(10)).await;
+    assert_eq!(*seen.pending.lock().expect("not poisoned"), [2, 2, 3]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn attempts_without_an_outcome_are_reported_as_released() {
+    let (store, seen) = (outbox(4), Seen::default());
+    let id = enqueue_one(&store, loose());
+    let errors = vec![
+        PublishError::unavailable("down"),
+        PublishError::failed("counted"),
+        PublishError::throttled(None, "busy"),
+    ];
+    let running = start(relay(&store, &seen, errors));
+    pass(secs(120)).await;
+    running.stop().await;
+    let reasons = [ReleaseReason::Unavailable, ReleaseReason::Throttled, ReleaseReason::Abandoned];
+    assert_eq!(*seen.released.lock().expect("not poisoned"), reasons.map(|reason| (id, reason)));
+    assert_eq!((state(&store, id), attempts(&store, id)), (State::Ready, 1));
+    assert!(seen.pending.lock().expect("not poisoned").is_empty(), "sampling is off by default");
+}
