@@ -41,18 +41,24 @@ impl Inner {
             self.run(Use::Other, "listing schema additions", &self.sql.indexes_found.bind(&table)).await?;
         let exists =
             |name| rows.iter().any(|row| get::<String>(row, "name").is_ok_and(|found| found == name));
-        Ok(INDEXES.iter().map(|index| Addition::new(index.addition, exists(index.name))).collect())
+        let mut additions = INDEXES.map(|index| Addition::new(index.addition, exists(index.name))).to_vec();
+        additions.push(self.enqueue_procedure().await?);
+        Ok(additions)
     }
 
     pub(crate) async fn apply_addition(&self, name: &str) -> Result<bool, Error> {
         let index = INDEXES.iter().find(|index| index.addition == name);
-        let index = index.ok_or_else(|| Addition::unknown(name, &INDEXES.map(|index| index.addition)))?;
+        if index.is_none() && name != Addition::ENQUEUE_FUNCTION {
+            let offered = [&INDEXES.map(|index| index.addition)[..], &[Addition::ENQUEUE_FUNCTION]].concat();
+            return Err(Addition::unknown(name, &offered));
+        }
         if !self.pending_migrations().await?.is_empty() {
             return Err(Error::new(
                 ErrorKind::NotMigrated,
                 "migrations are pending; run `posthaste migrate`",
             ));
         }
+        let Some(index) = index else { return self.add_enqueue_procedure().await };
         if self.additions().await?.contains(&Addition::new(name, true)) {
             return Ok(false);
         }

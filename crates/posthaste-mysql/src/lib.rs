@@ -9,6 +9,7 @@ mod cleanup;
 mod connect;
 mod connection;
 mod diagnostics;
+mod enqueue_procedure;
 mod error;
 mod inbox;
 mod large_json;

@@ -100,6 +100,12 @@ impl Inner {
             session.ask(&repair.sql).await?;
             missing.push(repair);
         }
+        // Never an error: the caller must learn which migrations were applied, to create the first partitions.
+        if wanted.contains(&OUTBOX)
+            && let Err(error) = self.add_enqueue_procedure_in(session).await
+        {
+            tracing::warn!(%error, "the enqueue procedure was not installed; only SQL producers use it");
+        }
         Ok(missing)
     }
 
@@ -331,6 +337,18 @@ impl MySqlStore {
     /// This method is cancel safe.
     pub async fn changes_to_adopt(&self) -> Result<Vec<String>, Error> {
         self.0.changes().await
+    }
+
+    /// Whether payloads are stored in MySQL's `JSON` type, which reorders keys and rounds long numbers. MariaDB stores JSON
+    /// unchanged.
+    ///
+    /// # Errors
+    /// [`ErrorKind::Unavailable`] if the server cannot be reached.
+    pub async fn rewrites_payloads(&self) -> Result<bool, Error> {
+        let timeout = self.0.options.migration_timeout;
+        let found = async { self.0.found(&mut self.0.connections.apart(timeout, timeout).await?).await };
+        let found = found.await.map_err(|failure| self.0.error(LOOKING, failure))?;
+        Ok(found.unwrap_or_default().columns.iter().any(|(name, kind)| name == "payload" && kind == "json"))
     }
 }
 

@@ -47,18 +47,23 @@ impl Inner {
                 self.run(Use::Other, "listing schema additions", &self.sql.index_state, &params).await?;
             additions.push(Addition::new(index.addition, rows.first().is_some_and(|row| row.get(0))));
         }
+        additions.push(self.enqueue_function().await?);
         Ok(additions)
     }
 
     pub(crate) async fn apply_addition(&self, name: &str) -> Result<bool, Error> {
         let index = INDEXES.iter().find(|index| index.addition == name);
-        let index = index.ok_or_else(|| Addition::unknown(name, &INDEXES.map(|index| index.addition)))?;
+        if index.is_none() && name != Addition::ENQUEUE_FUNCTION {
+            let offered = [&INDEXES.map(|index| index.addition)[..], &[Addition::ENQUEUE_FUNCTION]].concat();
+            return Err(Addition::unknown(name, &offered));
+        }
         if !self.pending_migrations().await?.is_empty() {
             return Err(Error::new(
                 ErrorKind::NotMigrated,
                 "migrations are pending; run `posthaste migrate`",
             ));
         }
+        let Some(index) = index else { return self.add_enqueue_function().await };
         let added = tokio::time::timeout(BUILD_TIMEOUT, self.add_index(index)).await;
         added.unwrap_or(Err(Failure::TimedOut)).map_err(|failure| {
             failure.into_error(&format!("adding {name}"), &format!("ownership of {}", self.table))

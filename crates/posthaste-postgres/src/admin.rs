@@ -33,6 +33,13 @@ impl Admin for PostgresStore {
         if let Some(every) = self.0.options.partition.filter(|_| !applied.is_empty()) {
             self.maintain_partitions(&PartitionPlan::new(every).retention(None)).await?;
         }
+        match self.0.add_enqueue_function().await {
+            Ok(_) => {}
+            Err(error) if error.kind() == posthaste::ErrorKind::Unavailable => return Err(error),
+            Err(error) => {
+                tracing::warn!(%error, "the enqueue function was not installed; only SQL producers use it");
+            }
+        }
         Ok(applied)
     }
 

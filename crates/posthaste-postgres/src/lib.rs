@@ -10,6 +10,7 @@ mod connect;
 mod connection;
 mod diagnostics;
 mod direct;
+mod enqueue_function;
 mod error;
 mod firm;
 mod inbox;

@@ -86,8 +86,7 @@ impl Inner {
     }
 
     /// One transaction under an advisory lock that ends with it, so that none is left behind in a pooler's session.
-    async fn migrate_in(&self, session: &Session, wanted: &[i64]) -> Result<Vec<Migration>, Failure> {
-        let client = session.client();
+    pub(crate) async fn begin_migration(&self, client: &tokio_postgres::Client) -> Result<(), Failure> {
         let millis = micros(self.options.migration_timeout) / 1_000;
         let begin = format!(
             "BEGIN ISOLATION LEVEL READ COMMITTED; SET LOCAL lock_timeout = {millis}; \
@@ -95,7 +94,13 @@ impl Inner {
              SET LOCAL client_min_messages = warning; SELECT pg_advisory_xact_lock({})",
             self.table.lock_key()
         );
-        client.batch_execute(&begin).await?;
+        Ok(client.batch_execute(&begin).await?)
+    }
+
+    async fn migrate_in(&self, session: &Session, wanted: &[i64]) -> Result<Vec<Migration>, Failure> {
+        let client = session.client();
+        let millis = micros(self.options.migration_timeout) / 1_000;
+        self.begin_migration(client).await?;
         let applied = self.applied(session).await?;
         let mut missing = self.missing(&applied);
         missing.retain(|migration| wanted.contains(&migration.version));

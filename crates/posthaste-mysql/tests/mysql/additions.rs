@@ -25,9 +25,9 @@ async fn build_behind_a_transaction(server: Server) {
     }
     assert_eq!(build.await.unwrap().unwrap_err().kind(), ErrorKind::Unavailable, "{server:?}");
     open.commit().await.unwrap();
-    assert_eq!(store.additions().await.unwrap(), [Addition::new(INDEX, false)]);
+    assert!(store.additions().await.unwrap().contains(&Addition::new(INDEX, false)));
     assert!(store.apply_addition(INDEX).await.unwrap());
-    assert_eq!(store.additions().await.unwrap(), [Addition::new(INDEX, true)]);
+    assert!(store.additions().await.unwrap().contains(&Addition::new(INDEX, true)));
 }
 
 #[tokio::test]

@@ -43,16 +43,20 @@ fn dead() -> Outcome {
     Outcome::Dead { attempts: 1, error: "no".into(), park: true }
 }
 
-/// The statements of docs/sql-contract.md for these servers, as they stand there.
-fn contract() -> Vec<&'static str> {
-    let docs = include_str!("../../../../docs/sql-contract.md");
-    let (_, mysql) = docs.split_once("## MySQL and MariaDB").unwrap();
-    mysql.split("```sql\n").skip(1).map(|block| block.split("```").next().unwrap()).collect()
-}
+/// The statements that the first release documented, which producers still use.
+const CONTRACT: [&str; 2] = [
+    r#"START TRANSACTION;
+    UPDATE orders SET state = 'paid' WHERE id = 7;
+    INSERT INTO outbox (id, event_type, aggregate_type, aggregate_id, payload, content_type, headers)
+    VALUES (UNHEX('0198C7B25C3A7D1E9F4A2B6C8D0E1F23'), 'order.paid', 'order', '7', '{"id": 7}', 'application/json',
+            '{"tenant": "acme"}');
+    COMMIT;"#,
+    "INSERT INTO outbox_key (idempotency_key) VALUES ('payment 4711');",
+];
 
 #[tokio::test]
 async fn what_the_contract_says_to_insert_is_published() {
-    let [order, key] = contract()[..] else { panic!("the contract has other statements") };
+    let [order, key] = CONTRACT;
     for server in SERVERS {
         let fixture = Fixture::migrated(server, |options| options).await;
         let mut client = fixture.database.client().await;

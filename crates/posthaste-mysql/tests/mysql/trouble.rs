@@ -39,7 +39,7 @@ async fn a_wrong_url_says_what_is_wrong() {
         let wrong = server.url_of(&database.name, Some(&format!("{user}:sesame")));
         refused(connect(wrong).await, ErrorKind::PermissionDenied, "refused the user");
         let no_rights = server.url_of(&database.name, Some(&format!("{user}:open")));
-        refused(connect(no_rights).await, ErrorKind::PermissionDenied, "this takes");
+        refused(connect(no_rights).await, ErrorKind::PermissionDenied, "this requires");
         let nowhere = "mysql://root@empty-label..invalid/d".to_owned();
         refused(connect(nowhere).await, ErrorKind::Unavailable, "cannot be reached");
         let closed = "mysql://root@127.0.0.1:1/d".to_owned();

@@ -36,11 +36,11 @@ async fn interrupt_and_resume(options: impl FnOnce(PostgresOptions) -> PostgresO
     );
     let invalid = format!("{indexes} AND NOT indisvalid");
     assert_eq!(schema.value::<i64>(&invalid).await, 1);
-    assert_eq!(store.additions().await.unwrap(), [Addition::new(INDEX, false)]);
+    assert!(store.additions().await.unwrap().contains(&Addition::new(INDEX, false)));
 
     let (first, second) = tokio::join!(store.apply_addition(INDEX), store.apply_addition(INDEX));
     assert_ne!(first.unwrap(), second.unwrap(), "exactly one caller builds it");
-    assert_eq!(store.additions().await.unwrap(), [Addition::new(INDEX, true)]);
+    assert!(store.additions().await.unwrap().contains(&Addition::new(INDEX, true)));
     assert_eq!(schema.value::<i64>(&invalid).await, 0);
     let partitions: i64 =
         schema.value("SELECT count(*) FROM pg_inherits WHERE inhparent = '{}outbox'::regclass").await;

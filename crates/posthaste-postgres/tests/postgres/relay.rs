@@ -153,12 +153,19 @@ async fn a_plain_insert_wakes_by_the_trigger() {
     task.await.unwrap();
 }
 
-/// The statements of docs/sql-contract.md for PostgreSQL, as they stand there.
-fn contract() -> Vec<&'static str> {
-    let docs = include_str!("../../../../docs/sql-contract.md");
-    let (postgres, _) = docs.split_once("## MySQL and MariaDB").unwrap();
-    postgres.split("```sql\n").skip(1).map(|block| block.split("```").next().unwrap()).collect()
-}
+/// The statements that the first release documented, which producers still use.
+const CONTRACT: [&str; 3] = [
+    r#"BEGIN;
+    UPDATE orders SET state = 'paid' WHERE id = 7;
+    INSERT INTO outbox (event_type, aggregate_type, aggregate_id, payload, content_type, headers)
+    VALUES ('order.paid', 'order', '7', convert_to('{"id": 7}', 'UTF8'), 'application/json', '{"tenant": "acme"}');
+    COMMIT;"#,
+    "WITH key AS (
+        INSERT INTO outbox_key (key) VALUES ('payment 4711') ON CONFLICT DO NOTHING RETURNING key
+    )
+    INSERT INTO outbox (event_type, idempotency_key) SELECT 'payment.received', key FROM key;",
+    "SELECT pg_notify('public.outbox', '') FROM outbox_wake WHERE idle;",
+];
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn what_the_contract_says_to_insert_is_published() {
@@ -168,7 +175,7 @@ async fn what_the_contract_says_to_insert_is_published() {
     let (task, handle, mut published) = relay(&fixture.store, Duration::from_mins(10));
     until("the relay is idle", || async { schema.value("SELECT idle FROM {}outbox_wake").await }).await;
 
-    let [order, once, wake] = contract()[..] else { panic!("the contract has other statements") };
+    let [order, once, wake] = CONTRACT;
     let wake = wake.replace("public.", &format!("{}.", schema.name));
     let transaction = order.replace("COMMIT;", &format!("{once} {once} {wake} COMMIT;"));
     schema.execute(&format!("SET search_path = {}; {transaction}", schema.name)).await;

@@ -107,7 +107,7 @@ async fn a_producer_can_enqueue_and_neither_read_nor_settle() {
     tx.commit().await.unwrap();
     client.batch_execute(&schema.named("INSERT INTO {}outbox (event_type) VALUES ('plain')")).await.unwrap();
     for sql in [
-        "SELECT id FROM {}outbox",
+        "SELECT payload FROM {}outbox",
         "UPDATE {}outbox SET status = 1",
         "DELETE FROM {}outbox",
         "SELECT key FROM {}outbox_key",
