@@ -5,8 +5,8 @@ use std::path::PathBuf;
 use clap::{Parser, Subcommand};
 
 use crate::commands::{
-    bench, cleanup, config, demo, doctor, enqueue, explain, list, migrate, partitions, pause, purge, relay,
-    repair, show, status,
+    bench, cleanup, completions, config, demo, doctor, enqueue, explain, list, migrate, partitions, pause,
+    purge, relay, repair, show, status,
 };
 use crate::config::Sources;
 use crate::failure::Failure;
@@ -133,6 +133,9 @@ pub(crate) enum Command {
     Partitions(partitions::Args),
     /// Benchmark throughput and latency against a plain SQL baseline
     Bench(bench::Args),
+    /// Print a shell completion script
+    #[command(alias = "completion")]
+    Completions(completions::Args),
 }
 
 #[cfg(test)]

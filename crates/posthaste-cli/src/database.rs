@@ -1,6 +1,7 @@
 //! The database that a command works on. A new kind of database is added here, and nowhere else: its scheme in
 //! `url.rs`, its file beside `sqlite.rs`, and an arm in [`Target::open`] and [`Target::migrations`].
 
+mod batch;
 mod extras;
 mod mysql;
 mod postgres;
@@ -14,6 +15,7 @@ use async_trait::async_trait;
 use posthaste::dialect::{RESTORE_MIGRATION, missing_rows};
 use posthaste::{Admin, Diagnose, Error, ErrorKind, Migration, RelayId, Rules, Store};
 
+pub(crate) use self::batch::Tally;
 pub(crate) use self::extras::{CleanupDone, CleanupWork, Extras, Keep, PartitionsDone, PartitionsWork};
 use self::settings::Kind;
 pub(crate) use self::settings::{Every, Layout, ListenArgs, SchemaArgs, Settings};
@@ -46,9 +48,14 @@ pub(crate) struct Database {
 /// The producer's side of a database: a transaction that enqueues.
 #[async_trait]
 pub(crate) trait Producer: Send + Sync {
-    /// Enqueues messages in one transaction, and returns how many there were. After an error, which names the
+    /// Enqueues messages in one transaction, and counts them in `tally`. After an error, which names the
     /// message's place, nothing is enqueued.
-    async fn enqueue_all(&self, inputs: &mut Inputs<'_>, rules: &Rules) -> Result<u64, Failure>;
+    async fn enqueue_all(
+        &self,
+        inputs: &mut Inputs<'_>,
+        rules: &Rules,
+        tally: &mut Tally,
+    ) -> Result<(), Failure>;
 }
 
 /// Messages as they are read from somewhere.

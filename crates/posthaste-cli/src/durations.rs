@@ -31,6 +31,11 @@ pub(crate) fn parse_delay(text: &str) -> Result<Duration, String> {
     at_most_ten_years(parse(text)?)
 }
 
+/// Parses a duration from zero to ten years.
+pub(crate) fn parse_delay_or_zero(text: &str) -> Result<Duration, String> {
+    at_most_ten_years(parse_wait(text)?)
+}
+
 /// How long something is kept; `None`: for ever.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct OrForever(pub(crate) Option<Duration>);
@@ -51,9 +56,6 @@ pub(crate) fn delay_from_seconds(seconds: f64) -> Result<Duration, String> {
         return Err("must not be negative".into());
     }
     let delay = Duration::try_from_secs_f64(seconds).map_err(|_| "is longer than ten years".to_owned())?;
-    if delay.is_zero() {
-        return Err(ZERO.into());
-    }
     at_most_ten_years(delay)
 }
 
@@ -122,7 +124,7 @@ mod tests {
         assert!(parse_delay("9y").is_ok());
         assert!(parse_delay("11y").is_err());
         assert_eq!(delay_from_seconds(1.5), Ok(Duration::from_millis(1_500)));
-        for seconds in [0.0, -1.0, 1e12, 1e300, f64::NAN, f64::INFINITY] {
+        for seconds in [-1.0, 1e12, 1e300, f64::NAN, f64::INFINITY] {
             assert!(delay_from_seconds(seconds).is_err(), "{seconds}");
         }
     }

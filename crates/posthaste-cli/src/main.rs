@@ -93,6 +93,7 @@ async fn dispatch(target: &Target, command: Command, sources: &Sources) -> Resul
         Command::Cleanup(args) => commands::cleanup::run(target, args).await,
         Command::Partitions(args) => commands::partitions::run(target, args).await,
         Command::Bench(args) => commands::bench::run(target, args, sources).await,
+        Command::Completions(args) => commands::completions::run(&args),
     }
 }
 

@@ -9,38 +9,43 @@ use base64::prelude::BASE64_STANDARD;
 use bytes::Bytes;
 use posthaste::{JSON, Message, Rules};
 use serde::Deserialize;
-use serde::de::{Deserializer, Error as _, MapAccess, Visitor};
+use serde::de::{DeserializeOwned, Deserializer, Error as _, IgnoredAny, MapAccess, Visitor};
 use serde_json::value::RawValue;
 
 use crate::durations;
 use crate::failure::Failure;
 
-/// A line, as it is written.
+/// An input line. Fields stay raw JSON until they are used, so that an error can name its field.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 struct Line<'a> {
-    event_type: String,
-    aggregate_type: Option<String>,
-    aggregate_id: Option<String>,
+    event_type: &'a RawValue,
     #[serde(borrow)]
+    aggregate_type: Option<&'a RawValue>,
+    aggregate_id: Option<&'a RawValue>,
     payload: Option<&'a RawValue>,
-    payload_base64: Option<String>,
-    content_type: Option<String>,
-    headers: Option<Headers>,
-    idempotency_key: Option<String>,
-    delay: Option<Delay>,
-    id: Option<String>,
+    payload_base64: Option<&'a RawValue>,
+    content_type: Option<&'a RawValue>,
+    headers: Option<&'a RawValue>,
+    idempotency_key: Option<&'a RawValue>,
+    delay: Option<&'a RawValue>,
+    id: Option<&'a RawValue>,
+    /// Written by `relay --to stdout`, like `enqueued_at`.
+    #[serde(rename = "attempt")]
+    _attempt: Option<IgnoredAny>,
+    #[serde(rename = "enqueued_at")]
+    _enqueued_at: Option<IgnoredAny>,
 }
 
-/// A delay, as text with a unit or as a number of seconds.
+/// A delay, as a string with a unit or as a number of seconds.
 #[derive(Deserialize)]
-#[serde(untagged, expecting = "delay must be a text such as \"30s\", or a number of seconds")]
+#[serde(untagged, expecting = "expected a string such as \"30s\", or a number of seconds")]
 enum Delay {
     Text(String),
     Seconds(f64),
 }
 
-/// Headers: a flat object of texts, each name once.
+/// Headers: a flat object of strings, each name once.
 #[derive(Debug)]
 pub(crate) struct Headers(pub(crate) BTreeMap<String, String>);
 
@@ -56,15 +61,18 @@ impl<'de> Visitor<'de> for HeadersVisitor {
     type Value = Headers;
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("headers: a flat object whose values are texts")
+        f.write_str("a flat object of strings")
     }
 
     fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<Headers, A::Error> {
         let mut headers = BTreeMap::new();
         while let Some(name) = map.next_key::<String>()? {
-            let HeaderText(value) = map.next_value()?;
+            let serde_json::Value::String(value) = map.next_value()? else {
+                let text = format!("header {name:?} is not a string; expected a flat object of strings");
+                return Err(A::Error::custom(text));
+            };
             if headers.contains_key(&name) {
-                return Err(A::Error::custom(format!("header {name:?} stands there twice")));
+                return Err(A::Error::custom(format!("header {name:?} appears twice")));
             }
             headers.insert(name, value);
         }
@@ -72,54 +80,50 @@ impl<'de> Visitor<'de> for HeadersVisitor {
     }
 }
 
-/// The value of a header. A type of its own, so that the error says what was expected.
-struct HeaderText(String);
+/// Parses a field. `null` counts as absent.
+fn field<T: DeserializeOwned>(name: &str, value: Option<&RawValue>) -> Result<Option<T>, String> {
+    let parsed = value.map(|value| serde_json::from_str(value.get())).transpose();
+    parsed.map_err(|error| format!("{name}: {}", without_position(&error)))
+}
 
-impl<'de> Deserialize<'de> for HeaderText {
-    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        struct TextVisitor;
-        impl Visitor<'_> for TextVisitor {
-            type Value = HeaderText;
-
-            fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-                f.write_str("a text as the value of a header (headers are a flat object of texts)")
-            }
-
-            fn visit_str<E>(self, text: &str) -> Result<HeaderText, E> {
-                Ok(HeaderText(text.to_owned()))
-            }
+/// Parses a string, or an integer of any size as its digits.
+fn identifier(name: &str, value: Option<&RawValue>) -> Result<Option<String>, String> {
+    match value.map(RawValue::get) {
+        Some(json) if json.bytes().all(|byte| matches!(byte, b'-' | b'0'..=b'9')) => {
+            Ok(Some(json.to_owned()))
         }
-        deserializer.deserialize_str(TextVisitor)
+        Some(json) if !json.starts_with('"') => Err(format!("{name}: expected a string or an integer")),
+        _ => field(name, value),
     }
 }
 
-/// Makes a message of one line. The error is a text for the user.
+/// Parses one line. The error is a message for the user.
 pub(crate) fn parse_line(line: &[u8]) -> Result<Message, String> {
     if !line.trim_ascii_start().starts_with(b"{") {
         return Err("not a JSON object".into());
     }
-    let line: Line<'_> = serde_json::from_slice(line).map_err(|error| json_error(&error))?;
-    let mut message = Message::new(line.event_type);
-    if let Some(id) = line.id {
+    let line: Line<'_> = serde_json::from_slice(line)
+        .map_err(|error| format!("{} (column {})", without_position(&error), error.column()))?;
+    let event_type: String = field("event_type", Some(line.event_type))?.unwrap_or_default();
+    let aggregate_type: String = field("aggregate_type", line.aggregate_type)?.unwrap_or_default();
+    let aggregate_id = identifier("aggregate_id", line.aggregate_id)?.unwrap_or_default();
+    let mut message = Message::new(event_type).aggregate(aggregate_type, aggregate_id);
+    if let Some(id) = field::<String>("id", line.id)? {
         message = message.with_id(id.parse().map_err(|error: posthaste::Error| error.to_string())?);
     }
-    if line.aggregate_type.is_some() || line.aggregate_id.is_some() {
-        let id = line.aggregate_id.unwrap_or_default();
-        message = message.aggregate(line.aggregate_type.unwrap_or_default(), id);
-    }
-    message = with_payload(message, line.payload, line.payload_base64)?;
-    if let Some(content_type) = line.content_type {
+    message = with_payload(message, line.payload, field("payload_base64", line.payload_base64)?)?;
+    if let Some(content_type) = field::<String>("content_type", line.content_type)? {
         message = message.content_type(content_type);
     }
-    for (name, value) in line.headers.map(|headers| headers.0).unwrap_or_default() {
+    for (name, value) in field("headers", line.headers)?.map(|Headers(headers)| headers).unwrap_or_default() {
         message = message.header(name, value);
     }
-    if let Some(key) = line.idempotency_key {
+    if let Some(key) = identifier("idempotency_key", line.idempotency_key)? {
         message = message.idempotency_key(key);
     }
-    let delay = match line.delay {
+    let delay = match field("delay", line.delay)? {
         None => return Ok(message),
-        Some(Delay::Text(text)) => durations::parse_delay(&text),
+        Some(Delay::Text(text)) => durations::parse_delay_or_zero(&text),
         Some(Delay::Seconds(seconds)) => durations::delay_from_seconds(seconds),
     };
     delay.map(|delay| message.delay(delay)).map_err(|error| format!("delay {error}"))
@@ -131,7 +135,7 @@ fn with_payload(
     payload_base64: Option<String>,
 ) -> Result<Message, String> {
     match (payload.map(RawValue::get), payload_base64) {
-        (Some(_), Some(_)) => Err("payload and payload_base64 are both there; give one of them".into()),
+        (Some(_), Some(_)) => Err("payload and payload_base64 are both set; use only one".into()),
         (None, None) => Ok(message),
         (None, Some(text)) => {
             let bytes = BASE64_STANDARD
@@ -140,28 +144,21 @@ fn with_payload(
             Ok(message.payload(bytes))
         }
         (Some(json), None) if json.starts_with('"') => {
-            let text: String =
-                serde_json::from_str(json).map_err(|error| format!("payload: {}", json_error(&error)))?;
-            Ok(message.payload(text))
+            Ok(message.payload(field::<String>("payload", payload)?.unwrap_or_default()))
         }
         (Some(json), None) if json.starts_with(['{', '[']) => {
             Ok(message.payload(Bytes::copy_from_slice(json.as_bytes())).content_type(JSON))
         }
-        (Some(_), None) => Err("payload must be a text, an object, an array or null; to send a number or a \
-                                truth value, write it as a text"
-            .into()),
+        (Some(_), None) => {
+            Err("payload must be a string, an object, an array or null; quote a number or boolean".into())
+        }
     }
 }
 
-/// Each message is on one line, so the parser's own line number would only confuse.
-fn json_error(error: &serde_json::Error) -> String {
-    let text = error.to_string();
-    let place = format!(" at line {} column {}", error.line(), error.column());
-    match text.strip_suffix(&place) {
-        Some(text) if error.column() > 0 => format!("{text} (column {})", error.column()),
-        Some(text) => text.to_owned(),
-        None => text,
-    }
+/// The parser counts lines from the start of one message or field, so its position would mislead.
+fn without_position(error: &serde_json::Error) -> String {
+    let position = format!(" at line {} column {}", error.line(), error.column());
+    error.to_string().trim_end_matches(&position).to_owned()
 }
 
 /// A message, and the line on which it stood where there are lines.
@@ -317,14 +314,12 @@ mod tests {
             (r#"{"event_type":"e","payload":"\ud800"}"#, "payload: "),
             (r#"{"event_type":"e","payload":"x","payload_base64":"AA=="}"#, "both"),
             (r#"{"event_type":"e","payload_base64":"?"}"#, "not valid base64"),
-            (r#"{"event_type":"e","headers":{"a":1}}"#, "flat object of texts"),
-            (r#"{"event_type":"e","headers":{"a":{"b":"c"}}}"#, "flat object of texts"),
+            (r#"{"event_type":"e","headers":{"a":1}}"#, "flat object of strings"),
+            (r#"{"event_type":"e","headers":{"a":{"b":"c"}}}"#, "flat object of strings"),
             (r#"{"event_type":"e","headers":["a"]}"#, "flat object"),
             (r#"{"event_type":"e","headers":{"a":"1","a":"2"}}"#, "twice"),
-            (r#"{"event_type":"e","delay":"0s"}"#, "delay must be longer than zero"),
-            (r#"{"event_type":"e","delay":0}"#, "delay must be longer than zero"),
             (r#"{"event_type":"e","delay":-3}"#, "delay must not be negative"),
-            (r#"{"event_type":"e","delay":[]}"#, "delay must be a text"),
+            (r#"{"event_type":"e","delay":[]}"#, "delay: expected a string"),
             (r#"{"event_type":"e","id":"7"}"#, "not a UUID"),
             (r#"{"event_type":"e","id":"f47ac10b-58cc-4372-a567-0e02b2c3d479"}"#, "version 7"),
         ];

@@ -12,28 +12,28 @@ use crate::shutdown::StopRequests;
 #[derive(Debug, clap::Args)]
 #[command(after_help = EXAMPLES)]
 pub(crate) struct Args {
-    /// How long messages are kept after they were published or given up (units: s, m, h, d)
+    /// How long to keep published and dead messages (units: s, m, h, d)
     #[arg(long, value_name = "TIME", value_parser = durations::parse, allow_hyphen_values = true)]
     retention: Duration,
 
-    /// Delete at most so many messages in a pass; 0 stands for 10000
+    /// Maximum number of messages to delete per run; 0 uses the default
     #[arg(long, value_name = "N", default_value = "10000")]
     limit: usize,
 
-    /// Delete dead messages too, not only published ones
+    /// Also delete dead messages
     #[arg(long)]
     include_dead: bool,
 
-    /// Clean up once, and end
+    /// Run once and exit
     #[arg(long, conflicts_with = "check_every")]
     once: bool,
 
-    /// How often to clean up
+    /// Interval between runs
     #[arg(long, value_name = "TIME", default_value = "1h", value_parser = durations::parse)]
     #[arg(allow_hyphen_values = true)]
     check_every: Duration,
 
-    /// The lock under which one instance works at a time [default: outbox:cleanup:TABLE]
+    /// Name of the lock that serializes instances [default: outbox:cleanup:TABLE]
     #[arg(long, value_name = "NAME")]
     lock_name: Option<String>,
 
@@ -42,10 +42,9 @@ pub(crate) struct Args {
 }
 
 const EXAMPLES: &str = "\
-For an outbox on MySQL that is not partitioned. It needs SELECT and DELETE on the outbox and nothing \
-else; a running relay purges published messages by itself (see `posthaste relay --retain`). Runs until \
-SIGTERM or Ctrl-C, or once with --once. Pending messages are never deleted, nor dead ones that park \
-their key.
+For an unpartitioned MySQL outbox. It needs only SELECT and DELETE on the table. A running relay \
+already deletes published messages (see `posthaste relay --retain`). Runs until SIGTERM or Ctrl-C, \
+unless --once is given. It never deletes pending messages, or dead messages that park their key.
 
 Examples:
   posthaste cleanup --retention 168h
@@ -75,7 +74,7 @@ pub(crate) async fn run(target: &Target, args: Args) -> Result<(), Failure> {
             return if done.ours {
                 Ok(())
             } else {
-                Err(Failure::failed("another instance is at it").hint("run it again"))
+                Err(Failure::failed("another instance is running a cleanup").hint("run it again"))
             };
         }
         tokio::select! {

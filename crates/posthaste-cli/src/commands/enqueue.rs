@@ -9,9 +9,9 @@ use std::time::Duration;
 
 use posthaste::{Message, MessageId, Rules};
 
-use crate::database::Target;
+use crate::database::{Tally, Target};
 use crate::durations;
-use crate::failure::Failure;
+use crate::failure::{Failure, note};
 use crate::ndjson::{Headers, Input, Reader};
 use crate::numbers::at_least_one;
 use crate::output::Output;
@@ -20,27 +20,31 @@ use crate::output::Output;
 #[command(after_help = EXAMPLES)]
 #[command(group = clap::ArgGroup::new("source").required(true))]
 pub(crate) struct Args {
-    /// What happened, as in order.created; at most 128 characters
+    /// The event type, such as order.created; at most 128 characters
     #[arg(long, value_name = "TYPE", group = "source", allow_hyphen_values = true)]
     event_type: Option<String>,
 
-    /// Enqueue many: a file with one JSON object a line, or - for stdin; all in one transaction
+    /// Enqueue a file of JSON lines (- for stdin) in one transaction
     #[arg(long, value_name = "FILE", group = "source", conflicts_with = "single")]
     ndjson: Option<PathBuf>,
 
     #[command(flatten)]
     single: Single,
 
-    /// The largest payload, in bytes
+    /// Skip messages whose idempotency key or id was already used, instead of failing
+    #[arg(long)]
+    skip_duplicates: bool,
+
+    /// Maximum payload size, in bytes
     #[arg(long, value_name = "BYTES", default_value = "1048576", value_parser = at_least_one)]
     #[arg(allow_hyphen_values = true)]
     max_payload_bytes: NonZeroUsize,
 
-    /// Take a payload that is not valid JSON although its content type is JSON
+    /// Accept invalid JSON even if the content type is JSON
     #[arg(long)]
     no_validate_payload: bool,
 
-    /// Take header names of any length, and headers of any size
+    /// Accept header names of any length and headers of any size
     #[arg(long)]
     no_validate_headers: bool,
 }
@@ -49,7 +53,7 @@ pub(crate) struct Args {
 #[derive(Debug, clap::Args)]
 #[group(id = "single", multiple = true)]
 struct Single {
-    /// The key whose order is kept; split at the first slash, so the id may have slashes
+    /// The ordering key; split at the first slash, so the id may contain slashes
     #[arg(long, value_name = "TYPE/ID", value_parser = aggregate, allow_hyphen_values = true)]
     aggregate: Option<(String, String)>,
 
@@ -57,7 +61,7 @@ struct Single {
     #[arg(long, value_name = "TEXT", allow_hyphen_values = true, conflicts_with = "payload_file")]
     payload: Option<String>,
 
-    /// A file that holds the payload, or - for stdin
+    /// Read the payload from a file, or - for stdin
     #[arg(long, value_name = "FILE")]
     payload_file: Option<PathBuf>,
 
@@ -69,16 +73,16 @@ struct Single {
     #[arg(long = "header", value_name = "NAME=VALUE", value_parser = header, allow_hyphen_values = true)]
     headers: Vec<(String, String)>,
 
-    /// A file with headers: a flat JSON object whose values are texts
+    /// Read headers from a file with a JSON object of strings
     #[arg(long, value_name = "FILE")]
     headers_file: Option<PathBuf>,
 
-    /// Published as the message's id; a message with a key that is already there is refused
+    /// Published as the message's id; a key that was already used is refused
     #[arg(long, value_name = "KEY", allow_hyphen_values = true)]
     idempotency_key: Option<String>,
 
-    /// Publish no earlier than so long from now (units: ms, s, m, h, d)
-    #[arg(long, value_name = "TIME", value_parser = durations::parse_delay, allow_hyphen_values = true)]
+    /// Delay before publishing (units: ms, s, m, h, d)
+    #[arg(long, value_name = "TIME", value_parser = durations::parse_delay_or_zero, allow_hyphen_values = true)]
     delay: Option<Duration>,
 
     /// The message's id, a UUID of version 7 [default: a new one]
@@ -87,20 +91,25 @@ struct Single {
 }
 
 const EXAMPLES: &str = "\
-Prints the id of the message; with --ndjson, the number of messages.
+Prints the message's id, or with --ndjson the number of messages enqueued.
 
-A line of --ndjson has event_type, and may have aggregate_type, aggregate_id, content_type, \
-headers (a flat object), idempotency_key, delay (\"30s\", or a number of seconds), id, and \
-payload or payload_base64. Unknown fields are errors. After an error, which names the line, \
-nothing is enqueued. A line is limited to six times --max-payload-bytes plus 2 MiB.
-  payload         a text: the payload itself
-                  an object or array: its JSON text, byte for byte, with content type
-                  application/json unless another one is given
+Each --ndjson line needs event_type, and may have aggregate_type, aggregate_id (a string or integer), \
+content_type, headers (an object of strings), idempotency_key, delay (\"30s\", or seconds), id, and \
+payload or payload_base64. The output of `relay --to stdout` is valid input. Other fields are errors. \
+If any line fails, nothing is enqueued. A line is limited to six times --max-payload-bytes plus 2 MiB.
+  payload         a string: the payload itself
+                  an object or array: its JSON text, byte for byte; the default content type
+                  is application/json
                   null: no payload, a tombstone
   payload_base64  for payloads that are not UTF-8
 
-To enqueue in the transaction of a change, use the library, or insert into the table yourself:
-  INSERT INTO outbox (event_type, payload) VALUES ('order.created', '{\"total\":12}')
+To enqueue in your own transaction, use the library or SQL (see docs/sql-contract.md):
+  -- PostgreSQL
+  SELECT outbox_enqueue(event_type => 'order.created', payload => '{\"id\": 7}');
+  -- MySQL and MariaDB
+  CALL outbox_enqueue('order.created', '{\"id\": 7}', NULL, NULL, NULL, NULL, NULL, NULL);
+  -- SQLite only
+  INSERT INTO outbox (event_type, payload) VALUES ('order.created', '{\"id\": 7}');
 
 Examples:
   posthaste enqueue --event-type order.created --aggregate order/7 --payload 'hello'
@@ -114,21 +123,36 @@ pub(crate) async fn run(target: &Target, args: Args) -> Result<(), Failure> {
         .max_payload_bytes(args.max_payload_bytes.get())
         .validate_payload(!args.no_validate_payload)
         .validate_headers(!args.no_validate_headers);
+    let mut tally = Tally::new(args.skip_duplicates);
     match args.ndjson {
-        Some(source) => many(target, &source, rules).await,
-        None => one(target, args.event_type.unwrap_or_default(), args.single, rules).await,
+        Some(source) => many(target, &source, &rules, &mut tally).await?,
+        None => one(target, args.event_type.unwrap_or_default(), args.single, &rules, &mut tally).await?,
     }
+    match tally.skipped {
+        0 => {}
+        1 => note("skipped 1 duplicate"),
+        count => note(&format!("skipped {count} duplicates")),
+    }
+    Ok(())
 }
 
-async fn one(target: &Target, event_type: String, args: Single, rules: Rules) -> Result<(), Failure> {
+async fn one(
+    target: &Target,
+    event_type: String,
+    args: Single,
+    rules: &Rules,
+    tally: &mut Tally,
+) -> Result<(), Failure> {
     let message = message(event_type, args, rules.max_payload_bytes)?;
     rules.check(&message)?;
     let id = message.id();
     let database = target.open_to_enqueue().await?;
     let input = Input { message, line: None };
-    database.producer.enqueue_all(&mut std::iter::once(Ok(input)), &rules).await?;
+    database.producer.enqueue_all(&mut std::iter::once(Ok(input)), rules, tally).await?;
     let mut output = Output::new();
-    output.line(id)?;
+    if tally.enqueued > 0 {
+        output.line(id)?;
+    }
     Ok(output.finish()?)
 }
 
@@ -169,16 +193,16 @@ fn message(event_type: String, args: Single, max_payload_bytes: usize) -> Result
     Ok(message)
 }
 
-async fn many(target: &Target, source: &Path, rules: Rules) -> Result<(), Failure> {
+async fn many(target: &Target, source: &Path, rules: &Rules, tally: &mut Tally) -> Result<(), Failure> {
     // Everything is checked before the transaction begins: what is wrong is found before any SQL, and a slow
     // source does not hold a lock.
-    let mut file = validate(source, &rules)?;
+    let mut file = validate(source, rules)?;
     file.rewind().map_err(|error| cannot_read(source, &error))?;
     let database = target.open_to_enqueue().await?;
     let mut reader = Reader::new(BufReader::new(&file), rules.clone());
-    let count = database.producer.enqueue_all(&mut reader, &rules).await?;
+    database.producer.enqueue_all(&mut reader, rules, tally).await?;
     let mut output = Output::new();
-    output.line(count)?;
+    output.line(tally.enqueued)?;
     Ok(output.finish()?)
 }
 
@@ -204,7 +228,7 @@ fn validate(source: &Path, rules: &Rules) -> Result<File, Failure> {
         Box::new(file)
     };
     let copy = tempfile::tempfile()
-        .map_err(|error| Failure::failed(format!("a temporary file cannot be made: {error}")))?;
+        .map_err(|error| Failure::failed(format!("cannot create a temporary file: {error}")))?;
     check(&mut Tee { input, copy: &copy })?;
     Ok(copy)
 }

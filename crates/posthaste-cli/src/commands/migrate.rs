@@ -2,8 +2,8 @@
 
 use posthaste::{Addition, Admin, Migration};
 
-use crate::database::{Every, SchemaArgs, Settings, Target};
-use crate::failure::{Failure, note};
+use crate::database::{Database, DatabaseUrl, Every, Layout, SchemaArgs, Settings, Target};
+use crate::failure::{Failure, note, tell};
 use crate::output::Output;
 
 #[derive(Debug, clap::Args)]
@@ -18,7 +18,7 @@ pub(crate) struct Args {
     check: bool,
 
     /// Also apply an optional schema addition; older versions keep working. Indexes are built online, except on SQLite
-    #[arg(long, value_name = "NAME", value_parser = [Addition::IDEMPOTENCY_KEY_INDEX], conflicts_with_all = ["print", "inbox_only"])]
+    #[arg(long, value_name = "NAME", value_parser = ADDITIONS, conflicts_with = "inbox_only")]
     add: Vec<String>,
 
     #[command(flatten)]
@@ -26,11 +26,12 @@ pub(crate) struct Args {
 }
 
 const EXAMPLES: &str = "\
-Running it again does nothing; running it from many places at once is safe. Where there is no \
-SQLite file, it makes one; on PostgreSQL it makes the schema too if the user may. --partition, \
---payload and --lanes count when the outbox is made, and change nothing about one that is there; \
---wake-trigger adds the trigger to it. On MySQL a table of velmie/outbox is completed with the columns \
-and indexes it lacks.
+Safe to repeat and to run concurrently. Creates a missing SQLite file or PostgreSQL schema. --partition, \
+--payload and --lanes apply only when the outbox is created. On MySQL, --payload binary is recommended, and \
+an existing velmie/outbox table is adopted by adding columns and indexes.
+
+On PostgreSQL and MySQL it also installs TABLE_enqueue for SQL producers, and warns if it cannot. With \
+--add enqueue-function that is an error instead, and --print prints only this routine.
 
 Examples:
   posthaste migrate --database-url sqlite:outbox.db
@@ -41,15 +42,27 @@ Examples:
   posthaste migrate --check || echo 'run posthaste migrate'
   posthaste migrate --print > migrations/0042_outbox.sql";
 
+const ADDITIONS: [&str; 3] =
+    [Addition::AGGREGATE_INDEX, Addition::IDEMPOTENCY_KEY_INDEX, Addition::ENQUEUE_FUNCTION];
+
+const JSON_LAYOUT: &str = "MySQL's JSON layout rewrites payloads: it reorders keys and rounds numbers, so \
+    12345678901234567.89 is published as 1.2345678901234568e16. To keep the bytes, create the outbox with \
+    --payload binary (recommended)";
+
 /// The migration that makes the outbox.
 const OUTBOX: &str = "outbox";
 
 pub(crate) async fn run(target: &Target, args: Args) -> Result<(), Failure> {
     let target = target.with(Settings { schema: args.schema, ..Settings::default() });
+    let url = target.url.as_deref().map(DatabaseUrl::parse).transpose()?;
+    if matches!(url, Some(DatabaseUrl::Sqlite(_)))
+        && args.add.iter().any(|name| name == Addition::ENQUEUE_FUNCTION)
+    {
+        return Err(Failure::bad_input("SQLite has no stored functions")
+            .hint("use the INSERT in docs/sql-contract.md"));
+    }
     if args.print {
-        let mut migrations = target.migrations()?;
-        target.settings.schema.choose(&mut migrations);
-        print(&migrations)
+        print(&target, url.as_ref(), &args.add)
     } else if args.check {
         check(&target, &args.add).await
     } else {
@@ -57,15 +70,32 @@ pub(crate) async fn run(target: &Target, args: Args) -> Result<(), Failure> {
     }
 }
 
-fn print(migrations: &[Migration]) -> Result<(), Failure> {
-    let mut output = Output::new();
-    for (index, migration) in migrations.iter().enumerate() {
-        if index > 0 {
-            output.line("")?;
-        }
-        output.line(format_args!("-- {}: {}", migration.version, migration.name))?;
-        output.line(migration.sql.trim_end())?;
+fn print(target: &Target, url: Option<&DatabaseUrl>, additions: &[String]) -> Result<(), Failure> {
+    if let Some(index) = additions.iter().find(|name| *name != Addition::ENQUEUE_FUNCTION) {
+        return Err(Failure::bad_input(format!("--print cannot be used with --add {index}"))
+            .hint("run it without --print to build the index"));
     }
+    let schema = &target.settings.schema;
+    let mut migrations = target.migrations()?;
+    schema.choose(&mut migrations);
+    let script = |Migration { version, name, sql }| format!("-- {version}: {name}\n{}\n", sql.trim_end());
+    let mut scripts: Vec<_> = migrations.into_iter().map(script).collect();
+    let function =
+        || Ok::<_, Failure>(target.open_any()?.extras.map(|extras| extras.enqueue_function_script()));
+    match url {
+        _ if !additions.is_empty() => scripts = Vec::from_iter(function()?),
+        Some(DatabaseUrl::Postgres(_)) if !schema.inbox_only => scripts.extend(function()?),
+        // The mysql client needs DELIMITER for a procedure, and tools that use a driver reject it.
+        Some(DatabaseUrl::MySql(_)) if !schema.inbox_only => {
+            tell("note", "`migrate --print --add enqueue-function` prints the procedure for SQL producers");
+            if schema.payload != Some(Layout::Binary) {
+                tell("note", JSON_LAYOUT);
+            }
+        }
+        _ => {}
+    }
+    let mut output = Output::new();
+    output.line(scripts.join("\n").trim_end())?;
     Ok(output.finish()?)
 }
 
@@ -74,12 +104,7 @@ async fn check(target: &Target, additions: &[String]) -> Result<(), Failure> {
     let mut pending = admin.pending_migrations().await?;
     target.settings.schema.choose(&mut pending);
     let mut lines = describe("pending", &pending);
-    if !additions.is_empty() {
-        let offered = admin.additions().await?;
-        let missing =
-            offered.iter().filter(|addition| !addition.applied && additions.contains(&addition.name));
-        lines.extend(missing.map(|addition| format!("pending {}", addition.name)));
-    }
+    lines.extend(missing_additions(&*admin, additions).await?.iter().map(|name| format!("pending {name}")));
     report(&lines)?;
     if lines.is_empty() { Ok(()) } else { Err(Failure::silent()) }
 }
@@ -90,13 +115,22 @@ async fn migrate(target: &Target, additions: &[String]) -> Result<(), Failure> {
     if let Some(extras) = database.extras.as_ref().filter(|_| !schema.inbox_only) {
         say_what_is_adopted(&target.table, &extras.changes_to_adopt().await?);
     }
+    // Migrating installs the function too, after which `add` could not tell that it was missing.
+    let lacked_function = database.extras.is_some()
+        && missing_additions(&*database.admin, additions)
+            .await?
+            .iter()
+            .any(|name| name == Addition::ENQUEUE_FUNCTION);
     let applied = match &database.extras {
         Some(extras) if schema.inbox_only => extras.migrate_inbox().await?,
         _ => database.admin.migrate().await?,
     };
-    report(&[describe("applied", &applied), add(&*database.admin, additions).await?].concat())?;
+    report(
+        &[describe("applied", &applied), add(&*database.admin, additions, lacked_function).await?].concat(),
+    )?;
     if !schema.inbox_only {
         database.print_warnings().await;
+        warn_producers(&database).await;
     }
     if applied.iter().any(|migration| migration.name == OUTBOX) {
         return Ok(());
@@ -105,9 +139,29 @@ async fn migrate(target: &Target, additions: &[String]) -> Result<(), Failure> {
         check_partitions(extras.partitioned_by().await?, wanted)?;
     }
     if schema.lanes.is_some() || schema.payload.is_some() {
-        note("the outbox was there before; --payload and --lanes count only when it is made");
+        note("the outbox already exists; --payload and --lanes apply only when it is created");
     }
     Ok(())
+}
+
+/// Reports a missing enqueue function and a layout that changes payloads. Neither fails the migration.
+async fn warn_producers(database: &Database) {
+    let Some(extras) = &database.extras else { return };
+    if let Err(error) = database.admin.apply_addition(Addition::ENQUEUE_FUNCTION).await {
+        tell("warning", &format!("{error}. The tables are ready; only SQL producers use this routine"));
+    }
+    if extras.rewrites_payloads().await.unwrap_or_default() {
+        tell("note", JSON_LAYOUT);
+    }
+}
+
+async fn missing_additions(admin: &dyn Admin, wanted: &[String]) -> Result<Vec<String>, Failure> {
+    if wanted.is_empty() {
+        return Ok(Vec::new());
+    }
+    let offered = admin.additions().await?.into_iter();
+    let missing = offered.filter(|addition| !addition.applied && wanted.contains(&addition.name));
+    Ok(missing.map(|addition| addition.name).collect())
 }
 
 /// Says what is changed about a table that somebody else made, before it is done.
@@ -115,9 +169,7 @@ fn say_what_is_adopted(table: &str, changes: &[String]) {
     if changes.is_empty() {
         return;
     }
-    note(&format!(
-        "the table {table} is there and is completed; producers go on meanwhile where the server can:"
-    ));
+    note(&format!("adopting the existing table {table}, online where the server supports it:"));
     for change in changes {
         let how = match change {
             _ if change.ends_with("/* copies the whole table */") => "producers wait until it is done",
@@ -132,18 +184,18 @@ fn say_what_is_adopted(table: &str, changes: &[String]) {
 fn check_partitions(there: Option<Every>, wanted: Every) -> Result<(), Failure> {
     match there {
         Some(there) if there != wanted => {
-            Err(Failure::bad_input("the outbox was there before, and its partitions are of another length")
-                .hint("`posthaste partitions --partition` chooses the length of further ones"))
+            Err(Failure::bad_input("the outbox already exists with a different partition period")
+                .hint("`posthaste partitions --partition` sets the period of new partitions"))
         }
         Some(_) | None => Ok(()),
     }
 }
 
 /// Applies additions and returns a line for each one that was missing.
-async fn add(admin: &dyn Admin, additions: &[String]) -> Result<Vec<String>, Failure> {
+async fn add(admin: &dyn Admin, additions: &[String], lacked_function: bool) -> Result<Vec<String>, Failure> {
     let mut lines = Vec::new();
     for name in additions {
-        if admin.apply_addition(name).await? {
+        if admin.apply_addition(name).await? || (lacked_function && name == Addition::ENQUEUE_FUNCTION) {
             lines.push(format!("added {name}"));
         }
     }

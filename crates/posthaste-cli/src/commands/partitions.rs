@@ -12,33 +12,33 @@ use crate::shutdown::StopRequests;
 #[derive(Debug, clap::Args)]
 #[command(after_help = EXAMPLES)]
 pub(crate) struct Args {
-    /// How far ahead partitions are made (units: s, m, h, d) [default: 30d; MySQL by month: 90d]
-    #[arg(long, value_name = "TIME", value_parser = durations::parse_delay)]
+    /// How far ahead to create partitions; 0 uses the default [default: 30d; MySQL by month: 90d]
+    #[arg(long, value_name = "TIME", value_parser = durations::parse_delay_or_zero)]
     #[arg(allow_hyphen_values = true)]
     lookahead: Option<Duration>,
 
-    /// How long after its end a partition is kept: a time, or `forever` [default: 7d; MySQL: forever]
+    /// How long to keep a partition after it ends; 0 or `forever` drops none [default: 7d; MySQL: forever]
     #[arg(long, value_name = "TIME", value_parser = retention)]
     #[arg(allow_hyphen_values = true)]
     retention: Option<Keep>,
 
-    /// Drop partitions that hold dead messages too; on MySQL they never keep one
+    /// Also drop partitions that contain dead messages (always the case on MySQL)
     #[arg(long)]
     include_dead: bool,
 
-    /// How long a new partition is [default: as the newest one that is there]
+    /// The period of new partitions [default: that of the newest partition]
     #[arg(long, visible_alias = "period", value_enum, value_name = "LENGTH")]
     partition: Option<Every>,
 
-    /// The lock under which one instance works at a time [MySQL; default: outbox:partitions:TABLE]
+    /// Name of the lock that serializes instances [MySQL; default: outbox:partitions:TABLE]
     #[arg(long, value_name = "NAME")]
     lock_name: Option<String>,
 
-    /// Look after the partitions once, and end
+    /// Run once and exit
     #[arg(long, conflicts_with = "check_every")]
     once: bool,
 
-    /// How often to look after the partitions
+    /// Interval between runs
     #[arg(long, value_name = "TIME", default_value = "1h", value_parser = durations::parse)]
     #[arg(allow_hyphen_values = true)]
     check_every: Duration,
@@ -48,14 +48,13 @@ pub(crate) struct Args {
 }
 
 const EXAMPLES: &str = "\
-For an outbox on PostgreSQL or MySQL that was made by `posthaste migrate --partition`. Runs until SIGTERM or \
-Ctrl-C, or once with --once. It may run in many places: of several, one works at a time.
+For a PostgreSQL or MySQL outbox created with `posthaste migrate --partition`. Runs until SIGTERM or \
+Ctrl-C, unless --once is given. Several instances can run; one works at a time.
 
-A partition is dropped only if every message in it was published (or, with --include-dead, given \
-up). A change that somebody holds up for more than 300 ms is postponed, so that producers never \
-queue behind it: to a minute later, or to the next run of --once, which then ends with exit code 1. \
-On MySQL a change waits for a second, old partitions are dropped behind a short LOCK TABLES, and one \
-message that is not over keeps all of them.
+A partition is dropped only if all its messages are published (or dead, with --include-dead). To avoid \
+blocking producers, a change is postponed if its lock is not granted within 300 ms (MySQL: 1 s). It is \
+retried a minute later; --once exits with 1 instead. MySQL drops expired partitions under a short LOCK \
+TABLES, and keeps them all if any contains a pending message.
 
 Examples:
   posthaste partitions
@@ -110,12 +109,12 @@ pub(crate) async fn run(target: &Target, args: Args) -> Result<(), Failure> {
 async fn plan(extras: &dyn Extras, args: &Args) -> Result<PartitionsWork, Failure> {
     let there = extras.partitioned_by().await?;
     let Some(every) = args.partition.or(there) else {
-        return Err(Failure::bad_input("there is no partition yet that shows how long they are to be")
-            .hint("say --partition day or --partition month"));
+        return Err(Failure::bad_input("the table has no partition from which to infer the period")
+            .hint("pass --partition day or --partition month"));
     };
     Ok(PartitionsWork {
         every,
-        lookahead: args.lookahead,
+        lookahead: args.lookahead.filter(|lookahead| !lookahead.is_zero()),
         retention: args.retention,
         include_dead: args.include_dead,
         lock_name: args.lock_name.clone(),
@@ -127,7 +126,7 @@ fn print(report: &PartitionsDone, is_once: bool) -> Result<(), Failure> {
     let parts = [
         ("created", &report.created, ""),
         ("dropped", &report.dropped, ""),
-        ("kept", &report.kept, ", which holds messages that are not over"),
+        ("kept", &report.kept, ", which contains unpublished messages"),
         ("postponed", &report.postponed, ""),
     ];
     for (done, names, why) in parts {
@@ -146,13 +145,15 @@ fn postponed(report: &PartitionsDone) -> Failure {
         1 => "1 change was postponed".to_owned(),
         count => format!("{count} changes were postponed"),
     };
-    Failure::failed(format!("{text}: somebody holds a lock, or looks after the partitions now"))
+    Failure::failed(format!("{text}: another session holds a lock or is maintaining the partitions"))
         .hint("run it again")
 }
 
 fn retention(text: &str) -> Result<Keep, String> {
-    match text {
-        "forever" => Ok(Keep::Forever),
-        _ => durations::parse_delay(text).map(Keep::For).map_err(|error| format!("{error}; or say forever")),
+    if matches!(text, "forever" | "off") {
+        return Ok(Keep::Forever);
     }
+    let duration =
+        durations::parse_delay_or_zero(text).map_err(|error| format!("{error}; or use forever"))?;
+    Ok(if duration.is_zero() { Keep::Forever } else { Keep::For(duration) })
 }

@@ -27,6 +27,14 @@ pub(crate) trait Extras: Send + Sync {
 
     /// Deletes old messages under a lock by which one instance works at a time.
     async fn clean_up(&self, work: &CleanupWork) -> Result<CleanupDone, Error>;
+
+    /// A script for the database's command-line client that creates `<table>_enqueue`.
+    fn enqueue_function_script(&self) -> String;
+
+    /// Whether the server changes the bytes of payloads.
+    async fn rewrites_payloads(&self) -> Result<bool, Error> {
+        Ok(false)
+    }
 }
 
 /// What is to be done about partitions; what is `None` is for the database to choose.

@@ -5,21 +5,20 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use mysql_async::{IsolationLevel, Transaction, TxOpts};
-use posthaste::{Admin, Error, ErrorKind, Message, Migration, Outbox, Rules, Store};
+use posthaste::{Admin, Error, ErrorKind, Migration, Outbox, Rules, Store};
 use posthaste_mysql::{Cleanup, MySqlOptions, MySqlStore, Partition, PartitionPlan, Payload};
 use tokio::time::{Instant, sleep};
 
+use super::batch::{Chunk, Tally, is_message_error};
 use super::{
     CleanupDone, CleanupWork, Database, Every, Extras, Inputs, Keep, Layout, PartitionsDone, PartitionsWork,
     Producer, Settings,
 };
 use crate::failure::Failure;
-use crate::ndjson::Input;
 
 /// How long one step of the producer may take; it waits for other producers of the same idempotency key.
 const STEP: Duration = Duration::from_secs(60);
-/// How many messages and how many bytes of payload are sent at a time.
-const CHUNK_MESSAGES: usize = 1_000;
+/// How many bytes of payload are sent at a time.
 const CHUNK_BYTES: usize = 1024 * 1024;
 
 pub(super) fn open(url: &str, table: &str, settings: &Settings) -> Result<Database, Failure> {
@@ -97,6 +96,14 @@ impl Extras for MySqlStore {
         Ok(PartitionsDone { created: report.created, dropped: report.dropped, kept: report.kept, postponed })
     }
 
+    fn enqueue_function_script(&self) -> String {
+        format!("DELIMITER //\n{} //\nDELIMITER ;\n", self.enqueue_procedure_sql())
+    }
+
+    async fn rewrites_payloads(&self) -> Result<bool, Error> {
+        self.rewrites_payloads().await
+    }
+
     fn is_listening(&self) -> Option<bool> {
         None
     }
@@ -115,70 +122,42 @@ struct MySqlProducer {
 
 #[async_trait]
 impl Producer for MySqlProducer {
-    async fn enqueue_all(&self, inputs: &mut Inputs<'_>, rules: &Rules) -> Result<u64, Failure> {
+    async fn enqueue_all(
+        &self,
+        inputs: &mut Inputs<'_>,
+        rules: &Rules,
+        tally: &mut Tally,
+    ) -> Result<(), Failure> {
         let outbox = self.store.outbox().with_rules(rules.clone());
         let mut conn = self.store.client().await?;
         let mut options = TxOpts::default();
         options.with_isolation_level(IsolationLevel::ReadCommitted);
         let mut tx = in_time(conn.start_transaction(options)).await?;
-        let mut count = 0;
-        while let Some(chunk) = Chunk::take(inputs)? {
-            count += chunk.messages.len() as u64;
-            chunk.enqueue(&outbox, &mut tx).await?;
+        while let Some(chunk) = Chunk::take(inputs, CHUNK_BYTES)? {
+            enqueue_chunk(&chunk, &outbox, &mut tx, tally).await?;
         }
         in_time(tx.commit()).await.map_err(|failure| {
-            failure
-                .hint("if the connection broke, they may be there nevertheless; look before you run it again")
-        })?;
-        Ok(count)
+            failure.hint("if the connection was lost, the commit may have succeeded; check before retrying")
+        })
     }
 }
 
-/// Messages that are sent together, and where each was read.
-#[derive(Default)]
-struct Chunk {
-    messages: Vec<Message>,
-    lines: Vec<Option<u64>>,
-}
-
-impl Chunk {
-    /// The next messages; `None` behind the last one.
-    fn take(inputs: &mut Inputs<'_>) -> Result<Option<Self>, Failure> {
-        let mut chunk = Self::default();
-        let mut bytes = 0;
-        while chunk.messages.len() < CHUNK_MESSAGES && bytes < CHUNK_BYTES {
-            let Some(input) = inputs.next() else { break };
-            let Input { message, line } = input?;
-            bytes += message.payload_bytes().map_or(0, bytes::Bytes::len);
-            chunk.messages.push(message);
-            chunk.lines.push(line);
-        }
-        Ok((!chunk.messages.is_empty()).then_some(chunk))
-    }
-
-    async fn enqueue(&self, outbox: &Outbox, tx: &mut Transaction<'_>) -> Result<(), Failure> {
-        let Err(error) = within(outbox.enqueue_all(&mut *tx, &self.messages)).await else { return Ok(()) };
-        if !is_of_one_message(&error) {
-            return Err(error.into());
-        }
-        // One of them is at fault, and none of them was enqueued; the transaction is lost anyway, so they are tried one
-        // by one.
-        for (message, line) in self.messages.iter().zip(&self.lines) {
-            if let Err(error) = within(outbox.enqueue(&mut *tx, message)).await {
-                return Err(Failure::from(error).at_line(*line));
+async fn enqueue_chunk(
+    chunk: &Chunk,
+    outbox: &Outbox,
+    tx: &mut Transaction<'_>,
+    tally: &mut Tally,
+) -> Result<(), Failure> {
+    match within(outbox.enqueue_all(&mut *tx, &chunk.messages)).await {
+        Ok(receipts) => tally.enqueued += receipts.len(),
+        Err(error) if is_message_error(&error) => {
+            for (message, line) in chunk.messages.iter().zip(&chunk.lines) {
+                tally.record(within(outbox.enqueue(&mut *tx, message)).await, *line)?;
             }
         }
-        Err(error.into())
+        Err(error) => return Err(error.into()),
     }
-}
-
-/// Whether the error is about a message, and not about the database or the user.
-fn is_of_one_message(error: &Error) -> bool {
-    use ErrorKind as Kind;
-    matches!(
-        error.kind(),
-        Kind::InvalidMessage | Kind::PayloadTooLarge | Kind::DuplicateKey | Kind::DuplicateId
-    )
+    Ok(())
 }
 
 async fn within<T>(step: impl Future<Output = Result<T, Error>>) -> Result<T, Error> {

@@ -4,21 +4,20 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use posthaste::{Admin, Error, ErrorKind, Message, Migration, Outbox, Rules, Store};
+use posthaste::{Admin, Error, ErrorKind, Migration, Outbox, Rules, Store};
 use posthaste_postgres::{Partition, PartitionPlan, PostgresOptions, PostgresStore};
 use tokio_postgres::{IsolationLevel, Transaction};
 
+use super::batch::{Chunk, Tally, is_message_error};
 use super::{
     CleanupDone, CleanupWork, Database, Every, Extras, Inputs, Keep, PartitionsDone, PartitionsWork,
     Producer, Settings,
 };
 use crate::failure::Failure;
-use crate::ndjson::Input;
 
 /// How long one statement of the producer may take; it waits for other producers of the same idempotency key.
 const STATEMENT: Duration = Duration::from_secs(30);
-/// How many messages and how many bytes of payload are sent at a time.
-const CHUNK_MESSAGES: usize = 1_000;
+/// How many bytes of payload are sent at a time.
 const CHUNK_BYTES: usize = 4 * 1024 * 1024;
 
 pub(super) fn open(url: &str, table: &str, settings: &Settings) -> Result<Database, Failure> {
@@ -92,6 +91,10 @@ impl Extras for PostgresStore {
         })
     }
 
+    fn enqueue_function_script(&self) -> String {
+        self.enqueue_function_sql()
+    }
+
     fn is_listening(&self) -> Option<bool> {
         Some(self.is_listening())
     }
@@ -108,7 +111,12 @@ struct PostgresProducer {
 
 #[async_trait]
 impl Producer for PostgresProducer {
-    async fn enqueue_all(&self, inputs: &mut Inputs<'_>, rules: &Rules) -> Result<u64, Failure> {
+    async fn enqueue_all(
+        &self,
+        inputs: &mut Inputs<'_>,
+        rules: &Rules,
+        tally: &mut Tally,
+    ) -> Result<(), Failure> {
         let outbox = self.store.outbox().with_rules(rules.clone());
         let mut client = self.store.client().await?;
         let begin = client.build_transaction().isolation_level(IsolationLevel::ReadCommitted);
@@ -119,70 +127,34 @@ impl Producer for PostgresProducer {
              SET LOCAL idle_in_transaction_session_timeout = {millis}"
         );
         in_time(tx.batch_execute(&limits)).await?;
-        let mut count = 0;
-        while let Some(chunk) = Chunk::take(inputs)? {
-            count += chunk.messages.len() as u64;
-            chunk.enqueue(&outbox, &mut tx).await?;
+        while let Some(chunk) = Chunk::take(inputs, CHUNK_BYTES)? {
+            enqueue_chunk(&chunk, &outbox, &mut tx, tally).await?;
         }
         in_time(tx.commit()).await.map_err(|failure| {
-            failure
-                .hint("if the connection broke, they may be there nevertheless; look before you run it again")
-        })?;
-        Ok(count)
+            failure.hint("if the connection was lost, the commit may have succeeded; check before retrying")
+        })
     }
 }
 
-/// Messages that are sent together, and where each was read.
-#[derive(Default)]
-struct Chunk {
-    messages: Vec<Message>,
-    lines: Vec<Option<u64>>,
-}
-
-impl Chunk {
-    /// The next messages; `None` behind the last one.
-    fn take(inputs: &mut Inputs<'_>) -> Result<Option<Self>, Failure> {
-        let mut chunk = Self::default();
-        let mut bytes = 0;
-        while chunk.messages.len() < CHUNK_MESSAGES && bytes < CHUNK_BYTES {
-            let Some(input) = inputs.next() else { break };
-            let Input { message, line } = input?;
-            bytes += message.payload_bytes().map_or(0, bytes::Bytes::len);
-            chunk.messages.push(message);
-            chunk.lines.push(line);
-        }
-        Ok((!chunk.messages.is_empty()).then_some(chunk))
+async fn enqueue_chunk(
+    chunk: &Chunk,
+    outbox: &Outbox,
+    tx: &mut Transaction<'_>,
+    tally: &mut Tally,
+) -> Result<(), Failure> {
+    let savepoint = in_time(tx.transaction()).await?;
+    let Err(error) = outbox.enqueue_all(&savepoint, &chunk.messages).await else {
+        tally.enqueued += chunk.messages.len();
+        return in_time(savepoint.commit()).await;
+    };
+    let can_identify = is_message_error(&error) || error.kind() == ErrorKind::Database;
+    if !can_identify || savepoint.rollback().await.is_err() {
+        return Err(error.into());
     }
-
-    async fn enqueue(&self, outbox: &Outbox, tx: &mut Transaction<'_>) -> Result<(), Failure> {
-        let savepoint = in_time(tx.transaction()).await?;
-        let Err(error) = outbox.enqueue_all(&savepoint, &self.messages).await else {
-            return in_time(savepoint.commit()).await;
-        };
-        if !is_of_one_message(&error) || savepoint.rollback().await.is_err() {
-            return Err(error.into());
-        }
-        // One of them is at fault; the transaction is lost anyway, so they are tried one by one.
-        for (message, line) in self.messages.iter().zip(&self.lines) {
-            if let Err(error) = outbox.enqueue(&*tx, message).await {
-                return Err(Failure::from(error).at_line(*line));
-            }
-        }
-        Err(error.into())
+    for (message, line) in chunk.messages.iter().zip(&chunk.lines) {
+        tally.record(outbox.enqueue(&*tx, message).await, *line)?;
     }
-}
-
-/// Whether the error is about a message, and not about the database or the user.
-fn is_of_one_message(error: &Error) -> bool {
-    use ErrorKind as Kind;
-    matches!(
-        error.kind(),
-        Kind::InvalidMessage
-            | Kind::PayloadTooLarge
-            | Kind::DuplicateKey
-            | Kind::DuplicateId
-            | Kind::Database
-    )
+    Ok(())
 }
 
 /// Waits a little longer than the server lets a statement take.

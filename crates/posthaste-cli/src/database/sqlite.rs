@@ -9,7 +9,7 @@ use posthaste::{Admin, Error, ErrorKind, Migration, Outbox, Rules, Store};
 use posthaste_sqlite::{SqliteOptions, SqliteStore};
 use rusqlite::{Connection, ErrorCode, OpenFlags, TransactionBehavior};
 
-use super::{Database, Inputs, Producer};
+use super::{Database, Inputs, Producer, Tally};
 use crate::failure::Failure;
 use crate::ndjson::Input;
 
@@ -46,26 +46,33 @@ struct SqliteProducer {
 
 #[async_trait]
 impl Producer for SqliteProducer {
-    async fn enqueue_all(&self, inputs: &mut Inputs<'_>, rules: &Rules) -> Result<u64, Failure> {
-        tokio::task::block_in_place(|| self.enqueue_blocking(inputs, rules))
+    async fn enqueue_all(
+        &self,
+        inputs: &mut Inputs<'_>,
+        rules: &Rules,
+        tally: &mut Tally,
+    ) -> Result<(), Failure> {
+        tokio::task::block_in_place(|| self.enqueue_blocking(inputs, rules, tally))
     }
 }
 
 impl SqliteProducer {
-    fn enqueue_blocking(&self, inputs: &mut Inputs<'_>, rules: &Rules) -> Result<u64, Failure> {
+    fn enqueue_blocking(
+        &self,
+        inputs: &mut Inputs<'_>,
+        rules: &Rules,
+        tally: &mut Tally,
+    ) -> Result<(), Failure> {
         let outbox = self.outbox.clone().with_rules(rules.clone());
         let flags = OpenFlags::SQLITE_OPEN_READ_WRITE | OpenFlags::SQLITE_OPEN_NO_MUTEX;
         let mut connection = Connection::open_with_flags(&self.path, flags).map_err(failed)?;
         connection.busy_timeout(BUSY).map_err(failed)?;
         let tx = connection.transaction_with_behavior(TransactionBehavior::Immediate).map_err(failed)?;
-        let mut count = 0;
         for input in inputs {
             let Input { message, line } = input?;
-            outbox.enqueue(&tx, &message).map_err(|error| Failure::from(error).at_line(line))?;
-            count += 1;
+            tally.record(outbox.enqueue(&tx, &message), line)?;
         }
-        tx.commit().map_err(failed)?;
-        Ok(count)
+        tx.commit().map_err(failed)
     }
 }
 

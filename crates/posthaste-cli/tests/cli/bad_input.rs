@@ -62,9 +62,9 @@ fn json_that_is_none_is_refused_before_sql_unless_told_otherwise() {
 fn headers_that_are_no_flat_object() {
     let bed = Bed::new();
     let cases = [
-        (r#"{"a": 1}"#, "flat object of texts"),
-        (r#"{"a": {"b": "c"}}"#, "flat object of texts"),
-        (r#"{"a": null}"#, "flat object of texts"),
+        (r#"{"a": 1}"#, "flat object of strings"),
+        (r#"{"a": {"b": "c"}}"#, "flat object of strings"),
+        (r#"{"a": null}"#, "flat object of strings"),
         (r#"["a"]"#, "flat object"),
         (r#""a""#, "flat object"),
         (r#"{"a": "1", "a": "2"}"#, "twice"),
@@ -118,7 +118,6 @@ pub(crate) fn a_bad_line_7_is_named_and_nothing_is_enqueued(bed: &Bed) {
         "{\"event_type\":\"e\",\"payload\":\"x\",\"payload_base64\":\"AA==\"}",
         "{\"event_type\":\"e\",\"payload_base64\":\"!\"}",
         "{\"event_type\":\"e\",\"headers\":{\"a\":1}}",
-        "{\"event_type\":\"e\",\"delay\":\"0s\"}",
         "{\"event_type\":\"e\",\"delay\":-1}",
         "{\"event_type\":\"e\",\"delay\":\"soon\"}",
         "{\"event_type\":\"e\",\"id\":\"7\"}",
@@ -144,7 +143,8 @@ pub(crate) fn a_duplicate_in_ndjson_is_named_and_nothing_is_enqueued(bed: &Bed) 
     ];
     for line in lines {
         let input = format!("{{\"event_type\":\"e\"}}\n\n{line}\n{{\"event_type\":\"e\"}}\n");
-        bed.run_with_input(&["enqueue", "--ndjson", "-"], input).failed_with(1, &["line 3: "]);
+        bed.run_with_input(&["enqueue", "--ndjson", "-"], input)
+            .failed_with(1, &["line 3: ", "nothing was enqueued", "--skip-duplicates"]);
     }
     assert_eq!(bed.status()["ready"], 1);
 }
@@ -152,10 +152,10 @@ pub(crate) fn a_duplicate_in_ndjson_is_named_and_nothing_is_enqueued(bed: &Bed) 
 #[test]
 fn durations_and_numbers_that_are_zero_or_negative() {
     let options = [
-        (&["enqueue", "--event-type", "e", "--delay"][..], "duration"),
+        (&["enqueue", "--event-type", "e", "--delay"][..], "duration or zero"),
         (&["purge", "--older-than"], "duration"),
-        (&["partitions", "--lookahead"], "duration"),
-        (&["partitions", "--retention"], "duration"),
+        (&["partitions", "--lookahead"], "duration or zero"),
+        (&["partitions", "--retention"], "duration or zero"),
         (&["partitions", "--check-every"], "duration"),
         (&["migrate", "--lanes"], "number"),
         (&["relay", "--for"], "duration"),
@@ -180,6 +180,7 @@ fn durations_and_numbers_that_are_zero_or_negative() {
     for (arguments, kind) in options {
         let (values, zero) = match kind {
             "duration" => (["0s", "-1s", "soon"], "longer than zero"),
+            "duration or zero" => (["11y", "-1s", "soon"], "ten years"),
             _ => (["0", "-1", "many"], "at least 1"),
         };
         for (value, part) in values.into_iter().zip([zero, "negative", "invalid value"]) {

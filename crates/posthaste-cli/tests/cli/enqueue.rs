@@ -98,6 +98,54 @@ pub(crate) fn an_idempotency_key_is_taken_once(bed: &Bed) {
     assert_eq!(bed.drain().len(), 1);
 }
 
+pub(crate) fn duplicates_can_be_skipped(bed: &Bed) {
+    let id = bed.enqueue_one(&["--event-type", "a", "--idempotency-key", "old"]);
+    let lines = [
+        json!({ "event_type": "b", "idempotency_key": "new" }),
+        json!({ "event_type": "key in the table", "idempotency_key": "old" }),
+        json!({ "event_type": "key in the input", "idempotency_key": "new" }),
+        json!({ "event_type": "id in the table", "idempotency_key": "unused", "id": id }),
+        json!({ "event_type": "c", "idempotency_key": "unused" }),
+    ];
+    let input = lines.map(|line| line.to_string()).join("\n");
+    for (enqueued, skipped) in [("2\n", "skipped 3 duplicates"), ("0\n", "skipped 5 duplicates")] {
+        let ran = bed.run_with_input(&["enqueue", "--ndjson", "-", "--skip-duplicates"], &input);
+        assert!(ran.stderr.contains(skipped), "{ran:?}");
+        assert_eq!(ran.succeeded(), enqueued);
+    }
+    assert_eq!(bed.enqueue_one(&["--event-type", "d", "--idempotency-key", "old", "--skip-duplicates"]), "");
+    let stored: Vec<_> = bed.list(&[]).iter().map(|line| line["event_type"].clone()).collect();
+    assert_eq!(stored, ["a", "b", "c"]);
+}
+
+#[test]
+fn ndjson_accepts_integer_ids_and_a_zero_delay() {
+    let bed = Bed::new();
+    let ids = ["7", "-7", "123456789012345678901234567890"];
+    for (id, delay) in ids.into_iter().zip(["0", "0.0", r#""0s""#]) {
+        bed.enqueue(&format!(
+            r#"{{"event_type":"e","aggregate_type":"t","aggregate_id": {id} ,"idempotency_key":{id},"delay":{delay}}}"#
+        ));
+    }
+    let ready: Vec<_> =
+        bed.list(&["--state", "ready"]).iter().map(|line| line["aggregate_id"].clone()).collect();
+    assert_eq!(ready, ids);
+}
+
+#[test]
+fn an_ndjson_error_names_its_field() {
+    let bed = Bed::new();
+    let fields = "event_type aggregate_type aggregate_id payload payload_base64 content_type headers idempotency_key delay id";
+    for field in fields.split(' ') {
+        for value in [json!(true), json!(-1.5)] {
+            let mut line = json!({ "event_type": "e" });
+            line[field] = value;
+            bed.run_with_input(&["enqueue", "--ndjson", "-"], line.to_string())
+                .failed_with(2, &[&format!("line 1: {field}")]);
+        }
+    }
+}
+
 pub(crate) fn a_delayed_message_waits(bed: &Bed) {
     bed.enqueue_one(&["--event-type", "late", "--delay", "1h"]);
     bed.enqueue("{\"event_type\":\"later\",\"delay\":7200}\n");
@@ -144,8 +192,6 @@ fn what_the_relay_writes_can_be_enqueued_again() {
     let first = bed.drain_by_event_type();
     let mut lines = String::new();
     for line in &first {
-        let mut line = line.clone();
-        line.as_object_mut().unwrap().retain(|name, _| !["attempt", "enqueued_at"].contains(&name.as_str()));
         lines.push_str(&line.to_string());
         lines.push('\n');
     }

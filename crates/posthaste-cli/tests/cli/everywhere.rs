@@ -39,6 +39,7 @@ on_every_database! {
     enqueue::headers_come_from_a_file_too,
     enqueue::an_id_may_be_given_and_is_refused_the_second_time,
     enqueue::an_idempotency_key_is_taken_once,
+    enqueue::duplicates_can_be_skipped,
     enqueue::a_delayed_message_waits,
     enqueue::ndjson_keeps_bytes_and_order,
     enqueue::ndjson_comes_from_a_file_and_from_nothing,

@@ -9,6 +9,7 @@ mod broker;
 #[allow(dead_code, unreachable_pub, reason = "it is shared, and used in part")]
 mod cluster;
 mod compatibility;
+mod completions;
 mod config;
 mod connecting;
 mod crash;

@@ -163,7 +163,7 @@ fn partitions_are_made_and_dropped() {
         assert_eq!(partitions(&[]), "nothing to do\n");
         assert_eq!(partitions(&["--retention", "168h"]), "nothing to do\n");
         bed.run(&["partitions", "--once", "--lock-name", &"x".repeat(65)]).failed_with(2, &["64"]);
-        bed.run(&["migrate", "--partition", "month"]).failed_with(2, &["of another length"]);
+        bed.run(&["migrate", "--partition", "month"]).failed_with(2, &["different partition period"]);
     }
 }
 

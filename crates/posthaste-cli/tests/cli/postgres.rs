@@ -67,7 +67,7 @@ fn settings_count_when_the_outbox_is_made() {
     assert_eq!(bed.status()["lanes"]["total"], 16);
     let again = bed.run(&["migrate", "--lanes", "32"]);
     assert_eq!((again.code, again.stdout.as_str()), (0, "up to date\n"));
-    assert!(again.stderr.contains("the outbox was there before"), "{again:?}");
+    assert!(again.stderr.contains("the outbox already exists"), "{again:?}");
     assert_eq!(bed.status()["lanes"]["total"], 16);
     bed.run(&["migrate", "--partition", "day"]).failed_with(2, &["is not partitioned"]);
     bed.run(&["partitions", "--once"]).failed_with(2, &["is not partitioned"]);
@@ -95,7 +95,7 @@ fn the_wake_trigger_can_be_added_to_an_outbox_that_is_there() {
 fn adding_the_wake_trigger_gives_way_to_a_long_transaction() {
     let Some(bed) = Bed::on_postgres() else { return };
     let producer = bed.schema().hold("INSERT INTO {}.outbox (event_type) VALUES ('e')");
-    bed.run(&["migrate", "--wake-trigger"]).failed_with(1, &["a lock was not to be had in time"]);
+    bed.run(&["migrate", "--wake-trigger"]).failed_with(1, &["a lock was not granted in time"]);
     drop(producer);
     assert_eq!(bed.ok(&["migrate", "--wake-trigger"]), "applied 1: wake trigger\n");
 }
@@ -176,7 +176,7 @@ fn a_bad_line_far_behind_is_named_and_nothing_is_enqueued() {
     for (input, line) in [(format!("{key}{good}\n{key}{good}"), 2_503), (format!("{good}{key}{key}"), 2_502)]
     {
         let ran = bed.run_with_input(&["enqueue", "--ndjson", "-"], &input);
-        ran.failed_with(1, &[&format!("error: line {line}: "), "hint: the message was enqueued before"]);
+        ran.failed_with(1, &[&format!("error: line {line}: "), "nothing was enqueued"]);
         assert_eq!(bed.status()["ready"], 0);
     }
     assert_eq!(bed.run_with_input(&["enqueue", "--ndjson", "-"], &good).succeeded(), "2500\n");
@@ -296,7 +296,7 @@ fn what_a_role_lacks_is_said() {
     bed.enqueue_one(&["--event-type", "e"]);
     let url = bed.schema().role();
     for arguments in COMMANDS {
-        run_at(&url, arguments).failed_with(1, &["permission denied", "this takes", "docs/postgres.md"]);
+        run_at(&url, arguments).failed_with(1, &["permission denied", "this requires", "docs/postgres.md"]);
     }
     bed.schema().sql("GRANT USAGE ON SCHEMA {} TO {}; GRANT SELECT ON {}.outbox_migrations TO {}");
     run_at(&url, &["status"]).failed_with(1, &["SELECT, UPDATE and DELETE on"]);
@@ -318,7 +318,7 @@ fn a_producer_needs_no_more_than_its_rights() {
     );
     run_at(&url, &["enqueue", "--event-type", "e", "--idempotency-key", "k"]).succeeded();
     run_at(&url, &["enqueue", "--event-type", "e", "--idempotency-key", "k"])
-        .failed_with(1, &["was enqueued before"]);
+        .failed_with(1, &["was already used"]);
     run_at(&url, &["list"]).failed_with(1, &["permission denied"]);
     assert_eq!(bed.drain().len(), 1);
     // Only to take a key back, whose message was refused, it needs more.
@@ -341,7 +341,7 @@ fn partitions_are_made_ahead_and_old_ones_dropped() {
     let Some(bed) = Bed::bare_on_postgres() else { return };
     bed.ok(&["migrate", "--partition", "day"]);
     assert_eq!(bed.ok(&["migrate", "--partition", "day"]), "up to date\n");
-    bed.run(&["migrate", "--partition", "month"]).failed_with(2, &["of another length"]);
+    bed.run(&["migrate", "--partition", "month"]).failed_with(2, &["different partition period"]);
     bed.enqueue(&numbered_lines(300, 7));
     assert_eq!(check_numbered(&bed.drain(), 300), 0);
     assert_eq!(bed.ok(&["partitions", "--once"]), "nothing to do\n");
@@ -357,8 +357,10 @@ fn partitions_are_made_ahead_and_old_ones_dropped() {
              VALUES ('{last}-0000-7000-8000-000000000000', 'e', {status})"
         ));
     }
-    let kept = |name: &str| format!("kept {name}, which holds messages that are not over\n");
-    assert_eq!(bed.ok(&["partitions", "--once", "--retention", "forever"]), "nothing to do\n");
+    let kept = |name: &str| format!("kept {name}, which contains unpublished messages\n");
+    for off in ["forever", "0", "0s"] {
+        assert_eq!(bed.ok(&["partitions", "--once", "--retention", off]), "nothing to do\n");
+    }
     let text = bed.ok(&["partitions", "--once", "--lookahead", "1d"]);
     assert_eq!(text, format!("dropped done\n{}{}", kept("dead"), kept("open")));
     let text = bed.ok(&["partitions", "--once", "--lookahead", "1d", "--include-dead"]);
@@ -370,10 +372,19 @@ fn partitions_from_printed_sql_need_a_length_once() {
     posthaste_testkit::avoid_midnight();
     let Some(bed) = Bed::bare_on_postgres() else { return };
     bed.schema().sql_as_it_is(&bed.ok(&["migrate", "--print", "--partition", "month"]));
-    bed.run(&["partitions", "--once"]).failed_with(2, &["there is no partition yet", "--partition month"]);
+    bed.run(&["partitions", "--once"]).failed_with(2, &["has no partition", "--partition month"]);
     let made = bed.ok(&["partitions", "--once", "--partition", "month", "--lookahead", "1d"]);
     assert!(made.starts_with("created outbox_p"), "{made}");
     assert_eq!(bed.ok(&["partitions", "--once", "--lookahead", "1d"]), "nothing to do\n");
+}
+
+#[test]
+fn a_lookahead_of_zero_uses_the_default() {
+    let Some(bed) = Bed::bare_on_postgres() else { return };
+    bed.schema().sql_as_it_is(&bed.ok(&["migrate", "--print", "--partition", "day"]));
+    // A partition whose lock is not granted in time is listed too, as postponed.
+    let ran = bed.run(&["partitions", "--once", "--partition", "day", "--lookahead", "0"]);
+    assert!(ran.stdout.lines().count() >= 30, "{ran:?}");
 }
 
 #[test]

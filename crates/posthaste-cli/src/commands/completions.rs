@@ -1,0 +1,31 @@
+//! `posthaste completions`: print a shell completion script.
+
+use clap::CommandFactory;
+use clap_complete::Shell;
+
+use crate::cli::Cli;
+use crate::failure::Failure;
+use crate::output::Output;
+
+#[derive(Debug, clap::Args)]
+#[command(after_help = EXAMPLES)]
+pub(crate) struct Args {
+    /// The shell to print the script for
+    #[arg(ignore_case = true)]
+    shell: Shell,
+}
+
+const EXAMPLES: &str = "\
+Examples:
+  posthaste completions bash > ~/.local/share/bash-completion/completions/posthaste
+  posthaste completions zsh > \"${fpath[1]}/_posthaste\"
+  posthaste completions fish > ~/.config/fish/completions/posthaste.fish";
+
+pub(crate) fn run(args: &Args) -> Result<(), Failure> {
+    // The generator panics on a write error, such as a closed pipe.
+    let mut script = Vec::new();
+    clap_complete::generate(args.shell, &mut Cli::command(), "posthaste", &mut script);
+    let mut output = Output::new();
+    output.line(String::from_utf8_lossy(&script).trim_end())?;
+    Ok(output.finish()?)
+}
