@@ -1,0 +1,22 @@
+// Creates one order per note, and enqueues its event in the same transaction.
+import mysql from "mysql2/promise";
+import { delaySeconds, notes, rollback, url } from "./options.mjs";
+
+const connection = await mysql.createConnection(url);
+try {
+  await connection.query("CREATE TABLE IF NOT EXISTS orders (id SERIAL, note TEXT NOT NULL) CHARSET utf8mb4");
+  await connection.beginTransaction();
+  for (const note of notes) {
+    /** @type {[mysql.ResultSetHeader, unknown]} */
+    const [{ insertId: id }] = await connection.execute("INSERT INTO orders (note) VALUES (?)", [note]);
+    /** @type {[mysql.RowDataPacket[][], unknown]} */
+    const [[rows]] = await connection.execute(
+      "CALL outbox_enqueue('order.created', ?, 'order', ?, NULL, 'application/json', NULL, ?)",
+      [JSON.stringify({ id, note }), String(id), delaySeconds],
+    );
+    console.log(rows[0].id);
+  }
+  await (rollback ? connection.rollback() : connection.commit());
+} finally {
+  await connection.end();
+}
