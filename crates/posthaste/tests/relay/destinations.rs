@@ -274,7 +274,7 @@ async fn destinations_and_routes_that_make_no_sense_are_refused() {
     refused(with(destination("a").max_in_flight(0)), "max_in_flight of `a` is 0");
     refused(with(destination("a").publish_timeout(secs(0))), "publish_timeout of `a` is 0");
     refused(with(destination("a").rate_limit(0, secs(1))), "allows 0 records");
-    refused(with(destination("a").rate_limit(1, secs(0))), "per no time");
+    refused(with(destination("a").rate_limit(1, secs(0))), "period greater than zero");
     refused(with(destination("a").retry(RetryPolicy::default().max_attempts(0))), "max attempts is 0");
     let two = one("a").destination(destination("b")).route("*", "b").window_rows(1);
     refused(two, "window_rows");
