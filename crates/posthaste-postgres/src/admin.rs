@@ -15,6 +15,7 @@ use tokio_postgres::Row;
 use tokio_postgres::types::Type;
 use uuid::Uuid;
 
+use crate::bloat::{self, Answer};
 use crate::connection::{Use, no_row};
 use crate::partitions::PartitionPlan;
 use crate::schema::ALL;
@@ -253,14 +254,33 @@ impl Inner {
         Ok(purged)
     }
 
+    async fn count_messages(&self, doing: &str, max_rows: Option<i64>) -> Result<Vec<Row>, Error> {
+        let mut ready: Option<Vec<Uuid>> = None;
+        if max_rows.is_some() {
+            let params = [(&max_rows as _, Type::INT8), (&ready as _, Type::UUID_ARRAY)];
+            ready = match bloat::query(
+                self,
+                doing,
+                (&self.sql.stats, &params),
+                (&self.sql.bitmap_ready, &params),
+            )
+            .await?
+            {
+                Answer::Index(rows) => return Ok(rows),
+                Answer::Bitmap(rows) => Some(rows.iter().map(|row| row.get(0)).collect()),
+            };
+        }
+        self.run(Use::Other, doing, &self.sql.stats, &[(&max_rows, Type::INT8), (&ready, Type::UUID_ARRAY)])
+            .await
+    }
+
     async fn stats(&self, cap: Option<u64>) -> Result<Stats, Error> {
         let doing = "counting";
         let session = self.session(Use::Other, doing).await?;
         let visible = session.within(self.check_row_security(&session, &[""], &["SELECT"])).await;
         session.done(visible).map_err(|failure| self.error(doing, failure))?;
         let look_at = cap.map(|cap| i64::try_from(cap).unwrap_or(i64::MAX).saturating_add(1));
-        let params = [(&look_at as _, Type::INT8)];
-        let rows = self.run(Use::Other, doing, &self.sql.stats, &params).await?;
+        let rows = self.count_messages(doing, look_at).await?;
         let relays = self.run(Use::Other, doing, &self.sql.relays, &[]).await?;
         let destinations = self.run(Use::Other, doing, &self.sql.destinations, &[]).await?;
         let row = rows.first().ok_or_else(|| self.error(doing, no_row(doing)))?;

@@ -6,6 +6,7 @@
 mod actions;
 mod additions;
 mod admin;
+mod bloat;
 mod connect;
 mod connection;
 mod diagnostics;

@@ -245,7 +245,14 @@ impl Fixture {
         let keys = || vec![value(604_800_000_000_i64, Type::INT8), value(1_000_i64, Type::INT8)];
         self.check(state, "purge_keys", &sql.purge_keys, &keys(), 400).await;
         self.check(state, "purge_inbox", &sql.purge_inbox, &keys(), 400).await;
-        self.check(state, "stats", &sql.stats, &vec![value(Some(10_001_i64), Type::INT8)], 500_000).await;
+        self.check(
+            state,
+            "stats",
+            &sql.stats,
+            &vec![value(Some(10_001_i64), Type::INT8), value(None::<Vec<Uuid>>, Type::UUID_ARRAY)],
+            500_000,
+        )
+        .await;
         let dead = vec![
             value(i64::MIN, Type::INT8),
             value(100_i64, Type::INT8),

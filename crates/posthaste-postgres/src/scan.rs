@@ -5,13 +5,17 @@ use posthaste::ops::store::{Enqueued, ScanPage, ScanRequest, Source};
 use posthaste::{Error, Key, MessageId};
 use tokio_postgres::Row;
 use tokio_postgres::types::{FromSqlOwned, ToSql, Type};
+use uuid::Uuid;
 
 use crate::admin::to_info;
+use crate::bloat::{self, Answer};
 use crate::connection::{Params, Use};
 use crate::store::Inner;
 use crate::value::{idempotency_key, lane, limit, micros};
 
 const DOING: &str = "listing";
+/// A bitmap scan costs the same for any number of rows, so its steps are always large.
+const BITMAP_ROWS: usize = 32_000;
 
 pub(crate) async fn scan(store: &Inner, request: &ScanRequest) -> Result<ScanPage, Error> {
     let (sql, aggregate) = (&store.sql, request.aggregate.as_ref());
@@ -22,8 +26,11 @@ pub(crate) async fn scan(store: &Inner, request: &ScanRequest) -> Result<ScanPag
         aggregate_id: aggregate.map(Key::aggregate_id),
     };
     match &request.source {
-        Source::Pending => scan.by_sequence(&sql.edge_pending, &sql.scan_pending).await,
-        Source::Dead => scan.by_sequence(&sql.edge_dead, &sql.scan_dead).await,
+        Source::Pending => scan.pending().await,
+        Source::Dead => {
+            let edge = scan.edge(&sql.edge_dead, request.start_sequence(), Type::INT8).await?;
+            scan.by_sequence(edge, &sql.scan_dead).await
+        }
         Source::AggregateIndex => scan.by_id(&sql.edge_aggregate, &sql.scan_aggregate).await,
         Source::IdempotencyKeyIndex => scan.lookup(&sql.scan_idempotency_key, &[]).await,
         Source::Ids(ids) => scan.lookup(&sql.scan_ids, ids).await,
@@ -40,8 +47,30 @@ struct Scan<'a> {
 }
 
 impl Scan<'_> {
-    async fn by_sequence(&self, edge_sql: &str, rows_sql: &str) -> Result<ScanPage, Error> {
-        let edge = self.edge(edge_sql, self.request.start_sequence(), Type::INT8).await?;
+    async fn pending(&self) -> Result<ScanPage, Error> {
+        let (sql, request) = (&self.store.sql, self.request);
+        let by_index: Params<'_> = &[
+            (&request.start_sequence(), Type::INT8),
+            (&limit(request.rows), Type::INT8),
+            (&request.descending, Type::BOOL),
+        ];
+        let by_bitmap: Params<'_> =
+            &[by_index[0].clone(), (&limit(BITMAP_ROWS), Type::INT8), by_index[2].clone()];
+        match bloat::query(self.store, DOING, (&sql.edge_pending, by_index), (&sql.bitmap_pending, by_bitmap))
+            .await?
+        {
+            Answer::Index(rows) => {
+                self.by_sequence(rows.first().and_then(|row| row.get(0)), &sql.scan_pending).await
+            }
+            Answer::Bitmap(rows) => {
+                let ids: Vec<Uuid> = rows.iter().map(|row| row.get(0)).collect();
+                let entries = self.rows(&sql.scan_ids, (ids, Vec::new()), Type::UUID_ARRAY).await?;
+                Ok(ScanPage::by_sequence(request, entries, rows.get(BITMAP_ROWS - 1).map(|row| row.get(1))))
+            }
+        }
+    }
+
+    async fn by_sequence(&self, edge: Option<i64>, rows_sql: &str) -> Result<ScanPage, Error> {
         let entries = self.rows(rows_sql, self.request.sequence_range(edge), Type::INT8).await?;
         Ok(ScanPage::by_sequence(self.request, entries, edge))
     }

@@ -31,7 +31,7 @@ statements! {
     paused, lock_wake, set_idle, set_wake,
     upkeep_lease, purge_processed, purge_dead, purge_keys, purge_relays, purge_inbox,
     edge_all, edge_aggregate, edge_dead, edge_pending, newest_sequence, change_state, delete_processed,
-    scan_all, scan_aggregate, scan_dead, scan_pending, scan_ids, scan_idempotency_key,
+    scan_all, scan_aggregate, scan_dead, scan_pending, scan_ids, scan_idempotency_key, bitmap_ready, bitmap_pending,
     show, dead, redrive, discard, stats, relays, destinations, set_paused,
     partitions_wanted, partitions_missed, partition_full, partitions_found,
     index_state, index_targets,
