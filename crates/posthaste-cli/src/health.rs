@@ -144,17 +144,17 @@ fn reasons(now: &Snapshot, idle_poll: Duration) -> Vec<String> {
     let mut reasons = Vec::new();
     let mut say = |text: String| reasons.push(text);
     if now.last_turn.is_none_or(|ago| ago > 2 * TURN) {
-        say("the relay's loop does not turn".to_owned());
+        say("the relay's event loop is not running".to_owned());
     }
     if now.lease_left.is_none() {
-        say("there is no lease: the database did not answer in time".to_owned());
+        say("no lease: the database did not respond in time".to_owned());
     }
     // A relay that has its hands full does not read.
     let in_flight: usize = now.destinations.iter().map(|of| of.in_flight).sum();
     let is_idle = now.queued + now.unsettled + in_flight == 0;
     let longest = 2 * idle_poll.max(TURN);
     if now.lanes_held > 0 && is_idle && now.last_read.is_none_or(|ago| ago > longest) {
-        say("nothing was read for two intervals".to_owned());
+        say("no successful read for two poll intervals".to_owned());
     }
     if !now.ready {
         reasons.extend(now.store_error.as_deref().map(redact));
@@ -287,11 +287,11 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_relay_that_reads_no_more_is_unready_within_two_intervals() {
-        assert_eq!(fall_sick(true).await.reasons, ["nothing was read for two intervals"]);
+        assert_eq!(fall_sick(true).await.reasons, ["no successful read for two poll intervals"]);
     }
 
     #[tokio::test(start_paused = true)]
     async fn a_relay_whose_loop_was_killed_is_unready_within_two_intervals() {
-        assert_eq!(fall_sick(false).await.reasons[0], "the relay's loop does not turn");
+        assert_eq!(fall_sick(false).await.reasons[0], "the relay's event loop is not running");
     }
 }

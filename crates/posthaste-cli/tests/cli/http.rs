@@ -199,7 +199,7 @@ fn a_relay_that_loses_its_loop_is_unready_within_two_intervals() {
             *status == 503
         },
     );
-    assert_eq!(answer["reasons"], serde_json::json!(["the relay's loop does not turn"]));
+    assert_eq!(answer["reasons"], serde_json::json!(["the relay's event loop is not running"]));
     // However busy the machine: what it says is that of its own clock.
     assert!(longest <= 2.0, "it was ready {longest} s after the last turn");
     assert!(turned(&answer) >= 2.0, "{answer}");
@@ -215,7 +215,7 @@ fn what_is_asked_wrongly_is_refused() {
     assert_eq!(asked.ask("HEAD /livez"), (200, String::new()));
     assert_eq!(asked.ask("nonsense").0, 400);
     let port = asked.http.0.clone();
-    bed.run(&["relay", "--drain", "--http", &port]).failed_with(1, &["cannot be listened at"]);
+    bed.run(&["relay", "--drain", "--http", &port]).failed_with(1, &["cannot listen on"]);
     bed.run(&["relay", "--drain", "--http", "9186"]).failed_with(2, &["no address with a port"]);
 }
 
