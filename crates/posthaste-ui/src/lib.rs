@@ -1,1 +1,157 @@
-//! The web dashboard of Posthaste, as an axum router.
+//! The web dashboard of Posthaste, as an [axum] router. `posthaste ui` serves the same pages.
+//!
+//! ```no_run
+//! use std::sync::Arc;
+//!
+//! use posthaste_ui::Dashboard;
+//!
+//! # async fn example(store: posthaste::MemoryStore, password: String) -> Result<(), posthaste::Error> {
+//! let dashboard = Dashboard::new(Arc::new(store))
+//!     .basic_auth("oncall", password)
+//!     .allow_host("orders.example.com")
+//!     .router()?;
+//! let app: axum::Router = axum::Router::new().nest_service("/admin/outbox", dashboard);
+//! # Ok(()) }
+//! ```
+//!
+//! All links are relative, so it works under any prefix. `nest_service` serves the prefix with and without a trailing
+//! slash; `nest` serves it only as written.
+
+mod access;
+mod changes;
+mod context;
+mod pages;
+mod query;
+mod sampler;
+mod view;
+
+use std::fmt;
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::{Router, middleware};
+use posthaste::ops::{Operations, shell_quote};
+use posthaste::{Admin, Error, ErrorKind, Route};
+
+pub use self::access::User;
+use self::access::{Access, Auth};
+use self::changes::Changes;
+use self::context::{App, Settings};
+use self::sampler::Sampler;
+
+/// Builder of the dashboard's router.
+///
+/// Without [`basic_auth`](Self::basic_auth) or [`external_auth`](Self::external_auth), serve it on a loopback address only.
+/// It then refuses other `Host` headers and forwarded requests, but it can refuse remote peers only if the server
+/// provides axum's `ConnectInfo<SocketAddr>`.
+#[must_use]
+#[non_exhaustive]
+pub struct Dashboard {
+    admin: Arc<dyn Admin>,
+    operations: Operations,
+    access: Access,
+    settings: Settings,
+}
+
+impl Dashboard {
+    /// Creates a dashboard for a store.
+    pub fn new(admin: Arc<dyn Admin>) -> Self {
+        let settings = Settings {
+            title: "outbox".to_owned(),
+            cli: "posthaste".to_owned(),
+            refresh: Duration::from_secs(5),
+            read_only: false,
+            hide_payloads: false,
+        };
+        Self { operations: Operations::new(admin.clone()), admin, access: Access::default(), settings }
+    }
+
+    /// Sets the name shown on every page. Default: `outbox`.
+    pub fn title(mut self, title: impl Into<String>) -> Self {
+        self.settings.title = title.into();
+        self
+    }
+
+    /// Sets the interval between database samples, from 100 ms to 1 hour. Default: 5 seconds.
+    pub fn refresh_interval(mut self, interval: Duration) -> Self {
+        self.settings.refresh = interval;
+        self
+    }
+
+    /// Sets how long a search may scan before it returns partial results. Default: 5 seconds.
+    pub fn time_limit(mut self, limit: Duration) -> Self {
+        self.operations = self.operations.with_time_limit(limit);
+        self
+    }
+
+    /// Hides the action buttons and refuses all changes.
+    pub fn read_only(mut self, read_only: bool) -> Self {
+        self.settings.read_only = read_only;
+        self
+    }
+
+    /// Withholds payloads and header values. Keys, event types and errors stay visible.
+    pub fn hide_payloads(mut self, hide: bool) -> Self {
+        self.settings.hide_payloads = hide;
+        self
+    }
+
+    /// Adds an option, such as `--table`, to the CLI commands that pages and logs show. Do not pass a secret.
+    pub fn cli_option(mut self, name: &str, value: impl AsRef<str>) -> Self {
+        self.settings.cli = format!("{} {name} {}", self.settings.cli, shell_quote(value.as_ref()));
+        self
+    }
+
+    /// Provides the relays' routes, so that explanations can tell which destination a message goes to.
+    pub fn routes(mut self, routes: Vec<Route>) -> Self {
+        self.operations = self.operations.with_routes(routes);
+        self
+    }
+
+    /// Requires HTTP Basic authentication, which sends the password unencrypted unless the server uses TLS.
+    pub fn basic_auth(mut self, username: impl Into<String>, password: impl Into<String>) -> Self {
+        self.access.auth = Auth::Basic { username: username.into(), password: password.into() };
+        self
+    }
+
+    /// Declares that your own middleware authenticates every request. Host and CSRF checks still apply. See [`User`].
+    pub fn external_auth(mut self) -> Self {
+        self.access.auth = Auth::External;
+        self
+    }
+
+    /// Accepts requests for this host name, on any port. Requires authentication.
+    pub fn allow_host(mut self, host: impl Into<String>) -> Self {
+        self.access.hosts.push(host.into());
+        self
+    }
+
+    /// Builds the router, and starts a task that samples the database until the router and its clones are dropped.
+    ///
+    /// # Errors
+    /// [`ErrorKind::InvalidInput`] for empty credentials, a malformed host, a host without authentication, or a refresh
+    /// interval out of range.
+    ///
+    /// # Panics
+    /// Outside a Tokio runtime.
+    pub fn router(self) -> Result<Router, Error> {
+        let Self { admin, operations, access, settings } = self;
+        let guard = middleware::from_fn_with_state(Arc::new(access.validated()?), access::guard);
+        if !(Duration::from_millis(100)..=Duration::from_hours(1)).contains(&settings.refresh) {
+            return Err(invalid_input("the refresh interval must be between 100ms and 1h"));
+        }
+        let sampler = Sampler::start(admin.clone(), operations.clone(), settings.refresh);
+        let app = App { admin, operations, settings, sampler, changes: Changes::default() };
+        Ok(pages::router(Arc::new(app)).layer(guard))
+    }
+}
+
+impl fmt::Debug for Dashboard {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Dashboard").field("settings", &self.settings).finish_non_exhaustive()
+    }
+}
+
+fn invalid_input(message: impl Into<String>) -> Error {
+    Error::new(ErrorKind::InvalidInput, message)
+}

@@ -1,0 +1,124 @@
+//! Runs and logs changes. Each has its own task, so closing the tab neither interrupts it nor loses its log line.
+
+use std::collections::VecDeque;
+use std::sync::{Mutex, PoisonError};
+use std::time::SystemTime;
+
+use posthaste::Error;
+use posthaste::ops::{Repair, shell_quote};
+use tokio::sync::watch;
+use tokio::task::JoinHandle;
+
+use crate::context::Context;
+use crate::view::format::counted;
+
+pub(crate) const HISTORY_LENGTH: usize = 50;
+const BATCH_ROWS: usize = 500;
+
+pub(crate) enum Change {
+    Repair(Box<Repair>),
+    SetPaused { destination: String, paused: bool },
+}
+
+impl Change {
+    pub(crate) fn verb(&self) -> &'static str {
+        match self {
+            Self::Repair(repair) => repair.action.as_str(),
+            Self::SetPaused { paused: true, .. } => "pause",
+            Self::SetPaused { paused: false, .. } => "resume",
+        }
+    }
+
+    /// The CLI equivalent.
+    pub(crate) fn command(&self) -> String {
+        match self {
+            Self::Repair(repair) => repair.filter.command(self.verb()),
+            Self::SetPaused { destination, .. } => {
+                let separator = if destination.starts_with('-') { "-- " } else { "" };
+                format!("posthaste {} {separator}{}", self.verb(), shell_quote(destination))
+            }
+        }
+    }
+
+    /// Returns a summary of the result.
+    async fn apply(&self, cx: &Context, progress: &watch::Sender<Progress>) -> Result<String, Error> {
+        match self {
+            Self::Repair(repair) => {
+                let mut plan = cx.app.operations.plan(repair, |_| {}).await?;
+                if plan.total() > BATCH_ROWS as u64 {
+                    // Leaves a record in case the process ends between two batches.
+                    log(cx, self, 0, None, "dashboard bulk change started");
+                }
+                while !plan.is_finished() {
+                    plan.apply_batch(BATCH_ROWS).await?;
+                    progress.send_modify(|progress| {
+                        progress.changed = plan.changed();
+                        progress.total = plan.total();
+                    });
+                }
+                Ok(format!("{} {}", counted(plan.changed(), "message"), repair.action.past_tense()))
+            }
+            Self::SetPaused { destination, paused } => {
+                let changed = cx.app.admin.set_paused(destination, *paused).await?;
+                progress.send_modify(|progress| progress.changed = changed.into());
+                Ok(format!(
+                    "Destination {destination} {}{}d",
+                    if changed { "" } else { "was already " },
+                    self.verb()
+                ))
+            }
+        }
+    }
+}
+
+#[derive(Clone)]
+pub(crate) struct Progress {
+    pub(crate) command: String,
+    pub(crate) user: String,
+    pub(crate) started_at: SystemTime,
+    /// The path of the page that shows the effect.
+    pub(crate) subject: String,
+    pub(crate) changed: u64,
+    pub(crate) total: u64,
+    /// A summary or an error, once the change has ended.
+    pub(crate) outcome: Option<Result<String, String>>,
+}
+
+/// The most recent changes, newest first.
+#[derive(Default)]
+pub(crate) struct Changes(Mutex<VecDeque<watch::Receiver<Progress>>>);
+
+impl Changes {
+    pub(crate) fn start(&self, cx: Context, change: Change, subject: String) -> JoinHandle<()> {
+        let (progress, receiver) = watch::channel(Progress {
+            command: change.command(),
+            user: cx.user.clone(),
+            started_at: cx.now,
+            subject,
+            changed: 0,
+            total: 0,
+            outcome: None,
+        });
+        let mut recent = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        recent.push_front(receiver);
+        recent.truncate(HISTORY_LENGTH);
+        tokio::spawn(async move {
+            let outcome = change.apply(&cx, &progress).await.map_err(|error| error.to_string());
+            let message = if outcome.is_ok() { "dashboard change" } else { "dashboard change failed" };
+            log(&cx, &change, progress.borrow().changed, outcome.as_ref().err(), message);
+            cx.app.sampler.refresh().await;
+            progress.send_modify(|progress| progress.outcome = Some(outcome));
+        })
+    }
+
+    pub(crate) fn recent(&self) -> Vec<Progress> {
+        let recent = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        recent.iter().map(|progress| progress.borrow().clone()).collect()
+    }
+}
+
+fn log(cx: &Context, change: &Change, changed: u64, error: Option<&String>, message: &str) {
+    let peer = cx.peer.map(|peer| peer.ip().to_string());
+    let command = cx.command(&change.command());
+    tracing::info!(action = change.verb(), changed, user = cx.user, peer, command, error, "{message}");
+}

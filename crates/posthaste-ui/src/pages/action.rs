@@ -1,0 +1,178 @@
+//! Changes. GET shows a dry run and the CLI equivalent; POST applies the change.
+
+use std::time::Duration;
+
+use axum::http::StatusCode;
+use axum::response::{IntoResponse, Redirect, Response};
+use maud::{Markup, html};
+use posthaste::Error;
+use posthaste::ops::{Action, Repair};
+use tokio::time::timeout;
+
+use super::respond;
+use crate::changes::Change;
+use crate::context::Context;
+use crate::invalid_input;
+use crate::query::Query;
+use crate::view::format::{clamped, counted, visible};
+use crate::view::layout::Page;
+use crate::view::{Tone, card, command, empty, messages, notice};
+
+const DRY_RUN_TIMEOUT: Duration = Duration::from_secs(60);
+/// How long a request waits for its change before it shows the progress instead.
+const RESULT_WAIT: Duration = Duration::from_secs(2);
+
+/// Label, repair action, and effect. The label in lower case is the path segment.
+const ACTIONS: [(&str, Option<Action>, &str); 7] = [
+    (
+        "Pause",
+        None,
+        "All relays stop publishing to this destination. Its messages stay in the outbox and use no attempts.",
+    ),
+    ("Resume", None, "Relays start publishing to this destination again."),
+    (
+        "Retry",
+        Some(Action::Retry),
+        "Delayed and backing-off messages become due now. The order within each key is kept.",
+    ),
+    (
+        "Cancel",
+        Some(Action::Cancel),
+        "Cancelled messages move to the dead letters and stop blocking their keys. Redrive restores them.",
+    ),
+    (
+        "Replay",
+        Some(Action::Replay),
+        "Processed messages are published again with the same IDs, in their original order per key.",
+    ),
+    ("Redrive", Some(Action::Redrive), "Dead letters become pending again, with their attempts reset."),
+    ("Discard", Some(Action::Discard), "Dead letters are deleted permanently. This cannot be undone."),
+];
+
+struct Proposal {
+    label: &'static str,
+    effect: &'static str,
+    change: Change,
+}
+
+pub(super) async fn confirm(cx: Context) -> Response {
+    match Proposal::parse(&cx) {
+        Ok(proposal) => respond(&cx, proposal.page(&cx).await),
+        Err(refusal) => refusal.respond(&cx),
+    }
+}
+
+pub(super) async fn submit(cx: Context) -> Response {
+    let proposal = match Proposal::parse(&cx) {
+        Ok(proposal) => proposal,
+        Err(refusal) => return refusal.respond(&cx),
+    };
+    if matches!(&proposal.change, Change::Repair(repair) if repair.limit.is_none()) {
+        return respond(&cx, Err(invalid_input("confirmed: expected the number of messages to change")));
+    }
+    let subject = proposal.subject(&cx);
+    // The activity page reports the outcome, whether or not the change has ended.
+    let _ = timeout(RESULT_WAIT, cx.app.changes.start(cx.clone(), proposal.change, subject)).await;
+    Redirect::to(&cx.url("activity")).into_response()
+}
+
+impl Proposal {
+    fn parse(cx: &Context) -> Result<Self, Page> {
+        let verb = cx.segment.as_str();
+        if cx.app.settings.read_only {
+            return Err(Page::problem(
+                StatusCode::FORBIDDEN,
+                "Read-only",
+                "This dashboard is read-only and cannot make changes.",
+            ));
+        }
+        let (label, action, effect) =
+            ACTIONS.into_iter().find(|(label, ..)| label.to_lowercase() == verb).ok_or_else(|| {
+                Page::problem(StatusCode::NOT_FOUND, "Page not found", "There is no such action.")
+            })?;
+        let change = match (action, cx.query.get("destination")) {
+            (Some(action), _) => repair(cx, action),
+            (None, Some(name)) => {
+                Ok(Change::SetPaused { destination: name.to_owned(), paused: verb == "pause" })
+            }
+            (None, None) => Err(invalid_input("destination: expected a name")),
+        };
+        Ok(Self { label, effect, change: change.map_err(|error| Page::error(&error))? })
+    }
+
+    /// The path of the page that shows what the change applies to.
+    fn subject(&self, cx: &Context) -> String {
+        let Change::Repair(repair) = &self.change else { return "overview".to_owned() };
+        match (repair.action, &repair.filter.ids[..]) {
+            (action, [id]) if action != Action::Discard => format!("messages/{id}"),
+            (Action::Discard | Action::Redrive, _) => "dead".to_owned(),
+            _ => cx.query.without("confirmed").on("messages"),
+        }
+    }
+
+    async fn page(&self, cx: &Context) -> Result<Page, Error> {
+        let repair = match &self.change {
+            Change::Repair(repair) => repair,
+            Change::SetPaused { destination, .. } => {
+                return Ok(self.confirmation(cx, &visible(destination), &cx.query, &[], &Markup::default()));
+            }
+        };
+        let Ok(plan) = timeout(DRY_RUN_TIMEOUT, cx.app.operations.plan(repair, |_| {})).await else {
+            let advice = html! { "Narrow the filter, or run " code { (cx.command(&self.change.command())) } };
+            return Ok(Page::problem(StatusCode::SERVICE_UNAVAILABLE, "The dry run timed out", advice));
+        };
+        let plan = plan?;
+        let skipped = html! {
+            @for skipped in plan.skipped() { (notice(Tone::Warn, format!("Message {} {}.", skipped.id, skipped.reason))) }
+        };
+        if plan.total() == 0 {
+            let body = html! { (skipped) div.card { (empty("No eligible messages", "Their state may have changed since the page was loaded.")) } };
+            return Ok(Page::new("", format!("Nothing to {}", self.change.verb()), body));
+        }
+        let total = counted(plan.total(), "message");
+        let heading = format!("Showing {} of {total}", plan.sample().len());
+        let sample = html! { (skipped) (card(&heading, messages::table(cx, plan.sample()))) };
+        // Relative times are fixed now, so that they select the same period when the form is submitted.
+        let mut query = cx.query.with("confirmed", plan.total());
+        for (name, time) in [("since", repair.filter.since), ("until", repair.filter.until)] {
+            if let Some(time) = time {
+                query = query.with(name, humantime::format_rfc3339(clamped(time)));
+            }
+        }
+        Ok(self.confirmation(cx, &total, &query, &plan.warnings(), &sample))
+    }
+
+    fn confirmation(
+        &self,
+        cx: &Context,
+        object: &str,
+        query: &Query,
+        warnings: &[String],
+        sample: &Markup,
+    ) -> Page {
+        let verb = self.change.verb();
+        let body = html! {
+            form.card.padded.stack method="post" action=(cx.url(query.on(&format!("actions/{verb}")))) {
+                p { (self.effect) }
+                @for warning in warnings { (notice(Tone::Warn, format!("Note: {warning}."))) }
+                div.finding { small { "CLI equivalent" } (command(cx, &self.change.command())) }
+                div.row {
+                    button.primary.danger[verb == "discard"] { (self.label) " " (object) }
+                    a.button href=(cx.url(self.subject(cx))) { "Back" }
+                }
+            }
+            (sample)
+        };
+        Page::new("", format!("{} {object}?", self.label), body)
+    }
+}
+
+fn repair(cx: &Context, action: Action) -> Result<Change, Error> {
+    let mut repair = Repair::new(action, cx.query.filter(cx.now)?);
+    if repair.filter.is_empty() {
+        return Err(invalid_input("select messages by id, state or another filter"));
+    }
+    // A confirmation page that was left open must not change more messages than it announced.
+    repair.limit = cx.query.parse("confirmed")?;
+    Ok(Change::Repair(Box::new(repair)))
+}

@@ -1,0 +1,44 @@
+//! The progress and results of recent changes.
+
+use axum::response::Response;
+use maud::{Markup, html};
+
+use crate::changes::{HISTORY_LENGTH, Progress};
+use crate::context::Context;
+use crate::view::format::{number, visible};
+use crate::view::layout::Page;
+use crate::view::{Tone, badge, command, empty, time};
+
+pub(super) async fn show(cx: Context) -> Response {
+    let changes = cx.app.changes.recent();
+    let body = html! {
+        p.muted { "The last " (HISTORY_LENGTH) " changes made through this server since it started." }
+        @if changes.is_empty() {
+            div.card { (empty("No changes yet", "Repairs and pauses appear here with their CLI equivalents.")) }
+        }
+        @for change in &changes { (item(&cx, change)) }
+    };
+    Page { live: true, ..Page::new("activity", "Activity", body) }.respond(&cx)
+}
+
+fn item(cx: &Context, change: &Progress) -> Markup {
+    let changed = number(change.changed);
+    let (tone, state, summary) = match &change.outcome {
+        None => (Tone::Info, "running", format!("{changed} changed so far")),
+        Some(Ok(summary)) => (Tone::Good, "done", summary.clone()),
+        Some(Err(error)) => (Tone::Bad, "failed", format!("{error} ({changed} changed)")),
+    };
+    html! {
+        article.card.padded.finding {
+            div.row.spread {
+                div.row { (badge(tone, state)) strong { (visible(&summary)) } }
+                span.muted {
+                    (visible(&change.user)) " · " (time(cx, change.started_at)) " · "
+                    a href=(cx.url(&change.subject)) { "View current state" }
+                }
+            }
+            @if change.outcome.is_none() { progress aria-label="Progress" max=(change.total.max(1)) value=(change.changed) {} }
+            (command(cx, &change.command))
+        }
+    }
+}

@@ -1,0 +1,65 @@
+//! Dead letters, grouped by error.
+
+use axum::response::Response;
+use maud::{Markup, html};
+use posthaste::Error;
+use posthaste::ops::ErrorGroup;
+
+use crate::context::Context;
+use crate::query::Query;
+use crate::view::layout::Page;
+use crate::view::{Tone, action, actions_heading, command, empty, filters, format, notice, time};
+
+const MAX_GROUPS: usize = 100;
+
+pub(super) async fn show(cx: Context) -> Response {
+    filters::page(&cx, "dead", "Dead letters", results(&cx).await).respond(&cx)
+}
+
+async fn results(cx: &Context) -> Result<Page, Error> {
+    let selection = cx.query.with("state", "dead");
+    let filter = selection.filter(cx.now)?;
+    let groups = cx.app.operations.dead_letters(&filter, MAX_GROUPS).await?;
+    if groups.items.is_empty() && !groups.timed_out {
+        let title =
+            if cx.query.filter(cx.now)?.is_empty() { "No dead letters" } else { "No dead letters match" };
+        let body = html! { div.card { (empty(title, "Messages that are rejected, run out of attempts or are cancelled appear here.")) } };
+        return Ok(Page { body, ..Page::default() });
+    }
+    let body = html! {
+        @if groups.timed_out {
+            (notice(Tone::Warn, "The search reached its time limit, so these counts are partial."))
+        }
+        div.card {
+            table {
+                thead { tr { th { "Error" } th { "Messages" } th { "First" } th { "Latest" } (actions_heading(cx)) } }
+                tbody { @for group in &groups.items { (row(cx, group, &selection.with("exact_error", &group.error))) } }
+            }
+            @if groups.total > groups.items.len() {
+                small.padded { "Showing the " (groups.items.len()) " most frequent of " (groups.total) " errors." }
+            }
+        }
+        (command(cx, &(filter.command("list") + " --group-by error")))
+    };
+    let toolbar = html! {
+        (action(cx, "redrive", "Redrive all matching", &selection))
+        (action(cx, "discard", "Discard all matching", &selection))
+    };
+    Ok(Page { toolbar, body, ..Page::default() })
+}
+
+fn row(cx: &Context, group: &ErrorGroup, selection: &Query) -> Markup {
+    html! {
+        tr {
+            td {
+                a href=(cx.url(selection.on("messages"))) {
+                    @if group.error.trim().is_empty() { "No error recorded" } @else { (format::excerpt(&group.error)) }
+                }
+            }
+            td data-label="Messages" { strong { (format::number(group.count)) } }
+            td data-label="First" { (time(cx, group.first_at)) }
+            td data-label="Latest" { (time(cx, group.last_at)) }
+            td { div.row { (action(cx, "redrive", "Redrive", selection)) (action(cx, "discard", "Discard", selection)) } }
+        }
+    }
+}

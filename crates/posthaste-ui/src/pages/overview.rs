@@ -1,0 +1,110 @@
+//! The overview: counts, charts, blocked keys and destinations.
+
+use axum::response::Response;
+use maud::{Markup, html};
+use posthaste::ops::{BlockingKey, Ranking};
+use posthaste::{Count, Stats};
+
+use super::relays::{destinations, sampled_page};
+use crate::context::Context;
+use crate::view::chart::Chart;
+use crate::view::layout::Page;
+use crate::view::{Tone, badge, card, empty, format, messages};
+
+const RANGES: [(&str, u64); 3] = [("5m", 300), ("15m", 900), ("1h", 3_600)];
+const CHARTS: [Chart; 3] = [
+    Chart {
+        title: "Backlog",
+        description: "Ready and waiting messages",
+        tone: Tone::Info,
+        value: |sample| sample.backlog,
+        label: format::compact,
+    },
+    Chart {
+        title: "Lag",
+        description: "Age of the oldest ready message",
+        tone: Tone::Warn,
+        value: |sample| sample.lag_seconds,
+        label: format::seconds,
+    },
+    Chart {
+        title: "Throughput",
+        description: "Messages published per second, estimated",
+        tone: Tone::Good,
+        value: |sample| sample.throughput,
+        label: |rate| format::compact(rate) + "/s",
+    },
+];
+
+pub(super) async fn show(cx: Context) -> Response {
+    let (range, seconds) =
+        RANGES.into_iter().find(|(name, _)| cx.query.get("range") == Some(name)).unwrap_or(RANGES[1]);
+    let snapshot = cx.app.sampler.snapshot().await;
+    let too_old = snapshot
+        .history
+        .partition_point(|sample| cx.now.duration_since(sample.at).is_ok_and(|age| age.as_secs() > seconds));
+    let page = sampled_page(&cx, &snapshot, |stats| {
+        html! {
+            (tiles(&cx, stats))
+            div.charts { @for chart in &CHARTS { (chart.render(&snapshot.history[too_old..])) } }
+            div.columns {
+                (card("Blocked keys", blocked_keys(&cx, snapshot.blocking_keys.as_ref())))
+                (destinations(&cx, stats))
+            }
+        }
+    });
+    let toolbar = html! {
+        nav.ranges aria-label="Time range" {
+            @for (name, _) in RANGES {
+                a href={ "?range=" (name) } aria-current=[(name == range).then_some("true")] { (name) }
+            }
+        }
+    };
+    Page { section: "overview", title: "Overview".to_owned(), toolbar, ..page }.respond(&cx)
+}
+
+fn tiles(cx: &Context, stats: &Stats) -> Markup {
+    let tile = |label: &str, count: Count, tone: Tone, path: &str, description: &str| {
+        html! {
+            a.card.padded.(if count.count > 0 { tone } else { Tone::Neutral }) href=(cx.url(path)) {
+                (label) strong { (format::count(count)) } small { (description) }
+            }
+        }
+    };
+    html! {
+        div.tiles {
+            (tile("Ready", stats.ready, Tone::Neutral, "messages?state=ready", "Can be published now"))
+            (tile("Waiting", stats.waiting, Tone::Neutral, "messages?state=waiting", "Delayed, backing off or blocked"))
+            (tile("Blocked", stats.blocked, Tone::Warn, "messages?state=blocked", "Waiting for an earlier message"))
+            (tile("Dead", stats.dead, Tone::Bad, "dead", "Failed or cancelled"))
+        }
+    }
+}
+
+fn blocked_keys(cx: &Context, ranking: Option<&Result<Ranking<BlockingKey>, String>>) -> Markup {
+    let ranking = match ranking {
+        Some(Err(error)) => return empty("Cannot list the blocked keys", error),
+        Some(Ok(ranking)) if ranking.timed_out || !ranking.items.is_empty() => ranking,
+        _ => return empty("No blocked keys", "No message is waiting for an earlier one of its key."),
+    };
+    html! {
+        table {
+            thead { tr { th { "Key" } th { "Blocked" } th { "Waiting for" } th { "Cause" } } }
+            tbody {
+                @for key in &ranking.items {
+                    tr {
+                        td { (messages::key_link(cx, &key.blocker.info)) }
+                        td data-label="Blocked" { (format::number(key.blocked)) }
+                        td data-label="by" { (messages::link(cx, &key.blocker.info)) }
+                        td title=(key.finding.summary) { (badge(Tone::Warn, key.finding.cause.as_str().replace('_', " "))) }
+                    }
+                }
+            }
+        }
+        @if ranking.timed_out {
+            small.padded { "The count reached its time limit, so this list is partial." }
+        } @else if ranking.total > ranking.items.len() {
+            small.padded { "Showing " (ranking.items.len()) " of " (format::counted(ranking.total as u64, "key")) "." }
+        }
+    }
+}

@@ -1,0 +1,124 @@
+//! Relays and destinations.
+
+use axum::response::Response;
+use maud::{Markup, html};
+use posthaste::Stats;
+
+use crate::context::Context;
+use crate::query::Query;
+use crate::sampler::Snapshot;
+use crate::view::format::{self, visible};
+use crate::view::layout::Page;
+use crate::view::{Tone, action, actions_heading, badge, card, command, empty, notice, time};
+
+pub(super) async fn show(cx: Context) -> Response {
+    let snapshot = cx.app.sampler.snapshot().await;
+    let page = sampled_page(&cx, &snapshot, |stats| {
+        html! { div.card { (relays(stats)) } (destinations(&cx, stats)) (command(&cx, "posthaste status")) }
+    });
+    Page { section: "relays", title: "Relays".to_owned(), ..page }.respond(&cx)
+}
+
+/// A live page that shows the latest statistics below any warnings.
+pub(super) fn sampled_page(
+    cx: &Context,
+    snapshot: &Snapshot,
+    content: impl FnOnce(&Stats) -> Markup,
+) -> Page {
+    let body = html! {
+        div.stack {
+            @if let Some(error) = &snapshot.error {
+                (notice(Tone::Bad, html! {
+                    strong { "Cannot read the database. " } (error)
+                    @if let Some((at, _)) = &snapshot.latest { small { "Showing data from " (time(cx, *at)) "." } }
+                }))
+            } @else if let Some((_, stats)) = &snapshot.latest {
+                (warnings(stats))
+            }
+        }
+        @if let Some((_, stats)) = &snapshot.latest { (content(stats)) }
+    };
+    Page { body, live: true, ..Page::default() }
+}
+
+fn warnings(stats: &Stats) -> Markup {
+    let live: Vec<_> = stats.relays.iter().filter(|relay| relay.lease_left.is_some()).collect();
+    html! {
+        @if live.is_empty() {
+            (notice(Tone::Warn, html! {
+                strong { "No relay is running. " } "Messages stay in the outbox until you start " code { "posthaste relay" } "."
+            }))
+        }
+        @if live.iter().any(|relay| relay.unrouted > 0) {
+            (notice(Tone::Warn, html! { strong { "Some messages match no route. " } "Add one to the relay's configuration." }))
+        }
+        @if stats.ready.capped || stats.waiting.capped {
+            (notice(Tone::Info, html! {
+                "The backlog is larger than the dashboard counts. For exact numbers, run " code { "posthaste status --exact" } "."
+            }))
+        }
+    }
+}
+
+fn relays(stats: &Stats) -> Markup {
+    if stats.relays.is_empty() {
+        return empty("No relays", "A relay appears here once it has connected to this outbox.");
+    }
+    html! {
+        table {
+            thead { tr { th { "Relay" } th { "State" } th { "Lease left" } th { "Lanes" } th { "Destinations" } th { "Unrouted" } } }
+            tbody {
+                @for relay in &stats.relays {
+                    tr {
+                        td { strong { (visible(&relay.name)) } small { code { (relay.id) } } }
+                        @if let Some(left) = relay.lease_left {
+                            td { (badge(Tone::Good, "running")) }
+                            td data-label="Lease left" { (format::duration(left)) }
+                        } @else {
+                            td { (badge(Tone::Bad, "lease expired")) }
+                            td {}
+                        }
+                        td data-label="Lanes" { (relay.lanes) " of " (stats.lanes_total) }
+                        td data-label="Destinations" { (visible(&relay.destinations.join(", "))) }
+                        td data-label="Unrouted" { (format::number(relay.unrouted)) }
+                    }
+                }
+            }
+        }
+    }
+}
+
+pub(super) fn destinations(cx: &Context, stats: &Stats) -> Markup {
+    if stats.destinations.is_empty() {
+        return card(
+            "Destinations",
+            empty("No destinations", "A destination appears here once a relay has served it."),
+        );
+    }
+    let table = html! {
+        table {
+            thead { tr { th { "Name" } th { "State" } th { "Relays" } th { "Lanes" } (actions_heading(cx)) } }
+            tbody {
+                @for destination in &stats.destinations {
+                    @let (verb, label) = if destination.paused_for.is_some() { ("resume", "Resume") } else { ("pause", "Pause") };
+                    tr {
+                        td { strong { (visible(&destination.name)) } }
+                        td {
+                            @if let Some(paused) = destination.paused_for {
+                                (badge(Tone::Warn, format!("paused for {}", format::duration(paused))))
+                            } @else if destination.relays == 0 {
+                                (badge(Tone::Neutral, "no relay"))
+                            } @else {
+                                (badge(Tone::Good, "active"))
+                            }
+                        }
+                        td data-label="Relays" { (destination.relays) }
+                        td data-label="Lanes" { (destination.lanes) " of " (stats.lanes_total) }
+                        td { div.row { (action(cx, verb, label, &Query::default().with("destination", &destination.name))) } }
+                    }
+                }
+            }
+        }
+    };
+    card("Destinations", table)
+}

@@ -1,0 +1,66 @@
+//! Message search, and the search box in the header.
+
+use axum::response::{Redirect, Response};
+use maud::html;
+use posthaste::Error;
+use posthaste::ops::{Filter, Search, StateFilter, parse_aggregate};
+
+use crate::context::Context;
+use crate::query::{Query, parse_id};
+use crate::view::layout::Page;
+use crate::view::{action, command, empty, filters, messages};
+
+pub(super) async fn show(cx: Context) -> Response {
+    filters::page(&cx, "messages", "Messages", results(&cx).await).respond(&cx)
+}
+
+async fn results(cx: &Context) -> Result<Page, Error> {
+    let search = cx.query.search(cx.now, true)?;
+    let page = cx.app.operations.search(&search).await?;
+    let actions: &[_] = match search.filter.state.filter(|_| !page.messages.is_empty()) {
+        None => &[],
+        Some(StateFilter::Dead | StateFilter::Cancelled) => &[("redrive", "Redrive"), ("discard", "Discard")],
+        Some(StateFilter::Processed) => &[("replay", "Replay")],
+        Some(StateFilter::Waiting | StateFilter::Pending) => &[("retry", "Retry"), ("cancel", "Cancel")],
+        Some(_) => &[("cancel", "Cancel")],
+    };
+    let toolbar = html! { @for (verb, label) in actions { (action(cx, verb, &format!("{label} all matching"), &cx.query)) } };
+    let body = html! {
+        div.card {
+            @if !page.messages.is_empty() {
+                (messages::table(cx, &page.messages))
+            } @else if page.timed_out {
+                (empty("No matches so far", "Part of the outbox has not been searched yet."))
+            } @else if search.filter.is_empty() && search.after.is_none() {
+                (empty("The outbox is empty", "Messages appear here when their transaction commits."))
+            } @else {
+                (empty("No messages match", "Try a wider filter. Processed messages are deleted after the retention period."))
+            }
+        }
+        (messages::pagination(cx, "messages", &page))
+        (command(cx, &(search.filter.command("list") + if search.newest_first { " --newest-first" } else { "" })))
+    };
+    Ok(Page { toolbar, body, ..Page::default() })
+}
+
+/// An idempotency key can look like an id or a key, so those are chosen only if they may exist. If the lookup fails,
+/// the page that we redirect to reports the error.
+pub(super) async fn find(cx: Context) -> Redirect {
+    let text = cx.query.get("q").unwrap_or_default().trim();
+    let mut search = Search::new(Filter::default());
+    search.limit = 1;
+    search.newest_first = true;
+    let fallback = Redirect::to(&cx.url(Query::default().with("idempotency_key", text).on("messages")));
+    let url = if let Ok(id) = parse_id(text) {
+        search.filter.ids.push(id);
+        cx.message_url(id)
+    } else if let Some(key) = parse_aggregate(text).ok().filter(|_| text.contains('/')) {
+        cx.timeline_url(search.filter.aggregate.insert(key))
+    } else {
+        return fallback;
+    };
+    match cx.app.operations.search(&search).await {
+        Ok(page) if page.messages.is_empty() && !page.timed_out => fallback,
+        _ => Redirect::to(&url),
+    }
+}

@@ -1,0 +1,98 @@
+//! Query strings, which hold the whole state of a page so that every view can be linked.
+
+use std::fmt::Display;
+use std::str::FromStr;
+use std::time::SystemTime;
+
+use axum::http::Uri;
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
+use posthaste::ops::{Filter, Search, parse_aggregate, parse_time};
+use posthaste::{Error, Glob, MessageId};
+use uuid::Uuid;
+
+use crate::invalid_input;
+
+const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'/').remove(b':');
+
+#[derive(Clone, Default)]
+pub(crate) struct Query(Vec<(String, String)>);
+
+impl Query {
+    /// Drops blank form fields. An empty `exact_error` stays: it selects the messages without an error.
+    pub(crate) fn of(uri: &Uri) -> Self {
+        let mut pairs: Vec<(String, String)> = axum::extract::Query::try_from_uri(uri).unwrap_or_default().0;
+        pairs.retain(|(name, value)| !value.trim().is_empty() || name == "exact_error");
+        Self(pairs)
+    }
+
+    pub(crate) fn get(&self, name: &str) -> Option<&str> {
+        self.0.iter().rfind(|(key, _)| key == name).map(|(_, value)| value.as_str())
+    }
+
+    pub(crate) fn parse<T: FromStr<Err: Display>>(&self, name: &str) -> Result<Option<T>, Error> {
+        self.get(name).map(str::parse).transpose().map_err(|error| invalid_input(format!("{name}: {error}")))
+    }
+
+    pub(crate) fn with(&self, name: &str, value: impl Display) -> Self {
+        let mut query = self.without(name);
+        query.0.push((name.to_owned(), value.to_string()));
+        query
+    }
+
+    pub(crate) fn without(&self, name: &str) -> Self {
+        Self(self.0.iter().filter(|(key, _)| key != name).cloned().collect())
+    }
+
+    /// Appends the query to a path.
+    pub(crate) fn on(&self, path: &str) -> String {
+        let encode = |text| utf8_percent_encode(text, ESCAPED);
+        let pairs: Vec<_> =
+            self.0.iter().map(|(name, value)| format!("{}={}", encode(name), encode(value))).collect();
+        if pairs.is_empty() { path.to_owned() } else { format!("{path}?{}", pairs.join("&")) }
+    }
+
+    /// Refuses unknown parameters, because ignoring a misspelled one would select more messages than intended.
+    pub(crate) fn filter(&self, now: SystemTime) -> Result<Filter, Error> {
+        let mut filter = Filter::default();
+        for (name, value) in &self.0 {
+            set(&mut filter, name, value, now).map_err(|error| invalid_input(format!("{name}: {error}")))?;
+        }
+        Ok(filter)
+    }
+
+    pub(crate) fn search(&self, now: SystemTime, newest_by_default: bool) -> Result<Search, Error> {
+        let mut search = Search::new(self.filter(now)?);
+        search.after = self.parse("after")?;
+        search.newest_first = match self.get("order") {
+            None => newest_by_default,
+            Some("newest") => true,
+            Some("oldest") => false,
+            Some(_) => return Err(invalid_input("order: expected newest or oldest")),
+        };
+        Ok(search)
+    }
+}
+
+/// Accepts every UUID version, unlike `MessageId::from_str`, because SQL producers choose their own ids.
+pub(crate) fn parse_id(text: &str) -> Result<MessageId, Error> {
+    Uuid::parse_str(text.trim())
+        .map(MessageId::from_stored)
+        .map_err(|_| invalid_input("a message ID must be a UUID"))
+}
+
+fn set(filter: &mut Filter, name: &str, value: &str, now: SystemTime) -> Result<(), Error> {
+    match name {
+        "id" => filter.ids.push(parse_id(value)?),
+        "state" => filter.state = Some(value.parse()?),
+        "aggregate" => filter.aggregate = Some(parse_aggregate(value)?),
+        "event_type" => filter.event_type = Some(Glob::new(value.trim())),
+        "idempotency_key" => filter.idempotency_key = Some(value.trim().to_owned()),
+        "error" => filter.error = Some(value.trim().to_owned()),
+        "exact_error" => filter.exact_error = Some(value.to_owned()),
+        "since" => filter.since = Some(parse_time(value, now)?),
+        "until" => filter.until = Some(parse_time(value, now)?),
+        "after" | "order" | "confirmed" => {}
+        _ => return Err(invalid_input("unknown parameter")),
+    }
+    Ok(())
+}

@@ -1,0 +1,174 @@
+//! The one task that polls the database. Live pages read its snapshot, so more viewers cause no more queries.
+
+use std::sync::Arc;
+use std::time::{Duration, SystemTime};
+
+use posthaste::ops::{BlockingKey, EnqueueCounter, Operations, Ranking};
+use posthaste::{Admin, Clock, Count, Error, Stats, SystemClock};
+use tokio::sync::{mpsc, oneshot, watch};
+use tokio::time::{Instant, timeout, timeout_at};
+
+const COUNT_LIMIT: u64 = 100_000;
+const MAX_SAMPLES: usize = 3_600;
+const MAX_BLOCKING_KEYS: usize = 8;
+const RANKING_TIME_LIMIT: Duration = Duration::from_millis(500);
+const QUERY_TIMEOUT: Duration = Duration::from_secs(30);
+/// After a slow sample, the task waits this many times as long as the sample took, up to [`MAX_BACKOFF`].
+const BACKOFF_FACTOR: u32 = 9;
+const MAX_BACKOFF: Duration = Duration::from_secs(30);
+
+/// One point of the charts. `None` is unknown.
+#[derive(Clone, Copy)]
+pub(crate) struct Sample {
+    pub(crate) at: SystemTime,
+    pub(crate) backlog: Option<f64>,
+    pub(crate) lag_seconds: Option<f64>,
+    pub(crate) throughput: Option<f64>,
+}
+
+#[derive(Clone, Default)]
+pub(crate) struct Snapshot {
+    /// The last successful reading and its time.
+    pub(crate) latest: Option<(SystemTime, Stats)>,
+    /// `None` if nothing is blocked.
+    pub(crate) blocking_keys: Option<Result<Ranking<BlockingKey>, String>>,
+    /// Set if the last attempt failed.
+    pub(crate) error: Option<String>,
+    pub(crate) history: Vec<Sample>,
+}
+
+/// The handle of the task, which ends when this is dropped.
+pub(crate) struct Sampler {
+    snapshot: watch::Receiver<Snapshot>,
+    refreshes: mpsc::UnboundedSender<oneshot::Sender<()>>,
+}
+
+impl Sampler {
+    pub(crate) fn start(admin: Arc<dyn Admin>, operations: Operations, interval: Duration) -> Self {
+        let (sender, snapshot) = watch::channel(Snapshot::default());
+        let (refreshes, requests) = mpsc::unbounded_channel();
+        let task = Task {
+            admin,
+            counter: operations.enqueue_counter(),
+            operations: operations.with_time_limit(RANKING_TIME_LIMIT),
+            previous: None,
+            snapshot: sender,
+        };
+        tokio::spawn(task.run(interval, requests));
+        Self { snapshot, refreshes }
+    }
+
+    /// Returns the current snapshot, waiting for the first sample if necessary.
+    pub(crate) async fn snapshot(&self) -> Snapshot {
+        let mut receiver = self.snapshot.clone();
+        let sampled = receiver.wait_for(|snapshot| !snapshot.history.is_empty()).await;
+        sampled.map(|snapshot| snapshot.clone()).unwrap_or_default()
+    }
+
+    pub(crate) fn dead(&self) -> Count {
+        self.snapshot.borrow().latest.as_ref().map(|(_, stats)| stats.dead).unwrap_or_default()
+    }
+
+    /// Updates the snapshot now, so that the next page shows the effect of a change.
+    pub(crate) async fn refresh(&self) {
+        let (done, refreshed) = oneshot::channel();
+        if self.refreshes.send(done).is_ok() {
+            let _ = refreshed.await;
+        }
+    }
+}
+
+struct Task {
+    admin: Arc<dyn Admin>,
+    operations: Operations,
+    counter: EnqueueCounter,
+    previous: Option<Totals>,
+    snapshot: watch::Sender<Snapshot>,
+}
+
+#[derive(Clone, Copy)]
+struct Totals {
+    at: Instant,
+    pending: u64,
+    dead: u64,
+}
+
+impl Task {
+    async fn run(mut self, interval: Duration, mut requests: mpsc::UnboundedReceiver<oneshot::Sender<()>>) {
+        loop {
+            let started = Instant::now();
+            self.sample().await;
+            let next = Instant::now() + (started.elapsed() * BACKOFF_FACTOR).min(MAX_BACKOFF).max(interval);
+            while let Ok(request) = timeout_at(next, requests.recv()).await {
+                let Some(done) = request else { return };
+                self.read_stats().await;
+                let _ = done.send(());
+            }
+        }
+    }
+
+    async fn sample(&mut self) {
+        let at = Instant::now();
+        let enqueued = bounded(self.counter.poll()).await.ok();
+        let stats = self.read_stats().await;
+        let stats = stats.as_ref();
+        let totals = stats
+            .filter(|stats| enqueued.is_some() && !stats.ready.capped && !stats.waiting.capped)
+            .map(|stats| Totals { at, pending: pending(stats), dead: stats.dead.count });
+        let previous = std::mem::replace(&mut self.previous, totals);
+        let sample = Sample {
+            at: SystemClock.now(),
+            backlog: stats.map(|stats| pending(stats) as f64),
+            lag_seconds: stats.map(|stats| stats.oldest_ready_age.unwrap_or_default().as_secs_f64()),
+            throughput: enqueued.and_then(|enqueued| Some(throughput(previous?, totals?, enqueued))),
+        };
+        self.snapshot.send_modify(|snapshot| {
+            if snapshot.history.len() == MAX_SAMPLES {
+                snapshot.history.remove(0);
+            }
+            snapshot.history.push(sample);
+        });
+    }
+
+    async fn read_stats(&self) -> Option<Stats> {
+        let stats = match bounded(self.admin.stats(Some(COUNT_LIMIT))).await {
+            Ok(stats) => stats,
+            Err(error) => {
+                if self.snapshot.borrow().error.is_none() {
+                    tracing::warn!(error, "the dashboard cannot read the database");
+                }
+                self.snapshot.send_modify(|snapshot| snapshot.error = Some(error));
+                return None;
+            }
+        };
+        let blocking_keys = if stats.blocked == Count::default() {
+            None
+        } else {
+            Some(bounded(self.operations.blocking_keys(MAX_BLOCKING_KEYS)).await)
+        };
+        self.snapshot.send_modify(|snapshot| {
+            snapshot.latest = Some((SystemClock.now(), stats.clone()));
+            snapshot.blocking_keys = blocking_keys;
+            snapshot.error = None;
+        });
+        Some(stats)
+    }
+}
+
+fn pending(stats: &Stats) -> u64 {
+    stats.ready.count + stats.waiting.count
+}
+
+/// The rate at which messages left the backlog without becoming dead letters. Counting processed rows instead would
+/// scan the table, and find none where relays delete them.
+fn throughput(before: Totals, after: Totals, enqueued: u64) -> f64 {
+    let unpublished = after.pending + after.dead.saturating_sub(before.dead);
+    (before.pending + enqueued).saturating_sub(unpublished) as f64 / (after.at - before.at).as_secs_f64()
+}
+
+async fn bounded<T>(query: impl Future<Output = Result<T, Error>>) -> Result<T, String> {
+    match timeout(QUERY_TIMEOUT, query).await {
+        Ok(result) => result.map_err(|error| error.to_string()),
+        Err(_) => Err(format!("no response within {QUERY_TIMEOUT:?}")),
+    }
+}

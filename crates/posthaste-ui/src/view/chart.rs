@@ -1,0 +1,88 @@
+//! Time series as inline SVG. The labels are HTML, so the plot can stretch to any width.
+
+use std::time::{Duration, SystemTime};
+
+use maud::{Markup, html};
+
+use super::{Tone, format};
+use crate::sampler::Sample;
+
+const MAX_POINTS: usize = 150;
+const MIN_SPAN: Duration = Duration::from_secs(30);
+
+pub(crate) struct Chart {
+    pub(crate) title: &'static str,
+    pub(crate) description: &'static str,
+    pub(crate) tone: Tone,
+    pub(crate) value: fn(&Sample) -> Option<f64>,
+    pub(crate) label: fn(f64) -> String,
+}
+
+/// A position in the 100 by 100 view box.
+struct Point {
+    x: f64,
+    y: f64,
+    tooltip: String,
+}
+
+impl Chart {
+    /// Draws samples, given oldest first. Missing values leave gaps.
+    pub(crate) fn render(&self, samples: &[Sample]) -> Markup {
+        let end = samples.last().map_or(SystemTime::UNIX_EPOCH, |sample| sample.at);
+        let age = |sample: &Sample| end.duration_since(sample.at).unwrap_or_default();
+        let span = samples.iter().map(age).fold(MIN_SPAN, Duration::max);
+        let peak = samples.iter().filter_map(self.value).fold(0.0, f64::max);
+        let top = axis_limit(peak);
+        // Each point is the highest of its samples, so that spikes stay visible.
+        let point = |samples: &[Sample]| {
+            let value = samples.iter().filter_map(self.value).reduce(f64::max)?;
+            let last = samples.last()?;
+            Some(Point {
+                x: 100.0 * (1.0 - age(last).div_duration_f64(span)),
+                y: 100.0 * (1.0 - value / top),
+                tooltip: format!("{}, {}", (self.label)(value), format::relative(last.at, end)),
+            })
+        };
+        let points: Vec<_> = samples.chunks(samples.len().div_ceil(MAX_POINTS).max(1)).map(point).collect();
+        html! {
+            section.card.padded.chart.(self.tone) aria-label=(self.title) {
+                div.row.spread {
+                    h2 { (self.title) }
+                    strong { (samples.last().and_then(self.value).map_or_else(|| "–".to_owned(), self.label)) }
+                }
+                small { (self.description) }
+                div.plot role="img" aria-label={ "Peak of " ((self.label)(peak)) " in the last " (format::duration(span)) } {
+                    div.y-axis { @for value in [top, top / 2.0, 0.0] { span { ((self.label)(value)) } } }
+                    svg viewBox="0 0 100 100" preserveAspectRatio="none" {
+                        path.grid d="M0 0H100M0 50H100M0 100H100" {}
+                        @for run in points.split(Option::is_none) { (line(&run.iter().flatten().collect::<Vec<_>>())) }
+                    }
+                    div.x-axis { span { (format::duration(span)) " ago" } span { "now" } }
+                }
+            }
+        }
+    }
+}
+
+fn line(points: &[&Point]) -> Markup {
+    let Some(first) = points.first() else { return Markup::default() };
+    let coordinates: Vec<_> = points.iter().map(|point| format!("{:.1} {:.1}", point.x, point.y)).collect();
+    let path = format!("M{}", coordinates.join("L"));
+    html! {
+        path.area d=(format!("{path}V100H{:.1}Z", first.x)) {}
+        // `h0` draws a single point as a dot.
+        path.line d={ (path) "h0" } {}
+        @for pair in points.windows(2) {
+            rect x=(format!("{:.1}", pair[0].x)) width=(format!("{:.1}", (pair[1].x - pair[0].x).abs())) height="100" {
+                title { (pair[1].tooltip) }
+            }
+        }
+    }
+}
+
+/// The next round number whose half is round too.
+fn axis_limit(peak: f64) -> f64 {
+    let peak = peak.max(1.0);
+    let step = 2.0 * 10_f64.powf(peak.log10().floor());
+    (peak / step).ceil() * step
+}

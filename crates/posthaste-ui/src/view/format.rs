@@ -1,0 +1,87 @@
+//! Numbers, times and stored text, formatted for reading.
+
+use std::time::{Duration, SystemTime};
+
+use posthaste::Count;
+
+pub(crate) fn number(value: u64) -> String {
+    if value < 1_000 { value.to_string() } else { format!("{},{:03}", number(value / 1_000), value % 1_000) }
+}
+
+pub(crate) fn count(count: Count) -> String {
+    number(count.count) + if count.capped { "+" } else { "" }
+}
+
+pub(crate) fn counted(value: u64, noun: &str) -> String {
+    format!("{} {noun}{}", number(value), if value == 1 { "" } else { "s" })
+}
+
+/// A number with about three significant digits: `2.5`, `340`, `12k`.
+pub(crate) fn compact(value: f64) -> String {
+    match value {
+        1e6.. => compact(value / 1e6) + "M",
+        1e3.. => compact(value / 1e3) + "k",
+        10.0.. => format!("{value:.0}"),
+        _ => ((value * 10.0).round() / 10.0).to_string(),
+    }
+}
+
+/// A number of seconds in its largest unit.
+pub(crate) fn seconds(value: f64) -> String {
+    match value {
+        86_400.0.. => compact(value / 86_400.0) + "d",
+        3_600.0.. => compact(value / 3_600.0) + "h",
+        60.0.. => compact(value / 60.0) + "m",
+        0.001..1.0 => compact(value * 1e3) + "ms",
+        _ => compact(value) + "s",
+    }
+}
+
+/// Rounds to the largest unit that fits at least twice.
+pub(crate) fn duration(duration: Duration) -> String {
+    let total = duration.as_secs();
+    let (size, unit) = [(86_400, "d"), (3_600, "h"), (60, "m")]
+        .into_iter()
+        .find(|(size, _)| total >= 2 * size)
+        .unwrap_or((1, "s"));
+    format!("{}{unit}", total.saturating_add(size / 2) / size)
+}
+
+pub(crate) fn relative(at: SystemTime, now: SystemTime) -> String {
+    match now.duration_since(at).map_err(|ahead| ahead.duration()) {
+        Ok(distance) | Err(distance) if distance.as_secs() == 0 => "just now".to_owned(),
+        Ok(age) => format!("{} ago", duration(age)),
+        Err(wait) => format!("in {}", duration(wait)),
+    }
+}
+
+/// Limits a time to the years 1970 to 9999 that humantime can format. Rows inserted by SQL can hold any time.
+pub(crate) fn clamped(at: SystemTime) -> SystemTime {
+    let max = SystemTime::UNIX_EPOCH + Duration::from_secs(253_402_300_799);
+    at.clamp(SystemTime::UNIX_EPOCH, max)
+}
+
+pub(crate) fn timestamp(at: SystemTime) -> String {
+    humantime::format_rfc3339_millis(clamped(at)).to_string()
+}
+
+/// Spells out control characters and bidirectional overrides, which could hide or reorder the text around them.
+pub(crate) fn visible(text: &str) -> String {
+    let mut shown = String::with_capacity(text.len());
+    for character in text.chars() {
+        let is_bidi = matches!(character, '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}');
+        if is_bidi || character.is_control() && !character.is_ascii_whitespace() {
+            shown.extend(character.escape_unicode());
+        } else {
+            shown.push(character);
+        }
+    }
+    shown
+}
+
+pub(crate) fn excerpt(text: &str) -> String {
+    match text.char_indices().nth(200) {
+        Some((end, _)) => visible(&text[..end]) + "…",
+        None => visible(text),
+    }
+}

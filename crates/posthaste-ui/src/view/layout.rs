@@ -1,0 +1,118 @@
+//! The frame around every page.
+
+use axum::http::StatusCode;
+use axum::response::{Html, IntoResponse, Response};
+use maud::{DOCTYPE, Markup, Render, html};
+use posthaste::{Error, ErrorKind};
+
+use super::{Tone, badge, format, notice};
+use crate::context::Context;
+
+const SECTIONS: [(&str, &str); 5] = [
+    ("overview", "Overview"),
+    ("messages", "Messages"),
+    ("dead", "Dead letters"),
+    ("relays", "Relays"),
+    ("activity", "Activity"),
+];
+
+#[derive(Default)]
+pub(crate) struct Page {
+    /// The path of the navigation entry to highlight.
+    pub(crate) section: &'static str,
+    pub(crate) title: String,
+    /// Shown beside the title.
+    pub(crate) toolbar: Markup,
+    pub(crate) body: Markup,
+    pub(crate) status: StatusCode,
+    /// Whether the browser reloads the content periodically. A live page must not query the database.
+    pub(crate) live: bool,
+}
+
+impl Page {
+    pub(crate) fn new(section: &'static str, title: impl Into<String>, body: Markup) -> Self {
+        Self { section, title: title.into(), body, ..Self::default() }
+    }
+
+    pub(crate) fn problem(status: StatusCode, title: &str, detail: impl Render) -> Self {
+        Self { status, ..Self::new("", title, notice(Tone::Bad, detail)) }
+    }
+
+    pub(crate) fn error(error: &Error) -> Self {
+        let (status, title) = match error.kind() {
+            ErrorKind::InvalidInput | ErrorKind::InvalidMessage => {
+                (StatusCode::BAD_REQUEST, "Invalid request")
+            }
+            ErrorKind::Unavailable => (StatusCode::SERVICE_UNAVAILABLE, "Database unavailable"),
+            _ => (StatusCode::INTERNAL_SERVER_ERROR, "Database error"),
+        };
+        Self::problem(status, title, format::visible(&error.to_string()))
+    }
+
+    pub(crate) fn respond(self, cx: &Context) -> Response {
+        let settings = &cx.app.settings;
+        let document = html! {
+            (DOCTYPE)
+            html lang="en" {
+                head {
+                    meta charset="utf-8";
+                    meta name="viewport" content="width=device-width, initial-scale=1";
+                    title { (self.title) " · " (settings.title) " · Posthaste" }
+                    link rel="icon" href=(cx.url("assets/icon.svg"));
+                    link rel="stylesheet" href=(cx.url("assets/app.css"));
+                    // Not deferred: it applies the saved theme before the first paint.
+                    script src=(cx.url("assets/app.js")) {}
+                }
+                body {
+                    a.skip.button href="#main" { "Skip to content" }
+                    (header(cx, self.section))
+                    p.notice.bad id="offline" role="alert" { "Cannot reach the dashboard server. Retrying…" }
+                    main id="main" data-refresh=[self.live.then_some(settings.refresh.as_millis())] {
+                        div.row.spread {
+                            div.row { h1 { (self.title) } @if self.live { span.badge.good.live {} } }
+                            div.row { (self.toolbar) }
+                        }
+                        (self.body)
+                    }
+                }
+            }
+        };
+        (self.status, Html(document.into_string())).into_response()
+    }
+}
+
+fn header(cx: &Context, section: &str) -> Markup {
+    let dead = cx.app.sampler.dead();
+    html! {
+        header {
+            div.bar {
+                a.brand href=(cx.url("overview")) {
+                    img src=(cx.url("assets/icon.svg")) alt="" width="28" height="28";
+                    "Posthaste"
+                }
+                span.instance {
+                    (cx.app.settings.title)
+                    @if cx.app.settings.read_only { " " (badge(Tone::Warn, "Read-only")) }
+                }
+                form role="search" action=(cx.url("find")) {
+                    input id="find" type="search" name="q" aria-label="Find a message" aria-keyshortcuts="/"
+                        placeholder="Message ID, idempotency key or order/7";
+                }
+                button id="theme" type="button" aria-label="Switch theme" title="Switch theme" {
+                    svg width="16" height="16" viewBox="0 0 16 16" aria-hidden="true" {
+                        circle cx="8" cy="8" r="7" fill="none" stroke="currentColor" stroke-width="1.5" {}
+                        path d="M8 1a7 7 0 0 1 0 14z" fill="currentColor" {}
+                    }
+                }
+            }
+            nav id="sections" aria-label="Sections" {
+                @for (path, label) in SECTIONS {
+                    a href=(cx.url(path)) aria-current=[(path == section).then_some("page")] {
+                        (label)
+                        @if path == "dead" && dead.count > 0 { " " (badge(Tone::Bad, format::count(dead))) }
+                    }
+                }
+            }
+        }
+    }
+}

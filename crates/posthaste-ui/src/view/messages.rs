@@ -1,0 +1,132 @@
+//! Components that show messages and explanations.
+
+use maud::{Markup, html};
+use posthaste::ops::{Entry, Explanation, SearchPage, format_aggregate};
+use posthaste::{Key, MessageInfo, State};
+
+use super::format::{excerpt, visible};
+use super::{Tone, action, badge, card, command, notice, time};
+use crate::context::Context;
+use crate::query::Query;
+
+pub(crate) fn state(entry: &Entry) -> (Tone, &'static str) {
+    match entry.info.state {
+        State::Processed => (Tone::Good, "processed"),
+        State::Dead if entry.is_cancelled() => (Tone::Neutral, "cancelled"),
+        State::Dead => (Tone::Bad, "dead"),
+        _ if entry.blocked_by.is_some() => (Tone::Warn, "blocked"),
+        State::Waiting => (Tone::Info, "waiting"),
+        State::Ready => (Tone::Info, "ready"),
+    }
+}
+
+pub(crate) fn state_badge(entry: &Entry) -> Markup {
+    let (tone, label) = state(entry);
+    badge(tone, label)
+}
+
+pub(crate) fn link(cx: &Context, info: &MessageInfo) -> Markup {
+    html! { a href=(cx.message_url(info.id)) { (visible(&info.event_type)) } }
+}
+
+pub(crate) fn key_link(cx: &Context, info: &MessageInfo) -> Markup {
+    if info.aggregate_id.is_empty() {
+        return html! { span.muted { "no key" } };
+    }
+    let key = Key::new(&info.aggregate_type, &info.aggregate_id);
+    html! { a href=(cx.timeline_url(&key)) { (visible(&format_aggregate(&key))) } }
+}
+
+/// The actions that apply to a message in its current state.
+pub(crate) fn actions(cx: &Context, info: &MessageInfo) -> Markup {
+    let actions: &[_] = match info.state {
+        State::Processed => &[("replay", "Replay")],
+        State::Dead => &[("redrive", "Redrive"), ("discard", "Discard")],
+        State::Waiting if info.next_attempt_at.is_some() => &[("retry", "Retry now"), ("cancel", "Cancel")],
+        State::Waiting | State::Ready => &[("cancel", "Cancel")],
+    };
+    let selection = Query::default().with("id", info.id);
+    html! { @for (verb, label) in actions { (action(cx, verb, label, &selection)) } }
+}
+
+pub(crate) fn table(cx: &Context, entries: &[Entry]) -> Markup {
+    html! {
+        table {
+            thead { tr { th { "Message" } th { "State" } th { "Key" } th { "Enqueued" } th { "Attempts" } th { "Last error" } } }
+            tbody {
+                @for entry in entries {
+                    @let info = &entry.info;
+                    tr {
+                        td.message { (link(cx, info)) small { code { (info.id) } } }
+                        td { (state_badge(entry)) }
+                        td.key { (key_link(cx, info)) }
+                        td { (time(cx, info.enqueued_at)) }
+                        td data-label="Attempts" { (info.attempts) }
+                        td.muted { (excerpt(info.last_error.as_deref().unwrap_or_default())) }
+                    }
+                }
+            }
+        }
+    }
+}
+
+pub(crate) fn pagination(cx: &Context, path: &str, page: &SearchPage) -> Markup {
+    html! {
+        @if page.timed_out {
+            (notice(Tone::Warn, html! {
+                "The search reached its time limit, so more messages may match. Continue it, or narrow the filter."
+                @if let Some(index) = page.suggested_index {
+                    " An optional index speeds it up: " code { (cx.command(&format!("posthaste migrate --add {index}"))) }
+                }
+            }))
+        }
+        nav.row aria-label="Pages" {
+            @if cx.query.get("after").is_some() {
+                a.button href=(cx.url(cx.query.without("after").on(path))) { "First page" }
+            }
+            @if let Some(next) = &page.next {
+                a.button rel="next" href=(cx.url(cx.query.with("after", next).on(path))) {
+                    @if page.timed_out { "Continue searching" } @else { "Next page" }
+                }
+            }
+        }
+    }
+}
+
+/// Replaces the ids of the explained messages with links.
+fn summary(cx: &Context, text: &str, explanation: &Explanation) -> Markup {
+    let entries = explanation.message.iter().chain(&explanation.blocker);
+    let known: Vec<_> = entries.map(|entry| (entry.info.id.to_string(), &entry.info)).collect();
+    html! {
+        @for word in text.split_inclusive(' ') {
+            @if let Some((id, info)) = known.iter().find(|(id, _)| word.starts_with(id.as_str())) {
+                (link(cx, info)) (visible(&word[id.len()..]))
+            } @else {
+                (visible(word))
+            }
+        }
+    }
+}
+
+pub(crate) fn explanation(cx: &Context, explanation: &Explanation) -> Markup {
+    let content = html! {
+        div.padded.stack {
+            @for finding in &explanation.findings {
+                div.finding {
+                    p { (summary(cx, &finding.summary, explanation)) }
+                    @for text in &finding.commands { (command(cx, text)) }
+                }
+            }
+            @if let Some(blocker) = &explanation.blocker {
+                div.notice.warn.row.spread {
+                    span { "Blocked by " (link(cx, &blocker.info)) }
+                    div.row { (actions(cx, &blocker.info)) }
+                }
+            }
+            @if explanation.timed_out {
+                (notice(Tone::Warn, "The search reached its time limit, so this explanation may be incomplete."))
+            }
+        }
+    };
+    card("Explanation", content)
+}

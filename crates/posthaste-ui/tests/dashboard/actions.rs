@@ -1,0 +1,56 @@
+use posthaste::State;
+
+use crate::support::{count, dashboard, failing, get, post, publish, store_with};
+
+#[tokio::test(start_paused = true)]
+async fn an_error_group_is_redriven_across_batches_without_similar_errors() {
+    let error = "50% of a&b=* failed\n  at line 2";
+    let similar = failing(&format!("{error}0"));
+    let store = store_with((0..1_100).map(|_| failing(error)).chain([similar])).await;
+    let router = dashboard(&store).cli_option("--table", "events").router().unwrap();
+    let link = get(&router, "/dead").await.link("actions/redrive?state=dead&amp;exact_error");
+    let confirmation = get(&router, &link).await;
+    confirmation
+        .assert(200, &["Redrive 1,100 messages?", "posthaste --table events redrive", "--exact-error"]);
+    post(&router, &confirmation.link("actions/")).await.assert(303, &[]);
+    assert_eq!((count(&store, State::Ready), count(&store, State::Dead)), (1_100, 1));
+    get(&router, &link).await.assert(200, &["Nothing to redrive"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_stale_confirmation_changes_no_more_than_it_announced() {
+    let store = store_with([failing("old")]).await;
+    let router = dashboard(&store).router().unwrap();
+    let form = get(&router, "/actions/discard?state=dead&since=1h").await.link("actions/");
+    publish(&store, [failing("new"), failing("new")]).await;
+    post(&router, &form).await.assert(303, &[]);
+    assert_eq!(count(&store, State::Dead), 2);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_malformed_selection_changes_nothing() {
+    let store = store_with([failing("refused")]).await;
+    let router = dashboard(&store).router().unwrap();
+    for (query, cause) in [
+        ("confirmed=1&id=", "select messages"),
+        ("confirmed=1&id=7", "id: "),
+        ("confirmed=1&state=dead&eror=timeout", "eror: unknown parameter"),
+        ("confirmed=-1&state=dead", "confirmed: "),
+        ("state=dead", "confirmed: "),
+    ] {
+        post(&router, &format!("/actions/discard?{query}")).await.assert(400, &[cause]);
+    }
+    post(&router, "/actions/purge?state=dead&confirmed=1").await.assert(404, &[]);
+    assert_eq!(count(&store, State::Dead), 1);
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_outcome_of_a_change_is_visible_at_once() {
+    let router = dashboard(&store_with([failing("refused")]).await).router().unwrap();
+    post(&router, &get(&router, "/").await.link("actions/pause")).await.assert(303, &[]);
+    get(&router, "/").await.assert(200, &["paused for", "Resume"]);
+    post(&router, "/actions/pause?destination=missing").await.assert(303, &[]);
+    get(&router, "/activity")
+        .await
+        .assert(200, &["Destination default paused", ">failed<", "posthaste pause missing"]);
+}

@@ -1,0 +1,8 @@
+//! The router on a memory store and virtual time. The browser tests are in `e2e/`.
+#![cfg(test)]
+
+mod access;
+mod actions;
+mod pages;
+mod sampling;
+mod support;

@@ -1,0 +1,98 @@
+use std::sync::Arc;
+
+use axum::Router;
+use axum::body::{Body, to_bytes};
+use axum::http::{HeaderMap, HeaderValue, Request};
+use hyper::service::Service;
+use hyper_util::service::TowerToHyperService;
+use posthaste::{MemoryStore, Message, PublishError, Record, Relay, State, publish_fn};
+use posthaste_ui::Dashboard;
+
+pub(crate) struct Reply {
+    pub(crate) status: u16,
+    pub(crate) headers: HeaderMap,
+    pub(crate) body: String,
+}
+
+impl Reply {
+    #[track_caller]
+    pub(crate) fn assert(&self, status: u16, parts: &[&str]) -> &Self {
+        assert_eq!(self.status, status, "{}", self.body);
+        for part in parts {
+            assert!(self.body.contains(part), "{part:?} is not in {}", self.body);
+        }
+        self
+    }
+
+    /// The target of the first link or form whose URL starts with `prefix`.
+    #[track_caller]
+    pub(crate) fn link(&self, prefix: &str) -> String {
+        let mut urls = self.body.split("=\"./").skip(1).map(|rest| rest.trim_start_matches("../"));
+        let url = urls.find(|url| url.starts_with(prefix)).expect(&self.body);
+        format!("/{}", url.split('"').next().unwrap().replace("&amp;", "&"))
+    }
+}
+
+pub(crate) fn dashboard(store: &MemoryStore) -> Dashboard {
+    Dashboard::new(Arc::new(store.clone()))
+}
+
+pub(crate) async fn send(
+    router: &Router,
+    method: &str,
+    url: &str,
+    headers: &[(&'static str, &str)],
+) -> Reply {
+    let mut request = Request::builder()
+        .method(method)
+        .uri(url)
+        .header("host", "localhost:9187")
+        .body(Body::empty())
+        .unwrap();
+    for (name, value) in headers {
+        request.headers_mut().insert(*name, HeaderValue::from_str(value).unwrap());
+    }
+    let (head, body) = TowerToHyperService::new(router.clone()).call(request).await.unwrap().into_parts();
+    let body = String::from_utf8(to_bytes(body, usize::MAX).await.unwrap().into()).unwrap();
+    Reply { status: head.status.as_u16(), headers: head.headers, body }
+}
+
+pub(crate) async fn get(router: &Router, url: &str) -> Reply {
+    send(router, "GET", url, &[]).await
+}
+
+pub(crate) async fn post(router: &Router, url: &str) -> Reply {
+    send(router, "POST", url, &[("sec-fetch-site", "same-origin")]).await
+}
+
+pub(crate) fn enqueue(store: &MemoryStore, messages: impl IntoIterator<Item = Message>) {
+    let mut transaction = store.begin();
+    transaction.enqueue_all(&Vec::from_iter(messages)).unwrap();
+    transaction.commit();
+}
+
+/// A message that [`publish`] rejects with this error.
+pub(crate) fn failing(error: &str) -> Message {
+    Message::new("failing").text(error)
+}
+
+pub(crate) async fn publish(store: &MemoryStore, messages: impl IntoIterator<Item = Message>) {
+    enqueue(store, messages);
+    let publisher = publish_fn(async |record: Arc<Record>| match &record.payload {
+        Some(error) if record.event_type == "failing" => {
+            Err(PublishError::rejected(String::from_utf8_lossy(error).into_owned()))
+        }
+        _ => Ok(()),
+    });
+    Relay::builder(Arc::new(store.clone())).publisher(publisher).build().unwrap().drain().await.unwrap();
+}
+
+pub(crate) async fn store_with(messages: impl IntoIterator<Item = Message>) -> MemoryStore {
+    let store = MemoryStore::new(1);
+    publish(&store, messages).await;
+    store
+}
+
+pub(crate) fn count(store: &MemoryStore, state: State) -> usize {
+    store.messages().iter().filter(|message| message.info.state == state).count()
+}
