@@ -6,7 +6,7 @@ use clap::{Parser, Subcommand};
 
 use crate::commands::{
     bench, cleanup, completions, config, demo, doctor, enqueue, explain, list, migrate, partitions, pause,
-    purge, relay, repair, show, status,
+    purge, relay, repair, show, status, ui,
 };
 use crate::config::Sources;
 use crate::failure::Failure;
@@ -76,6 +76,8 @@ impl Cli {
                 check.settings.resolve(sources)
             }
             Command::Doctor(args) => args.settings.resolve(sources),
+            Command::Ui(args) => args.server.resolve(),
+            Command::Demo(args) if args.ui => args.server.resolve(),
             _ => Ok(()),
         }
     }
@@ -96,6 +98,8 @@ pub(crate) enum Command {
     Config(config::Args),
     /// Show how many messages are ready, waiting and dead, and which relays run
     Status(status::Args),
+    /// Serve the web dashboard
+    Ui(ui::Args),
     /// Check the database and the destinations, and suggest fixes
     Doctor(Box<doctor::Args>),
     /// Stop publishing to a destination, on all relays

@@ -19,3 +19,4 @@ pub(crate) mod relay;
 pub(crate) mod repair;
 pub(crate) mod show;
 pub(crate) mod status;
+pub(crate) mod ui;

@@ -3,9 +3,11 @@
 mod audit;
 mod destination;
 mod producers;
+mod shop;
 mod stage;
 
 pub(crate) use self::audit::Audit;
+pub(crate) use self::shop::Shop;
 pub(crate) use self::stage::{Outcome, Script, Stage};
 
 use std::hash::{DefaultHasher, Hash, Hasher};

@@ -94,8 +94,13 @@ impl LogArgs {
 
     /// Starts logging. `RUST_LOG` goes before the options, but not before [`may_be_logged`].
     pub(crate) fn start(&self) {
+        self.start_with("warn");
+    }
+
+    /// As [`start`](Self::start), with filter directives for the targets that do not follow the chosen level.
+    pub(crate) fn start_with(&self, directives: &str) {
         let chosen = EnvFilter::try_from_default_env()
-            .unwrap_or_else(|_| EnvFilter::new(format!("warn,posthaste={}", self.level())));
+            .unwrap_or_else(|_| EnvFilter::new(format!("{directives},posthaste={}", self.level())));
         let lines = tracing_subscriber::fmt::layer()
             .with_writer(io::stderr)
             .with_ansi(wants_colours(io::stderr().is_terminal()))

@@ -78,6 +78,7 @@ async fn dispatch(target: &Target, command: Command, sources: &Sources) -> Resul
             commands::config::run(target, &check, sources)
         }
         Command::Status(args) => commands::status::run(target, args).await,
+        Command::Ui(args) => commands::ui::run(target, args, sources).await,
         Command::Doctor(args) => commands::doctor::run(target, &args, sources).await,
         Command::Pause(args) => commands::pause::run(target, args, true).await,
         Command::Resume(args) => commands::pause::run(target, args, false).await,

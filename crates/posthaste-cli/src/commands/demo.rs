@@ -1,52 +1,63 @@
-//! `posthaste demo`: producers, failing deliveries, and a check of every promise.
+//! `posthaste demo`: producers, failing deliveries, and a check of every guarantee.
 
 use std::io;
 use std::num::NonZeroU64;
 use std::path::Path;
+use std::time::Duration;
 
 use posthaste::MessageInfo;
+use posthaste_ui::Dashboard;
 
-use crate::demo::{Audit, Outcome, Script, Stage};
+use super::ui::ServerArgs;
+use crate::demo::{Audit, Outcome, Script, Shop, Stage};
 use crate::failure::Failure;
 use crate::numbers::{at_least_one_u64, probability};
 use crate::output::{Output, Style, Table, messages, printable};
+use crate::shutdown::StopRequests;
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = EXAMPLES)]
 pub(crate) struct Args {
-    /// How many messages to commit
+    /// Number of messages to commit
     #[arg(long, value_name = "N", default_value = "1000", value_parser = at_least_one_u64)]
     #[arg(allow_hyphen_values = true)]
     messages: NonZeroU64,
 
-    /// Over how many keys to spread them
+    /// Number of keys to spread them over
     #[arg(long, value_name = "N", default_value = "50", value_parser = at_least_one_u64)]
     #[arg(allow_hyphen_values = true)]
     keys: NonZeroU64,
 
-    /// The probability with which a delivery fails, from 0 to 1
+    /// Probability that a delivery fails, from 0 to 1
     #[arg(long, value_name = "P", default_value = "0.02", value_parser = probability)]
     #[arg(allow_hyphen_values = true)]
     fail: f64,
 
-    /// What failures and rollbacks follow from: the same seed gives the same ones
+    /// Random seed for failures and rollbacks
     #[arg(long, value_name = "N", default_value = "1")]
     seed: u64,
 
-    /// Keep the database, to look at it with the other commands
+    /// Keep the database for use with other commands
     #[arg(long)]
     keep: bool,
+
+    /// Serve the dashboard with live traffic, a stuck key and dead letters, until Ctrl-C
+    #[arg(long, conflicts_with_all = ["messages", "keys"])]
+    pub(crate) ui: bool,
+
+    #[command(flatten)]
+    pub(crate) server: ServerArgs,
 }
 
 const EXAMPLES: &str = "\
-It makes a SQLite file in a temporary directory. Producers on several threads write an order \
-and its message in one transaction, and roll some of them back. A relay delivers the messages \
-to a destination at which some deliveries fail, some are refused for good and some get no \
-answer. At the end it compares what was committed with what was published. Exit code 1 if a \
-promise was broken.
+Creates a SQLite database in a temporary directory. Producers on several threads write an order \
+and its message in one transaction, and roll some transactions back. A relay publishes to a \
+destination where some deliveries fail, are rejected or time out. The demo then compares what was \
+committed with what was published, and exits with code 1 if a guarantee was violated.
 
 Examples:
   posthaste demo
+  posthaste demo --ui
   posthaste demo --messages 20000 --keys 500
   posthaste demo --fail 0.3 --keep";
 
@@ -56,8 +67,11 @@ pub(crate) async fn run(args: Args) -> Result<(), Failure> {
             .prefix("posthaste-demo-")
             .disable_cleanup(args.keep)
             .tempdir()
-            .map_err(|error| Failure::failed(format!("a temporary directory cannot be made: {error}")))?;
+            .map_err(|error| Failure::failed(format!("cannot create a temporary directory: {error}")))?;
     let path = directory.path().join("outbox.db");
+    if args.ui {
+        return run_with_dashboard(&args, &path).await;
+    }
     let script = Script {
         messages: args.messages.get(),
         keys: args.keys.get().min(args.messages.get()),
@@ -83,7 +97,23 @@ pub(crate) async fn run(args: Args) -> Result<(), Failure> {
     report(&mut output, &audit, &outcome)?;
     report_dead(&mut output, &outcome.dead, args.keep.then_some(path.as_path()))?;
     output.finish()?;
-    if audit.all_kept() { Ok(()) } else { Err(Failure::failed("a promise was broken")) }
+    if audit.all_kept() { Ok(()) } else { Err(Failure::failed("a guarantee was violated")) }
+}
+
+async fn run_with_dashboard(args: &Args, path: &Path) -> Result<(), Failure> {
+    let mut signals = StopRequests::listen()?;
+    let shop = Shop::open(path, args.seed, args.fail).await?;
+    let dashboard = Dashboard::new(shop.admin())
+        .title("Demo shop")
+        .routes(Shop::routes())
+        .refresh_interval(Duration::from_secs(1))
+        .cli_option("--database-url", format!("sqlite:{}", path.display()));
+    let _server = args.server.serve(dashboard).await?;
+    let mut output = Output::new();
+    output.line(format_args!("database: {}", path.display()))?;
+    output.line("Find out why order/7 is stuck, redrive the dead letters, or pause a destination. Ctrl-C stops the demo.")?;
+    output.finish()?;
+    shop.run_until(signals.next()).await
 }
 
 fn report(output: &mut Output, audit: &Audit, outcome: &Outcome) -> io::Result<()> {
@@ -134,15 +164,17 @@ fn report_dead(output: &mut Output, dead: &[MessageInfo], kept: Option<&Path>) -
         ]);
     }
     output.line("")?;
-    output.line("Given up, as refused for good or out of attempts:")?;
+    output.line("Dead letters (rejected or out of attempts):")?;
     output.table(&table)?;
     if dead.len() > SHOWN {
         output.line(format_args!("  … and {} more", dead.len() - SHOWN))?;
     }
     let Some(path) = kept else {
-        return output.line("Run it with --keep to look at them with `posthaste list`, and to mend them with `posthaste redrive`.");
+        return output.line(
+            "Run with --keep to inspect them with `posthaste list` and retry them with `posthaste redrive`.",
+        );
     };
-    output.line("Look at them, and give them another try:")?;
+    output.line("To inspect and redrive them:")?;
     for command in ["list --state dead", "redrive --all", "relay --drain"] {
         output.line(format_args!("  posthaste --database-url 'sqlite:{}' {command}", path.display()))?;
     }

@@ -80,7 +80,7 @@ pub(crate) fn produce(
 }
 
 /// A connection as a careful application would open it.
-fn connect(database: &Path) -> rusqlite::Result<Connection> {
+pub(super) fn connect(database: &Path) -> rusqlite::Result<Connection> {
     let connection = Connection::open(database)?;
     connection.busy_timeout(Duration::from_secs(10))?;
     connection.pragma_update(None, "synchronous", "NORMAL")?;

@@ -1,7 +1,7 @@
 //! What is the same on every database: each test runs on each.
 
 use crate::support::Bed;
-use crate::{admin, bad_input, crash, enqueue, relay, secrets, shared_table};
+use crate::{admin, bad_input, crash, enqueue, relay, secrets, shared_table, ui};
 
 macro_rules! on_every_database {
     ($($file:ident::$test:ident,)*) => {
@@ -33,6 +33,7 @@ on_every_database! {
     admin::redrive_by_event_type_and_all,
     admin::discard_deletes_dead_messages_only,
     enqueue::a_message_with_everything_comes_out_as_it_went_in,
+    ui::the_dashboard_shows_messages_and_logs_a_change,
     enqueue::absent_fields_are_null_and_a_tombstone_has_no_payload,
     enqueue::an_empty_payload_is_no_tombstone,
     enqueue::payloads_come_from_files_and_stdin_byte_for_byte,

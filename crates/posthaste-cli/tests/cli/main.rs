@@ -43,4 +43,5 @@ mod service;
 mod shared_table;
 mod streams;
 mod support;
+mod ui;
 mod webhooks;

@@ -1,0 +1,167 @@
+//! `posthaste ui`: the web dashboard.
+
+use std::net::{Ipv4Addr, SocketAddr};
+use std::path::PathBuf;
+use std::time::Duration;
+
+use clap::builder::BoolishValueParser;
+use posthaste_connect::Secret;
+use posthaste_ui::Dashboard;
+
+use crate::config::Sources;
+use crate::database::Target;
+use crate::durations;
+use crate::failure::Failure;
+use crate::http::{Limits, Server};
+use crate::logging::LogArgs;
+use crate::output::Output;
+use crate::shutdown::StopRequests;
+
+/// Browsers keep several connections open, and send the cookies of every other application on the same host.
+const LIMITS: Limits = Limits {
+    connections: 256,
+    header_bytes: 128 * 1024,
+    header_timeout: Duration::from_secs(60),
+    connection_lifetime: Duration::from_hours(24),
+};
+
+#[derive(Debug, clap::Args)]
+#[command(after_help = EXAMPLES)]
+pub(crate) struct Args {
+    /// Interval between database samples, shared by all open tabs
+    #[arg(long, value_name = "TIME", default_value = "5s", env = "POSTHASTE_UI_REFRESH")]
+    #[arg(value_parser = durations::parse_wait, allow_hyphen_values = true)]
+    refresh: Duration,
+
+    /// How long a search may scan before it shows partial results
+    #[arg(
+        long,
+        alias = "timeout",
+        value_name = "TIME",
+        default_value = "5s",
+        env = "POSTHASTE_UI_TIME_LIMIT"
+    )]
+    #[arg(value_parser = durations::parse_wait, allow_hyphen_values = true)]
+    time_limit: Duration,
+
+    /// Name shown on every page, such as "orders (production)" [default: the table]
+    #[arg(long, value_name = "TEXT", env = "POSTHASTE_UI_TITLE")]
+    title: Option<String>,
+
+    #[command(flatten)]
+    pub(crate) server: ServerArgs,
+}
+
+/// Options shared with `demo --ui`.
+#[derive(Debug, clap::Args)]
+#[command(next_help_heading = "Dashboard")]
+pub(crate) struct ServerArgs {
+    /// Address or port to listen on. Any address other than loopback requires a password
+    #[arg(long, alias = "bind", value_name = "ADDRESS", default_value = "127.0.0.1:9187")]
+    #[arg(env = "POSTHASTE_UI_LISTEN", value_parser = listen_address)]
+    listen: SocketAddr,
+
+    /// User name for HTTP Basic authentication
+    #[arg(long, alias = "user", value_name = "NAME", default_value = "admin", env = "POSTHASTE_UI_USERNAME")]
+    username: String,
+
+    /// Require this password. Prefer the variable or a file: other users can read command lines
+    #[arg(long, value_name = "PASSWORD", env = "POSTHASTE_UI_PASSWORD", hide_env_values = true)]
+    #[arg(allow_hyphen_values = true)]
+    password: Option<Secret>,
+
+    /// Read the password from a file
+    #[arg(long, value_name = "FILE", env = "POSTHASTE_UI_PASSWORD_FILE", conflicts_with = "password")]
+    password_file: Option<PathBuf>,
+
+    /// Also accept requests for this host name (repeatable). Requires a password
+    #[arg(long, value_name = "HOST", env = "POSTHASTE_UI_ALLOW_HOST", value_delimiter = ',')]
+    allow_host: Vec<String>,
+
+    /// Refuse all changes
+    #[arg(long, env = "POSTHASTE_UI_READ_ONLY", value_parser = BoolishValueParser::new())]
+    read_only: bool,
+
+    /// Never send payloads or header values to the browser
+    #[arg(long, env = "POSTHASTE_UI_HIDE_PAYLOADS", value_parser = BoolishValueParser::new())]
+    hide_payloads: bool,
+
+    #[command(flatten)]
+    logs: LogArgs,
+}
+
+const EXAMPLES: &str = "\
+The dashboard works on the database, so it shows all relays and needs none to be running. It logs \
+every change. It serves plain HTTP: for remote access, use an SSH tunnel or a TLS proxy.
+
+Examples:
+  posthaste ui
+  posthaste ui --read-only --hide-payloads
+  posthaste ui --listen 0.0.0.0:9187 --password-file /run/secrets/ui --allow-host outbox.example.com";
+
+pub(crate) async fn run(target: &Target, args: Args, sources: &Sources) -> Result<(), Failure> {
+    let mut dashboard = Dashboard::new(target.open().await?.admin)
+        .title(args.title.as_ref().unwrap_or(&target.table))
+        .routes(sources.outlets.relay_routes())
+        .time_limit(args.time_limit)
+        .refresh_interval(args.refresh);
+    if target.table != "outbox" {
+        dashboard = dashboard.cli_option("--table", &target.table);
+    }
+    let mut stop = StopRequests::listen()?;
+    let _server = args.server.serve(dashboard).await?;
+    stop.next().await;
+    Ok(())
+}
+
+impl ServerArgs {
+    /// Reads the password file, and refuses to expose a dashboard without a password.
+    pub(crate) fn resolve(&mut self) -> Result<(), Failure> {
+        if let Some(path) = &self.password_file {
+            self.password = Some(
+                Secret::from_file(path)
+                    .map_err(|error| Failure::bad_input(format!("--password-file: {error}")))?,
+            );
+        }
+        let exposed_by = if !self.listen.ip().to_canonical().is_loopback() {
+            format!("listening on {}, which is not a loopback address,", self.listen)
+        } else if !self.allow_host.is_empty() {
+            "--allow-host".to_owned()
+        } else {
+            return Ok(());
+        };
+        if self.password.is_none() {
+            return Err(Failure::bad_input(format!("{exposed_by} requires authentication"))
+                .hint("set POSTHASTE_UI_PASSWORD or --password-file"));
+        }
+        Ok(())
+    }
+
+    /// Starts the server and prints its URL.
+    pub(super) async fn serve(&self, dashboard: Dashboard) -> Result<Server, Failure> {
+        // The demo's simulated retries would scroll the URL out of view.
+        self.logs.start_with("warn,posthaste::relay=error");
+        let mut dashboard = dashboard.read_only(self.read_only).hide_payloads(self.hide_payloads);
+        if let Some(password) = &self.password {
+            dashboard = dashboard.basic_auth(&self.username, password.expose());
+        }
+        let router = self.allow_host.iter().fold(dashboard, Dashboard::allow_host).router()?;
+        let server = Server::start(self.listen, router, LIMITS)
+            .await
+            .map_err(|failure| failure.hint("choose another address with --listen"))?;
+        let mut output = Output::new();
+        output.line(format_args!("dashboard: http://{}/", server.address()))?;
+        output.finish()?;
+        Ok(server)
+    }
+}
+
+fn listen_address(text: &str) -> Result<SocketAddr, &'static str> {
+    let text = text.trim();
+    match text.strip_prefix("localhost:").unwrap_or(text).parse::<u16>() {
+        Ok(port) => Ok((Ipv4Addr::LOCALHOST, port).into()),
+        Err(_) => {
+            text.parse().map_err(|_| "expected a port, or an IP address and port such as 127.0.0.1:9187")
+        }
+    }
+}

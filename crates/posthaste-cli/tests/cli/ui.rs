@@ -1,0 +1,100 @@
+//! `ui`: options, logging, and the pages on each database.
+
+use std::io::{Read, Write};
+use std::net::TcpStream;
+
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+use serde_json::Value;
+
+use crate::http::Asked;
+use crate::support::{Bed, Running};
+
+struct Ui {
+    process: Running,
+    address: String,
+}
+
+impl Ui {
+    fn start(bed: &Bed, options: &[&str]) -> Self {
+        let defaults =
+            ["ui", "--listen", "0", "--refresh", "100ms", "--time-limit", "2m", "--log-format", "json"];
+        let mut process = bed.start(&[&defaults, options].concat());
+        let address = process.line().split('/').nth(2).unwrap().to_owned();
+        Self { process, address }
+    }
+
+    fn send(&self, request: &str, credentials: &str) -> String {
+        let request = format!(
+            "{request} HTTP/1.1\r\nHost: localhost\r\nOrigin: http://localhost\r\nAuthorization: Basic {}\r\n\
+             Connection: close\r\n\r\n",
+            STANDARD.encode(credentials)
+        );
+        let mut stream = TcpStream::connect(&self.address).unwrap();
+        stream.write_all(request.as_bytes()).unwrap();
+        let mut response = String::new();
+        stream.read_to_string(&mut response).unwrap();
+        response
+    }
+
+    fn wait_for(&self, path: &str, wanted: impl Fn(&str) -> bool) {
+        Asked::until_there_is(path, || wanted(&self.send(&format!("GET {path}"), "")).then_some(()));
+    }
+}
+
+pub(crate) fn the_dashboard_shows_messages_and_logs_a_change(bed: &Bed) {
+    let id = bed.enqueue_one(&["--event-type", "bad.paid", "--aggregate", "order/7", "--payload", "[4711]"]);
+    bed.kill_bad_messages();
+    let mut ui = Ui::start(bed, &[]);
+    ui.wait_for("/", |page| page.contains("Dead<strong>1<") && page.contains("Throughput</h2><strong>0/s"));
+    for path in ["/dead", "/messages", "/timeline?aggregate=order/7", &format!("/messages/{id}")] {
+        ui.wait_for(path, |page| page.contains("refused by the test"));
+    }
+    assert!(ui.send(&format!("POST /actions/redrive?id={id}&confirmed=1"), "").starts_with("HTTP/1.1 303"));
+    let line: Value = serde_json::from_str(&ui.process.wait_for_log("dashboard change")).unwrap();
+    assert_eq!(line["changed"], 1, "{line}");
+    assert_eq!(line["command"], format!("posthaste redrive {id}"));
+    assert_eq!(line["peer"], "127.0.0.1");
+    assert_eq!(bed.status()["ready"], 1);
+}
+
+#[test]
+fn an_exposed_dashboard_requires_a_password() {
+    // There is no database, so nothing would listen even without the check.
+    let bed = Bed::bare();
+    for option in ["--listen=0.0.0.0:0", "--listen=[::]:0", "--allow-host=outbox.test"] {
+        bed.run(&["ui", option]).failed_with(2, &["requires authentication", "POSTHASTE_UI_PASSWORD"]);
+    }
+    bed.run(&["ui", "--password-file", &bed.file("empty", "\n")])
+        .failed_with(2, &["--password-file", "empty"]);
+}
+
+#[test]
+fn the_security_options_take_effect() {
+    let bed = Bed::new();
+    let id = bed.enqueue_one(&["--event-type", "paid", "--payload", "[4711]"]);
+    let file = bed.file("password", "correct horse\r\n");
+    let ui = Ui::start(&bed, &["--password-file", &file, "--read-only", "--hide-payloads"]);
+    assert!(ui.send("GET /", "admin:wrong").starts_with("HTTP/1.1 401"));
+    let page = ui.send(&format!("GET /messages/{id}"), "admin:correct horse");
+    assert!(page.contains("Read-only") && page.contains("Payload hidden"), "{page}");
+    ui.process.signal("TERM");
+    let (code, stdout, stderr) = ui.process.end();
+    assert_eq!(code, Some(0), "{stderr}");
+    assert!(!(stdout + &stderr).contains("horse"));
+}
+
+#[test]
+fn a_failing_store_is_reported_until_it_recovers() {
+    let bed = Bed::new();
+    let ui = Ui::start(&bed, &[]);
+    let healthy = |page: &str| page.contains("Backlog") && !page.contains("Cannot read the database");
+    ui.wait_for("/", healthy);
+    let database = rusqlite::Connection::open(bed.database()).unwrap();
+    database.busy_timeout(std::time::Duration::from_mins(2)).unwrap();
+    database.execute_batch("ALTER TABLE outbox RENAME TO moved").unwrap();
+    ui.wait_for("/", |page| page.contains("Cannot read the database") && page.contains("Showing data from"));
+    ui.wait_for("/messages", |page| page.starts_with("HTTP/1.1 5") && page.contains("notice bad"));
+    database.execute_batch("ALTER TABLE moved RENAME TO outbox").unwrap();
+    ui.wait_for("/", healthy);
+}
