@@ -48,7 +48,7 @@ pub struct RabbitOptions {
     /// Timeout for connecting, including TLS, authentication and declarations. Default: 3 s.
     pub connect_timeout: Duration,
     /// Timeout for one publish, including the wait for a connection. Keep it shorter than the relay's
-    /// `publish_timeout`, which counts as a failed attempt while this one does not. Default: 8 s.
+    /// `publish_timeout`, so that the publisher can report the cause. Default: 8 s.
     pub publish_timeout: Duration,
     /// The heartbeat interval, in whole seconds. The connection is closed after two silent intervals. Default: 10 s.
     pub heartbeat: Duration,

@@ -151,7 +151,7 @@ async fn poll_and_drop<T>(future: impl Future<Output = T>, times: usize) {
     }
 }
 
-/// The relay drops a publish when its time is over, its lease is lost, or it shuts down.
+/// The relay cancels a publish after a timeout, a lost lease or a forced shutdown.
 pub async fn a_dropped_publish_does_no_harm(f: &dyn PublisherFixture) {
     let publisher = f.publisher();
     for times in 0..12 {

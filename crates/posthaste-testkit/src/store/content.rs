@@ -109,7 +109,7 @@ pub async fn a_payload_of_a_mebibyte_comes_out_as_it_went_in(f: &dyn StoreFixtur
     assert_eq!(find_now(f, "large text").await.payload.as_deref(), Some(text.as_bytes()));
 }
 
-/// Whoever signs a JSON text, or compares it, needs it as it was.
+/// Signatures and comparisons need the original JSON text.
 pub async fn json_is_not_rewritten(f: &dyn StoreFixture) {
     if f.payloads() == Payloads::Json {
         let text = "{\"a\":[1,true,null],\"b\":{\"c\":\"d\"}}";

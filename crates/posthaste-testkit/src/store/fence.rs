@@ -99,7 +99,7 @@ pub async fn a_lane_that_nobody_holds_is_settled_by_nobody(f: &dyn StoreFixture)
     assert_eq!(show(f, record.id).await.info.state, State::Ready);
 }
 
-/// As long as nobody else took the lane, nobody else published its records.
+/// Until another relay takes the lane, no other relay can have published its records.
 pub async fn a_lease_that_ran_out_still_settles_while_nobody_took_the_lane(f: &dyn StoreFixture) {
     enqueue(f, &[loose("l1"), loose("l2")]).await;
     let records = read_all(f).await;

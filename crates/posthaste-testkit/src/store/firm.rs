@@ -118,7 +118,7 @@ pub async fn nothing_new_appears_up_to_a_firm_position(f: &dyn StoreFixture) {
     assert!(!f.reports_watermark() || !firm.positions.is_empty(), "no read reported a watermark");
 }
 
-/// It says something about the lane, not about the records that were passed over in it.
+/// The watermark describes the lane, regardless of which records the read excluded.
 pub async fn what_is_in_hand_does_not_change_what_is_firm(f: &dyn StoreFixture) {
     enqueue(f, &[keyed("a", "a1"), keyed("a", "a2")]).await;
     let (a1, a2) = (find_now(f, "a1").await, find_now(f, "a2").await);

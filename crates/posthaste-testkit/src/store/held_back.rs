@@ -166,8 +166,7 @@ pub async fn due_records_are_read_only_if_asked_for(f: &dyn StoreFixture) {
     assert_eq!(label_set(&read_with(f, DueRecords::All).await), ["a1", "l1", "l2"].into());
 }
 
-/// A relay that has read up to some position must not take in a due record behind it: an earlier one of its key
-/// may stand between them, still unread.
+/// A due record beyond the cursor must not be admitted, because an earlier record of its key may be unread.
 pub async fn due_records_with_a_key_can_be_asked_for_up_to_a_position(f: &dyn StoreFixture) {
     let keys = keys_in_one_lane(f, 3).await;
     let delayed = |n: usize| keyed(&keys[n], &format!("k{n}")).delay(LONG);

@@ -197,7 +197,7 @@ pub async fn a_renewal_can_shorten_a_lease(f: &dyn StoreFixture) {
     assert_eq!(second.held(), first.held(), "a lease lasts from the last renewal, whatever was before");
 }
 
-/// Nobody did anything with them meanwhile, so what the relay published is still its own to settle.
+/// The lanes did not change owner, so the relay can still settle what it published.
 pub async fn a_late_renewal_keeps_lanes_that_nobody_took(f: &dyn StoreFixture) {
     let mut relay = Relay::join(f).await;
     let before = relay.lanes.clone();

@@ -10,7 +10,7 @@ use posthaste::{
 
 use super::fixture::{FixtureTransaction, Payloads, StoreFixture};
 
-/// A [`MemoryStore`] with so many lanes, on a manual clock.
+/// A [`MemoryStore`] with `LANES` lanes and a manual clock.
 #[derive(Debug)]
 pub struct MemoryFixture<const LANES: u16 = 8> {
     store: MemoryStore,

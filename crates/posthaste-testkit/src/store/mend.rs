@@ -99,7 +99,7 @@ async fn the_living(f: &dyn StoreFixture) -> Vec<MessageId> {
     ids
 }
 
-/// Messages that a relay has in hand are pending: mending the dead must not touch them.
+/// Buffered messages are pending, so redrive and discard must not affect them.
 pub async fn only_the_dead_are_redriven_or_discarded(f: &dyn StoreFixture) {
     let ids = the_living(f).await;
     let mut before = Vec::new();
@@ -239,8 +239,7 @@ fn assert_only_changed(before: &[i64], after: &[i64], lane: Lane, by: &str) {
     }
 }
 
-/// A relay that has passed over blocked records and gone on learns by the revision that they are free now, before
-/// it reads a later record of their key.
+/// The revision tells a relay that skipped records are unblocked, before it reads a later record of their key.
 pub async fn mending_a_parked_key_changes_its_lanes_revision(f: &dyn StoreFixture) {
     enqueue(f, &[keyed("a", "a1"), keyed("a", "a2")]).await;
     let lane = find_now(f, "a1").await.lane;
@@ -266,7 +265,7 @@ pub async fn mending_a_parked_key_changes_its_lanes_revision(f: &dyn StoreFixtur
     assert_only_changed(&before, &revisions(f).await, lane, "a purge");
 }
 
-/// A redriven message stands where a relay has read already.
+/// A redriven message is before the relay's cursor.
 pub async fn any_redrive_changes_its_lanes_revision(f: &dyn StoreFixture) {
     for (message, label) in [(keyed("a", "a1"), "a1"), (loose("l1"), "l1")] {
         enqueue(f, &[message]).await;

@@ -191,8 +191,7 @@ pub async fn a_dropped_transaction_is_rolled_back(f: &dyn StoreFixture) {
     assert_eq!(labels(&read_all(f).await), ["l1"]);
 }
 
-/// A transaction that enqueued first and commits last stands before what was read already: the lane's start is
-/// where it must be found.
+/// A transaction that enqueues first and commits last must be found by a scan from the start of the lane.
 pub async fn a_late_commit_with_a_lower_position_is_read(f: &dyn StoreFixture) {
     if !f.concurrent_transactions() {
         return;

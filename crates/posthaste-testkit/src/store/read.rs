@@ -87,7 +87,7 @@ pub async fn only_the_lanes_asked_for_are_read(f: &dyn StoreFixture) {
     assert!(read(&f.store(), &none).await.records.is_empty(), "no lanes, no records");
 }
 
-/// A relay reads behind its tail and from the lane's start in one request.
+/// A relay reads after its cursor and from the start of the lane in one request.
 pub async fn two_stretches_of_one_lane_are_read_in_one_request(f: &dyn StoreFixture) {
     let records = sequence(f, 6).await;
     let at = |n: usize| Some(records[n - 1].position);

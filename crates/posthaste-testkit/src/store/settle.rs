@@ -22,7 +22,7 @@ fn outcomes() -> [(&'static str, Outcome, State); 5] {
     ]
 }
 
-/// Every outcome from every state that a record may be in while a relay has it in hand.
+/// Covers every outcome from every state that a buffered record can have.
 pub async fn every_outcome_leads_to_its_state(f: &dyn StoreFixture) {
     let relay = Relay::join(f).await;
     for was_held_back in [false, true] {

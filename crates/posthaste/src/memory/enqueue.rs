@@ -16,8 +16,8 @@ use crate::wake::Receipt;
 
 /// A producer's transaction on a [`MemoryStore`]. Dropping it rolls it back.
 ///
-/// Messages take their position when they are enqueued and become visible when the transaction commits, all at
-/// once: one that commits late stands before messages that were read already, as in a database.
+/// As in a database, messages get their positions at enqueue and become visible at commit, so a late commit can appear
+/// before messages that were already read.
 pub struct MemoryTransaction {
     store: MemoryStore,
     number: u64,

@@ -52,7 +52,7 @@ pub struct MemoryStore {
 }
 
 impl MemoryStore {
-    /// An empty outbox with so many lanes (at least one), on the system's clock, with the default [`Rules`].
+    /// Creates an empty outbox with `lanes` lanes (at least one), the system clock and the default [`Rules`].
     pub fn new(lanes: u16) -> Self {
         Self {
             table: Arc::new(Mutex::new(Table::new(lanes.max(1)))),

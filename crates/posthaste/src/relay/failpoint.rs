@@ -7,9 +7,9 @@
 //! `POSTHASTE_TEST_CLOCK_SKEW` is by how many seconds the process's wall clock is wrong. Without the feature every place is an
 //! empty function, and the clock is that of the system.
 
-/// Before an attempt is written down ahead of it.
+/// Before an attempt is persisted in advance.
 pub const BEFORE_BEGIN_ATTEMPT: &str = "before-begin-attempt";
-/// After an attempt was written down, before it is made.
+/// After an attempt is persisted, before the publish.
 pub const AFTER_BEGIN_ATTEMPT: &str = "after-begin-attempt";
 /// Before a record is handed to the publisher.
 pub const BEFORE_PUBLISH: &str = "before-publish";
@@ -33,9 +33,9 @@ pub const AFTER_LEASE: &str = "after-lease";
 pub const BEFORE_UPKEEP: &str = "before-upkeep";
 /// After a piece of upkeep.
 pub const AFTER_UPKEEP: &str = "after-upkeep";
-/// Before the lanes are given back at the end.
+/// Before the lanes are released at shutdown.
 pub const BEFORE_LEAVE: &str = "before-leave";
-/// After the lanes were given back at the end.
+/// After the lanes are released at shutdown.
 pub const AFTER_LEAVE: &str = "after-leave";
 
 /// All places, for tests that go through them.

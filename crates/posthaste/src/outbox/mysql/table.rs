@@ -13,12 +13,12 @@ pub struct MySqlTable {
 }
 
 impl MySqlTable {
-    /// Takes `table` (in the connection's own database) or `database.table`, as they are. A name that holds a dot is written
-    /// in backticks.
+    /// Parses `table` (in the connection's database) or `database.table`. Quote a name that contains a dot with
+    /// backticks.
     ///
     /// # Errors
-    /// [`ErrorKind::InvalidInput`] if a name is empty, longer than 64 characters, holds what the server takes in no name, or
-    /// has more than two parts.
+    /// [`ErrorKind::InvalidInput`] if a name is empty, exceeds 64 characters, contains an invalid character or has more
+    /// than two parts.
     pub fn parse(name: &str) -> Result<Self, Error> {
         let mut parts = split(name)?;
         let table = parts.pop().unwrap_or_default();

@@ -13,11 +13,10 @@ pub struct PostgresTable {
 }
 
 impl PostgresTable {
-    /// Takes `table` or `schema.table`, as they are (neither folded to lower case nor unquoted). A name that holds a
-    /// dot is written with its schema in double quotes: `public."a.b"`.
+    /// Parses `table` or `schema.table`, preserving case. Qualify and quote a name that contains a dot: `public."a.b"`.
     ///
     /// # Errors
-    /// As [`new`](Self::new), and if the quotes do not match.
+    /// The errors of [`new`](Self::new), or unbalanced quotes.
     pub fn parse(name: &str) -> Result<Self, Error> {
         Self::parse_in(name, "public")
     }
