@@ -76,7 +76,7 @@ impl Extras for PostgresStore {
 
     async fn maintain_partitions(&self, work: &PartitionsWork) -> Result<PartitionsDone, Error> {
         if work.lock_name.is_some() {
-            let text = "--lock-name is for MySQL; on PostgreSQL the lock follows from the table";
+            let text = "--lock-name is for MySQL; on PostgreSQL the lock is derived from the table name";
             return Err(Error::new(ErrorKind::InvalidInput, text));
         }
         let mut plan = PartitionPlan::new(length(work.every)).include_dead(work.include_dead);
