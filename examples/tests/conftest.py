@@ -60,7 +60,9 @@ class Database:
 
     def cli(self, *arguments, code=0, **env):
         binary = os.environ["POSTHASTE_TEST_BINARY"]
-        return run(binary, *arguments, code=code, POSTHASTE_DATABASE_URL=self.plain_url, POSTHASTE_TABLE=self.table, **env)
+        server_url = self.url.update_query_dict({"connect_timeout": "120"}).render_as_string(hide_password=False)
+        url = self.plain_url if self.kind == "sqlite" else server_url
+        return run(binary, *arguments, code=code, POSTHASTE_DATABASE_URL=url, POSTHASTE_TABLE=self.table, **env)
 
     def migrate(self, *arguments):
         return self.cli("migrate", *arguments, *(["--payload", "binary"] if self.dialect == "mysql" else []))
