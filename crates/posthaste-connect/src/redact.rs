@@ -95,7 +95,8 @@ fn in_urls(line: &str) -> Vec<Range<usize>> {
             return Some(range.start..range.start + end);
         }
         let start = match user.len() + 1 {
-            start if start >= end && has_suffix(scheme, TOKEN_SCHEMES) => 0,
+            // In a list of URLs, the first colon can come after the first token.
+            start if (start >= end || user.contains('@')) && has_suffix(scheme, TOKEN_SCHEMES) => 0,
             start if start > end || user.contains('/') => return None,
             start => start,
         };
