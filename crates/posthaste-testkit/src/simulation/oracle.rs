@@ -251,11 +251,8 @@ impl Oracle {
         let number = self.numbers[&record.id];
         let publish = Publish { relay, destination, stream: self.entry(number).stream, number };
         self.history.push(Some(number), format!("relay {relay} publishes, attempt {}", record.attempt()));
-        let entry = &mut self.entries[number - 1];
-        if entry.rank.is_some() {
-            self.duplicates += usize::from(entry.excused_repeats == 0);
-            entry.excused_repeats = entry.excused_repeats.saturating_sub(1);
-        }
+        let entry = &self.entries[number - 1];
+        self.duplicates += usize::from(entry.rank.is_some() && entry.excused_repeats == 0);
         if let Some(fault) = self.fault_in(publish, record) {
             self.fail(&[number], &format!("#{number} was published {fault}"));
         }
@@ -317,7 +314,8 @@ impl Oracle {
             Answer::Failed => entry.failures += 1,
             Answer::Rejected => entry.failures += MAX_ATTEMPTS,
             Answer::Refused => self.refusals += 1,
-            Answer::Acknowledged | Answer::Cancelled => {}
+            Answer::Acknowledged => entry.excused_repeats = entry.excused_repeats.saturating_sub(1),
+            Answer::Cancelled => {}
         }
     }
 
