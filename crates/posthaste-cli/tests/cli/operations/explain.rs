@@ -23,7 +23,9 @@ fn a_stuck_key_is_explained_and_resolved(db: &Db) {
     let parked = enqueue(db, "parked --aggregate cart/1");
     db.sql("UPDATE outbox SET last_error = 'refused' WHERE event_type = 'parking'");
     assert_eq!(causes(db, "--aggregate cart/1"), "backoff no_relay");
-    db.sql("UPDATE outbox SET status = -1 WHERE event_type = 'parking'");
+    // MySQL has a column for parking. The others park a key with a dead row that has a retry time.
+    let flag = if db.url().starts_with("mysql") { ", parked = TRUE" } else { "" };
+    db.sql(&format!("UPDATE outbox SET status = -1{flag} WHERE event_type = 'parking'"));
     assert_eq!(causes(db, &parked), "blocked parked no_relay");
     assert_eq!(causes(db, &second), "blocked delayed no_relay");
     assert_eq!(objects(db, &format!("explain {second}"))[0]["blocker"]["event_type"], "delayed");
