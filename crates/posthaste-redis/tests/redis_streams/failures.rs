@@ -62,6 +62,12 @@ async fn wait_confirms_only_replicated_entries() {
     let (primary, replica) = (Server::start().await, Server::start().await);
     let link = FaultProxy::start(primary.address());
     replica.run(&format!("REPLICAOF 127.0.0.1 {}", link.address().port()));
+    // Before Redis 7.2, writes that precede the first sync have offset 0, which a replica has while it is still loading.
+    eventually(|| async {
+        let info: String = replica.query("INFO replication");
+        info.contains("master_link_status:up").then_some(()).ok_or(info)
+    })
+    .await;
     let patient = publisher(&primary.url("stream=events&wait=1&wait_timeout=90s"));
     let mut tasks = JoinSet::new();
     for _ in 0..200 {

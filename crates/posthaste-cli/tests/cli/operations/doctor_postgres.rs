@@ -66,7 +66,12 @@ fn an_open_transaction_is_a_warning() {
     assert!(
         doctor(&db, "--max-transaction-age 0").expect("transactions", "warning").contains("has been open")
     );
-    doctor(&db, "--max-transaction-age 1000d").expect("transactions", "ok");
+    // Another test's session can briefly show a snapshot without a start time, which is reported as an unknown age.
+    Asked::until_there_is("a report without old transactions", || {
+        let report = doctor(&db, "--max-transaction-age 1000d");
+        assert_eq!(report.find("transactions", "warning"), None);
+        report.find("transactions", "ok").map(drop)
+    });
 }
 
 #[test]
