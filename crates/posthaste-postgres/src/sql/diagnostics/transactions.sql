@@ -4,7 +4,7 @@ SELECT format('process %s (role %I)', pid, usename) AS owner, format('SELECT pg_
        (extract(epoch FROM clock_timestamp() - xact_start) * 1000000)::bigint AS age
 FROM pg_catalog.pg_stat_activity
 WHERE datname = current_database() AND pid <> pg_backend_pid() AND usename IS NOT NULL
-  AND num_nonnulls(xact_start, backend_xid, backend_xmin) > 0
+  AND (xact_start IS NOT NULL OR query = '<insufficient privilege>' AND num_nonnulls(backend_xid, backend_xmin) > 0)
 UNION ALL
 SELECT format('the two-phase commit %L', gid), format('ROLLBACK PREPARED %L', gid),
        (extract(epoch FROM clock_timestamp() - prepared) * 1000000)::bigint
