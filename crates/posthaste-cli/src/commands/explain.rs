@@ -4,7 +4,7 @@ use std::io;
 use std::num::NonZeroUsize;
 
 use posthaste::ops::{
-    BlockingKey, Explanation, Filter, Finding, Operations, Ranking, Search, format_aggregate,
+    BlockingKey, Explanation, Filter, Finding, Operations, Ranking, Search, format_aggregate, shell_quote,
 };
 use serde_json::{Value, json};
 
@@ -59,10 +59,10 @@ pub(crate) async fn run(target: &Target, args: Args, sources: &Sources) -> Resul
     let mut other_conditions = filter.clone();
     match other_conditions.aggregate.take() {
         _ if !other_conditions.is_empty() => {
-            explain_matches(&operations, filter, args.limit.get(), args.json).await
+            explain_matches(&operations, filter, args.limit.get(), sources, args.json).await
         }
-        Some(key) => Ok(print(&operations.explain_key(&key).await?, args.json)?),
-        None => Ok(print_keys(&operations.blocking_keys(args.limit.get()).await?, args.json)?),
+        Some(key) => Ok(print(operations.explain_key(&key).await?, sources, args.json)?),
+        None => Ok(print_keys(operations.blocking_keys(args.limit.get()).await?, sources, args.json)?),
     }
 }
 
@@ -70,6 +70,7 @@ async fn explain_matches(
     operations: &Operations,
     filter: Filter,
     limit: usize,
+    sources: &Sources,
     json: bool,
 ) -> Result<(), Failure> {
     let mut search = Search::new(filter);
@@ -80,7 +81,7 @@ async fn explain_matches(
     let mut explained = Vec::new();
     for entry in &page.messages {
         if let Some(explanation) = operations.explain(entry.info.id).await? {
-            print(&explanation, json)?;
+            print(explanation, sources, json)?;
             explained.push(entry.info.id);
         }
     }
@@ -96,8 +97,19 @@ async fn explain_matches(
     }
 }
 
-fn print(explanation: &Explanation, json: bool) -> io::Result<()> {
-    let Explanation { message, blocker, findings, timed_out, .. } = explanation;
+/// Makes the suggested commands act on the outbox that was explained.
+fn select_outbox(finding: &mut Finding, sources: &Sources) {
+    for command in &mut finding.commands {
+        for (flag, value) in &sources.outbox_flags {
+            let end = if command.starts_with("posthaste resume") { command.find(" -- ") } else { None };
+            command.insert_str(end.unwrap_or(command.len()), &format!(" {flag} {}", shell_quote(value)));
+        }
+    }
+}
+
+fn print(mut explanation: Explanation, sources: &Sources, json: bool) -> io::Result<()> {
+    explanation.findings.iter_mut().for_each(|finding| select_outbox(finding, sources));
+    let Explanation { message, blocker, findings, timed_out, .. } = &explanation;
     let mut output = Output::new();
     if json {
         output.json(&json!({
@@ -122,7 +134,8 @@ fn print(explanation: &Explanation, json: bool) -> io::Result<()> {
     Ok(())
 }
 
-fn print_keys(keys: &Ranking<BlockingKey>, json: bool) -> io::Result<()> {
+fn print_keys(mut keys: Ranking<BlockingKey>, sources: &Sources, json: bool) -> io::Result<()> {
+    keys.items.iter_mut().for_each(|key| select_outbox(&mut key.finding, sources));
     let mut output = Output::new();
     for BlockingKey { key, blocked, blocker, finding, .. } in &keys.items {
         let aggregate = format_aggregate(key);
@@ -143,7 +156,7 @@ fn print_keys(keys: &Ranking<BlockingKey>, json: bool) -> io::Result<()> {
         output.line("no key is blocked; `posthaste doctor` checks relays and destinations")?;
     }
     output.finish()?;
-    note_omitted(keys, "keys");
+    note_omitted(&keys, "keys");
     Ok(())
 }
 

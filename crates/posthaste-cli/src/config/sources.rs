@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, HashMap};
 
 use clap::ArgMatches;
 use clap::parser::ValueSource;
-use posthaste_connect::Secret;
+use posthaste_connect::{Secret, redact};
 
 use super::keys::{KEYS, Key};
 use super::layer::Given;
@@ -47,6 +47,8 @@ pub(crate) struct Sources {
     destination: Option<String>,
     /// Destinations and routes.
     pub(crate) outlets: Outlets,
+    /// The command-line flags that selected the outbox, with passwords redacted. Suggested commands repeat them.
+    pub(crate) outbox_flags: Vec<(String, String)>,
 }
 
 impl Sources {
@@ -63,12 +65,19 @@ impl Sources {
             let sourced = all.iter().rev().find_map(|matches| Sourced::of(matches, key.option, is_given))?;
             Some((key.option.to_owned(), sourced))
         };
-        Self { values: KEYS.iter().filter_map(sourced).collect(), destination: None, outlets }
+        let flag = |option: &str| {
+            let sourced = all.iter().rev().find_map(|matches| Sourced::of(matches, option, false))?;
+            (sourced.source == Source::CommandLine)
+                .then(|| (format!("--{}", option.replace('_', "-")), redact(&sourced.text)))
+        };
+        let outbox_flags =
+            ["config", "database_url", "database_url_file", "table"].into_iter().filter_map(flag).collect();
+        Self { values: KEYS.iter().filter_map(sourced).collect(), destination: None, outlets, outbox_flags }
     }
 
     /// The values of a destination.
     pub(super) fn of_destination(name: &str, values: HashMap<String, Sourced>) -> Self {
-        Self { values, destination: Some(name.to_owned()), outlets: Outlets::default() }
+        Self { values, destination: Some(name.to_owned()), ..Self::default() }
     }
 
     pub(crate) fn get(&self, option: &str) -> Option<&Sourced> {

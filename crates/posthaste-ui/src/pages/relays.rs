@@ -46,7 +46,7 @@ fn warnings(stats: &Stats) -> Markup {
     html! {
         @if live.is_empty() {
             (notice(Tone::Warn, html! {
-                strong { "No relay is running. " } "Messages stay in the outbox until you start " code { "posthaste relay" } "."
+                strong { "No relay is running. " } "Messages stay in the outbox until you start " code { "posthaste relay --to DESTINATION" } "."
             }))
         }
         @if live.iter().any(|relay| relay.unrouted > 0) {

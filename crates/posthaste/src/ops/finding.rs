@@ -57,6 +57,9 @@ impl Cause {
     }
 }
 
+/// Without a destination, the relay would consume the backlog by printing it.
+const START_RELAY: &str = "relay --to DESTINATION";
+
 /// A cause and how to resolve it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
@@ -170,7 +173,7 @@ impl<'a> Context<'a> {
             None => findings.extend(self.possible_causes()),
         }
         if self.stats.relays.is_empty() {
-            findings.push(Finding::new(Cause::NoRelay, "No relay is running.", "relay"));
+            findings.push(Finding::new(Cause::NoRelay, "No relay is running.", START_RELAY));
         }
         findings
     }
@@ -211,7 +214,7 @@ impl<'a> Context<'a> {
             findings.push(Finding::new(
                 Cause::NoRelay,
                 format!("No relay is serving destination {name}.{caveat}"),
-                "relay",
+                START_RELAY,
             ));
         }
         findings

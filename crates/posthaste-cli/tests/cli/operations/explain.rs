@@ -62,6 +62,19 @@ fn pauses_and_routes_are_explained(db: &Db) {
 }
 
 #[test]
+fn suggested_commands_act_on_the_explained_outbox() {
+    let bed = Bed::new();
+    let other = "--database-url sqlite:other.db --table events";
+    for command in ["migrate", "enqueue --event-type later --aggregate order/7 --delay 1d"] {
+        ok(&bed, &format!("{command} {other}"));
+    }
+    let selection = format!("--aggregate order/7 {other}");
+    run_first_suggestion(&bed, &selection);
+    assert_eq!(causes(&bed, &selection), "no_relay");
+    assert!(ok(&bed, &format!("explain {selection}")).contains("relay --to DESTINATION"));
+}
+
+#[test]
 fn control_characters_in_messages_are_escaped() {
     let db = super::doctor::sqlite();
     every_state(&db);
