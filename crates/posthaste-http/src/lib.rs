@@ -15,6 +15,7 @@
 
 mod failure;
 mod headers;
+mod isolation;
 mod options;
 mod publisher;
 mod signature;

@@ -12,6 +12,7 @@ use tokio::time::{Instant, timeout};
 
 use crate::failure;
 use crate::headers::Headers;
+use crate::isolation::Isolation;
 use crate::options::HttpOptions;
 use crate::target::Target;
 
@@ -39,6 +40,7 @@ struct Inner {
     tls: Option<Tls>,
     /// The client, and when it was created.
     client: Mutex<(Client, Instant)>,
+    isolation: Mutex<Isolation>,
 }
 
 impl HttpPublisher {
@@ -62,7 +64,14 @@ impl HttpPublisher {
             _ => return Err(invalid("ca_file, cert_file and key_file need an https:// URL")),
         };
         let client = Mutex::new((build_client(&options, tls.as_ref())?, Instant::now()));
-        Ok(Self(Arc::new(Inner { headers: Headers::new(&options)?, options, target, tls, client })))
+        Ok(Self(Arc::new(Inner {
+            headers: Headers::new(&options)?,
+            options,
+            target,
+            tls,
+            client,
+            isolation: Mutex::default(),
+        })))
     }
 
     /// Checks that the server accepts a connection and a TLS handshake. Sends no request.
@@ -96,11 +105,8 @@ impl HttpPublisher {
             *current = (client, Instant::now());
         }
     }
-}
 
-#[async_trait]
-impl Publisher for HttpPublisher {
-    async fn publish(&self, record: Arc<Record>) -> Result<(), PublishError> {
+    async fn post(&self, record: &Record) -> Result<(), PublishError> {
         let Inner { options, target, headers, client, .. } = &*self.0;
         let (body, limit) = (record.payload.clone().unwrap_or_default(), options.max_message_bytes);
         if body.len() > limit {
@@ -108,7 +114,7 @@ impl Publisher for HttpPublisher {
                 format!("payload is too large: {} bytes, and max_message_bytes is {limit}", body.len());
             return Err(PublishError::rejected(reason));
         }
-        let (url, headers) = (target.url_for(&record)?, headers.for_record(&record, SystemClock.now())?);
+        let (url, headers) = (target.url_for(record)?, headers.for_record(record, SystemClock.now())?);
         let request = client.lock().unwrap_or_else(PoisonError::into_inner).0.post(url);
         let response = request.headers(headers).body(body).send().await;
         let response = response.map_err(failure::of_request).inspect_err(|_| self.reload_tls())?;
@@ -116,6 +122,14 @@ impl Publisher for HttpPublisher {
         // The status has decided. A slow or broken body only costs the connection.
         let _ = timeout(BODY_TIMEOUT, discard_body(response)).await;
         result
+    }
+}
+
+#[async_trait]
+impl Publisher for HttpPublisher {
+    async fn publish(&self, record: Arc<Record>) -> Result<(), PublishError> {
+        let result = self.post(&record).await;
+        self.0.isolation.lock().unwrap_or_else(PoisonError::into_inner).classify(record.id, result)
     }
 
     fn timeout_error(&self) -> PublishError {

@@ -2,6 +2,7 @@
 #![allow(clippy::unwrap_used, reason = "test code")]
 
 mod conformance;
+mod isolation;
 mod receiver;
 mod reference;
 mod requests;
