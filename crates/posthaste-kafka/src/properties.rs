@@ -82,6 +82,9 @@ impl Properties {
                 return refuse("must be all, or confirmed messages could be lost");
             }
             "enable.idempotence" if !is_any(["true", "1"]) => return refuse("must be true"),
+            "partitioner" if value == "random" => {
+                return refuse("must not be random, which breaks the order per key");
+            }
             "transactional.id" | "delivery.report.only.error" => return refuse("is not supported"),
             "bootstrap.servers" => return refuse("is not supported; list the brokers in the URL"),
             "message.timeout.ms" => match value.parse() {

@@ -53,6 +53,7 @@ fn invalid_settings_are_named() {
         ("topic=", "topic is required"),
         ("topic=a/{event_type}", "invalid topic"),
         ("preset=other", "debezium"),
+        ("partitioner=random", "order per key"),
         ("acks=1", "acks must be all"),
         ("properties.topic.request.required.acks=0", "acks must be all"),
         ("enable.idempotence=false", "must be true"),
