@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, HashMap};
 
 use clap::ArgMatches;
 use clap::parser::ValueSource;
-use posthaste_connect::{Secret, redact};
+use posthaste_connect::{Secret, redact_url};
 
 use super::keys::{KEYS, Key};
 use super::layer::Given;
@@ -68,7 +68,7 @@ impl Sources {
         let flag = |option: &str| {
             let sourced = all.iter().rev().find_map(|matches| Sourced::of(matches, option, false))?;
             (sourced.source == Source::CommandLine)
-                .then(|| (format!("--{}", option.replace('_', "-")), redact(&sourced.text)))
+                .then(|| (format!("--{}", option.replace('_', "-")), redact_url(&sourced.text)))
         };
         let outbox_flags =
             ["config", "database_url", "database_url_file", "table"].into_iter().filter_map(flag).collect();

@@ -60,7 +60,7 @@ async fn delayed(port: u16) -> u16 {
 fn config_check_validates_urls_and_hides_their_passwords() {
     let home = tempfile::tempdir().unwrap();
     let cases = "
-        oracle://u:$PW@h/d                                  | sqlite:///var/lib/app/outbox.db, a PostgreSQL server postgres://user@host/database
+        oracle://u:$PW@h/d                                  | sqlite:outbox.db, postgres://user@host/database
         jdbc:oracle:thin:u/$PW@h                            | unknown JDBC scheme
         u:$PW@tcp(h:1)/d?parseTime=true                     | ok
         host=h password='a $PW'                             | ok

@@ -16,8 +16,8 @@ const CASES: &str = "
     amqps://app:$PW@$HOST?$CLIENT&cacertfile=$DIR/ca.crt              | TLS handshake failed
     amqps://app:$PW@$HOST?$CLIENT&$TRUST&cacertfile=$DIR/other-ca.crt | TLS handshake failed
     amqps://app:$PW@$HOST?depth=1                                     | depth
-    amqp://app:$PW@$HOST?$CLIENT                                      | without TLS
-    amqp://app:$PW@$HOST?verify=verify_peer                           | without TLS";
+    amqp://app:$PW@$HOST?$CLIENT                                      | requires TLS
+    amqp://app:$PW@$HOST?verify=verify_peer                           | requires TLS";
 
 #[tokio::test(flavor = "multi_thread")]
 async fn uri_parameters_and_client_certificates_work() {
