@@ -84,7 +84,7 @@ async fn the_schema_has_no_trigger_or_type_and_indexes_no_content() {
     let here = format!("'{}'::regnamespace", fixture.schema.name);
     for (what, sql) in [
         ("triggers", format!("SELECT count(*) FROM pg_trigger t JOIN pg_class c ON c.oid = tgrelid WHERE relnamespace = {here}")),
-        ("functions but the lane's", format!("SELECT count(*) FROM pg_proc WHERE pronamespace = {here} AND proname <> 'outbox_lane_of'")),
+        ("other functions", format!("SELECT count(*) FROM pg_proc WHERE pronamespace = {here} AND proname NOT IN ('outbox_lane_of', 'outbox_enqueue')")),
         ("enums", format!("SELECT count(*) FROM pg_type WHERE typnamespace = {here} AND typtype = 'e'")),
         // OFFSET keeps the planner from rendering the indexes of other tests, which may be dropped meanwhile.
         ("indexes of content", format!("SELECT count(*) FROM (SELECT indexdef FROM pg_indexes WHERE schemaname = '{}' OFFSET 0) own WHERE indexdef ~ 'payload|headers|last_error'", fixture.schema.name)),
