@@ -1,4 +1,4 @@
-//! Optional indexes, built without blocking writes (ADR 0040).
+//! Optional schema additions (ADR 0040). Indexes are built without blocking writes.
 
 use std::time::Duration;
 
@@ -6,8 +6,8 @@ use posthaste::{Addition, Error, ErrorKind};
 
 use crate::connection::{Use, get};
 use crate::error::Failure;
+use crate::order::Order;
 use crate::store::Inner;
-use crate::value::text;
 
 struct Index {
     addition: &'static str,
@@ -36,20 +36,21 @@ const RETRY_PAUSE: Duration = Duration::from_secs(1);
 
 impl Inner {
     pub(crate) async fn additions(&self) -> Result<Vec<Addition>, Error> {
-        let table = [("database", text(&self.database)), ("table", text(&self.table.derived("")))];
-        let rows =
-            self.run(Use::Other, "listing schema additions", &self.sql.indexes_found.bind(&table)).await?;
+        let rows = self
+            .run(Use::Other, "listing schema additions", &self.sql.indexes_found.bind(&self.table_name()))
+            .await?;
         let exists =
             |name| rows.iter().any(|row| get::<String>(row, "name").is_ok_and(|found| found == name));
         let mut additions = INDEXES.map(|index| Addition::new(index.addition, exists(index.name))).to_vec();
         additions.push(self.enqueue_procedure().await?);
+        additions.push(Addition::new(Addition::SEQUENCE, Order::decode(&rows) == Order::Sequence));
         Ok(additions)
     }
 
     pub(crate) async fn apply_addition(&self, name: &str) -> Result<bool, Error> {
-        let index = INDEXES.iter().find(|index| index.addition == name);
-        if index.is_none() && name != Addition::ENQUEUE_FUNCTION {
-            let offered = [&INDEXES.map(|index| index.addition)[..], &[Addition::ENQUEUE_FUNCTION]].concat();
+        let indexes = INDEXES.map(|index| index.addition);
+        let offered = [&indexes[..], &[Addition::ENQUEUE_FUNCTION, Addition::SEQUENCE]].concat();
+        if !offered.contains(&name) {
             return Err(Addition::unknown(name, &offered));
         }
         if !self.pending_migrations().await?.is_empty() {
@@ -58,20 +59,27 @@ impl Inner {
                 "migrations are pending; run `posthaste migrate`",
             ));
         }
-        let Some(index) = index else { return self.add_enqueue_procedure().await };
+        if name == Addition::ENQUEUE_FUNCTION {
+            return self.add_enqueue_procedure().await;
+        }
         if self.additions().await?.contains(&Addition::new(name, true)) {
             return Ok(false);
         }
+        let index = INDEXES.iter().find(|index| index.addition == name);
+        let grants = if index.is_some() { "ALTER" } else { "ALTER, CREATE, INSERT, UPDATE and LOCK TABLES" };
         for _ in 0..ATTEMPTS {
-            let Err(failure) = self.build_index(index).await else { return Ok(true) };
+            let failure = match self.alter_table(index).await {
+                Ok(changed) => return Ok(changed),
+                Err(failure) => failure,
+            };
             match failure.code() {
                 // Duplicate index name: another process has just added it.
-                Some(1061) => return Ok(false),
+                Some(1061) if index.is_some() => return Ok(false),
                 // Lock wait timeout, or deadlock.
                 Some(1205 | 1213) => tokio::time::sleep(RETRY_PAUSE).await,
                 _ => {
                     return Err(
-                        failure.into_error(&format!("adding {name}"), &format!("ALTER on {}", self.table))
+                        failure.into_error(&format!("adding {name}"), &format!("{grants} on {}", self.table))
                     );
                 }
             }
@@ -83,13 +91,16 @@ impl Inner {
         Err(Error::new(ErrorKind::Unavailable, text))
     }
 
-    /// With `LOCK=NONE`, a server that would have to block writes refuses instead.
-    async fn build_index(&self, index: &Index) -> Result<(), Failure> {
-        let Index { addition, name, columns } = index;
+    /// Adds an index, or else the sequence.
+    async fn alter_table(&self, index: Option<&Index>) -> Result<bool, Failure> {
         let mut session = self.connections.apart(BUILD_TIMEOUT, LOCK_TIMEOUT).await?;
+        let Some(Index { addition, name, columns }) = index else {
+            return self.add_sequence(&mut session).await;
+        };
         tracing::info!(table = %self.table, addition, "building an index");
+        // With `LOCK=NONE`, a server that would have to block writes refuses instead.
         let alter =
             format!("ALTER TABLE {} ADD INDEX {name} ({columns}), ALGORITHM=INPLACE, LOCK=NONE", self.table);
-        session.ask(&alter).await.map(drop)
+        session.ask(&alter).await.map(|_| true)
     }
 }

@@ -7,20 +7,18 @@ use posthaste::dialect::{headers_from_json, key_from_bytes};
 use posthaste::ops::store::{Enqueued, ScanPage, ScanRequest, Target};
 use posthaste::ops::{self, Action};
 use posthaste::{
-    Admin, Count, DeadSelection, DestinationInfo, Error, ListFilter, MessageDetails, MessageId, MessageInfo,
-    Migration, Mode, Purge, Purged, RelayInfo, State, Stats, unknown_destination,
+    Admin, DeadSelection, Error, ListFilter, MessageDetails, MessageId, MessageInfo, Migration, Mode, Purge,
+    Purged, State, Stats, unknown_destination,
 };
 use uuid::Uuid;
 
-use crate::connection::{Session, Use, first, get, get_uuid};
+use crate::connection::{Session, Use, get, get_uuid};
 use crate::error::Failure;
 use crate::mend::Mend;
 use crate::scan;
 use crate::schema::ALL;
 use crate::store::{Inner, MySqlStore};
-use crate::value::{attempts, bytes, duration, int, lane, limit, list, lossy, system_time, uuid};
-
-const COUNTING: &str = "counting";
+use crate::value::{attempts, bytes, int, lane, lossy, system_time, uuid};
 
 #[async_trait]
 impl Admin for MySqlStore {
@@ -115,7 +113,7 @@ impl Admin for MySqlStore {
 
 impl Inner {
     async fn show(&self, session: &mut Session, id: MessageId) -> Result<Option<MessageDetails>, Failure> {
-        let show = self.sql.show.bind(&[("id", uuid(*id.as_uuid()))]);
+        let show = self.order_in(session).await?.bind(&self.sql.show, &[("id", uuid(*id.as_uuid()))]);
         let Some(row) = session.rows(&show).await?.pop() else { return Ok(None) };
         let mut details = to_details(&row)?;
         // An empty value may be JSON that the server truncated.
@@ -128,82 +126,6 @@ impl Inner {
         }
         Ok(Some(details))
     }
-
-    async fn stats(&self, cap: Option<u64>) -> Result<Stats, Error> {
-        let lanes = self.run(Use::Other, COUNTING, &self.sql.stats_lanes.text()).await?;
-        let relays = self.run(Use::Other, COUNTING, &self.sql.relays.text()).await?;
-        let destinations = self.run(Use::Other, COUNTING, &self.sql.destinations.text()).await?;
-        let most = cap.map_or(usize::MAX, |cap| usize::try_from(cap).unwrap_or(usize::MAX).saturating_add(1));
-        let all =
-            lanes.iter().map(|row| Ok(int(get::<i64>(row, "lane")?))).collect::<Result<Vec<_>, Failure>>();
-        let all = all.map_err(|failure| self.error(COUNTING, failure))?;
-        let values = [("lanes", list(all)), ("most", limit(most))];
-        let mut answers = Vec::new();
-        for sql in [
-            self.sql.stats_ready.bind(&values),
-            self.sql.stats_held.bind(&values),
-            self.sql.stats_dead.bind(&values),
-            self.sql.stats_oldest.text(),
-            self.sql.stats_oldest_due.bind(&values),
-        ] {
-            answers.push(self.run(Use::Other, COUNTING, &sql).await?);
-        }
-        let stats = to_stats(cap, &answers, &lanes).and_then(|stats| {
-            let relays = relays.iter().map(to_relay).collect::<Result<_, _>>()?;
-            let destinations = destinations.iter().map(to_destination).collect::<Result<_, _>>()?;
-            Ok(Stats { relays, destinations, ..stats })
-        });
-        stats.map_err(|failure| self.error(COUNTING, failure))
-    }
-}
-
-fn to_stats(cap: Option<u64>, answers: &[Vec<Row>], lanes: &[Row]) -> Result<Stats, Failure> {
-    let figure = |answer: usize, column: &str| first::<u64>(&answers[answer], column);
-    let is_partial = |looked_at: u64| cap.is_some_and(|cap| looked_at > cap);
-    let capped = |count: u64, partial: bool| Count {
-        count: count.min(cap.unwrap_or(u64::MAX)),
-        capped: partial || cap.is_some_and(|cap| count > cap),
-    };
-    let (ready, ready_blocked) = (figure(0, "looked_at")?, figure(0, "blocked")?);
-    let (held, held_blocked, due) = (figure(1, "looked_at")?, figure(1, "blocked")?, figure(1, "due")?);
-    let partial = is_partial(ready) || is_partial(held);
-    let ages: [Option<i64>; 2] = [first(&answers[3], "age")?, first(&answers[4], "age")?];
-    let mut leased = 0;
-    for row in lanes {
-        leased += usize::from(get::<bool>(row, "leased")?);
-    }
-    Ok(Stats {
-        ready: capped(ready - ready_blocked + due, partial),
-        waiting: capped(ready_blocked + held - due, partial),
-        blocked: capped(ready_blocked + held_blocked, partial),
-        dead: capped(figure(2, "dead")?, false),
-        oldest_ready_age: ages.into_iter().flatten().max().map(duration),
-        lanes_total: lanes.len(),
-        lanes_leased: leased,
-        ..Stats::default()
-    })
-}
-
-fn to_relay(row: &Row) -> Result<RelayInfo, Failure> {
-    let left: i64 = get(row, "lease_left")?;
-    let destinations: String = get(row, "destinations")?;
-    Ok(RelayInfo {
-        id: get_uuid(row, "id")?.to_string(),
-        name: get(row, "name")?,
-        lanes: get(row, "lanes")?,
-        lease_left: (left > 0).then(|| duration(left)),
-        destinations: destinations.split(',').map(str::to_owned).collect(),
-        unrouted: get(row, "unrouted")?,
-    })
-}
-
-fn to_destination(row: &Row) -> Result<DestinationInfo, Failure> {
-    Ok(DestinationInfo {
-        name: get(row, "name")?,
-        paused_for: get::<Option<i64>>(row, "paused_for")?.map(duration),
-        relays: get(row, "relays")?,
-        lanes: get(row, "lanes")?,
-    })
 }
 
 pub(crate) fn to_info(row: &Row) -> Result<MessageInfo, Failure> {

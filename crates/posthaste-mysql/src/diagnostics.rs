@@ -11,9 +11,10 @@ use posthaste_connect::Verification;
 
 use crate::connection::{Use, first, get};
 use crate::error::Failure;
+use crate::order::Order;
 use crate::sql::Statement;
 use crate::store::{Inner, MySqlStore};
-use crate::value::{duration, text};
+use crate::value::duration;
 
 const DOING: &str = "checking the database";
 /// The suffix of each table, one of its columns, and the privileges that a relay needs on it.
@@ -66,7 +67,7 @@ impl Diagnose for MySqlStore {
         findings.push(or_incomplete("vacuum", checker.history().await));
         findings.push(or_incomplete("partitions", checker.partitions().await));
         findings.push(server.packet_limit(self.0.options.rules.max_payload_bytes));
-        findings.push(ordering());
+        findings.push(or_incomplete("ordering", checker.ordering().await));
         findings.push(or_incomplete("payload", checker.payload().await));
         findings.extend(checks::delivery(self).await);
         findings
@@ -78,14 +79,6 @@ fn binlog(warnings: &[String]) -> Finding {
         Some(warning) => checks::from_message("binlog", warning, "set binlog_format to ROW"),
         None => Finding::ok("binlog", "statement-based logging is off"),
     }
-}
-
-fn ordering() -> Finding {
-    Finding::info(
-        "ordering",
-        "order within a key depends on created_at (the server's clock), then on id",
-        "leave created_at to the server, use ascending ids within one INSERT, and never step the server's clock back",
-    )
 }
 
 struct Server {
@@ -137,8 +130,7 @@ impl Checker<'_> {
 
     /// Runs a query of `information_schema` for the outbox.
     async fn describe(&self, statement: &Statement) -> Result<Vec<Row>, Failure> {
-        let name = [("database", text(&self.0.database)), ("table", text(&self.0.table.derived("")))];
-        self.rows(&statement.bind(&name)).await
+        self.rows(&statement.bind(&self.0.table_name())).await
     }
 
     async fn server(&self) -> Result<Server, Failure> {
@@ -223,6 +215,19 @@ impl Checker<'_> {
         let mut session = self.0.session(Use::Other, DOING).await?;
         let ahead = self.0.partitions_ahead(&mut session).await;
         Ok(checks::partitions(Some(session.done(ahead).await?)))
+    }
+
+    async fn ordering(&self) -> Result<Finding, Failure> {
+        if Order::decode(&self.describe(&self.0.sql.indexes_found).await?) == Order::Sequence {
+            return Ok(Finding::ok("ordering", "messages are ordered by a server-assigned sequence"));
+        }
+        Ok(Finding::info(
+            "ordering",
+            "the outbox has no sequence, so order within a key depends on created_at (the server's clock), then on id; \
+             a multi-row INSERT or a clock that steps back can reorder messages",
+            "run `posthaste migrate --add sequence`, which blocks producers while it copies the table; until then, use \
+             ascending ids within one INSERT and leave created_at to the server",
+        ))
     }
 
     /// MariaDB reports its JSON type as `longtext`, and keeps the text.

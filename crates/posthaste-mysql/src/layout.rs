@@ -34,7 +34,21 @@ const CREATED_TS: (&str, &str) =
 /// What a change is marked with for which the server copies the table.
 const COPIES: &str = "/* copies the whole table */";
 
-/// The indexes besides the primary key.
+/// A UUID v7. The counter from `UUID_SHORT` makes the ids of one statement ascend, so that lists show them in order.
+/// MariaDB 10.6 has no `RANDOM_BYTES`.
+pub(crate) const NEW_ID: &str = "(UNHEX(CONCAT(
+        LPAD(HEX(TIMESTAMPDIFF(MICROSECOND, '1970-01-01', UTC_TIMESTAMP(6)) DIV 1000), 12, '0'),
+        '7', LPAD(HEX(MICROSECOND(UTC_TIMESTAMP(6)) MOD 1000 * 4), 3, '0'),
+        '8', RIGHT(HEX(UUID_SHORT()), 6), LEFT(SHA2(CONCAT(UUID(), RAND()), 256), 9))))";
+
+/// The indexes of a new or converted outbox. Released programs refer to the last two by name.
+pub(crate) const SEQUENCE_INDEXES: [(&str, &str); 3] = [
+    ("posthaste_seq", "seq"),
+    ("posthaste_ready", "status, lane, next_attempt_at, seq, id"),
+    ("posthaste_held", "held_key, seq, id"),
+];
+
+/// The indexes that every outbox has, as an adopted table gets them.
 const INDEXES: [(&str, &str); 3] = [
     ("idx_status_id", "status, id"),
     ("posthaste_ready", "status, lane, next_attempt_at, created_at, id"),
@@ -58,13 +72,13 @@ const EXPECTED: [(&str, &[&str]); 13] = [
     ("created_ts", &["bigint"]),
 ];
 
-/// The statements that make an outbox with all that belongs to it. Its generated columns are stored: a settle and the purge
-/// behind it need not reckon them again. An outbox that is there is not copied for that; it gets them virtual.
+/// The statements that create an outbox and its side tables. Its generated columns are stored, which makes settles cheaper.
+/// An adopted table gets them as virtual columns, which avoids a copy.
 pub(crate) fn outbox(table: &MySqlTable, options: &MySqlOptions) -> String {
     let stored = |what: String| what.replace("VIRTUAL", "STORED");
     let columns: Vec<_> =
         columns(options.lanes).map(|(name, what)| format!("    {name} {}", stored(what))).collect();
-    let indexes: Vec<_> = INDEXES.iter().map(|(name, on)| format!("    KEY {name} ({on})")).collect();
+    let indexes = SEQUENCE_INDEXES.map(|(name, on)| format!("    KEY {name} ({on})"));
     let partition = match options.partition {
         None => "",
         Some(_) => "\nPARTITION BY RANGE (created_ts) (PARTITION pmax VALUES LESS THAN MAXVALUE)",
@@ -74,9 +88,9 @@ pub(crate) fn outbox(table: &MySqlTable, options: &MySqlOptions) -> String {
         Payload::Binary => "LONGBLOB",
     };
     let lanes: Vec<_> = (-1..i32::from(options.lanes)).map(|lane| format!("({lane})")).collect();
-    let template = include_str!("migrations/0001_outbox.sql");
     // Names come last: one that looks like a placeholder is left alone.
     let template = [
+        ("{new_id}", NEW_ID),
         ("{payload}", payload),
         ("{columns}", &columns.join(",\n")),
         ("{indexes}", &indexes.join(",\n")),
@@ -84,8 +98,18 @@ pub(crate) fn outbox(table: &MySqlTable, options: &MySqlOptions) -> String {
         ("{lane_rows}", &lanes.join(", ")),
     ]
     .iter()
-    .fold(template.to_owned(), |template, (name, part)| template.replace(name, part));
+    .fold(first_migration(), |template, (name, part)| template.replace(name, part));
     with_names(table, &template)
+}
+
+/// The released first migration, with the current definition in place of its outbox table (ADR 0016).
+fn first_migration() -> String {
+    let paragraphs = include_str!("migrations/0001_outbox.sql").split("\n\n");
+    let current = include_str!("migrations/outbox_table.sql").trim_end();
+    paragraphs
+        .map(|it| if it.contains("EXISTS {outbox} (") { current } else { it })
+        .collect::<Vec<_>>()
+        .join("\n\n")
 }
 
 /// The statements that make an inbox.
@@ -234,6 +258,7 @@ mod tests {
                 assert!(sql.contains("(-1), (0), (1), (2)"), "{sql}");
                 assert_eq!(sql.contains("PARTITION BY"), partition.is_some(), "{sql}");
                 assert_eq!(sql.contains("LONGBLOB"), payload == Payload::Binary, "{sql}");
+                assert!(sql.contains("AUTO_INCREMENT") && !sql.contains("created_at, id)"), "{sql}");
                 let statements = statements(&sql);
                 assert_eq!(statements.len(), 6, "{statements:#?}");
                 assert!(

@@ -10,7 +10,7 @@ use crate::connection::{Session, first, get};
 use crate::error::Failure;
 use crate::options::Partition;
 use crate::store::{Inner, MySqlStore};
-use crate::value::{Literal, date, days, text};
+use crate::value::{Literal, date, days, limit, text};
 use posthaste::dialect::MySqlTable;
 
 const DOING: &str = "maintaining partitions";
@@ -19,6 +19,9 @@ const LOCK_TIMEOUT: Duration = Duration::from_secs(1);
 /// How long all changes together may take.
 const LONGEST: Duration = Duration::from_hours(1);
 const DAY: i64 = 86_400;
+/// A split copies the last partition and blocks producers meanwhile. These limits keep that to a fraction of a second.
+const MAX_COPIED_ROWS: usize = 10_000;
+const MAX_COPIED_BYTES: u64 = 16 << 20;
 
 /// Settings for partition maintenance.
 ///
@@ -41,6 +44,9 @@ pub struct PartitionPlan {
     /// The name of the advisory lock that prevents concurrent runs, 1 to 64 characters. Default:
     /// `outbox:partitions:<table>`.
     pub lock_name: Option<String>,
+    /// Whether to split the last partition even if it holds more than 10,000 rows or 16 MiB of payloads. Producers wait
+    /// while its rows are copied. Default: `false`, which postpones the split.
+    pub allow_blocking: bool,
 }
 
 impl PartitionPlan {
@@ -50,7 +56,8 @@ impl PartitionPlan {
             Partition::Day => 30,
             Partition::Month => 90,
         };
-        Self { every, lookahead: Duration::from_hours(ahead * 24), retention: None, lock_name: None }
+        let lookahead = Duration::from_hours(ahead * 24);
+        Self { every, lookahead, retention: None, lock_name: None, allow_blocking: false }
     }
 
     /// Sets how far in advance to create partitions.
@@ -70,6 +77,12 @@ impl PartitionPlan {
         self.lock_name = Some(name.into());
         self
     }
+
+    /// Sets whether to split the last partition however long that blocks producers.
+    pub fn allow_blocking(mut self, allow: bool) -> Self {
+        self.allow_blocking = allow;
+        self
+    }
 }
 
 /// The result of one partition maintenance run. The next run retries postponed changes.
@@ -83,8 +96,13 @@ pub struct PartitionReport {
     pub dropped: Vec<String>,
     /// Expired partitions that contain unfinished messages. If there are any, no partition is dropped.
     pub kept: Vec<String>,
-    /// Changes postponed because of a lock timeout: `create` or `drop`.
+    /// Changes postponed because of a lock timeout, `create` or `drop`, or [`BLOCKING_SPLIT`](Self::BLOCKING_SPLIT).
     pub postponed: Vec<String>,
+}
+
+impl PartitionReport {
+    /// The entry in [`postponed`](Self::postponed) for a split that needs [`PartitionPlan::allow_blocking`].
+    pub const BLOCKING_SPLIT: &'static str = "split";
 }
 
 impl MySqlStore {
@@ -92,7 +110,8 @@ impl MySqlStore {
     /// instance runs at a time.
     ///
     /// If any expired partition contains a pending message, none is dropped. The check and the drop run under one write
-    /// lock, so no message can be inserted between them. A change waits at most one second for its lock.
+    /// lock, so no message can be inserted between them. A change waits at most one second for its lock. A split that
+    /// would copy many rows is postponed; see [`PartitionPlan::allow_blocking`].
     ///
     /// Requires SELECT, ALTER, CREATE and INSERT on the outbox. Retention also requires DROP and LOCK TABLES.
     ///
@@ -275,7 +294,13 @@ impl Inner {
         }
         let found = self.partitions(session).await?;
         let missing = found.missing(plan);
-        if !missing.is_empty() {
+        if !missing.is_empty() && !plan.allow_blocking && self.is_large(session, &found.last).await? {
+            tracing::warn!(
+                partition = found.last,
+                "no partitions were created: splitting the last one would block producers while its rows are copied"
+            );
+            report.postponed.push(PartitionReport::BLOCKING_SPLIT.to_owned());
+        } else if !missing.is_empty() {
             let split = self.split(session, &found, &missing).await;
             if was_done(split)? {
                 report.created = missing.into_iter().map(|(name, _)| name).collect();
@@ -288,6 +313,14 @@ impl Inner {
             self.drop_old(session, old, &mut report).await?;
         }
         Ok(report)
+    }
+
+    async fn is_large(&self, session: &mut Session, partition: &str) -> Result<bool, Failure> {
+        let partition = ("partition", Literal::made(MySqlTable::quote(partition)));
+        let sql = self.sql.partition_size.bind(&[partition, ("most", limit(MAX_COPIED_ROWS + 1))]);
+        let size = session.rows_of(&sql, 1).await?;
+        Ok(first::<usize>(&size, "total")? > MAX_COPIED_ROWS
+            || first::<u64>(&size, "bytes")? > MAX_COPIED_BYTES)
     }
 
     /// Splits the last partition, which holds nothing as long as this is done in time.
@@ -349,7 +382,7 @@ impl Inner {
 
     async fn partitions(&self, session: &mut Session) -> Result<Found, Failure> {
         self.check_table(session).await?;
-        let name = [("database", text(&self.database)), ("table", text(&self.table.derived("")))];
+        let name = self.table_name();
         let rows = session.rows(&self.sql.partitions_found.bind(&name)).await?;
         let mut found = Found {
             now: first(&session.rows("SELECT UNIX_TIMESTAMP() AS now").await?, "now")?,

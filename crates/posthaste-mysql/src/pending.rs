@@ -17,6 +17,7 @@ use tokio::time::Instant;
 
 use crate::connection::{Answer, Session, get, nothing_came_back};
 use crate::error::Failure;
+use crate::order::Order;
 use crate::row::{Read, RowId, take};
 use crate::rows::{Rows, to_rows};
 use crate::schedule::Cursor;
@@ -60,6 +61,7 @@ impl Inner {
     pub(crate) async fn read_pending(
         &self,
         session: &mut Session,
+        order: Order,
         selection: &Selection<'_>,
     ) -> Result<Option<(Fetched, Vec<MessageId>)>, Failure> {
         // A walk misses a row that another relay is just rescheduling or parking, so it needs the lanes to itself. The
@@ -68,7 +70,7 @@ impl Inner {
         if (request.name_blocked && !selection.takes_runs) || self.walks_rest.is_on() {
             return Ok(None);
         }
-        let mut statements = vec![self.sql.revisions.text(), self.walk()];
+        let mut statements = vec![self.sql.revisions.text(), self.walk(order)];
         if request.name_blocked && self.may_share_lanes.load(Ordering::Relaxed) {
             statements.push(self.sql.shared_lanes.text());
         }
@@ -94,7 +96,7 @@ impl Inner {
             let mut rows = Rows::new();
             if !ids.is_empty() {
                 let later;
-                (rows, later) = self.look_up(session, request, &ids).await?;
+                (rows, later) = self.look_up(session, order, request, &ids).await?;
                 if needs_snapshot(selection, &rows) {
                     return Ok(None);
                 }
@@ -116,8 +118,8 @@ impl Inner {
     }
 
     /// Two statements: the first says how the second reads.
-    fn walk(&self) -> String {
-        let walk = self.sql.walk.bind(&[("most", limit(MOST))]);
+    fn walk(&self, order: Order) -> String {
+        let walk = order.bind(&self.sql.walk, &[("most", limit(MOST))]);
         format!("SET TRANSACTION ISOLATION LEVEL READ UNCOMMITTED;{walk}")
     }
 
@@ -125,16 +127,17 @@ impl Inner {
     async fn look_up(
         &self,
         session: &mut Session,
+        order: Order,
         request: &ReadRequest,
         ids: &[RowId],
     ) -> Result<(Rows, Vec<Entry>), Failure> {
-        let lookups = self.row_lookups(request, ids, false);
+        let lookups = self.row_lookups(order, request, ids, false);
         let mut sql = lookups.join(";");
         // A single statement has a snapshot of its own.
         if lookups.len() > 1 {
             sql = format!("{};{sql};COMMIT", self.sql.begin_read.text());
         }
-        let mut answers = session.ask(&format!("{sql};{}", self.walk())).await?;
+        let mut answers = session.ask(&format!("{sql};{}", self.walk(order))).await?;
         let later = entries(answers.pop().ok_or_else(nothing_came_back)?)?;
         Ok((to_rows(answers)?, later))
     }

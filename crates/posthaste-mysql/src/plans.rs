@@ -8,9 +8,10 @@ use uuid::Uuid;
 
 use crate::layout;
 use crate::options::MySqlOptions;
+use crate::order::Order;
 use crate::settle::row;
 use crate::sql::Sql;
-use crate::value::{Literal, behind, created_ts, int, limit, list, uuid};
+use crate::value::{Literal, behind, created_ts, int, limit, list, position, time, uuid};
 use posthaste::dialect::MySqlTable;
 
 const URLS: [(&str, &str); 2] = [
@@ -23,21 +24,24 @@ fn ids() -> Vec<Uuid> {
 }
 
 /// The hot statements with values, and the indexes that each may use on the outbox.
-fn statements(sql: &Sql) -> Vec<(&'static str, String, &'static [&'static str])> {
+fn statements(sql: &Sql, order: Order) -> Vec<(&'static str, String, &'static [&'static str])> {
     let made = |sql: &str| Literal::made(sql.to_owned());
     let lanes = ("lanes", list((0..64).map(int)));
     let named = [("ids", list(ids().into_iter().map(uuid))), ("from", int(0)), ("until", int(i64::MAX / 2))];
     let rows = ("rows", list(ids().into_iter().map(row)));
     let arms = |arm: &crate::sql::Statement| {
         let arm = |lane| {
-            arm.bind(&[
-                ("scan", int(0)),
-                ("lane", int(lane)),
-                ("most", limit(100)),
-                ("stretch", made("TRUE")),
-                ("key_columns", made("")),
-                ("hashes", made("1, 2")),
-            ])
+            order.bind(
+                arm,
+                &[
+                    ("scan", int(0)),
+                    ("lane", int(lane)),
+                    ("most", limit(100)),
+                    ("stretch", order.between(Some(position(1, Uuid::nil())), None)),
+                    ("key_columns", made("")),
+                    ("hashes", made("1, 2")),
+                ],
+            )
         };
         made(&(0..64).map(arm).collect::<Vec<_>>().join(" UNION ALL "))
     };
@@ -55,10 +59,10 @@ fn statements(sql: &Sql) -> Vec<(&'static str, String, &'static [&'static str])>
     let scan_of = |source| {
         let mut request = ScanRequest::default();
         request.source = source;
-        sql.scan.bind(&crate::scan::values(&request, Some(ids()[7])))
+        order.bind(&sql.scan, &crate::scan::values(&request, Some(ids()[7])))
     };
     let one = ids()[0];
-    vec![
+    let mut all: Vec<(_, _, &[&str])> = vec![
         ("probe", sql.probe.bind(std::slice::from_ref(&lanes)), &["posthaste_ready"]),
         ("any_scheduled", sql.any_scheduled.text(), &["posthaste_held"]),
         ("read_lanes", sql.read_lanes.bind(&[lanes]), &["posthaste_ready"]),
@@ -66,8 +70,8 @@ fn statements(sql: &Sql) -> Vec<(&'static str, String, &'static [&'static str])>
         ("due_by_time", arms(&sql.due_by_time).as_sql().to_owned(), &["posthaste_ready"]),
         ("scheduled_by_key", arms(&sql.scheduled_by_key).as_sql().to_owned(), &["posthaste_held"]),
         ("payloads", sql.payloads.bind(&named), &["PRIMARY"]),
-        ("walk", sql.walk.bind(&[("most", limit(4_096))]), &["posthaste_ready"]),
-        ("rows", sql.rows.bind(&wanted), &["PRIMARY", "posthaste_held"]),
+        ("walk", order.bind(&sql.walk, &[("most", limit(4_096))]), &["posthaste_ready"]),
+        ("rows", order.bind(&sql.rows, &wanted), &["PRIMARY", "posthaste_held"]),
         ("settle_processed", sql.settle_processed.bind(std::slice::from_ref(&rows)), &["PRIMARY"]),
         ("settle_delete", sql.settle_delete.bind(std::slice::from_ref(&rows)), &["PRIMARY"]),
         ("settle", sql.settle.bind(&[("outcomes", outcomes)]), &["PRIMARY"]),
@@ -90,7 +94,12 @@ fn statements(sql: &Sql) -> Vec<(&'static str, String, &'static [&'static str])>
         ("discard", sql.discard.bind(&[rows]), &["PRIMARY"]),
         ("list", scan_of(Source::All), &["PRIMARY", "posthaste_held"]),
         ("list dead", scan_of(Source::Dead), &["idx_status_id", "posthaste_held"]),
-    ]
+    ];
+    if order == Order::Sequence {
+        let reused = sql.sequence_reused.bind(&[("seq", int(100)), ("since", time(1))]);
+        all.push(("sequence_reused", reused.rsplit(';').next().unwrap().to_owned(), &["posthaste_seq"]));
+    }
+    all
 }
 
 /// Whether a statement locks what it looks at.
@@ -98,10 +107,10 @@ fn locks(name: &str) -> bool {
     ["settle", "begin_attempt", "purge_delete", "redrive", "discard"].iter().any(|it| name.starts_with(it))
 }
 
-async fn check(conn: &mut Conn, sql: &Sql, what: &str) {
+async fn check(conn: &mut Conn, sql: &Sql, order: Order, what: &str) {
     let version: String = conn.query_first("SELECT VERSION()").await.unwrap().unwrap();
     let explain = if version.contains("MariaDB") { "EXPLAIN" } else { "EXPLAIN FORMAT=TRADITIONAL" };
-    for (name, statement, indexes) in statements(sql) {
+    for (name, statement, indexes) in statements(sql, order) {
         let plan: Vec<Row> = conn.query(format!("{explain} {statement}")).await.unwrap();
         let text = |row: &Row, column: &str| row.get::<Option<String>, _>(column).flatten();
         let mut seen = 0;
@@ -120,7 +129,7 @@ async fn check(conn: &mut Conn, sql: &Sql, what: &str) {
                 || (is_walk && access == "index");
             assert!(
                 indexes.contains(&key.as_str()) && is_sound,
-                "{version}, {what} table: {name} reads {table} by {access} of {key:?}"
+                "{version}, {what} table, {order:?}: {name} reads {table} by {access} of {key:?}"
             );
             let extra = text(row, "Extra").unwrap_or_default();
             assert!(
@@ -133,23 +142,31 @@ async fn check(conn: &mut Conn, sql: &Sql, what: &str) {
     }
 }
 
+/// The scripts for a new outbox and for one of the first release.
+fn layouts() -> [(String, Order); 2] {
+    let new = layout::outbox(&MySqlTable::parse("outbox").unwrap(), &MySqlOptions::new("mysql://h/d"));
+    let released = include_str!("../tests/mysql/support/released.sql").replace("{payload}", "JSON") + &new;
+    [(new, Order::Sequence), (released, Order::Time)]
+}
+
 #[tokio::test]
 async fn every_hot_statement_takes_its_index_on_empty_and_on_full_tables() {
-    for (variable, otherwise) in URLS {
+    for ((variable, otherwise), (create, order)) in
+        URLS.into_iter().flat_map(|url| layouts().map(|it| (url, it)))
+    {
         let url = std::env::var(variable).unwrap_or_else(|_| otherwise.to_owned());
         let opts = OptsBuilder::from_opts(Opts::from_url(&url).unwrap()).prefer_socket(false);
         let mut conn = Conn::new(opts).await.unwrap();
         let database = format!("posthaste_test_{}", Uuid::new_v4().simple());
         conn.query_drop(format!("CREATE DATABASE {database}; USE {database}")).await.unwrap();
         let table = MySqlTable::parse("outbox").unwrap();
-        let outbox = layout::outbox(&table, &MySqlOptions::new("mysql://h/d"));
-        let scripts = [outbox, layout::destinations(&table)];
+        let scripts = [create, layout::destinations(&table)];
         for statement in scripts.iter().flat_map(|script| layout::statements(script)) {
             conn.query_drop(statement).await.unwrap();
         }
         let sql = Sql::new(&table);
         conn.query_drop("ANALYZE TABLE outbox").await.unwrap();
-        check(&mut conn, &sql, "an empty").await;
+        check(&mut conn, &sql, order, "an empty").await;
         let values = ids().into_iter().enumerate().map(|(n, id)| {
             format!("({}, 'a', '{}', 'e', '1', {})", uuid(id).as_sql(), n % 9, [0, 1, -1][n % 3])
         });
@@ -157,9 +174,9 @@ async fn every_hot_statement_takes_its_index_on_empty_and_on_full_tables() {
         let insert =
             "INSERT INTO outbox (id, aggregate_type, aggregate_id, event_type, payload, status) VALUES";
         conn.query_drop(format!("{insert} {values}")).await.unwrap();
-        check(&mut conn, &sql, "a filled, as if it were an empty").await;
+        check(&mut conn, &sql, order, "a filled, as if it were an empty").await;
         conn.query_drop("ANALYZE TABLE outbox").await.unwrap();
-        check(&mut conn, &sql, "a small").await;
+        check(&mut conn, &sql, order, "a small").await;
         // Each server has a name of its own for it.
         conn.query_drop("SET SESSION cte_max_recursion_depth = 1000000").await.ok();
         conn.query_drop("SET SESSION max_recursive_iterations = 1000000").await.ok();
@@ -171,7 +188,7 @@ async fn every_hot_statement_takes_its_index_on_empty_and_on_full_tables() {
         .await
         .unwrap();
         conn.query_drop("ANALYZE TABLE outbox").await.unwrap();
-        check(&mut conn, &sql, "a large").await;
+        check(&mut conn, &sql, order, "a large").await;
         conn.query_drop(format!("DROP DATABASE {database}")).await.unwrap();
     }
 }

@@ -20,17 +20,26 @@ impl Inner {
     }
 
     async fn fetch_in(&self, session: &mut Session, selection: &Selection<'_>) -> Result<Fetched, Failure> {
-        let (mut fetched, deferred) = if let Some(found) = self.read_pending(session, selection).await? {
-            found
-        } else {
-            session.require_primary();
-            self.read_snapshot(session, selection).await?
-        };
+        let order = self.order_in(session).await?;
+        self.watermarks.begin_fetch(session.epoch(), order);
+        let mut horizon = None;
+        let (mut fetched, deferred) =
+            if let Some(found) = self.read_pending(session, order, selection).await? {
+                found
+            } else {
+                session.require_primary();
+                if selection.wants_horizon {
+                    horizon = Some(self.read_horizon(session, order).await?);
+                }
+                self.read_snapshot(session, order, selection).await?
+            };
+        self.add_watermarks(session, order, selection.read, horizon, &mut fetched).await?;
         let mut payloads = self.read_payloads(session, &deferred).await?;
         fill_payloads(&mut fetched.page, &deferred, |id| payloads.remove(&id.as_uuid().as_u128()));
         fetched.page = self.reload_truncated(session, fetched.page).await?;
+        let epoch = session.epoch().wrapping_add(self.watermarks.resets());
         for reached in &mut fetched.page.reached {
-            reached.revision = revision_in_epoch(reached.revision, session.epoch());
+            reached.revision = revision_in_epoch(reached.revision, epoch);
         }
         Ok(fetched)
     }

@@ -49,7 +49,7 @@ impl Inner {
 
     /// Reads the number of lanes from the table's definition, and caches it for lease renewals. 0: unknown.
     pub(crate) async fn load_lane_count(&self, session: &mut Session) -> Result<u16, Failure> {
-        let name = [("database", text(&self.database)), ("table", text(&self.table.derived("")))];
+        let name = self.table_name();
         let rows = session.rows(&self.sql.lane_expression.bind(&name)).await?;
         let expression: String = first(&rows, "expression").unwrap_or_default();
         let count =

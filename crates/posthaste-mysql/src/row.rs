@@ -65,18 +65,17 @@ fn to_uuid(id: &[u8]) -> Result<Uuid, Failure> {
 }
 
 pub(crate) fn to_read(mut row: Row) -> Result<Read, Failure> {
-    let (created, id) = (take(&mut row, 1)?, to_uuid(&take::<Vec<u8>>(&mut row, 2)?)?);
+    let RowId { position, created_ts } = RowId::decode(&mut row)?;
     let headers: Option<Vec<u8>> = take(&mut row, 8)?;
     let idempotency_key: Option<Vec<u8>> = take(&mut row, 9)?;
     let tombstone: bool = take(&mut row, 11)?;
     let bytes: Option<usize> = take(&mut row, 12)?;
     let payload: Option<Vec<u8>> = take(&mut row, 13)?;
-    let created_ts: i64 = take(&mut row, 14)?;
-    let blocker: Option<Vec<u8>> = take(&mut row, 15)?;
+    let blocker: Option<Vec<u8>> = take(&mut row, 16)?;
     let record = Record {
-        id: MessageId::from_stored(id),
-        lane: lane(take(&mut row, 3)?),
-        position: position(created, id),
+        id: MessageId::from_stored(Uuid::from_u128(position.minor)),
+        lane: lane(take(&mut row, 14)?),
+        position,
         event_type: lossy(take(&mut row, 6)?),
         aggregate: to_key(&mut row)?,
         payload: payload.filter(|_| !tombstone).map(Bytes::from),
@@ -85,7 +84,7 @@ pub(crate) fn to_read(mut row: Row) -> Result<Read, Failure> {
         // An empty one would make one message of many.
         idempotency_key: idempotency_key.filter(|key| !key.is_empty()).map(key_from_bytes),
         attempts: attempts(take(&mut row, 10)?),
-        enqueued_at: system_time(created),
+        enqueued_at: system_time(take(&mut row, 15)?),
         held_back: false,
     };
     let mut read = Read {

@@ -7,6 +7,7 @@ use posthaste::{Key, Keys, MessageId, ReadRequest};
 
 use crate::connection::{Answer, Session, get_uuid};
 use crate::error::Failure;
+use crate::order::Order;
 use crate::row::{Read, RowId, take, to_read};
 use crate::store::Inner;
 use crate::value::{Literal, bytes, created_ts, int, limit, list, uuid};
@@ -22,18 +23,22 @@ impl Inner {
     /// The statements that load rows. Unless the rows are `prefiltered` by key and blocker, the server does that.
     pub(crate) fn row_lookups(
         &self,
+        order: Order,
         request: &ReadRequest,
         rows: &[RowId],
         prefiltered: bool,
     ) -> Vec<String> {
         let wanted = if prefiltered { int(1) } else { wanted(&request.keys) };
         let lookup = |chunk: &[RowId]| {
-            self.sql.rows.bind(&[
-                ("rows", list(chunk.iter().map(primary_key))),
-                ("largest", limit((request.max_bytes / rows.len()).min(LARGE))),
-                ("wanted", wanted.clone()),
-                ("with_blocker", int(!prefiltered)),
-            ])
+            order.bind(
+                &self.sql.rows,
+                &[
+                    ("rows", list(chunk.iter().map(primary_key))),
+                    ("largest", limit((request.max_bytes / rows.len()).min(LARGE))),
+                    ("wanted", wanted.clone()),
+                    ("with_blocker", int(!prefiltered)),
+                ],
+            )
         };
         rows.chunks(CHUNK).map(lookup).collect()
     }

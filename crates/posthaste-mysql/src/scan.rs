@@ -26,7 +26,8 @@ pub(crate) async fn scan(store: &Inner, request: &ScanRequest) -> Result<ScanPag
         let rows = store.run(Use::Other, DOING, &store.sql.scan_edge.bind(&values(request, None))).await?;
         edge = rows.first().map(|row| get_uuid(row, "id")).transpose().map_err(error)?;
     }
-    let rows = store.run(Use::Other, DOING, &store.sql.scan.bind(&values(request, edge))).await?;
+    let sql = store.order(DOING).await?.bind(&store.sql.scan, &values(request, edge));
+    let rows = store.run(Use::Other, DOING, &sql).await?;
     let entries = rows.iter().map(to_entry).collect::<Result<_, _>>().map_err(error)?;
     Ok(ScanPage::by_id(request, entries, edge))
 }
@@ -106,7 +107,7 @@ fn has_key(key: &str) -> String {
 
 fn to_entry(row: &Row) -> Result<Entry, Failure> {
     let binary = |column| get::<Option<Vec<u8>>>(row, column);
-    let mut entry = Entry::new(to_info(row)?, lane(get(row, "lane")?), get(row, "created")?);
+    let mut entry = Entry::new(to_info(row)?, lane(get(row, "lane")?), get(row, "major")?);
     entry.idempotency_key = binary("idempotency_key")?.filter(|key| !key.is_empty()).map(key_from_bytes);
     entry.blocked_by =
         binary("blocked_by")?.and_then(|id| Uuid::from_slice(&id).ok()).map(MessageId::from_stored);

@@ -8,7 +8,7 @@ use posthaste::{Key, Lane, Position};
 
 use crate::connection::{Session, first, nothing_came_back};
 use crate::error::Failure;
-use crate::range::between;
+use crate::order::Order;
 use crate::row::{RowId, take, to_key};
 use crate::sql::Sql;
 use crate::value::{Literal, int, lane, limit, list, text};
@@ -33,6 +33,7 @@ struct Found {
 
 pub(crate) struct Schedule<'a> {
     sql: &'a Sql,
+    order: Order,
     session: &'a mut Session,
     /// The lanes that have pending scheduled rows.
     lanes: HashSet<Lane>,
@@ -41,8 +42,8 @@ pub(crate) struct Schedule<'a> {
 }
 
 impl<'a> Schedule<'a> {
-    pub(crate) fn new(sql: &'a Sql, session: &'a mut Session, lanes: HashSet<Lane>) -> Self {
-        Self { sql, session, lanes, hashes: HashMap::new() }
+    pub(crate) fn new(sql: &'a Sql, order: Order, session: &'a mut Session, lanes: HashSet<Lane>) -> Self {
+        Self { sql, order, session, lanes, hashes: HashMap::new() }
     }
 
     pub(crate) fn session(&mut self) -> &mut Session {
@@ -92,12 +93,15 @@ impl<'a> Schedule<'a> {
     }
 
     fn arm(&self, number: usize, hashes: &[u64], after: Option<Position>, max_rows: usize) -> String {
-        self.sql.scheduled_by_key.bind(&[
-            ("scan", limit(number)),
-            ("hashes", list(hashes.iter().copied().map(int))),
-            ("stretch", between(after, None)),
-            ("most", limit(max_rows)),
-        ])
+        self.order.bind(
+            &self.sql.scheduled_by_key,
+            &[
+                ("scan", limit(number)),
+                ("hashes", list(hashes.iter().copied().map(int))),
+                ("stretch", self.order.between(after, None)),
+                ("most", limit(max_rows)),
+            ],
+        )
     }
 
     /// Reads all scheduled rows of keys that have few. Stops once the keys turn out to have many.
@@ -135,12 +139,18 @@ impl ScheduleIndex for Schedule<'_> {
     ) -> Result<Vec<DueBatch<Cursor, RowId>>, Failure> {
         let mut arms = Vec::new();
         for (number, range) in ranges.iter().enumerate().filter(|(_, it)| self.lanes.contains(&it.lane)) {
-            arms.push(self.sql.due_by_time.bind(&[
-                ("scan", limit(number)),
-                ("lane", int(range.lane.0)),
-                ("stretch", range.after.as_ref().map_or_else(|| int(1), after_cursor)),
-                ("most", limit(range.limit)),
-            ]));
+            arms.push(self.order.bind(
+                &self.sql.due_by_time,
+                &[
+                    ("scan", limit(number)),
+                    ("lane", int(range.lane.0)),
+                    (
+                        "stretch",
+                        range.after.as_ref().map_or_else(|| int(1), |after| after_cursor(self.order, after)),
+                    ),
+                    ("most", limit(range.limit)),
+                ],
+            ));
         }
         let (found, mut batches) = (self.union(&arms, ranges.len()).await?, Vec::new());
         for (range, rows) in ranges.iter().zip(found) {
@@ -193,8 +203,8 @@ impl ScheduleIndex for Schedule<'_> {
     }
 }
 
-fn after_cursor((time, position): &Cursor) -> Literal {
-    let (time, rest) = (text(time), between(Some(*position), None));
+fn after_cursor(order: Order, (time, position): &Cursor) -> Literal {
+    let (time, rest) = (text(time), order.between(Some(*position), None));
     let (time, rest) = (time.as_sql(), rest.as_sql());
     Literal::made(format!("(t.next_attempt_at > {time} OR (t.next_attempt_at = {time} AND {rest}))"))
 }

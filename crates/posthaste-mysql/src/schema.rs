@@ -71,6 +71,7 @@ impl Inner {
         let session = self.connections.apart(LONGEST, self.options.migration_timeout).await;
         let mut session = session.map_err(|failure| self.migration_error(failure))?;
         let migrated = self.migrate_in(&mut session, wanted).await;
+        self.order_cache.expire();
         // The connection is closed, and with it the lock is given back.
         migrated.map_err(|failure| self.migration_error(failure))
     }
@@ -164,7 +165,7 @@ impl Inner {
 
     /// What stands under the outbox's name.
     async fn found(&self, session: &mut Session) -> Result<Option<Found>, Failure> {
-        let name = [("database", text(&self.database)), ("table", text(&self.table.derived("")))];
+        let name = self.table_name();
         let mut answers = Vec::new();
         for statement in [&self.sql.table_found, &self.sql.columns_found, &self.sql.indexes_found] {
             answers.push(session.rows(&statement.bind(&name)).await?);

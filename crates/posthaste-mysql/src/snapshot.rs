@@ -12,7 +12,7 @@ use uuid::Uuid;
 
 use crate::connection::{Session, get, nothing_came_back};
 use crate::error::Failure;
-use crate::range::{between, horizon};
+use crate::order::Order;
 use crate::row::{RowId, take};
 use crate::rows::{Rows, to_rows};
 use crate::schedule::{Cursor, MAX_ARMS, Schedule};
@@ -33,7 +33,6 @@ struct Listing {
 
 /// What the first round trip returns.
 struct Overview {
-    horizon: Position,
     revisions: Vec<(Lane, i64)>,
     /// The lanes known to have no ready row, and those that have a pending scheduled row.
     empty: HashSet<Lane>,
@@ -54,20 +53,22 @@ impl Inner {
     pub(crate) async fn read_snapshot(
         &self,
         session: &mut Session,
+        order: Order,
         selection: &Selection<'_>,
     ) -> Result<(Fetched, Vec<MessageId>), Failure> {
         let mut strays = Vec::new();
-        let found = self.read_once(session, selection, &mut strays).await?;
+        let found = self.read_once(session, order, selection, &mut strays).await?;
         if strays.is_empty() {
             return Ok(found);
         }
         session.ask(&self.sql.put_right.bind(&[("ids", list(strays.drain(..).map(uuid)))])).await?;
-        self.read_once(session, selection, &mut strays).await
+        self.read_once(session, order, selection, &mut strays).await
     }
 
     async fn read_once(
         &self,
         session: &mut Session,
+        order: Order,
         selection: &Selection<'_>,
         strays: &mut Vec<Uuid>,
     ) -> Result<(Fetched, Vec<MessageId>), Failure> {
@@ -79,13 +80,13 @@ impl Inner {
             limit: selection.lookahead().saturating_add(request.in_hand.len()).min(scan_limit),
             with_keys: request.keys != Keys::Except(Vec::new()),
         };
-        let Overview { horizon, revisions, empty, scheduled, has_blockers, entries } =
-            self.begin(session, request, &listing).await?;
+        let Overview { revisions, empty, scheduled, has_blockers, entries } =
+            self.begin(session, order, request, &listing).await?;
         let entries = entries.filter(|_| listing.with_keys || !has_blockers);
         listing.with_keys |= has_blockers;
 
         let (mut search, may_be_due) = (DueSearch::new(selection), !scheduled.is_empty());
-        let mut schedule = Schedule::new(&self.sql, session, scheduled);
+        let mut schedule = Schedule::new(&self.sql, order, session, scheduled);
         if may_be_due {
             search.run(&mut schedule).await?;
         }
@@ -99,6 +100,7 @@ impl Inner {
 
         let mut reader = Reader {
             store: self,
+            order,
             selection,
             schedule,
             search,
@@ -116,8 +118,7 @@ impl Inner {
         session.ask("COMMIT").await?;
         if selection.wants_horizon {
             fetched.uncommitted =
-                self.find_uncommitted(session, request, &fetched.page.reached, &listed).await?;
-            fetched.horizon = Some(horizon);
+                self.find_uncommitted(session, order, request, &fetched.page.reached, &listed).await?;
         }
         let is_busy = !has_blockers && fetched.page.records.len() >= request.scans.len();
         self.reads_find_much.store(is_busy, Ordering::Relaxed);
@@ -128,21 +129,22 @@ impl Inner {
     async fn begin(
         &self,
         session: &mut Session,
+        order: Order,
         request: &ReadRequest,
         listing: &Listing,
     ) -> Result<Overview, Failure> {
         let probes = request.scans.len() > MAX_ARMS || !self.reads_find_much.load(Ordering::Relaxed);
         let sql = &self.sql;
         let lanes = [("lanes", list(request.scans.iter().map(|scan| int(scan.lane.0))))];
-        let mut statements = vec![sql.clock.text(), sql.begin_read.text(), sql.any_scheduled.text()];
+        let mut statements = vec![sql.begin_read.text(), sql.any_scheduled.text()];
         if probes {
             statements.push(sql.probe.bind(&lanes));
         } else {
-            statements.extend([sql.read_lanes.bind(&lanes), self.listing(request, listing)]);
+            statements.extend([sql.read_lanes.bind(&lanes), self.listing(order, request, listing)]);
         }
         let mut answers = session.ask(&statements.join(";")).await?;
         let entries = if probes { None } else { answers.pop().map(|answer| answer.rows) };
-        let [clock, _, _, any_scheduled, lanes] = &answers[..] else { return Err(nothing_came_back()) };
+        let [_, _, any_scheduled, lanes] = &answers[..] else { return Err(nothing_came_back()) };
         let (mut revisions, mut empty, mut scheduled) = (Vec::new(), HashSet::new(), HashSet::new());
         for row in &lanes.rows {
             let lane = lane(get(row, "lane")?);
@@ -151,18 +153,24 @@ impl Inner {
             empty.extend((probes && get::<Option<i64>>(row, "ready")?.is_none()).then_some(lane));
         }
         let has_blockers = !any_scheduled.rows.is_empty();
-        Ok(Overview { horizon: horizon(clock)?, revisions, empty, scheduled, has_blockers, entries })
+        Ok(Overview { revisions, empty, scheduled, has_blockers, entries })
     }
 
-    fn listing(&self, request: &ReadRequest, listing: &Listing) -> String {
+    fn listing(&self, order: Order, request: &ReadRequest, listing: &Listing) -> String {
         let arm = |&(scan, after): &(usize, Option<Position>)| {
-            self.sql.places.bind(&[
-                ("scan", limit(scan)),
-                ("key_columns", Literal::made(if listing.with_keys { KEY_COLUMNS } else { "" }.to_owned())),
-                ("lane", int(request.scans[scan].lane.0)),
-                ("stretch", between(after, request.scans[scan].until)),
-                ("most", limit(listing.limit)),
-            ])
+            order.bind(
+                &self.sql.places,
+                &[
+                    ("scan", limit(scan)),
+                    (
+                        "key_columns",
+                        Literal::made(if listing.with_keys { KEY_COLUMNS } else { "" }.to_owned()),
+                    ),
+                    ("lane", int(request.scans[scan].lane.0)),
+                    ("stretch", order.between(after, request.scans[scan].until)),
+                    ("most", limit(listing.limit)),
+                ],
+            )
         };
         listing.scans.iter().map(arm).collect::<Vec<_>>().join(" UNION ALL ")
     }
@@ -170,6 +178,7 @@ impl Inner {
 
 struct Reader<'a> {
     store: &'a Inner,
+    order: Order,
     selection: &'a Selection<'a>,
     schedule: Schedule<'a>,
     search: DueSearch<'a, Cursor, RowId>,
@@ -186,7 +195,7 @@ impl Reader<'_> {
             return Ok(Rows::new());
         }
         self.strays.extend(ids.iter().filter_map(RowId::stray));
-        let lookups = self.store.row_lookups(self.selection.read, ids, true).join(";");
+        let lookups = self.store.row_lookups(self.order, self.selection.read, ids, true).join(";");
         to_rows(self.schedule.session().ask(&lookups).await?)
     }
 
@@ -207,7 +216,12 @@ impl Reader<'_> {
         let rows = match result {
             Some(rows) => rows,
             None if listing.scans.is_empty() => Vec::new(),
-            None => self.schedule.session().rows(&self.store.listing(self.selection.read, listing)).await?,
+            None => {
+                self.schedule
+                    .session()
+                    .rows(&self.store.listing(self.order, self.selection.read, listing))
+                    .await?
+            }
         };
         let mut entries = Vec::with_capacity(rows.len());
         for mut row in rows {

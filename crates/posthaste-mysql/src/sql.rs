@@ -38,13 +38,14 @@ statements! {
     lease_free, lease_lock, lease_still_free, lease_take, lease_lanes,
     leave_lanes, leave_relay, paused,
     begin_read, probe, clock, any_scheduled, read_lanes, places, rows, due_by_time, scheduled_by_key, key_charsets, payloads, put_right,
-    revisions, walk, shared_lanes,
+    revisions, walk, shared_lanes, last_sequence, sequence_reused, open_tables,
+    sequence_columns, sequence_edge, sequence_fill,
     fence, held, begin_attempt, settle_processed, settle_delete, settle,
     upkeep_lease, purge_look, purge_delete, purge_keys, purge_relays, purge_inbox,
     scan, scan_edge, count_enqueued, cancel, retry, replay, delete_processed, fence_old_relays,
     show, dead, mend_lock_lanes, mend_lock_rows, mend_revise, redrive, discard,
-    stats_ready, stats_held, stats_dead, stats_oldest, stats_oldest_due, stats_lanes, relays, destinations, set_paused,
-    partitions_found, partition_has_pending, forget_keys, forget_seen,
+    stats_ready, stats_held, stats_dead, stats_oldest_due, stats_lanes, relays, destinations, set_paused,
+    partitions_found, partition_has_pending, partition_size, forget_keys, forget_seen,
 }
 
 /// A statement with the table's names filled in, and places for values.
@@ -58,9 +59,10 @@ enum Piece {
 }
 
 /// Parts that several statements share, by their placeholder: `{blocker:t}` is `blocker.sql` for the row `t`.
-const PARTS: [(&str, &str); 4] = [
+const PARTS: [(&str, &str); 5] = [
     ("entry", include_str!("sql/entry.sql")),
     ("blocker", include_str!("sql/blocker.sql")),
+    ("has_scheduled", include_str!("sql/has_scheduled.sql")),
     ("info", include_str!("sql/info.sql")),
     ("record", include_str!("sql/record.sql")),
 ];
@@ -106,12 +108,17 @@ impl Statement {
     /// # Panics
     /// Where a value is missing: a fault of this crate, which each use of the statement would show.
     pub(crate) fn bind(&self, values: &[(&str, Literal)]) -> String {
+        self.bind_all(&[values])
+    }
+
+    /// Like [`bind`](Self::bind), with several lists of values.
+    pub(crate) fn bind_all(&self, values: &[&[(&str, Literal)]]) -> String {
         let mut sql = String::new();
         for piece in &self.0 {
             match piece {
                 Piece::Text(text) => sql.push_str(text),
                 Piece::Value(name) => {
-                    let value = values.iter().find(|(given, _)| given == name);
+                    let value = values.iter().copied().flatten().find(|(given, _)| given == name);
                     let value = value.unwrap_or_else(|| unreachable!("the value :{name} is missing"));
                     sql.push_str(value.1.as_sql());
                 }

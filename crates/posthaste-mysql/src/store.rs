@@ -16,10 +16,13 @@ use posthaste::{
 use crate::connection::{Connections, Session, Use};
 use crate::error::Failure;
 use crate::options::MySqlOptions;
+use crate::order::OrderCache;
 use crate::pending::Rest;
 use crate::sql::Sql;
 use crate::target::Target;
 use crate::upkeep::Purger;
+use crate::value::{Literal, text};
+use crate::watermark::Watermarks;
 use posthaste::dialect::MySqlTable;
 
 /// An outbox in MySQL 8.0 or MariaDB 10.6 or later. Clones share a connection pool.
@@ -47,6 +50,8 @@ pub(crate) struct Inner {
     /// Whether a relay has leased lanes for named destinations. A lease for the default one excludes all others.
     pub(crate) may_share_lanes: AtomicBool,
     pub(crate) walks_rest: Rest,
+    pub(crate) order_cache: OrderCache,
+    pub(crate) watermarks: Watermarks,
 }
 
 impl MySqlStore {
@@ -80,6 +85,8 @@ impl MySqlStore {
             reads_find_much: AtomicBool::new(false),
             may_share_lanes: AtomicBool::new(false),
             walks_rest: Rest::default(),
+            order_cache: OrderCache::default(),
+            watermarks: Watermarks::default(),
             database,
             table,
             options,
@@ -170,6 +177,11 @@ impl Inner {
     /// How long a step may take.
     pub(crate) fn limit(&self) -> Duration {
         self.options.statement_timeout
+    }
+
+    /// The values that name the outbox in a query of `information_schema`.
+    pub(crate) fn table_name(&self) -> [(&'static str, Literal); 2] {
+        [("database", text(&self.database)), ("table", text(&self.table.derived("")))]
     }
 
     pub(crate) fn error(&self, doing: &str, failure: Failure) -> Error {

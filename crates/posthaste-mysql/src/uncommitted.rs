@@ -6,7 +6,7 @@ use posthaste::{Position, Reached, ReadRequest};
 
 use crate::connection::Session;
 use crate::error::Failure;
-use crate::range::between;
+use crate::order::Order;
 use crate::row::{RowId, take};
 use crate::schedule::MAX_ARMS;
 use crate::store::Inner;
@@ -20,6 +20,7 @@ impl Inner {
     pub(crate) async fn find_uncommitted(
         &self,
         session: &mut Session,
+        order: Order,
         request: &ReadRequest,
         reached: &[Reached],
         listed: &[(usize, Position)],
@@ -33,13 +34,24 @@ impl Inner {
             if reached.end && scan.after.is_none() && visible[index].len() < MIN_ROWS {
                 uncommitted[index] = Some(Position::START);
             } else if reached.end || reached.position.is_some() {
-                arms.push(self.sql.places.bind(&[
-                    ("scan", limit(index)),
-                    ("key_columns", Literal::made(String::new())),
-                    ("lane", int(scan.lane.0)),
-                    ("stretch", between(scan.after, if reached.end { scan.until } else { reached.position })),
-                    ("most", limit(visible[index].len() + 1)),
-                ]));
+                arms.push(
+                    order.bind(
+                        &self.sql.places,
+                        &[
+                            ("scan", limit(index)),
+                            ("key_columns", Literal::made(String::new())),
+                            ("lane", int(scan.lane.0)),
+                            (
+                                "stretch",
+                                order.between(
+                                    scan.after,
+                                    if reached.end { scan.until } else { reached.position },
+                                ),
+                            ),
+                            ("most", limit(visible[index].len() + 1)),
+                        ],
+                    ),
+                );
             }
         }
         for arms in arms.chunks(MAX_ARMS) {

@@ -143,9 +143,9 @@ pub(crate) fn lane(lane: i64) -> Lane {
     Lane(u16::try_from(lane).unwrap_or_default())
 }
 
-/// Where a row stands: when the server took it in, and where that is the same, by its id.
-pub(crate) fn position(created_at: i64, id: Uuid) -> Position {
-    Position { major: created_at, minor: id.as_u128() }
+/// `major` is the row's `seq`, or else its `created_at` in microseconds.
+pub(crate) fn position(major: i64, id: Uuid) -> Position {
+    Position { major, minor: id.as_u128() }
 }
 
 pub(crate) fn attempts(attempts: i64) -> u32 {

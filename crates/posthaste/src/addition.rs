@@ -24,6 +24,10 @@ impl Addition {
     /// [`Admin::migrate`](crate::Admin::migrate) if the user may create routines. SQLite does not offer it.
     pub const ENQUEUE_FUNCTION: &'static str = "enqueue-function";
 
+    /// The name of the server-assigned sequence that orders a MySQL outbox. New outboxes have it. Applying it to an older
+    /// one copies the table, and **blocks producers and relays** until that is done. Only MySQL and MariaDB offer it.
+    pub const SEQUENCE: &'static str = "sequence";
+
     /// Describes an addition, for implementations of [`Admin::additions`](crate::Admin::additions).
     pub fn new(name: impl Into<String>, applied: bool) -> Self {
         Self { name: name.into(), applied }

@@ -17,7 +17,8 @@ pub(crate) struct Args {
     #[arg(long)]
     check: bool,
 
-    /// Also apply an optional schema addition; older versions keep working. Indexes are built online, except on SQLite
+    /// Also apply an optional schema addition; older versions keep working. Indexes are built online, except on SQLite;
+    /// `sequence` blocks producers
     #[arg(long, value_name = "NAME", value_parser = ADDITIONS, conflicts_with = "inbox_only")]
     add: Vec<String>,
 
@@ -29,6 +30,9 @@ const EXAMPLES: &str = "\
 Safe to repeat and to run concurrently. Creates a missing SQLite file or PostgreSQL schema. --partition, \
 --payload and --lanes apply only when the outbox is created. On MySQL, --payload binary is recommended, and \
 an existing velmie/outbox table is adopted by adding columns and indexes.
+
+New MySQL outboxes are ordered by a sequence. Older and adopted ones are ordered by time and id until \
+--add sequence converts them, which locks and copies the table.
 
 On PostgreSQL and MySQL it also installs TABLE_enqueue for SQL producers, and warns if it cannot. With \
 --add enqueue-function that is an error instead, and --print prints only this routine.
@@ -42,8 +46,12 @@ Examples:
   posthaste migrate --check || echo 'run posthaste migrate'
   posthaste migrate --print > migrations/0042_outbox.sql";
 
-const ADDITIONS: [&str; 3] =
-    [Addition::AGGREGATE_INDEX, Addition::IDEMPOTENCY_KEY_INDEX, Addition::ENQUEUE_FUNCTION];
+const ADDITIONS: [&str; 4] = [
+    Addition::AGGREGATE_INDEX,
+    Addition::IDEMPOTENCY_KEY_INDEX,
+    Addition::ENQUEUE_FUNCTION,
+    Addition::SEQUENCE,
+];
 
 const JSON_LAYOUT: &str = "MySQL's JSON layout rewrites payloads: it reorders keys and rounds numbers, so \
     12345678901234567.89 is published as 1.2345678901234568e16. To keep the bytes, create the outbox with \
@@ -61,6 +69,12 @@ pub(crate) async fn run(target: &Target, args: Args) -> Result<(), Failure> {
         return Err(Failure::bad_input("SQLite has no stored functions")
             .hint("use the INSERT in docs/sql-contract.md"));
     }
+    if matches!(url, Some(DatabaseUrl::Sqlite(_) | DatabaseUrl::Postgres(_)))
+        && args.add.iter().any(|name| name == Addition::SEQUENCE)
+    {
+        return Err(Failure::bad_input("--add sequence is for MySQL and MariaDB")
+            .hint("remove it; PostgreSQL and SQLite outboxes always have a sequence"));
+    }
     if args.print {
         print(&target, url.as_ref(), &args.add)
     } else if args.check {
@@ -73,7 +87,7 @@ pub(crate) async fn run(target: &Target, args: Args) -> Result<(), Failure> {
 fn print(target: &Target, url: Option<&DatabaseUrl>, additions: &[String]) -> Result<(), Failure> {
     if let Some(index) = additions.iter().find(|name| *name != Addition::ENQUEUE_FUNCTION) {
         return Err(Failure::bad_input(format!("--print cannot be used with --add {index}"))
-            .hint("run it without --print to build the index"));
+            .hint("run it without --print to change the table"));
     }
     let schema = &target.settings.schema;
     let mut migrations = target.migrations()?;
@@ -195,6 +209,9 @@ fn check_partitions(there: Option<Every>, wanted: Every) -> Result<(), Failure> 
 async fn add(admin: &dyn Admin, additions: &[String], lacked_function: bool) -> Result<Vec<String>, Failure> {
     let mut lines = Vec::new();
     for name in additions {
+        if name == Addition::SEQUENCE && admin.additions().await?.contains(&Addition::new(name, false)) {
+            note("adding a sequence locks and copies the table; producers and relays wait until it is done");
+        }
         if admin.apply_addition(name).await? || (lacked_function && name == Addition::ENQUEUE_FUNCTION) {
             lines.push(format!("added {name}"));
         }

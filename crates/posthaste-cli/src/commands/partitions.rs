@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use posthaste_mysql::PartitionReport;
+
 use crate::database::{Every, Extras, Keep, PartitionsDone, PartitionsWork, Target};
 use crate::durations;
 use crate::failure::{Failure, tell};
@@ -34,6 +36,10 @@ pub(crate) struct Args {
     #[arg(long, value_name = "NAME")]
     lock_name: Option<String>,
 
+    /// Split the last partition even if producers must wait while its rows are copied [MySQL]
+    #[arg(long)]
+    allow_blocking: bool,
+
     /// Run once and exit
     #[arg(long, conflicts_with = "check_every")]
     once: bool,
@@ -54,12 +60,18 @@ Ctrl-C, unless --once is given. Several instances can run; one works at a time.
 A partition is dropped only if all its messages are published (or dead, with --include-dead). To avoid \
 blocking producers, a change is postponed if its lock is not granted within 300 ms (MySQL: 1 s). It is \
 retried a minute later; --once exits with 1 instead. MySQL drops expired partitions under a short LOCK \
-TABLES, and keeps them all if any contains a pending message.
+TABLES, and keeps them all if any contains a pending message. It also postpones creating partitions while \
+the last one, pmax, holds more than 10,000 rows or 16 MiB, unless --allow-blocking is given.
 
 Examples:
   posthaste partitions
   posthaste partitions --lookahead 60d --retention 30d --once
   posthaste partitions --retention forever --check-every 10m";
+
+const BLOCKING_SPLIT: &str = "no partitions were created: the last one holds more than 10,000 rows or 16 MiB, and \
+    producers would wait while they are copied";
+const ALLOW_BLOCKING: &str =
+    "purge its processed messages, or run once with --allow-blocking at a quiet time";
 
 /// How long after a change was postponed it is tried again.
 const AGAIN_AFTER: Duration = Duration::from_secs(60);
@@ -96,6 +108,9 @@ pub(crate) async fn run(target: &Target, args: Args) -> Result<(), Failure> {
         if args.once {
             return if report.postponed.is_empty() { Ok(()) } else { Err(postponed(&report)) };
         }
+        if needs_blocking(&report) {
+            tell("warning", &format!("{BLOCKING_SPLIT}; {ALLOW_BLOCKING}"));
+        }
         let is_done = report.postponed.is_empty();
         let pause = if is_done { args.check_every } else { args.check_every.min(AGAIN_AFTER) };
         tokio::select! {
@@ -118,6 +133,7 @@ async fn plan(extras: &dyn Extras, args: &Args) -> Result<PartitionsWork, Failur
         retention: args.retention,
         include_dead: args.include_dead,
         lock_name: args.lock_name.clone(),
+        allow_blocking: args.allow_blocking,
     })
 }
 
@@ -140,7 +156,14 @@ fn print(report: &PartitionsDone, is_once: bool) -> Result<(), Failure> {
     Ok(output.finish()?)
 }
 
+fn needs_blocking(report: &PartitionsDone) -> bool {
+    report.postponed.iter().any(|change| change == PartitionReport::BLOCKING_SPLIT)
+}
+
 fn postponed(report: &PartitionsDone) -> Failure {
+    if needs_blocking(report) {
+        return Failure::failed(BLOCKING_SPLIT).hint(ALLOW_BLOCKING);
+    }
     let text = match report.postponed.len() {
         1 => "1 change was postponed".to_owned(),
         count => format!("{count} changes were postponed"),

@@ -45,6 +45,7 @@ pub(crate) struct PartitionsWork {
     pub(crate) retention: Option<Keep>,
     pub(crate) include_dead: bool,
     pub(crate) lock_name: Option<String>,
+    pub(crate) allow_blocking: bool,
 }
 
 /// How long something is kept.

@@ -82,6 +82,7 @@ impl Extras for MySqlStore {
         plan.lookahead = work.lookahead.unwrap_or(plan.lookahead);
         plan.retention = work.retention.map_or(plan.retention, Keep::time);
         plan.lock_name = work.lock_name.clone();
+        plan.allow_blocking = work.allow_blocking;
         // Wait for another maintainer: its plan may differ from this one.
         let deadline = Instant::now() + Duration::from_mins(1);
         let mut report = self.maintain_partitions(&plan).await?;

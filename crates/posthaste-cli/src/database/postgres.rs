@@ -79,6 +79,10 @@ impl Extras for PostgresStore {
             let text = "--lock-name is for MySQL; on PostgreSQL the lock is derived from the table name";
             return Err(Error::new(ErrorKind::InvalidInput, text));
         }
+        if work.allow_blocking {
+            let text = "--allow-blocking is for MySQL; remove it";
+            return Err(Error::new(ErrorKind::InvalidInput, text));
+        }
         let mut plan = PartitionPlan::new(length(work.every)).include_dead(work.include_dead);
         plan.lookahead = work.lookahead.unwrap_or(plan.lookahead);
         plan.retention = work.retention.map_or(plan.retention, Keep::time);

@@ -63,7 +63,7 @@ fn printed_migrations_make_the_same_tables() {
                 let statement = statement.replace("`outbox", &format!("`{}`.`outbox", bed.mysql().name));
                 bed.mysql().sql(&statement);
             }
-            assert_eq!(bed.ok(&["migrate", "--check"]), "up to date\n");
+            assert_eq!(bed.ok(&["migrate", "--check", "--add", "sequence"]), "up to date\n");
             bed.enqueue_one(&["--event-type", "e", "--payload", "{}"]);
             assert_eq!(bed.drain().len(), 1);
         }
@@ -164,6 +164,23 @@ fn partitions_are_made_and_dropped() {
         assert_eq!(partitions(&["--retention", "168h"]), "nothing to do\n");
         bed.run(&["partitions", "--once", "--lock-name", &"x".repeat(65)]).failed_with(2, &["64"]);
         bed.run(&["migrate", "--partition", "month"]).failed_with(2, &["different partition period"]);
+    }
+}
+
+#[test]
+fn a_large_last_partition_is_split_only_on_request() {
+    for kind in KINDS {
+        let bed = Bed::bare_on_mysql(kind);
+        bed.ok(&["migrate", "--partition", "month", "--payload", "binary"]);
+        let row = |n| format!("(X'0FFFFFFFFFFF7{n:019X}', 'e', REPEAT('x', 1000000))");
+        let rows = (0..20).map(row).collect::<Vec<_>>().join(", ");
+        bed.mysql().sql(&format!("INSERT INTO {{}}.outbox (id, event_type, payload) VALUES {rows}"));
+        let split = ["partitions", "--once", "--lookahead", "200d", "--lock-name", &bed.mysql().name];
+        let refused = bed.run(&split);
+        assert_eq!((refused.code, refused.stdout.as_str()), (1, "postponed split\n"), "{refused:?}");
+        assert!(refused.stderr.contains("--allow-blocking"), "{refused:?}");
+        assert!(bed.ok(&[&split[..], &["--allow-blocking"]].concat()).starts_with("created p20"));
+        assert_eq!(bed.status()["ready"], 20);
     }
 }
 

@@ -9,5 +9,5 @@ CASE WHEN (SELECT 1 FROM {outbox} b FORCE INDEX (posthaste_held) WHERE b.held_ke
     WHERE b.held_key = CRC32({row}.aggregate_id) + 31 * CRC32({row}.aggregate_type)
       AND CAST(b.aggregate_id AS BINARY) = CAST({row}.aggregate_id AS BINARY)
       AND CAST(b.aggregate_type AS BINARY) = CAST({row}.aggregate_type AS BINARY)
-      AND (b.created_at < {row}.created_at OR (b.created_at = {row}.created_at AND b.id < {row}.id))
-    ORDER BY b.held_key, b.created_at, b.id LIMIT 1) END
+      AND (b.:order < {row}.:order OR (b.:order = {row}.:order AND b.id < {row}.id))
+    ORDER BY b.held_key, b.:order, b.id LIMIT 1) END

@@ -1,2 +1,2 @@
--- The server's time in microseconds, read before the snapshot.
+-- The server's time in microseconds.
 SELECT CAST(UNIX_TIMESTAMP(NOW(6)) * 1000000 AS SIGNED) AS now

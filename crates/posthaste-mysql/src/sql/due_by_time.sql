@@ -4,4 +4,4 @@
         COALESCE(TIMESTAMPDIFF(MICROSECOND, '1970-01-01', t.next_attempt_at), 0) AS due_micros
  FROM {outbox} t FORCE INDEX (posthaste_ready)
  WHERE t.status = 0 AND t.lane = :lane AND t.next_attempt_at <= NOW(6) AND :stretch
- ORDER BY t.next_attempt_at, t.created_at, t.id LIMIT :most)
+ ORDER BY t.next_attempt_at, t.:order, t.id LIMIT :most)

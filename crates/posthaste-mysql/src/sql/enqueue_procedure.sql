@@ -22,6 +22,7 @@ BEGIN
     DECLARE payload_text LONGTEXT CHARACTER SET utf8mb4;
     DECLARE due_at DATETIME(6);
     DECLARE problem VARCHAR(128);
+    DECLARE callers_insert_id BIGINT UNSIGNED DEFAULT LAST_INSERT_ID();
 
     SET payload = COALESCE(payload, 'null'), aggregate_type = COALESCE(aggregate_type, ''),
         aggregate_id = COALESCE(aggregate_id, ''), headers = NULLIF(headers, 'null'),
@@ -95,6 +96,8 @@ BEGIN
                     idempotency_key, due_at);
         END IF;
     END;
+    -- The outbox's sequence has replaced it.
+    DO LAST_INSERT_ID(callers_insert_id);
     IF owns_transaction THEN
         COMMIT AND NO CHAIN NO RELEASE;
     END IF;

@@ -2,4 +2,4 @@
 (SELECT :scan AS scan, {entry:t} :key_columns
  FROM {outbox} t FORCE INDEX (posthaste_ready)
  WHERE t.status = 0 AND t.lane = :lane AND t.next_attempt_at IS NULL AND :stretch
- ORDER BY t.created_at, t.id LIMIT :most)
+ ORDER BY t.:order, t.id LIMIT :most)

@@ -1,5 +1,5 @@
 -- Pending rows by whole primary keys. The blocker is looked up only if the caller has not done so for each key.
-SELECT t.next_attempt_at IS NULL AS ready, CAST(UNIX_TIMESTAMP(t.created_at) * 1000000 AS SIGNED) AS created, t.id, {record:t},
+SELECT t.next_attempt_at IS NULL AS ready, {entry:t}, {record:t},
        IF(:with_blocker, {blocker:t}, NULL) AS blocker
 FROM {outbox} t FORCE INDEX (PRIMARY)
 WHERE (t.id, t.created_ts) IN (:rows) AND t.status = 0

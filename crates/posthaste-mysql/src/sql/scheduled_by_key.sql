@@ -4,4 +4,4 @@
         t.status = 0 AND t.next_attempt_at <= NOW(6) AS due
  FROM {outbox} t FORCE INDEX (posthaste_held)
  WHERE t.held_key IN (:hashes) AND :stretch
- ORDER BY t.held_key, t.created_at, t.id LIMIT :most)
+ ORDER BY t.held_key, t.:order, t.id LIMIT :most)

@@ -3,6 +3,7 @@
 
 mod additions;
 mod adoption;
+mod backlog;
 mod conformance;
 mod conformance_partitioned;
 mod freeze;
@@ -13,6 +14,7 @@ mod own_server;
 mod partitions;
 mod plain_sql;
 mod roles;
+mod sequence;
 mod simulation;
 mod support;
 mod trouble;

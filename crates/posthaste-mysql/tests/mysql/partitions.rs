@@ -5,7 +5,7 @@ use std::time::Duration;
 use mysql_async::TxOpts;
 use mysql_async::prelude::Queryable;
 use posthaste::{Admin, ErrorKind, Message, Store};
-use posthaste_mysql::{MySqlStore, Partition, PartitionPlan};
+use posthaste_mysql::{MySqlStore, Partition, PartitionPlan, PartitionReport};
 
 use crate::support::{self, Database, Fixture, SERVERS, enqueue, everything};
 
@@ -112,6 +112,32 @@ async fn an_open_transaction_keeps_what_it_wrote_into() {
         let report = fixture.store.maintain_partitions(&plan).await.unwrap();
         assert_eq!(report.kept, ["p20240101"], "{report:?}");
         assert_eq!(fixture.store.read(&everything()).await.unwrap().records.len(), 1);
+    }
+}
+
+#[tokio::test]
+async fn a_split_that_would_copy_much_needs_permission() {
+    // Many rows, many bytes, and rows that could commit while the split waits for its lock.
+    for (rows, bytes, commits) in [(10_001, 1, true), (20, 1 << 20, true), (10_001, 1, false)] {
+        for server in SERVERS {
+            let fixture = with_old_partitions(server).await;
+            let mut producer = fixture.database.client().await;
+            let far = "UNHEX(CONCAT('0FFFFFFFFFFF7', LPAD(HEX(n), 19, '0')))";
+            let insert = format!(
+                "BEGIN; INSERT INTO outbox (id, event_type, payload) SELECT {far}, 'e', REPEAT('x', {bytes}) FROM {}",
+                support::numbers(rows)
+            );
+            producer.query_drop(insert + if commits { "; COMMIT" } else { "" }).await.unwrap();
+            let plan = plan(&fixture, Partition::Day).lookahead(DAY * 35).retention(commits.then_some(DAY));
+            let report = fixture.store.maintain_partitions(&plan).await.unwrap();
+            assert_eq!(report.postponed, [PartitionReport::BLOCKING_SPLIT], "{server:?} {rows}");
+            assert_eq!((report.created.len(), report.dropped.len()), (0, if commits { 2 } else { 0 }));
+
+            producer.query_drop("COMMIT").await.unwrap();
+            let report = fixture.store.maintain_partitions(&plan.allow_blocking(true)).await.unwrap();
+            assert!(report.created.len() >= 5 && report.postponed.is_empty(), "{server:?} {report:?}");
+            assert_eq!(fixture.database.value::<usize>("SELECT COUNT(*) FROM outbox").await, rows);
+        }
     }
 }
 

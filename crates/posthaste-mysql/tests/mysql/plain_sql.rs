@@ -9,7 +9,7 @@ use posthaste::{
     Admin, BoxError, DeadSelection, LeaseRequest, ListFilter, MessageId, Mode, Outcome, Purge, Record,
     RecordRef, Relay, RelayId, SettleRequest, Settlement, State, Store, publish_fn,
 };
-use posthaste_mysql::MySqlStore;
+use posthaste_mysql::MySqlOptions;
 use tokio::task::JoinHandle;
 
 use crate::support::{Database, Fixture, SERVERS, Server, everything};
@@ -109,6 +109,8 @@ async fn no_row_stops_the_others() {
             ("id", "'short'"),
             ("id", "X'FFFFFFFFFFFFFFFFFFFFFFFFFFFFFFFF'"),
             ("aggregate_id", "'no id at all'"),
+            ("seq", "-5"),
+            ("seq", "1"),
         ];
         for (place, (columns, values)) in rows.iter().enumerate() {
             let insert = format!(
@@ -203,17 +205,20 @@ async fn headers_come_as_they_stand() {
     }
 }
 
-/// The rows of one statement, of which the last has the lowest id, are all read or none: a message must not go before another
-/// one of its key that was committed with it.
+/// Without a sequence, the last row of these statements comes first, so reading only a part of one would reorder it.
 #[tokio::test(flavor = "multi_thread")]
-async fn what_a_statement_inserts_is_read_as_a_whole_while_others_insert() {
+async fn what_a_statement_inserts_is_read_in_order_while_others_insert() {
     const PRODUCERS: usize = 4;
     const STATEMENTS: usize = 150;
     const ROWS: usize = 8;
-    for server in SERVERS {
-        let database = Arc::new(Database::new(server).await);
-        let store = MySqlStore::new(database.options().lanes(1)).unwrap();
-        store.migrate().await.unwrap();
+    for (server, has_sequence) in SERVERS.into_iter().flat_map(|server| [(server, true), (server, false)]) {
+        let one_lane = |options: MySqlOptions| options.lanes(1);
+        let Fixture { database, store, .. } = if has_sequence {
+            Fixture::migrated(server, one_lane).await
+        } else {
+            Fixture::released(server, one_lane).await
+        };
+        let database = Arc::new(database);
         let produce = |producer: usize, database: Arc<Database>| async move {
             let mut conn = database.client().await;
             for statement in 0..STATEMENTS {
@@ -232,16 +237,13 @@ async fn what_a_statement_inserts_is_read_as_a_whole_while_others_insert() {
         let producers: Vec<_> = (0..PRODUCERS).map(|n| tokio::spawn(produce(n, database.clone()))).collect();
         // Without gap locks, at which the producers' transactions would be lost.
         database.execute("SET SESSION TRANSACTION ISOLATION LEVEL READ COMMITTED").await;
-        let mut statements = 0;
+        let mut keys: BTreeMap<String, Vec<_>> = BTreeMap::new();
         loop {
             let is_over = producers.iter().all(JoinHandle::is_finished);
             let page = store.read(&everything()).await.unwrap();
-            let mut keys: BTreeMap<&str, usize> = BTreeMap::new();
             for record in &page.records {
-                *keys.entry(record.key().unwrap().aggregate_id()).or_default() += 1;
+                keys.entry(record.aggregate.aggregate_id().to_owned()).or_default().push(record.position);
             }
-            assert!(keys.values().all(|rows| *rows == ROWS), "{server:?}: {keys:?}");
-            statements += keys.len();
             let ids = page.records.iter().map(|record| format!("X'{}'", record.id.as_uuid().simple()));
             let ids = ids.collect::<Vec<_>>().join(", ");
             if !ids.is_empty() {
@@ -250,7 +252,10 @@ async fn what_a_statement_inserts_is_read_as_a_whole_while_others_insert() {
                 break;
             }
         }
-        assert_eq!(statements, PRODUCERS * STATEMENTS);
+        assert_eq!(keys.len(), PRODUCERS * STATEMENTS);
+        for (key, positions) in keys {
+            assert!(positions.len() == ROWS && positions.is_sorted(), "{server:?} {key}: {positions:?}");
+        }
         for producer in producers {
             producer.await.unwrap();
         }

@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use mysql_async::{Conn, Opts, OptsBuilder, TxOpts};
 use posthaste::{
-    Admin, ErrorKind, LeaseRequest, Message, Outcome, RecordRef, RelayId, SettleRequest, Settlement, Store,
-    UpkeepRequest,
+    Addition, Admin, ErrorKind, LeaseRequest, Message, Outcome, RecordRef, RelayId, SettleRequest,
+    Settlement, Store, UpkeepRequest,
 };
 use posthaste_mysql::{Cleanup, MySqlStore, Partition, PartitionPlan};
 
@@ -84,6 +84,21 @@ async fn a_consumer_can_note_messages_and_nothing_else() {
         let error = fixture.store.outbox().enqueue(&mut tx, &Message::new("e").payload("1")).await;
         assert_eq!(error.unwrap_err().kind(), ErrorKind::PermissionDenied);
         tx.rollback().await.unwrap();
+        role.drop(&fixture.database).await;
+    }
+}
+
+#[tokio::test]
+async fn the_documented_grants_allow_a_conversion() {
+    for server in SERVERS {
+        let fixture = Fixture::released(server, |options| options).await;
+        enqueue(&fixture.database, &fixture.store.outbox(), &[Message::new("e")]).await;
+        let migrator = Role::documented(&fixture.database, "migr", "migrator").await;
+        let error = migrator.store(&fixture.database).apply_addition(Addition::SEQUENCE).await.unwrap_err();
+        assert!(error.to_string().contains("LOCK TABLES"), "{error}");
+        migrator.drop(&fixture.database).await;
+        let role = Role::documented(&fixture.database, "conv", "posthaste migrate --add sequence").await;
+        assert!(role.store(&fixture.database).apply_addition(Addition::SEQUENCE).await.unwrap());
         role.drop(&fixture.database).await;
     }
 }

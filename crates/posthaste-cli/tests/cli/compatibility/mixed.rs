@@ -48,6 +48,9 @@ fn a_rolling_upgrade_and_a_rollback_lose_nothing(bed: &Bed, database: &str) {
     assert_eq!(new.ok(&ADD_INDEX), "added idempotency-key-index\n");
     produce();
 
+    if matches!(database, "mysql" | "mariadb") {
+        assert_eq!(new.ok(&["migrate", "--add", "sequence"]), "added sequence\n");
+    }
     stop(old_relay);
     produce();
 

@@ -94,6 +94,27 @@ fn released_tables_take_additions(bed: &Bed, database: &str) {
     check_contents(bed, database);
 }
 
+on_each_database!(released_tables_are_converted_to_a_sequence);
+
+fn released_tables_are_converted_to_a_sequence(bed: &Bed, database: &str) {
+    restore(bed, database);
+    let convert = ["migrate", "--add", "sequence"];
+    if matches!(database, "sqlite" | "postgres") {
+        bed.run(&convert).failed_with(2, &["is for MySQL"]);
+        return;
+    }
+    let advice = "posthaste migrate --add sequence";
+    assert!(bed.run(&["doctor"]).stdout.contains(advice));
+    let pending = bed.run(&[&convert[..], &["--check"]].concat());
+    assert_eq!((pending.code, pending.stdout.as_str()), (1, "pending sequence\n"));
+    let converted = bed.run(&convert);
+    assert!(converted.stderr.contains("producers and relays wait"), "{converted:?}");
+    assert_eq!(converted.succeeded(), "added sequence\n");
+    assert_eq!(bed.ok(&convert), "up to date\n");
+    assert!(!bed.run(&["doctor"]).stdout.contains(advice));
+    check_contents(bed, database);
+}
+
 #[test]
 fn an_unknown_addition_is_refused_before_anything_is_created() {
     let bed = Bed::bare();

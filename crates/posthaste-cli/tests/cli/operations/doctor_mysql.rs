@@ -37,7 +37,7 @@ fn ordering_and_rewritten_numbers_are_reported() {
         [(&*mysql, "info", "10.5"), (&*mariadb, "ok", "10.50"), (&binary, "ok", "10.50")]
     {
         let report = doctor(bed, "");
-        assert!(report.expect("ordering", "info").contains("created_at"));
+        report.expect("ordering", "ok");
         report.expect("payload", severity);
         assert_eq!(
             bed.show(&bed.enqueue_one(&["--event-type", "e", "--payload", "10.50"]))["payload"],

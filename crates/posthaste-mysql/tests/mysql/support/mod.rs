@@ -16,9 +16,9 @@ use async_trait::async_trait;
 use mysql_async::prelude::{FromValue, Queryable};
 use mysql_async::{Conn, Opts, OptsBuilder, TxOpts};
 use posthaste::{
-    Admin, BeginAttempt, DueRecords, Error, FetchRequest, Fetched, Keys, Lane, LeaseRequest, Leases, Message,
-    MessageId, Outbox, Page, ReadRequest, Receipt, RelayId, Scan, SettleReport, SettleRequest, Store,
-    UpkeepReport, UpkeepRequest,
+    Admin, BeginAttempt, BoxError, DueRecords, Error, FetchRequest, Fetched, Keys, Lane, LeaseRequest,
+    Leases, Message, MessageId, Outbox, Page, ReadRequest, Receipt, Record, Relay, RelayId, Scan,
+    SettleReport, SettleRequest, Store, UpkeepReport, UpkeepRequest, publish_fn,
 };
 use posthaste_mysql::{MySqlOptions, MySqlStore, Partition, Payload};
 use posthaste_testkit::{FixtureTransaction, Payloads, StoreFixture};
@@ -180,6 +180,16 @@ impl Fixture {
         fixture
     }
 
+    /// An outbox as the first release created it, which has no sequence.
+    pub async fn released(server: Server, options: impl FnOnce(MySqlOptions) -> MySqlOptions) -> Self {
+        let fixture = Self::with(server, options).await;
+        let payload = if fixture.options.payload == Payload::Json { "JSON" } else { "LONGBLOB" };
+        let create = include_str!("released.sql").replace("{payload}", payload);
+        fixture.database.execute(&create.replace("MOD 64", &format!("MOD {}", fixture.options.lanes))).await;
+        fixture.store.migrate().await.unwrap();
+        fixture
+    }
+
     /// Shifts every stored time back.
     pub async fn advance(&self, by: Duration) {
         let columns = [
@@ -199,7 +209,7 @@ impl Fixture {
     }
 }
 
-/// The suite's fixture on one kind of server, with one layout.
+/// The suite's fixture on one kind of server. With `BINARY` it is a new outbox, otherwise one of the first release.
 pub struct On<const MARIADB: bool, const BINARY: bool, const PARTITIONED: bool = false>(pub Fixture);
 
 impl<const MARIADB: bool, const BINARY: bool, const PARTITIONED: bool> On<MARIADB, BINARY, PARTITIONED> {
@@ -270,7 +280,11 @@ impl<const MARIADB: bool, const BINARY: bool, const PARTITIONED: bool> StoreFixt
     for On<MARIADB, BINARY, PARTITIONED>
 {
     async fn new() -> Option<Self> {
-        Some(Self(Fixture::migrated(Self::server(), Self::options).await))
+        Some(Self(if BINARY {
+            Fixture::migrated(Self::server(), Self::options).await
+        } else {
+            Fixture::released(Self::server(), Self::options).await
+        }))
     }
 
     async fn unmigrated() -> Option<Self> {
@@ -396,6 +410,60 @@ pub async fn until(what: &str, is_so: impl AsyncFn() -> bool) {
     while !is_so().await {
         assert!(tokio::time::Instant::now() < deadline, "{what}: not in a minute");
         tokio::time::sleep(Duration::from_millis(5)).await;
+    }
+}
+
+/// A derived table whose column `n` has the numbers below `count`, at most a million.
+pub fn numbers(count: usize) -> String {
+    let digit =
+        (1..10).fold("SELECT 0 AS d".to_owned(), |sql, digit| format!("{sql} UNION ALL SELECT {digit}"));
+    let places = 0..count.to_string().len().min(6);
+    let tables: Vec<_> = places.clone().map(|place| format!("({digit}) d{place}")).collect();
+    let sum: Vec<_> = places.map(|place| format!("d{place}.d * 1{}", "0".repeat(place))).collect();
+    format!("(SELECT {} AS n FROM {} HAVING n < {count}) numbers", sum.join(" + "), tables.join(", "))
+}
+
+/// A relay that keeps the records it publishes.
+pub struct Recording {
+    records: Arc<std::sync::Mutex<Vec<Arc<Record>>>>,
+    relay: Relay,
+}
+
+impl Recording {
+    pub fn new(store: Arc<dyn Store>) -> Self {
+        let records = Arc::new(std::sync::Mutex::new(Vec::new()));
+        let published = records.clone();
+        let publisher = publish_fn(move |record| {
+            published.lock().unwrap().push(record);
+            async { Ok::<_, BoxError>(()) }
+        });
+        let relay = Relay::builder(store).publisher(publisher).lease(Duration::from_mins(2));
+        Self { records, relay: relay.idle_poll(Duration::from_millis(20)).build().unwrap() }
+    }
+
+    /// Drains the outbox, and returns the event types in order.
+    pub async fn drain(self) -> Vec<String> {
+        self.relay.drain().await.unwrap();
+        Published(self.records).event_types()
+    }
+
+    /// Runs the relay until `test` ends.
+    pub async fn run(self, test: impl AsyncFnOnce(Published)) {
+        self.relay.run_until(test(Published(self.records))).await.unwrap();
+    }
+}
+
+pub struct Published(Arc<std::sync::Mutex<Vec<Arc<Record>>>>);
+
+impl Published {
+    fn event_types(&self) -> Vec<String> {
+        self.0.lock().unwrap().iter().map(|record| record.event_type.clone()).collect()
+    }
+
+    /// Waits for this many records, and removes them. Returns their event types in order.
+    pub async fn take(&self, count: usize) -> Vec<String> {
+        until("published", async || self.0.lock().unwrap().len() >= count).await;
+        self.0.lock().unwrap().drain(..count).map(|record| record.event_type.clone()).collect()
     }
 }
 

@@ -126,7 +126,7 @@ impl Sql {
             let taken = io.run(Step::new(&sql, keys, &[])).await;
             taken.map_err(|error| self.refused(error, || duplicate_key(None)))?;
         }
-        // The rows of one statement stand in the order of their ids, so a new one begins where the ids fall.
+        // An outbox without a sequence orders the rows of one statement by id, so a new one begins where the ids fall.
         for run in messages.chunk_by(|message, next| message.id() < next.id()) {
             let mut values = Vec::with_capacity(run.len() * VALUES);
             for message in run {
