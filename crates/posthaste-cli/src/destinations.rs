@@ -81,15 +81,14 @@ pub(crate) trait Config: Send + Sync {
     }
 
     /// Creates the publishers for a benchmark. A kind may redirect them to a temporary resource with the given name.
-    async fn start_benchmark(&self, _name: &str) -> Result<Benchmark, Failure> {
+    async fn start_benchmark(&self, _name: &str) -> Result<BenchmarkClients, Failure> {
         let client = self.start()?;
-        Ok(Benchmark { baseline: client.clone(), client })
+        Ok(BenchmarkClients { baseline: client.clone(), client })
     }
 }
 
-/// The publishers of one benchmark run.
-#[derive(Clone)]
-pub(crate) struct Benchmark {
+/// The publishers of a benchmark.
+pub(crate) struct BenchmarkClients {
     /// Used by the relay.
     pub(crate) client: Arc<dyn Client>,
     /// Measured without a relay or database, for comparison.

@@ -3,7 +3,6 @@
 //! A command's way: [`cli`] parses it, its file under [`commands`] carries it out on a [`database`], and
 //! [`output`] prints the result. [`failure`] says how it ends when it does not end well.
 
-mod bench;
 mod cli;
 mod commands;
 mod config;

@@ -1,20 +1,22 @@
-//! `posthaste bench`: how fast it is on this machine.
+//! `posthaste bench`: the arguments and destination of a benchmark.
 
-use std::path::PathBuf;
+mod print;
+
+use std::sync::Arc;
 use std::time::Duration;
 
 use clap::Subcommand;
+use posthaste_bench::{Benchmark, Database, Error, Load, PUBLISH_TIMEOUT, Scenario, Suite};
+use tokio::io::{copy, sink, stdin};
 
-use crate::bench::broker::PUBLISH_TIMEOUT;
-use crate::bench::load::Load;
-use crate::bench::repeat::{How, What, repeat};
-use crate::bench::suite::plan::Plan;
-use crate::bench::suite::{self, Suite};
+use self::print::Stderr;
 use crate::config::{Destination, Sources};
-use crate::database::Target;
+use crate::database::{DatabaseUrl, Target};
+use crate::destinations::BenchmarkClients;
 use crate::durations;
 use crate::failure::Failure;
 use crate::output::Output;
+use crate::shutdown::StopRequests;
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = EXAMPLES)]
@@ -34,11 +36,12 @@ enum Kind {
     #[command(visible_alias = "latency")]
     Mixed(Measure),
     /// Measure the database's baseline without an outbox
+    #[command(visible_alias = "baseline")]
     Floor(Measure),
     /// Measure the resource use of an idle relay
     Idle(IdleArgs),
     /// Run all benchmarks at several sizes, and write a report with charts
-    Suite(SuiteArgs),
+    Suite(Suite),
 }
 
 #[derive(Debug, clap::Args)]
@@ -48,7 +51,7 @@ struct Measure {
     load: Load,
 
     /// Skip the baseline measurements
-    #[arg(long, visible_alias = "no-baseline")]
+    #[arg(long, visible_alias = "no-baseline", conflicts_with = "velmie_stand_in")]
     no_floor: bool,
 
     /// Print one JSON object, with every run
@@ -79,25 +82,10 @@ struct IdleArgs {
     /// Duration of the measurement
     #[arg(long = "for", value_name = "TIME", default_value = "10s", value_parser = durations::parse)]
     #[arg(allow_hyphen_values = true)]
-    watched: Duration,
+    duration: Duration,
 
     #[command(flatten)]
     measure: Measure,
-}
-
-#[derive(Debug, clap::Args)]
-struct SuiteArgs {
-    /// Which set of benchmarks to run
-    #[arg(long, value_enum, value_name = "PLAN", default_value = "mini")]
-    plan: Plan,
-
-    /// Where results.jsonl, results.csv, report.md and its charts are written
-    #[arg(long, value_name = "DIRECTORY", default_value = "posthaste-bench")]
-    out: PathBuf,
-
-    /// Continue an interrupted suite, and retry failed benchmarks
-    #[arg(long)]
-    resume: bool,
 }
 
 const EXAMPLES: &str = "\
@@ -110,52 +98,105 @@ Examples:
   posthaste bench enqueue --producers 32 --messages 100000
   posthaste bench drain --messages 200000 --keys 1 --delete
   posthaste bench drain --messages 100000 --degraded blocked-key
+  posthaste bench drain --velmie-stand-in --layout binary
   posthaste bench mixed --rate 1000 --messages 20000 --json
+  posthaste bench mixed --rate 500 --messages 5000 --degraded unavailable --backlog 100000
   posthaste bench suite --plan mini --out bench-today";
 
 pub(crate) async fn run(target: &Target, args: Args, sources: &Sources) -> Result<(), Failure> {
-    let (what, measure) = match args.what {
-        Kind::Enqueue(measure) => (What::Enqueue, measure),
-        Kind::Drain(measure) => (What::Drain, measure),
-        Kind::Mixed(measure) => (What::Mixed, measure),
-        Kind::Floor(measure) => (What::Floor, measure),
-        Kind::Idle(idle) => (What::Idle(idle.watched), idle.measure),
-        Kind::Suite(args) => return run_suite(target, args).await,
+    let (scenario, measure) = match args.what {
+        Kind::Enqueue(measure) => (Scenario::Enqueue, measure),
+        Kind::Drain(measure) => (Scenario::Drain, measure),
+        Kind::Mixed(measure) => (Scenario::Mixed, measure),
+        Kind::Floor(measure) => (Scenario::Baseline, measure),
+        Kind::Idle(idle) => (Scenario::Idle(idle.duration), idle.measure),
+        Kind::Suite(suite) => return run_suite(&database(target)?, &suite).await,
     };
     let to = (measure.bench_to != "null").then_some(measure.bench_to);
-    if to.is_some() && !matches!(what, What::Drain | What::Mixed) {
+    if to.is_some() && !scenario.publishes() {
         return Err(Failure::bad_input("--to is for drain and mixed")
             .hint("remove it; this benchmark publishes nothing"));
     }
-    if measure.load.degraded.is_some() && !matches!(what, What::Drain) {
-        return Err(Failure::bad_input("--degraded applies only to `bench drain`"));
+    if to.is_some() && measure.load.velmie_stand_in {
+        return Err(Failure::bad_input("--velmie-stand-in cannot be used with --to"));
     }
-    let without_settings = Destination::default();
-    let destination = sources.outlets.unnamed.as_deref().unwrap_or(&without_settings);
-    let to = match to {
-        Some(to) => Some((destination.kind(&to)?, destination.configure(&to, PUBLISH_TIMEOUT)?.into())),
-        None => None,
+    let mut benchmark = Benchmark::new(scenario, measure.load, Arc::new(Stderr { quiet: measure.quiet }))?;
+    benchmark.baselines = !measure.no_floor;
+    let database = database(target)?;
+    let mut clients = Vec::new();
+    if let Some(to) = to {
+        let (name, BenchmarkClients { client, baseline }) = connect(&to, sources).await?;
+        benchmark.destination =
+            Some(posthaste_bench::Destination::new(name, client.clone(), baseline.clone()));
+        clients = vec![client, baseline];
+    }
+    let mut requests = StopRequests::listen()?;
+    let stop = async {
+        let (mut stdin, mut sink) = (stdin(), sink());
+        tokio::select! {
+            () = requests.next() => {}
+            _ = copy(&mut stdin, &mut sink), if measure.with_parent => {}
+        }
     };
-    let how = How { to, no_floor: measure.no_floor, quiet: measure.quiet, with_parent: measure.with_parent };
-    let report = repeat(target, measure.load, what, how).await?;
-    let mut output = Output::new();
+    let report = benchmark.run(&database, stop).await;
+    for client in clients {
+        client.close().await;
+    }
+    let (report, mut output) = (report?, Output::new());
     if measure.json {
         output.json(&report)?;
     } else {
-        report.print(&mut output)?;
+        print::report(&mut output, &report)?;
     }
     Ok(output.finish()?)
 }
 
-async fn run_suite(target: &Target, args: SuiteArgs) -> Result<(), Failure> {
-    let suite = Suite { plan: args.plan, directory: args.out, resume: args.resume };
-    let done = suite::run(target, &suite).await?;
+async fn run_suite(database: &Database, suite: &Suite) -> Result<(), Failure> {
+    let program = std::env::current_exe()
+        .map_err(|error| Failure::failed(format!("cannot find this program: {error}")))?;
+    let mut requests = StopRequests::listen()?;
+    let report = suite.run(&program, database, &Stderr { quiet: false }, requests.next()).await?;
     let mut output = Output::new();
-    output.line(suite.directory.join("report.md").display())?;
-    output.finish()?;
-    match done.failed {
-        0 => Ok(()),
-        failed => Err(Failure::failed(format!("{failed} of {} benchmarks failed", failed + done.measured))
-            .hint("the report says why; --resume tries them again")),
+    output.line(report.display())?;
+    Ok(output.finish()?)
+}
+
+fn database(target: &Target) -> Result<Database, Failure> {
+    let Some(url) = target.url.as_deref() else {
+        return Err(Failure::bad_input("no database is configured")
+            .hint("set POSTHASTE_DATABASE_URL or --database-url, for example to sqlite:bench.db"));
+    };
+    if target.table != "outbox" {
+        return Err(Failure::bad_input("bench does not use an existing table")
+            .hint("omit --table; the benchmark uses a temporary schema, database or file"));
+    }
+    Ok(match DatabaseUrl::parse(url)? {
+        DatabaseUrl::Sqlite(path) => Database::Sqlite(path),
+        DatabaseUrl::Postgres(url) => Database::Postgres(url),
+        DatabaseUrl::MySql(url) => Database::MySql(url),
+    })
+}
+
+/// Connects to a destination. Returns its name in reports and its publishers.
+async fn connect(to: &str, sources: &Sources) -> Result<(&'static str, BenchmarkClients), Failure> {
+    let without_settings = Destination::default();
+    let destination = sources.outlets.unnamed.as_deref().unwrap_or(&without_settings);
+    let name = destination.kind(to)?.schemes[0];
+    let queue = format!("posthaste-bench-{}", uuid::Uuid::new_v4().simple());
+    let clients = destination.configure(to, PUBLISH_TIMEOUT)?.start_benchmark(&queue).await?;
+    let ready = clients.client.ready().await;
+    ready.map_err(|error| Failure::failed(format!("the destination cannot be reached: {error}")))?;
+    Ok((name, clients))
+}
+
+impl From<Error> for Failure {
+    fn from(error: Error) -> Self {
+        let (failure, hint) = match error {
+            Error::InvalidInput(message, hint) => (Self::bad_input(message), hint),
+            Error::Failed(message, hint) => (Self::failed(message), hint),
+            Error::Outbox(error) => (error.into(), None),
+            other => (Self::failed(other.to_string()), None),
+        };
+        hint.into_iter().fold(failure, Self::hint)
     }
 }

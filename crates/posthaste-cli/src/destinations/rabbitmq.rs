@@ -12,7 +12,7 @@ use posthaste_connect::{invalid, metadata};
 use posthaste_rabbitmq::{RabbitOptions, RabbitPublisher};
 
 use super::setting::{Setting, Type};
-use super::{Benchmark, Client, Config, Kind, Spec, check_and_close};
+use super::{BenchmarkClients, Client, Config, Kind, Spec, check_and_close};
 use crate::durations;
 use crate::failure::Failure;
 
@@ -76,7 +76,7 @@ impl Config for RabbitOptions {
         check_and_close(options.start()?).await
     }
 
-    async fn start_benchmark(&self, name: &str) -> Result<Benchmark, Failure> {
+    async fn start_benchmark(&self, name: &str) -> Result<BenchmarkClients, Failure> {
         let mut options = self.clone().exchange("").routing_key(name);
         options.declare = None;
         let (connection, socket) = options.connect_bare().await?;
@@ -86,7 +86,7 @@ impl Config for RabbitOptions {
         let client = options.start()?;
         let baseline =
             BareClient { options, connection, _socket: socket, channels, next: AtomicUsize::new(0) };
-        Ok(Benchmark { client, baseline: Arc::new(baseline) })
+        Ok(BenchmarkClients { client, baseline: Arc::new(baseline) })
     }
 }
 

@@ -9,7 +9,7 @@ use posthaste::async_trait;
 use rustix::fs::{FileType, OFlags, fcntl_getfl, fstat, major, minor};
 
 use self::publisher::StdoutPublisher;
-use super::{Benchmark, Client, Config, Kind};
+use super::{BenchmarkClients, Client, Config, Kind};
 use crate::failure::{Failure, note};
 
 pub(super) const KIND: Kind = Kind {
@@ -33,7 +33,7 @@ impl Config for Stdout {
         Ok(Arc::new(publisher))
     }
 
-    async fn start_benchmark(&self, _name: &str) -> Result<Benchmark, Failure> {
+    async fn start_benchmark(&self, _name: &str) -> Result<BenchmarkClients, Failure> {
         Err(Failure::bad_input("a benchmark cannot publish to stdout, where it prints its results"))
     }
 }

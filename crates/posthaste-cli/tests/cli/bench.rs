@@ -24,7 +24,7 @@ fn bench(bed: &Bed, options: &[&str]) -> Value {
     report
 }
 
-/// The figures of enqueueing, draining, and both.
+/// Runs each scenario that handles messages, and returns the reports.
 fn check_all(bed: &Bed) -> Vec<Value> {
     let enqueue = bench(bed, &["enqueue", "--producers", "3"]);
     assert!(enqueue["median"]["latency"]["p99_ms"].as_f64().unwrap() > 0.0);
@@ -44,7 +44,7 @@ fn check_all(bed: &Bed) -> Vec<Value> {
     vec![enqueue, drain, mixed, floor]
 }
 
-fn grounds(reports: &[Value]) -> Vec<String> {
+fn backends(reports: &[Value]) -> Vec<String> {
     let names = reports.iter().flat_map(|report| report["grounds"].as_array().unwrap());
     names.map(|name| name.as_str().unwrap().to_owned()).collect()
 }
@@ -60,13 +60,58 @@ fn sqlite_is_measured_and_its_file_removed() {
 #[test]
 fn degraded_drains_report_the_delivered_messages() {
     let bed = Bed::bare();
-    for case in ["delayed", "failing", "blocked-key", "paused"] {
+    for case in ["delayed", "failing", "blocked-key", "paused", "unavailable"] {
         let report = bench(&bed, &["drain", "--degraded", case, "--keys", "10"]);
         assert_eq!(report["load"]["degraded"], case);
         assert_eq!(report["median"]["messages"], 200, "{case}");
     }
-    let refused = bed.run(&["bench", "enqueue", "--degraded", "paused"]);
-    assert!(refused.stderr.contains("only to `bench drain`"), "{}", refused.stderr);
+}
+
+/// A run succeeds only if every measured message is delivered, and the table holds the backlog unless it was uncommitted.
+fn check_latency_with_backlog(bed: &Bed, cases: &[&str]) {
+    for case in cases {
+        let report = bench(bed, &["mixed", "--rate", "2000", "--degraded", case, "--backlog", "1500"]);
+        assert_eq!(report["load"]["degraded"], *case);
+        assert_eq!(report["load"]["backlog"], 1500);
+        assert_eq!(report["median"]["messages"], 200, "{case}");
+        assert!(report["median"]["latency"]["p99_ms"].is_f64(), "{report}");
+    }
+}
+
+#[test]
+fn latency_is_measured_with_a_backlog_on_sqlite() {
+    check_latency_with_backlog(&Bed::bare(), &["blocked-key", "paused", "unavailable"]);
+}
+
+#[test]
+fn latency_is_measured_with_a_backlog_on_postgres() {
+    if let Some(bed) = Bed::bare_on_postgres() {
+        check_latency_with_backlog(&bed, &["blocked-key", "unavailable", "uncommitted"]);
+    }
+}
+
+#[test]
+fn latency_is_measured_with_a_backlog_on_mysql() {
+    for kind in KINDS {
+        check_latency_with_backlog(&Bed::bare_on_mysql(kind), &["blocked-key", "unavailable", "uncommitted"]);
+    }
+}
+
+#[test]
+fn the_stand_in_is_labelled_and_its_best_setting_reported_on_mysql() {
+    for (kind, layout) in KINDS.into_iter().zip(["json", "binary"]) {
+        let report = bench(&Bed::bare_on_mysql(kind), &["drain", "--velmie-stand-in", "--layout", layout]);
+        let (best, settings) = report["median"]["floors"].as_array().unwrap().split_last().unwrap();
+        let label = |baseline: &Value| baseline["what"].as_str().unwrap().to_owned();
+        let expected = [(4, 50), (4, 200), (8, 100), (16, 200), (2, 500)]
+            .map(|(workers, rows)| format!("velmie/outbox stand-in, {workers} workers x {rows} rows"));
+        assert_eq!(settings.iter().map(label).collect::<Vec<_>>(), expected);
+        let rate = |run: &Value| run["per_second"].as_f64().unwrap();
+        let fastest = settings.iter().max_by(|a, b| rate(a).total_cmp(&rate(b))).unwrap();
+        assert_eq!(label(best), label(fastest) + " (best)");
+        let ratio = rate(&report["median"]) / rate(fastest);
+        assert!((best["ratio"].as_f64().unwrap() / ratio - 1.0).abs() < 1e-6, "{report}");
+    }
 }
 
 #[test]
@@ -75,7 +120,7 @@ fn postgres_is_measured_and_its_schemas_removed() {
     let reports = check_all(&bed);
     assert!(reports[1]["server"].as_str().unwrap().starts_with("PostgreSQL "));
     assert!(reports[1]["median"]["log_bytes_per_message"].as_f64().unwrap() > 0.0);
-    for name in grounds(&reports) {
+    for name in backends(&reports) {
         let count = bed.schema().sql(&format!("SELECT count(*) FROM pg_namespace WHERE nspname = '{name}'"));
         assert_eq!(count, "0", "{name}");
     }
@@ -88,7 +133,7 @@ fn mysql_is_measured_and_its_databases_removed() {
     for kind in KINDS {
         let bed = Bed::bare_on_mysql(kind);
         let reports = check_all(&bed);
-        for name in grounds(&reports) {
+        for name in backends(&reports) {
             let sql =
                 format!("SELECT COUNT(*) FROM information_schema.schemata WHERE schema_name = '{name}'");
             let count = bed.mysql().sql(&format!("SELECT IF(({sql}) = 0, 'gone', 'there')"));
@@ -103,9 +148,7 @@ fn people_read_a_table() {
     let bed = Bed::bare();
     let text =
         bed.ok(&["bench", "drain", "--quiet", "--messages", "50", "--in-flight", "3", "--repeats", "3"]);
-    for part in
-        ["drain on SQLite 3.", "median of 3 runs", "msgs/s", "rows marked by the server alone", "; ratio "]
-    {
+    for part in ["drain on SQLite 3.", "median of 3 runs", "msgs/s", "server-side UPDATE loop", "; ratio "] {
         assert!(text.contains(part), "{text}");
     }
 }
@@ -166,8 +209,14 @@ fn loads_that_make_no_sense_are_refused() {
         (&["drain", "--keys", "5", "--blocked-keys", "5"], "fewer than --keys"),
         (&["drain", "--blocked-keys", "5", "--skewed"], "cannot be used with"),
         (&["drain", "--messages", "0"], "at least 1"),
-        (&["drain", "--partition", "day"], "no --partition"),
-        (&["drain", "--layout", "json"], "no --layout"),
+        (&["drain", "--partition", "day"], "does not support --partition"),
+        (&["drain", "--layout", "json"], "does not support --layout"),
+        (&["drain", "--velmie-stand-in"], "does not support --velmie-stand-in"),
+        (&["drain", "--velmie-stand-in", "--to", "amqp://localhost"], "cannot be used with --to"),
+        (&["mixed", "--velmie-stand-in"], "only to `bench drain`"),
+        (&["mixed", "--degraded", "uncommitted"], "does not support --degraded uncommitted"),
+        (&["mixed", "--degraded", "failing", "--backlog", "5"], "--backlog requires --degraded blocked-key"),
+        (&["enqueue", "--degraded", "paused"], "only to `bench drain` and `bench mixed`"),
         (&["enqueue", "--rate", "0"], "at least 1"),
         (&["enqueue", "--to", "amqp://localhost"], "--to is for drain and mixed"),
         (&["drain", "--to", "rabbit"], "--to names no destination"),
@@ -224,6 +273,10 @@ fn killed_and_resumed(bed: &Bed) {
     assert!(!report.contains("failed"), "{report}");
     let csv = std::fs::read_to_string(bed.path("out/results.csv")).unwrap();
     assert_eq!(csv.lines().count(), after.lines().count());
+    let header = "benchmark,group,series,x,messages,payload_bytes,per_second,floor_per_second,ratio,p50_ms,p95_ms,p99_ms,\
+                  max_ms,cpu_micros_per_message,peak_rss_bytes,database_cpu_micros_per_message,statements_per_message,\
+                  log_bytes_per_message,dead_rows_per_message\n";
+    assert!(csv.starts_with(header) && csv.lines().all(|line| line.split(',').count() == 19), "{csv}");
     assert!(std::fs::read_to_string(bed.path("out/backlog.svg")).unwrap().contains("</svg>"));
     // The benchmark that was under way when its suite was killed has cleared up by itself.
     while std::fs::read_dir(bed.path("")).unwrap().count() > 1 {

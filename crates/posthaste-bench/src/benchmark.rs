@@ -1,0 +1,106 @@
+//! Repeated runs of one scenario, each on a new backend.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use posthaste::Publisher;
+
+use crate::scenario::stand_in;
+use crate::trial::Trial;
+use crate::{Database, Error, Generator, Load, Report, Reporter, Run, Scenario};
+
+/// The timeout that a [`Destination`]'s publishers should have. It is long, because a repeated publish invalidates a run.
+pub const PUBLISH_TIMEOUT: Duration = Duration::from_secs(45);
+
+/// A real destination for the relays of a benchmark.
+#[non_exhaustive]
+pub struct Destination {
+    /// Its kind in reports, such as `amqp`.
+    pub name: &'static str,
+    /// The publisher that the relays use.
+    pub publisher: Arc<dyn Publisher>,
+    /// The publisher that is measured without a relay or database.
+    pub baseline: Arc<dyn Publisher>,
+}
+
+impl Destination {
+    /// Creates a destination. The two publishers may be the same.
+    pub fn new(name: &'static str, publisher: Arc<dyn Publisher>, baseline: Arc<dyn Publisher>) -> Self {
+        Self { name, publisher, baseline }
+    }
+}
+
+/// A scenario and its parameters.
+#[non_exhaustive]
+pub struct Benchmark {
+    /// Where the relays publish. By default, messages are checked and discarded.
+    pub destination: Option<Destination>,
+    /// Whether baselines are measured. The default is `true`.
+    pub baselines: bool,
+    pub(crate) scenario: Scenario,
+    pub(crate) reporter: Arc<dyn Reporter>,
+    generator: Arc<Generator>,
+}
+
+impl Benchmark {
+    /// Creates a benchmark.
+    ///
+    /// # Errors
+    /// [`Error::InvalidInput`] if the load is invalid or has options that do not apply to the scenario.
+    pub fn new(scenario: Scenario, load: Load, reporter: Arc<dyn Reporter>) -> Result<Self, Error> {
+        if load.degraded.is_some() && !scenario.publishes() {
+            return Err(Error::invalid("--degraded applies only to `bench drain` and `bench mixed`"));
+        }
+        if load.velmie_stand_in && scenario != Scenario::Drain {
+            return Err(Error::invalid("--velmie-stand-in applies only to `bench drain`"));
+        }
+        Ok(Self { destination: None, baselines: true, scenario, reporter, generator: Generator::new(load)? })
+    }
+
+    /// Runs the benchmark as often as its load specifies. It needs Tokio's multi-threaded runtime.
+    ///
+    /// # Errors
+    /// If the database does not support the load or fails, a message is not delivered exactly once and in order, or `stop`
+    /// completes.
+    ///
+    /// # Cancel safety
+    /// Dropping the future leaves the temporary schema, database or file behind. Use `stop` instead.
+    pub async fn run(&self, database: &Database, stop: impl Future<Output = ()>) -> Result<Report, Error> {
+        tokio::pin!(stop);
+        let load = &self.generator.load;
+        let (mut runs, mut backends, mut server) = (Vec::new(), Vec::new(), String::new());
+        for repeat in 0..load.repeats.get() {
+            let backend = database.create_backend(load).await?;
+            self.reporter.status(&format!("working in {}", backend.name()));
+            let trial = Trial::new(self, &*backend, self.generator.clone());
+            // Alternating the order cancels out a drift in the machine's speed.
+            let work =
+                async { Ok((backend.version().await?, self.scenario.run(&trial, repeat % 2 == 0).await?)) };
+            let result = tokio::select! {
+                result = Box::pin(work) => result,
+                () = &mut stop => Err(Error::failed("interrupted; the benchmark's temporary data was removed")),
+            };
+            let removed = backend.remove().await;
+            let (version, run) = result?;
+            removed?;
+            server = version;
+            runs.push(run);
+            backends.push(backend.name().to_owned());
+        }
+        let mut median =
+            Run::median(&runs).ok_or_else(|| Error::failed("a result is not a finite number"))?;
+        if load.velmie_stand_in {
+            stand_in::add_best(&mut median);
+        }
+        let to = self.destination.as_ref().map_or("null", |destination| destination.name).to_owned();
+        Ok(Report {
+            benchmark: self.scenario.name().to_owned(),
+            server,
+            to,
+            backends,
+            load: load.clone(),
+            median,
+            runs,
+        })
+    }
+}

@@ -1,0 +1,43 @@
+//! The benchmark harness behind `posthaste bench`.
+//!
+//! A [`Benchmark`] runs one [`Scenario`] under a [`Load`] in a temporary schema, database or file, and compares it with a
+//! baseline: the same work without an outbox. A [`Suite`] runs many benchmarks and writes a report with charts.
+//!
+//! The building blocks can also measure other systems: a [`Generator`] creates messages, [`produce`] enqueues them, a
+//! [`Ledger`] checks their delivery, and a [`Gauge`] measures a [`Run`].
+
+mod backend;
+mod benchmark;
+mod degraded;
+mod error;
+mod gauge;
+mod generator;
+mod latency;
+mod ledger;
+mod load;
+mod producers;
+mod progress;
+mod recorder;
+mod relays;
+mod report;
+mod scenario;
+mod server_cpu;
+mod suite;
+mod table;
+mod trial;
+
+pub use backend::Database;
+pub use benchmark::{Benchmark, Destination, PUBLISH_TIMEOUT};
+pub use degraded::Degraded;
+pub use error::Error;
+pub use gauge::Gauge;
+pub use generator::Generator;
+pub use latency::Latency;
+pub use ledger::{Ledger, Violations};
+pub use load::{Content, Layout, Load, Partition};
+pub use producers::{Assignment, Writer, produce};
+pub use progress::{Reporter, watch};
+pub use report::{Baseline, Report, Run};
+pub use scenario::Scenario;
+pub use suite::{Plan, Suite};
+pub use table::{group_digits, markdown_table};

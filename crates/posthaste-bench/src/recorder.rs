@@ -1,0 +1,53 @@
+//! The publisher that relays use during a benchmark.
+
+use std::sync::{Arc, Mutex, Once, PoisonError};
+use std::time::Duration;
+
+use async_trait::async_trait;
+use posthaste::{PublishError, Publisher, Record};
+use tokio::time::Instant;
+
+use crate::generator::number_of;
+use crate::{Benchmark, Latency, Ledger, Reporter};
+
+/// Forwards each message to the benchmark's destination, if it has one, and records the delivery in the ledger.
+pub(crate) struct Recorder {
+    ledger: Arc<Ledger>,
+    destination: Option<Arc<dyn Publisher>>,
+    reporter: Arc<dyn Reporter>,
+    durations: Mutex<Vec<Duration>>,
+    first_failure: Once,
+}
+
+impl Recorder {
+    pub(crate) fn new(ledger: Arc<Ledger>, benchmark: &Benchmark) -> Arc<Self> {
+        Arc::new(Self {
+            ledger,
+            destination: benchmark.destination.as_ref().map(|destination| destination.publisher.clone()),
+            reporter: benchmark.reporter.clone(),
+            durations: Mutex::default(),
+            first_failure: Once::new(),
+        })
+    }
+
+    /// The latency of the destination, if there is one.
+    pub(crate) fn latency(&self) -> Option<Latency> {
+        Latency::of(self.durations.lock().unwrap_or_else(PoisonError::into_inner).iter().copied())
+    }
+}
+
+#[async_trait]
+impl Publisher for Recorder {
+    async fn publish(&self, record: Arc<Record>) -> Result<(), PublishError> {
+        let number = number_of(record.payload.as_deref().unwrap_or_default());
+        if let Some(destination) = &self.destination {
+            let started = Instant::now();
+            destination.publish(record).await.inspect_err(|error| {
+                self.first_failure.call_once(|| self.reporter.warn(&format!("a publish failed: {error}")));
+            })?;
+            self.durations.lock().unwrap_or_else(PoisonError::into_inner).push(started.elapsed());
+        }
+        self.ledger.record_delivery(number);
+        Ok(())
+    }
+}

@@ -1,0 +1,83 @@
+//! The relays of a run.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use posthaste::{Relay, Retain, Summary};
+use tokio::task::JoinSet;
+
+use crate::error::join_all;
+use crate::recorder::Recorder;
+use crate::trial::Trial;
+use crate::{Error, PUBLISH_TIMEOUT};
+
+/// Relays that are ready to start, each with its own connections.
+pub(crate) struct Relays {
+    relays: Vec<Relay>,
+    expected_retries: u64,
+}
+
+impl Relays {
+    pub(crate) fn new(trial: &Trial<'_>, recorder: &Arc<Recorder>) -> Result<Self, Error> {
+        let load = trial.load();
+        let relays =
+            (0..load.relays.get()).map(|_| build(trial, recorder.clone())).collect::<Result<_, _>>()?;
+        Ok(Self { relays, expected_retries: load.degraded.map_or(0, |case| case.retries(load.messages())) })
+    }
+
+    /// Runs the relays until no message is due.
+    pub(crate) async fn drain(self) -> Result<(), Error> {
+        finish(self.relays.into_iter().map(Relay::drain).collect(), self.expected_retries).await
+    }
+
+    /// Runs the relays during `work`, and then lets them settle what they have published.
+    pub(crate) async fn run_during<T>(
+        self,
+        work: impl Future<Output = Result<T, Error>>,
+    ) -> Result<T, Error> {
+        let handles: Vec<_> = self.relays.iter().map(Relay::handle).collect();
+        let running = self.relays.into_iter().map(|relay| relay.run_until(std::future::pending())).collect();
+        let work = async {
+            let result = work.await?;
+            handles.iter().for_each(posthaste::RelayHandle::stop);
+            Ok(result)
+        };
+        Ok(tokio::try_join!(work, finish(running, self.expected_retries))?.0)
+    }
+}
+
+fn build(trial: &Trial<'_>, recorder: Arc<Recorder>) -> Result<Relay, Error> {
+    let load = trial.load();
+    let mut builder = Relay::builder(trial.backend.store()?)
+        .name("bench")
+        .publish_timeout(PUBLISH_TIMEOUT * 2)
+        .max_in_flight(load.in_flight.get())
+        .retain(if load.delete { Retain::DeleteOnSettle } else { Retain::Forever });
+    builder = match load.degraded {
+        Some(case) => case.configure(builder, recorder),
+        None => builder.publisher(recorder),
+    };
+    // If the lease expired on a saturated machine, the repeated publishes would invalidate the run.
+    if trial.benchmark.destination.is_some() && load.relays.get() == 1 {
+        builder = builder.lease(Duration::from_mins(2));
+    }
+    if let Some(outcomes) = load.settle_batch {
+        builder = builder.settle_batch(outcomes.get());
+    }
+    Ok(builder.build()?)
+}
+
+async fn finish(
+    running: JoinSet<Result<Summary, posthaste::Error>>,
+    expected_retries: u64,
+) -> Result<(), Error> {
+    let summaries = join_all(running).await?;
+    if summaries.iter().any(|summary| summary.stale + summary.dead + summary.abandoned > 0)
+        || summaries.iter().map(|summary| summary.retried).sum::<u64>() != expected_retries
+    {
+        return Err(Error::failed(format!(
+            "the results are invalid because publishes failed: {summaries:?}"
+        )));
+    }
+    Ok(())
+}

@@ -1,0 +1,99 @@
+//! The scenarios, and the baselines that each is compared with.
+
+mod baseline;
+mod destination;
+mod drain;
+mod enqueue;
+mod idle;
+mod mixed;
+pub(crate) mod stand_in;
+
+use std::time::Duration;
+
+use crate::backend::Table;
+use crate::trial::Trial;
+use crate::{Error, Gauge, Generator, Run};
+
+/// The name and throughput of each baseline.
+type Baselines = Vec<(String, f64)>;
+
+/// What a benchmark measures.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Scenario {
+    /// Producers fill an outbox.
+    Enqueue,
+    /// Relays empty a full outbox.
+    Drain,
+    /// Producers and relays run together.
+    Mixed,
+    /// The database inserts and updates rows without an outbox.
+    Baseline,
+    /// Relays have no work for the given time.
+    Idle(Duration),
+}
+
+impl Scenario {
+    /// Whether the scenario publishes messages.
+    pub fn publishes(self) -> bool {
+        matches!(self, Self::Drain | Self::Mixed)
+    }
+
+    pub(crate) fn name(self) -> &'static str {
+        match self {
+            Self::Enqueue => "enqueue",
+            Self::Drain => "drain",
+            Self::Mixed => "mixed",
+            Self::Baseline => "floor",
+            Self::Idle(_) => "idle",
+        }
+    }
+
+    /// Warms up, and measures the scenario and its baselines.
+    pub(crate) async fn run(self, trial: &Trial<'_>, baselines_first: bool) -> Result<Run, Error> {
+        if let (Self::Enqueue | Self::Drain | Self::Mixed, Some(load)) = (self, trial.load().for_warm_up()) {
+            let warm_up = Trial::new(trial.benchmark, trial.backend, Generator::new(load)?);
+            self.measure(&warm_up).await?;
+            if trial.load().velmie_stand_in {
+                stand_in::run(&warm_up).await?;
+            }
+        }
+        let earlier = if baselines_first { self.baselines(trial).await? } else { Vec::new() };
+        let mut run = self.measure(trial).await?;
+        let baselines = if baselines_first { earlier } else { self.baselines(trial).await? };
+        baselines.into_iter().for_each(|(what, per_second)| run.compare_with(what, per_second));
+        Ok(run)
+    }
+
+    async fn measure(self, trial: &Trial<'_>) -> Result<Run, Error> {
+        match self {
+            Self::Enqueue => enqueue::run(trial, Table::Outbox).await,
+            Self::Drain => drain::run(trial).await,
+            Self::Mixed => mixed::run(trial).await,
+            Self::Idle(duration) => idle::run(trial, duration).await,
+            Self::Baseline => {
+                let gauge = Gauge::start();
+                let baselines = [baseline::insert(trial).await?, baseline::update(trial).await?];
+                let mut run = Run { per_second: 0.0, ..gauge.stop(trial.load().messages()) };
+                baselines.into_iter().for_each(|(what, per_second)| run.compare_with(what, per_second));
+                Ok(run)
+            }
+        }
+    }
+
+    async fn baselines(self, trial: &Trial<'_>) -> Result<Baselines, Error> {
+        let load = trial.load();
+        Ok(match (self, &trial.benchmark.destination) {
+            _ if !trial.benchmark.baselines || load.degraded.is_some() => Vec::new(),
+            (Self::Drain, _) if load.velmie_stand_in => stand_in::run(trial).await?,
+            (Self::Drain, None) => vec![baseline::update(trial).await?],
+            (Self::Drain, Some(to)) => {
+                vec![baseline::update(trial).await?, destination::run(trial, &to.baseline).await?]
+            }
+            // At a fixed rate, throughput measures nothing.
+            (Self::Mixed, _) if load.rate.is_some() => Vec::new(),
+            (Self::Enqueue | Self::Mixed, _) => vec![baseline::insert(trial).await?],
+            (Self::Baseline | Self::Idle(_), _) => Vec::new(),
+        })
+    }
+}

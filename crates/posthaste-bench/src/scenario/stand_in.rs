@@ -1,0 +1,114 @@
+//! A stand-in for the relay of velmie/outbox, which is written in Go: the same table, statements and transactions.
+//!
+//! Each worker locks the first unlocked pending rows in a READ COMMITTED transaction, handles them one by one, marks them
+//! with one statement, and commits. There is no order across workers.
+
+use std::sync::Arc;
+
+use async_trait::async_trait;
+use mysql_async::prelude::Queryable;
+use mysql_async::{Conn, Params, Row, Transaction, Value};
+use posthaste::Message;
+use posthaste_mysql::MySqlOptions;
+
+use super::Baselines;
+use crate::backend::mysql::{begin, connect, payload_type, values};
+use crate::error::join_all;
+use crate::generator::number_of;
+use crate::trial::Trial;
+use crate::{Baseline, Error, Gauge, Ledger, Run, Writer};
+
+const LABEL: &str = "velmie/outbox stand-in";
+/// Workers, and rows per transaction.
+const SETTINGS: [(usize, usize); 5] = [(4, 50), (4, 200), (8, 100), (16, 200), (2, 500)];
+const SELECT: &str = "SELECT id, aggregate_type, aggregate_id, event_type, payload, headers, created_at, attempt_count \
+                      FROM stand_in WHERE status = ? ORDER BY id ASC LIMIT ? FOR UPDATE SKIP LOCKED";
+const CREATED_TS: &str = "(CONV(SUBSTR(HEX(id), 1, 12), 16, 10) DIV 1000)";
+
+/// The columns of [`SELECT`], which the original also decodes.
+type Record = (Vec<u8>, String, String, String, Vec<u8>, Option<Vec<u8>>, Value, i32);
+
+/// Fills and drains the stand-in's table once for each setting.
+pub(super) async fn run(trial: &Trial<'_>) -> Result<Baselines, Error> {
+    let options =
+        trial.backend.mysql_options().ok_or_else(|| Error::invalid("the stand-in requires MySQL"))?;
+    // MariaDB allows no generated column in a primary key.
+    let created_ts = if trial.backend.version().await?.starts_with("MariaDB") {
+        format!("NOT NULL DEFAULT {CREATED_TS}")
+    } else {
+        format!("GENERATED ALWAYS AS {CREATED_TS} STORED")
+    };
+    let create = include_str!("stand_in.sql")
+        .replace("{payload}", payload_type(options))
+        .replace("{created_ts}", &created_ts);
+    let (mut table, messages, mut baselines) =
+        (Filler(connect(options).await?), trial.load().messages(), Vec::new());
+    for (workers, batch) in SETTINGS {
+        table.0.query_drop(&create).await.map_err(Error::query)?;
+        trial.write_all(&mut table, messages, trial.generator.batches()).await?;
+        table.0.query_drop("ANALYZE TABLE stand_in").await.map_err(Error::query)?;
+        let (ledger, gauge) = (Arc::new(trial.generator.ledger(false)), Gauge::start());
+        let tasks = (0..workers).map(|_| work(options.clone(), batch, ledger.clone())).collect();
+        trial.watch(messages, "published (stand-in)", || ledger.delivered(), join_all(tasks)).await?;
+        baselines
+            .push((format!("{LABEL}, {workers} workers x {batch} rows"), gauge.stop(messages).per_second));
+        ledger.check(messages)?;
+        table.0.query_drop("DROP TABLE stand_in").await.map_err(Error::query)?;
+    }
+    Ok(baselines)
+}
+
+/// Repeats the setting with the highest median throughput as the last baseline.
+pub(crate) fn add_best(median: &mut Run) {
+    let best = median.baselines.iter().max_by(|a, b| a.per_second.total_cmp(&b.per_second));
+    let best = best.map(|best| Baseline { what: format!("{} (best)", best.what), ..best.clone() });
+    median.baselines.extend(best);
+}
+
+/// Processes batches until every pending row is locked by another worker.
+async fn work(options: MySqlOptions, batch: usize, ledger: Arc<Ledger>) -> Result<(), Error> {
+    let mut conn = connect(&options).await?;
+    while process_batch(&mut conn, batch, &ledger).await.map_err(Error::query)? {}
+    Ok(())
+}
+
+async fn process_batch(conn: &mut Conn, batch: usize, ledger: &Ledger) -> mysql_async::Result<bool> {
+    let mut tx = begin(conn).await?;
+    let rows = execute_once(&mut tx, SELECT, (0, batch).into()).await?;
+    let records: Vec<Record> = rows.into_iter().map(mysql_async::from_row).collect();
+    let Some((.., created_at, _)) = records.first() else { return tx.rollback().await.map(|()| false) };
+    // The original binds the current time. Any timestamp costs the same.
+    let mut values = vec![Value::from(1), created_at.clone()];
+    let ids = vec!["?"; records.len()].join(",");
+    for (id, _, _, _, payload, ..) in records {
+        ledger.record_delivery(number_of(&payload));
+        values.push(id.into());
+    }
+    let update =
+        format!("UPDATE stand_in SET status = ?, processed_at = ?, last_error = NULL WHERE id IN ({ids})");
+    execute_once(&mut tx, &update, values.into()).await?;
+    tx.commit().await.map(|()| true)
+}
+
+/// Prepares, executes and closes a statement, as Go's driver does.
+async fn execute_once(tx: &mut Transaction<'_>, sql: &str, values: Params) -> mysql_async::Result<Vec<Row>> {
+    let statement = tx.prep(sql).await?;
+    let rows = tx.exec(&statement, values).await?;
+    tx.close(statement).await.map(|()| rows)
+}
+
+struct Filler(Conn);
+
+#[async_trait]
+impl Writer for Filler {
+    async fn write(&mut self, messages: &[Message]) -> Result<(), Error> {
+        let rows = vec!["(?, ?, ?, ?, ?)"; messages.len()].join(",");
+        let sql = format!(
+            "INSERT INTO stand_in (id, aggregate_type, aggregate_id, event_type, payload) VALUES {rows}"
+        );
+        self.0
+            .exec_drop(sql, messages.iter().flat_map(values).collect::<Vec<_>>())
+            .await
+            .map_err(Error::query)
+    }
+}

@@ -1,0 +1,112 @@
+//! The context of one run, and the steps that scenarios share.
+
+use std::cell::Cell;
+use std::sync::Arc;
+
+use posthaste::Message;
+
+use crate::backend::{Backend, Count, OpenTransaction, Table};
+use crate::{Benchmark, Degraded, Error, Generator, Load, Writer, watch};
+
+/// After this many rows, a checkpoint keeps their dirty pages from being flushed during the measurement.
+const MIN_CHECKPOINT_ROWS: u64 = 10_000;
+
+pub(crate) struct Trial<'a> {
+    pub(crate) benchmark: &'a Benchmark,
+    pub(crate) backend: &'a dyn Backend,
+    pub(crate) generator: Arc<Generator>,
+}
+
+impl<'a> Trial<'a> {
+    pub(crate) fn new(benchmark: &'a Benchmark, backend: &'a dyn Backend, generator: Arc<Generator>) -> Self {
+        Self { benchmark, backend, generator }
+    }
+
+    pub(crate) fn load(&self) -> &Load {
+        &self.generator.load
+    }
+
+    /// Runs `work` with a progress display and stall detection.
+    pub(crate) async fn watch<T>(
+        &self,
+        total: u64,
+        what: &'static str,
+        count: impl Fn() -> u64,
+        work: impl Future<Output = Result<T, Error>>,
+    ) -> Result<T, Error> {
+        let mut show = self.benchmark.reporter.progress(total, what);
+        let count = || {
+            let done = count();
+            show(done);
+            done
+        };
+        watch(total, what, count, work).await
+    }
+
+    /// Opens the producers' connections.
+    pub(crate) async fn writers(&self, table: Table) -> Result<Vec<Box<dyn Writer>>, Error> {
+        let mut writers = Vec::new();
+        for _ in 0..self.load().producers.get() {
+            writers.push(self.backend.writer(table).await?);
+        }
+        Ok(writers)
+    }
+
+    /// Writes batches of `total` messages in order, through one connection.
+    pub(crate) async fn write_all(
+        &self,
+        writer: &mut dyn Writer,
+        total: u64,
+        batches: impl Iterator<Item = Vec<Message>>,
+    ) -> Result<(), Error> {
+        let done = Cell::new(0);
+        let work = async {
+            for batch in batches {
+                writer.write(&batch).await?;
+                done.set(done.get() + batch.len() as u64);
+            }
+            Ok(())
+        };
+        self.watch(total, "rows prepared", || done.get(), work).await
+    }
+
+    /// Fills the outbox with `measured` messages and the committed backlog.
+    pub(crate) async fn fill(&self, measured: u64) -> Result<(), Error> {
+        let backlog = self.load().committed_backlog();
+        let total = measured + backlog;
+        if total == 0 {
+            return Ok(());
+        }
+        let mut writer = self.backend.writer(Table::Outbox).await?;
+        self.write_all(&mut *writer, total, self.generator.rows(measured, backlog)).await?;
+        self.backend.analyze(total >= MIN_CHECKPOINT_ROWS).await
+    }
+
+    /// Fills the outbox and sets up the load's adverse conditions. They last until the returned transactions are dropped.
+    pub(crate) async fn prepare(&self, measured: u64) -> Result<Vec<OpenTransaction>, Error> {
+        let (load, mut open) = (self.load(), Vec::new());
+        if load.degraded == Some(Degraded::Uncommitted) {
+            open.push(self.backend.open_transaction(&mut self.generator.rows(0, load.backlog())).await?);
+        }
+        self.fill(measured).await?;
+        if let Some(case) = load.degraded {
+            case.prepare(self.backend).await?;
+        }
+        if load.hold_snapshot {
+            open.push(self.backend.open_transaction(&mut std::iter::empty()).await?);
+        }
+        Ok(open)
+    }
+
+    /// Checks that exactly the `published` messages are settled, and empties the tables.
+    pub(crate) async fn check_and_clear(&self, published: u64) -> Result<(), Error> {
+        let load = self.load();
+        let pending = load.messages() + load.committed_backlog() - published;
+        let expected = Count { pending, processed: if load.delete { 0 } else { published } };
+        let found = self.backend.count().await?;
+        if found != expected {
+            return Err(Error::failed(format!("expected {expected:?} in the table, but found {found:?}")));
+        }
+        self.backend.clear().await
+    }
+}
