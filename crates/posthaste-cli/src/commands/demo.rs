@@ -139,8 +139,8 @@ fn report(output: &mut Output, audit: &Audit, outcome: &Outcome) -> io::Result<(
     output.table(&table)?;
     output.line("")?;
     output.line(format_args!(
-        "{:.0} msgs/s; from commit to delivery: p50 {:.1?}, p99 {:.1?}",
-        audit.rate, audit.p50, audit.p99
+        "{:.0} msgs/s; from commit to delivery: p50 {:.1} ms, p99 {:.1} ms",
+        audit.rate, audit.latency.p50_ms, audit.latency.p99_ms
     ))
 }
 

@@ -1,17 +1,17 @@
-//! What came of it: committed against published, key by key.
+//! The demo's audit, which compares committed and published messages.
 
 use std::collections::{HashMap, HashSet};
 use std::time::Duration;
 
 use posthaste::MessageId;
-use tokio::time::Instant;
+use posthaste_bench::{Latency, Ledger, Violations};
 
 use super::destination::Delivery;
 use super::producers::Committed;
 
 /// Everything that is compared.
 pub(crate) struct Evidence {
-    /// What the producers committed.
+    /// The committed messages, in commit order for each key.
     pub(crate) committed: Vec<Committed>,
     /// The messages that the rows of the business table name: what the database says was committed.
     pub(crate) in_orders: HashSet<MessageId>,
@@ -37,9 +37,8 @@ pub(crate) struct Audit {
     pub(crate) checks: Vec<Check>,
     /// Messages a second, from the first commit to the last delivery.
     pub(crate) rate: f64,
-    /// From commit to delivery: half of the messages took no longer, and 99 in 100.
-    pub(crate) p50: Duration,
-    pub(crate) p99: Duration,
+    /// From commit to first delivery.
+    pub(crate) latency: Latency,
 }
 
 /// One promise, and how often it was broken.
@@ -51,112 +50,76 @@ pub(crate) struct Check {
 }
 
 impl Audit {
-    /// Compares.
     pub(crate) fn of(evidence: &Evidence) -> Self {
-        let committed: HashMap<MessageId, &Committed> =
-            evidence.committed.iter().map(|message| (message.id, message)).collect();
-        let firsts = first_deliveries(&evidence.deliveries);
-        let published: HashSet<MessageId> = firsts.iter().map(|delivery| delivery.id).collect();
-        let (rate, p50, p99) = speed(&committed, &firsts);
+        // The messages of a key are listed in commit order, so their indexes can be the ledger's numbers.
+        let committed = &evidence.committed;
+        let numbers: HashMap<MessageId, usize> =
+            committed.iter().map(|message| message.id).zip(0..).collect();
+        let keys: Vec<u64> = committed.iter().map(|message| message.key).collect();
+        let ledger = Ledger::new(committed.len() as u64)
+            .with_order(keys.iter().max().map_or(0, |highest| highest + 1), move |number| {
+                keys.get(usize::try_from(number).ok()?).copied()
+            });
+        let mut delays = Vec::new();
+        for delivery in &evidence.deliveries {
+            let number = numbers.get(&delivery.id).copied();
+            if let Some(number) = number.filter(|number| !ledger.is_delivered(*number as u64)) {
+                delays.push(delivery.at.saturating_duration_since(committed[number].at));
+            }
+            ledger.record_delivery(number.map_or(u64::MAX, |number| number as u64));
+        }
+        let first_commit = committed.iter().map(|message| message.at).min();
+        let last_delivery = evidence.deliveries.iter().map(|delivery| delivery.at).max();
+        let elapsed = first_commit.zip(last_delivery).map_or(Duration::ZERO, |(from, to)| to - from);
         Self {
             committed: committed.len(),
-            published: published.len(),
+            published: delays.len(),
             rolled_back: evidence.rolled_back.len(),
             dead: evidence.dead.len(),
-            checks: checks(evidence, &committed, &firsts, &published),
-            rate,
-            p50,
-            p99,
+            checks: checks(evidence, &ledger),
+            rate: delays.len() as f64 / elapsed.as_secs_f64().max(1e-9),
+            latency: Latency::of(delays).unwrap_or_default(),
         }
     }
 
-    /// Whether every promise was kept.
+    /// Whether every guarantee held.
     pub(crate) fn all_kept(&self) -> bool {
         self.checks.iter().all(|check| check.kept)
     }
 }
 
-fn checks(
-    evidence: &Evidence,
-    committed: &HashMap<MessageId, &Committed>,
-    firsts: &[Delivery],
-    published: &HashSet<MessageId>,
-) -> Vec<Check> {
+fn checks(evidence: &Evidence, ledger: &Ledger) -> Vec<Check> {
     let never = |what, count| Check { what, count, kept: count == 0 };
-    let half_done = evidence.in_orders.iter().filter(|id| !committed.contains_key(*id)).count()
-        + committed.keys().filter(|id| !evidence.in_orders.contains(*id)).count();
-    let lost = committed.keys().filter(|id| !published.contains(*id) && !evidence.dead.contains(*id)).count();
-    let unasked = published.iter().filter(|id| !committed.contains_key(*id)).count();
-    let ghosts = evidence.rolled_back.intersection(published).count();
-    let duplicates = evidence.deliveries.len() - firsts.len();
-    let overlaps = usize::try_from(evidence.overlaps).unwrap_or(usize::MAX);
-    let disorder = order_violations(committed, firsts) + overlaps;
+    let count = |count: u64| usize::try_from(count).unwrap_or(usize::MAX);
+    let ids = || evidence.committed.iter().map(|message| message.id);
+    let torn = evidence.in_orders.symmetric_difference(&ids().collect()).count();
+    let lost =
+        (0..).zip(ids()).filter(|(number, id)| !ledger.is_delivered(*number) && !evidence.dead.contains(id));
+    let leaked =
+        evidence.deliveries.iter().filter(|delivery| evidence.rolled_back.contains(&delivery.id)).count();
+    let Violations { duplicates, unknown, out_of_order, .. } = ledger.violations();
     vec![
-        never("rolled back, but published", ghosts),
-        never("published, but never committed", unasked - ghosts),
-        never("order without message, or the reverse", half_done),
-        never("lost", lost),
-        Check { what: "duplicates", count: duplicates, kept: duplicates == 0 || evidence.lease_lost },
-        never("order violations", disorder),
+        never("rolled back, but published", leaked),
+        never("published, but never committed", count(unknown) - leaked),
+        never("order without message, or the reverse", torn),
+        never("lost", lost.count()),
+        Check { what: "duplicates", count: count(duplicates), kept: duplicates == 0 || evidence.lease_lost },
+        never("order violations", count(out_of_order + evidence.overlaps)),
     ]
-}
-
-/// The deliveries without repeats.
-fn first_deliveries(deliveries: &[Delivery]) -> Vec<Delivery> {
-    let mut seen = HashSet::new();
-    deliveries.iter().filter(|delivery| seen.insert(delivery.id)).copied().collect()
-}
-
-/// How many messages came after a later one of their key.
-fn order_violations(committed: &HashMap<MessageId, &Committed>, firsts: &[Delivery]) -> usize {
-    let mut latest: HashMap<u64, u64> = HashMap::new();
-    let known = firsts.iter().filter_map(|delivery| committed.get(&delivery.id));
-    known
-        .filter(|message| {
-            let latest = latest.entry(message.key).or_insert(message.number);
-            let late = message.number < *latest;
-            *latest = message.number.max(*latest);
-            late
-        })
-        .count()
-}
-
-fn speed(committed: &HashMap<MessageId, &Committed>, firsts: &[Delivery]) -> (f64, Duration, Duration) {
-    let began: Option<Instant> = committed.values().map(|message| message.at).min();
-    let ended: Option<Instant> = firsts.iter().map(|delivery| delivery.at).max();
-    let took = match (began, ended) {
-        (Some(began), Some(ended)) => ended.saturating_duration_since(began),
-        _ => Duration::ZERO,
-    };
-    let mut delays: Vec<Duration> = firsts
-        .iter()
-        .filter_map(|delivery| {
-            let committed = committed.get(&delivery.id)?;
-            // A message may be delivered before its producer has come round to looking at the clock.
-            Some(delivery.at.saturating_duration_since(committed.at))
-        })
-        .collect();
-    delays.sort_unstable();
-    let rate = firsts.len() as f64 / took.as_secs_f64().max(1e-9);
-    (rate, percentile(&delays, 50), percentile(&delays, 99))
-}
-
-/// The smallest delay that `percent` of all are not above.
-fn percentile(sorted: &[Duration], percent: usize) -> Duration {
-    let rank = (sorted.len() * percent).div_ceil(100);
-    sorted.get(rank.saturating_sub(1)).copied().unwrap_or_default()
 }
 
 #[cfg(test)]
 mod tests {
+    use tokio::time::Instant;
+
     use super::*;
 
     /// Three messages of key 1 and one of key 2, all committed and delivered in order.
     fn evidence() -> Evidence {
         let now = Instant::now();
-        let committed: Vec<Committed> = [(1, 0), (1, 1), (1, 2), (2, 0)]
+        let committed: Vec<Committed> = [1, 1, 1, 2]
             .into_iter()
-            .map(|(key, number)| Committed { id: MessageId::generate(), key, number, at: now })
+            .map(|key| Committed { id: MessageId::generate(), key, at: now })
             .collect();
         let delivered = |message: &Committed| Delivery { id: message.id, at: now + Duration::from_millis(4) };
         Evidence {
@@ -181,7 +144,7 @@ mod tests {
         let audit = Audit::of(&evidence());
         assert!(audit.all_kept(), "{audit:?}");
         assert_eq!((audit.committed, audit.published, audit.rolled_back), (4, 4, 1));
-        assert_eq!(audit.p50, Duration::from_millis(4));
+        assert_eq!(Some(audit.latency), Latency::of([Duration::from_millis(4)]));
     }
 
     #[test]
@@ -214,13 +177,5 @@ mod tests {
         let mut torn = evidence();
         torn.in_orders.insert(MessageId::generate());
         assert_eq!(broken(&torn), [("order without message, or the reverse", 1)]);
-    }
-
-    #[test]
-    fn percentiles_are_of_the_sorted_list() {
-        let delays: Vec<_> = (1..=200).map(Duration::from_millis).collect();
-        assert_eq!(percentile(&delays, 50), Duration::from_millis(100));
-        assert_eq!(percentile(&delays, 99), Duration::from_millis(198));
-        assert_eq!(percentile(&[], 50), Duration::ZERO);
     }
 }

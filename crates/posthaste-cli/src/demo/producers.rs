@@ -40,8 +40,6 @@ pub(crate) struct Plan {
 pub(crate) struct Committed {
     pub(crate) id: MessageId,
     pub(crate) key: u64,
-    /// Its number within its key.
-    pub(crate) number: u64,
     /// When the commit had come back.
     pub(crate) at: Instant,
 }
@@ -74,7 +72,7 @@ pub(crate) fn produce(
         }
         let order = Order::new(key, number)?;
         order.place(&mut connection, outbox, true)?;
-        produced.committed.push(Committed { id: order.message.id(), key, number, at: Instant::now() });
+        produced.committed.push(Committed { id: order.message.id(), key, at: Instant::now() });
     }
     Ok(produced)
 }
