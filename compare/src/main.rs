@@ -1,115 +1,171 @@
-//! Puts Posthaste and other libraries under the same load on the same PostgreSQL server, in turn, and accounts for every
-//! message. See docs/benchmarks.md.
+//! Runs Posthaste and other libraries in turn under the same workloads on one PostgreSQL server. See docs/benchmarks.md.
 
-mod book;
 mod database;
-mod load;
 mod message;
 mod peers;
-mod report;
+mod workload;
 
+use std::num::NonZeroU64;
 use std::process::ExitCode;
 
 use anyhow::{Result, anyhow};
 use clap::{Parser, ValueEnum};
+use posthaste_bench::{Run, markdown_table};
+use serde::Serialize;
 use tokio::signal::ctrl_c;
 
 use crate::database::Database;
-use crate::load::{Load, Run};
 use crate::peers::Name;
-use crate::report::{Row, table};
+use crate::workload::Workload;
 
 /// Compares Posthaste with other libraries on the same PostgreSQL server
 #[derive(Debug, Parser)]
 #[command(name = "posthaste-compare", max_term_width = 100)]
 struct Options {
-    /// What is to be done [default: all]
-    #[arg(value_enum, value_name = "LOAD")]
-    loads: Vec<Load>,
+    /// The workloads to run [default: all]
+    #[arg(value_enum, value_name = "WORKLOAD")]
+    workloads: Vec<Workload>,
 
-    /// The server; each run makes a database there and removes it
+    /// The server. Each run creates and removes a database there
     #[arg(long, value_name = "URL", env = "POSTHASTE_DATABASE_URL", hide_env_values = true)]
     database_url: String,
 
-    /// Whom to compare [default: all]
+    /// The libraries to compare [default: all]
     #[arg(long, value_enum, value_name = "PEERS", value_delimiter = ',')]
     peers: Vec<Name>,
 
-    /// How many messages are enqueued, or enqueued and consumed
-    #[arg(long, value_name = "N", default_value = "20000", value_parser = clap::value_parser!(u64).range(1..))]
-    messages: u64,
+    /// Number of messages for enqueue and mixed
+    #[arg(long, value_name = "N", default_value = "20000")]
+    messages: NonZeroU64,
 
-    /// How many messages are there already to be drained
-    #[arg(long, value_name = "N", default_value = "100000", value_parser = clap::value_parser!(u64).range(1..))]
-    backlog: u64,
+    /// Number of messages for the drains
+    #[arg(long, value_name = "N", default_value = "100000")]
+    backlog: NonZeroU64,
 
-    /// How many producers work at the same time, each on a connection
+    /// Number of concurrent producers, each with one connection
     #[arg(long, value_name = "N", default_value = "32", value_parser = clap::value_parser!(u32).range(1..))]
     producers: u32,
 
-    /// How many messages a second are enqueued while others are consumed
-    #[arg(long, value_name = "N", default_value = "1000", value_parser = clap::value_parser!(u32).range(1..))]
-    rate: u32,
+    /// Messages enqueued per second in mixed
+    #[arg(long, value_name = "N", default_value = "1000")]
+    rate: NonZeroU64,
 
-    /// How often all is done; figures are medians
+    /// Number of runs. Results are medians
     #[arg(long, value_name = "N", default_value = "3", value_parser = clap::value_parser!(u32).range(1..))]
     repeats: u32,
 
-    /// Print every run as JSON, and no tables
+    /// Time in which a library must consume the messages of a run. One that fails is not repeated
+    #[arg(long, value_name = "SECONDS", default_value = "600")]
+    time_limit: u64,
+
+    /// Print every run as JSON instead of tables
     #[arg(long)]
     json: bool,
+}
+
+/// The results of one library under one workload.
+#[derive(Debug, Serialize)]
+struct Outcome {
+    workload: Workload,
+    peer: Name,
+    runs: Vec<Run>,
+    /// The medians, or the reason why there are none.
+    #[serde(flatten)]
+    summary: Summary,
+}
+
+#[derive(Debug, Serialize)]
+#[serde(rename_all = "lowercase")]
+enum Summary {
+    Median(Box<Run>),
+    Unsupported(&'static str),
+    Failed(String),
 }
 
 #[tokio::main]
 async fn main() -> Result<ExitCode> {
     let mut options = Options::parse();
-    if options.loads.is_empty() {
-        options.loads = Load::value_variants().to_vec();
+    if options.workloads.is_empty() {
+        options.workloads = Workload::value_variants().to_vec();
     }
     if options.peers.is_empty() {
         options.peers = Name::value_variants().to_vec();
     }
     let mut all = Vec::new();
-    for load in &options.loads {
-        let rows = compare(*load, &options).await?;
+    for workload in &options.workloads {
+        let outcomes = compare(*workload, &options).await?;
         if !options.json {
-            println!("{}", table(*load, &rows));
+            println!("### {workload:?}\n\n{}", table(&outcomes));
         }
-        all.extend(rows);
+        all.extend(outcomes);
     }
     if options.json {
         println!("{}", serde_json::to_string_pretty(&all)?);
     }
-    Ok(if all.iter().any(Row::has_failed) { ExitCode::FAILURE } else { ExitCode::SUCCESS })
+    let has_failed = all.iter().any(|outcome| matches!(outcome.summary, Summary::Failed(_)));
+    Ok(if has_failed { ExitCode::FAILURE } else { ExitCode::SUCCESS })
 }
 
-/// All under one load, in turns; somebody else begins each time.
-async fn compare(load: Load, options: &Options) -> Result<Vec<Row>> {
-    let mut rows: Vec<_> = options.peers.iter().map(|peer| Row::new(load, *peer)).collect();
-    for turn in 0..options.repeats as usize {
-        for at in 0..rows.len() {
-            let row = &mut rows[(turn + at) % options.peers.len()];
-            if row.void.is_some() {
-                continue;
-            }
-            eprintln!("{load:?}, {} of {}: {}", turn + 1, options.repeats, row.peer.about().name);
-            match once(load, row.peer, options).await? {
-                Ok(run) => row.add(run),
-                Err(error) => row.fail(&error),
+/// Runs all libraries under one workload. Each repeat starts with another library.
+async fn compare(workload: Workload, options: &Options) -> Result<Vec<Outcome>> {
+    let outcomes = options.peers.iter().map(|&peer| {
+        let summary =
+            workload.unsupported(peer.about()).map_or(Summary::Median(Box::default()), Summary::Unsupported);
+        Outcome { workload, peer, runs: Vec::new(), summary }
+    });
+    let mut outcomes: Vec<_> = outcomes.collect();
+    for repeat in 0..options.repeats as usize {
+        for offset in 0..outcomes.len() {
+            let Outcome { peer, runs, summary, .. } = &mut outcomes[(repeat + offset) % options.peers.len()];
+            let Summary::Median(median) = summary else { continue };
+            eprintln!("{workload:?}, run {} of {}: {}", repeat + 1, options.repeats, peer.about().name);
+            match run_once(workload, *peer, options).await? {
+                Ok(run) => {
+                    runs.push(run);
+                    **median = Run::median(runs).unwrap_or_default();
+                }
+                Err(error) => *summary = Summary::Failed(format!("{error:#}")),
             }
         }
     }
-    Ok(rows)
+    if workload != Workload::Mixed {
+        add_ratios(&mut outcomes);
+    }
+    Ok(outcomes)
 }
 
-/// A run in a database of its own. The outer error ends everything.
-async fn once(load: Load, peer: Name, options: &Options) -> Result<Result<Run>> {
+/// Runs one library in a new database. The outer error ends the comparison.
+async fn run_once(workload: Workload, peer: Name, options: &Options) -> Result<Result<Run>> {
     let name = format!("posthaste_compare_{}", std::process::id());
-    let mut database = Database::make(&options.database_url, name).await?;
+    let mut database = Database::create(&options.database_url, name).await?;
     let run = tokio::select! {
-        run = load::run(load, peer, &mut database, options) => Ok(run),
+        run = workload.run(peer, &mut database, options) => Ok(run),
         _ = ctrl_c() => Err(anyhow!("interrupted")),
     };
     database.remove().await?;
     run
+}
+
+/// Compares each median throughput with Posthaste's.
+fn add_ratios(outcomes: &mut [Outcome]) {
+    let posthaste = outcomes.iter().find(|outcome| outcome.peer == Name::Posthaste);
+    let Some(Summary::Median(posthaste)) = posthaste.map(|outcome| &outcome.summary) else { return };
+    let per_second = posthaste.per_second;
+    for outcome in outcomes {
+        if let Summary::Median(median) = &mut outcome.summary {
+            median.compare_with("Posthaste", per_second);
+        }
+    }
+}
+
+fn table(outcomes: &[Outcome]) -> String {
+    let rows = outcomes.iter().map(|Outcome { peer, summary, .. }| {
+        let result = match summary {
+            Summary::Median(median) => Ok(&**median),
+            Summary::Unsupported(reason) => Err((*reason).to_owned()),
+            Summary::Failed(error) => Err(format!("failed: {error}")),
+        };
+        ([peer.about().name, if peer.about().ordered { "yes" } else { "no" }], result)
+    });
+    markdown_table(["library", "order per key"], &rows.collect::<Vec<_>>())
 }

@@ -1,4 +1,4 @@
-//! Who is compared: one file for each, with all that is said about it.
+//! The libraries that are compared, one file each.
 
 mod awa;
 mod bare;
@@ -13,43 +13,43 @@ use std::sync::Arc;
 use anyhow::Result;
 use async_trait::async_trait;
 use clap::ValueEnum;
+use posthaste_bench::Ledger;
 use serde::Serialize;
 
-use crate::book::Book;
-use crate::load::Load;
 use crate::message::Message;
+use crate::workload::Workload;
 
-/// A library at work in a database of its own.
+/// A library that is set up in its own database.
 #[async_trait]
 pub(crate) trait Peer: Send + Sync {
-    /// Enqueues a message in a transaction of its own, as a service would.
+    /// Enqueues a message in its own transaction, as a service would.
     async fn enqueue(&self, message: Message) -> Result<()>;
 
-    /// Enqueues messages in their order; how long it takes does not matter.
+    /// Enqueues messages in order. This is not timed.
     async fn enqueue_all(&self, messages: Vec<Message>) -> Result<()>;
 
-    /// Begins to hand all messages to handlers, which note them in the book, and then to keep or to delete their rows.
-    async fn consume(&self, book: Arc<Book>, load: Load) -> Result<Stop>;
+    /// Starts the consumers, whose handlers record each message in the ledger.
+    async fn consume(&self, ledger: Arc<Ledger>, workload: Workload) -> Result<Stop>;
 }
 
-/// Ends what [`Peer::consume`] began when it is awaited.
+/// A future that stops the consumers.
 pub(crate) type Stop = Pin<Box<dyn Future<Output = Result<()>> + Send>>;
 
-/// What becomes of the rows of messages that were handled.
+/// What happens to the rows of handled messages.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Rows {
     Kept,
     Deleted,
 }
 
-/// What there is to know about a library.
+/// The properties of a library.
 pub(crate) struct About {
     pub(crate) name: &'static str,
-    /// Whether it promises that handlers are called with the messages of a key one after another, in their order.
+    /// Whether it guarantees that the messages of a key are handled one at a time, in order.
     pub(crate) ordered: bool,
-    /// The query that says whether all is done where rows are kept, or why they cannot be.
+    /// The query that returns true once all messages are finished, if rows are kept; or why they cannot be kept.
     pub(crate) kept: Result<&'static str, &'static str>,
-    /// The same where they are deleted.
+    /// The same if rows are deleted.
     pub(crate) deleted: Result<&'static str, &'static str>,
 }
 
@@ -74,7 +74,7 @@ pub(crate) enum Name {
     GraphileWorkerUnordered,
     Awa,
     OutboxPostgres,
-    /// No library: what the server can do
+    /// No library: plain INSERTs
     Bare,
 }
 
@@ -91,7 +91,7 @@ impl Name {
         }
     }
 
-    /// Makes its tables, and connects so many producers.
+    /// Creates the library's tables and the producers' connections.
     pub(crate) async fn open(self, url: &str, producers: u32) -> Result<Arc<dyn Peer>> {
         Ok(match self {
             Self::Posthaste => Arc::new(posthaste::Posthaste::open(url, producers).await?),

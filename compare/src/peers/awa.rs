@@ -10,19 +10,19 @@ use awa::{
     Client, InsertOpts, JobArgs, JobResult, PartitionedQueue, QueueConfig, insert_many, insert_with,
     migrations,
 };
+use posthaste_bench::Ledger;
 use sqlx_0_8::PgPool;
 
 use super::{About, Peer, Stop};
-use crate::book::Book;
 use crate::database::pool_0_8;
-use crate::load::Load;
 use crate::message::Message;
+use crate::workload::Workload;
 
 pub(super) const ABOUT: About = About {
     name: "awa 0.6",
     ordered: false,
     kept: Ok("SELECT NOT EXISTS (SELECT FROM awa.jobs WHERE state IN ('available', 'running'))"),
-    deleted: Err("deletes them after a time"),
+    deleted: Err("deletes rows only after a retention period"),
 };
 
 /// Connections of the workers.
@@ -40,7 +40,7 @@ impl Awa {
         migrations::run(&workers).await?;
         let peer = Self { producers, workers, queue: PartitionedQueue::new("compared", 4)? };
         // The first workers switch to the current storage, if nothing was enqueued before.
-        peer.consume(Arc::new(Book::new(0)), Load::Enqueue).await?.await?;
+        peer.consume(Arc::new(Ledger::new(0)), Workload::Enqueue).await?.await?;
         Ok(peer)
     }
 
@@ -73,8 +73,8 @@ impl Peer for Awa {
         Ok(())
     }
 
-    async fn consume(&self, book: Arc<Book>, _: Load) -> Result<Stop> {
-        // A deadline for each job would cost it its quickest way through.
+    async fn consume(&self, ledger: Arc<Ledger>, _: Workload) -> Result<Stop> {
+        // A per-job deadline would disable its fast path.
         let config = QueueConfig {
             max_workers: 128,
             poll_interval: Duration::from_millis(50),
@@ -84,7 +84,7 @@ impl Peer for Awa {
         let client = Client::builder(self.workers.clone())
             .partitioned_queue(&self.queue, config)
             .register::<Message, _, _>(move |message, _| {
-                book.note_handled(message.n);
+                ledger.record_delivery(message.n);
                 async { Ok(JobResult::Completed) }
             })
             .build()?;

@@ -1,16 +1,16 @@
-//! A plain table: the floor of enqueueing.
+//! A plain table: the baseline for enqueueing.
 
 use std::sync::Arc;
 
 use anyhow::Result;
 use async_trait::async_trait;
+use posthaste_bench::Ledger;
 use sqlx::PgPool;
 
 use super::{About, Peer, Stop};
-use crate::book::Book;
 use crate::database::pool;
-use crate::load::Load;
 use crate::message::Message;
+use crate::workload::Workload;
 
 pub(super) const ABOUT: About = About {
     name: "bare INSERT",
@@ -52,11 +52,11 @@ impl Peer for Bare {
         Ok(())
     }
 
-    /// So that what was inserted is accounted for as well.
-    async fn consume(&self, book: Arc<Book>, _: Load) -> Result<Stop> {
+    /// Reads the rows back, so that the inserts are checked too.
+    async fn consume(&self, ledger: Arc<Ledger>, _: Workload) -> Result<Stop> {
         let ids: Vec<i64> =
             sqlx::query_scalar("SELECT id FROM bare ORDER BY id").fetch_all(&self.pool).await?;
-        ids.into_iter().for_each(|id| book.note_handled(id.cast_unsigned()));
+        ids.into_iter().for_each(|id| ledger.record_delivery(id.cast_unsigned()));
         Ok(Box::pin(async { Ok(()) }))
     }
 }

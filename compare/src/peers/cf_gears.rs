@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use anyhow::Result;
 use async_trait::async_trait;
+use posthaste_bench::Ledger;
 use toolkit_db::migration_runner::run_migrations_for_testing;
 use toolkit_db::outbox::{
     Batch, HandlerResult, LeasedHandler, Outbox, OutboxHandle, OutboxProfile, Partitions, Record, Records,
@@ -14,9 +15,8 @@ use toolkit_db::outbox::{
 use toolkit_db::{ConnectOpts, Db, connect_db};
 
 use super::{About, Peer, Rows, Stop};
-use crate::book::Book;
-use crate::load::Load;
 use crate::message::Message;
+use crate::workload::Workload;
 
 pub(super) const ABOUT: About = About {
     name: "cf-gears-toolkit-db 0.17",
@@ -35,8 +35,8 @@ const CONNECTIONS: u32 = 23;
 
 pub(super) struct CfGears {
     db: Db,
-    /// Of the latest workers, which it wakes. Until there are some to consume, of some that were stopped again: only running ones
-    /// hand out what is needed to enqueue.
+    /// The producer handle, which wakes the workers that created it. Only running workers can create one, so `open` starts
+    /// and stops some.
     outbox: Mutex<Arc<Outbox>>,
 }
 
@@ -47,7 +47,7 @@ impl CfGears {
             ConnectOpts { min_conns: connections, max_conns: connections, ..ConnectOpts::default() };
         let db = connect_db(url, ConnectOpts { test_before_acquire: false, ..options }).await?;
         run_migrations_for_testing(&db, outbox_migrations()).await?;
-        let handle = start(&db, Arc::new(Book::new(0)), Rows::Kept).await?;
+        let handle = start(&db, Arc::new(Ledger::new(0)), Rows::Kept).await?;
         let outbox = Mutex::new(handle.outbox().clone());
         handle.stop().await;
         Ok(Self { db, outbox })
@@ -58,7 +58,7 @@ impl CfGears {
     }
 }
 
-async fn start(db: &Db, book: Arc<Book>, rows: Rows) -> Result<OutboxHandle> {
+async fn start(db: &Db, ledger: Arc<Ledger>, rows: Rows) -> Result<OutboxHandle> {
     // By default it deletes once an hour.
     let every = Duration::from_millis(if rows == Rows::Deleted { 100 } else { 3_600_000 });
     let vacuum = WorkerTuning::vacuum().idle_interval(every);
@@ -67,7 +67,7 @@ async fn start(db: &Db, book: Arc<Book>, rows: Rows) -> Result<OutboxHandle> {
         .vacuum_tuning(vacuum)
         .processors(8)
         .maintenance(2, 1);
-    Ok(builder.queue(QUEUE, Partitions::of(PARTITIONS)).leased(Handler(book)).start().await?)
+    Ok(builder.queue(QUEUE, Partitions::of(PARTITIONS)).leased(Handler(ledger)).start().await?)
 }
 
 fn partition(message: &Message) -> u32 {
@@ -102,8 +102,8 @@ impl Peer for CfGears {
         .await
     }
 
-    async fn consume(&self, book: Arc<Book>, load: Load) -> Result<Stop> {
-        let handle = start(&self.db, book, load.rows(&ABOUT)).await?;
+    async fn consume(&self, ledger: Arc<Ledger>, workload: Workload) -> Result<Stop> {
+        let handle = start(&self.db, ledger, workload.rows(&ABOUT)).await?;
         *self.outbox.lock().unwrap_or_else(PoisonError::into_inner) = handle.outbox().clone();
         Ok(Box::pin(async move {
             handle.stop().await;
@@ -112,14 +112,14 @@ impl Peer for CfGears {
     }
 }
 
-struct Handler(Arc<Book>);
+struct Handler(Arc<Ledger>);
 
 #[async_trait]
 impl LeasedHandler for Handler {
     async fn handle(&self, batch: &mut Batch<'_>) -> HandlerResult {
         while let Some(message) = batch.next_msg() {
-            match serde_json::from_slice::<Message>(&message.payload) {
-                Ok(message) => self.0.note_handled(message.n),
+            match Message::parse(&message.payload) {
+                Ok(message) => self.0.record_delivery(message.n),
                 Err(error) => return HandlerResult::Reject { reason: error.to_string() },
             }
             batch.ack();

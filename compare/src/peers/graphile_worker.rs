@@ -10,19 +10,19 @@ use graphile_worker::{
     IntoTaskHandlerResult, JobSpec, LocalQueueConfig, RawJobSpec, TaskHandler, WorkerContext, WorkerOptions,
     WorkerUtils,
 };
+use posthaste_bench::Ledger;
 use sqlx::PgPool;
 
 use super::{About, Peer, Stop};
-use crate::book::Book;
 use crate::database::pool;
-use crate::load::Load;
 use crate::message::Message;
+use crate::workload::Workload;
 
 pub(super) const ORDERED: About = About { name: "graphile_worker 0.14", ordered: true, ..UNORDERED };
 pub(super) const UNORDERED: About = About {
     name: "graphile_worker 0.14, no queues",
     ordered: false,
-    kept: Err("always deletes them"),
+    kept: Err("always deletes rows"),
     deleted: Ok("SELECT NOT EXISTS (SELECT FROM graphile_worker._private_jobs)"),
 };
 
@@ -70,18 +70,18 @@ impl Peer for Graphile {
         Ok(())
     }
 
-    async fn consume(&self, book: Arc<Book>, load: Load) -> Result<Stop> {
+    async fn consume(&self, ledger: Arc<Ledger>, workload: Workload) -> Result<Stop> {
         let worker = WorkerOptions::default()
             .pg_pool(self.workers.clone())
             .schema(SCHEMA)
             .concurrency(500)
             .poll_interval(Duration::from_millis(5))
             .complete_job_batch_delay(Duration::from_millis(5))
-            .add_extension(book)
+            .add_extension(ledger)
             .define_job::<Message>();
-        // Where few jobs come, its local queue may be empty again before it is told that it has some, and then fetches no more for
-        // five minutes. With named queues that was not seen, and it is faster with it than without.
-        let is_local = self.ordered || load.is_backlog();
+        // At a low rate, a race in its local queue can stop fetching for five minutes. Named queues do not trigger the race,
+        // and are faster with the local queue.
+        let is_local = self.ordered || workload.is_backlog();
         let local_queue = LocalQueueConfig::default().with_size(5_000);
         let worker = if is_local { worker.local_queue(local_queue) } else { worker };
         let worker = Arc::new(worker.init().await?);
@@ -101,8 +101,8 @@ impl TaskHandler for Message {
     const IDENTIFIER: &'static str = "compared";
 
     async fn run(self, context: WorkerContext) -> impl IntoTaskHandlerResult {
-        let book = context.get_ext::<Arc<Book>>().ok_or("no book")?;
-        book.note_handled(self.n);
+        let ledger = context.get_ext::<Arc<Ledger>>().ok_or("no ledger")?;
+        ledger.record_delivery(self.n);
         Ok::<_, &str>(())
     }
 }

@@ -8,20 +8,20 @@ use outbox_core::prelude::{
     Event, NoIdempotency, OutboxConfig, OutboxError, OutboxManagerBuilder, OutboxService, Transport,
 };
 use outbox_postgres::{PostgresOutbox, PostgresWriter};
+use posthaste_bench::Ledger;
 use sqlx_0_8::PgPool;
 use tokio::sync::watch;
 
 use super::{About, Peer, Stop};
-use crate::book::Book;
 use crate::database::pool_0_8;
-use crate::load::Load;
 use crate::message::Message;
+use crate::workload::Workload;
 
 pub(super) const ABOUT: About = About {
     name: "outbox-postgres 0.3",
     ordered: false,
     kept: Ok("SELECT NOT EXISTS (SELECT FROM outbox_events WHERE status <> 'Sent')"),
-    deleted: Err("deletes them after a day at the earliest"),
+    deleted: Err("deletes rows after a day at the earliest"),
 };
 
 /// Connections of the manager.
@@ -60,11 +60,11 @@ impl Peer for OutboxPostgres {
         Ok(tx.commit().await?)
     }
 
-    async fn consume(&self, book: Arc<Book>, _: Load) -> Result<Stop> {
+    async fn consume(&self, ledger: Arc<Ledger>, _: Workload) -> Result<Stop> {
         let (stop, stopped) = watch::channel(false);
         let manager = OutboxManagerBuilder::new()
             .storage(Arc::new(PostgresOutbox::new(self.manager.clone(), self.config.clone())))
-            .publisher(Arc::new(Handler(book)))
+            .publisher(Arc::new(Handler(ledger)))
             .config(self.config.clone())
             .shutdown_rx(stopped)
             .build()?;
@@ -77,12 +77,12 @@ impl Peer for OutboxPostgres {
     }
 }
 
-struct Handler(Arc<Book>);
+struct Handler(Arc<Ledger>);
 
 #[async_trait]
 impl Transport<Message> for Handler {
     async fn publish(&self, event: Event<Message>) -> Result<(), OutboxError> {
-        self.0.note_handled(event.payload.as_value().n);
+        self.0.record_delivery(event.payload.as_value().n);
         Ok(())
     }
 }

@@ -1,21 +1,21 @@
-//! Posthaste, enqueueing through sqlx. The relay has a store of its own, as in another process.
+//! Posthaste, enqueueing through sqlx. The relay has its own store, as in another process.
 
 use std::sync::Arc;
 
 use anyhow::Result;
 use async_trait::async_trait;
 use posthaste::{Admin, Outbox, PublishError, Publisher, Record, Relay, Retain};
+use posthaste_bench::Ledger;
 use posthaste_postgres::{PostgresOptions, PostgresStore};
 use sqlx::PgPool;
 
 use super::{About, Peer, Rows, Stop};
-use crate::book::Book;
 use crate::database::pool;
-use crate::load::Load;
 use crate::message::Message;
+use crate::workload::Workload;
 
 pub(super) const ABOUT: About = About {
-    name: "posthaste",
+    name: "Posthaste",
     ordered: true,
     kept: Ok("SELECT NOT EXISTS (SELECT FROM outbox WHERE status = 0)"),
     deleted: Ok("SELECT NOT EXISTS (SELECT FROM outbox)"),
@@ -36,7 +36,7 @@ impl Posthaste {
     }
 }
 
-fn draft(message: &Message) -> Result<posthaste::Message> {
+fn convert(message: &Message) -> Result<posthaste::Message> {
     Ok(posthaste::Message::new("compared").aggregate("key", message.key()).json(message)?)
 }
 
@@ -44,22 +44,26 @@ fn draft(message: &Message) -> Result<posthaste::Message> {
 impl Peer for Posthaste {
     async fn enqueue(&self, message: Message) -> Result<()> {
         let mut tx = self.pool.begin().await?;
-        self.outbox.enqueue(&mut tx, &draft(&message)?).await?;
+        self.outbox.enqueue(&mut tx, &convert(&message)?).await?;
         Ok(tx.commit().await?)
     }
 
     async fn enqueue_all(&self, messages: Vec<Message>) -> Result<()> {
-        let drafts: Vec<_> = messages.iter().map(draft).collect::<Result<_>>()?;
+        let converted: Vec<_> = messages.iter().map(convert).collect::<Result<_>>()?;
         let mut tx = self.pool.begin().await?;
-        self.outbox.enqueue_all(&mut tx, &drafts).await?;
+        self.outbox.enqueue_all(&mut tx, &converted).await?;
         Ok(tx.commit().await?)
     }
 
-    async fn consume(&self, book: Arc<Book>, load: Load) -> Result<Stop> {
+    async fn consume(&self, ledger: Arc<Ledger>, workload: Workload) -> Result<Stop> {
         let relay = Relay::builder(Arc::new(PostgresStore::new(self.options.clone())?))
-            .publisher(Handler(book))
+            .publisher(Handler(ledger))
             .max_in_flight(256)
-            .retain(if load.rows(&ABOUT) == Rows::Deleted { Retain::DeleteOnSettle } else { Retain::Forever })
+            .retain(if workload.rows(&ABOUT) == Rows::Deleted {
+                Retain::DeleteOnSettle
+            } else {
+                Retain::Forever
+            })
             .build()?;
         let handle = relay.handle();
         let running = tokio::spawn(relay.run_until(std::future::pending()));
@@ -71,14 +75,14 @@ impl Peer for Posthaste {
     }
 }
 
-struct Handler(Arc<Book>);
+struct Handler(Arc<Ledger>);
 
 #[async_trait]
 impl Publisher for Handler {
     async fn publish(&self, record: Arc<Record>) -> Result<(), PublishError> {
-        let message = serde_json::from_slice::<Message>(record.payload.as_deref().unwrap_or_default())
-            .map_err(|error| PublishError::rejected("no message").with_source(error))?;
-        self.0.note_handled(message.n);
+        let message = Message::parse(record.payload.as_deref().unwrap_or_default())
+            .map_err(|error| PublishError::rejected("invalid payload").with_source(error))?;
+        self.0.record_delivery(message.n);
         Ok(())
     }
 }
