@@ -1,6 +1,7 @@
 //! Whether every hot statement takes its index, whatever the table holds and whatever the statistics say.
 
 mod more;
+mod partitions;
 
 use std::time::Duration;
 
@@ -279,6 +280,21 @@ impl TestUuid for Uuid {
 const INSERT: &str = "INSERT INTO {}outbox (event_type, aggregate_type, aggregate_id, payload)
     SELECT 'order.created', 'order', (n % 20000)::text, convert_to(repeat('x', 100), 'UTF8')";
 
+fn all_lanes() -> ReadRequest {
+    ReadRequest {
+        scans: (0..64)
+            .map(|lane| Scan { lane: Lane(lane), after: None, until: None, due: DueRecords::All })
+            .collect(),
+        keys: Keys::Except(Vec::new()),
+        in_hand: Vec::new(),
+        max_rows: 1_024,
+        max_per_key: 64,
+        max_bytes: 1 << 26,
+        max_scanned: 256,
+        name_blocked: false,
+    }
+}
+
 async fn lease_all(fixture: &Fixture) -> Uuid {
     let relay = RelayId::random();
     let request = LeaseRequest::new(relay, Duration::from_hours(1));
@@ -356,18 +372,6 @@ async fn ten_pending_rows_behind_many_processed_ones_are_read_by_index() {
     fixture.check_all("10 pending, never analysed", relay, rows).await;
     fixture.execute("VACUUM ANALYZE {}outbox").await;
     fixture.check_all("10 pending", relay, rows).await;
-    let request = ReadRequest {
-        scans: (0..64)
-            .map(|lane| Scan { lane: Lane(lane), after: None, until: None, due: DueRecords::All })
-            .collect(),
-        keys: Keys::Except(Vec::new()),
-        in_hand: Vec::new(),
-        max_rows: 1_024,
-        max_per_key: 64,
-        max_bytes: 1 << 26,
-        max_scanned: 256,
-        name_blocked: false,
-    };
-    assert_eq!(fixture.store.read(&request).await.unwrap().records.len(), 10);
+    assert_eq!(fixture.store.read(&all_lanes()).await.unwrap().records.len(), 10);
     fixture.end().await;
 }

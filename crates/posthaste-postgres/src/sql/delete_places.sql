@@ -6,5 +6,4 @@ WITH fence AS MATERIALIZED (
     ORDER BY l.lane, l.destination FOR SHARE
 )
 DELETE FROM {outbox} t
-WHERE (SELECT count(*) FROM fence) = cardinality($2)
-  AND t.ctid = ANY ($5) AND (t.id IN (SELECT unnest($4))) IS TRUE AND t.status = 0
+WHERE (SELECT count(*) FROM fence) = cardinality($2) AND {at_places:t}

@@ -9,8 +9,6 @@
 -- room. octet_length does not need those out of line. What can be told from the rest of a row is not sent either;
 -- headers of up to 8 bytes are empty.
 --
--- The place of a row (ctid) is for its settle. In a partition it says nothing without naming the partition, and is left out.
---
 -- $1..$3 the scans: lane, after, until. $6 the excluded positions. $7 whether $8 and $9 (types and ids of keys) are the
 -- only ones wanted, or those unwanted. $11 the largest payload to send, $12 the row limit of a scan, $13 that of all scans.
 -- $4, $5 and $10 are for fetch_due.sql.

@@ -5,8 +5,9 @@
 -- If the search was omitted, $4 has for each scan the time from which it would have started. If a row is due there, the
 -- statement says so and reads nothing else.
 --
--- A first pass over the ready rows collects their keys, so that each key takes one probe. Keys that are blocked from their
--- first row on get no payloads. They pass through arrays, whose small row estimate guarantees a hashed subplan.
+-- A first pass over the ready rows collects their keys, so that each key takes at most one probe. A probe visits every
+-- partition, so if few rows can block, those are read instead and only their keys are probed. Keys that are blocked from their
+-- first row on get no payloads. Sets of keys pass through arrays, whose small row estimate guarantees a hashed subplan.
 WITH {looks:b}, missed AS MATERIALIZED (
     SELECT FROM unnest($1, $4) AS s(lane, since) CROSS JOIN LATERAL (
         SELECT FROM {outbox} t
@@ -19,29 +20,38 @@ WITH {looks:b}, missed AS MATERIALIZED (
 ), due AS MATERIALIZED (
     -- OFFSET 0 keeps the conditions below from making the waiting index a candidate.
     SELECT t.* FROM unnest($5) AS c(id) CROSS JOIN LATERAL (
-        SELECT t.*, CASE WHEN t.tableoid = {text:outbox}::regclass THEN t.ctid END AS place
+        SELECT t.*, {place:t} AS place
         FROM {outbox} t WHERE t.id = c.id OFFSET 0
     ) t
     WHERE t.status = 0 AND t.next_attempt_at <= now()
+), page_key AS MATERIALIZED (
+    SELECT aggregate_type, aggregate_id, min(seq) AS lowest FROM (
+        (SELECT r.* FROM scan s CROSS JOIN LATERAL (
+            SELECT t.aggregate_type, t.aggregate_id, t.seq FROM {outbox} t
+            WHERE t.lane = s.lane AND t.status = 0 AND t.next_attempt_at IS NULL AND t.seq > s.after AND t.seq <= s.until
+            ORDER BY t.seq LIMIT $12
+         ) r LIMIT $13)
+        UNION ALL
+        SELECT aggregate_type, aggregate_id, seq FROM due
+    ) r
+    WHERE (SELECT blocks FROM held) AND aggregate_id <> '' AND {wanted:r}
+    GROUP BY aggregate_type, aggregate_id
+), blocking AS MATERIALIZED (
+    -- The keys of all rows that can block, if there are fewer such rows than keys to probe.
+    SELECT array_agg(aggregate_type) AS types, array_agg(aggregate_id) AS ids FROM (
+        SELECT aggregate_type, aggregate_id FROM {outbox} WHERE next_attempt_at IS NOT NULL AND aggregate_id <> ''
+        LIMIT (SELECT count(*) FROM page_key)
+    ) b
+    HAVING count(*) < (SELECT count(*) FROM page_key)
 ), blocker AS MATERIALIZED (
-    SELECT k.*, b.seq FROM (
-        SELECT aggregate_type, aggregate_id, min(seq) AS lowest FROM (
-            (SELECT r.* FROM scan s CROSS JOIN LATERAL (
-                SELECT t.aggregate_type, t.aggregate_id, t.seq FROM {outbox} t
-                WHERE t.lane = s.lane AND t.status = 0 AND t.next_attempt_at IS NULL AND t.seq > s.after AND t.seq <= s.until
-                ORDER BY t.seq LIMIT $12
-             ) r LIMIT $13)
-            UNION ALL
-            SELECT aggregate_type, aggregate_id, seq FROM due
-        ) r
-        WHERE (SELECT blocks FROM held) AND aggregate_id <> '' AND {wanted:r}
-        GROUP BY aggregate_type, aggregate_id
-    ) k CROSS JOIN LATERAL (
+    SELECT k.*, b.seq FROM page_key k CROSS JOIN LATERAL (
         SELECT b.seq FROM {outbox} b
         WHERE b.aggregate_type = k.aggregate_type AND b.aggregate_id = k.aggregate_id
           AND b.aggregate_id <> '' AND b.next_attempt_at IS NOT NULL AND b.status <> 1 AND b.seq NOT IN (SELECT unnest($10))
         ORDER BY b.seq LIMIT 1
     ) b
+    WHERE (SELECT held_back OR NOT EXISTS (SELECT FROM blocking) FROM is_large)
+       OR (k.aggregate_type, k.aggregate_id) IN (SELECT unnest(types), unnest(ids) FROM blocking)
 ), blocked AS MATERIALIZED (
     SELECT array_agg(aggregate_type) AS types, array_agg(aggregate_id) AS ids FROM blocker WHERE seq < lowest
 )

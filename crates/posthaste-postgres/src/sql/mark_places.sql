@@ -2,12 +2,12 @@
 -- a quarter cheaper than by id. settle.sql does the rest.
 --
 -- A place is a hint: a row that was written to since lies elsewhere, and another one may lie there. So each row is proved by
--- its id: of a batch, any row that is found is one to settle. IS TRUE keeps that a hash lookup. It is all or nothing: if a
--- single lane is not ours any more, nothing is written.
+-- its id: of a batch, any row that is found is one to settle. It is all or nothing: if a single lane is not ours any
+-- more, nothing is written.
 --
 -- It returns nothing, which is a tenth cheaper: how many rows were written says whether all were found.
 --
--- $1 the relay; $2, $3 lanes and tokens; $4, $5 ids and places of the records.
+-- $1 the relay; $2, $3 lanes and tokens; $4, $5 ids and places of the records, in order of id.
 WITH fence AS MATERIALIZED (
     SELECT l.lane, l.token FROM {outbox_lane} l
     WHERE l.lane = ANY ($2) AND l.owner = $1
@@ -15,5 +15,4 @@ WITH fence AS MATERIALIZED (
     ORDER BY l.lane, l.destination FOR SHARE
 )
 UPDATE {outbox} t SET status = 1, next_attempt_at = NULL, processed_at = now()
-WHERE (SELECT count(*) FROM fence) = cardinality($2)
-  AND t.ctid = ANY ($5) AND (t.id IN (SELECT unnest($4))) IS TRUE AND t.status = 0
+WHERE (SELECT count(*) FROM fence) = cardinality($2) AND {at_places:t}

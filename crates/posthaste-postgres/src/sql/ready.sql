@@ -6,7 +6,7 @@
        CASE WHEN r.attempts <> 0 THEN r.attempts END, r.created_at, NULL, r.place
 FROM scan s
 CROSS JOIN LATERAL (
-    SELECT t.*, CASE WHEN t.tableoid = {text:outbox}::regclass THEN t.ctid END AS place, {wanted:t} AND {row} AS wanted
+    SELECT t.*, {place:t} AS place, {wanted:t} AND {row} AS wanted
     FROM {outbox} t
     WHERE t.lane = s.lane AND t.status = 0 AND t.next_attempt_at IS NULL AND t.seq > s.after AND t.seq <= s.until
     ORDER BY t.seq LIMIT $12

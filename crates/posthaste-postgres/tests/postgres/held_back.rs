@@ -61,3 +61,17 @@ async fn a_key_is_blocked_where_many_others_were() {
     assert!(index_size(&fixture).await > 65_536);
     the_only_key_that_waits_is_blocked(&fixture).await;
 }
+
+/// A read probes only the keys that have scheduled rows, as long as it can list them all.
+#[tokio::test]
+async fn a_key_is_blocked_whether_more_or_fewer_rows_are_scheduled_than_keys_are_read() {
+    let Some(fixture) = PostgresFixture::direct(|options| options).await else { return };
+    insert(&fixture, "z1", "z", true).await;
+    for (event_type, key) in [("z2", "z"), ("x1", "x"), ("y1", "y")] {
+        insert(&fixture, event_type, key, false).await;
+    }
+    for others in 0..6 {
+        assert_eq!(read(&fixture).await, ["x1", "y1"], "{others} other scheduled rows");
+        insert(&fixture, "other", &format!("before z {others}"), true).await;
+    }
+}

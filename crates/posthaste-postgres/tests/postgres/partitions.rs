@@ -3,11 +3,14 @@
 use std::ops::ControlFlow;
 use std::time::Duration;
 
-use posthaste::{Admin, ErrorKind, Message};
+use posthaste::{
+    Admin, ErrorKind, LeaseRequest, Message, Outcome, Record, RecordRef, RelayId, SettleReport,
+    SettleRequest, Settlement, Store,
+};
 use posthaste_postgres::{Partition, PartitionPlan, PartitionReport, PostgresOptions, PostgresStore};
 use posthaste_testkit::store_conformance;
 
-use crate::support::{self, PartitionedFixture, PostgresFixture, Schema};
+use crate::support::{self, PartitionedFixture, PostgresFixture, Schema, all_lanes};
 
 store_conformance!(PartitionedFixture);
 posthaste_testkit::fetch_conformance!(PartitionedFixture);
@@ -71,6 +74,83 @@ async fn old_partition(fixture: &PostgresFixture, days_ago: u32, statuses: &str)
 
 async fn rows_in(fixture: &PostgresFixture, table: &str) -> i64 {
     fixture.schema.value(&format!("SELECT count(*) FROM ONLY {{}}{table}")).await
+}
+
+/// Days from today that fall into a future partition, the default one, yesterday's, the default one and today's.
+const SCATTERED: [i32; 5] = [20, 400, -1, -400, 0];
+
+/// An INSERT of a message named `<key> <number>`, with an id of a day relative to today.
+fn insert_on(day: i32, key: &str, number: usize, next_attempt_at: &str) -> String {
+    let ms = format!("{} + {day} * 86400000::bigint + {number}", day_began(0));
+    let id = id(&ms, &format!("700080000000000000{:02x}", key.as_bytes()[0]));
+    format!(
+        "INSERT INTO {{}}outbox (id, event_type, aggregate_type, aggregate_id, next_attempt_at)
+         VALUES ({id}, '{key} {number}', 'k', '{key}', {next_attempt_at})"
+    )
+}
+
+async fn read(fixture: &PostgresFixture) -> Vec<Record> {
+    fixture.store.read(&all_lanes()).await.unwrap().records
+}
+
+fn names(records: &[Record]) -> Vec<&str> {
+    records.iter().map(|record| record.event_type.as_str()).collect()
+}
+
+#[tokio::test]
+async fn a_key_is_read_in_order_across_partitions_including_a_late_commit() {
+    let Some(fixture) = partitioned().await else { return };
+    let late = support::client().await.unwrap();
+    let begin = format!("BEGIN; {}", insert_on(10, "a", 9, "NULL"));
+    late.batch_execute(&fixture.schema.named(&begin)).await.unwrap();
+    for (number, day) in SCATTERED.into_iter().enumerate() {
+        fixture.schema.execute(&insert_on(day, "a", number, "NULL")).await;
+    }
+    assert_eq!(names(&read(&fixture).await), ["a 0", "a 1", "a 2", "a 3", "a 4"]);
+    late.batch_execute("COMMIT").await.unwrap();
+    assert_eq!(names(&read(&fixture).await), ["a 9", "a 0", "a 1", "a 2", "a 3", "a 4"]);
+}
+
+#[tokio::test]
+async fn a_scheduled_row_in_any_partition_blocks_its_key() {
+    let Some(fixture) = partitioned().await else { return };
+    for day in SCATTERED {
+        fixture.schema.execute("DELETE FROM {}outbox").await;
+        fixture.schema.execute(&insert_on(0, "b", 0, "NULL")).await;
+        assert_eq!(names(&read(&fixture).await), ["b 0"]);
+        fixture.schema.execute(&insert_on(day, "a", 0, "now() + interval '1 day'")).await;
+        fixture.schema.execute(&insert_on(0, "a", 1, "NULL")).await;
+        assert_eq!(names(&read(&fixture).await), ["b 0"], "day {day}");
+        let due = "UPDATE {}outbox SET next_attempt_at = now() WHERE event_type = 'a 0'";
+        fixture.schema.execute(due).await;
+        assert!(names(&read(&fixture).await).contains(&"a 0"), "day {day}");
+    }
+}
+
+#[tokio::test]
+async fn rows_with_the_same_ctid_in_other_partitions_are_not_settled() {
+    for delete_processed in [false, true] {
+        let Some(fixture) = partitioned().await else { return };
+        let relay = RelayId::random();
+        let token = fixture.store.lease(&LeaseRequest::new(relay, DAY)).await.unwrap().lanes[0].token;
+        for (number, day) in SCATTERED.into_iter().enumerate() {
+            fixture.schema.execute(&insert_on(day, "a", number, "NULL")).await;
+        }
+        let first_rows = "SELECT count(*) FROM {}outbox WHERE ctid = '(0,1)'";
+        assert_eq!(fixture.schema.value::<i64>(first_rows).await, 4);
+        let records = read(&fixture).await;
+        // The first batch spans all partitions, including those of the rows that stay.
+        for (batch, left) in [(&[1, 3][..], &["a 0", "a 2", "a 4"][..]), (&[0, 2], &["a 4"]), (&[4], &[])] {
+            let settlements = batch.iter().map(|number| {
+                let Record { id, position, lane, .. } = records[*number];
+                Settlement { record: RecordRef { id, position, lane, token }, outcome: Outcome::Processed }
+            });
+            let request = SettleRequest { relay, delete_processed, settlements: settlements.collect() };
+            let report = fixture.store.settle(&request).await.unwrap();
+            assert_eq!(report, SettleReport { applied: batch.len(), ..SettleReport::default() });
+            assert_eq!(names(&read(&fixture).await), left);
+        }
+    }
 }
 
 #[tokio::test]
