@@ -22,6 +22,7 @@ mod partitions;
 mod places;
 #[cfg(test)]
 mod plans;
+mod ranges;
 mod read;
 mod repair;
 mod rewind;

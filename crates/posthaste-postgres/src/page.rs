@@ -6,6 +6,7 @@ use posthaste::{Error, ErrorKind, Key, Lane, MessageId, Position, Record};
 use tokio_postgres::Row;
 
 use crate::places::Place;
+use crate::ranges::Range;
 use crate::rewind::Evidence;
 use crate::store::Inner;
 use crate::value::{Text, attempts, idempotency_key, lane, sequence, text, time};
@@ -176,13 +177,13 @@ impl<'s, 'a> Decoder<'s, 'a> {
     }
 
     /// Ends the scans that neither of the statement's limits cut short.
-    pub(crate) fn finish(mut self, scan_limit: usize, total_limit: usize) -> Result<Decoded<'a>, Error> {
+    pub(crate) fn finish(mut self, ranges: &[Range], total_limit: usize) -> Result<Decoded<'a>, Error> {
         if let Some(error) = self.failed {
             return Err(error);
         }
         let is_cut = self.counts.iter().sum::<usize>() >= total_limit;
         let complete = self.last.filter(|_| is_cut).map_or(self.counts.len(), |(scan, _)| scan);
-        for scan in (0..complete).filter(|scan| self.counts[*scan] < scan_limit) {
+        for scan in (0..complete).filter(|scan| self.counts[*scan] < ranges[*scan].limit) {
             self.decoded.page.end(scan);
         }
         self.decoded.is_short = is_cut && self.decoded.page.is_short();

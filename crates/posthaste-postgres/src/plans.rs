@@ -146,7 +146,7 @@ fn fetch_params(rows: i64, scanned: i64, after: i64) -> Values {
         value((0..50).map(|n| format!("none {n}")).collect::<Vec<_>>(), Type::TEXT_ARRAY),
         value((1..=100).collect::<Vec<i64>>(), Type::INT8_ARRAY),
         value(65_536_i32, Type::INT4),
-        value(scanned + 1, Type::INT8),
+        value(vec![scanned + 1; 64], Type::INT8_ARRAY),
         value(rows + rows / 8 + 64, Type::INT8),
     ]
 }

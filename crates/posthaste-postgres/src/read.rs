@@ -13,6 +13,7 @@ use uuid::Uuid;
 use crate::connection::{Asked, Params, Session, Use};
 use crate::firm::Look;
 use crate::page::{Decoded, Decoder, payload_of};
+use crate::ranges::{Range, ranges};
 use crate::rewind::OVERLAP;
 use crate::schedule::{Cursor, Schedule, Timestamp};
 use crate::store::Inner;
@@ -26,8 +27,7 @@ struct Plan<'a> {
     search: DueSearch<'a, Cursor, Uuid>,
     has_searched: bool,
     expects_scheduled: bool,
-    /// The limits on ready rows, for each scan and in total.
-    scan_limit: usize,
+    /// The limit on the ready rows of all scans.
     total_limit: usize,
 }
 
@@ -42,14 +42,13 @@ impl Inner {
             search: DueSearch::new(selection),
             has_searched: request.scans.iter().all(|scan| scan.due == DueRecords::Skip),
             expects_scheduled: self.rows_wait.load(Ordering::Relaxed),
-            // One more row shows whether the scan has reached its end.
-            scan_limit: request.max_scanned.saturating_add(1 + usize::from(OVERLAP)),
             total_limit: selection.lookahead().saturating_add(request.in_hand.len()),
         };
         if !plan.has_searched && self.rows_due.load(Ordering::Relaxed) {
             self.search(&mut plan).await?;
         }
-        let all_scans = plan.scan_limit.saturating_mul(request.scans.len());
+        let largest_scan = request.max_scanned.saturating_add(1 + usize::from(OVERLAP));
+        let all_scans = largest_scan.saturating_mul(request.scans.len());
         let decoded = loop {
             let decoded = self.read_page(&plan).await?;
             self.rows_wait.store(decoded.has_scheduled, Ordering::Relaxed);
@@ -96,14 +95,14 @@ impl Inner {
     }
 
     async fn read_page<'a>(&self, plan: &Plan<'a>) -> Result<Decoded<'a>, Error> {
-        let (request, watermark) = (plan.selection.read, self.rewinds().watermark());
-        let (mut lanes, mut after, mut until, mut due_since) =
-            (Vec::new(), Vec::new(), Vec::new(), Vec::new());
+        let request = plan.selection.read;
+        let ranges = ranges(request, self.rewinds().watermark());
+        let (after, scan_limits): (Vec<_>, Vec<_>) =
+            ranges.iter().map(|range| (range.after, limit(range.limit))).unzip();
+        let (mut lanes, mut until, mut due_since) = (Vec::new(), Vec::new(), Vec::new());
         for (number, scan) in request.scans.iter().enumerate() {
-            let start = scan.after.map_or(i64::MIN, sequence);
             let since = plan.search.start(number).map_or(Timestamp::NEGATIVE_INFINITY, |cursor| cursor.time);
             lanes.push(stored_lane(scan.lane));
-            after.push(watermark.map_or(start, |watermark| watermark.overlap(start)));
             until.push(scan.until.map_or(i64::MAX, sequence));
             due_since.push((!plan.has_searched && scan.due != DueRecords::Skip).then_some(since));
         }
@@ -119,7 +118,7 @@ impl Inner {
         let types: Vec<_> = keys.iter().map(Key::aggregate_type).collect();
         let ids: Vec<_> = keys.iter().map(Key::aggregate_id).collect();
         let largest = i32::try_from(request.max_bytes / plan.total_limit).unwrap_or(i32::MAX);
-        let [scan_limit, total_limit] = [plan.scan_limit, plan.total_limit].map(limit);
+        let total_limit = limit(plan.total_limit);
         let params: Params<'_> = &[
             (&lanes, Type::INT2_ARRAY),
             (&after, Type::INT8_ARRAY),
@@ -132,15 +131,20 @@ impl Inner {
             (&ids, Type::TEXT_ARRAY),
             (&unblocking, Type::INT8_ARRAY),
             (&largest, Type::INT4),
-            (&scan_limit, Type::INT8),
+            (&scan_limits, Type::INT8_ARRAY),
             (&total_limit, Type::INT8),
         ];
         let sql = if plan.expects_scheduled { &self.sql.fetch_due } else { &self.sql.fetch };
-        self.execute(plan, (sql, params)).await
+        self.execute(plan, &ranges, (sql, params)).await
     }
 
     /// Runs the page's statement. Now and then the same round trip first updates the visibility watermark.
-    async fn execute<'a>(&self, plan: &Plan<'a>, statement: Asked<'_>) -> Result<Decoded<'a>, Error> {
+    async fn execute<'a>(
+        &self,
+        plan: &Plan<'a>,
+        ranges: &[Range],
+        statement: Asked<'_>,
+    ) -> Result<Decoded<'a>, Error> {
         let session = self.read_session().await?;
         let now = Instant::now();
         let mut decoder = Decoder::new(self, plan.selection, plan.search.page());
@@ -151,7 +155,7 @@ impl Inner {
         let result = session.run_each(&self.begin_read, looks, statement, |row| decoder.add(&row)).await;
         // Noted while nobody else reads, so that looks are noted in their order.
         let result = result.and_then(|(answers, _)| {
-            let mut read = decoder.finish(plan.scan_limit, plan.total_limit)?;
+            let mut read = decoder.finish(ranges, plan.total_limit)?;
             let (look, mut rewinds) = (Look::of(&answers), self.rewinds());
             read.evidence.note_sequence(look.given_out);
             if rewinds.detect(&read.evidence) {

@@ -28,7 +28,12 @@ impl Watermark {
         if after > self.position {
             return after;
         }
-        after.min(self.position.saturating_sub(OVERLAP.into()))
+        after.min(self.overlap_start())
+    }
+
+    /// The position after which rows are scanned again.
+    pub(crate) fn overlap_start(self) -> i64 {
+        self.position.saturating_sub(OVERLAP.into())
     }
 }
 

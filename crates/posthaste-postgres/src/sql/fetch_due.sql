@@ -16,7 +16,8 @@ WITH {looks:b}, missed AS MATERIALIZED (
     ) t
     WHERE s.since IS NOT NULL LIMIT 1
 ), scan AS MATERIALIZED (
-    SELECT * FROM unnest($1, $2, $3) WITH ORDINALITY AS s(lane, after, until, ord) WHERE NOT EXISTS (SELECT FROM missed)
+    SELECT * FROM unnest($1, $2, $3, $12) WITH ORDINALITY AS s(lane, after, until, max_rows, ord)
+    WHERE NOT EXISTS (SELECT FROM missed)
 ), due AS MATERIALIZED (
     -- OFFSET 0 keeps the conditions below from making the waiting index a candidate.
     SELECT t.* FROM unnest($5) AS c(id) CROSS JOIN LATERAL (
@@ -29,7 +30,7 @@ WITH {looks:b}, missed AS MATERIALIZED (
         (SELECT r.* FROM scan s CROSS JOIN LATERAL (
             SELECT t.aggregate_type, t.aggregate_id, t.seq FROM {outbox} t
             WHERE t.lane = s.lane AND t.status = 0 AND t.next_attempt_at IS NULL AND t.seq > s.after AND t.seq <= s.until
-            ORDER BY t.seq LIMIT $12
+            ORDER BY t.seq LIMIT s.max_rows
          ) r LIMIT $13)
         UNION ALL
         SELECT aggregate_type, aggregate_id, seq FROM due

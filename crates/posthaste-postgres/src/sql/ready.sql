@@ -9,7 +9,7 @@ CROSS JOIN LATERAL (
     SELECT t.*, {place:t} AS place, {wanted:t} AND {row} AS wanted
     FROM {outbox} t
     WHERE t.lane = s.lane AND t.status = 0 AND t.next_attempt_at IS NULL AND t.seq > s.after AND t.seq <= s.until
-    ORDER BY t.seq LIMIT $12
+    ORDER BY t.seq LIMIT s.max_rows
     OFFSET 0
 ) r
 LIMIT $13)

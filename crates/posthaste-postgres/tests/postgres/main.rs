@@ -2,6 +2,7 @@
 #![allow(clippy::unwrap_used, reason = "a test may panic")]
 
 mod additions;
+mod backlog;
 mod bloat;
 mod conformance;
 mod cuts;
