@@ -84,11 +84,12 @@ impl Schedule {
         rows * self.scan_factor
     }
 
-    /// Scans more after a sparse page that ran out of budget, and less after a dense one.
-    pub(super) fn finish(&mut self, page: PageShape, max_rows: usize, not_before: Instant) {
+    /// Scans more after a sparse page that ran out of budget, and less after a dense or a slow one: every other lane waits
+    /// for the fetch.
+    pub(super) fn finish(&mut self, page: PageShape, max_rows: usize, is_slow: bool, not_before: Instant) {
         (self.not_before, self.skips_due) = (Some(not_before), page.is_crowded);
         self.first_lane = page.unscanned.unwrap_or(self.first_lane);
-        if page.rows * 2 >= max_rows {
+        if page.rows * 2 >= max_rows || is_slow {
             self.scan_factor = self.scan_factor.div_ceil(2);
         } else if !page.is_complete {
             self.scan_factor *= 2;
@@ -159,5 +160,22 @@ impl LanePage {
             }
         }
         truncated
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn scans_of_undeliverable_rows_grow_until_they_are_slow() {
+        let (mut schedule, now) = (Schedule::new(Job::Tail), crate::clock::test_instant());
+        let sparse = PageShape { rows: 0, is_complete: false, is_crowded: false, unscanned: None };
+        let budgets = [false, false, true, true, true, false, false].map(|is_slow| {
+            let budget = schedule.start(Lane(0), 100, 10_000);
+            schedule.finish(sparse, 100, is_slow, now);
+            budget
+        });
+        assert_eq!(budgets, [100, 200, 400, 200, 100, 100, 200]);
     }
 }

@@ -43,6 +43,8 @@ const MAX_FETCH_COST: Duration = Duration::from_millis(200);
 const MIN_PAGE_BYTES: usize = 64 * 1024;
 /// They grow again while fetches take less than this.
 const FAST_FETCH: Duration = Duration::from_millis(500);
+/// Scans shrink while fetches take longer than this and than four times the fastest one, which allows for a slow network.
+const SLOW_SCAN: Duration = Duration::from_millis(60);
 
 /// The state in which a record's row is left when the record leaves the buffer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -104,6 +106,7 @@ pub(super) struct Fetcher {
     sweep: SweepPacer,
     page_bytes: usize,
     last_duration: Duration,
+    min_duration: Duration,
 }
 
 impl Fetcher {
@@ -123,6 +126,7 @@ impl Fetcher {
             sweep: SweepPacer::new(now),
             page_bytes: usize::MAX,
             last_duration: Duration::ZERO,
+            min_duration: Duration::MAX,
             config,
         }
     }
@@ -466,6 +470,7 @@ impl Fetcher {
             self.page_bytes = self.page_bytes.saturating_mul(2);
         }
         let took = took.min(MAX_FETCH_COST);
+        self.min_duration = self.min_duration.min(took);
         if plan.is_poll {
             self.poll.polled(!is_productive, now);
         }
@@ -483,7 +488,8 @@ impl Fetcher {
             _ => Duration::ZERO,
         };
         if let Some(schedule) = self.schedules.last_mut() {
-            schedule.finish(shape, plan.page.rows, now + pause);
+            let is_slow = took > SLOW_SCAN.max(self.min_duration.saturating_mul(4));
+            schedule.finish(shape, plan.page.rows, is_slow, now + pause);
         }
     }
 
