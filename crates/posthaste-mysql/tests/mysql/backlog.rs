@@ -92,9 +92,9 @@ async fn the_watermark_stops_before_an_uncommitted_row() {
         extend(&fixture, 300).await;
         let highest = highest_watermark(&fixture.store, lane).await;
         open.query_drop("COMMIT").await.unwrap();
-        let late = late_position(&fixture).await;
-        assert!(Some(before) <= highest && highest < Some(late), "{highest:?} {late:?}");
-        assert!(await_watermark(&fixture.store, lane).await > late);
+        let position = late_position(&fixture).await;
+        assert!(Some(before) <= highest && highest < Some(position), "{highest:?} {position:?}");
+        assert!(await_watermark(&fixture.store, lane).await > position);
     })
     .await;
 }
@@ -122,10 +122,10 @@ async fn the_watermark_stops_before_a_statement_that_has_not_inserted_its_row() 
         let highest = highest_watermark(&fixture.store, lane).await;
         fixture.database.execute("DO RELEASE_ALL_LOCKS()").await;
         statement.await.unwrap();
-        let late = late_position(&fixture).await;
-        assert!(highest < Some(late), "{highest:?} {late:?}");
+        let position = late_position(&fixture).await;
+        assert!(highest < Some(position), "{highest:?} {position:?}");
         assert!(
-            await_watermark(&fixture.store, lane).await > late,
+            await_watermark(&fixture.store, lane).await > position,
             "the row was inserted before the last one"
         );
     })

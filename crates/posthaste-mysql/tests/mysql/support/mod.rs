@@ -7,6 +7,7 @@
     reason = "each test binary uses its own part; a test may panic"
 )]
 
+mod recording;
 pub mod velmie;
 
 use std::sync::Arc;
@@ -16,13 +17,15 @@ use async_trait::async_trait;
 use mysql_async::prelude::{FromValue, Queryable};
 use mysql_async::{Conn, Opts, OptsBuilder, TxOpts};
 use posthaste::{
-    Admin, BeginAttempt, BoxError, DueRecords, Error, FetchRequest, Fetched, Keys, Lane, LeaseRequest,
-    Leases, Message, MessageId, Outbox, Page, ReadRequest, Receipt, Record, Relay, RelayId, Scan,
-    SettleReport, SettleRequest, Store, UpkeepReport, UpkeepRequest, publish_fn,
+    Admin, BeginAttempt, DueRecords, Error, FetchRequest, Fetched, Keys, Lane, LeaseRequest, Leases, Message,
+    MessageId, Outbox, Page, ReadRequest, Receipt, RelayId, Scan, SettleReport, SettleRequest, Store,
+    UpkeepReport, UpkeepRequest,
 };
 use posthaste_mysql::{MySqlOptions, MySqlStore, Partition, Payload};
 use posthaste_testkit::{FixtureTransaction, Payloads, StoreFixture};
 use tokio::sync::{mpsc, oneshot};
+
+pub use self::recording::{Published, Recording};
 
 /// The two kinds of server.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -421,50 +424,6 @@ pub fn numbers(count: usize) -> String {
     let tables: Vec<_> = places.clone().map(|place| format!("({digit}) d{place}")).collect();
     let sum: Vec<_> = places.map(|place| format!("d{place}.d * 1{}", "0".repeat(place))).collect();
     format!("(SELECT {} AS n FROM {} HAVING n < {count}) numbers", sum.join(" + "), tables.join(", "))
-}
-
-/// A relay that keeps the records it publishes.
-pub struct Recording {
-    records: Arc<std::sync::Mutex<Vec<Arc<Record>>>>,
-    relay: Relay,
-}
-
-impl Recording {
-    pub fn new(store: Arc<dyn Store>) -> Self {
-        let records = Arc::new(std::sync::Mutex::new(Vec::new()));
-        let published = records.clone();
-        let publisher = publish_fn(move |record| {
-            published.lock().unwrap().push(record);
-            async { Ok::<_, BoxError>(()) }
-        });
-        let relay = Relay::builder(store).publisher(publisher).lease(Duration::from_mins(2));
-        Self { records, relay: relay.idle_poll(Duration::from_millis(20)).build().unwrap() }
-    }
-
-    /// Drains the outbox, and returns the event types in order.
-    pub async fn drain(self) -> Vec<String> {
-        self.relay.drain().await.unwrap();
-        Published(self.records).event_types()
-    }
-
-    /// Runs the relay until `test` ends.
-    pub async fn run(self, test: impl AsyncFnOnce(Published)) {
-        self.relay.run_until(test(Published(self.records))).await.unwrap();
-    }
-}
-
-pub struct Published(Arc<std::sync::Mutex<Vec<Arc<Record>>>>);
-
-impl Published {
-    fn event_types(&self) -> Vec<String> {
-        self.0.lock().unwrap().iter().map(|record| record.event_type.clone()).collect()
-    }
-
-    /// Waits for this many records, and removes them. Returns their event types in order.
-    pub async fn take(&self, count: usize) -> Vec<String> {
-        until("published", async || self.0.lock().unwrap().len() >= count).await;
-        self.0.lock().unwrap().drain(..count).map(|record| record.event_type.clone()).collect()
-    }
 }
 
 /// A request for everything that can be read.
