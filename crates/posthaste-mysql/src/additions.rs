@@ -66,7 +66,8 @@ impl Inner {
             return Ok(false);
         }
         let index = INDEXES.iter().find(|index| index.addition == name);
-        let grants = if index.is_some() { "ALTER" } else { "ALTER, CREATE, INSERT, UPDATE and LOCK TABLES" };
+        let grants =
+            if index.is_some() { "ALTER" } else { "CREATE, ALTER, SELECT, INSERT, UPDATE and LOCK TABLES" };
         for _ in 0..ATTEMPTS {
             let failure = match self.alter_table(index).await {
                 Ok(changed) => return Ok(changed),

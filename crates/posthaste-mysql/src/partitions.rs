@@ -396,8 +396,8 @@ impl Inner {
             let is_by_time = ["created_ts", "unix_timestamp(created_at)"].contains(&expression.as_str());
             if by.0 != "RANGE" || !is_by_time || column("subpartitions")?.is_some() {
                 let text = format!(
-                    "{} is not partitioned by `RANGE (created_ts)` without subpartitions; make one with \
-                     `posthaste migrate --partition day` or month",
+                    "{} is not partitioned by `RANGE (created_ts)` without subpartitions; choose partitioning when the \
+                     outbox is created, with `posthaste migrate --partition day` or `--partition month`",
                     self.table
                 );
                 return Err(Error::new(ErrorKind::InvalidInput, text).into());

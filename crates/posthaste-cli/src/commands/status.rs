@@ -31,6 +31,8 @@ States:
   waiting  delayed, in backoff, or blocked by an earlier message of its key; see `posthaste explain`
   dead     dead-lettered or cancelled; see `posthaste list --state dead`
 
+A count that ends in + is a lower bound, because only a limited number of rows was examined.
+
 With --json:
   ready, waiting, blocked, dead  counts (waiting includes blocked)
   capped, cap                    the counts that reached the limit, and the limit
@@ -38,8 +40,8 @@ With --json:
   lanes.total, lanes.leased      shards of the table, and how many are leased to running relays
   unrouted                       messages that match no route (a lower bound)
   destinations[]                 name, paused_for_seconds (null if not paused), relays, lanes
-  relays[]                       id, name, lanes, destinations, unrouted, lease_left_seconds (null if
-                                 expired)
+  relays[]                       id, name, lanes, destinations, unrouted, lease_left_seconds
+                                 (null if expired)
 
 Examples:
   posthaste status

@@ -37,7 +37,9 @@ pub(super) fn report(output: &mut Output, report: &Report) -> io::Result<()> {
     output.line(format_args!("{benchmark} on {server}, median of {} run{plural}", runs.len()))?;
     let mut table = Table::new();
     if let Some(case) = load.degraded.as_ref().and_then(ValueEnum::to_possible_value) {
-        table.field("  degraded", format!("{}, backlog of {}", case.get_name(), load.backlog()));
+        let backlog =
+            if load.backlog() > 0 { format!(", backlog of {}", load.backlog()) } else { String::new() };
+        table.field("  degraded", format!("{}{backlog}", case.get_name()));
     }
     if run.messages > 0 {
         table.field("  messages", format!("{} of {} bytes", run.messages, load.payload_bytes));

@@ -27,7 +27,7 @@ pub(crate) struct Args {
 /// Everything that can be set about a relay, and so stands in a configuration file too.
 #[derive(Debug, clap::Args)]
 pub(crate) struct RelayArgs {
-    /// Destination: a webhook or broker URL (see below), `stdout` (JSON lines, unacknowledged) or `null` (discards
+    /// Destination: a webhook or broker URL (listed in `relay --help`), `stdout` (JSON lines, unacknowledged) or `null` (discards
     /// messages). If none is set, the relay warns, or asks first on a terminal
     #[arg(
         long,
