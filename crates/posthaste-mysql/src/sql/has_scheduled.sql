@@ -3,4 +3,4 @@
 CASE WHEN (SELECT 1 FROM {outbox} t FORCE INDEX (posthaste_ready)
            WHERE t.status = 0 AND t.lane IN (:lanes) AND t.next_attempt_at IS NOT NULL LIMIT 1)
 THEN (SELECT t.next_attempt_at FROM {outbox} t FORCE INDEX (posthaste_ready) WHERE t.status = 0 AND t.lane = {row}.lane
-      ORDER BY t.status DESC, t.lane DESC, t.next_attempt_at DESC LIMIT 1) END IS NOT NULL
+      ORDER BY t.status DESC, t.lane DESC, t.next_attempt_at DESC LIMIT 1) IS NOT NULL ELSE FALSE END
