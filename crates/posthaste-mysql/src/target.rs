@@ -79,7 +79,6 @@ impl Target {
             .tcp_nodelay(true)
             // Rows that a settle finds count, whether it changes them or not.
             .client_found_rows(true)
-            .stmt_cache_size(0)
             // A stored row can be larger than the server's current limit, which applies only to what it receives.
             .max_allowed_packet(Some(1 << 30));
         let connect_timeout = connect_timeout(&mut parameters)?;

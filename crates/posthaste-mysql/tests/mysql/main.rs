@@ -4,6 +4,7 @@
 mod additions;
 mod adoption;
 mod backlog;
+mod client;
 mod conformance;
 mod conformance_partitioned;
 mod freeze;
