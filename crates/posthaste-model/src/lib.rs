@@ -1,16 +1,17 @@
-//! The protocol by which relays share a table, as a model that is checked in every state it can come into.
+//! A model of the protocol by which relays share an outbox, for exhaustive model checking. It does not run the relay's
+//! code.
 //!
-//! Its steps are named like the code's: a relay takes lanes under a *lease*, *reads* and *takes in* pages, writes down with
-//! *begin attempt* what it is careful with, *publishes*, and *settles* under the lane's token; leases are over, processes
-//! die, freeze and go on, transactions commit late, destinations fail, an operator *redrives*. Each step is one that the
-//! real thing makes in one transaction or one turn of its loop, so that between any two of them everything else may happen.
+//! A relay leases lanes, reads and admits pages, persists attempts in advance during crash recovery, publishes, and
+//! settles with the lane's fencing token. Meanwhile leases expire, processes crash or freeze, transactions commit late,
+//! destinations fail and operators redrive. Each [`Step`] is one transaction or one iteration of the relay's loop, and
+//! steps interleave freely.
 //!
-//! A [`Scenario`] says what there is and how often things may go wrong. A [`Rule`] can be left out, to see that the checker
-//! finds what it is there for: a check that finds nothing is worth as much as the faults it would have found.
+//! A [`Scenario`] defines the relays, the messages and the number of faults. Disabling a [`Rule`] must produce a
+//! violation, which shows that the checks can fail.
 //!
-//! What the model leaves out: more rows than a page or a window holds (the read's bounds are those of one page), the order
-//! in which keys take turns, and time itself. A deadline passes, or does not, at any moment; of the clocks it is only said
-//! that a relay's own deadline is never behind the database's.
+//! The model omits the buffer's total size, fairness between keys, and real time. A deadline can pass at any moment.
+//! The only assumption about clocks is that a relay's own deadline is never later than its lease's expiry in the
+//! database.
 
 mod invariants;
 mod relay;

@@ -1,70 +1,70 @@
 //! The rules of the protocol that can be left out.
 
-/// A rule that is broken on purpose.
+/// A protocol rule that a scenario can disable.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Rule {
-    /// A settle names the lane's token, and writes nothing if it is not the relay's any more.
+    /// A settle presents the lane's token, and writes nothing if the token is outdated.
     FenceOnSettle,
-    /// So does the writing down of an attempt.
+    /// Persisting an attempt is fenced in the same way as a settle.
     FenceOnBeginAttempt,
-    /// Every change of owner raises the token.
+    /// Every change of owner increments the token.
     TokenIsRaised,
-    /// Only free lanes are taken.
+    /// Only free lanes are acquired.
     TakeFreeLanes,
     /// The relay's own deadline is counted on a monotonic clock from before the renewal was sent.
     DeadlineByMonotonicClock,
-    /// An answer that comes after the deadline is no grant.
+    /// A renewal response that arrives after the deadline is ignored.
     LateAnswerIsNoGrant,
-    /// After a freeze the deadline is looked at before anything is started.
+    /// After a freeze, the relay checks its deadline before it starts any work.
     LookAtDeadlineAfterFreeze,
-    /// A lane is given back only when nothing of it is in hand.
+    /// A lane is released only when none of its records is buffered.
     GiveBackWhenDone,
-    /// A relay leaves only when nothing of it is in flight.
+    /// A relay deregisters only when no publish is in flight.
     LeaveWhenDone,
     /// A message is settled as processed after the destination confirmed it.
     SettleAfterConfirm,
-    /// Outcomes whose writing was not confirmed are written again.
+    /// A settle without a response is repeated.
     SettleAgain,
     /// An outage counts no attempt.
     OutageCountsNothing,
-    /// Nothing is read while an attempt that was not made is taken back.
+    /// No read starts while an unused attempt is being reverted.
     NoReadWhileReleasing,
-    /// Of each key one record is in flight at a time.
+    /// Each key has at most one record in flight.
     OneOfAKey,
-    /// After a failure nothing of its key starts until that is written down.
+    /// After a failure, its key waits until the outcome is persisted.
     KeyWaitsForSettle,
-    /// After a failure only what stands behind it is let go of.
+    /// A failure evicts only the later records of its key.
     DropOnlyBehindFailed,
-    /// A page from before a failure was written down is not taken in for its key.
+    /// A key's records are not admitted from a page that was read before its failure was persisted.
     KeyClosedForRead,
-    /// A page from before its lane was begun anew is not taken in.
+    /// A page that was read before its lane was reset is not admitted.
     PageOfThisHold,
-    /// Records behind an earlier one of their key that was held back are not read.
+    /// A read omits records that follow a scheduled record of their key.
     HeldBackHidesLater,
-    /// What stands behind a record that was held back counts as unread, and is read when that one is settled.
+    /// Records that follow a scheduled record are deferred, and read once it is settled.
     BehindHeldBackIsUnread,
-    /// So does what a read passed over because its key was closed, or had plenty in hand.
+    /// Records that a read skipped because their key was blocked or at its limit are deferred too.
     PassedOverIsUnread,
-    /// A record that is due again is taken in once everything before it was looked at.
+    /// A due record is admitted only after all earlier positions were scanned.
     DueAfterLook,
-    /// A lane is read on only from where nothing new can appear.
+    /// Reads resume no later than the visibility watermark.
     ReadFromFirmPosition,
-    /// As before, but with sweeps from the start now and then.
+    /// The watermark is required even with periodic sweeps from the start of the lane.
     FirmPositionBesidesSweeps,
-    /// Where an operator let messages go on, the lane is read from its start.
+    /// After a redrive, the lane is read from its start.
     RevisionStartsAnew,
-    /// Only what is committed is read.
+    /// Only committed rows are read.
     ReadCommitted,
-    /// Only what is processed is purged.
+    /// Only processed rows are purged.
     PurgeProcessedOnly,
-    /// Lanes of a relay that died are taken on with care.
+    /// Lanes taken over from a crashed relay start in crash recovery.
     CareAfterCrash,
-    /// What is to be careful with is tried alone.
+    /// A record in crash recovery is published alone.
     CareAlone,
 }
 
 impl Rule {
-    /// All of them.
+    /// Every rule.
     pub const ALL: [Self; 29] = [
         Self::FenceOnSettle,
         Self::FenceOnBeginAttempt,

@@ -2,53 +2,53 @@
 
 use crate::rule::Rule;
 
-/// A setting to check.
+/// A configuration of the model.
 #[derive(Debug, Clone)]
 pub struct Scenario {
-    /// What it is about.
+    /// A description for reports.
     pub name: &'static str,
-    /// How many relays there are.
+    /// The number of relays.
     pub relays: usize,
-    /// How many lanes.
+    /// The number of lanes.
     pub lanes: usize,
     /// The messages, in the order in which they are inserted.
     pub rows: Vec<Sort>,
-    /// How many records of a lane are looked at for a page.
+    /// The number of records scanned per lane for one page.
     pub page: u8,
-    /// How many records of a key a page and the relay's hand hold.
+    /// The maximum number of records per key in a page and in the relay's buffer.
     pub per_key: u8,
-    /// What may go wrong, and how often.
+    /// The fault budget.
     pub trouble: Trouble,
-    /// How many attempts a message has.
+    /// The attempt limit of a message.
     pub max_attempts: u8,
     /// Whether a dead message parks its key.
     pub park: bool,
-    /// The rule that is left out.
+    /// The disabled rule, if any.
     pub broken: Option<Rule>,
 }
 
-/// A message: its key, its lane, and what is special about it.
+/// A message of a scenario.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Sort {
     /// Its key.
     pub key: u8,
     /// Its lane.
     pub lane: u8,
-    /// What is special about it.
+    /// Its flags, such as [`Sort::SLOW`].
     pub marks: u8,
 }
 
 impl Sort {
-    /// It is committed when everything begins.
+    /// The message is committed in the initial state.
     pub const THERE: u8 = 1;
-    /// Its transaction takes a while, and may be rolled back.
+    /// Its transaction commits late or rolls back.
     pub const SLOW: u8 = 2;
     /// It is enqueued with a delay.
     pub const DELAYED: u8 = 8;
-    /// The process that publishes it dies of it.
+    /// Publishing it crashes the relay.
     pub const KILLS: u8 = 4;
 
-    /// A message of a key, in the only lane.
+    /// Creates a message in lane 0.
     pub const fn of(key: u8, marks: u8) -> Self {
         Self { key, lane: 0, marks }
     }
@@ -58,12 +58,12 @@ impl Sort {
     }
 }
 
-/// How often each thing may still go wrong.
+/// The remaining number of each kind of fault.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Default)]
 pub struct Trouble {
     /// A process is killed.
     pub crashes: u8,
-    /// A process stands still for a while.
+    /// A process freezes temporarily.
     pub freezes: u8,
     /// A deadline passes before the lease was renewed.
     pub lapses: u8,
@@ -73,9 +73,9 @@ pub struct Trouble {
     pub failures: u8,
     /// The destination cannot be reached.
     pub outages: u8,
-    /// A confirmation gets lost.
+    /// A confirmation is lost.
     pub lost_confirms: u8,
-    /// The answer to a settle gets lost.
+    /// The response to a settle is lost.
     pub lost_answers: u8,
     /// A dead message is redriven.
     pub redrives: u8,
@@ -84,7 +84,7 @@ pub struct Trouble {
 }
 
 impl Scenario {
-    /// One relay, one lane and these messages, with nothing that goes wrong.
+    /// Creates a scenario with one relay, one lane and no faults.
     pub fn new(name: &'static str, rows: &[Sort]) -> Self {
         Self {
             name,
@@ -100,7 +100,7 @@ impl Scenario {
         }
     }
 
-    /// The same with a rule left out.
+    /// Returns a copy with a rule disabled.
     pub fn without(&self, rule: Rule) -> Self {
         Self { broken: Some(rule), ..self.clone() }
     }

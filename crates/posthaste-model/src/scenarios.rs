@@ -5,7 +5,7 @@ use crate::scenario::{Scenario, Sort, Trouble};
 const THERE: u8 = Sort::THERE;
 
 impl Scenario {
-    /// All of them.
+    /// Every scenario. Together they exercise every rule.
     pub fn all() -> Vec<Self> {
         vec![
             Self::takeover(),
@@ -24,14 +24,14 @@ impl Scenario {
         ]
     }
 
-    /// Two relays and one key; leases run out, processes stand still, answers get lost.
+    /// Two relays and one key, with expiring leases, freezes and lost responses.
     pub fn takeover() -> Self {
         let trouble = Trouble { freezes: 1, lapses: 1, lost_answers: 1, stops: 1, ..Trouble::default() };
         let rows = [Sort::of(0, THERE), Sort::of(0, THERE)];
         Self { relays: 2, trouble, ..Self::new("takeover", &rows) }
     }
 
-    /// Two relays and one key; one is killed, and started again.
+    /// Two relays and one key. One relay crashes and restarts.
     pub fn crash() -> Self {
         let trouble = Trouble { crashes: 2, failures: 1, purges: 1, ..Trouble::default() };
         let rows = [Sort::of(0, THERE), Sort::of(0, THERE)];
@@ -52,21 +52,21 @@ impl Scenario {
         Self { trouble, ..Self::new("late commits", &rows) }
     }
 
-    /// The same, of a key of which only one record is in hand at a time.
+    /// Late commits on a key that is limited to one buffered record.
     pub fn hot_key() -> Self {
         let rows = [Sort::of(0, Sort::SLOW), Sort::of(0, 0), Sort::of(0, Sort::SLOW)];
         let trouble = Trouble { failures: 1, ..Trouble::default() };
         Self { per_key: 1, trouble, ..Self::new("hot key", &rows) }
     }
 
-    /// Messages that fail, outages, and confirmations that get lost.
+    /// Failed publishes, outages and lost confirmations.
     pub fn failures() -> Self {
         let rows = [Sort::of(0, THERE), Sort::of(0, THERE), Sort::of(1, THERE)];
         let trouble = Trouble { failures: 3, outages: 2, lost_confirms: 1, ..Trouble::default() };
         Self { trouble, ..Self::new("failures", &rows) }
     }
 
-    /// A page looks at one record at a time, and a delayed message is due behind what was not looked at.
+    /// Pages of one record, and a delayed message that becomes due after unscanned rows.
     pub fn delays() -> Self {
         let rows =
             [Sort::of(1, THERE), Sort::of(0, THERE), Sort::of(0, THERE | Sort::DELAYED), Sort::of(0, 0)];
@@ -88,28 +88,28 @@ impl Scenario {
         Self { max_attempts: 1, park: true, trouble, ..Self::new("dead", &rows) }
     }
 
-    /// A dead message lets its key go on, once it is written down that it is dead.
+    /// A key continues once its dead letter is persisted.
     pub fn skipped() -> Self {
         let rows = [Sort::of(0, THERE), Sort::of(0, THERE)];
         let trouble = Trouble { failures: 1, redrives: 1, crashes: 1, ..Trouble::default() };
         Self { relays: 2, max_attempts: 1, trouble, ..Self::new("skipped", &rows) }
     }
 
-    /// An attempt that was written down with care and not made, while the lane is begun anew.
+    /// An attempt is persisted in advance but not made, while its lane is reset.
     pub fn taken_back() -> Self {
         let rows = [Sort::of(1, THERE), Sort::of(0, THERE), Sort::of(0, THERE)];
         let trouble = Trouble { failures: 1, redrives: 1, crashes: 1, outages: 1, ..Trouble::default() };
         Self { relays: 2, max_attempts: 1, trouble, ..Self::new("taken back", &rows) }
     }
 
-    /// A message that kills the process that publishes it, and others beside it.
+    /// A message that crashes its relay, among harmless ones.
     pub fn killer() -> Self {
         let rows = [Sort::of(0, THERE), Sort::of(1, THERE | Sort::KILLS)];
         let trouble = Trouble { outages: 1, ..Trouble::default() };
         Self { relays: 2, trouble, ..Self::new("killer", &rows) }
     }
 
-    /// A relay that is careful with what a dead one left, and stands still over it.
+    /// A relay freezes during crash recovery.
     pub fn frozen_care() -> Self {
         let trouble = Trouble { crashes: 1, freezes: 1, lapses: 1, ..Trouble::default() };
         Self { relays: 2, trouble, ..Self::new("frozen care", &[Sort::of(0, THERE)]) }

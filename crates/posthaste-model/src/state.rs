@@ -8,7 +8,7 @@ pub(crate) const LANES: usize = 2;
 pub(crate) const RELAYS: usize = 3;
 pub(crate) const KEYS: usize = 3;
 
-/// One state of everything.
+/// The state of the table, the destination and all relays.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub struct State {
     pub(crate) rows: [Row; ROWS],
@@ -22,20 +22,20 @@ pub struct State {
     pub(crate) fault: Option<Fault>,
 }
 
-/// A promise that was broken.
+/// A violated guarantee.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum Fault {
-    /// A message that never was committed came to the destination.
+    /// An uncommitted message was delivered.
     NotCommitted,
-    /// A message came to the destination before an earlier one of its key.
+    /// A message was delivered before an earlier one of its key.
     OutOfOrder,
-    /// A message came to the destination again although every relay that had it kept its lease.
+    /// A message was delivered twice although no relay lost its lease.
     PublishedTwice,
     /// An outcome was written by a relay that no longer held the lane.
     StaleSettle,
-    /// A message was settled as processed, or deleted, that never came to the destination.
+    /// An undelivered message was marked processed or deleted.
     Lost,
-    /// A message was given up for failures that were not its own.
+    /// A message was dead-lettered for failures that it did not cause.
     Blamed,
 }
 

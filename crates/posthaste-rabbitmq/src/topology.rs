@@ -24,16 +24,16 @@ pub struct Topology {
     pub queues: Vec<QueueSpec>,
 }
 
-/// How an exchange routes.
+/// The routing algorithm of an exchange.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum ExchangeType {
-    /// To queues bound with the routing key.
+    /// Routes to the queues bound with the routing key.
     Direct,
-    /// To all queues bound.
+    /// Routes to all bound queues.
     Fanout,
-    /// To queues bound with a pattern that matches the routing key.
+    /// Routes to the queues bound with a pattern that matches the routing key.
     Topic,
-    /// By headers.
+    /// Routes by message headers.
     Headers,
 }
 
@@ -63,7 +63,7 @@ impl Topology {
 }
 
 impl QueueSpec {
-    /// A queue without bindings.
+    /// Creates a queue without bindings.
     pub fn new(name: impl Into<String>) -> Self {
         Self { name: name.into(), bindings: Vec::new(), quorum: false }
     }

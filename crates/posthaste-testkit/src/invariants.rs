@@ -56,14 +56,14 @@ pub struct Disorder {
 }
 
 impl InvariantChecker {
-    /// A message was committed. Call it in the order of enqueueing, for each key.
+    /// Records a committed message. Call it in enqueue order for each key.
     pub fn committed(&mut self, message: &Message) {
         let aggregate = Key::new(message.aggregate_type(), message.aggregate_id());
         let key = (!message.aggregate_id().is_empty()).then_some(aggregate);
         self.committed.insert(message.id(), (self.committed.len(), key));
     }
 
-    /// A message's transaction was rolled back.
+    /// Records a message whose transaction was rolled back.
     pub fn rolled_back(&mut self, message: &Message) {
         self.rolled_back.insert(message.id());
     }
@@ -126,7 +126,7 @@ impl Violations {
         lost.is_empty() && leaked.is_empty() && unknown.is_empty() && disorders.is_empty()
     }
 
-    /// Whether there are no duplicates either.
+    /// Whether delivery was in order and without losses or duplicates.
     pub fn is_exactly_once(&self) -> bool {
         self.is_at_least_once() && self.duplicates.is_empty()
     }

@@ -20,8 +20,7 @@ use crate::record::Lane;
 /// Changes are made in bounded transactions. If a future is dropped, its current transaction commits or rolls back as a whole.
 #[async_trait]
 pub trait Admin: Send + Sync + 'static {
-    /// Brings the schema up to date; idempotent and safe to run concurrently. Returns the
-    /// migrations applied now.
+    /// Applies pending migrations and returns them. It is idempotent and safe to run concurrently.
     async fn migrate(&self) -> Result<Vec<Migration>, Error>;
 
     /// The migrations that are not applied yet.
@@ -52,8 +51,8 @@ pub trait Admin: Send + Sync + 'static {
         Err(Addition::unknown(name, &[]))
     }
 
-    /// How many records there are in each state. Counts stop at `cap` unless it is `None`, so that the cost does
-    /// not grow with the table.
+    /// Counts the messages in each state. Counting stops at `cap`, unless it is `None`, so that the cost does not grow
+    /// with the table.
     async fn stats(&self, cap: Option<u64>) -> Result<Stats, Error>;
 
     /// Lists messages, oldest first. A store may sort by id if it has no index in enqueue order.
@@ -62,18 +61,17 @@ pub trait Admin: Send + Sync + 'static {
     /// Returns a message with its payload and headers, or `None` if no message has this id.
     async fn show(&self, id: MessageId) -> Result<Option<MessageDetails>, Error>;
 
-    /// Makes dead messages pending again, with no attempts, oldest first. Touches nothing that is not dead.
+    /// Makes dead messages pending again, oldest first, and resets their attempts. Other messages are unaffected.
     async fn redrive(&self, selection: &DeadSelection, mode: Mode) -> Result<u64, Error>;
 
-    /// Deletes dead messages, oldest first. Touches nothing that is not dead.
+    /// Deletes dead messages, oldest first. Other messages are unaffected.
     async fn discard(&self, selection: &DeadSelection, mode: Mode) -> Result<u64, Error>;
 
-    /// Deletes processed messages (and dead ones, if asked) that were settled longer ago than an age, in one
-    /// bounded step. Touches nothing that is pending. It skips locked rows, so it can run concurrently with a
-    /// relay's cleanup and other purges.
+    /// Deletes one batch of old processed messages, and optionally dead ones. It never deletes pending messages. It
+    /// skips locked rows, so it can run concurrently with a relay's cleanup and other purges.
     ///
     /// # Errors
-    /// As [`Purge::check`], and what the database reports.
+    /// The errors of [`Purge::check`], or a database error.
     async fn purge(&self, purge: &Purge) -> Result<Purged, Error>;
 
     /// Pauses or resumes a destination. Within a second, relays stop starting publishes; they finish those in flight and
@@ -125,9 +123,9 @@ pub fn unknown_destination(name: &str, known: &[String]) -> Error {
 pub struct Migration {
     /// Its version. Migrations are applied in ascending order.
     pub version: i64,
-    /// What it does.
+    /// A short description.
     pub name: String,
-    /// Its statements.
+    /// Its SQL statements.
     pub sql: String,
 }
 
@@ -140,7 +138,7 @@ pub enum State {
     Waiting,
     /// Dead-lettered or cancelled.
     Dead,
-    /// Published and kept.
+    /// Published and retained.
     Processed,
 }
 
@@ -159,9 +157,9 @@ impl State {
 /// A count that may have stopped at a cap.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct Count {
-    /// How many were counted.
+    /// The number counted.
     pub count: u64,
-    /// Whether counting stopped there, so that there may be more.
+    /// Whether the count reached the cap, which makes it a lower bound.
     pub capped: bool,
 }
 
@@ -170,7 +168,7 @@ pub struct Count {
 pub struct Stats {
     /// Messages that may be published now.
     pub ready: Count,
-    /// Messages that wait, the blocked ones included.
+    /// Messages that are delayed, in backoff or blocked.
     pub waiting: Count,
     /// The waiting messages that are blocked by an earlier message of their key.
     pub blocked: Count,
@@ -178,13 +176,13 @@ pub struct Stats {
     pub dead: Count,
     /// How long the oldest ready message has been ready; `None` if there is none.
     pub oldest_ready_age: Option<Duration>,
-    /// How many lanes there are.
+    /// The number of lanes.
     pub lanes_total: usize,
-    /// How many of them a live relay holds, for any destination.
+    /// The number of lanes that a live relay holds, for any destination.
     pub lanes_leased: usize,
     /// The registered relays.
     pub relays: Vec<RelayInfo>,
-    /// The destinations that relays served at any time, by name.
+    /// Every destination that a relay has ever served, sorted by name.
     pub destinations: Vec<DestinationInfo>,
 }
 
@@ -195,13 +193,13 @@ pub struct RelayInfo {
     pub id: String,
     /// Its display name.
     pub name: String,
-    /// How many lanes it holds, for any destination.
+    /// The number of lanes that it holds, for any destination.
     pub lanes: usize,
-    /// How long its lease lasts from now; `None` if it has expired.
+    /// Time until its lease expires, or `None` if it has expired.
     pub lease_left: Option<Duration>,
-    /// The destinations that it serves, in its own order.
+    /// The destinations that it serves, in configuration order.
     pub destinations: Vec<String>,
-    /// How many messages without a route it knew of when it last renewed its lease.
+    /// The number of unrouted messages that it reported at its last lease renewal.
     pub unrouted: u64,
 }
 
@@ -210,11 +208,11 @@ pub struct RelayInfo {
 pub struct DestinationInfo {
     /// Its name.
     pub name: String,
-    /// How long it has been paused; `None`: it is not.
+    /// How long it has been paused, or `None` if it is not paused.
     pub paused_for: Option<Duration>,
-    /// How many live relays serve it by this name.
+    /// The number of live relays that serve it under this name.
     pub relays: usize,
-    /// How many lanes they hold for it.
+    /// The number of lanes that they hold for it.
     pub lanes: usize,
 }
 
@@ -269,7 +267,7 @@ pub struct MessageDetails {
     pub idempotency_key: Option<String>,
     /// Its payload.
     pub payload: Option<Bytes>,
-    /// The earlier message of its key that it waits for: waiting, or dead and parking its key.
+    /// The earlier message of its key that blocks it: one that is waiting, or dead and parking the key.
     pub blocked_by: Option<MessageId>,
 }
 
@@ -278,27 +276,27 @@ pub struct MessageDetails {
 pub enum DeadSelection {
     /// The messages with these ids.
     Ids(Vec<MessageId>),
-    /// Those whose event type matches.
+    /// The messages whose event type matches.
     EventType(Glob),
-    /// All.
+    /// All dead messages.
     All,
 }
 
-/// Whether to act, and on how many.
+/// Whether to change messages or only count them.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Mode {
-    /// Only count the messages that would be touched.
+    /// Only count the messages that would be changed.
     DryRun,
-    /// Change at most this many.
+    /// Change at most this many messages.
     UpTo(u64),
 }
 
-/// What to purge.
+/// The parameters of [`Admin::purge`].
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Purge {
-    /// Only messages that were settled longer ago than this; not zero.
+    /// The minimum time since a message was settled. Must be greater than zero.
     pub older_than: Duration,
-    /// Dead messages too.
+    /// Whether to delete dead messages too.
     pub include_dead: bool,
     /// The maximum number of messages to delete.
     pub limit: usize,
@@ -318,7 +316,7 @@ impl Purge {
     }
 }
 
-/// What was purged.
+/// The result of [`Admin::purge`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct Purged {
     /// Processed messages deleted.
@@ -327,7 +325,7 @@ pub struct Purged {
     pub dead: u64,
 }
 
-/// A pattern for event types: `*` stands for any characters, `?` for one, everything else for itself.
+/// A pattern for event types. `*` matches any characters, `?` matches one, and all others match themselves.
 ///
 /// ```
 /// use posthaste::Glob;

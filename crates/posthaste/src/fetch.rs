@@ -73,7 +73,7 @@ impl DueProgress {
     }
 }
 
-/// A store's bookmark in its search for due records. The relay only hands it back.
+/// A store's opaque position in its search for due records. The relay passes it back unchanged.
 #[derive(Debug, Clone)]
 #[non_exhaustive]
 pub struct DueCursor(Arc<dyn Any + Send + Sync>);

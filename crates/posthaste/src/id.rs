@@ -17,7 +17,7 @@ use crate::error::{Error, ErrorKind};
 pub struct MessageId(Uuid);
 
 impl MessageId {
-    /// A new id from the process's own [`IdGenerator`].
+    /// Generates an id with the process-wide [`IdGenerator`].
     pub fn generate() -> Self {
         static GENERATOR: OnceLock<IdGenerator> = OnceLock::new();
         GENERATOR.get_or_init(IdGenerator::default).generate()
@@ -111,7 +111,7 @@ impl IdGenerator {
 }
 
 impl Default for IdGenerator {
-    /// A generator on the system's clock with a seed from the operating system.
+    /// Creates a generator with the system clock and a random seed.
     fn default() -> Self {
         Self::new(SystemClock, Uuid::new_v4().as_u64_pair().1)
     }

@@ -13,17 +13,17 @@ use crate::error::BoxError;
 use crate::record::Record;
 use crate::retry::RetryPolicy;
 
-/// A destination, or the user's own handler.
+/// A destination or handler that records are published to.
 ///
-/// `Ok` means that the destination took responsibility for the record (broker confirm, acknowledgement, 2xx): only
-/// then is it settled as processed. `publisher_conformance!` of `posthaste-testkit` is the contract as tests.
+/// Return `Ok` only after the destination has accepted the record, for example with a broker acknowledgement or a 2xx
+/// response. The relay then marks it processed. `publisher_conformance!` in `posthaste-testkit` tests this contract.
 ///
 /// # Cancel safety
 /// The relay drops the future when the publish timeout expires, when its lease is lost, and when a shutdown is
 /// abandoned. The record may then be published again.
 #[async_trait]
 pub trait Publisher: Send + Sync + 'static {
-    /// Publishes one record. The relay calls it for many records at the same time, but never for two of one key.
+    /// Publishes one record. The relay calls it concurrently, but never for two records of the same key.
     async fn publish(&self, record: Arc<Record>) -> Result<(), PublishError>;
 
     /// The failure to report when the relay's publish timeout expires.
@@ -71,8 +71,8 @@ pub enum FailureClass {
 
 /// A failed publish.
 ///
-/// Its reason is stored with the message and shown to operators, so it must be safe: no payload, no secret. The
-/// original error goes only to the error callback and the log.
+/// Its reason is logged, stored with the message and shown to operators, so it must not contain a payload or a secret.
+/// The [source](Self::with_source) is passed only to callbacks and observers.
 ///
 /// ```
 /// use posthaste::PublishError;
@@ -96,7 +96,7 @@ enum Exemption {
 }
 
 impl PublishError {
-    /// An error of a class, with a safe reason.
+    /// Creates an error. The reason must not contain a payload or a secret.
     pub fn new(class: FailureClass, reason: impl Into<Cow<'static, str>>) -> Self {
         Self { class, reason: reason.into(), source: None, exemption: None }
     }
@@ -145,19 +145,19 @@ impl PublishError {
         }
     }
 
-    /// Adds the original error, for the error callback and the log.
+    /// Adds the original error for callbacks and observers. It is neither logged nor stored.
     #[must_use]
     pub fn with_source(mut self, source: impl Into<BoxError>) -> Self {
         self.source = Some(source.into());
         self
     }
 
-    /// The class.
+    /// The failure class.
     pub fn class(&self) -> FailureClass {
         self.class
     }
 
-    /// The safe reason.
+    /// The reason that is stored with the message.
     pub fn reason(&self) -> &str {
         &self.reason
     }
@@ -201,7 +201,7 @@ where
     PublishFn(handler)
 }
 
-/// The publisher that [`publish_fn`] makes.
+/// The publisher returned by [`publish_fn`].
 pub struct PublishFn<F>(F);
 
 impl<F> fmt::Debug for PublishFn<F> {

@@ -1,5 +1,5 @@
-//! A web service: `POST /orders` writes an order and enqueues its event in one transaction of sqlx on PostgreSQL; a relay
-//! in the same process publishes it.
+//! A web service on PostgreSQL. `POST /orders` writes an order and enqueues its event in one sqlx transaction, and a
+//! relay in the same process publishes the event.
 
 use std::future::Future;
 use std::sync::Arc;
@@ -15,7 +15,7 @@ use sqlx::PgPool;
 use tokio::net::TcpListener;
 use tokio::sync::watch;
 
-/// What is posted, and what the event says.
+/// The request body, which is also the event's payload.
 #[derive(Debug, Serialize, Deserialize)]
 pub struct Order {
     pub id: i64,
@@ -28,10 +28,10 @@ struct Shop {
     outbox: Outbox,
 }
 
-/// Serves until `shutdown` is ready; then finishes what is under way, requests first.
+/// Serves until `shutdown` completes, then finishes the requests and publishes in flight.
 ///
 /// # Errors
-/// What the database or the network reports.
+/// A database or network error.
 pub async fn serve(
     url: &str,
     schema: &str,
@@ -47,14 +47,14 @@ pub async fn serve(
     let app = Router::new().route("/orders", post(place_order)).with_state(shop);
     let relay = Relay::builder(Arc::new(store))
         .publisher(publish_fn(move |record| {
-            destination(record); // here the message would go to a broker; `Ok` says that it is there
+            destination(record); // publish to your broker here; `Ok` confirms delivery
             async { Ok::<_, BoxError>(()) }
         }))
         .build()?;
 
     let (stop, stopped) = watch::channel(false);
     let until_stopped = |mut stopped: watch::Receiver<bool>| async move {
-        // An error says that the other side is gone, which is as good.
+        // An error means that the sender was dropped, which also ends the wait.
         let _ = stopped.wait_for(|stopped| *stopped).await;
     };
     let relay = tokio::spawn(relay.run_until(until_stopped(stopped.clone())));
@@ -68,7 +68,7 @@ pub async fn serve(
 }
 
 async fn place_order(State(shop): State<Shop>, Json(order): Json<Order>) -> Result<StatusCode, StatusCode> {
-    // A client that goes away drops the handler's future; on a task of its own the transaction comes to its end.
+    // A client disconnect drops the handler's future. A separate task lets the transaction finish.
     let placed = tokio::spawn(async move { place(&shop, &order).await });
     match placed.await {
         Ok(Ok(())) => Ok(StatusCode::CREATED),
@@ -84,7 +84,7 @@ async fn place(shop: &Shop, order: &Order) -> Result<(), BoxError> {
         .idempotency_key(format!("order {}", order.id));
 
     let mut tx = shop.pool.begin().await?;
-    // First the event, whose key says whether this is a repetition.
+    // Enqueue first: the idempotency key detects a repeated request.
     let receipt = shop.outbox.enqueue(&mut tx, &message).await?;
     sqlx::query("INSERT INTO orders (id, total) VALUES ($1, $2)")
         .bind(order.id)

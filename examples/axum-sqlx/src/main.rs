@@ -19,7 +19,7 @@ async fn main() -> Result<(), BoxError> {
     posthaste_example_axum_sqlx::serve(&url, "public", listener, print, shutdown()?).await
 }
 
-/// Ready when the program is asked to stop: by Ctrl-C, or by SIGTERM, as systemd and Kubernetes do it.
+/// Completes on Ctrl-C, or on SIGTERM, which systemd and Kubernetes send.
 fn shutdown() -> std::io::Result<impl Future<Output = ()>> {
     let (mut interrupt, mut terminate) = (signal(SignalKind::interrupt())?, signal(SignalKind::terminate())?);
     Ok(async move {

@@ -1,5 +1,5 @@
-//! A service with diesel on SQLite: an order and its event are written in one transaction, on a thread that may block; a
-//! relay in the same process publishes events.
+//! A service with Diesel on SQLite. It writes an order and its event in one transaction on a blocking thread, and a
+//! relay in the same process publishes the event.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -16,24 +16,24 @@ diesel::table! {
     }
 }
 
-/// A row of the business.
+/// A row of the `orders` table.
 #[derive(Insertable, serde::Serialize)]
 pub struct Order<'a> {
     pub id: i64,
     pub total: &'a str,
 }
 
-/// The service: a connection of its own on the file.
+/// The service, with its own database connection.
 pub struct Shop {
     connection: SqliteConnection,
     outbox: Outbox,
 }
 
 impl Shop {
-    /// The service, and the relay that publishes its events.
+    /// Creates the service and the relay that publishes its events.
     ///
     /// # Errors
-    /// What the database reports.
+    /// A database error.
     pub async fn open(
         path: &Path,
         destination: impl Fn(Arc<Record>) + Send + Sync + 'static,
@@ -42,25 +42,25 @@ impl Shop {
         store.migrate().await?;
         let outbox = store.outbox();
         let publisher = publish_fn(move |record| {
-            destination(record); // here the message would go to a broker; `Ok` says that it is there
+            destination(record); // publish to your broker here; `Ok` confirms delivery
             async { Ok::<_, BoxError>(()) }
         });
         let relay = Relay::builder(Arc::new(store)).publisher(publisher).build()?;
 
-        let mut connection = SqliteConnection::establish(path.to_str().ok_or("the path is no text")?)?;
+        let mut connection = SqliteConnection::establish(path.to_str().ok_or("the path is not valid UTF-8")?)?;
         diesel::sql_query("PRAGMA busy_timeout = 5000").execute(&mut connection)?;
         diesel::sql_query("CREATE TABLE IF NOT EXISTS orders (id BIGINT PRIMARY KEY, total TEXT NOT NULL)")
             .execute(&mut connection)?;
         Ok((Self { connection, outbox }, relay))
     }
 
-    /// Places an order. It blocks: from asynchronous code call it by `spawn_blocking`.
+    /// Places an order. This blocks, so call it through `spawn_blocking` from async code.
     ///
     /// # Errors
-    /// What the database reports.
+    /// A database error.
     pub fn place(&mut self, order: &Order<'_>) -> Result<(), BoxError> {
         let outbox = &self.outbox;
-        // `BEGIN IMMEDIATE`: then it cannot fail half-way because another connection wrote meanwhile.
+        // `BEGIN IMMEDIATE` takes the write lock first, so a concurrent write cannot abort the transaction.
         let receipt = self.connection.immediate_transaction(|connection| {
             diesel::insert_into(orders::table).values(order).execute(connection)?;
             let message = Message::new("order.created").aggregate("order", order.id).json(order)?;

@@ -15,12 +15,12 @@ async fn main() -> Result<(), BoxError> {
     let relay = tokio::spawn(relay.run_until(shutdown()?));
     let id = i64::from(std::process::id());
     tokio::task::spawn_blocking(move || shop.place(&Order { id, total: "12.50" })).await??;
-    println!("placed order {id}; Ctrl-C ends the relay");
+    println!("placed order {id}; Ctrl-C stops the relay");
     relay.await??;
     Ok(())
 }
 
-/// Ready when the program is asked to stop: by Ctrl-C, or by SIGTERM, as systemd and Kubernetes do it.
+/// Completes on Ctrl-C, or on SIGTERM, which systemd and Kubernetes send.
 fn shutdown() -> std::io::Result<impl Future<Output = ()>> {
     let (mut interrupt, mut terminate) = (signal(SignalKind::interrupt())?, signal(SignalKind::terminate())?);
     Ok(async move {

@@ -1,4 +1,4 @@
-//! A program with rusqlite, and no asynchronous code but the relay, which has a thread and a runtime of its own.
+//! A synchronous program with rusqlite. The relay runs on a separate thread with its own Tokio runtime.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -17,10 +17,10 @@ pub struct Shop {
 }
 
 impl Shop {
-    /// Opens the file, makes its tables, and starts the relay.
+    /// Opens the database, creates its tables, and starts the relay.
     ///
     /// # Errors
-    /// What the database reports.
+    /// A database error.
     pub fn open(
         path: &Path,
         destination: impl Fn(Arc<Record>) + Send + Sync + 'static,
@@ -30,7 +30,7 @@ impl Shop {
         runtime.block_on(store.migrate())?;
         let outbox = store.outbox();
         let publisher = publish_fn(move |record| {
-            destination(record); // here the message would go to a broker; `Ok` says that it is there
+            destination(record); // publish to your broker here; `Ok` confirms delivery
             async { Ok::<_, BoxError>(()) }
         });
         let relay = Relay::builder(Arc::new(store)).publisher(publisher).build()?;
@@ -45,10 +45,10 @@ impl Shop {
         Ok(Self { connection, outbox, handle, relay })
     }
 
-    /// Places an order, and says its number.
+    /// Places an order and returns its id.
     ///
     /// # Errors
-    /// What the database reports.
+    /// A database error.
     pub fn place(&mut self, total: &str) -> Result<i64, BoxError> {
         let tx = self.connection.transaction_with_behavior(TransactionBehavior::Immediate)?;
         tx.execute("INSERT INTO orders (total) VALUES (?1)", [total])?;
@@ -61,10 +61,10 @@ impl Shop {
         Ok(id)
     }
 
-    /// Stops the relay; what is in flight is finished.
+    /// Stops the relay after it has finished the publishes in flight.
     ///
     /// # Errors
-    /// What ended the relay before.
+    /// The error that stopped the relay, if any.
     pub fn close(self) -> Result<Summary, BoxError> {
         self.handle.stop();
         Ok(self.relay.join().map_err(|_| "the relay panicked")??)

@@ -9,7 +9,7 @@ use posthaste::BoxError;
 use posthaste_example_rusqlite::Shop;
 use tokio::signal::unix::{SignalKind, signal};
 
-/// What the program is asked for.
+/// A command for the main loop.
 enum Request {
     Order(String),
     Stop,
@@ -21,7 +21,7 @@ fn main() -> Result<(), BoxError> {
     let (sender, requests) = mpsc::channel();
     stop_on_signals(sender.clone())?;
     std::thread::spawn(move || read_orders(&sender));
-    println!("Type totals, one a line; Ctrl-C ends the program.");
+    println!("Enter one total per line. Ctrl-C stops the program.");
     while let Request::Order(total) = requests.recv()? {
         println!("placed order {}", shop.place(&total)?);
     }
@@ -30,14 +30,14 @@ fn main() -> Result<(), BoxError> {
 }
 
 fn read_orders(sender: &Sender<Request>) {
-    // Nobody listens any more once the program ends.
+    // Sending fails only after the main loop has ended.
     for line in std::io::stdin().lines().map_while(Result::ok) {
         let _ = sender.send(Request::Order(line));
     }
     let _ = sender.send(Request::Stop);
 }
 
-/// Ctrl-C, or SIGTERM, by which systemd and Kubernetes end a program.
+/// Stops the program on Ctrl-C, or on SIGTERM, which systemd and Kubernetes send.
 fn stop_on_signals(sender: Sender<Request>) -> Result<(), BoxError> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let (mut interrupt, mut terminate) = {

@@ -1,5 +1,5 @@
-//! A service with sea-orm on PostgreSQL: an order and its event are written in one transaction; a relay in the same
-//! process publishes events.
+//! A service with sea-orm on PostgreSQL. It writes an order and its event in one transaction, and a relay in the same
+//! process publishes the event.
 
 use std::sync::Arc;
 
@@ -7,7 +7,7 @@ use posthaste::{Admin, BoxError, ErrorKind, Message, Outbox, Record, Relay, publ
 use posthaste_postgres::{PostgresOptions, PostgresStore};
 use sea_orm::{ActiveModelTrait, ActiveValue::Set, DatabaseConnection, DbErr, RuntimeErr, TransactionTrait};
 
-/// The entity of the business.
+/// The `orders` entity.
 pub mod orders {
     use sea_orm::entity::prelude::*;
 
@@ -32,10 +32,10 @@ pub struct Shop {
 }
 
 impl Shop {
-    /// The service, and the relay that publishes its events.
+    /// Creates the service and the relay that publishes its events.
     ///
     /// # Errors
-    /// What the database reports.
+    /// A database error.
     pub async fn open(
         url: &str,
         schema: &str,
@@ -48,17 +48,17 @@ impl Shop {
         store.migrate().await?;
         let outbox = store.outbox();
         let publisher = publish_fn(move |record| {
-            destination(record); // here the message would go to a broker; `Ok` says that it is there
+            destination(record); // publish to your broker here; `Ok` confirms delivery
             async { Ok::<_, BoxError>(()) }
         });
         let relay = Relay::builder(Arc::new(store)).publisher(publisher).build()?;
         Ok((Self { db, outbox }, relay))
     }
 
-    /// Places an order. One that lost against another transaction is tried again from its start.
+    /// Places an order, and retries the whole transaction after a conflict.
     ///
     /// # Errors
-    /// What the database reports.
+    /// A database error.
     pub async fn place(&self, id: i64, total: &str) -> Result<(), BoxError> {
         loop {
             match self.try_to_place(id, total).await {
@@ -79,7 +79,7 @@ impl Shop {
     }
 }
 
-/// Whether the transaction lost against another one, at `enqueue` or at any statement of sea-orm's own.
+/// Whether `enqueue` or a sea-orm statement failed with a serialization failure or a deadlock.
 fn is_conflict(error: &BoxError) -> bool {
     if let Some(error) = error.downcast_ref::<posthaste::Error>() {
         return error.kind() == ErrorKind::Conflict;

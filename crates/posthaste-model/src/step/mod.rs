@@ -11,70 +11,70 @@ use self::read::Kind;
 use crate::scenario::Scenario;
 use crate::state::{RELAYS, ROWS, State};
 
-/// A step. Relays and rows go by their numbers.
+/// An atomic step. Its fields are the indexes of a relay, a row, or both.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum Step {
-    /// A producer inserts a message, which takes its position.
+    /// A producer inserts a message, which assigns its position.
     Insert(usize),
-    /// It commits.
+    /// The producer commits.
     Commit(usize),
-    /// It rolls back.
+    /// The producer rolls back.
     RollBack(usize),
-    /// A message that waits is due.
+    /// A scheduled message becomes due.
     Due(usize),
     /// An operator redrives a dead message.
     Redrive(usize),
-    /// Upkeep purges a message.
+    /// Retention cleanup purges a message.
     Upkeep(usize),
-    /// In the table, the lease of a relay is over.
+    /// A relay's lease expires in the database.
     LeaseOver(usize),
-    /// A relay renews its lease: the table's side of it.
+    /// The database executes a lease renewal.
     Lease(usize),
-    /// It takes the answer in.
+    /// The relay receives the renewal's response.
     Grant(usize),
-    /// Its own deadline passes.
+    /// The relay's own deadline passes.
     Deadline(usize),
-    /// It is told to stop.
+    /// The relay is asked to stop.
     Stop(usize),
-    /// It gives everything back.
+    /// The relay releases all its lanes.
     Leave(usize),
-    /// It reads a page: the table's side of it.
+    /// The database executes a read.
     Read(usize),
-    /// It reads keys of which records may stand unread.
+    /// The relay reads keys that have deferred records.
     Refill(usize),
-    /// It reads what it has read before, in case something was left out.
+    /// The relay rescans a lane from its start.
     Sweep(usize),
-    /// It takes the page in.
+    /// The relay admits a page to its buffer.
     TakeIn(usize),
-    /// It writes down that an attempt begins.
+    /// The relay persists an attempt in advance.
     BeginAttempt(usize, usize),
-    /// It starts publishing a record.
+    /// The relay starts publishing a record.
     Publish(usize, usize),
-    /// The record comes to the destination.
+    /// The record reaches the destination.
     Arrive(usize, usize),
-    /// The destination's confirmation comes to the relay.
+    /// The relay receives the destination's confirmation.
     Confirm(usize, usize),
-    /// The confirmation gets lost, which counts as a failure.
+    /// The confirmation is lost, which counts as a failure.
     LoseConfirm(usize, usize),
     /// The destination refuses the record.
     Fail(usize, usize),
     /// The destination cannot be reached.
     Unavailable(usize, usize),
-    /// It gives up a record that has no attempts left.
+    /// The relay dead-letters a record that has no attempts left.
     GiveUpUntried(usize, usize),
-    /// It has its outcomes written down.
+    /// The relay persists its outcomes.
     Settle(usize),
-    /// The same, but the answer gets lost.
+    /// The relay persists its outcomes, but the response is lost.
     LoseAnswer(usize),
-    /// It is killed.
+    /// The relay is killed.
     Crash(usize),
-    /// It dies of the record that it publishes.
+    /// The record being published crashes the relay.
     DieOf(usize, usize),
-    /// It stands still.
+    /// The relay freezes.
     Freeze(usize),
-    /// It goes on.
+    /// The relay resumes after a freeze.
     Thaw(usize),
-    /// A process is started in its place.
+    /// A new process replaces a relay that has ended.
     Start(usize),
 }
 

@@ -7,11 +7,11 @@ use posthaste::{FailureClass, Key, Lane, MessageId, Position, PublishError, Reco
 use tokio::sync::watch;
 use tokio::time::Instant;
 
-/// The calls of a publisher, in the order in which they began. Clones are the same log.
+/// A log of a publisher's calls, in start order. Clones share the log.
 #[derive(Debug, Clone)]
 pub struct PublishLog(Arc<watch::Sender<Vec<Call>>>);
 
-/// One call of a publisher.
+/// One call to a publisher.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Call {
     /// The record's id.
@@ -28,7 +28,7 @@ pub struct Call {
     pub attempt: u32,
     /// When the call began.
     pub began: Instant,
-    /// How and when it ended, if it has.
+    /// The result and end time, or `None` while the call is in flight.
     pub end: Option<(End, Instant)>,
 }
 
@@ -41,7 +41,7 @@ pub enum End {
     Failed(FailureClass),
     /// The publisher panicked.
     Panicked,
-    /// The caller dropped the call before it was done.
+    /// The caller dropped the future before it completed.
     Dropped,
 }
 
@@ -62,7 +62,7 @@ impl PublishLog {
         self.0.borrow().iter().filter(|call| call.id == id).cloned().collect()
     }
 
-    /// What was published, in the order in which the calls ended.
+    /// The ids of the published records, in completion order.
     pub fn published(&self) -> Vec<MessageId> {
         let mut published: Vec<_> = self
             .0

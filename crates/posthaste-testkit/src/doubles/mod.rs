@@ -1,4 +1,4 @@
-//! Publishers for tests: one that keeps a record of what it is asked, and one that does what a script says.
+//! Test doubles for publishers: one records calls, and one follows a script.
 
 mod gate;
 mod log;

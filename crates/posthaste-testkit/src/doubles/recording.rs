@@ -24,12 +24,12 @@ pub struct RecordingPublisher<P> {
 }
 
 impl<P: Publisher> RecordingPublisher<P> {
-    /// Records the calls of this publisher.
+    /// Wraps a publisher.
     pub fn new(inner: P) -> Self {
         Self { inner, log: PublishLog::default() }
     }
 
-    /// The calls.
+    /// The call log.
     pub fn log(&self) -> &PublishLog {
         &self.log
     }

@@ -31,15 +31,15 @@ pub struct ScriptedPublisher {
 /// The scripted response to one publish.
 #[derive(Debug, Clone)]
 pub enum Step {
-    /// Publish it.
+    /// Succeed.
     Publish,
-    /// Fail in this way, with the reason `scripted failure`.
+    /// Fail with this class and the reason `scripted failure`.
     Fail(FailureClass),
     /// Never return.
     Hang,
     /// Panic.
     Panic,
-    /// Wait at the gate, then do something else.
+    /// Wait at the gate, then run the next step.
     Await(Gate, Box<Step>),
 }
 
@@ -79,7 +79,7 @@ impl ScriptedPublisher {
         self.script().otherwise = Some(step);
     }
 
-    /// The calls.
+    /// The call log.
     pub fn log(&self) -> &PublishLog {
         &self.log
     }

@@ -18,7 +18,7 @@ pub use suite::{ends_in_time, is_woken_again, only_takes_longer};
 
 use crate::FaultProxy;
 
-/// An outbox on a server, and a store that reaches it through a proxy.
+/// A test outbox on a server, and a store that connects to it through a proxy.
 #[async_trait]
 pub trait NetworkFixture: Send + Sync + 'static {
     /// Creates an isolated, migrated outbox. `limit` is the store's connection, statement and migration lock timeout.
@@ -39,7 +39,7 @@ pub trait NetworkFixture: Send + Sync + 'static {
     /// The store's maximum number of connections, including any listener.
     fn connections(&self) -> usize;
 
-    /// How many sessions the server has for the store now.
+    /// The number of sessions that the store has open on the server.
     async fn sessions(&self) -> usize;
 
     /// Enqueues and commits a message through the proxy, with the fixture's timeout.

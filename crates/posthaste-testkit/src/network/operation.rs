@@ -12,7 +12,7 @@ use super::NetworkFixture;
 
 const DAY: Duration = Duration::from_hours(24);
 
-/// What is asked of a database.
+/// A database operation.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[allow(missing_docs, reason = "they are the methods of the traits")]
 pub enum Operation {
@@ -37,7 +37,7 @@ pub enum Operation {
 }
 
 impl Operation {
-    /// All of them.
+    /// Every operation.
     pub const ALL: [Self; 17] = [
         Self::Lease,
         Self::Read,

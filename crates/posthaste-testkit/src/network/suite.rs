@@ -13,10 +13,10 @@ const SHORT: Duration = Duration::from_millis(150);
 /// How long a store waits that is expected to get its answer, on a machine that is busy.
 const LONG: Duration = Duration::from_secs(20);
 
-/// Every operation ends under a fault, and works again after it.
+/// Checks that every operation finishes in time under a fault, and succeeds after the fault ends.
 ///
 /// # Panics
-/// When one does not.
+/// If an operation hangs or does not recover.
 pub async fn ends_in_time<F: NetworkFixture>(fault: Fault) {
     let Some(fixture) = F::new(SHORT).await else { return };
     let relay = RelayId::random();
@@ -45,10 +45,10 @@ pub async fn ends_in_time<F: NetworkFixture>(fault: Fault) {
     no_session_is_left_over(&fixture).await;
 }
 
-/// On a network that is slow, but not too slow, every operation gets its answer.
+/// Checks that every operation succeeds on a network that is slow but within the timeouts.
 ///
 /// # Panics
-/// When one does not.
+/// If an operation fails.
 pub async fn only_takes_longer<F: NetworkFixture>() {
     let Some(fixture) = F::new(LONG).await else { return };
     let relay = RelayId::random();
@@ -62,10 +62,10 @@ pub async fn only_takes_longer<F: NetworkFixture>() {
     no_session_is_left_over(&fixture).await;
 }
 
-/// A store that is woken by producers is woken again when the fault is over.
+/// Checks that a store receives wake-up notifications again after a fault ends.
 ///
 /// # Panics
-/// When it is not.
+/// If no notification arrives.
 pub async fn is_woken_again<F: NetworkFixture>(fault: Fault) {
     let Some(fixture) = F::new(SHORT).await else { return };
     if !fixture.is_woken() {

@@ -1,4 +1,4 @@
-//! What was published arrives, and arrives as it was.
+//! Tests that published records arrive unchanged.
 
 use std::collections::BTreeMap;
 
@@ -89,7 +89,7 @@ pub async fn an_idempotency_key_arrives_as_the_message_id(f: &dyn PublisherFixtu
     }
 }
 
-/// So that who receives it can tell a repeat.
+/// Consumers need a stable id to detect duplicates.
 pub async fn every_attempt_has_the_same_message_id(f: &dyn PublisherFixture) {
     let first = record("r");
     for attempts in 0..3 {
@@ -141,7 +141,7 @@ pub async fn headers_arrive(f: &dyn PublisherFixture) {
     }
 }
 
-/// What a destination has no room for must not be lost in silence: either it arrives, or the record is refused.
+/// Text that the destination cannot represent must cause an error instead of being dropped.
 pub async fn strange_text_arrives_or_is_refused(f: &dyn PublisherFixture) {
     let strange = ["grüße 🦀", "it's \"quoted\"", "semi;colon, comma", "new\r\nline", " spaces "];
     for (n, text) in strange.iter().enumerate() {
@@ -196,7 +196,7 @@ pub async fn many_records_at_once_arrive_once_each(f: &dyn PublisherFixture) {
     assert_eq!(sorted_payloads(f).await, expected);
 }
 
-/// The relay publishes the records of a key one after another, and those of different keys at once.
+/// The relay publishes the records of a key sequentially, and different keys concurrently.
 pub async fn the_order_within_a_key_is_kept(f: &dyn PublisherFixture) {
     let (keys, each) = (20, 15);
     let of_key = |key: usize, n: usize| Record {

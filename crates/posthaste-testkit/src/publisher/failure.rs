@@ -1,4 +1,4 @@
-//! What does not arrive, and what that must not do to the rest.
+//! Tests for outages, rejected records and cancelled publishes.
 
 use std::future::Future;
 use std::pin::pin;
@@ -37,7 +37,7 @@ pub async fn while_the_destination_is_down_it_is_unavailable(f: &dyn PublisherFi
     }
 }
 
-/// All that waits must learn of the outage together, not one after another.
+/// Concurrent publishes must time out in parallel, not sequentially.
 pub async fn an_outage_is_noticed_by_many_at_once_in_time(f: &dyn PublisherFixture) {
     for outage in Outage::ALL {
         f.break_down(outage).await;
@@ -79,7 +79,7 @@ async fn until_delivered(f: &dyn PublisherFixture, record: Record) {
     }
 }
 
-/// A publish in flight may have arrived or not, but it must end, and `Ok` must be true.
+/// An interrupted publish must finish in time, and may return `Ok` only if the record arrived.
 pub async fn what_is_in_flight_when_the_destination_breaks_down_ends_in_time(f: &dyn PublisherFixture) {
     for outage in Outage::ALL {
         let records = records(&format!("{outage:?} "), 100);
@@ -120,7 +120,7 @@ pub async fn a_record_that_is_refused_is_to_blame_itself(f: &dyn PublisherFixtur
     assert!(f.arrived().await.is_empty(), "nothing arrives of it");
 }
 
-/// Each record has its own result, also where many share a connection, a channel or a batch.
+/// Each record has its own result, even if it shares a connection, channel or batch with others.
 pub async fn a_refused_record_takes_no_other_with_it(f: &dyn PublisherFixture) {
     for round in 0..3 {
         let mut records = records(&format!("round {round} no. "), 10);

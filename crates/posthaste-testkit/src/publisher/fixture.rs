@@ -8,10 +8,10 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use posthaste::{Key, Publisher, Record};
 
-/// A destination for one test (a queue, topic or stream of its own), with the publisher to be tested on top.
+/// An isolated destination for one test, such as a queue, topic or stream, and the publisher under test.
 #[async_trait]
 pub trait PublisherFixture: Send + Sync + 'static {
-    /// A destination that is up and empty.
+    /// Creates a running, empty destination.
     ///
     /// `None` skips the test: print the reason, or panic if skipping is not acceptable.
     async fn new() -> Option<Self>
@@ -29,18 +29,16 @@ pub trait PublisherFixture: Send + Sync + 'static {
         Self::new().await
     }
 
-    /// The publisher under test; the same one every time.
+    /// The publisher under test. Every call returns the same instance.
     fn publisher(&self) -> Arc<dyn Publisher>;
 
-    /// What the destination can carry.
+    /// The record fields and guarantees that the destination supports.
     fn capabilities(&self) -> Capabilities;
 
-    /// The longest that one publish may take, whatever the destination does. The suite adds a margin for slow
-    /// machines.
+    /// The maximum duration of one publish, even during an outage. The suite adds a margin for slow machines.
     fn time_limit(&self) -> Duration;
 
-    /// Everything that the destination took responsibility for since the fixture was made, in the order in which
-    /// it arrived. Calling this consumes nothing.
+    /// Returns every record that the destination has accepted, in arrival order, without consuming any.
     async fn arrived(&self) -> Vec<Arrival>;
 
     /// Makes the destination unavailable to the publisher.
@@ -49,32 +47,32 @@ pub trait PublisherFixture: Send + Sync + 'static {
     /// Makes the destination available again.
     async fn heal(&self);
 
-    /// Ensures that the destination refuses this record, however often it is tried, and no other: by changing the
-    /// record (too large, unroutable) or by preparing the destination.
+    /// Makes the destination refuse this record on every attempt, without affecting others. It may change the record
+    /// (for example, to be too large or unroutable) or configure the destination.
     async fn spoil(&self, record: Record) -> Record;
 }
 
-/// A way of being unavailable.
+/// A kind of outage.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Outage {
-    /// Connections are closed, and new ones refused.
+    /// Existing connections are closed, and new ones are refused.
     Refusing,
-    /// Connections stay as they are, but nothing is answered any more: a broken network, a frozen broker.
+    /// Connections stay open but get no response, as with a network partition or a frozen broker.
     Silent,
 }
 
 impl Outage {
-    /// Both of them.
+    /// Every kind of outage.
     pub const ALL: [Self; 2] = [Self::Refusing, Self::Silent];
 }
 
-/// What a destination can carry besides payloads. What it cannot carry is documented by its adapter.
+/// The features that a destination supports besides payloads. Its publisher documents the unsupported ones.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[expect(clippy::struct_excessive_bools, reason = "each stands for itself")]
 pub struct Capabilities {
     /// The message id.
     pub message_id: bool,
-    /// The event type, as routing key, subject or otherwise.
+    /// The event type, for example as a routing key or subject.
     pub event_type: bool,
     /// The key.
     pub key: bool,
@@ -82,16 +80,16 @@ pub struct Capabilities {
     pub content_type: bool,
     /// Headers.
     pub headers: bool,
-    /// A tombstone as something else than an empty payload.
+    /// Distinguishing a tombstone from an empty payload.
     pub tombstones: bool,
     /// The order of arrival within a key.
     pub order: bool,
-    /// Payloads of half a mebibyte.
+    /// Payloads of 512 KiB.
     pub large_payloads: bool,
 }
 
 impl Capabilities {
-    /// A destination that can carry everything.
+    /// Support for every feature.
     pub const ALL: Self = Self {
         message_id: true,
         event_type: true,
@@ -104,7 +102,7 @@ impl Capabilities {
     };
 }
 
-/// A record as it arrived at the destination. What the destination cannot carry stays `None`.
+/// A record as received by the destination. Unsupported fields are `None`.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Arrival {
     /// The broker's message id.
@@ -117,6 +115,6 @@ pub struct Arrival {
     pub payload: Option<Bytes>,
     /// The content type.
     pub content_type: Option<String>,
-    /// The record's headers, without those that the adapter or the destination adds.
+    /// The record's headers, excluding those added by the publisher or the destination.
     pub headers: BTreeMap<String, String>,
 }

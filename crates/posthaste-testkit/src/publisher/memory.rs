@@ -10,8 +10,7 @@ use tokio::sync::watch;
 
 use super::fixture::{Arrival, Capabilities, Outage, PublisherFixture};
 
-/// A destination in memory that keeps what was published, and can be away or refuse a record. Clones are the same
-/// destination.
+/// An in-memory destination that stores published records, and can simulate outages and rejections. Clones share state.
 ///
 /// ```
 /// # #[tokio::main(flavor = "current_thread")]
@@ -37,7 +36,7 @@ struct Taken {
 }
 
 impl Default for MemoryDestination {
-    /// A destination that gives up after 100 ms of silence.
+    /// Creates a destination with a publish timeout of 100 ms.
     fn default() -> Self {
         let (taken, outage) = (Arc::default(), Arc::new(watch::Sender::new(None)));
         Self { taken, outage, time_limit: Duration::from_millis(100) }
@@ -45,7 +44,7 @@ impl Default for MemoryDestination {
 }
 
 impl MemoryDestination {
-    /// What was published, in the order in which it arrived.
+    /// The published records, in arrival order.
     pub fn records(&self) -> Vec<Arc<Record>> {
         self.taken().records.clone()
     }
@@ -55,7 +54,7 @@ impl MemoryDestination {
         self.outage.send_replace(outage);
     }
 
-    /// Refuses this record from now on, however often it is tried.
+    /// Makes every later publish of this record fail.
     pub fn refuse(&self, id: MessageId) {
         self.taken().refused.insert(id);
     }

@@ -1,7 +1,7 @@
-//! The contract of [`Publisher`](posthaste::Publisher), as tests.
+//! The conformance suite for [`Publisher`](posthaste::Publisher).
 //!
-//! [`publisher_conformance!`](crate::publisher_conformance) runs every behaviour on a fixture of its own. A
-//! behaviour is a function, named after what it asserts, that takes the fixture; each can be called by itself, too.
+//! [`publisher_conformance!`](crate::publisher_conformance) runs each test with a new fixture. The tests are public
+//! functions that take the fixture, so they can also be called individually.
 #![allow(missing_docs, clippy::missing_panics_doc, reason = "a behaviour is named after what it asserts")]
 
 pub mod delivery;

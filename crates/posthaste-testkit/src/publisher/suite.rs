@@ -4,9 +4,8 @@ use std::time::Duration;
 
 use super::fixture::PublisherFixture;
 
-/// Puts a publisher through the conformance suite: one test for every behaviour, in a module `publisher_conformance`
-/// with a module for each topic. Use it once in a module, on the type of a
-/// [`PublisherFixture`](crate::PublisherFixture).
+/// Generates the publisher conformance tests in a module named `publisher_conformance`, with a submodule per topic.
+/// Invoke it once per module, with a type that implements [`PublisherFixture`](crate::PublisherFixture).
 ///
 /// ```
 /// use posthaste_testkit::{MemoryDestinationFixture, publisher_conformance};
@@ -76,7 +75,7 @@ macro_rules! __publisher_tests {
     };
 }
 
-/// The publish timeout for a behaviour: short only if it causes an outage and waits for publishes to fail.
+/// The publish timeout for a test: short only if it causes an outage and waits for publishes to fail.
 #[doc(hidden)]
 pub fn timeout_for(behaviour: &str) -> Duration {
     const OUTAGES: [&str; 5] = [
@@ -92,10 +91,10 @@ pub fn timeout_for(behaviour: &str) -> Duration {
 /// How long one behaviour may take.
 const TIME_LIMIT: Duration = Duration::from_mins(5);
 
-/// Runs one behaviour on a fixture of its own.
+/// Runs one test with a new fixture.
 ///
 /// # Panics
-/// If the behaviour is not kept, or not done in time.
+/// If the test fails or times out.
 #[doc(hidden)]
 pub fn run<F: PublisherFixture>(
     make: impl AsyncFnOnce() -> Option<F>,

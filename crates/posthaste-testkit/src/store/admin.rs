@@ -1,4 +1,4 @@
-//! What an operator sees of messages.
+//! Tests for listing and showing messages.
 
 use posthaste::{Glob, ListFilter, MessageInfo, Outcome, State};
 
@@ -90,7 +90,7 @@ pub async fn a_list_is_bounded_and_has_the_oldest_first(f: &dyn StoreFixture) {
     }
 }
 
-/// The limit counts what matches, not what was looked at.
+/// The limit applies to matching messages, not to scanned ones.
 pub async fn a_list_finds_a_match_behind_many_others(f: &dyn StoreFixture) {
     enqueue_all(f, &(0..300).map(|_| loose("hay")).collect::<Vec<_>>()).await;
     enqueue(f, &[loose("needle").delay(LONG)]).await;

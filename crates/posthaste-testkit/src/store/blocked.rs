@@ -1,4 +1,4 @@
-//! What a read tells about records that it left out because an earlier one of their key is held back.
+//! Tests that a read reports the records blocked by an earlier scheduled record of their key.
 
 use std::collections::BTreeSet;
 

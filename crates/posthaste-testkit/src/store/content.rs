@@ -1,4 +1,4 @@
-//! What goes in comes out, byte for byte.
+//! Tests that payloads, headers and other fields are stored unchanged.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

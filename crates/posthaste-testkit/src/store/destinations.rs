@@ -1,4 +1,4 @@
-//! Lanes that are held for one destination each.
+//! Tests for per-destination lane ownership.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -200,7 +200,7 @@ pub async fn relays_of_the_default_destination_count_in_all_shares(f: &dyn Store
     assert_eq!(rabbit.leases.shares, [share(f, 2)]);
 }
 
-/// As in a rolling deploy.
+/// This happens during a rolling deployment.
 pub async fn lanes_pass_from_the_default_destination_to_others_as_they_are_given_back(f: &dyn StoreFixture) {
     let mut every = Server::join(f, &[DEFAULT_DESTINATION]).await;
     let mut both = Server::join(f, &["audit", "rabbit"]).await;

@@ -1,4 +1,4 @@
-//! What a store adds by implementing [`Store::fetch`](posthaste::Store::fetch) itself. Run by
+//! Tests for a store that overrides [`Store::fetch`](posthaste::Store::fetch). Run by
 //! [`fetch_conformance!`](crate::fetch_conformance).
 
 use std::collections::BTreeSet;

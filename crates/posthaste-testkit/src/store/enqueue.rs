@@ -1,4 +1,4 @@
-//! What a producer's transaction takes and refuses.
+//! Tests for enqueueing, validation and duplicate detection.
 
 use std::time::Duration;
 
@@ -48,7 +48,7 @@ pub async fn a_batch_of_5000_is_enqueued(f: &dyn StoreFixture) {
     assert_eq!(records.iter().map(|record| record.id).collect::<Vec<_>>(), ids, "all, in their order");
 }
 
-/// A batch must be split by its bytes, too.
+/// A batch must be split by size as well as by message count.
 pub async fn a_batch_of_large_messages_is_enqueued(f: &dyn StoreFixture) {
     let message = |n: usize| keyed("a", &format!("m{n:02}")).payload(bytes(1024 * 1024));
     let messages: Vec<_> = (0..24).map(message).collect();
@@ -84,7 +84,7 @@ fn broken() -> Vec<(&'static str, Message, ErrorKind)> {
     ]
 }
 
-/// The rules are checked before anything is sent, so the transaction does not suffer.
+/// Validation runs before any statement is sent, so the transaction remains usable.
 pub async fn a_message_that_breaks_a_rule_is_refused(f: &dyn StoreFixture) {
     let mut transaction = f.begin().await;
     ok(transaction.enqueue(&loose("before")).await, "enqueue");
@@ -150,7 +150,7 @@ pub async fn a_batch_with_a_duplicate_key_enqueues_nothing(f: &dyn StoreFixture)
     assert_eq!(label_set(&read_all(f).await), ["first", "x", "y"].into());
 }
 
-/// It answers "was this enqueued before", not "is it still here".
+/// A key must still be detected as a duplicate after its message is deleted.
 pub async fn an_idempotency_key_outlives_its_message(f: &dyn StoreFixture) {
     enqueue(f, &[once("first")]).await;
     let relay = Relay::join(f).await;
@@ -174,7 +174,7 @@ pub async fn idempotency_keys_are_compared_byte_by_byte(f: &dyn StoreFixture) {
     }
 }
 
-/// Whichever of two transactions wins, a retried request is enqueued once.
+/// A request that is retried concurrently is enqueued only once.
 pub async fn two_open_transactions_do_not_both_enqueue_a_key(f: &dyn StoreFixture) {
     if !f.concurrent_transactions() {
         return;
@@ -231,7 +231,7 @@ pub async fn an_id_is_enqueued_once(f: &dyn StoreFixture) {
     assert_eq!(label_set(&read_all(f).await), ["first", "own"].into(), "the transaction stays usable");
 }
 
-/// Otherwise a corrected message under a new id would be refused for the key of the one that was refused.
+/// Otherwise a retry with a new id would be rejected as a duplicate key.
 pub async fn a_duplicate_id_does_not_use_up_an_idempotency_key(f: &dyn StoreFixture) {
     let first = loose("first");
     enqueue(f, std::slice::from_ref(&first)).await;
@@ -243,7 +243,7 @@ pub async fn a_duplicate_id_does_not_use_up_an_idempotency_key(f: &dyn StoreFixt
     assert_eq!(label_set(&read_all(f).await), ["first", "second"].into());
 }
 
-/// The caller does not know whether its commit went through, and does everything again.
+/// A caller that does not know whether its commit succeeded can safely repeat the transaction.
 pub async fn a_retried_transaction_finds_out_that_it_was_committed(f: &dyn StoreFixture) {
     let message = once("m");
     enqueue(f, std::slice::from_ref(&message)).await;

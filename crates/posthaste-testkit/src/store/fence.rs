@@ -1,4 +1,4 @@
-//! What a relay can no longer do once its lane belongs to somebody else, and what it must not do twice.
+//! Tests for fencing tokens and idempotent settles.
 
 use std::collections::BTreeSet;
 
@@ -65,7 +65,7 @@ pub async fn who_gave_its_lane_back_writes_nothing(f: &dyn StoreFixture) {
     check_powerless(f, &relay, &record).await;
 }
 
-/// It had a lane, lost it, and got it back: what it published before that may have been published by others.
+/// While the lane had another owner, that relay may have published the same records.
 pub async fn who_got_its_lane_back_writes_nothing_by_the_old_token(f: &dyn StoreFixture) {
     enqueue(f, &[loose("l1")]).await;
     let record = find_now(f, "l1").await;
@@ -159,7 +159,7 @@ async fn details(f: &dyn StoreFixture, records: &[Record]) -> Vec<posthaste::Mes
     all
 }
 
-/// A late outcome must not wake the dead, nor kill what was delivered.
+/// A late outcome must not change a processed or dead record.
 pub async fn no_outcome_changes_a_settled_record(f: &dyn StoreFixture) {
     let relay = Relay::join(f).await;
     for settled_as in [Outcome::Processed, dead(true), dead(false)] {
@@ -189,7 +189,7 @@ pub async fn a_discarded_record_is_gone(f: &dyn StoreFixture) {
     assert!(!relay.begin_attempt(&l1, 1).await);
 }
 
-/// A record is named by its position and its id: neither alone will do.
+/// Both the position and the id must match.
 pub async fn a_record_at_that_position_with_another_id_is_gone(f: &dyn StoreFixture) {
     enqueue(f, &[keyed("a", "a1"), keyed("a", "a2")]).await;
     let records = read_all(f).await;

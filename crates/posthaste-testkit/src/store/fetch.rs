@@ -1,4 +1,4 @@
-//! [`Store::fetch`](posthaste::Store::fetch): what holds for the default method and for every other implementation.
+//! Tests for every implementation of [`Store::fetch`](posthaste::Store::fetch), including the default.
 
 use std::collections::BTreeSet;
 use std::time::Duration;

@@ -1,7 +1,6 @@
-//! Up to which position nothing new can appear.
+//! Tests for the visibility watermark, the position up to which no new record can appear.
 //!
-//! A relay reads on from such a position, so one that is said to be firm too early loses messages, or lets later
-//! ones of their key overtake them.
+//! A relay resumes reading at the watermark, so one that advances too early skips or reorders messages.
 
 use std::collections::{BTreeMap, BTreeSet};
 

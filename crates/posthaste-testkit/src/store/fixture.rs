@@ -6,16 +6,14 @@ use std::time::Duration;
 use async_trait::async_trait;
 use posthaste::{Admin, Error, Message, MessageId, Store};
 
-/// A database for one test, with the store to be tested on top.
+/// An isolated database for one test, and the store under test.
 ///
-/// `store_conformance!` makes a fixture for every behaviour, so each test has a database (or schema, or table) of
-/// its own.
+/// `store_conformance!` creates a fixture for each test, so each needs its own database, schema or table.
 #[async_trait]
 pub trait StoreFixture: Send + Sync + 'static {
-    /// An empty outbox with its schema up to date, the default [`Rules`](posthaste::Rules), and no relays.
+    /// Creates an empty, migrated outbox with the default [`Rules`](posthaste::Rules) and no relays.
     ///
-    /// `None` skips the test: say loudly why (a server that is not there), and panic instead where skipping is
-    /// not wanted.
+    /// `None` skips the test: print the reason, such as a missing server, or panic if skipping is not acceptable.
     async fn new() -> Option<Self>
     where
         Self: Sized;
@@ -25,20 +23,19 @@ pub trait StoreFixture: Send + Sync + 'static {
     where
         Self: Sized;
 
-    /// The store under test; the same one every time.
+    /// The store under test. Every call returns the same instance.
     fn store(&self) -> Arc<dyn Store>;
 
-    /// The operator's side of it.
+    /// The store's administration interface.
     fn admin(&self) -> Arc<dyn Admin>;
 
-    /// Another, independent store on the same database, with connections of its own, as a second process would
-    /// have.
+    /// Creates a second store on the same database with separate connections, to simulate another process.
     async fn second(&self) -> Arc<dyn Store>;
 
     /// How many lanes the outbox has.
     fn lanes(&self) -> u16;
 
-    /// Whether two transactions can be open at once and both enqueue, so that the later one commits first.
+    /// Whether two open transactions can both enqueue, and commit in either order.
     fn concurrent_transactions(&self) -> bool;
 
     /// Whether reads report a watermark (`Reached::firm`). If so, the suite requires one.
@@ -46,33 +43,32 @@ pub trait StoreFixture: Send + Sync + 'static {
         false
     }
 
-    /// Which payloads the outbox takes.
+    /// The payloads that the outbox accepts.
     fn payloads(&self) -> Payloads;
 
-    /// Moves time forward, as the database judges it: by a manual clock, or by shifting every stored time back.
+    /// Advances the database's time, with a manual clock or by shifting every stored time back.
     async fn advance(&self, by: Duration);
 
     /// Begins a producer's transaction. It is rolled back when it is dropped.
     async fn begin(&self) -> Box<dyn FixtureTransaction>;
 }
 
-/// Which payloads an outbox takes.
+/// The payloads that an outbox accepts.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Payloads {
-    /// All bytes, which come out as they went in.
+    /// Any bytes, returned unchanged.
     AnyBytes,
-    /// JSON only, which comes out as the same JSON, perhaps written in another way.
+    /// Only JSON, which may be returned in a normalized form.
     Json,
 }
 
-/// A producer's transaction: the store's own way to enqueue, on a connection of the fixture's.
+/// A producer's transaction on one of the fixture's connections.
 #[async_trait]
 pub trait FixtureTransaction: Send {
     /// Enqueues one message.
     async fn enqueue(&mut self, message: &Message) -> Result<MessageId, Error>;
 
-    /// Enqueues many messages in one call, in the order given; all or, on an error, none. The ids come back in
-    /// that order.
+    /// Enqueues messages in order, all or none. Returns their ids in the same order.
     async fn enqueue_all(&mut self, messages: &[Message]) -> Result<Vec<MessageId>, Error>;
 
     /// Commits.

@@ -1,4 +1,4 @@
-//! Records that wait, are due again, or died, and the later records of their key.
+//! Tests for delayed, retried and dead records, and how they block their keys.
 
 use std::time::Duration;
 
@@ -238,7 +238,7 @@ pub async fn the_choice_of_keys_holds_for_due_records(f: &dyn StoreFixture) {
     assert_eq!(labels(&read(&f.store(), &only).await.records), ["a1"]);
 }
 
-/// So that many retries cannot keep new records out.
+/// Otherwise many retries could starve new records.
 pub async fn due_records_take_at_most_half_of_a_page(f: &dyn StoreFixture) {
     for n in 0..6 {
         enqueue(f, &[loose(&format!("due{n}")).delay(LONG), loose(&format!("ready{n}"))]).await;
@@ -260,7 +260,7 @@ pub async fn due_records_count_towards_the_bytes_of_a_page(f: &dyn StoreFixture)
     }
 }
 
-/// The relay takes in a due record only if the scan came past it.
+/// The relay admits a due record only if the scan has passed its position.
 pub async fn a_due_record_that_fills_a_page_does_not_end_its_scan(f: &dyn StoreFixture) {
     let large = keyed("a", "a1").payload(bytes(100)).delay(LONG);
     enqueue(f, &[large, keyed("a", "a2").payload(bytes(100))]).await;

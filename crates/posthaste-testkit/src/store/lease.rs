@@ -1,4 +1,4 @@
-//! Who holds which lane, until when, and by which token.
+//! Tests for lane ownership, lease expiry and fencing tokens.
 
 use std::collections::BTreeSet;
 
@@ -300,7 +300,7 @@ pub async fn another_store_on_the_database_sees_the_same_leases(f: &dyn StoreFix
     assert_eq!(first.held().len() + other.held().len(), usize::from(f.lanes()));
 }
 
-/// Host names can be long; nothing is decided by them.
+/// The name is only for display, and host names can be long.
 pub async fn any_name_of_a_relay_will_do(f: &dyn StoreFixture) {
     for name in ["", "grüße 🦀 'quoted' \\", &"x".repeat(300)] {
         let request = LeaseRequest { name: name.to_owned(), ..LeaseRequest::new(RelayId::random(), LONG) };
@@ -327,7 +327,7 @@ pub async fn tokens_never_come_back(f: &dyn StoreFixture) {
     }
 }
 
-/// Between two renewals, say while the process was frozen, everything may have changed.
+/// A relay can be deregistered between two renewals, for example while its process is frozen.
 pub async fn a_relay_that_left_can_join_again(f: &dyn StoreFixture) {
     let mut relay = Relay::join(f).await;
     let before = relay.lanes.clone();
@@ -339,7 +339,7 @@ pub async fn a_relay_that_left_can_join_again(f: &dyn StoreFixture) {
     }
 }
 
-/// It is a hint for producers.
+/// The idle flag is only a hint for producers.
 pub async fn being_idle_changes_nothing_else(f: &dyn StoreFixture) {
     let mut relay = Relay::join(f).await;
     let before = relay.lanes.clone();

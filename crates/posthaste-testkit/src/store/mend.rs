@@ -1,4 +1,4 @@
-//! Redriving, discarding and purging.
+//! Tests for redrive, discard and purge.
 
 use std::time::Duration;
 

@@ -1,7 +1,7 @@
-//! The contract of [`Store`](posthaste::Store) and [`Admin`](posthaste::Admin), as tests.
+//! The conformance suite for [`Store`](posthaste::Store) and [`Admin`](posthaste::Admin).
 //!
-//! [`store_conformance!`](crate::store_conformance) runs every behaviour on a fixture of its own. A behaviour is a
-//! function, named after what it asserts, that takes the fixture; each can be called by itself, too.
+//! [`store_conformance!`](crate::store_conformance) runs each test with a new fixture. The tests are public functions
+//! that take the fixture, so they can also be called individually.
 #![allow(missing_docs, clippy::missing_panics_doc, reason = "a behaviour is named after what it asserts")]
 
 pub mod admin;

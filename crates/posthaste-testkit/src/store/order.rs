@@ -1,4 +1,4 @@
-//! In what order records come, and when they become visible.
+//! Tests for record order and commit visibility.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -60,7 +60,7 @@ pub async fn interleaved_keys_keep_their_order_each(f: &dyn StoreFixture) {
     }
 }
 
-/// Ids are made when a message is, which may be in another order than that in which they are enqueued.
+/// An id is generated when its message is created, so ids need not follow enqueue order.
 pub async fn order_is_that_of_enqueueing_not_of_ids(f: &dyn StoreFixture) {
     let (mut expected, mut messages) = numbered("a", 20);
     expected.reverse();
@@ -104,7 +104,7 @@ pub async fn each_key_lies_in_one_lane(f: &dyn StoreFixture) {
     }
 }
 
-/// A relay must find every message by scanning the lanes that there are.
+/// Scanning all lanes must find every message.
 pub async fn every_message_lies_in_a_lane_that_there_is(f: &dyn StoreFixture) {
     let messages: Vec<_> =
         (0..150).flat_map(|n| [loose(&format!("l{n}")), keyed(&format!("k{n}"), &format!("m{n}"))]).collect();

@@ -1,4 +1,4 @@
-//! Destinations that operators pause, and what they see of them.
+//! Tests for pausing destinations and reporting their state.
 
 use posthaste::{DEFAULT_DESTINATION, DestinationInfo, ErrorKind, RelayInfo};
 

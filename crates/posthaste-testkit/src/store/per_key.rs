@@ -1,4 +1,4 @@
-//! How many records of one key a page may hold.
+//! Tests for the limit on records per key in a page.
 
 use posthaste::{DueRecords, ReadRequest, Scan};
 
@@ -52,7 +52,7 @@ pub async fn records_without_a_key_are_not_limited_by_max_per_key(f: &dyn StoreF
     assert_eq!(page.records.len(), 10);
 }
 
-/// The due record is the last that can be read of its key: those before it must not be left out in its favour.
+/// A due record must not displace earlier records of its key from the page.
 pub async fn a_due_record_counts_towards_its_keys_limit(f: &dyn StoreFixture) {
     enqueue(f, &[keyed("a", "a1"), keyed("a", "a2"), keyed("a", "a3").delay(LONG), keyed("a", "a4")]).await;
     f.advance(LONG).await;

@@ -1,4 +1,4 @@
-//! What a read returns of a stretch, and where it stops.
+//! Tests for the ranges, filters and limits of a read.
 
 use std::collections::BTreeSet;
 
@@ -159,7 +159,7 @@ pub async fn max_rows_counts_what_is_returned_not_what_is_passed_over(f: &dyn St
     assert_eq!(labels(&read(&f.store(), &request).await.records), ["a3", "a5"]);
 }
 
-/// A page is shared by its scans: where it is full, the others say that they have not begun.
+/// The scans of a request share one page. Once it is full, the remaining scans report no progress.
 pub async fn max_rows_holds_for_all_scans_together(f: &dyn StoreFixture) {
     enqueue_all(f, &(0..20).map(|n| keyed(&format!("k{n}"), &format!("m{n}"))).collect::<Vec<_>>()).await;
     let page = read(&f.store(), &ReadRequest { max_rows: 3, ..everything(f) }).await;
@@ -234,7 +234,7 @@ pub async fn max_scanned_counts_for_each_scan(f: &dyn StoreFixture) {
     assert_eq!(labels(&page.records), ["a1", "a2", "a4", "a5"]);
 }
 
-/// Millions of delayed, processed and dead records must not stand between a relay and the work.
+/// A read must not scan delayed, processed or dead records, of which there can be millions.
 pub async fn records_that_are_not_ready_are_not_looked_at(f: &dyn StoreFixture) {
     let keys = keys_in_one_lane(f, 2).await;
     let many: Vec<_> = (0..30).map(|n| keyed(&keys[0], &format!("x{n}"))).collect();

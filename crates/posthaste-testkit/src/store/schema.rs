@@ -1,4 +1,4 @@
-//! Bringing the schema up to date. These behaviours start from a database that was never migrated.
+//! Tests for migrations. They start from an unmigrated database.
 
 use posthaste::{DeadSelection, ErrorKind, Mode};
 

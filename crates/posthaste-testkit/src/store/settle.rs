@@ -1,4 +1,4 @@
-//! Writing down what became of records.
+//! Tests for persisting publish outcomes.
 
 use std::time::Duration;
 
@@ -96,7 +96,7 @@ pub async fn a_retry_without_delay_is_due_at_once(f: &dyn StoreFixture) {
     assert!(records[0].held_back);
 }
 
-/// Who deletes what it has published writes everything else down as others do.
+/// Deleting processed records must not affect how other outcomes are persisted.
 pub async fn a_relay_that_deletes_keeps_what_holds_its_keys_back(f: &dyn StoreFixture) {
     for (name, ..) in outcomes() {
         enqueue(f, &[keyed(name, name).delay(LONG), keyed(name, &format!("behind {name}"))]).await;
@@ -114,7 +114,7 @@ pub async fn a_relay_that_deletes_keeps_what_holds_its_keys_back(f: &dyn StoreFi
     assert_eq!(label_set(&read_all(f).await), readable.into());
 }
 
-/// A deadline may be rounded, but only up: a backoff of less than the clock's resolution is not none at all.
+/// Retry times must be rounded up, so that a very short backoff does not become zero.
 pub async fn a_retry_is_never_too_early_by_rounding(f: &dyn StoreFixture) {
     let delays = [Duration::from_nanos(1), Duration::from_nanos(1_500), Duration::from_micros(1_999)];
     let messages: Vec<_> = (0..=delays.len()).map(|n| loose(&format!("l{n}"))).collect();
@@ -176,7 +176,7 @@ pub async fn an_error_text_is_cut_to_1024_characters(f: &dyn StoreFixture) {
     }
 }
 
-/// One text that a database refuses must not keep a whole batch from being settled.
+/// An error message that the database cannot store must not fail the whole batch.
 pub async fn any_error_text_can_be_settled(f: &dyn StoreFixture) {
     let texts = ["", "with a \0 in it", "'quoted' \\ $1 ? %s", "\u{FFFD}\u{202E}", "line\r\nbreak"];
     let messages: Vec<_> = (0..texts.len()).map(|n| loose(&format!("l{n}"))).collect();

@@ -1,4 +1,4 @@
-//! The figures.
+//! Tests for statistics.
 
 use std::time::Duration;
 
@@ -116,7 +116,7 @@ pub async fn the_age_is_that_of_the_oldest_ready_message(f: &dyn StoreFixture) {
     assert_eq!(stats(f).await.oldest_ready_age, None, "nothing is ready");
 }
 
-/// A message that is meant to come tomorrow is not late today.
+/// A message that is not due yet does not count towards lag.
 pub async fn what_waits_has_no_age(f: &dyn StoreFixture) {
     enqueue(f, &[loose("delayed").delay(LONG * 4), keyed("a", "a1"), keyed("a", "a2")]).await;
     let relay = Relay::join(f).await;

@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use super::fixture::StoreFixture;
 
-/// Puts a store through the conformance suite: one test for every behaviour, in a module `store_conformance` with a
-/// module for each topic. Use it once in a module, on the type of a [`StoreFixture`](crate::StoreFixture).
+/// Generates the store conformance tests in a module named `store_conformance`, with a submodule per topic. Invoke it
+/// once per module, with a type that implements [`StoreFixture`](crate::StoreFixture).
 ///
 /// ```
 /// use posthaste_testkit::{MemoryFixture, store_conformance};
@@ -415,10 +415,10 @@ macro_rules! operations_conformance {
 /// How long one behaviour may take.
 const TIME_LIMIT: Duration = Duration::from_mins(2);
 
-/// Runs one behaviour on a fixture of its own.
+/// Runs one test with a new fixture.
 ///
 /// # Panics
-/// If the behaviour is not kept, or not done in time.
+/// If the test fails or times out.
 #[doc(hidden)]
 pub fn run<F: StoreFixture>(
     make: impl AsyncFnOnce() -> Option<F>,

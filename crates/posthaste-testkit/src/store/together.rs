@@ -1,4 +1,4 @@
-//! Several relays and producers at once.
+//! Tests with concurrent relays and producers.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -14,7 +14,7 @@ async fn joined<T>(task: JoinHandle<T>) -> T {
     task.await.unwrap_or_else(|error| panic!("a task failed: {error}"))
 }
 
-/// The answer to a settle may be lost, and the same be sent again while the first is still at work.
+/// A relay that gets no response can repeat a settle while the first is still running.
 pub async fn the_same_outcomes_settled_at_once_are_written_once(f: &dyn StoreFixture) {
     let messages: Vec<_> = (0..200).map(|n| keyed(&format!("k{n}"), "m")).collect();
     enqueue_all(f, &messages).await;

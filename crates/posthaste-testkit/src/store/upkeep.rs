@@ -1,4 +1,4 @@
-//! Tidying up, by one relay at a time.
+//! Tests for retention cleanup and the maintenance lease.
 
 use std::time::Duration;
 
@@ -128,7 +128,7 @@ pub async fn a_purge_is_bounded_and_says_that_there_is_more(f: &dyn StoreFixture
     assert!(!tidy_up(f, &request).await.more);
 }
 
-/// A purge looks at a bounded number of records at a time: those that stay are not to fill that each time.
+/// A purge scans a bounded number of records, so retained ones must not use up that limit.
 pub async fn many_records_that_stay_hide_none_that_may_go(f: &dyn StoreFixture) {
     let waiting: Vec<_> = (0..2_500).map(|_| loose("waiting").delay(DAY * 1_000)).collect();
     enqueue_all(f, &waiting).await;
@@ -235,7 +235,7 @@ pub async fn idempotency_keys_can_be_kept_for_ever(f: &dyn StoreFixture) {
     refused(again, ErrorKind::DuplicateKey, "a key that is kept for ever");
 }
 
-/// What they held is free whether or not the table still knows them.
+/// Their lanes are free whether or not the relays are still registered.
 pub async fn relays_that_died_long_ago_are_forgotten_and_their_lanes_free(f: &dyn StoreFixture) {
     let dead = Relay::join(f).await;
     f.advance(DAY * 30).await;

@@ -1,4 +1,4 @@
-//! diesel 2.3 and 2.4: PostgreSQL, MySQL and MariaDB, SQLite. Its calls return results.
+//! diesel 2.3 and 2.4: PostgreSQL, MySQL and MariaDB, SQLite. Calls block and return a `Result`.
 
 use diesel::connection::{LoadConnection, TransactionManager, TransactionManagerStatus};
 use diesel::{Connection, RunQueryDsl};

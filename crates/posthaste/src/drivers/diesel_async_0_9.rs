@@ -1,4 +1,4 @@
-//! diesel-async 0.9 and 0.10: PostgreSQL, MySQL and MariaDB, and SQLite through its wrapper of blocking connections.
+//! diesel-async 0.9 and 0.10: PostgreSQL, MySQL and MariaDB, and SQLite through `SyncConnectionWrapper`.
 
 use diesel::connection::TransactionManagerStatus;
 use diesel_2 as diesel;

@@ -1,4 +1,4 @@
-//! rusqlite 0.32 to 0.44. Its calls return results.
+//! rusqlite 0.32 to 0.44. Calls block and return a `Result`.
 
 use rusqlite::types::{ToSqlOutput, ValueRef};
 use rusqlite::{Connection, Savepoint, Transaction};

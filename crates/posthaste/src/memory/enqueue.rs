@@ -35,20 +35,20 @@ impl MemoryStore {
 }
 
 impl MemoryTransaction {
-    /// Enqueues a message. After an error the transaction is as it was before, and stays usable.
+    /// Enqueues a message. After an error, the transaction is unchanged and remains usable.
     ///
     /// # Errors
-    /// - What [`Rules::check`](crate::Rules::check) finds.
-    /// - [`ErrorKind::DuplicateKey`] and [`ErrorKind::DuplicateId`] if a committed message, or one of this
-    ///   transaction, has the same.
-    /// - [`ErrorKind::Conflict`] if another open transaction has enqueued the same (where a database would wait
-    ///   to see what becomes of it).
+    /// - The errors of [`Rules::check`](crate::Rules::check).
+    /// - [`ErrorKind::DuplicateKey`] or [`ErrorKind::DuplicateId`] if a committed message or this transaction has used
+    ///   the idempotency key or id.
+    /// - [`ErrorKind::Conflict`] if another open transaction has used it. A database would wait for that transaction
+    ///   instead.
     pub fn enqueue(&mut self, message: &Message) -> Result<Receipt, Error> {
         self.enqueue_all(slice::from_ref(message))?;
         Ok(Receipt::new(message.id(), self.store.waker.clone()))
     }
 
-    /// Enqueues messages in the order given; all or, on an error, none of them.
+    /// Enqueues messages in order, all or none.
     ///
     /// # Errors
     /// As [`enqueue`](Self::enqueue).
@@ -82,7 +82,7 @@ impl MemoryTransaction {
         self.store.waker.wake();
     }
 
-    /// Forgets the messages, as dropping does.
+    /// Discards the messages. Dropping the transaction has the same effect.
     pub fn rollback(self) {
         drop(self);
     }
@@ -132,7 +132,7 @@ impl OutboxTransaction for &mut MemoryTransaction {
     }
 }
 
-/// A [`MemoryTransaction`] whose calls return results, as those of diesel and rusqlite do.
+/// A [`MemoryTransaction`] with a blocking interface, like the transactions of Diesel and rusqlite.
 #[derive(Debug)]
 pub struct BlockingMemoryTransaction<'t>(&'t mut MemoryTransaction);
 
@@ -151,7 +151,7 @@ impl OutboxTransaction for BlockingMemoryTransaction<'_> {
 }
 
 impl MemoryTransaction {
-    /// The same transaction for a service that is written for a blocking driver: `outbox.enqueue(tx.blocking(), &message)?`.
+    /// Borrows the transaction for code written for a blocking driver: `outbox.enqueue(tx.blocking(), &message)?`.
     pub fn blocking(&mut self) -> BlockingMemoryTransaction<'_> {
         BlockingMemoryTransaction(self)
     }

@@ -24,10 +24,10 @@ use crate::outbox::Outbox;
 use crate::validate::Rules;
 use crate::wake::Waker;
 
-/// An outbox in memory, for tests of services that use one, and as the readable reference of what
-/// [`Store`](crate::Store) and [`Admin`](crate::Admin) mean. Clones share the same outbox.
+/// An in-memory outbox for tests, and the reference implementation of [`Store`](crate::Store) and
+/// [`Admin`](crate::Admin). Clones share the same outbox.
 ///
-/// It keeps every promise of a database but the one that matters: it forgets everything when the process ends.
+/// It provides the same guarantees as a database, except durability.
 ///
 /// ```
 /// use posthaste::{MemoryStore, Message};
@@ -62,25 +62,24 @@ impl MemoryStore {
         }
     }
 
-    /// Sets the clock by which leases, delays and ages are judged. Clones made before keep theirs.
+    /// Sets the clock for leases, delays and ages. Existing clones are not affected.
     pub fn with_clock(mut self, clock: impl Clock) -> Self {
         self.clock = Arc::new(clock);
         self
     }
 
-    /// Sets the rules that messages are held to. Clones made before keep theirs.
+    /// Sets the validation rules applied at enqueue. Existing clones are not affected.
     pub fn with_rules(mut self, rules: Rules) -> Self {
         self.rules = rules;
         self
     }
 
-    /// The producer's side, as a service uses it with a database: for tests that hand a service this store's
-    /// transactions instead of those of a driver. The table's name counts for nothing.
+    /// Creates an [`Outbox`] for use with this store's transactions. The table name is validated but otherwise ignored.
     ///
-    /// It has the rules of this store, and its receipts wake the relays of it.
+    /// It uses this store's validation rules, and its receipts wake this store's relays.
     ///
     /// # Errors
-    /// [`ErrorKind::InvalidInput`](crate::ErrorKind::InvalidInput) if the name can be that of no table.
+    /// [`ErrorKind::InvalidInput`](crate::ErrorKind::InvalidInput) if no database accepts the name.
     ///
     /// ```
     /// use posthaste::{MemoryStore, Message};
@@ -99,18 +98,17 @@ impl MemoryStore {
         Ok(Outbox::new(table)?.with_rules(self.rules.clone()).with_waker(self.waker.clone()))
     }
 
-    /// How many lanes there are.
+    /// The number of lanes.
     pub fn lanes(&self) -> u16 {
         self.table().lane_count()
     }
 
-    /// What wakes the relays of this store.
+    /// The waker for this store's relays.
     pub fn waker(&self) -> &Waker {
         &self.waker
     }
 
-    /// Every message in the outbox, whatever its state, in the order in which they were enqueued: for asserting
-    /// what a service enqueued.
+    /// Returns all messages in enqueue order, whatever their state, for assertions in tests.
     pub fn messages(&self) -> Vec<MessageDetails> {
         let now = self.clock.now();
         let table = self.table();

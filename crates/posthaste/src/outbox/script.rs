@@ -95,16 +95,16 @@ impl<'a, R> Script<'a, R> {
 #[derive(Debug, Clone)]
 #[non_exhaustive]
 pub struct Step<'a> {
-    /// One statement, with the dialect's own placeholders (`$1`, `?1`, or `?`). It is the same text every time, so a
-    /// driver with a cache may keep it prepared; but see [`is_plain`](Self::is_plain).
+    /// One statement with the dialect's placeholders (`$1`, `?1` or `?`). Its text is constant, so a driver may cache
+    /// it as a prepared statement unless [`is_plain`](Self::is_plain) is set.
     pub sql: Arc<str>,
-    /// The values of its placeholders, in their order.
+    /// The parameter values, in order.
     pub values: Vec<Value<'a>>,
     /// The integer columns to read from the first row. Empty if the statement returns no rows.
     pub columns: &'static [&'static str],
     /// Whether to send it without preparing it. Such a statement (`SAVEPOINT`, for example) has no parameters.
     pub is_plain: bool,
-    /// A plain statement to run just before, along with it where the driver can pipeline.
+    /// An unprepared statement to run first. A driver may pipeline the two.
     pub before: Option<Arc<str>>,
     /// What [`Dialect::Memory`] takes instead of SQL.
     pub(crate) memory: Option<Memory<'a>>,
@@ -117,7 +117,7 @@ pub(crate) enum Memory<'a> {
     FirstTime(Cow<'a, str>, String),
 }
 
-/// A value to bind. Every driver knows these three types; where the database needs another one, the statement casts.
+/// A parameter value. Statements cast it where the database needs another type.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Value<'a> {
     /// Text, or NULL.

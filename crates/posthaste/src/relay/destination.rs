@@ -44,13 +44,13 @@ pub struct Destination {
 }
 
 impl Destination {
-    /// A destination that the relay serves. The name may have letters, digits, `_`, `-` and `.`, and is what routes,
-    /// metrics and operators call it.
+    /// Creates a destination that this relay serves. Routes, metrics and commands refer to it by its name, which may
+    /// contain letters, digits, `_`, `-` and `.`.
     pub fn new(name: impl Into<String>, publisher: impl Publisher) -> Self {
         Self { publisher: Some(Arc::new(publisher)), ..Self::elsewhere(name) }
     }
 
-    /// A destination that other relays serve: messages that are routed to it are left to them, and not counted as
+    /// Declares a destination that other relays serve. This relay skips its messages, and does not count them as
     /// unrouted.
     pub fn elsewhere(name: impl Into<String>) -> Self {
         Self {

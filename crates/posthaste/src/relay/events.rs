@@ -11,7 +11,7 @@ use crate::publisher::{FailureClass, PublishError};
 use crate::record::Record;
 use crate::store::{SettleReport, UpkeepReport};
 
-/// Something that happened in a relay.
+/// An event reported to an [`Observer`].
 #[derive(Debug)]
 #[non_exhaustive]
 pub enum Event<'a> {
@@ -72,7 +72,7 @@ pub enum Event<'a> {
     },
     /// The circuit breaker opened: a destination is unavailable or throttling. This is not an operator pause.
     Paused {
-        /// Its name.
+        /// The destination's name.
         destination: &'a str,
         /// The delay before the next try.
         pause: Duration,
@@ -81,12 +81,12 @@ pub enum Event<'a> {
     },
     /// The circuit breaker closed.
     Resumed {
-        /// Its name.
+        /// The destination's name.
         destination: &'a str,
     },
     /// Outcomes were persisted.
     Settled {
-        /// What the settle did.
+        /// The result of the settle.
         report: &'a SettleReport,
         /// How long it took.
         took: Duration,
@@ -100,12 +100,12 @@ pub enum Event<'a> {
     },
     /// A relay task panicked and is being restarted.
     TaskRestarted {
-        /// Its name.
+        /// The task's name.
         task: &'static str,
     },
     /// A retention cleanup step finished.
     Upkeep {
-        /// What it did.
+        /// The rows deleted.
         report: &'a UpkeepReport,
     },
 }

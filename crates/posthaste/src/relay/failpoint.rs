@@ -1,11 +1,15 @@
-//! Named places at which a test may freeze, fail or kill the process.
+//! Failpoints, at which a test can freeze, fail or kill the process.
 //!
-//! With the feature `failpoints`, the environment variable `POSTHASTE_FAILPOINT` names one place and what happens there:
-//! `after-publish=abort@3` kills the process when the place is reached for the third time (without a number: for the first
-//! time). `abort` kills it, `stop` freezes it until it is continued (SIGSTOP and SIGCONT), `panic` panics, once, and `hang`
-//! lets the relay's loop turn no more, while everything beside it goes on.
-//! `POSTHASTE_TEST_CLOCK_SKEW` is by how many seconds the process's wall clock is wrong. Without the feature every place is an
-//! empty function, and the clock is that of the system.
+//! With the `failpoints` feature, `POSTHASTE_FAILPOINT` selects one failpoint and an action. For example,
+//! `after-publish=abort@3` kills the process the third time that it reaches `after-publish`. The default count is 1.
+//!
+//! - `abort` kills the process.
+//! - `stop` suspends it until it receives SIGCONT.
+//! - `panic` panics once.
+//! - `hang` blocks the relay's event loop while its other tasks continue.
+//!
+//! `POSTHASTE_TEST_CLOCK_SKEW` shifts the process's wall clock by a number of seconds. Without the feature, both
+//! variables are ignored.
 
 /// Before an attempt is persisted in advance.
 pub const BEFORE_BEGIN_ATTEMPT: &str = "before-begin-attempt";
@@ -13,13 +17,13 @@ pub const BEFORE_BEGIN_ATTEMPT: &str = "before-begin-attempt";
 pub const AFTER_BEGIN_ATTEMPT: &str = "after-begin-attempt";
 /// Before a record is handed to the publisher.
 pub const BEFORE_PUBLISH: &str = "before-publish";
-/// Where the publisher's own code runs.
+/// Inside the call to the publisher.
 pub const IN_PUBLISH: &str = "in-publish";
-/// After the publisher has answered, before the outcome is known to the relay's loop.
+/// After the publisher returns, before the event loop receives the outcome.
 pub const AFTER_PUBLISH: &str = "after-publish";
 /// Before records are read.
 pub const BEFORE_READ: &str = "before-read";
-/// After records were read, before they are taken in.
+/// After records are read, before they are admitted to the buffer.
 pub const AFTER_READ: &str = "after-read";
 /// Before outcomes are written.
 pub const BEFORE_SETTLE: &str = "before-settle";
@@ -29,16 +33,16 @@ pub const AFTER_SETTLE: &str = "after-settle";
 pub const BEFORE_LEASE: &str = "before-lease";
 /// After the lease was renewed.
 pub const AFTER_LEASE: &str = "after-lease";
-/// Before a piece of upkeep.
+/// Before a batch of retention cleanup.
 pub const BEFORE_UPKEEP: &str = "before-upkeep";
-/// After a piece of upkeep.
+/// After a batch of retention cleanup.
 pub const AFTER_UPKEEP: &str = "after-upkeep";
 /// Before the lanes are released at shutdown.
 pub const BEFORE_LEAVE: &str = "before-leave";
 /// After the lanes are released at shutdown.
 pub const AFTER_LEAVE: &str = "after-leave";
 
-/// All places, for tests that go through them.
+/// Every failpoint.
 pub const ALL: [&str; 15] = [
     BEFORE_BEGIN_ATTEMPT,
     AFTER_BEGIN_ATTEMPT,

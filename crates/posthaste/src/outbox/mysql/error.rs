@@ -21,7 +21,7 @@ fn describe(error: &DriverError, grants: &str) -> (ErrorKind, String) {
     }
 }
 
-/// Whether a connection on which an error of this number came should not be used any more.
+/// Whether a connection must be discarded after an error with this number.
 pub fn mysql_breaks_connection(number: u16) -> bool {
     // 1053: shutting down; 1152, 1153, 1156–1161, 1184: the line; 1290, 1792, 1836: became read-only; 1317, 1927: killed;
     // 1880, 1969, 3024: a time limit of the server's; 2006, 2013: gone; 3169, 4031: killed, idle for too long.

@@ -5,7 +5,7 @@ use crate::error::{Error, ErrorKind};
 /// The longest name that MySQL takes, in characters.
 const MAX_NAME_CHARS: usize = 64;
 
-/// A checked table name, with its database where one is given.
+/// A validated table name, optionally qualified with a database.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct MySqlTable {
     database: Option<String>,
@@ -32,7 +32,7 @@ impl MySqlTable {
         Ok(Self { database, table })
     }
 
-    /// The database, where one was named.
+    /// The database, if the name is qualified.
     pub fn database(&self) -> Option<&str> {
         self.database.as_deref()
     }
@@ -51,7 +51,7 @@ impl MySqlTable {
         format!("{kept}_{:08x}_{suffix}", fnv1a(&self.table))
     }
 
-    /// The quoted name of the table (for an empty suffix) or of one that belongs to it, with its database if that is known.
+    /// The quoted, qualified name of the related object with this suffix, or of the table itself for an empty suffix.
     pub fn qualified(&self, suffix: &str) -> String {
         let table = Self::quote(&self.derived(suffix));
         match &self.database {
@@ -60,7 +60,7 @@ impl MySqlTable {
         }
     }
 
-    /// Puts the quoted names in place of `{outbox}` and `{outbox_<suffix>}`, and leaves comment lines out, in one pass.
+    /// Replaces `{outbox}` and `{outbox_<suffix>}` with quoted names and removes comment lines, in one pass.
     pub fn fill(&self, template: &str) -> String {
         let is_code = |line: &&str| !line.trim_start().starts_with("--") && !line.is_empty();
         let template = template.lines().filter(is_code).collect::<Vec<_>>().join("\n");
@@ -76,7 +76,7 @@ impl MySqlTable {
         sql
     }
 
-    /// Any name, in backticks.
+    /// Quotes an identifier with backticks.
     pub fn quote(name: &str) -> String {
         format!("`{}`", name.replace('`', "``"))
     }
@@ -86,7 +86,7 @@ impl MySqlTable {
         fnv1a(&format!("{database}.{}", self.table))
     }
 
-    /// The name of a lock that belongs to it, at most 64 characters.
+    /// The name of an advisory lock for this table, at most 64 characters.
     pub fn lock_name(&self, prefix: &str) -> String {
         let table = match &self.database {
             Some(database) => format!("{database}.{}", self.table),

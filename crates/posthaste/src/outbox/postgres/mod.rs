@@ -37,7 +37,7 @@ pub(super) struct Sql {
     first_time: Arc<str>,
 }
 
-/// The statements by their names, for a store that checks how they are planned.
+/// The named enqueue statements, for tests of their query plans.
 ///
 /// # Errors
 /// As [`PostgresTable::parse`].

@@ -5,7 +5,7 @@ use crate::error::{Error, ErrorKind};
 /// The longest name PostgreSQL keeps; it cuts off the rest of a longer one without saying so.
 const MAX_NAME_BYTES: usize = 63;
 
-/// A checked table name with its schema.
+/// A validated table name and its schema.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct PostgresTable {
     schema: String,
@@ -21,7 +21,7 @@ impl PostgresTable {
         Self::parse_in(name, "public")
     }
 
-    /// As [`parse`](Self::parse), with the schema to take where the name has none.
+    /// Like [`parse`](Self::parse), but with a default schema for unqualified names.
     ///
     /// # Errors
     /// As [`parse`](Self::parse).
@@ -35,10 +35,10 @@ impl PostgresTable {
         Self::new(&schema, &table)
     }
 
-    /// A table in a schema.
+    /// Validates a schema name and a table name.
     ///
     /// # Errors
-    /// [`ErrorKind::InvalidInput`] if one of the names is empty, longer than 63 bytes, or PostgreSQL's own.
+    /// [`ErrorKind::InvalidInput`] if a name is empty, longer than 63 bytes, or reserved by PostgreSQL.
     pub fn new(schema: &str, table: &str) -> Result<Self, Error> {
         for name in [schema, table] {
             if name.is_empty() {
@@ -75,7 +75,7 @@ impl PostgresTable {
         format!("{}_{:08x}_{suffix}", cut(&self.table, room), fnv1a(&self.table))
     }
 
-    /// The quoted name of a table that belongs to it, with its schema.
+    /// The quoted, schema-qualified name of a related table.
     pub fn qualified(&self, suffix: &str) -> String {
         format!("{}.{}", quote(&self.schema), quote(&self.derived(suffix)))
     }
@@ -89,20 +89,20 @@ impl PostgresTable {
         format!("{}_{:08x}", cut(&whole, MAX_NAME_BYTES - 9), fnv1a(&whole))
     }
 
-    /// The key of the advisory lock under which the schema is changed.
+    /// The key of the advisory lock that serializes schema changes.
     pub fn lock_key(&self) -> i64 {
         // "post" in the upper half keeps clear of other users of advisory locks.
         (0x706f_7374 << 32) | i64::from(fnv1a(&format!("{}.{}", self.schema, self.table)))
     }
 
-    /// Puts the names in place of the placeholders, and leaves comment lines out:
+    /// Removes comment lines and replaces these placeholders:
     ///
     /// - `{outbox}` and `{outbox_<suffix>}`: a table, with its schema;
     /// - `{name:outbox_<suffix>}`: the same without its schema;
     /// - `{text:outbox_<suffix>}`: the same with its schema, as a literal;
     /// - `{channel}`: the channel, as a literal; `{lanes}`: the number of lanes.
     ///
-    /// All in one pass, so that a name that looks like a placeholder is left alone.
+    /// Replacement happens in one pass, so a name that looks like a placeholder is preserved.
     pub fn fill(&self, template: &str, lanes: u16) -> String {
         let is_code = |line: &&str| !line.trim_start().starts_with("--") && !line.is_empty();
         self.fill_names(&template.lines().filter(is_code).collect::<Vec<_>>().join("\n"), lanes)
@@ -148,7 +148,7 @@ impl std::fmt::Display for PostgresTable {
     }
 }
 
-/// A name in double quotes.
+/// Quotes an identifier with double quotes.
 pub fn quote(name: &str) -> String {
     format!("\"{}\"", name.replace('"', "\"\""))
 }

@@ -8,7 +8,7 @@ const BUSY_SNAPSHOT: i32 = 517;
 const CONSTRAINT_CHECK: i32 = 275;
 const CONSTRAINT_NOTNULL: i32 = 1299;
 
-/// Maps an error of a driver. `doing` says what failed, as in "settling".
+/// Classifies a driver error. `doing` names the operation, such as "settling".
 pub fn sqlite_error(doing: &str, error: DriverError) -> Error {
     error.into_error(|error| {
         let (kind, text) = match error.code {
@@ -19,7 +19,7 @@ pub fn sqlite_error(doing: &str, error: DriverError) -> Error {
     })
 }
 
-/// What an extended result code means.
+/// The error kind and description for an extended result code.
 pub fn sqlite_code(code: i32) -> (ErrorKind, &'static str) {
     if code == BUSY_SNAPSHOT {
         let text = "another transaction has written since this one began; \

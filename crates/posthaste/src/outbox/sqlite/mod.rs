@@ -17,7 +17,7 @@ use super::trace::TraceContext;
 use crate::error::{Error, ErrorKind};
 use crate::message::{Due, Message};
 
-/// The version of the schema that this version enqueues into.
+/// The SQLite schema version that this crate supports.
 pub const SQLITE_SCHEMA: i64 = 3;
 
 const SAVEPOINT: &str = "SAVEPOINT posthaste_enqueue";

@@ -4,15 +4,16 @@ use crate::error::{Error, ErrorKind};
 
 const MAX_TABLE_BYTES: usize = 63;
 
-/// A checked table name.
+/// A validated table name.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct SqliteTable(String);
 
 impl SqliteTable {
-    /// Takes a name as it is.
+    /// Validates a name without changing it.
     ///
     /// # Errors
-    /// [`ErrorKind::InvalidInput`] if it is empty, longer than 63 bytes, or none that SQLite takes.
+    /// [`ErrorKind::InvalidInput`] if it is empty, longer than 63 bytes, reserved by SQLite, or contains a control
+    /// character.
     pub fn new(name: &str) -> Result<Self, Error> {
         let complaint = if name.is_empty() {
             "is empty"
@@ -36,13 +37,13 @@ impl SqliteTable {
         &self.0
     }
 
-    /// The name of a table or an index that belongs to it: `<table>_<suffix>`.
+    /// The name `<table>_<suffix>` of a related table or index.
     pub fn derived(&self, suffix: &str) -> String {
         format!("{}_{suffix}", self.0)
     }
 
-    /// Puts the quoted names in place of `{outbox}` and `{outbox_<suffix>}`, and leaves comment lines out, in one
-    /// pass: a name that looks like a placeholder is left alone.
+    /// Replaces `{outbox}` and `{outbox_<suffix>}` with quoted names and removes comment lines. Replacement happens in
+    /// one pass, so a name that looks like a placeholder is preserved.
     pub fn fill(&self, template: &str) -> String {
         let code: Vec<_> = template
             .lines()
