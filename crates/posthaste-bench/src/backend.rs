@@ -57,13 +57,19 @@ impl Database {
     fn check_support(&self, load: &Load) -> Result<(), Error> {
         let (is_sqlite, is_mysql) = (matches!(self, Self::Sqlite(_)), matches!(self, Self::MySql(_)));
         let unsupported = [
-            ("--partition", is_sqlite && load.partition.is_some()),
-            ("--degraded uncommitted", is_sqlite && load.degraded == Some(Degraded::Uncommitted)),
-            ("--layout", !is_mysql && load.layout.is_some()),
-            ("--velmie-stand-in", !is_mysql && load.velmie_stand_in),
+            ("--partition", "PostgreSQL or MySQL", is_sqlite && load.partition.is_some()),
+            (
+                "--degraded uncommitted",
+                "PostgreSQL or MySQL",
+                is_sqlite && load.degraded == Some(Degraded::Uncommitted),
+            ),
+            ("--layout", "MySQL", !is_mysql && load.layout.is_some()),
+            ("--velmie-stand-in", "MySQL", !is_mysql && load.velmie_stand_in),
         ];
-        match unsupported.iter().find(|(_, is_set)| *is_set) {
-            Some((option, _)) => Err(Error::invalid(format!("this database does not support {option}"))),
+        match unsupported.iter().find(|(_, _, is_set)| *is_set) {
+            Some((option, required, _)) => Err(Error::invalid(format!(
+                "this database does not support {option}; it requires {required}"
+            ))),
             None => Ok(()),
         }
     }

@@ -55,7 +55,7 @@ pub struct Load {
     #[arg(long, value_name = "N", default_value = "0", conflicts_with = "skewed")]
     pub blocked_keys: u64,
 
-    /// Run under an adverse condition; implies --no-floor (drain and mixed)
+    /// Run under an adverse condition, without baselines (drain and mixed)
     #[arg(long, value_enum, value_name = "CASE", conflicts_with = "blocked_keys")]
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub degraded: Option<Degraded>,

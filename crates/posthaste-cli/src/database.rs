@@ -155,7 +155,7 @@ impl Target {
 
     fn named(&self) -> Result<&str, Failure> {
         self.url.as_deref().ok_or_else(|| {
-            Failure::bad_input("no database is named").hint(
+            Failure::bad_input("no database is configured").hint(
                 "set POSTHASTE_DATABASE_URL or --database-url, for example to sqlite:outbox.db, \
                  postgres://user@host/database or mysql://user@host/database",
             )
@@ -184,7 +184,7 @@ fn not_migrated(table: &str, pending: &[Migration]) -> Error {
     let text = if pending.iter().any(|migration| migration.version == 1) {
         format!("there is no outbox table {table:?} in this database")
     } else {
-        format!("the outbox table {table:?} is older than this program")
+        format!("the outbox table {table:?} has pending migrations")
     };
     Error::new(ErrorKind::NotMigrated, text)
 }

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use posthaste::MAX_DELAY;
 
-/// Parses a length of time that must be longer than zero. The error is a text for the user.
+/// Parses a length of time that must be greater than zero. The error is a text for the user.
 pub(crate) fn parse(text: &str) -> Result<Duration, String> {
     match parse_wait(text)? {
         Duration::ZERO => Err(ZERO.into()),
@@ -85,7 +85,7 @@ pub(crate) fn human(duration: Duration) -> String {
     }
 }
 
-const ZERO: &str = "must be longer than zero";
+const ZERO: &str = "must be greater than zero";
 
 #[cfg(test)]
 mod tests {
@@ -102,7 +102,7 @@ mod tests {
     #[test]
     fn zero_and_negative_lengths_are_refused() {
         for text in ["0", "0s", "0ms", "0.0", "0d"] {
-            assert_eq!(parse(text), Err("must be longer than zero".to_owned()), "{text}");
+            assert_eq!(parse(text), Err("must be greater than zero".to_owned()), "{text}");
             assert_eq!(parse_wait(text), Ok(Duration::ZERO), "{text}");
         }
         for text in ["-1s", "-0s", "-5"] {

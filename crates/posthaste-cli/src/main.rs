@@ -59,7 +59,7 @@ fn run(target: &Target, command: Command, sources: &Sources) -> Result<(), Failu
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .enable_all()
         .build()
-        .map_err(|error| Failure::failed(format!("threads cannot be started: {error}")))?;
+        .map_err(|error| Failure::failed(format!("cannot start the runtime's threads: {error}")))?;
     let result = runtime.block_on(dispatch(target, command, sources));
     // A thread that is stuck in a write to a stalled pipe must not hold up the end.
     runtime.shutdown_background();

@@ -91,7 +91,7 @@ impl MySqlStore {
     /// Completed deletions are not rolled back.
     pub async fn clean_up(&self, cleanup: &Cleanup) -> Result<CleanupReport, Error> {
         if cleanup.retention.is_zero() {
-            return Err(Error::new(ErrorKind::InvalidInput, "the retention must be more than zero"));
+            return Err(Error::new(ErrorKind::InvalidInput, "the retention must be greater than zero"));
         }
         let name = cleanup.lock_name.clone();
         let name = name.unwrap_or_else(|| self.0.table.lock_name("outbox:cleanup:"));
@@ -137,7 +137,7 @@ impl MySqlStore {
                 () = tokio::time::sleep_until(next) => {}
             }
             report = self.clean_up(cleanup).await.unwrap_or_else(|error| {
-                tracing::warn!(error = &error as &dyn std::error::Error, "cleaning up failed");
+                tracing::warn!(error = &error as &dyn std::error::Error, "retention cleanup failed");
                 CleanupReport::default()
             });
         }

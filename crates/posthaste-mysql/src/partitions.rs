@@ -410,7 +410,7 @@ impl Inner {
         }
         if found.last.is_empty() {
             let text = format!(
-                "{} has no last partition VALUES LESS THAN MAXVALUE, which new ones are split from; add one",
+                "{} has no VALUES LESS THAN MAXVALUE partition to split new ones from; add one",
                 self.table
             );
             return Err(Error::new(ErrorKind::InvalidInput, text).into());
@@ -436,7 +436,7 @@ pub(crate) fn check_lock_name(name: &str) -> Result<(), Error> {
     if (1..=64).contains(&name.chars().count()) {
         return Ok(());
     }
-    let text = format!("the lock's name has {} characters; it must have 1 to 64", name.chars().count());
+    let text = format!("the lock name has {} characters; it must have 1 to 64", name.chars().count());
     Err(Error::new(ErrorKind::InvalidInput, text))
 }
 

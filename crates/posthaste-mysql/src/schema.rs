@@ -150,7 +150,7 @@ impl Inner {
             if way == WAYS[2] {
                 tracing::warn!(statement, "this copies the whole table; producers wait until it is done");
             } else {
-                tracing::info!(statement, "completing the outbox");
+                tracing::info!(statement, "adopting the outbox table");
             }
             match session.ask(&statement).await {
                 // 1845, 1846: not in this way; 1221: not with this statement.

@@ -80,9 +80,9 @@ impl Statement {
             text.push_str(before);
             if let Some(behind) = behind.strip_prefix('{') {
                 let (name, behind) = behind.split_once('}').unwrap_or((behind, ""));
-                let suffix = name.strip_prefix("outbox").unwrap_or_else(|| {
-                    unreachable!("{{{name}}} is no placeholder of this crate's statements")
-                });
+                let suffix = name
+                    .strip_prefix("outbox")
+                    .unwrap_or_else(|| unreachable!("{{{name}}} is not a known SQL placeholder"));
                 text.push_str(&table.qualified(suffix.trim_start_matches('_')));
                 rest = behind;
             } else {

@@ -45,7 +45,7 @@ pub(crate) struct Target {
 
 impl Target {
     pub(crate) fn parse(url: &str) -> Result<Self, Error> {
-        Self::interpret(url).map_err(|error| invalid(format!("the database's URL cannot be used: {error}")))
+        Self::interpret(url).map_err(|error| invalid(format!("the database URL cannot be used: {error}")))
     }
 
     fn interpret(url: &str) -> Result<Self, Error> {

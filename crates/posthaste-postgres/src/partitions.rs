@@ -405,7 +405,7 @@ impl Inner {
              ALTER TABLE {partition} DROP CONSTRAINT posthaste_bounds"
         );
         client.batch_execute(&attach).await?;
-        tracing::info!(partition = name, "partition made");
+        tracing::info!(partition = name, "partition created");
         Ok(Change::Done)
     }
 

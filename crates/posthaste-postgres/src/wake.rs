@@ -203,7 +203,7 @@ async fn keep_listening(store: Weak<Inner>) {
                 let error = failure.into_error("listening", "LISTEN");
                 tracing::warn!(
                     error = &error as &dyn std::error::Error,
-                    "listening for producers failed; polling until it works again"
+                    "LISTEN failed; polling until it recovers"
                 );
                 let longest = (Duration::from_millis(100) * (1 << failures.min(6))).min(LONGEST_PAUSE);
                 longest / 2 + longest.mul_f64(fastrand::f64()) / 2

@@ -180,7 +180,7 @@ mod tests {
     }
 
     #[test]
-    fn headers_that_mean_something_else_to_the_broker_are_refused() {
+    fn reserved_headers_are_refused() {
         for name in ["CC", "BCC", ATTEMPT, AGGREGATE_KEY, AGGREGATE_TYPE] {
             let headers = BTreeMap::from([(name.to_owned(), "a secret".to_owned())]);
             let reason = refusal(&Record { headers, ..record() });

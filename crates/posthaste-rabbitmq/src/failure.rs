@@ -86,7 +86,9 @@ impl Trouble {
     pub(crate) fn of_connection(error: lapin::Error) -> Self {
         let trouble = match code(&error) {
             // What the broker answers to a frame that it cannot make sense of.
-            Some(501 | 502 | 541) => Self { blames: true, ..Self::new("connection closed over a message") },
+            Some(501 | 502 | 541) => {
+                Self { blames: true, ..Self::new("connection closed because of a message") }
+            }
             Some(_) => Self::new("connection closed by the broker"),
             None => Self::LOST,
         };

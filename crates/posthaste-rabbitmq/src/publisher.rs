@@ -71,7 +71,7 @@ impl RabbitPublisher {
     /// cannot be read, or there is no Tokio runtime.
     pub fn start(options: RabbitOptions) -> Result<Self, Error> {
         let runtime = Handle::try_current().map_err(|source| {
-            invalid("a RabbitMQ publisher has to be started on a tokio runtime").with_source(source)
+            invalid("a RabbitMQ publisher must be started inside a Tokio runtime").with_source(source)
         })?;
         let backpressure = Backpressure::new(options.unroutable_grace, options.publish_timeout);
         let settings = Arc::new(Settings::check(options)?);
@@ -134,7 +134,7 @@ impl RabbitPublisher {
         link.check().map_err(|trouble| trouble.unavailable())?;
         if content.properties_size > link.frame_max() {
             return Err(PublishError::rejected(format!(
-                "headers have more bytes than a frame of this broker ({})",
+                "headers exceed the broker's frame size ({})",
                 link.frame_max()
             )));
         }

@@ -41,7 +41,7 @@ impl Settings {
             ("reconnect_max", options.reconnect_max),
         ];
         if let Some((name, _)) = times.iter().find(|(_, time)| time.is_zero()) {
-            return Err(invalid(format!("{name} must be longer than zero")));
+            return Err(invalid(format!("{name} must be greater than zero")));
         }
         if let Some(topology) = &options.declare {
             check_topology(topology, &options.exchange)?;

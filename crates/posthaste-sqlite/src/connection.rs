@@ -153,7 +153,7 @@ mod tests {
             "WITH RECURSIVE n AS (SELECT 1 AS x UNION ALL SELECT x + 1 FROM n) SELECT count(*) FROM n";
         let error = ask(&connection, endless).await.unwrap_err();
         assert_eq!(error.kind(), ErrorKind::Unavailable);
-        assert!(error.to_string().contains("time limit"), "{error}");
+        assert!(error.to_string().contains("timed out"), "{error}");
         assert_eq!(ask(&connection, "SELECT 7").await.unwrap(), 7);
     }
 

@@ -113,8 +113,8 @@ pub trait Admin: Send + Sync + 'static {
 /// The error for a destination that no relay has served. It lists the `known` ones.
 pub fn unknown_destination(name: &str, known: &[String]) -> Error {
     Error::invalid_input(match known {
-        [] => format!("no relay ever served a destination {name:?}, nor any other"),
-        known => format!("no relay ever served a destination {name:?}; known are: {}", known.join(", ")),
+        [] => format!("unknown destination {name:?}; no relay has registered a destination yet"),
+        known => format!("unknown destination {name:?}; known destinations: {}", known.join(", ")),
     })
 }
 
@@ -310,7 +310,7 @@ impl Purge {
     /// messages that were just published.
     pub fn check(&self) -> Result<(), Error> {
         if self.older_than.is_zero() {
-            return Err(Error::invalid_input("older_than is 0; a purge needs an age"));
+            return Err(Error::invalid_input("older_than is 0; it must be greater than zero"));
         }
         Ok(())
     }

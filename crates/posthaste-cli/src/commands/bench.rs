@@ -50,26 +50,26 @@ struct Measure {
     #[command(flatten)]
     load: Load,
 
-    /// Skip the baseline measurements
+    /// Skip the baseline measurements; cannot be combined with --velmie-stand-in
     #[arg(long, visible_alias = "no-baseline", conflicts_with = "velmie_stand_in")]
     no_floor: bool,
 
     /// Print one JSON object, with every run
-    #[arg(long)]
+    #[arg(long, help_heading = "Output")]
     json: bool,
 
     /// Destination URL for drain and mixed. RabbitMQ gets a temporary queue; any other destination receives the
     /// benchmark's messages exactly where the URL says [default: null]
     #[arg(long = "to", value_name = "DESTINATION", env = "POSTHASTE_BENCH_TO", hide_env_values = true)]
-    #[arg(default_value = "null", hide_default_value = true)]
+    #[arg(default_value = "null", hide_default_value = true, help_heading = "Destination")]
     bench_to: String,
 
     /// Set a key of the destination, as for `posthaste relay`
-    #[arg(long, value_name = "KEY=VALUE")]
+    #[arg(long, value_name = "KEY=VALUE", help_heading = "Destination")]
     set: Vec<String>,
 
     /// Do not show progress
-    #[arg(long)]
+    #[arg(long, help_heading = "Output")]
     quiet: bool,
 
     /// End when stdin is closed

@@ -251,7 +251,7 @@ impl Read for Tee<'_> {
 fn read_payload(path: &Path, max_bytes: usize) -> Result<Vec<u8>, Failure> {
     let payload = read_at_most(path, max_bytes)?;
     payload.ok_or_else(|| {
-        let text = format!("payload has more bytes than the limit of {max_bytes} (max_payload_bytes)");
+        let text = format!("payload exceeds the limit of {max_bytes} bytes (max_payload_bytes)");
         posthaste::Error::new(posthaste::ErrorKind::PayloadTooLarge, text).into()
     })
 }

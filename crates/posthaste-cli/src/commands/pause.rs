@@ -49,7 +49,7 @@ pub(crate) async fn run(target: &Target, args: Args, paused: bool) -> Result<(),
         let name = printable(&args.destination);
         output.line(match (paused, changed) {
             (true, true) => format!("paused {name}"),
-            (true, false) => format!("{name} was paused before"),
+            (true, false) => format!("{name} was already paused"),
             (false, true) => format!("resumed {name}"),
             (false, false) => format!("{name} was not paused"),
         })?;

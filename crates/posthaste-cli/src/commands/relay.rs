@@ -124,7 +124,7 @@ impl Stopping<'_> {
             return Ok(());
         }
         Err(Failure::failed(problems.join("; "))
-            .hint("the next relay publishes them, perhaps for the second time"))
+            .hint("the next relay publishes them, which may cause duplicates"))
     }
 }
 
@@ -153,7 +153,7 @@ fn summary_line(summary: &Summary, took: Duration) -> String {
     let others = [
         (summary.retried, "retried"),
         (summary.dead, "dead"),
-        (summary.stale, "published but lost to another relay"),
+        (summary.stale, "published but not settled because another relay took over"),
         (summary.abandoned, "abandoned"),
         (summary.unsettled, "not settled"),
     ];

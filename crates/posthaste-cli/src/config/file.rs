@@ -136,7 +136,7 @@ impl File {
         match value.get_ref() {
             DeValue::String(text) => Ok(Value::Text(text.to_string())),
             DeValue::Integer(number) if number.radix() == 10 => Ok(Value::Number(number.as_str().to_owned())),
-            DeValue::Integer(_) => Err(refuse("a number in another base than 10")),
+            DeValue::Integer(_) => Err(refuse("a non-decimal number")),
             DeValue::Float(number) => Ok(Value::Number(number.as_str().to_owned())),
             DeValue::Boolean(on) => Ok(Value::Switch(*on)),
             DeValue::Datetime(_) => Err(refuse("a date")),

@@ -72,7 +72,7 @@ fn check_name(name: &str) -> Result<(), String> {
         ));
     }
     if name == DEFAULT_DESTINATION {
-        return Err(format!("{name} is the destination of relays without routes; choose another name"));
+        return Err(format!("{name} is reserved for relays without routes; choose another name"));
     }
     Ok(())
 }
@@ -133,7 +133,7 @@ impl Outlets {
         for route in &self.routes {
             if !names().any(|name| name == route.to) {
                 let failure =
-                    Failure::bad_input(format!("a route leads to {}, which is not a destination", route.to));
+                    Failure::bad_input(format!("a route refers to {}, which is not a destination", route.to));
                 return Err(match nearest(&route.to, names()) {
                     Some(nearest) => failure.hint(format!("the nearest destination is {nearest}")),
                     None => failure.hint("define it in a [destinations.NAME] table"),
@@ -141,10 +141,9 @@ impl Outlets {
             }
         }
         if self.routes.is_empty() && self.destinations.len() > 1 {
-            let failure = Failure::bad_input(
-                "there are several destinations, and no route says which message goes where",
-            );
-            return Err(failure.hint("add [[routes]] with event_type or aggregate_type, and to"));
+            let failure = Failure::bad_input("there are several destinations but no routes");
+            return Err(failure
+                .hint("add a [[routes]] table with `to`, and optionally `event_type` or `aggregate_type`"));
         }
         Ok(())
     }

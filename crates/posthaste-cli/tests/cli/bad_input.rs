@@ -179,7 +179,7 @@ fn durations_and_numbers_that_are_zero_or_negative() {
     let bed = Bed::new();
     for (arguments, kind) in options {
         let (values, zero) = match kind {
-            "duration" => (["0s", "-1s", "soon"], "longer than zero"),
+            "duration" => (["0s", "-1s", "soon"], "greater than zero"),
             "duration or zero" => (["11y", "-1s", "soon"], "ten years"),
             _ => (["0", "-1", "many"], "at least 1"),
         };
@@ -247,7 +247,8 @@ fn urls_that_are_none() {
             );
         }
     }
-    run(bare_command(&["status"]), b"").failed_with(2, &["no database is named", "POSTHASTE_DATABASE_URL"]);
+    run(bare_command(&["status"]), b"")
+        .failed_with(2, &["no database is configured", "POSTHASTE_DATABASE_URL"]);
 }
 
 #[test]

@@ -85,10 +85,10 @@ fn what_makes_no_sense_is_refused() {
         ("[destinations.a]\nto = \"rabbit\"\n", "destinations.a.to names no destination"),
         ("[destinations.\"a b\"]\nto = \"null\"\n", "is not a valid destination name"),
         ("[destinations.a-b]\nto = \"null\"\n[destinations.a_b]\nto = \"null\"\n", "the same variables"),
-        ("[destinations.a]\nto = \"null\"\n[destinations.b]\nto = \"null\"\n", "no route says"),
+        ("[destinations.a]\nto = \"null\"\n[destinations.b]\nto = \"null\"\n", "but no routes"),
         (
             "[destinations.a]\nto = \"stdout\"\n[destinations.b]\nto = \"stdout\"\n[[routes]]\nto = \"a\"\n",
-            "two destinations are stdout",
+            "only one destination can be stdout",
         ),
         (
             "[destinations.rabbit]\nto = \"null\"\n[[routes]]\nto = \"rabit\"\n",
@@ -99,7 +99,7 @@ fn what_makes_no_sense_is_refused() {
             "the nearest key is routes.event_type",
         ),
         ("[destinations.a]\nto = \"null\"\n[[routes]]\nevent_type = \"x\"\n", "route 1 has no `to`"),
-        ("[relay]\nto = \"null\"\n[destinations.a]\nto = \"null\"\n", "both say where messages go"),
+        ("[relay]\nto = \"null\"\n[destinations.a]\nto = \"null\"\n", "are both set"),
         ("[relay]\nserve = [\"b\"]\n[destinations.a]\nto = \"null\"\n", "relay.serve names b"),
         ("[destinations.a]\nto = \"null\"\nretry_cap = \"1ms\"\n", "the backoff cap is below the base delay"),
     ];

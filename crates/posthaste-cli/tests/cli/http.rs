@@ -216,11 +216,11 @@ fn what_is_asked_wrongly_is_refused() {
     assert_eq!(asked.ask("nonsense").0, 400);
     let port = asked.http.0.clone();
     bed.run(&["relay", "--drain", "--http", &port]).failed_with(1, &["cannot listen on"]);
-    bed.run(&["relay", "--drain", "--http", "9186"]).failed_with(2, &["no address with a port"]);
+    bed.run(&["relay", "--drain", "--http", "9186"]).failed_with(2, &["not an address with a port"]);
 }
 
 #[test]
-fn clients_that_say_nothing_do_not_keep_a_probe_out() {
+fn idle_clients_do_not_block_a_health_probe() {
     let bed = Bed::new();
     let asked = Asked::start(&bed, &[]);
     // Three times as many as there are places; each may be silent for five seconds.
@@ -305,5 +305,5 @@ fn a_broker_that_is_away_makes_the_relay_unready_unless_it_is_to_fail_fast() {
     let asked = Asked::start(&bed, &to);
     asked.until_unready("destination default: connection refused");
     let ran = bed.run(&[&["relay", "--fail-fast"][..], &to].concat());
-    ran.failed_with(1, &["RabbitMQ cannot be reached: connection refused"]);
+    ran.failed_with(1, &["(RabbitMQ) cannot be reached: connection refused"]);
 }

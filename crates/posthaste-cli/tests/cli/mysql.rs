@@ -207,3 +207,24 @@ fn cleanup_deletes_what_was_settled_long_ago() {
         assert_eq!(bed.ok(&["purge", "--older-than", "7d"]), "purged 0 messages\n");
     }
 }
+
+#[test]
+fn the_hint_for_an_oversized_packet_names_the_server_setting() {
+    for kind in KINDS {
+        let bed = Bed::bare_on_mysql(kind);
+        bed.ok(&["migrate", "--payload", "binary"]);
+        // The default of max_allowed_packet is 64 MiB on MySQL and 16 MiB on MariaDB.
+        let file = bed.file("payload", vec![b'x'; 65 << 20]);
+        let ran = bed.run(&[
+            "enqueue",
+            "--event-type",
+            "e",
+            "--payload-file",
+            &file,
+            "--max-payload-bytes",
+            "99000000",
+        ]);
+        ran.failed_with(2, &["raise max_allowed_packet on the server"]);
+        assert!(!ran.stderr.contains("--max-payload-bytes"), "{}", ran.stderr);
+    }
+}

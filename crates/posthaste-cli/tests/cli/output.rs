@@ -109,3 +109,20 @@ fn a_closed_stdout_is_warned_of() {
     let ran = Ran::of(child.wait_with_output().unwrap());
     assert!(ran.stderr.contains("stdout is closed or the null device"), "{}", ran.stderr);
 }
+
+#[test]
+fn help_lists_options_under_the_heading_of_their_subject() {
+    for (command, option, heading) in [
+        (&["relay", "-h"][..], "--to <", "Destinations and routes"),
+        (&["relay", "-h"], "--to-file <", "Destinations and routes"),
+        (&["relay", "-h"], "--fail-fast", "Startup"),
+        (&["relay", "-h"], "--drain", "When to exit"),
+        (&["doctor", "-h"], "--to <", "Destinations and routes"),
+        (&["bench", "drain", "-h"], "--json", "Output"),
+    ] {
+        let help = run(bare_command(command), b"").succeeded();
+        let (before, _) = help.split_once(&format!("\n      {option}")).expect(option);
+        let found = before.lines().rfind(|line| line.starts_with(char::is_alphabetic)).unwrap();
+        assert!(found.starts_with(heading), "{command:?} lists {option} under {found}");
+    }
+}

@@ -413,7 +413,7 @@ fn a_maintainer_with_much_to_do_ends_when_it_is_asked_to() {
     let Some(bed) = Bed::bare_on_postgres() else { return };
     bed.ok(&["migrate", "--partition", "day"]);
     let mut running = bed.start(&["partitions", "--once", "--lookahead", "3000d", "--log-level", "info"]);
-    running.wait_for_log("partition made");
+    running.wait_for_log("partition created");
     running.signal("TERM");
     let (code, _, stderr) = running.end();
     assert_eq!(code, Some(0), "{stderr}");

@@ -166,3 +166,11 @@ fn big_lines(count: usize) -> String {
     let header = format!(",\"headers\":{{\"h\":\"{}\"}}}}\n", "x".repeat(10_000));
     numbered_lines(count, 50).replace("}\n", &header)
 }
+
+#[test]
+fn once_publishes_as_many_messages_as_its_help_says() {
+    let bed = Bed::new();
+    bed.enqueue(&numbered_lines(5_000, 5_000));
+    assert_eq!(json_lines(&bed.ok(&["relay", "--once", "--to", "stdout", "-q"])).len(), 2_048);
+    assert!(bed.ok(&["relay", "--help"]).contains("up to 2,048 messages"));
+}

@@ -84,12 +84,12 @@ pub(crate) fn relays_that_serve_different_destinations_work_through_the_same_lan
 
 pub(crate) fn a_paused_destination_is_left_alone_until_it_is_resumed(bed: &Bed) {
     bed.run(&["pause", "audit"])
-        .failed_with(2, &["no relay ever served a destination \"audit\", nor any other"]);
+        .failed_with(2, &["unknown destination \"audit\"; no relay has registered a destination yet"]);
     let both = serve(bed, &[]);
     both.until_ready();
-    bed.run(&["pause", "adit"]).failed_with(2, &["\"adit\"", "known are: audit, rabbit"]);
+    bed.run(&["pause", "adit"]).failed_with(2, &["\"adit\"", "known destinations: audit, rabbit"]);
     assert_eq!(bed.ok(&["pause", "audit"]), "paused audit\n");
-    assert_eq!(bed.ok(&["pause", "audit"]), "audit was paused before\n");
+    assert_eq!(bed.ok(&["pause", "audit"]), "audit was already paused\n");
     both.until_metric("posthaste_destination_state{destination=\"audit\",state=\"paused\"}", 1.0);
     both.until_metric("posthaste_destination_paused{destination=\"audit\"}", 1.0);
     bed.enqueue(&"{\"event_type\":\"audit.a\"}\n{\"event_type\":\"order.a\"}\n".repeat(20));

@@ -14,7 +14,7 @@ use crate::support::Bed;
 
 /// What a relay that loses its lanes says, in one way or another.
 const LOST_LANES: [&str; 3] =
-    ["publishing stopped until it is", "because the lease had expired", "while records of it were in flight"];
+    ["publishing is suspended", "another relay took over lanes", "while records of it were in flight"];
 
 /// Asks until something is so. Nothing that is waited for takes a tenth of this time on a machine that is free.
 pub(crate) fn until(what: &str, is_so: impl FnMut() -> bool) {

@@ -322,7 +322,7 @@ async fn mending_that_is_cut_can_be_done_again() {
 /// A producer's transaction, with a key, one message and many: all of it or nothing is there. A producer that does not
 /// know looks, and enqueues the same messages again.
 #[tokio::test]
-async fn a_producers_transaction_that_is_cut_is_whole_or_nothing() {
+async fn an_interrupted_enqueue_is_atomic() {
     let Some(bed) = Bed::new(|options| options).await else { return };
     let outbox = bed.store.outbox();
     let mut done = 0;

@@ -28,7 +28,7 @@ fn start(
 
 /// Whoever waits for "every transaction that began before" waits for sessions that have nothing to do with it.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_transaction_elsewhere_that_never_ends_holds_up_nothing() {
+async fn an_unrelated_open_transaction_delays_nothing() {
     let Some(fixture) = PostgresFixture::direct(|options| options).await else { return };
     fixture.schema.execute("CREATE TABLE {}other (n int)").await;
     let strangers = support::client().await.unwrap();

@@ -241,13 +241,15 @@ async fn a_server_without_a_free_connection_says_so_and_the_relay_waits() {
     let store = PostgresStore::new(PostgresOptions::new(&app)).unwrap();
     let error = PostgresStore::connect(PostgresOptions::new(&app)).await.unwrap_err();
     assert_eq!(error.kind(), ErrorKind::Unavailable);
-    assert!(error.to_string().contains("no connection left"), "{error}");
+    assert!(error.to_string().contains("too many connections"), "{error}");
 
     let checker = Checker::default();
     let relay = Running::start(&store, &checker);
     for round in 1..=2 {
-        until("the relay has noticed", async || relay.has_seen(ErrorKind::Unavailable, "no connection left"))
-            .await;
+        until("the relay has noticed", async || {
+            relay.has_seen(ErrorKind::Unavailable, "too many connections")
+        })
+        .await;
         owner.batch_execute("INSERT INTO outbox (event_type) VALUES ('e')").await.unwrap();
         taken.clear();
         until_drained(&admin).await;
@@ -255,7 +257,7 @@ async fn a_server_without_a_free_connection_says_so_and_the_relay_waits() {
         // And the same once it has had connections.
         relay.errors.lock().unwrap().clear();
         let kill = "SELECT count(pg_terminate_backend(pid)) FROM pg_stat_activity WHERE application_name = 'posthaste'";
-        while round == 1 && !relay.has_seen(ErrorKind::Unavailable, "no connection left") {
+        while round == 1 && !relay.has_seen(ErrorKind::Unavailable, "too many connections") {
             owner.query_one(kill, &[]).await.unwrap();
             taken.extend(take_all_places(&app).await);
         }

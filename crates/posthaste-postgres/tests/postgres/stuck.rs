@@ -113,7 +113,7 @@ fn upkeep(relay: RelayId) -> UpkeepRequest {
 }
 
 #[tokio::test]
-async fn every_operation_on_a_network_that_swallows_all_ends_in_time() {
+async fn every_operation_on_a_network_that_drops_all_traffic_times_out() {
     let Some(bed) = Bed::new().await else { return };
     for name in OPERATIONS {
         // So that there is a connection that the trouble comes over.
@@ -141,7 +141,7 @@ async fn every_operation_that_meets_a_lock_ends_in_time() {
         let error = bed.run(name).await.unwrap_err();
         assert_eq!(error.kind(), ErrorKind::Unavailable, "{name}: {error:?}");
         let said = error.to_string();
-        assert!(["in time", "time limit"].iter().any(|says| said.contains(says)), "{name}: {said}");
+        assert!(["in time", "timed out"].iter().any(|says| said.contains(says)), "{name}: {said}");
         bed.schema.execute("ROLLBACK").await;
         until(name, async || bed.run(name).await.is_ok()).await;
     }

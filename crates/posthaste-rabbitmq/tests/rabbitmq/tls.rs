@@ -52,7 +52,7 @@ async fn proxy(to: String, dir: &tempfile::TempDir) -> (SocketAddr, PathBuf) {
 }
 
 #[tokio::test]
-async fn the_broker_is_trusted_by_its_certificate_and_its_name_or_not_at_all() {
+async fn the_brokers_certificate_and_name_are_verified() {
     let place = Place::new().await;
     let queue = place.queue("#", FieldTable::default()).await;
     let dir = tempfile::tempdir().unwrap();

@@ -110,7 +110,7 @@ async fn a_database_without_an_outbox_says_what_to_do() {
 }
 
 #[tokio::test]
-async fn a_table_that_is_no_outbox_is_left_alone() {
+async fn a_table_that_is_not_an_outbox_is_left_unchanged() {
     for taken in [
         "CREATE TABLE Outbox (id INTEGER PRIMARY KEY)",
         "CREATE VIEW outbox AS SELECT 1",

@@ -186,7 +186,10 @@ impl MemoryTransaction {
             return Ok(false);
         }
         if !table.open_inbox.insert(seen.clone()) {
-            return Err(Error::new(ErrorKind::Conflict, "another open transaction notes the same message"));
+            return Err(Error::new(
+                ErrorKind::Conflict,
+                "another open transaction has recorded the same message in the inbox",
+            ));
         }
         drop(table);
         self.seen.push(seen);
@@ -208,7 +211,7 @@ impl Table {
             return Err(Error::new(ErrorKind::DuplicateId, "a message with this id was enqueued before"));
         }
         if self.open_ids.contains_key(&id) {
-            return Err(Error::new(ErrorKind::Conflict, "another open transaction enqueues this id"));
+            return Err(Error::new(ErrorKind::Conflict, "another open transaction has enqueued this id"));
         }
         if let Some(key) = message.idempotency_key_str() {
             if self.keys.contains_key(key) || self.open_keys.get(key) == Some(&transaction) {
@@ -216,7 +219,7 @@ impl Table {
                 return Err(Error::new(ErrorKind::DuplicateKey, text));
             }
             if self.open_keys.contains_key(key) {
-                let text = "another open transaction enqueues this idempotency key";
+                let text = "another open transaction has enqueued this idempotency key";
                 return Err(Error::new(ErrorKind::Conflict, text));
             }
             self.open_keys.insert(key.to_owned(), transaction);

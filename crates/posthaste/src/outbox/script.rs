@@ -18,7 +18,7 @@ type Running<'a, R> = Pin<Box<dyn Future<Output = Result<R, Error>> + Send + 'a>
 type Begin<'a, R> = Box<dyn FnOnce(Dialect, Io<'a>) -> Running<'a, R> + Send + 'a>;
 
 /// An operation in a transaction, independent of the SQL dialect.
-#[must_use = "nothing is done until it is performed"]
+#[must_use = "work does nothing until it is performed"]
 pub struct Work<'a, R>(Begin<'a, R>);
 
 impl<'a, R> Work<'a, R> {
@@ -55,7 +55,7 @@ impl<'a, R> Work<'a, R> {
 ///     Ok(Answer { row: (!step.columns.is_empty()).then(|| row[..step.columns.len()].to_vec()) })
 /// }
 /// ```
-#[must_use = "nothing is done until it is run to its end"]
+#[must_use = "a script does nothing until it is run to completion"]
 pub struct Script<'a, R> {
     running: Running<'a, R>,
     io: Io<'a>,

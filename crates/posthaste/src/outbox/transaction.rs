@@ -26,11 +26,11 @@ use crate::error::Error;
 /// If `tx` is already a `&mut Transaction`, both `&mut tx` and `&mut *tx` work.
 #[diagnostic::on_unimplemented(
     message = "messages are enqueued in an open transaction, and `{Self}` is not one",
-    label = "not a reference to an open transaction, or not a `&mut` one where the driver takes that",
+    label = "expected a reference to an open transaction (`&mut` for sqlx and mysql_async)",
     note = "begin a transaction, write the business change in it, and pass it: `&mut tx` with sqlx and mysql_async, `&tx` with sea-orm, tokio-postgres, deadpool-postgres and rusqlite",
-    note = "diesel has no type for one: `connection.transaction(|connection| {{ …; outbox.enqueue(posthaste::diesel_2::InTransaction(connection), &message) }})`, and with diesel-async likewise",
+    note = "diesel has no transaction type; use `connection.transaction(|connection| {{ …; outbox.enqueue(posthaste::diesel_2::InTransaction(connection), &message) }})`, or the same with diesel-async",
     note = "a connection that is known to be in a transaction can be wrapped: `posthaste::sqlx_0_9::InTransaction(connection)`, and likewise for sqlx 0.8, tokio-postgres (deadpool-postgres: `&mut **client`), mysql_async and rusqlite",
-    note = "it may be that the feature of `posthaste` for this driver is off, as in `posthaste = {{ features = [\"sqlx-0_9\"] }}`, or is that of another version of the driver"
+    note = "check that the `posthaste` feature for your driver and its version is enabled, as in `posthaste = {{ features = [\"sqlx-0_9\"] }}`"
 )]
 pub trait OutboxTransaction: Sized {
     /// The return type: `Result<R, Error>` with a blocking driver, [`Pending`] with an asynchronous one.

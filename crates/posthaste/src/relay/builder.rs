@@ -282,7 +282,9 @@ fn check_destinations(destinations: &[Destination], settings: &Settings) -> Resu
     }
     let served = destinations.iter().filter(|destination| destination.is_served()).count();
     if served == 0 {
-        return Err(Error::invalid_input("the relay serves none of its destinations: all are elsewhere"));
+        return Err(Error::invalid_input(
+            "the relay serves none of its destinations; at least one needs a publisher",
+        ));
     }
     if settings.window_rows < served {
         return Err(Error::invalid_input(format!(

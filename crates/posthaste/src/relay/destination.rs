@@ -118,7 +118,7 @@ impl Destination {
         }
         if name == DEFAULT_DESTINATION {
             return Err(Error::invalid_input(format!(
-                "`{name}` is the destination of relays that publish every message to one place; choose another name"
+                "`{name}` is reserved for relays without routes; choose another name"
             )));
         }
         if self.max_in_flight == Some(0) {
@@ -129,7 +129,7 @@ impl Destination {
         match self.publish_timeout {
             Some(Duration::ZERO) => {
                 return Err(Error::invalid_input(format!(
-                    "publish_timeout of `{name}` is 0; it must be longer"
+                    "publish_timeout of `{name}` is 0; it must be greater than zero"
                 )));
             }
             Some(timeout) if timeout > MAX_DELAY => {

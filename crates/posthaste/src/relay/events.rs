@@ -212,7 +212,7 @@ impl Hooks {
 fn guard<T>(hook: &'static str, call: impl FnOnce() -> T) -> Option<T> {
     let outcome = catch_unwind(AssertUnwindSafe(call));
     if outcome.is_err() {
-        tracing::error!(hook, "a hook of the relay panicked");
+        tracing::error!(hook, "an observer or callback panicked");
     }
     outcome.ok()
 }

@@ -149,7 +149,7 @@ mod chosen {
         let chosen = parse(&text);
         if chosen.is_none() {
             eprintln!(
-                "error: POSTHASTE_FAILPOINT={text}: expected PLACE=abort, =stop, =panic or =hang, and maybe @N"
+                "error: POSTHASTE_FAILPOINT={text}: expected FAILPOINT=ACTION or FAILPOINT=ACTION@N, where ACTION is abort, stop, panic or hang"
             );
             std::process::exit(2);
         }

@@ -84,7 +84,7 @@ impl Routing {
         let routes: Vec<_> = routes.into_iter().map(resolve).collect::<Result<_, _>>()?;
         if let Some(idle) = served.find(|one| routes.iter().all(|(route, _)| route.to != one.name())) {
             let name = idle.name();
-            return Err(Error::invalid_input(format!("no route leads to the destination `{name}`")));
+            return Err(Error::invalid_input(format!("no route refers to the destination `{name}`")));
         }
         Ok(Self { routes })
     }
@@ -106,5 +106,5 @@ impl Routing {
 fn unknown(to: &str, destinations: &[Destination]) -> Error {
     let known: Vec<_> = destinations.iter().map(|one| format!("`{}`", one.name())).collect();
     let known = known.join(", ");
-    Error::invalid_input(format!("a route leads to `{to}`, which is not one of the destinations: {known}"))
+    Error::invalid_input(format!("a route refers to `{to}`, which is not one of the destinations: {known}"))
 }

@@ -109,7 +109,7 @@ impl Plague {
             (State::Dead, MAX_ATTEMPTS)
         );
         let error = last_error(&self.store, self.poison).expect("it says why");
-        assert!(error.contains("a relay died while publishing this message"), "{error}");
+        assert!(error.contains("a relay crashed while publishing this message"), "{error}");
         assert_eq!(count(&self.store, State::Ready) + count(&self.store, State::Waiting), 0);
     }
 }
@@ -122,7 +122,7 @@ fn plague(lanes: u16, count: usize, place: usize) -> Plague {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_message_that_kills_its_relay_is_given_up_after_max_attempts_and_no_other_pays() {
+async fn a_poison_message_is_dead_lettered_without_affecting_others() {
     for (lanes, place) in [(1, 0), (1, 20), (1, 59), (4, 0), (4, 31), (4, 59)] {
         let mut plague = plague(lanes, 60, place);
         plague.run(|_| {}).await;

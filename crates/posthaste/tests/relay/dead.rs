@@ -55,7 +55,7 @@ async fn with_park_the_key_waits_and_other_keys_go_on() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_redrive_puts_a_parked_key_on_again_in_order() {
+async fn a_redrive_resumes_a_parked_key_in_order() {
     let (store, publisher, ids) = with_poison(5);
     let _relay = start(relay(&store, &publisher).on_dead(DeadPolicy::Park));
     within(secs(1), store.until(|store| state(store, ids[0]) == State::Dead)).await;

@@ -73,7 +73,7 @@ async fn a_rejected_message_is_dead_at_once_and_its_neighbours_are_published() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_hour_of_outage_costs_no_attempt_and_kills_no_message() {
+async fn a_long_outage_uses_no_attempts_and_dead_letters_nothing() {
     let (store, publisher) = (outbox(8), ScriptedPublisher::default());
     let keys: Vec<_> = (0..20).map(|key| enqueue_key(&store, key, 10)).collect();
     publisher.otherwise(UNAVAILABLE);
@@ -253,7 +253,7 @@ async fn a_publish_that_takes_too_long_is_dropped_and_frees_its_place() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_hanging_key_does_not_hold_up_the_others() {
+async fn a_hanging_key_does_not_block_other_keys() {
     let (store, publisher) = (outbox(4), ScriptedPublisher::default());
     let hanging = enqueue_key(&store, "hanging", 5);
     let others: Vec<_> = (0..50).flat_map(|key| enqueue_key(&store, key, 4)).collect();

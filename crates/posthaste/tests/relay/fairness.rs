@@ -160,7 +160,7 @@ async fn many_blocked_keys_starve_nobody() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn ten_windows_of_failing_messages_do_not_hold_up_a_good_one() {
+async fn a_backlog_of_failing_messages_does_not_block_a_healthy_one() {
     let (store, publisher) = (outbox(1), ScriptedPublisher::default());
     enqueue_loose(&store, 500);
     enqueue(&store, &many(500, keyed));

@@ -50,7 +50,7 @@ async fn a_message_that_commits_late_without_a_wake_up_is_found_by_the_next_poll
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_message_that_commits_late_is_not_overtaken_by_its_key_afterwards() {
+async fn a_late_commit_is_not_overtaken_by_later_messages_of_its_key() {
     let (store, publisher) = (outbox(1), ScriptedPublisher::default());
     let (early, late) = (keyed("slow"), keyed("slow"));
     let slow = open(&store, std::slice::from_ref(&early));

@@ -119,7 +119,7 @@ fn last_renewal(store: &TappedStore, worked: usize) -> Instant {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_relay_that_cannot_renew_stops_publishing_before_its_lease_is_over() {
+async fn a_relay_that_cannot_renew_stops_publishing_before_its_lease_expires() {
     let (store, publisher, events) = (outbox(4), ScriptedPublisher::default(), Events::new());
     // A renewal takes a second; the database counts the lease from its end, the relay from its beginning.
     store.slow_down(Op::Lease, secs(1));
@@ -256,7 +256,7 @@ async fn thousands_of_messages_due_at_once_are_published_once_by_several_relays(
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_relay_that_lost_its_lease_cannot_overwrite_what_the_next_one_did() {
+async fn a_relay_that_lost_its_lease_cannot_overwrite_newer_outcomes() {
     let (zombie, publisher) = (outbox(1), ScriptedPublisher::default());
     let id = enqueue_one(&zombie, keyed(1));
     publisher.on(id, [Step::Publish, Step::Fail(FailureClass::Failed)]);

@@ -67,15 +67,15 @@ async fn everything_is_logged_at_the_level_that_its_meaning_asks_for() {
     running.stop().await;
     drop(collecting);
 
-    let failed = |operation: &str| format!("the database failed; trying again: {operation:?}");
+    let failed = |operation: &str| format!("a database call failed; trying again: {operation:?}");
     let expected = [
-        ("the message is dead".to_owned(), Level::ERROR),
+        ("message dead-lettered".to_owned(), Level::ERROR),
         (failed("settle"), Level::ERROR),
         (failed("begin attempt"), Level::ERROR),
         ("a relay task panicked; restarting it".to_owned(), Level::ERROR),
         ("publishing failed; trying again later".to_owned(), Level::WARN),
-        ("the destination is unavailable; pausing".to_owned(), Level::WARN),
-        ("the lease could not be renewed in time; publishing stopped until it is".to_owned(), Level::WARN),
+        ("the destination is unavailable; retrying after a backoff".to_owned(), Level::WARN),
+        ("the lease expired; publishing is suspended until it is renewed".to_owned(), Level::WARN),
         (failed("lease"), Level::WARN),
         (failed("read"), Level::WARN),
         (failed("upkeep"), Level::WARN),
@@ -83,8 +83,8 @@ async fn everything_is_logged_at_the_level_that_its_meaning_asks_for() {
         (failed("set idle"), Level::WARN),
         (failed("leave"), Level::WARN),
         ("relay started".to_owned(), Level::INFO),
-        ("lanes taken".to_owned(), Level::INFO),
-        ("the destination is back".to_owned(), Level::INFO),
+        ("lanes acquired".to_owned(), Level::INFO),
+        ("the destination has recovered".to_owned(), Level::INFO),
         ("relay stopped".to_owned(), Level::INFO),
         ("read".to_owned(), Level::DEBUG),
         ("settled".to_owned(), Level::DEBUG),
@@ -133,7 +133,8 @@ async fn no_payload_is_logged_whatever_becomes_of_its_message() {
     drop(collecting);
 
     let log = whole.0.lock().expect("nothing panics here");
-    for text in ["published", "publishing failed", "the message is dead", "the destination is unavailable"] {
+    for text in ["published", "publishing failed", "message dead-lettered", "the destination is unavailable"]
+    {
         assert!(log.contains(text), "{text}: {log}");
     }
     let numbers = format!("{:?}", PAYLOAD.as_bytes());

@@ -2,7 +2,7 @@
 
 mod bounds;
 mod bursts;
-mod care;
+mod crash_recovery;
 mod dead;
 mod degraded;
 mod delays;

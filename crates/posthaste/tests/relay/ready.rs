@@ -78,7 +78,7 @@ async fn a_relay_that_lost_its_lanes_while_its_reads_failed_is_ready_again() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_relay_whose_lease_lapsed_is_not_ready_until_it_has_one() {
+async fn a_relay_is_not_ready_while_its_lease_is_expired() {
     let (store, publisher) = (outbox(4), ScriptedPublisher::default());
     let running = start(relay(&store, &publisher));
     pass(secs(5)).await;

@@ -24,11 +24,15 @@ pub(crate) struct Args {
     pub(crate) settings: RelayArgs,
 }
 
-/// Everything that can be set about a relay, and so stands in a configuration file too.
+const DESTINATIONS: &str = "Destinations and routes (see docs/relay.md)";
+const STARTUP: &str = "Startup";
+
+/// The settings of a relay. Each also has a key in the configuration file.
 #[derive(Debug, clap::Args)]
+#[command(next_help_heading = DESTINATIONS)]
 pub(crate) struct RelayArgs {
     /// Destination: a webhook or broker URL (listed in `relay --help`), `stdout` (JSON lines, unacknowledged) or `null` (discards
-    /// messages). If none is set, the relay warns, or asks first on a terminal
+    /// messages). Without it, `relay` warns before using stdout, or asks for confirmation on a terminal
     #[arg(
         long,
         env = "POSTHASTE_TO",
@@ -63,7 +67,7 @@ pub(crate) struct RelayArgs {
 
 /// Several destinations. They are described by the file, as are routes.
 #[derive(Debug, clap::Args)]
-#[command(next_help_heading = "Destinations and routes (see docs/relay.md)")]
+#[command(next_help_heading = DESTINATIONS)]
 pub(super) struct OutletArgs {
     /// Publish only to these destinations, and leave the others to other relays [default: all]
     #[arg(long, value_name = "NAME", env = "POSTHASTE_SERVE", value_delimiter = ',')]
@@ -102,7 +106,7 @@ pub(super) struct Until {
 #[command(next_help_heading = "Limits")]
 pub(crate) struct Limits {
     /// Relay name shown by `posthaste status` [default: host and process id]
-    #[arg(long, value_name = "NAME", env = "POSTHASTE_NAME")]
+    #[arg(long, value_name = "NAME", env = "POSTHASTE_NAME", help_heading = STARTUP)]
     name: Option<String>,
 
     /// Maximum number of concurrent publishes
@@ -156,7 +160,7 @@ pub(crate) struct Limits {
     upkeep_every: Duration,
 
     /// Exit with an error if the database or a destination is unreachable at startup, instead of waiting
-    #[arg(long, env = "POSTHASTE_FAIL_FAST")]
+    #[arg(long, env = "POSTHASTE_FAIL_FAST", help_heading = STARTUP)]
     pub(crate) fail_fast: bool,
 }
 

@@ -38,14 +38,14 @@ impl Plan {
         };
         plan.check_serve(&settings.outlets.serve)?;
         if plan.served().filter(|(planned, _)| planned.kind.is_stdout()).count() > 1 {
-            return Err(Failure::bad_input("two destinations are stdout"));
+            return Err(Failure::bad_input("only one destination can be stdout"));
         }
         Ok(plan)
     }
 
     fn of_several(settings: &RelayArgs, sources: &Sources) -> Result<Self, Failure> {
         if sources.is_set("to") || sources.is_set("to_file") {
-            let failure = Failure::bad_input("relay.to and [destinations] both say where messages go");
+            let failure = Failure::bad_input("relay.to and [destinations] are both set");
             return Err(failure.hint("remove one of them"));
         }
         let outlets = &sources.outlets;
@@ -162,7 +162,7 @@ impl Served<'_> {
     pub(super) async fn check(&self) -> Result<(), Failure> {
         for (Planned { name, kind, .. }, client) in &self.0 {
             client.ready().await.map_err(|error| {
-                let text = format!("destination {name}: {} cannot be reached: {error}", kind.name);
+                let text = format!("destination {name} ({}) cannot be reached: {error}", kind.name);
                 Failure::failed(text).hint("without --fail-fast the relay waits for it")
             })?;
         }

@@ -31,7 +31,7 @@ pub(crate) struct HttpArgs {
 fn address(text: &str) -> Result<SocketAddr, String> {
     text.trim()
         .parse()
-        .map_err(|_| "is no address with a port, such as 127.0.0.1:9186 or [::]:9186".to_owned())
+        .map_err(|_| "is not an address with a port, such as 127.0.0.1:9186 or [::]:9186".to_owned())
 }
 
 pub(super) struct Monitor {

@@ -95,7 +95,10 @@ impl<'a> Report<'a> {
         output.finish()?;
         if self.complete && shown.total < matched.total {
             let count = messages(matched.total - shown.total);
-            tell("warning", &format!("{count} not {verb}: a relay or another operator came first"));
+            tell(
+                "warning",
+                &format!("{count} not {verb}: a relay or another operator changed the state first"),
+            );
         }
         Ok(())
     }

@@ -71,7 +71,7 @@ fn describe_number(number: u16, said: &str, grants: &str) -> (ErrorKind, String)
         }
         3140 | 3141 | 3143 | 3144 | 4025 => {
             let text = "the payload is not JSON, which this outbox requires (see `posthaste migrate --payload binary`), \
-                        or a value breaks a rule of the table";
+                        or a value violates a table constraint";
             (Kind::InvalidMessage, format!("{text} ({said})"))
         }
         1264 | 1292 | 1300 | 1366 | 1406 | 3819 => {
@@ -86,8 +86,8 @@ fn describe_number(number: u16, said: &str, grants: &str) -> (ErrorKind, String)
         ),
         1526 => (Kind::Database, text("no partition covers the message; run `posthaste partitions`")),
         1317 | 1927 => (Kind::Unavailable, text("the statement or its connection was killed")),
-        1969 | 3024 => (Kind::Unavailable, text("it took longer than the server's time limit")),
-        1040 | 1203 | 1226 => (Kind::Unavailable, format!("the server has no connection left ({said})")),
+        1969 | 3024 => (Kind::Unavailable, text("the statement exceeded the server's time limit")),
+        1040 | 1203 | 1226 => (Kind::Unavailable, format!("the server has too many connections ({said})")),
         1021 | 1037 | 1038 | 1041 | 1114 | 1135 => {
             (Kind::Unavailable, format!("the server is out of memory or disk space ({said})"))
         }

@@ -36,20 +36,21 @@ fn describe_state(code: &str, said: &str, constraint: Option<&str>, grants: &str
         "3D000" => (Kind::InvalidInput, format!("{said}; create it, or name another one in the URL")),
         "25006" => (Kind::ReadOnly, text("the server is read-only; it may have become a standby")),
         // A standby does not begin a transaction that is to write.
-        "0A000" => {
-            (Kind::ReadOnly, format!("the server refuses this ({said}); it may have become a standby"))
-        }
+        "0A000" => (
+            Kind::ReadOnly,
+            format!("the server refused the statement ({said}); it may have become a standby"),
+        ),
         "40001" | "40P01" => {
             (Kind::Conflict, text("the transaction conflicted with another one; retry it from the start"))
         }
         "25P02" => (Kind::Database, text("an earlier statement of this transaction failed; roll it back")),
         "25P01" => (Kind::InvalidInput, text("no transaction is open on this connection; begin one first")),
         "23514" => {
-            (Kind::InvalidMessage, format!("a value breaks {}", constraint.unwrap_or("a rule of the table")))
+            (Kind::InvalidMessage, format!("a value violates {}", constraint.unwrap_or("a table constraint")))
         }
-        "57014" => (Kind::Unavailable, text("it took longer than the time limit")),
+        "57014" => (Kind::Unavailable, text("the statement timed out")),
         "55P03" => (Kind::Unavailable, text("a lock was not granted in time")),
-        "53300" => (Kind::Unavailable, text("the server has no connection left")),
+        "53300" => (Kind::Unavailable, text("the server has too many connections")),
         "53100" => (Kind::Unavailable, text("the server's disk is full")),
         "54000" | "53200" => {
             (Kind::Unavailable, format!("the server is out of memory or disk space ({said})"))

@@ -137,7 +137,7 @@ impl PostgresTable {
         match placeholder {
             "lanes" => lanes.to_string(),
             "channel" => literal(&self.channel()),
-            other => unreachable!("{{{other}}} is no placeholder of this crate's statements"),
+            other => unreachable!("{{{other}}} is not a known SQL placeholder"),
         }
     }
 }

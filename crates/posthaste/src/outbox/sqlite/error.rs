@@ -28,9 +28,12 @@ pub fn sqlite_code(code: i32) -> (ErrorKind, &'static str) {
     }
     match code & 0xff {
         // BUSY, LOCKED
-        5 | 6 => (ErrorKind::Unavailable, "the database is locked by another connection for too long"),
+        5 | 6 => (
+            ErrorKind::Unavailable,
+            "the database is locked by another connection, and the busy timeout expired",
+        ),
         // INTERRUPT
-        9 => (ErrorKind::Unavailable, "it took longer than the time limit"),
+        9 => (ErrorKind::Unavailable, "the statement timed out"),
         // READONLY
         8 => (ErrorKind::ReadOnly, "the database file cannot be written to"),
         // PERM, AUTH
@@ -45,7 +48,7 @@ pub fn sqlite_code(code: i32) -> (ErrorKind, &'static str) {
         7 => (ErrorKind::Unavailable, "there is not enough memory"),
         // TOOBIG
         18 => (ErrorKind::PayloadTooLarge, "the message is larger than SQLite can store"),
-        _ if code == CONSTRAINT_CHECK => (ErrorKind::InvalidMessage, "a value breaks a rule of the table"),
+        _ if code == CONSTRAINT_CHECK => (ErrorKind::InvalidMessage, "a value violates a table constraint"),
         // NOTADB
         26 => (ErrorKind::InvalidInput, "the file is not an SQLite database"),
         // CORRUPT

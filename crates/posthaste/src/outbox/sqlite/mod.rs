@@ -231,7 +231,7 @@ impl Sql {
     fn too_new(&self, version: i64) -> Error {
         let table = self.table.as_str();
         let text = format!(
-            "the schema of {table:?} has version {version}, and this program knows {SQLITE_SCHEMA}: upgrade this program"
+            "the schema of {table:?} has version {version}, but this program supports {SQLITE_SCHEMA}: upgrade this program"
         );
         Error::new(ErrorKind::SchemaTooNew, text)
     }

@@ -22,7 +22,7 @@ impl Reporter {
         let (name, counters) = (|to: usize| &*shared.config.destinations[to].name, &shared.counters);
         let event = match *notice {
             Notice::LanesAcquired { lanes, from_expired } => {
-                tracing::info!(lanes, from_expired, "lanes taken");
+                tracing::info!(lanes, from_expired, "lanes acquired");
                 Event::LanesTaken { lanes, from_expired }
             }
             Notice::LanesReleased(lanes) => {
@@ -31,25 +31,30 @@ impl Reporter {
             }
             Notice::LanesLost(lanes) => {
                 counters.lanes_lost.add(lanes);
-                tracing::warn!(lanes, "lanes went to another relay because the lease had expired");
+                tracing::warn!(lanes, "the lease expired, and another relay took over lanes");
                 Event::LanesLost { lanes }
             }
             Notice::LeaseExpired => {
                 counters.leases_expired.add(1);
-                tracing::warn!("the lease could not be renewed in time; publishing stopped until it is");
+                tracing::warn!("the lease expired; publishing is suspended until it is renewed");
                 Event::LeaseLapsed
             }
             Notice::PauseChanged { to, paused } => {
                 let verb = if paused { "paused" } else { "resumed" };
-                return tracing::info!(destination = name(to), "an operator {verb} it");
+                return tracing::info!(destination = name(to), "destination {verb} by an operator");
             }
             Notice::CircuitOpened { to, pause, ref error } => {
                 let (destination, reason) = (name(to), error.reason());
-                tracing::warn!(destination, ?pause, reason, "the destination is unavailable; pausing");
+                tracing::warn!(
+                    destination,
+                    ?pause,
+                    reason,
+                    "the destination is unavailable; retrying after a backoff"
+                );
                 Event::Paused { destination, pause, reason }
             }
             Notice::CircuitClosed(to) => {
-                tracing::info!(destination = name(to), "the destination is back");
+                tracing::info!(destination = name(to), "the destination has recovered");
                 Event::Resumed { destination: name(to) }
             }
             Notice::Admitted { records, took } => {
@@ -62,14 +67,14 @@ impl Reporter {
                 if attempts > record.attempts {
                     tracing::warn!(%id, event_type, attempts, ?after, reason, "publishing failed; trying again later");
                 } else if may_repeat(&mut self.backpressure_logged) {
-                    tracing::warn!(%id, event_type, reason, "messages are refused for now; no attempts are counted");
+                    tracing::warn!(%id, event_type, reason, "the destination is refusing messages; retrying without counting attempts");
                 }
                 Event::Retried { destination: name(to), record, error, after }
             }
             Notice::DeadLettered { attempt: Attempt { to, ref record, .. }, ref error, attempts } => {
                 counters.dead.add(1);
                 let (id, event_type, reason) = (record.id, &record.event_type, error.reason());
-                tracing::error!(%id, event_type, attempts, reason, "the message is dead");
+                tracing::error!(%id, event_type, attempts, reason, "message dead-lettered");
                 Event::Died { destination: name(to), record, error }
             }
             Notice::Stale(to) => return counters.stale[to].add(1),

@@ -111,9 +111,9 @@ impl Shared {
         let cause = error as &dyn std::error::Error;
         // These two can cause duplicates.
         if ["begin attempt", "settle"].contains(&operation) {
-            tracing::error!(operation, error = cause, "the database failed; trying again");
+            tracing::error!(operation, error = cause, "a database call failed; trying again");
         } else {
-            tracing::warn!(operation, error = cause, "the database failed; trying again");
+            tracing::warn!(operation, error = cause, "a database call failed; trying again");
         }
         self.health().errors.insert(operation, format!("{operation} failed: {error}"));
         self.hooks.tell(&Event::StoreFailed { operation, error });

@@ -37,7 +37,7 @@ use crate::validate::MAX_DELAY;
 
 /// The error of a record that is dead-lettered without another attempt.
 const OUT_OF_ATTEMPTS: &str =
-    "no attempts left: a relay died while publishing this message, or the attempt limit was lowered";
+    "no attempts left: a relay crashed while publishing this message, or the attempt limit was lowered";
 
 #[derive(Debug)]
 enum Lifecycle {

@@ -127,7 +127,7 @@ impl Events {
 impl Observer for Events {
     fn event(&self, event: &Event<'_>) {
         let text = match event {
-            Event::LanesTaken { from_expired: 0, .. } => "lanes taken".to_owned(),
+            Event::LanesTaken { from_expired: 0, .. } => "lanes acquired".to_owned(),
             Event::LanesTaken { .. } => "lanes taken over".to_owned(),
             Event::LanesGivenBack { .. } => "lanes given back".to_owned(),
             Event::LanesLost { .. } => "lanes lost".to_owned(),
