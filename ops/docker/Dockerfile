@@ -6,7 +6,7 @@ FROM rust:1.95-slim-bookworm AS build
 # For librdkafka.
 RUN apt-get update && apt-get install -y --no-install-recommends g++ libssl-dev make pkg-config zlib1g-dev
 WORKDIR /src
-# Without rust-toolchain.toml (.dockerignore), for which rustup would fetch another Rust than the image's.
+# .dockerignore excludes rust-toolchain.toml, which would make rustup download another toolchain.
 COPY . .
 RUN cargo build --release --locked -p posthaste-cli --features kafka
 
@@ -19,7 +19,7 @@ COPY --from=build /src/target/release/posthaste /usr/local/bin/posthaste
 USER 10001
 EXPOSE 9186
 ENV POSTHASTE_HTTP=0.0.0.0:9186 POSTHASTE_LOG_FORMAT=json
-# SIGTERM drains; the program is the container's first process and gets it.
+# The relay is PID 1, and shuts down gracefully on SIGTERM.
 STOPSIGNAL SIGTERM
 ENTRYPOINT ["/usr/local/bin/posthaste"]
 CMD ["relay"]

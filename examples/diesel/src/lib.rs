@@ -47,7 +47,8 @@ impl Shop {
         });
         let relay = Relay::builder(Arc::new(store)).publisher(publisher).build()?;
 
-        let mut connection = SqliteConnection::establish(path.to_str().ok_or("the path is not valid UTF-8")?)?;
+        let mut connection =
+            SqliteConnection::establish(path.to_str().ok_or("the path is not valid UTF-8")?)?;
         diesel::sql_query("PRAGMA busy_timeout = 5000").execute(&mut connection)?;
         diesel::sql_query("CREATE TABLE IF NOT EXISTS orders (id BIGINT PRIMARY KEY, total TEXT NOT NULL)")
             .execute(&mut connection)?;
