@@ -1,7 +1,7 @@
 //! Relays of the real binary that are killed, frozen and cut off, on every database: what is lost, published although it
 //! was rolled back, published twice or out of order is counted against what is allowed.
 //!
-//! What `./test` runs is bounded; `./test --faults` runs all of it (docs/reliability-matrices.md).
+//! What `./test` runs is bounded; `./test --faults` runs all of it (docs/reliability.md).
 #![allow(clippy::unwrap_used, reason = "all of it is tests")]
 
 mod broker;

@@ -12,7 +12,7 @@ use tracing::span::{Attributes, Id, Record};
 use tracing::{Level, Subscriber};
 use tracing_subscriber::layer::{Context, Layer, SubscriberExt};
 
-use crate::care::after_a_death;
+use crate::crash_recovery::after_a_death;
 use crate::support::*;
 
 /// What was logged, each text with its level.
