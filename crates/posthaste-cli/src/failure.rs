@@ -153,7 +153,7 @@ impl From<posthaste::Error> for Failure {
 fn hint_for(kind: ErrorKind) -> Option<&'static str> {
     match kind {
         ErrorKind::PayloadTooLarge => {
-            Some("send a reference to the data instead of the data, or raise --max-payload-bytes")
+            Some("send a reference to the data instead, or raise --max-payload-bytes")
         }
         ErrorKind::DuplicateKey => {
             Some("the message was enqueued before; if this was a retry, no action is needed")
@@ -161,9 +161,9 @@ fn hint_for(kind: ErrorKind) -> Option<&'static str> {
         ErrorKind::NotMigrated => Some("run `posthaste migrate` (with the same --database-url and --table)"),
         ErrorKind::SchemaTooNew => Some("upgrade this program; a newer version has migrated the table"),
         ErrorKind::ForeignTable => Some("choose another name with --table"),
-        ErrorKind::PermissionDenied => {
-            Some("check the user's privileges, or the permissions of the database file and its directory")
-        }
+        ErrorKind::PermissionDenied => Some(
+            "check the user's name, password and privileges; for SQLite, check the permissions of the file and its directory",
+        ),
         ErrorKind::ReadOnly => Some(
             "connect to a writable primary; for SQLite, check the permissions of the file and its directory",
         ),

@@ -28,7 +28,7 @@ const PAGE: usize = 1_000;
 
 #[async_trait]
 impl Admin for PostgresStore {
-    /// An outbox that is to be partitioned gets its first partitions at once.
+    /// Also creates the first partitions of a new partitioned outbox.
     async fn migrate(&self) -> Result<Vec<Migration>, Error> {
         let applied = self.0.migrate(&ALL).await?;
         if let Some(every) = self.0.options.partition.filter(|_| !applied.is_empty()) {

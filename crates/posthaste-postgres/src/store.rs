@@ -162,7 +162,9 @@ fn check(options: &PostgresOptions) -> Result<(), Error> {
     }
     let timeouts = [options.connect_timeout, options.statement_timeout, options.migration_timeout];
     if timeouts.iter().any(|timeout| timeout.as_millis() == 0 || timeout.as_millis() > i32::MAX as u128) {
-        return invalid("a timeout must be between a millisecond and 24 days");
+        return invalid(
+            "connect_timeout, statement_timeout and migration_timeout must be from 1 ms to 24 days",
+        );
     }
     Ok(())
 }

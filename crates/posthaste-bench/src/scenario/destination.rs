@@ -20,7 +20,7 @@ pub(super) async fn run(trial: &Trial<'_>, publisher: &Arc<dyn Publisher>) -> Re
                 && number < total
             {
                 publisher.publish(Arc::new(record(&generator.message(number)))).await.map_err(|error| {
-                    let hint = "lower --in-flight, or skip the baselines with --no-floor";
+                    let hint = "lower --in-flight, or skip the baselines with --no-baseline";
                     Error::Failed(format!("the destination's baseline failed: {error}"), Some(hint))
                 })?;
             }

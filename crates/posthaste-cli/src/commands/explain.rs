@@ -41,7 +41,7 @@ pub(crate) struct Args {
 
 const EXAMPLES: &str = "\
 Prints each cause and the commands that resolve it. With --aggregate alone it explains the key, and \
-without a filter it lists the keys that block the most messages. If there are several destinations, \
+without a filter it lists the keys in which a delay, a retry or a dead letter blocks the most messages. If there are several destinations, \
 pass the relay's --config: the database does not store routes.
 
 With --json: cause, findings[] (cause, summary, commands), message, blocker, timed_out. A blocking \
@@ -153,7 +153,7 @@ fn print_keys(mut keys: Ranking<BlockingKey>, sources: &Sources, json: bool) -> 
         }
     }
     if keys.items.is_empty() && !keys.timed_out && !json {
-        output.line("no key is blocked; `posthaste doctor` checks relays and destinations")?;
+        output.line("no key is blocked by a delay, a retry or a dead letter; `posthaste doctor` checks relays, pauses and routes")?;
     }
     output.finish()?;
     note_omitted(&keys, "keys");

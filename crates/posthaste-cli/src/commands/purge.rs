@@ -18,7 +18,7 @@ use crate::numbers::at_least_one;
 const MAX_BATCH: usize = 10_000;
 
 #[derive(Debug, clap::Args)]
-#[command(after_help = EXAMPLES)]
+#[command(after_help = EXAMPLES, override_usage = "posthaste purge [OPTIONS] <--older-than <TIME> | ID... | FILTER>")]
 pub(crate) struct Args {
     /// Only messages that were settled longer ago than this (units: s, m, h, d). Required without a filter
     #[arg(long, value_name = "TIME", value_parser = durations::parse, allow_hyphen_values = true)]

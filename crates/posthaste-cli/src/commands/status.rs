@@ -181,7 +181,7 @@ fn print(output: &mut Output, stats: &Stats) -> std::io::Result<()> {
     let style = if stats.lanes_leased < stats.lanes_total { Style::Warning } else { Style::Good };
     row("lanes", lanes, style, String::new());
     if let unrouted @ 1.. = unrouted(stats) {
-        let remark = "or more; they stay pending until a route matches";
+        let remark = "a lower bound; they stay pending until a route matches";
         row("unrouted", unrouted.to_string(), Style::Warning, remark.into());
     }
     output.table(&table)?;

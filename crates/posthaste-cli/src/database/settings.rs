@@ -117,8 +117,13 @@ impl ListenArgs {
 const INBOX: &str = "inbox";
 
 impl Settings {
-    /// Refuses settings that a database does not have.
+    /// Refuses settings that a database does not support.
     pub(super) fn refuse(&self, database: Kind) -> Result<(), Failure> {
+        if database != Kind::Sqlite && self.lease.is_some_and(|lease| lease < Duration::from_millis(2)) {
+            return Err(Failure::bad_input(
+                "lease must be at least 2ms, because queries time out after half of it",
+            ));
+        }
         let (schema, listen) = (&self.schema, &self.listen);
         let (both, postgres, mysql) =
             (&[Kind::Postgres, Kind::MySql][..], &[Kind::Postgres][..], &[Kind::MySql][..]);

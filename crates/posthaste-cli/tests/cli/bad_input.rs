@@ -302,3 +302,16 @@ fn a_password_is_never_printed() {
         secretive(&ran);
     }
 }
+
+#[test]
+fn purging_dead_letters_without_include_dead_names_the_option() {
+    refused(&["purge", "--state", "dead"], &["--include-dead"]);
+}
+
+#[test]
+fn a_lease_that_leaves_no_time_for_a_query_names_the_setting() {
+    for url in ["postgres://app@127.0.0.1/shop", "mysql://app@127.0.0.1/shop"] {
+        let check = bare_command(&["config", "check", "--database-url", url, "--lease", "1ms"]);
+        run(check, b"").failed_with(2, &["lease must be at least 2ms"]);
+    }
+}

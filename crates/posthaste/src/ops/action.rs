@@ -95,6 +95,11 @@ impl Repair {
             Some(state) if self.eligible().any(|eligible| eligible.status() == state.status()) => {
                 Ok(vec![state])
             }
+            Some(StateFilter::Dead | StateFilter::Cancelled) if self.action == Action::Purge => {
+                Err(Error::invalid_input(
+                    "purge deletes dead messages only with --include-dead (`include_dead` in Rust)",
+                ))
+            }
             Some(state) => {
                 let (action, eligible) = (self.action.as_str(), self.action.state());
                 Err(Error::invalid_input(format!(

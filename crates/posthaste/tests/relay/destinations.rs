@@ -263,7 +263,7 @@ async fn destinations_and_routes_that_make_no_sense_are_refused() {
     refused(one(&"x".repeat(65)), "cannot be the name");
     refused(one("default"), "choose another name");
     refused(one("a").destination(destination("a")), "two destinations named `a`");
-    refused(one("a").route("*", "b"), "leads to `b`, which is not one of the destinations: `a`");
+    refused(one("a").route("*", "b"), "refers to `b`, which is not one of the destinations: `a`");
     refused(one("a").destination(destination("b")), "no route refers to the destination `b`");
     refused(one("a").publisher(ScriptedPublisher::default()), "choose one");
     refused(builder(&store).publisher(ScriptedPublisher::default()).route("*", "a"), "choose one");

@@ -31,7 +31,7 @@ const STARTUP: &str = "Startup";
 #[derive(Debug, clap::Args)]
 #[command(next_help_heading = DESTINATIONS)]
 pub(crate) struct RelayArgs {
-    /// Destination: a webhook or broker URL (listed in `relay --help`), `stdout` (JSON lines, unacknowledged) or `null` (discards
+    /// Destination: a webhook or broker URL (see docs/destinations.md), `stdout` (JSON lines, unacknowledged) or `null` (discards
     /// messages). Without it, `relay` warns before using stdout, or asks for confirmation on a terminal
     #[arg(
         long,
@@ -88,11 +88,11 @@ pub(super) struct OutletArgs {
 #[group(multiple = false)]
 #[command(next_help_heading = "When to exit [default: on SIGTERM or Ctrl-C]")]
 pub(super) struct Until {
-    /// After one round, which publishes up to 2,048 messages that are ready now
+    /// After one round, which publishes up to 2,048 messages. It does not wait for an unavailable destination
     #[arg(long)]
     pub(super) once: bool,
 
-    /// When no ready message remains in the table
+    /// When no message can be published. Delayed, blocked, paused and unrouted messages stay pending
     #[arg(long)]
     pub(super) drain: bool,
 
@@ -229,7 +229,7 @@ Options override environment variables, which override the --config file. `posth
 prints the result. See docs/relay.md.
 
 The first SIGTERM or Ctrl-C finishes in-flight messages and exits. A second one abandons them, and the \
-next relay publishes them again. The relay waits for an unreachable destination unless --fail-fast is \
+next relay publishes them again. The relay waits for an unreachable destination unless --fail-fast or --once is \
 set. It waits for the database too, except with --fail-fast, --once, --drain or --for.
 
 Use stdout only to inspect or export messages: a line counts as published once it is written, even if \
