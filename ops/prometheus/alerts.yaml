@@ -44,11 +44,11 @@ groups:
           description: Inspect them with `posthaste list --state dead`, then redrive or discard them.
           runbook_url: docs/runbook.md#dead-letters-or-failing-publishes
       - alert: PosthasteDestinationUnavailable
-        expr: max by (destination) (posthaste_destination_state{state="unavailable"}) == 1
+        expr: max by (destination) (posthaste_destination_state{state="unavailable"} or posthaste_destination_state{state="throttled"}) == 1
         for: 5m
         labels: {severity: critical}
         annotations:
-          summary: The destination {{ $labels.destination }} is unavailable
+          summary: The destination {{ $labels.destination }} is unavailable or throttling
           description: No attempts are counted, and publishing resumes when it recovers.
           runbook_url: docs/runbook.md#a-destination-is-unavailable
       - alert: PosthasteDestinationPaused
