@@ -1,7 +1,7 @@
 # A database, a broker, and a relay between them, to try it out:
 #
 #   docker compose up --build
-#   docker compose run --rm relay enqueue --event-type order.created --payload '{"id":7}'
+#   docker compose run --rm relay enqueue --event-type order.created --payload '{"id":7}' --content-type application/json
 #   docker compose run --rm relay status
 #   curl http://127.0.0.1:9186/readyz
 #

@@ -40,7 +40,8 @@ def test_readme_and_help(shop):
     help_sql = re.search(r"^  -- PostgreSQL.*?\n\n", shop.cli("enqueue", "--help").stdout, re.DOTALL | re.MULTILINE)
     for blocks in ([dedent(help_sql[0])], sql_blocks("README.md")):
         shop.sql(*statements(shop, blocks))
-        assert {payload_of(message) for message in shop.drain().values()} == {b'{"id": 7}'}
+        published = {(payload_of(message), message["content_type"]) for message in shop.drain().values()}
+        assert published == {(b'{"id": 7}', "application/json")}
 
 
 @on(*SERVERS, "sqlite")

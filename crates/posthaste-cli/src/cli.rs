@@ -28,7 +28,7 @@ Examples:
   posthaste demo                                       run a self-contained demo
   export POSTHASTE_DATABASE_URL=sqlite:outbox.db
   posthaste migrate                                    create the tables (and the SQLite file)
-  posthaste enqueue --event-type order.created --aggregate order/7 --payload '{\"total\":12}'
+  posthaste enqueue --event-type order.created --payload '{\"id\":7}' --content-type application/json
   posthaste relay --to stdout --drain                  publish the backlog as JSON lines, then exit
   posthaste status                                     count ready, waiting and dead messages
   posthaste redrive --all                              requeue all dead letters

@@ -105,11 +105,13 @@ If any line fails, nothing is enqueued. A line is limited to six times --max-pay
 
 To enqueue in your own transaction, use the library or SQL (see docs/sql-contract.md):
   -- PostgreSQL
-  SELECT outbox_enqueue(event_type => 'order.created', payload => '{\"id\": 7}');
+  SELECT outbox_enqueue(event_type => 'order.created', payload => '{\"id\": 7}',
+                        content_type => 'application/json');
   -- MySQL and MariaDB
-  CALL outbox_enqueue('order.created', '{\"id\": 7}', NULL, NULL, NULL, NULL, NULL, NULL);
+  CALL outbox_enqueue('order.created', '{\"id\": 7}', NULL, NULL, NULL, 'application/json', NULL, NULL);
   -- SQLite only
-  INSERT INTO outbox (event_type, payload) VALUES ('order.created', '{\"id\": 7}');
+  INSERT INTO outbox (event_type, payload, content_type)
+  VALUES ('order.created', '{\"id\": 7}', 'application/json');
 
 Examples:
   posthaste enqueue --event-type order.created --aggregate order/7 --payload 'hello'
