@@ -68,12 +68,13 @@ impl Properties {
         Ok(properties)
     }
 
-    fn pass_through(&mut self, name: &str, value: String) -> Result<(), Error> {
+    fn pass_through(&mut self, mut name: &str, value: String) -> Result<(), Error> {
         // librdkafka also accepts topic properties with this prefix.
-        let name = name
-            .strip_prefix("topic.")
-            .filter(|rest| !rest.starts_with("metadata.") && *rest != "blacklist")
-            .unwrap_or(name);
+        while let Some(rest) =
+            name.strip_prefix("topic.").filter(|rest| !rest.starts_with("metadata.") && *rest != "blacklist")
+        {
+            name = rest;
+        }
         let name = ALIASES.iter().find(|(alias, _)| *alias == name).map_or(name, |(_, name)| name);
         let refuse = |rule| Err(invalid(format!("Kafka property {name} {rule}")));
         let is_any = |allowed: [&str; 2]| allowed.iter().any(|allowed| allowed.eq_ignore_ascii_case(&value));
