@@ -17,7 +17,7 @@ mod stdout;
 use std::sync::Arc;
 use std::time::Duration;
 
-use posthaste::{Error, PublishError, Publisher, async_trait};
+use posthaste::{Error, Finding, PublishError, Publisher, async_trait};
 use posthaste_connect::Parameters;
 
 pub(crate) use self::null::Null;
@@ -75,8 +75,13 @@ pub(crate) trait Config: Send + Sync {
     /// Creates the publisher. It succeeds even if the server is down.
     fn start(&self) -> Result<Arc<dyn Client>, Failure>;
 
-    /// Checks that the destination is reachable, without publishing or changing anything.
-    async fn probe(&self) -> Result<(), Failure> {
+    /// Settings that are accepted but not applied as given.
+    fn warnings(&self) -> Vec<Finding> {
+        Vec::new()
+    }
+
+    /// Runs [`Client::diagnose`] on a temporary connection, without publishing or changing anything.
+    async fn probe(&self) -> Result<Vec<Finding>, Failure> {
         check_and_close(self.start()?).await
     }
 
@@ -103,6 +108,11 @@ pub(crate) trait Client: Publisher {
         Ok(())
     }
 
+    /// As [`ready`](Self::ready), and also returns risks and what could not be verified.
+    async fn diagnose(&self) -> Result<Vec<Finding>, PublishError> {
+        self.ready().await.map(|()| Vec::new())
+    }
+
     /// A known reason why publishing would fail now, for `/readyz`. Does no I/O.
     fn fault(&self) -> Option<String> {
         None
@@ -117,8 +127,8 @@ pub(crate) trait Client: Publisher {
     async fn close(&self) {}
 }
 
-async fn check_and_close(client: Arc<dyn Client>) -> Result<(), Failure> {
-    let result = client.ready().await;
+async fn check_and_close(client: Arc<dyn Client>) -> Result<Vec<Finding>, Failure> {
+    let result = client.diagnose().await;
     client.close().await;
     result.map_err(|error| Failure::failed(error.reason()))
 }
@@ -151,7 +161,7 @@ impl Kind {
     }
 
     fn keys(&self) -> impl Iterator<Item = &'static Setting> + use<> {
-        self.settings.iter().copied().flatten()
+        self.settings.iter().copied().flatten().chain(setting::COMMON)
     }
 }
 

@@ -6,6 +6,7 @@
 
 mod cloud_events;
 mod connection_string;
+mod content_type;
 mod endpoint;
 mod grace;
 mod keywords;
@@ -21,6 +22,7 @@ mod url;
 
 pub use cloud_events::CloudEvents;
 pub use connection_string::{ConnectionString, Engine, Host, with_database};
+pub use content_type::DefaultContentType;
 pub use endpoint::Endpoint;
 pub use grace::GracePeriods;
 pub use lazy_connection::LazyConnection;

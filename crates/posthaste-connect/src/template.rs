@@ -74,7 +74,16 @@ impl Template {
 
     /// The text with `x` for every placeholder, to validate the fixed parts at startup.
     pub fn sample(&self) -> String {
-        self.parts.iter().map(|part| if let Part::Text(text) = part { text.as_str() } else { "x" }).collect()
+        self.sample_with("x")
+    }
+
+    /// The text with `value` for every placeholder.
+    #[doc(hidden)]
+    pub fn sample_with(&self, value: &str) -> String {
+        self.parts
+            .iter()
+            .map(|part| if let Part::Text(text) = part { text.as_str() } else { value })
+            .collect()
     }
 
     /// Fills in the placeholders.

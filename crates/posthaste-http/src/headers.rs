@@ -1,5 +1,6 @@
 //! The headers of a request.
 
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::SystemTime;
 
 use posthaste::{Error, PublishError, Record};
@@ -35,6 +36,7 @@ pub(crate) struct Headers {
     configured: HeaderMap,
     cloud_events: Option<CloudEvents>,
     signer: Signer,
+    has_warned_of_json: AtomicBool,
 }
 
 impl Headers {
@@ -55,12 +57,31 @@ impl Headers {
             configured,
             cloud_events: options.cloud_events.clone(),
             signer: Signer::new(&options.secrets)?,
+            has_warned_of_json: AtomicBool::new(false),
         })
     }
 
     pub(crate) fn for_record(&self, record: &Record, now: SystemTime) -> Result<HeaderMap, PublishError> {
         metadata::check_reserved(record, |name| is_among(name, &RESERVED) || is_among(name, &ROUTING))?;
-        self.build(record, now).map_err(PublishError::rejected)
+        let headers = self.build(record, now).map_err(PublishError::rejected)?;
+        if headers.get(CONTENT_TYPE).is_none_or(HeaderValue::is_empty) {
+            self.warn_of_untyped_json(record);
+        }
+        Ok(headers)
+    }
+
+    /// Receivers such as `express.json()` ignore the body and still answer 2xx, so nothing else shows the loss.
+    fn warn_of_untyped_json(&self, record: &Record) {
+        if !self.has_warned_of_json.load(Ordering::Relaxed)
+            && record.payload.as_deref().is_some_and(is_json_document)
+            && !self.has_warned_of_json.swap(true, Ordering::Relaxed)
+        {
+            tracing::warn!(
+                id = %record.id,
+                "sending JSON without a content type, which many receivers treat as an empty body; \
+                 set content_type when enqueueing, or the destination's default_content_type to application/json"
+            );
+        }
     }
 
     fn build(&self, record: &Record, now: SystemTime) -> Result<HeaderMap, String> {
@@ -92,6 +113,12 @@ impl Headers {
         headers.extend(self.configured.clone());
         Ok(headers)
     }
+}
+
+/// Whether a payload is a JSON object or array.
+fn is_json_document(payload: &[u8]) -> bool {
+    let text = payload.strip_prefix("\u{feff}".as_bytes()).unwrap_or(payload).trim_ascii_start();
+    matches!(text.first(), Some(b'{' | b'[')) && serde_json::from_slice::<serde_json::Value>(text).is_ok()
 }
 
 fn is_among(name: &str, names: &[&str]) -> bool {

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use posthaste::Error;
-use posthaste_connect::{CloudEvents, Parameters, Secret, TlsOptions, invalid};
+use posthaste_connect::{CloudEvents, DefaultContentType, Parameters, Secret, TlsOptions, invalid};
 
 /// The settings of an [`HttpPublisher`](crate::HttpPublisher). `Debug` shows no URL, secret or header value.
 #[derive(Debug, Clone)]
@@ -17,6 +17,7 @@ pub struct HttpOptions {
     pub(crate) unavailable_statuses: Vec<u16>,
     pub(crate) max_message_bytes: usize,
     pub(crate) connect_timeout: Option<Duration>,
+    pub(crate) default_content_type: DefaultContentType,
     pub(crate) publish_timeout: Duration,
 }
 
@@ -33,6 +34,7 @@ impl HttpOptions {
             unavailable_statuses: Vec::new(),
             max_message_bytes: usize::MAX,
             connect_timeout: None,
+            default_content_type: DefaultContentType::default(),
             publish_timeout: Duration::from_secs(10),
         }
     }
@@ -65,6 +67,7 @@ impl HttpOptions {
                 .map_err(|_| invalid("unavailable_statuses must be a list of numbers"))?;
             options = options.unavailable_status(status);
         }
+        options.default_content_type = DefaultContentType::take_from(&mut settings)?;
         options.cloud_events = CloudEvents::take_from(&mut settings)?;
         options.tls = TlsOptions::take_from(&mut settings, true)?.unwrap_or_default();
         options.max_message_bytes = settings.take_integer("max_message_bytes")?.unwrap_or(usize::MAX);
@@ -89,6 +92,15 @@ impl HttpOptions {
     /// Sends `Authorization: Bearer` with this token.
     pub fn bearer_token(self, token: impl Into<Secret>) -> Self {
         self.header("authorization", format!("Bearer {}", token.into().expose()))
+    }
+
+    /// Sets the content type of payloads that were enqueued without one, such as `application/json`. Default: none.
+    ///
+    /// # Errors
+    /// It is not a MIME type.
+    pub fn default_content_type(mut self, content_type: &str) -> Result<Self, Error> {
+        self.default_content_type = DefaultContentType::new(content_type)?;
+        Ok(self)
     }
 
     /// Adds the `ce-*` headers of CloudEvents binary mode.

@@ -128,6 +128,7 @@ impl HttpPublisher {
 #[async_trait]
 impl Publisher for HttpPublisher {
     async fn publish(&self, record: Arc<Record>) -> Result<(), PublishError> {
+        let record = self.0.options.default_content_type.apply(record);
         let result = self.post(&record).await;
         self.0.isolation.lock().unwrap_or_else(PoisonError::into_inner).classify(record.id, result)
     }

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use posthaste::{Error, MAX_DELAY};
-use posthaste_connect::{Endpoint, Parameters, invalid};
+use posthaste_connect::{DefaultContentType, Endpoint, Parameters, invalid};
 
 use crate::message::Mapping;
 use crate::properties::Properties;
@@ -16,6 +16,7 @@ pub struct KafkaOptions {
     pub(crate) brokers: String,
     pub(crate) mapping: Mapping,
     pub(crate) properties: Properties,
+    pub(crate) default_content_type: DefaultContentType,
     pub(crate) publish_timeout: Duration,
 }
 
@@ -43,11 +44,21 @@ impl KafkaOptions {
             brokers: hosts.iter().map(|host| host.address(DEFAULT_PORT)).collect::<Vec<_>>().join(","),
             mapping: Mapping::take_from(&mut parameters)?,
             properties: Properties::take_from(&mut parameters, scheme != "kafka")?,
+            default_content_type: DefaultContentType::take_from(&mut parameters)?,
             publish_timeout: Duration::from_secs(8),
         };
         parameters.deny_unknown("docs/kafka.md")?;
         crate::producer::validate(&options.properties.client_config(MAX_DELAY)).map_err(invalid)?;
         Ok(options)
+    }
+
+    /// Sets the content type of payloads that were enqueued without one, such as `application/json`. Default: none.
+    ///
+    /// # Errors
+    /// It is not a MIME type.
+    pub fn default_content_type(mut self, content_type: &str) -> Result<Self, Error> {
+        self.default_content_type = DefaultContentType::new(content_type)?;
+        Ok(self)
     }
 
     /// Limits one publish, including the producer's own retries. Default: 8 s.

@@ -173,6 +173,7 @@ impl KafkaPublisher {
 #[async_trait]
 impl Publisher for KafkaPublisher {
     async fn publish(&self, record: Arc<Record>) -> Result<(), PublishError> {
+        let record = self.0.options.default_content_type.apply(record);
         timeout(self.0.options.publish_timeout, self.deliver(&record))
             .await
             .map_err(|_| self.timeout_error())?

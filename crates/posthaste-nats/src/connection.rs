@@ -3,10 +3,8 @@
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use async_nats::jetstream::response::Response;
-use async_nats::{Client, Event, Request, RequestErrorKind, ServerError};
+use async_nats::{Client, ConnectErrorKind, Event, Request, RequestErrorKind, ServerError};
 use posthaste::PublishError;
-use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use tokio::sync::broadcast::{self, Receiver, error::RecvError};
 
@@ -23,9 +21,11 @@ pub(crate) struct Connection {
     is_inbox_forbidden: AtomicBool,
 }
 
-/// Why a request got no reply from JetStream.
+/// Why a request did not get the expected reply.
 pub(crate) enum NoReply {
-    NoStream,
+    NoResponders,
+    /// The reply has another form, so it comes from an ordinary subscriber.
+    Foreign,
     Forbidden,
     Other(PublishError),
 }
@@ -40,7 +40,7 @@ impl Connection {
             .map_err(|error| error.to_string())?
             .name("posthaste")
             .custom_inbox_prefix(&options.inbox_prefix)
-            .connection_timeout(options.connect_timeout.unwrap_or(half_timeout))
+            .connection_timeout(options.connect_timeout())
             .ping_interval(half_timeout.max(Duration::from_secs(1)))
             .request_timeout(None)
             .max_reconnects(options.servers.len() + EXTRA_RECONNECTS)
@@ -54,9 +54,19 @@ impl Connection {
             // The client builds a TLS configuration of its own if the server requires one.
             None => posthaste_connect::install_default_provider(),
         }
+        if options.tls_first {
+            connect = connect.tls_first();
+        }
         match connect.connect(options.servers.clone()).await {
             Ok(client) => Ok(Self { client, events, is_inbox_forbidden: AtomicBool::new(false) }),
-            Err(error) => Err(format!("cannot connect to NATS at {}: {error}", options.servers.join(","))),
+            Err(error) => {
+                // Such a server waits for the handshake, and the client for the server's greeting.
+                let may_need_tls_first =
+                    error.kind() == ConnectErrorKind::TimedOut && options.tls.is_some() && !options.tls_first;
+                let hint =
+                    if may_need_tls_first { "; set tls_first if the server has handshake_first" } else { "" };
+                Err(format!("cannot connect to NATS at {}: {error}{hint}", options.servers.join(",")))
+            }
         }
     }
 
@@ -68,7 +78,7 @@ impl Connection {
         &self,
         subject: &str,
         request: Request,
-    ) -> Result<Response<T>, NoReply> {
+    ) -> Result<T, NoReply> {
         let events = self.events.resubscribe();
         let reply = tokio::select! {
             biased;
@@ -76,30 +86,19 @@ impl Connection {
             cause = self.interruption(events, subject) => return Err(cause),
         };
         let reply = reply.map_err(|error| match error.kind() {
-            RequestErrorKind::NoResponders => NoReply::NoStream,
+            RequestErrorKind::NoResponders => NoReply::NoResponders,
             RequestErrorKind::MaxPayloadExceeded => NoReply::Other(PublishError::rejected(format!(
                 "message too large: the server's max_payload is {} bytes, including headers",
                 self.client.max_payload()
             ))),
             _ => disconnected(),
         })?;
-        // Any other reply comes from an ordinary subscriber.
-        serde_json::from_slice(&reply.payload).map_err(|_| NoReply::NoStream)
+        serde_json::from_slice(&reply.payload).map_err(|_| NoReply::Foreign)
     }
 
-    /// Whether a stream captures the subject.
-    pub(crate) async fn has_stream(&self, subject: &str) -> Result<bool, NoReply> {
-        #[derive(Deserialize)]
-        struct Names {
-            total: u64,
-        }
-        let query = Request::new().payload(serde_json::json!({ "subject": subject }).to_string().into());
-        match self.request::<Names>("$JS.API.STREAM.NAMES", query).await {
-            Ok(Response::Ok(names)) => Ok(names.total > 0),
-            Ok(Response::Err { error }) => Err(unavailable(format!("JetStream is unavailable: {error}"))),
-            Err(NoReply::NoStream) => Err(unavailable("JetStream is not running on the NATS server".into())),
-            Err(cause) => Err(cause),
-        }
+    /// Whether the server belongs to a named JetStream domain.
+    pub(crate) fn has_domain(&self) -> bool {
+        self.client.server_info().domain.is_some_and(|domain| !domain.is_empty())
     }
 
     /// Waits for an event that rules out a reply. The client does not relate these to requests.

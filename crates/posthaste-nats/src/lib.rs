@@ -13,6 +13,7 @@
 
 mod connection;
 mod credentials;
+mod lookup;
 mod message;
 mod options;
 mod publisher;

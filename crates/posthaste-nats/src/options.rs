@@ -3,7 +3,9 @@
 use std::time::Duration;
 
 use posthaste::{Error, MAX_DELAY};
-use posthaste_connect::{CloudEvents, Endpoint, Parameters, Template, Tls, TlsOptions, invalid};
+use posthaste_connect::{
+    CloudEvents, DefaultContentType, Endpoint, Parameters, Template, Tls, TlsOptions, invalid,
+};
 
 use crate::credentials::Credentials;
 use crate::message::check_subject;
@@ -16,10 +18,13 @@ pub struct NatsOptions {
     pub(crate) servers: Vec<String>,
     pub(crate) credentials: Credentials,
     pub(crate) tls: Option<Tls>,
+    pub(crate) tls_first: bool,
     pub(crate) subject: Template,
+    pub(crate) domain: Option<String>,
     pub(crate) inbox_prefix: String,
     pub(crate) cloud_events: Option<CloudEvents>,
     pub(crate) connect_timeout: Option<Duration>,
+    pub(crate) default_content_type: DefaultContentType,
     pub(crate) publish_timeout: Duration,
 }
 
@@ -49,26 +54,57 @@ impl NatsOptions {
         check_subject(&subject.sample()).map_err(|cause| invalid(format!("subject {cause}")))?;
         let inbox_prefix = parameters.take("inbox_prefix").unwrap_or_else(|| "_INBOX".into());
         check_subject(&inbox_prefix).map_err(|cause| invalid(format!("inbox_prefix {cause}")))?;
+        parameters.alias("js_domain", "domain");
+        let domain = parameters.take("domain");
+        if domain.as_deref().is_some_and(|domain| domain.contains('.') || check_subject(domain).is_err()) {
+            return Err(invalid(
+                "domain must be the name of a JetStream domain, without dots, wildcards or whitespace",
+            ));
+        }
+        parameters.alias("handshake_first", "tls_first");
+        let tls_first = parameters.take_bool("tls_first")?.unwrap_or(false);
         let uses_tls =
-            parameters.take_bool("tls")?.unwrap_or(parameters.get("ca_file").is_some()) || scheme != "nats";
+            parameters.take_bool("tls")?.unwrap_or(tls_first || parameters.get("ca_file").is_some())
+                || scheme != "nats";
+        if tls_first && !uses_tls {
+            return Err(invalid("tls_first conflicts with tls=false"));
+        }
         let options = Self {
             servers: hosts.iter().map(|host| host.address(DEFAULT_PORT)).collect(),
             credentials: Credentials::take_from(&mut parameters)?,
             tls: TlsOptions::take_from(&mut parameters, uses_tls)?.map(Tls::new).transpose()?,
+            tls_first,
             subject,
+            domain,
             inbox_prefix,
             cloud_events: CloudEvents::take_from(&mut parameters)?,
             connect_timeout: parameters.take_duration("connect_timeout")?,
+            default_content_type: DefaultContentType::take_from(&mut parameters)?,
             publish_timeout: Duration::from_secs(8),
         };
         parameters.deny_unknown("docs/nats.md")?;
         Ok(options)
     }
 
+    /// Sets the content type of payloads that were enqueued without one, such as `application/json`. Default: none.
+    ///
+    /// # Errors
+    /// It is not a MIME type.
+    pub fn default_content_type(mut self, content_type: &str) -> Result<Self, Error> {
+        self.default_content_type = DefaultContentType::new(content_type)?;
+        Ok(self)
+    }
+
     /// Limits one publish, from connecting to the acknowledgement. Default: 8 s.
     #[must_use]
     pub fn publish_timeout(self, timeout: Duration) -> Self {
         Self { publish_timeout: timeout.min(MAX_DELAY), ..self }
+    }
+
+    /// The time to connect to one server. If that took a whole publish, the other servers would never be tried.
+    pub(crate) fn connect_timeout(&self) -> Duration {
+        let leaves_time = |timeout: &Duration| self.servers.len() == 1 || *timeout < self.publish_timeout;
+        self.connect_timeout.filter(leaves_time).unwrap_or(self.publish_timeout / 2)
     }
 }
 

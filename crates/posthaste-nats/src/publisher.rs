@@ -8,19 +8,22 @@ use async_nats::Request;
 use async_nats::jetstream::publish::PublishAck;
 use async_nats::jetstream::response::Response;
 use async_nats::jetstream::{self, ErrorCode};
-use posthaste::{PublishError, Publisher, Record, async_trait};
+use posthaste::{Finding, PublishError, Publisher, Record, async_trait};
 use posthaste_connect::{LazyConnection, UnroutablePolicy};
 use tokio::time::{sleep, timeout};
 
 use crate::connection::{Connection, NoReply};
+use crate::lookup::{Lookup, Stream};
 use crate::{NatsOptions, message};
 
 const BACKPRESSURE_DELAY: Duration = Duration::from_secs(1);
+/// The retry delay of a message that waits for a duplicate window, or for a stream that cannot be looked up.
+const SLOW_RETRY_DELAY: Duration = Duration::from_secs(3);
 /// How long to wait for an acknowledgement before checking that a stream exists.
 const LOOKUP_DELAY: Duration = Duration::from_secs(1);
 
 /// Publishes records to NATS JetStream. A record is published once a stream has acknowledged it, or has recognized its
-/// `Nats-Msg-Id` as a duplicate. Clones share one connection.
+/// `Nats-Msg-Id` as that of a stored message. Clones share one connection.
 ///
 /// # Cancel safety
 /// A dropped publish may still be stored. It does not affect others.
@@ -30,28 +33,44 @@ pub struct NatsPublisher(Arc<Shared>);
 struct Shared {
     options: NatsOptions,
     connection: LazyConnection<Connection>,
+    lookup: Lookup,
     unroutable: UnroutablePolicy,
 }
 
 impl NatsPublisher {
     /// Creates a publisher, which connects on first use. It does not create streams.
     pub fn new(options: NatsOptions) -> Self {
-        let unroutable = UnroutablePolicy::new(&options.subject);
-        Self(Arc::new(Shared { options, connection: LazyConnection::default(), unroutable }))
+        let (lookup, unroutable) = (Lookup::new(&options), UnroutablePolicy::new(&options.subject));
+        Self(Arc::new(Shared { options, connection: LazyConnection::default(), lookup, unroutable }))
     }
 
     /// Checks the connection and the login. If the user may list streams, it also checks that JetStream is running
-    /// and that a subject without placeholders has a stream.
+    /// and that a subject without placeholders has a stream. Behind a leaf node connection, that needs `domain`.
     ///
     /// # Errors
     /// A check fails, or takes longer than the publish timeout.
     pub async fn connected(&self) -> Result<(), PublishError> {
-        let template = &self.0.options.subject;
+        self.diagnose().await.map(drop)
+    }
+
+    /// As [`connected`](Self::connected), and also returns what could not be verified.
+    #[doc(hidden)]
+    pub async fn diagnose(&self) -> Result<Vec<Finding>, PublishError> {
+        let Shared { options, lookup, .. } = &*self.0;
         let check = async {
-            match (self.connection().await?.has_stream(&template.sample()).await, template.as_literal()) {
-                (Ok(false), Some(subject)) => Err(PublishError::unavailable(no_stream(subject))),
-                (Err(NoReply::Other(error)), _) => Err(error),
-                _ => Ok(()),
+            let connection = self.connection().await?;
+            match (lookup.stream(&connection, &options.subject.sample()).await?, options.subject.as_literal())
+            {
+                (Stream::Missing, Some(subject)) => Err(PublishError::unavailable(no_stream(subject))),
+                (Stream::Disconnected, Some(subject)) => {
+                    Err(PublishError::unavailable(disconnected(subject)))
+                }
+                (Stream::Unknown(blocker), _) => {
+                    let (cause, fix) = lookup.explain(blocker);
+                    let message = format!("cannot verify that a stream captures the subject: {cause}");
+                    Ok(vec![Finding::info("destination", message, fix)])
+                }
+                _ => Ok(Vec::new()),
             }
         };
         timeout(self.0.options.publish_timeout, check).await.map_err(|_| self.timeout_error())?
@@ -67,39 +86,59 @@ impl NatsPublisher {
         let request = Request::new().headers(headers).payload(record.payload.clone().unwrap_or_default());
         let connection = self.connection().await?;
         let unroutable = |reason| self.0.unroutable.error(record, &subject, reason);
-        let has_stream = || Box::pin(connection.has_stream(&subject));
+        let look_up = || Box::pin(self.0.lookup.stream(&connection, &subject));
         let reply = tokio::select! {
             biased;
-            reply = connection.request::<PublishAck>(&subject, request) => reply,
+            reply = connection.request::<Response<PublishAck>>(&subject, request) => reply,
             // An ordinary subscriber keeps the server from reporting that the subject has no responders.
-            Ok(false) = async { sleep(LOOKUP_DELAY).await; has_stream().await } => Err(NoReply::NoStream),
+            Ok(Stream::Missing) = async { sleep(LOOKUP_DELAY).await; look_up().await } => Err(NoReply::NoResponders),
         };
-        Err(match reply {
-            Ok(Response::Ok(_)) => {
+        let cause = match reply {
+            Ok(Response::Ok(ack)) if !ack.stream.is_empty() => {
+                self.0.lookup.acknowledged_by(&ack.domain);
+                check_sequence(&ack)?;
                 self.0.unroutable.published(record, &subject);
                 return Ok(());
             }
             Ok(Response::Err { error }) if error.error_code() == ErrorCode::STREAM_SEALED => {
-                unroutable(format!("the stream of subject {subject:?} is sealed"))
+                return Err(unroutable(format!("the stream of subject {subject:?} is sealed")));
             }
-            Ok(Response::Err { error }) => classify(&error),
+            Ok(Response::Err { error }) => return Err(classify(&error)),
+            Err(NoReply::Forbidden) => {
+                return Err(unroutable(format!("no permission to publish to subject {subject:?}")));
+            }
+            Err(NoReply::Other(error)) => return Err(error),
             // A stream also stops responding during a shutdown or a leader election.
-            Err(NoReply::NoStream) => match has_stream().await {
-                Ok(true) => {
-                    PublishError::unavailable(format!("the stream of subject {subject:?} is not responding"))
-                }
-                Err(NoReply::Other(error)) => error,
-                Ok(false) | Err(_) => unroutable(no_stream(&subject)),
-            },
-            Err(NoReply::Forbidden) => unroutable(format!("no permission to publish to subject {subject:?}")),
-            Err(NoReply::Other(error)) => error,
+            Err(NoReply::NoResponders) => "is not responding",
+            Ok(Response::Ok(_)) | Err(NoReply::Foreign) => {
+                "did not acknowledge: an ordinary subscriber replied"
+            }
+        };
+        let silent = format!("the stream of subject {subject:?} {cause}");
+        Err(match look_up().await? {
+            Stream::Found => PublishError::unavailable(silent),
+            Stream::Missing => unroutable(no_stream(&subject)),
+            Stream::Disconnected => self.possible_outage(disconnected(&subject)),
+            Stream::Unknown(blocker) => {
+                let (cause, fix) = self.0.lookup.explain(blocker);
+                self.possible_outage(format!("{silent}, or does not exist ({cause}; {fix})"))
+            }
         })
+    }
+
+    /// For a stream that is either missing or unreachable. It counts no attempt, and does not stop other subjects.
+    fn possible_outage(&self, reason: String) -> PublishError {
+        match self.0.options.subject.as_literal() {
+            Some(_) => PublishError::unavailable(reason),
+            None => PublishError::backpressure(SLOW_RETRY_DELAY, reason),
+        }
     }
 }
 
 #[async_trait]
 impl Publisher for NatsPublisher {
     async fn publish(&self, record: Arc<Record>) -> Result<(), PublishError> {
+        let record = self.0.options.default_content_type.apply(record);
         timeout(self.0.options.publish_timeout, self.deliver(&record))
             .await
             .map_err(|_| self.timeout_error())?
@@ -118,6 +157,25 @@ impl fmt::Debug for NatsPublisher {
 
 fn no_stream(subject: &str) -> String {
     format!("no stream captures subject {subject:?}")
+}
+
+fn disconnected(subject: &str) -> String {
+    format!("{}, or the leaf node connection that leads to it is down", no_stream(subject))
+}
+
+/// Stored messages have sequences from 1. A replicated stream of nats-server 2.10 records a `Nats-Msg-Id` with sequence 0
+/// before it stores the message, and keeps that record if it then refuses the message. It accepts the id again when
+/// the record expires. Sending another id would be faster, but would defeat deduplication.
+fn check_sequence(ack: &PublishAck) -> Result<(), PublishError> {
+    if ack.sequence > 0 {
+        return Ok(());
+    }
+    let reason = format!(
+        "stream {:?} has not stored the message (sequence 0); if it was full, it accepts this message again when its \
+         duplicate window ends or its leader changes",
+        format!("{:.100}", ack.stream)
+    );
+    Err(PublishError::backpressure(SLOW_RETRY_DELAY, reason))
 }
 
 fn classify(error: &jetstream::Error) -> PublishError {

@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use posthaste::{Error, ErrorKind};
+use posthaste_connect::DefaultContentType;
 
 use crate::failure::Trouble;
 use crate::settings::Settings;
@@ -60,6 +61,7 @@ pub struct RabbitOptions {
     pub ca_file: Option<PathBuf>,
     /// The topology to declare on each new connection. Default: none, so the exchange must exist.
     pub declare: Option<Topology>,
+    pub(crate) default_content_type: DefaultContentType,
     pub(crate) transport: Transport,
 }
 
@@ -81,13 +83,14 @@ impl RabbitOptions {
             connection_name: "posthaste".to_owned(),
             ca_file: None,
             declare: None,
+            default_content_type: DefaultContentType::default(),
             transport: Transport::default(),
         }
     }
 
     /// Parses a URL with optional query parameters: `exchange`, `routing_key`, `mandatory` and `persistent` (`true` or
-    /// `false`), `channels`, `heartbeat`, `unroutable_grace` and `connect_timeout` (whole seconds), `cacertfile` and
-    /// `declare` (the exchange type: `direct`, `fanout`, `topic` or `headers`).
+    /// `false`), `channels`, `heartbeat`, `unroutable_grace` and `connect_timeout` (whole seconds), `cacertfile`,
+    /// `default_content_type` and `declare` (the exchange type: `direct`, `fanout`, `topic` or `headers`).
     ///
     /// RabbitMQ's standard parameters work too: `certfile`, `keyfile`, `verify`, `server_name_indication`,
     /// `auth_mechanism`, `connection_timeout` (milliseconds), `channel_max` and `frame_max`.
@@ -157,6 +160,15 @@ impl RabbitOptions {
         self
     }
 
+    /// Sets the content type of payloads that were enqueued without one, such as `application/json`. Default: none.
+    ///
+    /// # Errors
+    /// It is not a MIME type.
+    pub fn default_content_type(mut self, content_type: &str) -> Result<Self, Error> {
+        self.default_content_type = DefaultContentType::new(content_type)?;
+        Ok(self)
+    }
+
     /// Sets the number of publishing channels.
     pub fn channels(mut self, channels: u16) -> Self {
         self.channels = channels;
@@ -222,6 +234,7 @@ impl fmt::Debug for RabbitOptions {
             .field("mandatory", &self.mandatory)
             .field("unroutable_grace", &self.unroutable_grace)
             .field("persistent", &self.persistent)
+            .field("default_content_type", &self.default_content_type)
             .field("channels", &self.channels)
             .field("connect_timeout", &self.connect_timeout)
             .field("publish_timeout", &self.publish_timeout)

@@ -158,6 +158,7 @@ impl RabbitPublisher {
 impl Publisher for RabbitPublisher {
     async fn publish(&self, record: Arc<Record>) -> Result<(), PublishError> {
         let settings = &self.0.settings;
+        let record = settings.default_content_type.apply(record);
         let content = Content::of(&record, &settings.routing_key, settings.persistent)?;
         let deadline = Instant::now() + settings.publish_timeout;
         let permit = self.0.backpressure.admit(content.routing_key.as_str()).await?;

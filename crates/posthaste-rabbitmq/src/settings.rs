@@ -5,7 +5,7 @@ use std::time::Duration;
 use lapin::types::ShortString;
 use lapin::uri::AMQPUri;
 use posthaste::Error;
-use posthaste_connect::{Template, Tls};
+use posthaste_connect::{DefaultContentType, Template, Tls};
 
 use crate::options::RabbitOptions;
 use crate::target::{self, check_name, invalid};
@@ -20,6 +20,7 @@ pub(crate) struct Settings {
     pub(crate) routing_key: Template,
     pub(crate) mandatory: bool,
     pub(crate) persistent: bool,
+    pub(crate) default_content_type: DefaultContentType,
     pub(crate) channels: u16,
     pub(crate) connect_timeout: Duration,
     pub(crate) publish_timeout: Duration,
@@ -54,6 +55,7 @@ impl Settings {
             routing_key: Template::parse("routing_key", &options.routing_key)?,
             mandatory: options.mandatory,
             persistent: options.persistent,
+            default_content_type: options.default_content_type,
             channels: options.channels.min(options.transport.max_channels()),
             connect_timeout: options.connect_timeout,
             publish_timeout: options.publish_timeout,

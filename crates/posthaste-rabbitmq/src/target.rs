@@ -18,6 +18,7 @@ const KNOWN: &[&str] = &[
     "mandatory",
     "unroutable_grace",
     "persistent",
+    "default_content_type",
     "channels",
     "heartbeat",
     "connect_timeout",
@@ -41,6 +42,11 @@ pub(crate) fn options(text: &str) -> Result<RabbitOptions, Error> {
             "mandatory" => options.mandatory = switch(&name, &value)?,
             "unroutable_grace" => options.unroutable_grace = Duration::from_secs(number(&name, &value)?),
             "persistent" => options.persistent = switch(&name, &value)?,
+            // The query is form-decoded, which turns the + of application/ld+json into a space.
+            "default_content_type" => {
+                let (essence, parameters) = value.split_at(value.find(';').unwrap_or(value.len()));
+                options = options.default_content_type(&(essence.trim().replace(' ', "+") + parameters))?;
+            }
             "channels" => options.channels = number(&name, &value)?,
             // Other clients turn heartbeats off this way. The publisher needs them to detect a dead connection.
             "heartbeat" if value == "0" => {}

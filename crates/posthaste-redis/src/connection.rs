@@ -3,18 +3,17 @@
 //! The client's `ConnectionManager` is not used, because `WAIT` covers only the writes of its own connection: after
 //! a transparent reconnect it would confirm nothing.
 
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::time::Duration;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use posthaste::PublishError;
 use redis::aio::MultiplexedConnection;
 use redis::{AsyncConnectionConfig, Cmd, FromRedisValue, RedisConnectionInfo, RedisError, RedisResult};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
-use tokio::sync::Mutex;
 use tokio::task::JoinHandle;
 
 use crate::RedisOptions;
+use crate::replication::{Replication, Start};
 
 const DEFAULT_PORT: u16 = 6379;
 
@@ -22,15 +21,7 @@ pub(crate) struct Connection {
     client: MultiplexedConnection,
     driver: JoinHandle<()>,
     is_discarded: AtomicBool,
-    lacks_replicas: AtomicBool,
-    waits_started: AtomicU64,
-    last_wait: Mutex<CompletedWait>,
-}
-
-#[derive(Default)]
-struct CompletedWait {
-    number: u64,
-    replicas: u16,
+    pub(crate) replication: Replication,
 }
 
 impl Connection {
@@ -63,9 +54,7 @@ impl Connection {
             client,
             driver: tokio::spawn(driver),
             is_discarded: AtomicBool::new(false),
-            lacks_replicas: AtomicBool::new(false),
-            waits_started: AtomicU64::new(0),
-            last_wait: Mutex::default(),
+            replication: Replication::default(),
         };
         // Without a login, a command as long as XADD gets a protocol error instead of NOAUTH.
         connection.ping().await?;
@@ -87,11 +76,17 @@ impl Connection {
         PublishError::unavailable(format!("Redis is unavailable: {}", describe(error)))
     }
 
+    /// As [`unavailable`](Self::unavailable), for a reply that Redis would not give.
+    pub(crate) fn unexpected_reply(&self) -> PublishError {
+        self.discard();
+        PublishError::unavailable("the server's reply to XADD is not an entry id")
+    }
+
     pub(crate) async fn query<T: FromRedisValue>(&self, command: &Cmd) -> RedisResult<T> {
         command.query_async(&mut self.client.clone()).await
     }
 
-    pub(crate) async fn ping(&self) -> RedisResult<()> {
+    async fn ping(&self) -> RedisResult<()> {
         match self.query(&redis::cmd("PING")).await {
             Err(error) if error.code() == Some("NOPERM") => Ok(()),
             result => result,
@@ -104,30 +99,18 @@ impl Connection {
         Some(value)
     }
 
-    /// Whether the last `WAIT` timed out.
-    pub(crate) fn lacks_replicas(&self) -> bool {
-        self.lacks_replicas.load(Ordering::Relaxed)
-    }
-
-    /// Waits until `required` replicas have every write that was answered before this call. `WAIT` blocks the
-    /// connection, so callers share the first one that starts after their call.
-    pub(crate) async fn wait(&self, required: u16, timeout: Duration) -> Result<(), PublishError> {
-        let started_before = self.waits_started.load(Ordering::SeqCst);
-        let mut last = self.last_wait.lock().await;
-        if last.number <= started_before {
-            let number = self.waits_started.fetch_add(1, Ordering::SeqCst) + 1;
+    /// Waits until the configured number of replicas have every write that was answered before this call.
+    pub(crate) async fn wait(&self, start: Start, options: &RedisOptions) -> Result<(), PublishError> {
+        if options.replicas == 0 {
+            return Ok(());
+        }
+        let send = || async {
             // Zero would block forever.
-            let millis = timeout.as_millis().max(1).to_string();
-            let reply = self.query(redis::cmd("WAIT").arg(required).arg(millis)).await;
-            *last = CompletedWait { number, replicas: reply.map_err(|error| self.unavailable(&error))? };
-            self.lacks_replicas.store(last.replicas < required, Ordering::Relaxed);
-        }
-        if last.replicas < required {
-            let reason =
-                format!("WAIT timed out: {} of {required} Redis replicas acknowledged", last.replicas);
-            return Err(PublishError::unavailable(reason));
-        }
-        Ok(())
+            let millis = options.wait_timeout().as_millis().max(1).to_string();
+            let reply = self.query(redis::cmd("WAIT").arg(options.replicas).arg(millis)).await;
+            reply.map_err(|error| self.unavailable(&error))
+        };
+        self.replication.wait(start, options.replicas, send).await
     }
 }
 
@@ -135,6 +118,11 @@ impl Drop for Connection {
     fn drop(&mut self) {
         self.driver.abort();
     }
+}
+
+/// Whether an ACL forbids the key. Only the text tells that from a forbidden command.
+pub(crate) fn is_key_forbidden(error: &RedisError) -> bool {
+    error.code() == Some("NOPERM") && error.detail().is_some_and(|text| text.contains("to access"))
 }
 
 /// The text of an error, without the arguments that Redis quotes for an unknown command: they may hold a password.

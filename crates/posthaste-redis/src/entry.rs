@@ -2,7 +2,7 @@
 
 use posthaste::{PublishError, Record};
 use posthaste_connect::metadata;
-use redis::{Arg, Cmd};
+use redis::{Arg, Cmd, FromRedisValue, Value};
 
 use crate::RedisOptions;
 
@@ -21,13 +21,7 @@ impl Entry {
             return Err(PublishError::rejected("the stream name is empty"));
         }
         let mut command = Cmd::with_capacity(24 + 2 * record.headers.len(), record.size() + 256);
-        command.arg("XADD").arg(&stream);
-        if !options.create_stream {
-            command.arg("NOMKSTREAM");
-        }
-        if let Some(maxlen) = options.maxlen {
-            command.arg("MAXLEN").arg(options.maxlen_approximate.then_some("~")).arg(maxlen.get());
-        }
+        begin_xadd(&mut command, &stream, options);
         command.arg("*");
         for (name, value) in metadata::headers(record).chain(metadata::content_type(record)) {
             command.arg(name).arg(&*value);
@@ -57,4 +51,22 @@ impl Entry {
             _ => Ok(()),
         }
     }
+}
+
+/// Writes the arguments of `XADD` that precede the entry id.
+pub(crate) fn begin_xadd(command: &mut Cmd, stream: &str, options: &RedisOptions) {
+    command.arg("XADD").arg(stream);
+    if !options.create_stream {
+        command.arg("NOMKSTREAM");
+    }
+    if let Some(maxlen) = options.maxlen {
+        command.arg("MAXLEN").arg(options.maxlen_approximate.then_some("~")).arg(maxlen.get());
+    }
+}
+
+/// Whether a reply is an entry id, such as `1767225600000-0`.
+pub(crate) fn is_entry_id(reply: &Value) -> bool {
+    let is_number = |text: &str| text.parse::<u64>().is_ok();
+    let id = String::from_redis_value_ref(reply).unwrap_or_default();
+    id.split_once('-').is_some_and(|(time, sequence)| is_number(time) && is_number(sequence))
 }

@@ -11,10 +11,12 @@
 //! # }
 //! ```
 
+mod check;
 mod connection;
 mod entry;
 mod options;
 mod publisher;
+mod replication;
 
 pub use options::RedisOptions;
 pub use posthaste_connect::Parameters;

@@ -3,8 +3,10 @@
 use std::num::NonZeroU32;
 use std::time::Duration;
 
-use posthaste::{Error, MAX_DELAY};
-use posthaste_connect::{Endpoint, Host, Parameters, Secret, Template, Tls, TlsOptions, invalid};
+use posthaste::{Error, Finding, MAX_DELAY};
+use posthaste_connect::{
+    DefaultContentType, Endpoint, Host, Parameters, Secret, Template, Tls, TlsOptions, invalid,
+};
 
 /// Redis's default `proto-max-bulk-len`.
 const DEFAULT_MAX_MESSAGE_BYTES: usize = 512 * 1024 * 1024;
@@ -22,8 +24,9 @@ pub struct RedisOptions {
     pub(crate) maxlen: Option<NonZeroU32>,
     pub(crate) maxlen_approximate: bool,
     pub(crate) replicas: u16,
-    pub(crate) wait_timeout: Option<Duration>,
+    wait_timeout: Option<Duration>,
     pub(crate) max_message_bytes: usize,
+    pub(crate) default_content_type: DefaultContentType,
     pub(crate) publish_timeout: Duration,
 }
 
@@ -75,6 +78,7 @@ impl RedisOptions {
             max_message_bytes: parameters
                 .take_integer("max_message_bytes")?
                 .map_or(DEFAULT_MAX_MESSAGE_BYTES, std::num::NonZeroUsize::get),
+            default_content_type: DefaultContentType::take_from(&mut parameters)?,
             publish_timeout: Duration::from_secs(8),
         };
         parameters.deny_unknown("docs/redis.md")?;
@@ -84,10 +88,35 @@ impl RedisOptions {
         Ok(options)
     }
 
+    /// Sets the content type of payloads that were enqueued without one, such as `application/json`. Default: none.
+    ///
+    /// # Errors
+    /// It is not a MIME type.
+    pub fn default_content_type(mut self, content_type: &str) -> Result<Self, Error> {
+        self.default_content_type = DefaultContentType::new(content_type)?;
+        Ok(self)
+    }
+
     /// Limits one publish, including connecting and `WAIT`. Default: 8 s. Keep it below the relay's timeout, so that
     /// a connection that stops answering is replaced.
     #[must_use]
     pub fn publish_timeout(self, timeout: Duration) -> Self {
         Self { publish_timeout: timeout.min(MAX_DELAY), ..self }
+    }
+
+    /// The timeout of `WAIT`. It must end before the publish does, or the connection would look dead and be replaced.
+    pub(crate) fn wait_timeout(&self) -> Duration {
+        self.wait_timeout.unwrap_or(self.publish_timeout / 4).min(self.publish_timeout / 4 * 3)
+    }
+
+    /// A warning if `wait_timeout` is too long for the publish timeout.
+    #[doc(hidden)]
+    pub fn wait_timeout_warning(&self) -> Option<Finding> {
+        let (used, publish) = (self.wait_timeout(), self.publish_timeout);
+        let given = self.wait_timeout.filter(|given| *given > used)?;
+        let message = format!(
+            "wait_timeout ({given:?}) is reduced to {used:?}, three quarters of the publish timeout ({publish:?})"
+        );
+        Some(Finding::warning("destination", message, "lower wait_timeout or raise the publish timeout"))
     }
 }

@@ -3,13 +3,14 @@
 use std::fmt;
 use std::sync::Arc;
 
-use posthaste::{PublishError, Publisher, Record, async_trait};
+use posthaste::{Finding, PublishError, Publisher, Record, async_trait};
 use posthaste_connect::{LazyConnection, UnroutablePolicy};
+use redis::Value;
 use tokio::time::{Instant, timeout_at};
 
-use crate::RedisOptions;
-use crate::connection::{Connection, describe};
-use crate::entry::Entry;
+use crate::connection::{Connection, describe, is_key_forbidden};
+use crate::entry::{Entry, is_entry_id};
+use crate::{RedisOptions, check};
 
 /// Redis closes the connection when a command exceeds one of these, which would look like an outage.
 const SERVER_LIMITS: [&str; 2] = ["proto-max-bulk-len", "client-query-buffer-limit"];
@@ -33,26 +34,33 @@ struct Shared {
 impl RedisPublisher {
     /// Creates a publisher, which connects on first use.
     pub fn new(options: RedisOptions) -> Self {
+        if let Some(warning) = options.wait_timeout_warning() {
+            tracing::warn!("Redis: {}; {}", warning.message, warning.fix.unwrap_or_default());
+        }
         let unroutable = UnroutablePolicy::new(&options.stream);
         Self(Arc::new(Shared { options, connection: LazyConnection::default(), unroutable }))
     }
 
-    /// Checks the connection and the login with `PING`.
+    /// Checks the connection, the login, and that the server would accept an entry. Writes nothing.
     ///
     /// # Errors
-    /// Redis refuses them, or does not reply within the publish timeout.
+    /// Every publish would fail, for example because the server is a replica, the key is not a stream or an ACL forbids
+    /// `XADD`. Or Redis does not reply within the publish timeout.
     pub async fn connected(&self) -> Result<(), PublishError> {
-        self.run(|connection| async move {
-            connection.ping().await.map_err(|error| connection.unavailable(&error))
-        })
-        .await
+        self.diagnose().await.map(drop)
+    }
+
+    /// As [`connected`](Self::connected), and also returns risks and what could not be verified.
+    #[doc(hidden)]
+    pub async fn diagnose(&self) -> Result<Vec<Finding>, PublishError> {
+        self.run(|connection| async move { check::run(&connection, &self.0.options).await }).await
     }
 
     /// Runs an operation within the publish timeout, and discards a connection that exceeds it.
-    async fn run<F: Future<Output = Result<(), PublishError>>>(
+    async fn run<T, F: Future<Output = Result<T, PublishError>>>(
         &self,
         operation: impl FnOnce(Arc<Connection>) -> F,
-    ) -> Result<(), PublishError> {
+    ) -> Result<T, PublishError> {
         let deadline = Instant::now() + self.0.options.publish_timeout;
         let connect = self.0.connection.get(Connection::is_usable, || Connection::open(&self.0.options));
         let connection = timeout_at(deadline, connect).await.map_err(|_| self.timeout_error())??;
@@ -68,23 +76,19 @@ impl RedisPublisher {
         record: &Record,
         entry: &Entry,
     ) -> Result<(), PublishError> {
+        let (options, start) = (&self.0.options, connection.replication.start());
         if entry.size() > MIN_SERVER_LIMIT {
             for setting in SERVER_LIMITS {
                 entry.check_size(setting, connection.setting(setting).await.unwrap_or(usize::MAX))?;
             }
         }
-        let options = &self.0.options;
-        let wait_timeout = options.wait_timeout.unwrap_or(options.publish_timeout / 4);
-        // Otherwise every retry would append another copy until the replicas are back.
-        if connection.lacks_replicas() {
-            connection.wait(options.replicas, wait_timeout).await?;
+        // Otherwise every retry would append another copy for as long as WAIT times out or is refused.
+        if !connection.replication.is_working() {
+            connection.wait(start, options).await?;
         }
         self.append(&connection, record, entry).await?;
         self.0.unroutable.published(record, &entry.stream);
-        if options.replicas > 0 {
-            connection.wait(options.replicas, wait_timeout).await?;
-        }
-        Ok(())
+        connection.wait(start, options).await
     }
 
     async fn append(
@@ -96,17 +100,19 @@ impl RedisPublisher {
         let stream = &entry.stream;
         let unroutable =
             |cause: &str| self.0.unroutable.error(record, stream, format!("stream {stream:?}: {cause}"));
-        let error = match connection.query::<Option<String>>(&entry.command).await {
-            Ok(Some(_id)) => return Ok(()),
-            Ok(None) => return Err(unroutable("it does not exist, and create_stream is false")),
+        let error = match connection.query(&entry.command).await {
+            Ok(reply) if is_entry_id(&reply) => return Ok(()),
+            Ok(Value::Nil) if !self.0.options.create_stream => {
+                return Err(unroutable("it does not exist, and create_stream is false"));
+            }
+            Ok(_) => return Err(connection.unexpected_reply()),
             Err(error) => error,
         };
         let text = describe(&error);
         Err(match error.code() {
             Some("OOM" | "BUSY") => PublishError::throttled(None, format!("Redis refuses writes: {text}")),
             Some("WRONGTYPE") => unroutable(&text),
-            // Only the text tells a forbidden key from a forbidden command.
-            Some("NOPERM") if text.contains("to access") => unroutable(&text),
+            _ if is_key_forbidden(&error) => unroutable(&text),
             Some("ERR") if text.contains("last possible ID") => unroutable(&text),
             Some("ERR") if text.contains("invalid bulk length") || text.contains("too large") => {
                 connection.discard();
@@ -120,6 +126,7 @@ impl RedisPublisher {
 #[async_trait]
 impl Publisher for RedisPublisher {
     async fn publish(&self, record: Arc<Record>) -> Result<(), PublishError> {
+        let record = self.0.options.default_content_type.apply(record);
         let entry = Entry::new(&record, &self.0.options)?;
         entry.check_size("max_message_bytes", self.0.options.max_message_bytes)?;
         self.run(|connection| self.deliver(connection, &record, &entry)).await

@@ -9,7 +9,7 @@ use super::relay::{Plan, RelayArgs};
 use crate::cli::Cli;
 use crate::config::{self, Sources};
 use crate::database::Target;
-use crate::failure::Failure;
+use crate::failure::{Failure, tell};
 use crate::output::Output;
 
 #[derive(Debug, clap::Args)]
@@ -49,6 +49,9 @@ pub(crate) fn run(target: &Target, args: &Check, sources: &Sources) -> Result<()
     // What only the relay itself can tell; it is not run.
     let builder = settings.configure(Relay::builder(Arc::new(MemoryStore::new(1))));
     plan.try_on(builder, settings).build()?;
+    for warning in plan.warnings() {
+        tell("warning", &format!("{}; {}", warning.message, warning.fix.unwrap_or_default()));
+    }
     let mut output = Output::new();
     config::print(&mut output, &Cli::command(), sources)?;
     Ok(output.finish()?)

@@ -79,14 +79,7 @@ async fn destinations(settings: &RelayArgs, sources: &Sources) -> Vec<Finding> {
             "pass the relay's --to or --config to check it",
         )];
     }
-    let fix = "check that the destination is running, and its address, credentials and TLS settings";
-    let probes = plan.probe().await.into_iter().map(|(name, kind, result)| match result {
-        Ok(()) => Finding::ok(check, format!("{name} ({kind}) is available")),
-        Err(failure) => {
-            Finding::error(check, format!("{name} ({kind}): {}", failure.text()), failure.hint_or(fix))
-        }
-    });
-    probes.collect()
+    plan.diagnose().await
 }
 
 fn count(findings: &[Finding], severity: Severity) -> usize {

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use posthaste::{Error, PublishError, async_trait};
+use posthaste::{Error, Finding, PublishError, async_trait};
 use posthaste_nats::{NatsOptions, NatsPublisher};
 
 use super::setting::{CLOUD_EVENTS, Setting, TLS, Type};
@@ -19,6 +19,7 @@ pub(super) const KIND: Kind = Kind {
 
 const SETTINGS: &[Setting] = &[
     ("subject", Type::Text),
+    ("domain", Type::Text),
     ("inbox_prefix", Type::Text),
     ("connect_timeout", Type::Duration),
     ("credentials_file", Type::Text),
@@ -27,6 +28,7 @@ const SETTINGS: &[Setting] = &[
     ("user", Type::Text),
     ("password", Type::Secret),
     ("tls", Type::Bool),
+    ("tls_first", Type::Bool),
 ];
 
 fn configure(spec: Spec<'_>) -> Result<Box<dyn Config>, Error> {
@@ -43,5 +45,9 @@ impl Config for NatsOptions {
 impl Client for NatsPublisher {
     async fn ready(&self) -> Result<(), PublishError> {
         self.connected().await
+    }
+
+    async fn diagnose(&self) -> Result<Vec<Finding>, PublishError> {
+        NatsPublisher::diagnose(self).await
     }
 }

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use posthaste::{PublishError, Publisher, Record, async_trait};
+use posthaste_connect::DefaultContentType;
 
 use super::{Client, Config, Kind};
 use crate::failure::Failure;
@@ -12,7 +13,10 @@ pub(super) const KIND: Kind = Kind {
     schemes: &["null"],
     example: "null",
     settings: &[],
-    configure: |_| Ok(Box::new(Null)),
+    configure: |mut spec| {
+        DefaultContentType::take_from(&mut spec.settings)?;
+        Ok(Box::new(Null))
+    },
 };
 
 pub(crate) struct Null;

@@ -7,7 +7,7 @@ use std::time::UNIX_EPOCH;
 use lapin::options::{BasicPublishOptions, ConfirmSelectOptions, QueueDeclareOptions};
 use lapin::types::{AMQPValue, FieldTable};
 use lapin::{BasicProperties, Channel, Connection};
-use posthaste::{Error, PublishError, Publisher, Record, async_trait};
+use posthaste::{Error, Finding, PublishError, Publisher, Record, async_trait};
 use posthaste_connect::{invalid, metadata};
 use posthaste_rabbitmq::{RabbitOptions, RabbitPublisher};
 
@@ -51,6 +51,9 @@ fn configure(spec: Spec<'_>) -> Result<Box<dyn Config>, Error> {
     if let Some(grace) = settings.get("unroutable_grace") {
         options.unroutable_grace = durations::parse_wait(grace).map_err(invalid)?;
     }
+    if let Some(content_type) = settings.get("default_content_type") {
+        options = options.default_content_type(content_type)?;
+    }
     options.mandatory = settings.take_bool("mandatory")?.unwrap_or(options.mandatory);
     options.persistent = settings.take_bool("persistent")?.unwrap_or(options.persistent);
     options.channels = settings.take_integer("channels")?.unwrap_or(options.channels);
@@ -67,7 +70,7 @@ impl Config for RabbitOptions {
         Ok(Arc::new(RabbitPublisher::start(self.clone())?))
     }
 
-    async fn probe(&self) -> Result<(), Failure> {
+    async fn probe(&self) -> Result<Vec<Finding>, Failure> {
         let mut options = self.clone();
         // An exchange that the relay declares need not exist yet.
         if options.declare.take().is_some() {

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use posthaste::{Error, PublishError, async_trait};
+use posthaste::{Error, Finding, PublishError, async_trait};
 use posthaste_redis::{RedisOptions, RedisPublisher};
 
 use super::setting::{Setting, TLS, Type};
@@ -39,11 +39,19 @@ impl Config for RedisOptions {
     fn start(&self) -> Result<Arc<dyn Client>, Failure> {
         Ok(Arc::new(RedisPublisher::new(self.clone())))
     }
+
+    fn warnings(&self) -> Vec<Finding> {
+        self.wait_timeout_warning().into_iter().collect()
+    }
 }
 
 #[async_trait]
 impl Client for RedisPublisher {
     async fn ready(&self) -> Result<(), PublishError> {
         self.connected().await
+    }
+
+    async fn diagnose(&self) -> Result<Vec<Finding>, PublishError> {
+        RedisPublisher::diagnose(self).await
     }
 }

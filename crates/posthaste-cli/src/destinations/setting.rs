@@ -35,6 +35,9 @@ pub(crate) enum Type {
     Headers,
 }
 
+/// Accepted by every kind. Read by `DefaultContentType::take_from`.
+pub(crate) const COMMON: &[Setting] = &[("default_content_type", Type::Text)];
+
 /// Read by `TlsOptions::take_from`.
 pub(crate) const TLS: &[Setting] =
     &[("ca_file", Type::Text), ("cert_file", Type::Text), ("key_file", Type::Text)];

@@ -39,7 +39,8 @@ async fn messages_go_to_the_broker() {
     let (channel, exchange, queue) = exchange(&connection).await;
     let bed = Bed::new();
     bed.enqueue(&numbered_lines(500, 7));
-    let to = format!("{url}?exchange={exchange}&routing_key=eu.%7Bevent_type%7D");
+    let to =
+        format!("{url}?exchange={exchange}&routing_key=eu.%7Bevent_type%7D&default_content_type=text/x+y");
     let run = tokio::task::spawn_blocking(move || {
         let ran = bed.run(&["relay", "--drain", "--to", &to]);
         (bed, ran)
@@ -53,6 +54,7 @@ async fn messages_go_to_the_broker() {
     let (mut ids, options) = (BTreeSet::new(), BasicGetOptions { no_ack: true });
     while let Some(message) = channel.basic_get(queue.as_str().into(), options).await.unwrap() {
         assert!(message.delivery.routing_key.as_str().starts_with("eu."));
+        assert_eq!(message.delivery.properties.content_type().as_ref().unwrap().as_str(), "text/x+y");
         ids.insert(message.delivery.properties.message_id().as_ref().unwrap().to_string());
     }
     assert_eq!(ids.len(), 500);

@@ -76,6 +76,30 @@ async fn redis_receives_all_but_an_oversized_message() {
     assert_eq!(length.unwrap().stdout, b"50\n");
 }
 
+#[tokio::test]
+async fn doctor_and_fail_fast_refuse_a_redis_replica() {
+    let (bed, port) = (Bed::new(), reserve_port());
+    let command =
+        format!("redis-server --bind 127.0.0.1 --port {port} --replicaof 127.0.0.1 {}", reserve_port());
+    let server = ServerProcess::new(&command, "Ready to accept");
+    server.start().await;
+    let url = format!("redis://127.0.0.1:{port}?stream=events");
+    let ran = bed.run(&["doctor", "--publish-timeout=100s", "--lease=5m", "--to", &url]);
+    assert!(ran.code == 1 && ran.stdout.contains("read-only replica"), "{ran:?}");
+    bed.run(&[&DRAIN[..], &[&url]].concat()).failed_with(1, &["read-only replica"]);
+}
+
+#[test]
+fn a_wait_timeout_that_is_too_long_is_reduced_with_a_warning() {
+    let (bed, url) =
+        (Bed::new(), format!("redis://127.0.0.1:{}?stream=s&wait=1&wait_timeout=1m", reserve_port()));
+    for (command, code) in [(&["config", "check"][..], 0), (&["relay", "--drain"], 0), (&["doctor"], 1)] {
+        let ran = bed.run(&[command, &["--to", &url]].concat());
+        let warnings = format!("{}{}", ran.stdout, ran.stderr).matches("is reduced to 7.5s").count();
+        assert_eq!((ran.code, warnings), (code, 1), "{ran:?}");
+    }
+}
+
 #[test]
 fn config_check_hides_broker_credentials() {
     let bed = Bed::new();

@@ -53,6 +53,34 @@ fn a_relay_waits_for_a_receiver_unless_it_is_to_fail_fast() {
 }
 
 #[test]
+fn json_without_a_content_type_gets_the_default_or_one_warning() {
+    const JSON: &str = "application/json";
+    for (payload, set, content_type, warnings) in [
+        (" {}", "headers.tenant=acme", None, 1),
+        ("[INFO] not JSON", "headers.tenant=acme", None, 0),
+        ("{}", "default_content_type=application/json", Some(JSON), 0),
+        ("{}", "headers.content-type=application/json", Some(JSON), 0),
+    ] {
+        let (bed, receiver) = (Bed::new(), Receiver::new());
+        bed.enqueue(&format!("{{\"event_type\":\"e\",\"payload\":{payload:?}}}\n").repeat(3));
+        let ran = bed.run(&[&DRAIN[..], &[&receiver.url("/"), "--set", set]].concat());
+        assert_eq!(ran.stderr.matches("JSON without a content type").count(), warnings, "{ran:?}");
+        let requests = receiver.requests();
+        let types = requests.iter().map(|request| request.headers.get("content-type").map(String::as_str));
+        assert_eq!(types.collect::<Vec<_>>(), [content_type; 3]);
+    }
+}
+
+#[test]
+fn stdout_takes_a_default_content_type_from_the_environment() {
+    let bed = Bed::new();
+    bed.enqueue_one(&["--event-type", "e", "--payload", "a,b"]);
+    let mut command = bed.command(&[&DRAIN[..], &["stdout"]].concat());
+    command.env("POSTHASTE_DESTINATION_DEFAULT_CONTENT_TYPE", "text/csv");
+    assert_eq!(json_lines(&run(command, b"").succeeded())[0]["content_type"], "text/csv");
+}
+
+#[test]
 fn config_check_layers_settings_and_prints_no_secret() {
     let bed = Bed::bare();
     let url = "to = 'http://s3cret@127.0.0.1/hook?code=s3cret'";
@@ -93,6 +121,7 @@ fn invalid_settings_are_named() {
         ("header.a=s3cret", "the nearest key is destination.headers.NAME"),
         ("headers.Authorization: Basic s3cret==", "--set is written"),
         ("exchange=x", "is for RabbitMQ, but the destination is HTTP"),
+        ("default_content_type=json", "must be a MIME type"),
         ("ca_file=ca.pem", "https://"),
         ("cloudevents_source=a b", "URI reference"),
         ("max_message_bytes=-1", "non-negative integer"),

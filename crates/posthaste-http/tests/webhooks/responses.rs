@@ -93,3 +93,13 @@ async fn endless_and_stalled_responses_are_cut_off() {
     };
     tokio::time::timeout(crate::DEADLINE, cases).await.unwrap();
 }
+
+#[tokio::test]
+async fn an_informational_response_confirms_nothing() {
+    for interim in ["100 Continue", "102 Processing", "103 Early Hints"] {
+        let head = |status| format!("{interim}\n\nHTTP/1.1 {status}\nContent-Length: 0\n\n");
+        assert_eq!(answer(&head("500 Error"), "").await.unwrap_err().class(), Failed);
+        answer(&head("200 OK"), "").await.unwrap();
+    }
+    assert_eq!(answer("101 Switching Protocols\n\n", "").await.unwrap_err().class(), Failed);
+}

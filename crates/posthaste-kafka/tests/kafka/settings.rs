@@ -47,6 +47,17 @@ async fn keys_go_to_the_partitions_that_the_java_client_chooses() {
     assert!(server.broker.requests().iter().all(|request| request.client_id.as_deref() == Some("shop")));
 }
 
+#[tokio::test]
+async fn the_default_content_type_fills_in_a_missing_one() {
+    let server = Server::start().await;
+    let publisher = publisher(&server.url("topic=events&default_content_type=application/ld+json"));
+    for record in [Record { content_type: None, ..record("r") }, record("r")] {
+        publisher.publish(record.into()).await.unwrap();
+    }
+    let types: Vec<_> = server.arrived().await.into_iter().map(|it| it.content_type.unwrap()).collect();
+    assert_eq!(types, ["application/ld+json", "text/plain"]);
+}
+
 #[test]
 fn invalid_settings_are_named() {
     for (query, text) in [
@@ -56,6 +67,7 @@ fn invalid_settings_are_named() {
         ("partitioner=random", "order per key"),
         ("acks=1", "acks must be all"),
         ("properties.topic.request.required.acks=0", "acks must be all"),
+        ("topic.topic.acks=1", "acks"),
         ("enable.idempotence=false", "must be true"),
         ("transactional.id=t", "not supported"),
         ("max.in.flight=6", "max.in.flight"),

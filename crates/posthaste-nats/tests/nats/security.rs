@@ -1,5 +1,7 @@
 //! Credentials, permissions and TLS.
 
+use std::sync::Arc;
+
 use base64::Engine;
 use base64::prelude::BASE64_URL_SAFE_NO_PAD as BASE64;
 use nkeys::KeyPair;
@@ -10,6 +12,11 @@ use posthaste_testkit::broker::{
 };
 use posthaste_testkit::record;
 use serde_json::{Value, json};
+use tokio::net::{TcpListener, TcpStream};
+use tokio_rustls::TlsAcceptor;
+use tokio_rustls::rustls::ServerConfig;
+use tokio_rustls::rustls::pki_types::pem::PemObject;
+use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer};
 
 use crate::server::{Server, publisher};
 
@@ -117,4 +124,44 @@ async fn tls_verifies_both_sides() {
     ] {
         assert_fails(&publisher(&url), record("r"), Unavailable, "cannot connect").await;
     }
+}
+
+/// nats-server 2.9 has no `handshake_first`, so a proxy terminates TLS.
+#[tokio::test]
+async fn tls_first_begins_with_the_handshake() {
+    let server = Server::start().await;
+    let (directory, upstream) = (server.process.directory(), server.address());
+    create_certificates(directory);
+    posthaste_connect::install_default_provider();
+    let config = ServerConfig::builder().with_no_client_auth().with_single_cert(
+        vec![CertificateDer::from_pem_file(directory.join("server.crt")).unwrap()],
+        PrivateKeyDer::from_pem_file(directory.join("server.key")).unwrap(),
+    );
+    let acceptor = TlsAcceptor::from(Arc::new(config.unwrap()));
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let url = format!(
+        "nats://{}?subject=events&ca_file={}/ca.crt",
+        listener.local_addr().unwrap(),
+        directory.display()
+    );
+    tokio::spawn(async move {
+        loop {
+            let client = acceptor.accept(listener.accept().await.unwrap().0);
+            let server = TcpStream::connect(upstream.clone());
+            tokio::spawn(async {
+                tokio::io::copy_bidirectional(&mut client.await?, &mut server.await?).await
+            });
+        }
+    });
+    assert_fails(&publisher(&format!("{url}&connect_timeout=50ms")), record("r"), Unavailable, "tls_first")
+        .await;
+    let url = format!("{url}&tls_first=true");
+    publisher(&url).publish(record("r").into()).await.unwrap();
+    assert_fails(
+        &publisher(&url.replace("/ca.crt", "/other-ca.crt")),
+        record("r"),
+        Unavailable,
+        "certificate",
+    )
+    .await;
 }

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use async_nats::jetstream::{self, stream};
 use async_nats::{Client, ConnectOptions};
-use posthaste::{Publisher, async_trait};
+use posthaste::{FailureClass, Publisher, Record, RetryPolicy, async_trait};
 use posthaste_nats::{NatsOptions, NatsPublisher};
 use posthaste_testkit::broker::{Broker, LONG_TIMEOUT, ServerProcess, arrival};
 use posthaste_testkit::{Arrival, reserve_port};
@@ -18,6 +18,15 @@ pub(crate) struct Server {
 }
 
 impl Server {
+    /// Starts a server without streams.
+    pub(crate) async fn with(config: &str) -> Self {
+        let port = reserve_port();
+        let command = format!("nats-server --addr 127.0.0.1 --port {port} --config nats.conf");
+        let server = Self { process: ServerProcess::new(&command, "Server is ready"), port };
+        server.configure(config).await;
+        server
+    }
+
     /// Restarts the server with this configuration. Its streams are kept.
     pub(crate) async fn configure(&self, config: &str) {
         self.file(
@@ -62,13 +71,19 @@ pub(crate) fn publisher(url: &str) -> NatsPublisher {
     NatsPublisher::new(NatsOptions::from_url(url).unwrap().publish_timeout(LONG_TIMEOUT))
 }
 
+/// Asserts that a publish fails without counting an attempt, even if attempts are limited. Returns the reason.
+pub(crate) async fn assert_waits(publisher: &NatsPublisher, record: Record) -> String {
+    let error = publisher.publish(record.into()).await.unwrap_err();
+    let is_counted = matches!(error.class(), FailureClass::Failed | FailureClass::Rejected)
+        && error.uncounted_retry(&RetryPolicy::default().max_attempts(1)).is_none();
+    assert!(!is_counted, "{error:?}");
+    error.reason().to_owned()
+}
+
 #[async_trait]
 impl Broker for Server {
     async fn start() -> Self {
-        let port = reserve_port();
-        let command = format!("nats-server --addr 127.0.0.1 --port {port} --config nats.conf");
-        let server = Self { process: ServerProcess::new(&command, "Server is ready"), port };
-        server.configure("").await;
+        let server = Self::with("").await;
         server.create_stream("events", stream::Config::default()).await;
         server
     }

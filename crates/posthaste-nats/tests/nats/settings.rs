@@ -62,6 +62,17 @@ async fn the_reference_sdk_reads_cloudevents() {
     assert_eq!(serde_json::from_slice::<Value>(&output.stdout).unwrap(), expected);
 }
 
+#[tokio::test]
+async fn the_default_content_type_fills_in_a_missing_one() {
+    let server = Server::start().await;
+    let publisher = publisher(&server.url("subject=events&default_content_type=application/ld+json"));
+    for record in [Record { content_type: None, ..record("r") }, record("r")] {
+        publisher.publish(record.into()).await.unwrap();
+    }
+    let types: Vec<_> = server.arrived().await.into_iter().map(|it| it.content_type.unwrap()).collect();
+    assert_eq!(types, ["application/ld+json", "text/plain"]);
+}
+
 #[test]
 fn invalid_settings_are_named() {
     for (rest, text) in [
@@ -74,6 +85,8 @@ fn invalid_settings_are_named() {
         ("?subject=s&nkey=hunter2", "seed"),
         ("?subject=s&creds=/missing.creds", "/missing.creds"),
         ("?subject=s&creds=Cargo.toml", "JWT"),
+        ("?subject=s&domain=a.b", "JetStream domain"),
+        ("?subject=s&tls_first=true&tls=false", "conflicts"),
         ("?subject=s&topic=t", "topic"),
     ] {
         let error = NatsOptions::from_url(&format!("nats://host{rest}")).unwrap_err().to_string();

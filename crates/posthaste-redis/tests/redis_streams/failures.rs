@@ -1,7 +1,8 @@
 //! Outages and refused messages.
 
 use posthaste::FailureClass::{Failed, Rejected, Throttled, Unavailable};
-use posthaste::{Publisher, RetryPolicy};
+use posthaste::{Publisher, Record, RetryPolicy};
+use posthaste_redis::{RedisOptions, RedisPublisher};
 use posthaste_testkit::broker::{
     Broker, BrokerFixture, SHORT_TIMEOUT, assert_fails, assert_recovers, eventually, with_event_type,
     with_header, with_size,
@@ -87,6 +88,32 @@ async fn wait_confirms_only_replicated_entries() {
     assert_eq!(primary.query::<usize>("XLEN other"), before + 1, "retries append no copies");
     link.heal();
     eventually(|| publisher.publish(record("r").into())).await;
+}
+
+#[tokio::test]
+async fn a_wait_that_cannot_succeed_appends_no_copies() {
+    let server = Server::start().await;
+    server.run("ACL SETUSER relay on >p ~* +xadd");
+    for query in ["wait_timeout=1m", "user=relay&password=p"] {
+        let options = RedisOptions::from_url(&server.url(&format!("stream=events&wait=1&{query}"))).unwrap();
+        let publisher = RedisPublisher::new(options.publish_timeout(SHORT_TIMEOUT));
+        for _ in 0..2 {
+            assert_fails(&publisher, record("r"), Unavailable, "").await;
+        }
+        assert_eq!(server.query::<usize>("XLEN events"), 0, "{query}");
+    }
+}
+
+#[tokio::test]
+async fn only_an_entry_id_confirms() {
+    // They reply with an integer, OK and nil.
+    for command in ["RPUSH", "MSET", "BLPOP"] {
+        let server = Server::new(&format!("--rename-command XADD original --rename-command {command} XADD"));
+        server.process.start().await;
+        let record = Record { payload: Some("0.01".into()), ..record("r") };
+        assert_fails(&publisher(&server.url("stream={event_type}")), record, Unavailable, "not an entry id")
+            .await;
+    }
 }
 
 #[tokio::test]

@@ -1,6 +1,6 @@
 //! URL parameters.
 
-use posthaste::Publisher;
+use posthaste::{Publisher, Record};
 use posthaste_redis::RedisOptions;
 use posthaste_testkit::broker::Broker;
 use posthaste_testkit::record;
@@ -30,6 +30,17 @@ async fn the_path_selects_the_database() {
         .await
         .unwrap();
     assert!(server.query::<String>("INFO keyspace").contains("db3:keys=1"));
+}
+
+#[tokio::test]
+async fn the_default_content_type_fills_in_a_missing_one() {
+    let server = Server::start().await;
+    let publisher = publisher(&server.url("stream=events&default_content_type=application/ld+json"));
+    for record in [Record { content_type: None, ..record("r") }, record("r")] {
+        publisher.publish(record.into()).await.unwrap();
+    }
+    let types: Vec<_> = server.arrived().await.into_iter().map(|it| it.content_type.unwrap()).collect();
+    assert_eq!(types, ["application/ld+json", "text/plain"]);
 }
 
 #[test]

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::{join_all, select_all};
-use posthaste::{DEFAULT_DESTINATION, RelayBuilder, Route};
+use posthaste::{DEFAULT_DESTINATION, Finding, RelayBuilder, Route};
 
 use super::args::RelayArgs;
 use crate::config::{Destination, DestinationArgs, Sources, nearest};
@@ -74,17 +74,16 @@ impl Plan {
         self.served().map(|(planned, _)| planned.name.clone()).collect()
     }
 
-    /// Checks each served destination without publishing or changing anything. Returns its name, kind and result.
-    pub(crate) async fn probe(&self) -> Vec<(String, &'static str, Result<(), Failure>)> {
-        let probes = self.served().map(|(planned, config)| async move {
-            let result = tokio::time::timeout(planned.relay_timeout, config.probe()).await;
-            (
-                planned.name.clone(),
-                planned.kind.name,
-                result.unwrap_or_else(|_| Err(Failure::failed("timed out"))),
-            )
-        });
-        join_all(probes).await
+    /// Settings of the served destinations that are accepted but not applied as given.
+    pub(crate) fn warnings(&self) -> impl Iterator<Item = Finding> {
+        self.served()
+            .flat_map(|(planned, config)| config.warnings().into_iter().map(|found| planned.label(found)))
+    }
+
+    /// Checks each served destination without publishing or changing anything.
+    pub(crate) async fn diagnose(&self) -> Vec<Finding> {
+        let probes = join_all(self.served().map(|(planned, config)| planned.diagnose(config))).await;
+        probes.into_iter().flatten().chain(self.warnings()).collect()
     }
 
     /// Configures a relay that is only validated, not run.
@@ -135,6 +134,30 @@ impl Planned {
         let config = is_served.then(|| destination.configure(to, timeout)).transpose()?;
         let relay_timeout = timeout.saturating_mul(2).min(posthaste::MAX_DELAY).max(timeout);
         Ok(Self { name, kind, args, relay_timeout, config })
+    }
+
+    async fn diagnose(&self, config: &dyn Config) -> Vec<Finding> {
+        let check = "destination";
+        let result = tokio::time::timeout(self.relay_timeout, config.probe()).await;
+        match result.unwrap_or_else(|_| Err(Failure::failed("timed out"))) {
+            Ok(findings) => {
+                let available =
+                    Finding::ok(check, format!("{} ({}) is available", self.name, self.kind.name));
+                std::iter::once(available)
+                    .chain(findings.into_iter().map(|found| self.label(found)))
+                    .collect()
+            }
+            Err(failure) => {
+                let fix =
+                    "check that the destination is running, and its address, credentials and TLS settings";
+                vec![self.label(Finding::error(check, failure.text(), failure.hint_or(fix)))]
+            }
+        }
+    }
+
+    fn label(&self, mut finding: Finding) -> Finding {
+        finding.message = format!("{} ({}): {}", self.name, self.kind.name, finding.message);
+        finding
     }
 
     fn destination(&self, client: Arc<dyn Client>, settings: &RelayArgs) -> posthaste::Destination {

@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use posthaste::{MessageId, PublishError, Publisher, Record};
+use posthaste_connect::DefaultContentType;
 use serde::Serialize;
 use tokio::sync::mpsc::{self, UnboundedReceiver, UnboundedSender};
 use tokio::sync::{Notify, oneshot};
@@ -22,6 +23,7 @@ use crate::output::{PayloadFields, non_empty, timestamp};
 pub(crate) struct StdoutPublisher {
     lines: UnboundedSender<Line>,
     timeout: Duration,
+    default_content_type: DefaultContentType,
     /// Lines that somebody stopped waiting for while they were being written.
     in_doubt: Mutex<HashMap<MessageId, Ticket>>,
     end: Arc<End>,
@@ -82,12 +84,16 @@ fn decide(claim: &AtomicU8, what: u8) -> bool {
 impl StdoutPublisher {
     /// A publisher that writes to `output` on a thread of its own. An output that takes nothing for longer than
     /// the timeout counts as down.
-    pub(crate) fn start(output: impl Write + Send + 'static, timeout: Duration) -> io::Result<Self> {
+    pub(crate) fn start(
+        output: impl Write + Send + 'static,
+        timeout: Duration,
+        default_content_type: DefaultContentType,
+    ) -> io::Result<Self> {
         let (lines, receiver) = mpsc::unbounded_channel();
         let end = Arc::new(End::default());
         let writer = Writer { output, lines: receiver, end: end.clone() };
         thread::Builder::new().name("stdout".into()).spawn(move || writer.run())?;
-        Ok(Self { lines, timeout, in_doubt: Mutex::default(), end })
+        Ok(Self { lines, timeout, default_content_type, in_doubt: Mutex::default(), end })
     }
 
     /// Where to learn that the output ended.
@@ -117,6 +123,7 @@ impl StdoutPublisher {
 #[async_trait]
 impl Publisher for StdoutPublisher {
     async fn publish(&self, record: Arc<Record>) -> Result<(), PublishError> {
+        let record = self.default_content_type.apply(record);
         let ticket = self.submit(&record)?;
         let mut waiting = Waiting { publisher: self, id: record.id, ticket: Some(ticket) };
         let written = tokio::time::timeout(self.timeout, waiting.written()).await;
@@ -326,7 +333,8 @@ mod tests {
         let (begun_sender, begun) = mpsc::unbounded_channel();
         let gate = Gate { may_write, written: written_sender, begun: begun_sender };
         Bench {
-            publisher: StdoutPublisher::start(gate, Duration::from_mins(1)).unwrap(),
+            publisher: StdoutPublisher::start(gate, Duration::from_mins(1), DefaultContentType::default())
+                .unwrap(),
             open,
             written,
             begun,

@@ -1,0 +1,57 @@
+//! Shares `WAIT` among the publishes of one connection.
+
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+
+use posthaste::PublishError;
+use tokio::sync::Mutex;
+
+#[derive(Default)]
+pub(crate) struct Replication {
+    started: AtomicU64,
+    completed: AtomicU64,
+    is_working: AtomicBool,
+    /// The replica count that the last `WAIT` returned. Locked while one runs.
+    acknowledged: Mutex<u16>,
+}
+
+/// The number of the last `WAIT` that had completed when a publish began.
+#[derive(Clone, Copy)]
+pub(crate) struct Start(u64);
+
+impl Replication {
+    pub(crate) fn start(&self) -> Start {
+        Start(self.completed.load(Ordering::SeqCst))
+    }
+
+    /// Whether the last `WAIT` succeeded. False on a new connection.
+    pub(crate) fn is_working(&self) -> bool {
+        self.is_working.load(Ordering::Relaxed)
+    }
+
+    /// Waits until `required` replicas have every write that was answered before this call.
+    ///
+    /// `WAIT` blocks the connection, so callers share the first one that starts after their call. A publish that has
+    /// already waited for one that timed out fails with it, because a second one would not fit in the publish timeout.
+    pub(crate) async fn wait<F: Future<Output = Result<u16, PublishError>>>(
+        &self,
+        start: Start,
+        required: u16,
+        send_wait: impl FnOnce() -> F,
+    ) -> Result<(), PublishError> {
+        let started_before = self.started.load(Ordering::SeqCst);
+        let mut acknowledged = self.acknowledged.lock().await;
+        let completed = self.completed.load(Ordering::SeqCst);
+        let has_timed_out = completed > start.0 && *acknowledged < required;
+        if completed <= started_before && !has_timed_out {
+            let number = self.started.fetch_add(1, Ordering::SeqCst) + 1;
+            *acknowledged = send_wait().await?;
+            self.completed.store(number, Ordering::SeqCst);
+            self.is_working.store(*acknowledged >= required, Ordering::Relaxed);
+        }
+        if *acknowledged < required {
+            let reason = format!("WAIT timed out: {acknowledged} of {required} Redis replicas acknowledged");
+            return Err(PublishError::unavailable(reason));
+        }
+        Ok(())
+    }
+}
