@@ -10,7 +10,7 @@ use serde_json::Value;
 use crate::http::Asked;
 use crate::support::{Bed, Running};
 
-struct Ui {
+pub(crate) struct Ui {
     process: Running,
     address: String,
 }
@@ -19,12 +19,15 @@ impl Ui {
     fn start(bed: &Bed, options: &[&str]) -> Self {
         let defaults =
             ["ui", "--listen", "0", "--refresh", "100ms", "--time-limit", "2m", "--log-format", "json"];
-        let mut process = bed.start(&[&defaults, options].concat());
+        Self::of(bed.start(&[&defaults, options].concat()))
+    }
+
+    pub(crate) fn of(mut process: Running) -> Self {
         let address = process.line().split('/').nth(2).unwrap().to_owned();
         Self { process, address }
     }
 
-    fn send(&self, request: &str, credentials: &str) -> String {
+    pub(crate) fn send(&self, request: &str, credentials: &str) -> String {
         let request = format!(
             "{request} HTTP/1.1\r\nHost: localhost\r\nOrigin: http://localhost\r\nAuthorization: Basic {}\r\n\
              Connection: close\r\n\r\n",

@@ -1,15 +1,16 @@
 //! Released flags, variables, configuration keys, JSON fields, metrics and routes still exist.
 
 use std::collections::BTreeSet;
-use std::process::Stdio;
+use std::process::{Command, Stdio};
 
 use serde_json::Value;
 
-use super::{Binary, CURRENT, recorded};
+use super::{Binary, CURRENT, recorded, releases};
 use crate::http::Asked;
 use crate::support::{Bed, json_lines, run};
+use crate::ui::Ui;
 
-/// What a binary offers, one entry per line of `released/interface.txt`.
+/// What a binary offers, one entry per line of `released/COMMIT/interface.txt`.
 #[derive(Default)]
 struct Interface(BTreeSet<String>);
 
@@ -91,6 +92,57 @@ impl Interface {
         self.0.extend(routes.map(|route| format!("route {route}")));
         self.add_json("status", &serde_json::from_str(&binary.ok(&["status", "--json"])).unwrap());
     }
+
+    /// Adds the JSON of the commands that search, explain and repair, on messages in every state.
+    fn add_operations(&mut self, binary: &Binary<'_>) {
+        binary.enqueue(BLOCKED_MESSAGES);
+        let processed = json_lines(&binary.ok(&["list", "--json", "--event-type", "text"])).remove(0);
+        let processed = processed["id"].as_str().unwrap();
+        for command in [
+            "explain",
+            "explain --event-type blocked",
+            "explain --aggregate b/1",
+            "pause default",
+            "status",
+            "doctor --to null",
+            "resume default",
+            "retry --event-type blocker --yes",
+            &format!("cancel {processed} --dry-run"),
+            "cancel --aggregate b/1 --yes",
+            "list --state dead",
+            "list --group-by error",
+            "show --event-type blocker",
+            "redrive --event-type blocker --yes",
+            "discard --event-type blocked --yes",
+            "replay --event-type bytes --yes",
+            "purge --event-type text --yes",
+        ] {
+            let arguments: Vec<_> = command.split(' ').chain(["--json"]).collect();
+            let ran = run(binary.command(&arguments), b"");
+            let lines = json_lines(&ran.stdout);
+            assert!(!lines.is_empty(), "{command}: {ran:?}");
+            lines.iter().for_each(|line| self.add_json(arguments[0], line));
+        }
+    }
+
+    fn add_dashboard(&mut self, binary: &Binary<'_>) {
+        let ui = Ui::of(binary.start(&["ui", "--listen", "0"], Stdio::piped()));
+        let pages = "/ /overview /find?q=k /messages /dead /relays /activity /timeline?aggregate=b/1 \
+            /messages/01890a5d-ac96-774b-bcce-b302099a8057 /dead?exact_error=x \
+            /messages?state=ready&aggregate=b/1&event_type=e&idempotency_key=k&error=x&since=2h&until=now&order=oldest";
+        let mut requests: Vec<_> = pages.split(' ').map(|page| format!("GET {page}")).collect();
+        for verb in ["pause", "resume", "retry", "cancel", "replay", "redrive", "discard"] {
+            let query = match verb {
+                "pause" | "resume" => "destination=default",
+                _ => "event_type=none&confirmed=1",
+            };
+            requests.extend(["GET", "POST"].map(|method| format!("{method} /actions/{verb}?{query}")));
+        }
+        for request in requests {
+            let response = ui.send(&request, "");
+            self.0.insert(format!("dashboard {request} {}", response.split(' ').nth(1).unwrap()));
+        }
+    }
 }
 
 fn between<'a>(text: &'a str, start: &str, end: &[char]) -> Option<&'a str> {
@@ -100,6 +152,10 @@ fn between<'a>(text: &'a str, start: &str, end: &[char]) -> Option<&'a str> {
 const MESSAGES: &str = r#"{"event_type":"text","aggregate_type":"a","aggregate_id":"1","payload":"x","content_type":"text/plain"}
 {"event_type":"bytes","payload_base64":"/w==","headers":{"name":"value"},"idempotency_key":"k"}
 {"event_type":"delayed","id":"01890a5d-ac96-774b-bcce-b302099a8057","delay":"1h"}
+"#;
+
+const BLOCKED_MESSAGES: &str = r#"{"event_type":"blocker","aggregate_type":"b","aggregate_id":"1","delay":"1h"}
+{"event_type":"blocked","aggregate_type":"b","aggregate_id":"1"}
 "#;
 
 pub(super) fn interface_of(path: &str) -> BTreeSet<String> {
@@ -119,33 +175,60 @@ pub(super) fn interface_of(path: &str) -> BTreeSet<String> {
         let shown = binary.ok(&["show", "--json", message["id"].as_str().unwrap()]);
         interface.add_json("show", &serde_json::from_str(&shown).unwrap());
     }
+    // The first release has neither.
+    if interface.0.contains("flag posthaste explain --json") {
+        interface.add_operations(&binary);
+        interface.add_dashboard(&binary);
+    }
     interface.0
 }
 
-/// Checks that every key of the recorded configuration files takes effect.
-pub(super) fn check_configuration(path: &str) {
+/// A directory with the files that the recorded configurations name.
+fn configuration_directory() -> Bed {
+    const SEED: &str = "SUACSSL3UAHUDXKFSNVUZRF5UHPMWZ6BFDTJ7M6USDXIEDNPPQYYYCU3VY";
     let bed = Bed::bare();
     bed.file("database-url", "postgres://127.0.0.1:1/shop");
     bed.file("destination-url", "null");
-    for text in recorded("configurations.txt").split("\n---\n") {
+    bed.file("secret", "whsec_MfKQ9r8GKYqrTwjUPD8ILPZIo2LaLaSw");
+    bed.file("headers", "x-tenant: acme");
+    bed.file("nkey", SEED);
+    let section = |name, text| format!("-----BEGIN {name}-----\n{text}\n------END {name}------\n");
+    bed.file("credentials", section("NATS USER JWT", "a.b.c") + &section("USER NKEY SEED", SEED));
+    let certificate =
+        "req -x509 -newkey ec -pkeyopt ec_paramgen_curve:prime256v1 -nodes -subj /CN=relay -keyout -";
+    let mut openssl = Command::new("openssl");
+    openssl.args(certificate.split(' '));
+    bed.file("client.pem", run(openssl, b"").succeeded());
+    bed
+}
+
+/// Checks that every key of a release's configuration files takes effect.
+pub(super) fn check_configuration(path: &str, release: &str) {
+    let bed = configuration_directory();
+    for text in recorded(release, "configurations.txt").split("\n---\n") {
         let file = bed.file("posthaste.toml", text);
         let mut command = Binary { path, bed: &bed }.command(&["config", "check", "--config", &file]);
         command.env_remove("POSTHASTE_DATABASE_URL");
         let effective = run(command, b"").succeeded();
         for setting in text.lines() {
-            assert!(effective.lines().any(|line| line.starts_with(setting)), "no {setting} in {effective}");
+            let redacted = format!("{} = \"***\"", setting.split(' ').next().unwrap());
+            let is_shown = |line: &str| line.starts_with(setting) || line.starts_with(&redacted);
+            assert!(effective.lines().any(is_shown), "no {setting} in {effective}");
         }
     }
 }
 
 #[test]
 fn released_flags_variables_fields_metrics_and_routes_exist() {
-    let (released, current) = (recorded("interface.txt"), interface_of(CURRENT));
-    let missing: Vec<_> = released.lines().filter(|entry| !current.contains(*entry)).collect();
-    assert!(missing.is_empty(), "removed or changed since the release: {missing:#?}");
+    let current = interface_of(CURRENT);
+    for release in releases() {
+        let released = recorded(&release, "interface.txt");
+        let missing: Vec<_> = released.lines().filter(|entry| !current.contains(*entry)).collect();
+        assert!(missing.is_empty(), "removed or changed since {release}: {missing:#?}");
+    }
 }
 
 #[test]
 fn released_configuration_keys_are_accepted() {
-    check_configuration(CURRENT);
+    releases().for_each(|release| check_configuration(CURRENT, &release));
 }

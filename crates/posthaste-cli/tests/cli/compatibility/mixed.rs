@@ -1,13 +1,14 @@
-//! The released binary beside the current one. `./test full mixed` builds it and runs these tests.
+//! Each released binary beside the current one. `./test full mixed` builds them and runs these tests.
 
 use std::fs::{self, File};
 
 use super::interface::{check_configuration, interface_of};
-use super::{ADD_INDEX, Binary, CURRENT, recorded};
+use super::{ADD_INDEX, Binary, CURRENT, FIRST_RELEASE, recorded, releases};
 use crate::support::{Bed, Running, check_numbered, json_lines, numbered_lines};
 
-fn released_binary() -> String {
-    std::env::var("POSTHASTE_TEST_RELEASED_BINARY").expect("POSTHASTE_TEST_RELEASED_BINARY is not set")
+fn released_binary(release: &str) -> String {
+    let directory = std::env::var("POSTHASTE_TEST_RELEASED_BINARIES");
+    format!("{}/posthaste-{release}", directory.expect("POSTHASTE_TEST_RELEASED_BINARIES is not set"))
 }
 
 fn stop(relay: Running) {
@@ -21,8 +22,8 @@ on_each_database!(
     a_rolling_upgrade_and_a_rollback_lose_nothing
 );
 
-fn a_rolling_upgrade_and_a_rollback_lose_nothing(bed: &Bed, database: &str) {
-    let (old, new) = (Binary { path: &released_binary(), bed }, Binary { path: CURRENT, bed });
+fn a_rolling_upgrade_and_a_rollback_lose_nothing(bed: &Bed, database: &str, release: &str) {
+    let (old, new) = (Binary { path: &released_binary(release), bed }, Binary { path: CURRENT, bed });
     let output = || File::options().create(true).append(true).open(bed.path("published")).unwrap();
     let messages = numbered_lines(2_000, 100);
     let mut messages = messages.split_inclusive('\n');
@@ -49,7 +50,8 @@ fn a_rolling_upgrade_and_a_rollback_lose_nothing(bed: &Bed, database: &str) {
     produce();
 
     if matches!(database, "mysql" | "mariadb") {
-        assert_eq!(new.ok(&["migrate", "--add", "sequence"]), "added sequence\n");
+        let expected = if release == FIRST_RELEASE { "added sequence\n" } else { "up to date\n" };
+        assert_eq!(new.ok(&["migrate", "--add", "sequence"]), expected);
     }
     stop(old_relay);
     produce();
@@ -68,8 +70,8 @@ on_each_database!(
     the_release_works_on_new_tables
 );
 
-fn the_release_works_on_new_tables(bed: &Bed, _database: &str) {
-    let old = Binary { path: &released_binary(), bed };
+fn the_release_works_on_new_tables(bed: &Bed, _database: &str, release: &str) {
+    let old = Binary { path: &released_binary(release), bed };
     bed.ok(&ADD_INDEX);
     assert_eq!(old.ok(&["migrate"]), "up to date\n");
     old.ok(&["enqueue", "--event-type", "e", "--idempotency-key", "k"]);
@@ -79,9 +81,12 @@ fn the_release_works_on_new_tables(bed: &Bed, _database: &str) {
 #[test]
 #[ignore = "needs the released binary"]
 fn the_recorded_interface_is_that_of_the_release() {
-    let actual: String = interface_of(&released_binary()).into_iter().map(|entry| entry + "\n").collect();
-    let path = concat!(env!("CARGO_TARGET_TMPDIR"), "/interface.txt");
-    fs::write(path, &actual).unwrap();
-    check_configuration(&released_binary());
-    assert!(actual == recorded("interface.txt"), "released/interface.txt differs from {path}");
+    for release in releases() {
+        let binary = released_binary(&release);
+        let actual: String = interface_of(&binary).into_iter().map(|entry| entry + "\n").collect();
+        let path = format!("{}/interface-{release}.txt", env!("CARGO_TARGET_TMPDIR"));
+        fs::write(&path, &actual).unwrap();
+        check_configuration(&binary, &release);
+        assert!(actual == recorded(&release, "interface.txt"), "the recorded interface differs from {path}");
+    }
 }

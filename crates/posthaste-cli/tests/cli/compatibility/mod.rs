@@ -1,38 +1,47 @@
-//! Compatibility with the last release. The files in `released/` record that release and change only with the next one.
+//! Compatibility with every release. The files in `released/COMMIT/` record a release and never change.
 
 use std::process::{Command, Stdio};
 
 use crate::support::{Bed, Running, isolated_command, run};
 
-/// One test for each database, on an empty database.
+/// One test for each database, which runs on an empty database for each release.
 macro_rules! on_each_database {
     ($(#[$attribute:meta])* $test:ident) => {
         mod $test {
+            use crate::compatibility::releases;
             use crate::mysql_server::Kind;
             use crate::support::Bed;
 
             #[test]
             $(#[$attribute])*
             fn sqlite() {
-                super::$test(&Bed::bare(), "sqlite");
+                for release in releases() {
+                    super::$test(&Bed::bare(), "sqlite", &release);
+                }
             }
 
             #[test]
             $(#[$attribute])*
             fn postgres() {
-                super::$test(&Bed::bare_on_postgres().unwrap(), "postgres");
+                for release in releases() {
+                    super::$test(&Bed::bare_on_postgres().unwrap(), "postgres", &release);
+                }
             }
 
             #[test]
             $(#[$attribute])*
             fn mysql() {
-                super::$test(&Bed::bare_on_mysql(Kind::MySql), "mysql");
+                for release in releases() {
+                    super::$test(&Bed::bare_on_mysql(Kind::MySql), "mysql", &release);
+                }
             }
 
             #[test]
             $(#[$attribute])*
             fn mariadb() {
-                super::$test(&Bed::bare_on_mysql(Kind::MariaDb), "mariadb");
+                for release in releases() {
+                    super::$test(&Bed::bare_on_mysql(Kind::MariaDb), "mariadb", &release);
+                }
             }
         }
     };
@@ -45,9 +54,22 @@ mod upgrade;
 const CURRENT: &str = env!("CARGO_BIN_EXE_posthaste");
 const ADD_INDEX: [&str; 3] = ["migrate", "--add", "idempotency-key-index"];
 
-fn recorded(name: &str) -> String {
-    let directory = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/cli/compatibility/released");
-    std::fs::read_to_string(format!("{directory}/{name}")).unwrap()
+const RECORDS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/cli/compatibility/released");
+/// This release has no schema additions, enqueue routines or cancelled messages.
+const FIRST_RELEASE: &str = "986bd30";
+
+/// The commits of all releases, or the one in `POSTHASTE_TEST_RELEASE`. Prints each, so that a failure names its release.
+fn releases() -> impl Iterator<Item = String> {
+    let name = |entry: std::io::Result<std::fs::DirEntry>| entry.unwrap().file_name().into_string().unwrap();
+    let releases = match std::env::var("POSTHASTE_TEST_RELEASE") {
+        Ok(release) => vec![release],
+        Err(_) => std::fs::read_dir(RECORDS).unwrap().map(name).collect(),
+    };
+    releases.into_iter().inspect(|release| println!("release {release}"))
+}
+
+fn recorded(release: &str, name: &str) -> String {
+    std::fs::read_to_string(format!("{RECORDS}/{release}/{name}")).unwrap()
 }
 
 /// One version of the binary, on a test's database.

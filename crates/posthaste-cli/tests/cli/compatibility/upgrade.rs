@@ -1,19 +1,19 @@
-//! Tables that the released binary wrote (`ci/record-fixtures`) keep their meaning.
+//! Tables that the released binaries wrote (`ci/record-fixtures`) keep their meaning.
 
 use posthaste::Inbox;
 use posthaste_mysql::{MySqlOptions, MySqlStore};
 use posthaste_postgres::{PostgresOptions, PostgresStore};
 use serde_json::{Value, json};
 
-use super::{ADD_INDEX, recorded};
+use super::{FIRST_RELEASE, recorded};
 use crate::support::Bed;
 
-fn restore(bed: &Bed, database: &str) {
-    let sql = recorded(&format!("{database}.sql"));
+fn restore(bed: &Bed, database: &str, release: &str) {
+    let sql = recorded(release, &format!("{database}.sql"));
     match database {
         "sqlite" => rusqlite::Connection::open(bed.database()).unwrap().execute_batch(&sql).unwrap(),
         "postgres" => drop(bed.schema().sql_as_it_is(&sql.replace("posthaste_fixture", &bed.schema().name))),
-        _ => drop(bed.mysql().sql(&format!("USE {{}}; {sql}"))),
+        _ => drop(bed.mysql().sql(&format!("USE {{}}; {}", sql.replace("posthaste_fixture", "{}")))),
     }
 }
 
@@ -44,7 +44,13 @@ fn event_types(messages: &[Value]) -> Vec<&str> {
     messages.iter().map(|message| message["event_type"].as_str().unwrap()).collect()
 }
 
-fn check_contents(bed: &Bed, database: &str) {
+fn check_contents(bed: &Bed, database: &str, release: &str) {
+    if release != FIRST_RELEASE {
+        assert_eq!(event_types(&bed.list(&["--state", "cancelled"])), ["cancelled"]);
+        bed.ok(&["discard", "--state", "cancelled", "--yes"]);
+    }
+    assert_eq!(event_types(&bed.list(&["--idempotency-key", "used"])), ["processed"]);
+    assert_eq!(event_types(&bed.list(&["--aggregate", "order/2"])), ["dead", "ready"]);
     for (state, expected) in [
         ("processed", &["processed"][..]),
         ("dead", &["dead", "parking"]),
@@ -74,45 +80,94 @@ fn check_contents(bed: &Bed, database: &str) {
 
 on_each_database!(released_tables_work_without_migrating);
 
-fn released_tables_work_without_migrating(bed: &Bed, database: &str) {
-    restore(bed, database);
+fn released_tables_work_without_migrating(bed: &Bed, database: &str, release: &str) {
+    restore(bed, database, release);
     assert_eq!(bed.ok(&["migrate", "--check"]), "up to date\n");
-    check_contents(bed, database);
+    check_contents(bed, database, release);
 }
 
 on_each_database!(released_tables_take_additions);
 
-fn released_tables_take_additions(bed: &Bed, database: &str) {
-    restore(bed, database);
+fn released_tables_take_additions(bed: &Bed, database: &str, release: &str) {
+    restore(bed, database, release);
     assert_eq!(bed.ok(&["migrate"]), "up to date\n");
-    let check = [&ADD_INDEX[..], &["--check"]].concat();
-    let pending = bed.run(&check);
-    assert_eq!((pending.code, pending.stdout.as_str()), (1, "pending idempotency-key-index\n"));
-    assert_eq!(bed.ok(&ADD_INDEX), "added idempotency-key-index\n");
-    assert_eq!(bed.ok(&ADD_INDEX), "up to date\n");
-    assert_eq!(bed.ok(&check), "up to date\n");
-    check_contents(bed, database);
+    for name in ["idempotency-key-index", "aggregate-index"] {
+        let (add, check) = (["migrate", "--add", name], ["migrate", "--add", name, "--check"]);
+        if release == FIRST_RELEASE {
+            let pending = bed.run(&check);
+            assert_eq!((pending.code, pending.stdout), (1, format!("pending {name}\n")));
+            assert_eq!(bed.ok(&add), format!("added {name}\n"));
+        }
+        assert_eq!(bed.ok(&check), "up to date\n");
+        assert_eq!(bed.ok(&add), "up to date\n");
+    }
+    check_contents(bed, database, release);
 }
 
 on_each_database!(released_tables_are_converted_to_a_sequence);
 
-fn released_tables_are_converted_to_a_sequence(bed: &Bed, database: &str) {
-    restore(bed, database);
+fn released_tables_are_converted_to_a_sequence(bed: &Bed, database: &str, release: &str) {
+    restore(bed, database, release);
     let convert = ["migrate", "--add", "sequence"];
     if matches!(database, "sqlite" | "postgres") {
         bed.run(&convert).failed_with(2, &["is for MySQL"]);
         return;
     }
     let advice = "posthaste migrate --add sequence";
-    assert!(bed.run(&["doctor"]).stdout.contains(advice));
-    let pending = bed.run(&[&convert[..], &["--check"]].concat());
-    assert_eq!((pending.code, pending.stdout.as_str()), (1, "pending sequence\n"));
-    let converted = bed.run(&convert);
-    assert!(converted.stderr.contains("producers and relays wait"), "{converted:?}");
-    assert_eq!(converted.succeeded(), "added sequence\n");
+    if release == FIRST_RELEASE {
+        assert!(bed.run(&["doctor"]).stdout.contains(advice));
+        let pending = bed.run(&[&convert[..], &["--check"]].concat());
+        assert_eq!((pending.code, pending.stdout.as_str()), (1, "pending sequence\n"));
+        let converted = bed.run(&convert);
+        assert!(converted.stderr.contains("producers and relays wait"), "{converted:?}");
+        assert_eq!(converted.succeeded(), "added sequence\n");
+    }
     assert_eq!(bed.ok(&convert), "up to date\n");
     assert!(!bed.run(&["doctor"]).stdout.contains(advice));
-    check_contents(bed, database);
+    check_contents(bed, database, release);
+}
+
+// SQLite has no routines, so the command enqueues there.
+on_each_database!(the_enqueue_routine_works_before_and_after_migrating);
+
+fn the_enqueue_routine_works_before_and_after_migrating(bed: &Bed, database: &str, release: &str) {
+    restore(bed, database, release);
+    let enqueue = |event_type: &str, key: &str| {
+        let values = format!(
+            r#"'{event_type}', '"grüße"', 'order', '2', '{{"tenant": "acme"}}', NULL, '{key}', NULL"#
+        );
+        match database {
+            "postgres" => drop(bed.schema().sql(&format!("SELECT {{}}.outbox_enqueue({values})"))),
+            "sqlite" => drop(bed.ok(&[
+                "enqueue",
+                "--event-type",
+                event_type,
+                "--aggregate=order/2",
+                "--payload=\"grüße\"",
+                "--header=tenant=acme",
+                "--idempotency-key",
+                key,
+                "--skip-duplicates",
+            ])),
+            _ => drop(bed.mysql().sql(&format!("CALL {{}}.outbox_enqueue({values})"))),
+        }
+    };
+    if release == FIRST_RELEASE {
+        bed.ok(&["migrate"]);
+    }
+    enqueue("duplicate", "used");
+    enqueue("before", "first");
+    bed.ok(&["migrate"]);
+    enqueue("duplicate", "first");
+    enqueue("after", "second");
+    let published = bed.drain();
+    assert_eq!(event_types(&published), ["ready", "before", "after"]);
+    for message in published {
+        assert_eq!(
+            (&message["payload"], &message["headers"]),
+            (&json!("\"grüße\""), &json!({ "tenant": "acme" }))
+        );
+    }
 }
 
 #[test]
