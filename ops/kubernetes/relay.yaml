@@ -1,5 +1,7 @@
-# Two relays that share the outbox's lanes. Create a Secret with the URLs first:
+# Two relays that share the outbox's lanes. Load the image into the cluster, or push it to your registry and change
+# its name below. Then create a Secret with the URLs:
 #
+#   docker build -f ops/docker/Dockerfile -t posthaste:0.1.0 .
 #   kubectl create secret generic posthaste --from-file=database-url --from-file=rabbitmq-url
 #   kubectl apply -f ops/kubernetes/relay.yaml
 apiVersion: v1
@@ -54,8 +56,21 @@ spec:
           type: RuntimeDefault
       initContainers:
         - name: config
-          image: posthaste:latest
+          image: &image posthaste:0.1.0
+          imagePullPolicy: IfNotPresent
           args: ["config", "check", "--config", "/etc/posthaste/posthaste.toml"]
+          resources: &resources
+            requests:
+              cpu: 100m
+              memory: 64Mi
+            limits:
+              # Allow at least twice window_bytes.
+              memory: 192Mi
+          securityContext: &security
+            allowPrivilegeEscalation: false
+            readOnlyRootFilesystem: true
+            capabilities:
+              drop: ["ALL"]
           volumeMounts: &mounts
             - name: config
               mountPath: /etc/posthaste
@@ -64,7 +79,8 @@ spec:
               readOnly: true
       containers:
         - name: relay
-          image: posthaste:latest
+          image: *image
+          imagePullPolicy: IfNotPresent
           args: ["relay", "--config", "/etc/posthaste/posthaste.toml"]
           env:
             - name: POSTHASTE_NAME
@@ -87,18 +103,8 @@ spec:
               port: http
             periodSeconds: 5
             failureThreshold: 3
-          resources:
-            requests:
-              cpu: 100m
-              memory: 64Mi
-            limits:
-              # Allow at least twice window_bytes.
-              memory: 192Mi
-          securityContext:
-            allowPrivilegeEscalation: false
-            readOnlyRootFilesystem: true
-            capabilities:
-              drop: ["ALL"]
+          resources: *resources
+          securityContext: *security
           volumeMounts: *mounts
       volumes:
         - name: config

@@ -1,10 +1,14 @@
 # Alerting rules for Prometheus. Adjust the thresholds to your needs, and prefix each runbook_url with the
-# address of your copy of this repository.
+# address of your copy of this repository. Scrape the relays of each outbox under a job of their own.
 groups:
   - name: posthaste
     rules:
       - alert: PosthasteNoRelay
-        expr: max(posthaste_relays) < 1 or absent(posthaste_build_info)
+        # A job is remembered for seven days after its last relay. Silence the alert when you retire an outbox.
+        expr: >-
+          max by (job) (posthaste_relays) < 1
+          or (max by (job) (last_over_time(posthaste_build_info[7d])) unless max by (job) (posthaste_build_info))
+          or absent_over_time(posthaste_build_info[7d])
         for: 2m
         labels: {severity: critical}
         annotations:
@@ -20,7 +24,7 @@ groups:
           description: Its /readyz response gives the reason.
           runbook_url: docs/runbook.md#no-relay-is-ready
       - alert: PosthasteLag
-        expr: max(posthaste_oldest_ready_age_seconds) > 60
+        expr: max by (job) (posthaste_oldest_ready_age_seconds) > 60
         for: 5m
         labels: {severity: critical}
         annotations:
@@ -28,7 +32,7 @@ groups:
           description: A destination is down or slow, or the relays cannot keep up.
           runbook_url: docs/runbook.md#lag-is-growing
       - alert: PosthasteBlockedMessages
-        expr: max(posthaste_messages{state="blocked"}) > 0
+        expr: max by (job) (posthaste_messages{state="blocked"}) > 0
         for: 30m
         labels: {severity: warning}
         annotations:
@@ -36,7 +40,7 @@ groups:
           description: Run `posthaste explain`. Relax this alert if you delay keyed messages on purpose.
           runbook_url: docs/runbook.md#a-key-is-stuck
       - alert: PosthasteDeadMessages
-        expr: max(posthaste_messages{state="dead"}) > 0
+        expr: max by (job) (posthaste_messages{state="dead"}) > 0
         for: 1m
         labels: {severity: warning}
         annotations:
@@ -44,7 +48,7 @@ groups:
           description: Inspect them with `posthaste list --state dead`, then redrive or discard them.
           runbook_url: docs/runbook.md#dead-letters-or-failing-publishes
       - alert: PosthasteDestinationUnavailable
-        expr: max by (destination) (posthaste_destination_state{state="unavailable"} or posthaste_destination_state{state="throttled"}) == 1
+        expr: max by (job, destination) (posthaste_destination_state{state="unavailable"} or posthaste_destination_state{state="throttled"}) == 1
         for: 5m
         labels: {severity: critical}
         annotations:
@@ -52,7 +56,7 @@ groups:
           description: No attempts are counted, and publishing resumes when it recovers.
           runbook_url: docs/runbook.md#a-destination-is-unavailable
       - alert: PosthasteDestinationPaused
-        expr: max by (destination) (posthaste_destination_paused) == 1
+        expr: max by (job, destination) (posthaste_destination_paused) == 1
         for: 1h
         labels: {severity: info}
         annotations:
@@ -60,7 +64,11 @@ groups:
           description: Messages wait until `posthaste resume {{ $labels.destination }}`.
           runbook_url: docs/runbook.md#a-destination-is-unavailable
       - alert: PosthasteFailures
-        expr: sum by (destination) (rate(posthaste_failed_total[10m])) > 0.1 * sum by (destination) (rate(posthaste_published_total[10m]) + rate(posthaste_failed_total[10m]))
+        # A destination that has never confirmed a message may have no published series.
+        expr: >-
+          9 * sum by (job, destination) (rate(posthaste_failed_total[10m]))
+          > (sum by (job, destination) (rate(posthaste_published_total[10m]))
+          or 0 * sum by (job, destination) (rate(posthaste_failed_total[10m])))
         for: 10m
         labels: {severity: warning}
         annotations:
@@ -68,7 +76,7 @@ groups:
           description: See the errors in `posthaste list --state waiting`.
           runbook_url: docs/runbook.md#dead-letters-or-failing-publishes
       - alert: PosthasteUnrouted
-        expr: max(posthaste_unrouted) > 0
+        expr: max by (job) (posthaste_unrouted) > 0
         for: 10m
         labels: {severity: warning}
         annotations:
@@ -76,21 +84,21 @@ groups:
           description: They stay pending and block their keys until a relay has a route for them.
           runbook_url: docs/runbook.md#messages-have-no-route
       - alert: PosthasteDuplicates
-        expr: sum(increase(posthaste_duplicate_risk_total[15m])) > 0
+        expr: sum by (job) (increase(posthaste_duplicate_risk_total[15m])) > 0
         labels: {severity: info}
         annotations:
           summary: Messages may have been published twice
           description: A relay lost its lease or was forced to stop while publishing.
           runbook_url: docs/runbook.md#duplicates-or-lost-leases
       - alert: PosthasteLeaseLosses
-        expr: sum(increase(posthaste_lease_losses_total[30m])) > 2
+        expr: sum by (job) (increase(posthaste_lease_losses_total[30m])) > 2
         labels: {severity: warning}
         annotations:
           summary: Relays are repeatedly losing their leases
           description: The database is slow, or a relay lacks CPU time.
           runbook_url: docs/runbook.md#duplicates-or-lost-leases
       - alert: PosthasteDatabaseFailures
-        expr: sum by (operation) (rate(posthaste_store_failures_total[5m])) > 0.2
+        expr: sum by (job, operation) (rate(posthaste_store_failures_total[5m])) > 0.2
         for: 5m
         labels: {severity: warning}
         annotations:

@@ -69,6 +69,9 @@ fn check_labels(expression: &str, known: &Labels) {
         let name = expression[..place].rsplit(|letter| !is_part(letter)).next().unwrap();
         for condition in expression[place + 1..].split('}').next().unwrap().split(',') {
             let (label, value) = condition.split_once('=').unwrap();
+            if label == "job" {
+                continue;
+            }
             let values = known.get(name).and_then(|labels| labels.get(label.trim_end_matches('!')));
             let is_known = values.is_some_and(|values| values.contains(value.trim_matches('"')));
             assert!(is_known, "{expression}: {name} never has {condition}");
@@ -78,8 +81,11 @@ fn check_labels(expression: &str, known: &Labels) {
     for (place, by) in expression.match_indices("by (") {
         for label in expression[place + by.len()..].split(')').next().unwrap().split(", ") {
             let is_known = named.iter().any(|name| known.get(name).is_some_and(|of| of.contains_key(label)));
-            // Prometheus itself adds the instance.
-            assert!(is_known || label == "instance", "{expression}: there is no label {label}");
+            // Prometheus itself adds the job and the instance.
+            assert!(
+                is_known || ["job", "instance"].contains(&label),
+                "{expression}: there is no label {label}"
+            );
         }
     }
 }
@@ -92,7 +98,9 @@ fn dashboard_alerts_and_documentation_name_the_programs_metrics() {
     let mut expressions = String::new();
     for panel in dashboard["panels"].as_array().unwrap() {
         for target in panel["targets"].as_array().into_iter().flatten() {
-            expressions.push_str(target["expr"].as_str().unwrap());
+            let expression = target["expr"].as_str().unwrap();
+            assert_eq!(expression.matches("posthaste_").count(), expression.matches("{job=\"$job\"").count());
+            expressions.push_str(expression);
             expressions.push('\n');
         }
     }
@@ -192,6 +200,39 @@ fn units_images_and_manifests_name_the_programs_options_variables_and_paths() {
     // So that a relay has the time to drain.
     let grace = deployment["spec"]["template"]["spec"]["terminationGracePeriodSeconds"].as_i64().unwrap();
     assert!(grace > 30 && printed.contains("drain_timeout = \"30s\"  # file"), "{printed}");
+}
+
+#[test]
+fn every_container_is_restricted_and_can_use_a_local_image() {
+    let manifests = yaml("ops/kubernetes/relay.yaml");
+    let pod = &manifests[1]["spec"]["template"]["spec"];
+    let image = concat!("posthaste:", env!("CARGO_PKG_VERSION"));
+    assert!(file("ops/docker/Dockerfile").contains(&format!("-t {image} ")));
+    for container in ["initContainers", "containers"].iter().flat_map(|kind| pod[*kind].as_vec().unwrap()) {
+        let security = &container["securityContext"];
+        assert_eq!(security["allowPrivilegeEscalation"].as_bool(), Some(false));
+        assert_eq!(security["readOnlyRootFilesystem"].as_bool(), Some(true));
+        assert_eq!(security["capabilities"]["drop"][0].as_str(), Some("ALL"));
+        assert!(container["resources"]["limits"]["memory"].as_str().is_some());
+        assert_eq!(container["image"].as_str(), Some(image));
+        assert_eq!(container["imagePullPolicy"].as_str(), Some("IfNotPresent"));
+    }
+}
+
+#[test]
+fn the_units_command_reads_its_credentials() {
+    let unit = file("ops/systemd/posthaste.service").replace("\\\n", " ");
+    assert!(!unit.contains("%d"), "that specifier needs systemd 251");
+    let bed = Bed::bare();
+    bed.file("database-url", bed.url());
+    bed.file("rabbitmq-url", "amqp://127.0.0.1:1/?exchange=x");
+    let options = unit.lines().find_map(|line| line.strip_prefix("ExecStart=/usr/local/bin/posthaste relay"));
+    let options = options.unwrap().replace("${CREDENTIALS_DIRECTORY}", ".").replace("/etc/posthaste", ".");
+    bed.file("posthaste.toml", file("posthaste.toml"));
+    let mut check = bare_command(&["config", "check"]);
+    check.args(options.split_whitespace()).current_dir(bed.path(""));
+    let printed = run(check, b"").succeeded();
+    assert!(printed.contains("./database-url") && printed.contains("./rabbitmq-url"), "{printed}");
 }
 
 #[test]

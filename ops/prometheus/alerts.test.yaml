@@ -1,0 +1,131 @@
+# Tests of alerts.yaml, run by ci/alerts. The outbox `orders` has the fault, and `billing` must neither hide nor share its alert.
+rule_files: [alerts.yaml]
+evaluation_interval: 1m
+tests:
+  - name: one of two outboxes loses its relays one by one, and gets one back
+    interval: 1m
+    input_series:
+      - {series: 'posthaste_build_info{job="orders", instance="a"}', values: 1x5 stale}
+      - {series: 'posthaste_build_info{job="orders", instance="b"}', values: 1x15 stale}
+      - {series: 'posthaste_build_info{job="orders", instance="c"}', values: _x100 1x20}
+      - {series: 'posthaste_build_info{job="billing"}', values: 1x120}
+    promql_expr_test:
+      - expr: count without (alertname, alertstate, severity) (ALERTS{alertname="PosthasteNoRelay", alertstate="firing"})
+        eval_time: 15m
+        exp_samples: []
+      - expr: count without (alertname, alertstate, severity) (ALERTS{alertname="PosthasteNoRelay", alertstate="firing"})
+        eval_time: 20m
+        exp_samples: [{labels: '{job="orders"}', value: 1}]
+      - expr: count without (alertname, alertstate, severity) (ALERTS{alertname="PosthasteNoRelay", alertstate="firing"})
+        eval_time: 95m
+        exp_samples: [{labels: '{job="orders"}', value: 1}]
+      - expr: count without (alertname, alertstate, severity) (ALERTS{alertname="PosthasteNoRelay", alertstate="firing"})
+        eval_time: 105m
+        exp_samples: []
+
+  - name: relays run but hold no lease
+    interval: 1m
+    input_series:
+      - {series: 'posthaste_build_info{job="orders"}', values: 1x10}
+      - {series: 'posthaste_relays{job="orders"}', values: 0x10}
+      - {series: 'posthaste_build_info{job="billing"}', values: 1x10}
+      - {series: 'posthaste_relays{job="billing"}', values: 2x10}
+    promql_expr_test:
+      - expr: count without (alertname, alertstate, severity) (ALERTS{alertname="PosthasteNoRelay", alertstate="firing"})
+        eval_time: 5m
+        exp_samples: [{labels: '{job="orders"}', value: 1}]
+
+  - name: no relay was ever scraped
+    interval: 1m
+    input_series: []
+    promql_expr_test:
+      - expr: count without (alertname, alertstate, severity) (ALERTS{alertname="PosthasteNoRelay", alertstate="firing"})
+        eval_time: 5m
+        exp_samples: [{labels: '{}', value: 1}]
+
+  - name: each fault names its outbox
+    interval: 1m
+    input_series:
+      - {series: 'posthaste_ready{job="orders"}', values: 0x70}
+      - {series: 'posthaste_ready{job="billing"}', values: 1x70}
+      - {series: 'posthaste_oldest_ready_age_seconds{job="orders"}', values: 90x70}
+      - {series: 'posthaste_oldest_ready_age_seconds{job="billing"}', values: 1x70}
+      - {series: 'posthaste_messages{job="orders", state="blocked"}', values: 1x70}
+      - {series: 'posthaste_messages{job="billing", state="blocked"}', values: 0x70}
+      - {series: 'posthaste_messages{job="orders", state="dead"}', values: 1x70}
+      - {series: 'posthaste_messages{job="billing", state="dead"}', values: 0x70}
+      - {series: 'posthaste_destination_state{job="orders", destination="default", state="throttled"}', values: 1x70}
+      - {series: 'posthaste_destination_state{job="billing", destination="default", state="throttled"}', values: 0x70}
+      - {series: 'posthaste_destination_paused{job="orders", destination="default"}', values: 1x70}
+      - {series: 'posthaste_destination_paused{job="billing", destination="default"}', values: 0x70}
+      - {series: 'posthaste_unrouted{job="orders"}', values: 1x70}
+      - {series: 'posthaste_unrouted{job="billing"}', values: 0x70}
+      - {series: 'posthaste_duplicate_risk_total{job="orders", destination="default"}', values: 0+1x70}
+      - {series: 'posthaste_duplicate_risk_total{job="billing", destination="default"}', values: 0x70}
+      - {series: 'posthaste_lease_losses_total{job="orders"}', values: 0+1x70}
+      - {series: 'posthaste_lease_losses_total{job="billing"}', values: 0x70}
+      - {series: 'posthaste_store_failures_total{job="orders", operation="read"}', values: 0+60x70}
+      - {series: 'posthaste_store_failures_total{job="billing", operation="read"}', values: 0+6x70}
+      - {series: 'posthaste_task_restarts_total{job="orders"}', values: 0+1x70}
+      - {series: 'posthaste_task_restarts_total{job="billing"}', values: 0x70}
+      - {series: 'posthaste_figures_age_seconds{job="orders"}', values: 200x70}
+      - {series: 'posthaste_figures_age_seconds{job="billing"}', values: 5x70}
+    promql_expr_test:
+      - expr: count without (alertname, alertstate, severity) (ALERTS{alertname="PosthasteNotReady", alertstate="firing"})
+        eval_time: 65m
+        exp_samples: [{labels: '{job="orders"}', value: 1}]
+      - expr: count without (alertname, alertstate, severity) (ALERTS{alertname="PosthasteLag", alertstate="firing"})
+        eval_time: 65m
+        exp_samples: [{labels: '{job="orders"}', value: 1}]
+      - expr: count without (alertname, alertstate, severity) (ALERTS{alertname="PosthasteBlockedMessages", alertstate="firing"})
+        eval_time: 65m
+        exp_samples: [{labels: '{job="orders"}', value: 1}]
+      - expr: count without (alertname, alertstate, severity) (ALERTS{alertname="PosthasteDeadMessages", alertstate="firing"})
+        eval_time: 65m
+        exp_samples: [{labels: '{job="orders"}', value: 1}]
+      - expr: count without (alertname, alertstate, severity) (ALERTS{alertname="PosthasteDestinationUnavailable", alertstate="firing"})
+        eval_time: 65m
+        exp_samples: [{labels: '{job="orders", destination="default"}', value: 1}]
+      - expr: count without (alertname, alertstate, severity) (ALERTS{alertname="PosthasteDestinationPaused", alertstate="firing"})
+        eval_time: 65m
+        exp_samples: [{labels: '{job="orders", destination="default"}', value: 1}]
+      - expr: count without (alertname, alertstate, severity) (ALERTS{alertname="PosthasteUnrouted", alertstate="firing"})
+        eval_time: 65m
+        exp_samples: [{labels: '{job="orders"}', value: 1}]
+      - expr: count without (alertname, alertstate, severity) (ALERTS{alertname="PosthasteDuplicates", alertstate="firing"})
+        eval_time: 65m
+        exp_samples: [{labels: '{job="orders"}', value: 1}]
+      - expr: count without (alertname, alertstate, severity) (ALERTS{alertname="PosthasteLeaseLosses", alertstate="firing"})
+        eval_time: 65m
+        exp_samples: [{labels: '{job="orders"}', value: 1}]
+      - expr: count without (alertname, alertstate, severity) (ALERTS{alertname="PosthasteDatabaseFailures", alertstate="firing"})
+        eval_time: 65m
+        exp_samples: [{labels: '{job="orders", operation="read"}', value: 1}]
+      - expr: count without (alertname, alertstate, severity) (ALERTS{alertname="PosthasteTaskRestarts", alertstate="firing"})
+        eval_time: 65m
+        exp_samples: [{labels: '{job="orders"}', value: 1}]
+      - expr: count without (alertname, alertstate, severity) (ALERTS{alertname="PosthasteFiguresStale", alertstate="firing"})
+        eval_time: 65m
+        exp_samples: [{labels: '{job="orders"}', value: 1}]
+
+  - name: the failure rate is that of one outbox, over all its event types
+    interval: 1m
+    input_series:
+      - {series: 'posthaste_failed_total{job="orders", destination="default", event_type="a"}', values: 0+2x30}
+      - {series: 'posthaste_published_total{job="orders", destination="default", event_type="b"}', values: 0+10x30}
+      - {series: 'posthaste_failed_total{job="billing", destination="default", event_type="a"}', values: 0+2x30}
+      - {series: 'posthaste_published_total{job="billing", destination="default", event_type="b"}', values: 0+1000x30}
+    promql_expr_test:
+      - expr: count without (alertname, alertstate, severity) (ALERTS{alertname="PosthasteFailures", alertstate="firing"})
+        eval_time: 25m
+        exp_samples: [{labels: '{job="orders", destination="default"}', value: 1}]
+
+  - name: every publish fails
+    interval: 1m
+    input_series:
+      - {series: 'posthaste_failed_total{job="orders", destination="default"}', values: 0+2x30}
+      - {series: 'posthaste_failed_total{job="billing", destination="default"}', values: 0x30}
+    promql_expr_test:
+      - expr: count without (alertname, alertstate, severity) (ALERTS{alertname="PosthasteFailures", alertstate="firing"})
+        eval_time: 25m
+        exp_samples: [{labels: '{job="orders", destination="default"}', value: 1}]
