@@ -7,7 +7,7 @@ const MAX_ANSWER_BYTES: u64 = 1024;
 /// Asks on stderr. Any answer but `y` or `yes` declines.
 pub(crate) fn ask(question: &str) -> bool {
     let mut answer = String::new();
-    let asked = write!(io::stderr(), "{question} [y/N] ")
+    let asked = write!(io::stderr(), "{} [y/N] ", crate::escape::printable_lines(question))
         .and_then(|()| io::stdin().lock().take(MAX_ANSWER_BYTES).read_line(&mut answer));
     asked.is_ok() && ["y", "yes"].contains(&answer.trim().to_lowercase().as_str())
 }

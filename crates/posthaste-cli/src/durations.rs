@@ -22,8 +22,8 @@ pub(crate) fn parse_wait(text: &str) -> Result<Duration, String> {
         let needs_unit = format!("needs a unit, as in {trimmed}s (units: ms, s, m, h, d)");
         return if number == 0.0 { Ok(Duration::ZERO) } else { Err(needs_unit) };
     }
-    humantime::parse_duration(trimmed)
-        .map_err(|_| "is not a duration; write it as 500ms, 30s, 5m, 12h, 7d or \"1h 30m\"".to_owned())
+    posthaste::text::parse_duration(trimmed)
+        .ok_or_else(|| "is not a duration; write it as 500ms, 30s, 5m, 12h, 7d or \"1h 30m\"".to_owned())
 }
 
 /// Parses a delay: a length of time of at most ten years.

@@ -7,7 +7,7 @@ use std::process::ExitCode;
 use posthaste::ErrorKind;
 
 use crate::database::redact;
-use crate::output::printable;
+use crate::escape::{printable, printable_lines};
 
 /// Why a command did not do what it was asked to.
 #[derive(Debug)]
@@ -119,7 +119,7 @@ pub(crate) fn sanitize(text: &str) -> String {
 
 /// Writes one line to stderr that is neither an error nor a hint.
 pub(crate) fn note(text: &str) {
-    let _ = writeln!(io::stderr(), "{}", redact(text));
+    let _ = writeln!(io::stderr(), "{}", printable_lines(&redact(text)));
 }
 
 impl From<posthaste::Error> for Failure {

@@ -1,18 +1,23 @@
 //! Logs, on stderr.
 
-use std::io::{self, IsTerminal};
+use std::fmt;
+use std::io::{self, IsTerminal, Write};
 
 use clap::ValueEnum;
 use tracing::Metadata;
 use tracing::level_filters::LevelFilter;
+use tracing_subscriber::field::RecordFields;
 use tracing_subscriber::filter::filter_fn;
+use tracing_subscriber::fmt::format::{DefaultFields, FormatFields, Writer};
 use tracing_subscriber::layer::SubscriberExt;
 use tracing_subscriber::util::SubscriberInitExt;
 use tracing_subscriber::{EnvFilter, Layer};
 
 use crate::database::redact;
+use crate::escape::{printable, printable_json};
 use crate::failure::{Failure, note};
 use crate::output::wants_colours;
+use crate::warnings;
 
 #[derive(Debug, clap::Args)]
 #[command(next_help_heading = "Logs (on stderr)")]
@@ -110,9 +115,37 @@ impl LogArgs {
         let registry = tracing_subscriber::registry().with(chosen);
         // An error: somebody has started logging before, which happens in tests only.
         let _ = match self.log_format {
-            Format::Text => registry.with(lines.with_filter(limit())).try_init(),
-            Format::Json => registry.with(lines.json().flatten_event(true).with_filter(limit())).try_init(),
+            Format::Text => registry.with(lines.fmt_fields(PrintableFields).with_filter(limit())).try_init(),
+            Format::Json => {
+                let lines = lines.json().flatten_event(true).with_writer(|| JsonStderr);
+                registry.with(lines.with_filter(limit())).try_init()
+            }
         };
+        warnings::print_to_log();
+    }
+}
+
+/// The default text format of fields, with invisible characters escaped.
+struct PrintableFields;
+
+impl<'w> FormatFields<'w> for PrintableFields {
+    fn format_fields<R: RecordFields>(&self, mut writer: Writer<'w>, fields: R) -> fmt::Result {
+        let mut text = String::new();
+        DefaultFields::new().format_fields(Writer::new(&mut text), fields)?;
+        writer.write_str(&printable(&text))
+    }
+}
+
+/// Stderr for JSON lines, with invisible characters escaped. The subscriber writes each line with one call.
+struct JsonStderr;
+
+impl Write for JsonStderr {
+    fn write(&mut self, line: &[u8]) -> io::Result<usize> {
+        io::stderr().write_all(&printable_json(line)).map(|()| line.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        io::stderr().flush()
     }
 }
 

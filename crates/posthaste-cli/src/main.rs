@@ -11,6 +11,7 @@ mod database;
 mod demo;
 mod destinations;
 mod durations;
+mod escape;
 mod failure;
 mod health;
 mod http;
@@ -22,6 +23,7 @@ mod output;
 mod progress;
 mod service;
 mod shutdown;
+mod warnings;
 
 use std::process::ExitCode;
 
@@ -29,6 +31,7 @@ use clap::error::{ContextValue, ErrorKind};
 use clap::parser::ValueSource;
 use clap::{ArgMatches, CommandFactory, FromArgMatches};
 use posthaste::ops::Action;
+use posthaste::text::is_invisible;
 
 use crate::cli::{Cli, Command};
 use crate::commands::config::What;
@@ -37,10 +40,16 @@ use crate::database::{Settings, Target, has_password, redact};
 use crate::failure::{Failure, MAX_MESSAGE_BYTES, note, sanitize, tell};
 
 fn main() -> ExitCode {
-    let Parsed { cli, sources, with_password } = match parse() {
-        Ok(parsed) => parsed,
-        Err(code) => return code,
-    };
+    posthaste::text::redirect_warnings(warnings::add);
+    let code = parse().map_or_else(|code| code, execute);
+    warnings::print_as_text();
+    code
+}
+
+fn execute(Parsed { cli, sources, with_password }: Parsed) -> ExitCode {
+    if sources.get("log_format").is_none_or(|format| format.text != "json") {
+        warnings::print_as_text();
+    }
     for (_, option, variable) in URLS.iter().filter(|(id, ..)| with_password.contains(id)) {
         let text = format!(
             "the password in {option} can be seen by other users of this machine; set {variable} instead"
@@ -160,5 +169,5 @@ fn usage_error(error: &clap::Error) -> ExitCode {
 }
 
 fn is_unprintable(value: &ContextValue) -> bool {
-    matches!(value, ContextValue::String(text) if text.len() > MAX_MESSAGE_BYTES || text.contains(char::is_control))
+    matches!(value, ContextValue::String(text) if text.len() > MAX_MESSAGE_BYTES || text.contains(is_invisible))
 }

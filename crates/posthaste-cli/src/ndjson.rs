@@ -8,6 +8,7 @@ use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use bytes::Bytes;
 use posthaste::{JSON, Message, Rules};
+use posthaste_connect::decode_text;
 use serde::Deserialize;
 use serde::de::{DeserializeOwned, Deserializer, Error as _, IgnoredAny, MapAccess, Visitor};
 use serde_json::value::RawValue;
@@ -187,15 +188,15 @@ impl<R: BufRead> Reader<R> {
             if !self.read_line()? {
                 return Ok(None);
             }
-            let mut text = self.buffer.as_slice();
-            if self.line == 1 {
-                text = text.strip_prefix(b"\xef\xbb\xbf").unwrap_or(text);
-            }
+            let line = Some(self.line);
+            // Any line can start with a byte order mark, because files get concatenated.
+            let text = decode_text(&self.buffer).map_err(|error| {
+                Failure::bad_input(format!("the input cannot be read: {error}")).at_line(line)
+            })?;
             if text.trim_ascii().is_empty() {
                 continue;
             }
-            let message = parse_line(text.trim_ascii()).map_err(Failure::bad_input);
-            let line = Some(self.line);
+            let message = parse_line(text.trim_ascii().as_bytes()).map_err(Failure::bad_input);
             let checked = message.and_then(|message| {
                 self.rules.check(&message)?;
                 Ok(Some(Input { message, line }))

@@ -8,6 +8,8 @@ use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use serde::Serialize;
 
+use crate::escape::{printable, printable_json, printable_lines};
+
 /// Buffered stdout. An error while writing ends the command: quietly where the reader went away.
 pub(crate) struct Output {
     stdout: BufWriter<Stdout>,
@@ -45,14 +47,19 @@ impl Output {
         Self { stdout: BufWriter::with_capacity(64 * 1024, stdout), colours }
     }
 
-    /// A line of text.
+    /// Text for people. Invisible characters other than line feeds are escaped.
     pub(crate) fn line(&mut self, text: impl std::fmt::Display) -> io::Result<()> {
+        self.script(&printable_lines(&text.to_string()))
+    }
+
+    /// Source code for another program, unchanged.
+    pub(crate) fn script(&mut self, text: &str) -> io::Result<()> {
         writeln!(self.stdout, "{text}")
     }
 
     /// One JSON object on one line.
     pub(crate) fn json(&mut self, value: &impl Serialize) -> io::Result<()> {
-        serde_json::to_writer(&mut self.stdout, value)?;
+        self.stdout.write_all(&printable_json(&serde_json::to_vec(value)?))?;
         self.stdout.write_all(b"\n")
     }
 
@@ -103,9 +110,9 @@ impl Table {
         Self { rows: vec![cells] }
     }
 
-    /// Adds a row.
+    /// Adds a row. Invisible characters are escaped.
     pub(crate) fn row(&mut self, cells: Vec<(String, Style)>) {
-        self.rows.push(cells);
+        self.rows.push(cells.into_iter().map(|(text, style)| (printable(&text), style)).collect());
     }
 
     /// Adds a row of a name and its value.
@@ -133,18 +140,6 @@ impl Table {
         }
         text
     }
-}
-
-/// Text from the database, made safe for a terminal: control characters are written as escapes.
-pub(crate) fn printable(text: &str) -> String {
-    text.chars().fold(String::with_capacity(text.len()), |mut safe, letter| {
-        if letter.is_control() {
-            let _ = write!(safe, "{}", letter.escape_default());
-        } else {
-            safe.push(letter);
-        }
-        safe
-    })
 }
 
 /// A time as `2026-01-31T12:00:00.000Z`.
@@ -200,11 +195,6 @@ mod tests {
             table.render(true),
             "\x1b[1mid\x1b[0m      \x1b[1mstate\x1b[0m\nlong-é  \x1b[31mdead\x1b[0m\nx\n"
         );
-    }
-
-    #[test]
-    fn control_characters_do_not_reach_the_terminal() {
-        assert_eq!(printable("a\x1b[31mb\nc\u{9b}é"), "a\\u{1b}[31mb\\nc\\u{9b}é");
     }
 
     #[test]

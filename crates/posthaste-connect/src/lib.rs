@@ -7,6 +7,7 @@
 mod cloud_events;
 mod connection_string;
 mod content_type;
+mod encoding;
 mod endpoint;
 mod grace;
 mod keywords;
@@ -23,6 +24,8 @@ mod url;
 pub use cloud_events::CloudEvents;
 pub use connection_string::{ConnectionString, Engine, Host, with_database};
 pub use content_type::DefaultContentType;
+#[doc(hidden)]
+pub use encoding::{decode_text, without_bom};
 pub use endpoint::Endpoint;
 pub use grace::GracePeriods;
 pub use lazy_connection::LazyConnection;

@@ -3,6 +3,7 @@
 use std::str::FromStr;
 use std::time::Duration;
 
+use posthaste::text::parse_duration;
 use posthaste::{Error, MAX_DELAY};
 
 use crate::url::{contains_address, is_name};
@@ -87,8 +88,8 @@ impl Parameters {
     /// The value is malformed, zero, or longer than ten years.
     pub fn take_duration(&mut self, name: &str) -> Result<Option<Duration>, Error> {
         let Some(text) = self.take(name) else { return Ok(None) };
-        match text.trim().parse().map(Duration::from_secs).or_else(|_| humantime::parse_duration(&text)) {
-            Ok(duration) if !duration.is_zero() && duration <= MAX_DELAY => Ok(Some(duration)),
+        match text.trim().parse().ok().map(Duration::from_secs).or_else(|| parse_duration(&text)) {
+            Some(duration) if !duration.is_zero() && duration <= MAX_DELAY => Ok(Some(duration)),
             _ => Err(invalid(format!(
                 "{name} must be a positive duration of at most ten years, such as 500ms or 10s"
             ))),

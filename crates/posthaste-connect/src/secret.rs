@@ -7,7 +7,7 @@ use std::path::Path;
 
 use posthaste::Error;
 
-use crate::invalid;
+use crate::{decode_text, invalid};
 
 const MAX_FILE_BYTES: usize = 64 * 1024;
 
@@ -24,7 +24,7 @@ impl Secret {
         let path = path.as_ref();
         let text = read_text_file(path, MAX_FILE_BYTES)
             .map_err(|error| invalid(format!("{} cannot be read: {error}", path.display())))?;
-        match text.trim_start_matches('\u{feff}').trim() {
+        match text.trim() {
             "" => Err(invalid(format!("{} is empty", path.display()))),
             secret => Ok(secret.into()),
         }
@@ -48,7 +48,7 @@ impl fmt::Debug for Secret {
     }
 }
 
-/// Reads a text file with a size limit, so that a wrong path cannot exhaust memory.
+/// Reads a text file with a size limit, so that a wrong path cannot exhaust memory. Removes a byte order mark.
 ///
 /// # Errors
 /// The file is unreadable, too large or not UTF-8.
@@ -58,5 +58,5 @@ pub fn read_text_file(path: impl AsRef<Path>, max_bytes: usize) -> io::Result<St
     if bytes.len() > max_bytes {
         return Err(io::Error::other(format!("it is larger than the limit of {max_bytes} bytes")));
     }
-    String::from_utf8(bytes).map_err(|_| io::Error::other("it is not valid UTF-8"))
+    decode_text(&bytes).map(str::to_owned)
 }

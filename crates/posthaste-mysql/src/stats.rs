@@ -77,6 +77,9 @@ fn to_stats(cap: Option<u64>, answers: &[Vec<Row>], lanes: &[Row]) -> Result<Sta
     let (ready, ready_blocked) = (figure(0, "looked_at")?, figure(0, "blocked")?);
     let (held, held_blocked, due) = (figure(1, "looked_at")?, figure(1, "blocked")?, figure(1, "due")?);
     let partial = is_partial(ready) || is_partial(held);
+    let dead = figure(2, "dead")?;
+    // Only a scheduled or dead row can block others.
+    let may_wait = partial && held + dead > 0;
     let ages = answers[..1].iter().chain(&answers[3..]).flatten().map(|row| get(row, "age"));
     let ages: Vec<Option<i64>> = ages.collect::<Result<_, _>>()?;
     let mut leased = 0;
@@ -85,9 +88,9 @@ fn to_stats(cap: Option<u64>, answers: &[Vec<Row>], lanes: &[Row]) -> Result<Sta
     }
     Ok(Stats {
         ready: capped(ready - ready_blocked + due, partial),
-        waiting: capped(ready_blocked + held - due, partial),
-        blocked: capped(ready_blocked + held_blocked, partial),
-        dead: capped(figure(2, "dead")?, false),
+        waiting: capped(ready_blocked + held - due, may_wait),
+        blocked: capped(ready_blocked + held_blocked, may_wait),
+        dead: capped(dead, false),
         oldest_ready_age: ages.into_iter().flatten().max().map(duration),
         lanes_total: lanes.len(),
         lanes_leased: leased,

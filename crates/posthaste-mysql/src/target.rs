@@ -122,8 +122,8 @@ fn connect_timeout(parameters: &mut Parameters) -> Result<Option<Duration>, Erro
     let counted = parameters.take_integer::<u32>("connect_timeout")?.map(|count| unit * count);
     // Without a unit it is another driver's query timeout.
     let go = parameters.take("timeout").filter(|text| text.parse::<u64>().is_err());
-    let go = go.map(|text| humantime::parse_duration(&text)).transpose();
-    let go = go.map_err(|_| invalid("timeout must be a duration such as 10s"))?;
+    let malformed = || invalid("timeout must be a duration such as 10s");
+    let go = go.map(|text| posthaste::text::parse_duration(&text).ok_or_else(malformed)).transpose()?;
     Ok(counted.or(go).filter(|timeout| !timeout.is_zero()).map(|timeout| timeout.min(MAX)))
 }
 

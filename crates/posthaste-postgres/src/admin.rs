@@ -291,17 +291,16 @@ impl Inner {
             capped: partial || cap.is_some_and(|cap| count > cap),
         };
         let (ready_partial, held_partial) = (is_partial("ready_looked_at"), is_partial("held_looked_at"));
+        // Only a scheduled or dead row can block others.
+        let may_wait = held_partial || ready_partial && get("held_looked_at") + get("dead") > 0;
         let blocked = get("ready_blocked") + get("held_blocked");
         Ok(Stats {
             ready: capped(
                 get("ready_looked_at") - get("ready_blocked") + get("due"),
                 ready_partial || held_partial,
             ),
-            waiting: capped(
-                get("ready_blocked") + get("held_looked_at") - get("due"),
-                ready_partial || held_partial,
-            ),
-            blocked: capped(blocked, ready_partial || held_partial),
+            waiting: capped(get("ready_blocked") + get("held_looked_at") - get("due"), may_wait),
+            blocked: capped(blocked, may_wait),
             dead: capped(get("dead"), false),
             oldest_ready_age: row
                 .get::<_, Option<_>>("oldest")

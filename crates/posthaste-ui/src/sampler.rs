@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
-use posthaste::ops::{BlockingKey, EnqueueCounter, Operations, Ranking};
+use posthaste::ops::{BlockingKey, EnqueueCounter, Operations, Ranking, capped_stats};
 use posthaste::{Admin, Clock, Count, Error, Stats, SystemClock};
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::{Instant, timeout, timeout_at};
@@ -131,7 +131,7 @@ impl Task {
     }
 
     async fn read_stats(&self) -> Option<Stats> {
-        let stats = match bounded(self.admin.stats(Some(COUNT_LIMIT))).await {
+        let stats = match bounded(capped_stats(&*self.admin, COUNT_LIMIT, 2 * COUNT_LIMIT)).await {
             Ok(stats) => stats,
             Err(error) => {
                 if self.snapshot.borrow().error.is_none() {

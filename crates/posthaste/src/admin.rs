@@ -159,7 +159,7 @@ impl State {
 pub struct Count {
     /// The number counted.
     pub count: u64,
-    /// Whether the count reached the cap, which makes it a lower bound.
+    /// Whether messages may have been left uncounted, which makes the count a lower bound, even below the cap.
     pub capped: bool,
 }
 

@@ -21,6 +21,8 @@ mod retry;
 mod store;
 #[cfg(feature = "opentelemetry-0_33")]
 mod telemetry;
+#[doc(hidden)]
+pub mod text;
 mod validate;
 mod wake;
 

@@ -26,6 +26,6 @@ pub(crate) fn run(args: &Args) -> Result<(), Failure> {
     let mut script = Vec::new();
     clap_complete::generate(args.shell, &mut Cli::command(), "posthaste", &mut script);
     let mut output = Output::new();
-    output.line(String::from_utf8_lossy(&script).trim_end())?;
+    output.script(String::from_utf8_lossy(&script).trim_end())?;
     Ok(output.finish()?)
 }

@@ -12,7 +12,7 @@ use super::ui::ServerArgs;
 use crate::demo::{Audit, Outcome, Script, Shop, Stage};
 use crate::failure::Failure;
 use crate::numbers::{at_least_one_u64, probability};
-use crate::output::{Output, Style, Table, messages, printable};
+use crate::output::{Output, Style, Table, messages};
 use crate::shutdown::StopRequests;
 
 #[derive(Debug, clap::Args)]
@@ -160,7 +160,7 @@ fn report_dead(output: &mut Output, dead: &[MessageInfo], kept: Option<&Path>) -
             (format!("  {}", message.id), Style::Plain),
             (format!("{}/{}", message.aggregate_type, message.aggregate_id), Style::Plain),
             (attempts(message.attempts), Style::Plain),
-            (printable(message.last_error.as_deref().unwrap_or_default()), Style::Faint),
+            (message.last_error.clone().unwrap_or_default(), Style::Faint),
         ]);
     }
     output.line("")?;

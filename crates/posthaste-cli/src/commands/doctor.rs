@@ -10,7 +10,7 @@ use crate::config::Sources;
 use crate::database::{Target, redact};
 use crate::durations;
 use crate::failure::Failure;
-use crate::output::{Output, Style, Table, printable};
+use crate::output::{Output, Style, Table};
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = EXAMPLES)]
@@ -122,7 +122,7 @@ fn table(findings: &[Finding]) -> Table {
             table.row(vec![
                 (severity.into(), style),
                 (check.into(), Style::Heading),
-                (printable(text), Style::Plain),
+                (text.to_owned(), Style::Plain),
             ]);
         };
         row(finding.severity.as_str(), &finding.check.replace('_', " "), &finding.message);

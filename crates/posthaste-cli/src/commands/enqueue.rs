@@ -8,6 +8,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use posthaste::{Message, MessageId, Rules};
+use posthaste_connect::decode_text;
 
 use crate::database::{Tally, Target};
 use crate::durations;
@@ -259,10 +260,11 @@ fn read_payload(path: &Path, max_bytes: usize) -> Result<Vec<u8>, Failure> {
 }
 
 fn read_headers(path: &Path) -> Result<BTreeMap<String, String>, Failure> {
-    let text = read_at_most(path, MAX_HEADERS_FILE)?.ok_or_else(|| {
+    let bytes = read_at_most(path, MAX_HEADERS_FILE)?.ok_or_else(|| {
         Failure::bad_input("the headers file is too large: the limit is 16 MiB").at(path.display())
     })?;
-    let headers: Headers = serde_json::from_slice(&text)
+    let text = decode_text(&bytes).map_err(|error| cannot_read(path, &error))?;
+    let headers: Headers = serde_json::from_str(text)
         .map_err(|error| Failure::bad_input(error.to_string()).at(path.display()))?;
     Ok(headers.0)
 }

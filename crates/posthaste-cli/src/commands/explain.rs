@@ -12,9 +12,10 @@ use super::filter::{FilterArgs, Timeout, not_found, note_omitted, warn_incomplet
 use super::message::{InfoJson, key_text};
 use crate::config::Sources;
 use crate::database::Target;
+use crate::escape::printable;
 use crate::failure::{Failure, tell};
 use crate::numbers::at_least_one;
-use crate::output::{Output, Style, Table, messages, printable};
+use crate::output::{Output, Style, Table, messages};
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = EXAMPLES)]
@@ -168,9 +169,9 @@ fn findings_table(findings: &[Finding]) -> Table {
     let mut table = Table::new();
     for finding in findings {
         let cause = format!("  {}", finding.cause.as_str().replace('_', " "));
-        table.row(vec![(cause, Style::Warning), (printable(&finding.summary), Style::Plain)]);
+        table.row(vec![(cause, Style::Warning), (finding.summary.clone(), Style::Plain)]);
         for (index, command) in finding.commands.iter().enumerate() {
-            table.field("", format!("{} {}", if index == 0 { "run:" } else { " or:" }, printable(command)));
+            table.field("", format!("{} {command}", if index == 0 { "run:" } else { " or:" }));
         }
     }
     table

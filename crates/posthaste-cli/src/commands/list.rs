@@ -10,7 +10,7 @@ use super::message::{self, InfoJson};
 use crate::database::Target;
 use crate::failure::{Failure, tell};
 use crate::numbers::at_least_one;
-use crate::output::{Output, Style, Table, printable, timestamp};
+use crate::output::{Output, Style, Table, timestamp};
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = EXAMPLES)]
@@ -107,7 +107,7 @@ fn print_groups(groups: &Ranking<ErrorGroup>, json: bool) -> Result<(), Failure>
                 (group.count.to_string(), Style::Bad),
                 (timestamp(group.last_at), Style::Faint),
                 (group.example.to_string(), Style::Faint),
-                (printable(&group.error), Style::Plain),
+                (group.error.clone(), Style::Plain),
             ]);
         }
         output.table(&table)?;

@@ -4,7 +4,7 @@ use posthaste::ops::{Entry, format_aggregate};
 use posthaste::{Key, MessageInfo, State};
 use serde::Serialize;
 
-use crate::output::{Style, Table, non_empty, printable, timestamp};
+use crate::output::{Style, Table, non_empty, timestamp};
 
 /// A message without its payload, in JSON.
 #[derive(Serialize)]
@@ -45,11 +45,11 @@ pub(super) fn table(entries: &[Entry]) -> Table {
         table.row(vec![
             (message.id.to_string(), Style::Plain),
             (message.state.as_str().into(), style_of(message.state)),
-            (printable(&message.event_type), Style::Plain),
-            (printable(&key_text(message)), Style::Plain),
+            (message.event_type.clone(), Style::Plain),
+            (key_text(message), Style::Plain),
             (message.attempts.to_string(), Style::Plain),
             (timestamp(message.enqueued_at), Style::Faint),
-            (printable(&remark(entry)), Style::Faint),
+            (remark(entry), Style::Faint),
         ]);
     }
     table

@@ -109,7 +109,7 @@ fn print(target: &Target, url: Option<&DatabaseUrl>, additions: &[String]) -> Re
         _ => {}
     }
     let mut output = Output::new();
-    output.line(scripts.join("\n").trim_end())?;
+    output.script(scripts.join("\n").trim_end())?;
     Ok(output.finish()?)
 }
 

@@ -5,8 +5,9 @@ use serde_json::json;
 
 use crate::config::nearest;
 use crate::database::Target;
+use crate::escape::printable;
 use crate::failure::Failure;
-use crate::output::{Output, printable};
+use crate::output::Output;
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Args {

@@ -10,7 +10,7 @@ use super::filter::{FilterArgs, Timeout, not_found, warn_incomplete};
 use super::message::{InfoJson, key_text, style_of};
 use crate::database::Target;
 use crate::failure::Failure;
-use crate::output::{Output, PayloadFields, Style, Table, printable, timestamp};
+use crate::output::{Output, PayloadFields, Style, Table, timestamp};
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = EXAMPLES, override_usage = "posthaste show [OPTIONS] <ID | FILTER>")]
@@ -105,16 +105,16 @@ fn print(output: &mut Output, message: &MessageDetails) -> std::io::Result<()> {
     if let Some(id) = message.blocked_by {
         table.field("blocked by", format!("{id}, an earlier message of its key"));
     }
-    table.field("event type", printable(&info.event_type));
-    table.field("key", printable(&key_text(info)));
+    table.field("event type", &info.event_type);
+    table.field("key", key_text(info));
     table.field("attempts", info.attempts.to_string());
     table.field("enqueued", timestamp(info.enqueued_at));
     let optional = [
         ("next attempt", info.next_attempt_at.map(timestamp)),
         ("settled", info.settled_at.map(timestamp)),
-        ("last error", info.last_error.as_deref().map(printable)),
-        ("idempotency key", message.idempotency_key.as_deref().map(printable)),
-        ("content type", message.content_type.as_deref().map(printable)),
+        ("last error", info.last_error.clone()),
+        ("idempotency key", message.idempotency_key.clone()),
+        ("content type", message.content_type.clone()),
     ];
     for (name, value) in optional {
         if let Some(value) = value {
@@ -123,14 +123,14 @@ fn print(output: &mut Output, message: &MessageDetails) -> std::io::Result<()> {
     }
     table.field("lane", message.lane.0.to_string());
     for (name, value) in &message.headers {
-        table.field("header", format!("{}: {}", printable(name), printable(value)));
+        table.field("header", format!("{name}: {value}"));
     }
     table.field("payload", payload_summary(message));
     output.table(&table)?;
     match message.payload.as_deref().map(std::str::from_utf8) {
         Some(Ok(text)) if !text.is_empty() => {
             output.line("")?;
-            text.lines().try_for_each(|line| output.line(printable(line)))
+            text.lines().try_for_each(|line| output.line(line))
         }
         _ => Ok(()),
     }

@@ -2,16 +2,19 @@
 
 use std::time::Duration;
 
+use posthaste::ops::capped_stats;
 use posthaste::{Count, DestinationInfo, RelayInfo, Stats};
 use serde::Serialize;
 
 use crate::database::Target;
 use crate::durations::human;
 use crate::failure::Failure;
-use crate::output::{Output, Style, Table, printable};
+use crate::output::{Output, Style, Table};
 
 /// Counting stops here, so that its cost does not grow with the table.
 const CAP: u64 = 10_000;
+/// With up to this many pending messages, every count up to [`CAP`] is exact.
+const MAX_ROWS: u64 = 100_000;
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = EXAMPLES)]
@@ -31,11 +34,12 @@ States:
   waiting  delayed, in backoff, or blocked by an earlier message of its key; see `posthaste explain`
   dead     dead-lettered or cancelled; see `posthaste list --state dead`
 
-A count that ends in + is a lower bound, because only a limited number of rows was examined.
+A count that ends in + is a lower bound. Counts stop at 10000. With more than 100000 pending messages, \
+smaller counts can be lower bounds too.
 
 With --json:
   ready, waiting, blocked, dead  counts (waiting includes blocked)
-  capped, cap                    the counts that reached the limit, and the limit
+  capped, cap                    the counts that are lower bounds, and the limit
   oldest_ready_age_seconds       how long the oldest ready message has waited; 0 if there is none
   lanes.total, lanes.leased      shards of the table, and how many are leased to running relays
   unrouted                       messages that match no route (a lower bound)
@@ -50,7 +54,10 @@ Examples:
 pub(crate) async fn run(target: &Target, args: Args) -> Result<(), Failure> {
     let cap = (!args.exact).then_some(CAP);
     let database = target.open().await?;
-    let stats = database.admin.stats(cap).await?;
+    let stats = match cap {
+        Some(cap) => capped_stats(&*database.admin, cap, MAX_ROWS).await?,
+        None => database.admin.stats(None).await?,
+    };
     database.print_warnings().await;
     let mut output = Output::new();
     if args.json {
@@ -185,6 +192,9 @@ fn print(output: &mut Output, stats: &Stats) -> std::io::Result<()> {
         row("unrouted", unrouted.to_string(), Style::Warning, remark.into());
     }
     output.table(&table)?;
+    if [stats.ready, stats.waiting, stats.dead].iter().any(|count| count.capped) {
+        output.line("+ means at least: not every message was counted; use --exact to count them all")?;
+    }
     output.line("")?;
     print_destinations(output, &stats.destinations)?;
     print_relays(output, &stats.relays)
@@ -208,7 +218,7 @@ fn print_destinations(output: &mut Output, destinations: &[DestinationInfo]) -> 
             None => ("running".into(), Style::Good),
         };
         table.row(vec![
-            (printable(&destination.name), Style::Plain),
+            (destination.name.clone(), Style::Plain),
             (destination.relays.to_string(), Style::Plain),
             (destination.lanes.to_string(), Style::Plain),
             (state, style),
@@ -229,11 +239,11 @@ fn print_relays(output: &mut Output, relays: &[RelayInfo]) -> std::io::Result<()
             None => ("expired".into(), Style::Warning),
         };
         table.row(vec![
-            (printable(&relay.id), Style::Plain),
-            (printable(&relay.name), Style::Plain),
+            (relay.id.clone(), Style::Plain),
+            (relay.name.clone(), Style::Plain),
             (relay.lanes.to_string(), Style::Plain),
             (lease, style),
-            (printable(&relay.destinations.join(" ")), Style::Plain),
+            (relay.destinations.join(" "), Style::Plain),
         ]);
     }
     output.table(&table)

@@ -4,6 +4,7 @@ use std::any::TypeId;
 use std::io;
 
 use clap::{Arg, Command};
+use posthaste::text::is_invisible;
 use posthaste_connect::redact_url;
 
 use super::destination::{self, Destination};
@@ -113,7 +114,10 @@ fn quoted(text: &str) -> String {
     for letter in text.chars() {
         match letter {
             '"' | '\\' => quoted.extend(['\\', letter]),
-            letter if letter.is_control() => quoted.extend(format!("\\u{:04X}", u32::from(letter)).chars()),
+            letter if is_invisible(letter) => {
+                let (prefix, digits) = if letter > '\u{FFFF}' { ('U', 8) } else { ('u', 4) };
+                quoted.extend(format!("\\{prefix}{:0digits$X}", u32::from(letter)).chars());
+            }
             letter => quoted.push(letter),
         }
     }

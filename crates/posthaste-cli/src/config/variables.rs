@@ -48,12 +48,13 @@ fn refuse(name: &str, known: &[String], outlets: &Outlets) -> Failure {
     let failure = Failure::bad_input(format!("there is no variable {name}"));
     let is_alike =
         |known: &&str| known.starts_with(DESTINATION_VARIABLE) == name.starts_with(DESTINATION_VARIABLE);
-    match nearest(name, known.iter().map(String::as_str).filter(is_alike)) {
-        Some(nearest) if outlets.is_empty() && name.starts_with(DESTINATION_VARIABLE) => {
-            failure.hint(format!(
-                "there are no destinations in [destinations]; the nearest variable for --to is {nearest}"
-            ))
-        }
+    let nearest = nearest(name, known.iter().map(String::as_str).filter(is_alike));
+    if outlets.is_empty() && name.starts_with(DESTINATION_VARIABLE) {
+        let nearest = nearest.map(|nearest| format!("; the nearest variable for --to is {nearest}"));
+        return failure
+            .hint(format!("there are no destinations in [destinations]{}", nearest.unwrap_or_default()));
+    }
+    match nearest {
         Some(nearest) => failure.hint(format!("the nearest variable is {nearest}")),
         None => failure,
     }

@@ -12,6 +12,7 @@ use axum::response::IntoResponse;
 use axum::routing::get;
 
 use super::{Limits, Server};
+use crate::escape::printable_json;
 use crate::failure::Failure;
 use crate::health::Health;
 use crate::metrics::{self, Metrics};
@@ -55,8 +56,8 @@ async fn liveness(State(page): State<Arc<Page>>) -> (StatusCode, &'static str) {
 async fn readiness(State(page): State<Arc<Page>>) -> Result<impl IntoResponse, StatusCode> {
     let readiness = page.health.readiness();
     let status = if readiness.ready { StatusCode::OK } else { StatusCode::SERVICE_UNAVAILABLE };
-    let json = serde_json::to_string(&readiness).map_err(|_| StatusCode::INTERNAL_SERVER_ERROR)?;
-    Ok((status, [(CONTENT_TYPE, "application/json")], json + "\n"))
+    let json = serde_json::to_vec(&readiness).map_err(|_| StatusCode::INTERNAL_SERVER_ERROR)?;
+    Ok((status, [(CONTENT_TYPE, "application/json")], [&printable_json(&json)[..], b"\n"].concat()))
 }
 
 async fn scrape(State(page): State<Arc<Page>>) -> Result<impl IntoResponse, StatusCode> {

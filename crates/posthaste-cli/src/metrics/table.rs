@@ -5,6 +5,7 @@ use std::fmt;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use posthaste::ops::capped_stats;
 use posthaste::{Admin, DestinationInfo, Stats};
 use tokio::sync::watch;
 use tokio::time::Instant;
@@ -62,7 +63,8 @@ impl TableFigures {
     }
 
     async fn count(self: Arc<Self>) {
-        let result = self.admin.stats(Some(CAP)).await;
+        // Twice the cap is enough for exact counts while no state exceeds it.
+        let result = capped_stats(&*self.admin, CAP, 2 * CAP).await;
         {
             let mut counted = self.counted();
             counted.under_way = false;
@@ -103,7 +105,7 @@ pub(super) fn encode(families: &mut Families<'_>, table: Option<&TableFigures>) 
         .into_iter()
         .flatten()
         .map(|(state, count)| ([("state", state)], Some(f64::from(u8::from(count.capped)))));
-    families.gauge("messages_capped", "Whether there are more messages than were counted", samples)?;
+    families.gauge("messages_capped", "Whether the count of messages is a lower bound", samples)?;
     families.gauge(
         "oldest_ready_age_seconds",
         "How long the oldest ready message has been ready, or 0 if there is none",

@@ -173,3 +173,28 @@ fn a_secret_in_the_environment_goes_before_a_file_and_not_beside_one() {
     let empty = bed.file("empty", "\n");
     bed.run(&["status", "--database-url-file", &empty]).failed_with(2, &["is empty"]);
 }
+
+#[test]
+fn no_distant_name_is_suggested() {
+    let bed = Bed::new();
+    bed.drain();
+    let routes = "[destinations.rabbit]\nto = \"null\"\n[[routes]]\n";
+    let check = |text: &str, options: &[&str]| {
+        bed.run(&[&["config", "check", "--config", &bed.file("posthaste.toml", text)], options].concat())
+    };
+    let mut variable = bed.command(&["status"]);
+    variable.env("POSTHASTE_BANANA", "1");
+    for ran in [
+        check("[relay]\nbanana = 1\n", &[]),
+        check("[destinations.a]\nto = \"null\"\nbanana = 1\n", &[]),
+        check(&format!("{routes}to = \"banana\"\n"), &[]),
+        check(&format!("{routes}to = \"rabbit\"\nbanana = \"x\"\n"), &[]),
+        check(&format!("{routes}to = \"rabbit\"\n"), &["--serve", "banana"]),
+        bed.run(&["pause", "banana"]),
+        run(variable, b""),
+    ] {
+        ran.failed_with(2, &[]);
+        assert!(ran.stderr.to_lowercase().contains("banana"), "{ran:?}");
+        assert!(!ran.stderr.contains("nearest") && !ran.stderr.contains("closest"), "{ran:?}");
+    }
+}

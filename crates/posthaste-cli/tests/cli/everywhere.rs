@@ -1,7 +1,7 @@
 //! What is the same on every database: each test runs on each.
 
 use crate::support::Bed;
-use crate::{admin, bad_input, crash, enqueue, relay, secrets, shared_table, ui};
+use crate::{admin, bad_input, counts, crash, enqueue, relay, secrets, shared_table, ui};
 
 macro_rules! on_every_database {
     ($($file:ident::$test:ident,)*) => {
@@ -26,6 +26,7 @@ on_every_database! {
     admin::redrive_in_steps_takes_each_message_once,
     admin::redrive_can_be_stopped_and_run_again,
     admin::status_counts_each_state,
+    counts::only_lower_bounds_are_marked_as_capped,
     admin::list_filters_by_state_and_event_type_oldest_first,
     admin::list_json_has_every_field,
     admin::show_has_the_payload_and_what_blocks_it,

@@ -33,7 +33,7 @@ fn read(what: &str, path: &Path) -> Result<Vec<u8>, Error> {
     if read.map_err(|error| unusable(what, path, error))? as u64 > MAX_BYTES {
         return Err(unusable(what, path, "it is larger than 4 MiB"));
     }
-    Ok(bytes)
+    crate::without_bom(&bytes).map(<[u8]>::to_vec).map_err(|error| unusable(what, path, error))
 }
 
 /// Reads all objects of one type from a file, which must contain at least one.

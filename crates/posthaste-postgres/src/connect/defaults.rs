@@ -88,5 +88,5 @@ pub(super) fn read(path: &Path) -> io::Result<String> {
     if File::open(path)?.take(MAX_FILE_BYTES + 1).read_to_end(&mut bytes)? as u64 > MAX_FILE_BYTES {
         return Err(io::Error::other("it is larger than 1 MiB"));
     }
-    Ok(String::from_utf8_lossy(&bytes).into_owned())
+    Ok(String::from_utf8_lossy(posthaste_connect::without_bom(&bytes)?).into_owned())
 }

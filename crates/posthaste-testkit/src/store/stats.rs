@@ -75,7 +75,14 @@ pub async fn counts_stop_at_the_cap(f: &dyn StoreFixture) {
     let ready = (0..8).map(|n| loose(&format!("ready{n}")));
     let delayed = (0..7).map(|n| loose(&format!("delayed{n}")).delay(LONG));
     let dying = (0..6).map(|n| loose(&format!("dying{n}")));
-    enqueue_all(f, &ready.chain(delayed).chain(dying).collect::<Vec<_>>()).await;
+    enqueue_all(f, &ready.collect::<Vec<_>>()).await;
+    let backlog = ok(f.admin().stats(Some(5)).await, "stats");
+    assert_eq!(
+        [backlog.waiting, backlog.blocked],
+        [exactly(0); 2],
+        "nothing can block the uncounted messages"
+    );
+    enqueue_all(f, &delayed.chain(dying).collect::<Vec<_>>()).await;
     let relay = Relay::join(f).await;
     let records = read_all(f).await;
     let dying: Vec<_> = records

@@ -14,7 +14,7 @@ use crate::changes::Change;
 use crate::context::Context;
 use crate::invalid_input;
 use crate::query::Query;
-use crate::view::format::{clamped, counted, visible};
+use crate::view::format::{clamped, counted};
 use crate::view::layout::Page;
 use crate::view::{Tone, card, command, empty, messages, notice};
 
@@ -114,7 +114,7 @@ impl Proposal {
         let repair = match &self.change {
             Change::Repair(repair) => repair,
             Change::SetPaused { destination, .. } => {
-                return Ok(self.confirmation(cx, &visible(destination), &cx.query, &[], &Markup::default()));
+                return Ok(self.confirmation(cx, destination, &cx.query, &[], &Markup::default()));
             }
         };
         let Ok(plan) = timeout(DRY_RUN_TIMEOUT, cx.app.operations.plan(repair, |_| {})).await else {

@@ -5,7 +5,7 @@ use maud::{Markup, html};
 
 use crate::changes::{HISTORY_LENGTH, Progress};
 use crate::context::Context;
-use crate::view::format::{number, visible};
+use crate::view::format::number;
 use crate::view::layout::Page;
 use crate::view::{Tone, badge, command, empty, time};
 
@@ -31,9 +31,9 @@ fn item(cx: &Context, change: &Progress) -> Markup {
     html! {
         article.card.padded.finding {
             div.row.spread {
-                div.row { (badge(tone, state)) strong { (visible(&summary)) } }
+                div.row { (badge(tone, state)) strong { (summary) } }
                 span.muted {
-                    (visible(&change.user)) " · " (time(cx, change.started_at)) " · "
+                    (change.user) " · " (time(cx, change.started_at)) " · "
                     a href=(cx.url(&change.subject)) { "View current state" }
                 }
             }

@@ -11,7 +11,7 @@ use posthaste::{Error, MessageDetails, State};
 use super::respond;
 use crate::context::Context;
 use crate::query::parse_id;
-use crate::view::format::{timestamp, visible};
+use crate::view::format::timestamp;
 use crate::view::layout::Page;
 use crate::view::{card, command, empty, messages, payload, time};
 
@@ -36,7 +36,7 @@ async fn page(cx: &Context) -> Result<Page, Error> {
     let body = html! {
         (messages::explanation(cx, &explanation))
         @if let Some(error) = &message.info.last_error {
-            (card("Last error", html! { pre.danger tabindex="0" { (visible(error)) } }))
+            (card("Last error", html! { pre.danger tabindex="0" { (error) } }))
         }
         div.columns {
             div.stack {
@@ -48,7 +48,7 @@ async fn page(cx: &Context) -> Result<Page, Error> {
         (command(cx, &format!("posthaste show {id}")))
     };
     let toolbar = messages::actions(cx, &message.info);
-    Ok(Page { toolbar, ..Page::new("messages", visible(&message.info.event_type), body) })
+    Ok(Page { toolbar, ..Page::new("messages", &message.info.event_type, body) })
 }
 
 fn details(cx: &Context, message: &MessageDetails, entry: Option<&Entry>) -> Markup {
@@ -61,8 +61,8 @@ fn details(cx: &Context, message: &MessageDetails, entry: Option<&Entry>) -> Mar
             @if let Some(entry) = entry { dt { "State" } dd { (messages::state_badge(entry)) } }
             dt { "ID" } dd { code { (info.id) } }
             dt { "Key" } dd { (messages::key_link(cx, info)) }
-            @if let Some(key) = &message.idempotency_key { dt { "Idempotency key" } dd { code { (visible(key)) } } }
-            @if let Some(content_type) = &message.content_type { dt { "Content type" } dd { (visible(content_type)) } }
+            @if let Some(key) = &message.idempotency_key { dt { "Idempotency key" } dd { code { (key) } } }
+            @if let Some(content_type) = &message.content_type { dt { "Content type" } dd { (content_type) } }
             (moment("Enqueued", Some(info.enqueued_at)))
             (moment("Next attempt", info.next_attempt_at))
             (moment(if info.state == State::Dead { "Dead since" } else { "Published" }, info.settled_at))
@@ -79,8 +79,8 @@ fn headers(message: &MessageDetails, hidden: bool) -> Markup {
     html! {
         dl.padded {
             @for (name, value) in &message.headers {
-                dt { (visible(name)) }
-                dd { @if hidden { span.muted { "hidden" } } @else { code { (visible(value)) } } }
+                dt { (name) }
+                dd { @if hidden { span.muted { "hidden" } } @else { code { (value) } } }
             }
         }
     }

@@ -67,7 +67,7 @@ fn tiles(cx: &Context, stats: &Stats) -> Markup {
     let tile = |label: &str, count: Count, tone: Tone, path: &str, description: &str| {
         html! {
             a.card.padded.(if count.count > 0 { tone } else { Tone::Neutral }) href=(cx.url(path)) {
-                (label) strong { (format::count(count)) } small { (description) }
+                (label) strong { (format::count(count)) } small { (description) @if count.capped { " (at least; not all were counted)" } }
             }
         }
     };
@@ -96,7 +96,7 @@ fn blocked_keys(cx: &Context, ranking: Option<&Result<Ranking<BlockingKey>, Stri
                         td { (messages::key_link(cx, &key.blocker.info)) }
                         td data-label="Blocked" { (format::number(key.blocked)) }
                         td data-label="by" { (messages::link(cx, &key.blocker.info)) }
-                        td title=(key.finding.summary) { (badge(Tone::Warn, key.finding.cause.as_str().replace('_', " "))) }
+                        td title=(format::visible(&key.finding.summary)) { (badge(Tone::Warn, key.finding.cause.as_str().replace('_', " "))) }
                     }
                 }
             }

@@ -7,7 +7,7 @@ use posthaste::Stats;
 use crate::context::Context;
 use crate::query::Query;
 use crate::sampler::Snapshot;
-use crate::view::format::{self, visible};
+use crate::view::format;
 use crate::view::layout::Page;
 use crate::view::{Tone, action, actions_heading, badge, card, command, empty, notice, time};
 
@@ -70,7 +70,7 @@ fn relays(stats: &Stats) -> Markup {
             tbody {
                 @for relay in &stats.relays {
                     tr {
-                        td { strong { (visible(&relay.name)) } small { code { (relay.id) } } }
+                        td { strong { (relay.name) } small { code { (relay.id) } } }
                         @if let Some(left) = relay.lease_left {
                             td { (badge(Tone::Good, "running")) }
                             td data-label="Lease left" { (format::duration(left)) }
@@ -79,7 +79,7 @@ fn relays(stats: &Stats) -> Markup {
                             td {}
                         }
                         td data-label="Lanes" { (relay.lanes) " of " (stats.lanes_total) }
-                        td data-label="Destinations" { (visible(&relay.destinations.join(", "))) }
+                        td data-label="Destinations" { (relay.destinations.join(", ")) }
                         td data-label="Unrouted" { (format::number(relay.unrouted)) }
                     }
                 }
@@ -102,7 +102,7 @@ pub(super) fn destinations(cx: &Context, stats: &Stats) -> Markup {
                 @for destination in &stats.destinations {
                     @let (verb, label) = if destination.paused_for.is_some() { ("resume", "Resume") } else { ("pause", "Pause") };
                     tr {
-                        td { strong { (visible(&destination.name)) } }
+                        td { strong { (destination.name) } }
                         td {
                             @if let Some(paused) = destination.paused_for {
                                 (badge(Tone::Warn, format!("paused for {}", format::duration(paused))))

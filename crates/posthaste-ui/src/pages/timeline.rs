@@ -8,7 +8,7 @@ use posthaste::{Error, State};
 use super::respond;
 use crate::context::Context;
 use crate::invalid_input;
-use crate::view::format::{counted, excerpt, visible};
+use crate::view::format::{counted, excerpt};
 use crate::view::layout::Page;
 use crate::view::{action, card, command, empty, messages, time};
 
@@ -39,7 +39,7 @@ async fn page(cx: &Context) -> Result<Page, Error> {
         a.button href=(cx.url(cx.query.without("after").with("order", reversed).on("timeline"))) { "Show " (reversed) " first" }
         (action(cx, "replay", "Replay key", &cx.query))
     };
-    Ok(Page { toolbar, ..Page::new("messages", visible(&format_aggregate(key)), body) })
+    Ok(Page { toolbar, ..Page::new("messages", format_aggregate(key), body) })
 }
 
 fn item(cx: &Context, entry: &Entry) -> Markup {

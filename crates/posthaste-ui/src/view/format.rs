@@ -3,6 +3,7 @@
 use std::time::{Duration, SystemTime};
 
 use posthaste::Count;
+use posthaste::text::is_invisible;
 
 pub(crate) fn number(value: u64) -> String {
     if value < 1_000 { value.to_string() } else { format!("{},{:03}", number(value / 1_000), value % 1_000) }
@@ -65,12 +66,11 @@ pub(crate) fn timestamp(at: SystemTime) -> String {
     humantime::format_rfc3339_millis(clamped(at)).to_string()
 }
 
-/// Spells out control characters and bidirectional overrides, which could hide or reorder the text around them.
+/// Spells out invisible characters, which could hide or reorder the text around them.
 pub(crate) fn visible(text: &str) -> String {
     let mut shown = String::with_capacity(text.len());
     for character in text.chars() {
-        let is_bidi = matches!(character, '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}');
-        if is_bidi || character.is_control() && !character.is_ascii_whitespace() {
+        if is_invisible(character) && !character.is_ascii_whitespace() {
             shown.extend(character.escape_unicode());
         } else {
             shown.push(character);
@@ -81,7 +81,7 @@ pub(crate) fn visible(text: &str) -> String {
 
 pub(crate) fn excerpt(text: &str) -> String {
     match text.char_indices().nth(200) {
-        Some((end, _)) => visible(&text[..end]) + "…",
-        None => visible(text),
+        Some((end, _)) => format!("{}…", &text[..end]),
+        None => text.to_owned(),
     }
 }

@@ -3,6 +3,8 @@
 use axum::http::StatusCode;
 use axum::response::{Html, IntoResponse, Response};
 use maud::{DOCTYPE, Markup, Render, html};
+use posthaste::ops::parse_time;
+use posthaste::text::months_warning;
 use posthaste::{Error, ErrorKind};
 
 use super::{Tone, badge, format, notice};
@@ -46,7 +48,7 @@ impl Page {
             ErrorKind::Unavailable => (StatusCode::SERVICE_UNAVAILABLE, "Database unavailable"),
             _ => (StatusCode::INTERNAL_SERVER_ERROR, "Database error"),
         };
-        Self::problem(status, title, format::visible(&error.to_string()))
+        Self::problem(status, title, error.to_string())
     }
 
     pub(crate) fn respond(self, cx: &Context) -> Response {
@@ -72,13 +74,31 @@ impl Page {
                             div.row { h1 { (self.title) } @if self.live { span.badge.good.live {} } }
                             div.row { (self.toolbar) }
                         }
+                        (months_warnings(cx))
                         (self.body)
                     }
                 }
             }
         };
-        (self.status, Html(document.into_string())).into_response()
+        (self.status, Html(with_visible_text(&document.into_string()))).into_response()
     }
+}
+
+/// Spells out invisible characters in all text. Attributes keep them, so that a form submits the value that it was given.
+/// maud escapes `<` and `>` everywhere else, so they delimit tags.
+fn with_visible_text(html: &str) -> String {
+    let mut shown = String::with_capacity(html.len());
+    for piece in html.split_inclusive('>') {
+        let (text, tag) = piece.split_at(piece.find('<').unwrap_or(piece.len()));
+        shown.extend([&format::visible(text), tag]);
+    }
+    shown
+}
+
+fn months_warnings(cx: &Context) -> Markup {
+    let times = ["since", "until"].into_iter().filter_map(|name| cx.query.get(name));
+    let warnings = times.filter(|text| parse_time(text, cx.now).is_ok()).filter_map(months_warning);
+    html! { @for warning in warnings { (notice(Tone::Warn, format!("Note: {warning}."))) } }
 }
 
 fn header(cx: &Context, section: &str) -> Markup {

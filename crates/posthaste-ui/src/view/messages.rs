@@ -4,7 +4,7 @@ use maud::{Markup, html};
 use posthaste::ops::{Entry, Explanation, SearchPage, format_aggregate};
 use posthaste::{Key, MessageInfo, State};
 
-use super::format::{excerpt, visible};
+use super::format::excerpt;
 use super::{Tone, action, badge, card, command, notice, time};
 use crate::context::Context;
 use crate::query::Query;
@@ -26,7 +26,7 @@ pub(crate) fn state_badge(entry: &Entry) -> Markup {
 }
 
 pub(crate) fn link(cx: &Context, info: &MessageInfo) -> Markup {
-    html! { a href=(cx.message_url(info.id)) { (visible(&info.event_type)) } }
+    html! { a href=(cx.message_url(info.id)) { (info.event_type) } }
 }
 
 pub(crate) fn key_link(cx: &Context, info: &MessageInfo) -> Markup {
@@ -34,7 +34,7 @@ pub(crate) fn key_link(cx: &Context, info: &MessageInfo) -> Markup {
         return html! { span.muted { "no key" } };
     }
     let key = Key::new(&info.aggregate_type, &info.aggregate_id);
-    html! { a href=(cx.timeline_url(&key)) { (visible(&format_aggregate(&key))) } }
+    html! { a href=(cx.timeline_url(&key)) { (format_aggregate(&key)) } }
 }
 
 /// The actions that apply to a message in its current state.
@@ -100,9 +100,9 @@ fn summary(cx: &Context, text: &str, explanation: &Explanation) -> Markup {
     html! {
         @for word in text.split_inclusive(' ') {
             @if let Some((id, info)) = known.iter().find(|(id, _)| word.starts_with(id.as_str())) {
-                (link(cx, info)) (visible(&word[id.len()..]))
+                (link(cx, info)) (word[id.len()..])
             } @else {
-                (visible(word))
+                (word)
             }
         }
     }

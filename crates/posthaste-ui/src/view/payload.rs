@@ -26,7 +26,7 @@ pub(crate) fn preview(payload: Option<&[u8]>) -> Markup {
         }
     };
     html! {
-        pre tabindex="0" { code { (format::visible(&text)) } }
+        pre tabindex="0" { code { (text) } }
         small.padded {
             (kind) ", " (format::counted(bytes.len() as u64, "byte")) "."
             @if bytes.len() > limit { " Showing the first " (limit / 1024) " KiB." }

@@ -125,3 +125,27 @@ async fn the_search_box_tells_ids_and_keys_from_idempotency_keys() {
         assert_eq!(get(&router, &format!("/find?q={text}")).await.headers["location"], location);
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn an_age_in_months_is_pointed_out() {
+    let router = dashboard(&store_with([Message::new("e")]).await).router().unwrap();
+    for path in ["/messages?since=", "/dead?until=", "/actions/replay?since="] {
+        get(&router, &format!("{path}30M")).await.assert(200, &["means months, not minutes"]);
+        assert!(!get(&router, &format!("{path}30m")).await.body.contains("months"));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn invisible_characters_are_spelled_out_but_survive_in_forms() {
+    let invisible = "\u{202e}\u{200f}\u{61c}\u{200b}\u{feff}\u{2028}\u{e0041}";
+    let text = format!("a{invisible}z");
+    let store = store_with([failing(&text).aggregate("t", &text).header(&text, &text)]).await;
+    let id = store.messages()[0].info.id;
+    let router = dashboard(&store).title(&text).router().unwrap();
+    for path in ["/", "/messages", "/dead", &format!("/messages/{id}"), "/actions/redrive?state=dead"] {
+        let reply = get(&router, path).await;
+        reply.assert(200, &[r"a\u{202e}\u{200f}"]);
+        assert!(!reply.body.contains(|it| invisible.contains(it)), "{path}: {:?}", reply.body);
+    }
+    get(&router, "/messages?error=%E2%80%AE").await.assert(200, &["value=\"\u{202e}\""]);
+}

@@ -3,6 +3,7 @@
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use super::Filter;
+use crate::text::is_invisible;
 use crate::{Error, Key};
 
 /// Parses `TYPE/ID`. The id may contain slashes. In the type, write a slash as `\/`.
@@ -26,12 +27,12 @@ pub fn format_aggregate(key: &Key) -> String {
     format!("{}/{}", key.aggregate_type().replace('\\', r"\\").replace('/', r"\/"), key.aggregate_id())
 }
 
-/// Quotes one shell argument. Control characters are escaped as `$'…'`, which Bash and Zsh accept, so the result is safe
-/// to print.
+/// Quotes one shell argument. Control and other invisible characters are escaped as `$'…'`, which Bash and Zsh accept,
+/// so the result is safe to print.
 pub fn shell_quote(text: &str) -> String {
     if !text.is_empty() && text.chars().all(|c| c.is_ascii_alphanumeric() || "_-./:@+,".contains(c)) {
         text.to_owned()
-    } else if text.contains(char::is_control) {
+    } else if text.contains(is_invisible) {
         format!("$'{}'", text.as_bytes().escape_ascii())
     } else {
         format!("'{}'", text.replace('\'', r"'\''"))

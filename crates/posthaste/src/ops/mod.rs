@@ -26,6 +26,7 @@
 mod action;
 mod command;
 mod counter;
+mod counts;
 mod entry;
 mod explain;
 mod filter;
@@ -44,6 +45,8 @@ use std::time::Duration;
 pub use self::action::{Action, Repair};
 pub use self::command::{format_aggregate, parse_aggregate, shell_quote};
 pub use self::counter::EnqueueCounter;
+#[doc(hidden)]
+pub use self::counts::capped_stats;
 pub use self::entry::{CANCELLED, Entry};
 pub use self::explain::Explanation;
 pub use self::filter::{Filter, StateFilter};

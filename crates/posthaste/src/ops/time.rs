@@ -10,6 +10,7 @@ const SECONDS_PER_DAY: u64 = 86_400;
 ///
 /// Accepts an age relative to `now` (`2h`, `2h ago`), `now`, `today`, `yesterday`, a date (`2026-01-31`), a date and time
 /// (`2026-01-31 12:00`, RFC 3339), and Unix time in seconds or milliseconds. Without an offset, the time zone is UTC.
+/// In an age, `m` means minutes and `M` means months.
 ///
 /// # Errors
 /// [`InvalidInput`](crate::ErrorKind::InvalidInput) for anything else, and for dates before 1970.

@@ -269,6 +269,9 @@ fn render(record: &Record) -> serde_json::Result<Vec<u8>> {
     };
     let mut text = Vec::with_capacity(512 + record.payload.as_ref().map_or(0, |payload| payload.len() * 2));
     serde_json::to_writer(&mut text, &line)?;
+    if let std::borrow::Cow::Owned(escaped) = crate::escape::printable_json(&text) {
+        text = escaped;
+    }
     text.push(b'\n');
     Ok(text)
 }
