@@ -155,7 +155,15 @@ async fn a_small_pool_that_loses_sessions_and_its_pooler_is_ridden_out() {
     for blow in 1..=9_u64 {
         until("the relays are at it", async || published() > blow * 100).await;
         if blow % 3 == 0 {
-            pooler.restart();
+            for relay in &relays {
+                relay.errors.lock().unwrap().clear();
+            }
+            pooler.halt();
+            // A connection that closes between two calls is replaced without an error, so an idle relay would miss a
+            // quick restart.
+            let have_noticed = || relays.iter().all(|relay| relay.has_seen(ErrorKind::Unavailable, ""));
+            until("each relay has noticed", async || have_noticed()).await;
+            pooler.again();
         } else {
             until("a session is killed", async || count(&direct, kill).await > 0).await;
         }
@@ -167,7 +175,6 @@ async fn a_small_pool_that_loses_sessions_and_its_pooler_is_ridden_out() {
     let found = checker.lock().unwrap().check();
     assert!(found.is_exactly_once(), "{found}");
     for relay in relays {
-        assert!(relay.has_seen(ErrorKind::Unavailable, ""), "each relay must have noticed");
         relay.stop().await;
     }
 }

@@ -23,9 +23,13 @@ impl Pooler {
         format!("postgres://postgres@127.0.0.1:{}/postgres?sslmode=disable", self.port)
     }
 
-    /// Kills it under whoever uses it, and starts it again.
-    pub fn restart(&self) {
+    /// Kills it under whoever uses it.
+    pub fn halt(&self) {
         self.run("halt", &[]);
+    }
+
+    /// Starts it again.
+    pub fn again(&self) {
         self.run("again", &[]);
     }
 
