@@ -41,8 +41,8 @@ def test_printed_sql_installs_the_routine(db):
     if db.dialect == "postgres":
         db.sql(script)
     else:
-        procedure = re.fullmatch(r"DELIMITER //\n(.*) //\nDELIMITER ;\n", db.migrate("--print", *ADD).stdout, re.DOTALL)
-        db.sql(*filter(str.strip, script.split(";\n")), procedure[1])
+        tables, procedure = re.fullmatch(r"(.*)DELIMITER //\n(.*) //\nDELIMITER ;\n", script, re.DOTALL).groups()
+        db.sql(*filter(str.strip, tables.split(";\n")), procedure)
     db.cli("migrate", "--check", *ADD)
     assert_enqueues(db)
 
@@ -52,7 +52,7 @@ def test_a_partitioned_table_with_a_long_qualified_name(db):
     schema = "Not in search_path" if db.dialect == "postgres" else db.url.database
     db.table = f"{schema}." + "It's $enqueue$ {outbox}".ljust(63, "x")
     db.migrate("--partition", "month")
-    assert_enqueues(db, re.search(r"^CREATE.* (?:FUNCTION|PROCEDURE) (.*)\($", db.migrate("--print", *ADD).stdout, re.MULTILINE)[1])
+    assert_enqueues(db, re.search(r"^CREATE.* (?:FUNCTION|PROCEDURE) (?:/\*.*\*/ )?(.*)\($", db.migrate("--print", *ADD).stdout, re.MULTILINE)[1])
 
 
 @on(*SERVERS)

@@ -153,6 +153,12 @@ impl Target {
         }
     }
 
+    /// The script that creates an SQLite outbox.
+    pub(crate) fn sqlite_script(&self) -> Result<String, Failure> {
+        self.settings.refuse(Kind::Sqlite)?;
+        sqlite::script(&self.table)
+    }
+
     fn named(&self) -> Result<&str, Failure> {
         self.url.as_deref().ok_or_else(|| {
             Failure::bad_input("no database is configured").hint(

@@ -8,7 +8,7 @@ use posthaste::ops::store::{Enqueued, ScanPage, ScanRequest, Target};
 use posthaste::ops::{self, Action};
 use posthaste::{
     Admin, DeadSelection, Error, ListFilter, MessageDetails, MessageId, MessageInfo, Migration, Mode, Purge,
-    Purged, State, Stats, unknown_destination,
+    PurgeReport, Purged, State, Stats, unknown_destination,
 };
 use uuid::Uuid;
 
@@ -71,11 +71,16 @@ impl Admin for MySqlStore {
     }
 
     async fn purge(&self, purge: &Purge) -> Result<Purged, Error> {
+        Ok(self.purge_with_report(purge).await?.purged)
+    }
+
+    async fn purge_with_report(&self, purge: &Purge) -> Result<PurgeReport, Error> {
         purge.check()?;
         let processed = self.0.purge_processed(purge.older_than, purge.limit).await?;
-        let left = if purge.include_dead { purge.limit - processed } else { 0 };
+        let left = if purge.include_dead { purge.limit - processed.rows } else { 0 };
         let dead = self.0.purge_dead(purge.older_than, left).await?;
-        Ok(Purged { processed: processed as u64, dead })
+        let purged = Purged { processed: processed.rows as u64, dead: dead.rows as u64 };
+        Ok(PurgeReport::new(purged, (processed.locked + dead.locked) as u64))
     }
 
     async fn scan_messages(&self, request: &ScanRequest) -> Result<ScanPage, Error> {
@@ -104,10 +109,9 @@ impl Admin for MySqlStore {
     }
 
     async fn warnings(&self) -> Result<Vec<String>, Error> {
-        let rows = self.0.run(Use::Other, "checking the server", &self.0.sql.statement_binlog.text()).await?;
-        let warning = "relays cannot write to a logged database with binlog_format=STATEMENT; run \
-                       `SET GLOBAL binlog_format = 'ROW'` (or 'MIXED') and change the server's configuration to match";
-        Ok(rows.iter().map(|_| warning.to_owned()).collect())
+        let binlog = self.0.statement_binlog().await?;
+        // A proxy may refuse the statement.
+        Ok(binlog.into_iter().chain(self.0.multi_primary().await.ok().flatten()).collect())
     }
 }
 

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use posthaste::dialect::{Deleted, warn_about_locked_rows};
 use posthaste::{Error, ErrorKind};
 use tokio::time::Instant;
 use uuid::Uuid;
@@ -79,7 +80,8 @@ pub struct CleanupReport {
 
 impl MySqlStore {
     /// Runs one pass that deletes expired processed messages, and optionally dead letters, oldest first. It never
-    /// deletes pending messages or dead letters that park a key. Only one instance runs at a time.
+    /// deletes pending messages or dead letters that park a key. Only one instance runs at a time. Locked rows are
+    /// skipped, with a warning in the log.
     ///
     /// Requires SELECT and DELETE on the outbox.
     ///
@@ -90,6 +92,14 @@ impl MySqlStore {
     /// # Cancel safety
     /// Completed deletions are not rolled back.
     pub async fn clean_up(&self, cleanup: &Cleanup) -> Result<CleanupReport, Error> {
+        let (report, locked) = self.clean_up_counting_locked(cleanup).await?;
+        warn_about_locked_rows(locked, 0, 0);
+        Ok(report)
+    }
+
+    /// Like [`clean_up`](Self::clean_up), but returns the number of locked messages instead of logging it.
+    #[doc(hidden)]
+    pub async fn clean_up_counting_locked(&self, cleanup: &Cleanup) -> Result<(CleanupReport, usize), Error> {
         if cleanup.retention.is_zero() {
             return Err(Error::new(ErrorKind::InvalidInput, "the retention must be greater than zero"));
         }
@@ -100,17 +110,17 @@ impl MySqlStore {
         let session = self.0.connections.apart(LONGEST, self.0.options.statement_timeout).await;
         let mut session = session.map_err(|failure| self.0.cleanup_error(failure))?;
         let ours = take_lock(&mut session, &name).await.map_err(|failure| self.0.cleanup_error(failure))?;
-        let mut report = CleanupReport { ours, ..CleanupReport::default() };
+        let (mut processed, mut dead) = (Deleted::default(), Deleted::default());
         if ours {
             let limit = if cleanup.limit == 0 { LIMIT } else { cleanup.limit };
-            report.processed = self.0.sweep(PROCESSED, cleanup.retention, limit).await? as u64;
-            let left = limit - usize::try_from(report.processed).unwrap_or(limit).min(limit);
+            processed = self.0.sweep(PROCESSED, cleanup.retention, limit).await?;
             if cleanup.include_dead {
-                report.dead = self.0.sweep(DEAD, cleanup.retention, left).await? as u64;
+                dead = self.0.sweep(DEAD, cleanup.retention, limit - processed.rows).await?;
             }
         }
         release_lock(session, &name).await;
-        Ok(report)
+        let report = CleanupReport { ours, processed: processed.rows as u64, dead: dead.rows as u64 };
+        Ok((report, processed.locked + dead.locked))
     }
 
     /// Runs a pass now and then periodically until `stop` completes. Later failures are logged and retried.
@@ -146,13 +156,13 @@ impl MySqlStore {
 
 impl Inner {
     /// Deletes at most so many old rows of a status, walking them in the order of their ids.
-    async fn sweep(&self, status: i8, retention: Duration, most: usize) -> Result<usize, Error> {
-        let (mut deleted, mut after) = (0, Uuid::nil());
-        while deleted < most {
+    async fn sweep(&self, status: i8, retention: Duration, most: usize) -> Result<Deleted, Error> {
+        let (mut deleted, mut after) = (Deleted::default(), Uuid::nil());
+        while deleted.rows < most {
             let Looked { old, last } = self.look(status, after, retention, STEP).await?;
             let free = old.into_iter().filter(|(_, parked)| status == PROCESSED || !parked);
-            let ids: Vec<_> = free.map(|(id, _)| id).take(most - deleted).collect();
-            deleted += self.delete_settled(status, &ids, retention).await?;
+            let ids: Vec<_> = free.map(|(id, _)| id).collect();
+            deleted += self.delete_settled(status, &ids, retention, most - deleted.rows).await?;
             let Some(last) = last else { break };
             after = last;
         }

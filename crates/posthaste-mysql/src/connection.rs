@@ -73,10 +73,8 @@ impl Drop for Live {
         if let (Some(conn), Ok(runtime)) = (self.conn.take(), tokio::runtime::Handle::try_current()) {
             runtime.spawn(async move {
                 if let Ok(Err(error)) = tokio::time::timeout(GOODBYE, conn.disconnect()).await {
-                    tracing::debug!(
-                        error = &error as &dyn std::error::Error,
-                        "a database connection closed with an error"
-                    );
+                    let error = Failure::from(error).into_error("disconnecting", "");
+                    tracing::debug!(%error, "a database connection closed with an error");
                 }
             });
         }

@@ -5,11 +5,12 @@ use std::time::Duration;
 use async_trait::async_trait;
 use mysql_async::Row;
 use posthaste::dialect::MySqlTable;
-use posthaste::dialect::checks::{self, Encryption, Schema};
-use posthaste::{Admin, Diagnose, DiagnoseOptions, Finding};
+use posthaste::dialect::checks::{self, Encryption, Routine, Schema};
+use posthaste::{Diagnose, DiagnoseOptions, Finding};
 use posthaste_connect::Verification;
 
 use crate::connection::{Use, first, get};
+use crate::enqueue_procedure::Procedure;
 use crate::error::Failure;
 use crate::order::Order;
 use crate::sql::Statement;
@@ -30,6 +31,7 @@ const TABLES: [(&str, &str, &[&str]); 7] = [
 /// Access to a database, a table or a column is denied.
 const ACCESS_DENIED: [u16; 3] = [1044, 1142, 1143];
 const NO_SUCH_TABLE: u16 = 1146;
+const NO_SUCH_ROUTINE: u16 = 1305;
 const GLOBAL_PRIVILEGE_NEEDED: u16 = 1227;
 const MAX_HISTORY_LENGTH: i64 = 1_000_000;
 /// The largest `max_allowed_packet` that servers accept.
@@ -55,6 +57,10 @@ impl Diagnose for MySqlStore {
         let schema = Schema::load(self).await;
         let mut findings =
             vec![server.connection(), or_incomplete("tls", checker.tls().await), schema.version()];
+        findings.push(checks::or_incomplete(
+            "single_writer",
+            self.0.multi_primary().await.map(|it| checks::single_writer(it.as_deref())),
+        ));
         if !schema.may_be_current() {
             return findings;
         }
@@ -62,7 +68,8 @@ impl Diagnose for MySqlStore {
             Ok(tables) => findings.extend(tables),
             Err(failure) => findings.push(or_incomplete("privileges", Err(failure))),
         }
-        findings.push(checks::or_incomplete("binlog", self.warnings().await.map(|it| binlog(&it))));
+        findings.push(or_incomplete("enqueue_function", checker.procedure().await));
+        findings.push(checks::or_incomplete("binlog", self.0.statement_binlog().await.map(binlog)));
         findings.push(or_incomplete("transactions", checker.transactions(options.max_transaction_age).await));
         findings.push(or_incomplete("vacuum", checker.history().await));
         findings.push(or_incomplete("partitions", checker.partitions().await));
@@ -74,9 +81,9 @@ impl Diagnose for MySqlStore {
     }
 }
 
-fn binlog(warnings: &[String]) -> Finding {
-    match warnings.first() {
-        Some(warning) => checks::from_message("binlog", warning, "set binlog_format to ROW"),
+fn binlog(warning: Option<String>) -> Finding {
+    match warning {
+        Some(warning) => checks::from_message("binlog", &warning, "set binlog_format to ROW"),
         None => Finding::ok("binlog", "statement-based logging is off"),
     }
 }
@@ -186,6 +193,32 @@ impl Checker<'_> {
         }
         tables.dedup();
         Ok([schema.side_tables(&tables), checks::privileges(account, &privileges)])
+    }
+
+    async fn procedure(&self) -> Result<Finding, Failure> {
+        let check = "enqueue_function";
+        let name = format!("the procedure {}", identifier(&self.0.table.derived("enqueue")));
+        let mut session = self.0.connections.session(Use::Other, self.0.limit()).await?;
+        let found = self.0.procedure(&mut session).await;
+        let state = match session.done(found).await? {
+            Procedure::Known(state) => Some(state),
+            Procedure::Unreadable => None,
+            // The server checks the privilege first. A procedure that the user could run would have been listed.
+            Procedure::Unlisted => {
+                match self.rows(&format!("CALL {}()", self.0.table.qualified("enqueue"))).await {
+                    Err(failure) if failure.code() == Some(NO_SUCH_ROUTINE) => Some(Routine::Missing),
+                    Err(failure) if failure.is_fatal() => return Err(failure),
+                    _ => None,
+                }
+            }
+        };
+        Ok(state.map_or_else(
+            || {
+                let fix = "run `posthaste doctor` as the user who ran the migration";
+                Finding::info(check, format!("not checked: this user may not read {name}"), fix)
+            },
+            |state| checks::routine(check, &name, state),
+        ))
     }
 
     async fn transactions(&self, max_age: Duration) -> Result<Finding, Failure> {

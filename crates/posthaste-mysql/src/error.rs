@@ -2,6 +2,7 @@
 
 use mysql_async::{DriverError, Error as Driver, IoError};
 use posthaste::dialect::{mysql_breaks_connection, mysql_error};
+use posthaste::driver::DriverError as Reported;
 use posthaste::{Error, ErrorKind};
 
 /// Why a step did not succeed.
@@ -97,7 +98,7 @@ fn map(doing: &str, grants: &str, source: Driver) -> Error {
         Driver::Driver(DriverError::NoClientSslFlagFromServer) => {
             (ErrorKind::InvalidInput, "the server offers no TLS, which ssl-mode requires".to_owned())
         }
-        _ => return mysql_error(doing, grants, source.into()),
+        _ => return mysql_error(doing, grants, Reported::from(source).without_server_text()),
     };
     Error::new(kind, format!("{doing}: {text}")).with_source(source)
 }

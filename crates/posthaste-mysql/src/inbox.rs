@@ -16,6 +16,6 @@ impl MySqlStore {
     /// # Cancel safety
     /// Completed deletions are not rolled back.
     pub async fn purge_inbox(&self, older_than: Duration, limit: usize) -> Result<usize, Error> {
-        self.0.purge_inbox(older_than, limit).await
+        Ok(self.0.purge_inbox(older_than, limit).await?.rows)
     }
 }

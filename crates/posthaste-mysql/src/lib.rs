@@ -39,6 +39,7 @@ mod target;
 mod uncommitted;
 mod upkeep;
 mod value;
+mod warnings;
 mod watermark;
 
 pub use cleanup::{Cleanup, CleanupReport};

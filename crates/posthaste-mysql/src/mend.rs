@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use mysql_async::Row;
+use posthaste::dialect::Deleted;
 use posthaste::ops::store::{Target, unsupported};
 use posthaste::ops::{Action, CANCELLED};
 use posthaste::{DeadSelection, Error, Glob, Lane, MessageId, Mode};
@@ -69,18 +70,21 @@ impl Inner {
             DeadSelection::Ids(ids) => among(ids),
             DeadSelection::EventType(_) | DeadSelection::All => everything(),
         };
-        self.walk_dead(doing, &condition, glob, mode, mend).await
+        Ok(self.walk_dead(doing, &condition, glob, mode, mend).await?.0)
     }
 
     /// Deletes dead rows that were given up longer ago than an age.
-    pub(crate) async fn purge_dead(&self, older_than: Duration, most: usize) -> Result<u64, Error> {
+    pub(crate) async fn purge_dead(&self, older_than: Duration, most: usize) -> Result<Deleted, Error> {
         let age = micros(older_than);
         let condition = Literal::made(format!(
             "COALESCE(t.processed_at, t.updated_at) < NOW(6) - INTERVAL {age} MICROSECOND"
         ));
-        self.walk_dead("purging", &condition, None, Mode::UpTo(most as u64), Mend::Purge).await
+        let (rows, found) =
+            self.walk_dead("purging", &condition, None, Mode::UpTo(most as u64), Mend::Purge).await?;
+        Ok(Deleted::out_of(found, usize::try_from(rows).unwrap_or(most)))
     }
 
+    /// Returns how many rows were changed, and how many were tried.
     async fn walk_dead(
         &self,
         doing: &str,
@@ -88,8 +92,8 @@ impl Inner {
         glob: Option<&Glob>,
         mode: Mode,
         mend: Mend,
-    ) -> Result<u64, Error> {
-        let (mut mended, mut after) = (0, Uuid::nil());
+    ) -> Result<(u64, usize), Error> {
+        let (mut mended, mut tried, mut after) = (0, 0, Uuid::nil());
         let most = match mode {
             Mode::DryRun => u64::MAX,
             Mode::UpTo(most) => most,
@@ -99,6 +103,7 @@ impl Inner {
             let left = usize::try_from(most - mended).unwrap_or(usize::MAX);
             let cut = dead.len() > left;
             dead.truncate(left);
+            tried += dead.len();
             mended += match mode {
                 Mode::DryRun => dead.len() as u64,
                 Mode::UpTo(_) => {
@@ -116,7 +121,7 @@ impl Inner {
             };
             after = last;
         }
-        Ok(mended)
+        Ok((mended, tried))
     }
 
     /// A page of dead rows that match, and the last one looked at unless there are no more.

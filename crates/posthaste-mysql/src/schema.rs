@@ -63,7 +63,7 @@ impl Inner {
         vec![
             noted(OUTBOX, "outbox", layout::outbox(&self.table, &self.options)),
             noted(INBOX, "inbox", layout::inbox(&self.table)),
-            noted(DESTINATIONS, "destinations", layout::destinations(&self.table)),
+            noted(DESTINATIONS, "destinations", layout::repeatable_destinations(&self.table)),
         ]
     }
 
@@ -105,7 +105,7 @@ impl Inner {
         if wanted.contains(&OUTBOX)
             && let Err(error) = self.add_enqueue_procedure_in(session).await
         {
-            tracing::warn!(%error, "the enqueue procedure was not installed; only SQL producers use it");
+            tracing::warn!(%error, "installing the enqueue procedure failed; only SQL producers use it");
         }
         Ok(missing)
     }
@@ -113,6 +113,10 @@ impl Inner {
     async fn apply(&self, session: &mut Session, migration: &Migration) -> Result<(), Failure> {
         let mut statements = layout::statements(&migration.sql);
         let note = statements.pop();
+        if migration.version == DESTINATIONS {
+            // Without prepared statements, which some proxies refuse.
+            statements = layout::statements(&layout::destinations(&self.table));
+        }
         for statement in statements {
             match session.ask(&statement).await {
                 // 1060: the column is there already, by a migration that was cut off.

@@ -33,6 +33,7 @@ macro_rules! statements {
 
 statements! {
     table_found, columns_found, indexes_found, tables_found, migrations, note_migration, enqueue_procedure_found,
+    enqueue_procedure_grants,
     lane_expression, check_lanes, restore_lanes, statement_binlog, json_part, json_unreadable,
     lease_look, lease_own, lease_live, lease_known, lease_know, lease_make, lease_renew, lease_give_back, lease_held,
     lease_free, lease_lock, lease_still_free, lease_take, lease_lanes,

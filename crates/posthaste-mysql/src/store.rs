@@ -52,6 +52,8 @@ pub(crate) struct Inner {
     pub(crate) walks_rest: Rest,
     pub(crate) order_cache: OrderCache,
     pub(crate) watermarks: Watermarks,
+    /// Whether a multi-primary cluster was looked for, and the result logged or handed to a caller.
+    pub(crate) has_warned: AtomicBool,
 }
 
 impl MySqlStore {
@@ -87,6 +89,7 @@ impl MySqlStore {
             walks_rest: Rest::default(),
             order_cache: OrderCache::default(),
             watermarks: Watermarks::default(),
+            has_warned: AtomicBool::new(false),
             database,
             table,
             options,

@@ -3,6 +3,7 @@
 use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
+use posthaste::dialect::{Deleted, warn_about_locked_rows};
 use posthaste::{Error, UpkeepReport, UpkeepRequest};
 use uuid::Uuid;
 
@@ -49,32 +50,38 @@ impl Inner {
         if self.change(Use::Other, DOING, &self.sql.upkeep_lease.bind(&values)).await? == 0 {
             return Ok(UpkeepReport::default());
         }
-        let purged = match request.keep_processed {
+        let messages = match request.keep_processed {
             Some(keep) => self.purge_processed(keep, request.limit).await?,
-            None => 0,
+            None => Deleted::default(),
         };
-        let keys_purged = match request.keep_keys {
+        let keys = match request.keep_keys {
             Some(keep) => self.purge_keys(keep, request.limit).await?,
-            None => 0,
+            None => Deleted::default(),
         };
-        let inbox_purged = match request.keep_inbox {
+        let inbox = match request.keep_inbox {
             Some(keep) => self.purge_inbox(keep, request.limit).await?,
-            None => 0,
+            None => Deleted::default(),
         };
         self.change(Use::Other, DOING, &self.sql.purge_relays.text()).await?;
+        let (purged, keys_purged, inbox_purged) = (messages.rows, keys.rows, inbox.rows);
         let more = request.limit > 0 && purged.max(keys_purged).max(inbox_purged) >= request.limit;
+        if !more {
+            warn_about_locked_rows(messages.locked, keys.locked, inbox.locked);
+            self.log_multi_primary().await;
+        }
         Ok(UpkeepReport { ours: true, purged, keys_purged, inbox_purged, more })
     }
 
-    /// Deletes processed rows that were settled longer ago than an age. Returns how many.
-    pub(crate) async fn purge_processed(&self, older_than: Duration, most: usize) -> Result<usize, Error> {
-        let (purged, last) = self.purge_behind(Uuid::nil(), older_than, most).await?;
-        let Some(start_ends_at) = last.filter(|_| purged < most) else { return Ok(purged) };
+    /// Deletes processed rows that were settled longer ago than an age.
+    pub(crate) async fn purge_processed(&self, older_than: Duration, most: usize) -> Result<Deleted, Error> {
+        let (mut purged, last) = self.purge_behind(Uuid::nil(), older_than, most).await?;
+        let Some(start_ends_at) = last.filter(|_| purged.rows < most) else { return Ok(purged) };
         // The start was looked through. Go on from where the last walk came to.
         let from = self.purger.position().max(start_ends_at);
-        let (more, last) = self.purge_behind(from, older_than, most - purged).await?;
+        let (more, last) = self.purge_behind(from, older_than, most - purged.rows).await?;
         self.purger.set(last.unwrap_or_default());
-        Ok(purged + more)
+        purged += more;
+        Ok(purged)
     }
 
     async fn purge_behind(
@@ -82,15 +89,14 @@ impl Inner {
         after: Uuid,
         older_than: Duration,
         most: usize,
-    ) -> Result<(usize, Option<Uuid>), Error> {
+    ) -> Result<(Deleted, Option<Uuid>), Error> {
         let look_at = most.saturating_mul(LOOKED_AT_FOR_EACH).max(1_000);
-        let Looked { mut old, last } = self.look(PROCESSED, after, older_than, look_at).await?;
-        // Where the limit cuts it short, the walk goes on behind what was taken.
-        let cut = old.len() > most;
-        old.truncate(most);
-        let last = if cut { old.last().map(|(id, _)| *id) } else { last };
+        let Looked { old, last } = self.look(PROCESSED, after, older_than, look_at).await?;
         let ids: Vec<_> = old.iter().map(|(id, _)| *id).collect();
-        Ok((self.delete_settled(PROCESSED, &ids, older_than).await?, last))
+        let deleted = self.delete_settled(PROCESSED, &ids, older_than, most).await?;
+        // Where the limit cuts it short, the walk goes on behind what was tried.
+        let tried = &ids[..deleted.rows + deleted.locked];
+        Ok((deleted, if tried.len() < ids.len() { tried.last().copied() } else { last }))
     }
 
     /// Looks through settled rows behind an id.
@@ -120,26 +126,36 @@ impl Inner {
         Ok(looked)
     }
 
-    /// Deletes settled rows by primary key, in small transactions, if they are still settled and old enough.
+    /// Deletes up to `most` settled rows by primary key, in small transactions, if they are still settled and old enough.
+    /// Locked rows do not use up the limit.
     pub(crate) async fn delete_settled(
         &self,
         status: i8,
-        ids: &[Uuid],
+        mut ids: &[Uuid],
         older_than: Duration,
-    ) -> Result<usize, Error> {
-        let mut deleted = 0;
-        for chunk in ids.chunks(CHUNK) {
+        most: usize,
+    ) -> Result<Deleted, Error> {
+        let mut deleted = Deleted::default();
+        while deleted.rows < most && !ids.is_empty() {
+            let chunk;
+            (chunk, ids) = ids.split_at(CHUNK.min(most - deleted.rows).min(ids.len()));
             let values = [
                 ("rows", list(chunk.iter().map(|id| row(*id)))),
                 ("status", int(status)),
                 ("age", int(micros(older_than))),
             ];
-            deleted += self.change(Use::Other, PURGING, &self.sql.purge_delete.bind(&values)).await?;
+            deleted += self.delete(chunk.len(), &self.sql.purge_delete.bind(&values)).await?;
         }
-        Ok(usize::try_from(deleted).unwrap_or_default())
+        Ok(deleted)
     }
 
-    async fn purge_keys(&self, older_than: Duration, most: usize) -> Result<usize, Error> {
+    /// Runs a statement that deletes those of `expired` rows that are not locked.
+    async fn delete(&self, expired: usize, sql: &str) -> Result<Deleted, Error> {
+        let rows = self.change(Use::Other, PURGING, sql).await?;
+        Ok(Deleted::out_of(expired, usize::try_from(rows).unwrap_or(expired).min(expired)))
+    }
+
+    async fn purge_keys(&self, older_than: Duration, most: usize) -> Result<Deleted, Error> {
         let age = ("age", int(micros(older_than)));
         let look = self.sql.purge_keys.bind(&[age.clone(), ("most", limit(most))]);
         let mut keys = Vec::new();
@@ -151,7 +167,7 @@ impl Inner {
         self.forget(&keys, |keys| self.sql.forget_keys.bind(&[("keys", keys), age.clone()])).await
     }
 
-    pub(crate) async fn purge_inbox(&self, older_than: Duration, most: usize) -> Result<usize, Error> {
+    pub(crate) async fn purge_inbox(&self, older_than: Duration, most: usize) -> Result<Deleted, Error> {
         let age = ("age", int(micros(older_than)));
         let look = self.sql.purge_inbox.bind(&[age.clone(), ("most", limit(most))]);
         let mut entries = Vec::new();
@@ -164,12 +180,16 @@ impl Inner {
     }
 
     /// Deletes rows of a side table by primary key, in small transactions.
-    async fn forget(&self, keys: &[Literal], statement: impl Fn(Literal) -> String) -> Result<usize, Error> {
-        let mut deleted = 0;
+    async fn forget(
+        &self,
+        keys: &[Literal],
+        statement: impl Fn(Literal) -> String,
+    ) -> Result<Deleted, Error> {
+        let mut deleted = Deleted::default();
         for chunk in keys.chunks(CHUNK) {
             let sql = statement(list(chunk.iter().cloned()));
-            deleted += self.change(Use::Other, PURGING, &sql).await?;
+            deleted += self.delete(chunk.len(), &sql).await?;
         }
-        Ok(usize::try_from(deleted).unwrap_or_default())
+        Ok(deleted)
     }
 }

@@ -4,12 +4,12 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use bytes::Bytes;
-use posthaste::dialect::headers_from_json;
+use posthaste::dialect::{Deleted, headers_from_json};
 use posthaste::ops::store::{Enqueued, ScanPage, ScanRequest, Target};
 use posthaste::ops::{self, Action};
 use posthaste::{
     Admin, Count, DeadSelection, DestinationInfo, Error, Glob, ListFilter, MessageDetails, MessageId,
-    MessageInfo, Migration, Mode, Purge, Purged, RelayInfo, State, Stats, unknown_destination,
+    MessageInfo, Migration, Mode, Purge, PurgeReport, Purged, RelayInfo, State, Stats, unknown_destination,
 };
 use tokio_postgres::Row;
 use tokio_postgres::types::Type;
@@ -30,11 +30,11 @@ const PAGE: usize = 1_000;
 impl Admin for PostgresStore {
     /// Also creates the first partitions of a new partitioned outbox.
     async fn migrate(&self) -> Result<Vec<Migration>, Error> {
-        let applied = self.0.migrate(&ALL).await?;
-        if let Some(every) = self.0.options.partition.filter(|_| !applied.is_empty()) {
+        let applied = self.inner().await?.migrate(&ALL).await?;
+        if let Some(every) = self.current().options.partition.filter(|_| !applied.is_empty()) {
             self.maintain_partitions(&PartitionPlan::new(every).retention(None)).await?;
         }
-        match self.0.add_enqueue_function().await {
+        match self.inner().await?.add_enqueue_function().await {
             Ok(_) => {}
             Err(error) if error.kind() == posthaste::ErrorKind::Unavailable => return Err(error),
             Err(error) => {
@@ -45,23 +45,23 @@ impl Admin for PostgresStore {
     }
 
     async fn pending_migrations(&self) -> Result<Vec<Migration>, Error> {
-        self.0.pending_migrations().await
+        self.inner().await?.pending_migrations().await
     }
 
     async fn additions(&self) -> Result<Vec<posthaste::Addition>, Error> {
-        self.0.additions().await
+        self.inner().await?.additions().await
     }
 
     async fn apply_addition(&self, name: &str) -> Result<bool, Error> {
-        self.0.apply_addition(name).await
+        self.inner().await?.apply_addition(name).await
     }
 
     fn migration_sql(&self) -> Vec<Migration> {
-        self.0.migrations()
+        self.offline().migrations()
     }
 
     async fn stats(&self, cap: Option<u64>) -> Result<Stats, Error> {
-        self.0.stats(cap).await
+        self.inner().await?.stats(cap).await
     }
 
     /// Lists in order of enqueueing; where all states or the processed ones are asked for, in order of the ids, which
@@ -72,41 +72,52 @@ impl Admin for PostgresStore {
 
     async fn show(&self, id: MessageId) -> Result<Option<MessageDetails>, Error> {
         let params = [(id.as_uuid() as _, Type::UUID)];
-        let rows = self.0.run(Use::Other, "showing a message", &self.0.sql.show, &params).await?;
+        let rows = self
+            .inner()
+            .await?
+            .run(Use::Other, "showing a message", &self.current().sql.show, &params)
+            .await?;
         Ok(rows.first().map(to_details))
     }
 
     async fn redrive(&self, selection: &DeadSelection, mode: Mode) -> Result<u64, Error> {
-        self.0.mend("redriving", selection, mode, Mend::Redrive).await
+        self.inner().await?.mend("redriving", selection, mode, Mend::Redrive).await
     }
 
     async fn discard(&self, selection: &DeadSelection, mode: Mode) -> Result<u64, Error> {
-        self.0.mend("discarding", selection, mode, Mend::Discard).await
+        self.inner().await?.mend("discarding", selection, mode, Mend::Discard).await
     }
 
     async fn purge(&self, purge: &Purge) -> Result<Purged, Error> {
+        Ok(self.purge_with_report(purge).await?.purged)
+    }
+
+    async fn purge_with_report(&self, purge: &Purge) -> Result<PurgeReport, Error> {
         purge.check()?;
-        let processed = self.0.purge_processed(purge.older_than, purge.limit).await?;
-        let left = if purge.include_dead { purge.limit - processed } else { 0 };
-        let dead = self.0.purge_dead(purge.older_than, left).await?;
-        Ok(Purged { processed: processed as u64, dead })
+        let inner = self.inner().await?;
+        let processed = inner.purge_processed(purge.older_than, purge.limit).await?;
+        let left = if purge.include_dead { purge.limit - processed.rows } else { 0 };
+        let dead = inner.purge_dead(purge.older_than, left).await?;
+        let purged = Purged { processed: processed.rows as u64, dead: dead.rows as u64 };
+        Ok(PurgeReport::new(purged, (processed.locked + dead.locked) as u64))
     }
 
     async fn scan_messages(&self, request: &ScanRequest) -> Result<ScanPage, Error> {
-        scan::scan(&self.0, request).await
+        scan::scan(self.inner().await?, request).await
     }
 
     async fn repair_messages(&self, action: Action, targets: &[Target]) -> Result<u64, Error> {
-        actions::apply(&self.0, action, targets).await
+        actions::apply(self.inner().await?, action, targets).await
     }
 
     async fn count_enqueued(&self, mark: Option<i64>) -> Result<Enqueued, Error> {
-        scan::count_enqueued(&self.0, mark).await
+        scan::count_enqueued(self.inner().await?, mark).await
     }
 
     async fn set_paused(&self, destination: &str, paused: bool) -> Result<bool, Error> {
         let params = [(&destination as _, Type::TEXT), (&paused as _, Type::BOOL)];
-        let rows = self.0.run(Use::Other, "pausing", &self.0.sql.set_paused, &params).await?;
+        let rows =
+            self.inner().await?.run(Use::Other, "pausing", &self.current().sql.set_paused, &params).await?;
         let known: Vec<String> = rows.iter().map(|row| row.get("name")).collect();
         if !known.iter().any(|name| name == destination) {
             return Err(unknown_destination(destination, &known));
@@ -115,16 +126,7 @@ impl Admin for PostgresStore {
     }
 
     async fn warnings(&self) -> Result<Vec<String>, Error> {
-        let mut warnings = Vec::from_iter(self.0.sequence_lag().await?);
-        let wake = self.0.run(Use::Other, "checking the wake table", &self.0.sql.wake_missing, &[]).await;
-        // A monitoring role may lack the privilege.
-        if wake.is_ok_and(|rows| rows.iter().any(|row| row.get(0))) {
-            let table = self.0.table.qualified("wake");
-            warnings.push(format!(
-                "{table} is empty, so relays only poll; run `posthaste migrate` to restore it"
-            ));
-        }
-        Ok(warnings)
+        self.inner().await?.warnings().await
     }
 }
 
@@ -240,18 +242,19 @@ impl Inner {
     }
 
     /// Deletes dead rows that were given up longer ago than an age. Those that somebody has locked are passed over.
-    async fn purge_dead(&self, older_than: Duration, most: usize) -> Result<u64, Error> {
-        let (mut purged, mut after) = (0, i64::MIN);
-        while purged < most as u64 {
-            let page = PAGE.min(most - usize::try_from(purged).unwrap_or(most));
+    async fn purge_dead(&self, older_than: Duration, most: usize) -> Result<Deleted, Error> {
+        let (mut deleted, mut after) = (Deleted::default(), i64::MIN);
+        while deleted.rows < most {
+            let left = most - deleted.rows;
             let (mut dead, last) =
-                self.dead_page("purging", after, None, None, Some(older_than), page).await?;
-            dead.truncate(most - usize::try_from(purged).unwrap_or(most));
-            purged += self.mend_page("purging", &dead, Mend::Purge(older_than)).await?;
+                self.dead_page("purging", after, None, None, Some(older_than), PAGE.min(left)).await?;
+            dead.truncate(left);
+            let rows = self.mend_page("purging", &dead, Mend::Purge(older_than)).await?;
+            deleted += Deleted::out_of(dead.len(), usize::try_from(rows).unwrap_or(left));
             let Some(last) = last else { break };
             after = last;
         }
-        Ok(purged)
+        Ok(deleted)
     }
 
     async fn count_messages(&self, doing: &str, max_rows: Option<i64>) -> Result<Vec<Row>, Error> {

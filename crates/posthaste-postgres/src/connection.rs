@@ -151,7 +151,8 @@ pub(crate) async fn start(target: &Target) -> Result<(Client, JoinHandle<()>), F
     let (client, connection) = crate::connect::open(target).await?;
     let task = tokio::spawn(async move {
         if let Err(error) = connection.await {
-            tracing::debug!(error = &error as &dyn std::error::Error, "a database connection ended");
+            let error = Failure::from(error).into_error("waiting for the server", "CONNECT");
+            tracing::debug!(%error, "a database connection ended");
         }
     });
     Ok((client, task))

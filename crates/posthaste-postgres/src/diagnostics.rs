@@ -35,7 +35,10 @@ const INDEXES: [&str; 4] = ["ready", "waiting", "held_back", "dead"];
 #[async_trait]
 impl Diagnose for PostgresStore {
     async fn diagnose(&self, options: &DiagnoseOptions) -> Vec<Finding> {
-        let checker = Checker(&self.0);
+        let checker = match self.inner().await {
+            Ok(inner) => Checker(inner),
+            Err(error) => return vec![checks::failed("connection", &error)],
+        };
         let server = match checker.row(include_str!("sql/diagnostics/server.sql")).await {
             Ok(server) => server,
             Err(error) => return vec![checks::failed("connection", &error)],
@@ -44,6 +47,11 @@ impl Diagnose for PostgresStore {
         let schema = Schema::load(self).await;
         let mut findings =
             vec![connection(&server), or_incomplete("tls", checker.tls(&server).await), schema.version()];
+        findings.extend(checker.search_path());
+        findings.push(or_incomplete(
+            "single_writer",
+            checker.0.multi_primary().await.map(|it| checks::single_writer(it.as_deref())),
+        ));
         if !schema.may_be_current() {
             return findings;
         }
@@ -51,6 +59,9 @@ impl Diagnose for PostgresStore {
             Ok(relations) => findings.extend(relations),
             Err(error) => findings.push(checks::incomplete("privileges", &error)),
         }
+        let routines = Box::pin(checker.routines()).await;
+        findings
+            .extend(routines.unwrap_or_else(|error| vec![checks::incomplete("enqueue_function", &error)]));
         findings.push(or_incomplete("sequence", checker.sequence(role).await));
         findings.push(or_incomplete("row_security", checker.row_security().await));
         findings.push(or_incomplete("wake_up", Box::pin(checker.wake_up()).await));
@@ -59,7 +70,8 @@ impl Diagnose for PostgresStore {
             checker.transactions(options.max_transaction_age, role).await,
         ));
         findings.push(or_incomplete("vacuum", checker.vacuum().await));
-        findings.push(or_incomplete("partitions", self.0.partitions_ahead().await.map(checks::partitions)));
+        findings
+            .push(or_incomplete("partitions", checker.0.partitions_ahead().await.map(checks::partitions)));
         findings.extend(checks::delivery(self).await);
         findings
     }
@@ -136,6 +148,27 @@ impl Checker<'_> {
             }
         }
         Ok([schema.side_tables(&tables), checks::indexes(&indexes), checks::privileges(role, &privileges)])
+    }
+
+    fn search_path(&self) -> Option<Finding> {
+        let (message, fix) = self.0.location.get()?.warning.as_deref()?.rsplit_once("; ")?;
+        Some(Finding::warning("search_path", message, fix))
+    }
+
+    async fn routines(&self) -> Result<Vec<Finding>, Error> {
+        let session = self.0.session(Use::Other, DOING).await?;
+        let findings = session.within(async {
+            let name = format!("the function {}", self.0.table.qualified("enqueue"));
+            let state = self.0.enqueue_function_state(session.client()).await?;
+            let mut findings = vec![checks::routine("enqueue_function", &name, state)];
+            if let Some(function) = self.0.wake_function(session.client()).await? {
+                let name = format!("the trigger function {}", function.name);
+                findings.push(checks::routine("wake_trigger", &name, function.state));
+            }
+            Ok::<_, Failure>(findings)
+        });
+        let findings = findings.await;
+        session.done(findings).map_err(|failure| self.0.error(DOING, failure))
     }
 
     async fn sequence(&self, role: &str) -> Result<Finding, Error> {

@@ -1,6 +1,7 @@
 //! What the driver reports, as [`Error`]: by SQLSTATE, never by text.
 
-use posthaste::dialect::{PostgresTable, postgres_error};
+use posthaste::dialect::{PostgresTable, postgres_error, postgres_trigger_error};
+use posthaste::driver::DriverError;
 use posthaste::{Error, ErrorKind};
 use tokio_postgres::error::SqlState;
 
@@ -32,7 +33,9 @@ impl Failure {
     /// needs.
     pub(crate) fn into_error(self, doing: &str, grants: &str) -> Error {
         match self {
-            Self::Driver(error) => postgres_error(doing, grants, error.into()),
+            Self::Driver(error) => {
+                postgres_error(doing, grants, DriverError::from(error).without_server_text())
+            }
             Self::TimedOut => {
                 let text = format!("{doing}: the database did not answer in time");
                 Error::new(ErrorKind::Unavailable, text)
@@ -41,7 +44,7 @@ impl Failure {
         }
     }
 
-    /// Keeps the server's reason when a user's trigger or publication refuses a write. A trigger may raise any
+    /// Names the cause when a user's trigger or publication refuses a write. A trigger may raise any
     /// SQLSTATE, so the usual text for that code would mislead. Class 53 (insufficient resources) keeps its meaning.
     pub(crate) fn explain_refusal(self, doing: &str, table: &PostgresTable) -> Self {
         let Self::Driver(error) = self else { return self };
@@ -54,15 +57,12 @@ impl Failure {
                 server.detail().unwrap_or(server.code().code()),
             ),
             Some((Some("exec_stmt_raise"), server)) if !server.code().code().starts_with("53") => {
-                format!(
-                    "{doing}: a trigger refused the change ({}: {})",
-                    server.code().code(),
-                    server.message()
-                )
+                let error = DriverError::from(error).without_server_text();
+                return Self::Ours(postgres_trigger_error(doing, error));
             }
             _ => return Self::Driver(error),
         };
-        Self::Ours(Error::new(ErrorKind::Database, text).with_source(error))
+        Self::Ours(Error::new(ErrorKind::Database, text))
     }
 
     /// Whether a statement that was prepared in the session is not there.

@@ -16,6 +16,7 @@ impl PostgresStore {
     /// # Cancel safety
     /// The deletion is atomic.
     pub async fn purge_inbox(&self, older_than: Duration, limit: usize) -> Result<usize, Error> {
-        self.0.purge_old(&self.0.sql.purge_inbox, older_than, limit).await
+        let inner = self.inner().await?;
+        Ok(inner.purge_old(&inner.sql.purge_inbox, older_than, limit).await?.rows)
     }
 }

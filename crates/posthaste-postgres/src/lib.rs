@@ -30,6 +30,7 @@ mod row_security;
 mod scan;
 mod schedule;
 mod schema;
+mod search_path;
 mod sequence;
 mod settle;
 mod sql;
@@ -38,6 +39,8 @@ mod target;
 mod upkeep;
 mod value;
 mod wake;
+mod wake_trigger;
+mod warnings;
 
 pub use options::{Partition, PostgresOptions};
 pub use partitions::{PartitionPlan, PartitionReport};

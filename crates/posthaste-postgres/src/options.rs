@@ -22,8 +22,8 @@ pub struct PostgresOptions {
     /// A `postgres://` URL or `key=value` connection string. libpq's parameters, environment variables and password
     /// file apply; see `docs/connecting.md`. A `schema` parameter qualifies an unqualified [`table`](Self::table).
     pub url: String,
-    /// The name of the outbox table, as `table` (in the schema `public`) or `schema.table`. The side tables and
-    /// indexes are named after it. Default: `outbox`.
+    /// The name of the outbox table, as `schema.table` or `table`, which is looked up in the search path. The side
+    /// tables and indexes are named after it. Default: `outbox`.
     pub table: String,
     /// The number of lanes in a new outbox, from 1 to 1,024. An existing outbox keeps its lane count. Default: 64.
     pub lanes: u16,

@@ -132,7 +132,7 @@ impl PostgresStore {
     /// # Cancel safety
     /// Each change is atomic.
     pub async fn maintain_partitions(&self, plan: &PartitionPlan) -> Result<PartitionReport, Error> {
-        self.0.maintain_partitions(plan, &AtomicBool::new(false)).await
+        self.inner().await?.maintain_partitions(plan, &AtomicBool::new(false)).await
     }
 
     /// Returns the interval of the newest partition, or `None` if there is only the catch-all partition.
@@ -143,7 +143,7 @@ impl PostgresStore {
     /// # Cancel safety
     /// This method is cancel safe.
     pub async fn partitioned_by(&self) -> Result<Option<Partition>, Error> {
-        let (found, _) = self.0.partitions().await?;
+        let (found, _) = self.inner().await?.partitions().await?;
         Ok(found.iter().max_by_key(|found| found.upper).map(Stretch::holds))
     }
 }

@@ -1,6 +1,6 @@
 //! The schema: what it is brought to, and how far it is.
 
-use posthaste::dialect::quote;
+use posthaste::dialect::{literal, quote};
 use posthaste::{Error, ErrorKind, Migration};
 use tokio_postgres::error::SqlState;
 use tokio_postgres::types::Type;
@@ -9,6 +9,7 @@ use crate::connection::{Session, Use};
 use crate::error::Failure;
 use crate::options::Partition;
 use crate::repair::Scope;
+use crate::sql::dollar_quote;
 use crate::store::{Inner, PostgresStore};
 use crate::value::micros;
 
@@ -61,8 +62,7 @@ impl Inner {
 
     /// The trigger for an outbox that was made without it.
     fn wake_trigger(&self) -> Migration {
-        let sql = self.table.fill_names(include_str!("migrations/wake_trigger.sql"), self.options.lanes);
-        Migration { version: OUTBOX, name: "wake trigger".to_owned(), sql }
+        Migration { version: OUTBOX, name: "wake trigger".to_owned(), sql: self.wake_trigger_sql() }
     }
 
     /// What of all migrations is still to be applied.
@@ -117,6 +117,9 @@ impl Inner {
         if let Some(repair) = self.repair(session, &applied.unrecorded, scope).await? {
             client.batch_execute(&repair.sql).await?;
             missing.push(repair);
+        }
+        if wanted.contains(&OUTBOX) {
+            self.refresh_wake_function(client).await?;
         }
         client.batch_execute("COMMIT").await?;
         Ok(missing)
@@ -242,6 +245,20 @@ struct Found {
 }
 
 impl PostgresStore {
+    /// A migration's SQL in a block that does nothing if the migration is recorded, so that it can be run again.
+    #[doc(hidden)]
+    pub fn repeatable_sql(&self, Migration { version, sql, .. }: &Migration) -> String {
+        let history = self.offline().table.qualified("migrations");
+        let body = format!(
+            "BEGIN\nIF to_regclass({}) IS NOT NULL THEN\n    \
+             IF EXISTS (SELECT FROM {history} WHERE version = {version}) THEN RETURN; END IF;\nEND IF;\n\n{}\nEND",
+            literal(&history),
+            sql.trim_end()
+        );
+        let delimiter = dollar_quote("migration", &body);
+        format!("DO {delimiter}\n{body}\n{delimiter};\n")
+    }
+
     /// Migrates only the inbox, for a consumer that has no outbox.
     ///
     /// # Errors
@@ -250,7 +267,7 @@ impl PostgresStore {
     /// # Cancel safety
     /// The migration is atomic.
     pub async fn migrate_inbox(&self) -> Result<Vec<Migration>, Error> {
-        self.0.migrate(&[INBOX]).await
+        self.inner().await?.migrate(&[INBOX]).await
     }
 }
 

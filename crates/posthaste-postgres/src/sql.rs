@@ -68,6 +68,15 @@ fn fill(table: &TableName, template: &str) -> String {
     table.fill(&whole, 0)
 }
 
+/// A dollar-quoting delimiter that does not occur in `text`.
+pub(crate) fn dollar_quote(tag: &str, text: &str) -> String {
+    let mut delimiter = format!("${tag}$");
+    while text.contains(&delimiter) {
+        delimiter.insert(1, '_');
+    }
+    delimiter
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -2,7 +2,7 @@
 
 use std::fmt;
 use std::sync::atomic::AtomicBool;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::Duration;
 
 use async_trait::async_trait;
@@ -20,6 +20,7 @@ use crate::firm::Firm;
 use crate::options::PostgresOptions;
 use crate::places::Places;
 use crate::rewind::Rewinds;
+use crate::search_path::Location;
 use crate::sql::Sql;
 use crate::target::Target;
 use crate::upkeep::Purger;
@@ -32,7 +33,7 @@ use crate::wake::Bell;
 #[derive(Clone)]
 pub struct PostgresStore(pub(crate) Arc<Inner>);
 
-/// What the clones of a store share.
+/// What the clones of a store share. See `search_path.rs` for an outbox whose schema is not named.
 pub(crate) struct Inner {
     pub(crate) options: PostgresOptions,
     pub(crate) table: TableName,
@@ -50,8 +51,12 @@ pub(crate) struct Inner {
     pub(crate) rows_wait: AtomicBool,
     /// Whether the last search for due rows saw any, so that the next read starts with a search.
     pub(crate) rows_due: AtomicBool,
-    outbox: Outbox,
-    inbox: Inbox,
+    pub(crate) outbox: Outbox,
+    pub(crate) inbox: Inbox,
+    /// Unset until the server has told in which schema the outbox is.
+    pub(crate) location: OnceLock<Location>,
+    /// Whether the store's warnings were logged or handed to a caller.
+    pub(crate) has_warned: AtomicBool,
 }
 
 impl PostgresStore {
@@ -61,39 +66,7 @@ impl PostgresStore {
     /// [`ErrorKind::InvalidInput`] if a setting is invalid.
     pub fn new(options: PostgresOptions) -> Result<Self, Error> {
         check(&options)?;
-        let (connect, statement) = (options.connect_timeout, options.statement_timeout);
-        let target = Target::parse("the database URL", &options.url, connect, statement)?;
-        let table = TableName::parse_in(&options.table, target.schema.as_deref().unwrap_or("public"))?;
-        let listen = match &options.listen_url {
-            Some(url) => Target::parse("the listen URL", url, connect, statement)?,
-            None => target.clone(),
-        };
-        let waker = Waker::default();
-        let outbox = Outbox::new(&table.to_string())?;
-        let outbox = outbox.with_rules(options.rules.clone()).with_waker(waker.clone());
-        let bell = Bell::new(listen, &table, &options, waker.clone());
-        Ok(Self(Arc::new(Inner {
-            sql: Sql::new(&table),
-            begin_read: Begin::read(options.statement_timeout),
-            begin_write: Begin::write(options.statement_timeout),
-            connections: Connections::new(
-                target,
-                session_settings(options.statement_timeout),
-                options.connections,
-            ),
-            waker,
-            bell,
-            purger: Purger::default(),
-            firm: Firm::default(),
-            places: Places::default(),
-            rewinds: Mutex::default(),
-            rows_wait: AtomicBool::default(),
-            rows_due: AtomicBool::default(),
-            outbox,
-            inbox: Inbox::new(&table.to_string())?,
-            table,
-            options,
-        })))
+        Inner::new(options, Waker::default()).map(Self)
     }
 
     /// Creates a store and connects immediately to verify the URL and credentials. The tables need not exist yet.
@@ -109,6 +82,7 @@ impl PostgresStore {
         let session = session.map_err(|failure| store.0.error("connecting", failure))?;
         let answered = session.within(session.client().batch_execute("SELECT 1")).await;
         session.done(answered).map_err(|failure| store.0.error("connecting", failure))?;
+        store.inner().await?;
         Ok(store)
     }
 
@@ -120,11 +94,14 @@ impl PostgresStore {
     /// # Cancel safety
     /// This method is cancel safe.
     pub async fn client(&self) -> Result<tokio_postgres::Client, Error> {
-        self.0.connections.start().await.map_err(|failure| self.0.error("connecting", failure))
+        self.inner().await?.connections.start().await.map_err(|failure| self.0.error("connecting", failure))
     }
 
     /// Returns a producer for this outbox, usable with any supported driver. Its receipts wake this store's in-process
     /// relays.
+    ///
+    /// If neither the table name nor the URL has a schema, it writes to `public` until the store has first connected and
+    /// consulted the search path. [`connect`](Self::connect) does that at once.
     pub fn outbox(&self) -> Outbox {
         self.0.outbox.clone()
     }
@@ -137,7 +114,7 @@ impl PostgresStore {
     /// Whether the store is receiving notifications. It starts listening when a relay first becomes idle. Relays poll
     /// while it is not listening.
     pub fn is_listening(&self) -> bool {
-        self.0.bell.is_up()
+        self.current().bell.is_up()
     }
 
     /// Returns the waker for this store's in-process relays.
@@ -148,7 +125,9 @@ impl PostgresStore {
 
 impl fmt::Debug for PostgresStore {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("PostgresStore").field("table", &self.0.table.to_string()).finish_non_exhaustive()
+        f.debug_struct("PostgresStore")
+            .field("table", &self.current().table.to_string())
+            .finish_non_exhaustive()
     }
 }
 
@@ -170,6 +149,46 @@ fn check(options: &PostgresOptions) -> Result<(), Error> {
 }
 
 impl Inner {
+    pub(crate) fn new(options: PostgresOptions, waker: Waker) -> Result<Arc<Self>, Error> {
+        let (connect, statement) = (options.connect_timeout, options.statement_timeout);
+        let target = Target::parse("the database URL", &options.url, connect, statement)?;
+        let table = TableName::parse_in(&options.table, target.schema.as_deref().unwrap_or("public"))?;
+        // A name that is the same under two defaults has a schema of its own.
+        let is_named = target.schema.is_some() || table == TableName::parse_in(&options.table, "other")?;
+        let location = if is_named { OnceLock::from(Location::default()) } else { OnceLock::new() };
+        let listen = match &options.listen_url {
+            Some(url) => Target::parse("the listen URL", url, connect, statement)?,
+            None => target.clone(),
+        };
+        let outbox = Outbox::new(&table.to_string())?;
+        let outbox = outbox.with_rules(options.rules.clone()).with_waker(waker.clone());
+        let bell = Bell::new(listen, &table, &options, waker.clone());
+        Ok(Arc::new(Self {
+            sql: Sql::new(&table),
+            begin_read: Begin::read(options.statement_timeout),
+            begin_write: Begin::write(options.statement_timeout),
+            connections: Connections::new(
+                target,
+                session_settings(options.statement_timeout),
+                options.connections,
+            ),
+            waker,
+            bell,
+            purger: Purger::default(),
+            firm: Firm::default(),
+            places: Places::default(),
+            rewinds: Mutex::default(),
+            rows_wait: AtomicBool::default(),
+            rows_due: AtomicBool::default(),
+            outbox,
+            inbox: Inbox::new(&table.to_string())?,
+            location,
+            has_warned: AtomicBool::default(),
+            table,
+            options,
+        }))
+    }
+
     pub(crate) fn rewinds(&self) -> MutexGuard<'_, Rewinds> {
         self.rewinds.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -227,40 +246,40 @@ impl Inner {
 #[async_trait]
 impl Store for PostgresStore {
     async fn lease(&self, request: &LeaseRequest) -> Result<Leases, Error> {
-        self.0.lease(request).await
+        self.inner().await?.lease(request).await
     }
 
     async fn leave(&self, relay: RelayId) -> Result<(), Error> {
-        self.0.forget_idle(relay);
-        self.0.leave(relay).await
+        self.current().forget_idle(relay);
+        self.inner().await?.leave(relay).await
     }
 
     async fn read(&self, request: &ReadRequest) -> Result<Page, Error> {
-        Ok(self.0.fetch(&Selection::read(request)).await?.page)
+        Ok(self.inner().await?.fetch(&Selection::read(request)).await?.page)
     }
 
     async fn fetch(&self, request: &FetchRequest) -> Result<Fetched, Error> {
-        self.0.fetch(&Selection::fetch(request)).await
+        self.inner().await?.fetch(&Selection::fetch(request)).await
     }
 
     async fn begin_attempt(&self, attempt: &BeginAttempt) -> Result<bool, Error> {
-        self.0.begin_attempt(attempt).await
+        self.inner().await?.begin_attempt(attempt).await
     }
 
     async fn settle(&self, request: &SettleRequest) -> Result<SettleReport, Error> {
-        self.0.settle(request).await
+        self.inner().await?.settle(request).await
     }
 
     async fn upkeep(&self, request: &UpkeepRequest) -> Result<UpkeepReport, Error> {
-        self.0.upkeep(request).await
+        self.inner().await?.upkeep(request).await
     }
 
     async fn paused(&self) -> Result<Vec<String>, Error> {
-        self.0.paused().await
+        self.inner().await?.paused().await
     }
 
     async fn set_idle(&self, relay: RelayId, idle: bool) -> Result<(), Error> {
-        self.0.set_idle(relay, idle).await
+        self.inner().await?.set_idle(relay, idle).await
     }
 
     async fn rung(&self) {

@@ -3,6 +3,7 @@
 use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
+use posthaste::dialect::{Deleted, warn_about_locked_rows};
 use posthaste::{Error, UpkeepReport, UpkeepRequest};
 use tokio_postgres::types::Type;
 use uuid::Uuid;
@@ -38,46 +39,52 @@ impl Inner {
         if !ours {
             return Ok(UpkeepReport::default());
         }
-        let purged = match request.keep_processed {
+        let messages = match request.keep_processed {
             Some(keep) => self.purge_processed(keep, request.limit).await?,
-            None => 0,
+            None => Deleted::default(),
         };
-        let keys_purged = match request.keep_keys {
+        let keys = match request.keep_keys {
             Some(keep) => self.purge_old(&self.sql.purge_keys, keep, request.limit).await?,
-            None => 0,
+            None => Deleted::default(),
         };
-        let inbox_purged = match request.keep_inbox {
+        let inbox = match request.keep_inbox {
             Some(keep) => self.purge_old(&self.sql.purge_inbox, keep, request.limit).await?,
-            None => 0,
+            None => Deleted::default(),
         };
         self.run(Use::Other, DOING, &self.sql.purge_relays, &[]).await?;
         self.mend_wake().await?;
+        let (purged, keys_purged, inbox_purged) = (messages.rows, keys.rows, inbox.rows);
         let more = request.limit > 0 && purged.max(keys_purged).max(inbox_purged) >= request.limit;
-        if !more && let Some(warning) = self.sequence_lag().await? {
-            tracing::warn!("{warning}");
+        if !more {
+            warn_about_locked_rows(messages.locked, keys.locked, inbox.locked);
+            self.log_setup_warnings().await;
+            if let Some(warning) = self.sequence_lag().await? {
+                tracing::warn!("{warning}");
+            }
         }
         Ok(UpkeepReport { ours: true, purged, keys_purged, inbox_purged, more })
     }
 
-    /// Deletes processed rows that were settled longer ago than an age. Returns how many.
-    pub(crate) async fn purge_processed(&self, older_than: Duration, most: usize) -> Result<usize, Error> {
-        let (purged, last) = self.purge_behind(Uuid::nil(), older_than, most).await?;
-        let Some(start_ends_at) = last.filter(|_| purged < most) else { return Ok(purged) };
+    /// Deletes processed rows that were settled longer ago than an age.
+    pub(crate) async fn purge_processed(&self, older_than: Duration, most: usize) -> Result<Deleted, Error> {
+        let (mut purged, last) = self.purge_behind(Uuid::nil(), older_than, most).await?;
+        let Some(start_ends_at) = last.filter(|_| purged.rows < most) else { return Ok(purged) };
         // The start was looked through. Go on from where the last walk came to.
         let from = self.purger.position().max(start_ends_at);
-        let (more, last) = self.purge_behind(from, older_than, most - purged).await?;
+        let (more, last) = self.purge_behind(from, older_than, most - purged.rows).await?;
         self.purger.set(last.unwrap_or_default());
-        Ok(purged + more)
+        purged += more;
+        Ok(purged)
     }
 
-    /// Looks through a stretch of rows behind an id. Returns how many were deleted, and the last id that was looked
+    /// Looks through a stretch of rows behind an id. Returns what was deleted, and the last id that was looked
     /// at, unless there is nothing behind it.
     async fn purge_behind(
         &self,
         after: Uuid,
         older_than: Duration,
         most: usize,
-    ) -> Result<(usize, Option<Uuid>), Error> {
+    ) -> Result<(Deleted, Option<Uuid>), Error> {
         let look_at = most.saturating_mul(LOOKED_AT_FOR_EACH).max(1_000);
         let [older_than, look_at_most, most] = [micros(older_than), limit(look_at), limit(most)];
         let params = [
@@ -89,18 +96,21 @@ impl Inner {
         let rows = self.run(Use::Other, "purging", &self.sql.purge_processed, &params).await?;
         let row = rows.first().ok_or_else(|| self.error("purging", no_row("purging")))?;
         let is_end = count(row.get("looked")) < look_at;
-        Ok((count(row.get("gone")), row.get::<_, Option<Uuid>>("last").filter(|_| !is_end)))
+        let deleted = Deleted { rows: count(row.get("gone")), locked: count(row.get("locked")) };
+        Ok((deleted, row.get::<_, Option<Uuid>>("last").filter(|_| !is_end)))
     }
 
-    /// Deletes what is older than an age of a side table. Returns how many.
+    /// Deletes what is older than an age of a side table.
     pub(crate) async fn purge_old(
         &self,
         sql: &str,
         older_than: Duration,
         most: usize,
-    ) -> Result<usize, Error> {
+    ) -> Result<Deleted, Error> {
         let (older_than, most) = (micros(older_than), limit(most));
         let params = [(&older_than as _, Type::INT8), (&most as _, Type::INT8)];
-        Ok(self.run(Use::Other, "purging", sql, &params).await?.len())
+        let rows = self.run(Use::Other, "purging", sql, &params).await?;
+        let row = rows.first().ok_or_else(|| self.error("purging", no_row("purging")))?;
+        Ok(Deleted::out_of(count(row.get("expired")), count(row.get("gone"))))
     }
 }

@@ -151,7 +151,7 @@ impl Inner {
 /// Whether a relay with these options would receive notifications. It uses a separate store, so that the state of a
 /// running listener is not affected.
 pub(crate) async fn probe(options: PostgresOptions) -> Result<bool, Error> {
-    let store = crate::PostgresStore::new(options)?.0;
+    let store = Inner::new(options, Waker::default())?;
     let (bell, weak, was_up) = (&store.bell, Arc::downgrade(&store), AtomicBool::new(false));
     let received = async {
         while !bell.is_up() {

@@ -15,7 +15,7 @@ use crate::{actions, list, pause, purge, scan, schema, stats};
 #[async_trait]
 impl Admin for SqliteStore {
     async fn migrate(&self) -> Result<Vec<Migration>, Error> {
-        self.connection.run(schema::migrate).await
+        self.checkpointed(self.connection.run(schema::migrate)).await
     }
 
     async fn pending_migrations(&self) -> Result<Vec<Migration>, Error> {
@@ -34,7 +34,7 @@ impl Admin for SqliteStore {
 
     async fn apply_addition(&self, name: &str) -> Result<bool, Error> {
         let name = name.to_owned();
-        self.connection.run(move |database| crate::additions::apply(database, &name)).await
+        self.checkpointed(self.connection.run(move |database| crate::additions::apply(database, &name))).await
     }
 
     fn migration_sql(&self) -> Vec<Migration> {
@@ -54,16 +54,16 @@ impl Admin for SqliteStore {
     }
 
     async fn redrive(&self, selection: &DeadSelection, mode: Mode) -> Result<u64, Error> {
-        mend::mend(&self.connection, Mending::Redrive, selection, mode).await
+        self.checkpointed(mend::mend(&self.connection, Mending::Redrive, selection, mode)).await
     }
 
     async fn discard(&self, selection: &DeadSelection, mode: Mode) -> Result<u64, Error> {
-        mend::mend(&self.connection, Mending::Discard, selection, mode).await
+        self.checkpointed(mend::mend(&self.connection, Mending::Discard, selection, mode)).await
     }
 
     async fn purge(&self, request: &Purge) -> Result<Purged, Error> {
         request.check()?;
-        purge::purge(&self.connection, request).await
+        self.checkpointed(purge::purge(&self.connection, request)).await
     }
 
     async fn scan_messages(&self, request: &ScanRequest) -> Result<ScanPage, Error> {
@@ -73,7 +73,8 @@ impl Admin for SqliteStore {
 
     async fn repair_messages(&self, action: Action, targets: &[Target]) -> Result<u64, Error> {
         let targets = targets.to_vec();
-        self.connection.run(move |database| actions::apply(database, action, &targets)).await
+        self.checkpointed(self.connection.run(move |database| actions::apply(database, action, &targets)))
+            .await
     }
 
     async fn count_enqueued(&self, mark: Option<i64>) -> Result<Enqueued, Error> {
@@ -82,6 +83,9 @@ impl Admin for SqliteStore {
 
     async fn set_paused(&self, destination: &str, paused: bool) -> Result<bool, Error> {
         let destination = destination.to_owned();
-        self.connection.run(move |database| pause::set_paused(database, &destination, paused)).await
+        self.checkpointed(
+            self.connection.run(move |database| pause::set_paused(database, &destination, paused)),
+        )
+        .await
     }
 }

@@ -2,24 +2,20 @@
 
 use std::path::Path;
 
-use posthaste::dialect::sqlite_code;
+use posthaste::dialect::{sqlite_code, sqlite_error};
+use posthaste::driver::{DriverError, ErrorCode};
 use posthaste::{Error, ErrorKind};
 use rusqlite::ffi;
 
 /// Maps an error of the driver. `doing` says what failed, as in "settling".
 pub(crate) fn map(doing: &str, source: rusqlite::Error) -> Error {
-    let (kind, text) = match extended_code(&source) {
-        Some(code) => sqlite_code(code),
-        None => (ErrorKind::Database, "SQLite reported an error"),
+    let Some(code) = extended_code(&source) else {
+        let text = format!("{doing}: SQLite reported an error: {source}");
+        return Error::new(ErrorKind::Database, text).with_source(source);
     };
-    let text = match extended_code(&source) {
-        Some(ffi::SQLITE_CONSTRAINT_TRIGGER) => format!("{doing}: a trigger refused the change ({source})"),
-        _ if matches!(kind, ErrorKind::Database | ErrorKind::InvalidMessage) => {
-            format!("{doing}: {text}: {source}")
-        }
-        _ => format!("{doing}: {text}"),
-    };
-    Error::new(kind, text).with_source(source)
+    // SQLite's text can quote a row, and errors are logged with their sources, so the source keeps only the code.
+    let code_only = rusqlite::Error::SqliteFailure(ffi::Error::new(code), None);
+    sqlite_error(doing, DriverError::new(ErrorCode::Sqlite(code), source.to_string(), code_only))
 }
 
 /// The extended result code, where there is one.

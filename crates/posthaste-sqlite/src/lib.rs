@@ -61,6 +61,7 @@ mod rewind;
 mod scan;
 mod schedule;
 mod schema;
+mod script;
 mod settle;
 mod sql;
 mod stats;

@@ -6,7 +6,7 @@ use posthaste::{
     BeginAttempt, Error, Lane, Outcome, RecordRef, RelayId, SettleReport, SettleRequest, Settlement,
 };
 use rusqlite::types::ToSqlOutput;
-use rusqlite::{ToSql, ffi, params};
+use rusqlite::{ToSql, params};
 use uuid::fmt::Hyphenated;
 
 use crate::database::{Database, Statement, Step};
@@ -132,11 +132,9 @@ fn write_row(
         let stored = row.get_ref(0)?;
         let is_same = message_id(stored) == record.id;
         if is_same && write(&ToSqlOutput::Borrowed(stored))? == 0 {
-            let reason = "published messages stay pending because of RAISE(IGNORE)".to_owned();
-            return Err(rusqlite::Error::SqliteFailure(
-                ffi::Error::new(ffi::SQLITE_CONSTRAINT_TRIGGER),
-                Some(reason),
-            ));
+            let reason =
+                "a trigger refused the change: published messages stay pending because of RAISE(IGNORE)";
+            return Err(rusqlite::Error::ToSqlConversionFailure(reason.into()));
         }
         Ok(is_same)
     })?;

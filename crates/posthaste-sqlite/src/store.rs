@@ -90,6 +90,30 @@ impl SqliteStore {
         self.waker.clone()
     }
 
+    /// Copies committed changes from the write-ahead log into the database file, as far as readers allow. A short-lived
+    /// process exits before its connections close, which is when SQLite would do that.
+    #[doc(hidden)]
+    pub async fn checkpoint(&self) {
+        let checkpoint = |database: &mut crate::database::Database| {
+            let done = database.connection().query_row("PRAGMA main.wal_checkpoint(PASSIVE)", [], |_| Ok(()));
+            done.map_err(|source| crate::error::map("checkpointing", source))
+        };
+        // The changes are safe in the log.
+        if let Err(error) = self.connection.run(checkpoint).await {
+            tracing::debug!(%error, "the write-ahead log was not checkpointed");
+        }
+    }
+
+    /// Runs a [checkpoint](Self::checkpoint) after a successful change.
+    pub(crate) async fn checkpointed<T>(
+        &self,
+        change: impl Future<Output = Result<T, Error>>,
+    ) -> Result<T, Error> {
+        let value = change.await?;
+        self.checkpoint().await;
+        Ok(value)
+    }
+
     /// The absolute path of the database file.
     pub fn path(&self) -> &Path {
         &self.connection.settings().path
@@ -104,7 +128,7 @@ impl Store for SqliteStore {
     }
 
     async fn leave(&self, relay: RelayId) -> Result<(), Error> {
-        self.connection.run(move |database| lease::leave(database, relay)).await
+        self.checkpointed(self.connection.run(move |database| lease::leave(database, relay))).await
     }
 
     async fn read(&self, request: &ReadRequest) -> Result<Page, Error> {

@@ -74,6 +74,11 @@ pub trait Admin: Send + Sync + 'static {
     /// The errors of [`Purge::check`], or a database error.
     async fn purge(&self, purge: &Purge) -> Result<Purged, Error>;
 
+    /// Like [`purge`](Self::purge), and also counts the locked messages that it skipped. The default reports none.
+    async fn purge_with_report(&self, purge: &Purge) -> Result<PurgeReport, Error> {
+        Ok(PurgeReport::new(self.purge(purge).await?, 0))
+    }
+
     /// Pauses or resumes a destination. Within a second, relays stop starting publishes; they finish those in flight and
     /// keep their lanes. The setting survives relay restarts. Returns `false` if it was already set.
     ///
@@ -323,6 +328,24 @@ pub struct Purged {
     pub processed: u64,
     /// Dead messages deleted.
     pub dead: u64,
+}
+
+/// The result of [`Admin::purge_with_report`].
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+#[non_exhaustive]
+pub struct PurgeReport {
+    /// The messages deleted.
+    pub purged: Purged,
+    /// Expired messages that were skipped because another transaction had locked them. It is a lower bound, and may be 0
+    /// if the batch reached its limit.
+    pub locked: u64,
+}
+
+impl PurgeReport {
+    /// Creates a report, for implementations of [`Admin`].
+    pub fn new(purged: Purged, locked: u64) -> Self {
+        Self { purged, locked }
+    }
 }
 
 /// A pattern for event types. `*` matches any characters, `?` matches one, and all others match themselves.

@@ -40,7 +40,8 @@ pub enum ErrorKind {
 
 /// An error from an outbox operation.
 ///
-/// Its message never contains a payload or a password. The driver's error is its [`source`](StdError::source).
+/// Its message never contains a payload or a password. The driver's error is its [`source`](StdError::source). A server's
+/// error can quote a row, so stores omit it. Errors of [`Outbox`](crate::Outbox) and [`Inbox`](crate::Inbox) keep it.
 pub struct Error(Box<Inner>);
 
 struct Inner {

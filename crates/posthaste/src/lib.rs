@@ -17,6 +17,7 @@ mod publisher;
 mod record;
 mod recovery;
 mod relay;
+mod retention;
 mod retry;
 mod store;
 #[cfg(feature = "opentelemetry-0_33")]
@@ -29,7 +30,7 @@ mod wake;
 pub use addition::Addition;
 pub use admin::{
     Admin, Count, DeadSelection, DestinationInfo, Glob, ListFilter, MessageDetails, MessageInfo, Migration,
-    Mode, Purge, Purged, RelayInfo, State, Stats, unknown_destination,
+    Mode, Purge, PurgeReport, Purged, RelayInfo, State, Stats, unknown_destination,
 };
 /// The attribute for implementing [`Publisher`] and the other async traits of this crate.
 pub use async_trait::async_trait;
@@ -80,6 +81,8 @@ pub mod driver {
 /// SQL dialect and paging support shared by the store crates.
 pub mod dialect {
     pub use crate::diagnostics::checks;
+    #[doc(hidden)]
+    pub use crate::outbox::postgres_trigger_error;
     pub use crate::outbox::{
         MySqlTable, PostgresTable, SQLITE_SCHEMA, SqliteTable, headers_from_json, key_from_bytes, literal,
         mysql_breaks_connection, mysql_error, postgres_error, postgres_statements, quote, sqlite_code,
@@ -90,4 +93,6 @@ pub mod dialect {
         ScheduledRow, Selection, fill_payloads, may_be_encoded,
     };
     pub use crate::recovery::{RESTORE_MIGRATION, ReturnedIds, missing_rows, revision_in_epoch};
+    #[doc(hidden)]
+    pub use crate::retention::{Deleted, warn_about_locked_rows};
 }

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use super::repair::report::skipped_as_locked;
 use crate::database::{CleanupDone, CleanupWork, Extras, Target};
 use crate::durations;
 use crate::failure::{Failure, tell};
@@ -103,6 +104,9 @@ fn print(done: &CleanupDone, args: &Args) -> Result<(), Failure> {
     let total = done.processed + done.dead;
     if done.ours && (args.once || total > 0) {
         output.line(format_args!("deleted {} ({} dead)", messages(total), done.dead))?;
+    }
+    if done.locked > 0 {
+        output.line(skipped_as_locked(done.locked))?;
     }
     Ok(output.finish()?)
 }

@@ -9,9 +9,14 @@ use crate::output::Output;
 #[derive(Debug, clap::Args)]
 #[command(after_help = EXAMPLES)]
 pub(crate) struct Args {
-    /// Print all migrations as plain SQL for another migration tool; needs no database
+    /// Print repeatable SQL for another migration tool, without connecting. The URL selects the dialect [default: SQLite]
     #[arg(long, conflicts_with = "check")]
     print: bool,
+
+    /// With --print, omit TABLE_enqueue; on MySQL it needs a tool that supports DELIMITER
+    #[arg(long, requires = "print", conflicts_with = "add")]
+    #[expect(clippy::doc_markdown, reason = "it is help text")]
+    no_enqueue_function: bool,
 
     /// Change nothing; exit with 1 if migrations are pending
     #[arg(long)]
@@ -34,7 +39,7 @@ an existing velmie/outbox table is adopted by adding columns and indexes.
 New MySQL outboxes are ordered by a sequence. Older and adopted ones are ordered by time and id until \
 --add sequence converts them, which locks and copies the table.
 
-On PostgreSQL and MySQL it also installs TABLE_enqueue for SQL producers, and warns if it cannot. With \
+On PostgreSQL and MySQL it also installs or repairs TABLE_enqueue for SQL producers, and warns if it cannot. With \
 --add enqueue-function that is an error instead, and --print prints only this routine.
 
 Examples:
@@ -57,6 +62,8 @@ const JSON_LAYOUT: &str = "MySQL's JSON layout rewrites payloads: it reorders ke
     12345678901234567.89 is published as 1.2345678901234568e16. To keep the bytes, create the outbox with \
     --payload binary (recommended)";
 
+const CHOOSE_DIALECT: &str = "for another database, set --database-url to a postgres:// or mysql:// URL";
+
 /// The migration that makes the outbox.
 const OUTBOX: &str = "outbox";
 
@@ -76,7 +83,7 @@ pub(crate) async fn run(target: &Target, args: Args) -> Result<(), Failure> {
             .hint("remove it; PostgreSQL and SQLite outboxes always have a sequence"));
     }
     if args.print {
-        print(&target, url.as_ref(), &args.add)
+        print(&target, url.as_ref(), &args.add, !args.no_enqueue_function)
     } else if args.check {
         check(&target, &args.add).await
     } else {
@@ -84,29 +91,57 @@ pub(crate) async fn run(target: &Target, args: Args) -> Result<(), Failure> {
     }
 }
 
-fn print(target: &Target, url: Option<&DatabaseUrl>, additions: &[String]) -> Result<(), Failure> {
+fn print(
+    target: &Target,
+    url: Option<&DatabaseUrl>,
+    additions: &[String],
+    with_function: bool,
+) -> Result<(), Failure> {
     if let Some(index) = additions.iter().find(|name| *name != Addition::ENQUEUE_FUNCTION) {
         return Err(Failure::bad_input(format!("--print cannot be used with --add {index}"))
             .hint("run it without --print to change the table"));
     }
+    if url.is_none() && !additions.is_empty() {
+        return Err(Failure::bad_input("no database is configured, and SQLite has no stored functions")
+            .hint(CHOOSE_DIALECT));
+    }
+    let extras =
+        if matches!(url, None | Some(DatabaseUrl::Sqlite(_))) { None } else { target.open_any()?.extras };
     let schema = &target.settings.schema;
-    let mut migrations = target.migrations()?;
-    schema.choose(&mut migrations);
-    let script = |Migration { version, name, sql }| format!("-- {version}: {name}\n{}\n", sql.trim_end());
-    let mut scripts: Vec<_> = migrations.into_iter().map(script).collect();
-    let function =
-        || Ok::<_, Failure>(target.open_any()?.extras.map(|extras| extras.enqueue_function_script()));
-    match url {
-        _ if !additions.is_empty() => scripts = Vec::from_iter(function()?),
-        Some(DatabaseUrl::Postgres(_)) if !schema.inbox_only => scripts.extend(function()?),
-        // The mysql client needs DELIMITER for a procedure, and tools that use a driver reject it.
-        Some(DatabaseUrl::MySql(_)) if !schema.inbox_only => {
-            tell("note", "`migrate --print --add enqueue-function` prints the procedure for SQL producers");
-            if schema.payload != Some(Layout::Binary) {
-                tell("note", JSON_LAYOUT);
+    let mut scripts = Vec::new();
+    match extras {
+        None => {
+            scripts.push(format!("-- The outbox for SQLite.\n\n{}", target.sqlite_script()?));
+            if url.is_none() {
+                tell(
+                    "note",
+                    &format!("no database is configured, so this is the SQL for SQLite; {CHOOSE_DIALECT}"),
+                );
             }
         }
-        _ => {}
+        Some(extras) if !additions.is_empty() => scripts.push(extras.enqueue_function_script()),
+        Some(extras) => {
+            let mut migrations = target.migrations()?;
+            schema.choose(&mut migrations);
+            for migration in &migrations {
+                let sql = extras.repeatable_sql(migration);
+                scripts.push(format!("-- {}: {}\n{}\n", migration.version, migration.name, sql.trim_end()));
+            }
+            if with_function && !schema.inbox_only {
+                scripts.push(extras.enqueue_function_script());
+            }
+            if matches!(url, Some(DatabaseUrl::MySql(_))) && !schema.inbox_only {
+                if with_function {
+                    tell(
+                        "note",
+                        "if your migration tool does not support DELIMITER, add --no-enqueue-function",
+                    );
+                }
+                if schema.payload != Some(Layout::Binary) {
+                    tell("note", JSON_LAYOUT);
+                }
+            }
+        }
     }
     let mut output = Output::new();
     output.script(scripts.join("\n").trim_end())?;
@@ -129,12 +164,10 @@ async fn migrate(target: &Target, additions: &[String]) -> Result<(), Failure> {
     if let Some(extras) = database.extras.as_ref().filter(|_| !schema.inbox_only) {
         say_what_is_adopted(&target.table, &extras.changes_to_adopt().await?);
     }
+    let function = [Addition::ENQUEUE_FUNCTION.to_owned()];
+    let has_function = database.extras.is_some() && !schema.inbox_only;
     // Migrating installs the function too, after which `add` could not tell that it was missing.
-    let lacked_function = database.extras.is_some()
-        && missing_additions(&*database.admin, additions)
-            .await?
-            .iter()
-            .any(|name| name == Addition::ENQUEUE_FUNCTION);
+    let lacked_function = has_function && !missing_additions(&*database.admin, &function).await?.is_empty();
     let applied = match &database.extras {
         Some(extras) if schema.inbox_only => extras.migrate_inbox().await?,
         _ => database.admin.migrate().await?,
@@ -142,6 +175,15 @@ async fn migrate(target: &Target, additions: &[String]) -> Result<(), Failure> {
     report(
         &[describe("applied", &applied), add(&*database.admin, additions, lacked_function).await?].concat(),
     )?;
+    if lacked_function
+        && applied.is_empty()
+        && missing_additions(&*database.admin, &function).await?.is_empty()
+    {
+        tell(
+            "note",
+            "the enqueue routine was missing or broken, and is now installed; check that producers may execute it",
+        );
+    }
     if !schema.inbox_only {
         database.print_warnings().await;
         warn_producers(&database).await;

@@ -4,7 +4,7 @@ use std::num::NonZeroUsize;
 use std::time::Duration;
 
 use posthaste::ops::{Action, Repair};
-use posthaste::{Admin, Error, Purge};
+use posthaste::{Admin, Error, Purge, PurgeReport};
 
 use super::filter::{FILTER, FilterArgs};
 use super::repair::batches::{self, Batches};
@@ -77,9 +77,12 @@ impl Batches for ByAge<'_> {
 
     async fn apply(&mut self, max_rows: usize, report: &mut Report<'_>) -> Result<(), Error> {
         let limit = self.left.limit.min(max_rows).min(MAX_BATCH);
-        let purged = self.admin.purge(&Purge { limit, ..self.left }).await?;
+        let PurgeReport { purged, locked, .. } =
+            self.admin.purge_with_report(&Purge { limit, ..self.left }).await?;
         let deleted = purged.processed + purged.dead;
         report.add(deleted, purged.dead);
+        // Each batch starts at the oldest row, so it meets those that earlier ones skipped.
+        report.locked = locked;
         self.left.limit = if deleted < limit as u64 { 0 } else { self.left.limit - limit };
         Ok(())
     }

@@ -57,10 +57,15 @@ impl Tally {
                     .at_line(line)
                     .hint("remove the line, or pass --skip-duplicates to enqueue the other messages"));
             }
-            Err(error) => return Err(Failure::from(error).at_line(line)),
+            Err(error) => return Err(refused(&error).at_line(line)),
         }
         Ok(())
     }
+}
+
+/// The failure for a producer's error, without its source: the server's text can quote the message.
+pub(super) fn refused(error: &Error) -> Failure {
+    Error::new(error.kind(), error.to_string()).into()
 }
 
 fn is_duplicate(error: &Error) -> bool {

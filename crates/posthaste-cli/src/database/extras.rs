@@ -28,6 +28,11 @@ pub(crate) trait Extras: Send + Sync {
     /// Deletes old messages under a lock by which one instance works at a time.
     async fn clean_up(&self, work: &CleanupWork) -> Result<CleanupDone, Error>;
 
+    /// A migration's SQL in a form that can be run again.
+    fn repeatable_sql(&self, migration: &Migration) -> String {
+        migration.sql.clone()
+    }
+
     /// A script for the database's command-line client that creates `<table>_enqueue`.
     fn enqueue_function_script(&self) -> String;
 
@@ -90,4 +95,6 @@ pub(crate) struct CleanupDone {
     pub(crate) ours: bool,
     pub(crate) processed: u64,
     pub(crate) dead: u64,
+    /// Expired messages that another transaction had locked.
+    pub(crate) locked: u64,
 }

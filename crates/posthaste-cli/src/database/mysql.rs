@@ -5,11 +5,12 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use mysql_async::{IsolationLevel, Transaction, TxOpts};
+use posthaste::dialect::mysql_error;
 use posthaste::{Admin, Error, ErrorKind, Migration, Outbox, Rules, Store};
 use posthaste_mysql::{Cleanup, MySqlOptions, MySqlStore, Partition, PartitionPlan, Payload};
 use tokio::time::{Instant, sleep};
 
-use super::batch::{Chunk, Tally, is_message_error};
+use super::batch::{Chunk, Tally, is_message_error, refused};
 use super::{
     CleanupDone, CleanupWork, Database, Every, Extras, Inputs, Keep, Layout, PartitionsDone, PartitionsWork,
     Producer, Settings,
@@ -112,8 +113,13 @@ impl Extras for MySqlStore {
     async fn clean_up(&self, work: &CleanupWork) -> Result<CleanupDone, Error> {
         let mut cleanup = Cleanup::new(work.retention).limit(work.limit).include_dead(work.include_dead);
         cleanup.lock_name = work.lock_name.clone();
-        let report = self.clean_up(&cleanup).await?;
-        Ok(CleanupDone { ours: report.ours, processed: report.processed, dead: report.dead })
+        let (report, locked) = self.clean_up_counting_locked(&cleanup).await?;
+        Ok(CleanupDone {
+            ours: report.ours,
+            processed: report.processed,
+            dead: report.dead,
+            locked: locked as u64,
+        })
     }
 }
 
@@ -156,7 +162,7 @@ async fn enqueue_chunk(
                 tally.record(within(outbox.enqueue(&mut *tx, message)).await, *line)?;
             }
         }
-        Err(error) => return Err(error.into()),
+        Err(error) => return Err(refused(&error)),
     }
     Ok(())
 }
@@ -180,16 +186,6 @@ fn too_late() -> Error {
     Error::new(ErrorKind::Unavailable, text)
 }
 
-/// What the driver reports, by its number.
-#[expect(clippy::needless_pass_by_value, reason = "it is handed to map_err")]
 fn failed(error: mysql_async::Error) -> Failure {
-    let kind = match &error {
-        mysql_async::Error::Server(server) => match server.code {
-            1290 | 1792 | 1836 => ErrorKind::ReadOnly,
-            1213 => ErrorKind::Conflict,
-            _ => ErrorKind::Unavailable,
-        },
-        _ => ErrorKind::Unavailable,
-    };
-    Error::new(kind, format!("the messages cannot be written: {error}")).into()
+    refused(&mysql_error("the messages cannot be written", "the producer's privileges", error.into()))
 }

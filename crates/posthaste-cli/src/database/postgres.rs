@@ -4,11 +4,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
+use posthaste::dialect::postgres_error;
 use posthaste::{Admin, Error, ErrorKind, Migration, Outbox, Rules, Store};
 use posthaste_postgres::{Partition, PartitionPlan, PostgresOptions, PostgresStore};
 use tokio_postgres::{IsolationLevel, Transaction};
 
-use super::batch::{Chunk, Tally, is_message_error};
+use super::batch::{Chunk, Tally, is_message_error, refused};
 use super::{
     CleanupDone, CleanupWork, Database, Every, Extras, Inputs, Keep, PartitionsDone, PartitionsWork,
     Producer, Settings,
@@ -95,6 +96,10 @@ impl Extras for PostgresStore {
         })
     }
 
+    fn repeatable_sql(&self, migration: &Migration) -> String {
+        self.repeatable_sql(migration)
+    }
+
     fn enqueue_function_script(&self) -> String {
         self.enqueue_function_sql()
     }
@@ -121,8 +126,8 @@ impl Producer for PostgresProducer {
         rules: &Rules,
         tally: &mut Tally,
     ) -> Result<(), Failure> {
-        let outbox = self.store.outbox().with_rules(rules.clone());
         let mut client = self.store.client().await?;
+        let outbox = self.store.outbox().with_rules(rules.clone());
         let begin = client.build_transaction().isolation_level(IsolationLevel::ReadCommitted);
         let mut tx = in_time(begin.start()).await?;
         let millis = STATEMENT.as_millis();
@@ -153,7 +158,7 @@ async fn enqueue_chunk(
     };
     let can_identify = is_message_error(&error) || error.kind() == ErrorKind::Database;
     if !can_identify || savepoint.rollback().await.is_err() {
-        return Err(error.into());
+        return Err(refused(&error));
     }
     for (message, line) in chunk.messages.iter().zip(&chunk.lines) {
         tally.record(outbox.enqueue(&*tx, message).await, *line)?;
@@ -172,14 +177,6 @@ async fn in_time<T>(step: impl Future<Output = Result<T, tokio_postgres::Error>>
     }
 }
 
-/// What the driver reports, by its SQLSTATE.
-#[expect(clippy::needless_pass_by_value, reason = "it is handed to map_err")]
 fn failed(error: tokio_postgres::Error) -> Failure {
-    let kind = match error.code().map(tokio_postgres::error::SqlState::code) {
-        Some("25006") => ErrorKind::ReadOnly,
-        Some("40001" | "40P01") => ErrorKind::Conflict,
-        _ => ErrorKind::Unavailable,
-    };
-    let said = error.as_db_error().map_or_else(|| error.to_string(), |server| server.message().to_owned());
-    Error::new(kind, format!("the messages cannot be written: {said}")).into()
+    refused(&postgres_error("the messages cannot be written", "the producer's privileges", error.into()))
 }

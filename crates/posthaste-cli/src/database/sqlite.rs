@@ -1,11 +1,11 @@
 //! `sqlite:` is a file, and the producer's transaction on it.
 
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use posthaste::{Admin, Error, ErrorKind, Migration, Outbox, Rules, Store};
+use posthaste::{Admin, Error, ErrorKind, Migration, Rules, Store};
 use posthaste_sqlite::{SqliteOptions, SqliteStore};
 use rusqlite::{Connection, ErrorCode, OpenFlags, TransactionBehavior};
 
@@ -22,7 +22,7 @@ pub(super) fn open(path: &Path, table: &str, create: bool) -> Result<Database, F
         let text = format!("there is no database file {}", path.display());
         return Err(Error::new(ErrorKind::NotMigrated, text).into());
     }
-    let producer = SqliteProducer { path: path.to_owned(), outbox: store.outbox() };
+    let producer = SqliteProducer { store: store.clone() };
     let store: Arc<SqliteStore> = Arc::new(store);
     Ok(Database {
         diagnostics: store.clone(),
@@ -34,14 +34,20 @@ pub(super) fn open(path: &Path, table: &str, create: bool) -> Result<Database, F
 }
 
 pub(super) fn migrations(table: &str) -> Result<Vec<Migration>, Failure> {
-    // The file is not opened before the first operation.
-    let store = SqliteStore::open("outbox.db", SqliteOptions::default().table(table))?;
-    Ok(store.migration_sql())
+    Ok(unopened(table)?.migration_sql())
+}
+
+pub(super) fn script(table: &str) -> Result<String, Failure> {
+    Ok(unopened(table)?.schema_script()?)
+}
+
+/// A store opens its file at the first operation.
+fn unopened(table: &str) -> Result<SqliteStore, Error> {
+    SqliteStore::open("outbox.db", SqliteOptions::default().table(table))
 }
 
 struct SqliteProducer {
-    path: PathBuf,
-    outbox: Outbox,
+    store: SqliteStore,
 }
 
 #[async_trait]
@@ -52,7 +58,9 @@ impl Producer for SqliteProducer {
         rules: &Rules,
         tally: &mut Tally,
     ) -> Result<(), Failure> {
-        tokio::task::block_in_place(|| self.enqueue_blocking(inputs, rules, tally))
+        tokio::task::block_in_place(|| self.enqueue_blocking(inputs, rules, tally))?;
+        self.store.checkpoint().await;
+        Ok(())
     }
 }
 
@@ -63,9 +71,9 @@ impl SqliteProducer {
         rules: &Rules,
         tally: &mut Tally,
     ) -> Result<(), Failure> {
-        let outbox = self.outbox.clone().with_rules(rules.clone());
+        let outbox = self.store.outbox().with_rules(rules.clone());
         let flags = OpenFlags::SQLITE_OPEN_READ_WRITE | OpenFlags::SQLITE_OPEN_NO_MUTEX;
-        let mut connection = Connection::open_with_flags(&self.path, flags).map_err(failed)?;
+        let mut connection = Connection::open_with_flags(self.store.path(), flags).map_err(failed)?;
         connection.busy_timeout(BUSY).map_err(failed)?;
         let tx = connection.transaction_with_behavior(TransactionBehavior::Immediate).map_err(failed)?;
         for input in inputs {

@@ -18,10 +18,16 @@ macro_rules! on_every_database {
 
 pub(crate) use on_every_database;
 
+mod leaks;
+mod locked_rows;
+mod multi_primary;
 mod odd_rows;
 mod partitions;
+mod printed_sql;
 mod refused_writes;
+mod renames;
 mod rewinds;
+mod search_path;
 mod side_tables;
 
 use std::time::Duration;
@@ -30,7 +36,7 @@ use serde_json::Value;
 
 use crate::http::Asked;
 use crate::mysql_server::Kind;
-use crate::support::{Bed, Running};
+use crate::support::{Bed, Running, isolated_command, run};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Engine {
@@ -91,6 +97,17 @@ impl Db {
     fn until_settled(&self) {
         Asked::until_there_is("an empty outbox", || (self.status()["ready"] == 0).then_some(()));
     }
+}
+
+/// Pipes a script into the `mariadb` client, connected to a test's database.
+fn mysql_client(bed: &Bed, script: &str) -> String {
+    let opts = mysql_async::Opts::from_url(&bed.url()).unwrap();
+    let (host, port) = (format!("-h{}", opts.ip_or_hostname()), format!("-P{}", opts.tcp_port()));
+    let user = format!("-u{}", opts.user().unwrap());
+    let mut client =
+        isolated_command("mariadb", &["--no-defaults", "-N", &host, &port, &user, &bed.mysql().name]);
+    client.envs(opts.pass().map(|password| ("MYSQL_PWD", password)));
+    run(client, script.as_bytes()).succeeded()
 }
 
 fn block_on<T>(future: impl Future<Output = T>) -> T {

@@ -57,12 +57,9 @@ fn printed_migrations_make_the_same_tables() {
             &["--payload", "json", "--lanes", "8"],
         ] {
             let bed = Bed::bare_on_mysql(kind);
-            let print = [&["migrate", "--print"], options].concat();
+            let print = [&["migrate", "--print", "--no-enqueue-function"], options].concat();
             let script = run_at("mysql://nobody@127.0.0.1:1/nowhere", &print).succeeded();
-            for statement in script.split(";\n").filter(|it| it.contains("TABLE") || it.contains("INSERT")) {
-                let statement = statement.replace("`outbox", &format!("`{}`.`outbox", bed.mysql().name));
-                bed.mysql().sql(&statement);
-            }
+            bed.mysql().sql(&format!("USE {{}};\n{script}"));
             assert_eq!(bed.ok(&["migrate", "--check", "--add", "sequence"]), "up to date\n");
             bed.enqueue_one(&["--event-type", "e", "--payload", "{}"]);
             assert_eq!(bed.drain().len(), 1);

@@ -1,7 +1,7 @@
 //! The on-call commands: search, explain, repair and doctor.
 
 mod confirmation;
-mod doctor;
+pub(crate) mod doctor;
 mod doctor_mysql;
 mod doctor_postgres;
 mod explain;

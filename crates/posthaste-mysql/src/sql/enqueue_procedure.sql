@@ -1,7 +1,8 @@
 -- Enqueues a message and selects its id, or NULL if the idempotency key was already used.
 --
 -- It is a procedure because creating a function needs SUPER while binary logging is on. It serves both payload layouts.
-CREATE PROCEDURE {outbox_enqueue}(
+-- Its tables are unqualified, which in a routine means the routine's own database, so a copy writes to the copied outbox.
+CREATE PROCEDURE {procedure}(
     event_type      LONGTEXT CHARACTER SET utf8mb4,
     payload         LONGBLOB,
     aggregate_type  LONGTEXT CHARACTER SET utf8mb4,

@@ -2,5 +2,5 @@
 DELETE i FROM (
     SELECT t.consumer, t.message_id FROM {outbox_inbox} t FORCE INDEX (PRIMARY)
     WHERE (t.consumer, t.message_id) IN (:entries) AND t.seen_at < NOW(6) - INTERVAL :age MICROSECOND
-    FOR UPDATE SKIP LOCKED
+    LIMIT 1000 FOR UPDATE SKIP LOCKED
 ) p STRAIGHT_JOIN {outbox_inbox} i FORCE INDEX (PRIMARY) ON i.consumer = p.consumer AND i.message_id = p.message_id

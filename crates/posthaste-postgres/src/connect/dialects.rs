@@ -74,7 +74,7 @@ fn hosts(parameters: &mut Parameters, authority: &[Host]) {
 }
 
 /// The first named schema of a search path. The server folds unquoted names to lower case.
-fn first_schema(path: &str) -> Option<String> {
+pub(crate) fn first_schema(path: &str) -> Option<String> {
     let mut quoted = false;
     let entries = path.split(|c| {
         quoted ^= c == '"';

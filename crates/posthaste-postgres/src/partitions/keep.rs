@@ -63,7 +63,7 @@ impl PostgresStore {
         let mut is_first = true;
         loop {
             let round = {
-                let mut work = pin!(self.0.maintain_partitions(plan, &stopping));
+                let mut work = pin!(async { self.inner().await?.maintain_partitions(plan, &stopping).await });
                 loop {
                     tokio::select! {
                         biased;

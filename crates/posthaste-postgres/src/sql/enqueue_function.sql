@@ -3,10 +3,13 @@
 -- It runs with the caller's privileges. It generates the id itself, because RETURNING would need SELECT on the outbox.
 -- anycompatible accepts an aggregate id of any type, and treats an untyped one as text.
 CREATE OR REPLACE FUNCTION {outbox_enqueue}(
-    event_type text, payload bytea,
-    {optional_parameters})
+    event_type text, payload {payload_type},
+    aggregate_type text DEFAULT NULL, aggregate_id anycompatible DEFAULT NULL::text, headers jsonb DEFAULT NULL,
+    content_type text DEFAULT NULL, idempotency_key text DEFAULT NULL, delay interval DEFAULT NULL)
 RETURNS uuid LANGUAGE plpgsql AS $enqueue$
 DECLARE
+    installation CONSTANT text := 'posthaste installation 00000000-0000-0000-0000-000000000000';
+    installed_as CONSTANT name[] := parse_ident({text:outbox_enqueue});
     -- A UUID v7: a random UUID with the time in its first 48 bits, and the version changed from 4 to 7.
     new_id uuid := overlay(overlay(replace(gen_random_uuid()::text, '-', '') PLACING '7' FROM 13)
         PLACING lpad(to_hex(floor(extract(epoch FROM clock_timestamp()) * 1000)::bigint), 12, '0') FROM 1)::uuid;
@@ -16,22 +19,77 @@ DECLARE
         WHEN octet_length(convert_to(idempotency_key, 'UTF8')) > 255 THEN 'idempotency_key is longer than 255 bytes'
         WHEN delay > interval '3660 days' THEN 'delay is longer than ten years; pass a duration, not a timestamp'
     END;
+    due_at timestamptz := CASE WHEN delay > interval '0' THEN clock_timestamp() + delay END;
+    stack text;
+    called name[];
+    routine name;
+    home name;
+    homes name[];
+    tables text[];
+    new_keys bigint;
 BEGIN
     IF problem IS NOT NULL THEN
         RAISE invalid_parameter_value USING MESSAGE = problem;
     END IF;
-    IF idempotency_key <> '' THEN
-        INSERT INTO {outbox_key} (key) VALUES (idempotency_key) ON CONFLICT DO NOTHING;
-        IF NOT FOUND THEN
+    aggregate_type := coalesce(aggregate_type, '');
+    headers := coalesce(nullif(headers, 'null'), jsonb_build_object());
+    idempotency_key := nullif(idempotency_key, '');
+
+    -- Names in a function's body do not follow a rename or a copy, so the function looks up its own schema. The call stack has
+    -- the name that it had when this session first called it. The installation id shows whether that name still leads here.
+    GET DIAGNOSTICS stack = PG_CONTEXT;
+    called := parse_ident(substring(split_part(stack, '(text,', 1) FROM '(?:(?:"[^"]*")+\.|[a-z0-9_]+\.)?(?:(?:"[^"]*")+|[a-z0-9_]+)$'));
+    routine := coalesce(called[cardinality(called)], installed_as[2]);
+    home := CASE WHEN cardinality(called) = 2 THEN called[1] ELSE current_schema() END;
+    PERFORM FROM pg_catalog.pg_proc p
+    WHERE p.proname = routine AND p.proargtypes = '{argument_types}' AND p.pronamespace = to_regnamespace(quote_ident(home))
+      AND strpos(p.prosrc, installation) > 0;
+    IF NOT FOUND THEN
+        SELECT array_agg(n.nspname), min(n.nspname::text) FILTER (WHERE pg_function_is_visible(p.oid)) INTO homes, home
+        FROM pg_catalog.pg_proc p JOIN pg_catalog.pg_namespace n ON n.oid = p.pronamespace
+        WHERE p.proname = routine AND p.proargtypes = '{argument_types}' AND strpos(p.prosrc, installation) > 0;
+        -- No match: the function was replaced during this call.
+        home := CASE WHEN homes IS NULL THEN coalesce(CASE WHEN cardinality(called) = 2 THEN called[1] END, installed_as[1])
+            WHEN cardinality(homes) = 1 THEN homes[1] WHEN cardinality(called) = 1 THEN home END;
+    END IF;
+
+    IF home = installed_as[1] AND routine = installed_as[2] THEN
+        IF idempotency_key IS NOT NULL THEN
+            INSERT INTO {outbox_key} (key) VALUES (idempotency_key) ON CONFLICT DO NOTHING;
+            IF NOT FOUND THEN
+                RETURN NULL;
+            END IF;
+        END IF;
+        INSERT INTO {outbox} (id, event_type, payload, aggregate_type, aggregate_id, headers, content_type, idempotency_key,
+                              next_attempt_at)
+        VALUES (new_id, event_type, {payload}, aggregate_type, coalesce(aggregate_id::text, ''), headers,
+                {content_type}, idempotency_key, due_at);
+        PERFORM pg_notify({channel}, '') FROM {outbox_wake} WHERE idle;
+        RETURN new_id;
+    END IF;
+
+    -- The function was moved or renamed. Until it is installed again, these statements are planned at every call.
+    IF routine = installed_as[2] THEN
+        tables := ARRAY[(parse_ident({text:outbox}))[2], (parse_ident({text:outbox_key}))[2], (parse_ident({text:outbox_wake}))[2]];
+    ELSIF routine ~ '_enqueue$' THEN
+        tables := ARRAY[left(routine, -8), left(routine, -7) || 'key', left(routine, -7) || 'wake'];
+    END IF;
+    IF home IS NULL OR tables IS NULL THEN
+        RAISE object_not_in_prerequisite_state
+            USING MESSAGE = format('%I was renamed or copied and cannot find its outbox; run `posthaste migrate`', routine);
+    END IF;
+    IF idempotency_key IS NOT NULL THEN
+        EXECUTE format('INSERT INTO %I.%I (key) VALUES ($1) ON CONFLICT DO NOTHING', home, tables[2]) USING idempotency_key;
+        GET DIAGNOSTICS new_keys = ROW_COUNT;
+        IF new_keys = 0 THEN
             RETURN NULL;
         END IF;
     END IF;
-    INSERT INTO {outbox} (id, event_type, payload, aggregate_type, aggregate_id, headers, content_type, idempotency_key,
-                          next_attempt_at)
-    VALUES (new_id, event_type, payload, coalesce(aggregate_type, ''), coalesce(aggregate_id::text, ''),
-            coalesce(nullif(headers, 'null'), jsonb_build_object()), content_type, nullif(idempotency_key, ''),
-            CASE WHEN delay > interval '0' THEN clock_timestamp() + delay END);
-    PERFORM pg_notify({channel}, '') FROM {outbox_wake} WHERE idle;
+    EXECUTE format('INSERT INTO %I.%I (id, event_type, payload, aggregate_type, aggregate_id, headers, content_type,
+                    idempotency_key, next_attempt_at) VALUES ($1, $2, $3, $4, $5, $6, $7, $8, $9)', home, tables[1])
+    USING new_id, event_type, {payload}, aggregate_type, coalesce(aggregate_id::text, ''), headers,
+          {content_type}, idempotency_key, due_at;
+    EXECUTE format('SELECT pg_notify($1::name, '''') FROM %I.%I WHERE idle', home, tables[3]) USING home || '.' || tables[1];
     RETURN new_id;
 END
 $enqueue$;

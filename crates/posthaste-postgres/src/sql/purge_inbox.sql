@@ -1,6 +1,13 @@
 -- Deletes old entries of the inbox, oldest first, as purge_keys.sql does.
-DELETE FROM {outbox_inbox} WHERE ctid = ANY (ARRAY(
-    SELECT ctid FROM {outbox_inbox} WHERE seen_at < now() - $1 * interval '1 microsecond'
-    ORDER BY seen_at LIMIT $2 FOR UPDATE SKIP LOCKED
-))
-RETURNING 1
+WITH gone AS (
+    DELETE FROM {outbox_inbox} WHERE ctid = ANY (ARRAY(
+        SELECT ctid FROM {outbox_inbox} WHERE seen_at < now() - $1 * interval '1 microsecond'
+        ORDER BY seen_at LIMIT $2 FOR UPDATE SKIP LOCKED
+    ))
+    RETURNING 1
+)
+-- Expired rows that are left although the limit was not reached are locked.
+SELECT count(*) AS gone, CASE WHEN count(*) < $2 THEN (SELECT count(*) FROM (
+    SELECT FROM {outbox_inbox} WHERE seen_at < now() - $1 * interval '1 microsecond' ORDER BY seen_at LIMIT $2 * 10
+) e) ELSE 0 END AS expired
+FROM gone

@@ -4,7 +4,9 @@ SELECT to_regclass($1) IS NOT NULL AS outbox, to_regclass($2) IS NOT NULL AS mig
        to_regclass($3) IS NOT NULL AS inbox, to_regnamespace($4) IS NOT NULL AS schema,
        EXISTS (SELECT FROM pg_catalog.pg_attribute WHERE attrelid = to_regclass($1) AND attname = 'lane'
                AND attgenerated = 's') AS ours,
-       EXISTS (SELECT FROM pg_catalog.pg_trigger WHERE tgrelid = to_regclass($1) AND tgname = $5) AS calls,
+       EXISTS (SELECT FROM pg_catalog.pg_trigger WHERE tgrelid = to_regclass($1) AND (tgname = $5
+               -- The trigger keeps its name when the table is renamed.
+               OR tgname ~ '_call$' AND pg_get_functiondef(tgfoid) ~ 'PERFORM pg_notify.* WHERE idle;')) AS calls,
        -- The migrations whose tables and columns exist, whatever the history says.
        ARRAY(SELECT m.version::bigint
              FROM (VALUES (1, {text:outbox_lane}, 'token'), (2, $3, 'seen_at'), (3, {text:outbox_lane}, 'destination'))

@@ -146,6 +146,65 @@ pub fn privileges(user: &str, missing: &[String]) -> Finding {
     Finding::error("privileges", message, format!("run `{}`", grants.join("; ")))
 }
 
+/// The warning about a cluster with several primaries. `sign` is what was observed.
+#[doc(hidden)]
+pub fn multi_primary_warning(sign: &str) -> String {
+    format!(
+        "{sign}, so several servers may accept writes, which breaks the order within a key; \
+         send all producers and relays to one server"
+    )
+}
+
+/// Judges the number of primaries, given a [`multi_primary_warning`] or none.
+#[doc(hidden)]
+pub fn single_writer(warning: Option<&str>) -> Finding {
+    let check = "single_writer";
+    match warning.and_then(|warning| warning.rsplit_once("; ")) {
+        Some((message, fix)) => Finding::warning(check, message, fix),
+        None => Finding::ok(check, "no sign of a multi-primary cluster"),
+    }
+}
+
+/// The state of a routine that `migrate` installs.
+#[doc(hidden)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Routine {
+    /// It writes to this outbox.
+    Current,
+    /// It writes to this outbox, but would not follow a rename or a copy.
+    Outdated,
+    /// It was renamed or copied, and follows the outbox at some cost.
+    Moved,
+    /// It writes to another outbox, or to none.
+    Broken,
+    /// It does not exist, or only in part.
+    Missing,
+    /// A user's own routine has its name.
+    Foreign,
+}
+
+/// Judges a routine, which `name` describes.
+#[doc(hidden)]
+pub fn routine(check: &'static str, name: &str, state: Routine) -> Finding {
+    match state {
+        Routine::Current | Routine::Outdated => Finding::ok(check, format!("{name} uses this outbox")),
+        Routine::Moved => {
+            Finding::warning(check, format!("{name} was renamed or copied, which slows it down"), MIGRATE)
+        }
+        Routine::Broken => {
+            let message = format!("{name} does not use this outbox, as after a rename, a copy or a restore");
+            Finding::error(check, message, MIGRATE)
+        }
+        Routine::Missing => {
+            Finding::warning(check, format!("{name} is missing, so SQL producers cannot call it"), MIGRATE)
+        }
+        Routine::Foreign => {
+            let fix = "if SQL producers need the routine, rename yours and run `posthaste migrate`";
+            Finding::info(check, format!("{name} was not created by posthaste"), fix)
+        }
+    }
+}
+
 /// The warning about a long transaction. `statement` ends it.
 pub fn old_transaction(owner: &str, age: Duration, statement: &str) -> Finding {
     let message = format!(

@@ -7,7 +7,7 @@ use mysql_async_0_37 as mysql_async;
 
 use super::run::no_transaction;
 use crate::outbox::{
-    Answer, Dialect, DriverError, ErrorCode, OutboxTransaction, Pending, Progress, Step, Value, Work,
+    Answer, Dialect, DriverError, ErrorCode, Origin, OutboxTransaction, Pending, Progress, Step, Value, Work,
 };
 
 /// A connection with an open transaction, for example after a plain `START TRANSACTION`.
@@ -100,7 +100,12 @@ fn params(step: &Step<'_>) -> Params {
 impl From<Error> for DriverError {
     fn from(error: Error) -> Self {
         match &error {
-            Error::Server(server) => Self::new(ErrorCode::MySql(server.code), server.message.clone(), error),
+            Error::Server(server) => {
+                // SIGNAL can set any number, but only user-defined conditions have this class.
+                let origin = if server.state.starts_with("45") { Origin::Raised } else { Origin::Server };
+                Self::new(ErrorCode::MySql(server.code), server.message.clone(), error)
+                    .with_origin(origin, "")
+            }
             Error::Io(_) | Error::Driver(Closed::ConnectionClosed | Closed::PoolDisconnected) => {
                 Self::new(ErrorCode::Connection, error.to_string(), error)
             }

@@ -10,8 +10,8 @@ use tokio_postgres_0_7 as tokio_postgres;
 
 use crate::error::Error;
 use crate::outbox::{
-    Answer, Dialect, DriverError, ErrorCode, Outbox, OutboxTransaction, Pending, Progress, Step, Value, Work,
-    postgres_error,
+    Answer, Dialect, DriverError, ErrorCode, Origin, Outbox, OutboxTransaction, Pending, Progress, Step,
+    Value, Work, postgres_error,
 };
 
 impl OutboxTransaction for &Transaction<'_> {
@@ -251,8 +251,12 @@ impl From<tokio_postgres::Error> for DriverError {
         let source = std::error::Error::source(&error);
         if let Some(server) = error.as_db_error() {
             let code = ErrorCode::SqlState(server.code().code().to_owned().into());
-            let (said, constraint) = (server.message().to_owned(), server.constraint().map(str::to_owned));
-            return Self::new(code, said, error).with_constraint(constraint);
+            let (said, (origin, location)) = (server.message().to_owned(), origin(server));
+            // A trigger chooses the name too. Those of the outbox's own rules have this prefix.
+            let constraint =
+                server.constraint().filter(|name| origin != Origin::Raised || name.starts_with("outbox_"));
+            let constraint = constraint.map(str::to_owned);
+            return Self::new(code, said, error).with_constraint(constraint).with_origin(origin, &location);
         }
         if error.is_closed() {
             return Self::new(ErrorCode::Connection, "the connection is closed", error);
@@ -263,4 +267,25 @@ impl From<tokio_postgres::Error> for DriverError {
         let said = source.map_or_else(|| error.to_string(), |source| format!("{error} ({source})"));
         Self::new(ErrorCode::Unknown, said, error)
     }
+}
+
+/// Who wrote the error's text, and the table, column and function that it is about.
+fn origin(server: &tokio_postgres::error::DbError) -> (Origin, String) {
+    let origin = match (server.routine(), server.where_()) {
+        (Some("exec_stmt_raise" | "exec_stmt_assert" | "PLy_output" | "PLy_elog_impl"), _) => Origin::Raised,
+        (_, Some(_)) => Origin::Function,
+        (_, None) => Origin::Server,
+    };
+    // The rest of the context can quote statements and their parameters.
+    let function = server.where_().and_then(|context| {
+        let (name, _) = context.lines().next_back()?.strip_prefix("PL/pgSQL function ")?.split_once('(')?;
+        name.chars().all(|it| it.is_alphanumeric() || "_.\"".contains(it)).then_some(name)
+    });
+    let from_server = |name| Option::filter(name, |_| origin != Origin::Raised);
+    let names = [
+        ("table", from_server(server.table())),
+        ("column", from_server(server.column())),
+        ("function", function),
+    ];
+    (origin, names.into_iter().filter_map(|(kind, name)| Some(format!(", {kind} {}", name?))).collect())
 }

@@ -4,18 +4,37 @@ use std::borrow::Cow;
 
 use crate::error::{BoxError, Error};
 
+/// Stands in for a server's text that is not shown.
+pub(super) const WITHHELD: &str = "the server's message is omitted, because it can quote a row";
+
 /// A driver error with the code by which it is classified.
 #[derive(Debug)]
 pub struct DriverError {
     pub(super) code: ErrorCode,
     pub(super) said: String,
     pub(super) constraint: Option<String>,
+    /// The table, column and function that the server named, each after a comma.
+    pub(super) location: Box<str>,
+    pub(super) origin: Origin,
     pub(super) cause: Cause,
+}
+
+/// Who wrote an error's text, as far as the driver tells.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[cfg_attr(not(feature = "tokio-postgres-0_7"), allow(dead_code, reason = "it depends on the drivers"))]
+pub(crate) enum Origin {
+    /// The server or the driver.
+    Server,
+    /// The server, about a statement that a function may have built from a row.
+    Function,
+    /// A trigger or routine, which chooses both the code and the text.
+    Raised,
 }
 
 #[derive(Debug)]
 pub(super) enum Cause {
     Driver(BoxError),
+    Withheld,
     Ours(Error),
 }
 
@@ -38,7 +57,28 @@ pub enum ErrorCode {
 impl DriverError {
     /// Wraps a driver error. `said` is the database's message.
     pub fn new(code: ErrorCode, said: impl Into<String>, source: impl Into<BoxError>) -> Self {
-        Self { code, said: said.into(), constraint: None, cause: Cause::Driver(source.into()) }
+        Self::with_cause(code, said.into(), Cause::Driver(source.into()))
+    }
+
+    fn with_cause(code: ErrorCode, said: String, cause: Cause) -> Self {
+        Self { code, said, constraint: None, location: Box::default(), origin: Origin::Server, cause }
+    }
+
+    #[cfg(any(feature = "tokio-postgres-0_7", feature = "mysql_async-0_37"))]
+    pub(crate) fn with_origin(mut self, origin: Origin, location: &str) -> Self {
+        (self.origin, self.location) = (origin, location.into());
+        self
+    }
+
+    /// Keeps a server's error out of the source chain. Its text and details can quote a row, and a store's errors are
+    /// logged with their sources.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn without_server_text(mut self) -> Self {
+        if !matches!(self.code, ErrorCode::Connection | ErrorCode::Unknown) {
+            self.cause = Cause::Withheld;
+        }
+        self
     }
 
     /// Adds the name of the constraint that was violated.
@@ -69,6 +109,7 @@ impl DriverError {
         let error = describe(&self);
         match self.cause {
             Cause::Driver(source) => error.with_source(source),
+            Cause::Withheld => error,
             Cause::Ours(error) => error,
         }
     }
@@ -77,6 +118,6 @@ impl DriverError {
 /// Passes an error of this crate through unchanged.
 impl From<Error> for DriverError {
     fn from(error: Error) -> Self {
-        Self { code: ErrorCode::Unknown, said: String::new(), constraint: None, cause: Cause::Ours(error) }
+        Self::with_cause(ErrorCode::Unknown, String::new(), Cause::Ours(error))
     }
 }

@@ -45,6 +45,12 @@ impl Inbox {
         Ok(Self { statements: Arc::new(Statements::new(table)?), clock: Arc::new(SystemClock) })
     }
 
+    /// See [`Outbox::redirect_to`](crate::Outbox::redirect_to).
+    #[doc(hidden)]
+    pub fn redirect_to(&self, other: &Self) {
+        self.statements.redirect_to(&other.statements);
+    }
+
     /// Sets the clock for timestamps on SQLite. Default: the system clock.
     pub fn with_clock(mut self, clock: Arc<dyn Clock>) -> Self {
         self.clock = clock;

@@ -17,11 +17,15 @@ mod transaction;
 use std::fmt;
 use std::sync::{Arc, OnceLock};
 
+#[cfg(any(feature = "tokio-postgres-0_7", feature = "mysql_async-0_37"))]
+pub(crate) use failure::Origin;
 pub use failure::{DriverError, ErrorCode};
 pub use headers::{headers_from_json, key_from_bytes};
 pub use inbox::Inbox;
 pub use mysql::{MySqlTable, mysql_breaks_connection, mysql_error};
-pub use postgres::{PostgresTable, literal, postgres_error, postgres_statements, quote};
+pub use postgres::{
+    PostgresTable, literal, postgres_error, postgres_statements, postgres_trigger_error, quote,
+};
 pub(crate) use script::Memory;
 pub use script::{Answer, Progress, Script, Step, Value, Work};
 pub use sqlite::{SQLITE_SCHEMA, SqliteTable, sqlite_code, sqlite_error};
@@ -85,6 +89,12 @@ impl Outbox {
             clock: Arc::new(SystemClock),
             id_generator: None,
         })
+    }
+
+    /// Makes this handle and its clones write to another table, once a store has found out where the outbox is.
+    #[doc(hidden)]
+    pub fn redirect_to(&self, other: &Self) {
+        self.statements.redirect_to(&other.statements);
     }
 
     /// Sets the validation rules. Default: [`Rules::default`].
@@ -276,6 +286,8 @@ struct Statements {
     postgres: OnceLock<postgres::Sql>,
     mysql: OnceLock<mysql::Sql>,
     sqlite: OnceLock<sqlite::Sql>,
+    /// Replaces `postgres` once the search path has led to another schema.
+    redirected: OnceLock<Arc<Self>>,
 }
 
 impl Statements {
@@ -288,11 +300,17 @@ impl Statements {
             postgres: OnceLock::new(),
             mysql: OnceLock::new(),
             sqlite: OnceLock::new(),
+            redirected: OnceLock::new(),
         })
     }
 
+    fn redirect_to(&self, other: &Arc<Self>) {
+        self.redirected.get_or_init(|| other.clone());
+    }
+
     fn postgres(&self) -> Result<&postgres::Sql, Error> {
-        get_or_make(&self.postgres, || postgres::Sql::new(&self.table))
+        let this = self.redirected.get().map_or(self, Arc::as_ref);
+        get_or_make(&this.postgres, || postgres::Sql::new(&this.table))
     }
 
     fn mysql(&self) -> Result<&mysql::Sql, Error> {

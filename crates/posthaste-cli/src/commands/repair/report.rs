@@ -22,6 +22,8 @@ pub(crate) struct Report<'a> {
     may_be_in_flight: u64,
     skipped: Vec<Skipped>,
     warnings: Vec<String>,
+    /// Messages that were skipped because another transaction had locked them.
+    pub(crate) locked: u64,
     /// False after a signal or an error.
     pub(super) complete: bool,
 }
@@ -35,6 +37,7 @@ impl<'a> Report<'a> {
             may_be_in_flight: 0,
             skipped: Vec::new(),
             warnings: Vec::new(),
+            locked: 0,
             complete: true,
         }
     }
@@ -81,13 +84,17 @@ impl<'a> Report<'a> {
                 "may_be_in_flight": self.may_be_in_flight,
                 "skipped": skipped.collect::<Vec<_>>(),
                 "warnings": self.warnings,
+                "locked": self.locked,
                 "limit_reached": limit_reached,
-                "complete": self.complete,
+                "complete": self.complete && self.locked == 0,
             }))?;
         } else {
             let dead =
                 if self.repair.include_dead { format!(" ({} dead)", shown.dead) } else { String::new() };
             output.line(format_args!("{verb} {}{dead}", messages(shown.total)))?;
+            if self.locked > 0 {
+                output.line(skipped_as_locked(self.locked))?;
+            }
             if limit_reached {
                 output.line("the limit was reached; there may be more")?;
             }
@@ -102,4 +109,9 @@ impl<'a> Report<'a> {
         }
         Ok(())
     }
+}
+
+/// The line about expired messages that could not be deleted.
+pub(crate) fn skipped_as_locked(count: u64) -> String {
+    format!("skipped {} that another transaction has locked; run it again later", messages(count))
 }

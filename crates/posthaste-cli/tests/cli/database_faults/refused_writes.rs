@@ -55,7 +55,7 @@ fn a_refused_settle_fails_readiness_and_the_exit_code(db: &Db) {
             SIGNAL SQLSTATE '45000' SET MESSAGE_TEXT = 'append only'"
             .to_owned(),
     };
-    check_trigger(db, &trigger, "append only");
+    check_trigger(db, &trigger, "a trigger refused the change");
 }
 
 #[test]

@@ -14,10 +14,10 @@ pub(super) fn sqlite() -> Db {
     Db::new(Engine::Sqlite, &[]).unwrap()
 }
 
-pub(super) struct Report(Vec<Value>);
+pub(crate) struct Report(Vec<Value>);
 
 /// Runs `doctor`, and checks its exit code and that every problem has a fix.
-pub(super) fn doctor(bed: &Bed, options: &str) -> Report {
+pub(crate) fn doctor(bed: &Bed, options: &str) -> Report {
     let ran = run(bed, &format!("doctor --json {options}"));
     let report: Value = serde_json::from_str(&ran.stdout).unwrap_or_else(|_| panic!("{ran:?}"));
     let findings = report["findings"].as_array().unwrap();
@@ -28,13 +28,13 @@ pub(super) fn doctor(bed: &Bed, options: &str) -> Report {
 }
 
 impl Report {
-    pub(super) fn find(&self, check: &str, severity: &str) -> Option<&Value> {
+    pub(crate) fn find(&self, check: &str, severity: &str) -> Option<&Value> {
         self.0.iter().find(|it| it["check"] == check && it["severity"] == severity)
     }
 
     /// Asserts that there is such a finding, and returns its message and fix.
     #[track_caller]
-    pub(super) fn expect(&self, check: &str, severity: &str) -> String {
+    pub(crate) fn expect(&self, check: &str, severity: &str) -> String {
         let Some(found) = self.find(check, severity) else {
             panic!("no {severity} for {check} in {:#?}", self.0)
         };
@@ -44,7 +44,7 @@ impl Report {
 
 /// Asserts a finding, applies its fix, and asserts that the check then passes.
 #[track_caller]
-pub(super) fn fix(db: &Db, options: &str, check: &str, severity: &str) {
+pub(crate) fn fix(db: &Db, options: &str, check: &str, severity: &str) {
     let finding = doctor(db, options).expect(check, severity);
     let fix = suggested_fix(&finding);
     match fix.strip_prefix("posthaste ") {

@@ -1,7 +1,7 @@
 //! What MySQL and MariaDB report, as [`Error`]: by error number, or else by SQLSTATE; never by text.
 
 use crate::error::{Error, ErrorKind};
-use crate::outbox::failure::{DriverError, ErrorCode};
+use crate::outbox::failure::{DriverError, ErrorCode, Origin, WITHHELD};
 
 /// Classifies a driver error. `doing` names the operation, such as "settling", and `grants` the privileges it needs.
 pub fn mysql_error(doing: &str, grants: &str, error: DriverError) -> Error {
@@ -15,10 +15,49 @@ fn describe(error: &DriverError, grants: &str) -> (ErrorKind, String) {
     let said = &error.said;
     match &error.code {
         ErrorCode::Connection => (ErrorKind::Unavailable, said.clone()),
-        ErrorCode::MySql(number) => describe_number(*number, said, grants),
+        ErrorCode::MySql(number) if error.origin == Origin::Raised || (1642..=1644).contains(number) => (
+            describe_number(*number, "", "").0,
+            format!("a trigger refused the change (error {number}; {WITHHELD})"),
+        ),
+        ErrorCode::MySql(number) => describe_number(*number, &without_values(*number, said), grants),
         ErrorCode::SqlState(state) => describe_state(state, said),
         _ => (ErrorKind::Database, said.clone()),
     }
+}
+
+/// Errors whose text contains only names and settings.
+#[rustfmt::skip]
+const SAFE_TO_SHOW: &[u16] = &[
+    // Logins and privileges.
+    1044, 1045, 1130, 1131, 1132, 1133, 1142, 1143, 1227, 1251, 1370, 1396, 1419, 1449, 1698, 1820, 1862, 2054, 2061, 3118, 3159,
+    3955, 4151,
+    // Resources, limits, locks and replication.
+    1021, 1030, 1037, 1038, 1040, 1041, 1047, 1099, 1100, 1114, 1129, 1135, 1180, 1197, 1203, 1206, 1226, 1301, 1461, 3098, 3100,
+    3101,
+    // The schema.
+    1005, 1046, 1049, 1050, 1054, 1060, 1061, 1071, 1072, 1091, 1118, 1146, 1176, 1221, 1286, 1304, 1305, 1318, 1442, 1481, 1493,
+    1503, 1505, 1507, 1517, 1845, 1846,
+    // Constraints.
+    1048, 1264, 1265, 1364, 1406, 1451, 1452, 3819, 4025,
+];
+
+/// The server's text if it cannot quote a row. Otherwise the key or column that follows the value, if there is one.
+fn without_values(number: u16, said: &str) -> String {
+    if SAFE_TO_SHOW.contains(&number) || mysql_breaks_connection(number) {
+        return said.to_owned();
+    }
+    let after = |marker| said.rsplit_once(marker).map(|(_, rest)| rest);
+    let column = |name| format!("invalid value for column {name}");
+    let cause = match number {
+        1062 | 1586 => after("' for key ").map(|key| format!("duplicate entry for key {key}")),
+        1292 | 1366 => after("' for column ")
+            .and_then(|rest| rest.rsplit_once(" at row "))
+            .filter(|(_, row)| row.parse::<u64>().is_ok())
+            .map(|(name, _)| column(name)),
+        3140 => after(" for column ").map(|name| column(name.trim_end_matches('.'))),
+        _ => None,
+    };
+    cause.unwrap_or_else(|| WITHHELD.to_owned())
 }
 
 /// Whether a connection must be discarded after an error with this number.
@@ -72,10 +111,10 @@ fn describe_number(number: u16, said: &str, grants: &str) -> (ErrorKind, String)
         3140 | 3141 | 3143 | 3144 | 4025 => {
             let text = "the payload is not JSON, which this outbox requires (see `posthaste migrate --payload binary`), \
                         or a value violates a table constraint";
-            (Kind::InvalidMessage, format!("{text} ({said})"))
+            (Kind::InvalidMessage, format!("{text} ({number}: {said})"))
         }
         1264 | 1292 | 1300 | 1366 | 1406 | 3819 => {
-            (Kind::InvalidMessage, format!("a value does not fit into its column ({said})"))
+            (Kind::InvalidMessage, format!("a value does not fit into its column ({number}: {said})"))
         }
         1665 => (
             Kind::Database,
@@ -111,6 +150,36 @@ fn describe_state(state: &str, said: &str) -> (ErrorKind, String) {
         state if state.starts_with("08") => {
             (Kind::Unavailable, format!("the server is unavailable ({said})"))
         }
-        state => (Kind::Database, format!("the server reported an error (SQLSTATE {state}: {said})")),
+        state => {
+            let said =
+                if state == "42000" && said.contains(" command denied to user ") { said } else { WITHHELD };
+            (Kind::Database, format!("the server reported an error (SQLSTATE {state}: {said})"))
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn values_are_removed_and_names_are_kept() {
+        for (number, said, kept) in [
+            (1062, "Duplicate entry 'secret' for key 'secret' for key 'audit.once'", "key 'audit.once'"),
+            (1366, "Incorrect integer value: 'secret' for column `a`.`b`.`n` at row 1", "column `a`.`b`.`n`"),
+            (1292, "Truncated incorrect DOUBLE value: 'x' for column secret at row 1'", "1292"),
+            (
+                3140,
+                "Invalid JSON text: \"x\" at position 0 in value 'secret' for column 'o.p'.",
+                "column 'o.p'",
+            ),
+            (1064, "You have an error in your SQL syntax near 'secret' at line 1", "1064"),
+            (1644, "secret", "a trigger refused"),
+            (3819, "Check constraint 'frozen' is violated.", "frozen"),
+        ] {
+            let error = DriverError::new(ErrorCode::MySql(number), said, said).without_server_text();
+            let shown = format!("{:?}", mysql_error("settling", "", error));
+            assert!(shown.contains(kept) && !shown.contains("secret"), "{shown}");
+        }
     }
 }

@@ -37,6 +37,13 @@ impl MySqlTable {
         self.database.as_deref()
     }
 
+    /// The name without its database.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn unqualified(&self) -> Self {
+        Self { database: None, table: self.table.clone() }
+    }
+
     /// The name `<table>_<suffix>` of a related object. If that is too long, the table name is shortened and a hash is added.
     pub fn derived(&self, suffix: &str) -> String {
         if suffix.is_empty() {

@@ -1,7 +1,7 @@
 //! What PostgreSQL reports, as [`Error`]: by SQLSTATE, never by text.
 
 use crate::error::{Error, ErrorKind};
-use crate::outbox::failure::{DriverError, ErrorCode};
+use crate::outbox::failure::{DriverError, ErrorCode, Origin, WITHHELD};
 
 /// Classifies a driver error. `doing` names the operation, such as "settling", and `grants` the privileges it needs.
 pub fn postgres_error(doing: &str, grants: &str, error: DriverError) -> Error {
@@ -11,18 +11,46 @@ pub fn postgres_error(doing: &str, grants: &str, error: DriverError) -> Error {
     })
 }
 
+/// The error for a write that a trigger refused, whatever SQLSTATE it chose.
+pub fn postgres_trigger_error(doing: &str, error: DriverError) -> Error {
+    error.into_error(|error| {
+        let code = if let ErrorCode::SqlState(code) = &error.code { code } else { "unknown" };
+        let text =
+            format!("{doing}: a trigger refused the change (SQLSTATE {code}{}; {WITHHELD})", names(error));
+        Error::new(ErrorKind::Database, text)
+    })
+}
+
 fn describe(error: &DriverError, grants: &str) -> (ErrorKind, String) {
-    let said = &error.said;
     match &error.code {
-        ErrorCode::Connection => (ErrorKind::Unavailable, said.clone()),
-        ErrorCode::SqlState(code) => describe_state(code, said, error.constraint.as_deref(), grants),
-        _ => (ErrorKind::Database, said.clone()),
+        ErrorCode::Connection => (ErrorKind::Unavailable, error.said.clone()),
+        ErrorCode::SqlState(code) => describe_state(code, error, grants),
+        _ => (ErrorKind::Database, error.said.clone()),
     }
 }
 
-fn describe_state(code: &str, said: &str, constraint: Option<&str>, grants: &str) -> (ErrorKind, String) {
+/// Whether the server's message can contain only names and settings. Data exceptions quote values, for example.
+fn is_safe_to_show(code: &str, origin: Origin) -> bool {
+    let classes = ["08", "0A", "25", "26", "28", "2B", "3D", "3F", "40", "42", "53", "54", "55", "57", "58"];
+    match origin {
+        Origin::Server => classes.iter().any(|class| code.starts_with(class)),
+        Origin::Function => code == "42501",
+        Origin::Raised => false,
+    }
+}
+
+/// The constraint, table, column and function that the server named, each after a comma.
+fn names(error: &DriverError) -> String {
+    let constraint = error.constraint.as_ref().map(|name| format!(", constraint {name}"));
+    constraint.unwrap_or_default() + &error.location
+}
+
+fn describe_state(code: &str, error: &DriverError, grants: &str) -> (ErrorKind, String) {
     use ErrorKind as Kind;
     let text = |text: &str| text.to_owned();
+    let cause = format!("SQLSTATE {code}{}", names(error));
+    let is_safe = is_safe_to_show(code, error.origin);
+    let said = if is_safe { error.said.clone() } else { format!("{cause}; {WITHHELD}") };
     match code {
         "42P01" | "3F000" => {
             (Kind::NotMigrated, format!("a table is missing ({said}); run `posthaste migrate`"))
@@ -46,7 +74,9 @@ fn describe_state(code: &str, said: &str, constraint: Option<&str>, grants: &str
         "25P02" => (Kind::Database, text("an earlier statement of this transaction failed; roll it back")),
         "25P01" => (Kind::InvalidInput, text("no transaction is open on this connection; begin one first")),
         "23514" => {
-            (Kind::InvalidMessage, format!("a value violates {}", constraint.unwrap_or("a table constraint")))
+            let constraint = error.constraint.as_deref().unwrap_or("a table constraint");
+            let location = &error.location;
+            (Kind::InvalidMessage, format!("a value violates {constraint} (SQLSTATE {code}{location})"))
         }
         "57014" => (Kind::Unavailable, text("the statement timed out")),
         "55P03" => (Kind::Unavailable, text("a lock was not granted in time")),
@@ -60,6 +90,14 @@ fn describe_state(code: &str, said: &str, constraint: Option<&str>, grants: &str
         code if ["08", "57P", "53", "58"].iter().any(|class| code.starts_with(class)) => {
             (Kind::Unavailable, format!("the server is unavailable ({said})"))
         }
-        code => (Kind::Database, format!("the server reported an error ({code}: {said})")),
+        _ if error.origin == Origin::Raised => {
+            (Kind::Database, format!("a trigger refused the change ({said})"))
+        }
+        "23502" => (Kind::Database, format!("a value violates a not-null constraint ({cause})")),
+        "23503" => (Kind::Database, format!("the change violates a foreign key ({cause})")),
+        "23505" => (Kind::Database, format!("a value violates a unique constraint ({cause})")),
+        code if code.starts_with("22") => (Kind::Database, format!("a value is invalid ({said})")),
+        code if is_safe => (Kind::Database, format!("the server reported an error ({code}: {said})")),
+        _ => (Kind::Database, format!("the server reported an error ({said})")),
     }
 }

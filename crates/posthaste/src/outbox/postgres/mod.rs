@@ -8,7 +8,7 @@ use std::borrow::Cow;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-pub use error::postgres_error;
+pub use error::{postgres_error, postgres_trigger_error};
 
 pub use table::{PostgresTable, literal, quote};
 

@@ -1,22 +1,45 @@
 //! What SQLite reports, as [`Error`]: by result code, never by text.
 
 use crate::error::{Error, ErrorKind};
-use crate::outbox::failure::{DriverError, ErrorCode};
+use crate::outbox::failure::{DriverError, ErrorCode, WITHHELD};
 
 const ERROR: i32 = 1;
 const BUSY_SNAPSHOT: i32 = 517;
 const CONSTRAINT_CHECK: i32 = 275;
 const CONSTRAINT_NOTNULL: i32 = 1299;
+const CONSTRAINT_TRIGGER: i32 = 1811;
 
 /// Classifies a driver error. `doing` names the operation, such as "settling".
 pub fn sqlite_error(doing: &str, error: DriverError) -> Error {
     error.into_error(|error| {
         let (kind, text) = match error.code {
-            ErrorCode::Sqlite(code) => sqlite_code(code),
-            _ => (ErrorKind::Database, "SQLite reported an error"),
+            ErrorCode::Sqlite(code) => describe(code, &error.said),
+            _ => (ErrorKind::Database, "SQLite reported an error".to_owned()),
         };
         Error::new(kind, format!("{doing}: {text}"))
     })
+}
+
+fn describe(code: i32, said: &str) -> (ErrorKind, String) {
+    // SQL functions share their code with schema errors, and quote their arguments.
+    let about_the_schema = [
+        "no such ",
+        "table ",
+        "index ",
+        "duplicate column ",
+        "there is already ",
+        "cannot ",
+        "unknown function",
+    ];
+    let is_safe = code & 0xff != ERROR || about_the_schema.iter().any(|start| said.starts_with(start));
+    match sqlite_code(code) {
+        (kind, _) if code == CONSTRAINT_TRIGGER => {
+            (kind, format!("a trigger refused the change (code {code}; {WITHHELD})"))
+        }
+        (kind, text) if !is_safe => (kind, format!("{text} (code {code}; {WITHHELD})")),
+        (kind @ (ErrorKind::Database | ErrorKind::InvalidMessage), text) => (kind, format!("{text}: {said}")),
+        (kind, text) => (kind, text.to_owned()),
+    }
 }
 
 /// The error kind and description for an extended result code.

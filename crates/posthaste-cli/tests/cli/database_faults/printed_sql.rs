@@ -1,0 +1,93 @@
+//! `migrate --print`, and the file that `migrate` leaves.
+
+use super::{Db, Engine, mysql_client};
+use crate::mysql_server::KINDS;
+use crate::operations::doctor::{doctor, fix};
+use crate::support::{Bed, bare_command, run};
+
+/// Applies the script three times: to nothing, to itself, and to an outbox that has been in use.
+fn check_repeatable(bed: &Bed, options: &[&str], apply: impl Fn(&str), enqueue: impl Fn()) {
+    let script = bed.ok(&[&["migrate", "--print"], options].concat());
+    apply(&script);
+    for _ in 0..2 {
+        enqueue();
+        apply(&script);
+        assert_eq!(bed.ok(&["migrate", "--check"]), "up to date\n");
+        doctor(bed, "").expect("side_tables", "ok");
+        assert_eq!(bed.drain().len(), 1);
+    }
+}
+
+#[test]
+fn the_script_for_mysql_and_mariadb_can_be_repeated_and_has_the_procedure() {
+    for bed in KINDS.map(Bed::bare_on_mysql) {
+        let call = "CALL `it's_enqueue`('e', '1', NULL, NULL, NULL, NULL, NULL, NULL)";
+        let odd = bed.ok(&["migrate", "--print", "--table", &format!("{}.it's", bed.mysql().name)]);
+        mysql_client(&bed, &format!("{odd}{odd}{call}"));
+        let apply = |script: &str| drop(mysql_client(&bed, script));
+        check_repeatable(&bed, &[], apply, || apply(&call.replace("it's", "outbox")));
+        doctor(&bed, "").expect("enqueue_function", "ok");
+    }
+}
+
+#[test]
+fn the_script_for_postgres_can_be_repeated() {
+    for options in [&["--wake-trigger"][..], &["--partition", "month"]] {
+        let bed = Bed::bare_on_postgres().unwrap();
+        let apply = |script: &str| drop(bed.schema().sql_as_it_is(script));
+        check_repeatable(&bed, options, apply, || drop(bed.schema().sql("SELECT {}.outbox_enqueue('e')")));
+        doctor(&bed, "").expect("enqueue_function", "ok");
+    }
+}
+
+#[test]
+fn the_script_for_sqlite_can_be_repeated_and_names_its_dialect() {
+    let bed = Bed::bare();
+    let apply =
+        |script: &str| rusqlite::Connection::open(bed.database()).unwrap().execute_batch(script).unwrap();
+    check_repeatable(&bed, &[], apply, || apply("INSERT INTO outbox (event_type) VALUES ('e')"));
+    let ran = run(bare_command(&["migrate", "--print"]), b"");
+    assert!(ran.stderr.contains("SQLite") && ran.stdout.starts_with("-- The outbox for SQLite"), "{ran:?}");
+}
+
+#[test]
+fn a_missing_routine_is_reported_on_postgres_mysql_and_mariadb() {
+    for engine in [Engine::Postgres, Engine::MySql, Engine::MariaDb] {
+        let db = Db::new(engine, &[]).unwrap();
+        db.sql(match engine {
+            Engine::Postgres => {
+                "DROP FUNCTION outbox_enqueue(text, json, text, anycompatible, jsonb, text, text, interval)"
+            }
+            _ => "DROP PROCEDURE outbox_enqueue",
+        });
+        fix(&db, "", "enqueue_function", "warning");
+        if engine != Engine::Postgres {
+            let user = format!("--database-url {}", db.mysql().user("SELECT"));
+            doctor(&db, &user).expect("enqueue_function", "info");
+        }
+    }
+}
+
+#[test]
+fn a_copy_of_the_sqlite_file_alone_has_every_change() {
+    let bed = Bed::new();
+    let count_in_copy = |rows: &str| -> i64 {
+        let copy = Bed::bare();
+        std::fs::copy(bed.database(), copy.database()).unwrap();
+        let connection = rusqlite::Connection::open(copy.database()).unwrap();
+        connection.query_row(&format!("SELECT count(*) FROM {rows}"), [], |row| row.get(0)).unwrap()
+    };
+    assert_eq!(count_in_copy("outbox_migrations"), 3);
+    for (command, rows, count) in [
+        ("migrate --add aggregate-index", "sqlite_master WHERE name LIKE '%aggregate%'", 1),
+        ("enqueue --event-type e", "outbox", 1),
+        ("cancel --all", "outbox WHERE status = -1", 1),
+        ("redrive --all", "outbox WHERE status = 0", 1),
+        ("relay --drain", "outbox WHERE status = 1", 1),
+        ("pause default", "outbox_destination WHERE paused_at IS NOT NULL", 1),
+        ("purge --older-than 1ms", "outbox", 0),
+    ] {
+        bed.ok(&command.split(' ').collect::<Vec<_>>());
+        assert_eq!(count_in_copy(rows), count, "{command}");
+    }
+}
