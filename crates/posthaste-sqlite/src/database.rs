@@ -45,6 +45,8 @@ pub(crate) struct Database {
     journal_checked: bool,
     /// Until when the write-ahead log may grow, since readers would not let it be emptied.
     log_left_alone_until: Option<Instant>,
+    /// Whether this connection has written since the store's last checkpoint.
+    pub(crate) has_written: bool,
     /// Opened without locks, which is good for one operation only.
     unlocked: bool,
     /// Where the next `Store::read` resumes the search for due rows.
@@ -81,6 +83,7 @@ impl Database {
             watch,
             journal_checked: false,
             log_left_alone_until: None,
+            has_written: false,
             unlocked,
             due_after: None,
             purge_from: i64::MIN,
@@ -122,6 +125,7 @@ impl Database {
     ) -> Result<T, Error> {
         self.refuse_if_read_only(doing)?;
         let value = self.transaction(TransactionBehavior::Immediate, doing, step)?;
+        self.has_written = true;
         if !self.journal_checked {
             self.use_write_ahead_log();
         }
@@ -175,6 +179,7 @@ impl Database {
         let transaction = self.connection.transaction_with_behavior(behavior).map_err(failed)?;
         let value = work(&transaction, &self.settings.sql)?;
         transaction.commit().map_err(failed)?;
+        self.has_written = true;
         Ok(value)
     }
 

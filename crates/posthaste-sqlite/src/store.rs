@@ -104,13 +104,16 @@ impl SqliteStore {
         }
     }
 
-    /// Runs a [checkpoint](Self::checkpoint) after a successful change.
+    /// Runs a [checkpoint](Self::checkpoint) if a successful operation has written.
     pub(crate) async fn checkpointed<T>(
         &self,
         change: impl Future<Output = Result<T, Error>>,
     ) -> Result<T, Error> {
         let value = change.await?;
-        self.checkpoint().await;
+        let has_written = self.connection.run(|database| Ok(std::mem::take(&mut database.has_written)));
+        if has_written.await.unwrap_or_default() {
+            self.checkpoint().await;
+        }
         Ok(value)
     }
 

@@ -38,7 +38,7 @@ BEGIN
     -- Names in a function's body do not follow a rename or a copy, so the function looks up its own schema. The call stack has
     -- the name that it had when this session first called it. The installation id shows whether that name still leads here.
     GET DIAGNOSTICS stack = PG_CONTEXT;
-    called := parse_ident(substring(split_part(stack, '(text,', 1) FROM '(?:(?:"[^"]*")+\.|[a-z0-9_]+\.)?(?:(?:"[^"]*")+|[a-z0-9_]+)$'));
+    called := parse_ident(substring(split_part(stack, '(text,', 1) FROM '(?:(?:"[^"]*")+[.]|[a-z0-9_]+[.])?(?:(?:"[^"]*")+|[a-z0-9_]+)$'));
     routine := coalesce(called[cardinality(called)], installed_as[2]);
     home := CASE WHEN cardinality(called) = 2 THEN called[1] ELSE current_schema() END;
     PERFORM FROM pg_catalog.pg_proc p

@@ -10,6 +10,6 @@ WITH gone AS (
 )
 -- Expired rows that are left although the limit was not reached are locked.
 SELECT count(*) AS gone, CASE WHEN count(*) < $2 THEN (SELECT count(*) FROM (
-    SELECT FROM {outbox_key} WHERE created_at < now() - $1 * interval '1 microsecond' ORDER BY created_at LIMIT $2 * 10
+    SELECT FROM {outbox_key} WHERE created_at < now() - $1 * interval '1 microsecond' ORDER BY created_at LIMIT $2
 ) e) ELSE 0 END AS expired
 FROM gone
