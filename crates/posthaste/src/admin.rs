@@ -9,6 +9,7 @@ use wildmatch::WildMatch;
 
 use crate::addition::Addition;
 use crate::error::Error;
+use crate::health::StoredReport;
 use crate::id::MessageId;
 use crate::ops::Action;
 use crate::ops::store::{Enqueued, ScanPage, ScanRequest, Target, unsupported};
@@ -86,6 +87,17 @@ pub trait Admin: Send + Sync + 'static {
     /// [`ErrorKind::InvalidInput`](crate::ErrorKind::InvalidInput) if no relay ever served the destination, with the names
     /// of the known ones ([`unknown_destination`]).
     async fn set_paused(&self, destination: &str, paused: bool) -> Result<bool, Error>;
+
+    /// Makes relays try failing destinations and targets again now, even if a server asked them to wait. It does so by
+    /// changing the revision of every lane. Default: does nothing.
+    async fn end_backoff(&self) -> Result<(), Error> {
+        Ok(())
+    }
+
+    /// The latest report of each live relay that has stored one. Default: none.
+    async fn relay_reports(&self) -> Result<Vec<StoredReport>, Error> {
+        Ok(Vec::new())
+    }
 
     /// Describes problems in the database that need an operator, each with its fix. Default: none.
     async fn warnings(&self) -> Result<Vec<String>, Error> {

@@ -7,6 +7,7 @@ mod diagnostics;
 mod drivers;
 mod error;
 mod fetch;
+mod health;
 mod id;
 mod memory;
 mod message;
@@ -54,11 +55,14 @@ pub use drivers::sqlx_0_9;
 pub use drivers::tokio_postgres_0_7;
 pub use error::{BoxError, Error, ErrorKind};
 pub use fetch::{DueCursor, DueProgress, FetchRequest, Fetched};
+pub use health::{
+    DestinationReport, Outage, Reach, RelayReport, StoredReport, TargetReport, UnsettledMessage,
+};
 pub use id::{IdGenerator, MessageId};
 pub use memory::{BlockingMemoryTransaction, MemoryStore, MemoryTransaction};
 pub use message::{Due, JSON, Message};
 pub use outbox::{Inbox, Outbox, OutboxTransaction, Pending};
-pub use publisher::{FailureClass, PublishError, PublishFn, Publisher, publish_fn};
+pub use publisher::{FailureClass, FailureScope, PublishError, PublishFn, Publisher, publish_fn};
 pub use record::{Key, Lane, Position, Record};
 pub use relay::{
     DeadPolicy, Destination, DestinationSnapshot, DestinationState, Event, Observer, Relay, RelayBuilder,

@@ -33,6 +33,30 @@ pub trait Publisher: Send + Sync + 'static {
     fn timeout_error(&self) -> PublishError {
         PublishError::failed(HANDLER_TIMED_OUT)
     }
+
+    /// The name of the part of the destination that receives a record and can fail alone, such as a URL path, a topic
+    /// partition or a routing key. The default, `None`, treats the destination as one part.
+    ///
+    /// The relay backs off and limits concurrency for each target separately, as [`FailureScope`] describes. It calls
+    /// this for every record that it reads, so it must be cheap and must not block. The name is logged and shown to
+    /// operators, so it must not contain a secret.
+    fn target(&self, _record: &Record) -> Option<String> {
+        None
+    }
+
+    /// Whether the relay should find the concurrency that the destination can sustain. It then starts with a few
+    /// publishes, adds more while they are answered promptly, and reduces them after timeouts and throttling. The
+    /// default, `false`, starts with `max_in_flight`.
+    fn adapts_concurrency(&self) -> bool {
+        false
+    }
+
+    /// Checks, without publishing, that the destination can be reached. The default checks nothing.
+    ///
+    /// A relay that has left its lanes to another relay calls it to learn when to take them back.
+    async fn probe(&self) -> Result<(), PublishError> {
+        Ok(())
+    }
 }
 
 impl<P: Publisher + ?Sized> Publisher for Arc<P> {
@@ -50,6 +74,24 @@ impl<P: Publisher + ?Sized> Publisher for Arc<P> {
 
     fn timeout_error(&self) -> PublishError {
         P::timeout_error(self)
+    }
+
+    fn target(&self, record: &Record) -> Option<String> {
+        P::target(self, record)
+    }
+
+    fn adapts_concurrency(&self) -> bool {
+        P::adapts_concurrency(self)
+    }
+
+    fn probe<'this, 'future>(
+        &'this self,
+    ) -> Pin<Box<dyn Future<Output = Result<(), PublishError>> + Send + 'future>>
+    where
+        'this: 'future,
+        Self: 'future,
+    {
+        P::probe(self)
     }
 }
 
@@ -69,6 +111,27 @@ pub enum FailureClass {
     Rejected,
 }
 
+/// What a failure affects, where its class alone does not say. See [`PublishError::with_scope`].
+///
+/// Without a scope, `Unavailable` and `Throttled` pause the whole destination, and `Failed` counts an attempt. A scope
+/// has no effect on `Rejected`.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+#[non_exhaustive]
+pub enum FailureScope {
+    /// The record's [target](Publisher::target) takes nothing now, for example because its queue is full or it has a
+    /// rate limit. Its records wait while the relay probes it with one at a time. Other targets continue.
+    Target,
+    /// Either the record or its target is at fault, as with HTTP 500 or a timeout. If the target accepts other records,
+    /// only this record's key waits. If it accepts none, that is an outage of the target.
+    ///
+    /// | Class | Counts an attempt |
+    /// |---|---|
+    /// | `Failed` | if other records are accepted, the [grace period](crate::RelayBuilder::grace_period) is over, or `max_attempts` is explicit |
+    /// | `Unavailable` | if other records are accepted and `max_attempts` is explicit |
+    /// | `Throttled` | never |
+    Unknown,
+}
+
 /// A failed publish.
 ///
 /// Its reason is logged, stored with the message and shown to operators, so it must not contain a payload or a secret.
@@ -86,6 +149,8 @@ pub struct PublishError {
     reason: Cow<'static, str>,
     source: Option<BoxError>,
     exemption: Option<Exemption>,
+    scope: Option<FailureScope>,
+    retry_after: Option<Duration>,
 }
 
 /// Why a failure costs no attempt, and the delay before the next try.
@@ -98,7 +163,7 @@ enum Exemption {
 impl PublishError {
     /// Creates an error. The reason must not contain a payload or a secret.
     pub fn new(class: FailureClass, reason: impl Into<Cow<'static, str>>) -> Self {
-        Self { class, reason: reason.into(), source: None, exemption: None }
+        Self { class, reason: reason.into(), source: None, exemption: None, scope: None, retry_after: None }
     }
 
     /// The destination is down.
@@ -152,6 +217,39 @@ impl PublishError {
         self
     }
 
+    /// Says what the failure affects.
+    ///
+    /// ```
+    /// use posthaste::{FailureScope, PublishError};
+    ///
+    /// let error = PublishError::unavailable("the partition has no leader").with_scope(FailureScope::Target);
+    /// ```
+    #[must_use]
+    pub fn with_scope(mut self, scope: FailureScope) -> Self {
+        self.scope = Some(scope);
+        self
+    }
+
+    /// Sets the minimum delay before the record is tried again, as the destination asked. The relay waits at most 24 hours.
+    #[must_use]
+    pub fn with_retry_after(mut self, delay: Duration) -> Self {
+        self.retry_after = Some(delay);
+        self
+    }
+
+    /// What the failure affects, if the publisher said so.
+    pub fn scope(&self) -> Option<FailureScope> {
+        self.scope
+    }
+
+    /// The delay that the destination asked for, if any.
+    pub fn retry_after(&self) -> Option<Duration> {
+        match self.class {
+            FailureClass::Throttled { retry_after } => retry_after.max(self.retry_after),
+            _ => self.retry_after,
+        }
+    }
+
     /// The failure class.
     pub fn class(&self) -> FailureClass {
         self.class
@@ -162,8 +260,11 @@ impl PublishError {
         &self.reason
     }
 
+    /// Applies the user's classification, which replaces the publisher's scope if it differs.
     pub(crate) fn set_class(&mut self, class: FailureClass) {
-        self.class = class;
+        if std::mem::replace(&mut self.class, class) != class {
+            self.scope = None;
+        }
     }
 }
 

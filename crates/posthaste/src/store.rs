@@ -7,6 +7,7 @@ use uuid::Uuid;
 
 use crate::error::Error;
 use crate::fetch::{FetchRequest, Fetched};
+use crate::health::RelayReport;
 use crate::id::MessageId;
 use crate::record::{Key, Lane, Position, Record};
 
@@ -30,6 +31,13 @@ pub trait Store: Send + Sync + 'static {
     /// Each change of owner increases the fencing token, and two destinations of a lane never share a token. The result
     /// lists all of the relay's current assignments.
     async fn lease(&self, request: &LeaseRequest) -> Result<Leases, Error>;
+
+    /// Like [`lease`](Store::lease), but also stores the relay's report, and takes each share from
+    /// [`RelayReport::share`]. The relay calls only this method. The default calls `lease`, so operators see no reports
+    /// and lanes stay with a relay that cannot deliver. A store that wraps another should forward it.
+    async fn renew(&self, request: &LeaseRequest, _report: &RelayReport) -> Result<Leases, Error> {
+        self.lease(request).await
+    }
 
     /// Releases the relay's lanes and maintenance lease, and deregisters it. Idempotent.
     async fn leave(&self, relay: RelayId) -> Result<(), Error>;

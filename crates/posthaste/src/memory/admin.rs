@@ -11,6 +11,7 @@ use crate::admin::{
     Purge, Purged, RelayInfo, State, Stats, unknown_destination,
 };
 use crate::error::Error;
+use crate::health::StoredReport;
 use crate::id::MessageId;
 use crate::ops::store::{Enqueued, ScanPage, ScanRequest, Target};
 use crate::ops::{self, Action};
@@ -92,6 +93,15 @@ impl Admin for MemoryStore {
 
     async fn set_paused(&self, destination: &str, paused: bool) -> Result<bool, Error> {
         self.table().set_paused(destination, paused, self.clock.now())
+    }
+
+    async fn end_backoff(&self) -> Result<(), Error> {
+        self.table().lanes.iter_mut().for_each(|lane| lane.revision += 1);
+        Ok(())
+    }
+
+    async fn relay_reports(&self) -> Result<Vec<StoredReport>, Error> {
+        Ok(self.table().relay_reports(self.clock.now()))
     }
 }
 

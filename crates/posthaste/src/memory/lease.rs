@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::time::SystemTime;
 
 use super::table::{Destination, Held, Relay, Table, deadline};
+use crate::health::{RelayReport, StoredReport};
 use crate::record::Lane;
 use crate::store::{DEFAULT_DESTINATION, Hold, LaneLease, LeaseRequest, Leases, RelayId};
 
@@ -11,12 +12,18 @@ use crate::store::{DEFAULT_DESTINATION, Hold, LaneLease, LeaseRequest, Leases, R
 const TOKENS: i64 = 1 << 48;
 
 impl Table {
-    pub(super) fn lease(&mut self, request: &LeaseRequest, now: SystemTime) -> Leases {
+    pub(super) fn lease(
+        &mut self,
+        request: &LeaseRequest,
+        report: Option<&RelayReport>,
+        now: SystemTime,
+    ) -> Leases {
         let renewed = Relay {
             name: request.name.clone(),
             leased_until: deadline(now, request.duration),
             destinations: request.destinations.clone(),
             unrouted: request.unrouted,
+            report: report.map(|report| (report.clone(), now)),
         };
         self.relays.insert(request.relay, renewed);
         for hold in &request.give_back {
@@ -27,7 +34,7 @@ impl Table {
         let (mut lanes, mut shares) = (Vec::new(), Vec::new());
         for (destination, name) in request.destinations.iter().enumerate() {
             self.know(name);
-            let share = self.lanes.len().div_ceil(self.live_relays(name, now));
+            let share = self.share(request.relay, report.unwrap_or(&RelayReport::default()), name, now);
             let is_free = |lane| !request.give_back.contains(&Hold { lane, destination });
             let from_expired = self.take_free_lanes(request.relay, name, share, is_free, now);
             let held = (0..).map(Lane).zip(&self.lanes).filter_map(|(lane, row)| {
@@ -59,13 +66,20 @@ impl Table {
         }
     }
 
-    /// How many live relays share the lanes for a destination.
-    fn live_relays(&self, destination: &str, now: SystemTime) -> usize {
-        let takes_part = |relay: &&Relay| {
-            let mut served = relay.destinations.iter();
-            relay.leased_until > now && served.any(|served| is_in_the_way(served, destination))
+    fn share(&self, me: RelayId, report: &RelayReport, destination: &str, now: SystemTime) -> usize {
+        let others = self.relays.iter().filter(|(id, relay)| **id != me && relay.leased_until > now);
+        let others = others
+            .map(|(_, relay)| (&relay.destinations[..], relay.report.as_ref().map(|(report, _)| report)));
+        report.share(destination, self.lanes.len(), others)
+    }
+
+    pub(super) fn relay_reports(&self, now: SystemTime) -> Vec<StoredReport> {
+        let stored = |(id, relay): (&RelayId, &Relay)| {
+            let (report, at) = relay.report.clone().filter(|_| relay.leased_until > now)?;
+            let age = now.duration_since(at).unwrap_or_default();
+            Some(StoredReport::new(id.to_string(), relay.name.clone(), age, report))
         };
-        self.relays.values().filter(takes_part).count().max(1)
+        self.relays.iter().filter_map(stored).collect()
     }
 
     /// Takes free lanes until the relay has its share. Returns those that a relay had whose lease ran out.

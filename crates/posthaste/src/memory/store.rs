@@ -5,6 +5,7 @@ use async_trait::async_trait;
 use super::MemoryStore;
 use crate::error::Error;
 use crate::fetch::{FetchRequest, Fetched};
+use crate::health::RelayReport;
 use crate::store::{
     BeginAttempt, LeaseRequest, Leases, Page, ReadRequest, RelayId, SettleReport, SettleRequest, Store,
     UpkeepReport, UpkeepRequest,
@@ -13,7 +14,11 @@ use crate::store::{
 #[async_trait]
 impl Store for MemoryStore {
     async fn lease(&self, request: &LeaseRequest) -> Result<Leases, Error> {
-        Ok(self.table().lease(request, self.clock.now()))
+        Ok(self.table().lease(request, None, self.clock.now()))
+    }
+
+    async fn renew(&self, request: &LeaseRequest, report: &RelayReport) -> Result<Leases, Error> {
+        Ok(self.table().lease(request, Some(report), self.clock.now()))
     }
 
     async fn leave(&self, relay: RelayId) -> Result<(), Error> {

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, SystemTime};
 
+use crate::health::RelayReport;
 use crate::id::MessageId;
 use crate::message::Message;
 use crate::record::{Key, Lane, Position, Record};
@@ -82,6 +83,8 @@ pub(super) struct Relay {
     pub(super) leased_until: SystemTime,
     pub(super) destinations: Vec<String>,
     pub(super) unrouted: u64,
+    /// Its latest report, and when that was stored.
+    pub(super) report: Option<(RelayReport, SystemTime)>,
 }
 
 pub(super) struct Destination {

@@ -101,6 +101,21 @@ impl RelayBuilder {
         self
     }
 
+    /// Uses `max_in_flight` as a fixed concurrency, even for publishers that [adapt](Publisher::adapts_concurrency) it.
+    /// Default: `false`.
+    pub fn fixed_concurrency(mut self, is_fixed: bool) -> Self {
+        self.settings.fixed_concurrency = is_fixed;
+        self
+    }
+
+    /// How long a target may fail every record with an [unclear cause](crate::FailureScope::Unknown), such as HTTP 401,
+    /// 404 or 500, before those failures count as attempts. Zero counts all of them, as does an explicit
+    /// [`max_attempts`](RetryPolicy::max_attempts). The period starts again when the relay restarts. Default: 24 hours.
+    pub fn grace_period(mut self, period: Duration) -> Self {
+        self.settings.grace_period = period;
+        self
+    }
+
     /// Maximum number of buffered records, divided equally between destinations. Default: 4,096.
     pub fn window_rows(mut self, records: usize) -> Self {
         self.settings.window_rows = records;

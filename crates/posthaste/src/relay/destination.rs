@@ -4,10 +4,12 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
+use super::events::guard;
 use super::settings::Settings;
 use crate::admin::Glob;
 use crate::error::Error;
 use crate::publisher::Publisher;
+use crate::record::Record;
 use crate::retry::{RetryPolicies, RetryPolicy};
 use crate::store::DEFAULT_DESTINATION;
 use crate::validate::MAX_DELAY;
@@ -41,6 +43,8 @@ pub struct Destination {
     retry: Option<RetryPolicy>,
     retry_for: Vec<(Glob, RetryPolicy)>,
     publish_timeout: Option<Duration>,
+    grace_period: Option<Duration>,
+    fixed_concurrency: Option<bool>,
 }
 
 impl Destination {
@@ -61,6 +65,8 @@ impl Destination {
             retry: None,
             retry_for: Vec::new(),
             publish_timeout: None,
+            grace_period: None,
+            fixed_concurrency: None,
         }
     }
 
@@ -92,6 +98,18 @@ impl Destination {
     /// Timeout for one attempt, after which [`Publisher::timeout_error`] is its result. Default: the relay's.
     pub fn publish_timeout(mut self, timeout: Duration) -> Self {
         self.publish_timeout = Some(timeout);
+        self
+    }
+
+    /// See [`RelayBuilder::grace_period`](super::RelayBuilder::grace_period). Default: the relay's.
+    pub fn grace_period(mut self, period: Duration) -> Self {
+        self.grace_period = Some(period);
+        self
+    }
+
+    /// See [`RelayBuilder::fixed_concurrency`](super::RelayBuilder::fixed_concurrency). Default: the relay's.
+    pub fn fixed_concurrency(mut self, is_fixed: bool) -> Self {
+        self.fixed_concurrency = Some(is_fixed);
         self
     }
 
@@ -139,6 +157,9 @@ impl Destination {
             }
             Some(_) | None => {}
         }
+        if self.grace_period > Some(MAX_DELAY) {
+            return Err(Error::invalid_input(format!("grace_period of `{name}` is longer than ten years")));
+        }
         if let Some(limit) = self.rate_limit {
             limit.check(name)?;
         }
@@ -147,14 +168,19 @@ impl Destination {
 
     /// Fills in the relay's defaults. Returns `None` if the destination is served elsewhere.
     pub(super) fn resolve(self, settings: &Settings) -> Option<(DestinationConfig, Arc<dyn Publisher>)> {
+        let publisher = self.publisher?;
+        let is_fixed = self.fixed_concurrency.unwrap_or(settings.fixed_concurrency);
         let config = DestinationConfig {
             name: self.name,
             max_in_flight: self.max_in_flight.unwrap_or(settings.max_in_flight),
             rate_limit: self.rate_limit,
             retries: settings.retries.with(self.retry, self.retry_for),
             publish_timeout: self.publish_timeout.unwrap_or(settings.publish_timeout),
+            grace_period: self.grace_period.unwrap_or(settings.grace_period),
+            is_adaptive: publisher.adapts_concurrency() && !is_fixed,
+            targets: Targets(publisher.clone()),
         };
-        Some((config, self.publisher?))
+        Some((config, publisher))
     }
 }
 
@@ -172,6 +198,24 @@ pub(super) struct DestinationConfig {
     pub(super) rate_limit: Option<RateLimit>,
     pub(super) retries: RetryPolicies,
     pub(super) publish_timeout: Duration,
+    pub(super) grace_period: Duration,
+    pub(super) is_adaptive: bool,
+    pub(super) targets: Targets,
+}
+
+/// The only part of a publisher that the engine may call: it names targets, and does no I/O.
+pub(super) struct Targets(Arc<dyn Publisher>);
+
+impl Targets {
+    pub(super) fn of(&self, record: &Record) -> Option<String> {
+        guard("target", || self.0.target(record))?
+    }
+}
+
+impl fmt::Debug for Targets {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("Targets")
+    }
 }
 
 /// How many records may start in a time.

@@ -209,7 +209,7 @@ impl Hooks {
     }
 }
 
-fn guard<T>(hook: &'static str, call: impl FnOnce() -> T) -> Option<T> {
+pub(super) fn guard<T>(hook: &'static str, call: impl FnOnce() -> T) -> Option<T> {
     let outcome = catch_unwind(AssertUnwindSafe(call));
     if outcome.is_err() {
         tracing::error!(hook, "an observer or callback panicked");

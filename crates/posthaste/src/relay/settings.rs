@@ -44,6 +44,8 @@ pub(super) struct Settings {
     pub(super) settle_linger: Duration,
     pub(super) lease: Duration,
     pub(super) publish_timeout: Duration,
+    pub(super) grace_period: Duration,
+    pub(super) fixed_concurrency: bool,
     pub(super) drain_timeout: Duration,
     pub(super) idle_poll: Duration,
     pub(super) retries: RetryPolicies,
@@ -97,6 +99,8 @@ impl Default for Settings {
             settle_linger: Duration::from_millis(2),
             lease: Duration::from_secs(10),
             publish_timeout: Duration::from_secs(10),
+            grace_period: Duration::from_hours(24),
+            fixed_concurrency: false,
             drain_timeout: Duration::from_secs(30),
             idle_poll: Duration::from_millis(500),
             retries: RetryPolicies::default(),
@@ -137,7 +141,10 @@ impl Settings {
                 return Err(Error::invalid_input(format!("{name} is 0; it must be greater than zero")));
             }
         }
-        for (name, duration) in durations.into_iter().chain([("settle_linger", self.settle_linger)]) {
+        for (name, duration) in durations
+            .into_iter()
+            .chain([("settle_linger", self.settle_linger), ("grace_period", self.grace_period)])
+        {
             if duration > MAX_DELAY {
                 return Err(Error::invalid_input(format!("{name} is longer than ten years")));
             }

@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use crate::health::RelayReport;
+
 /// A relay's state as of the last iteration of its event loop.
 ///
 /// Taking a snapshot is cheap and does not query the database.
@@ -38,6 +40,8 @@ pub struct Snapshot {
     pub unrouted: u64,
     /// The destinations that the relay serves, in configuration order.
     pub destinations: Vec<DestinationSnapshot>,
+    /// The causes of outages, the failing targets and the counts, as the relay stores them in the database.
+    pub report: RelayReport,
 }
 
 /// A destination's current state and counters.

@@ -172,6 +172,7 @@ impl Shared {
             retries_known: status.retries_known,
             unrouted: status.unrouted,
             destinations: destinations.collect(),
+            report: crate::RelayReport::default(),
         }
     }
 }

@@ -1,0 +1,178 @@
+//! What a relay reports about its destinations, for operators and for the other relays.
+
+use std::time::Duration;
+
+use crate::id::MessageId;
+use crate::store::DEFAULT_DESTINATION;
+
+/// The state of a relay's destinations. It is stored with each lease renewal, and contains no payload or secret.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+#[non_exhaustive]
+pub struct RelayReport {
+    /// The destinations that the relay serves, in configuration order.
+    pub destinations: Vec<DestinationReport>,
+    /// Messages whose row the database refuses to update, oldest first, at most [`Self::MAX_LISTED`].
+    pub unsettled: Vec<UnsettledMessage>,
+}
+
+/// One destination, as one relay sees it.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+#[non_exhaustive]
+pub struct DestinationReport {
+    /// The destination's name.
+    pub name: String,
+    /// Set while the destination fails as a whole, or while several targets fail and none succeeds.
+    pub outage: Option<Outage>,
+    /// The number of [targets](crate::Publisher::target) that are failing.
+    pub failing_targets: usize,
+    /// The targets that have failed for longest, at most [`RelayReport::MAX_LISTED`].
+    pub targets: Vec<TargetReport>,
+    /// Whether this relay can deliver to it.
+    pub reach: Reach,
+    /// The number of publishes in flight.
+    pub in_flight: usize,
+    /// The current limit of concurrent publishes, which is at most `max_in_flight`.
+    pub concurrency: usize,
+    /// Messages confirmed since the relay started.
+    pub published: u64,
+    /// Publishes that failed since the relay started, whether or not they counted as attempts.
+    pub failed: u64,
+    /// Messages dead-lettered since the relay started.
+    pub dead: u64,
+}
+
+/// A failing part of a destination.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+#[non_exhaustive]
+pub struct TargetReport {
+    /// Its name, such as a path or a topic. It can contain text from a message.
+    pub name: String,
+    /// How it fails.
+    pub outage: Outage,
+}
+
+/// A period in which a destination or a target accepts nothing.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+#[non_exhaustive]
+pub struct Outage {
+    /// The reason of the latest failure, such as `connection refused`.
+    pub reason: String,
+    /// Whether the latest failure was of the class [`Throttled`](crate::FailureClass::Throttled).
+    pub throttled: bool,
+    /// Time since the first failure.
+    pub duration: Duration,
+    /// Time until the next try. Zero if one is in flight or there is no message to send.
+    pub retry_in: Duration,
+}
+
+/// Whether a relay can deliver to a destination, which decides its [share](RelayReport::share) of the lanes.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+#[non_exhaustive]
+pub enum Reach {
+    /// It can, as far as it knows.
+    #[default]
+    Reachable,
+    /// Nothing has been accepted since its publishes began to fail.
+    Failing,
+    /// That has lasted, so it leaves its lanes to any relay that can deliver.
+    Unreachable,
+}
+
+/// A message whose outcome the database refuses to store. Its key waits.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct UnsettledMessage {
+    /// The message's id.
+    pub id: MessageId,
+    /// The database's error.
+    pub reason: String,
+}
+
+/// The latest report of a live relay. See [`Admin::relay_reports`](crate::Admin::relay_reports).
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct StoredReport {
+    /// The relay's id, as in [`RelayInfo`](crate::RelayInfo).
+    pub relay: String,
+    /// The relay's display name.
+    pub name: String,
+    /// Time since the report was stored, by the database's clock. The report's durations refer to that moment.
+    pub age: Duration,
+    /// The report.
+    pub report: RelayReport,
+}
+
+impl StoredReport {
+    /// Describes a report, for implementations of [`Admin::relay_reports`](crate::Admin::relay_reports).
+    pub fn new(relay: String, name: String, age: Duration, report: RelayReport) -> Self {
+        Self { relay, name, age, report }
+    }
+}
+
+impl RelayReport {
+    /// The maximum length of each list in a report.
+    pub const MAX_LISTED: usize = 10;
+
+    /// The report on the destination with this name.
+    pub fn destination(&self, name: &str) -> Option<&DestinationReport> {
+        self.destinations.iter().find(|destination| destination.name == name)
+    }
+
+    /// How many of `lanes` lanes a relay with this report may hold for a destination, for implementations of
+    /// [`Store::renew`](crate::Store::renew).
+    ///
+    /// `others` has the destinations and the stored report of every other live relay. Relays that find the destination
+    /// [unreachable](Reach::Unreachable) get no lanes while another can reach it. That requires all relays that compete
+    /// for the lanes to report on it, because the rest would not take more than an equal share.
+    pub fn share<'a>(
+        &self,
+        destination: &str,
+        lanes: usize,
+        others: impl IntoIterator<Item = (&'a [String], Option<&'a Self>)>,
+    ) -> usize {
+        let competes = |served: &String| {
+            served == destination || [served.as_str(), destination].contains(&DEFAULT_DESTINATION)
+        };
+        let reach = |report: &Self| Some(report.destination(destination)?.reach);
+        let others = others.into_iter().filter(|(served, _)| served.iter().any(competes));
+        let all: Vec<_> = others.map(|(_, report)| reach(report?)).chain([reach(self)]).collect();
+        if all.contains(&None) || !all.contains(&Some(Reach::Reachable)) {
+            lanes.div_ceil(all.len())
+        } else if reach(self) == Some(Reach::Unreachable) {
+            0
+        } else {
+            lanes.div_ceil(all.iter().filter(|reach| **reach != Some(Reach::Unreachable)).count())
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::Reach::{Failing, Reachable, Unreachable};
+    use super::*;
+
+    fn report(reach: Reach) -> RelayReport {
+        let destination = DestinationReport { name: "a".to_owned(), reach, ..DestinationReport::default() };
+        RelayReport { destinations: vec![destination], unsettled: Vec::new() }
+    }
+
+    #[test]
+    fn lanes_go_to_the_relays_that_can_deliver() {
+        let cases: [(Reach, &[Option<Reach>], usize); 8] = [
+            (Unreachable, &[], 64),
+            (Unreachable, &[Some(Reachable)], 0),
+            (Reachable, &[Some(Unreachable)], 64),
+            (Reachable, &[Some(Failing), Some(Unreachable)], 32),
+            (Unreachable, &[Some(Failing)], 32),
+            (Unreachable, &[Some(Unreachable)], 32),
+            (Unreachable, &[Some(Reachable), None], 22),
+            (Reachable, &[Some(Unreachable), None], 22),
+        ];
+        let (a, b) = (["a".to_owned()], ["b".to_owned()]);
+        for (own, others, share) in cases {
+            let reports: Vec<_> = others.iter().map(|reach| reach.map(report)).collect();
+            let relays = reports.iter().map(|report| (&a[..], report.as_ref())).chain([(&b[..], None)]);
+            assert_eq!(report(own).share("a", 64, relays), share, "{own:?} beside {others:?}");
+        }
+    }
+}
