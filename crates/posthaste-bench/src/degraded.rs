@@ -108,4 +108,16 @@ impl Publisher for FailingOnce {
         }
         self.0.publish(record).await
     }
+
+    fn target(&self, record: &Record) -> Option<String> {
+        self.0.target(record)
+    }
+
+    fn adapts_concurrency(&self) -> bool {
+        self.0.adapts_concurrency()
+    }
+
+    async fn probe(&self) -> Result<(), PublishError> {
+        self.0.probe().await
+    }
 }

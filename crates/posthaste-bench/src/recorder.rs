@@ -50,4 +50,19 @@ impl Publisher for Recorder {
         self.ledger.record_delivery(number);
         Ok(())
     }
+
+    fn target(&self, record: &Record) -> Option<String> {
+        self.destination.as_ref()?.target(record)
+    }
+
+    fn adapts_concurrency(&self) -> bool {
+        self.destination.as_ref().is_some_and(Publisher::adapts_concurrency)
+    }
+
+    async fn probe(&self) -> Result<(), PublishError> {
+        match &self.destination {
+            Some(destination) => destination.probe().await,
+            None => Ok(()),
+        }
+    }
 }

@@ -103,14 +103,9 @@ pub(crate) struct BenchmarkClients {
 /// A running publisher.
 #[async_trait]
 pub(crate) trait Client: Publisher {
-    /// Checks within the publish timeout that the server is reachable. Publishes nothing.
-    async fn ready(&self) -> Result<(), PublishError> {
-        Ok(())
-    }
-
-    /// As [`ready`](Self::ready), and also returns risks and what could not be verified.
+    /// As [`Publisher::probe`], and also returns risks and what could not be verified.
     async fn diagnose(&self) -> Result<Vec<Finding>, PublishError> {
-        self.ready().await.map(|()| Vec::new())
+        self.probe().await.map(|()| Vec::new())
     }
 
     /// A known reason why publishing would fail now, for `/readyz`. Does no I/O.

@@ -1,5 +1,7 @@
 //! Templates for routing keys, topics, subjects, stream names and URL paths.
 
+use std::hash::{DefaultHasher, Hash, Hasher};
+
 use posthaste::{Error, PublishError, Record};
 
 use crate::invalid;
@@ -25,6 +27,8 @@ enum Part {
     Id,
     MessageId,
     Header(String),
+    /// A hash of the header's value.
+    HiddenHeader(String),
 }
 
 impl Template {
@@ -86,6 +90,24 @@ impl Template {
             .collect()
     }
 
+    /// A template for display, with each literal replaced by `redact(literal)`, and each header by a hash of its value.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn redacted(&self, mut redact: impl FnMut(&str) -> String) -> Self {
+        let parts = self.parts.iter().map(|part| match part {
+            Part::Text(text) => Part::Text(redact(text)),
+            Part::Header(name) => Part::HiddenHeader(name.clone()),
+            field => field.clone(),
+        });
+        Self { setting: self.setting, parts: parts.collect() }
+    }
+
+    /// The result for a record, as the name of a [target](posthaste::Publisher::target). `None` if it is the same for
+    /// all records, or if this one cannot be published.
+    pub fn target(&self, record: &Record) -> Option<String> {
+        if self.as_literal().is_some() { None } else { self.render(record).ok() }
+    }
+
     /// Fills in the placeholders.
     ///
     /// # Errors
@@ -118,6 +140,11 @@ impl Template {
                         PublishError::rejected(format!("no header {name:?}, which the {setting} needs"))
                     })?;
                     append(&mut output, value);
+                }
+                Part::HiddenHeader(name) => {
+                    let mut hasher = DefaultHasher::new();
+                    record.headers.get(name).hash(&mut hasher);
+                    append(&mut output, &format!("{name}~{:08x}", hasher.finish() >> 32));
                 }
             }
         }

@@ -15,7 +15,6 @@
 
 mod failure;
 mod headers;
-mod isolation;
 mod options;
 mod publisher;
 mod signature;

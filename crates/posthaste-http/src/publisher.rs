@@ -12,7 +12,6 @@ use tokio::time::{Instant, timeout};
 
 use crate::failure;
 use crate::headers::Headers;
-use crate::isolation::Isolation;
 use crate::options::HttpOptions;
 use crate::target::Target;
 
@@ -21,12 +20,16 @@ const MAX_BODY_BYTES: usize = 64 * 1024;
 const BODY_TIMEOUT: Duration = Duration::from_millis(250);
 /// Many servers close an idle connection after 5 s, which would race with the next request.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(4);
-const MIN_TLS_RELOAD_INTERVAL: Duration = Duration::from_secs(1);
+/// Busy connections would otherwise stay on an address that the host name no longer has.
+const MAX_POOL_AGE: Duration = Duration::from_mins(1);
+const MAX_POOL_AGE_AFTER_ERROR: Duration = Duration::from_secs(1);
+/// Longer, because one failing path must not keep the others reconnecting.
+const MAX_POOL_AGE_AFTER_STATUS: Duration = Duration::from_secs(5);
 
 /// Posts each record's payload to a URL. A record counts as published on a 2xx response.
 ///
-/// Connection failures, timeouts, 429, 502 to 504 and 507 pause the destination and count no attempt. Redirects are not
-/// followed. Clones share one pool of HTTP/1.1 connections.
+/// Each URL is a [target](Publisher::target) that can fail alone. `docs/webhooks.md` lists the failure classes. Redirects
+/// are not followed. Clones share one pool of HTTP/1.1 connections.
 ///
 /// # Cancel safety
 /// A publish may be dropped at any time. The receiver may still process it; a repeat has the same `webhook-id`.
@@ -40,7 +43,6 @@ struct Inner {
     tls: Option<Tls>,
     /// The client, and when it was created.
     client: Mutex<(Client, Instant)>,
-    isolation: Mutex<Isolation>,
 }
 
 impl HttpPublisher {
@@ -64,14 +66,7 @@ impl HttpPublisher {
             _ => return Err(invalid("ca_file, cert_file and key_file need an https:// URL")),
         };
         let client = Mutex::new((build_client(&options, tls.as_ref())?, Instant::now()));
-        Ok(Self(Arc::new(Inner {
-            headers: Headers::new(&options)?,
-            options,
-            target,
-            tls,
-            client,
-            isolation: Mutex::default(),
-        })))
+        Ok(Self(Arc::new(Inner { headers: Headers::new(&options)?, options, target, tls, client })))
     }
 
     /// Checks that the server accepts a connection and a TLS handshake. Sends no request.
@@ -90,24 +85,26 @@ impl HttpPublisher {
             }
         };
         let limit = options.connect_timeout.unwrap_or(MAX_DELAY).min(options.publish_timeout);
-        timeout(limit, connect).await.map_err(|_| failure::timed_out())?.map_err(failure::of_transport)
+        timeout(limit, connect)
+            .await
+            .map_err(|_| failure::connect_timed_out())?
+            .map_err(failure::of_transport)
     }
 
-    /// Reads the TLS files again after a failure, which an expired or replaced certificate may have caused.
-    fn reload_tls(&self) {
-        let Some(tls) = self.0.tls.as_ref().filter(|tls| *tls.options() != TlsOptions::default()) else {
-            return;
-        };
+    /// Returns the client, after replacing it if it is older than `max_age`. A new client resolves the host name, reads
+    /// the TLS files and connects again. Requests in flight finish on the old one.
+    fn client(&self, max_age: Duration) -> Client {
         let mut current = self.0.client.lock().unwrap_or_else(PoisonError::into_inner);
-        if current.1.elapsed() >= MIN_TLS_RELOAD_INTERVAL
-            && let Ok(client) = build_client(&self.0.options, Some(tls))
+        if current.1.elapsed() >= max_age
+            && let Ok(client) = build_client(&self.0.options, self.0.tls.as_ref())
         {
             *current = (client, Instant::now());
         }
+        current.0.clone()
     }
 
     async fn post(&self, record: &Record) -> Result<(), PublishError> {
-        let Inner { options, target, headers, client, .. } = &*self.0;
+        let Inner { options, target, headers, .. } = &*self.0;
         let (body, limit) = (record.payload.clone().unwrap_or_default(), options.max_message_bytes);
         if body.len() > limit {
             let reason =
@@ -115,10 +112,15 @@ impl HttpPublisher {
             return Err(PublishError::rejected(reason));
         }
         let (url, headers) = (target.url_for(record)?, headers.for_record(record, SystemClock.now())?);
-        let request = client.lock().unwrap_or_else(PoisonError::into_inner).0.post(url);
+        let request = self.client(MAX_POOL_AGE).post(url);
         let response = request.headers(headers).body(body).send().await;
-        let response = response.map_err(failure::of_request).inspect_err(|_| self.reload_tls())?;
+        let response = response
+            .map_err(failure::of_request)
+            .inspect_err(|_| drop(self.client(MAX_POOL_AGE_AFTER_ERROR)))?;
         let result = failure::check_status(&response, &options.unavailable_statuses, SystemClock.now());
+        if result.as_ref().is_err_and(|error| error.scope().is_some()) {
+            self.client(MAX_POOL_AGE_AFTER_STATUS);
+        }
         // The status has decided. A slow or broken body only costs the connection.
         let _ = timeout(BODY_TIMEOUT, discard_body(response)).await;
         result
@@ -129,8 +131,19 @@ impl HttpPublisher {
 impl Publisher for HttpPublisher {
     async fn publish(&self, record: Arc<Record>) -> Result<(), PublishError> {
         let record = self.0.options.default_content_type.apply(record);
-        let result = self.post(&record).await;
-        self.0.isolation.lock().unwrap_or_else(PoisonError::into_inner).classify(record.id, result)
+        self.post(&record).await
+    }
+
+    fn target(&self, record: &Record) -> Option<String> {
+        self.0.target.name_for(record)
+    }
+
+    fn adapts_concurrency(&self) -> bool {
+        true
+    }
+
+    async fn probe(&self) -> Result<(), PublishError> {
+        self.connected().await
     }
 
     fn timeout_error(&self) -> PublishError {

@@ -4,7 +4,7 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
 use posthaste::{Error, PublishError, Record};
-use posthaste_connect::{Secret, Template, invalid};
+use posthaste_connect::{Secret, Template, invalid, redact_url};
 use reqwest::Url;
 
 use crate::signature::SECRET_PREFIX;
@@ -19,6 +19,8 @@ pub(crate) struct Target {
     /// The `Authorization` value for the URL's credentials.
     pub(crate) authorization: Option<Secret>,
     path_and_query: Template,
+    /// The same without secrets.
+    name: Template,
 }
 
 impl Target {
@@ -53,7 +55,7 @@ impl Target {
         url.set_password(None).and_then(|()| url.set_username("")).map_err(|()| error("it has no host"))?;
         let path_and_query = Template::parse("webhook URL", rest)?;
         let url = with_path_and_query(url, &path_and_query.sample()).map_err(error)?;
-        Ok(Self { url, authorization, path_and_query })
+        Ok(Self { url, authorization, name: redact(&path_and_query), path_and_query })
     }
 
     /// Whether every record goes to the same URL.
@@ -61,15 +63,45 @@ impl Target {
         self.path_and_query.as_literal().is_some()
     }
 
+    /// A name for the record's URL that may be shown, or `None` if there is only one URL.
+    pub(crate) fn name_for(&self, record: &Record) -> Option<String> {
+        if self.is_fixed() { None } else { self.name.render_with(record, encode).ok() }
+    }
+
     pub(crate) fn url_for(&self, record: &Record) -> Result<Url, PublishError> {
         if self.is_fixed() {
             return Ok(self.url.clone());
         }
-        let text = self
-            .path_and_query
-            .render_with(record, |text, value| text.extend(utf8_percent_encode(value, ENCODED)))?;
+        let text = self.path_and_query.render_with(record, encode)?;
         with_path_and_query(self.url.clone(), &text).map_err(PublishError::rejected)
     }
+}
+
+fn encode(text: &mut String, value: &str) {
+    text.extend(utf8_percent_encode(value, ENCODED));
+}
+
+/// Hides path segments that look like tokens, and all of the query but the parameters that begin with a placeholder.
+fn redact(path_and_query: &Template) -> Template {
+    const ORIGIN: &str = "http://host/";
+    let hide_tokens =
+        |path: &str| redact_url(&format!("{ORIGIN}{path}")).strip_prefix(ORIGIN).unwrap_or("***").to_owned();
+    let mut is_in_query = false;
+    path_and_query.redacted(|literal| {
+        let (path, separator, query) = match literal.split_once('?') {
+            _ if is_in_query => ("", '&', literal),
+            Some((path, query)) => (path, '?', query),
+            None => return hide_tokens(literal),
+        };
+        is_in_query = true;
+        let name = query
+            .rsplit('&')
+            .next()
+            .and_then(|pair| pair.strip_suffix('='))
+            .filter(|name| !name.contains('='));
+        let name = name.map(|name| hide_tokens(name) + "=").unwrap_or_default();
+        format!("{}{separator}{name}", hide_tokens(path))
+    })
 }
 
 fn with_path_and_query(mut url: Url, text: &str) -> Result<Url, &'static str> {

@@ -14,9 +14,12 @@
 
 mod message;
 mod options;
+mod partitioner;
 mod producer;
 mod properties;
 mod publisher;
+mod route;
+mod topics;
 
 pub use options::KafkaOptions;
 pub use posthaste_connect::Parameters;

@@ -8,7 +8,7 @@ use posthaste::Error;
 use posthaste_connect::{Parameters, Secret, TlsOptions, invalid};
 use rdkafka::ClientConfig;
 
-const DEFAULTS: [(&str, &str); 6] = [
+const DEFAULTS: [(&str, &str); 7] = [
     ("acks", "all"),
     ("enable.idempotence", "true"),
     ("client.id", "posthaste"),
@@ -17,10 +17,13 @@ const DEFAULTS: [(&str, &str); 6] = [
     // A key has one record in flight, so lingering would limit its rate.
     ("linger.ms", "0"),
     ("reconnect.backoff.max.ms", "1000"),
+    // With unlimited retries, an error such as NOT_ENOUGH_REPLICAS is reported late, and only as a timeout.
+    ("retries", "3"),
 ];
 
 /// Properties are applied in no fixed order, so each must have one name.
-const ALIASES: [(&str, &str); 5] = [
+const ALIASES: [(&str, &str); 6] = [
+    ("message.send.max.retries", "retries"),
     ("request.required.acks", "acks"),
     ("queue.buffering.max.ms", "linger.ms"),
     ("delivery.timeout.ms", "message.timeout.ms"),
@@ -130,6 +133,11 @@ impl Properties {
 
     fn set(&mut self, name: &str, value: Option<impl Into<Secret>>) {
         self.values.extend(value.map(|value| (name.to_owned(), value.into())));
+    }
+
+    /// Whether a key's partition is its murmur2 hash.
+    pub(crate) fn uses_murmur2(&self) -> bool {
+        self.values.get("partitioner").is_none_or(|name| name.expose().starts_with("murmur2"))
     }
 
     /// The whole configuration except for the brokers.

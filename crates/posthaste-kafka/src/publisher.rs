@@ -4,6 +4,7 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
+use posthaste::FailureScope::Unknown;
 use posthaste::{PublishError, Publisher, Record, async_trait};
 use posthaste_connect::{LazyConnection, UnroutablePolicy};
 use rdkafka::error::RDKafkaErrorCode as Code;
@@ -13,8 +14,16 @@ use tokio::time::{sleep, timeout};
 
 use crate::KafkaOptions;
 use crate::producer::{self, Context, Producer};
+use crate::route::Route;
+use crate::topics::Topics;
 
 const CONNECTION_POLL_INTERVAL: Duration = Duration::from_millis(10);
+/// How often a topic is looked up while it works, to notice added partitions.
+const METADATA_MAX_AGE: Duration = Duration::from_mins(1);
+/// How often it is looked up while a record for it is delayed or its partition is offline.
+const METADATA_RETRY_INTERVAL: Duration = Duration::from_millis(500);
+
+const NO_LEADER: &str = "no leader (the partition is offline)";
 
 /// Errors with which a broker refuses a whole batch because of one record in it, or because of its total size.
 const BATCH_ERRORS: [Code; 5] = [
@@ -38,6 +47,7 @@ struct Shared {
     context: Context,
     batched: LazyConnection<Producer>,
     unbatched: LazyConnection<Producer>,
+    topics: Topics,
     unroutable: UnroutablePolicy,
 }
 
@@ -56,6 +66,7 @@ impl KafkaPublisher {
             context: Context::default(),
             batched: LazyConnection::default(),
             unbatched: LazyConnection::default(),
+            topics: Topics::default(),
         }))
     }
 
@@ -103,41 +114,64 @@ impl KafkaPublisher {
         slot.get(producer::is_usable, create).await
     }
 
-    async fn deliver(&self, record: &Record) -> Result<(), PublishError> {
-        let topic = self.0.options.mapping.topic(record)?;
-        let mut report = self.send(record, &topic, Batching::On).await?;
+    async fn deliver(&self, record: &Record, route: &Route) -> Result<(), PublishError> {
+        self.check_leader(route).await?;
+        let mut report = self.send(record, route, Batching::On).await?;
         if report.is_err_and(|code| BATCH_ERRORS.contains(&code)) {
-            report = self.send(record, &topic, Batching::Off).await?;
+            report = self.send(record, route, Batching::Off).await?;
         }
-        report.map_err(|code| self.classify(code, record, &topic))?;
-        self.0.unroutable.published(record, &topic);
-        Ok(())
+        report.map_err(|code| self.classify(code, record, route))
+    }
+
+    /// Fails if the partition is offline. It waits for a lookup only if the topic is new or was offline, and no longer
+    /// than the record's expiry leaves of the publish timeout.
+    async fn check_leader(&self, route: &Route) -> Result<(), PublishError> {
+        let producer = self.producer(Batching::On).await?;
+        if !route.topic.is_new() && !route.is_offline() {
+            route.topic.refresh(&producer, &route.name, METADATA_MAX_AGE);
+            return Ok(());
+        }
+        route.topic.refresh(&producer, &route.name, METADATA_RETRY_INTERVAL);
+        let _ = timeout(self.0.options.publish_timeout / 10, route.topic.refreshed()).await;
+        if route.is_offline() { Err(route.outage(NO_LEADER)) } else { Ok(()) }
     }
 
     /// Returns the delivery report, or an error if the record could not be queued.
     async fn send(
         &self,
         record: &Record,
-        topic: &str,
+        route: &Route,
         batching: Batching,
     ) -> Result<Result<(), Code>, PublishError> {
-        let mapping = &self.0.options.mapping;
-        let (key, headers) = (mapping.key(record)?, mapping.headers(record)?);
+        let headers = self.0.options.mapping.headers(record)?;
         let producer = self.producer(batching).await?;
         let (sender, report) = oneshot::channel();
-        let mut message = BaseRecord::with_opaque_to(topic, Box::new(sender)).headers(headers);
-        message.key = key.as_deref();
+        let mut message = BaseRecord::with_opaque_to(&route.name, Box::new(sender)).headers(headers);
+        message.key = route.key.as_deref();
         message.payload = record.payload.as_deref();
         producer.send(message).map_err(|(error, _)| match producer::code(&error) {
             Code::MessageSizeTooLarge => {
                 PublishError::rejected("message too large: it exceeds max_message_bytes")
             }
-            code => self.classify(code, record, topic),
+            code => self.classify(code, record, route),
         })?;
-        Ok(report.await.unwrap_or(Err(Code::BrokerDestroy)))
+        // Giving up frees the relay's slot. The record stays queued, so a leader that returns soon gets it twice.
+        let goes_offline = async {
+            while !route.is_offline() {
+                sleep(METADATA_RETRY_INTERVAL).await;
+                route.topic.refresh(&producer, &route.name, METADATA_RETRY_INTERVAL);
+                route.topic.refreshed().await;
+            }
+        };
+        tokio::select! {
+            biased;
+            report = report => Ok(report.unwrap_or(Err(Code::BrokerDestroy))),
+            () = goes_offline => Err(route.outage(NO_LEADER)),
+        }
     }
 
-    fn classify(&self, code: Code, record: &Record, topic: &str) -> PublishError {
+    fn classify(&self, code: Code, record: &Record, route: &Route) -> PublishError {
+        let topic = &route.name;
         let unroutable = |reason| self.0.unroutable.error(record, topic, reason);
         let refusal = || format!("topic {topic:?} refused the message: {code}");
         match code {
@@ -148,7 +182,9 @@ impl KafkaPublisher {
             Code::InvalidTopic if self.0.options.mapping.topic.as_literal().is_none() => {
                 PublishError::rejected(refusal())
             }
-            Code::InvalidMessage | Code::PolicyViolation => PublishError::failed(refusal()),
+            Code::InvalidMessage | Code::PolicyViolation => {
+                PublishError::failed(refusal()).with_scope(Unknown)
+            }
             Code::UnknownTopic | Code::UnknownTopicOrPartition | Code::UnknownPartition => {
                 unroutable(format!("topic {topic:?} does not exist"))
             }
@@ -156,10 +192,29 @@ impl KafkaPublisher {
                 unroutable(format!("no permission to write to topic {topic:?}"))
             }
             Code::QueueFull => PublishError::throttled(None, "the Kafka producer's queue is full"),
-            Code::Inconsistent => PublishError::unavailable("Kafka did not confirm the message"),
-            Code::MessageTimedOut => self.timeout_error(),
+            Code::Inconsistent => route.outage("the broker did not confirm the message"),
+            Code::NotEnoughReplicas | Code::NotEnoughReplicasAfterAppend => {
+                route.outage("fewer in-sync replicas than min.insync.replicas (NOT_ENOUGH_REPLICAS)")
+            }
+            Code::LeaderNotAvailable | Code::NotLeaderForPartition => route.outage(NO_LEADER),
+            Code::KafkaStorageError | Code::RequestTimedOut => route.outage(code),
+            Code::MessageTimedOut => self.timed_out(route),
+            // It may be one broker of several, or its answer about one topic.
+            _ if route.is_cluster_up() => {
+                self.unavailable(format!("Kafka topic {topic:?} is unavailable: {code}")).with_scope(Unknown)
+            }
             _ => self.unavailable(format!("Kafka is unavailable: {code}")),
         }
+    }
+
+    fn timed_out(&self, route: &Route) -> PublishError {
+        if !route.is_cluster_up() {
+            return self.timeout_error();
+        }
+        let partition =
+            route.partition().map(|partition| format!(", partition {partition}")).unwrap_or_default();
+        let reason = format!("timed out waiting for the leader of Kafka topic {:?}{partition}", route.name);
+        self.unavailable(reason).with_scope(Unknown)
     }
 
     fn unavailable(&self, reason: String) -> PublishError {
@@ -174,9 +229,22 @@ impl KafkaPublisher {
 impl Publisher for KafkaPublisher {
     async fn publish(&self, record: Arc<Record>) -> Result<(), PublishError> {
         let record = self.0.options.default_content_type.apply(record);
-        timeout(self.0.options.publish_timeout, self.deliver(&record))
-            .await
-            .map_err(|_| self.timeout_error())?
+        let Shared { options, topics, .. } = &*self.0;
+        let route = Route::of(&record, options, topics)?;
+        let result = timeout(options.publish_timeout, self.deliver(&record, &route)).await;
+        result.unwrap_or_else(|_| Err(self.timed_out(&route)))
+    }
+
+    fn target(&self, record: &Record) -> Option<String> {
+        Route::of(record, &self.0.options, &self.0.topics).ok().map(Route::into_target)
+    }
+
+    fn adapts_concurrency(&self) -> bool {
+        true
+    }
+
+    async fn probe(&self) -> Result<(), PublishError> {
+        self.connected().await
     }
 
     fn timeout_error(&self) -> PublishError {

@@ -3,22 +3,26 @@
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use async_nats::connection::State;
 use async_nats::{Client, ConnectErrorKind, Event, Request, RequestErrorKind, ServerError};
 use posthaste::PublishError;
 use serde::de::DeserializeOwned;
 use tokio::sync::broadcast::{self, Receiver, error::RecvError};
+use tokio::time::Instant;
 
 use crate::NatsOptions;
 
 /// The client reconnects by itself, also to servers that it has discovered. Without a limit it would go on after it
 /// is dropped, and never read renewed credentials.
 const EXTRA_RECONNECTS: usize = 9;
+const MAX_AGE_AFTER_FAILURE: Duration = Duration::from_secs(30);
 
 pub(crate) struct Connection {
     client: Client,
     /// Closed once the client has stopped reconnecting.
     events: Receiver<Event>,
-    is_inbox_forbidden: AtomicBool,
+    opened: Instant,
+    is_discarded: AtomicBool,
 }
 
 /// Why a request did not get the expected reply.
@@ -58,7 +62,9 @@ impl Connection {
             connect = connect.tls_first();
         }
         match connect.connect(options.servers.clone()).await {
-            Ok(client) => Ok(Self { client, events, is_inbox_forbidden: AtomicBool::new(false) }),
+            Ok(client) => {
+                Ok(Self { client, events, opened: Instant::now(), is_discarded: AtomicBool::new(false) })
+            }
             Err(error) => {
                 // Such a server waits for the handshake, and the client for the server's greeting.
                 let may_need_tls_first =
@@ -71,7 +77,18 @@ impl Connection {
     }
 
     pub(crate) fn is_usable(&self) -> bool {
-        !self.events.is_closed() && !self.is_inbox_forbidden.load(Ordering::Relaxed)
+        !self.events.is_closed() && !self.is_discarded.load(Ordering::Relaxed)
+    }
+
+    pub(crate) fn is_connected(&self) -> bool {
+        self.client.connection_state() == State::Connected
+    }
+
+    /// Makes later publishes connect again, unless this connection is new. Another server may be able to reach the stream.
+    pub(crate) fn discard_if_old(&self) {
+        if self.opened.elapsed() >= MAX_AGE_AFTER_FAILURE {
+            self.is_discarded.store(true, Ordering::Relaxed);
+        }
     }
 
     pub(crate) async fn request<T: DeserializeOwned>(
@@ -112,7 +129,7 @@ impl Connection {
                     }
                     if text.contains("Violation for Subscription") {
                         // The client subscribes only once for each connection.
-                        self.is_inbox_forbidden.store(true, Ordering::Relaxed);
+                        self.is_discarded.store(true, Ordering::Relaxed);
                         return unavailable(
                             "no permission to subscribe to NATS replies; check inbox_prefix".into(),
                         );

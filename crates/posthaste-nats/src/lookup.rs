@@ -9,7 +9,7 @@ use std::time::Duration;
 use async_nats::Request;
 use async_nats::jetstream::ErrorCode;
 use async_nats::jetstream::response::Response;
-use posthaste::PublishError;
+use posthaste::{FailureScope, PublishError};
 use serde::Deserialize;
 use tokio::time::timeout;
 
@@ -92,23 +92,20 @@ impl Lookup {
             Ok(Response::Ok(Names { total: 0 })) => Ok(Stream::Missing),
             Ok(Response::Ok(_)) => return Ok(Stream::Found),
             Ok(Response::Err { error }) => {
-                let unavailable = PublishError::unavailable(format!("JetStream is unavailable: {error}"));
+                let unavailable = outage(format!("JetStream is unavailable: {error}"));
                 if !DISABLED.contains(&error.error_code()) {
                     return Err(unavailable);
                 }
                 Err(unavailable)
             }
-            Err(NoReply::NoResponders | NoReply::Foreign) => {
-                Err(PublishError::unavailable(match &self.domain {
-                    Some(domain) => format!(
-                        "JetStream domain {domain:?} is not responding: its leaf node connection is down, or the name is wrong"
-                    ),
-                    None => {
-                        "JetStream is not running on the NATS server, or its leaf node connection is down"
-                            .into()
-                    }
-                }))
-            }
+            Err(NoReply::NoResponders | NoReply::Foreign) => Err(outage(match &self.domain {
+                Some(domain) => format!(
+                    "JetStream domain {domain:?} is not responding: its leaf node connection is down, or the name is wrong"
+                ),
+                None => {
+                    "JetStream is not running on the NATS server, or its leaf node connection is down".into()
+                }
+            })),
             Err(NoReply::Forbidden) => return Ok(Stream::Unknown(Blocker::Permission)),
             Err(NoReply::Other(error)) => return Err(error),
         };
@@ -139,4 +136,9 @@ impl Lookup {
             _ => Ok(None),
         }
     }
+}
+
+/// Streams in another domain, or with a leader of their own, may still work.
+fn outage(reason: String) -> PublishError {
+    PublishError::unavailable(reason).with_scope(FailureScope::Target)
 }

@@ -8,9 +8,10 @@ use async_nats::Request;
 use async_nats::jetstream::publish::PublishAck;
 use async_nats::jetstream::response::Response;
 use async_nats::jetstream::{self, ErrorCode};
-use posthaste::{Finding, PublishError, Publisher, Record, async_trait};
+use posthaste::FailureScope::{Target, Unknown};
+use posthaste::{FailureClass, Finding, PublishError, Publisher, Record, async_trait};
 use posthaste_connect::{LazyConnection, UnroutablePolicy};
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout, timeout_at};
 
 use crate::connection::{Connection, NoReply};
 use crate::lookup::{Lookup, Stream};
@@ -80,16 +81,18 @@ impl NatsPublisher {
         self.0.connection.get(Connection::is_usable, || Connection::open(&self.0.options)).await
     }
 
-    async fn deliver(&self, record: &Record) -> Result<(), PublishError> {
-        let subject = message::subject(record, &self.0.options)?;
-        let headers = message::headers(record, &self.0.options)?;
-        let request = Request::new().headers(headers).payload(record.payload.clone().unwrap_or_default());
-        let connection = self.connection().await?;
-        let unroutable = |reason| self.0.unroutable.error(record, &subject, reason);
-        let look_up = || Box::pin(self.0.lookup.stream(&connection, &subject));
+    async fn deliver(
+        &self,
+        connection: &Connection,
+        record: &Record,
+        subject: &str,
+        request: Request,
+    ) -> Result<(), PublishError> {
+        let unroutable = |reason| self.0.unroutable.error(record, subject, reason);
+        let look_up = || Box::pin(self.0.lookup.stream(connection, subject));
         let reply = tokio::select! {
             biased;
-            reply = connection.request::<Response<PublishAck>>(&subject, request) => reply,
+            reply = connection.request::<Response<PublishAck>>(subject, request) => reply,
             // An ordinary subscriber keeps the server from reporting that the subject has no responders.
             Ok(Stream::Missing) = async { sleep(LOOKUP_DELAY).await; look_up().await } => Err(NoReply::NoResponders),
         };
@@ -97,7 +100,6 @@ impl NatsPublisher {
             Ok(Response::Ok(ack)) if !ack.stream.is_empty() => {
                 self.0.lookup.acknowledged_by(&ack.domain);
                 check_sequence(&ack)?;
-                self.0.unroutable.published(record, &subject);
                 return Ok(());
             }
             Ok(Response::Err { error }) if error.error_code() == ErrorCode::STREAM_SEALED => {
@@ -116,9 +118,9 @@ impl NatsPublisher {
         };
         let silent = format!("the stream of subject {subject:?} {cause}");
         Err(match look_up().await? {
-            Stream::Found => PublishError::unavailable(silent),
-            Stream::Missing => unroutable(no_stream(&subject)),
-            Stream::Disconnected => self.possible_outage(disconnected(&subject)),
+            Stream::Found => PublishError::unavailable(silent).with_scope(Target),
+            Stream::Missing => unroutable(no_stream(subject)),
+            Stream::Disconnected => self.possible_outage(disconnected(subject)),
             Stream::Unknown(blocker) => {
                 let (cause, fix) = self.0.lookup.explain(blocker);
                 self.possible_outage(format!("{silent}, or does not exist ({cause}; {fix})"))
@@ -132,6 +134,7 @@ impl NatsPublisher {
             Some(_) => PublishError::unavailable(reason),
             None => PublishError::backpressure(SLOW_RETRY_DELAY, reason),
         }
+        .with_scope(Target)
     }
 }
 
@@ -139,9 +142,37 @@ impl NatsPublisher {
 impl Publisher for NatsPublisher {
     async fn publish(&self, record: Arc<Record>) -> Result<(), PublishError> {
         let record = self.0.options.default_content_type.apply(record);
-        timeout(self.0.options.publish_timeout, self.deliver(&record))
-            .await
-            .map_err(|_| self.timeout_error())?
+        let deadline = Instant::now() + self.0.options.publish_timeout;
+        let subject = message::subject(&record, &self.0.options)?;
+        let headers = message::headers(&record, &self.0.options)?;
+        let request = Request::new().headers(headers).payload(record.payload.clone().unwrap_or_default());
+        let connection =
+            timeout_at(deadline, self.connection()).await.map_err(|_| self.timeout_error())??;
+        let result = match timeout_at(deadline, self.deliver(&connection, &record, &subject, request)).await {
+            Ok(result) => result,
+            Err(_) if connection.is_connected() => {
+                let reason = format!("timed out waiting for NATS to acknowledge subject {subject:?}");
+                Err(PublishError::unavailable(reason).with_scope(Unknown))
+            }
+            Err(_) => Err(self.timeout_error()),
+        };
+        if result.as_ref().is_err_and(|error| error.class() == FailureClass::Unavailable) {
+            connection.discard_if_old();
+        }
+        result
+    }
+
+    fn target(&self, record: &Record) -> Option<String> {
+        self.0.options.subject.target(record)
+    }
+
+    fn adapts_concurrency(&self) -> bool {
+        // A stream that stops answering must not take up every slot.
+        self.0.options.subject.as_literal().is_none()
+    }
+
+    async fn probe(&self) -> Result<(), PublishError> {
+        self.connected().await
     }
 
     fn timeout_error(&self) -> PublishError {
@@ -187,7 +218,7 @@ fn classify(error: &jetstream::Error) -> PublishError {
         // All storage errors share one code.
         ErrorCode::STREAM_STORE_FAILED if reason.contains(" large") => PublishError::rejected(reason),
         ErrorCode::STREAM_STORE_FAILED if reason.contains("per subject") => {
-            PublishError::backpressure(BACKPRESSURE_DELAY, reason)
+            PublishError::backpressure(BACKPRESSURE_DELAY, reason).with_scope(Target)
         }
         ErrorCode::STREAM_DUPLICATE_MESSAGE_CONFLICT => {
             PublishError::backpressure(BACKPRESSURE_DELAY, reason)
@@ -197,8 +228,8 @@ fn classify(error: &jetstream::Error) -> PublishError {
         | ErrorCode::ACCOUNT_RESOURCES_EXCEEDED
         | ErrorCode::INSUFFICIENT_RESOURCES
         | ErrorCode::MEMORY_RESOURCES_EXCEEDED
-        | ErrorCode::STORAGE_RESOURCES_EXCEEDED => PublishError::throttled(None, reason),
-        _ if error.code() == 400 => PublishError::failed(reason),
-        _ => PublishError::unavailable(reason),
+        | ErrorCode::STORAGE_RESOURCES_EXCEEDED => PublishError::throttled(None, reason).with_scope(Target),
+        _ if error.code() == 400 => PublishError::failed(reason).with_scope(Unknown),
+        _ => PublishError::unavailable(reason).with_scope(Target),
     }
 }

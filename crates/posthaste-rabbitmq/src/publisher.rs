@@ -168,6 +168,14 @@ impl Publisher for RabbitPublisher {
         }
     }
 
+    fn target(&self, record: &Record) -> Option<String> {
+        self.0.settings.routing_key.target(record)
+    }
+
+    async fn probe(&self) -> Result<(), PublishError> {
+        self.connected().await
+    }
+
     fn timeout_error(&self) -> PublishError {
         Trouble::NO_ANSWER.unavailable()
     }

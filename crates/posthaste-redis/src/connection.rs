@@ -4,6 +4,7 @@
 //! a transparent reconnect it would confirm nothing.
 
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
 
 use posthaste::PublishError;
 use redis::aio::MultiplexedConnection;
@@ -11,15 +12,18 @@ use redis::{AsyncConnectionConfig, Cmd, FromRedisValue, RedisConnectionInfo, Red
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
 use tokio::task::JoinHandle;
+use tokio::time::Instant;
 
 use crate::RedisOptions;
 use crate::replication::{Replication, Start};
 
 const DEFAULT_PORT: u16 = 6379;
+const MAX_AGE_AFTER_REFUSAL: Duration = Duration::from_secs(30);
 
 pub(crate) struct Connection {
     client: MultiplexedConnection,
     driver: JoinHandle<()>,
+    opened: Instant,
     is_discarded: AtomicBool,
     pub(crate) replication: Replication,
 }
@@ -53,6 +57,7 @@ impl Connection {
         let connection = Self {
             client,
             driver: tokio::spawn(driver),
+            opened: Instant::now(),
             is_discarded: AtomicBool::new(false),
             replication: Replication::default(),
         };
@@ -68,6 +73,13 @@ impl Connection {
     /// Makes later publishes use a new connection.
     pub(crate) fn discard(&self) {
         self.is_discarded.store(true, Ordering::Relaxed);
+    }
+
+    /// For a server that answers but takes nothing: it may be a primary that has been replaced without knowing it.
+    pub(crate) fn discard_if_old(&self) {
+        if self.opened.elapsed() >= MAX_AGE_AFTER_REFUSAL {
+            self.discard();
+        }
     }
 
     /// Reports an outage and discards the connection: after a failover, the host name may lead to another server.

@@ -3,7 +3,7 @@
 use std::fmt;
 use std::sync::Arc;
 
-use posthaste::{Finding, PublishError, Publisher, Record, async_trait};
+use posthaste::{FailureScope, Finding, PublishError, Publisher, Record, async_trait};
 use posthaste_connect::{LazyConnection, UnroutablePolicy};
 use redis::Value;
 use tokio::time::{Instant, timeout_at};
@@ -84,10 +84,9 @@ impl RedisPublisher {
         }
         // Otherwise every retry would append another copy for as long as WAIT times out or is refused.
         if !connection.replication.is_working() {
-            connection.wait(start, options).await?;
+            connection.wait(start, options).await.inspect_err(|_| connection.discard_if_old())?;
         }
         self.append(&connection, record, entry).await?;
-        self.0.unroutable.published(record, &entry.stream);
         connection.wait(start, options).await
     }
 
@@ -110,7 +109,14 @@ impl RedisPublisher {
         };
         let text = describe(&error);
         Err(match error.code() {
-            Some("OOM" | "BUSY") => PublishError::throttled(None, format!("Redis refuses writes: {text}")),
+            Some("OOM" | "BUSY") => {
+                connection.discard_if_old();
+                PublishError::throttled(None, format!("Redis refuses writes: {text}"))
+            }
+            // Other streams may be in the slots of this node.
+            Some("MOVED" | "ASK" | "CLUSTERDOWN") => {
+                connection.unavailable(&error).with_scope(FailureScope::Target)
+            }
             Some("WRONGTYPE") => unroutable(&text),
             _ if is_key_forbidden(&error) => unroutable(&text),
             Some("ERR") if text.contains("last possible ID") => unroutable(&text),
@@ -130,6 +136,14 @@ impl Publisher for RedisPublisher {
         let entry = Entry::new(&record, &self.0.options)?;
         entry.check_size("max_message_bytes", self.0.options.max_message_bytes)?;
         self.run(|connection| self.deliver(connection, &record, &entry)).await
+    }
+
+    fn target(&self, record: &Record) -> Option<String> {
+        self.0.options.stream.target(record)
+    }
+
+    async fn probe(&self) -> Result<(), PublishError> {
+        self.connected().await
     }
 
     fn timeout_error(&self) -> PublishError {

@@ -184,7 +184,7 @@ async fn connect(to: &str, sources: &Sources) -> Result<(&'static str, Benchmark
     let name = destination.kind(to)?.schemes[0];
     let queue = format!("posthaste-bench-{}", uuid::Uuid::new_v4().simple());
     let clients = destination.configure(to, PUBLISH_TIMEOUT)?.start_benchmark(&queue).await?;
-    let ready = clients.client.ready().await;
+    let ready = clients.client.probe().await;
     ready.map_err(|error| Failure::failed(format!("the destination cannot be reached: {error}")))?;
     Ok((name, clients))
 }

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use posthaste::{Error, PublishError, async_trait};
+use posthaste::Error;
 use posthaste_http::{HttpOptions, HttpPublisher};
 
 use super::setting::{CLOUD_EVENTS, Setting, TLS, Type};
@@ -39,9 +39,4 @@ impl Config for HttpPublisher {
     }
 }
 
-#[async_trait]
-impl Client for HttpPublisher {
-    async fn ready(&self) -> Result<(), PublishError> {
-        self.connected().await
-    }
-}
+impl Client for HttpPublisher {}

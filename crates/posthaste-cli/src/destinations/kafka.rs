@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use posthaste::{Error, PublishError, async_trait};
+use posthaste::{Error, async_trait};
 use posthaste_kafka::{KafkaOptions, KafkaPublisher};
 
 use super::setting::{CLOUD_EVENTS, Setting, TLS, Type};
@@ -42,10 +42,6 @@ impl Config for KafkaOptions {
 
 #[async_trait]
 impl Client for KafkaPublisher {
-    async fn ready(&self) -> Result<(), PublishError> {
-        self.connected().await
-    }
-
     async fn close(&self) {
         KafkaPublisher::close(self).await;
     }

@@ -43,10 +43,6 @@ impl Config for NatsOptions {
 
 #[async_trait]
 impl Client for NatsPublisher {
-    async fn ready(&self) -> Result<(), PublishError> {
-        self.connected().await
-    }
-
     async fn diagnose(&self) -> Result<Vec<Finding>, PublishError> {
         NatsPublisher::diagnose(self).await
     }

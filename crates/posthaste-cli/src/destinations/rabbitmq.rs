@@ -95,10 +95,6 @@ impl Config for RabbitOptions {
 
 #[async_trait]
 impl Client for RabbitPublisher {
-    async fn ready(&self) -> Result<(), PublishError> {
-        self.connected().await
-    }
-
     fn fault(&self) -> Option<String> {
         self.trouble().map(str::to_owned)
     }

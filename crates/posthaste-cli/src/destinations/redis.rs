@@ -47,10 +47,6 @@ impl Config for RedisOptions {
 
 #[async_trait]
 impl Client for RedisPublisher {
-    async fn ready(&self) -> Result<(), PublishError> {
-        self.connected().await
-    }
-
     async fn diagnose(&self) -> Result<Vec<Finding>, PublishError> {
         RedisPublisher::diagnose(self).await
     }

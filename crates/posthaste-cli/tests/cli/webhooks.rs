@@ -1,6 +1,7 @@
 //! Webhooks from the command line, and the settings that all destinations share.
 
 #[path = "../../../posthaste-http/tests/webhooks/receiver.rs"]
+#[expect(dead_code, reason = "refusals by path are not used here")]
 mod receiver;
 
 use self::receiver::Receiver;

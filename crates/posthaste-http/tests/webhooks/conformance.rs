@@ -50,6 +50,11 @@ impl PublisherFixture for Fixture {
         self.timeout
     }
 
+    async fn with_broken_target(&self) -> Option<Arc<dyn Publisher>> {
+        self.receiver.refuse("/broken", 503, None);
+        Some(Arc::new(crate::publisher(HttpOptions::new(self.receiver.url("/{event_type}")))))
+    }
+
     async fn arrived(&self) -> Vec<Arrival> {
         self.receiver.requests().into_iter().map(arrival).collect()
     }

@@ -2,7 +2,6 @@
 #![allow(clippy::unwrap_used, reason = "test code")]
 
 mod conformance;
-mod isolation;
 mod receiver;
 mod reference;
 mod requests;

@@ -6,6 +6,7 @@ use std::sync::{Arc, Mutex};
 use std::thread::JoinHandle;
 
 use axum::body::Bytes;
+use axum::http::header::RETRY_AFTER;
 use axum::http::{HeaderMap, StatusCode, Uri};
 use axum::routing::post;
 use tokio::net::TcpSocket;
@@ -18,17 +19,25 @@ pub(crate) struct Request {
     pub(crate) body: Bytes,
 }
 
-/// Stores each POST and answers 204, unless its `reply-status` header asks for a refusal.
+struct Refusal {
+    status: StatusCode,
+    headers: HeaderMap,
+    count: usize,
+}
+
+/// Stores each POST and answers 204, unless its `reply-status` header asks for a refusal or its path has one.
 pub(crate) struct Receiver {
     pub(crate) address: SocketAddr,
     requests: Arc<Mutex<Vec<Request>>>,
+    refusals: Arc<Mutex<BTreeMap<String, Refusal>>>,
     server: Mutex<Option<(oneshot::Sender<()>, JoinHandle<()>)>>,
 }
 
 impl Receiver {
     pub(crate) fn new() -> Self {
         let address = (Ipv4Addr::LOCALHOST, posthaste_testkit::reserve_port()).into();
-        let receiver = Self { address, requests: Arc::default(), server: Mutex::default() };
+        let receiver =
+            Self { address, requests: Arc::default(), refusals: Arc::default(), server: Mutex::default() };
         receiver.start();
         receiver
     }
@@ -41,11 +50,31 @@ impl Receiver {
         self.requests.lock().unwrap().clone()
     }
 
+    /// Answers all requests for a path with this status and `Retry-After`.
+    pub(crate) fn refuse(&self, path: &str, status: u16, retry_after: Option<u32>) {
+        let headers = retry_after.into_iter().map(|seconds| (RETRY_AFTER, seconds.into())).collect();
+        let refusal = Refusal { status: StatusCode::from_u16(status).unwrap(), headers, count: 0 };
+        self.refusals.lock().unwrap().insert(path.to_owned(), refusal);
+    }
+
+    /// The number of requests that the path has refused.
+    pub(crate) fn refused(&self, path: &str) -> usize {
+        self.refusals.lock().unwrap()[path].count
+    }
+
+    pub(crate) fn accept(&self, path: &str) {
+        self.refusals.lock().unwrap().remove(path);
+    }
+
     pub(crate) fn start(&self) {
-        let requests = self.requests.clone();
+        let (requests, refusals) = (self.requests.clone(), self.refusals.clone());
         let handler = move |uri: Uri, map: HeaderMap, body: Bytes| async move {
             if let Some(status) = map.get("reply-status") {
-                return StatusCode::from_bytes(status.as_bytes()).unwrap();
+                return (StatusCode::from_bytes(status.as_bytes()).unwrap(), HeaderMap::new());
+            }
+            if let Some(refusal) = refusals.lock().unwrap().get_mut(uri.path()) {
+                refusal.count += 1;
+                return (refusal.status, refusal.headers.clone());
             }
             let text = |name| map.get_all(name).iter().map(|value| str::from_utf8(value.as_bytes()).unwrap());
             let headers = map
@@ -53,7 +82,7 @@ impl Receiver {
                 .map(|name| (name.to_string(), text(name).collect::<Vec<_>>().join(", ")))
                 .collect();
             requests.lock().unwrap().push(Request { uri: uri.to_string(), headers, body });
-            StatusCode::NO_CONTENT
+            (StatusCode::NO_CONTENT, HeaderMap::new())
         };
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
         let socket = TcpSocket::new_v4().unwrap();

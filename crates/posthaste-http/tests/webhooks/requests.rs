@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use posthaste::{ErrorKind, FailureClass, Key, Record};
+use posthaste::{ErrorKind, FailureClass, Key, Publisher, Record};
 use posthaste_http::{HttpOptions, HttpPublisher};
 use posthaste_testkit::record;
 
@@ -23,6 +23,28 @@ async fn placeholders_stay_within_their_part_of_the_url() {
         publish(options.clone(), with_id(id)).await.unwrap();
         assert_eq!(receiver.requests().pop().unwrap().uri, format!("/{encoded}/@me?id={encoded}&a=b"));
     }
+}
+
+#[test]
+fn a_target_names_the_url_without_its_secrets() {
+    let target = |url: &str, record: &Record| {
+        crate::publisher(HttpOptions::new(format!("http://u:s3cret@127.0.0.1{url}"))).target(record)
+    };
+    for (url, expected) in [
+        ("/hook?code=s3cret", None),
+        ("/hooks/{event_type}", Some("/hooks/thing.happened")),
+        ("/s3crets3crets3cret/{aggregate_id}/s3crets3crets3cret", Some("/***/a%0A/***")),
+        (
+            "/in?code=s3cret&id={aggregate_id}s3cret&type={event_type}&s3cret",
+            Some("/in?id=a%0A&type=thing.happened&"),
+        ),
+        ("/{aggregate_id}?code=s3cret={aggregate_type}", Some("/a%0A?order")),
+    ] {
+        assert_eq!(target(url, &with_id("a\n")).as_deref(), expected);
+    }
+    let names =
+        ["s3cret", "other"].map(|key| target("/{header.key}", &with_headers(&[("key", key)])).unwrap());
+    assert!(names[0] != names[1] && !names[0].contains("s3cret"), "{names:?}");
 }
 
 #[tokio::test]

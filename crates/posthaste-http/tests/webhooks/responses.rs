@@ -3,14 +3,16 @@
 use std::time::Duration;
 
 use posthaste::FailureClass::{Failed, Rejected, Throttled, Unavailable};
-use posthaste::PublishError;
+use posthaste::FailureScope::{Target, Unknown};
+use posthaste::{PublishError, Publisher};
 use posthaste_http::HttpOptions;
-use posthaste_testkit::record;
+use posthaste_testkit::broker::eventually;
+use posthaste_testkit::{FaultProxy, record};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpListener;
 
 use crate::receiver::Receiver;
-use crate::{publish, with_headers};
+use crate::{publish, publisher, with_headers};
 
 /// Publishes to a server that answers with `head`, and then repeats `filler` until the client hangs up.
 async fn answer(head: &str, filler: &str) -> Result<(), PublishError> {
@@ -48,6 +50,47 @@ async fn the_status_decides_the_failure_class() {
             assert!(error.is_none_or(|error| error.reason().starts_with(&format!("HTTP {status}"))));
         }
     }
+}
+
+#[tokio::test]
+async fn the_status_and_retry_after_decide_the_scope() {
+    let receiver = Receiver::new();
+    let publisher = publisher(HttpOptions::new(receiver.url("/")));
+    for (statuses, retry_after, scope) in [
+        (&[429][..], None, Some(Target)),
+        (&[429, 502, 503, 504, 507], Some(20), Some(Target)),
+        (&[502, 503, 504, 507, 410, 302, 401, 403, 404, 405, 408, 415, 500], None, Some(Unknown)),
+        (&[403, 410, 413, 414, 431, 500], Some(20), Some(Unknown)),
+        (&[400, 409, 422, 413], None, None),
+        (&[400, 409, 422], Some(20), None),
+    ] {
+        for status in statuses {
+            receiver.refuse("/", *status, retry_after);
+            let error = publisher.publish(record("r").into()).await.unwrap_err();
+            let delay = retry_after.map(|seconds| Duration::from_secs(seconds.into()));
+            assert_eq!((error.scope(), error.retry_after()), (scope, delay), "{status}");
+            assert!(delay.is_none() || error.class() != Rejected, "{status}");
+            assert_eq!(receiver.refused("/"), 1);
+        }
+    }
+    receiver.accept("/");
+    publisher.publish(record("r").into()).await.unwrap();
+    receiver.kill();
+    let error = publish(HttpOptions::new(receiver.url("/")), record("r")).await.unwrap_err();
+    assert_eq!(error.scope(), None);
+    assert_eq!(answer("garbage\n\n", "").await.unwrap_err().scope(), Some(Unknown));
+}
+
+#[tokio::test]
+async fn a_receiver_that_keeps_failing_is_left_for_its_successor() {
+    let (old, new) = (Receiver::new(), Receiver::new());
+    let proxy = FaultProxy::start(old.address.to_string());
+    let publisher = publisher(HttpOptions::new(format!("http://{}/", proxy.address())));
+    publisher.publish(record("r").into()).await.unwrap();
+    old.refuse("/", 404, None);
+    proxy.lead_to(new.address.to_string());
+    eventually(|| publisher.publish(record("r").into())).await;
+    assert_eq!(new.requests().len(), 1);
 }
 
 #[tokio::test]

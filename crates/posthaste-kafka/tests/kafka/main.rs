@@ -3,6 +3,7 @@
 
 mod cluster;
 mod failures;
+mod partitions;
 mod security;
 mod server;
 mod settings;

@@ -48,6 +48,11 @@ impl Broker for Server {
         Arc::new(KafkaPublisher::new(options.publish_timeout(timeout)))
     }
 
+    async fn with_broken_target(&self) -> Option<Arc<dyn Publisher>> {
+        self.broker.create_topic("thing.happened", 3);
+        Some(Arc::new(publisher(&self.url("topic={event_type}&topic.metadata.propagation.max.ms=0"))))
+    }
+
     async fn arrived(&self) -> Vec<Arrival> {
         let text = |bytes: &[u8]| String::from_utf8(bytes.to_vec()).unwrap();
         let records = self.broker.all_records("events").unwrap().into_iter();

@@ -98,6 +98,18 @@ impl Broker for Server {
         Arc::new(NatsPublisher::new(options.publish_timeout(timeout)))
     }
 
+    async fn with_broken_target(&self) -> Option<Arc<dyn Publisher>> {
+        let full = stream::Config {
+            max_messages: 1,
+            discard: stream::DiscardPolicy::New,
+            ..stream::Config::default()
+        };
+        self.create_stream("broken", full).await;
+        self.client().await.request("broken", "fills it".into()).await.unwrap();
+        self.create_stream("thing", stream::Config::default()).await;
+        Some(Arc::new(publisher(&self.url("subject={event_type}"))))
+    }
+
     async fn arrived(&self) -> Vec<Arrival> {
         let stream = self.jetstream().await.get_stream("events").await.unwrap();
         let mut arrived = Vec::new();

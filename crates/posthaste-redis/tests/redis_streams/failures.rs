@@ -1,7 +1,7 @@
 //! Outages and refused messages.
 
 use posthaste::FailureClass::{Failed, Rejected, Throttled, Unavailable};
-use posthaste::{Publisher, Record, RetryPolicy};
+use posthaste::{FailureScope, Publisher, Record};
 use posthaste_redis::{RedisOptions, RedisPublisher};
 use posthaste_testkit::broker::{
     Broker, BrokerFixture, SHORT_TIMEOUT, assert_fails, assert_recovers, eventually, with_event_type,
@@ -126,7 +126,7 @@ async fn an_unusable_stream_is_an_outage_only_if_it_is_the_only_one() {
         let fixed = publisher(&server.url(&format!("stream={stream}&create_stream=false")));
         assert_fails(&fixed, record("r"), Unavailable, text).await;
         let error = assert_fails(&templated, with_event_type(stream), Failed, text).await;
-        assert!(error.uncounted_retry(&RetryPolicy::default()).is_some(), "the grace period has begun");
+        assert_eq!(error.scope(), Some(FailureScope::Unknown));
     }
     templated.publish(with_event_type("events").into()).await.unwrap();
 }

@@ -62,6 +62,11 @@ impl Broker for Server {
         Arc::new(RedisPublisher::new(options.publish_timeout(timeout)))
     }
 
+    async fn with_broken_target(&self) -> Option<Arc<dyn Publisher>> {
+        self.run("SET broken text");
+        Some(Arc::new(publisher(&self.url("stream={event_type}"))))
+    }
+
     async fn arrived(&self) -> Vec<Arrival> {
         let decode = |(_id, mut fields): (String, BTreeMap<String, Vec<u8>>)| {
             let payload = fields.remove("payload").map(Into::into);

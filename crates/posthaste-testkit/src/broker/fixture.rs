@@ -26,6 +26,11 @@ pub trait Broker: Send + Sync + 'static {
 
     /// Everything that the broker has stored, in order.
     async fn arrived(&self) -> Vec<Arrival>;
+
+    /// As [`PublisherFixture::with_broken_target`].
+    async fn with_broken_target(&self) -> Option<Arc<dyn Publisher>> {
+        None
+    }
 }
 
 /// The [`PublisherFixture`] of a [`Broker`].
@@ -102,6 +107,10 @@ impl<B: Broker> PublisherFixture for BrokerFixture<B> {
 
     async fn heal(&self) {
         self.proxy.heal();
+    }
+
+    async fn with_broken_target(&self) -> Option<Arc<dyn Publisher>> {
+        self.broker.with_broken_target().await
     }
 
     async fn spoil(&self, record: Record) -> Record {

@@ -41,4 +41,20 @@ impl<P: Publisher> Publisher for RecordingPublisher<P> {
         let call = self.log.begin(&record);
         call.follow(self.inner.publish(record)).await
     }
+
+    fn timeout_error(&self) -> PublishError {
+        self.inner.timeout_error()
+    }
+
+    fn target(&self, record: &Record) -> Option<String> {
+        self.inner.target(record)
+    }
+
+    fn adapts_concurrency(&self) -> bool {
+        self.inner.adapts_concurrency()
+    }
+
+    async fn probe(&self) -> Result<(), PublishError> {
+        self.inner.probe().await
+    }
 }

@@ -50,6 +50,13 @@ pub trait PublisherFixture: Send + Sync + 'static {
     /// Makes the destination refuse this record on every attempt, without affecting others. It may change the record
     /// (for example, to be too large or unroutable) or configure the destination.
     async fn spoil(&self, record: Record) -> Record;
+
+    /// Makes the [target](Publisher::target) of the event type `broken` refuse every record, as a full queue or a missing
+    /// topic does. Returns a publisher for which the event type `thing.happened` still works. The default, `None`,
+    /// skips the tests of partial failure.
+    async fn with_broken_target(&self) -> Option<Arc<dyn Publisher>> {
+        None
+    }
 }
 
 /// A kind of outage.

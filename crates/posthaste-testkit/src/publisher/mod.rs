@@ -8,6 +8,7 @@ pub mod delivery;
 pub mod failure;
 mod fixture;
 mod memory;
+pub mod partial_failure;
 mod restart;
 mod suite;
 mod support;

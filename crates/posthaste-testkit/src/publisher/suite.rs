@@ -48,6 +48,9 @@ macro_rules! publisher_conformance {
                     a_dropped_publish_does_no_harm,
                     publishes_dropped_during_an_outage_do_no_harm,
                 }
+                partial_failure {
+                    a_broken_target_is_named_and_its_failure_has_a_scope,
+                }
             }
         }
     };
@@ -111,7 +114,8 @@ pub fn run<F: PublisherFixture>(
 mod tests {
     #[test]
     fn every_behaviour_is_in_the_suite() {
-        let sources = [include_str!("delivery.rs"), include_str!("failure.rs")];
+        let sources =
+            [include_str!("delivery.rs"), include_str!("failure.rs"), include_str!("partial_failure.rs")];
         crate::run::assert_complete(include_str!("suite.rs"), &sources);
     }
 

@@ -184,7 +184,7 @@ impl Served<'_> {
     /// Waits until every destination is reachable, or one is known not to be.
     pub(super) async fn check(&self) -> Result<(), Failure> {
         for (Planned { name, kind, .. }, client) in &self.0 {
-            client.ready().await.map_err(|error| {
+            client.probe().await.map_err(|error| {
                 let text = format!("destination {name} ({}) cannot be reached: {error}", kind.name);
                 Failure::failed(text).hint("without --fail-fast the relay waits for it")
             })?;
