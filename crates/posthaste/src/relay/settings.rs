@@ -67,7 +67,7 @@ pub(super) struct Limits {
     pub(super) scan_rows: usize,
     /// Keys named in one fetch.
     pub(super) request_keys: usize,
-    /// Keys with deferred rows.
+    /// Keys with deferred rows, at 17 bytes each. A key that takes more memory counts as several.
     pub(super) deferred_keys: usize,
     /// Positions in the exclusion cache, for ready rows and for due rows each.
     pub(super) exclusions: usize,
@@ -81,7 +81,7 @@ impl Limits {
             page_rows: scaled(2_048),
             scan_rows: scaled(16_384),
             request_keys: scaled(1_024),
-            deferred_keys: scaled(262_144),
+            deferred_keys: scaled(6_000_000),
             exclusions: scaled(65_536),
             check_invariants: false,
         }

@@ -53,6 +53,13 @@ pub(super) async fn run(shared: Arc<Shared>, relay: RelayId, attempt: Attempt) -
     Attempted { attempt, result, took: began.elapsed() }
 }
 
+/// Checks within the publish timeout whether a destination can be reached.
+pub(super) async fn probe(shared: Arc<Shared>, to: usize) -> (usize, bool) {
+    let timeout = shared.config.destinations[to].publish_timeout;
+    let probe = async { tokio::time::timeout(timeout, shared.publishers[to].probe()).await };
+    (to, matches!(AssertUnwindSafe(probe).catch_unwind().await, Ok(Ok(Ok(())))))
+}
+
 /// Counts an attempt in the table before it is made.
 async fn persist(shared: &Shared, relay: RelayId, attempt: &Attempt) -> Result<(), AttemptResult> {
     let request = BeginAttempt { relay, record: attempt.record_ref(), attempts: attempt.record.attempt() };

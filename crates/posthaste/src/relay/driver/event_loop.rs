@@ -3,20 +3,20 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use tokio::task::JoinError;
+use tokio::task::{JoinError, JoinSet};
 use tokio::time::{Instant, sleep_until};
 use tracing::Instrument;
 
-use super::attempt::Attempted;
+use super::attempt::{self, Attempted};
 use super::heartbeat::{Grant, Heartbeat};
 use super::publish::{Completed, Publishing};
 use super::report::Reporter;
 use super::shared::{Shared, Stop};
 use super::tasks::{Call, result_of};
-use crate::error::Error;
+use crate::error::{Error, ErrorKind};
 use crate::fetch::{FetchRequest, Fetched};
 use crate::relay::engine::Engine;
-use crate::relay::engine::protocol::{Action, AttemptResult, Goal, Input};
+use crate::relay::engine::protocol::{Action, AttemptResult, Goal, Input, Notice};
 use crate::relay::events::{Event, ReleaseReason};
 use crate::relay::failpoint;
 use crate::relay::settings::Retain;
@@ -24,6 +24,8 @@ use crate::store::{RelayId, SettleReport, SettleRequest, Settlement};
 
 /// The loop runs at least this often, which health checks rely on.
 const MAX_SLEEP: Duration = Duration::from_secs(1);
+/// The report on the destinations is rebuilt this often, and whenever the state of one changes.
+const REPORT_INTERVAL: Duration = Duration::from_millis(200);
 
 pub(super) struct EventLoop {
     shared: Arc<Shared>,
@@ -35,6 +37,7 @@ pub(super) struct EventLoop {
     fetching: Call<Fetched>,
     settling: Call<(SettleReport, Duration)>,
     setting_idle: Call<()>,
+    probing: JoinSet<(usize, bool)>,
     /// The deadline of the last renewal that the engine was given.
     granted: Option<Instant>,
 }
@@ -48,6 +51,7 @@ impl EventLoop {
             fetching: None,
             settling: None,
             setting_idle: None,
+            probing: JoinSet::new(),
             granted: None,
             shared,
             relay,
@@ -81,6 +85,7 @@ impl EventLoop {
                 result = result_of(&mut self.fetching) => self.on_fetched(result),
                 Some(result) = self.publishing.next() => self.on_attempts(result),
                 result = result_of(&mut self.setting_idle) => self.on_idle_set(&result),
+                Some(Ok((to, succeeded))) = self.probing.join_next() => self.input(Input::Probed(to, succeeded)),
                 () = shared.store.rung(), if self.engine.wants_notification(now) => self.input(Input::Notified),
                 () = sleep_until(wake_at.into()) => {}
             }
@@ -90,11 +95,33 @@ impl EventLoop {
     fn step(&mut self, actions: &mut Vec<Action>) -> std::time::Instant {
         let now = Instant::now();
         self.engine.step(now.into_std(), actions);
+        self.update_report(actions, now);
         actions.drain(..).for_each(|action| self.perform(action));
         self.publishing.flush(self.granted.unwrap_or(now));
         let mut health = self.shared.health();
         (health.status, health.stepped_at) = (self.engine.status(), Some(now));
         now.into_std()
+    }
+
+    /// Runs before the actions, so that a renewal or an observer that they trigger sees the new state.
+    fn update_report(&self, actions: &[Action], now: Instant) {
+        let is_news = |action: &Action| {
+            use Notice::{CircuitClosed, CircuitOpened, TargetFailing, TargetRecovered};
+            matches!(
+                action,
+                Action::RenewLease
+                    | Action::Report(
+                        CircuitOpened { .. }
+                            | CircuitClosed(_)
+                            | TargetFailing { failing: 1 | 2, .. }
+                            | TargetRecovered { failing: 0 | 1, .. }
+                    )
+            )
+        };
+        let mut health = self.shared.health();
+        if health.reported_at.is_none_or(|at| now >= at + REPORT_INTERVAL) || actions.iter().any(is_news) {
+            (health.report, health.reported_at) = (self.engine.health_report(now.into_std()), Some(now));
+        }
     }
 
     fn perform(&mut self, action: Action) {
@@ -114,6 +141,7 @@ impl EventLoop {
                 let (store, relay) = (self.shared.store.clone(), self.relay);
                 self.setting_idle = Some(tokio::spawn(async move { store.set_idle(relay, idle).await }));
             }
+            Action::Probe(to) => drop(self.probing.spawn(attempt::probe(self.shared.clone(), to))),
             Action::Report(notice) => self.reporter.report(&self.shared, &notice),
         }
     }
@@ -186,11 +214,12 @@ impl EventLoop {
             let (record, destination) = (&*attempt.record, &shared.config.destinations[attempt.to].name);
             match &mut result {
                 AttemptResult::Published => {
-                    shared.counters.published.add(1);
+                    shared.counters.published[attempt.to].add(1);
                     shared.hooks.tell(&Event::Published { destination, record, took });
                     tracing::trace!(id = %record.id, event_type = record.event_type, "published");
                 }
                 AttemptResult::Failed(error) => {
+                    shared.counters.failed[attempt.to].add(1);
                     shared.hooks.failed(record, error);
                     if let Some(reason) = ReleaseReason::of(error.class()) {
                         shared.hooks.released(record.id, destination, reason);
@@ -214,9 +243,13 @@ impl EventLoop {
                     "settled"
                 );
             }
+            // The search for a refused row fails many times in a row.
+            Err(error) if error.kind() == ErrorKind::Database && !self.reporter.may_log_refusal() => {
+                self.shared.note_failure("settle", error);
+            }
             Err(error) => self.shared.store_failed("settle", error),
         }
-        self.input(Input::Settled(result.map(|(report, _)| report).map_err(|error| error.kind())));
+        self.input(Input::Settled(result.map(|(report, _)| report)));
     }
 
     fn on_idle_set(&mut self, result: &Result<(), Error>) {

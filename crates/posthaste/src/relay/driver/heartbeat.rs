@@ -138,10 +138,10 @@ impl Heartbeat {
         };
         failpoint::hit(failpoint::BEFORE_LEASE);
         let mut failed = self.calling.clone().lock_owned().await;
-        let (store, sent) = (shared.store.clone(), Instant::now());
+        let (store, report, sent) = (shared.store.clone(), shared.report(), Instant::now());
         let result = store_call(async move {
             let failed_before = std::mem::replace(&mut *failed, true);
-            let leases = store.lease(&request).await?;
+            let leases = store.renew(&request, &report).await?;
             *failed = false;
             Ok((leases, failed_before))
         })

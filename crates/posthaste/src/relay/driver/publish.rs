@@ -179,7 +179,6 @@ async fn run_burst(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::record::test_record;
     use crate::relay::config::Config;
     use crate::relay::events::Hooks;
     use crate::{BoxError, MemoryStore, publish_fn};
@@ -192,14 +191,7 @@ mod tests {
         let deadline = Instant::now() + Duration::from_micros(1);
         for (wait, is_published) in [(0, true), (1, false)] {
             tokio::time::advance(Duration::from_micros(wait)).await;
-            let record = Arc::new(test_record(1));
-            let attempt = Attempt {
-                ticket: Ticket { id: record.id, serial: 0 },
-                record,
-                to: 0,
-                token: 1,
-                suspect: false,
-            };
+            let attempt = Attempt::numbered(1);
             let completed = run_burst(shared.clone(), RelayId::random(), 0, vec![attempt], deadline).await;
             assert_eq!(matches!(completed.ended[0].result, AttemptResult::Published), is_published);
         }

@@ -1,25 +1,109 @@
 //! Turns the engine's notices into log lines, counters and observer events.
 
+use std::collections::HashMap;
 use std::time::Duration;
 
 use tokio::time::Instant;
 
 use super::shared::Shared;
+use crate::health::RelayReport;
 use crate::relay::engine::protocol::{Attempt, Notice};
 use crate::relay::events::Event;
 
 /// A lasting condition is logged at most this often.
 const REPEAT_INTERVAL: Duration = Duration::from_secs(10);
 
+/// The conditions whose log lines are limited, by destination where they have one.
+#[derive(Clone, Copy, PartialEq, Eq, Hash)]
+enum Condition {
+    Outage(usize),
+    TargetFailing(usize),
+    TargetRecovered(usize),
+    UncountedRetry(usize),
+    SettleError,
+    Saturation,
+}
+
 #[derive(Default)]
 pub(super) struct Reporter {
-    backpressure_logged: Option<Instant>,
-    saturation_logged: Option<Instant>,
+    logged: HashMap<Condition, Instant>,
+    /// By destination, the reason of the outage that was logged and has not ended.
+    outages: HashMap<usize, String>,
+    /// How many refused rows were named, and since when.
+    refusals: Option<(usize, Instant)>,
 }
 
 impl Reporter {
+    pub(super) fn may_log_refusal(&mut self) -> bool {
+        self.may_log(Condition::SettleError)
+    }
+
+    fn may_log(&mut self, condition: Condition) -> bool {
+        let is_due = self.logged.get(&condition).is_none_or(|at| at.elapsed() >= REPEAT_INTERVAL);
+        if is_due {
+            self.logged.insert(condition, Instant::now());
+        }
+        is_due
+    }
+
+    /// Logs the notices about the health of destinations and rows.
+    fn log_health(&mut self, shared: &Shared, notice: &Notice) {
+        let name = |to: usize| &*shared.config.destinations[to].name;
+        match *notice {
+            Notice::CircuitOpened { to, pause, ref reason } => {
+                let has_changed = self.outages.get(&to).is_some_and(|logged| logged != reason);
+                if self.may_log(Condition::Outage(to)) || has_changed {
+                    self.outages.insert(to, reason.clone());
+                    let destination = name(to);
+                    tracing::warn!(
+                        destination,
+                        ?pause,
+                        reason,
+                        "the destination is unavailable; retrying after a backoff"
+                    );
+                }
+            }
+            Notice::CircuitClosed(to) if self.outages.remove(&to).is_some() => {
+                tracing::info!(destination = name(to), "the destination has recovered");
+            }
+            Notice::TargetFailing { to, ref target, failing, ref reason }
+                if self.may_log(Condition::TargetFailing(to)) =>
+            {
+                let destination = name(to);
+                tracing::warn!(
+                    destination,
+                    name = target,
+                    failing,
+                    reason,
+                    "a target is failing; only its messages wait"
+                );
+            }
+            Notice::TargetRecovered { to, ref target, failing }
+                if self.may_log(Condition::TargetRecovered(to)) =>
+            {
+                tracing::info!(destination = name(to), name = target, failing, "a target has recovered");
+            }
+            Notice::Standby(to) => {
+                tracing::warn!(
+                    destination = name(to),
+                    "this relay cannot deliver; it has left the lanes to other relays"
+                );
+            }
+            Notice::Refused { id, ref reason } => {
+                self.refusals.take_if(|(_, since)| since.elapsed() >= REPEAT_INTERVAL);
+                let (count, _) = self.refusals.get_or_insert_with(|| (0, Instant::now()));
+                *count += 1;
+                if *count <= RelayReport::MAX_LISTED {
+                    tracing::error!(%id, reason, "the database refuses to update this message's row; its key waits");
+                }
+            }
+            _ => {}
+        }
+    }
+
     pub(super) fn report(&mut self, shared: &Shared, notice: &Notice) {
         let (name, counters) = (|to: usize| &*shared.config.destinations[to].name, &shared.counters);
+        self.log_health(shared, notice);
         let event = match *notice {
             Notice::LanesAcquired { lanes, from_expired } => {
                 tracing::info!(lanes, from_expired, "lanes acquired");
@@ -43,20 +127,14 @@ impl Reporter {
                 let verb = if paused { "paused" } else { "resumed" };
                 return tracing::info!(destination = name(to), "destination {verb} by an operator");
             }
-            Notice::CircuitOpened { to, pause, ref error } => {
-                let (destination, reason) = (name(to), error.reason());
-                tracing::warn!(
-                    destination,
-                    ?pause,
-                    reason,
-                    "the destination is unavailable; retrying after a backoff"
-                );
-                Event::Paused { destination, pause, reason }
+            Notice::CircuitOpened { to, pause, ref reason } => {
+                Event::Paused { destination: name(to), pause, reason }
             }
-            Notice::CircuitClosed(to) => {
-                tracing::info!(destination = name(to), "the destination has recovered");
-                Event::Resumed { destination: name(to) }
-            }
+            Notice::CircuitClosed(to) => Event::Resumed { destination: name(to) },
+            Notice::TargetFailing { .. }
+            | Notice::TargetRecovered { .. }
+            | Notice::Standby(_)
+            | Notice::Refused { .. } => return,
             Notice::Admitted { records, took } => {
                 tracing::debug!(records, "read");
                 Event::Read { records, took }
@@ -66,20 +144,20 @@ impl Reporter {
                 let (id, event_type, reason) = (record.id, &record.event_type, error.reason());
                 if attempts > record.attempts {
                     tracing::warn!(%id, event_type, attempts, ?after, reason, "publishing failed; trying again later");
-                } else if may_repeat(&mut self.backpressure_logged) {
+                } else if self.may_log(Condition::UncountedRetry(to)) {
                     tracing::warn!(%id, event_type, reason, "the destination is refusing messages; retrying without counting attempts");
                 }
                 Event::Retried { destination: name(to), record, error, after }
             }
             Notice::DeadLettered { attempt: Attempt { to, ref record, .. }, ref error, attempts } => {
-                counters.dead.add(1);
+                counters.dead[to].add(1);
                 let (id, event_type, reason) = (record.id, &record.event_type, error.reason());
                 tracing::error!(%id, event_type, attempts, reason, "message dead-lettered");
                 Event::Died { destination: name(to), record, error }
             }
             Notice::Stale(to) => return counters.stale[to].add(1),
             Notice::Saturated => {
-                if may_repeat(&mut self.saturation_logged) {
+                if self.may_log(Condition::Saturation) {
                     let limit = shared.config.settings.limits.deferred_keys;
                     tracing::warn!(
                         limit,
@@ -91,12 +169,4 @@ impl Reporter {
         };
         shared.hooks.tell(&event);
     }
-}
-
-fn may_repeat(logged: &mut Option<Instant>) -> bool {
-    let is_due = logged.is_none_or(|at| at.elapsed() >= REPEAT_INTERVAL);
-    if is_due {
-        *logged = Some(Instant::now());
-    }
-    is_due
 }

@@ -9,9 +9,10 @@ use tokio::sync::watch;
 use tokio::time::Instant;
 
 use crate::error::Error;
+use crate::health::{DestinationReport, Outage, RelayReport};
 use crate::publisher::Publisher;
 use crate::relay::config::Config;
-use crate::relay::engine::protocol::{Outage, Status};
+use crate::relay::engine::protocol::Status;
 use crate::relay::events::{Event, Hooks};
 use crate::relay::snapshot::{DestinationSnapshot, DestinationState, Snapshot, Summary};
 use crate::store::Store;
@@ -42,13 +43,14 @@ impl Counter {
 
 #[derive(Debug, Default)]
 pub(super) struct Counters {
-    pub(super) published: Counter,
     pub(super) retried: Counter,
-    pub(super) dead: Counter,
     pub(super) unsettled: Counter,
     pub(super) leases_expired: Counter,
     pub(super) lanes_lost: Counter,
     /// By destination.
+    pub(super) published: Vec<Counter>,
+    pub(super) failed: Vec<Counter>,
+    pub(super) dead: Vec<Counter>,
     pub(super) stale: Vec<Counter>,
     pub(super) abandoned: Vec<Counter>,
 }
@@ -56,6 +58,8 @@ pub(super) struct Counters {
 #[derive(Debug, Default)]
 pub(super) struct Health {
     pub(super) status: Status,
+    pub(super) report: RelayReport,
+    pub(super) reported_at: Option<Instant>,
     pub(super) stepped_at: Option<Instant>,
     pub(super) read_at: Option<Instant>,
     pub(super) settled_at: Option<Instant>,
@@ -84,7 +88,14 @@ impl Shared {
         hooks: Hooks,
     ) -> Self {
         let zeros = || publishers.iter().map(|_| Counter::default()).collect();
-        let counters = Counters { stale: zeros(), abandoned: zeros(), ..Counters::default() };
+        let counters = Counters {
+            published: zeros(),
+            failed: zeros(),
+            dead: zeros(),
+            stale: zeros(),
+            abandoned: zeros(),
+            ..Counters::default()
+        };
         let (settling, health, stop) = (Arc::default(), Mutex::default(), watch::Sender::new(Stop::No));
         Self { config: Arc::new(config), store, publishers, hooks, counters, settling, health, stop }
     }
@@ -115,6 +126,11 @@ impl Shared {
         } else {
             tracing::warn!(operation, error = cause, "a database call failed; trying again");
         }
+        self.note_failure(operation, error);
+    }
+
+    /// The same without a log line.
+    pub(super) fn note_failure(&self, operation: &'static str, error: &Error) {
         self.health().errors.insert(operation, format!("{operation} failed: {error}"));
         self.hooks.tell(&Event::StoreFailed { operation, error });
     }
@@ -122,30 +138,49 @@ impl Shared {
     pub(crate) fn summary(&self) -> Summary {
         let counters = &self.counters;
         Summary {
-            published: counters.published.get(),
+            published: counters.published.iter().map(Counter::get).sum(),
             retried: counters.retried.get(),
-            dead: counters.dead.get(),
+            dead: counters.dead.iter().map(Counter::get).sum(),
             stale: counters.stale.iter().map(Counter::get).sum(),
             abandoned: counters.abandoned.iter().map(Counter::get).sum(),
             unsettled: counters.unsettled.get(),
         }
     }
 
+    /// The engine's latest report, brought up to date.
+    pub(super) fn report(&self) -> RelayReport {
+        let (health, counters) = (self.health(), &self.counters);
+        let (mut report, age) =
+            (health.report.clone(), health.reported_at.map(|at| at.elapsed()).unwrap_or_default());
+        let advance = |outage: &mut Outage| {
+            (outage.duration, outage.retry_in) = (outage.duration + age, outage.retry_in.saturating_sub(age));
+        };
+        report.destinations.resize_with(self.config.destinations.len(), DestinationReport::default);
+        for (to, destination) in report.destinations.iter_mut().enumerate() {
+            destination.name.clone_from(&self.config.destinations[to].name);
+            destination.in_flight = health.status.destinations.get(to).map_or(0, |status| status.in_flight);
+            destination.published = counters.published[to].get();
+            (destination.failed, destination.dead) = (counters.failed[to].get(), counters.dead[to].get());
+            let of_targets = destination.targets.iter_mut().map(|target| &mut target.outage);
+            of_targets.chain(&mut destination.outage).for_each(advance);
+        }
+        report
+    }
+
     pub(crate) fn snapshot(&self) -> Snapshot {
+        let report = self.report();
         let (health, now) = (self.health(), Instant::now().into_std());
         let (status, ago) = (&health.status, |at: Instant| now - at.into_std());
         let destinations =
             status.destinations.iter().enumerate().map(|(to, destination)| DestinationSnapshot {
                 name: self.config.destinations[to].name.clone(),
-                state: match destination.outage {
+                state: match report.destinations[to].outage {
                     _ if destination.paused => DestinationState::Paused,
                     None => DestinationState::Running,
-                    Some(Outage { throttled: true, retry_at }) => {
-                        DestinationState::Throttled { retry_in: retry_at - now }
+                    Some(Outage { throttled: true, retry_in, .. }) => {
+                        DestinationState::Throttled { retry_in }
                     }
-                    Some(Outage { retry_at, .. }) => {
-                        DestinationState::Unavailable { retry_in: retry_at - now }
-                    }
+                    Some(Outage { retry_in, .. }) => DestinationState::Unavailable { retry_in },
                 },
                 in_flight: destination.in_flight,
                 last_success: destination.succeeded_at.map(|at| now - at),
@@ -153,8 +188,12 @@ impl Shared {
                 abandoned: self.counters.abandoned[to].get(),
             });
         let lease_left = status.lease_until.map(|until| until - now).filter(|left| !left.is_zero());
-        let checks =
-            [("settle", status.settles_fail), ("read", status.reads_fail), ("lease", lease_left.is_none())];
+        let checks = [
+            ("settle", status.settles_fail),
+            ("read", status.reads_fail),
+            ("lease", lease_left.is_none()),
+            ("paused", status.awaits_pauses),
+        ];
         let failing = checks.into_iter().find_map(|(operation, fails)| fails.then_some(operation));
         Snapshot {
             ready: failing.is_none() && health.stepped_at.is_some_and(|at| ago(at) < MAX_STALL),
@@ -172,7 +211,7 @@ impl Shared {
             retries_known: status.retries_known,
             unrouted: status.unrouted,
             destinations: destinations.collect(),
-            report: crate::RelayReport::default(),
+            report,
         }
     }
 }

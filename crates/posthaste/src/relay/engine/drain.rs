@@ -32,6 +32,11 @@ impl Drain {
         self.not_before
     }
 
+    /// Postpones the next probe, because a retry that the drain must wait for is due then.
+    pub(super) fn await_retry(&mut self, at: Instant) {
+        (self.probe, self.not_before) = (None, self.not_before.max(Some(at)));
+    }
+
     pub(super) fn begin(&mut self, probe: Probe) {
         self.probe = Some(probe);
     }

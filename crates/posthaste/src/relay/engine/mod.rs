@@ -8,6 +8,7 @@ mod buffer;
 mod dispatch;
 mod drain;
 mod fetch;
+mod health;
 mod idle;
 mod ownership;
 pub(super) mod protocol;
@@ -22,14 +23,17 @@ use self::buffer::Buffer;
 use self::dispatch::Dispatcher;
 use self::drain::Drain;
 use self::fetch::{Fetcher, RowState, Scope, Verdict};
+use self::health::{Verdict as Failure, requested_delay};
 use self::idle::IdleFlag;
 use self::ownership::Ownership;
-use self::protocol::{Action, Attempt, AttemptResult, Goal, Input, Notice, Status, Ticket};
+use self::protocol::{Action, Attempt, AttemptResult, Goal, Group, Input, Notice, Status, Ticket};
 use self::settle::{Settler, Unsettled};
 use super::config::Config;
 use super::route::Routed;
 use super::settings::DeadPolicy;
+use crate::error::Error;
 use crate::fetch::{FetchRequest, Fetched};
+use crate::health::{DestinationReport, RelayReport};
 use crate::publisher::{FailureClass, PublishError};
 use crate::record::{Lane, Record};
 use crate::store::{Leases, Outcome, SettleReport, Settlement};
@@ -81,7 +85,7 @@ impl Engine {
             is_fetching: false,
             fetch_backoff: Backoff::default(),
             buffer: Buffer::new(&config),
-            dispatcher: Dispatcher::new(&config),
+            dispatcher: Dispatcher::new(config.clone(), now),
             settler: Settler::new(settings, now),
             idle: IdleFlag::new(now),
             actions: Vec::new(),
@@ -93,11 +97,12 @@ impl Engine {
         match input {
             Input::Lease(leases, deadline) if now < deadline => self.on_lease(&leases, deadline, now),
             Input::Lease(..) => {}
-            Input::Paused(names) => self.on_paused(&names),
+            Input::Paused(names) => self.on_paused(&names, now),
             Input::Fetched(result) => self.on_fetched(result, now),
             Input::Attempted(attempt, result) => self.on_attempted(attempt, result, now),
             Input::Settled(Ok(report)) => self.on_settled(&report, now),
-            Input::Settled(Err(kind)) => self.settler.failed(kind, now, &mut self.random),
+            Input::Settled(Err(error)) => self.on_settle_failed(&error, now),
+            Input::Probed(to, succeeded) => self.dispatcher.health_mut(to).probed(succeeded, now),
             Input::IdleSet(succeeded) => {
                 self.idle.finished(succeeded, now);
                 // Producers did not notify for what they enqueued before they saw the flag.
@@ -114,7 +119,8 @@ impl Engine {
     /// Starts everything that can start now, and appends the pending actions to `actions`.
     pub(super) fn step(&mut self, now: Instant, actions: &mut Vec<Action>) {
         self.expire_lease(now);
-        self.fetcher.reclaim(&mut self.buffer, now);
+        self.update_health(now);
+        self.fetcher.reclaim(&mut self.buffer, &mut self.dispatcher, now);
         self.release_lanes();
         self.start_fetch(now);
         self.advance_lifecycle(now);
@@ -141,8 +147,11 @@ impl Engine {
         };
         let own =
             [lifecycle, self.ownership.deadline(), self.settler.timeout(), self.fetch_backoff.retry_at()];
-        let parts =
-            self.fetcher.timeouts().chain(self.buffer.timeouts()).chain(self.dispatcher.timeouts(now));
+        let parts = self
+            .fetcher
+            .timeouts()
+            .chain(self.buffer.timeouts())
+            .chain(self.dispatcher.timeouts(&self.buffer, now));
         own.into_iter().flatten().chain(parts).filter(|at| *at > now).min()
     }
 
@@ -164,6 +173,7 @@ impl Engine {
             lease_until: self.ownership.deadline(),
             reads_fail: self.fetch_backoff.retry_at().is_some() && self.fetcher.has_lanes(),
             settles_fail: self.settler.is_failing(),
+            awaits_pauses: self.dispatcher.awaits_pauses(),
             lanes_held: self.ownership.lanes().count(),
             lanes_total: self.ownership.total_lanes(),
             queued: self.buffer.len().saturating_sub(self.buffer.in_flight() + finished),
@@ -171,6 +181,18 @@ impl Engine {
             retries_known: self.fetcher.retries_known(),
             unrouted: self.fetcher.unrouted(),
             destinations: self.destinations().map(|to| self.dispatcher.status(to, &self.buffer)).collect(),
+        }
+    }
+
+    /// The state of the destinations, without the counts that the driver keeps.
+    pub(super) fn health_report(&self, now: Instant) -> RelayReport {
+        let destination = |to: usize| DestinationReport {
+            name: self.config.destinations[to].name.clone(),
+            ..self.dispatcher.health(to).report(now)
+        };
+        RelayReport {
+            destinations: self.destinations().map(destination).collect(),
+            unsettled: self.settler.report(),
         }
     }
 
@@ -196,15 +218,16 @@ impl Engine {
         let timeout = self.config.settings.drain_timeout;
         let is_rejected = self.settler.rejected_since().is_some_and(|since| now >= since + timeout);
         let is_paused = |to| self.dispatcher.is_paused(to);
+        let is_down = |to, group| self.dispatcher.health(to).is_blocked(group);
         match self.lifecycle {
             Lifecycle::Draining(_) | Lifecycle::Round(_) if is_rejected => self.stop(now),
             Lifecycle::Draining(_) if self.destinations().all(is_paused) => self.stop(now + timeout),
-            Lifecycle::Round(0) if self.is_quiet(|to| is_paused(to) || self.dispatcher.is_down(to)) => {
+            Lifecycle::Round(0) if self.is_quiet(|to, group| is_paused(to) || is_down(to, group)) => {
                 self.stop(now);
             }
             _ => {}
         }
-        if matches!(self.lifecycle, Lifecycle::Stopping(deadline) if now >= deadline || self.is_quiet(|_| true))
+        if matches!(self.lifecycle, Lifecycle::Stopping(deadline) if now >= deadline || self.buffer.in_flight() == 0 && self.settler.is_done())
         {
             self.lifecycle = Lifecycle::Stopped;
             self.ownership
@@ -215,18 +238,37 @@ impl Engine {
         }
     }
 
-    /// Whether nothing is in flight, unsettled or ready, apart from records for the destinations to `ignore`.
-    fn is_quiet(&self, ignore: impl Fn(usize) -> bool) -> bool {
-        self.buffer.in_flight() + self.settler.len() == 0
-            && self.destinations().all(|to| ignore(to) || !self.buffer.has_ready(to))
+    /// Whether nothing is in flight, unsettled or ready, apart from the groups of records to `ignore`.
+    fn is_quiet(&self, ignore: impl Fn(usize, Group) -> bool) -> bool {
+        let is_idle = |to| {
+            (!self.buffer.has_ready(to) || ignore(to, Group::default()))
+                && self.buffer.held(to).all(|(group, _)| ignore(to, group))
+        };
+        self.buffer.in_flight() + self.settler.len() == 0 && self.destinations().all(is_idle)
     }
 
-    fn on_paused(&mut self, names: &[String]) {
+    fn update_health(&mut self, now: Instant) {
+        let is_revised = self.fetcher.take_revised();
+        for to in self.destinations() {
+            let health = self.dispatcher.health_mut(to);
+            if is_revised {
+                health.end_pauses(now);
+            }
+            let reach = health.reach();
+            self.actions.extend(health.tick(|| self.ownership.serves(to), now).then_some(Action::Probe(to)));
+            self.actions.extend(health.take_notices().map(Action::Report));
+            // The renewal tells the other relays.
+            self.actions.extend((health.reach() != reach).then_some(Action::RenewLease));
+        }
+    }
+
+    fn on_paused(&mut self, names: &[String], now: Instant) {
         for to in self.destinations() {
             let paused = names.contains(&self.config.destinations[to].name);
             if self.dispatcher.set_paused(to, paused) {
                 self.report(Notice::PauseChanged { to, paused });
                 if !paused {
+                    self.dispatcher.health_mut(to).end_pauses(now);
                     // Buffered records may have been cancelled during the pause.
                     self.reset_all_lanes();
                 }
@@ -309,6 +351,13 @@ impl Engine {
     }
 
     fn release_lanes(&mut self) {
+        // The next owner publishes these again. Waiting for them would stop the whole lane.
+        for outcome in
+            self.settler.discard_refused(|record| self.ownership.is_leaving(record.lane, record.token))
+        {
+            self.report_stale(&outcome);
+            self.fetcher.retire(outcome.ticket, RowState::Unknown);
+        }
         let released = self.ownership.release(|lane, token| self.buffer.uses_token(lane, token));
         if !released.is_empty() {
             self.report(Notice::LanesReleased(released.len()));
@@ -333,13 +382,15 @@ impl Engine {
     fn next_fetch(&mut self, now: Instant) -> Option<FetchRequest> {
         let scope =
             Scope { round_rows: None, may_poll: true, sample_rows: self.dispatcher.recovery().wanted() };
-        let is_quiet = self.is_quiet(|to| self.dispatcher.is_paused(to));
+        let is_quiet = matches!(self.lifecycle, Lifecycle::Draining(_))
+            && self.is_quiet(|to, group| is_left_by_drain(&self.dispatcher, to, group));
         match &mut self.lifecycle {
-            Lifecycle::Running => self.fetcher.start(&self.buffer, scope, now),
+            Lifecycle::Running => self.fetcher.start(&self.buffer, &self.dispatcher, scope, now),
             Lifecycle::Round(0) | Lifecycle::Stopping(_) | Lifecycle::Stopped => None,
             Lifecycle::Round(rows) => {
                 let request = self.fetcher.start(
                     &self.buffer,
+                    &self.dispatcher,
                     Scope { round_rows: Some(*rows), may_poll: false, ..scope },
                     now,
                 );
@@ -352,8 +403,12 @@ impl Engine {
                 let lanes = self.ownership.total_lanes();
                 if drain.probe().is_none() {
                     let may_probe = is_quiet && lanes > 0 && drain.is_due(self.fetcher.has_lanes(), now);
-                    let request =
-                        self.fetcher.start(&self.buffer, Scope { may_poll: !may_probe, ..scope }, now);
+                    let request = self.fetcher.start(
+                        &self.buffer,
+                        &self.dispatcher,
+                        Scope { may_poll: !may_probe, ..scope },
+                        now,
+                    );
                     if request.is_some() || !may_probe {
                         return request;
                     }
@@ -376,7 +431,10 @@ impl Engine {
         if !self.fetcher.is_fetching() {
             return self.on_probed(fetched, now);
         }
-        let Some(received) = self.fetcher.receive(fetched, &mut self.buffer, now) else { return };
+        let Some(received) = self.fetcher.receive(fetched, &mut self.buffer, &mut self.dispatcher, now)
+        else {
+            return;
+        };
         let recovery = self.dispatcher.recovery();
         if recovery.wanted().is_some() {
             self.buffer.mark_suspects(|lane| recovery.collect(lane));
@@ -400,7 +458,7 @@ impl Engine {
 
     fn on_probed(&mut self, fetched: Fetched, now: Instant) {
         let Lifecycle::Draining(drain) = &mut self.lifecycle else { return };
-        let is_served = |record: &Record| matches!(self.config.routing.of(record), Routed::To(to) if !self.dispatcher.is_paused(to));
+        let is_served = |record: &Record| matches!(self.config.routing.of(record), Routed::To(to) if !is_left_by_drain(&self.dispatcher, to, self.dispatcher.group(to, record)));
         match drain.receive(fetched, is_served, now) {
             Some(Verdict::Drained) => self.stop(now + self.config.settings.drain_timeout),
             Some(Verdict::Deliverable(lane)) => self.fetcher.expedite(lane, now),
@@ -433,16 +491,13 @@ impl Engine {
         }
         match result {
             AttemptResult::Published => {
-                self.destination_answered(attempt.to, Some(now));
-                self.settle(&attempt, Outcome::Processed, now);
+                if self.dispatcher.accepted(&attempt, now) {
+                    self.fetcher.hurry_sweep(now);
+                }
+                self.settle(&attempt, Outcome::Processed, false, now);
                 self.buffer.resume_key(ticket.id);
             }
-            AttemptResult::Failed(error) => match error.class() {
-                FailureClass::Unavailable | FailureClass::Throttled { .. } => {
-                    self.on_outage(&attempt, error, now);
-                }
-                FailureClass::Failed | FailureClass::Rejected => self.on_failure(attempt, error, now),
-            },
+            AttemptResult::Failed(error) => self.on_failure(attempt, error, now),
             AttemptResult::NotStarted => self.requeue(ticket),
             AttemptResult::Refused => {
                 self.dispatcher.recovery().resolved(ticket);
@@ -453,40 +508,46 @@ impl Engine {
         }
     }
 
-    fn destination_answered(&mut self, to: usize, accepted_at: Option<Instant>) {
-        if self.dispatcher.answered(to, accepted_at) {
-            self.report(Notice::CircuitClosed(to));
-        }
-    }
-
-    fn on_outage(&mut self, attempt: &Attempt, error: PublishError, now: Instant) {
-        if let Some(pause) = self.dispatcher.unavailable(attempt.to, error.class(), now, &mut self.random) {
-            self.report(Notice::CircuitOpened { to: attempt.to, pause, error });
-        }
-        if attempt.suspect {
-            // An outage costs no attempt, so the one that was persisted is taken back first.
-            self.settle(attempt, Outcome::Released { attempts: attempt.record.attempts }, now);
-        } else {
-            self.requeue(attempt.ticket);
-        }
-    }
-
-    fn on_failure(&mut self, attempt: Attempt, error: PublishError, now: Instant) {
-        self.destination_answered(attempt.to, None);
-        let policy = *self.config.retry_policy(attempt.to, &attempt.record);
-        let uncounted = error.uncounted_retry(&policy);
-        let attempts = if uncounted.is_some() { attempt.record.attempts } else { attempt.record.attempt() };
+    fn on_failure(&mut self, mut attempt: Attempt, error: PublishError, now: Instant) {
+        let (to, record) = (attempt.to, &attempt.record);
+        // The publisher may know the target better by now, for example its partition.
+        attempt.group.target = self.dispatcher.group(to, record).target;
+        let policy = *self.config.retry_policy(to, record);
+        let target = || self.config.destinations[to].targets.of(record).unwrap_or_default();
+        let health = self.dispatcher.health_mut(to);
+        let (attempts, after, is_awaited) =
+            match health.failed(&attempt, &error, &policy, target, (now, &mut self.random)) {
+                // An outage costs no attempt, so the one that was persisted is taken back first.
+                Failure::Requeue if attempt.suspect => {
+                    return self.settle(
+                        &attempt,
+                        Outcome::Released { attempts: record.attempts },
+                        false,
+                        now,
+                    );
+                }
+                Failure::Requeue => return self.requeue(attempt.ticket),
+                Failure::Count(more) => (record.attempts.saturating_add(more), None, false),
+                Failure::Reschedule { after, is_awaited } => (record.attempts, Some(after), is_awaited),
+            };
         if error.class() == FailureClass::Rejected || policy.is_exhausted(attempts) {
             return self.dead_letter(attempt, error, attempts, now);
         }
-        let after = uncounted.unwrap_or_else(|| policy.delay(attempts, &mut self.random)).min(MAX_DELAY);
-        self.settle(&attempt, Outcome::Retry { after, attempts, error: error.reason().to_owned() }, now);
+        let after = after.unwrap_or_else(|| policy.delay(attempts, &mut self.random));
+        let after = after.max(requested_delay(&error).unwrap_or_default()).min(MAX_DELAY);
+        self.settle(
+            &attempt,
+            Outcome::Retry { after, attempts, error: error.reason().to_owned() },
+            is_awaited,
+            now,
+        );
         self.report(Notice::Retried { attempt, error, after, attempts });
     }
 
     fn dead_letter(&mut self, attempt: Attempt, error: PublishError, attempts: u32, now: Instant) {
         let park = self.config.settings.on_dead == DeadPolicy::Park;
-        self.settle(&attempt, Outcome::Dead { attempts, error: error.reason().to_owned(), park }, now);
+        self.dispatcher.health_mut(attempt.to).forget(attempt.ticket.id);
+        self.settle(&attempt, Outcome::Dead { attempts, error: error.reason().to_owned(), park }, false, now);
         self.report(Notice::DeadLettered { attempt, error, attempts });
     }
 
@@ -497,20 +558,29 @@ impl Engine {
                 self.buffer.finish(ticket.id);
                 self.fetcher.retire(ticket, RowState::Unknown);
             }
-            Some(_) => self.buffer.requeue(ticket.id),
+            Some(_) => self.buffer.requeue(ticket.id, |to, record| self.dispatcher.group(to, record)),
             None => {}
         }
     }
 
     // Settling
 
-    fn settle(&mut self, attempt: &Attempt, outcome: Outcome, now: Instant) {
+    fn settle(&mut self, attempt: &Attempt, outcome: Outcome, is_awaited: bool, now: Instant) {
         self.buffer.finish(attempt.ticket.id);
         if !matches!(outcome, Outcome::Released { .. }) {
             self.buffer.drop_payload(attempt.ticket.id);
         }
         let settlement = Settlement { record: attempt.record_ref(), outcome };
-        self.settler.push(Unsettled { ticket: attempt.ticket, to: attempt.to, settlement }, now);
+        self.settler.push(
+            Unsettled {
+                ticket: attempt.ticket,
+                to: attempt.to,
+                key: attempt.record.key().cloned(),
+                settlement,
+                is_awaited,
+            },
+            now,
+        );
     }
 
     fn start_settle(&mut self, now: Instant) {
@@ -537,12 +607,34 @@ impl Engine {
                 Outcome::Processed => self.fetcher.retire(ticket, RowState::Processed),
                 Outcome::Released { .. } => self.requeue(ticket),
                 Outcome::Retry { after, .. } => {
+                    if let Lifecycle::Draining(drain) = &mut self.lifecycle
+                        && settled.is_awaited
+                    {
+                        drain.await_retry(now + after);
+                    }
                     self.fetcher.expect_retry(now + after);
                     self.fetcher.retire(ticket, RowState::Blocking);
                 }
                 Outcome::Dead { park: true, .. } => self.fetcher.retire(ticket, RowState::Blocking),
                 Outcome::Dead { park: false, .. } => self.fetcher.retire(ticket, RowState::Dead),
             }
+        }
+        self.set_refused_aside();
+    }
+
+    fn on_settle_failed(&mut self, error: &Error, now: Instant) {
+        if let Some(ticket) = self.settler.failed(error, now, &mut self.random) {
+            self.fetcher.stop_key(ticket, &mut self.buffer);
+            self.dispatcher.recovery().resolved(ticket);
+            self.report(Notice::Refused { id: ticket.id, reason: error.to_string() });
+        }
+        self.set_refused_aside();
+    }
+
+    /// Frees the room of refused outcomes. If the database refuses every row, they keep it, so that publishing stops.
+    fn set_refused_aside(&mut self) {
+        if self.settler.may_continue() {
+            self.settler.refused().for_each(|ticket| self.buffer.set_aside(ticket));
         }
     }
 
@@ -551,4 +643,9 @@ impl Engine {
             self.report(Notice::Stale(outcome.to));
         }
     }
+}
+
+/// Whether a drain may end while a group has records. It waits for an outage, but not for a pause or for failed attempts.
+fn is_left_by_drain(dispatcher: &Dispatcher, to: usize, group: Group) -> bool {
+    dispatcher.is_paused(to) || dispatcher.health(to).is_refused(group)
 }

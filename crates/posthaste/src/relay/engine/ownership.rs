@@ -52,6 +52,14 @@ impl Ownership {
         (assignment.phase == Phase::Active).then_some(assignment.token)
     }
 
+    pub(super) fn serves(&self, destination: usize) -> bool {
+        self.assignments.keys().any(|hold| hold.destination == destination)
+    }
+
+    pub(super) fn is_leaving(&self, lane: Lane, token: i64) -> bool {
+        self.find(lane, token).is_some_and(|hold| self.assignments[&hold].phase == Phase::Leaving)
+    }
+
     pub(super) fn holds(&self, lane: Lane, token: i64) -> bool {
         self.find(lane, token).is_some()
     }

@@ -1,9 +1,10 @@
 //! The messages between the engine and its driver.
 
+use std::hash::{DefaultHasher, Hash, Hasher};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use crate::error::ErrorKind;
+use crate::error::Error;
 use crate::fetch::{FetchRequest, Fetched};
 use crate::id::MessageId;
 use crate::publisher::PublishError;
@@ -29,9 +30,11 @@ pub(crate) enum Input {
     /// `None`: the fetch failed.
     Fetched(Option<Fetched>),
     Attempted(Attempt, AttemptResult),
-    Settled(Result<SettleReport, ErrorKind>),
+    Settled(Result<SettleReport, Error>),
     /// Whether [`Action::SetIdle`] succeeded.
     IdleSet(bool),
+    /// Whether [`Action::Probe`] of this destination succeeded.
+    Probed(usize, bool),
     /// The store hinted that there may be new records.
     Notified,
     Stop,
@@ -48,6 +51,8 @@ pub(crate) enum Action {
     Release(Vec<Hold>),
     RenewLease,
     SetIdle(bool),
+    /// Check, without publishing, whether this destination can be reached.
+    Probe(usize),
     Report(Notice),
 }
 
@@ -56,6 +61,37 @@ pub(crate) enum Action {
 pub(crate) struct Ticket {
     pub(crate) id: MessageId,
     pub(crate) serial: u64,
+}
+
+/// A hash of a target's name. Two targets with the same hash would only share their health.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
+pub(crate) struct TargetId(u64);
+
+impl TargetId {
+    /// Stands for the destination as a whole.
+    pub(crate) const NONE: Self = Self(0);
+
+    pub(crate) fn of(name: &str) -> Self {
+        let mut hasher = DefaultHasher::new();
+        name.hash(&mut hasher);
+        Self(hasher.finish().max(1))
+    }
+}
+
+/// Records of one destination that start under the same conditions.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default)]
+pub(crate) struct Group {
+    pub(crate) target: TargetId,
+    /// They have failed before, so they say less about an outage than the others.
+    pub(crate) is_repeat: bool,
+}
+
+/// When an attempt began.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Start {
+    /// Its place among the starts and results of its destination.
+    pub(crate) number: u64,
+    pub(crate) at: Instant,
 }
 
 /// One attempt to publish a record.
@@ -68,9 +104,19 @@ pub(crate) struct Attempt {
     pub(crate) token: i64,
     /// The record may have crashed a relay, so the attempt is persisted before it is made.
     pub(crate) suspect: bool,
+    pub(crate) group: Group,
+    pub(crate) start: Start,
 }
 
 impl Attempt {
+    #[cfg(test)]
+    pub(crate) fn numbered(number: u64) -> Self {
+        let (record, start) =
+            (crate::record::test_record(1), Start { number, at: crate::clock::test_instant() });
+        let (ticket, group) = (Ticket { id: record.id, serial: number }, Group::default());
+        Self { ticket, record: Arc::new(record), to: 0, token: 1, suspect: false, group, start }
+    }
+
     pub(crate) fn record_ref(&self) -> RecordRef {
         let record = &self.record;
         RecordRef { id: record.id, position: record.position, lane: record.lane, token: self.token }
@@ -87,6 +133,7 @@ pub(crate) enum AttemptResult {
 }
 
 /// A decision of the engine, for logs, counters and the observer.
+#[derive(Debug)]
 pub(crate) enum Notice {
     LanesAcquired {
         lanes: usize,
@@ -102,9 +149,28 @@ pub(crate) enum Notice {
     CircuitOpened {
         to: usize,
         pause: Duration,
-        error: PublishError,
+        reason: String,
     },
     CircuitClosed(usize),
+    /// `failing` counts all failing targets of the destination.
+    TargetFailing {
+        to: usize,
+        target: String,
+        failing: usize,
+        reason: String,
+    },
+    TargetRecovered {
+        to: usize,
+        target: String,
+        failing: usize,
+    },
+    /// This destination's lanes went to relays that can reach it.
+    Standby(usize),
+    /// The database refuses to update this message's row.
+    Refused {
+        id: MessageId,
+        reason: String,
+    },
     Admitted {
         records: usize,
         took: Duration,
@@ -132,6 +198,7 @@ pub(crate) struct Status {
     pub(crate) lease_until: Option<Instant>,
     pub(crate) reads_fail: bool,
     pub(crate) settles_fail: bool,
+    pub(crate) awaits_pauses: bool,
     pub(crate) lanes_held: usize,
     pub(crate) lanes_total: usize,
     pub(crate) queued: usize,
@@ -143,15 +210,7 @@ pub(crate) struct Status {
 
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct DestinationStatus {
-    pub(crate) outage: Option<Outage>,
     pub(crate) paused: bool,
     pub(crate) in_flight: usize,
     pub(crate) succeeded_at: Option<Instant>,
-}
-
-/// A destination whose circuit is not closed.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Outage {
-    pub(crate) throttled: bool,
-    pub(crate) retry_at: Instant,
 }

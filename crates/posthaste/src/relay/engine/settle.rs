@@ -5,7 +5,9 @@ use std::time::{Duration, Instant};
 
 use super::backoff::Backoff;
 use super::protocol::Ticket;
-use crate::error::ErrorKind;
+use crate::error::{Error, ErrorKind};
+use crate::health::{RelayReport, UnsettledMessage};
+use crate::record::Key;
 use crate::relay::settings::Settings;
 use crate::store::{RecordRef, Settlement};
 
@@ -13,22 +15,58 @@ use crate::store::{RecordRef, Settlement};
 const OUTCOMES_PER_STATEMENT: usize = 8;
 /// Under load, the linger time grows up to this factor.
 const MAX_LINGER_FACTOR: usize = 10;
+/// The pause between the steps of the search for a refused row.
+const SEARCH_PAUSE: Duration = Duration::from_millis(5);
+const MAX_UNPROVEN_KEYS: usize = 2;
 
 #[derive(Debug)]
 pub(super) struct Unsettled {
     pub(super) ticket: Ticket,
     pub(super) to: usize,
+    pub(super) key: Option<Key>,
     pub(super) settlement: Settlement,
+    /// A drain must not end before this retry.
+    pub(super) is_awaited: bool,
+}
+
+/// An outcome that the database refuses, and the later outcomes of its key.
+#[derive(Debug)]
+struct Refused {
+    outcomes: VecDeque<Unsettled>,
+    key: Option<Key>,
+    message: UnsettledMessage,
+}
+
+/// Where the current batch came from.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+enum Source {
+    #[default]
+    Waiting,
+    Part,
+    /// It is the first outcome of the first refused key.
+    Refused,
 }
 
 /// Writes one batch at a time and repeats a failed batch, so the outcomes of a key are persisted in order.
+///
+/// A batch that fails with a database error is halved until the row at fault is found, for example one that violates a
+/// constraint. That row and the rest of its key are set aside and tried again with backoff.
 #[derive(Debug)]
 pub(super) struct Settler {
     waiting: VecDeque<Unsettled>,
+    /// The parts of a failed batch, which go first.
+    parts: VecDeque<Vec<Unsettled>>,
     batch: Vec<Unsettled>,
+    source: Source,
     in_flight: bool,
     backoff: Backoff,
+    /// The one to try next is first.
+    refused: VecDeque<Refused>,
+    refused_backoff: Backoff,
+    search_at: Option<Instant>,
     rejected_since: Option<Instant>,
+    /// Nothing was written since a batch was refused, so the database may refuse every row.
+    is_all_refused: bool,
     max_batch: usize,
     /// From this many outcomes on, the linger time is not extended: they occupy too much of the buffer.
     enough: usize,
@@ -41,10 +79,16 @@ impl Settler {
     pub(super) fn new(settings: &Settings, now: Instant) -> Self {
         Self {
             waiting: VecDeque::new(),
+            parts: VecDeque::new(),
             batch: Vec::new(),
+            source: Source::Waiting,
             in_flight: false,
             backoff: Backoff::default(),
+            refused: VecDeque::new(),
+            refused_backoff: Backoff::default(),
+            search_at: None,
             rejected_since: None,
+            is_all_refused: false,
             max_batch: settings.settle_batch,
             enough: (settings.window_rows / 8).clamp(1, settings.settle_batch),
             linger: settings.settle_linger,
@@ -54,68 +98,191 @@ impl Settler {
     }
 
     pub(super) fn len(&self) -> usize {
-        self.waiting.len() + self.batch.len()
+        self.queued() + self.refused.iter().map(|refused| refused.outcomes.len()).sum::<usize>()
+    }
+
+    /// The number of outcomes that are not set aside.
+    fn queued(&self) -> usize {
+        self.waiting.len() + self.batch.len() + self.parts.iter().map(Vec::len).sum::<usize>()
+    }
+
+    /// Whether waiting longer would persist nothing more.
+    pub(super) fn is_done(&self) -> bool {
+        self.queued() == 0 && !self.is_failing()
     }
 
     pub(super) fn is_failing(&self) -> bool {
-        self.backoff.retry_at().is_some()
+        self.backoff.retry_at().is_some() || self.is_all_refused && self.len() > 0
     }
 
-    /// Since when the database has refused the batch with an error that waiting does not fix.
+    /// Since when the database has written nothing, because of an error that waiting does not fix.
     pub(super) fn rejected_since(&self) -> Option<Instant> {
-        self.rejected_since
+        self.rejected_since.filter(|_| self.len() > 0)
+    }
+
+    /// Whether the database refuses only some rows, as far as is known. The first few keys get the benefit of the
+    /// doubt, because their outcomes could fill the buffer before any other is tried.
+    pub(super) fn may_continue(&self) -> bool {
+        !self.is_all_refused || self.refused.len() <= MAX_UNPROVEN_KEYS
+    }
+
+    /// The outcomes that are set aside.
+    pub(super) fn refused(&self) -> impl Iterator<Item = Ticket> {
+        self.refused.iter().flat_map(|refused| &refused.outcomes).map(|outcome| outcome.ticket)
+    }
+
+    pub(super) fn report(&self) -> Vec<UnsettledMessage> {
+        let mut all: Vec<_> = self.refused.iter().map(|refused| &refused.message).collect();
+        all.sort_unstable_by_key(|message| message.id);
+        all.into_iter().take(RelayReport::MAX_LISTED).cloned().collect()
     }
 
     pub(super) fn push(&mut self, outcome: Unsettled, now: Instant) {
-        if self.len() == 0 {
+        if self.waiting.is_empty() && self.batch.is_empty() {
             (self.lingering_since, self.previous_batch) = (now, 0);
         }
-        self.waiting.push_back(outcome);
+        match self.refused.iter_mut().find(|refused| refused.key.is_some() && refused.key == outcome.key) {
+            Some(refused) => refused.outcomes.push_back(outcome),
+            None => self.waiting.push_back(outcome),
+        }
     }
 
     /// Removes and returns the matching outcomes that have not been sent.
-    pub(super) fn discard(&mut self, matches: impl Fn(&RecordRef) -> bool) -> VecDeque<Unsettled> {
-        let (discarded, kept) =
-            self.waiting.drain(..).partition(|outcome| matches(&outcome.settlement.record));
-        self.waiting = kept;
+    pub(super) fn discard(&mut self, matches: impl Fn(&RecordRef) -> bool) -> Vec<Unsettled> {
+        let mut discarded = self.discard_refused(&matches);
+        discarded.extend(self.extract(|outcome| matches(&outcome.settlement.record)));
         discarded
+    }
+
+    /// The same for the outcomes that are set aside.
+    pub(super) fn discard_refused(&mut self, matches: impl Fn(&RecordRef) -> bool) -> Vec<Unsettled> {
+        let (mut discarded, mut is_in_use) = (Vec::new(), self.source == Source::Refused);
+        self.refused.retain_mut(|refused| {
+            if std::mem::take(&mut is_in_use) {
+                return true;
+            }
+            while let Some(outcome) = refused.outcomes.pop_front_if(|first| matches(&first.settlement.record))
+            {
+                discarded.push(outcome);
+            }
+            !refused.outcomes.is_empty()
+        });
+        discarded
+    }
+
+    /// Removes the matching outcomes from the queues, in order.
+    fn extract(&mut self, matches: impl Fn(&Unsettled) -> bool) -> Vec<Unsettled> {
+        let mut found = Vec::new();
+        self.parts.iter_mut().for_each(|part| found.extend(part.extract_if(.., |outcome| matches(outcome))));
+        self.parts.retain(|part| !part.is_empty());
+        let (matching, kept): (VecDeque<_>, _) = self.waiting.drain(..).partition(matches);
+        self.waiting = kept;
+        found.extend(matching);
+        found
     }
 
     /// When the next batch is due, unless there is none or one is in flight.
     pub(super) fn timeout(&self) -> Option<Instant> {
-        if self.in_flight || self.len() == 0 {
+        if self.in_flight {
             return None;
+        }
+        if !self.batch.is_empty() {
+            return self.backoff.retry_at();
+        }
+        if !self.parts.is_empty() {
+            return self.search_at.or(Some(self.lingering_since));
         }
         let load =
             if self.waiting.len() < self.enough { self.previous_batch / OUTCOMES_PER_STATEMENT } else { 1 };
         let factor = u32::try_from(load.clamp(1, MAX_LINGER_FACTOR)).unwrap_or(1);
-        self.backoff.retry_at().or(Some(self.lingering_since + self.linger * factor))
+        let lingering = (!self.waiting.is_empty()).then(|| self.lingering_since + self.linger * factor);
+        lingering.into_iter().chain(self.retry_at()).min()
+    }
+
+    fn retry_at(&self) -> Option<Instant> {
+        self.refused.front().map(|_| self.refused_backoff.retry_at().unwrap_or(self.lingering_since))
     }
 
     /// The batch to write now. `flush` skips the linger time.
     pub(super) fn next_batch(&mut self, flush: bool, now: Instant) -> Option<Vec<Settlement>> {
-        let is_urgent = !self.is_failing() && (flush || self.waiting.len() >= self.max_batch);
-        if now < self.timeout()? && !is_urgent {
+        let is_next = self.batch.is_empty() && self.parts.is_empty() && !self.waiting.is_empty();
+        if now < self.timeout()? && !(is_next && (flush || self.waiting.len() >= self.max_batch)) {
             return None;
         }
         if self.batch.is_empty() {
-            self.batch.extend(self.waiting.drain(..self.waiting.len().min(self.max_batch)));
+            self.batch = self.take_batch(now)?;
         }
         self.in_flight = true;
         Some(self.batch.iter().map(|outcome| outcome.settlement.clone()).collect())
     }
 
+    fn take_batch(&mut self, now: Instant) -> Option<Vec<Unsettled>> {
+        if let Some(part) = self.parts.pop_front() {
+            self.source = Source::Part;
+            Some(part)
+        } else if self.retry_at().is_some_and(|at| now >= at) {
+            self.source = Source::Refused;
+            Some(vec![self.refused.front_mut()?.outcomes.pop_front()?])
+        } else {
+            Some(self.waiting.drain(..self.waiting.len().min(self.max_batch)).collect())
+        }
+    }
+
     pub(super) fn succeeded(&mut self, now: Instant) -> Vec<Unsettled> {
-        (self.in_flight, self.backoff, self.rejected_since) = (false, Backoff::default(), None);
+        (self.in_flight, self.backoff, self.search_at) = (false, Backoff::default(), None);
+        (self.rejected_since, self.is_all_refused) = (None, false);
         (self.lingering_since, self.previous_batch) = (now, self.batch.len());
+        if std::mem::take(&mut self.source) == Source::Refused
+            && let Some(Refused { mut outcomes, .. }) = self.refused.pop_front()
+        {
+            self.refused_backoff = Backoff::default();
+            while !outcomes.is_empty() {
+                self.parts.push_back(outcomes.drain(..outcomes.len().min(self.max_batch)).collect());
+            }
+        }
         std::mem::take(&mut self.batch)
     }
 
-    pub(super) fn failed(&mut self, kind: ErrorKind, now: Instant, random: &mut fastrand::Rng) {
+    /// Returns the record that this failure has shown to be refused, if any.
+    pub(super) fn failed(
+        &mut self,
+        error: &Error,
+        now: Instant,
+        random: &mut fastrand::Rng,
+    ) -> Option<Ticket> {
+        let kind = error.kind();
         let is_transient = matches!(kind, ErrorKind::Unavailable | ErrorKind::Conflict | ErrorKind::ReadOnly);
         self.rejected_since = (!is_transient).then(|| self.rejected_since.unwrap_or(now));
         self.in_flight = false;
-        self.backoff.failed(now, random);
+        if kind != ErrorKind::Database {
+            self.backoff.failed(now, random);
+            return None;
+        }
+        let mut batch = std::mem::take(&mut self.batch);
+        self.backoff = Backoff::default();
+        let source = std::mem::take(&mut self.source);
+        self.is_all_refused |= source == Source::Waiting;
+        if source == Source::Refused {
+            self.refused.front_mut()?.outcomes.push_front(batch.pop()?);
+            self.refused.rotate_left(1);
+            self.refused_backoff.failed(now, random);
+            return None;
+        }
+        self.search_at = Some(now + SEARCH_PAUSE);
+        if batch.len() > 1 {
+            self.parts.push_front(batch.split_off(batch.len() / 2));
+            self.parts.push_front(batch);
+            return None;
+        }
+        let (ticket, key) = batch.first().map(|outcome| (outcome.ticket, outcome.key.clone()))?;
+        batch.extend(self.extract(|outcome| key.is_some() && outcome.key == key));
+        if self.refused.is_empty() {
+            self.refused_backoff = Backoff::default();
+            self.refused_backoff.failed(now, random);
+        }
+        let message = UnsettledMessage { id: ticket.id, reason: error.to_string() };
+        self.refused.push_back(Refused { outcomes: batch.into(), key, message });
+        Some(ticket)
     }
 }
 
@@ -124,19 +291,21 @@ mod tests {
     use super::*;
     use crate::{Lane, MessageId, Outcome, Position};
 
+    fn outcome(sequence: i64, key: &str) -> Unsettled {
+        let (id, position) = (MessageId::generate(), Position::from_sequence(sequence));
+        let record = RecordRef { id, position, lane: Lane(0), token: 1 };
+        let (settlement, key) =
+            (Settlement { record, outcome: Outcome::Processed }, Some(Key::new("key", key)));
+        Unsettled { ticket: Ticket { id, serial: 0 }, to: 0, key, settlement, is_awaited: false }
+    }
+
     /// How long one outcome waits after a batch of this size.
     fn wait_after(outcomes: i64, window_rows: usize) -> Duration {
         let now = crate::clock::test_instant();
         let mut settler = Settler::new(&Settings { window_rows, ..Settings::default() }, now);
-        let push = |settler: &mut Settler, sequence| {
-            let (id, position) = (MessageId::generate(), Position::from_sequence(sequence));
-            let record = RecordRef { id, position, lane: Lane(0), token: 1 };
-            let settlement = Settlement { record, outcome: Outcome::Processed };
-            settler.push(Unsettled { ticket: Ticket { id, serial: 0 }, to: 0, settlement }, now);
-        };
-        (0..outcomes).for_each(|sequence| push(&mut settler, sequence));
+        (0..outcomes).for_each(|sequence| settler.push(outcome(sequence, "a"), now));
         assert!(settler.next_batch(true, now).is_some());
-        push(&mut settler, outcomes);
+        settler.push(outcome(outcomes, "a"), now);
         settler.succeeded(now);
         settler.timeout().unwrap() - now
     }
@@ -146,5 +315,33 @@ mod tests {
         let millis = Duration::from_millis;
         assert_eq!([1, 15, 40, 500].map(|outcomes| wait_after(outcomes, 4_096)), [2, 2, 10, 20].map(millis));
         assert_eq!(wait_after(500, 8), millis(2), "but not in a small buffer");
+    }
+
+    #[test]
+    fn a_refused_row_holds_back_only_the_later_outcomes_of_its_key() {
+        let (mut now, random) = (crate::clock::test_instant(), &mut fastrand::Rng::with_seed(1));
+        let mut settler = Settler::new(&Settings::default(), now);
+        (0..)
+            .zip(["a", "b", "a", "b", "a", "c", "a"])
+            .for_each(|(n, key)| settler.push(outcome(n, key), now));
+        let mut write = |settler: &mut Settler, refused: i64| {
+            let mut written = Vec::new();
+            for _ in 0..20 {
+                now += Duration::from_secs(3);
+                let Some(batch) = settler.next_batch(true, now) else { break };
+                if batch.iter().any(|one| one.record.position.major == refused) {
+                    settler.failed(&Error::new(ErrorKind::Database, "refused"), now, random);
+                } else {
+                    written.extend(
+                        settler.succeeded(now).iter().map(|one| one.settlement.record.position.major),
+                    );
+                }
+            }
+            written
+        };
+        assert_eq!(write(&mut settler, 2), [0, 1, 3, 5]);
+        assert!(settler.is_done() && settler.len() == 3 && settler.report()[0].reason == "refused");
+        assert_eq!(write(&mut settler, -1), [2, 4, 6]);
+        assert!(settler.len() == 0 && settler.report().is_empty());
     }
 }

@@ -2,14 +2,15 @@
 
 mod quota;
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::time::Instant;
 
 use hashbrown::HashMap;
 
 pub(super) use self::quota::{Capacity, Quota};
-use super::protocol::{Attempt, Ticket};
+use super::health::Pick;
+use super::protocol::{Attempt, Group, Start, TargetId, Ticket};
 use crate::id::MessageId;
 use crate::record::{Key, Lane, Position, Record};
 use crate::relay::config::Config;
@@ -20,6 +21,8 @@ enum Stage {
     Queued,
     /// In the ready queue of its destination.
     Ready,
+    /// First of its key, but waits with its group for its target.
+    Held,
     InFlight,
     /// The attempt has ended. The entry stays until no fetch can return the record any more.
     Finished,
@@ -32,6 +35,7 @@ pub(super) struct Metadata {
     pub(super) position: Position,
     pub(super) key: Option<Key>,
     pub(super) to: usize,
+    pub(super) group: Group,
     pub(super) scheduled: bool,
     /// Its lane was reset after it was admitted, so its position may now belong to another row.
     pub(super) outdated: bool,
@@ -45,6 +49,8 @@ struct Entry {
     token: i64,
     stage: Stage,
     suspect: bool,
+    /// Whether its row counts against the quota. See [`Buffer::set_aside`].
+    is_counted: bool,
 }
 
 #[derive(Debug)]
@@ -71,7 +77,31 @@ struct Share {
     quota: Quota,
     /// Suspects come first.
     ready: VecDeque<MessageId>,
+    /// No queue is empty.
+    held: BTreeMap<Group, VecDeque<MessageId>>,
     in_flight: usize,
+    in_flight_by_target: HashMap<TargetId, usize>,
+}
+
+impl Share {
+    fn leave(&mut self, stage: Stage, id: MessageId, group: Group) {
+        let remove = |queue: &mut VecDeque<_>| {
+            if queue.pop_back_if(|last| *last == id).is_none() {
+                queue.iter().position(|other| *other == id).and_then(|index| queue.remove(index));
+            }
+            queue.is_empty()
+        };
+        match stage {
+            Stage::Ready => drop(remove(&mut self.ready)),
+            Stage::Held if self.held.get_mut(&group).is_some_and(remove) => drop(self.held.remove(&group)),
+            Stage::InFlight => {
+                self.in_flight -= 1;
+                let count = self.in_flight_by_target.entry(group.target);
+                count.and_replace_entry_with(|_, count| (count > 1).then(|| count - 1));
+            }
+            Stage::Queued | Stage::Held | Stage::Finished => {}
+        }
+    }
 }
 
 #[derive(Debug)]
@@ -81,14 +111,21 @@ pub(super) struct Buffer {
     /// Keys that admit nothing until this record has left. See [`Self::suspend_key`].
     suspended: HashMap<Key, MessageId>,
     shares: Vec<Share>,
+    /// How many more rows can be set aside.
+    spare_rows: usize,
     serial: u64,
 }
 
 impl Buffer {
     pub(super) fn new(config: &Config) -> Self {
-        let share = |to| Share { quota: Quota::new(config, to), ready: VecDeque::new(), in_flight: 0 };
+        let share = |to| {
+            let (ready, held, in_flight_by_target) = Default::default();
+            Share { quota: Quota::new(config, to), ready, held, in_flight: 0, in_flight_by_target }
+        };
         let shares = (0..config.destinations.len()).map(share).collect();
-        Self { entries: HashMap::new(), keys: HashMap::new(), suspended: HashMap::new(), shares, serial: 0 }
+        let (entries, keys, suspended) = Default::default();
+        let spare_rows = config.settings.window_rows.saturating_mul(4);
+        Self { entries, keys, suspended, shares, spare_rows, serial: 0 }
     }
 
     pub(super) fn len(&self) -> usize {
@@ -127,6 +164,15 @@ impl Buffer {
         self.shares[to].in_flight
     }
 
+    pub(super) fn in_flight_at(&self, to: usize, target: TargetId) -> usize {
+        let share = &self.shares[to];
+        if target == TargetId::NONE {
+            share.in_flight
+        } else {
+            share.in_flight_by_target.get(&target).copied().unwrap_or(0)
+        }
+    }
+
     pub(super) fn is_in_flight(&self, ticket: Ticket) -> bool {
         self.entries
             .get(&ticket.id)
@@ -137,12 +183,50 @@ impl Buffer {
         !self.shares[to].ready.is_empty()
     }
 
+    pub(super) fn next_ready(&self, to: usize, pick: Pick) -> Option<(MessageId, Group)> {
+        let ready = &self.shares[to].ready;
+        let id = if pick == Pick::Oldest { ready.front() } else { ready.back() }?;
+        Some((*id, self.entries[id].metadata.group))
+    }
+
+    /// The held records of each group, oldest first.
+    pub(super) fn held(&self, to: usize) -> impl ExactSizeIterator<Item = (Group, &VecDeque<MessageId>)> {
+        self.shares[to].held.iter().map(|(group, queue)| (*group, queue))
+    }
+
+    pub(super) fn held_len(&self, to: usize, group: Group) -> usize {
+        self.shares[to].held.get(&group).map_or(0, VecDeque::len)
+    }
+
+    /// Moves a record from the ready queue, if it is there, to the queue of its group.
+    pub(super) fn hold(&mut self, id: MessageId) {
+        if self.entries[&id].stage == Stage::Ready {
+            self.set_stage(id, Stage::Held);
+        }
+    }
+
+    /// The held records beyond the allowance of their group, newest first.
+    pub(super) fn overflow(
+        &self,
+        allowance: impl Fn(usize, Group) -> Option<usize>,
+    ) -> Vec<(MessageId, Metadata)> {
+        let groups = (0..self.shares.len()).flat_map(|to| self.held(to).map(move |group| (to, group)));
+        let excess =
+            groups.filter_map(|(to, (group, queue))| Some(queue.iter().skip(allowance(to, group)?).rev()));
+        excess.flatten().map(|id| (*id, self.entries[id].metadata.clone())).collect()
+    }
+
+    /// The record that was admitted first.
+    pub(super) fn earlier(&self, first: MessageId, second: MessageId) -> MessageId {
+        std::cmp::min_by_key(first, second, |id| self.entries[id].serial)
+    }
+
     pub(super) fn has_suspect(&self, to: usize) -> bool {
         self.shares[to].ready.front().is_some_and(|id| self.entries[id].suspect)
     }
 
     /// How many more records of a key may be buffered for a destination. A congested destination takes none that would
-    /// wait for another destination.
+    /// wait for another destination or for a held record.
     pub(super) fn key_room(&self, key: &Key, to: usize) -> usize {
         if self.suspended.contains_key(key) {
             return 0;
@@ -151,7 +235,8 @@ impl Buffer {
         let Some(queue) = self.keys.get(key) else { return quota.key_limit() };
         let waits_elsewhere =
             || queue.ids().next_back().is_some_and(|id| self.entries[&id].metadata.to != to);
-        if quota.is_congested() && waits_elsewhere() {
+        let is_held = || queue.ids().next().is_some_and(|id| self.entries[&id].stage == Stage::Held);
+        if quota.is_congested() && (waits_elsewhere() || is_held()) {
             0
         } else {
             quota.key_limit().saturating_sub(queue.len())
@@ -168,20 +253,47 @@ impl Buffer {
         true
     }
 
+    /// Admits nothing more of a record's key until the record has left.
+    pub(super) fn stop_key(&mut self, ticket: Ticket) {
+        if let Some(key) = self.get(ticket).and_then(|record| record.key.clone()) {
+            self.suspended.insert(key, ticket.id);
+        }
+    }
+
+    /// Stops counting a finished record against the quota, because it may stay for long. That has its own limit.
+    pub(super) fn set_aside(&mut self, ticket: Ticket) {
+        if let Some(entry) = self.entries.get_mut(&ticket.id).filter(|entry| entry.serial == ticket.serial)
+            && entry.is_counted
+            && entry.record.is_none()
+            && self.spare_rows > 0
+        {
+            entry.is_counted = false;
+            self.spare_rows -= 1;
+            self.shares[entry.metadata.to].quota.remove_row();
+        }
+    }
+
+    /// Whether several records of a key are buffered.
+    pub(super) fn has_queue(&self, key: &Key) -> bool {
+        self.keys.get(key).is_some_and(|queue| queue.len() > 1)
+    }
+
     /// The destination of the last buffered record of a key.
     pub(super) fn last_destination(&self, key: &Key) -> Option<usize> {
         Some(self.entries[&self.keys.get(key)?.ids().next_back()?].metadata.to)
     }
 
-    pub(super) fn insert(&mut self, record: Record, to: usize, token: i64) {
+    pub(super) fn insert(&mut self, record: Record, to: usize, group: Group, token: i64) {
         let Record { id, lane, position, held_back: scheduled, .. } = record;
         let metadata =
-            Metadata { lane, position, key: record.key().cloned(), to, scheduled, outdated: false };
+            Metadata { lane, position, key: record.key().cloned(), to, group, scheduled, outdated: false };
         self.shares[to].quota.add(record.size());
         self.serial += 1;
         let (record, serial) = (Some(Arc::new(record)), self.serial);
-        self.entries
-            .insert(id, Entry { metadata, record, serial, token, stage: Stage::Queued, suspect: false });
+        self.entries.insert(
+            id,
+            Entry { metadata, record, serial, token, stage: Stage::Queued, suspect: false, is_counted: true },
+        );
         self.enqueue(id);
     }
 
@@ -201,34 +313,41 @@ impl Buffer {
             if let Some((_, displaced)) = second.filter(|_| index == 0) {
                 self.set_stage(displaced, Stage::Queued);
             }
-            self.set_stage(first, Stage::Ready);
+            self.promote(first);
+        }
+    }
+
+    /// Makes the first record of a key ready, unless it is held.
+    fn promote(&mut self, id: MessageId) {
+        if self.entries[&id].stage == Stage::Queued {
+            self.set_stage(id, Stage::Ready);
         }
     }
 
     /// The only place where the stage, the ready queues and the in-flight counts change together.
     fn set_stage(&mut self, id: MessageId, stage: Stage) {
         let Some(entry) = self.entries.get_mut(&id).filter(|entry| entry.stage != stage) else { return };
-        let (share, suspect) = (&mut self.shares[entry.metadata.to], entry.suspect);
-        match std::mem::replace(&mut entry.stage, stage) {
-            Stage::Ready => {
-                share.ready.iter().position(|other| *other == id).and_then(|index| share.ready.remove(index));
-            }
-            Stage::InFlight => share.in_flight -= 1,
-            Stage::Queued | Stage::Finished => {}
-        }
+        let (share, suspect, group) =
+            (&mut self.shares[entry.metadata.to], entry.suspect, entry.metadata.group);
+        share.leave(std::mem::replace(&mut entry.stage, stage), id, group);
         match stage {
             Stage::Ready if suspect => {
                 share.ready.insert(share.ready.partition_point(|other| self.entries[other].suspect), id);
             }
             Stage::Ready => share.ready.push_back(id),
-            Stage::InFlight => share.in_flight += 1,
+            Stage::Held => share.held.entry(group).or_default().push_back(id),
+            Stage::InFlight => {
+                share.in_flight += 1;
+                if group.target != TargetId::NONE {
+                    *share.in_flight_by_target.entry(group.target).or_default() += 1;
+                }
+            }
             Stage::Queued | Stage::Finished => {}
         }
     }
 
-    /// Starts the next record of a destination. Keys are served round-robin.
-    pub(super) fn start(&mut self, to: usize) -> Option<Attempt> {
-        let id = *self.shares[to].ready.front()?;
+    /// Starts a ready or held record.
+    pub(super) fn start(&mut self, id: MessageId, start: Start) -> Option<Attempt> {
         self.set_stage(id, Stage::InFlight);
         let entry = &self.entries[&id];
         if let Some(queue) = entry.metadata.key.as_ref().and_then(|key| self.keys.get_mut(key)) {
@@ -239,7 +358,9 @@ impl Buffer {
         Some(Attempt {
             ticket,
             record: entry.record.clone()?,
-            to,
+            to: entry.metadata.to,
+            group: entry.metadata.group,
+            start,
             token: entry.token,
             suspect: entry.suspect,
         })
@@ -251,9 +372,15 @@ impl Buffer {
     }
 
     /// Returns a record that was not delivered to its queue.
-    pub(super) fn requeue(&mut self, id: MessageId) {
+    pub(super) fn requeue(&mut self, id: MessageId, group: impl FnOnce(usize, &Record) -> Group) {
         self.set_stage(id, Stage::Queued);
+        if let Some(Entry { metadata, record: Some(record), .. }) = self.entries.get_mut(&id) {
+            metadata.group = group(metadata.to, record);
+        }
         self.enqueue(id);
+        if self.entries[&id].metadata.group.is_repeat {
+            self.hold(id);
+        }
     }
 
     pub(super) fn drop_payload(&mut self, id: MessageId) {
@@ -274,7 +401,7 @@ impl Buffer {
         };
         queue.active = None;
         if let Some(&(_, next)) = queue.waiting.front() {
-            self.set_stage(next, Stage::Ready);
+            self.promote(next);
         } else {
             self.shares[queue.counted_by].quota.remove_key();
             self.keys.remove(key);
@@ -287,7 +414,11 @@ impl Buffer {
         self.drop_payload(id);
         self.resume_key(id);
         if let Some(entry) = self.entries.remove(&id) {
-            self.shares[entry.metadata.to].quota.remove_row();
+            if entry.is_counted {
+                self.shares[entry.metadata.to].quota.remove_row();
+            } else {
+                self.spare_rows += 1;
+            }
             if let Some(key) = entry.metadata.key.filter(|key| self.suspended.get(key) == Some(&id)) {
                 self.suspended.remove(&key);
             }
@@ -307,7 +438,7 @@ impl Buffer {
         let mut unstarted = Vec::new();
         for (id, entry) in self.entries.iter_mut().filter(|(_, entry)| entry.metadata.lane == lane) {
             entry.metadata.outdated = true;
-            if matches!(entry.stage, Stage::Queued | Stage::Ready) {
+            if matches!(entry.stage, Stage::Queued | Stage::Ready | Stage::Held) {
                 unstarted.push((*id, entry.metadata.key.clone()));
             }
         }
@@ -344,11 +475,12 @@ impl Buffer {
         }
         let first_excess = |queue: &KeyQueue| {
             let mut records = queue.ids().map(|id| &self.entries[&id].metadata).enumerate();
+            let is_held = self.entries[&queue.ids().next()?].stage == Stage::Held;
             let (head, mut is_mixed) = (records.next()?.1.to, false);
             let (_, first) = records.find(|(index, record)| {
                 let quota = self.quota(record.to);
                 is_mixed |= record.to != head;
-                quota.is_congested() && (is_mixed || *index >= quota.key_limit())
+                quota.is_congested() && (is_mixed || is_held || *index >= quota.key_limit())
             })?;
             Some(first.clone())
         };
@@ -383,10 +515,11 @@ impl Buffer {
             let entries = || self.entries.values().filter(|entry| entry.metadata.to == to);
             let count = |stage| entries().filter(|entry| entry.stage == stage).count();
             share.quota.check(
-                entries().count(),
+                entries().filter(|entry| entry.is_counted).count(),
                 entries().filter_map(|entry| entry.record.as_deref()).map(Record::size).sum(),
             );
             assert_eq!((share.ready.len(), share.in_flight), (count(Stage::Ready), count(Stage::InFlight)));
+            assert_eq!(share.held.values().map(VecDeque::len).sum::<usize>(), count(Stage::Held));
         }
         for queue in self.keys.values() {
             assert!(queue.len() > 0 && queue.waiting.iter().is_sorted_by_key(|(position, _)| position));
@@ -409,13 +542,13 @@ mod tests {
     #[test]
     fn a_lost_lane_leaves_nothing_buffered_and_its_tickets_are_void() {
         let (mut buffer, record) = (Buffer::new(&Config::with_window(8)), test_record(1));
-        buffer.insert(record.clone(), 0, 7);
-        let ticket = buffer.start(0).unwrap().ticket;
+        buffer.insert(record.clone(), 0, Group::default(), 7);
+        let ticket = buffer.start(record.id, Attempt::numbered(1).start).unwrap().ticket;
         buffer.finish(ticket.id);
         buffer.reset_lane(Lane(0));
         assert!(buffer.abandon(Lane(0), |_, _| true).is_empty());
         assert_eq!(buffer.len(), 0);
-        buffer.insert(record, 0, 8);
+        buffer.insert(record, 0, Group::default(), 8);
         assert!(buffer.get(ticket).is_none() && buffer.has_ready(0));
         buffer.check();
     }

@@ -82,6 +82,11 @@ impl Quota {
         self.keys -= 1;
     }
 
+    /// The size of the share.
+    pub(crate) fn rows(&self) -> usize {
+        self.share.rows
+    }
+
     /// Whether one more record fits. The last one may exceed the share of bytes.
     pub(crate) fn fits(&self) -> bool {
         self.rows < self.share.rows && self.bytes < self.share.bytes

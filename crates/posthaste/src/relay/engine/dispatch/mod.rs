@@ -1,17 +1,21 @@
 //! Decides which buffered record starts next.
 
-mod breaker;
+mod allowance;
 mod rate_limit;
 mod recovery;
 
-use std::time::{Duration, Instant};
+use std::sync::Arc;
+use std::time::Instant;
 
-use self::breaker::Breaker;
+pub(super) use self::allowance::TARGET_CURSORS;
+use self::allowance::{TargetCursors, allowance};
 use self::rate_limit::RateLimiter;
 use self::recovery::Recovery;
 use super::buffer::Buffer;
-use super::protocol::{Attempt, DestinationStatus};
-use crate::publisher::FailureClass;
+use super::health::{Health, Pick};
+use super::protocol::{Attempt, DestinationStatus, Group, TargetId};
+use crate::id::MessageId;
+use crate::record::Record;
 use crate::relay::config::Config;
 
 /// Everything that can keep attempts to one destination from starting.
@@ -19,36 +23,42 @@ use crate::relay::config::Config;
 struct Gate {
     /// `None` until the store has said whether an operator paused it.
     paused: Option<bool>,
-    breaker: Breaker,
+    health: Health,
+    cursors: TargetCursors,
     limiter: RateLimiter,
-    max_in_flight: usize,
-    succeeded_at: Option<Instant>,
 }
 
 #[derive(Debug)]
 pub(super) struct Dispatcher {
+    config: Arc<Config>,
     gates: Vec<Gate>,
     recovery: Recovery,
 }
 
 impl Dispatcher {
-    pub(super) fn new(config: &Config) -> Self {
-        let gates = config.destinations.iter().map(|destination| Gate {
+    pub(super) fn new(config: Arc<Config>, now: Instant) -> Self {
+        let gates = config.destinations.iter().enumerate().map(|(to, destination)| Gate {
             paused: None,
-            breaker: Breaker::default(),
+            health: Health::new(to, destination, now),
+            cursors: TargetCursors::default(),
             limiter: RateLimiter::new(destination.rate_limit),
-            max_in_flight: destination.max_in_flight,
-            succeeded_at: None,
         });
-        Self { gates: gates.collect(), recovery: Recovery::default() }
+        Self { gates: gates.collect(), recovery: Recovery::default(), config }
     }
 
     pub(super) fn recovery(&mut self) -> &mut Recovery {
         &mut self.recovery
     }
 
+    pub(super) fn health(&self, to: usize) -> &Health {
+        &self.gates[to].health
+    }
+
+    pub(super) fn health_mut(&mut self, to: usize) -> &mut Health {
+        &mut self.gates[to].health
+    }
+
     pub(super) fn tick(&mut self, buffer: &mut Buffer, now: Instant) {
-        self.gates.iter_mut().for_each(|gate| gate.breaker.tick(now, |ticket| buffer.is_in_flight(ticket)));
         if self.recovery.expire(now) {
             buffer.clear_suspects();
         }
@@ -59,43 +69,100 @@ impl Dispatcher {
         if self.recovery.is_isolating(now) {
             return None;
         }
-        let mut available = (0..self.gates.len()).filter(|to| self.may_start(*to, buffer, now));
-        let suspect = available.clone().find(|to| buffer.has_suspect(*to));
-        let to = suspect.or_else(|| available.next().filter(|_| self.recovery.wanted().is_none()))?;
-        let attempt = buffer.start(to)?;
-        self.gates[to].breaker.started(attempt.ticket);
-        self.gates[to].limiter.started(now);
+        let mut choose = |suspects_only: bool| {
+            (0..self.gates.len()).find_map(|to| {
+                let is_eligible = self.is_open(to, buffer, now) && (!suspects_only || buffer.has_suspect(to));
+                Some((to, is_eligible.then(|| self.choose(to, buffer, now))??))
+            })
+        };
+        let (to, id) = choose(true).or_else(|| self.recovery.wanted().is_none().then(|| choose(false))?)?;
+        let gate = &mut self.gates[to];
+        let attempt = buffer.start(id, gate.health.next_start(now))?;
+        gate.health.started(&attempt, buffer);
+        gate.limiter.started(now);
         if attempt.suspect {
             self.recovery.isolate(attempt.ticket, now);
         }
         Some(attempt)
     }
 
-    fn may_start(&self, to: usize, buffer: &Buffer, now: Instant) -> bool {
+    fn is_open(&self, to: usize, buffer: &Buffer, now: Instant) -> bool {
         let gate = &self.gates[to];
-        buffer.has_ready(to)
-            && buffer.in_flight_to(to) < gate.max_in_flight
+        buffer.in_flight_to(to) < self.config.destinations[to].max_in_flight
             && gate.paused == Some(false)
-            && gate.breaker.may_start()
             && gate.limiter.not_before(now).is_none()
     }
 
-    /// The destination accepted or refused a record. Returns whether that ended an outage.
-    pub(super) fn answered(&mut self, to: usize, accepted_at: Option<Instant>) -> bool {
-        let gate = &mut self.gates[to];
-        gate.succeeded_at = accepted_at.or(gate.succeeded_at);
-        gate.breaker.answered()
+    /// The record that has waited longest, among those whose target takes one now. Ready records of other targets are held.
+    fn choose(&self, to: usize, buffer: &mut Buffer, now: Instant) -> Option<MessageId> {
+        let health = &self.gates[to].health;
+        let mut ready = None;
+        if let Some(pick) =
+            buffer.has_ready(to).then(|| health.permit(Group::default(), buffer, now)).flatten()
+        {
+            while let Some((id, group)) = buffer.next_ready(to, pick).filter(|_| ready.is_none()) {
+                match health.permit(group, buffer, now) {
+                    Some(own) if own == pick => ready = Some(id),
+                    _ => buffer.hold(id),
+                }
+            }
+            if pick == Pick::Newest && ready.is_some() {
+                return ready;
+            }
+        }
+        let held = buffer.held(to).filter_map(|(group, queue)| match health.permit(group, buffer, now)? {
+            Pick::Oldest => queue.front().copied(),
+            Pick::Newest => queue.back().copied(),
+        });
+        held.chain(ready).reduce(|first, second| buffer.earlier(first, second))
     }
 
-    /// The destination is down or throttling. Returns the pause, if a new one begins.
-    pub(super) fn unavailable(
+    /// Records a success. Returns whether rows that wait for a sweep can now be delivered.
+    pub(super) fn accepted(&mut self, attempt: &Attempt, now: Instant) -> bool {
+        let gate = &mut self.gates[attempt.to];
+        let has_backlog = gate.health.accepted(attempt, now);
+        gate.cursors.accepted(attempt.group.target, has_backlog, now);
+        has_backlog
+    }
+
+    pub(super) fn group(&self, to: usize, record: &Record) -> Group {
+        let target = self.config.destinations[to]
+            .targets
+            .of(record)
+            .map_or(TargetId::NONE, |name| TargetId::of(&name));
+        Group { target, is_repeat: self.gates[to].health.has_failed(record.id) }
+    }
+
+    /// How many records of a group may be held in memory, if that is limited.
+    pub(super) fn allowance(&self, to: usize, group: Group, buffer: &Buffer, now: Instant) -> Option<usize> {
+        allowance(&self.gates[to].health, buffer, to, group, now)
+    }
+
+    /// The target cursor that is to read a row beyond its group's allowance. Without one, a sweep finds the row.
+    pub(super) fn defer(
         &mut self,
         to: usize,
-        class: FailureClass,
+        group: Group,
+        is_scheduled: bool,
         now: Instant,
-        random: &mut fastrand::Rng,
-    ) -> Option<Duration> {
-        self.gates[to].breaker.open(class, now, random)
+    ) -> Option<usize> {
+        let gate = &mut self.gates[to];
+        let cursor = gate.cursors.of(group.target).filter(|_| !group.is_repeat && !is_scheduled);
+        if cursor.is_none() {
+            gate.health.swept(group.target, now);
+        }
+        Some(to * TARGET_CURSORS + cursor?)
+    }
+
+    /// How many rows a target cursor should read now.
+    pub(super) fn demand(&self, cursor: usize, buffer: &Buffer, now: Instant) -> usize {
+        let to = cursor / TARGET_CURSORS;
+        let Some(target) = self.gates[to].cursors.owner(cursor % TARGET_CURSORS) else { return 0 };
+        let group = Group { target, is_repeat: false };
+        self.allowance(to, group, buffer, now).map_or(usize::MAX, |allowance| {
+            let room = allowance.saturating_sub(buffer.held_len(to, group));
+            if room * 2 >= allowance { room } else { 0 }
+        })
     }
 
     /// Returns whether this changed anything for an operator.
@@ -107,24 +174,23 @@ impl Dispatcher {
         self.gates[to].paused == Some(true)
     }
 
-    pub(super) fn is_down(&self, to: usize) -> bool {
-        self.gates[to].breaker.outage().is_some()
+    /// Nothing starts before the store has said which destinations are paused.
+    pub(super) fn awaits_pauses(&self) -> bool {
+        self.gates.iter().any(|gate| gate.paused.is_none())
     }
 
-    pub(super) fn timeouts(&self, now: Instant) -> impl Iterator<Item = Instant> {
-        let of_gate = move |gate: &Gate| {
-            [gate.breaker.outage().map(|outage| outage.retry_at), gate.limiter.not_before(now)]
-        };
-        self.gates.iter().flat_map(of_gate).flatten().chain(self.recovery.timeouts())
+    pub(super) fn timeouts(&self, buffer: &Buffer, now: Instant) -> impl Iterator<Item = Instant> {
+        let gates = self.gates.iter();
+        gates
+            .flat_map(move |gate| gate.health.timeouts(buffer).chain(gate.limiter.not_before(now)))
+            .chain(self.recovery.timeouts())
     }
 
     pub(super) fn status(&self, to: usize, buffer: &Buffer) -> DestinationStatus {
-        let (outage, succeeded_at) = (self.gates[to].breaker.outage(), self.gates[to].succeeded_at);
         DestinationStatus {
-            outage,
             paused: self.is_paused(to),
             in_flight: buffer.in_flight_to(to),
-            succeeded_at,
+            succeeded_at: self.gates[to].health.succeeded_at(),
         }
     }
 }

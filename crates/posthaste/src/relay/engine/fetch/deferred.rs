@@ -3,14 +3,16 @@
 //! Every key follows exactly one cursor: the lane's tail if it has no entry here, otherwise the cursor of its entry.
 
 use std::collections::BTreeMap;
-use std::hash::{DefaultHasher, Hash, Hasher};
 
 use hashbrown::HashMap;
 
+use super::members::{Members, fingerprint};
 use crate::record::{Key, Position};
 
 /// The first batch of a key that was blocked. It grows with every fetch, so that little is discarded if the key fails again.
 const FIRST_BATCH: usize = 16;
+/// How much more memory a key with its own cursor takes than a member of a shared one.
+const OWN_WEIGHT: usize = 20;
 
 /// The positions after `after`, up to and including `last`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -53,19 +55,12 @@ pub(super) enum Cursor {
     Key(Option<usize>),
     /// Shared by the keys and unkeyed rows that wait for room in this destination's share.
     Destination(usize),
+    /// Shared by those that wait for one target, which is taking records but has used up its allowance.
+    Target(usize),
     /// The running sweep.
     Sweep,
-    /// The next sweep, for keys that wait for a scheduled row or for another relay.
+    /// The next sweep, for keys that wait for a scheduled row, a failing target or another relay.
     NextSweep,
-}
-
-/// A 128-bit hash that stands in for a key, so that memory use does not depend on key lengths.
-pub(super) fn fingerprint(key: &Key) -> u128 {
-    let mut hasher = DefaultHasher::new();
-    (key.aggregate_type(), key.aggregate_id()).hash(&mut hasher);
-    let high = hasher.finish();
-    hasher.write_u8(0);
-    u128::from(high) << 64 | u128::from(hasher.finish())
 }
 
 #[derive(Debug)]
@@ -81,7 +76,7 @@ struct KeyCursor {
 struct SharedCursor {
     span: Span,
     /// A member has no deferred rows once the cursor has passed its span; it is removed lazily.
-    members: HashMap<u128, Span>,
+    members: Members,
     advances: usize,
 }
 
@@ -100,6 +95,12 @@ impl Deferred {
         self.keys.len() + self.shared.values().map(|shared| shared.members.len()).sum::<usize>()
     }
 
+    /// The memory in use, in the unit of the limit on deferred keys.
+    pub(super) fn weight(&self) -> usize {
+        self.keys.len() * OWN_WEIGHT
+            + self.shared.values().map(|shared| shared.members.weight()).sum::<usize>()
+    }
+
     pub(super) fn is_empty(&self) -> bool {
         self.keys.is_empty() && self.shared.is_empty()
     }
@@ -109,10 +110,10 @@ impl Deferred {
         if let Some(own) = self.keys.get(key) {
             return Some((Cursor::Key(own.destination), own.span));
         }
-        let mut populated = self.shared.iter().filter(|(_, shared)| !shared.members.is_empty()).peekable();
+        let mut populated = self.shared.iter().filter(|(_, shared)| shared.members.len() > 0).peekable();
         let member = populated.peek().map(|_| fingerprint(key))?;
         populated.find_map(|(cursor, shared)| {
-            Some((*cursor, shared.members.get(&member)?.beyond(shared.span.after)?))
+            Some((*cursor, shared.members.get(member)?.beyond(shared.span.after)?))
         })
     }
 
@@ -130,7 +131,7 @@ impl Deferred {
     fn assign(&mut self, key: &Key, cursor: Cursor, span: Span) {
         let (member, own) = (fingerprint(key), self.keys.remove(key));
         for shared in self.shared.values_mut() {
-            shared.members.remove(&member);
+            shared.members.remove(member);
         }
         if let Cursor::Key(destination) = cursor {
             let (batch, served) = own.map_or((usize::MAX, self.round), |own| (own.batch, own.served));
@@ -140,13 +141,13 @@ impl Deferred {
         }
     }
 
-    /// Records an unkeyed row that waits for room.
-    pub(super) fn defer_unkeyed(&mut self, to: usize, position: Position) {
-        self.extend(Cursor::Destination(to), Span::inclusive(position, position));
+    /// Records an unkeyed row that waits for a shared cursor.
+    pub(super) fn defer_unkeyed(&mut self, cursor: Cursor, position: Position) {
+        self.extend(cursor, Span::inclusive(position, position));
     }
 
     fn extend(&mut self, cursor: Cursor, span: Span) -> &mut SharedCursor {
-        let new = || SharedCursor { span, members: HashMap::new(), advances: 0 };
+        let new = || SharedCursor { span, members: Members::default(), advances: 0 };
         let shared = self.shared.entry(cursor).or_insert_with(new);
         shared.span = shared.span.union(span);
         shared
@@ -175,21 +176,20 @@ impl Deferred {
         shared.advances += 1;
         // Amortized, so that an advance costs the same however many members there are.
         if shared.advances > shared.members.len() / 4_096 {
-            shared.members.retain(|_, span| span.last > reached);
+            shared.members.retain_after(reached);
             shared.advances = 0;
         }
     }
 
-    /// Starts a sweep of everything up to `last`. It also takes over the members of a congested destination,
+    /// Starts a sweep of everything up to `last`. It also takes over the members of each cursor that `is_stuck`,
     /// because the rows that they waited for may be gone and the next may be for another destination.
-    pub(super) fn begin_sweep(&mut self, last: Position, is_congested: impl Fn(usize) -> bool) {
+    pub(super) fn begin_sweep(&mut self, last: Position, is_stuck: impl Fn(Cursor) -> bool) {
         let mut members = self.shared.remove(&Cursor::NextSweep).map(|next| next.members).unwrap_or_default();
         for (cursor, shared) in &mut self.shared {
-            if matches!(*cursor, Cursor::Destination(to) if is_congested(to)) {
-                let adopted = std::mem::take(&mut shared.members).into_iter();
-                members.extend(
-                    adopted.filter_map(|(member, span)| Some((member, span.beyond(shared.span.after)?))),
-                );
+            if is_stuck(*cursor) {
+                for (member, span) in std::mem::take(&mut shared.members).iter() {
+                    span.beyond(shared.span.after).into_iter().for_each(|span| members.insert(member, span));
+                }
             }
         }
         debug_assert!(!self.shared.contains_key(&Cursor::Sweep), "one sweep at a time");
@@ -249,8 +249,8 @@ impl Deferred {
         let mut seen: HashMap<_, _> =
             self.keys.iter().map(|(key, own)| (fingerprint(key), own.span)).collect();
         for shared in self.shared.values() {
-            for (member, span) in &shared.members {
-                assert!(seen.insert(*member, *span).is_none(), "a key follows one cursor");
+            for (member, span) in shared.members.iter() {
+                assert!(seen.insert(member, span).is_none(), "a key follows one cursor");
                 assert!(span.last <= shared.span.last, "a cursor reads all rows of its members");
             }
         }

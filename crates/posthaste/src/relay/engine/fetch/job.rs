@@ -5,6 +5,7 @@ use std::time::Instant;
 
 use hashbrown::HashMap;
 
+use super::deferred::Cursor;
 use crate::fetch::{DueCursor, DueProgress, Fetched};
 use crate::record::{Key, Lane, Position, Record};
 use crate::store::{Blocked, Page, Reached, Scan};
@@ -18,8 +19,22 @@ pub(super) enum Job {
     Keys,
     /// Rows that were deferred while this destination's share was full.
     Destination(usize),
+    /// Rows that were deferred while a target had used up its allowance, by the number of its cursor.
+    Target(usize),
     /// Everything before the tail, for changes that nobody announces: another relay's settles and manual edits.
     Sweep,
+}
+
+impl Job {
+    /// The shared cursor that it advances.
+    pub(super) fn cursor(self) -> Option<Cursor> {
+        match self {
+            Self::Tail | Self::Keys => None,
+            Self::Destination(to) => Some(Cursor::Destination(to)),
+            Self::Target(cursor) => Some(Cursor::Target(cursor)),
+            Self::Sweep => Some(Cursor::Sweep),
+        }
+    }
 }
 
 /// What the scheduler needs to know about a page.
@@ -54,11 +69,29 @@ pub(super) struct Schedule {
     scan_factor: usize,
     /// Due rows may have left no room for ready rows in the last page, so the next fetch asks for none.
     skips_due: bool,
+    /// The lanes that the next fetch reads alone, because they lag behind the others. See [`sparse_lanes`].
+    lagging: Vec<Lane>,
+}
+
+/// The lanes whose scan ran out of budget with fewer than `min_rows` records, for example within a long queue of a key that
+/// has its own cursor. With an equal part of each budget, the other keys of such a lane would fall far behind.
+pub(super) fn sparse_lanes(pages: &BTreeMap<Lane, LanePage>, min_rows: usize) -> Vec<Lane> {
+    let is_sparse = |page: &LanePage| {
+        !page.reached.end && page.reached.position.is_some() && page.records.len() < min_rows
+    };
+    pages.iter().filter(|(_, page)| is_sparse(page)).map(|(lane, _)| *lane).collect()
 }
 
 impl Schedule {
     pub(super) fn new(job: Job) -> Self {
-        Self { job, not_before: None, first_lane: Lane(0), scan_factor: 1, skips_due: false }
+        Self {
+            job,
+            not_before: None,
+            first_lane: Lane(0),
+            scan_factor: 1,
+            skips_due: false,
+            lagging: Vec::new(),
+        }
     }
 
     pub(super) fn job(&self) -> Job {
@@ -75,6 +108,14 @@ impl Schedule {
 
     pub(super) fn skips_due(&self) -> bool {
         self.skips_due
+    }
+
+    pub(super) fn lagging(&self) -> &[Lane] {
+        &self.lagging
+    }
+
+    pub(super) fn set_lagging(&mut self, lanes: Vec<Lane>) {
+        self.lagging = lanes;
     }
 
     /// Starts a fetch. Returns how many rows to scan for `rows` records.

@@ -8,8 +8,11 @@ use super::deferred::{Cursor, Deferred, Span, before};
 use super::exclusions::Exclusions;
 use super::job::{Job, LanePage, LanePlan};
 use super::tail::{DueSearch, Observation, Sightings, Tail};
+use crate::id::MessageId;
 use crate::record::{Key, Lane, Position, Record};
 use crate::relay::engine::buffer::{Buffer, Capacity, Metadata};
+use crate::relay::engine::dispatch::Dispatcher;
+use crate::relay::engine::protocol::Group;
 use crate::relay::route::{Routed, Routing};
 use crate::store::{DueRecords, Reached, Scan};
 
@@ -24,6 +27,7 @@ const MAX_SCAN_ROWS: usize = 1 << 30;
 /// What the lanes of one page share while their records are admitted.
 pub(super) struct Intake<'a> {
     pub(super) buffer: &'a mut Buffer,
+    pub(super) dispatcher: &'a mut Dispatcher,
     pub(super) routing: &'a Routing,
     pub(super) job: Job,
     /// The room of each destination when the fetch was planned. One that had none admits nothing, so that a busy job
@@ -32,7 +36,7 @@ pub(super) struct Intake<'a> {
     pub(super) window_rows: usize,
     pub(super) max_per_key: usize,
     pub(super) horizon: Option<Position>,
-    /// A lane with this many deferred keys is saturated.
+    /// A lane with this weight of deferred keys is saturated.
     pub(super) max_deferred: usize,
     /// The ready rows and the due rows in all exclusion caches.
     pub(super) excluded: (usize, usize),
@@ -44,10 +48,21 @@ pub(super) struct Intake<'a> {
     pub(super) admitted: Vec<usize>,
 }
 
+/// Where an admitted record goes.
+struct Placement {
+    to: usize,
+    token: i64,
+    group: Group,
+    /// Whether it counts against an allowance of its group.
+    is_held: bool,
+}
+
 /// Why a record is not admitted.
 enum Refusal {
     Unrouted,
     Deferred(Cursor),
+    /// Its target has used up its allowance.
+    Target(Cursor),
 }
 
 #[derive(Debug)]
@@ -197,12 +212,7 @@ impl LaneReader {
 
     /// The refused rows that a job's scan of up to `limit` rows should not return again.
     pub(super) fn excluded(&self, job: Job, scan: &Scan, limit: usize) -> impl Iterator<Item = Position> {
-        let cursor = |cursor| self.deferred.remaining(cursor).map(|span| span.after);
-        let passed = match job {
-            Job::Tail | Job::Keys => None,
-            Job::Destination(to) => cursor(Cursor::Destination(to)),
-            Job::Sweep => cursor(Cursor::Sweep),
-        };
+        let passed = job.cursor().and_then(|cursor| self.deferred.remaining(cursor)).map(|span| span.after);
         let ready = self.exclusions.ready_after(scan.after).take(limit);
         let due = self.exclusions.due().take_while(move |_| job == Job::Tail);
         ready.take_while(move |position| job == Job::Tail || Some(*position) <= passed).chain(due)
@@ -275,7 +285,7 @@ impl LaneReader {
                 self.due.advance(plan.due_after.is_none(), page.due, wasted, intake.now);
             }
             let was_partial = misses_due || reached.end && plan.scan.due != DueRecords::All;
-            if was_partial && self.deferred.len() < intake.max_deferred {
+            if was_partial && self.deferred.weight() < intake.max_deferred {
                 self.due.wake();
             }
         } else if intake.job == Job::Keys {
@@ -292,7 +302,7 @@ impl LaneReader {
                     last_record: page.records.last().map(|record| record.position),
                     horizon: intake.horizon,
                     before_uncommitted: page.uncommitted.map(before),
-                    saturated: self.deferred.len() >= intake.max_deferred,
+                    saturated: self.deferred.weight() >= intake.max_deferred,
                 });
                 if let Some(last) = self.tail.floor() {
                     self.exclusions.forget_ready(Span { after: Position::START, last });
@@ -300,6 +310,7 @@ impl LaneReader {
             }
             Job::Keys => self.deferred.advance_keys(&plan.keys, read.last),
             Job::Destination(to) => self.deferred.advance_shared(Cursor::Destination(to), read.last),
+            Job::Target(cursor) => self.deferred.advance_shared(Cursor::Target(cursor), read.last),
             Job::Sweep => {
                 if let Some(remaining) = self.deferred.remaining(Cursor::Sweep) {
                     self.exclusions.forget_ready(Span { after: remaining.after, ..read });
@@ -358,13 +369,17 @@ impl LaneReader {
                 continue;
             }
             let cursor = match self.admission(&record, &refused, intake) {
-                Ok((to, token)) => {
+                Ok(Placement { to, token, group, is_held }) => {
                     self.exclusions.remove(record.position);
                     self.sightings.remove(record.position);
                     if let Some(key) = record.key().filter(|_| record.held_back) {
                         self.deferred.unblock(key);
                     }
-                    intake.buffer.insert(record, to, token);
+                    let id = record.id;
+                    intake.buffer.insert(record, to, group, token);
+                    if is_held {
+                        intake.buffer.hold(id);
+                    }
                     intake.admitted[to] += 1;
                     continue;
                 }
@@ -372,7 +387,11 @@ impl LaneReader {
                     self.count_unrouted(&record, known, intake);
                     Cursor::NextSweep
                 }
-                Err(Refusal::Deferred(cursor)) => cursor,
+                Err(Refusal::Target(cursor)) if record.key().is_none() && !record.held_back => {
+                    self.deferred.defer_unkeyed(cursor, record.position);
+                    cursor
+                }
+                Err(Refusal::Deferred(cursor) | Refusal::Target(cursor)) => cursor,
             };
             match (record.key(), cursor) {
                 (Some(key), _) => {
@@ -385,8 +404,8 @@ impl LaneReader {
                         self.defer(key, cursor, Span::inclusive(record.position, record.position));
                     }
                 }
-                (None, Cursor::Destination(to)) if !record.held_back => {
-                    self.deferred.defer_unkeyed(to, record.position);
+                (None, Cursor::Destination(_)) if !record.held_back => {
+                    self.deferred.defer_unkeyed(cursor, record.position);
                 }
                 (None, _) => {}
             }
@@ -395,13 +414,13 @@ impl LaneReader {
         refused
     }
 
-    /// The admission rule, the same for every kind of fetch. Returns the destination and the lease token.
+    /// The admission rule, the same for every kind of fetch.
     fn admission(
         &self,
         record: &Record,
         refused: &HashMap<Key, Cursor>,
-        intake: &Intake<'_>,
-    ) -> Result<(usize, i64), Refusal> {
+        intake: &mut Intake<'_>,
+    ) -> Result<Placement, Refusal> {
         if let Some(key) = record.key() {
             // A deferred ready row is left to its cursor. Rescans skip due rows, so one may be taken from the start of a span.
             let limit = if record.held_back { before(record.position) } else { record.position };
@@ -420,9 +439,22 @@ impl LaneReader {
             return Err(Refusal::Deferred(Cursor::Key(Some(to))));
         }
         if intake.capacities[to].is_none() || !intake.buffer.quota(to).fits() {
-            return Err(Refusal::Deferred(Cursor::Destination(to)));
+            // A long queue on the shared cursor would make the other keys wait while it is scanned.
+            let has_queue =
+                record.key().is_some_and(|key| intake.job == Job::Keys || intake.buffer.has_queue(key));
+            return Err(Refusal::Deferred(if has_queue {
+                Cursor::Key(Some(to))
+            } else {
+                Cursor::Destination(to)
+            }));
         }
-        Ok((to, token))
+        let group = intake.dispatcher.group(to, record);
+        let allowance = intake.dispatcher.allowance(to, group, intake.buffer, intake.now);
+        if allowance.is_some_and(|allowance| intake.buffer.held_len(to, group) >= allowance) {
+            let cursor = intake.dispatcher.defer(to, group, record.held_back, intake.now);
+            return Err(Refusal::Target(cursor.map_or(Cursor::NextSweep, Cursor::Target)));
+        }
+        Ok(Placement { to, token, group, is_held: allowance.is_some() })
     }
 
     /// Defers the part of a span that the tail has covered. The tail itself finds the rest.
@@ -467,6 +499,25 @@ impl LaneReader {
         }
     }
 
+    /// Evicts a held record, with the rest of its key.
+    pub(super) fn evict_held(
+        &mut self,
+        buffer: &mut Buffer,
+        id: MessageId,
+        record: &Metadata,
+        cursor: Cursor,
+    ) {
+        if let Some(key) = &record.key {
+            self.evict(buffer, key, Position::START, cursor);
+        } else {
+            buffer.remove(id);
+            self.deferred.defer_unkeyed(cursor, record.position);
+        }
+        if record.scheduled {
+            self.due.wake();
+        }
+    }
+
     /// Has a record whose state in the table is uncertain read again, with the rest of its key.
     pub(super) fn reread(&mut self, buffer: &mut Buffer, record: &Metadata) {
         match &record.key {
@@ -474,7 +525,7 @@ impl LaneReader {
                 self.evict(buffer, key, Position::START, Cursor::Key(None));
                 self.defer(key, Cursor::Key(None), Span::inclusive(record.position, record.position));
             }
-            None => self.deferred.defer_unkeyed(record.to, record.position),
+            None => self.deferred.defer_unkeyed(Cursor::Destination(record.to), record.position),
         }
     }
 
@@ -503,11 +554,11 @@ impl LaneReader {
     }
 
     /// Starts a sweep, unless the tail reads the whole lane anyway and nothing waits. Returns the due rows to be read again.
-    pub(super) fn begin_sweep(&mut self, is_congested: impl Fn(usize) -> bool) -> usize {
+    pub(super) fn begin_sweep(&mut self, is_stuck: impl Fn(Cursor) -> bool) -> usize {
         let is_needed =
             self.tail.floor().is_some() || !self.deferred.is_empty() || self.exclusions.len().0 > 0;
         if let Some(last) = self.tail.covered().filter(|_| is_needed) {
-            self.deferred.begin_sweep(last, is_congested);
+            self.deferred.begin_sweep(last, is_stuck);
         }
         self.unrouted = [self.unrouted[1], 0];
         self.release_due(Cursor::NextSweep, usize::MAX) + self.release_due(Cursor::Key(None), usize::MAX)

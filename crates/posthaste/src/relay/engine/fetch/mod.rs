@@ -8,6 +8,7 @@ mod deferred;
 mod exclusions;
 mod job;
 mod lane;
+mod members;
 mod poll;
 mod probe;
 mod revision;
@@ -21,13 +22,14 @@ use std::time::{Duration, Instant};
 use hashbrown::HashMap;
 
 use self::deferred::Cursor;
-use self::job::{Job, LanePage, LanePlan, PageShape, Schedule};
+use self::job::{Job, LanePage, LanePlan, PageShape, Schedule, sparse_lanes};
 use self::lane::{Intake, LaneReader};
 use self::poll::Poll;
 pub(super) use self::probe::{Probe, Verdict};
 use self::revision::RevisionCheck;
 use self::sweep::SweepPacer;
 use super::buffer::{Buffer, Capacity, Quota};
+use super::dispatch::{Dispatcher, TARGET_CURSORS};
 use super::protocol::Ticket;
 use crate::fetch::{FetchRequest, Fetched};
 use crate::record::{Key, Lane, Position};
@@ -80,6 +82,8 @@ pub(super) struct Received {
 struct Plan {
     job: Job,
     is_poll: bool,
+    /// It reads only the lanes that lag.
+    is_catch_up: bool,
     lanes: Vec<LanePlan>,
     capacities: Vec<Option<Capacity>>,
     page: Capacity,
@@ -102,6 +106,10 @@ pub(super) struct Fetcher {
     revision_check: RevisionCheck,
     /// Records that leave the buffer before the next fetch.
     retired: Vec<(Ticket, RowState)>,
+    /// Records whose key must not go on. Its waiting records leave the buffer before the next fetch.
+    stopped: Vec<Ticket>,
+    /// Whether a revision has changed since this was last asked.
+    is_revised: bool,
     poll: Poll,
     sweep: SweepPacer,
     page_bytes: usize,
@@ -117,11 +125,14 @@ impl Fetcher {
             schedules: [Job::Tail, Job::Keys, Job::Sweep]
                 .into_iter()
                 .chain(destinations)
+                .chain((0..config.destinations.len() * TARGET_CURSORS).map(Job::Target))
                 .map(Schedule::new)
                 .collect(),
             in_flight: None,
             revision_check: RevisionCheck::Unneeded,
             retired: Vec::new(),
+            stopped: Vec::new(),
+            is_revised: false,
             poll: Poll::new(config.settings.idle_poll, now),
             sweep: SweepPacer::new(now),
             page_bytes: usize::MAX,
@@ -190,8 +201,25 @@ impl Fetcher {
         self.retired.push((ticket, state));
     }
 
-    /// Unless a fetch is in flight, removes retired records and trims the queues that congest a destination.
-    pub(super) fn reclaim(&mut self, buffer: &mut Buffer, now: Instant) {
+    /// Makes a record's key wait until the record has left the buffer.
+    pub(super) fn stop_key(&mut self, ticket: Ticket, buffer: &mut Buffer) {
+        buffer.stop_key(ticket);
+        self.stopped.push(ticket);
+    }
+
+    /// Rows that were left to the next sweep have become deliverable.
+    pub(super) fn hurry_sweep(&mut self, now: Instant) {
+        self.sweep.hurry();
+        self.poll.hint(now);
+    }
+
+    /// Whether an operator has changed the revision of a lane since the last call.
+    pub(super) fn take_revised(&mut self) -> bool {
+        std::mem::take(&mut self.is_revised)
+    }
+
+    /// Unless a fetch is in flight, removes retired records and trims the queues that crowd out others.
+    pub(super) fn reclaim(&mut self, buffer: &mut Buffer, dispatcher: &mut Dispatcher, now: Instant) {
         if self.is_fetching() {
             return;
         }
@@ -219,15 +247,30 @@ impl Fetcher {
             }
             buffer.remove(ticket.id);
         }
-        for record in buffer.excess(now) {
+        let mut excess: Vec<_> =
+            self.stopped.drain(..).filter_map(|ticket| buffer.get(ticket).cloned()).collect();
+        excess.extend(buffer.excess(now));
+        for record in excess {
             if let Some((lane, key)) = self.lanes.get_mut(&record.lane).zip(record.key) {
                 lane.evict(buffer, &key, record.position, Cursor::Key(Some(record.to)));
+            }
+        }
+        for (id, record) in buffer.overflow(|to, group| dispatcher.allowance(to, group, buffer, now)) {
+            let cursor = dispatcher.defer(record.to, record.group, record.scheduled, now);
+            if let Some(lane) = self.lanes.get_mut(&record.lane) {
+                lane.evict_held(buffer, id, &record, cursor.map_or(Cursor::NextSweep, Cursor::Target));
             }
         }
     }
 
     /// Starts the next fetch, if a job is runnable.
-    pub(super) fn start(&mut self, buffer: &Buffer, scope: Scope, now: Instant) -> Option<FetchRequest> {
+    pub(super) fn start(
+        &mut self,
+        buffer: &Buffer,
+        dispatcher: &Dispatcher,
+        scope: Scope,
+        now: Instant,
+    ) -> Option<FetchRequest> {
         let destinations = 0..self.config.destinations.len();
         let open = destinations.clone().map(|to| buffer.quota(to)).filter(|quota| quota.capacity().is_some());
         let Some(key_limit) = open.map(Quota::key_limit).max() else {
@@ -237,23 +280,38 @@ impl Fetcher {
         let is_poll = scope.may_poll && self.poll.is_due(now);
         let demand = |key: &Key, to: Option<usize>| {
             let Some(to) = to.or_else(|| buffer.last_destination(key)) else { return key_limit };
-            let room = buffer.key_room(key, to);
+            let room = capacities[to].map_or(0, |_| buffer.key_room(key, to));
             if room * 2 >= buffer.quota(to).key_limit() { room } else { 0 }
         };
-        let (index, lanes) = (0..self.schedules.len())
-            .map(|index| {
-                (
-                    index,
-                    self.plan_lanes(index, &capacities, Scope { may_poll: is_poll, ..scope }, demand, now),
-                )
-            })
-            .find(|(_, lanes)| !lanes.is_empty())?;
+        // The destination whose room a job needs, and how many rows it wants.
+        let needs = |job| match job {
+            Job::Destination(to) => (to..=to, usize::MAX),
+            Job::Target(cursor) => {
+                (cursor / TARGET_CURSORS..=cursor / TARGET_CURSORS, dispatcher.demand(cursor, buffer, now))
+            }
+            Job::Tail | Job::Keys | Job::Sweep => {
+                (0..=capacities.len() - 1, scope.round_rows.unwrap_or(usize::MAX))
+            }
+        };
+        let (index, lanes) = (0..self.schedules.len()).find_map(|index| {
+            let (destinations, rows) = needs(self.schedules[index].job());
+            let has_room = rows > 0 && capacities[destinations].iter().any(Option::is_some);
+            let scope = Scope { may_poll: is_poll, ..scope };
+            let lanes = has_room.then(|| self.plan_lanes(index, &capacities, scope, demand, now))?;
+            (!lanes.is_empty()).then_some((index, lanes))
+        })?;
         let job = self.schedules[index].job();
         self.schedules[index..].rotate_left(1);
 
-        let room = if let Job::Destination(to) = job { &capacities[to..=to] } else { &capacities };
+        let (destinations, mut wanted) = needs(job);
+        let room = &capacities[destinations];
+        let is_catch_up = !self.schedules.last()?.lagging().is_empty();
+        if is_catch_up {
+            let rows = room.iter().flatten().map(|room| room.rows).sum::<usize>();
+            wanted = wanted.min((rows * lanes.len()).div_ceil(self.lanes.len()));
+        }
         let demand = lanes.iter().flat_map(|lane| &lane.demand).copied();
-        let wanted = demand.clone().reduce(usize::saturating_add).or(scope.round_rows).unwrap_or(usize::MAX);
+        let wanted = demand.clone().reduce(usize::saturating_add).unwrap_or(wanted);
         let page = Capacity {
             rows: room
                 .iter()
@@ -269,6 +327,7 @@ impl Fetcher {
         let mut plan = Plan {
             job,
             is_poll,
+            is_catch_up,
             lanes,
             capacities,
             page,
@@ -295,6 +354,13 @@ impl Fetcher {
         demand: impl Fn(&Key, Option<usize>) -> usize + Copy,
         now: Instant,
     ) -> Vec<LanePlan> {
+        if let Some(cursor) = self.schedules[index].job().cursor() {
+            let has_rows = |lane: &Lane| {
+                self.lanes.get(lane).is_some_and(|it| it.deferred().remaining(cursor).is_some())
+            };
+            let lagging = self.schedules[index].lagging().iter().copied().filter(has_rows).collect();
+            self.schedules[index].set_lagging(lagging);
+        }
         let (schedule, is_round) = (&self.schedules[index], scope.round_rows.is_some());
         let job = schedule.job();
         if schedule.not_before() > Some(now) || is_round && job != Job::Tail {
@@ -302,10 +368,10 @@ impl Fetcher {
         }
         let has_work = |lane: &LaneReader| match job {
             Job::Tail => scope.may_poll || lane.has_tail_work(capacities, is_round),
-            Job::Destination(to) => capacities[to].is_some() && !lane.deferred().is_empty(),
-            Job::Keys | Job::Sweep => !lane.deferred().is_empty(),
+            _ => !lane.deferred().is_empty(),
         };
         let mut lanes: Vec<_> = self.lanes.iter_mut().filter(|(_, lane)| has_work(lane)).collect();
+        lanes.retain(|(lane, _)| schedule.lagging().is_empty() || schedule.lagging().contains(lane));
         let first = lanes.partition_point(|(lane, _)| **lane < schedule.first_lane());
         lanes.rotate_left(first);
         let mut room: Vec<_> = capacities.iter().map(|room| room.map_or(0, |room| room.rows)).collect();
@@ -315,8 +381,7 @@ impl Fetcher {
                 Job::Tail => lane.plan_tail(&mut room, is_round, max_keys, now),
                 Job::Keys if max_keys == 0 => return None,
                 Job::Keys => lane.plan_keys(demand, max_keys)?,
-                Job::Destination(to) => lane.plan_rescan(Cursor::Destination(to), max_keys)?,
-                Job::Sweep => lane.plan_rescan(Cursor::Sweep, max_keys)?,
+                _ => lane.plan_rescan(job.cursor()?, max_keys)?,
             };
             if schedule.skips_due() {
                 plan.scan.due = DueRecords::Skip;
@@ -354,7 +419,11 @@ impl Fetcher {
         let cached: usize = tails().map(|(_, lane)| lane.exclusions().len().0).sum();
         let max = self.config.settings.limits.scan_rows;
         let rows = sample_rows.map_or(plan.page.rows, |rows| rows.min(plan.page.rows));
-        let budget = self.schedules.last_mut()?.start(scans.first()?.lane, rows, max);
+        let budget = if plan.is_catch_up {
+            max / 2
+        } else {
+            self.schedules.last_mut()?.start(scans.first()?.lane, rows, max)
+        };
         let budget = (budget + cached).min(max) + in_hand.len() - admitted.len();
         let min = if sample_rows.is_some() || busy.is_some() { 1 } else { MIN_SCAN_ROWS };
         let lanes = || scans.iter().map(|scan| (scan, &self.lanes[&scan.lane]));
@@ -398,6 +467,7 @@ impl Fetcher {
         &mut self,
         fetched: Fetched,
         buffer: &mut Buffer,
+        dispatcher: &mut Dispatcher,
         now: Instant,
     ) -> Option<Received> {
         if let RevisionCheck::InFlight(lanes) = &mut self.revision_check {
@@ -420,12 +490,20 @@ impl Fetcher {
             return None;
         }
         pages.retain(|lane, _| !plan.reset.contains(lane));
+        if matches!(plan.job, Job::Destination(_) | Job::Target(_)) {
+            let mut lagging = sparse_lanes(&pages, if plan.is_catch_up { 1 } else { plan.max_scanned / 2 });
+            if shape.rows >= plan.page.rows || !plan.is_catch_up && lagging.len() * 2 > pages.len() {
+                lagging.clear();
+            }
+            self.schedules.last_mut()?.set_lagging(lagging);
+        }
 
         let (limits, took) = (self.config.settings.limits, now - plan.began);
         let total = |count: fn(&LaneReader) -> usize| self.lanes.values().map(count).sum::<usize>();
-        let is_saturated = total(|lane| lane.deferred().len()) >= limits.deferred_keys;
+        let is_saturated = total(|lane| lane.deferred().weight()) >= limits.deferred_keys;
         let mut intake = Intake {
             buffer,
+            dispatcher,
             routing: &self.config.routing,
             job: plan.job,
             capacities: &plan.capacities,
@@ -453,7 +531,7 @@ impl Fetcher {
         let admitted = intake.admitted;
         self.pace(&plan, shape, admitted.iter().any(|count| *count > 0), now);
         if plan.is_poll {
-            self.begin_sweep(buffer, now);
+            self.begin_sweep(buffer, dispatcher, now);
         }
         Some(Received { admitted, took, is_saturated })
     }
@@ -461,6 +539,7 @@ impl Fetcher {
     fn reset_if_revised(&mut self, id: Lane, reached: &Reached, buffer: &mut Buffer) {
         if let Some(lane) = self.lanes.get(&id).filter(|lane| lane.is_invalidated_by(reached)) {
             self.reset_lane(id, lane.tokens().to_vec(), buffer);
+            self.is_revised = true;
         }
     }
 
@@ -484,21 +563,27 @@ impl Fetcher {
         }
         let pause = match plan.job {
             Job::Sweep if !is_productive => took * 4,
-            Job::Keys | Job::Destination(_) if !is_productive => MIN_FETCH_COST,
+            Job::Keys | Job::Destination(_) | Job::Target(_) if !is_productive => MIN_FETCH_COST,
             _ => Duration::ZERO,
         };
-        if let Some(schedule) = self.schedules.last_mut() {
+        if let Some(schedule) = self.schedules.last_mut().filter(|_| !plan.is_catch_up) {
             let is_slow = took > SLOW_SCAN.max(self.min_duration.saturating_mul(4));
             schedule.finish(shape, plan.page.rows, is_slow, now + pause);
         }
     }
 
-    fn begin_sweep(&mut self, buffer: &Buffer, now: Instant) {
+    fn begin_sweep(&mut self, buffer: &Buffer, dispatcher: &Dispatcher, now: Instant) {
         if self.sweep.is_due(now)
             && self.lanes.values().all(|lane| lane.deferred().remaining(Cursor::Sweep).is_none())
         {
-            let is_congested = |to| self.config.destinations.len() > 1 && buffer.quota(to).is_congested();
-            self.sweep.began(self.lanes.values_mut().map(|lane| lane.begin_sweep(is_congested)).sum(), now);
+            let is_stuck = |cursor| match cursor {
+                Cursor::Destination(to) => {
+                    self.config.destinations.len() > 1 && buffer.quota(to).is_congested()
+                }
+                Cursor::Target(cursor) => dispatcher.demand(cursor, buffer, now) == 0,
+                _ => false,
+            };
+            self.sweep.began(self.lanes.values_mut().map(|lane| lane.begin_sweep(is_stuck)).sum(), now);
         }
     }
 

@@ -4,14 +4,16 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use hashbrown::HashMap;
 
-use super::deferred::fingerprint;
 use super::job::LanePage;
+use super::members::fingerprint;
 use crate::fetch::{DueCursor, FetchRequest, Fetched};
 use crate::record::{Lane, Position, Record};
 use crate::relay::settings::Limits;
 use crate::store::{DueRecords, Keys, ReadRequest, Scan};
 
 const PAGE_BYTES: usize = 1024 * 1024;
+/// How much more memory a waiting key takes here than as the member of a cursor.
+const WAITING_WEIGHT: usize = 3;
 
 pub(crate) enum Verdict {
     Deliverable(Lane),
@@ -33,7 +35,7 @@ pub(crate) struct Probe {
     limits: Limits,
     lanes: BTreeMap<Lane, Progress>,
     /// The first undeliverable row of each key.
-    waiting: HashMap<u128, Position>,
+    waiting: HashMap<u64, Position>,
     undeliverable_due: BTreeSet<Position>,
     /// Starts small, because the first record usually decides.
     page_rows: usize,
@@ -120,7 +122,7 @@ impl Probe {
 
     fn is_deliverable(&mut self, record: &Record, is_served: impl Fn(&Record) -> bool) -> bool {
         let (key, is_saturated) =
-            (record.key().map(fingerprint), self.waiting.len() >= self.limits.deferred_keys);
+            (record.key().map(fingerprint), self.waiting.len() * WAITING_WEIGHT >= self.limits.deferred_keys);
         let waits = key.is_some_and(|key| {
             self.waiting.get(&key).map_or(is_saturated, |first| *first <= record.position)
         });

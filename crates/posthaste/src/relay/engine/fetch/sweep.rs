@@ -5,6 +5,8 @@ use std::time::{Duration, Instant};
 const MIN_INTERVAL: Duration = Duration::from_secs(2);
 /// The time between sweeps is at least this many times the cost of the last one.
 const REST_FACTOR: u32 = 20;
+/// The same two limits for a sweep that a target is waiting for.
+const HURRIED: (Duration, u32) = (Duration::from_millis(50), 2);
 /// The least that loading a row again is assumed to cost.
 const ROW_COST: Duration = Duration::from_micros(10);
 /// A fetch of a sweep should take no longer than this, or than four other fetches. An old snapshot can keep many settled
@@ -16,16 +18,23 @@ pub(super) struct SweepPacer {
     /// `None`: the next sweep is due.
     last_active: Option<Instant>,
     cost: Duration,
+    is_hurried: bool,
     max_lanes: usize,
 }
 
 impl SweepPacer {
     pub(super) fn new(now: Instant) -> Self {
-        Self { last_active: Some(now), cost: Duration::ZERO, max_lanes: usize::MAX }
+        Self { last_active: Some(now), cost: Duration::ZERO, is_hurried: false, max_lanes: usize::MAX }
     }
 
     pub(super) fn is_due(&self, now: Instant) -> bool {
-        self.last_active.is_none_or(|at| now >= at + MIN_INTERVAL.max(self.cost * REST_FACTOR))
+        let (interval, factor) = if self.is_hurried { HURRIED } else { (MIN_INTERVAL, REST_FACTOR) };
+        self.last_active.is_none_or(|at| now >= at + interval.max(self.cost * factor))
+    }
+
+    /// Shortens the rest before the next sweep.
+    pub(super) fn hurry(&mut self) {
+        self.is_hurried = true;
     }
 
     pub(super) fn expedite(&mut self) {
@@ -38,7 +47,7 @@ impl SweepPacer {
     }
 
     pub(super) fn began(&mut self, due_rows: usize, now: Instant) {
-        (self.last_active, self.cost) = (Some(now), cost_of(due_rows));
+        (self.last_active, self.cost, self.is_hurried) = (Some(now), cost_of(due_rows), false);
     }
 
     /// Accounts for a fetch. `usual` is the duration of the last other fetch.

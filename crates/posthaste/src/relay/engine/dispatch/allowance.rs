@@ -1,0 +1,59 @@
+//! Keeps the records that wait for one target from filling their destination's share of the buffer.
+
+use std::time::{Duration, Instant};
+
+use crate::relay::engine::buffer::Buffer;
+use crate::relay::engine::health::Health;
+use crate::relay::engine::protocol::{Group, TargetId};
+
+/// The targets of a destination that can have a cursor of their own. The rows of the others are found by sweeps.
+pub(crate) const TARGET_CURSORS: usize = 4;
+/// A target that has accepted nothing for this long gives up its cursor to one that needs it.
+const CURSOR_IDLE: Duration = Duration::from_secs(30);
+
+/// How many records of a group may be held in memory. `None`: only the share limits them.
+///
+/// The groups that are failing or, under congestion, at their concurrency limit divide a quarter of the share.
+pub(super) fn allowance(
+    health: &Health,
+    buffer: &Buffer,
+    to: usize,
+    group: Group,
+    now: Instant,
+) -> Option<usize> {
+    if group == Group::default() {
+        return None;
+    }
+    let part = || {
+        let groups = buffer.held(to).len().max(health.failing_targets()).max(2);
+        buffer.quota(to).rows() / (4 * groups)
+    };
+    match health.probe_at(group) {
+        Some(probe_at) => Some(part().max(usize::from(now >= probe_at))),
+        None if buffer.quota(to).is_congested() && buffer.held_len(to, group) > 0 => Some(part().max(1)),
+        None => None,
+    }
+}
+
+/// The targets that have a cursor, and when each last accepted a record.
+#[derive(Debug, Default)]
+pub(super) struct TargetCursors([Option<(TargetId, Instant)>; TARGET_CURSORS]);
+
+impl TargetCursors {
+    pub(super) fn owner(&self, index: usize) -> Option<TargetId> {
+        Some(self.0[index]?.0)
+    }
+
+    pub(super) fn of(&self, target: TargetId) -> Option<usize> {
+        (0..TARGET_CURSORS).find(|index| self.owner(*index) == Some(target))
+    }
+
+    /// Renews the cursor of a target that accepted a record, or gives it one if it `has_backlog`.
+    pub(super) fn accepted(&mut self, target: TargetId, has_backlog: bool, now: Instant) {
+        let is_free = |cursor: &Option<(_, Instant)>| cursor.is_none_or(|(_, at)| now >= at + CURSOR_IDLE);
+        let free = || self.0.iter().position(is_free).filter(|_| has_backlog && target != TargetId::NONE);
+        if let Some(index) = self.of(target).or_else(free) {
+            self.0[index] = Some((target, now));
+        }
+    }
+}

@@ -1,0 +1,271 @@
+//! The circuit breaker of a destination or target that is failing. It exists only during the outage.
+
+use std::time::{Duration, Instant};
+
+use crate::health::Outage;
+use crate::publisher::{FailureClass, PublishError};
+use crate::relay::engine::protocol::{Attempt, Ticket};
+use crate::retry::full_jitter;
+
+const FIRST_PAUSE: Duration = Duration::from_millis(200);
+const MAX_PAUSE: Duration = Duration::from_secs(10);
+/// A record that has not failed yet may succeed where others fail, so it probes at least this often.
+const MAX_FIRST_TRY_PAUSE: Duration = Duration::from_secs(3);
+/// A shorter retry-after is ignored, and a longer one is capped.
+const MIN_RETRY_AFTER: Duration = Duration::from_millis(10);
+const MAX_RETRY_AFTER: Duration = Duration::from_hours(24);
+/// An outage is reported after this many pauses, even if only one record has shown it.
+const PAUSES_TO_CONFIRM: u32 = 3;
+const PAUSES_TO_END_DRAIN: u32 = 5;
+
+/// The records that wait for a probe to succeed.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Blocks {
+    /// None: failures count as attempts, and the outage is only reported.
+    Nothing,
+    /// Those that have failed before. The others are each tried once.
+    Repeats,
+    All,
+}
+
+/// How the outage is known.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Basis {
+    /// Records fail and none succeeds.
+    Inferred,
+    /// The publisher says that the target takes nothing.
+    Target,
+    /// The publisher says that the destination is down.
+    Destination,
+}
+
+/// A failure that opens the circuit or keeps it open.
+pub(super) struct Trip<'a> {
+    pub(super) attempt: &'a Attempt,
+    pub(super) error: &'a PublishError,
+    pub(super) basis: Basis,
+    pub(super) blocks: Blocks,
+    /// The shortest pause, which rations probes while many targets fail.
+    pub(super) min_pause: Duration,
+    /// The number of this event.
+    pub(super) number: u64,
+}
+
+#[derive(Debug)]
+pub(super) struct Breaker {
+    since: Instant,
+    reason: String,
+    class: FailureClass,
+    basis: Basis,
+    blocks: Blocks,
+    pauses: u32,
+    /// Attempts up to this number began before the pause, and say nothing new.
+    paused_at: u64,
+    /// A success of an attempt after this one ends the outage.
+    closes_after: u64,
+    /// Whether the destination chose the pause.
+    is_requested: bool,
+    /// For first tries and for repeats: when the next probe may start, and the latest one. A repeat that hangs must not
+    /// keep a new record from probing.
+    probes: [(Instant, Option<Ticket>); 2],
+}
+
+/// The delay that the destination asked for, within limits.
+pub(in crate::relay::engine) fn requested_delay(error: &PublishError) -> Option<Duration> {
+    error.retry_after().filter(|delay| *delay >= MIN_RETRY_AFTER).map(|delay| delay.min(MAX_RETRY_AFTER))
+}
+
+/// A pause that doubles with each of `failures`. It is at least half of its bound.
+pub(super) fn backoff(failures: u32, max: Duration, random: &mut fastrand::Rng) -> Duration {
+    let half = FIRST_PAUSE.saturating_mul(1 << failures.min(16)).min(max * 2) / 4;
+    half + full_jitter(half, half, 1, random)
+}
+
+impl Breaker {
+    /// A breaker that has yet to be [tripped](Self::trip).
+    pub(super) fn new(now: Instant) -> Self {
+        Self {
+            since: now,
+            reason: String::new(),
+            class: FailureClass::Unavailable,
+            basis: Basis::Inferred,
+            blocks: Blocks::Nothing,
+            pauses: 0,
+            paused_at: 0,
+            closes_after: 0,
+            is_requested: false,
+            probes: [(now, None); 2],
+        }
+    }
+
+    pub(super) fn since(&self) -> Instant {
+        self.since
+    }
+
+    pub(super) fn basis(&self) -> Basis {
+        self.basis
+    }
+
+    pub(super) fn is_requested(&self) -> bool {
+        self.is_requested
+    }
+
+    /// Whether this is more than a single error.
+    pub(super) fn is_confirmed(&self) -> bool {
+        self.blocks == Blocks::All || self.pauses >= PAUSES_TO_CONFIRM
+    }
+
+    /// Whether the records keep failing with errors that schedule a retry, which a drain does not wait for.
+    pub(super) fn is_refusing(&self) -> bool {
+        self.class == FailureClass::Failed && (self.pauses >= PAUSES_TO_END_DRAIN || self.is_requested)
+    }
+
+    pub(super) fn blocks(&self, is_repeat: bool) -> bool {
+        self.blocks >= if is_repeat { Blocks::Repeats } else { Blocks::All }
+    }
+
+    pub(super) fn probe_at(&self, is_repeat: bool) -> Instant {
+        self.probes[usize::from(is_repeat)].0
+    }
+
+    pub(super) fn may_probe(
+        &self,
+        is_repeat: bool,
+        is_in_flight: impl Fn(Ticket) -> bool,
+        now: Instant,
+    ) -> bool {
+        let mut earlier = self.probes[..=usize::from(is_repeat)].iter().filter_map(|(_, probe)| *probe);
+        now >= self.probe_at(is_repeat) && !earlier.any(is_in_flight)
+    }
+
+    pub(super) fn started(&mut self, ticket: Ticket, is_repeat: bool) {
+        if self.blocks(is_repeat) {
+            self.probes[usize::from(is_repeat)].1 = Some(ticket);
+        }
+    }
+
+    pub(super) fn is_closed_by(&self, attempt: &Attempt) -> bool {
+        attempt.start.number > self.closes_after
+    }
+
+    /// Allows the next probe now.
+    pub(super) fn end_pause(&mut self, now: Instant) {
+        self.probes.iter_mut().for_each(|(at, _)| *at = now.min(*at));
+    }
+
+    /// Records a failure. Returns the pause, if a new one begins.
+    pub(super) fn trip(
+        &mut self,
+        trip: &Trip<'_>,
+        now: Instant,
+        random: &mut fastrand::Rng,
+    ) -> Option<Duration> {
+        let (attempt, requested) = (trip.attempt, requested_delay(trip.error));
+        let was_probe = (self.probes.iter_mut())
+            .any(|(_, probe)| probe.take_if(|probe| *probe == attempt.ticket).is_some());
+        let is_running = self.is_requested && now < self.probe_at(true);
+        let is_news =
+            !is_running && (was_probe || attempt.start.number > self.paused_at && now >= self.probe_at(true));
+        let is_longer = requested.is_some_and(|delay| now + delay > self.probe_at(false));
+        if is_news || trip.basis >= self.basis {
+            trip.error.reason().clone_into(&mut self.reason);
+            (self.class, self.basis) = (trip.error.class(), trip.basis);
+        }
+        self.blocks = if is_news { trip.blocks } else { self.blocks.max(trip.blocks) };
+        // An attempt that was accepted just before the destination declared an outage does not end it.
+        let is_declared = trip.basis > Basis::Inferred || requested.is_some() && trip.blocks == Blocks::All;
+        self.closes_after =
+            self.closes_after.max(if is_declared { trip.number } else { attempt.start.number });
+        if !is_news && !is_longer {
+            return None;
+        }
+        self.pauses = self.pauses.saturating_add(u32::from(is_news));
+        let is_backpressure = trip.basis == Basis::Target && self.class == FailureClass::Failed;
+        let own = backoff(self.pauses, if is_backpressure { MAX_PAUSE / 2 } else { MAX_PAUSE }, random);
+        let pause = requested.unwrap_or(own).max(trip.min_pause);
+        let is_fixed = requested.is_some() || trip.basis == Basis::Destination;
+        self.probes[0].0 =
+            now + if is_fixed { pause } else { pause.min(MAX_FIRST_TRY_PAUSE).max(trip.min_pause) };
+        self.probes[1].0 = now + pause;
+        (self.paused_at, self.is_requested) = (trip.number, requested.is_some());
+        Some(pause)
+    }
+
+    pub(super) fn report(&self, now: Instant) -> Outage {
+        Outage {
+            reason: self.reason.clone(),
+            throttled: matches!(self.class, FailureClass::Throttled { .. }),
+            duration: now - self.since,
+            retry_in: self.probe_at(true) - now,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const MS: Duration = Duration::from_millis(1);
+
+    /// Fails an attempt that began at event `began`, at event `number`.
+    fn fail(
+        breaker: &mut Breaker,
+        error: &PublishError,
+        (began, number): (u64, u64),
+        now: Instant,
+    ) -> Option<Duration> {
+        let basis = if error.scope().is_some() { Basis::Target } else { Basis::Destination };
+        let attempt = &Attempt::numbered(began);
+        let trip = Trip { attempt, error, basis, blocks: Blocks::All, min_pause: Duration::ZERO, number };
+        breaker.trip(&trip, now, &mut fastrand::Rng::with_seed(number))
+    }
+
+    #[test]
+    fn a_pause_is_tried_with_one_message_before_the_rest_follows() {
+        let now = crate::clock::test_instant();
+        let mut breaker = Breaker::new(now);
+        let pause = fail(&mut breaker, &PublishError::unavailable("down"), (1, 2), now).unwrap();
+        assert!(pause >= FIRST_PAUSE / 2 && pause <= FIRST_PAUSE, "{pause:?}");
+        assert!(!breaker.may_probe(false, |_| true, now + pause.saturating_sub(MS)), "the pause is not over");
+        assert!(breaker.may_probe(false, |_| true, now + pause));
+        let probe = Attempt::numbered(3);
+        breaker.started(probe.ticket, false);
+        assert!(!breaker.may_probe(false, |_| true, now + pause), "one message is enough to try");
+        assert!(breaker.may_probe(false, |_| false, now + pause), "the probe was abandoned");
+        assert!(breaker.is_closed_by(&probe));
+    }
+
+    #[test]
+    fn pauses_grow_to_a_limit_and_a_new_record_probes_sooner_than_a_repeat() {
+        let error = PublishError::unavailable("down").with_scope(crate::FailureScope::Target);
+        let mut now = crate::clock::test_instant();
+        let mut breaker = Breaker::new(now);
+        for n in 0..40 {
+            now += fail(&mut breaker, &error, (2 * n + 1, 2 * n + 2), now).unwrap();
+        }
+        let longest = fail(&mut breaker, &error, (99, 100), now).unwrap();
+        assert!(longest >= MAX_PAUSE / 2 && longest <= MAX_PAUSE, "{longest:?}");
+        assert_eq!(
+            [false, true].map(|repeat| breaker.probe_at(repeat) - now),
+            [MAX_FIRST_TRY_PAUSE, longest]
+        );
+        breaker.started(Attempt::numbered(101).ticket, true);
+        assert!(breaker.may_probe(false, |_| true, now + longest), "even while the repeat hangs");
+    }
+
+    #[test]
+    fn late_failures_of_the_same_outage_do_not_prolong_it_but_a_longer_retry_after_does() {
+        let (now, throttled) =
+            (crate::clock::test_instant(), |ms| PublishError::throttled(Some(MS * ms), "busy"));
+        let mut breaker = Breaker::new(now);
+        fail(&mut breaker, &throttled(100), (1, 6), now);
+        assert_eq!(fail(&mut breaker, &PublishError::unavailable("down"), (2, 7), now), None);
+        assert_eq!(fail(&mut breaker, &throttled(50), (3, 8), now), None);
+        assert_eq!(fail(&mut breaker, &throttled(500), (4, 9), now), Some(500 * MS));
+        assert_eq!(breaker.report(now).retry_in, 500 * MS);
+        assert!(
+            !breaker.is_closed_by(&Attempt::numbered(5)),
+            "an answer from before the pause does not end it"
+        );
+    }
+}

@@ -1,0 +1,72 @@
+//! The health of a destination as a whole, or of one target.
+
+use std::time::Instant;
+
+use super::Pick;
+use super::breaker::{Basis, Breaker};
+use super::concurrency::{Bounds, Concurrency};
+use super::evidence::Evidence;
+use crate::relay::engine::protocol::{Attempt, Ticket};
+
+#[derive(Debug)]
+pub(super) struct Circuit {
+    pub(super) concurrency: Concurrency,
+    pub(super) evidence: Evidence,
+    /// Set during an outage.
+    pub(super) breaker: Option<Breaker>,
+    /// Whether rows were left to the next sweep since a record was accepted.
+    pub(super) has_swept_rows: bool,
+}
+
+impl Circuit {
+    pub(super) fn new(bounds: Bounds, now: Instant) -> Self {
+        let (concurrency, evidence) = (Concurrency::new(bounds, now), Evidence::default());
+        Self { concurrency, evidence, breaker: None, has_swept_rows: false }
+    }
+
+    /// The breaker, if it makes such records wait.
+    pub(super) fn blocker(&self, is_repeat: bool) -> Option<&Breaker> {
+        self.breaker.as_ref().filter(|breaker| breaker.blocks(is_repeat))
+    }
+
+    pub(super) fn permit(
+        &self,
+        is_repeat: bool,
+        in_flight: usize,
+        is_in_flight: impl Fn(Ticket) -> bool,
+        now: Instant,
+    ) -> Option<Pick> {
+        let Some(breaker) = self.blocker(is_repeat) else { return self.concurrency.permit(in_flight, now) };
+        // The newest record is the least likely to resemble those that failed.
+        let pick = if is_repeat || breaker.basis() > Basis::Inferred { Pick::Oldest } else { Pick::Newest };
+        breaker.may_probe(is_repeat, is_in_flight, now).then_some(pick)
+    }
+
+    /// When `permit` may change without any input.
+    pub(super) fn timeout(&self, is_repeat: bool, in_flight: usize) -> Option<Instant> {
+        let breaker = self.blocker(is_repeat).map(|breaker| breaker.probe_at(is_repeat));
+        breaker.or_else(|| self.concurrency.next_extra(in_flight))
+    }
+
+    pub(super) fn started(&mut self, attempt: &Attempt, is_repeat: bool, in_flight: usize) {
+        self.concurrency.started(attempt.start, in_flight);
+        if let Some(breaker) = &mut self.breaker {
+            breaker.started(attempt.ticket, is_repeat);
+        }
+    }
+
+    /// Ends the outage if this attempt is recent enough, and returns its breaker.
+    pub(super) fn close(&mut self, attempt: &Attempt, bounds: Bounds) -> Option<Breaker> {
+        let breaker = self.breaker.take_if(|breaker| breaker.is_closed_by(attempt))?;
+        match breaker.basis() {
+            // A queue that was full is probably still nearly full.
+            Basis::Target => self.concurrency.restart(1),
+            Basis::Destination => self.concurrency.restart(bounds.initial),
+            Basis::Inferred if breaker.is_confirmed() => {
+                self.concurrency.restart(self.concurrency.limit().min(bounds.initial));
+            }
+            Basis::Inferred => {}
+        }
+        Some(breaker)
+    }
+}

@@ -1,0 +1,175 @@
+//! The number of publishes that may be in flight to a destination or a target.
+//!
+//! It works like TCP's congestion window: it doubles with each round of prompt answers, is cut after overload, and then
+//! grows slowly. Unlike in TCP, growth stops when answers are late, because a timeout wastes the receiver's work.
+
+use std::time::{Duration, Instant};
+
+use super::Pick;
+use crate::relay::engine::protocol::Start;
+
+/// After this long without an answer, one more publish may start, and another whenever the silence has doubled.
+const MIN_SILENCE: Duration = Duration::from_secs(1);
+/// The least number of accepted records that earn one more slot after overload, which bounds the share of refusals.
+const MIN_ACCEPTS_PER_SLOT: usize = 8;
+/// Growth is slow for this long after overload.
+const CAUTION: Duration = Duration::from_secs(30);
+
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Bounds {
+    pub(super) initial: usize,
+    pub(super) max: usize,
+    /// The publish timeout, if latency is to limit growth.
+    pub(super) timeout: Option<Duration>,
+}
+
+#[derive(Debug)]
+pub(super) struct Concurrency {
+    limit: usize,
+    /// The limit from which growth is slow, and until when.
+    caution: Option<(usize, Instant)>,
+    accepts: usize,
+    fastest: Option<Duration>,
+    /// The attempt that last used up the limit. A limit that is not used does not grow.
+    exhausted_by: u64,
+    /// Failures of attempts up to this one belong to the overload that was already handled.
+    reduced_at: u64,
+    silent_since: Instant,
+}
+
+impl Concurrency {
+    pub(super) fn new(bounds: Bounds, now: Instant) -> Self {
+        let limit = bounds.initial;
+        Self {
+            limit,
+            caution: None,
+            accepts: 0,
+            fastest: None,
+            exhausted_by: 0,
+            reduced_at: 0,
+            silent_since: now,
+        }
+    }
+
+    pub(super) fn limit(&self) -> usize {
+        self.limit
+    }
+
+    /// Beyond the limit, the newest record tests whether only the records in flight are slow.
+    pub(super) fn permit(&self, in_flight: usize, now: Instant) -> Option<Pick> {
+        if in_flight < self.limit {
+            return Some(Pick::Oldest);
+        }
+        (now >= self.next_extra(in_flight)?).then_some(Pick::Newest)
+    }
+
+    /// When a publish beyond the limit may start, if nothing is answered.
+    pub(super) fn next_extra(&self, in_flight: usize) -> Option<Instant> {
+        let extras = in_flight.checked_sub(self.limit).filter(|extras| *extras < 8)?;
+        self.silent_since.checked_add(self.silence().checked_mul(1 << extras)?)
+    }
+
+    fn silence(&self) -> Duration {
+        MIN_SILENCE.max(self.fastest.unwrap_or_default() * 2)
+    }
+
+    /// `in_flight` includes the new attempt.
+    pub(super) fn started(&mut self, start: Start, in_flight: usize) {
+        if in_flight == 1 {
+            self.silent_since = start.at;
+        }
+        if in_flight >= self.limit {
+            self.exhausted_by = start.number;
+        }
+    }
+
+    pub(super) fn accepted(&mut self, start: Start, bounds: Bounds, now: Instant) {
+        let (latency, has_overtaken) = (now - start.at, start.at >= self.silent_since + self.silence());
+        let fastest = *self.fastest.insert(self.fastest.map_or(latency, |fastest| fastest.min(latency)));
+        self.silent_since = now;
+        // Answers show the queue of one round trip ago, which may have doubled since.
+        let is_late =
+            bounds.timeout.is_some_and(|timeout| latency > fastest + timeout.saturating_sub(fastest) / 4);
+        if is_late || self.exhausted_by < start.number {
+            return;
+        }
+        self.accepts += 1;
+        let is_cautious = self.caution.is_some_and(|(from, until)| self.limit >= from && now < until);
+        if has_overtaken {
+            // The slots are taken by slow records, not by a queue.
+            self.limit = (self.limit * 2).min(bounds.max);
+        } else if !is_cautious || self.accepts >= self.limit.max(MIN_ACCEPTS_PER_SLOT) {
+            (self.limit, self.accepts) = ((self.limit + 1).min(bounds.max), 0);
+        }
+    }
+
+    pub(super) fn failed(&mut self, now: Instant) {
+        self.silent_since = now;
+    }
+
+    /// Divides the limit, once for all attempts that were in flight together. `latest` is the number of the latest event.
+    pub(super) fn reduce(&mut self, start: Start, divisor: usize, latest: u64, now: Instant) {
+        if start.number > self.reduced_at {
+            self.limit = (self.limit / divisor).max(1);
+            (self.caution, self.accepts, self.reduced_at) = (Some((self.limit, now + CAUTION)), 0, latest);
+        }
+    }
+
+    /// Ramps up again after an outage.
+    pub(super) fn restart(&mut self, from: usize) {
+        self.limit = from;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const BOUNDS: Bounds = Bounds { initial: 8, max: 100, timeout: Some(Duration::from_secs(10)) };
+
+    /// Runs rounds of up to `demand` simultaneous attempts that take `latencies`. Returns the limit after each.
+    fn rounds(concurrency: &mut Concurrency, demand: usize, latencies: &[u64]) -> Vec<usize> {
+        let mut number = concurrency.exhausted_by.max(concurrency.reduced_at);
+        let round = |millis: &u64| {
+            let (at, count) = (concurrency.silent_since, concurrency.limit.min(demand));
+            let starts: Vec<_> = (1..=count as u64).map(|n| Start { number: number + n, at }).collect();
+            number += count as u64;
+            starts.iter().zip(1..).for_each(|(start, in_flight)| concurrency.started(*start, in_flight));
+            starts
+                .iter()
+                .for_each(|start| concurrency.accepted(*start, BOUNDS, at + Duration::from_millis(*millis)));
+            concurrency.limit
+        };
+        latencies.iter().map(round).collect()
+    }
+
+    #[test]
+    fn the_limit_doubles_while_it_is_used_and_answers_are_prompt() {
+        let new = || Concurrency::new(BOUNDS, crate::clock::test_instant());
+        assert_eq!(rounds(&mut new(), 1_000, &[10; 5]), [16, 32, 64, 100, 100]);
+        assert_eq!(rounds(&mut new(), 20, &[10; 4]), [16, 32, 32, 32]);
+        assert_eq!(rounds(&mut new(), 1_000, &[500, 2_000, 4_000, 4_000]), [16, 32, 32, 32]);
+        assert_eq!(rounds(&mut new(), 1_000, &[6_000; 2]), [16, 32], "slow, but not because of a queue");
+    }
+
+    #[test]
+    fn one_overload_cuts_the_limit_once_and_growth_is_then_slow() {
+        let at = crate::clock::test_instant();
+        let mut concurrency = Concurrency::new(Bounds { initial: 64, ..BOUNDS }, at);
+        (1..=64).for_each(|number| concurrency.reduce(Start { number, at }, 4, 64, at));
+        assert_eq!(rounds(&mut concurrency, 1_000, &[10; 3]), [17, 18, 19]);
+    }
+
+    #[test]
+    fn silence_admits_a_few_more_and_their_success_doubles_the_limit() {
+        let (at, seconds) = (crate::clock::test_instant(), Duration::from_secs);
+        let mut concurrency = Concurrency::new(BOUNDS, at);
+        let permits = [(7, 0), (8, 0), (8, 1), (9, 1), (9, 2), (10, 3)]
+            .map(|(in_flight, after)| concurrency.permit(in_flight, at + seconds(after)));
+        assert_eq!(permits, [Some(Pick::Oldest), None, Some(Pick::Newest), None, Some(Pick::Newest), None]);
+        let extra = Start { number: 9, at: at + seconds(1) };
+        concurrency.started(extra, 9);
+        concurrency.accepted(extra, BOUNDS, extra.at);
+        assert_eq!(concurrency.limit(), 16);
+    }
+}

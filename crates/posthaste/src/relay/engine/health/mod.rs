@@ -1,0 +1,572 @@
+//! The health of one destination: what its failures mean, and how much it and each of its targets may be sent.
+//!
+//! A failure is charged to the smallest scope that explains it: the message, its target, or the destination. The
+//! destination and each target have a [`Circuit`] with a concurrency limit and, during an outage, a breaker.
+
+mod breaker;
+mod circuit;
+mod concurrency;
+mod evidence;
+mod standby;
+mod targets;
+
+use std::time::{Duration, Instant};
+
+use hashbrown::HashMap;
+
+pub(super) use self::breaker::requested_delay;
+use self::breaker::{Basis, Blocks, Breaker, Trip, backoff};
+use self::circuit::Circuit;
+use self::concurrency::Bounds;
+use self::evidence::Failure;
+use self::standby::Standby;
+use self::targets::Targets;
+use super::buffer::Buffer;
+use super::protocol::{Attempt, Group, Notice, Start, TargetId};
+use crate::health::{DestinationReport, Outage, Reach};
+use crate::id::MessageId;
+use crate::publisher::{FailureClass, FailureScope, PublishError};
+use crate::relay::destination::DestinationConfig;
+use crate::retry::RetryPolicy;
+
+/// The first concurrency of an adaptive target. A destination with targets starts with twice as much, so that one target
+/// that hangs leaves room for the others.
+const INITIAL_CONCURRENCY: usize = 8;
+/// When this many messages, or targets, fail and none succeeds, all of them are assumed to fail.
+const FAILURES_FOR_OUTAGE: usize = 3;
+/// The same for errors of the class `Failed`, which are cheap and often concern one kind of message. Trying each key once
+/// lets the other kinds through.
+const ERRORS_FOR_OUTAGE: usize = 16_384;
+const POISON_MEMORY: Duration = Duration::from_secs(30);
+const MAX_FAILED_MESSAGES: usize = 65_536;
+/// The longest backoff of a message whose failures cost no attempts.
+const MAX_MESSAGE_BACKOFF: Duration = Duration::from_mins(1);
+/// A drain waits for a message that timed out or was throttled until it has failed this often.
+const AWAITED_FAILURES: u32 = 6;
+/// An outage that nothing has tested for this long is forgotten: its messages are gone.
+const OUTAGE_EXPIRY: Duration = Duration::from_mins(5);
+const EXPIRY_INTERVAL: Duration = Duration::from_secs(10);
+
+/// Which of the waiting records to start.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Pick {
+    Oldest,
+    Newest,
+}
+
+/// What to do with a record whose publish failed.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Verdict {
+    /// It waits in memory for the outage to end.
+    Requeue,
+    /// The retry policy applies, with this many more attempts counted.
+    Count(u32),
+    /// It is rescheduled in the table without counting an attempt.
+    Reschedule { after: Duration, is_awaited: bool },
+}
+
+/// What is remembered of a message that failed with a scope.
+#[derive(Debug, Clone, Copy)]
+struct History {
+    failures: u32,
+    /// The previous failure as the destination and as the target judged it.
+    previous: [Failure; 2],
+    /// Its first failure was not counted, for lack of evidence.
+    is_owed: bool,
+}
+
+fn counts_if_blamed(error: &PublishError, policy: &RetryPolicy) -> bool {
+    match error.class() {
+        FailureClass::Failed => error.uncounted_retry(policy).is_none(),
+        FailureClass::Unavailable => policy.has_explicit_limit(),
+        _ => false,
+    }
+}
+
+#[derive(Debug)]
+pub(super) struct Health {
+    to: usize,
+    bounds: Bounds,
+    grace_period: Duration,
+    whole: Circuit,
+    targets: Targets,
+    messages: HashMap<MessageId, History>,
+    standby: Standby,
+    /// Numbers the starts and results.
+    events: u64,
+    last_accepted: Option<(TargetId, Instant)>,
+    /// The targets that began to fail since then.
+    newly_failing: usize,
+    /// How many messages were recently blamed for a second failure, and when the last was. Reset when a repeat succeeds.
+    poison: (usize, Instant),
+    /// The latest outage is the destination's own request to wait, which any other relay would get too.
+    is_asked_to_wait: bool,
+    expire_at: Instant,
+    notices: Vec<Notice>,
+}
+
+impl Health {
+    pub(super) fn new(to: usize, config: &DestinationConfig, now: Instant) -> Self {
+        let max = config.max_in_flight;
+        let initial = if config.is_adaptive { INITIAL_CONCURRENCY.min(max) } else { max };
+        let bounds = Bounds { initial, max, timeout: config.is_adaptive.then_some(config.publish_timeout) };
+        Self {
+            to,
+            bounds,
+            grace_period: config.grace_period,
+            whole: Circuit::new(bounds, now),
+            targets: Targets::new(bounds),
+            messages: HashMap::new(),
+            standby: Standby::default(),
+            events: 0,
+            last_accepted: None,
+            newly_failing: 0,
+            poison: (0, now),
+            is_asked_to_wait: false,
+            expire_at: now + EXPIRY_INTERVAL,
+            notices: Vec::new(),
+        }
+    }
+
+    pub(super) fn take_notices(&mut self) -> std::vec::Drain<'_, Notice> {
+        self.notices.drain(..)
+    }
+
+    pub(super) fn has_failed(&self, id: MessageId) -> bool {
+        self.messages.contains_key(&id)
+    }
+
+    pub(super) fn failing_targets(&self) -> usize {
+        self.targets.failing()
+    }
+
+    fn circuit(&self, target: TargetId) -> Option<&Circuit> {
+        if target == TargetId::NONE { Some(&self.whole) } else { self.targets.get(target) }
+    }
+
+    fn circuit_mut(&mut self, target: TargetId, now: Instant) -> &mut Circuit {
+        if target == TargetId::NONE { &mut self.whole } else { self.targets.entry(target, now) }
+    }
+
+    // What may start
+
+    fn blocker(&self, group: Group) -> Option<&Breaker> {
+        self.circuit(group.target)?.blocker(group.is_repeat)
+    }
+
+    /// When a group may probe, if an outage of its own target makes it wait.
+    pub(super) fn probe_at(&self, group: Group) -> Option<Instant> {
+        Some(self.blocker(group)?.probe_at(group.is_repeat))
+    }
+
+    /// Whether an outage makes a group wait.
+    pub(super) fn is_blocked(&self, group: Group) -> bool {
+        self.blocker(group).or_else(|| self.blocker(Group::default())).is_some()
+    }
+
+    /// Whether that outage is one that a drain does not wait for.
+    pub(super) fn is_refused(&self, group: Group) -> bool {
+        [group, Group::default()]
+            .into_iter()
+            .filter_map(|group| self.blocker(group))
+            .any(Breaker::is_refusing)
+    }
+
+    /// Whether, and which, record of a group may start now.
+    pub(super) fn permit(&self, group: Group, buffer: &Buffer, now: Instant) -> Option<Pick> {
+        let (to, is_in_flight) = (self.to, |ticket| buffer.is_in_flight(ticket));
+        let has_target = group.target != TargetId::NONE;
+        if group.is_repeat && self.is_blocking_all(group.target) {
+            // A record that has not failed yet says more about the outage.
+            let first_tries = buffer.held_len(to, Group { is_repeat: false, ..group });
+            if first_tries > 0 || !has_target && buffer.has_ready(to) {
+                return None;
+            }
+        }
+        let whole =
+            self.whole.permit(group.is_repeat && !has_target, buffer.in_flight_to(to), is_in_flight, now)?;
+        let Some(target) = self.targets.get(group.target).filter(|_| has_target) else { return Some(whole) };
+        let in_flight = buffer.in_flight_at(to, group.target);
+        let own = target.permit(group.is_repeat, in_flight, is_in_flight, now)?;
+        // What the destination allows beyond its limit is for targets that are within theirs.
+        (whole == Pick::Oldest || in_flight < target.concurrency.limit()).then_some(own.max(whole))
+    }
+
+    fn is_blocking_all(&self, target: TargetId) -> bool {
+        self.circuit(target).is_some_and(|circuit| circuit.blocker(false).is_some())
+    }
+
+    pub(super) fn next_start(&mut self, now: Instant) -> Start {
+        self.events += 1;
+        Start { number: self.events, at: now }
+    }
+
+    pub(super) fn started(&mut self, attempt: &Attempt, buffer: &Buffer) {
+        let (Group { target, is_repeat }, to) = (attempt.group, self.to);
+        let has_target = target != TargetId::NONE;
+        if has_target
+            && self.bounds.initial == self.targets.bounds().initial
+            && self.bounds.initial < self.bounds.max
+        {
+            self.bounds.initial = (self.bounds.initial * 2).min(self.bounds.max);
+            self.whole.concurrency.restart(self.bounds.initial.max(self.whole.concurrency.limit()));
+        }
+        self.whole.started(attempt, is_repeat && !has_target, buffer.in_flight_to(to));
+        if has_target {
+            self.targets.entry(target, attempt.start.at).started(
+                attempt,
+                is_repeat,
+                buffer.in_flight_at(to, target),
+            );
+            self.targets.prune(|target| buffer.in_flight_at(to, target) > 0);
+        }
+    }
+
+    pub(super) fn timeouts(&self, buffer: &Buffer) -> impl Iterator<Item = Instant> {
+        let to = self.to;
+        let of_group = move |group: Group| {
+            self.circuit(group.target)?.timeout(group.is_repeat, buffer.in_flight_at(to, group.target))
+        };
+        let held = buffer.held(to).filter_map(move |(group, _)| of_group(group));
+        held.chain(self.whole.timeout(false, buffer.in_flight_to(to))).chain(self.standby.timeout())
+    }
+
+    // Results
+
+    /// Notes that rows of a target were left to the next sweep.
+    pub(super) fn swept(&mut self, target: TargetId, now: Instant) {
+        self.circuit_mut(target, now).has_swept_rows = true;
+    }
+
+    /// Records a success. Returns whether rows that were left to the next sweep can now be delivered.
+    pub(super) fn accepted(&mut self, attempt: &Attempt, now: Instant) -> bool {
+        self.events += 1;
+        let (target, number, was_down) = (attempt.group.target, self.events, self.are_targets_down());
+        self.forget(attempt.record.id);
+        self.standby.accepted();
+        if attempt.group.is_repeat {
+            self.poison.0 = 0;
+        }
+        (self.last_accepted, self.newly_failing) = (Some((target, now)), 0);
+        let accept = |circuit: &mut Circuit, bounds| {
+            circuit.evidence.accepted(attempt.start.number, number);
+            circuit.concurrency.accepted(attempt.start, bounds, now);
+            let closed = circuit.close(attempt, bounds);
+            (circuit.breaker.is_none() && std::mem::take(&mut circuit.has_swept_rows), closed)
+        };
+        let (mut has_rows, closed) = accept(&mut self.whole, self.bounds);
+        self.report_closed(TargetId::NONE, closed);
+        if target != TargetId::NONE {
+            let bounds = self.targets.bounds();
+            let (has_own_rows, closed) = accept(self.targets.entry(target, now), bounds);
+            has_rows |= has_own_rows;
+            if closed.is_some() && was_down {
+                // The targets probably failed for one reason, and would otherwise recover one probe at a time.
+                self.targets.breakers().filter(|it| !it.is_requested()).for_each(|it| it.end_pause(now));
+                has_rows = true;
+            }
+            self.report_closed(target, closed);
+        }
+        has_rows
+    }
+
+    fn report_closed(&mut self, target: TargetId, breaker: Option<Breaker>) {
+        let Some(breaker) = breaker else { return };
+        let notice = match self.targets.closed(target) {
+            Some(target) => Notice::TargetRecovered { to: self.to, target, failing: self.targets.failing() },
+            None => Notice::CircuitClosed(self.to),
+        };
+        self.notices.extend(breaker.is_confirmed().then_some(notice));
+    }
+
+    /// The message is settled for good.
+    pub(super) fn forget(&mut self, id: MessageId) {
+        if !self.messages.is_empty() {
+            self.messages.remove(&id);
+        }
+    }
+
+    /// Records a failure and decides what it means. `name` names the record's target.
+    pub(super) fn failed(
+        &mut self,
+        attempt: &Attempt,
+        error: &PublishError,
+        policy: &RetryPolicy,
+        name: impl FnOnce() -> String,
+        (now, random): (Instant, &mut fastrand::Rng),
+    ) -> Verdict {
+        self.events += 1;
+        let (class, target) = (error.class(), attempt.group.target);
+        let is_outage = matches!(class, FailureClass::Unavailable | FailureClass::Throttled { .. });
+        let scope = error.scope().filter(|_| class != FailureClass::Rejected);
+        self.whole.concurrency.failed(now);
+        self.circuit_mut(target, now).concurrency.failed(now);
+        if scope.is_none() && is_outage {
+            let trip = self.new_trip(attempt, error, Basis::Destination, Blocks::All);
+            self.trip(TargetId::NONE, &trip, now, random);
+            return Verdict::Requeue;
+        }
+        let is_unreachable = self.whole.breaker.as_ref().is_some_and(|it| it.basis() == Basis::Destination);
+        if is_unreachable && class != FailureClass::Unavailable {
+            let closed = self.whole.close(attempt, self.bounds);
+            self.report_closed(TargetId::NONE, closed);
+        }
+        let uncounted = error.uncounted_retry(policy);
+        let Some(scope) = scope else {
+            return uncounted
+                .map_or(Verdict::Count(1), |after| Verdict::Reschedule { after, is_awaited: false });
+        };
+
+        let (history, is_blamed) = self.judge(attempt, class, scope, now);
+        if now >= self.poison.1 + POISON_MEMORY {
+            self.poison.0 = 0;
+        }
+        if is_blamed {
+            if history.failures == 2 {
+                self.poison = (self.poison.0 + 1, now);
+            }
+            return self.blame(attempt, error, policy, history, random);
+        }
+        self.reduce_concurrency(attempt, class, scope, now);
+        let since = self.circuit(target).and_then(|it| it.breaker.as_ref()).map_or(now, Breaker::since);
+        let counts = !is_outage
+            && uncounted.is_none()
+            && (policy.has_explicit_limit() || now - since >= self.grace_period);
+        let (basis, blocks) = self.extent(target, error, scope, counts);
+        let is_new = target != TargetId::NONE && !self.targets.is_failing(target);
+        self.newly_failing += usize::from(is_new);
+        if target == TargetId::NONE || self.targets.open(target, name) {
+            let min_pause = self.targets.shared_pause();
+            self.trip(
+                target,
+                &Trip { min_pause, ..self.new_trip(attempt, error, basis, blocks) },
+                now,
+                random,
+            );
+        } else {
+            self.trip(TargetId::NONE, &self.new_trip(attempt, error, basis, Blocks::All), now, random);
+        }
+        if let Some(history) = self.messages.get_mut(&attempt.record.id) {
+            let could_count = scope == FailureScope::Unknown && counts_if_blamed(error, policy);
+            history.is_owed = history.failures == 1 && could_count && !counts;
+        }
+        if is_outage {
+            Verdict::Requeue
+        } else if counts {
+            Verdict::Count(1)
+        } else {
+            // The breaker paces the repeats, so this delay need not grow.
+            let after = uncounted.unwrap_or_else(|| policy.delay(attempt.record.attempt(), random));
+            Verdict::Reschedule { after, is_awaited: false }
+        }
+    }
+
+    /// Adds a failure to the evidence. Returns the message's history, and whether the failure is its own.
+    fn judge(
+        &mut self,
+        attempt: &Attempt,
+        class: FailureClass,
+        scope: FailureScope,
+        now: Instant,
+    ) -> (History, bool) {
+        let (id, target, began, ended) =
+            (attempt.record.id, attempt.group.target, attempt.start.number, self.events);
+        let earlier = self.messages.get(&id).copied();
+        let previous = |index: usize| earlier.map(|history| history.previous[index]);
+        let by_whole = self.whole.evidence.blames(began, previous(0));
+        let own = &mut self.circuit_mut(target, now).evidence;
+        let by_target = if target == TargetId::NONE { by_whole } else { own.blames(began, previous(1)) };
+        let is_throttled = matches!(class, FailureClass::Throttled { .. });
+        let is_blamed = match scope {
+            // A receiver can also rate-limit a single message, again and again.
+            FailureScope::Target => {
+                is_throttled && previous(1).is_some_and(|last| own.has_overtaken(last.began))
+            }
+            // One message alone does not show that its target fails.
+            FailureScope::Unknown => by_target || by_whole && !is_throttled && own.unexplained() == 1,
+        };
+        let history = History {
+            failures: earlier.map_or(1, |history| history.failures.saturating_add(1)),
+            previous: [by_whole, by_target].map(|was_blamed| Failure { began, ended, was_blamed }),
+            is_owed: earlier.is_some_and(|history| history.is_owed),
+        };
+        if self.messages.len() >= MAX_FAILED_MESSAGES && earlier.is_none() {
+            self.messages.clear();
+        }
+        self.messages.insert(id, History { is_owed: false, ..history });
+        let own = self.circuit_mut(target, now);
+        if is_blamed && own.evidence.unexplained() == usize::from(!by_target) {
+            // The message was all that suggested an outage.
+            let explained = own.breaker.take_if(|breaker| breaker.basis() == Basis::Inferred);
+            self.report_closed(target, explained);
+        }
+        (history, is_blamed)
+    }
+
+    /// The verdict on a message that fails while others succeed.
+    fn blame(
+        &self,
+        attempt: &Attempt,
+        error: &PublishError,
+        policy: &RetryPolicy,
+        history: History,
+        random: &mut fastrand::Rng,
+    ) -> Verdict {
+        if counts_if_blamed(error, policy) {
+            let limit_is_reached = policy.is_exhausted(attempt.record.attempt());
+            return Verdict::Count(1 + u32::from(history.is_owed && !limit_is_reached));
+        }
+        let after = backoff(history.failures, MAX_MESSAGE_BACKOFF, random);
+        let is_awaited = error.class() != FailureClass::Failed && history.failures < AWAITED_FAILURES;
+        Verdict::Reschedule { after: error.uncounted_retry(policy).unwrap_or(after), is_awaited }
+    }
+
+    /// What an outage of a target blocks.
+    fn extent(
+        &self,
+        target: TargetId,
+        error: &PublishError,
+        scope: FailureScope,
+        counts: bool,
+    ) -> (Basis, Blocks) {
+        let is_cheap = error.class() == FailureClass::Failed && error.retry_after().is_none();
+        // The more failures have turned out to be the messages' own, the more it takes to suggest an outage.
+        let needed = if is_cheap { usize::MAX } else { FAILURES_FOR_OUTAGE + 8 * self.poison.0 }
+            .min(ERRORS_FOR_OUTAGE);
+        let unexplained = self.circuit(target).map_or(0, |circuit| circuit.evidence.unexplained());
+        match scope {
+            _ if counts => (Basis::Inferred, Blocks::Nothing),
+            FailureScope::Target => (Basis::Target, Blocks::All),
+            FailureScope::Unknown if unexplained >= needed => (Basis::Inferred, Blocks::All),
+            FailureScope::Unknown => (Basis::Inferred, Blocks::Repeats),
+        }
+    }
+
+    fn reduce_concurrency(
+        &mut self,
+        attempt: &Attempt,
+        class: FailureClass,
+        scope: FailureScope,
+        now: Instant,
+    ) {
+        let (target, start, latest) = (attempt.group.target, attempt.start, self.events);
+        let is_adaptive = self.bounds.timeout.is_some();
+        let is_timeout = is_adaptive && class == FailureClass::Unavailable && scope == FailureScope::Unknown;
+        let is_refusal = scope == FailureScope::Target
+            || is_adaptive && class != FailureClass::Failed && self.poison.0 < FAILURES_FOR_OUTAGE;
+        // A probe tests an outage that is known already.
+        if self.blocker(attempt.group).is_some() {
+            return;
+        }
+        if is_refusal {
+            self.circuit_mut(target, now).concurrency.reduce(
+                start,
+                if is_timeout { 4 } else { 2 },
+                latest,
+                now,
+            );
+        }
+        // Targets usually share a server, whose queue delays them all.
+        if is_timeout && !self.whole.evidence.has_overtaken(start.number) {
+            self.whole.concurrency.reduce(start, 4, latest, now);
+        }
+    }
+
+    fn new_trip<'a>(
+        &self,
+        attempt: &'a Attempt,
+        error: &'a PublishError,
+        basis: Basis,
+        blocks: Blocks,
+    ) -> Trip<'a> {
+        Trip { attempt, error, basis, blocks, min_pause: Duration::ZERO, number: self.events }
+    }
+
+    fn trip(&mut self, target: TargetId, trip: &Trip<'_>, now: Instant, random: &mut fastrand::Rng) {
+        self.is_asked_to_wait = trip.error.retry_after().is_some()
+            || trip.basis == Basis::Target && trip.error.class() != FailureClass::Unavailable;
+        let breaker = self.circuit_mut(target, now).breaker.get_or_insert_with(|| Breaker::new(now));
+        let was_confirmed = breaker.is_confirmed();
+        let pause = breaker.trip(trip, now, random);
+        if !breaker.is_confirmed() || was_confirmed && pause.is_none() {
+            return;
+        }
+        let (pause, reason, to) = (breaker.probe_at(true) - now, trip.error.reason().to_owned(), self.to);
+        self.notices.push(if target == TargetId::NONE {
+            Notice::CircuitOpened { to, pause, reason }
+        } else {
+            Notice::TargetFailing {
+                to,
+                target: self.targets.name(target),
+                failing: self.targets.failing(),
+                reason,
+            }
+        });
+    }
+
+    /// An operator asked to try everything again.
+    pub(super) fn end_pauses(&mut self, now: Instant) {
+        self.targets.breakers().chain(&mut self.whole.breaker).for_each(|breaker| breaker.end_pause(now));
+    }
+
+    // The destination as a whole
+
+    /// Whether the failing targets stand for all of them.
+    fn are_targets_down(&self) -> bool {
+        let is_last_failing = || self.last_accepted.is_none_or(|(target, _)| self.targets.is_failing(target));
+        self.targets.failing() > 0
+            && (self.newly_failing >= FAILURES_FOR_OUTAGE || self.newly_failing > 0 && is_last_failing())
+    }
+
+    /// Expires old outages and updates the reach. Returns whether to probe the destination.
+    pub(super) fn tick(&mut self, has_lanes: impl Fn() -> bool, now: Instant) -> bool {
+        if now >= self.expire_at && !self.standby.is_active() {
+            self.expire_at = now + EXPIRY_INTERVAL;
+            let is_old =
+                |it: &Breaker| it.basis() != Basis::Destination && now >= it.probe_at(true) + OUTAGE_EXPIRY;
+            self.targets.forget(is_old);
+            let expired = self.whole.breaker.take_if(|breaker| is_old(breaker));
+            self.report_closed(TargetId::NONE, expired);
+        }
+        let was_active = self.standby.is_active();
+        let is_down = !self.is_asked_to_wait && (self.whole.breaker.is_some() || self.are_targets_down());
+        let probes = self.standby.update(is_down, has_lanes, now);
+        if self.standby.is_active() && !was_active {
+            self.notices.push(Notice::Standby(self.to));
+        }
+        probes
+    }
+
+    pub(super) fn probed(&mut self, succeeded: bool, now: Instant) {
+        if self.standby.probed(succeeded, now) {
+            self.targets.forget(|_| true);
+            let closed = std::mem::replace(&mut self.whole, Circuit::new(self.bounds, now)).breaker;
+            self.report_closed(TargetId::NONE, closed);
+            self.messages.clear();
+        }
+    }
+
+    pub(super) fn succeeded_at(&self) -> Option<Instant> {
+        self.last_accepted.map(|(_, at)| at)
+    }
+
+    pub(super) fn report(&self, now: Instant) -> DestinationReport {
+        let targets = self.targets.report(now);
+        let whole = self.whole.breaker.as_ref().filter(|it| it.is_confirmed()).map(|it| it.report(now));
+        let of_targets = || -> Option<Outage> {
+            Some(targets.get(1).and(targets.first()).filter(|_| self.are_targets_down())?.outage.clone())
+        };
+        DestinationReport {
+            outage: whole.or_else(of_targets),
+            failing_targets: self.targets.failing(),
+            reach: self.reach(),
+            concurrency: self.whole.concurrency.limit(),
+            targets,
+            ..DestinationReport::default()
+        }
+    }
+
+    pub(super) fn reach(&self) -> Reach {
+        self.standby.reach()
+    }
+}

@@ -1,0 +1,91 @@
+//! Decides when a relay leaves a destination's lanes to other relays, and when it asks for them again.
+
+use std::time::{Duration, Instant};
+
+use crate::health::Reach;
+
+/// Shorter failures are not reported to the other relays.
+const BLIP: Duration = Duration::from_secs(1);
+/// Long enough for the other relays to report that they fail too.
+const PATIENCE: Duration = Duration::from_secs(3);
+const PROBE_INTERVAL: Duration = Duration::from_secs(5);
+/// A probe that publishes nothing cannot see every fault, such as a wrong token. The relay then takes lanes on trial, at
+/// intervals that double.
+const FIRST_TRIAL: Duration = Duration::from_mins(1);
+const MAX_TRIAL: Duration = Duration::from_mins(15);
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+enum State {
+    #[default]
+    Reachable,
+    Blip(Instant),
+    Failing(Instant),
+    Unreachable,
+    /// Unreachable, and without lanes.
+    Standby {
+        probe_at: Option<Instant>,
+        trial_at: Instant,
+        has_probe_failed: bool,
+    },
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Standby {
+    state: State,
+    /// The trials since a record was accepted.
+    trials: u32,
+}
+
+impl Standby {
+    pub(super) fn reach(&self) -> Reach {
+        match self.state {
+            State::Reachable | State::Blip(_) => Reach::Reachable,
+            State::Failing(_) => Reach::Failing,
+            State::Unreachable | State::Standby { .. } => Reach::Unreachable,
+        }
+    }
+
+    pub(super) fn is_active(&self) -> bool {
+        matches!(self.state, State::Standby { .. })
+    }
+
+    pub(super) fn timeout(&self) -> Option<Instant> {
+        match self.state {
+            State::Blip(since) => Some(since + BLIP),
+            State::Failing(since) => Some(since + PATIENCE),
+            State::Standby { probe_at, .. } => probe_at,
+            State::Reachable | State::Unreachable => None,
+        }
+    }
+
+    pub(super) fn accepted(&mut self) {
+        self.trials = 0;
+    }
+
+    /// Advances the state. Returns whether to probe now.
+    pub(super) fn update(&mut self, is_down: bool, has_lanes: impl Fn() -> bool, now: Instant) -> bool {
+        self.state = match self.state {
+            _ if !is_down => State::Reachable,
+            State::Reachable => State::Blip(now),
+            State::Blip(since) if now >= since + BLIP => State::Failing(now),
+            State::Failing(since) if now >= since + PATIENCE => State::Unreachable,
+            State::Standby { .. } if has_lanes() => State::Unreachable,
+            State::Unreachable if !has_lanes() => {
+                let trial_at = now + FIRST_TRIAL.saturating_mul(1 << self.trials.min(8)).min(MAX_TRIAL);
+                State::Standby { probe_at: Some(now), trial_at, has_probe_failed: false }
+            }
+            state => state,
+        };
+        let State::Standby { probe_at, .. } = &mut self.state else { return false };
+        probe_at.take_if(|at| *at <= now).is_some()
+    }
+
+    /// Returns whether to forget the outage and ask for lanes again.
+    pub(super) fn probed(&mut self, succeeded: bool, now: Instant) -> bool {
+        let State::Standby { probe_at, trial_at, has_probe_failed } = &mut self.state else { return false };
+        let rejoins = succeeded && (*has_probe_failed || now >= *trial_at);
+        (*probe_at, *has_probe_failed) = (Some(now + PROBE_INTERVAL), !succeeded);
+        self.trials += u32::from(rejoins);
+        rejoins
+    }
+}

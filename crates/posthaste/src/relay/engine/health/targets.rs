@@ -1,0 +1,114 @@
+//! The circuits of a destination's targets. Only those that are failing or in use are kept.
+
+use std::collections::BTreeMap;
+use std::time::{Duration, Instant};
+
+use hashbrown::HashMap;
+
+use super::breaker::Breaker;
+use super::circuit::Circuit;
+use super::concurrency::Bounds;
+use crate::health::{RelayReport, TargetReport};
+use crate::relay::engine::protocol::TargetId;
+
+/// The failure of a further target counts against the whole destination.
+const MAX_FAILING: usize = 65_536;
+const MIN_KEPT: usize = 4_096;
+const MAX_NAME_CHARS: usize = 200;
+/// All failing targets together are probed this often, but each at least once in `MAX_SHARED_PAUSE`.
+const PROBE_SPACING: Duration = Duration::from_millis(200);
+const MAX_SHARED_PAUSE: Duration = Duration::from_mins(1);
+
+#[derive(Debug)]
+pub(super) struct Targets {
+    bounds: Bounds,
+    circuits: HashMap<TargetId, Circuit>,
+    /// The names of the targets that have a breaker.
+    failing: BTreeMap<TargetId, String>,
+    prune_at: usize,
+}
+
+impl Targets {
+    pub(super) fn new(bounds: Bounds) -> Self {
+        Self { bounds, circuits: HashMap::new(), failing: BTreeMap::new(), prune_at: MIN_KEPT }
+    }
+
+    pub(super) fn bounds(&self) -> Bounds {
+        self.bounds
+    }
+
+    pub(super) fn get(&self, target: TargetId) -> Option<&Circuit> {
+        self.circuits.get(&target)
+    }
+
+    pub(super) fn entry(&mut self, target: TargetId, now: Instant) -> &mut Circuit {
+        self.circuits.entry(target).or_insert_with(|| Circuit::new(self.bounds, now))
+    }
+
+    pub(super) fn failing(&self) -> usize {
+        self.failing.len()
+    }
+
+    pub(super) fn is_failing(&self, target: TargetId) -> bool {
+        self.failing.contains_key(&target)
+    }
+
+    /// The shortest pause of a failing target.
+    pub(super) fn shared_pause(&self) -> Duration {
+        let others = u32::try_from(self.failing.len().saturating_sub(1)).unwrap_or(u32::MAX);
+        (PROBE_SPACING * others).min(MAX_SHARED_PAUSE)
+    }
+
+    /// Registers a target as failing. Returns `false` if there are too many.
+    pub(super) fn open(&mut self, target: TargetId, name: impl FnOnce() -> String) -> bool {
+        let fits = self.failing.len() < MAX_FAILING || self.is_failing(target);
+        if fits {
+            self.failing.entry(target).or_insert_with(|| name().chars().take(MAX_NAME_CHARS).collect());
+        }
+        fits
+    }
+
+    pub(super) fn name(&self, target: TargetId) -> String {
+        self.failing.get(&target).cloned().unwrap_or_default()
+    }
+
+    /// Unregisters a target whose breaker is gone, and returns its name.
+    pub(super) fn closed(&mut self, target: TargetId) -> Option<String> {
+        self.failing.remove(&target)
+    }
+
+    pub(super) fn breakers(&mut self) -> impl Iterator<Item = &mut Breaker> {
+        self.circuits.values_mut().filter_map(|circuit| circuit.breaker.as_mut())
+    }
+
+    /// Forgets the outages that match.
+    pub(super) fn forget(&mut self, matches: impl Fn(&Breaker) -> bool) {
+        self.failing.retain(|target, _| {
+            let breaker = self.circuits.get(target).and_then(|circuit| circuit.breaker.as_ref());
+            !(breaker.is_none_or(&matches) && self.circuits.remove(target).is_some())
+        });
+    }
+
+    /// Drops the healthy targets that are not in use, when there are many.
+    pub(super) fn prune(&mut self, is_in_use: impl Fn(TargetId) -> bool) {
+        if self.circuits.len() >= self.prune_at {
+            self.circuits.retain(|target, circuit| circuit.breaker.is_some() || is_in_use(*target));
+            self.prune_at = self.circuits.len() + MIN_KEPT.max(self.circuits.len() / 2);
+        }
+    }
+
+    /// The targets that have failed for longest.
+    pub(super) fn report(&self, now: Instant) -> Vec<TargetReport> {
+        let breaker = |(target, name)| Some((self.get(target)?.breaker.as_ref()?, name));
+        let mut all: Vec<(_, &String)> =
+            self.failing.iter().map(|(target, name)| (*target, name)).filter_map(breaker).collect();
+        if all.len() > RelayReport::MAX_LISTED {
+            all.select_nth_unstable_by_key(RelayReport::MAX_LISTED, |(breaker, _)| breaker.since());
+            all.truncate(RelayReport::MAX_LISTED);
+        }
+        all.sort_by_key(|(breaker, name)| (breaker.since(), *name));
+        all.into_iter()
+            .map(|(breaker, name)| TargetReport { name: name.clone(), outage: breaker.report(now) })
+            .collect()
+    }
+}
