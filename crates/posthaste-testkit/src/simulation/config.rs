@@ -23,6 +23,8 @@ pub(super) struct Config {
     pub(super) keys: usize,
     /// Whether a key can have messages for several destinations.
     pub(super) mixed_keys: bool,
+    /// The number of targets of each destination. With any, failures have scopes and concurrency adapts.
+    pub(super) targets: usize,
     pub(super) max_payload: usize,
     pub(super) on_dead: DeadPolicy,
     /// Whether an operator cancels, retries and replays. Other runs omit it, because the rescans would hide a stall.
@@ -52,6 +54,7 @@ impl Config {
             keys: 10,
             mixed_keys: false,
             max_payload: 8,
+            targets: 0,
             on_dead: DeadPolicy::Skip,
             repairs: false,
             lease: Duration::from_secs(10),
@@ -87,6 +90,7 @@ impl Config {
             settle_batch: pick(rng, &[1, 7, 1_000]),
             publish_ms: pick(rng, &[0, 3, 15]),
             store_ms: pick(rng, &[0, 2, 8]),
+            targets: pick(rng, &[0, 0, 1, 3, 7]),
         }
     }
 

@@ -11,7 +11,8 @@ use fastrand::Rng;
 use posthaste::{
     BeginAttempt, Clock, Due, DueCursor, DueRecords, Error, FetchRequest, Fetched, Keys, Lane, LeaseRequest,
     Leases, MemoryStore, MemoryTransaction, Message, MessageId, Outcome, Page, Position, ReadRequest,
-    RecordRef, RelayId, SettleReport, SettleRequest, Settlement, Store, UpkeepReport, UpkeepRequest,
+    RecordRef, RelayId, RelayReport, SettleReport, SettleRequest, Settlement, Store, UpkeepReport,
+    UpkeepRequest,
 };
 use tokio::time::Instant;
 
@@ -134,6 +135,12 @@ impl Database {
         }
     }
 
+    fn note_owner(&self, relay: RelayId, leases: &Leases) {
+        for lease in &leases.lanes {
+            self.state.lock().lanes[usize::from(lease.lane.0)].owner = Some((relay, lease.token));
+        }
+    }
+
     pub(super) fn admin(&self) -> MemoryStore {
         self.store.clone()
     }
@@ -245,11 +252,11 @@ impl Database {
 #[async_trait]
 impl Store for Database {
     async fn lease(&self, request: &LeaseRequest) -> Result<Leases, Error> {
-        let leases = self.store.lease(request).await?;
-        for lease in &leases.lanes {
-            self.state.lock().lanes[usize::from(lease.lane.0)].owner = Some((request.relay, lease.token));
-        }
-        Ok(leases)
+        self.store.lease(request).await.inspect(|leases| self.note_owner(request.relay, leases))
+    }
+
+    async fn renew(&self, request: &LeaseRequest, report: &RelayReport) -> Result<Leases, Error> {
+        self.store.renew(request, report).await.inspect(|leases| self.note_owner(request.relay, leases))
     }
 
     async fn leave(&self, relay: RelayId) -> Result<(), Error> {

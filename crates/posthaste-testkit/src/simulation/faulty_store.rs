@@ -6,10 +6,11 @@ use std::time::Duration;
 use async_trait::async_trait;
 use fastrand::Rng;
 use posthaste::{
-    BeginAttempt, DueRecords, Error, ErrorKind, FetchRequest, Fetched, Key, Keys, LeaseRequest, Leases, Page,
-    Position, ReadRequest, Record, RelayId, SettleReport, SettleRequest, Store, UpkeepReport, UpkeepRequest,
+    BeginAttempt, DueRecords, Error, ErrorKind, FetchRequest, Fetched, Key, Keys, LeaseRequest, Leases,
+    MessageId, Page, Position, ReadRequest, Record, RelayId, RelayReport, SettleReport, SettleRequest, Store,
+    UpkeepReport, UpkeepRequest,
 };
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep};
 
 use super::Weather;
 use super::config::Config;
@@ -24,6 +25,7 @@ pub(super) struct FaultyStore {
     pub(super) meter: Shared<MemoryMeter>,
     pub(super) rng: Shared<Rng>,
     pub(super) relay: usize,
+    pub(super) began: Instant,
 }
 
 impl FaultyStore {
@@ -50,6 +52,14 @@ impl FaultyStore {
         result
     }
 
+    /// In some storms, a few rows at a time cannot be updated for two seconds.
+    fn refuses(&self, id: MessageId) -> bool {
+        let period = u128::from(self.began.elapsed().as_secs() / 2);
+        self.config.weather == Weather::Storm
+            && self.config.seed % 4 == 1
+            && (id.as_uuid().as_u128() ^ period) % 31 == 0
+    }
+
     fn log(&self, text: &str) {
         self.oracle.lock().log(format!("relay {} {text}", self.relay));
     }
@@ -68,6 +78,10 @@ impl FaultyStore {
 impl Store for FaultyStore {
     async fn lease(&self, request: &LeaseRequest) -> Result<Leases, Error> {
         self.call("lease", self.store.lease(request)).await
+    }
+
+    async fn renew(&self, request: &LeaseRequest, report: &RelayReport) -> Result<Leases, Error> {
+        self.call("lease", self.store.renew(request, report)).await
     }
 
     async fn leave(&self, relay: RelayId) -> Result<(), Error> {
@@ -101,6 +115,11 @@ impl Store for FaultyStore {
 
     async fn settle(&self, request: &SettleRequest) -> Result<SettleReport, Error> {
         let settle = async {
+            if request.settlements.iter().any(|settlement| self.refuses(settlement.record.id)) {
+                // A relay that releases the lane meanwhile leaves the message to be published again.
+                self.oracle.lock().disrupted(format!("relay {} is refused a row", self.relay));
+                return Err(Error::new(ErrorKind::Database, "a constraint refuses the row"));
+            }
             self.store.settle(request).await.inspect(|report| self.oracle.lock().settled(request, report))
         };
         self.call("settle", settle).await

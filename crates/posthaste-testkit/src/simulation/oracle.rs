@@ -27,6 +27,8 @@ pub(super) enum Health {
     Slow,
     /// It answers every message with backpressure.
     Full,
+    /// Its first target is down, and the others are up.
+    PartlyDown,
 }
 
 /// How a publish ended.
@@ -247,6 +249,19 @@ impl Oracle {
         self.health[destination]
     }
 
+    /// The target of a message, if destinations have any. A key's messages have different ones.
+    pub(super) fn target(&self, id: MessageId) -> Option<usize> {
+        self.numbers[&id].checked_rem(self.config.targets)
+    }
+
+    fn is_impaired(&self, entry: &Entry) -> bool {
+        match self.health[entry.spec.destination] {
+            Health::Up => false,
+            Health::PartlyDown => self.target(entry.id) == Some(0),
+            _ => true,
+        }
+    }
+
     pub(super) fn publishing(&mut self, relay: usize, destination: usize, record: &Record) -> Publish {
         let number = self.numbers[&record.id];
         let publish = Publish { relay, destination, stream: self.entry(number).stream, number };
@@ -373,13 +388,13 @@ impl Oracle {
         }
     }
 
-    /// The messages that are first in their key, due by `time`, and for a healthy destination.
+    /// The messages that are first in their key, due by `time`, and for a healthy target.
     pub(super) fn deliverable(&self, time: Instant) -> impl Iterator<Item = usize> {
         self.queues.values().filter_map(|queue| queue.first().copied()).filter(move |number| {
             let entry = self.entry(*number);
             entry.state == State::Pending
                 && entry.due <= time
-                && self.health[entry.spec.destination] == Health::Up
+                && !self.is_impaired(entry)
                 && !self.may_wait(entry)
         })
     }
@@ -393,11 +408,11 @@ impl Oracle {
             _ => false,
         };
         self.health.iter().any(|health| *health != Health::Up)
-            && self.entries.iter().take(entry.overlaps_until).any(|other| {
-                other.stream == entry.stream
-                    && self.health[other.spec.destination] != Health::Up
-                    && may_precede(other)
-            })
+            && self
+                .entries
+                .iter()
+                .take(entry.overlaps_until)
+                .any(|other| other.stream == entry.stream && self.is_impaired(other) && may_precede(other))
     }
 
     /// Whether nothing is deliverable, now or after a short delay.

@@ -5,11 +5,11 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use fastrand::Rng;
-use posthaste::{PublishError, Publisher, Record};
+use posthaste::{FailureScope, PublishError, Publisher, Record};
 use tokio::time::sleep;
 
 use super::Weather;
-use super::config::Config;
+use super::config::{Config, pick};
 use super::oracle::{Answer, Health, Oracle, Publish};
 use crate::shared::Shared;
 
@@ -64,7 +64,12 @@ impl Publisher for FaultyPublisher {
         let delay = Duration::from_millis(rng.u64(..100));
         // A message that has failed is likely to fail again, so that some use up their attempts.
         let fails_again = roll.is_some() && record.attempts > 0 && rng.u8(..3) == 0;
+        let target = self.oracle.lock().target(record.id);
+        let scope = pick(&mut rng, &[FailureScope::Target, FailureScope::Unknown]);
         let (answer, result) = match (self.health(), if fails_again { Some(10) } else { roll }) {
+            (Health::PartlyDown, _) if target == Some(0) => {
+                (Answer::Refused, Err(PublishError::throttled(None, "target down")))
+            }
             (Health::Full, _) => (Answer::Refused, Err(PublishError::backpressure(SLOW + delay, "full"))),
             (Health::Down, _) | (_, Some(0..3)) => (Answer::Refused, Err(PublishError::unavailable("down"))),
             (_, Some(3..5)) => (Answer::Refused, Err(PublishError::throttled(Some(delay), "throttled"))),
@@ -84,6 +89,20 @@ impl Publisher for FaultyPublisher {
             _ => (Answer::Acknowledged, Ok(())),
         };
         guard.set_answer(answer);
-        result
+        // Without a scope, `unavailable` concerns the whole destination.
+        let has_scope = |error: &PublishError| target.is_some() && error.reason() != "down";
+        result.map_err(|error| if has_scope(&error) { error.with_scope(scope) } else { error })
+    }
+
+    fn target(&self, record: &Record) -> Option<String> {
+        self.oracle.lock().target(record.id).map(|target| target.to_string())
+    }
+
+    fn adapts_concurrency(&self) -> bool {
+        self.config.targets > 0
+    }
+
+    async fn probe(&self) -> Result<(), PublishError> {
+        if self.health() == Health::Down { Err(PublishError::unavailable("down")) } else { Ok(()) }
     }
 }

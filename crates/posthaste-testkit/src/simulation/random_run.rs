@@ -126,7 +126,15 @@ fn join(world: &World, destination: usize, rng: &mut Rng) -> Member {
 }
 
 fn random_health(world: &World, rng: &mut Rng) -> Health {
-    let all = [Health::Up, Health::Paused, Health::Slow, Health::Down, Health::Full];
+    let all = [
+        Health::Up,
+        Health::Paused,
+        Health::Slow,
+        Health::Down,
+        Health::Full,
+        Health::PartlyDown,
+        Health::PartlyDown,
+    ];
     pick(rng, if world.config.weather == Weather::Calm { &all[..3] } else { &all })
 }
 

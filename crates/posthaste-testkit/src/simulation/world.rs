@@ -287,6 +287,7 @@ impl World {
             meter: Shared::new(MemoryMeter::new(config.clone(), self.oracle.clone(), served)),
             rng: Shared::new(self.rng()),
             relay: number,
+            began: Instant::now(),
         };
         let retry = RetryPolicy::exponential(Duration::from_millis(20), Duration::from_millis(400));
         let builder = Relay::builder(Arc::new(store))

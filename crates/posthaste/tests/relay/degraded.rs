@@ -78,12 +78,12 @@ async fn one_round_gets_past_blocked_rows() {
 async fn beyond_the_limit_of_deferred_keys_unkeyed_messages_flow_and_order_holds() {
     for store in [outbox(1), outbox(1).without_firm()] {
         let publisher = ScriptedPublisher::default();
-        // The divisor leaves room for 64 deferred keys.
+        // The divisor leaves room for 73 deferred keys.
         let mut messages = many(150, |n| keyed(n).delay(secs(10)));
         messages.extend(many(150, keyed));
         messages.extend(many(5, |_| loose()));
         enqueue(&store, &messages);
-        let running = start(relay(&store, &publisher).simulated(4_096));
+        let running = start(relay(&store, &publisher).simulated(81_920));
         within(secs(5), publisher.log().until_published(5)).await;
         within(secs(60), publisher.log().until_published(messages.len())).await;
         running.stop().await;

@@ -8,6 +8,21 @@ use crate::support::*;
 const DOWN: Fault = Fault::Error(ErrorKind::Unavailable);
 
 #[tokio::test(start_paused = true)]
+async fn a_relay_that_never_learned_what_is_paused_is_not_ready() {
+    let (store, publisher) = (outbox(4), ScriptedPublisher::default());
+    store.break_down(&[Op::Paused], Fault::Error(ErrorKind::Database));
+    enqueue_loose(&store, 1);
+    let running = start(relay(&store, &publisher));
+    pass(secs(5)).await;
+    let snapshot = running.handle.snapshot();
+    assert!(!snapshot.ready && publisher.log().calls().is_empty());
+    assert_eq!(snapshot.store_error.as_deref(), Some("paused failed: injected"));
+    store.heal();
+    within(secs(2), store.until_settled()).await;
+    assert!(running.handle.is_ready());
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_relay_is_ready_from_its_first_lease_on() {
     let (store, publisher) = (outbox(4), ScriptedPublisher::default());
     let relay = relay(&store, &publisher).build().expect("the settings are valid");

@@ -3,6 +3,7 @@
 mod clock;
 mod crowd;
 mod messages;
+mod receiver;
 mod routes;
 mod store;
 
@@ -20,12 +21,18 @@ use tokio::time::Instant;
 pub(crate) use self::clock::{JumpingClock, outbox_on_jumping_clock};
 pub(crate) use self::crowd::Crowd;
 pub(crate) use self::messages::*;
+pub(crate) use self::receiver::{OK, Receiver, Reply};
 pub(crate) use self::routes::*;
 pub(crate) use self::store::{Fault, Op, TappedStore};
 
 /// An outbox in memory on virtual time, and the store through which a relay sees it.
 pub(crate) fn outbox(lanes: u16) -> TappedStore {
     TappedStore::new(MemoryStore::new(lanes).with_clock(VirtualClock::start()))
+}
+
+/// An outbox that behaves like a database server: it implements `fetch`, and calls take time.
+pub(crate) fn database(lanes: u16) -> TappedStore {
+    outbox(lanes).like_a_server()
 }
 
 /// A relay that is always the same.

@@ -7,8 +7,9 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use posthaste::{
-    BeginAttempt, Error, ErrorKind, LeaseRequest, Leases, MemoryStore, Page, ReadRequest, RelayId,
-    SettleReport, SettleRequest, Store, UpkeepReport, UpkeepRequest, Waker,
+    BeginAttempt, Error, ErrorKind, FetchRequest, Fetched, LeaseRequest, Leases, MemoryStore, MessageId,
+    Page, ReadRequest, RelayId, RelayReport, SettleReport, SettleRequest, Store, UpkeepReport, UpkeepRequest,
+    Waker,
 };
 use tokio::sync::watch;
 use tokio::time::Instant;
@@ -61,6 +62,8 @@ pub(crate) struct TappedStore {
     bell: Option<Waker>,
     /// In these reads it does not say what is firm.
     unfirm_reads: Range<usize>,
+    /// Whether it implements `fetch` and `renew`, rather than leaving them to their defaults.
+    is_server: bool,
 }
 
 #[derive(Default)]
@@ -79,13 +82,35 @@ struct Tap {
     /// The first record of the next page is gone before all of it is loaded.
     loses_one: bool,
     settles: Vec<(SettleRequest, SettleReport)>,
+    /// A batch that names one of these fails.
+    refused: Vec<MessageId>,
     held: BTreeSet<u16>,
     upkeep: Option<UpkeepRequest>,
 }
 
 impl TappedStore {
     pub(crate) fn new(memory: MemoryStore) -> Self {
-        Self { memory, tap: Arc::new(watch::Sender::new(Tap::default())), bell: None, unfirm_reads: 0..0 }
+        Self {
+            memory,
+            tap: Arc::new(watch::Sender::new(Tap::default())),
+            bell: None,
+            unfirm_reads: 0..0,
+            is_server: false,
+        }
+    }
+
+    pub(crate) fn like_a_server(self) -> Self {
+        [Op::Read, Op::Settle].into_iter().for_each(|op| self.slow_down(op, Duration::from_millis(10)));
+        Self { is_server: true, ..self }
+    }
+
+    /// Refuses to update these rows, as a constraint would.
+    pub(crate) fn refuse_updates(&self, ids: &[MessageId]) {
+        self.tap.send_modify(|tap| tap.refused = ids.to_vec());
+    }
+
+    fn note_held(&self, leases: &Leases) {
+        self.tap.send_modify(|tap| tap.held = leases.lanes.iter().map(|lease| lease.lane.0).collect());
     }
 
     /// A view that does not hear commits, but only this bell.
@@ -105,7 +130,8 @@ impl TappedStore {
 
     /// Another view of the same outbox: that of another relay.
     pub(crate) fn other_view(&self) -> Self {
-        Self::new(self.memory.clone())
+        let view = Self::new(self.memory.clone());
+        if self.is_server { view.like_a_server() } else { view }
     }
 
     pub(crate) fn memory(&self) -> &MemoryStore {
@@ -244,13 +270,25 @@ impl TappedStore {
 #[async_trait]
 impl Store for TappedStore {
     async fn lease(&self, request: &LeaseRequest) -> Result<Leases, Error> {
-        self.call(Op::Lease, async {
-            let leases = self.memory.lease(request).await?;
-            let held = leases.lanes.iter().map(|lease| lease.lane.0).collect();
-            self.tap.send_modify(|tap| tap.held = held);
-            Ok(leases)
-        })
-        .await
+        self.call(Op::Lease, self.memory.lease(request)).await.inspect(|leases| self.note_held(leases))
+    }
+
+    async fn renew(&self, request: &LeaseRequest, report: &RelayReport) -> Result<Leases, Error> {
+        if !self.is_server {
+            return self.lease(request).await;
+        }
+        self.call(Op::Lease, self.memory.renew(request, report))
+            .await
+            .inspect(|leases| self.note_held(leases))
+    }
+
+    async fn fetch(&self, request: &FetchRequest) -> Result<Fetched, Error> {
+        if !self.is_server {
+            return self.read(&request.read).await.map(Fetched::new);
+        }
+        let fetched = self.call(Op::Read, self.memory.fetch(request)).await?;
+        self.tap.send_modify(|tap| tap.records += fetched.page.records.len());
+        Ok(fetched)
     }
 
     async fn leave(&self, relay: RelayId) -> Result<(), Error> {
@@ -292,6 +330,9 @@ impl Store for TappedStore {
 
     async fn settle(&self, request: &SettleRequest) -> Result<SettleReport, Error> {
         self.call(Op::Settle, async {
+            if request.settlements.iter().any(|one| self.tap.borrow().refused.contains(&one.record.id)) {
+                return Err(Error::new(ErrorKind::Database, "a constraint refuses the row"));
+            }
             let report = self.memory.settle(request).await?;
             self.tap.send_modify(|tap| tap.settles.push((request.clone(), report.clone())));
             Ok(report)

@@ -1,0 +1,161 @@
+//! A simulated webhook receiver with paths, slow requests and a finite pool of workers.
+
+use std::collections::HashMap;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use posthaste::{FailureScope, MessageId, PublishError, Publisher, Record, async_trait};
+use tokio::time::{Instant, sleep, sleep_until};
+
+use super::{millis, secs};
+
+/// How the receiver answers a request.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Reply {
+    Status(u16),
+    /// A status with `Retry-After` in seconds.
+    RetryAfter(u16, u64),
+    /// Success after this many seconds.
+    Slow(u64),
+    /// The connection is refused.
+    Refused,
+    /// A broker's queue is full.
+    Nack,
+}
+
+pub(crate) const OK: Reply = Reply::Status(200);
+
+type Script = Box<dyn Fn(&Record) -> Reply + Send>;
+
+struct State {
+    script: Script,
+    /// When each worker is free, and how long a request takes.
+    workers: Option<(Vec<Instant>, Duration)>,
+    requests: Vec<(MessageId, Instant)>,
+    delivered: Vec<MessageId>,
+    delivered_at: HashMap<MessageId, Instant>,
+    is_refusing: bool,
+}
+
+/// Clones are the same receiver.
+#[derive(Clone)]
+pub(crate) struct Receiver {
+    state: Arc<Mutex<State>>,
+    path: fn(&Record) -> Option<String>,
+}
+
+impl Receiver {
+    /// A receiver with one URL.
+    pub(crate) fn new(script: impl Fn(&Record) -> Reply + Send + 'static) -> Self {
+        let (script, (requests, delivered, delivered_at)) = (Box::new(script), Default::default());
+        let state = State { script, workers: None, requests, delivered, delivered_at, is_refusing: false };
+        Self { state: Arc::new(Mutex::new(state)), path: |_| None }
+    }
+
+    /// Answers messages of the event type `bad` with `reply`.
+    pub(crate) fn failing(reply: Reply) -> Self {
+        Self::new(move |record| if record.event_type == "bad" { reply } else { OK })
+    }
+
+    pub(crate) fn by_event_type(self) -> Self {
+        Self { path: |record| Some(record.event_type.clone()), ..self }
+    }
+
+    pub(crate) fn by_key(self) -> Self {
+        Self { path: |record| Some(record.aggregate.aggregate_id().to_owned()), ..self }
+    }
+
+    /// The same receiver with one URL, one for each event type, and one for each key.
+    pub(crate) fn layouts(make: impl Fn() -> Self) -> [Self; 3] {
+        [make(), make().by_event_type(), make().by_key()]
+    }
+
+    /// Requests queue for a worker, and are handled even if the relay has given up on them.
+    pub(crate) fn with_workers(self, workers: usize, each: Duration) -> Self {
+        self.state.lock().unwrap().workers = Some((vec![Instant::now(); workers], each));
+        self
+    }
+
+    pub(crate) fn answer(&self, reply: Reply) {
+        let mut state = self.state.lock().unwrap();
+        (state.script, state.is_refusing) = (Box::new(move |_: &Record| reply), reply == Reply::Refused);
+    }
+
+    pub(crate) fn requests(&self) -> usize {
+        self.state.lock().unwrap().requests.len()
+    }
+
+    pub(crate) fn requests_for(&self, id: MessageId) -> Vec<Instant> {
+        let state = self.state.lock().unwrap();
+        state.requests.iter().filter(|(other, _)| *other == id).map(|(_, at)| *at).collect()
+    }
+
+    pub(crate) fn delivered(&self) -> Vec<MessageId> {
+        self.state.lock().unwrap().delivered.clone()
+    }
+
+    pub(crate) fn delivered_at(&self, id: MessageId) -> Option<Instant> {
+        self.state.lock().unwrap().delivered_at.get(&id).copied()
+    }
+
+    pub(crate) async fn until_delivered(&self, count: usize) {
+        while self.state.lock().unwrap().delivered_at.len() < count {
+            sleep(millis(20)).await;
+        }
+    }
+}
+
+#[async_trait]
+impl Publisher for Receiver {
+    async fn publish(&self, record: Arc<Record>) -> Result<(), PublishError> {
+        let (reply, done) = {
+            let (mut state, now) = (self.state.lock().unwrap(), Instant::now());
+            state.requests.push((record.id, now));
+            let done = state.workers.as_mut().map_or(now + millis(5), |(workers, each)| {
+                let free = workers.iter_mut().min().unwrap();
+                *free = now.max(*free) + *each;
+                *free
+            });
+            ((state.script)(&record), done)
+        };
+        sleep_until(done).await;
+        let failure = |status| match status {
+            429 => PublishError::throttled(None, "HTTP 429").with_scope(FailureScope::Target),
+            503 => PublishError::throttled(None, "HTTP 503").with_scope(FailureScope::Unknown),
+            _ => PublishError::failed(format!("HTTP {status}")).with_scope(FailureScope::Unknown),
+        };
+        match reply {
+            OK => {}
+            Reply::Slow(seconds) => sleep(secs(seconds)).await,
+            Reply::Status(status) => return Err(failure(status)),
+            Reply::RetryAfter(status, seconds) => return Err(failure(status).with_retry_after(secs(seconds))),
+            Reply::Refused => return Err(PublishError::unavailable("connection refused")),
+            Reply::Nack => {
+                return Err(
+                    PublishError::backpressure(millis(100), "nacked").with_scope(FailureScope::Target)
+                );
+            }
+        }
+        let mut state = self.state.lock().unwrap();
+        state.delivered.push(record.id);
+        state.delivered_at.insert(record.id, Instant::now());
+        Ok(())
+    }
+
+    fn timeout_error(&self) -> PublishError {
+        PublishError::unavailable("timed out").with_scope(FailureScope::Unknown)
+    }
+
+    fn target(&self, record: &Record) -> Option<String> {
+        (self.path)(record)
+    }
+
+    fn adapts_concurrency(&self) -> bool {
+        true
+    }
+
+    async fn probe(&self) -> Result<(), PublishError> {
+        let is_refusing = self.state.lock().unwrap().is_refusing;
+        if is_refusing { Err(PublishError::unavailable("connection refused")) } else { Ok(()) }
+    }
+}
