@@ -1,7 +1,6 @@
 //! The RabbitMQ destination for [Posthaste](posthaste). [`RabbitPublisher`] publishes to an exchange with publisher
 //! confirms.
 
-mod backpressure;
 mod bells;
 mod channel;
 mod content;
@@ -10,6 +9,7 @@ mod in_flight;
 mod link;
 mod options;
 mod publisher;
+mod refusals;
 mod returns;
 mod settings;
 mod stream;

@@ -10,12 +10,12 @@ use tokio::runtime::Handle;
 use tokio::sync::{oneshot, watch};
 use tokio::time::{Instant, timeout_at};
 
-use crate::backpressure::Backpressure;
 use crate::content::Content;
 use crate::failure::Trouble;
 use crate::in_flight::Job;
 use crate::link::Link;
 use crate::options::RabbitOptions;
+use crate::refusals::Refusals;
 use crate::settings::Settings;
 use crate::supervisor::{State, Supervisor};
 use crate::target::invalid;
@@ -57,7 +57,7 @@ pub struct RabbitPublisher(Arc<Inner>);
 
 struct Inner {
     settings: Arc<Settings>,
-    backpressure: Backpressure,
+    refusals: Refusals,
     state: watch::Receiver<State>,
     stop: watch::Sender<bool>,
 }
@@ -73,13 +73,13 @@ impl RabbitPublisher {
         let runtime = Handle::try_current().map_err(|source| {
             invalid("a RabbitMQ publisher must be started inside a Tokio runtime").with_source(source)
         })?;
-        let backpressure = Backpressure::new(options.unroutable_grace, options.publish_timeout);
+        let refusals = Refusals::new(options.unroutable_grace);
         let settings = Arc::new(Settings::check(options)?);
         let (state, states) = watch::channel(State::Connecting);
         let (stop, stops) = watch::channel(false);
         let supervisor = Supervisor { settings: settings.clone(), state, stop: stops, reported: None };
         runtime.spawn(supervisor.run());
-        Ok(Self(Arc::new(Inner { settings, backpressure, state: states, stop })))
+        Ok(Self(Arc::new(Inner { settings, refusals, state: states, stop })))
     }
 
     /// Waits until the publisher is connected or a connection attempt has failed.
@@ -161,15 +161,20 @@ impl Publisher for RabbitPublisher {
         let record = settings.default_content_type.apply(record);
         let content = Content::of(&record, &settings.routing_key, settings.persistent)?;
         let deadline = Instant::now() + settings.publish_timeout;
-        let permit = self.0.backpressure.admit(content.routing_key.as_str()).await?;
+        let routing_key = content.routing_key.clone();
         match timeout_at(deadline + GRACE, self.send(content, deadline)).await {
-            Ok(answer) => permit.complete(&record, answer),
+            Ok(answer) => self.0.refusals.classify(&record, routing_key.as_str(), answer),
             Err(_elapsed) => Err(self.timeout_error()),
         }
     }
 
     fn target(&self, record: &Record) -> Option<String> {
         self.0.settings.routing_key.target(record)
+    }
+
+    fn adapts_concurrency(&self) -> bool {
+        // A queue that stops confirming must not take up every slot.
+        self.0.settings.routing_key.as_literal().is_none()
     }
 
     async fn probe(&self) -> Result<(), PublishError> {

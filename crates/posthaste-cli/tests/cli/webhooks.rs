@@ -1,8 +1,9 @@
 //! Webhooks from the command line, and the settings that all destinations share.
 
 #[path = "../../../posthaste-http/tests/webhooks/receiver.rs"]
-#[expect(dead_code, reason = "refusals by path are not used here")]
 mod receiver;
+
+mod outages;
 
 use self::receiver::Receiver;
 use crate::support::{Bed, json_lines, run};

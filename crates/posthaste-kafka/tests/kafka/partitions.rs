@@ -1,10 +1,13 @@
 //! Partitions that fail alone.
 
+use std::sync::Arc;
+use std::time::Duration;
+
 use krafka::error::ErrorCode;
 use krafka::testing::{ApiKey, Control};
 use posthaste::FailureClass::Unavailable;
-use posthaste::{FailureScope, Publisher};
-use posthaste_testkit::broker::{Broker, assert_fails, assert_recovers};
+use posthaste::{FailureScope, MemoryStore, Message, Publisher, Relay};
+use posthaste_testkit::broker::{Broker, LONG_TIMEOUT, assert_fails, assert_recovers, eventually};
 use posthaste_testkit::record;
 
 use crate::server::{Server, publisher};
@@ -42,6 +45,32 @@ async fn a_partition_without_a_leader_fails_alone_and_is_named() {
     }
     server.broker.set_leader("events", 4, 0);
     assert_recovers(&running, record("a")).await;
+}
+
+#[tokio::test]
+async fn a_relay_that_starts_with_an_offline_partition_fills_the_others() {
+    let server = Server::start().await;
+    server.broker.set_leader("events", 4, -1);
+    let store = MemoryStore::new(4);
+    let mut transaction = store.begin();
+    for (n, key) in ["a"; 500].into_iter().chain(["1"; 50]).enumerate() {
+        transaction.enqueue(&Message::new(key).aggregate("thing", n)).unwrap();
+    }
+    transaction.commit();
+    let url = server.url("topic=events&key={event_type}");
+    let builder = Relay::builder(Arc::new(store)).lease(Duration::from_mins(5)).publish_timeout(LONG_TIMEOUT);
+    let relay = builder.publisher(publisher(&url)).build().unwrap();
+    let handle = relay.handle();
+    let until = async |count| {
+        eventually(|| async { (handle.summary().published == count).then_some(()).ok_or(handle.summary()) })
+            .await;
+    };
+    let run = relay.run_until(async {
+        until(50).await;
+        server.broker.set_leader("events", 4, 0);
+        until(550).await;
+    });
+    assert_eq!(run.await.unwrap().dead, 0);
 }
 
 #[tokio::test]

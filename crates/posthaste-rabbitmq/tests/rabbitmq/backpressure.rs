@@ -62,7 +62,7 @@ async fn a_full_queue_costs_no_attempts_and_does_not_flood_its_sibling() {
     enqueue(&store, "full", 60);
     let started = Instant::now();
     let relay = start(&store, place.publisher(), RetryPolicy::immediate().max_attempts(1));
-    until_retried(&relay, 100).await;
+    until_retried(&relay, IN_FLIGHT as u64 + 5).await;
     enqueue(&store, "other", 60);
     consume(&place, &other, &store, 60).await;
 
@@ -77,7 +77,7 @@ async fn a_late_binding_costs_no_attempts() {
     let (place, store) = (Place::new().await, MemoryStore::new(4));
     enqueue(&store, "late", 60);
     let relay = start(&store, place.publisher(), RetryPolicy::immediate());
-    until_retried(&relay, 6 * KEYS as u64).await;
+    until_retried(&relay, KEYS as u64 + 5).await;
     let queue = place.queue("late", FieldTable::default()).await;
     consume(&place, &queue, &store, 60).await;
 }

@@ -62,6 +62,14 @@ impl PublisherFixture for Fixture {
         self.timeout + Duration::from_millis(500)
     }
 
+    async fn with_broken_target(&self) -> Option<Arc<dyn Publisher>> {
+        let mut full = FieldTable::default();
+        full.insert("x-max-length".into(), AMQPValue::LongInt(0));
+        full.insert("x-overflow".into(), support::long("reject-publish"));
+        self.place.queue("broken", full).await;
+        Some(self.publisher())
+    }
+
     async fn arrived(&self) -> Vec<Arrival> {
         let mut arrived = self.arrived.lock().await;
         arrived.extend(self.place.take(&self.queue).await.into_iter().map(arrival));

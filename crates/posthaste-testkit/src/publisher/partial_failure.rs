@@ -1,11 +1,15 @@
 //! Tests for a destination of which one target fails.
 
-use posthaste::{FailureClass, Record};
+use std::sync::Arc;
+use std::time::Duration;
+
+use posthaste::{FailureClass, MemoryStore, Message, Record, Relay};
 
 use super::fixture::PublisherFixture;
-use super::support::record;
+use super::support::{DEADLINE, record};
 
 const BROKEN: &str = "broken";
+const HEALTHY: &str = "thing.happened";
 
 pub async fn a_broken_target_is_named_and_its_failure_has_a_scope(f: &dyn PublisherFixture) {
     let Some(publisher) = f.with_broken_target().await else { return };
@@ -16,4 +20,33 @@ pub async fn a_broken_target_is_named_and_its_failure_has_a_scope(f: &dyn Publis
     publisher.probe().await.expect("the destination is reachable");
     let targets = [healthy, broken].map(|record| publisher.target(&record).expect("a target"));
     assert_ne!(targets[0], targets[1]);
+}
+
+/// The broken target has more keys than the relay has slots, and they come first.
+pub async fn a_relay_delivers_past_a_broken_target(f: &dyn PublisherFixture) {
+    const HEALTHY_KEYS: u64 = 50;
+    let Some(publisher) = f.with_broken_target().await else { return };
+    let store = MemoryStore::new(4);
+    let mut transaction = store.begin();
+    for (event_type, keys) in [(BROKEN, 1_000), (HEALTHY, HEALTHY_KEYS)] {
+        for key in 0..keys {
+            transaction
+                .enqueue(&Message::new(event_type).aggregate(event_type, key).text("x"))
+                .expect("a valid message");
+        }
+    }
+    transaction.commit();
+    let builder = Relay::builder(Arc::new(store.clone())).lease(DEADLINE * 3).publish_timeout(DEADLINE);
+    let relay = builder.publisher(publisher).build().expect("valid settings");
+    let handle = relay.handle();
+    let run = relay.run_until(async {
+        while handle.summary().published < HEALTHY_KEYS {
+            tokio::time::sleep(Duration::from_millis(10)).await;
+        }
+    });
+    let summary = tokio::time::timeout(DEADLINE, run).await;
+    let summary =
+        summary.unwrap_or_else(|_| panic!("healthy messages wait: {:?}", handle.summary())).expect("a relay");
+    assert_eq!((summary.published, summary.dead), (HEALTHY_KEYS, 0));
+    assert!(store.messages().iter().all(|message| message.info.attempts == 0), "an outage counts no attempt");
 }

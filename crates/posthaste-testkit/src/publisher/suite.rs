@@ -50,6 +50,7 @@ macro_rules! publisher_conformance {
                 }
                 partial_failure {
                     a_broken_target_is_named_and_its_failure_has_a_scope,
+                    a_relay_delivers_past_a_broken_target,
                 }
             }
         }
