@@ -23,7 +23,7 @@ impl UnroutablePolicy {
         if self.has_one_target {
             PublishError::unavailable(reason)
         } else {
-            PublishError::failed(reason).with_scope(FailureScope::Unknown)
+            PublishError::failed(reason).with_scope(FailureScope::Target)
         }
     }
 

@@ -126,7 +126,7 @@ async fn an_unusable_stream_is_an_outage_only_if_it_is_the_only_one() {
         let fixed = publisher(&server.url(&format!("stream={stream}&create_stream=false")));
         assert_fails(&fixed, record("r"), Unavailable, text).await;
         let error = assert_fails(&templated, with_event_type(stream), Failed, text).await;
-        assert_eq!(error.scope(), Some(FailureScope::Unknown));
+        assert_eq!(error.scope(), Some(FailureScope::Target));
     }
     templated.publish(with_event_type("events").into()).await.unwrap();
 }
