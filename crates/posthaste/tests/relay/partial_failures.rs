@@ -294,7 +294,7 @@ async fn small_receiver(workers: usize, each: u64, total: usize) {
 #[tokio::test(start_paused = true)]
 async fn a_backlog_does_not_overload_a_small_receiver() {
     small_receiver(4, 250, 400).await;
-    small_receiver(1, 1_000, 60).await;
+    small_receiver(1, 1_000, 150).await;
 }
 
 #[tokio::test(start_paused = true)]

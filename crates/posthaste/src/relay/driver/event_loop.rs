@@ -221,9 +221,6 @@ impl EventLoop {
                 AttemptResult::Failed(error) => {
                     shared.counters.failed[attempt.to].add(1);
                     shared.hooks.failed(record, error);
-                    if let Some(reason) = ReleaseReason::of(error.class()) {
-                        shared.hooks.released(record.id, destination, reason);
-                    }
                 }
                 AttemptResult::NotStarted | AttemptResult::Refused => {}
             }

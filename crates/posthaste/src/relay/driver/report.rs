@@ -8,7 +8,7 @@ use tokio::time::Instant;
 use super::shared::Shared;
 use crate::health::RelayReport;
 use crate::relay::engine::protocol::{Attempt, Notice};
-use crate::relay::events::Event;
+use crate::relay::events::{Event, ReleaseReason};
 
 /// A lasting condition is logged at most this often.
 const REPEAT_INTERVAL: Duration = Duration::from_secs(10);
@@ -52,7 +52,7 @@ impl Reporter {
         match *notice {
             Notice::CircuitOpened { to, pause, ref reason } => {
                 let has_changed = self.outages.get(&to).is_some_and(|logged| logged != reason);
-                if self.may_log(Condition::Outage(to)) || has_changed {
+                if self.may_log(Condition::Outage(to)) || has_changed || pause > REPEAT_INTERVAL {
                     self.outages.insert(to, reason.clone());
                     let destination = name(to);
                     tracing::warn!(
@@ -154,6 +154,11 @@ impl Reporter {
                 let (id, event_type, reason) = (record.id, &record.event_type, error.reason());
                 tracing::error!(%id, event_type, attempts, reason, "message dead-lettered");
                 Event::Died { destination: name(to), record, error }
+            }
+            Notice::Released { id, to, class } => {
+                return ReleaseReason::of(class)
+                    .into_iter()
+                    .for_each(|reason| shared.hooks.released(id, name(to), reason));
             }
             Notice::Stale(to) => return counters.stale[to].add(1),
             Notice::Saturated => {

@@ -517,16 +517,7 @@ impl Engine {
         let health = self.dispatcher.health_mut(to);
         let (attempts, after, is_awaited) =
             match health.failed(&attempt, &error, &policy, target, (now, &mut self.random)) {
-                // An outage costs no attempt, so the one that was persisted is taken back first.
-                Failure::Requeue if attempt.suspect => {
-                    return self.settle(
-                        &attempt,
-                        Outcome::Released { attempts: record.attempts },
-                        false,
-                        now,
-                    );
-                }
-                Failure::Requeue => return self.requeue(attempt.ticket),
+                Failure::Requeue => return self.on_outage(&attempt, error.class(), now),
                 Failure::Count(more) => (record.attempts.saturating_add(more), None, false),
                 Failure::Reschedule { after, is_awaited } => (record.attempts, Some(after), is_awaited),
             };
@@ -544,9 +535,19 @@ impl Engine {
         self.report(Notice::Retried { attempt, error, after, attempts });
     }
 
+    fn on_outage(&mut self, attempt: &Attempt, class: FailureClass, now: Instant) {
+        self.report(Notice::Released { id: attempt.ticket.id, to: attempt.to, class });
+        if attempt.suspect {
+            // An outage costs no attempt, so the one that was persisted is taken back first.
+            self.settle(attempt, Outcome::Released { attempts: attempt.record.attempts }, false, now);
+        } else {
+            self.requeue(attempt.ticket);
+        }
+    }
+
     fn dead_letter(&mut self, attempt: Attempt, error: PublishError, attempts: u32, now: Instant) {
         let park = self.config.settings.on_dead == DeadPolicy::Park;
-        self.dispatcher.health_mut(attempt.to).forget(attempt.ticket.id);
+        self.dispatcher.health_mut(attempt.to).dead_lettered(&attempt, now);
         self.settle(&attempt, Outcome::Dead { attempts, error: error.reason().to_owned(), park }, false, now);
         self.report(Notice::DeadLettered { attempt, error, attempts });
     }

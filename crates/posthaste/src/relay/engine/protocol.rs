@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use crate::error::Error;
 use crate::fetch::{FetchRequest, Fetched};
 use crate::id::MessageId;
-use crate::publisher::PublishError;
+use crate::publisher::{FailureClass, PublishError};
 use crate::record::Record;
 use crate::store::{Hold, Leases, RecordRef, SettleReport, Settlement};
 
@@ -180,6 +180,12 @@ pub(crate) enum Notice {
         error: PublishError,
         after: Duration,
         attempts: u32,
+    },
+    /// An attempt ended without an outcome, because of an outage.
+    Released {
+        id: MessageId,
+        to: usize,
+        class: FailureClass,
     },
     DeadLettered {
         attempt: Attempt,

@@ -491,8 +491,10 @@ impl Fetcher {
         }
         pages.retain(|lane, _| !plan.reset.contains(lane));
         if matches!(plan.job, Job::Destination(_) | Job::Target(_)) {
-            let mut lagging = sparse_lanes(&pages, if plan.is_catch_up { 1 } else { plan.max_scanned / 2 });
-            if shape.rows >= plan.page.rows || !plan.is_catch_up && lagging.len() * 2 > pages.len() {
+            // A full page can end within a lane that is not sparse.
+            let is_cut = plan.is_catch_up || shape.rows >= plan.page.rows;
+            let mut lagging = sparse_lanes(&pages, if is_cut { 1 } else { plan.max_scanned / 2 });
+            if !plan.is_catch_up && lagging.len() * 2 > pages.len() {
                 lagging.clear();
             }
             self.schedules.last_mut()?.set_lagging(lagging);

@@ -7,18 +7,18 @@ mod breaker;
 mod circuit;
 mod concurrency;
 mod evidence;
+mod history;
 mod standby;
 mod targets;
 
 use std::time::{Duration, Instant};
-
-use hashbrown::HashMap;
 
 pub(super) use self::breaker::requested_delay;
 use self::breaker::{Basis, Blocks, Breaker, Trip, backoff};
 use self::circuit::Circuit;
 use self::concurrency::Bounds;
 use self::evidence::Failure;
+use self::history::{Histories, History};
 use self::standby::Standby;
 use self::targets::Targets;
 use super::buffer::Buffer;
@@ -37,14 +37,12 @@ const FAILURES_FOR_OUTAGE: usize = 3;
 /// The same for errors of the class `Failed`, which are cheap and often concern one kind of message. Trying each key once
 /// lets the other kinds through.
 const ERRORS_FOR_OUTAGE: usize = 16_384;
-const POISON_MEMORY: Duration = Duration::from_secs(30);
-const MAX_FAILED_MESSAGES: usize = 65_536;
 /// The longest backoff of a message whose failures cost no attempts.
 const MAX_MESSAGE_BACKOFF: Duration = Duration::from_mins(1);
 /// A drain waits for a message that timed out or was throttled until it has failed this often.
 const AWAITED_FAILURES: u32 = 6;
 /// An outage that nothing has tested for this long is forgotten: its messages are gone.
-const OUTAGE_EXPIRY: Duration = Duration::from_mins(5);
+const OUTAGE_EXPIRY: Duration = Duration::from_mins(2);
 const EXPIRY_INTERVAL: Duration = Duration::from_secs(10);
 
 /// Which of the waiting records to start.
@@ -65,16 +63,6 @@ pub(super) enum Verdict {
     Reschedule { after: Duration, is_awaited: bool },
 }
 
-/// What is remembered of a message that failed with a scope.
-#[derive(Debug, Clone, Copy)]
-struct History {
-    failures: u32,
-    /// The previous failure as the destination and as the target judged it.
-    previous: [Failure; 2],
-    /// Its first failure was not counted, for lack of evidence.
-    is_owed: bool,
-}
-
 fn counts_if_blamed(error: &PublishError, policy: &RetryPolicy) -> bool {
     match error.class() {
         FailureClass::Failed => error.uncounted_retry(policy).is_none(),
@@ -90,15 +78,13 @@ pub(super) struct Health {
     grace_period: Duration,
     whole: Circuit,
     targets: Targets,
-    messages: HashMap<MessageId, History>,
+    messages: Histories,
     standby: Standby,
     /// Numbers the starts and results.
     events: u64,
     last_accepted: Option<(TargetId, Instant)>,
     /// The targets that began to fail since then.
     newly_failing: usize,
-    /// How many messages were recently blamed for a second failure, and when the last was. Reset when a repeat succeeds.
-    poison: (usize, Instant),
     /// The latest outage is the destination's own request to wait, which any other relay would get too.
     is_asked_to_wait: bool,
     expire_at: Instant,
@@ -116,12 +102,11 @@ impl Health {
             grace_period: config.grace_period,
             whole: Circuit::new(bounds, now),
             targets: Targets::new(bounds),
-            messages: HashMap::new(),
+            messages: Histories::default(),
             standby: Standby::default(),
             events: 0,
             last_accepted: None,
             newly_failing: 0,
-            poison: (0, now),
             is_asked_to_wait: false,
             expire_at: now + EXPIRY_INTERVAL,
             notices: Vec::new(),
@@ -133,7 +118,7 @@ impl Health {
     }
 
     pub(super) fn has_failed(&self, id: MessageId) -> bool {
-        self.messages.contains_key(&id)
+        self.messages.get(id).is_some()
     }
 
     pub(super) fn failing_targets(&self) -> usize {
@@ -242,11 +227,8 @@ impl Health {
     pub(super) fn accepted(&mut self, attempt: &Attempt, now: Instant) -> bool {
         self.events += 1;
         let (target, number, was_down) = (attempt.group.target, self.events, self.are_targets_down());
-        self.forget(attempt.record.id);
+        self.messages.accepted(attempt.record.id);
         self.standby.accepted();
-        if attempt.group.is_repeat {
-            self.poison.0 = 0;
-        }
         (self.last_accepted, self.newly_failing) = (Some((target, now)), 0);
         let accept = |circuit: &mut Circuit, bounds| {
             circuit.evidence.accepted(attempt.start.number, number);
@@ -279,11 +261,19 @@ impl Health {
         self.notices.extend(breaker.is_confirmed().then_some(notice));
     }
 
-    /// The message is settled for good.
-    pub(super) fn forget(&mut self, id: MessageId) {
-        if !self.messages.is_empty() {
-            self.messages.remove(&id);
+    pub(super) fn dead_lettered(&mut self, attempt: &Attempt, now: Instant) {
+        if self.messages.get(attempt.record.id).is_some() {
+            self.messages.dead_lettered(attempt.record.id);
+            self.explain_outage(attempt.group.target, 1, now);
         }
+    }
+
+    /// Ends an outage that was inferred from no more than this many messages, whose failures have another explanation.
+    fn explain_outage(&mut self, target: TargetId, messages: usize, now: Instant) {
+        let Circuit { breaker, evidence, .. } = self.circuit_mut(target, now);
+        let explained =
+            breaker.take_if(|it| it.basis() == Basis::Inferred && evidence.unexplained() <= messages);
+        self.report_closed(target, explained);
     }
 
     /// Records a failure and decides what it means. `name` names the record's target.
@@ -317,38 +307,42 @@ impl Health {
                 .map_or(Verdict::Count(1), |after| Verdict::Reschedule { after, is_awaited: false });
         };
 
-        let (history, is_blamed) = self.judge(attempt, class, scope, now);
-        if now >= self.poison.1 + POISON_MEMORY {
-            self.poison.0 = 0;
-        }
+        let (mut history, is_blamed) = self.judge(attempt, class, scope, now);
+        let was_owed = std::mem::take(&mut history.is_owed);
         if is_blamed {
+            self.messages.insert(attempt.record.id, history);
             if history.failures == 2 {
-                self.poison = (self.poison.0 + 1, now);
+                self.messages.add_poison(now);
             }
-            return self.blame(attempt, error, policy, history, random);
+            if counts_if_blamed(error, policy) {
+                return Verdict::Count(
+                    1 + u32::from(was_owed && !policy.is_exhausted(attempt.record.attempt())),
+                );
+            }
+            let after = uncounted.unwrap_or_else(|| backoff(history.failures, MAX_MESSAGE_BACKOFF, random));
+            return Verdict::Reschedule {
+                after,
+                is_awaited: is_outage && history.failures < AWAITED_FAILURES,
+            };
         }
+
         self.reduce_concurrency(attempt, class, scope, now);
-        let since = self.circuit(target).and_then(|it| it.breaker.as_ref()).map_or(now, Breaker::since);
-        let counts = !is_outage
-            && uncounted.is_none()
-            && (policy.has_explicit_limit() || now - since >= self.grace_period);
-        let (basis, blocks) = self.extent(target, error, scope, counts);
-        let is_new = target != TargetId::NONE && !self.targets.is_failing(target);
-        self.newly_failing += usize::from(is_new);
-        if target == TargetId::NONE || self.targets.open(target, name) {
-            let min_pause = self.targets.shared_pause();
-            self.trip(
-                target,
-                &Trip { min_pause, ..self.new_trip(attempt, error, basis, blocks) },
-                now,
-                random,
-            );
+        let outage = self.circuit(target).and_then(|circuit| circuit.breaker.as_ref());
+        let since = outage.map_or(history.since, |breaker| breaker.since().min(history.since));
+        let could_count = counts_if_blamed(error, policy);
+        let counts =
+            could_count && !is_outage && (policy.has_explicit_limit() || now - since >= self.grace_period);
+        history.is_owed = history.failures == 1 && scope == FailureScope::Unknown && could_count && !counts;
+        self.messages.insert(attempt.record.id, history);
+        let (basis, blocks) = self.extent(target, error, scope, counts, now);
+        self.newly_failing += usize::from(target != TargetId::NONE && !self.targets.is_failing(target));
+        let trip = self.new_trip(attempt, error, basis, blocks);
+        if target == TargetId::NONE {
+            self.trip(target, &trip, now, random);
+        } else if self.targets.open(target, name) {
+            self.trip(target, &Trip { min_pause: self.targets.shared_pause(), ..trip }, now, random);
         } else {
-            self.trip(TargetId::NONE, &self.new_trip(attempt, error, basis, Blocks::All), now, random);
-        }
-        if let Some(history) = self.messages.get_mut(&attempt.record.id) {
-            let could_count = scope == FailureScope::Unknown && counts_if_blamed(error, policy);
-            history.is_owed = history.failures == 1 && could_count && !counts;
+            self.trip(TargetId::NONE, &Trip { blocks: Blocks::All, ..trip }, now, random);
         }
         if is_outage {
             Verdict::Requeue
@@ -369,10 +363,9 @@ impl Health {
         scope: FailureScope,
         now: Instant,
     ) -> (History, bool) {
-        let (id, target, began, ended) =
-            (attempt.record.id, attempt.group.target, attempt.start.number, self.events);
-        let earlier = self.messages.get(&id).copied();
-        let previous = |index: usize| earlier.map(|history| history.previous[index]);
+        let (target, began, ended) = (attempt.group.target, attempt.start.number, self.events);
+        let earlier = self.messages.get(attempt.record.id);
+        let previous = |index: usize| earlier.map(|history| history.latest[index]);
         let by_whole = self.whole.evidence.blames(began, previous(0));
         let own = &mut self.circuit_mut(target, now).evidence;
         let by_target = if target == TargetId::NONE { by_whole } else { own.blames(began, previous(1)) };
@@ -385,40 +378,14 @@ impl Health {
             // One message alone does not show that its target fails.
             FailureScope::Unknown => by_target || by_whole && !is_throttled && own.unexplained() == 1,
         };
-        let history = History {
-            failures: earlier.map_or(1, |history| history.failures.saturating_add(1)),
-            previous: [by_whole, by_target].map(|was_blamed| Failure { began, ended, was_blamed }),
-            is_owed: earlier.is_some_and(|history| history.is_owed),
-        };
-        if self.messages.len() >= MAX_FAILED_MESSAGES && earlier.is_none() {
-            self.messages.clear();
+        if is_blamed {
+            self.explain_outage(target, usize::from(!by_target), now);
         }
-        self.messages.insert(id, History { is_owed: false, ..history });
-        let own = self.circuit_mut(target, now);
-        if is_blamed && own.evidence.unexplained() == usize::from(!by_target) {
-            // The message was all that suggested an outage.
-            let explained = own.breaker.take_if(|breaker| breaker.basis() == Basis::Inferred);
-            self.report_closed(target, explained);
-        }
-        (history, is_blamed)
-    }
-
-    /// The verdict on a message that fails while others succeed.
-    fn blame(
-        &self,
-        attempt: &Attempt,
-        error: &PublishError,
-        policy: &RetryPolicy,
-        history: History,
-        random: &mut fastrand::Rng,
-    ) -> Verdict {
-        if counts_if_blamed(error, policy) {
-            let limit_is_reached = policy.is_exhausted(attempt.record.attempt());
-            return Verdict::Count(1 + u32::from(history.is_owed && !limit_is_reached));
-        }
-        let after = backoff(history.failures, MAX_MESSAGE_BACKOFF, random);
-        let is_awaited = error.class() != FailureClass::Failed && history.failures < AWAITED_FAILURES;
-        Verdict::Reschedule { after: error.uncounted_retry(policy).unwrap_or(after), is_awaited }
+        let latest = [by_whole, by_target].map(|was_blamed| Failure { began, ended, was_blamed });
+        let first = History { since: now, failures: 1, latest, is_owed: false };
+        let next =
+            |earlier: History| History { failures: earlier.failures.saturating_add(1), latest, ..earlier };
+        (earlier.map_or(first, next), is_blamed)
     }
 
     /// What an outage of a target blocks.
@@ -428,10 +395,11 @@ impl Health {
         error: &PublishError,
         scope: FailureScope,
         counts: bool,
+        now: Instant,
     ) -> (Basis, Blocks) {
         let is_cheap = error.class() == FailureClass::Failed && error.retry_after().is_none();
         // The more failures have turned out to be the messages' own, the more it takes to suggest an outage.
-        let needed = if is_cheap { usize::MAX } else { FAILURES_FOR_OUTAGE + 8 * self.poison.0 }
+        let needed = if is_cheap { usize::MAX } else { FAILURES_FOR_OUTAGE + 8 * self.messages.poison(now) }
             .min(ERRORS_FOR_OUTAGE);
         let unexplained = self.circuit(target).map_or(0, |circuit| circuit.evidence.unexplained());
         match scope {
@@ -453,7 +421,9 @@ impl Health {
         let is_adaptive = self.bounds.timeout.is_some();
         let is_timeout = is_adaptive && class == FailureClass::Unavailable && scope == FailureScope::Unknown;
         let is_refusal = scope == FailureScope::Target
-            || is_adaptive && class != FailureClass::Failed && self.poison.0 < FAILURES_FOR_OUTAGE;
+            || is_adaptive
+                && class != FailureClass::Failed
+                && self.messages.poison(now) < FAILURES_FOR_OUTAGE;
         // A probe tests an outage that is known already.
         if self.blocker(attempt.group).is_some() {
             return;
@@ -542,7 +512,7 @@ impl Health {
             self.targets.forget(|_| true);
             let closed = std::mem::replace(&mut self.whole, Circuit::new(self.bounds, now)).breaker;
             self.report_closed(TargetId::NONE, closed);
-            self.messages.clear();
+            self.messages = Histories::default();
         }
     }
 
