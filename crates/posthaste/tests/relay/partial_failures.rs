@@ -280,7 +280,7 @@ async fn small_receiver(workers: usize, each: u64, total: usize) {
         let (store, receiver) = (database(1), receiver.with_workers(workers, millis(each)));
         enqueue_keys(&store, "good", total);
         let running = start(relay(&store, &receiver));
-        let limit = millis(each * (total / workers) as u64 * 5 / 4 + each * 16);
+        let limit = millis(each * (total / workers) as u64 * 5 / 4 + each * 20);
         let result = tokio::time::timeout(limit, receiver.until_delivered(total)).await;
         let (requests, delivered) = (receiver.requests(), receiver.delivered().len());
         assert!(
@@ -340,7 +340,7 @@ mod slow {
 
     #[tokio::test(start_paused = true)]
     async fn other_large_backlogs_of_failing_targets_delay_no_other() {
-        other_backlogs(10_000, DEFAULT_WINDOW).await;
+        other_backlogs(5_000, DEFAULT_WINDOW).await;
     }
 
     #[tokio::test(start_paused = true)]

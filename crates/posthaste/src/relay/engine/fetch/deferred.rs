@@ -78,6 +78,8 @@ struct SharedCursor {
     /// A member has no deferred rows once the cursor has passed its span; it is removed lazily.
     members: Members,
     advances: usize,
+    /// Whether it has been read since the last sweep began.
+    is_moving: bool,
 }
 
 /// The deferred rows of one lane.
@@ -147,7 +149,7 @@ impl Deferred {
     }
 
     fn extend(&mut self, cursor: Cursor, span: Span) -> &mut SharedCursor {
-        let new = || SharedCursor { span, members: Members::default(), advances: 0 };
+        let new = || SharedCursor { span, members: Members::default(), advances: 0, is_moving: false };
         let shared = self.shared.entry(cursor).or_insert_with(new);
         shared.span = shared.span.union(span);
         shared
@@ -172,7 +174,7 @@ impl Deferred {
             self.shared.remove(&cursor);
             return;
         };
-        shared.span = rest;
+        (shared.span, shared.is_moving) = (rest, true);
         shared.advances += 1;
         // Amortized, so that an advance costs the same however many members there are.
         if shared.advances > shared.members.len() / 4_096 {
@@ -181,12 +183,13 @@ impl Deferred {
         }
     }
 
-    /// Starts a sweep of everything up to `last`. It also takes over the members of each cursor that `is_stuck`,
+    /// Starts a sweep of everything up to `last`. It also takes over the members of each cursor that `is_stuck` and
+    /// has not moved,
     /// because the rows that they waited for may be gone and the next may be for another destination.
     pub(super) fn begin_sweep(&mut self, last: Position, is_stuck: impl Fn(Cursor) -> bool) {
         let mut members = self.shared.remove(&Cursor::NextSweep).map(|next| next.members).unwrap_or_default();
         for (cursor, shared) in &mut self.shared {
-            if is_stuck(*cursor) {
+            if !std::mem::take(&mut shared.is_moving) && is_stuck(*cursor) {
                 for (member, span) in std::mem::take(&mut shared.members).iter() {
                     span.beyond(shared.span.after).into_iter().for_each(|span| members.insert(member, span));
                 }

@@ -26,6 +26,11 @@ pub(super) enum Job {
 }
 
 impl Job {
+    /// Whether its rows are read only as fast as earlier ones are published.
+    pub(super) fn waits_for_room(self) -> bool {
+        matches!(self, Self::Destination(_) | Self::Target(_))
+    }
+
     /// The shared cursor that it advances.
     pub(super) fn cursor(self) -> Option<Cursor> {
         match self {

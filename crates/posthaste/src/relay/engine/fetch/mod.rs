@@ -374,6 +374,10 @@ impl Fetcher {
         lanes.retain(|(lane, _)| schedule.lagging().is_empty() || schedule.lagging().contains(lane));
         let first = lanes.partition_point(|(lane, _)| **lane < schedule.first_lane());
         lanes.rotate_left(first);
+        if job.waits_for_room() {
+            // The oldest rows go first, so that a lane that has fallen behind catches up.
+            lanes.sort_by_key(|(_, lane)| Some(lane.deferred().remaining(job.cursor()?)?.after));
+        }
         let mut room: Vec<_> = capacities.iter().map(|room| room.map_or(0, |room| room.rows)).collect();
         let mut max_keys = self.config.settings.limits.request_keys;
         let plans = lanes.into_iter().filter_map(|(_, lane)| {
@@ -419,6 +423,8 @@ impl Fetcher {
         let cached: usize = tails().map(|(_, lane)| lane.exclusions().len().0).sum();
         let max = self.config.settings.limits.scan_rows;
         let rows = sample_rows.map_or(plan.page.rows, |rows| rows.min(plan.page.rows));
+        // Half of the lanes can then fill the page, which leaves the choice to their order.
+        let rows = if plan.job.waits_for_room() && scans.len() > 1 { rows * 2 } else { rows };
         let budget = if plan.is_catch_up {
             max / 2
         } else {
@@ -490,7 +496,7 @@ impl Fetcher {
             return None;
         }
         pages.retain(|lane, _| !plan.reset.contains(lane));
-        if matches!(plan.job, Job::Destination(_) | Job::Target(_)) {
+        if plan.job.waits_for_room() {
             // A full page can end within a lane that is not sparse.
             let is_cut = plan.is_catch_up || shape.rows >= plan.page.rows;
             let mut lagging = sparse_lanes(&pages, if is_cut { 1 } else { plan.max_scanned / 2 });
