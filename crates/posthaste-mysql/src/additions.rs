@@ -44,12 +44,15 @@ impl Inner {
         let mut additions = INDEXES.map(|index| Addition::new(index.addition, exists(index.name))).to_vec();
         additions.push(self.enqueue_procedure().await?);
         additions.push(Addition::new(Addition::SEQUENCE, Order::decode(&rows) == Order::Sequence));
+        additions.push(self.relay_health().await?);
         Ok(additions)
     }
 
     pub(crate) async fn apply_addition(&self, name: &str) -> Result<bool, Error> {
         let indexes = INDEXES.map(|index| index.addition);
-        let offered = [&indexes[..], &[Addition::ENQUEUE_FUNCTION, Addition::SEQUENCE]].concat();
+        let offered =
+            [&indexes[..], &[Addition::ENQUEUE_FUNCTION, Addition::SEQUENCE, Addition::RELAY_HEALTH]]
+                .concat();
         if !offered.contains(&name) {
             return Err(Addition::unknown(name, &offered));
         }
@@ -61,6 +64,9 @@ impl Inner {
         }
         if name == Addition::ENQUEUE_FUNCTION {
             return self.add_enqueue_procedure().await;
+        }
+        if name == Addition::RELAY_HEALTH {
+            return self.add_relay_health().await;
         }
         if self.additions().await?.contains(&Addition::new(name, true)) {
             return Ok(false);

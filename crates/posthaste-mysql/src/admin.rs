@@ -3,7 +3,7 @@
 use async_trait::async_trait;
 use bytes::Bytes;
 use mysql_async::Row;
-use posthaste::dialect::{headers_from_json, key_from_bytes};
+use posthaste::dialect::{headers_from_json, key_from_bytes, processed_count, rows_to_examine};
 use posthaste::ops::store::{Enqueued, ScanPage, ScanRequest, Target};
 use posthaste::ops::{self, Action};
 use posthaste::{
@@ -12,7 +12,7 @@ use posthaste::{
 };
 use uuid::Uuid;
 
-use crate::connection::{Session, Use, get, get_uuid};
+use crate::connection::{Session, Use, first, get, get_uuid};
 use crate::error::Failure;
 use crate::mend::Mend;
 use crate::scan;
@@ -27,6 +27,9 @@ impl Admin for MySqlStore {
     async fn migrate(&self) -> Result<Vec<Migration>, Error> {
         let applied = self.0.migrate(&ALL).await?;
         self.make_first_partitions(&applied).await?;
+        if let Err(error) = self.0.add_relay_health().await {
+            tracing::warn!(%error, "relay-health was not added; relays work without it");
+        }
         Ok(applied)
     }
 
@@ -93,6 +96,21 @@ impl Admin for MySqlStore {
 
     async fn count_enqueued(&self, mark: Option<i64>) -> Result<Enqueued, Error> {
         scan::count_enqueued(&self.0, mark).await
+    }
+
+    async fn end_backoff(&self) -> Result<(), Error> {
+        self.0.end_backoff().await
+    }
+
+    async fn relay_reports(&self) -> Result<Vec<posthaste::StoredReport>, Error> {
+        self.0.relay_reports().await
+    }
+
+    async fn count_processed(&self, cap: Option<u64>) -> Result<Option<posthaste::Count>, Error> {
+        let sql = self.0.sql.count_processed.bind(&[("most", int(rows_to_examine(cap)))]);
+        let rows = self.0.run(Use::Other, "counting", &sql).await?;
+        let processed = first(&rows, "processed").map_err(|failure| self.0.error("counting", failure))?;
+        Ok(Some(processed_count(cap, processed, processed)))
     }
 
     async fn set_paused(&self, destination: &str, paused: bool) -> Result<bool, Error> {

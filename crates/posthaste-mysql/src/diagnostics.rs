@@ -76,6 +76,7 @@ impl Diagnose for MySqlStore {
         findings.push(server.packet_limit(self.0.options.rules.max_payload_bytes));
         findings.push(or_incomplete("ordering", checker.ordering().await));
         findings.push(or_incomplete("payload", checker.payload().await));
+        findings.push(checks::relay_health(self).await);
         findings.extend(checks::delivery(self).await);
         findings
     }

@@ -98,6 +98,11 @@ fn map(doing: &str, grants: &str, source: Driver) -> Error {
         Driver::Driver(DriverError::NoClientSslFlagFromServer) => {
             (ErrorKind::InvalidInput, "the server offers no TLS, which ssl-mode requires".to_owned())
         }
+        // A trigger chooses its error number, so that says nothing about the server.
+        Driver::Server(error) if error.state.starts_with("45") => {
+            let refused = mysql_error(doing, grants, source.into());
+            return Error::new(ErrorKind::Database, refused.to_string());
+        }
         _ => return mysql_error(doing, grants, Reported::from(source).without_server_text()),
     };
     Error::new(kind, format!("{doing}: {text}")).with_source(source)

@@ -123,30 +123,36 @@ pub(crate) fn destinations(table: &MySqlTable) -> String {
     with_names(table, include_str!("migrations/0003_destinations.sql"))
 }
 
-/// The same for other migration tools, which cannot ignore "duplicate column" as `migrate` does. MySQL has no
-/// `ADD COLUMN IF NOT EXISTS`, so each change is prepared from a text that depends on the catalog.
+/// The same for other migration tools, which cannot ignore "duplicate column" as `migrate` does.
 pub(crate) fn repeatable_destinations(table: &MySqlTable) -> String {
+    let repeatable = |statement: &String| match statement {
+        it if it.starts_with("CREATE TABLE IF NOT EXISTS") => format!("{it};\n"),
+        it if it.contains("ADD PRIMARY KEY") => unless_column_exists(table, "lane", "destination", it),
+        it => unless_column_exists(table, "relay", "destinations", it),
+    };
+    statements(&destinations(table)).iter().map(repeatable).collect::<Vec<_>>().join("\n")
+}
+
+/// Runs a statement unless a side table has a column. MySQL has no `ADD COLUMN IF NOT EXISTS`.
+pub(crate) fn unless_column_exists(
+    table: &MySqlTable,
+    suffix: &str,
+    column: &str,
+    statement: &str,
+) -> String {
     // Only hexadecimal keeps a backslash under every sql_mode.
     let literal = |it: &str| {
         if it.contains('\\') { text(it).as_sql().to_owned() } else { format!("'{}'", it.replace('\'', "''")) }
     };
     let database = table.database().map_or_else(|| "DATABASE()".to_owned(), literal);
-    let repeatable = |statement: String| {
-        let (suffix, column) = match &statement {
-            it if it.starts_with("CREATE TABLE IF NOT EXISTS") => return format!("{statement};\n"),
-            it if it.contains("ADD PRIMARY KEY") => ("lane", "destination"),
-            _ => ("relay", "destinations"),
-        };
-        format!(
-            "SET @posthaste_change = IF(EXISTS (SELECT 1 FROM information_schema.COLUMNS\n    \
-             WHERE TABLE_SCHEMA = {database} AND TABLE_NAME = {} AND COLUMN_NAME = '{column}'), 'DO 0',\n    {});\n\
-             PREPARE posthaste_change FROM @posthaste_change;\nEXECUTE posthaste_change;\n\
-             DEALLOCATE PREPARE posthaste_change;\n",
-            literal(&table.derived(suffix)),
-            literal(&statement),
-        )
-    };
-    statements(&destinations(table)).into_iter().map(repeatable).collect::<Vec<_>>().join("\n")
+    format!(
+        "SET @posthaste_change = IF(EXISTS (SELECT 1 FROM information_schema.COLUMNS\n    \
+         WHERE TABLE_SCHEMA = {database} AND TABLE_NAME = {} AND COLUMN_NAME = '{column}'), 'DO 0',\n    {});\n\
+         PREPARE posthaste_change FROM @posthaste_change;\nEXECUTE posthaste_change;\n\
+         DEALLOCATE PREPARE posthaste_change;\n",
+        literal(&table.derived(suffix)),
+        literal(statement),
+    )
 }
 
 fn with_names(table: &MySqlTable, template: &str) -> String {

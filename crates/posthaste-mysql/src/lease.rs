@@ -5,15 +5,19 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use mysql_async::Row;
-use posthaste::dialect::missing_rows;
-use posthaste::{DEFAULT_DESTINATION, Error, Hold, Lane, LaneLease, LeaseRequest, Leases, RelayId};
+use posthaste::dialect::{encode_report, missing_rows, shares};
+use posthaste::{
+    DEFAULT_DESTINATION, Error, Hold, Lane, LaneLease, LeaseRequest, Leases, RelayId, RelayReport,
+};
 
 use crate::connection::{Session, Use, first, get, get_uuid, nothing_came_back};
 use crate::error::{DEADLOCK, Failure, LOCKED, OUT_OF_RANGE};
+use crate::health::{has_reports, live_relays};
 use crate::schema::check_version;
 use crate::store::{Inner, TRIES};
-use crate::value::{Literal, bytes, int, lane, list, micros, text, uuid};
+use crate::value::{Literal, bytes, int, lane, list, micros, null, text, uuid};
 
+const UNKNOWN_COLUMN: u16 = 1054;
 const DOING: &str = "renewing the lease";
 /// The most characters of a relay's name that are kept.
 const MAX_NAME_CHARS: usize = 1_000;
@@ -32,6 +36,8 @@ struct Known {
     total: usize,
     /// How many rows each lane has.
     rows: usize,
+    /// Whether the relay table has the column for reports.
+    has_reports: bool,
 }
 
 /// What is held after lanes were taken.
@@ -51,22 +57,34 @@ impl Taken {
 impl Inner {
     /// Renews the lease, and takes free lanes: two transactions, each of one round trip, so that no lock of theirs waits for
     /// this process. Before each go reads that lock nothing.
-    pub(crate) async fn lease(&self, request: &LeaseRequest) -> Result<Leases, Error> {
+    pub(crate) async fn lease(
+        &self,
+        request: &LeaseRequest,
+        report: Option<&RelayReport>,
+    ) -> Result<Leases, Error> {
+        self.may_share_lanes.fetch_or(request.destinations != [DEFAULT_DESTINATION], Ordering::Relaxed);
         let limit = self.limit().min((request.duration / 2).max(Duration::from_millis(100)));
         let mut tries = 0;
         loop {
             tries += 1;
             let session = self.connections.session(Use::Lease, limit).await;
             let mut session = session.map_err(|failure| self.error(DOING, failure))?;
-            let leased = self.renew(&mut session, request).await;
+            let leased = self.renew(&mut session, request, report).await;
             match session.done(leased).await {
                 Err(failure) if failure.code() == Some(DEADLOCK) && tries < TRIES => {}
+                // The column for reports may have been dropped just now.
+                Err(failure) if failure.code() == Some(UNKNOWN_COLUMN) && tries == 1 => {}
                 leased => return leased.map_err(|failure| self.error(DOING, failure)),
             }
         }
     }
 
-    async fn renew(&self, session: &mut Session, request: &LeaseRequest) -> Result<Leases, Failure> {
+    async fn renew(
+        &self,
+        session: &mut Session,
+        request: &LeaseRequest,
+        report: Option<&RelayReport>,
+    ) -> Result<Leases, Failure> {
         session.require_primary();
         if session.is_new() {
             self.check_table(session).await?;
@@ -74,10 +92,13 @@ impl Inner {
         if self.lane_count.load(Ordering::Relaxed) == 0 {
             self.load_lane_count(session).await?;
         }
-        let known = self.know(session, request).await?;
+        let known = self.know(session, request, report).await?;
         let me = ("relay", uuid(request.relay.0));
         let name: String = request.name.chars().take(MAX_NAME_CHARS).collect();
-        let renew = self.sql.lease_renew.bind(&[
+        let json = report.and_then(|report| encode_report(report, request.duration));
+        let renew = if known.has_reports { &self.sql.lease_report } else { &self.sql.lease_renew };
+        let renew = renew.bind(&[
+            ("report", json.map_or_else(null, |json| bytes(json.as_bytes()))),
             me.clone(),
             ("name", text(&name)),
             ("duration", int(micros(request.duration))),
@@ -105,7 +126,12 @@ impl Inner {
     }
 
     /// Looks at what a renewal has to know, and notes destinations that no relay served before.
-    async fn know(&self, session: &mut Session, request: &LeaseRequest) -> Result<Known, Failure> {
+    async fn know(
+        &self,
+        session: &mut Session,
+        request: &LeaseRequest,
+        report: Option<&RelayReport>,
+    ) -> Result<Known, Failure> {
         let own = self.sql.lease_own.bind(&[("relay", uuid(request.relay.0))]);
         let names = list(request.destinations.iter().map(|name| bytes(name.as_bytes())));
         let names = self.sql.lease_known.bind(&[("names", names)]);
@@ -131,18 +157,17 @@ impl Inner {
             let (notes, make) = (notes.collect::<String>(), self.sql.lease_make.bind(&[("names", names)]));
             session.ask(&format!("START TRANSACTION;{notes}{make};COMMIT")).await?;
         }
-        let (mut ids, mut others) = (vec![uuid(request.relay.0)], Vec::new());
-        for row in &live {
-            let id = get_uuid(row, "id")?;
-            if id != request.relay.0 {
-                ids.push(uuid(id));
-                others.push(get::<String>(row, "destinations")?);
-            }
-        }
-        let total: usize = first(&look, "total")?;
-        let relays = |name: &String| 1 + others.iter().filter(|served| shares_lanes(served, name)).count();
-        let shares = request.destinations.iter().map(|name| total.div_ceil(relays(name))).collect();
-        Ok(Known { own, live: list(ids), shares, total, rows: first(&look, "rows_of_lane")? })
+        let ids = live.iter().filter_map(|row| get_uuid(row, "id").ok()).chain([request.relay.0]);
+        let (total, has_reports) = (first(&look, "total")?, has_reports(&live));
+        let shares = shares(request, report.filter(|_| has_reports), total, &live_relays(&live)?);
+        Ok(Known {
+            own,
+            live: list(ids.map(uuid)),
+            shares,
+            total,
+            rows: first(&look, "rows_of_lane")?,
+            has_reports,
+        })
     }
 
     /// The lanes to take: for each destination as many as its share has room for, of those that seem to be free.
@@ -250,12 +275,6 @@ impl Inner {
         let names = rows.iter().map(|row| get(row, "name")).collect::<Result<_, _>>();
         names.map_err(|failure| self.error(doing, failure))
     }
-}
-
-/// Whether a relay that serves these destinations, between commas, shares the lanes for this one.
-fn shares_lanes(served: &str, name: &str) -> bool {
-    name == DEFAULT_DESTINATION
-        || served.split(',').any(|served| served == name || served == DEFAULT_DESTINATION)
 }
 
 /// What of its own a relay gives back.

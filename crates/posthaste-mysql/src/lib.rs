@@ -11,6 +11,7 @@ mod connection;
 mod diagnostics;
 mod enqueue_procedure;
 mod error;
+mod health;
 mod inbox;
 mod large_json;
 mod layout;

@@ -45,6 +45,7 @@ statements! {
     upkeep_lease, purge_look, purge_delete, purge_keys, purge_relays, purge_inbox,
     scan, scan_edge, count_enqueued, cancel, retry, replay, delete_processed, fence_old_relays,
     show, dead, mend_lock_lanes, mend_lock_rows, mend_revise, redrive, discard,
+    lease_report, count_processed,
     stats_ready, stats_held, stats_dead, stats_oldest_due, stats_lanes, relays, destinations, set_paused,
     partitions_found, partition_has_pending, partition_size, forget_keys, forget_seen,
 }

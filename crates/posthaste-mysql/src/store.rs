@@ -2,15 +2,16 @@
 
 use std::fmt;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU16, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU16};
 use std::time::Duration;
 
 use async_trait::async_trait;
 use mysql_async::Row;
-use posthaste::dialect::Selection;
+use posthaste::dialect::{Selection, refused_outcome};
 use posthaste::{
     BeginAttempt, Error, ErrorKind, FetchRequest, Fetched, Inbox, LeaseRequest, Leases, Outbox, Page,
-    ReadRequest, RelayId, SettleReport, SettleRequest, Store, UpkeepReport, UpkeepRequest, Waker,
+    ReadRequest, RelayId, RelayReport, SettleReport, SettleRequest, Store, UpkeepReport, UpkeepRequest,
+    Waker,
 };
 
 use crate::connection::{Connections, Session, Use};
@@ -225,10 +226,11 @@ pub(crate) const TRIES: usize = 4;
 #[async_trait]
 impl Store for MySqlStore {
     async fn lease(&self, request: &LeaseRequest) -> Result<Leases, Error> {
-        self.0
-            .may_share_lanes
-            .fetch_or(request.destinations != [posthaste::DEFAULT_DESTINATION], Ordering::Relaxed);
-        self.0.lease(request).await
+        self.0.lease(request, None).await
+    }
+
+    async fn renew(&self, request: &LeaseRequest, report: &RelayReport) -> Result<Leases, Error> {
+        self.0.lease(request, Some(report)).await
     }
 
     async fn leave(&self, relay: RelayId) -> Result<(), Error> {
@@ -244,11 +246,11 @@ impl Store for MySqlStore {
     }
 
     async fn begin_attempt(&self, attempt: &BeginAttempt) -> Result<bool, Error> {
-        self.0.begin_attempt(attempt).await
+        self.0.begin_attempt(attempt).await.map_err(refused_outcome)
     }
 
     async fn settle(&self, request: &SettleRequest) -> Result<SettleReport, Error> {
-        self.0.settle(request).await
+        self.0.settle(request).await.map_err(refused_outcome)
     }
 
     async fn upkeep(&self, request: &UpkeepRequest) -> Result<UpkeepReport, Error> {

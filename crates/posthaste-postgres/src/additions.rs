@@ -48,13 +48,15 @@ impl Inner {
             additions.push(Addition::new(index.addition, rows.first().is_some_and(|row| row.get(0))));
         }
         additions.push(self.enqueue_function().await?);
+        additions.push(self.relay_health().await?);
         Ok(additions)
     }
 
     pub(crate) async fn apply_addition(&self, name: &str) -> Result<bool, Error> {
         let index = INDEXES.iter().find(|index| index.addition == name);
-        if index.is_none() && name != Addition::ENQUEUE_FUNCTION {
-            let offered = [&INDEXES.map(|index| index.addition)[..], &[Addition::ENQUEUE_FUNCTION]].concat();
+        let others = [Addition::ENQUEUE_FUNCTION, Addition::RELAY_HEALTH];
+        let offered = [INDEXES.map(|index| index.addition), others].concat();
+        if !offered.contains(&name) {
             return Err(Addition::unknown(name, &offered));
         }
         if !self.pending_migrations().await?.is_empty() {
@@ -62,6 +64,9 @@ impl Inner {
                 ErrorKind::NotMigrated,
                 "migrations are pending; run `posthaste migrate`",
             ));
+        }
+        if name == Addition::RELAY_HEALTH {
+            return self.add_relay_health().await;
         }
         let Some(index) = index else { return self.add_enqueue_function().await };
         let added = tokio::time::timeout(BUILD_TIMEOUT, self.add_index(index)).await;

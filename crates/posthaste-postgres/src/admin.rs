@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use bytes::Bytes;
-use posthaste::dialect::{Deleted, headers_from_json};
+use posthaste::dialect::{Deleted, headers_from_json, processed_count, rows_to_examine};
 use posthaste::ops::store::{Enqueued, ScanPage, ScanRequest, Target};
 use posthaste::ops::{self, Action};
 use posthaste::{
@@ -40,6 +40,9 @@ impl Admin for PostgresStore {
             Err(error) => {
                 tracing::warn!(%error, "the enqueue function was not installed; only SQL producers use it");
             }
+        }
+        if let Err(error) = self.current().add_relay_health().await {
+            tracing::warn!(%error, "relay-health was not added; relays work without it");
         }
         Ok(applied)
     }
@@ -112,6 +115,24 @@ impl Admin for PostgresStore {
 
     async fn count_enqueued(&self, mark: Option<i64>) -> Result<Enqueued, Error> {
         scan::count_enqueued(self.inner().await?, mark).await
+    }
+
+    async fn end_backoff(&self) -> Result<(), Error> {
+        let inner = self.inner().await?;
+        inner.run(Use::Other, "ending backoffs", &inner.sql.end_backoff, &[]).await?;
+        inner.waker.wake();
+        Ok(())
+    }
+
+    async fn relay_reports(&self) -> Result<Vec<posthaste::StoredReport>, Error> {
+        self.inner().await?.relay_reports().await
+    }
+
+    async fn count_processed(&self, cap: Option<u64>) -> Result<Option<Count>, Error> {
+        let (inner, rows) = (self.inner().await?, rows_to_examine(cap));
+        let counts =
+            inner.run(Use::Other, "counting", &inner.sql.count_processed, &[(&rows, Type::INT8)]).await?;
+        Ok(counts.first().map(|row| processed_count(cap, row.get("processed"), row.get("examined"))))
     }
 
     async fn set_paused(&self, destination: &str, paused: bool) -> Result<bool, Error> {

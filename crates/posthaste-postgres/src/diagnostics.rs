@@ -72,6 +72,7 @@ impl Diagnose for PostgresStore {
         findings.push(or_incomplete("vacuum", checker.vacuum().await));
         findings
             .push(or_incomplete("partitions", checker.0.partitions_ahead().await.map(checks::partitions)));
+        findings.push(checks::relay_health(self).await);
         findings.extend(checks::delivery(self).await);
         findings
     }

@@ -1,15 +1,18 @@
 //! Who holds which lane, for which destination, and until when.
 
 use std::collections::BTreeSet;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use posthaste::dialect::missing_rows;
-use posthaste::{Error, Hold, LaneLease, LeaseRequest, Leases, RelayId};
+use posthaste::dialect::{LiveRelay, encode_report, missing_rows, shares};
+use posthaste::{Error, Hold, LaneLease, LeaseRequest, Leases, RelayId, RelayReport};
 use tokio_postgres::Row;
+use tokio_postgres::error::SqlState;
 use tokio_postgres::types::Type;
 
 use crate::connection::{Params, Session, Use, no_row};
 use crate::error::Failure;
+use crate::health::live_relay;
 use crate::schema::check_version;
 use crate::store::Inner;
 use crate::value::{count, lane, limit, micros};
@@ -22,24 +25,43 @@ type Rows = (Vec<i16>, Vec<String>);
 impl Inner {
     /// Renews the lease and takes free lanes, in one transaction: locks what the relay holds, locks what is free, and
     /// takes it after another look, so that a lease that is renewed at the same moment is never overlooked.
-    pub(crate) async fn lease(&self, request: &LeaseRequest) -> Result<Leases, Error> {
+    pub(crate) async fn lease(
+        &self,
+        request: &LeaseRequest,
+        report: Option<&RelayReport>,
+    ) -> Result<Leases, Error> {
         let limit = self.limit().min((request.duration / 2).max(Duration::from_millis(100)));
         let session = self.connections.session(Use::Lease, limit).await;
         let session = session.map_err(|failure| self.error(DOING, failure))?;
-        match session.within(self.renew(&session, request)).await {
+        match session.within(self.renew(&session, request, report)).await {
             Ok(leases) => session.done(Ok(leases)).map_err(|failure| self.error(DOING, failure)),
             // The transaction is open: its connection is closed with it.
             Err(failure) => Err(self.error(DOING, failure)),
         }
     }
 
-    async fn renew(&self, session: &Session, request: &LeaseRequest) -> Result<Leases, Failure> {
-        let rows = self.renew_and_look(session, request).await?;
+    async fn renew(
+        &self,
+        session: &Session,
+        request: &LeaseRequest,
+        report: Option<&RelayReport>,
+    ) -> Result<Leases, Failure> {
+        let mut has_reports = self.has_reports.load(Ordering::Relaxed);
+        let json = report.and_then(|report| encode_report(report, request.duration));
+        let (rows, live) = match self.renew_and_look(session, request, has_reports, json.as_deref()).await {
+            Err(Failure::Driver(error))
+                if has_reports && error.code() == Some(&SqlState::UNDEFINED_COLUMN) =>
+            {
+                has_reports = false;
+                session.client().batch_execute("ROLLBACK").await?;
+                self.renew_and_look(session, request, has_reports, None).await?
+            }
+            looked => looked?,
+        };
         let first = rows.first().ok_or_else(|| no_row(DOING))?;
         self.check_tables(session, first).await?;
         let total = count(first.get("total"));
-        let share = |row: &Row| total.div_ceil(count(row.get("live")).max(1));
-        let shares: Vec<_> = rows.iter().map(share).collect();
+        let shares = shares(request, report.filter(|_| has_reports), total, &live);
 
         let held: Vec<_> = rows.iter().enumerate().flat_map(|(to, row)| held(to, row)).collect();
         let is_kept = |lease: &LaneLease| {
@@ -103,8 +125,14 @@ impl Inner {
         Ok(lanes.iter().filter_map(lease).collect())
     }
 
-    /// Renews the lease, and locks what the relay holds. Returns a row for each of its destinations.
-    async fn renew_and_look(&self, session: &Session, request: &LeaseRequest) -> Result<Vec<Row>, Failure> {
+    /// Renews the lease, and locks what the relay holds. Returns a row for each of its destinations, and the live relays.
+    async fn renew_and_look(
+        &self,
+        session: &Session,
+        request: &LeaseRequest,
+        has_reports: bool,
+        report: Option<&str>,
+    ) -> Result<(Vec<Row>, Vec<LiveRelay>), Failure> {
         let (client, me, destinations) = (session.client(), request.relay.0, &request.destinations);
         let duration = micros(request.duration);
         let unrouted = i64::try_from(request.unrouted).unwrap_or(i64::MAX);
@@ -114,22 +142,32 @@ impl Inner {
             (&duration as _, Type::INT8),
             (destinations as _, Type::TEXT_ARRAY),
             (&unrouted as _, Type::INT8),
+            (&report as _, Type::TEXT),
         ];
+        let (sql, renew) = if has_reports {
+            (&self.sql.lease_report, &renew[..])
+        } else {
+            (&self.sql.lease_renew, &renew[..5])
+        };
         let held = [(&me as _, Type::UUID), (destinations as _, Type::TEXT_ARRAY)];
-        let (begun, renewed, held) = tokio::join!(
+        let (begun, renewed, held, live) = tokio::join!(
             biased;
             client.batch_execute(&self.begin_write.anywhere),
-            client.execute_typed(&self.sql.lease_renew, &renew),
+            client.execute_typed(sql, renew),
             client.query_typed(&self.sql.lease_held, &held),
+            client.query_typed(&self.sql.live_relays, &[]),
         );
         begun?;
         renewed?;
-        let held = held?;
+        let (held, live) = (held?, live?);
+        if let Some(row) = live.first() {
+            self.has_reports.store(row.get("has_reports"), Ordering::Relaxed);
+        }
         if !held.iter().all(|row| row.get("known")) {
             let know = [(destinations as _, Type::TEXT_ARRAY)];
             client.execute_typed(&self.sql.lease_know, &know).await?;
         }
-        Ok(held)
+        Ok((held, live.iter().map(live_relay).collect()))
     }
 
     /// Takes free lanes, for each destination at most as many as are wanted. Returns those that a relay had whose lease

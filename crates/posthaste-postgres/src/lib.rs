@@ -14,6 +14,7 @@ mod direct;
 mod enqueue_function;
 mod error;
 mod firm;
+mod health;
 mod inbox;
 mod lease;
 mod options;

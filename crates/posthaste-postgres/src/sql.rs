@@ -26,7 +26,8 @@ macro_rules! statements {
 
 statements! {
     version, migrations, check_lanes, restore, row_security, sequence_lag, still_pending, wake_missing,
-    lease_renew, lease_know, lease_held, lease_give_back, lease_free, lease_take, lease_lanes, leave_lanes, leave_relay,
+    lease_renew, lease_report, live_relays, end_backoff, count_processed,
+    lease_know, lease_held, lease_give_back, lease_free, lease_take, lease_lanes, leave_lanes, leave_relay,
     fetch, fetch_due, due_by_time, scheduled_by_key, payloads, given_out, holders, begin_attempt, settle, settle_processed, settle_delete, mark_places, delete_places,
     paused, lock_wake, set_idle, set_wake,
     upkeep_lease, purge_processed, purge_dead, purge_keys, purge_relays, purge_inbox,

@@ -7,10 +7,11 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use posthaste::dialect::PostgresTable as TableName;
-use posthaste::dialect::Selection;
+use posthaste::dialect::{Selection, refused_outcome};
 use posthaste::{
     BeginAttempt, Error, ErrorKind, FetchRequest, Fetched, Inbox, LeaseRequest, Leases, Outbox, Page,
-    ReadRequest, RelayId, SettleReport, SettleRequest, Store, UpkeepReport, UpkeepRequest, Waker,
+    ReadRequest, RelayId, RelayReport, SettleReport, SettleRequest, Store, UpkeepReport, UpkeepRequest,
+    Waker,
 };
 use tokio_postgres::Row;
 
@@ -51,6 +52,8 @@ pub(crate) struct Inner {
     pub(crate) rows_wait: AtomicBool,
     /// Whether the last search for due rows saw any, so that the next read starts with a search.
     pub(crate) rows_due: AtomicBool,
+    /// Whether the relay table had the column for reports at the last renewal.
+    pub(crate) has_reports: AtomicBool,
     pub(crate) outbox: Outbox,
     pub(crate) inbox: Inbox,
     /// Unset until the server has told in which schema the outbox is.
@@ -183,6 +186,7 @@ impl Inner {
             outbox,
             inbox: Inbox::new(&table.to_string())?,
             location,
+            has_reports: AtomicBool::new(true),
             has_warned: AtomicBool::default(),
             table,
             options,
@@ -246,7 +250,11 @@ impl Inner {
 #[async_trait]
 impl Store for PostgresStore {
     async fn lease(&self, request: &LeaseRequest) -> Result<Leases, Error> {
-        self.inner().await?.lease(request).await
+        self.inner().await?.lease(request, None).await
+    }
+
+    async fn renew(&self, request: &LeaseRequest, report: &RelayReport) -> Result<Leases, Error> {
+        self.inner().await?.lease(request, Some(report)).await
     }
 
     async fn leave(&self, relay: RelayId) -> Result<(), Error> {
@@ -263,11 +271,11 @@ impl Store for PostgresStore {
     }
 
     async fn begin_attempt(&self, attempt: &BeginAttempt) -> Result<bool, Error> {
-        self.inner().await?.begin_attempt(attempt).await
+        self.inner().await?.begin_attempt(attempt).await.map_err(refused_outcome)
     }
 
     async fn settle(&self, request: &SettleRequest) -> Result<SettleReport, Error> {
-        self.inner().await?.settle(request).await
+        self.inner().await?.settle(request).await.map_err(refused_outcome)
     }
 
     async fn upkeep(&self, request: &UpkeepRequest) -> Result<UpkeepReport, Error> {

@@ -5,7 +5,7 @@ use rusqlite::Connection;
 
 use crate::database::Database;
 use crate::sql::Sql;
-use crate::{error, schema};
+use crate::{error, health, schema};
 
 struct Index {
     addition: &'static str,
@@ -31,14 +31,20 @@ pub(crate) fn list(database: &mut Database) -> Result<Vec<Addition>, Error> {
     let describe = |index: &Index| {
         Ok(Addition::new(index.addition, exists(database.connection(), database.sql(), index)?))
     };
-    INDEXES.iter().map(describe).collect()
+    let has_reports = health::has_column(database.connection(), database.sql());
+    let has_reports = has_reports.map_err(|source| error::map("listing schema additions", source))?;
+    INDEXES.iter().map(describe).chain([Ok(Addition::new(Addition::RELAY_HEALTH, has_reports))]).collect()
 }
 
 pub(crate) fn apply(database: &mut Database, name: &str) -> Result<bool, Error> {
     const DOING: &str = "adding an index";
     let index = INDEXES.iter().find(|index| index.addition == name);
-    let index = index.ok_or_else(|| Addition::unknown(name, &INDEXES.map(|index| index.addition)))?;
+    if index.is_none() && name != Addition::RELAY_HEALTH {
+        let offered = [&INDEXES.map(|index| index.addition)[..], &[Addition::RELAY_HEALTH]].concat();
+        return Err(Addition::unknown(name, &offered));
+    }
     schema::check(database.connection(), database.sql())?;
+    let Some(index) = index else { return health::add(database) };
     database.watch().no_time_limit();
     database.exclusively(DOING, |transaction, sql| {
         if exists(transaction, sql, index)? {

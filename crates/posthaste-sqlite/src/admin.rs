@@ -81,6 +81,23 @@ impl Admin for SqliteStore {
         self.connection.run(move |database| scan::count_enqueued(database, mark)).await
     }
 
+    async fn end_backoff(&self) -> Result<(), Error> {
+        let revise = self
+            .connection
+            .run(|database| database.write("ending backoffs", |step| step.execute(&step.sql.revise, [])));
+        self.checkpointed(revise).await?;
+        self.waker().wake();
+        Ok(())
+    }
+
+    async fn relay_reports(&self) -> Result<Vec<posthaste::StoredReport>, Error> {
+        self.connection.run(crate::health::reports).await
+    }
+
+    async fn count_processed(&self, cap: Option<u64>) -> Result<Option<posthaste::Count>, Error> {
+        self.connection.run(move |database| stats::count_processed(database, cap)).await
+    }
+
     async fn set_paused(&self, destination: &str, paused: bool) -> Result<bool, Error> {
         let destination = destination.to_owned();
         self.checkpointed(

@@ -14,7 +14,7 @@ use crate::{error, schema, time};
 
 /// More than this crate has statements, so that none is prepared twice.
 #[cfg(feature = "cache")]
-const STATEMENTS: usize = 64;
+const STATEMENTS: usize = 80;
 /// The page cache of a connection, in KiB.
 const CACHE_KIB: u32 = 8 * 1024;
 /// How long to wait for others before something that can as well be done another time.
@@ -198,9 +198,14 @@ impl Database {
     }
 
     /// Does what can as well be done another time, and keeps others waiting while it waits itself.
-    fn without_patience<T>(&self, work: impl FnOnce(&Connection) -> T) -> T {
+    fn without_patience<T>(&mut self, work: impl FnOnce(&Connection) -> T) -> T {
+        self.with_short_wait(|database| work(&database.connection))
+    }
+
+    /// Runs optional work that should fail rather than wait long for another writer.
+    pub(crate) fn with_short_wait<T>(&mut self, work: impl FnOnce(&mut Self) -> T) -> T {
         self.watch.wait_for_locks(SHORT_WAIT);
-        let value = work(&self.connection);
+        let value = work(self);
         self.watch.wait_for_locks(self.settings.options.busy_timeout);
         value
     }
@@ -273,6 +278,10 @@ pub(crate) struct Step<'a> {
 impl<'a> Step<'a> {
     pub(crate) fn prepare(&self, sql: &str) -> rusqlite::Result<Statement<'a>> {
         prepare(self.transaction, sql)
+    }
+
+    pub(crate) fn connection(&self) -> &Connection {
+        self.transaction
     }
 
     /// Runs a statement, and says how many rows it changed.

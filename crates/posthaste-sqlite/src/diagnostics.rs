@@ -32,6 +32,7 @@ impl Diagnose for SqliteStore {
                 .extend([schema.side_tables(&file.missing_tables), checks::indexes(&file.missing_indexes)]);
             findings.extend(write_access(self).await);
             findings.extend([file.journal(), file.vacuum()]);
+            findings.push(checks::relay_health(self).await);
             findings.extend(checks::delivery(self).await);
         }
         findings

@@ -2,10 +2,14 @@
 
 use std::collections::BTreeMap;
 
-use posthaste::{DEFAULT_DESTINATION, Error, Hold, Lane, LaneLease, LeaseRequest, Leases, RelayId};
+use posthaste::dialect::{encode_report, shares};
+use posthaste::{
+    DEFAULT_DESTINATION, Error, Hold, Lane, LaneLease, LeaseRequest, Leases, RelayId, RelayReport,
+};
 use rusqlite::params;
 
 use crate::database::{Database, Step};
+use crate::health;
 
 /// The only lane there is.
 pub(crate) const LANE: Lane = Lane(0);
@@ -20,7 +24,11 @@ struct Held {
 }
 
 /// Renews the relay's lease, and takes the lane for each destination for which it is free.
-pub(crate) fn lease(database: &mut Database, request: &LeaseRequest) -> Result<Leases, Error> {
+pub(crate) fn lease(
+    database: &mut Database,
+    request: &LeaseRequest,
+    report: Option<&RelayReport>,
+) -> Result<Leases, Error> {
     database.write("renewing the lease", |step| {
         let relay = request.relay.to_string();
         let until = step.now.plus(request.duration);
@@ -28,6 +36,12 @@ pub(crate) fn lease(database: &mut Database, request: &LeaseRequest) -> Result<L
         let unrouted = i64::try_from(request.unrouted).unwrap_or(i64::MAX);
         let values = params![relay, request.name, until, step.now.millis, destinations, unrouted];
         step.execute(&step.sql.lease_renew, values)?;
+        let has_reports = health::has_column(step.connection(), step.sql)?;
+        if has_reports {
+            let json = report.and_then(|report| encode_report(report, request.duration));
+            step.execute(&step.sql.lease_report, params![relay, json])?;
+        }
+        let shares = shares(request, report.filter(|_| has_reports), 1, &health::live_relays(step)?);
         // This row holds the revision, whichever destinations are served.
         step.execute(&step.sql.lane_restore, params![LANE.0, DEFAULT_DESTINATION, step.now.millis])?;
         for name in &request.destinations {
@@ -45,8 +59,8 @@ pub(crate) fn lease(database: &mut Database, request: &LeaseRequest) -> Result<L
                     None
                 }
                 (true, false) => Some(false),
-                (false, true) => None,
-                (false, false) => take(step, &mut holds, name, &relay)?,
+                (false, false) if shares[destination] > 0 => take(step, &mut holds, name, &relay)?,
+                (false, _) => None,
             };
             let lease = |held: &Held| {
                 let from_expired = from_expired?;
@@ -54,8 +68,7 @@ pub(crate) fn lease(database: &mut Database, request: &LeaseRequest) -> Result<L
             };
             lanes.extend(holds.get(name).and_then(lease));
         }
-        // With one lane, everybody's share of it rounds up to one.
-        Ok(Leases { lanes, shares: vec![1; request.destinations.len()], total: 1 })
+        Ok(Leases { lanes, shares, total: 1 })
     })
 }
 

@@ -47,6 +47,7 @@ mod connection;
 mod database;
 mod diagnostics;
 mod error;
+mod health;
 mod inbox;
 mod lease;
 mod list;

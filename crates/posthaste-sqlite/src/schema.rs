@@ -4,8 +4,8 @@ use posthaste::{Error, ErrorKind, Migration};
 use rusqlite::Connection;
 
 use crate::database::{Database, prepare};
-use crate::error;
 use crate::sql::Sql;
+use crate::{error, health};
 use posthaste::dialect::{RESTORE_MIGRATION, SqliteTable as TableName, missing_rows};
 
 /// The version that this crate works with.
@@ -77,6 +77,9 @@ fn present(connection: &Connection, sql: &Sql) -> Result<i64, Error> {
 /// Brings the schema up to date, in one transaction.
 pub(crate) fn migrate(database: &mut Database) -> Result<Vec<Migration>, Error> {
     if pending(database.connection(), database.sql())?.is_empty() {
+        if let Err(error) = health::add(database) {
+            tracing::warn!(%error, "relay-health was not added; relays work without it");
+        }
         return Ok(Vec::new());
     }
     database.watch().no_time_limit();
@@ -90,6 +93,7 @@ pub(crate) fn migrate(database: &mut Database) -> Result<Vec<Migration>, Error> 
         for migration in &pending {
             transaction.execute_batch(&migration.sql).map_err(|source| error::map("migrating", source))?;
         }
+        health::add_in(transaction, sql)?;
         Ok(pending)
     })
 }

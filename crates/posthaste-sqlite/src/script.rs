@@ -7,7 +7,7 @@ use posthaste::dialect::SqliteTable;
 use rusqlite::Connection;
 
 use crate::store::SqliteStore;
-use crate::{error, schema};
+use crate::{error, health, schema};
 
 impl SqliteStore {
     /// A script that creates the current schema, and changes nothing if it exists.
@@ -21,6 +21,7 @@ impl SqliteStore {
 fn script(table: &SqliteTable) -> rusqlite::Result<String> {
     let (scratch, migrations) = (Connection::open_in_memory()?, schema::migrations(table));
     migrations.iter().try_for_each(|migration| scratch.execute_batch(&migration.sql))?;
+    scratch.execute_batch(&health::add_column_sql(table))?;
     let mut definitions = scratch.prepare(
         "SELECT sql FROM sqlite_master WHERE sql IS NOT NULL AND name <> 'sqlite_sequence' ORDER BY rowid",
     )?;

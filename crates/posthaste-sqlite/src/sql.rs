@@ -25,7 +25,7 @@ macro_rules! statements {
 statements! {
     version, tables, has_column, anchor, pending_id, unsettled_ids,
     destination_note, destination_names, destination_pause, destinations, paused,
-    lease_renew, lane_holds, lane_restore, lane_take, leave_lanes, leave_relay, fence,
+    lease_renew, lease_report, live_relays, count_processed, lane_holds, lane_restore, lane_take, leave_lanes, leave_relay, fence,
     fetch, due_by_time, scheduled_by_key, fetch_row, held_any, held_before, revision, revise,
     settle_processed, settle_processed_held, settle_delete, settle_retry, settle_dead, settle_attempts,
     upkeep_lease, purge_scan, purge_processed, purge_dead, purge_keys, purge_inbox, purge_relays,

@@ -1,5 +1,6 @@
 //! Figures about the outbox.
 
+use posthaste::dialect::{processed_count, rows_to_examine};
 use posthaste::{Count, DestinationInfo, Error, RelayInfo, Stats};
 use rusqlite::{Rows, params};
 
@@ -32,6 +33,13 @@ pub(crate) fn stats(database: &mut Database, cap: Option<u64>) -> Result<Stats, 
             relays,
             destinations: destinations(step)?,
         })
+    })
+}
+
+pub(crate) fn count_processed(database: &mut Database, cap: Option<u64>) -> Result<Option<Count>, Error> {
+    database.read("counting messages", |step| {
+        let count = |row: &rusqlite::Row<'_>| Ok(processed_count(cap, row.get(0)?, row.get(1)?));
+        step.first(&step.sql.count_processed, [rows_to_examine(cap)], count)
     })
 }
 

@@ -4,11 +4,12 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
 
 use async_trait::async_trait;
-use posthaste::dialect::Selection;
 use posthaste::dialect::SqliteTable as TableName;
+use posthaste::dialect::{Selection, refused_outcome};
 use posthaste::{
     BeginAttempt, Error, ErrorKind, FetchRequest, Fetched, Inbox, LeaseRequest, Leases, Outbox, Page,
-    ReadRequest, RelayId, SettleReport, SettleRequest, Store, UpkeepReport, UpkeepRequest, Waker,
+    ReadRequest, RelayId, RelayReport, SettleReport, SettleRequest, Store, UpkeepReport, UpkeepRequest,
+    Waker,
 };
 
 use crate::connection::Connection;
@@ -127,7 +128,12 @@ impl SqliteStore {
 impl Store for SqliteStore {
     async fn lease(&self, request: &LeaseRequest) -> Result<Leases, Error> {
         let request = request.clone();
-        self.connection.run(move |database| lease::lease(database, &request)).await
+        self.connection.run(move |database| lease::lease(database, &request, None)).await
+    }
+
+    async fn renew(&self, request: &LeaseRequest, report: &RelayReport) -> Result<Leases, Error> {
+        let (request, report) = (request.clone(), report.clone());
+        self.connection.run(move |database| lease::lease(database, &request, Some(&report))).await
     }
 
     async fn leave(&self, relay: RelayId) -> Result<(), Error> {
@@ -156,12 +162,15 @@ impl Store for SqliteStore {
 
     async fn begin_attempt(&self, attempt: &BeginAttempt) -> Result<bool, Error> {
         let attempt = *attempt;
-        self.connection.run(move |database| settle::begin_attempt(database, &attempt)).await
+        self.connection
+            .run(move |database| settle::begin_attempt(database, &attempt))
+            .await
+            .map_err(refused_outcome)
     }
 
     async fn settle(&self, request: &SettleRequest) -> Result<SettleReport, Error> {
         let request = request.clone();
-        self.connection.run(move |database| settle::settle(database, &request)).await
+        self.connection.run(move |database| settle::settle(database, &request)).await.map_err(refused_outcome)
     }
 
     async fn upkeep(&self, request: &UpkeepRequest) -> Result<UpkeepReport, Error> {

@@ -28,6 +28,10 @@ impl Addition {
     /// one copies the table, and **blocks producers and relays** until that is done. Only MySQL and MariaDB offer it.
     pub const SEQUENCE: &'static str = "sequence";
 
+    /// The name of the column in which relays store their [reports](crate::RelayReport). [`Admin::migrate`](crate::Admin::migrate)
+    /// adds it if it gets the lock at once.
+    pub const RELAY_HEALTH: &'static str = "relay-health";
+
     /// Describes an addition, for implementations of [`Admin::additions`](crate::Admin::additions).
     pub fn new(name: impl Into<String>, applied: bool) -> Self {
         Self { name: name.into(), applied }

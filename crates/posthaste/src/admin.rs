@@ -56,6 +56,12 @@ pub trait Admin: Send + Sync + 'static {
     /// with the table.
     async fn stats(&self, cap: Option<u64>) -> Result<Stats, Error>;
 
+    /// Counts the processed messages that are retained, up to `cap`. A store without an index for them examines a bounded
+    /// number of the oldest rows, so the count can be a lower bound below `cap`. `None`, the default, if it cannot count them.
+    async fn count_processed(&self, _cap: Option<u64>) -> Result<Option<Count>, Error> {
+        Ok(None)
+    }
+
     /// Lists messages, oldest first. A store may sort by id if it has no index in enqueue order.
     async fn list(&self, filter: &ListFilter) -> Result<Vec<MessageInfo>, Error>;
 

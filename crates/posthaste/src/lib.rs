@@ -21,6 +21,7 @@ mod relay;
 mod retention;
 mod retry;
 mod store;
+mod stored_report;
 #[cfg(feature = "opentelemetry-0_33")]
 mod telemetry;
 #[doc(hidden)]
@@ -96,7 +97,11 @@ pub mod dialect {
         DueBatch, DueEntry, DueRange, DueSearch, KeyRange, LoadedRow, PageBuilder, ScheduleIndex,
         ScheduledRow, Selection, fill_payloads, may_be_encoded,
     };
+    #[doc(hidden)]
+    pub use crate::recovery::refused_outcome;
     pub use crate::recovery::{RESTORE_MIGRATION, ReturnedIds, missing_rows, revision_in_epoch};
     #[doc(hidden)]
-    pub use crate::retention::{Deleted, warn_about_locked_rows};
+    pub use crate::retention::{Deleted, processed_count, rows_to_examine, warn_about_locked_rows};
+    #[doc(hidden)]
+    pub use crate::stored_report::{LiveRelay, encode_report, shares};
 }

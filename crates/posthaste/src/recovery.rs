@@ -15,6 +15,15 @@ pub fn missing_rows(table: &str) -> Error {
     Error::new(ErrorKind::NotMigrated, text)
 }
 
+/// The error of a settle. A constraint that refuses an outcome is no fault of the message, and the relay searches for the
+/// refused row only after [`ErrorKind::Database`].
+pub fn refused_outcome(error: Error) -> Error {
+    match error.kind() {
+        ErrorKind::InvalidMessage => Error::new(ErrorKind::Database, error.to_string()),
+        _ => error,
+    }
+}
+
 /// Combines a lane's stored revision with a store's count of failovers and rewinds, so that a change in either makes
 /// the relay discard its cursors.
 pub fn revision_in_epoch(revision: i64, epoch: u32) -> i64 {

@@ -1,6 +1,8 @@
-//! What the SQL stores share about deleting expired rows.
+//! What the SQL stores share about retained rows.
 
 use std::ops::AddAssign;
+
+use crate::admin::Count;
 
 /// The result of deleting expired rows without waiting for locks.
 #[derive(Debug, Clone, Copy, Default)]
@@ -35,4 +37,15 @@ pub fn warn_about_locked_rows(messages: usize, idempotency_keys: usize, inbox_en
             "retention skipped expired rows that another transaction has locked; the next run tries again"
         );
     }
+}
+
+/// How many of the oldest rows to examine to count the processed ones.
+pub fn rows_to_examine(cap: Option<u64>) -> i64 {
+    cap.and_then(|cap| i64::try_from(cap.saturating_mul(3).max(1_000)).ok()).unwrap_or(i64::MAX)
+}
+
+/// The count of `processed` messages among `examined` rows.
+pub fn processed_count(cap: Option<u64>, processed: i64, examined: i64) -> Count {
+    let (count, limit) = (processed.unsigned_abs(), cap.unwrap_or(u64::MAX));
+    Count { count: count.min(limit), capped: count > limit || examined >= rows_to_examine(cap) }
 }

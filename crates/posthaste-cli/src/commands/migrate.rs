@@ -40,7 +40,8 @@ New MySQL outboxes are ordered by a sequence. Older and adopted ones are ordered
 --add sequence converts them, which locks and copies the table.
 
 On PostgreSQL and MySQL it also installs or repairs TABLE_enqueue for SQL producers, and warns if it cannot. With \
---add enqueue-function that is an error instead, and --print prints only this routine.
+--add enqueue-function that is an error instead, and --print prints only this routine. Likewise \
+it adds relay-health, the column in which relays report outages.
 
 Examples:
   posthaste migrate --database-url sqlite:outbox.db
@@ -51,12 +52,16 @@ Examples:
   posthaste migrate --check || echo 'run posthaste migrate'
   posthaste migrate --print > migrations/0042_outbox.sql";
 
-const ADDITIONS: [&str; 4] = [
+const ADDITIONS: [&str; 5] = [
     Addition::AGGREGATE_INDEX,
     Addition::IDEMPOTENCY_KEY_INDEX,
     Addition::ENQUEUE_FUNCTION,
     Addition::SEQUENCE,
+    Addition::RELAY_HEALTH,
 ];
+
+/// The additions that `migrate` applies without being asked, and that `--print` can print.
+const AUTOMATIC: [&str; 2] = [Addition::RELAY_HEALTH, Addition::ENQUEUE_FUNCTION];
 
 const JSON_LAYOUT: &str = "MySQL's JSON layout rewrites payloads: it reorders keys and rounds numbers, so \
     12345678901234567.89 is published as 1.2345678901234568e16. To keep the bytes, create the outbox with \
@@ -97,13 +102,12 @@ fn print(
     additions: &[String],
     with_function: bool,
 ) -> Result<(), Failure> {
-    if let Some(index) = additions.iter().find(|name| *name != Addition::ENQUEUE_FUNCTION) {
+    if let Some(index) = additions.iter().find(|name| !AUTOMATIC.contains(&name.as_str())) {
         return Err(Failure::bad_input(format!("--print cannot be used with --add {index}"))
             .hint("run it without --print to change the table"));
     }
-    if url.is_none() && !additions.is_empty() {
-        return Err(Failure::bad_input("no database is configured, and SQLite has no stored functions")
-            .hint(CHOOSE_DIALECT));
+    if matches!(url, None | Some(DatabaseUrl::Sqlite(_))) && !additions.is_empty() {
+        return Err(Failure::bad_input("--print with --add is not available for SQLite").hint(CHOOSE_DIALECT));
     }
     let extras =
         if matches!(url, None | Some(DatabaseUrl::Sqlite(_))) { None } else { target.open_any()?.extras };
@@ -119,13 +123,21 @@ fn print(
                 );
             }
         }
-        Some(extras) if !additions.is_empty() => scripts.push(extras.enqueue_function_script()),
+        Some(extras) if !additions.is_empty() => {
+            scripts.extend(additions.iter().map(|name| match name.as_str() {
+                Addition::RELAY_HEALTH => extras.relay_health_script(),
+                _ => extras.enqueue_function_script(),
+            }));
+        }
         Some(extras) => {
             let mut migrations = target.migrations()?;
             schema.choose(&mut migrations);
             for migration in &migrations {
                 let sql = extras.repeatable_sql(migration);
                 scripts.push(format!("-- {}: {}\n{}\n", migration.version, migration.name, sql.trim_end()));
+            }
+            if !schema.inbox_only {
+                scripts.push(format!("-- {}\n{}", Addition::RELAY_HEALTH, extras.relay_health_script()));
             }
             if with_function && !schema.inbox_only {
                 scripts.push(extras.enqueue_function_script());
@@ -164,29 +176,17 @@ async fn migrate(target: &Target, additions: &[String]) -> Result<(), Failure> {
     if let Some(extras) = database.extras.as_ref().filter(|_| !schema.inbox_only) {
         say_what_is_adopted(&target.table, &extras.changes_to_adopt().await?);
     }
-    let function = [Addition::ENQUEUE_FUNCTION.to_owned()];
-    let has_function = database.extras.is_some() && !schema.inbox_only;
-    // Migrating installs the function too, after which `add` could not tell that it was missing.
-    let lacked_function = has_function && !missing_additions(&*database.admin, &function).await?.is_empty();
+    let automatic = if schema.inbox_only { Vec::new() } else { AUTOMATIC.map(str::to_owned).to_vec() };
+    // Migrating applies these too, after which `add` could not tell that they were missing.
+    let lacked = missing_additions(&*database.admin, &automatic).await?;
     let applied = match &database.extras {
         Some(extras) if schema.inbox_only => extras.migrate_inbox().await?,
         _ => database.admin.migrate().await?,
     };
-    report(
-        &[describe("applied", &applied), add(&*database.admin, additions, lacked_function).await?].concat(),
-    )?;
-    if lacked_function
-        && applied.is_empty()
-        && missing_additions(&*database.admin, &function).await?.is_empty()
-    {
-        tell(
-            "note",
-            "the enqueue routine was missing or broken, and is now installed; check that producers may execute it",
-        );
-    }
+    report(&[describe("applied", &applied), add(&*database.admin, additions, &lacked).await?].concat())?;
     if !schema.inbox_only {
         database.print_warnings().await;
-        warn_producers(&database).await;
+        complete(&database, &lacked, applied.is_empty()).await;
     }
     if applied.iter().any(|migration| migration.name == OUTBOX) {
         return Ok(());
@@ -200,13 +200,27 @@ async fn migrate(target: &Target, additions: &[String]) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Reports a missing enqueue function and a layout that changes payloads. Neither fails the migration.
-async fn warn_producers(database: &Database) {
-    let Some(extras) = &database.extras else { return };
-    if let Err(error) = database.admin.apply_addition(Addition::ENQUEUE_FUNCTION).await {
-        tell("warning", &format!("{error}. The tables are ready; only SQL producers use this routine"));
+/// Reports on the automatic additions that were missing, and on a layout that changes payloads. Neither fails the migration.
+async fn complete(database: &Database, lacked: &[String], was_current: bool) {
+    for name in lacked {
+        let (installed, impact) = if name == Addition::RELAY_HEALTH {
+            ("relay-health is now installed", "relays work without it; run `posthaste migrate` again later")
+        } else {
+            (
+                "the enqueue routine was missing or broken, and is now installed; check that producers may execute it",
+                "only SQL producers use this routine",
+            )
+        };
+        // If the migration could not apply it, this tells why.
+        match database.admin.apply_addition(name).await {
+            Ok(_) if was_current => tell("note", installed),
+            Ok(_) => {}
+            Err(error) => tell("warning", &format!("{error}. The tables are ready; {impact}")),
+        }
     }
-    if extras.rewrites_payloads().await.unwrap_or_default() {
+    if let Some(extras) = &database.extras
+        && extras.rewrites_payloads().await.unwrap_or_default()
+    {
         tell("note", JSON_LAYOUT);
     }
 }
@@ -248,13 +262,13 @@ fn check_partitions(there: Option<Every>, wanted: Every) -> Result<(), Failure> 
 }
 
 /// Applies additions and returns a line for each one that was missing.
-async fn add(admin: &dyn Admin, additions: &[String], lacked_function: bool) -> Result<Vec<String>, Failure> {
+async fn add(admin: &dyn Admin, additions: &[String], lacked: &[String]) -> Result<Vec<String>, Failure> {
     let mut lines = Vec::new();
     for name in additions {
         if name == Addition::SEQUENCE && admin.additions().await?.contains(&Addition::new(name, false)) {
             note("adding a sequence locks and copies the table; producers and relays wait until it is done");
         }
-        if admin.apply_addition(name).await? || (lacked_function && name == Addition::ENQUEUE_FUNCTION) {
+        if admin.apply_addition(name).await? || lacked.contains(name) {
             lines.push(format!("added {name}"));
         }
     }

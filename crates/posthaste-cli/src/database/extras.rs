@@ -33,6 +33,9 @@ pub(crate) trait Extras: Send + Sync {
         migration.sql.clone()
     }
 
+    /// A repeatable script that applies `relay-health`.
+    fn relay_health_script(&self) -> String;
+
     /// A script for the database's command-line client that creates `<table>_enqueue`.
     fn enqueue_function_script(&self) -> String;
 

@@ -98,6 +98,10 @@ impl Extras for MySqlStore {
         Ok(PartitionsDone { created: report.created, dropped: report.dropped, kept: report.kept, postponed })
     }
 
+    fn relay_health_script(&self) -> String {
+        self.relay_health_sql()
+    }
+
     fn enqueue_function_script(&self) -> String {
         format!("DELIMITER //\n{} //\nDELIMITER ;\n", self.enqueue_procedure_sql())
     }

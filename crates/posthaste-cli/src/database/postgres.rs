@@ -100,6 +100,10 @@ impl Extras for PostgresStore {
         self.repeatable_sql(migration)
     }
 
+    fn relay_health_script(&self) -> String {
+        self.relay_health_sql()
+    }
+
     fn enqueue_function_script(&self) -> String {
         self.enqueue_function_sql()
     }

@@ -25,6 +25,7 @@ mod odd_rows;
 mod partitions;
 mod printed_sql;
 mod refused_writes;
+mod relay_health;
 mod renames;
 mod rewinds;
 mod search_path;

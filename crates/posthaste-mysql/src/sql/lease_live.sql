@@ -1,2 +1,3 @@
--- The relays whose lease goes on, and what they serve. Locks nothing.
-SELECT id, destinations FROM {outbox_relay} WHERE leased_until > NOW(6)
+-- The relays whose lease has not expired, or a row of NULLs. `*` includes the report if its column exists. Locks nothing.
+SELECT r.*, TIMESTAMPDIFF(MICROSECOND, NOW(6), r.leased_until) AS lease_left
+FROM (SELECT 1) AS one_row LEFT JOIN {outbox_relay} r ON r.leased_until > NOW(6) ORDER BY r.started_at, r.id

@@ -1,5 +1,5 @@
 -- Locks the lanes that the relay holds, in order, so that nobody takes one while the lease is being renewed: whoever
--- wants to take a lane skips those that are locked. With it, for each destination, what the share is reckoned from.
+-- wants to take a lane skips those that are locked. Returns a row for each destination.
 WITH held AS MATERIALIZED (
     SELECT lane, destination, token FROM {outbox_lane} WHERE owner = $1 AND lane >= 0 ORDER BY lane, destination FOR SHARE
 )
@@ -7,8 +7,6 @@ SELECT (SELECT array_agg(lane ORDER BY lane) FROM held WHERE destination = w.nam
        (SELECT array_agg(token ORDER BY lane) FROM held WHERE destination = w.name) AS tokens,
        w.name IN (SELECT name FROM {outbox_destination}) AS known,
        (SELECT count(*) FROM {outbox_lane} WHERE lane >= 0 AND destination = 'default') AS total,
-       (SELECT count(*) FROM {outbox_relay} WHERE (leased_until > now() OR id = $1)
-        AND (w.name = 'default' OR destinations && ARRAY[w.name, 'default'])) AS live,
        (SELECT max(version) FROM {outbox_migrations}) AS version,
        {lanes_missing:d} AS lanes_missing,
        row_security_active({text:outbox}) OR row_security_active({text:outbox_lane})

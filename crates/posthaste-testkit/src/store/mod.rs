@@ -23,6 +23,7 @@ pub mod pausing;
 pub mod per_key;
 pub mod read;
 pub mod repair;
+pub mod reports;
 pub mod schema;
 pub mod search;
 pub mod settle;

@@ -209,6 +209,13 @@ macro_rules! store_conformance {
                     many_destinations_are_no_trouble,
                     relays_of_any_destinations_that_lease_at_once_never_hold_the_same,
                 }
+                reports from new {
+                    a_report_is_stored_until_the_lease_ends,
+                    no_text_in_a_report_fails_a_renewal,
+                    lanes_go_to_a_relay_that_can_deliver,
+                    ending_backoffs_revises_every_lane_beside_renewals,
+                    processed_messages_are_counted_up_to_a_cap,
+                }
                 pausing from new {
                     a_destination_is_paused_until_it_is_resumed,
                     several_destinations_can_be_paused_at_once,
@@ -453,6 +460,7 @@ mod tests {
             include_str!("per_key.rs"),
             include_str!("read.rs"),
             include_str!("repair.rs"),
+            include_str!("reports.rs"),
             include_str!("schema.rs"),
             include_str!("settle.rs"),
             include_str!("stats.rs"),

@@ -4,6 +4,7 @@ use std::error::Error as _;
 use std::time::Duration;
 
 use super::Finding;
+use crate::addition::Addition;
 use crate::admin::{Admin, Count, Migration, Stats};
 use crate::error::{Error, ErrorKind};
 use crate::recovery::RESTORE_MIGRATION;
@@ -162,6 +163,23 @@ pub fn single_writer(warning: Option<&str>) -> Finding {
     match warning.and_then(|warning| warning.rsplit_once("; ")) {
         Some((message, fix)) => Finding::warning(check, message, fix),
         None => Finding::ok(check, "no sign of a multi-primary cluster"),
+    }
+}
+
+/// Checks that relays can store their reports.
+#[doc(hidden)]
+pub async fn relay_health(admin: &dyn Admin) -> Finding {
+    let check = "relay_health";
+    match admin.additions().await {
+        Err(error) => incomplete(check, &error),
+        Ok(all) if all.contains(&Addition::new(Addition::RELAY_HEALTH, true)) => {
+            Finding::ok(check, "relays can report the state of their destinations")
+        }
+        Ok(_) => Finding::warning(
+            check,
+            "the addition relay-health is missing, so outages are not shown, and a relay that cannot deliver keeps its lanes",
+            MIGRATE,
+        ),
     }
 }
 

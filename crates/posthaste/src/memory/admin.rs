@@ -36,6 +36,16 @@ impl Admin for MemoryStore {
         Ok(self.table().stats(cap, self.clock.now()))
     }
 
+    async fn count_processed(&self, cap: Option<u64>) -> Result<Option<Count>, Error> {
+        let mut count = Count::default();
+        self.table()
+            .rows
+            .values()
+            .filter(|row| row.status == Status::Processed)
+            .for_each(|_| add(&mut count, cap));
+        Ok(Some(count))
+    }
+
     async fn list(&self, filter: &ListFilter) -> Result<Vec<MessageInfo>, Error> {
         ops::store::list(self, filter).await
     }

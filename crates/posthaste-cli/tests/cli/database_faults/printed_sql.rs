@@ -13,7 +13,9 @@ fn check_repeatable(bed: &Bed, options: &[&str], apply: impl Fn(&str), enqueue: 
         enqueue();
         apply(&script);
         assert_eq!(bed.ok(&["migrate", "--check"]), "up to date\n");
-        doctor(bed, "").expect("side_tables", "ok");
+        let report = doctor(bed, "");
+        report.expect("side_tables", "ok");
+        report.expect("relay_health", "ok");
         assert_eq!(bed.drain().len(), 1);
     }
 }

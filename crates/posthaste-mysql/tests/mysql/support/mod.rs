@@ -249,6 +249,10 @@ impl Store for ByLanes {
         self.0.lease(request).await
     }
 
+    async fn renew(&self, request: &LeaseRequest, report: &posthaste::RelayReport) -> Result<Leases, Error> {
+        self.0.renew(request, report).await
+    }
+
     async fn leave(&self, relay: RelayId) -> Result<(), Error> {
         self.0.leave(relay).await
     }

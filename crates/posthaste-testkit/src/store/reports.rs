@@ -1,0 +1,142 @@
+//! Tests for relays' reports, and for the operator's calls that go with them.
+//!
+//! These methods have defaults, so a store that leaves one out passes its tests.
+
+use std::time::Duration;
+
+use posthaste::{
+    Count, DEFAULT_DESTINATION, DestinationReport, Hold, LeaseRequest, Leases, Outage, Outcome, Reach,
+    RelayId, RelayReport, StoredReport, TargetReport,
+};
+
+use super::fixture::StoreFixture;
+use super::support::{LONG, Relay, enqueue, everything, loose, ok, read, read_all};
+
+fn report(reach: Reach, text: &str) -> RelayReport {
+    let mut outage = Outage::default();
+    (outage.reason, outage.throttled) = (text.to_owned(), true);
+    (outage.duration, outage.retry_in) = (Duration::from_secs(70), Duration::from_millis(1_500));
+    let mut target = TargetReport::default();
+    (target.name, target.outage) = (text.to_owned(), outage.clone());
+    let mut destination = DestinationReport::default();
+    (destination.name, destination.reach) = (DEFAULT_DESTINATION.to_owned(), reach);
+    (destination.outage, destination.targets) = (Some(outage), vec![target; RelayReport::MAX_LISTED]);
+    (destination.failing_targets, destination.in_flight, destination.concurrency) = (11, 2, 3);
+    (destination.published, destination.failed, destination.dead) = (u64::MAX, 5, 6);
+    let mut report = RelayReport::default();
+    report.destinations.push(destination);
+    report
+}
+
+fn request() -> LeaseRequest {
+    LeaseRequest { name: "first".to_owned(), ..LeaseRequest::new(RelayId::random(), LONG) }
+}
+
+async fn renew(f: &dyn StoreFixture, request: &LeaseRequest, report: &RelayReport) -> Leases {
+    ok(f.store().renew(request, report).await, "renew")
+}
+
+async fn reports(f: &dyn StoreFixture) -> Vec<StoredReport> {
+    ok(f.admin().relay_reports().await, "relay_reports")
+}
+
+/// Whether the store must implement the methods: it offers the addition, or has no schema.
+async fn stores_reports(f: &dyn StoreFixture) -> bool {
+    let additions = ok(f.admin().additions().await, "additions");
+    let is_applied = additions.iter().any(|it| it.name == posthaste::Addition::RELAY_HEALTH && it.applied);
+    is_applied || !reports(f).await.is_empty()
+}
+
+pub async fn a_report_is_stored_until_the_lease_ends(f: &dyn StoreFixture) {
+    let request = request();
+    Relay::join(f).await;
+    for text in ["connection refused", "status 502"] {
+        let sent = report(Reach::Failing, text);
+        renew(f, &request, &sent).await;
+        if !stores_reports(f).await {
+            return;
+        }
+        let stored = reports(f).await;
+        let [stored] = &stored[..] else { panic!("only one relay has reported: {stored:?}") };
+        assert_eq!(
+            (&stored.relay, &stored.name, &stored.report),
+            (&request.relay.to_string(), &request.name, &sent)
+        );
+    }
+    f.advance(LONG / 2).await;
+    let age = reports(f).await[0].age;
+    assert!((LONG / 4..LONG).contains(&age), "{age:?}");
+    f.advance(LONG).await;
+    assert_eq!(reports(f).await, []);
+}
+
+pub async fn no_text_in_a_report_fails_a_renewal(f: &dyn StoreFixture) {
+    let (request, odd) = (request(), "\0'\"\\u0000 \u{1F980}\u{202E}\n");
+    renew(f, &request, &report(Reach::Failing, odd)).await;
+    if !stores_reports(f).await {
+        return;
+    }
+    assert_eq!(reports(f).await[0].report, report(Reach::Failing, odd));
+    renew(f, &request, &report(Reach::Unreachable, &"\u{1F980}".repeat(100_000))).await;
+    let stored = reports(f).await.remove(0).report.destinations.remove(0);
+    assert_eq!(
+        (stored.reach, stored.failing_targets),
+        (Reach::Unreachable, 11),
+        "only texts and lists may be cut"
+    );
+}
+
+pub async fn lanes_go_to_a_relay_that_can_deliver(f: &dyn StoreFixture) {
+    let (broken, healthy, lanes) = (request(), request(), usize::from(f.lanes()));
+    let (down, up) = (report(Reach::Unreachable, "refused"), report(Reach::Reachable, ""));
+    let held = renew(f, &broken, &down).await.lanes;
+    assert_eq!(held.len(), lanes, "there is no other relay");
+    if !stores_reports(f).await {
+        return;
+    }
+    assert_eq!(renew(f, &healthy, &up).await.shares, [lanes]);
+    let give_back = held.iter().map(|lease| Hold { lane: lease.lane, destination: 0 }).collect();
+    assert_eq!(renew(f, &LeaseRequest { give_back, ..broken.clone() }, &down).await.shares, [0]);
+    assert_eq!(renew(f, &broken, &down).await.lanes, [], "it takes no free lane");
+    assert_eq!(renew(f, &healthy, &up).await.lanes.len(), lanes);
+    assert_eq!(renew(f, &broken, &up).await.shares, [lanes.div_ceil(2)], "it has recovered");
+    Relay::on(f.store()).renew().await;
+    assert_eq!(
+        renew(f, &broken, &down).await.shares,
+        [lanes.div_ceil(3)],
+        "a relay without reports takes no more"
+    );
+}
+
+pub async fn ending_backoffs_revises_every_lane_beside_renewals(f: &dyn StoreFixture) {
+    let (request, up) = (request(), report(Reach::Reachable, ""));
+    let held = renew(f, &request, &up).await.lanes;
+    if !stores_reports(f).await {
+        return;
+    }
+    let revisions = async || read(&f.store(), &everything(f)).await.reached;
+    for lease in held.iter().rev().take(5) {
+        let before = revisions().await;
+        let request =
+            LeaseRequest { give_back: vec![Hold { lane: lease.lane, destination: 0 }], ..request.clone() };
+        let admin = f.admin();
+        let (ended, _) = tokio::join!(admin.end_backoff(), renew(f, &request, &up));
+        ok(ended, "end_backoff");
+        assert!(
+            before.iter().zip(revisions().await).all(|(before, after)| before.revision != after.revision)
+        );
+    }
+}
+
+pub async fn processed_messages_are_counted_up_to_a_cap(f: &dyn StoreFixture) {
+    enqueue(f, &["a", "b", "c", "d"].map(loose)).await;
+    let relay = Relay::join(f).await;
+    for record in &read_all(f).await[1..] {
+        relay.settle(record, Outcome::Processed).await;
+    }
+    for (cap, count, capped) in [(None, 3, false), (Some(4), 3, false), (Some(2), 2, true)] {
+        if let Some(counted) = ok(f.admin().count_processed(cap).await, "count_processed") {
+            assert_eq!(counted, Count { count, capped }, "cap {cap:?}");
+        }
+    }
+}

@@ -1,0 +1,190 @@
+//! A relay's report as the SQL stores keep it: JSON in one nullable column of the relay table.
+//!
+//! Relays of different versions read each other's reports, so unknown fields are ignored and missing ones have defaults.
+
+use std::fmt::Write;
+use std::time::Duration;
+
+use serde_json::{Value, json};
+
+use crate::health::{
+    DestinationReport, Outage, Reach, RelayReport, StoredReport, TargetReport, UnsettledMessage,
+};
+use crate::id::MessageId;
+use crate::store::LeaseRequest;
+
+const MAX_BYTES: usize = 64 * 1024;
+const MAX_TEXT_CHARS: usize = 500;
+
+/// A row of the relay table whose lease has not expired.
+#[derive(Debug)]
+pub struct LiveRelay {
+    /// Its id.
+    pub id: String,
+    /// Its display name.
+    pub name: String,
+    /// The destinations that it serves.
+    pub destinations: Vec<String>,
+    /// Time until its lease expires.
+    pub lease_left: Duration,
+    /// What [`encode_report`] returned at its last renewal.
+    pub report: Option<Vec<u8>>,
+}
+
+impl LiveRelay {
+    /// Its report, unless it has none or that is unreadable.
+    pub fn stored_report(&self) -> Option<StoredReport> {
+        let json: Value = serde_json::from_slice(self.report.as_deref()?).ok()?;
+        let report = RelayReport {
+            destinations: json["destinations"]
+                .as_array()?
+                .iter()
+                .map(read_destination)
+                .collect::<Option<_>>()?,
+            unsettled: list(&json["unsettled"]).filter_map(read_unsettled).collect(),
+        };
+        // The report was stored when the lease began.
+        let age = millis(&json["lease_ms"]).saturating_sub(self.lease_left);
+        Some(StoredReport::new(self.id.clone(), self.name.clone(), age, report))
+    }
+}
+
+/// The requesting relay's share of `lanes` for each of its destinations. `report` is the one that it stores, if any.
+pub fn shares(
+    request: &LeaseRequest,
+    report: Option<&RelayReport>,
+    lanes: usize,
+    live: &[LiveRelay],
+) -> Vec<usize> {
+    let (me, empty) = (request.relay.to_string(), RelayReport::default());
+    let others = live.iter().filter(|relay| relay.id != me);
+    let others: Vec<_> = others.map(|relay| (&relay.destinations[..], relay.stored_report())).collect();
+    let others =
+        others.iter().map(|(served, stored)| (*served, stored.as_ref().map(|stored| &stored.report)));
+    let share = |name: &String| report.unwrap_or(&empty).share(name, lanes, others.clone());
+    request.destinations.iter().map(share).collect()
+}
+
+/// Encodes a report in ASCII, which every database encoding accepts. Lists and texts are shortened until it has at most
+/// 64 KiB; `None` if it does not fit without them.
+pub fn encode_report(report: &RelayReport, lease: Duration) -> Option<String> {
+    let levels = [(RelayReport::MAX_LISTED, MAX_TEXT_CHARS), (3, 100), (0, 100), (0, 0)];
+    let encode = |(listed, chars)| ascii(&Encoder { listed, chars }.report(report, lease).to_string());
+    levels.into_iter().map(encode).find(|json| json.len() <= MAX_BYTES)
+}
+
+struct Encoder {
+    listed: usize,
+    chars: usize,
+}
+
+impl Encoder {
+    fn report(&self, report: &RelayReport, lease: Duration) -> Value {
+        let unsettled = report.unsettled.iter().take(self.listed);
+        json!({
+            "lease_ms": to_millis(lease),
+            "destinations": report.destinations.iter().map(|it| self.destination(it)).collect::<Value>(),
+            "unsettled": unsettled.map(|it| json!({ "id": it.id.to_string(), "reason": self.text(&it.reason) })).collect::<Value>(),
+        })
+    }
+
+    fn destination(&self, destination: &DestinationReport) -> Value {
+        let target =
+            |it: &TargetReport| json!({ "name": self.text(&it.name), "outage": self.outage(&it.outage) });
+        json!({
+            "name": destination.name,
+            "outage": destination.outage.as_ref().map(|outage| self.outage(outage)),
+            "failing_targets": destination.failing_targets,
+            "targets": destination.targets.iter().take(self.listed).map(target).collect::<Value>(),
+            "reach": match destination.reach {
+                Reach::Reachable => "reachable",
+                Reach::Failing => "failing",
+                Reach::Unreachable => "unreachable",
+            },
+            "in_flight": destination.in_flight,
+            "concurrency": destination.concurrency,
+            "published": destination.published,
+            "failed": destination.failed,
+            "dead": destination.dead,
+        })
+    }
+
+    fn outage(&self, outage: &Outage) -> Value {
+        json!({
+            "reason": self.text(&outage.reason),
+            "throttled": outage.throttled,
+            "duration_ms": to_millis(outage.duration),
+            "retry_in_ms": to_millis(outage.retry_in),
+        })
+    }
+
+    fn text(&self, text: &str) -> String {
+        text.chars().take(self.chars).collect()
+    }
+}
+
+fn to_millis(duration: Duration) -> u64 {
+    u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
+}
+
+/// Escapes what is not ASCII, which in JSON occurs only within strings.
+fn ascii(json: &str) -> String {
+    json.encode_utf16().fold(String::with_capacity(json.len()), |mut escaped, unit| {
+        match u8::try_from(unit) {
+            Ok(byte) if byte.is_ascii() => escaped.push(byte.into()),
+            _ => drop(write!(escaped, "\\u{unit:04x}")),
+        }
+        escaped
+    })
+}
+
+fn read_destination(json: &Value) -> Option<DestinationReport> {
+    let number = |name: &str| json[name].as_u64().unwrap_or_default();
+    let size = |name| usize::try_from(number(name)).unwrap_or(usize::MAX);
+    let target = |json: &Value| {
+        Some(TargetReport { name: text(&json["name"]), outage: read_outage(&json["outage"])? })
+    };
+    Some(DestinationReport {
+        name: json["name"].as_str()?.to_owned(),
+        outage: read_outage(&json["outage"]),
+        failing_targets: size("failing_targets"),
+        targets: list(&json["targets"]).filter_map(target).collect(),
+        reach: match json["reach"].as_str() {
+            Some("failing") => Reach::Failing,
+            Some("unreachable") => Reach::Unreachable,
+            _ => Reach::Reachable,
+        },
+        in_flight: size("in_flight"),
+        concurrency: size("concurrency"),
+        published: number("published"),
+        failed: number("failed"),
+        dead: number("dead"),
+    })
+}
+
+fn read_outage(json: &Value) -> Option<Outage> {
+    json.is_object().then(|| Outage {
+        reason: text(&json["reason"]),
+        throttled: json["throttled"] == true,
+        duration: millis(&json["duration_ms"]),
+        retry_in: millis(&json["retry_in_ms"]),
+    })
+}
+
+fn read_unsettled(json: &Value) -> Option<UnsettledMessage> {
+    let id = MessageId::from_stored(json["id"].as_str()?.parse().ok()?);
+    Some(UnsettledMessage { id, reason: text(&json["reason"]) })
+}
+
+fn list(json: &Value) -> impl Iterator<Item = &Value> {
+    json.as_array().into_iter().flatten().take(RelayReport::MAX_LISTED)
+}
+
+fn text(json: &Value) -> String {
+    json.as_str().unwrap_or_default().to_owned()
+}
+
+/// Limited to a century, so that readers can add it to a time.
+fn millis(json: &Value) -> Duration {
+    Duration::from_millis(json.as_u64().unwrap_or_default()).min(Duration::from_hours(100 * 366 * 24))
+}
