@@ -210,6 +210,17 @@ impl Database {
         value
     }
 
+    /// Copies the write-ahead log into the database file, and empties it unless that means waiting. A process can exit while
+    /// it deletes the log, and a log without its shared memory would lock out users who may only read.
+    pub(crate) fn flush_write_ahead_log(&mut self) -> Result<(), Error> {
+        // This one lets writers continue while it copies.
+        let copied = self.connection.query_row("PRAGMA main.wal_checkpoint(PASSIVE)", [], |_| Ok(()));
+        self.watch.wait_for_locks(Duration::ZERO);
+        let emptied = copied.and_then(|()| checkpoint(&self.connection));
+        self.watch.wait_for_locks(self.settings.options.busy_timeout);
+        emptied.map(drop).map_err(|source| error::map("checkpointing", source))
+    }
+
     /// Empties the write-ahead log if its file is larger than the limit, and nobody reads from it.
     ///
     /// SQLite's automatic checkpoints do not keep it small where several connections write without a break: one

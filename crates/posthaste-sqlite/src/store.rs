@@ -95,12 +95,8 @@ impl SqliteStore {
     /// process exits before its connections close, which is when SQLite would do that.
     #[doc(hidden)]
     pub async fn checkpoint(&self) {
-        let checkpoint = |database: &mut crate::database::Database| {
-            let done = database.connection().query_row("PRAGMA main.wal_checkpoint(PASSIVE)", [], |_| Ok(()));
-            done.map_err(|source| crate::error::map("checkpointing", source))
-        };
         // The changes are safe in the log.
-        if let Err(error) = self.connection.run(checkpoint).await {
+        if let Err(error) = self.connection.run(crate::database::Database::flush_write_ahead_log).await {
             tracing::debug!(%error, "the write-ahead log was not checkpointed");
         }
     }
