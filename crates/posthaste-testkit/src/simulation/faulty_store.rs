@@ -57,7 +57,7 @@ impl FaultyStore {
         let period = u128::from(self.began.elapsed().as_secs() / 2);
         self.config.weather == Weather::Storm
             && self.config.seed % 4 == 1
-            && (id.as_uuid().as_u128() ^ period) % 31 == 0
+            && (id.as_uuid().as_u128() ^ period).is_multiple_of(31)
     }
 
     fn log(&self, text: &str) {
