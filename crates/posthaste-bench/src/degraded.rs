@@ -113,8 +113,8 @@ impl Publisher for FailingOnce {
         self.0.target(record)
     }
 
-    fn adapts_concurrency(&self) -> bool {
-        self.0.adapts_concurrency()
+    fn latency_limit(&self) -> Option<Duration> {
+        self.0.latency_limit()
     }
 
     async fn probe(&self) -> Result<(), PublishError> {

@@ -55,8 +55,8 @@ impl Publisher for Recorder {
         self.destination.as_ref()?.target(record)
     }
 
-    fn adapts_concurrency(&self) -> bool {
-        self.destination.as_ref().is_some_and(Publisher::adapts_concurrency)
+    fn latency_limit(&self) -> Option<Duration> {
+        self.destination.as_ref().and_then(Publisher::latency_limit)
     }
 
     async fn probe(&self) -> Result<(), PublishError> {

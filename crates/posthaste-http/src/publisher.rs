@@ -138,8 +138,8 @@ impl Publisher for HttpPublisher {
         self.0.target.name_for(record)
     }
 
-    fn adapts_concurrency(&self) -> bool {
-        true
+    fn latency_limit(&self) -> Option<Duration> {
+        Some(self.0.options.publish_timeout)
     }
 
     async fn probe(&self) -> Result<(), PublishError> {

@@ -239,8 +239,8 @@ impl Publisher for KafkaPublisher {
         Route::of(record, &self.0.options, &self.0.topics).ok().map(Route::into_target)
     }
 
-    fn adapts_concurrency(&self) -> bool {
-        true
+    fn latency_limit(&self) -> Option<Duration> {
+        Some(self.0.options.publish_timeout)
     }
 
     async fn probe(&self) -> Result<(), PublishError> {

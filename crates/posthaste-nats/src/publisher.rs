@@ -166,9 +166,9 @@ impl Publisher for NatsPublisher {
         self.0.options.subject.target(record)
     }
 
-    fn adapts_concurrency(&self) -> bool {
+    fn latency_limit(&self) -> Option<Duration> {
         // A stream that stops answering must not take up every slot.
-        self.0.options.subject.as_literal().is_none()
+        self.0.options.subject.as_literal().is_none().then_some(self.0.options.publish_timeout)
     }
 
     async fn probe(&self) -> Result<(), PublishError> {

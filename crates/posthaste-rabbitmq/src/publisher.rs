@@ -172,9 +172,9 @@ impl Publisher for RabbitPublisher {
         self.0.settings.routing_key.target(record)
     }
 
-    fn adapts_concurrency(&self) -> bool {
+    fn latency_limit(&self) -> Option<Duration> {
         // A queue that stops confirming must not take up every slot.
-        self.0.settings.routing_key.as_literal().is_none()
+        self.0.settings.routing_key.as_literal().is_none().then_some(self.0.settings.publish_timeout)
     }
 
     async fn probe(&self) -> Result<(), PublishError> {

@@ -93,8 +93,8 @@ mod tests {
             Some(record.event_type.clone())
         }
 
-        fn adapts_concurrency(&self) -> bool {
-            true
+        fn latency_limit(&self) -> Option<Duration> {
+            Some(Duration::from_secs(8))
         }
     }
 

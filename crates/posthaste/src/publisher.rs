@@ -44,11 +44,14 @@ pub trait Publisher: Send + Sync + 'static {
         None
     }
 
-    /// Whether the relay should find the concurrency that the destination can sustain. It then starts with a few
-    /// publishes, adds more while they are answered promptly, and reduces them after timeouts and throttling. The
-    /// default, `false`, starts with `max_in_flight`.
-    fn adapts_concurrency(&self) -> bool {
-        false
+    /// The time within which the destination must answer, usually the publisher's own timeout. The relay's publish timeout
+    /// applies if it is shorter.
+    ///
+    /// With a limit, the relay finds the concurrency that the destination can sustain: it starts with a few publishes, adds
+    /// more while answers come well within the limit, and reduces them after timeouts and throttling. With the default,
+    /// `None`, it starts with `max_in_flight`.
+    fn latency_limit(&self) -> Option<Duration> {
+        None
     }
 
     /// Checks, without publishing, that the destination can be reached. The default checks nothing.
@@ -80,8 +83,8 @@ impl<P: Publisher + ?Sized> Publisher for Arc<P> {
         P::target(self, record)
     }
 
-    fn adapts_concurrency(&self) -> bool {
-        P::adapts_concurrency(self)
+    fn latency_limit(&self) -> Option<Duration> {
+        P::latency_limit(self)
     }
 
     fn probe<'this, 'future>(

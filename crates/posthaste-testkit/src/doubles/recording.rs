@@ -1,6 +1,7 @@
 //! A publisher that keeps a record of what another one is asked.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use async_trait::async_trait;
 use posthaste::{PublishError, Publisher, Record};
@@ -50,8 +51,8 @@ impl<P: Publisher> Publisher for RecordingPublisher<P> {
         self.inner.target(record)
     }
 
-    fn adapts_concurrency(&self) -> bool {
-        self.inner.adapts_concurrency()
+    fn latency_limit(&self) -> Option<Duration> {
+        self.inner.latency_limit()
     }
 
     async fn probe(&self) -> Result<(), PublishError> {

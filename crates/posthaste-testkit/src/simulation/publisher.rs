@@ -98,8 +98,8 @@ impl Publisher for FaultyPublisher {
         self.oracle.lock().target(record.id).map(|target| target.to_string())
     }
 
-    fn adapts_concurrency(&self) -> bool {
-        self.config.targets > 0
+    fn latency_limit(&self) -> Option<Duration> {
+        (self.config.targets > 0).then_some(Duration::MAX)
     }
 
     async fn probe(&self) -> Result<(), PublishError> {

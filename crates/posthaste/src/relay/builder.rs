@@ -101,7 +101,7 @@ impl RelayBuilder {
         self
     }
 
-    /// Uses `max_in_flight` as a fixed concurrency, even for publishers that [adapt](Publisher::adapts_concurrency) it.
+    /// Uses `max_in_flight` as a fixed concurrency, even for publishers with a [latency limit](Publisher::latency_limit).
     /// Default: `false`.
     pub fn fixed_concurrency(mut self, is_fixed: bool) -> Self {
         self.settings.fixed_concurrency = is_fixed;

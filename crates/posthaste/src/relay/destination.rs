@@ -169,15 +169,19 @@ impl Destination {
     /// Fills in the relay's defaults. Returns `None` if the destination is served elsewhere.
     pub(super) fn resolve(self, settings: &Settings) -> Option<(DestinationConfig, Arc<dyn Publisher>)> {
         let publisher = self.publisher?;
+        let publish_timeout = self.publish_timeout.unwrap_or(settings.publish_timeout);
         let is_fixed = self.fixed_concurrency.unwrap_or(settings.fixed_concurrency);
         let config = DestinationConfig {
             name: self.name,
             max_in_flight: self.max_in_flight.unwrap_or(settings.max_in_flight),
             rate_limit: self.rate_limit,
             retries: settings.retries.with(self.retry, self.retry_for),
-            publish_timeout: self.publish_timeout.unwrap_or(settings.publish_timeout),
+            publish_timeout,
             grace_period: self.grace_period.unwrap_or(settings.grace_period),
-            is_adaptive: publisher.adapts_concurrency() && !is_fixed,
+            latency_limit: publisher
+                .latency_limit()
+                .filter(|_| !is_fixed)
+                .map(|limit| limit.min(publish_timeout)),
             targets: Targets(publisher.clone()),
         };
         Some((config, publisher))
@@ -199,7 +203,8 @@ pub(super) struct DestinationConfig {
     pub(super) retries: RetryPolicies,
     pub(super) publish_timeout: Duration,
     pub(super) grace_period: Duration,
-    pub(super) is_adaptive: bool,
+    /// Set if concurrency adapts.
+    pub(super) latency_limit: Option<Duration>,
     pub(super) targets: Targets,
 }
 

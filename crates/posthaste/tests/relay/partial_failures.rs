@@ -34,7 +34,7 @@ async fn live_traffic(
     }
     pass(secs(6)).await;
     let waited = |(id, at): (_, Instant)| receiver.delivered_at(id).map_or(Duration::MAX, |done| done - at);
-    sent.into_iter().map(waited).max().unwrap()
+    sent.into_iter().map(waited).max().unwrap_or_default()
 }
 
 #[track_caller]
@@ -279,7 +279,8 @@ async fn small_receiver(workers: usize, each: u64, total: usize) {
     for receiver in Receiver::layouts(|| Receiver::new(|_| OK)) {
         let (store, receiver) = (database(1), receiver.with_workers(workers, millis(each)));
         enqueue_keys(&store, "good", total);
-        let running = start(relay(&store, &receiver));
+        // As in the command line, the relay's timeout only backs up the publisher's.
+        let running = start(relay(&store, &receiver).publish_timeout(secs(20)));
         let limit = millis(each * (total / workers) as u64 * 5 / 4 + each * 20);
         let result = tokio::time::timeout(limit, receiver.until_delivered(total)).await;
         let (requests, delivered) = (receiver.requests(), receiver.delivered().len());

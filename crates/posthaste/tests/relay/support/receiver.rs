@@ -1,11 +1,11 @@
 //! A simulated webhook receiver with paths, slow requests and a finite pool of workers.
 
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use posthaste::{FailureScope, MessageId, PublishError, Publisher, Record, async_trait};
-use tokio::time::{Instant, sleep, sleep_until};
+use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 use super::{millis, secs};
 
@@ -24,6 +24,8 @@ pub(crate) enum Reply {
 }
 
 pub(crate) const OK: Reply = Reply::Status(200);
+
+const TIMEOUT: Duration = Duration::from_secs(10);
 
 type Script = Box<dyn Fn(&Record) -> Reply + Send>;
 
@@ -57,6 +59,10 @@ impl Receiver {
         Self::new(move |record| if record.event_type == "bad" { reply } else { OK })
     }
 
+    fn state(&self) -> MutexGuard<'_, State> {
+        self.state.lock().expect("no test has panicked")
+    }
+
     pub(crate) fn by_event_type(self) -> Self {
         Self { path: |record| Some(record.event_type.clone()), ..self }
     }
@@ -72,34 +78,34 @@ impl Receiver {
 
     /// Requests queue for a worker, and are handled even if the relay has given up on them.
     pub(crate) fn with_workers(self, workers: usize, each: Duration) -> Self {
-        self.state.lock().unwrap().workers = Some((vec![Instant::now(); workers], each));
+        self.state().workers = Some((vec![Instant::now(); workers], each));
         self
     }
 
     pub(crate) fn answer(&self, reply: Reply) {
-        let mut state = self.state.lock().unwrap();
+        let mut state = self.state();
         (state.script, state.is_refusing) = (Box::new(move |_: &Record| reply), reply == Reply::Refused);
     }
 
     pub(crate) fn requests(&self) -> usize {
-        self.state.lock().unwrap().requests.len()
+        self.state().requests.len()
     }
 
     pub(crate) fn requests_for(&self, id: MessageId) -> Vec<Instant> {
-        let state = self.state.lock().unwrap();
+        let state = self.state();
         state.requests.iter().filter(|(other, _)| *other == id).map(|(_, at)| *at).collect()
     }
 
     pub(crate) fn delivered(&self) -> Vec<MessageId> {
-        self.state.lock().unwrap().delivered.clone()
+        self.state().delivered.clone()
     }
 
     pub(crate) fn delivered_at(&self, id: MessageId) -> Option<Instant> {
-        self.state.lock().unwrap().delivered_at.get(&id).copied()
+        self.state().delivered_at.get(&id).copied()
     }
 
     pub(crate) async fn until_delivered(&self, count: usize) {
-        while self.state.lock().unwrap().delivered_at.len() < count {
+        while self.state().delivered_at.len() < count {
             sleep(millis(20)).await;
         }
     }
@@ -109,16 +115,18 @@ impl Receiver {
 impl Publisher for Receiver {
     async fn publish(&self, record: Arc<Record>) -> Result<(), PublishError> {
         let (reply, done) = {
-            let (mut state, now) = (self.state.lock().unwrap(), Instant::now());
+            let (mut state, now) = (self.state(), Instant::now());
             state.requests.push((record.id, now));
             let done = state.workers.as_mut().map_or(now + millis(5), |(workers, each)| {
-                let free = workers.iter_mut().min().unwrap();
+                let free = workers.iter_mut().min().expect("there is a worker");
                 *free = now.max(*free) + *each;
                 *free
             });
             ((state.script)(&record), done)
         };
-        sleep_until(done).await;
+        if timeout(TIMEOUT, sleep_until(done)).await.is_err() {
+            return Err(self.timeout_error());
+        }
         let failure = |status| match status {
             429 => PublishError::throttled(None, "HTTP 429").with_scope(FailureScope::Target),
             503 => PublishError::throttled(None, "HTTP 503").with_scope(FailureScope::Unknown),
@@ -136,7 +144,7 @@ impl Publisher for Receiver {
                 );
             }
         }
-        let mut state = self.state.lock().unwrap();
+        let mut state = self.state();
         state.delivered.push(record.id);
         state.delivered_at.insert(record.id, Instant::now());
         Ok(())
@@ -150,12 +158,12 @@ impl Publisher for Receiver {
         (self.path)(record)
     }
 
-    fn adapts_concurrency(&self) -> bool {
-        true
+    fn latency_limit(&self) -> Option<Duration> {
+        Some(TIMEOUT)
     }
 
     async fn probe(&self) -> Result<(), PublishError> {
-        let is_refusing = self.state.lock().unwrap().is_refusing;
+        let is_refusing = self.state().is_refusing;
         if is_refusing { Err(PublishError::unavailable("connection refused")) } else { Ok(()) }
     }
 }

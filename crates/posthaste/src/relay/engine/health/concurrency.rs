@@ -19,7 +19,7 @@ const CAUTION: Duration = Duration::from_secs(30);
 pub(super) struct Bounds {
     pub(super) initial: usize,
     pub(super) max: usize,
-    /// The publish timeout, if latency is to limit growth.
+    /// The time in which answers must come, if latency is to limit growth.
     pub(super) timeout: Option<Duration>,
 }
 
@@ -87,18 +87,28 @@ impl Concurrency {
         let (latency, has_overtaken) = (now - start.at, start.at >= self.silent_since + self.silence());
         let fastest = *self.fastest.insert(self.fastest.map_or(latency, |fastest| fastest.min(latency)));
         self.silent_since = now;
-        // Answers show the queue of one round trip ago, which may have doubled since.
-        let is_late =
-            bounds.timeout.is_some_and(|timeout| latency > fastest + timeout.saturating_sub(fastest) / 4);
-        if is_late || self.exhausted_by < start.number {
+        let is_within = |quarters: u32| {
+            bounds
+                .timeout
+                .is_none_or(|timeout| latency <= fastest + timeout.saturating_sub(fastest) / 4 * quarters)
+        };
+        if !is_within(3) && self.limit > bounds.initial {
+            self.limit -= 1;
+        }
+        if !is_within(2) || self.exhausted_by < start.number {
             return;
         }
         self.accepts += 1;
-        let is_cautious = self.caution.is_some_and(|(from, until)| self.limit >= from && now < until);
-        if has_overtaken {
+        let accepts_per_slot = match self.caution {
+            Some((from, until)) if self.limit >= from && now < until => self.limit.max(MIN_ACCEPTS_PER_SLOT),
+            // An answer shows the queue of one round trip ago, so only a prompt one leaves time for that to double.
+            _ if is_within(1) => 1,
+            _ => MIN_ACCEPTS_PER_SLOT,
+        };
+        if has_overtaken && is_within(1) {
             // The slots are taken by slow records, not by a queue.
             self.limit = (self.limit * 2).min(bounds.max);
-        } else if !is_cautious || self.accepts >= self.limit.max(MIN_ACCEPTS_PER_SLOT) {
+        } else if self.accepts >= accepts_per_slot {
             (self.limit, self.accepts) = ((self.limit + 1).min(bounds.max), 0);
         }
     }
@@ -148,7 +158,7 @@ mod tests {
         let new = || Concurrency::new(BOUNDS, crate::clock::test_instant());
         assert_eq!(rounds(&mut new(), 1_000, &[10; 5]), [16, 32, 64, 100, 100]);
         assert_eq!(rounds(&mut new(), 20, &[10; 4]), [16, 32, 32, 32]);
-        assert_eq!(rounds(&mut new(), 1_000, &[500, 2_000, 4_000, 4_000]), [16, 32, 32, 32]);
+        assert_eq!(rounds(&mut new(), 1_000, &[500, 2_000, 4_000, 6_000, 9_000]), [16, 32, 36, 36, 8]);
         assert_eq!(rounds(&mut new(), 1_000, &[6_000; 2]), [16, 32], "slow, but not because of a queue");
     }
 

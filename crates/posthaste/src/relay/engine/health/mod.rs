@@ -94,8 +94,8 @@ pub(super) struct Health {
 impl Health {
     pub(super) fn new(to: usize, config: &DestinationConfig, now: Instant) -> Self {
         let max = config.max_in_flight;
-        let initial = if config.is_adaptive { INITIAL_CONCURRENCY.min(max) } else { max };
-        let bounds = Bounds { initial, max, timeout: config.is_adaptive.then_some(config.publish_timeout) };
+        let initial = if config.latency_limit.is_some() { INITIAL_CONCURRENCY.min(max) } else { max };
+        let bounds = Bounds { initial, max, timeout: config.latency_limit };
         Self {
             to,
             bounds,
