@@ -123,6 +123,8 @@ pub enum FailureClass {
 pub enum FailureScope {
     /// The record's [target](Publisher::target) takes nothing now, for example because its queue is full or it has a
     /// rate limit. Its records wait while the relay probes it with one at a time. Other targets continue.
+    ///
+    /// With [`PublishError::failed`], attempts count once the grace period is over, or if `max_attempts` is explicit.
     Target,
     /// Either the record or its target is at fault, as with HTTP 500 or a timeout. If the target accepts other records,
     /// only this record's key waits. If it accepts none, that is an outage of the target.

@@ -145,7 +145,7 @@ impl Reporter {
                 if attempts > record.attempts {
                     tracing::warn!(%id, event_type, attempts, ?after, reason, "publishing failed; trying again later");
                 } else if self.may_log(Condition::UncountedRetry(to)) {
-                    tracing::warn!(%id, event_type, reason, "the destination is refusing messages; retrying without counting attempts");
+                    tracing::warn!(%id, event_type, reason, "publishing failed; retrying without counting an attempt");
                 }
                 Event::Retried { destination: name(to), record, error, after }
             }

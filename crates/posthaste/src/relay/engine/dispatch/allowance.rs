@@ -28,9 +28,10 @@ pub(super) fn allowance(
         let groups = buffer.held(to).len().max(health.failing_targets()).max(2);
         buffer.quota(to).rows() / (4 * groups)
     };
+    let is_in_the_way = || buffer.quota(to).is_congested() || health.is_failing(group.target);
     match health.probe_at(group) {
         Some(probe_at) => Some(part().max(usize::from(now >= probe_at))),
-        None if buffer.quota(to).is_congested() && buffer.held_len(to, group) > 0 => Some(part().max(1)),
+        None if is_in_the_way() && buffer.held_len(to, group) > 0 => Some(part().max(1)),
         None => None,
     }
 }

@@ -125,6 +125,10 @@ impl Health {
         self.targets.failing()
     }
 
+    pub(super) fn is_failing(&self, target: TargetId) -> bool {
+        self.targets.is_failing(target)
+    }
+
     fn circuit(&self, target: TargetId) -> Option<&Circuit> {
         if target == TargetId::NONE { Some(&self.whole) } else { self.targets.get(target) }
     }
