@@ -41,6 +41,8 @@ pub(crate) struct DestinationArgs {
     pub(crate) to_file: Option<String>,
     #[arg(long, value_parser = at_least_one)]
     pub(crate) max_in_flight: Option<NonZeroUsize>,
+    #[arg(long)]
+    pub(crate) fixed_concurrency: Option<bool>,
     /// Messages per second
     #[arg(long, value_parser = at_least_one_u32)]
     pub(crate) rate_limit: Option<NonZeroU32>,
@@ -48,6 +50,8 @@ pub(crate) struct DestinationArgs {
     pub(crate) publish_timeout: Option<Duration>,
     #[arg(long, value_parser = at_least_one_u32)]
     pub(crate) max_attempts: Option<NonZeroU32>,
+    #[arg(long, value_parser = durations::parse_delay_or_zero)]
+    pub(crate) grace_period: Option<Duration>,
     #[arg(long, value_enum)]
     pub(crate) retry_backoff: Option<Backoff>,
     #[arg(long, value_parser = durations::parse_wait)]

@@ -114,6 +114,10 @@ pub(crate) struct Limits {
     #[arg(default_value = "256", value_parser = at_least_one, allow_hyphen_values = true)]
     max_in_flight: NonZeroUsize,
 
+    /// Always allow --max-in-flight concurrent publishes, instead of adapting to what the destination sustains
+    #[arg(long, env = "POSTHASTE_FIXED_CONCURRENCY")]
+    fixed_concurrency: bool,
+
     /// Maximum number of buffered messages
     #[arg(long, value_name = "N", env = "POSTHASTE_WINDOW_ROWS")]
     #[arg(default_value = "4096", value_parser = at_least_one, allow_hyphen_values = true)]
@@ -169,13 +173,19 @@ pub(crate) struct Limits {
 #[command(next_help_heading = "Retries and retention")]
 struct Failures {
     /// Dead-letter a message after this many failed attempts. Outages and backpressure do not count. Setting this also
-    /// disables the grace period for unroutable messages
+    /// disables --grace-period and the grace period for unroutable messages
     #[arg(long, value_name = "N", env = "POSTHASTE_MAX_ATTEMPTS")]
     #[arg(default_value = "5", value_parser = at_least_one_u32, allow_hyphen_values = true)]
     max_attempts: NonZeroU32,
 
     #[arg(skip)]
     max_attempts_is_set: bool,
+
+    /// How long a destination or target may fail every message, as with HTTP 401, 404 or 500, before those failures
+    /// count as attempts. May be 0s
+    #[arg(long, value_name = "TIME", env = "POSTHASTE_GRACE_PERIOD")]
+    #[arg(default_value = "24h", value_parser = durations::parse_delay_or_zero, allow_hyphen_values = true)]
+    grace_period: Duration,
 
     /// How the retry delay grows
     #[arg(long, value_enum, value_name = "HOW", env = "POSTHASTE_RETRY_BACKOFF")]
@@ -295,6 +305,8 @@ impl RelayArgs {
         builder
             .name(limits.name.clone().unwrap_or_else(host_and_process))
             .max_in_flight(limits.max_in_flight.get())
+            .fixed_concurrency(limits.fixed_concurrency)
+            .grace_period(failures.grace_period)
             .window_rows(limits.window_rows.get())
             .window_bytes(limits.window_bytes.get())
             .settle_batch(limits.settle_batch.get())

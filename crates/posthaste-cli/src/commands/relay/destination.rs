@@ -170,6 +170,12 @@ impl Planned {
         if let Some(records) = args.rate_limit {
             destination = destination.rate_limit(records.get(), Duration::from_secs(1));
         }
+        if let Some(is_fixed) = args.fixed_concurrency {
+            destination = destination.fixed_concurrency(is_fixed);
+        }
+        if let Some(period) = args.grace_period {
+            destination = destination.grace_period(period);
+        }
         if args.retries_differ() {
             destination = destination.retry(settings.retry(args));
         }
