@@ -129,3 +129,37 @@ tests:
       - expr: count without (alertname, alertstate, severity) (ALERTS{alertname="PosthasteFailures", alertstate="firing"})
         eval_time: 25m
         exp_samples: [{labels: '{job="orders", destination="default"}', value: 1}]
+
+  - name: all relays of orders fail, but only one of billing
+    interval: 1m
+    input_series:
+      - {series: 'posthaste_destination_outage_seconds{job="orders", destination="default", instance="a"}', values: 1+60x20}
+      - {series: 'posthaste_destination_standby{job="orders", destination="default", instance="a"}', values: 1x20}
+      - {series: 'posthaste_destination_outage_seconds{job="orders", destination="default", instance="b"}', values: 1+60x20}
+      - {series: 'posthaste_destination_standby{job="orders", destination="default", instance="b"}', values: 1x20}
+      - {series: 'posthaste_destination_outage_seconds{job="billing", destination="default", instance="a"}', values: 1+60x20}
+      - {series: 'posthaste_destination_standby{job="billing", destination="default", instance="a"}', values: 1x20}
+      - {series: 'posthaste_destination_outage_seconds{job="billing", destination="default", instance="b"}', values: 0x20}
+      - {series: 'posthaste_destination_standby{job="billing", destination="default", instance="b"}', values: 0x20}
+    promql_expr_test:
+      - expr: count without (alertname, alertstate, severity) (ALERTS{alertname="PosthasteDestinationUnavailable", alertstate="firing"})
+        eval_time: 15m
+        exp_samples: [{labels: '{job="orders", destination="default"}', value: 1}]
+      - expr: count without (alertname, alertstate, severity) (ALERTS{alertname="PosthasteRelayCannotDeliver", alertstate="firing"})
+        eval_time: 15m
+        exp_samples: [{labels: '{job="billing", destination="default", instance="a"}', value: 1}]
+
+  - name: targets fail and updates are refused
+    interval: 1m
+    input_series:
+      - {series: 'posthaste_destination_failing_targets{job="orders", destination="default"}', values: 3x20}
+      - {series: 'posthaste_destination_failing_targets{job="billing", destination="default"}', values: 0x20}
+      - {series: 'posthaste_refused_settles{job="orders"}', values: 1x20}
+      - {series: 'posthaste_refused_settles{job="billing"}', values: 0x20}
+    promql_expr_test:
+      - expr: count without (alertname, alertstate, severity) (ALERTS{alertname="PosthasteTargetsFailing", alertstate="firing"})
+        eval_time: 15m
+        exp_samples: [{labels: '{job="orders", destination="default"}', value: 1}]
+      - expr: count without (alertname, alertstate, severity) (ALERTS{alertname="PosthasteSettlesRefused", alertstate="firing"})
+        eval_time: 15m
+        exp_samples: [{labels: '{job="orders"}', value: 1}]

@@ -48,13 +48,43 @@ groups:
           description: Inspect them with `posthaste list --state dead`, then redrive or discard them.
           runbook_url: docs/runbook.md#dead-letters-or-failing-publishes
       - alert: PosthasteDestinationUnavailable
-        expr: max by (job, destination) (posthaste_destination_state{state="unavailable"} or posthaste_destination_state{state="throttled"}) == 1
+        # A relay on standby beside one that delivers has its own alert.
+        expr: >-
+          max by (job, destination) (
+          posthaste_destination_state{state="unavailable"} == 1 or posthaste_destination_state{state="throttled"} == 1
+          or posthaste_destination_outage_seconds > 0)
+          unless (max by (job, destination) (posthaste_destination_standby) == 1
+          and min by (job, destination) (posthaste_destination_outage_seconds) == 0)
         for: 5m
         labels: {severity: critical}
         annotations:
           summary: The destination {{ $labels.destination }} is unavailable or throttling
-          description: No attempts are counted, and publishing resumes when it recovers.
+          description: Run `posthaste status` for the cause. Publishing resumes when it recovers.
           runbook_url: docs/runbook.md#a-destination-is-unavailable
+      - alert: PosthasteTargetsFailing
+        expr: max by (job, destination) (posthaste_destination_failing_targets) > 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: Some paths, topics or queues of {{ $labels.destination }} fail
+          description: Run `posthaste status` to list them. Other messages are delivered.
+          runbook_url: docs/runbook.md#a-destination-is-unavailable
+      - alert: PosthasteRelayCannotDeliver
+        expr: posthaste_destination_standby == 1 and on (job, destination) posthaste_destination_outage_seconds == 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: One relay cannot reach {{ $labels.destination }}, and has left its lanes to the others
+          description: Compare its URL, credentials and network with theirs.
+          runbook_url: docs/runbook.md#a-destination-is-unavailable
+      - alert: PosthasteSettlesRefused
+        expr: max by (job) (posthaste_refused_settles) > 0
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: The database refuses to update some messages
+          description: Their keys wait. Run `posthaste status` for their ids and the error.
+          runbook_url: docs/runbook.md#a-key-is-stuck
       - alert: PosthasteDestinationPaused
         expr: max by (job, destination) (posthaste_destination_paused) == 1
         for: 1h

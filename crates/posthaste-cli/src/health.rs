@@ -4,10 +4,12 @@ use std::fmt;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use posthaste::{DestinationState, RelayHandle, Snapshot};
+use posthaste::ops::Incident;
+use posthaste::{Clock, DestinationState, Outage, Reach, RelayHandle, Snapshot, SystemClock};
 use serde::Serialize;
 
 use crate::database::redact;
+use crate::incidents::{IncidentJson, UnsettledJson};
 
 /// The relay's loop turns at least so often.
 const TURN: Duration = Duration::from_secs(1);
@@ -53,6 +55,7 @@ struct Details {
     lanes_total: usize,
     unrouted: u64,
     destinations: Vec<Destination>,
+    unsettled: Vec<UnsettledJson>,
 }
 
 #[derive(Debug, Serialize)]
@@ -71,6 +74,11 @@ struct Destination {
     state: &'static str,
     in_flight: usize,
     last_success_seconds_ago: Option<f64>,
+    outage: Option<IncidentJson>,
+    failing_targets: usize,
+    targets: Vec<IncidentJson>,
+    concurrency_limit: usize,
+    standby: bool,
 }
 
 impl Health {
@@ -161,21 +169,40 @@ fn reasons(now: &Snapshot, idle_poll: Duration) -> Vec<String> {
     }
     for of in &now.destinations {
         if matches!(of.state, DestinationState::Unavailable { .. }) {
-            reasons.push(format!("destination {} is unavailable", of.name));
+            let outage = now.report.destination(&of.name).and_then(|report| report.outage.as_ref());
+            let state =
+                outage.map_or_else(|| "unavailable".to_owned(), |outage| incident(outage).to_string());
+            reasons.push(redact(&format!("destination {} is {state}", of.name)));
         }
     }
     reasons
+}
+
+fn incident(outage: &Outage) -> Incident {
+    Incident::new(outage, Duration::ZERO, SystemClock.now())
 }
 
 impl Details {
     fn of(now: &Snapshot) -> Self {
         let seconds = |time: Option<Duration>| time.map(|time| time.as_millis() as f64 / 1_000.0);
         let last = |ago| Last { last_success_seconds_ago: seconds(ago) };
-        let destinations = now.destinations.iter().map(|of| Destination {
-            name: of.name.clone(),
-            state: of.state.as_str(),
-            in_flight: of.in_flight,
-            last_success_seconds_ago: seconds(of.last_success),
+        let destinations = now.destinations.iter().map(|of| {
+            let report = now.report.destination(&of.name).cloned().unwrap_or_default();
+            Destination {
+                name: of.name.clone(),
+                state: of.state.as_str(),
+                in_flight: of.in_flight,
+                last_success_seconds_ago: seconds(of.last_success),
+                outage: report.outage.map(|outage| IncidentJson::new(&incident(&outage))),
+                failing_targets: report.failing_targets,
+                targets: report
+                    .targets
+                    .iter()
+                    .map(|it| IncidentJson::named(&it.name, &incident(&it.outage)))
+                    .collect(),
+                concurrency_limit: report.concurrency,
+                standby: report.reach == Reach::Unreachable,
+            }
         });
         Self {
             lease: Lease { seconds_left: seconds(now.lease_left) },
@@ -186,6 +213,7 @@ impl Details {
             lanes_total: now.lanes_total,
             unrouted: now.unrouted,
             destinations: destinations.collect(),
+            unsettled: now.report.unsettled.iter().map(UnsettledJson::new).collect(),
         }
     }
 }

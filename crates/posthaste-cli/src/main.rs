@@ -15,6 +15,7 @@ mod escape;
 mod failure;
 mod health;
 mod http;
+mod incidents;
 mod logging;
 mod metrics;
 mod ndjson;

@@ -5,7 +5,7 @@ use std::sync::{Mutex, PoisonError};
 use std::time::SystemTime;
 
 use posthaste::Error;
-use posthaste::ops::{Repair, shell_quote};
+use posthaste::ops::{Action, Repair, shell_quote};
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
@@ -42,7 +42,34 @@ impl Change {
 
     /// Returns a summary of the result.
     async fn apply(&self, cx: &Context, progress: &watch::Sender<Progress>) -> Result<String, Error> {
+        let summary = self.apply_to_table(cx, progress).await?;
+        if !self.ends_backoff() {
+            return Ok(summary);
+        }
+        Ok(match cx.app.admin.end_backoff().await {
+            Ok(()) => format!("{summary}. Relays try any failing destination or target again now."),
+            Err(error) => {
+                format!("{summary}, but relays keep backing off from failing destinations: {error}")
+            }
+        })
+    }
+
+    pub(crate) fn ends_backoff(&self) -> bool {
         match self {
+            Self::Repair(repair) => repair.action == Action::Retry,
+            Self::SetPaused { paused, .. } => !paused,
+        }
+    }
+
+    async fn apply_to_table(
+        &self,
+        cx: &Context,
+        progress: &watch::Sender<Progress>,
+    ) -> Result<String, Error> {
+        match self {
+            Self::Repair(repair) if self.ends_backoff() && repair.limit == Some(0) => {
+                Ok(format!("0 messages {}", repair.action.past_tense()))
+            }
             Self::Repair(repair) => {
                 let mut plan = cx.app.operations.plan(repair, |_| {}).await?;
                 if plan.total() > BATCH_ROWS as u64 {

@@ -22,6 +22,7 @@ mod changes;
 mod context;
 mod pages;
 mod query;
+mod rates;
 mod sampler;
 mod view;
 

@@ -3,10 +3,12 @@
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
-use posthaste::ops::{BlockingKey, EnqueueCounter, Operations, Ranking, capped_stats};
+use posthaste::ops::{BlockingKey, Cause, Finding, Health, Operations, Ranking, capped_stats};
 use posthaste::{Admin, Clock, Count, Error, Stats, SystemClock};
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::{Instant, timeout, timeout_at};
+
+use crate::rates::{RateMeter, Rates};
 
 const COUNT_LIMIT: u64 = 100_000;
 const MAX_SAMPLES: usize = 3_600;
@@ -23,13 +25,15 @@ pub(crate) struct Sample {
     pub(crate) at: SystemTime,
     pub(crate) backlog: Option<f64>,
     pub(crate) lag_seconds: Option<f64>,
-    pub(crate) throughput: Option<f64>,
+    pub(crate) rates: Option<Rates>,
 }
 
 #[derive(Clone, Default)]
 pub(crate) struct Snapshot {
     /// The last successful reading and its time.
     pub(crate) latest: Option<(SystemTime, Stats)>,
+    /// What the relays reported at that reading.
+    pub(crate) health: Health,
     /// `None` if nothing is blocked.
     pub(crate) blocking_keys: Option<Result<Ranking<BlockingKey>, String>>,
     /// Set if the last attempt failed.
@@ -49,9 +53,8 @@ impl Sampler {
         let (refreshes, requests) = mpsc::unbounded_channel();
         let task = Task {
             admin,
-            counter: operations.enqueue_counter(),
             operations: operations.with_time_limit(RANKING_TIME_LIMIT),
-            previous: None,
+            meter: RateMeter::default(),
             snapshot: sender,
         };
         tokio::spawn(task.run(interval, requests));
@@ -69,6 +72,13 @@ impl Sampler {
         self.snapshot.borrow().latest.as_ref().map(|(_, stats)| stats.dead).unwrap_or_default()
     }
 
+    /// The outages, failing targets and refused updates of the last successful reading.
+    pub(crate) fn failures(&self) -> Vec<Finding> {
+        let mut findings = self.snapshot.borrow().health.findings();
+        findings.retain(|finding| finding.cause != Cause::Unreported);
+        findings
+    }
+
     /// Updates the snapshot now, so that the next page shows the effect of a change.
     pub(crate) async fn refresh(&self) {
         let (done, refreshed) = oneshot::channel();
@@ -81,16 +91,8 @@ impl Sampler {
 struct Task {
     admin: Arc<dyn Admin>,
     operations: Operations,
-    counter: EnqueueCounter,
-    previous: Option<Totals>,
+    meter: RateMeter,
     snapshot: watch::Sender<Snapshot>,
-}
-
-#[derive(Clone, Copy)]
-struct Totals {
-    at: Instant,
-    pending: u64,
-    dead: u64,
 }
 
 impl Task {
@@ -108,19 +110,15 @@ impl Task {
     }
 
     async fn sample(&mut self) {
-        let at = Instant::now();
-        let enqueued = bounded(self.counter.poll()).await.ok();
-        let stats = self.read_stats().await;
-        let stats = stats.as_ref();
-        let totals = stats
-            .filter(|stats| enqueued.is_some() && !stats.ready.capped && !stats.waiting.capped)
-            .map(|stats| Totals { at, pending: pending(stats), dead: stats.dead.count });
-        let previous = std::mem::replace(&mut self.previous, totals);
+        let reading = self.read_stats().await;
+        let stats = reading.as_ref().map(|(stats, ..)| stats);
         let sample = Sample {
             at: SystemClock.now(),
-            backlog: stats.map(|stats| pending(stats) as f64),
+            backlog: stats.map(|stats| (stats.ready.count + stats.waiting.count) as f64),
             lag_seconds: stats.map(|stats| stats.oldest_ready_age.unwrap_or_default().as_secs_f64()),
-            throughput: enqueued.and_then(|enqueued| Some(throughput(previous?, totals?, enqueued))),
+            rates: reading.and_then(|(_, health, at)| {
+                self.meter.update(&health.reports, at).filter(|_| health.is_complete)
+            }),
         };
         self.snapshot.send_modify(|snapshot| {
             if snapshot.history.len() == MAX_SAMPLES {
@@ -130,9 +128,15 @@ impl Task {
         });
     }
 
-    async fn read_stats(&self) -> Option<Stats> {
-        let stats = match bounded(capped_stats(&*self.admin, COUNT_LIMIT, 2 * COUNT_LIMIT)).await {
-            Ok(stats) => stats,
+    /// Updates the snapshot, and returns the reading with the time at which the reports were read.
+    async fn read_stats(&self) -> Option<(Stats, Health, Instant)> {
+        let read = async {
+            let stats = capped_stats(&*self.admin, COUNT_LIMIT, 2 * COUNT_LIMIT).await?;
+            let health = Health::load(&*self.admin, &stats).await;
+            Ok((stats, health, Instant::now()))
+        };
+        let (stats, health, at) = match bounded(read).await {
+            Ok(reading) => reading,
             Err(error) => {
                 if self.snapshot.borrow().error.is_none() {
                     tracing::warn!(error, "the dashboard cannot read the database");
@@ -148,22 +152,12 @@ impl Task {
         };
         self.snapshot.send_modify(|snapshot| {
             snapshot.latest = Some((SystemClock.now(), stats.clone()));
+            snapshot.health = health.clone();
             snapshot.blocking_keys = blocking_keys;
             snapshot.error = None;
         });
-        Some(stats)
+        Some((stats, health, at))
     }
-}
-
-fn pending(stats: &Stats) -> u64 {
-    stats.ready.count + stats.waiting.count
-}
-
-/// The rate at which messages left the backlog without becoming dead letters. Counting processed rows instead would
-/// scan the table, and find none where relays delete them.
-fn throughput(before: Totals, after: Totals, enqueued: u64) -> f64 {
-    let unpublished = after.pending + after.dead.saturating_sub(before.dead);
-    (before.pending + enqueued).saturating_sub(unpublished) as f64 / (after.at - before.at).as_secs_f64()
 }
 
 async fn bounded<T>(query: impl Future<Output = Result<T, Error>>) -> Result<T, String> {

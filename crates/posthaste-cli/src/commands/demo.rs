@@ -111,7 +111,7 @@ async fn run_with_dashboard(args: &Args, path: &Path) -> Result<(), Failure> {
     let _server = args.server.serve(dashboard).await?;
     let mut output = Output::new();
     output.line(format_args!("database: {}", path.display()))?;
-    output.line("Find out why order/7 is stuck, redrive the dead letters, or pause a destination. Ctrl-C stops the demo.")?;
+    output.line("Find out why order/7 is stuck, redrive the dead letters, or watch `search` recover from its outage. Ctrl-C stops the demo.")?;
     output.finish()?;
     shop.run_until(signals.next()).await
 }

@@ -44,7 +44,18 @@ pub(crate) async fn run(target: &Target, args: &Args, sources: &Sources) -> Resu
     target.check()?;
     let (mut findings, destinations) =
         tokio::join!(database(&target, args), destinations(&args.settings, sources));
-    findings.extend(destinations);
+    // A destination can accept connections and still fail every publish. Both messages start with its name.
+    let name = |finding: &Finding| finding.message.split(' ').next().map(str::to_owned);
+    let failing: Vec<_> =
+        findings.iter().filter(|it| ["outage", "targets"].contains(&it.check)).map(name).collect();
+    for mut finding in destinations {
+        if finding.severity == Severity::Ok && failing.contains(&name(&finding)) {
+            finding.severity = Severity::Info;
+            finding.message =
+                finding.message.replace("is available", "accepts connections, but publishes fail");
+        }
+        findings.push(finding);
+    }
     for finding in &mut findings {
         finding.message = redact(&finding.message);
         finding.fix = finding.fix.as_deref().map(redact);

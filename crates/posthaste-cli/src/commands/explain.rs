@@ -4,7 +4,8 @@ use std::io;
 use std::num::NonZeroUsize;
 
 use posthaste::ops::{
-    BlockingKey, Explanation, Filter, Finding, Operations, Ranking, Search, format_aggregate, shell_quote,
+    BlockingKey, Cause, Explanation, Filter, Finding, Operations, Ranking, Search, format_aggregate,
+    shell_quote,
 };
 use serde_json::{Value, json};
 
@@ -42,11 +43,12 @@ pub(crate) struct Args {
 
 const EXAMPLES: &str = "\
 Prints each cause and the commands that resolve it. With --aggregate alone it explains the key, and \
-without a filter it lists the keys in which a delay, a retry or a dead letter blocks the most messages. If there are several destinations, \
+without a filter it lists pauses, outages, missing routes, and the keys in which a delay, a retry or a dead letter blocks the most messages. If there are several destinations, \
 pass the relay's --config: the database does not store routes.
 
 With --json: cause, findings[] (cause, summary, commands), message, blocker, timed_out. A blocking \
-key has: aggregate, blocked, cause, findings[], blocker.
+key has: aggregate, blocked, cause, findings[], blocker. A pause, outage or missing route follows the keys, \
+with the same fields and a null aggregate and blocker.
 
 Examples:
   posthaste explain
@@ -63,7 +65,11 @@ pub(crate) async fn run(target: &Target, args: Args, sources: &Sources) -> Resul
             explain_matches(&operations, filter, args.limit.get(), sources, args.json).await
         }
         Some(key) => Ok(print(operations.explain_key(&key).await?, sources, args.json)?),
-        None => Ok(print_keys(operations.blocking_keys(args.limit.get()).await?, sources, args.json)?),
+        None => {
+            let (keys, outbox) =
+                (operations.blocking_keys(args.limit.get()).await?, operations.explain_outbox().await?);
+            Ok(print_outbox(keys, outbox, sources, args.json)?)
+        }
     }
 }
 
@@ -135,8 +141,14 @@ fn print(mut explanation: Explanation, sources: &Sources, json: bool) -> io::Res
     Ok(())
 }
 
-fn print_keys(mut keys: Ranking<BlockingKey>, sources: &Sources, json: bool) -> io::Result<()> {
+fn print_outbox(
+    mut keys: Ranking<BlockingKey>,
+    mut outbox: Vec<Finding>,
+    sources: &Sources,
+    json: bool,
+) -> io::Result<()> {
     keys.items.iter_mut().for_each(|key| select_outbox(&mut key.finding, sources));
+    outbox.iter_mut().for_each(|finding| select_outbox(finding, sources));
     let mut output = Output::new();
     for BlockingKey { key, blocked, blocker, finding, .. } in &keys.items {
         let aggregate = format_aggregate(key);
@@ -154,7 +166,22 @@ fn print_keys(mut keys: Ranking<BlockingKey>, sources: &Sources, json: bool) -> 
         }
     }
     if keys.items.is_empty() && !keys.timed_out && !json {
-        output.line("no key is blocked by a delay, a retry or a dead letter; `posthaste doctor` checks relays, pauses and routes")?;
+        output.line("no key is blocked by a delay, a retry or a dead letter")?;
+    }
+    if json {
+        // Programs take any line for a stuck message, which these two do not imply.
+        for finding in outbox.iter().filter(|it| ![Cause::NoRelay, Cause::Unreported].contains(&it.cause)) {
+            output.json(&json!({
+                "aggregate": null,
+                "blocked": 0,
+                "cause": finding.cause.as_str(),
+                "findings": [finding_json(finding)],
+                "blocker": null,
+            }))?;
+        }
+    } else if !outbox.is_empty() {
+        output.line("relays and destinations:")?;
+        output.table(&findings_table(&outbox))?;
     }
     output.finish()?;
     note_omitted(&keys, "keys");

@@ -6,7 +6,7 @@ use serde_json::json;
 use crate::config::nearest;
 use crate::database::Target;
 use crate::escape::printable;
-use crate::failure::Failure;
+use crate::failure::{Failure, tell};
 use crate::output::Output;
 
 #[derive(Debug, clap::Args)]
@@ -15,7 +15,7 @@ pub(crate) struct Args {
     #[arg(value_name = "DESTINATION")]
     destination: String,
 
-    /// Print one JSON object: destination, paused, changed
+    /// Print one JSON object: destination, paused, changed, `backoff_ended`
     #[arg(long)]
     json: bool,
 }
@@ -30,7 +30,8 @@ Examples:
   posthaste pause default";
 
 pub(crate) const RESUME_HELP: &str = "\
-Relays continue within a second, in order per key.
+Relays continue within a second, in order per key. They also try failing destinations and targets \
+again at once, even after a Retry-After, and whether or not the destination was paused.
 
 Examples:
   posthaste resume rabbit";
@@ -43,9 +44,10 @@ pub(crate) async fn run(target: &Target, args: Args, paused: bool) -> Result<(),
         }
         changed => changed?,
     };
+    let backoff_ended = !paused && end_backoff(&*admin).await;
     let mut output = Output::new();
     if args.json {
-        output.json(&json!({ "destination": args.destination, "paused": paused, "changed": changed }))?;
+        output.json(&json!({ "destination": args.destination, "paused": paused, "changed": changed, "backoff_ended": backoff_ended }))?;
     } else {
         let name = printable(&args.destination);
         output.line(match (paused, changed) {
@@ -56,6 +58,16 @@ pub(crate) async fn run(target: &Target, args: Args, paused: bool) -> Result<(),
         })?;
     }
     Ok(output.finish()?)
+}
+
+/// Makes the relays try again now, and says whether that worked. The command's own change does not depend on it.
+pub(super) async fn end_backoff(admin: &dyn Admin) -> bool {
+    let result = admin.end_backoff().await;
+    match &result {
+        Ok(()) => tell("note", "relays try any failing destination or target again now"),
+        Err(error) => tell("warning", &format!("relays keep backing off from failing destinations: {error}")),
+    }
+    result.is_ok()
 }
 
 async fn suggest(admin: &dyn Admin, unknown: &str) -> String {

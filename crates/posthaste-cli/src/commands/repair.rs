@@ -107,6 +107,10 @@ pub(super) async fn execute(database: &Database, repair: &Repair, options: &Opti
             ask(repair.action, &plan)?;
         }
         batches::run(&mut plan, report, options).await?;
+        // Messages that wait for a failing target are ready in the table, so no filter selects them.
+        if repair.action == Action::Retry {
+            super::pause::end_backoff(&*database.admin).await;
+        }
     }
     if plan.skipped().is_empty() { Ok(()) } else { Err(Failure::silent()) }
 }

@@ -2,13 +2,14 @@
 
 use std::time::Duration;
 
-use posthaste::ops::capped_stats;
+use posthaste::ops::{DeliveryState, DestinationHealth, Health, Incident, capped_stats};
 use posthaste::{Count, DestinationInfo, RelayInfo, Stats};
 use serde::Serialize;
 
-use crate::database::Target;
+use crate::database::{Target, redact};
 use crate::durations::human;
-use crate::failure::Failure;
+use crate::failure::{Failure, tell};
+use crate::incidents::{IncidentJson, UnsettledJson};
 use crate::output::{Output, Style, Table};
 
 /// Counting stops here, so that its cost does not grow with the table.
@@ -43,7 +44,11 @@ With --json:
   oldest_ready_age_seconds       how long the oldest ready message has waited; 0 if there is none
   lanes.total, lanes.leased      shards of the table, and how many are leased to running relays
   unrouted                       messages that match no route (a lower bound)
-  destinations[]                 name, paused_for_seconds (null if not paused), relays, lanes
+  destinations[]                 name, paused_for_seconds (null if not paused), relays, lanes,
+                                 state, outage, failing_targets, targets[], failing_relays[]
+  in_flight                      publishes in flight at the relays' last reports (null if unknown)
+  published, published_capped    published messages that are retained, and whether that is a lower bound
+  unsettled[]                    id and reason of messages whose row the database refuses to update
   relays[]                       id, name, lanes, destinations, unrouted, lease_left_seconds
                                  (null if expired)
 
@@ -58,12 +63,17 @@ pub(crate) async fn run(target: &Target, args: Args) -> Result<(), Failure> {
         Some(cap) => capped_stats(&*database.admin, cap, MAX_ROWS).await?,
         None => database.admin.stats(None).await?,
     };
+    let published = database.admin.count_processed(cap).await.unwrap_or_else(|error| {
+        tell("warning", &format!("published messages cannot be counted: {error}"));
+        None
+    });
+    let health = Health::load(&*database.admin, &stats).await;
     database.print_warnings().await;
     let mut output = Output::new();
     if args.json {
-        output.json(&Status::new(&stats, cap))?;
+        output.json(&Status::new(&stats, published, &health, cap))?;
     } else {
-        print(&mut output, &stats)?;
+        print(&mut output, &stats, published, &health)?;
     }
     Ok(output.finish()?)
 }
@@ -81,6 +91,11 @@ struct Status<'a> {
     unrouted: u64,
     destinations: Vec<Destination<'a>>,
     relays: Vec<Relay<'a>>,
+    in_flight: Option<usize>,
+    published: Option<u64>,
+    /// Not in `capped`, which programs take for a sign of a backlog.
+    published_capped: bool,
+    unsettled: Vec<UnsettledJson>,
 }
 
 #[derive(Serialize)]
@@ -95,6 +110,11 @@ struct Destination<'a> {
     paused_for_seconds: Option<f64>,
     relays: usize,
     lanes: usize,
+    state: &'static str,
+    outage: Option<IncidentJson>,
+    failing_targets: usize,
+    targets: Vec<IncidentJson>,
+    failing_relays: Vec<IncidentJson>,
 }
 
 #[derive(Serialize)]
@@ -108,7 +128,7 @@ struct Relay<'a> {
 }
 
 impl<'a> Status<'a> {
-    fn new(stats: &'a Stats, cap: Option<u64>) -> Self {
+    fn new(stats: &'a Stats, published: Option<Count>, health: &Health, cap: Option<u64>) -> Self {
         let counts = [
             ("ready", stats.ready),
             ("waiting", stats.waiting),
@@ -125,16 +145,32 @@ impl<'a> Status<'a> {
             cap,
             lanes: Lanes { total: stats.lanes_total, leased: stats.lanes_leased },
             unrouted: unrouted(stats),
-            destinations: stats.destinations.iter().map(Destination::new).collect(),
+            destinations: stats.destinations.iter().zip(&health.destinations).map(Destination::new).collect(),
+            in_flight: health.in_flight(),
+            published: published.map(|published| published.count),
+            published_capped: published.is_some_and(|published| published.capped),
+            unsettled: health.unsettled.iter().map(UnsettledJson::new).collect(),
             relays: stats.relays.iter().map(Relay::new).collect(),
         }
     }
 }
 
 impl<'a> Destination<'a> {
-    fn new(destination: &'a DestinationInfo) -> Self {
+    fn new((destination, health): (&'a DestinationInfo, &DestinationHealth)) -> Self {
         let DestinationInfo { name, paused_for, relays, lanes } = destination;
-        Self { name, paused_for_seconds: paused_for.map(seconds), relays: *relays, lanes: *lanes }
+        let named =
+            |all: &[(String, Incident)]| all.iter().map(|(name, it)| IncidentJson::named(name, it)).collect();
+        Self {
+            name,
+            paused_for_seconds: paused_for.map(seconds),
+            relays: *relays,
+            lanes: *lanes,
+            state: health.state.as_str(),
+            outage: health.outage.as_ref().map(IncidentJson::new),
+            failing_targets: health.failing_targets,
+            targets: named(&health.targets),
+            failing_relays: named(&health.failing_relays),
+        }
     }
 }
 
@@ -162,7 +198,12 @@ fn seconds(duration: Duration) -> f64 {
     duration.as_millis() as f64 / 1_000.0
 }
 
-fn print(output: &mut Output, stats: &Stats) -> std::io::Result<()> {
+fn print(
+    output: &mut Output,
+    stats: &Stats,
+    published: Option<Count>,
+    health: &Health,
+) -> std::io::Result<()> {
     let mut table = Table::new();
     let mut row = |name: &str, value: String, style, remark: String| {
         table.row(vec![(name.into(), Style::Heading), (value, style), (remark, Style::Faint)]);
@@ -184,6 +225,10 @@ fn print(output: &mut Output, stats: &Stats) -> std::io::Result<()> {
         _ => (Style::Bad, "see: posthaste list --state dead"),
     };
     row("dead", count(stats.dead), style, hint.into());
+    let in_flight = health.in_flight().map_or_else(|| "unknown".into(), |count| count.to_string());
+    row("in flight", in_flight, Style::Plain, String::new());
+    let published_text = published.map_or_else(|| "unknown".into(), count);
+    row("published", published_text, Style::Plain, "still in the table".into());
     let lanes = format!("{} of {} leased", stats.lanes_leased, stats.lanes_total);
     let style = if stats.lanes_leased < stats.lanes_total { Style::Warning } else { Style::Good };
     row("lanes", lanes, style, String::new());
@@ -192,11 +237,15 @@ fn print(output: &mut Output, stats: &Stats) -> std::io::Result<()> {
         row("unrouted", unrouted.to_string(), Style::Warning, remark.into());
     }
     output.table(&table)?;
-    if [stats.ready, stats.waiting, stats.dead].iter().any(|count| count.capped) {
+    if [stats.ready, stats.waiting, stats.dead, published.unwrap_or_default()]
+        .iter()
+        .any(|count| count.capped)
+    {
         output.line("+ means at least: not every message was counted; use --exact to count them all")?;
     }
     output.line("")?;
-    print_destinations(output, &stats.destinations)?;
+    print_findings(output, health)?;
+    print_destinations(output, &stats.destinations, health)?;
     print_relays(output, &stats.relays)
 }
 
@@ -205,17 +254,36 @@ fn count(count: Count) -> String {
     format!("{}{}", count.count, if count.capped { "+" } else { "" })
 }
 
-/// Nothing where there is only one, which goes on.
-fn print_destinations(output: &mut Output, destinations: &[DestinationInfo]) -> std::io::Result<()> {
+fn print_findings(output: &mut Output, health: &Health) -> std::io::Result<()> {
+    let findings = health.findings();
+    if findings.is_empty() {
+        return Ok(());
+    }
+    let mut table = Table::new();
+    for finding in findings {
+        let command = finding.commands.first().map(|command| format!("; run: {command}")).unwrap_or_default();
+        table.row(vec![(redact(&finding.summary) + &command, Style::Warning)]);
+    }
+    output.table(&table)?;
+    output.line("")
+}
+
+/// Prints nothing for a single destination that is not paused.
+fn print_destinations(
+    output: &mut Output,
+    destinations: &[DestinationInfo],
+    health: &Health,
+) -> std::io::Result<()> {
     if destinations.len() < 2 && destinations.iter().all(|destination| destination.paused_for.is_none()) {
         return Ok(());
     }
     let mut table = Table::with_headings(&["destination", "relays", "lanes", "state"]);
-    for destination in destinations {
-        let (state, style) = match destination.paused_for {
-            Some(time) => (format!("paused for {}", human(time)), Style::Warning),
-            None if destination.relays == 0 => ("no relay".into(), Style::Warning),
-            None => ("running".into(), Style::Good),
+    for (destination, health) in destinations.iter().zip(&health.destinations) {
+        let (state, style) = match (destination.paused_for, health.state) {
+            (Some(time), _) => (format!("paused for {}", human(time)), Style::Warning),
+            (None, DeliveryState::Running) => ("running".into(), Style::Good),
+            (None, DeliveryState::Unavailable) => ("unavailable".into(), Style::Bad),
+            (None, state) => (state.as_str().replace('_', " "), Style::Warning),
         };
         table.row(vec![
             (destination.name.clone(), Style::Plain),

@@ -1,4 +1,4 @@
-//! `demo --ui`: a simulated shop with steady traffic, a stuck key and dead letters.
+//! `demo --ui`: a simulated shop with steady traffic, a stuck key, dead letters and a recurring outage.
 
 use std::collections::HashSet;
 use std::path::Path;
@@ -12,6 +12,7 @@ use posthaste::{
 use posthaste_sqlite::{SqliteOptions, SqliteStore};
 use rusqlite::{Connection, TransactionBehavior};
 use serde_json::json;
+use tokio::time::Instant;
 
 use super::chance;
 use super::producers::{connect, failed};
@@ -25,6 +26,9 @@ const REJECTIONS: [(&str, usize, &str); 3] = [
     ("email.requested", 4, "550 mailbox unavailable"),
     ("order.shipped", 1, "HTTP 413: request body too large"),
 ];
+/// The destination `search` is down for the first part of each period.
+const OUTAGE: Duration = Duration::from_secs(45);
+const OUTAGE_PERIOD: Duration = Duration::from_mins(2);
 /// Header that tells the simulated destinations to reject a message.
 const REJECT: &str = "demo-reject";
 
@@ -38,6 +42,7 @@ pub(crate) struct Shop {
 struct Destinations {
     seed: u64,
     fail: f64,
+    started: Instant,
     /// Each message is rejected only once, so that redriving it succeeds.
     rejected: Mutex<HashSet<MessageId>>,
 }
@@ -49,7 +54,8 @@ impl Shop {
         store.migrate().await?;
         let connection = connect(path).map_err(failed)?;
         connection.busy_timeout(Duration::from_mins(2)).map_err(failed)?;
-        let destinations = Arc::new(Destinations { seed, fail, rejected: Mutex::default() });
+        let destinations =
+            Arc::new(Destinations { seed, fail, started: Instant::now(), rejected: Mutex::default() });
         let mut shop = Self { store, connection, destinations, last_order: 1_000 };
 
         let mut messages = Vec::new();
@@ -78,6 +84,7 @@ impl Shop {
         vec![
             Route::to("billing").event_type("payment.*"),
             Route::to("mailer").event_type("email.*"),
+            Route::to("search").event_type("search.*"),
             Route::to("warehouse"),
         ]
     }
@@ -105,6 +112,9 @@ impl Shop {
                 self.last_order += 1;
                 for event_type in ORDER_EVENTS {
                     messages.push(event(event_type, self.last_order)?);
+                }
+                if self.last_order.is_multiple_of(4) {
+                    messages.push(Message::new("search.reindex").json(&json!({ "order": self.last_order }))?);
                 }
             }
             self.enqueue(&messages)?;
@@ -134,7 +144,9 @@ impl Shop {
             .destination(destination("billing").rate_limit(14, Duration::from_secs(1)))
             .destination(destination("mailer"))
             .destination(destination("warehouse"))
-            .lease(Duration::from_mins(1))
+            .destination(destination("search"))
+            // The charts follow the reports, which are stored with each renewal.
+            .lease(Duration::from_secs(6))
             .publish_timeout(Duration::from_secs(20))
             .retry(RetryPolicy::exponential(TICK, Duration::from_secs(5)).max_attempts(5))
             .retain(Retain::For(Duration::from_mins(30)));
@@ -145,6 +157,10 @@ impl Shop {
 impl Destinations {
     async fn deliver(self: Arc<Self>, record: Arc<Record>) -> Result<(), PublishError> {
         tokio::time::sleep(Duration::from_millis(20)).await;
+        let is_down = self.started.elapsed().as_secs() % OUTAGE_PERIOD.as_secs() < OUTAGE.as_secs();
+        if is_down && record.event_type.starts_with("search.") {
+            return Err(PublishError::unavailable("connection refused (simulated)"));
+        }
         if let Some(error) = record.headers.get(REJECT)
             && self.rejected.lock().unwrap_or_else(PoisonError::into_inner).insert(record.id)
         {

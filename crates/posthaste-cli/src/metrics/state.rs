@@ -3,7 +3,7 @@
 use std::fmt;
 use std::sync::{Arc, Mutex, PoisonError};
 
-use posthaste::{DestinationState, RelayHandle, Snapshot};
+use posthaste::{DestinationReport, DestinationState, Reach, RelayHandle, Snapshot};
 use prometheus_client::collector::Collector;
 use prometheus_client::encoding::DescriptorEncoder;
 use prometheus_client::metrics::MetricType;
@@ -74,6 +74,7 @@ impl Collector for State {
         let snapshot = relay.as_ref().map(RelayHandle::snapshot);
         of_relay(&mut families, snapshot.as_ref())?;
         of_destinations(&mut families, snapshot.as_ref())?;
+        of_reports(&mut families, snapshot.as_ref())?;
         super::table::encode(&mut families, table.as_deref())
     }
 }
@@ -93,6 +94,9 @@ fn of_relay(families: &mut Families<'_>, snapshot: Option<&Snapshot>) -> fmt::Re
     gauge("last_settle_seconds", "Time since the last successful settle", |now| in_seconds(now.last_settle))?;
     gauge("queued", "Buffered records waiting to be published", |now| Some(now.queued as f64))?;
     gauge("unsettled", "Outcomes that are not yet persisted", |now| Some(now.unsettled as f64))?;
+    gauge("refused_settles", "Messages whose row the database refuses to update, up to 10", |now| {
+        Some(now.report.unsettled.len() as f64)
+    })?;
     gauge("unrouted", "Messages seen by this relay that match no route", |now| Some(now.unrouted as f64))?;
     let lost = [([], snapshot.map(|now| now.lanes_lost))];
     families.counter("lanes_lost", "Lanes lost to other relays after the lease expired", lost)?;
@@ -128,6 +132,28 @@ fn of_destinations(families: &mut Families<'_>, snapshot: Option<&Snapshot>) -> 
         })
     });
     families.gauge("destination_state", "1 for the destination's current state, 0 for the others", states)
+}
+
+/// Target names are not labels, because messages choose them.
+fn of_reports(families: &mut Families<'_>, snapshot: Option<&Snapshot>) -> fmt::Result {
+    let all = snapshot.map(|now| now.report.destinations.as_slice()).unwrap_or_default();
+    let mut gauge = |name, help, value: fn(&DestinationReport) -> f64| {
+        families.gauge(name, help, all.iter().map(|of| ([("destination", &*of.name)], Some(value(of)))))
+    };
+    gauge("destination_outage_seconds", "How long the destination has accepted nothing, or 0", |of| {
+        of.outage.as_ref().map_or(0.0, |outage| outage.duration.as_secs_f64())
+    })?;
+    gauge("destination_failing_targets", "Targets of the destination that fail", |of| {
+        of.failing_targets as f64
+    })?;
+    gauge("destination_concurrency_limit", "The current limit of concurrent publishes", |of| {
+        of.concurrency as f64
+    })?;
+    gauge(
+        "destination_standby",
+        "Whether this relay leaves its lanes to any that can reach the destination",
+        |of| f64::from(u8::from(of.reach == Reach::Unreachable)),
+    )
 }
 
 /// Families that are written at every scrape.

@@ -40,6 +40,10 @@ fn status_of_an_empty_outbox_is_zero_not_absent() {
         "relays": [],
         "destinations": [],
         "unrouted": 0,
+        "in_flight": 0,
+        "published": 0,
+        "published_capped": false,
+        "unsettled": [],
     });
     assert_eq!(status, expected);
     assert!(status["lanes"]["total"].as_u64().unwrap() >= 1);

@@ -1,7 +1,7 @@
 //! What is the same on every database: each test runs on each.
 
 use crate::support::Bed;
-use crate::{admin, bad_input, counts, crash, enqueue, relay, secrets, shared_table, ui};
+use crate::{admin, bad_input, counts, crash, enqueue, outage_reports, relay, secrets, shared_table, ui};
 
 macro_rules! on_every_database {
     ($($file:ident::$test:ident,)*) => {
@@ -46,6 +46,7 @@ on_every_database! {
     enqueue::ndjson_keeps_bytes_and_order,
     enqueue::ndjson_comes_from_a_file_and_from_nothing,
     enqueue::many_lines_are_enqueued_in_bounded_time,
+    outage_reports::an_outage_is_shown_with_its_cause_until_it_ends,
     relay::drain_publishes_everything_in_order_and_ends,
     relay::once_does_one_round_and_null_swallows,
     relay::for_a_time_ends_by_itself,

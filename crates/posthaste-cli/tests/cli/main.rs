@@ -36,6 +36,7 @@ mod mysql_server;
 mod node;
 mod operations;
 mod ops;
+mod outage_reports;
 mod output;
 mod postgres;
 mod rabbitmq;

@@ -1,7 +1,7 @@
 //! Webhooks from the command line, and the settings that all destinations share.
 
 #[path = "../../../posthaste-http/tests/webhooks/receiver.rs"]
-mod receiver;
+pub(crate) mod receiver;
 
 mod outages;
 

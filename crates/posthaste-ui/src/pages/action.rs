@@ -29,11 +29,16 @@ const ACTIONS: [(&str, Option<Action>, &str); 7] = [
         None,
         "All relays stop publishing to this destination. Its messages stay in the outbox and use no attempts.",
     ),
-    ("Resume", None, "Relays start publishing to this destination again."),
+    (
+        "Resume",
+        None,
+        "Relays start publishing to this destination again, and try failing destinations and targets at once.",
+    ),
     (
         "Retry",
         Some(Action::Retry),
-        "Delayed and backing-off messages become due now. The order within each key is kept.",
+        "Delayed and backing-off messages become due now. The order within each key is kept. Relays also try \
+         failing destinations and targets at once.",
     ),
     (
         "Cancel",
@@ -127,6 +132,15 @@ impl Proposal {
         };
         if plan.total() == 0 {
             let body = html! { (skipped) div.card { (empty("No eligible messages", "Their state may have changed since the page was loaded.")) } };
+            let body = html! {
+                (body)
+                @if self.change.ends_backoff() {
+                    form.card.padded.row.spread method="post" action=(cx.url(cx.query.with("confirmed", 0).on("actions/retry"))) {
+                        p { "Messages that wait for a failing destination or target count as ready." }
+                        button.primary { "Try failing destinations now" }
+                    }
+                }
+            };
             return Ok(Page::new("", format!("Nothing to {}", self.change.verb()), body));
         }
         let total = counted(plan.total(), "message");

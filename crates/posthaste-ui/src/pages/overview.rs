@@ -12,7 +12,7 @@ use crate::view::layout::Page;
 use crate::view::{Tone, badge, card, empty, format, messages};
 
 const RANGES: [(&str, u64); 3] = [("5m", 300), ("15m", 900), ("1h", 3_600)];
-const CHARTS: [Chart; 3] = [
+const CHARTS: [Chart; 5] = [
     Chart {
         title: "Backlog",
         description: "Ready and waiting messages",
@@ -29,12 +29,30 @@ const CHARTS: [Chart; 3] = [
     },
     Chart {
         title: "Throughput",
-        description: "Messages published per second, estimated",
+        description: "Messages published per second",
         tone: Tone::Good,
-        value: |sample| sample.throughput,
-        label: |rate| format::compact(rate) + "/s",
+        value: |sample| sample.rates.map(|[published, ..]| published),
+        label: per_second,
+    },
+    Chart {
+        title: "Failures",
+        description: "Failed publishes per second",
+        tone: Tone::Warn,
+        value: |sample| sample.rates.map(|[_, failed, _]| failed),
+        label: per_second,
+    },
+    Chart {
+        title: "Dead-lettered",
+        description: "New dead letters per second",
+        tone: Tone::Bad,
+        value: |sample| sample.rates.map(|[.., dead]| dead),
+        label: per_second,
     },
 ];
+
+fn per_second(rate: f64) -> String {
+    format::compact(rate) + "/s"
+}
 
 pub(super) async fn show(cx: Context) -> Response {
     let (range, seconds) =
@@ -49,7 +67,7 @@ pub(super) async fn show(cx: Context) -> Response {
             div.charts { @for chart in &CHARTS { (chart.render(&snapshot.history[too_old..])) } }
             div.columns {
                 (card("Blocked keys", blocked_keys(&cx, snapshot.blocking_keys.as_ref())))
-                (destinations(&cx, stats))
+                (destinations(&cx, stats, &snapshot.health))
             }
         }
     });

@@ -3,6 +3,7 @@
 use axum::response::Response;
 use maud::{Markup, html};
 use posthaste::Stats;
+use posthaste::ops::{Cause, DeliveryState, Health};
 
 use crate::context::Context;
 use crate::query::Query;
@@ -14,7 +15,7 @@ use crate::view::{Tone, action, actions_heading, badge, card, command, empty, no
 pub(super) async fn show(cx: Context) -> Response {
     let snapshot = cx.app.sampler.snapshot().await;
     let page = sampled_page(&cx, &snapshot, |stats| {
-        html! { div.card { (relays(stats)) } (destinations(&cx, stats)) (command(&cx, "posthaste status")) }
+        html! { div.card { (relays(stats, &snapshot.health)) } (destinations(&cx, stats, &snapshot.health)) (command(&cx, "posthaste status")) }
     });
     Page { section: "relays", title: "Relays".to_owned(), ..page }.respond(&cx)
 }
@@ -33,7 +34,7 @@ pub(super) fn sampled_page(
                     @if let Some((at, _)) = &snapshot.latest { small { "Showing data from " (time(cx, *at)) "." } }
                 }))
             } @else if let Some((_, stats)) = &snapshot.latest {
-                (warnings(stats))
+                (warnings(cx, stats, &snapshot.health))
             }
         }
         @if let Some((_, stats)) = &snapshot.latest { (content(stats)) }
@@ -41,7 +42,7 @@ pub(super) fn sampled_page(
     Page { body, live: true, ..Page::default() }
 }
 
-fn warnings(stats: &Stats) -> Markup {
+fn warnings(cx: &Context, stats: &Stats, health: &Health) -> Markup {
     let live: Vec<_> = stats.relays.iter().filter(|relay| relay.lease_left.is_some()).collect();
     html! {
         @if live.is_empty() {
@@ -52,6 +53,11 @@ fn warnings(stats: &Stats) -> Markup {
         @if live.iter().any(|relay| relay.unrouted > 0) {
             (notice(Tone::Warn, html! { strong { "Some messages match no route. " } "Add one to the relay's configuration." }))
         }
+        @for finding in health.findings().iter().filter(|finding| finding.cause == Cause::Unreported) {
+            (notice(Tone::Info, html! {
+                "Note: " (finding.summary) "." @for text in &finding.commands { " Try " code { (cx.command(text)) } "." }
+            }))
+        }
         @if stats.ready.capped || stats.waiting.capped {
             (notice(Tone::Info, html! {
                 "The backlog is larger than the dashboard counts. For exact numbers, run " code { "posthaste status --exact" } "."
@@ -60,7 +66,7 @@ fn warnings(stats: &Stats) -> Markup {
     }
 }
 
-fn relays(stats: &Stats) -> Markup {
+fn relays(stats: &Stats, health: &Health) -> Markup {
     if stats.relays.is_empty() {
         return empty("No relays", "A relay appears here once it has connected to this outbox.");
     }
@@ -72,7 +78,7 @@ fn relays(stats: &Stats) -> Markup {
                     tr {
                         td { strong { (relay.name) } small { code { (relay.id) } } }
                         @if let Some(left) = relay.lease_left {
-                            td { (badge(Tone::Good, "running")) }
+                            td { @if has_outage(health, &relay.id) { (badge(Tone::Warn, "cannot deliver")) } @else { (badge(Tone::Good, "running")) } }
                             td data-label="Lease left" { (format::duration(left)) }
                         } @else {
                             td { (badge(Tone::Bad, "lease expired")) }
@@ -88,7 +94,24 @@ fn relays(stats: &Stats) -> Markup {
     }
 }
 
-pub(super) fn destinations(cx: &Context, stats: &Stats) -> Markup {
+fn has_outage(health: &Health, relay: &str) -> bool {
+    let reports = health.reports.iter().filter(|stored| stored.relay == relay);
+    reports.flat_map(|stored| &stored.report.destinations).any(|destination| destination.outage.is_some())
+}
+
+fn state_badge(state: DeliveryState) -> Markup {
+    match state {
+        DeliveryState::Running => badge(Tone::Good, "active"),
+        DeliveryState::NoRelay => badge(Tone::Neutral, "no relay"),
+        DeliveryState::Unknown => badge(Tone::Neutral, "unknown"),
+        DeliveryState::Unavailable => badge(Tone::Bad, "unavailable"),
+        DeliveryState::Paused | DeliveryState::Throttled | DeliveryState::Degraded => {
+            badge(Tone::Warn, state.as_str())
+        }
+    }
+}
+
+pub(super) fn destinations(cx: &Context, stats: &Stats, health: &Health) -> Markup {
     if stats.destinations.is_empty() {
         return card(
             "Destinations",
@@ -99,22 +122,26 @@ pub(super) fn destinations(cx: &Context, stats: &Stats) -> Markup {
         table {
             thead { tr { th { "Name" } th { "State" } th { "Relays" } th { "Lanes" } (actions_heading(cx)) } }
             tbody {
-                @for destination in &stats.destinations {
+                @for (destination, health) in stats.destinations.iter().zip(&health.destinations) {
+                    @let selection = Query::default().with("destination", &destination.name);
                     @let (verb, label) = if destination.paused_for.is_some() { ("resume", "Resume") } else { ("pause", "Pause") };
                     tr {
                         td { strong { (destination.name) } }
                         td {
                             @if let Some(paused) = destination.paused_for {
                                 (badge(Tone::Warn, format!("paused for {}", format::duration(paused))))
-                            } @else if destination.relays == 0 {
-                                (badge(Tone::Neutral, "no relay"))
                             } @else {
-                                (badge(Tone::Good, "active"))
+                                (state_badge(health.state))
                             }
                         }
                         td data-label="Relays" { (destination.relays) }
                         td data-label="Lanes" { (destination.lanes) " of " (stats.lanes_total) }
-                        td { div.row { (action(cx, verb, label, &Query::default().with("destination", &destination.name))) } }
+                        td {
+                            div.row {
+                                @if verb == "pause" && !health.findings().is_empty() { (action(cx, "resume", "Try now", &selection)) }
+                                (action(cx, verb, label, &selection))
+                            }
+                        }
                     }
                 }
             }

@@ -3,7 +3,7 @@
 use axum::http::StatusCode;
 use axum::response::{Html, IntoResponse, Response};
 use maud::{DOCTYPE, Markup, Render, html};
-use posthaste::ops::parse_time;
+use posthaste::ops::{Cause, parse_time};
 use posthaste::text::months_warning;
 use posthaste::{Error, ErrorKind};
 
@@ -74,6 +74,7 @@ impl Page {
                             div.row { h1 { (self.title) } @if self.live { span.badge.good.live {} } }
                             div.row { (self.toolbar) }
                         }
+                        (failures(cx))
                         (months_warnings(cx))
                         (self.body)
                     }
@@ -93,6 +94,19 @@ fn with_visible_text(html: &str) -> String {
         shown.extend([&format::visible(text), tag]);
     }
     shown
+}
+
+/// The banner with the failures that relays report.
+fn failures(cx: &Context) -> Markup {
+    let findings = cx.app.sampler.failures();
+    let is_severe = findings.iter().any(|it| matches!(it.cause, Cause::Unavailable | Cause::Unsettled));
+    html! {
+        @if !findings.is_empty() {
+            section.notice.(if is_severe { Tone::Bad } else { Tone::Warn }) aria-label="Delivery problems" {
+                @for finding in &findings { p { (finding.summary) } }
+            }
+        }
+    }
 }
 
 fn months_warnings(cx: &Context) -> Markup {

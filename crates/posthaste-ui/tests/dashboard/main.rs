@@ -3,6 +3,7 @@
 
 mod access;
 mod actions;
+mod health;
 mod pages;
 mod sampling;
 mod support;

@@ -5,7 +5,7 @@ use std::time::{Duration, SystemTime};
 use posthaste::{Clock, ManualClock, MemoryStore, Message, SystemClock};
 use tokio::time::{Instant, sleep, sleep_until};
 
-use crate::support::{dashboard, enqueue, failing, get, publish};
+use crate::support::{dashboard, enqueue, get};
 
 /// Counts the queries of a memory store, which reads its clock for each.
 #[derive(Debug)]
@@ -39,21 +39,14 @@ async fn only_the_sampler_polls_and_it_ends_with_the_router() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn charts_show_backlog_lag_and_only_published_messages_as_throughput() {
+async fn charts_show_backlog_and_lag() {
     let clock = ManualClock::new(SystemClock.now());
     let store = MemoryStore::new(1).with_clock(clock.clone());
     let router = dashboard(&store).refresh_interval(Duration::from_secs(10)).router().unwrap();
     let after_second_sample = Instant::now() + Duration::from_secs(11);
-    get(&router, "/").await.assert(200, &["Throughput</h2><strong>–<"]);
-    publish(
-        &store,
-        (0..40).map(|number| if number < 30 { Message::new("paid") } else { failing("refused") }),
-    )
-    .await;
+    get(&router, "/").await.assert(200, &["Backlog</h2><strong>0<"]);
     enqueue(&store, (0..20).map(|_| Message::new("paid")));
     clock.advance(Duration::from_secs(42));
     sleep_until(after_second_sample).await;
-    get(&router, "/")
-        .await
-        .assert(200, &["Backlog</h2><strong>20<", "Lag</h2><strong>42s<", "Throughput</h2><strong>3/s<"]);
+    get(&router, "/").await.assert(200, &["Backlog</h2><strong>20<", "Lag</h2><strong>42s<"]);
 }

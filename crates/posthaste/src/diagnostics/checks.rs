@@ -7,6 +7,7 @@ use super::Finding;
 use crate::addition::Addition;
 use crate::admin::{Admin, Count, Migration, Stats};
 use crate::error::{Error, ErrorKind};
+use crate::ops::Health;
 use crate::recovery::RESTORE_MIGRATION;
 
 const MIGRATE: &str = "run `posthaste migrate` with the same --database-url and --table";
@@ -249,10 +250,10 @@ pub fn partitions(ahead: Option<Duration>) -> Finding {
     Finding::warning(check, message, fix)
 }
 
-/// Checks that relays are running, and reports messages and destinations that wait for an operator.
+/// Checks that relays are running, and reports their outages, and the messages and destinations that wait for an operator.
 pub async fn delivery(admin: &dyn Admin) -> Vec<Finding> {
     match admin.stats(Some(MAX_COUNTED)).await {
-        Ok(stats) => judge_delivery(&stats),
+        Ok(stats) => [judge_delivery(&stats), Health::load(admin, &stats).await.diagnose()].concat(),
         Err(error) => vec![incomplete("relays", &error)],
     }
 }

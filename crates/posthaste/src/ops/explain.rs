@@ -28,11 +28,11 @@ pub(super) async fn message(
     let Some(entry) = reader.find(Some(id)).await? else { return Ok(None) };
     let context = Context::load(reader.admin, routes).await?;
     let (mut blocker, mut timed_out) = (reader.find(entry.blocked_by).await?, false);
-    // The table does not show that an earlier message waits for another destination.
+    // The table does not show that an earlier message waits for another destination, or cannot be settled.
     if blocker.is_none()
         && entry.is_pending()
         && !entry.info.aggregate_id.is_empty()
-        && context.is_routed()
+        && context.may_hide_blockers()
         && !context.is_stuck(&entry)
     {
         (blocker, timed_out) =

@@ -1,7 +1,8 @@
 //! The causes that keep one message from being published, and the commands that resolve them.
 
 use super::command::clamp_time;
-use super::{Action, Entry, Filter, format_aggregate, shell_quote};
+use super::health::{Health, resume, unsettled};
+use super::{Action, Entry, Filter, format_aggregate};
 use crate::{Admin, DEFAULT_DESTINATION, DestinationInfo, Error, Route, State, Stats};
 
 /// The kind of a [`Finding`].
@@ -34,6 +35,18 @@ pub enum Cause {
     Idle,
     /// The search timed out.
     Unknown,
+    /// A destination accepts nothing.
+    Unavailable,
+    /// A destination has asked the relays to wait.
+    Throttled,
+    /// A [target](crate::Publisher::target) of a destination fails.
+    FailingTarget,
+    /// A relay cannot deliver to a destination, although another can.
+    FailingRelay,
+    /// The database refuses to store the outcome of a message.
+    Unsettled,
+    /// A relay does not report the state of its destinations.
+    Unreported,
 }
 
 impl Cause {
@@ -53,6 +66,12 @@ impl Cause {
             Self::Ready => "ready",
             Self::Idle => "idle",
             Self::Unknown => "unknown",
+            Self::Unavailable => "unavailable",
+            Self::Throttled => "throttled",
+            Self::FailingTarget => "failing_target",
+            Self::FailingRelay => "failing_relay",
+            Self::Unsettled => "unsettled",
+            Self::Unreported => "unreported",
         }
     }
 }
@@ -73,7 +92,7 @@ pub struct Finding {
 }
 
 impl Finding {
-    fn new(cause: Cause, summary: impl Into<String>, arguments: &str) -> Self {
+    pub(super) fn new(cause: Cause, summary: impl Into<String>, arguments: &str) -> Self {
         Self { cause, summary: summary.into(), commands: vec![format!("posthaste {arguments}")] }
     }
 }
@@ -114,6 +133,7 @@ fn stored_cause(entry: &Entry) -> Option<Finding> {
 /// The relays, destinations and routes of the outbox.
 pub(super) struct Context<'a> {
     stats: Stats,
+    health: Health,
     routes: &'a [Route],
 }
 
@@ -128,11 +148,38 @@ impl<'a> Context<'a> {
         if !stats.relays.is_empty() {
             stats.destinations.retain(|destination| is_default(destination) == takes_all);
         }
-        Ok(Self { stats, routes: if takes_all { &[] } else { routes } })
+        Ok(Self {
+            health: Health::load(admin, &stats).await,
+            stats,
+            routes: if takes_all { &[] } else { routes },
+        })
     }
 
-    pub(super) fn is_routed(&self) -> bool {
+    fn is_routed(&self) -> bool {
         !self.routes.is_empty()
+    }
+
+    /// Whether a message can wait for an earlier one although the table does not show it.
+    pub(super) fn may_hide_blockers(&self) -> bool {
+        self.is_routed() || !self.health.unsettled.is_empty()
+    }
+
+    /// The causes that are not about one message.
+    pub(super) fn outbox_findings(&self) -> Vec<Finding> {
+        let Stats { destinations, relays, .. } = &self.stats;
+        let mut findings: Vec<_> =
+            destinations.iter().flat_map(|it| self.operator_causes(&it.name, "")).collect();
+        if let Some(count @ 1..) = relays.iter().map(|relay| relay.unrouted).max() {
+            let summary = format!(
+                "Messages that match no route: at least {count}. Add a route and restart the relays."
+            );
+            findings.push(Finding::new(Cause::NoRoute, summary, "list --state ready"));
+        }
+        if relays.is_empty() {
+            findings.push(Finding::new(Cause::NoRelay, "No relay is running.", START_RELAY));
+        }
+        findings.extend(self.health.findings());
+        findings
     }
 
     pub(super) fn is_stuck(&self, entry: &Entry) -> bool {
@@ -146,17 +193,20 @@ impl<'a> Context<'a> {
             findings.extend(self.delivery_causes(entry));
         }
         if findings.is_empty() {
-            let summary = format!(
-                "Message {} is ready and may be in flight. If it stays ready, the relay has a backlog or cannot reach the destination.",
-                entry.info.id
-            );
+            let destination = if self.health.is_complete {
+                "No relay reports an outage, so if it stays ready, there is a backlog."
+            } else {
+                "The state of its destination is unknown, because a relay stores no report."
+            };
+            let summary = format!("Message {} is ready and may be in flight. {destination}", entry.info.id);
             findings.push(Finding::new(Cause::Ready, summary, "doctor"));
         }
         findings
     }
 
     fn delivery_causes(&self, Entry { info, .. }: &Entry) -> Vec<Finding> {
-        let mut findings = Vec::new();
+        let refused = self.health.unsettled.iter().find(|message| message.id == info.id);
+        let mut findings = Vec::from_iter(refused.map(unsettled));
         match self
             .routes
             .iter()
@@ -199,15 +249,31 @@ impl<'a> Context<'a> {
     }
 
     fn destination_causes(&self, name: &str, caveat: &str) -> Vec<Finding> {
+        let mut findings = self.operator_causes(name, caveat);
+        let Some(destination) = self.health.destination(name) else { return findings };
+        // The table records neither a message's target nor its relay.
+        for mut finding in destination.findings() {
+            let condition = match finding.cause {
+                Cause::FailingTarget if destination.outage.is_some() => continue,
+                Cause::FailingTarget => " This message waits if it has such a target.",
+                Cause::FailingRelay => " This message waits if that relay still holds its lane.",
+                _ => "",
+            };
+            finding.summary = format!("Destination {}.{condition}{caveat}", finding.summary);
+            findings.push(finding);
+        }
+        findings
+    }
+
+    /// Whether a destination is paused or has no relay.
+    fn operator_causes(&self, name: &str, caveat: &str) -> Vec<Finding> {
         let destination = self.stats.destinations.iter().find(|destination| destination.name == name);
         let mut findings = Vec::new();
         if destination.is_some_and(|destination| destination.paused_for.is_some()) {
-            let resume =
-                format!("resume {}{}", if name.starts_with('-') { "-- " } else { "" }, shell_quote(name));
             findings.push(Finding::new(
                 Cause::Paused,
                 format!("Destination {name} is paused.{caveat}"),
-                &resume,
+                &resume(name),
             ));
         }
         if !self.stats.relays.is_empty() && destination.is_none_or(|destination| destination.relays == 0) {

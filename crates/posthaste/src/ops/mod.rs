@@ -31,6 +31,7 @@ mod entry;
 mod explain;
 mod filter;
 mod finding;
+mod health;
 mod plan;
 mod ranking;
 mod scanner;
@@ -51,6 +52,8 @@ pub use self::entry::{CANCELLED, Entry};
 pub use self::explain::Explanation;
 pub use self::filter::{Filter, StateFilter};
 pub use self::finding::{Cause, Finding};
+#[doc(hidden)]
+pub use self::health::{DeliveryState, DestinationHealth, Health, Incident};
 pub use self::plan::{Plan, Skipped};
 pub use self::ranking::{BlockingKey, ErrorGroup, Ranking};
 use self::scanner::{Limits, Reader};
@@ -136,6 +139,15 @@ impl Operations {
     /// As [`search`](Self::search).
     pub async fn explain_key(&self, key: &Key) -> Result<Explanation, Error> {
         explain::key(self.reader(), &self.routes, key).await
+    }
+
+    /// Lists what delays messages regardless of their key: pauses, missing relays and routes, and the failures that relays
+    /// report.
+    ///
+    /// # Errors
+    /// The store's error.
+    pub async fn explain_outbox(&self) -> Result<Vec<Finding>, Error> {
+        Ok(finding::Context::load(&*self.admin, &self.routes).await?.outbox_findings())
     }
 
     /// Finds the messages that a repair would change, without changing them. `progress` receives the number found so far.

@@ -22,7 +22,7 @@ pub(crate) const CANCEL: &str = help!(
 
 pub(crate) const RETRY: &str = help!(
     "Ends a delay or a backoff. The message keeps its attempt count and never overtakes an earlier message of its \
-     key. For dead messages, use `posthaste redrive`.",
+     key. Relays also try failing destinations and targets again at once, even if no message is selected. For dead messages, use `posthaste redrive`.",
     "retry --aggregate order/7",
     "retry --error timeout --yes"
 );

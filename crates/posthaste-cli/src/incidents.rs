@@ -1,0 +1,49 @@
+//! The JSON of outages, shared by `status` and `/readyz`.
+
+use posthaste::UnsettledMessage;
+use posthaste::ops::Incident;
+use serde::Serialize;
+
+use crate::database::redact;
+use crate::output::timestamp;
+
+#[derive(Debug, Serialize)]
+pub(crate) struct IncidentJson {
+    /// The target or relay that it affects.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    name: Option<String>,
+    reason: String,
+    throttled: bool,
+    since: String,
+    duration_seconds: u64,
+    retry_in_seconds: u64,
+}
+
+impl IncidentJson {
+    pub(crate) fn new(Incident { outage, since, .. }: &Incident) -> Self {
+        Self {
+            name: None,
+            reason: redact(&outage.reason),
+            throttled: outage.throttled,
+            since: timestamp(*since),
+            duration_seconds: outage.duration.as_secs(),
+            retry_in_seconds: outage.retry_in.as_secs(),
+        }
+    }
+
+    pub(crate) fn named(name: &str, incident: &Incident) -> Self {
+        Self { name: Some(name.to_owned()), ..Self::new(incident) }
+    }
+}
+
+#[derive(Debug, Serialize)]
+pub(crate) struct UnsettledJson {
+    id: String,
+    reason: String,
+}
+
+impl UnsettledJson {
+    pub(crate) fn new(message: &UnsettledMessage) -> Self {
+        Self { id: message.id.to_string(), reason: redact(&message.reason) }
+    }
+}

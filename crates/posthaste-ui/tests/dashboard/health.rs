@@ -1,0 +1,198 @@
+//! The relays' reports, as the dashboard, `explain` and `doctor` combine them.
+
+use std::sync::Arc;
+use std::time::{Duration, UNIX_EPOCH};
+
+use posthaste::ops::{Cause, DeliveryState, Health, Operations};
+use posthaste::{
+    Admin, DestinationReport, DueRecords, Hold, Keys, Lane, LeaseRequest, ManualClock, MemoryStore, Message,
+    Outage, ReadRequest, RelayId, RelayReport, Scan, Store, TargetReport,
+};
+use tokio::time::sleep;
+
+use crate::support::{dashboard, enqueue, get, post};
+
+/// A relay that only stores reports.
+struct Reporter(LeaseRequest);
+
+impl Reporter {
+    fn new(name: &str) -> Self {
+        let mut request = LeaseRequest::new(RelayId::random(), Duration::from_hours(1));
+        name.clone_into(&mut request.name);
+        Self(request)
+    }
+
+    async fn report(&self, store: &MemoryStore, fill: impl FnOnce(&mut DestinationReport)) {
+        let (mut report, mut destination) = (RelayReport::default(), DestinationReport::default());
+        "default".clone_into(&mut destination.name);
+        fill(&mut destination);
+        report.destinations.push(destination);
+        store.renew(&self.0, &report).await.unwrap();
+    }
+}
+
+fn outage(reason: &str) -> Outage {
+    let mut outage = Outage::default();
+    (outage.reason, outage.duration) = (reason.to_owned(), Duration::from_mins(21));
+    outage
+}
+
+fn target(name: &str) -> TargetReport {
+    let mut target = TargetReport::default();
+    (target.name, target.outage) = (name.to_owned(), outage("HTTP 503"));
+    target
+}
+
+/// The state of the destination and all findings, at 02:00.
+async fn summary(store: &MemoryStore) -> (DeliveryState, Vec<String>) {
+    let (stats, reports) = (store.stats(None).await.unwrap(), store.relay_reports().await.unwrap());
+    let health = Health::new(&stats, reports, UNIX_EPOCH + Duration::from_hours(2));
+    (health.destinations[0].state, health.findings().into_iter().map(|finding| finding.summary).collect())
+}
+
+async fn revision(store: &MemoryStore) -> i64 {
+    let request = ReadRequest {
+        scans: vec![Scan { lane: Lane(0), after: None, until: None, due: DueRecords::All }],
+        keys: Keys::Except(Vec::new()),
+        in_hand: Vec::new(),
+        max_rows: 1,
+        max_per_key: 1,
+        max_bytes: 1,
+        max_scanned: 1,
+        name_blocked: false,
+    };
+    store.read(&request).await.unwrap().reached[0].revision
+}
+
+fn store() -> (MemoryStore, ManualClock) {
+    let clock = ManualClock::new(UNIX_EPOCH + Duration::from_hours(490_000));
+    (MemoryStore::new(2).with_clock(clock.clone()), clock)
+}
+
+#[tokio::test]
+async fn an_outage_is_one_relays_only_if_another_delivers() {
+    let (store, _) = store();
+    let (mut a, b) = (Reporter::new("a"), Reporter::new("b"));
+    let refused = |report: &mut DestinationReport| report.outage = Some(outage("connection refused"));
+    a.report(&store, refused).await;
+    b.report(&store, |_| {}).await;
+    let whole = (
+        DeliveryState::Unavailable,
+        vec!["default unavailable since 01:39 UTC: connection refused".to_owned()],
+    );
+    assert_eq!(summary(&store).await, whole, "b has no lanes");
+
+    a.0.give_back.push(Hold { lane: Lane(0), destination: 0 });
+    a.report(&store, refused).await;
+    b.report(&store, |_| {}).await;
+    assert_eq!(summary(&store).await, whole, "b has sent nothing");
+
+    b.report(&store, |report| report.published = 1).await;
+    let only_a = "default for relay a only, unavailable since 01:39 UTC: connection refused";
+    assert_eq!(summary(&store).await, (DeliveryState::Degraded, vec![only_a.to_owned()]));
+
+    b.report(&store, refused).await;
+    assert_eq!(summary(&store).await, whole);
+}
+
+#[tokio::test]
+async fn targets_are_merged_and_explain_names_them() {
+    let (store, _) = store();
+    enqueue(&store, [Message::new("e")]);
+    let (operations, id) = (Operations::new(Arc::new(store.clone())), store.messages()[0].info.id);
+    let cause = async || operations.explain(id).await.unwrap().unwrap().findings[0].cause;
+    let (a, b) = (Reporter::new("a"), Reporter::new("b"));
+    a.report(&store, |_| {}).await;
+    assert_eq!((summary(&store).await, cause().await), ((DeliveryState::Running, vec![]), Cause::Ready));
+
+    a.report(&store, |it| (it.failing_targets, it.targets) = (5, vec![target("/x")])).await;
+    b.report(&store, |it| (it.failing_targets, it.targets) = (2, vec![target("/x"), target("/y")])).await;
+    let (state, lines) = summary(&store).await;
+    assert_eq!((state, cause().await), (DeliveryState::Degraded, Cause::FailingTarget));
+    assert_eq!(
+        lines,
+        [
+            "default target /x unavailable since 01:39 UTC: HTTP 503",
+            "default target /y unavailable since 01:39 UTC: HTTP 503",
+            "default has 3 more failing targets"
+        ]
+    );
+    a.report(&store, |report| report.outage = Some(outage("HTTP 502"))).await;
+    assert_eq!(cause().await, Cause::Unavailable);
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_state_is_unknown_without_reports_and_a_banner_shows_failures_as_text() {
+    let (store, _) = store();
+    let relay = Reporter::new("a");
+    store.lease(&relay.0).await.unwrap();
+    let router = dashboard(&store).router().unwrap();
+    let page = get(&router, "/").await;
+    page.assert(200, &[">unknown<", "stores no report", "Throughput</h2><strong>–<"]);
+    assert!(!page.body.contains(">active<"));
+
+    relay.report(&store, |_| {}).await;
+    sleep(Duration::from_secs(6)).await;
+    assert!(!get(&router, "/").await.assert(200, &[">active<"]).body.contains("Delivery problems"));
+
+    relay
+        .report(&store, |it| {
+            (it.outage, it.targets) = (Some(outage("<b>down")), vec![target("/<i>\u{202e}")])
+        })
+        .await;
+    sleep(Duration::from_secs(6)).await;
+    for path in ["/", "/messages", "/relays"] {
+        get(&router, path)
+            .await
+            .assert(200, &["default unavailable since ", "&lt;b&gt;down", r"/&lt;i&gt;\u{202e}"]);
+    }
+    get(&router, "/relays").await.assert(200, &[">unavailable<", ">cannot deliver<", "Try now"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn charts_show_the_counts_of_relays_that_come_and_go() {
+    let (store, clock) = store();
+    let (a, b) = (Reporter::new("a"), Reporter::new("b"));
+    let counts = |published, failed, dead| {
+        move |it: &mut DestinationReport| (it.published, it.failed, it.dead) = (published, failed, dead)
+    };
+    a.report(&store, counts(1_000, 0, 0)).await;
+    let router = dashboard(&store).refresh_interval(Duration::from_secs(10)).router().unwrap();
+    get(&router, "/").await.assert(200, &["Throughput</h2><strong>–<"]);
+    let next_sample_shows = async |values: [&str; 3]| {
+        sleep(Duration::from_millis(10_001)).await;
+        let page = get(&router, "/").await;
+        for (title, value) in ["Throughput", "Failures", "Dead-lettered"].into_iter().zip(values) {
+            page.assert(200, &[&format!("{title}</h2><strong>{value}<")]);
+        }
+    };
+    a.report(&store, counts(1_030, 50, 10)).await;
+    next_sample_shows(["3/s", "5/s", "1/s"]).await;
+    // No new report: the rates hold, and the next report covers both intervals.
+    clock.advance(Duration::from_secs(10));
+    next_sample_shows(["3/s", "5/s", "1/s"]).await;
+    a.report(&store, counts(1_070, 50, 10)).await;
+    next_sample_shows(["2/s", "0/s", "0/s"]).await;
+
+    store.leave(a.0.relay).await.unwrap();
+    next_sample_shows(["0/s"; 3]).await;
+    b.report(&store, counts(500, 0, 0)).await;
+    next_sample_shows(["–"; 3]).await;
+    b.report(&store, counts(500, 0, 70)).await;
+    next_sample_shows(["0/s", "0/s", "7/s"]).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn resume_and_retry_end_the_backoff_even_if_they_change_nothing() {
+    let (store, _) = store();
+    Reporter::new("a").report(&store, |_| {}).await;
+    let router = dashboard(&store).router().unwrap();
+    for path in ["/actions/resume?destination=default", "/actions/retry?state=waiting"] {
+        let before = revision(&store).await;
+        let form = get(&router, path).await.link("actions/");
+        assert_eq!(revision(&store).await, before, "{path}");
+        post(&router, &form).await.assert(303, &[]);
+        assert_ne!(revision(&store).await, before, "{path}");
+    }
+    assert_eq!(get(&router, "/activity").await.body.matches("again now").count(), 2);
+}

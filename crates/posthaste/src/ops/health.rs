@@ -1,0 +1,293 @@
+//! The state of each destination, combined from the reports of all live relays.
+
+use std::fmt;
+use std::time::{Duration, SystemTime};
+
+use super::command::clamp_time;
+use super::{Cause, Finding, shell_quote};
+use crate::{
+    Admin, Clock, DestinationInfo, DestinationReport, Outage, RelayInfo, RelayReport, Stats, StoredReport,
+    SystemClock, UnsettledMessage,
+};
+
+/// What the live relays report. Names and reasons are untrusted text.
+#[derive(Debug, Clone, Default)]
+#[non_exhaustive]
+pub struct Health {
+    /// One entry for each of [`Stats::destinations`], in that order.
+    pub destinations: Vec<DestinationHealth>,
+    /// Messages whose row the database refuses to update.
+    pub unsettled: Vec<UnsettledMessage>,
+    /// The stored reports.
+    pub reports: Vec<StoredReport>,
+    /// Whether every live relay has a report. Totals are unknown otherwise.
+    pub is_complete: bool,
+    /// Why the reports could not be read.
+    pub error: Option<String>,
+}
+
+/// One destination, as all its relays see it.
+#[derive(Debug, Clone)]
+#[non_exhaustive]
+pub struct DestinationHealth {
+    /// The destination's name.
+    pub name: String,
+    /// The most important thing to say about it.
+    pub state: DeliveryState,
+    /// The longest outage, if no relay is known to deliver.
+    pub outage: Option<Incident>,
+    /// The relays that cannot deliver while another can, by name.
+    pub failing_relays: Vec<(String, Incident)>,
+    /// The number of failing targets. It is a lower bound, because relays list only some of theirs.
+    pub failing_targets: usize,
+    /// The targets that have failed for longest.
+    pub targets: Vec<(String, Incident)>,
+}
+
+/// The summary of a [`DestinationHealth`].
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum DeliveryState {
+    /// An operator paused it.
+    Paused,
+    /// No live relay serves it.
+    NoRelay,
+    /// It accepts nothing.
+    Unavailable,
+    /// It asked the relays to wait.
+    Throttled,
+    /// Some of its targets or relays fail.
+    Degraded,
+    /// One of its relays stores no report.
+    Unknown,
+    /// All its relays report no failure.
+    Running,
+}
+
+impl DeliveryState {
+    /// A stable name in snake case.
+    pub fn as_str(self) -> &'static str {
+        match self {
+            Self::Paused => "paused",
+            Self::NoRelay => "no_relay",
+            Self::Unavailable => "unavailable",
+            Self::Throttled => "throttled",
+            Self::Degraded => "degraded",
+            Self::Unknown => "unknown",
+            Self::Running => "running",
+        }
+    }
+}
+
+/// An [`Outage`] at a known time. It displays as `unavailable since 01:39 UTC: connection refused`.
+#[derive(Debug, Clone)]
+#[non_exhaustive]
+pub struct Incident {
+    /// The outage, with its durations counted from now.
+    pub outage: Outage,
+    /// The time of its first failure.
+    pub since: SystemTime,
+}
+
+impl Incident {
+    /// Dates an outage that was reported `age` before `now`.
+    pub fn new(outage: &Outage, age: Duration, now: SystemTime) -> Self {
+        let duration = outage.duration.saturating_add(age);
+        Self {
+            outage: Outage { duration, retry_in: outage.retry_in.saturating_sub(age), ..outage.clone() },
+            since: clamp_time(now.checked_sub(duration).unwrap_or(SystemTime::UNIX_EPOCH)),
+        }
+    }
+}
+
+impl fmt::Display for Incident {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Outage { reason, throttled, duration, retry_in } = &self.outage;
+        let state = if *throttled { "throttled" } else { "unavailable" };
+        let timestamp = humantime::format_rfc3339_seconds(self.since).to_string().replace('T', " ");
+        let start = if *duration < Duration::from_hours(12) { "2026-01-31 ".len() } else { 0 };
+        write!(f, "{state} since {} UTC: {reason}", &timestamp[start.."2026-01-31 12:00".len()])?;
+        match retry_in.as_secs() / 60 {
+            0 => Ok(()),
+            minutes => write!(f, " (next try in {minutes} min)"),
+        }
+    }
+}
+
+impl Health {
+    /// Reads the reports of the relays in `stats`. If that fails, their state is unknown.
+    pub async fn load(admin: &dyn Admin, stats: &Stats) -> Self {
+        match admin.relay_reports().await {
+            Ok(reports) => Self::new(stats, reports, SystemClock.now()),
+            Err(error) => {
+                Self { error: Some(error.to_string()), ..Self::new(stats, Vec::new(), SystemClock.now()) }
+            }
+        }
+    }
+
+    /// Combines reports that were read at `now`.
+    pub fn new(stats: &Stats, reports: Vec<StoredReport>, now: SystemTime) -> Self {
+        let live = stats.relays.iter().filter(|relay| relay.lease_left.is_some());
+        let relays: Vec<_> =
+            live.map(|relay| (relay, reports.iter().find(|stored| stored.relay == relay.id))).collect();
+        Self {
+            destinations: stats
+                .destinations
+                .iter()
+                .map(|it| DestinationHealth::new(it, &relays, now))
+                .collect(),
+            unsettled: reports.iter().flat_map(|stored| stored.report.unsettled.clone()).collect(),
+            is_complete: relays.iter().all(|(_, report)| report.is_some()),
+            reports,
+            error: None,
+        }
+    }
+
+    /// The destination with this name.
+    pub fn destination(&self, name: &str) -> Option<&DestinationHealth> {
+        self.destinations.iter().find(|destination| destination.name == name)
+    }
+
+    /// The publishes in flight at the relays' last reports, if all of them report.
+    pub fn in_flight(&self) -> Option<usize> {
+        let destinations = self.reports.iter().flat_map(|stored| &stored.report.destinations);
+        self.is_complete.then(|| destinations.map(|destination| destination.in_flight).sum())
+    }
+
+    /// Every reported failure, followed by a note if a relay does not report.
+    pub fn findings(&self) -> Vec<Finding> {
+        let failures = self.destinations.iter().flat_map(DestinationHealth::findings);
+        failures.chain(self.unsettled.iter().map(unsettled)).chain(self.unreported()).collect()
+    }
+
+    /// The same as findings of `doctor`.
+    pub fn diagnose(&self) -> Vec<crate::Finding> {
+        use crate::Finding as Check;
+        let diagnose = |Finding { cause, summary, commands }| {
+            let fix = |advice: &str| match commands.first() {
+                Some(command) => format!("{advice}; run `{command}`"),
+                None => advice.to_owned(),
+            };
+            match cause {
+                Cause::Unavailable => {
+                    Check::error("outage", summary, fix("repair it, or the relays' URL or credentials"))
+                }
+                Cause::Throttled => Check::warning("outage", summary, fix("check its load and its own logs")),
+                Cause::FailingTarget => {
+                    Check::warning("targets", summary, fix("repair the target, or cancel its messages"))
+                }
+                Cause::FailingRelay => {
+                    Check::warning("relays", summary, fix("check that relay's URL, credentials and network"))
+                }
+                Cause::Unsettled => Check::error("unsettled", summary, fix("remove what refuses the update")),
+                _ => Check::info("reports", summary, fix("upgrade all relays")),
+            }
+        };
+        self.findings().into_iter().map(diagnose).collect()
+    }
+
+    fn unreported(&self) -> Option<Finding> {
+        const UNKNOWN: &str = "the state of the destinations is unknown";
+        match &self.error {
+            _ if self.is_complete => None,
+            Some(error) => Some(Finding::new(Cause::Unreported, format!("{UNKNOWN}: {error}"), "doctor")),
+            None => {
+                let cause = "a relay stores no report, because it is older or the outbox lacks relay-health";
+                Some(Finding::new(
+                    Cause::Unreported,
+                    format!("{UNKNOWN}: {cause}"),
+                    "migrate --add relay-health",
+                ))
+            }
+        }
+    }
+}
+
+pub(super) fn unsettled(UnsettledMessage { id, reason }: &UnsettledMessage) -> Finding {
+    let summary = format!("the database refuses to update message {id}, so its key waits: {reason}");
+    Finding::new(Cause::Unsettled, summary, &format!("show {id}"))
+}
+
+pub(super) fn resume(destination: &str) -> String {
+    format!("resume {}{}", if destination.starts_with('-') { "-- " } else { "" }, shell_quote(destination))
+}
+
+impl DestinationHealth {
+    fn new(info: &DestinationInfo, relays: &[(&RelayInfo, Option<&StoredReport>)], now: SystemTime) -> Self {
+        let serving = || relays.iter().filter(|(relay, _)| relay.destinations.contains(&info.name));
+        let reports: Vec<(&RelayInfo, Duration, &DestinationReport)> = serving()
+            .filter_map(|&(relay, stored)| {
+                Some((relay, stored?.age, stored?.report.destination(&info.name)?))
+            })
+            .collect();
+        let mut failing_relays: Vec<_> = reports
+            .iter()
+            .filter_map(|(relay, age, report)| {
+                Some((relay.name.clone(), Incident::new(report.outage.as_ref()?, *age, now)))
+            })
+            .collect();
+        failing_relays.sort_by_key(|(_, incident)| incident.since);
+        // A relay without an outage may just have had nothing to send.
+        let is_delivered = reports
+            .iter()
+            .any(|(relay, _, report)| report.outage.is_none() && relay.lanes > 0 && report.published > 0);
+        let has_failing_lanes =
+            reports.iter().any(|(relay, _, report)| report.outage.is_some() && relay.lanes > 0);
+        let is_taken_over = !has_failing_lanes && failing_relays.len() < serving().count();
+        let outage =
+            if is_delivered || is_taken_over { None } else { failing_relays.drain(..).next().map(|it| it.1) };
+
+        // The targets of a relay that delivers nothing say nothing about those targets.
+        let with_targets =
+            || reports.iter().filter(|(.., report)| outage.is_some() || report.outage.is_none());
+        let mut targets: Vec<_> = with_targets()
+            .flat_map(|(_, age, report)| {
+                report
+                    .targets
+                    .iter()
+                    .map(|target| (target.name.clone(), Incident::new(&target.outage, *age, now)))
+            })
+            .collect();
+        targets.sort_by(|a, b| (&a.0, a.1.since).cmp(&(&b.0, b.1.since)));
+        targets.dedup_by(|a, b| a.0 == b.0);
+        let failing_targets =
+            with_targets().map(|(.., report)| report.failing_targets).fold(targets.len(), usize::max);
+        targets.sort_by_key(|(_, incident)| incident.since);
+        targets.truncate(RelayReport::MAX_LISTED);
+
+        let state = match &outage {
+            _ if info.paused_for.is_some() => DeliveryState::Paused,
+            _ if info.relays == 0 => DeliveryState::NoRelay,
+            Some(incident) if incident.outage.throttled => DeliveryState::Throttled,
+            Some(_) => DeliveryState::Unavailable,
+            None if failing_targets + failing_relays.len() > 0 => DeliveryState::Degraded,
+            None if reports.len() < serving().count() => DeliveryState::Unknown,
+            None => DeliveryState::Running,
+        };
+        Self { name: info.name.clone(), state, outage, failing_relays, failing_targets, targets }
+    }
+
+    /// Its failures, one line each. Every summary starts with its name and a space.
+    pub fn findings(&self) -> Vec<Finding> {
+        let name = &self.name;
+        // A pause is deliberate, so `resume` is not suggested to end a backoff.
+        let finding = |cause, summary, incident: &Incident| match incident.outage.retry_in.as_secs() {
+            60.. if self.state != DeliveryState::Paused => Finding::new(cause, summary, &resume(name)),
+            _ => Finding { cause, summary, commands: Vec::new() },
+        };
+        let outage = self.outage.iter().map(|incident| {
+            let cause = if incident.outage.throttled { Cause::Throttled } else { Cause::Unavailable };
+            finding(cause, format!("{name} {incident}"), incident)
+        });
+        let relays = self.failing_relays.iter().map(|(relay, incident)| {
+            finding(Cause::FailingRelay, format!("{name} for relay {relay} only, {incident}"), incident)
+        });
+        let targets = self.targets.iter().map(|(target, incident)| {
+            finding(Cause::FailingTarget, format!("{name} target {target} {incident}"), incident)
+        });
+        let more = self.failing_targets - self.targets.len();
+        let summary = format!("{name} has {more} more failing target{}", if more == 1 { "" } else { "s" });
+        let more =
+            (more > 0).then_some(Finding { cause: Cause::FailingTarget, summary, commands: Vec::new() });
+        outage.chain(relays).chain(targets).chain(more).collect()
+    }
+}
