@@ -69,8 +69,13 @@ impl Connection {
                 // Such a server waits for the handshake, and the client for the server's greeting.
                 let may_need_tls_first =
                     error.kind() == ConnectErrorKind::TimedOut && options.tls.is_some() && !options.tls_first;
-                let hint =
-                    if may_need_tls_first { "; set tls_first if the server has handshake_first" } else { "" };
+                let hint = if may_need_tls_first {
+                    "; set tls_first if the server has handshake_first"
+                } else if options.tls_first && error.to_string().contains("corrupt message") {
+                    "; tls_first needs a server with handshake_first"
+                } else {
+                    ""
+                };
                 Err(format!("cannot connect to NATS at {}: {error}{hint}", options.servers.join(",")))
             }
         }

@@ -67,13 +67,24 @@ impl Inner {
             return Ok(Location { elsewhere: None, warning });
         }
         // The session is dropped, because this store's connections are not used again.
-        Ok(Location { elsewhere: Some(self.in_schema(&schema)?), warning })
+        let mut elsewhere = self.in_schema(&schema)?;
+        if let Some(location) = Arc::get_mut(&mut elsewhere).and_then(|inner| inner.location.get_mut()) {
+            location.warning = warning;
+        }
+        Ok(Location { elsewhere: Some(elsewhere), warning: None })
     }
 
     /// Chooses as `psql` would, except that an outbox that exists only in `public` stays in use.
     fn choose_schema(&self, row: &Row) -> (String, Option<String>) {
-        if let Some(schema) = row.get("found_in") {
-            return (schema, None);
+        let name = self.table.derived("");
+        if let Some(schema) = row.get::<_, Option<String>>("found_in") {
+            let warning = (schema != PUBLIC && row.get("is_in_public")).then(|| {
+                format!(
+                    "using {schema}.{name} because of the search_path, although public has an outbox too, which older \
+                     versions use; name the one you mean with `--table {schema}.{name}` or `--table public.{name}`"
+                )
+            });
+            return (schema, warning);
         }
         let path: &str = row.get("search_path");
         let first = row.get::<_, Option<String>>("first_schema").or_else(|| first_schema(path));
@@ -82,7 +93,6 @@ impl Inner {
         if first == PUBLIC || !row.get::<_, bool>("is_in_public") {
             return (first, None);
         }
-        let name = self.table.derived("");
         let warning = format!(
             "using {}, although public is not in the search_path ({path}), because no schema in it has an outbox; \
              name the one you mean with `--table public.{name}` or `--table {first}.{name}`",

@@ -207,7 +207,7 @@ async fn complete(database: &Database, lacked: &[String], was_current: bool) {
             ("relay-health is now installed", "relays work without it; run `posthaste migrate` again later")
         } else {
             (
-                "the enqueue routine was missing or broken, and is now installed; check that producers may execute it",
+                "the enqueue routine was missing or broken, and is now installed; check that producers may execute it, and reapply SECURITY DEFINER or SET if you had added them",
                 "only SQL producers use this routine",
             )
         };

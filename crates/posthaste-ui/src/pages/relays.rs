@@ -105,9 +105,7 @@ fn state_badge(state: DeliveryState) -> Markup {
         DeliveryState::NoRelay => badge(Tone::Neutral, "no relay"),
         DeliveryState::Unknown => badge(Tone::Neutral, "unknown"),
         DeliveryState::Unavailable => badge(Tone::Bad, "unavailable"),
-        DeliveryState::Paused | DeliveryState::Throttled | DeliveryState::Degraded => {
-            badge(Tone::Warn, state.as_str())
-        }
+        _ => badge(Tone::Warn, state.as_str()),
     }
 }
 

@@ -246,7 +246,7 @@ pub fn partitions(ahead: Option<Duration>) -> Finding {
     } else {
         format!("partitions cover only the next {hours} h; later messages go to the catch-all partition")
     };
-    let fix = "run `posthaste partitions --once --retention forever`, and schedule `posthaste partitions`";
+    let fix = "run `posthaste partitions --once --retention forever` (with `--partition day` or `month` if there is none yet), and schedule `posthaste partitions`";
     Finding::warning(check, message, fix)
 }
 

@@ -46,6 +46,7 @@ pub struct DestinationHealth {
 
 /// The summary of a [`DestinationHealth`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[non_exhaustive]
 pub enum DeliveryState {
     /// An operator paused it.
     Paused,

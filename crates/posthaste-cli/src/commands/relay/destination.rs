@@ -148,8 +148,7 @@ impl Planned {
                     .collect()
             }
             Err(failure) => {
-                let fix =
-                    "check that the destination is running, and its address, credentials and TLS settings";
+                let fix = "correct that on the server or in the destination's settings; if it is a connection error, check that the destination is running, and its address, credentials and TLS settings";
                 vec![self.label(Finding::error(check, failure.text(), failure.hint_or(fix)))]
             }
         }

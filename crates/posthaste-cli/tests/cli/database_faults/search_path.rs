@@ -58,9 +58,13 @@ fn postgres_uses_the_schema_that_psql_would() {
     posthaste(&url, "", &["migrate"]).succeeded();
     posthaste(&url, "", &["enqueue", "--event-type", "in-public"]).succeeded();
     for (url, options, schema) in &cases {
-        let published = posthaste(url, options, &["relay", "--drain"]).succeeded();
+        let ran = posthaste(url, options, &["relay", "--drain"]);
+        assert!(ran.code == 0 && ran.stderr.contains("public has an outbox too"), "{ran:?}");
+        let published = ran.stdout;
         assert!(published.lines().count() == 1 && published.contains(schema), "{schema}: {published}");
     }
+
+    doctor(&bed, &format!("--database-url {}", with_path("by_url"))).expect("search_path", "warning");
 
     postgres_sql(&url, "CREATE SCHEMA empty");
     for command in [&["migrate"][..], &["status"], &["relay", "--drain"]] {
