@@ -137,7 +137,7 @@ async fn the_state_is_unknown_without_reports_and_a_banner_shows_failures_as_tex
 
     relay
         .report(&store, |it| {
-            (it.outage, it.targets) = (Some(outage("<b>down")), vec![target("/<i>\u{202e}")])
+            (it.outage, it.targets) = (Some(outage("<b>down")), vec![target("/<i>\u{202e}")]);
         })
         .await;
     sleep(Duration::from_secs(6)).await;
