@@ -41,7 +41,7 @@ impl Admin for PostgresStore {
                 tracing::warn!(%error, "the enqueue function was not installed; only SQL producers use it");
             }
         }
-        if let Err(error) = self.current().add_relay_health().await {
+        if let Err(error) = self.current().try_add_relay_health().await? {
             tracing::warn!(%error, "relay-health was not added; relays work without it");
         }
         Ok(applied)

@@ -7,6 +7,7 @@ use tokio_postgres::types::Type;
 use uuid::Uuid;
 
 use crate::connection::Use;
+use crate::error::Failure;
 use crate::store::{Inner, PostgresStore};
 use crate::value::{duration, text};
 
@@ -37,8 +38,13 @@ impl Inner {
 
     /// Returns `false`, without taking a lock, if the column exists.
     pub(crate) async fn add_relay_health(&self) -> Result<bool, Error> {
+        self.try_add_relay_health().await?
+    }
+
+    /// The inner error is the server's refusal, such as a lock timeout. The outer one is a failure to ask.
+    pub(crate) async fn try_add_relay_health(&self) -> Result<Result<bool, Error>, Error> {
         if self.relay_health().await?.applied {
-            return Ok(false);
+            return Ok(Ok(false));
         }
         let doing = "adding relay-health";
         let session = self.session(Use::Other, doing).await?;
@@ -46,7 +52,10 @@ impl Inner {
         let sql = format!("{LOCK_TIMEOUT}; {}", self.relay_health_sql());
         let added = session.within(session.client().batch_execute(&sql)).await;
         let grants = format!("ownership of {}", self.table.qualified("relay"));
-        session.done(added).map(|()| true).map_err(|failure| failure.into_error(doing, &grants))
+        let Err(failure) = session.done(added) else { return Ok(Ok(true)) };
+        let is_refusal = matches!(&failure, Failure::Driver(error) if error.code().is_some());
+        let error = failure.into_error(doing, &grants);
+        if is_refusal { Ok(Err(error)) } else { Err(error) }
     }
 
     pub(crate) async fn relay_reports(&self) -> Result<Vec<StoredReport>, Error> {

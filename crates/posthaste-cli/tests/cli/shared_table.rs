@@ -66,8 +66,9 @@ pub(crate) fn relays_that_serve_different_destinations_work_through_the_same_lan
     let status = bed.status();
     for name in ["audit", "rabbit"] {
         let lanes = &status["lanes"]["total"];
-        let expected = json!({"name": name, "paused_for_seconds": null, "relays": 1, "lanes": lanes});
-        assert_eq!(destination(bed, name), expected);
+        let found = destination(bed, name);
+        let shown = ["name", "paused_for_seconds", "relays", "lanes"].map(|field| &found[field]);
+        assert_eq!(json!(shown), json!([name, null, 1, lanes]));
     }
     let served: Vec<_> =
         status["relays"].as_array().unwrap().iter().map(|relay| &relay["destinations"]).collect();

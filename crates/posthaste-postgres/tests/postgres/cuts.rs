@@ -520,7 +520,7 @@ async fn a_renewal_that_changes_nothing_and_a_read_take_few_statements() {
     let held = bed.lanes(relay).await;
     let before = bed.cutter.statements();
     assert_eq!(bed.lanes(relay).await, held);
-    assert_eq!(bed.cutter.statements() - before, 4, "begin, renew, look, commit");
+    assert_eq!(bed.cutter.statements() - before, 5, "begin, renew, lanes, live relays, commit");
 
     let mut producer = connect(&bed.cutter.url()).await;
     let read = async || {

@@ -96,7 +96,7 @@ fn cancel_reports_messages_in_flight_and_unknown_ids() {
     let expected = json!({
         "action": "cancel", "dry_run": false, "matched": 1, "changed": 1, "dead": 0, "may_be_in_flight": 1,
         "skipped": [{ "id": UNKNOWN_ID, "state": null, "reason": "was not found" }],
-        "warnings": null, "limit_reached": false, "complete": true,
+        "warnings": null, "limit_reached": false, "complete": true, "locked": 0,
     });
     assert_eq!(report, expected);
 }
@@ -107,7 +107,7 @@ fn a_failed_batch_reports_what_was_changed_before_it() {
     every_state(&db);
     db.sql("CREATE TRIGGER keep BEFORE DELETE ON outbox WHEN OLD.event_type = 'bad.b' BEGIN SELECT RAISE(ABORT, 'audited'); END");
     let ran = run(&db, "discard --all --rate 10 --json");
-    let report = &json_lines(&ran.failed_with(1, &["audited"]).stdout)[0];
+    let report = &json_lines(&ran.failed_with(1, &["a trigger refused the change"]).stdout)[0];
     assert_eq!((&report["changed"], &report["complete"]), (&json!(1), &json!(false)));
     assert_eq!(listed(&db, "--state dead"), "bad.b bad.c");
 }

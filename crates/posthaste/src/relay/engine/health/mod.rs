@@ -314,11 +314,14 @@ impl Health {
         let (mut history, is_blamed) = self.judge(attempt, class, scope, now);
         let was_owed = std::mem::take(&mut history.is_owed);
         if is_blamed {
+            // A restart of the server also loses requests that later ones overtake, so one such failure is not enough.
+            let could_count = counts_if_blamed(error, policy);
+            history.is_owed = could_count && is_outage && history.failures == 1;
             self.messages.insert(attempt.record.id, history);
             if history.failures == 2 {
                 self.messages.add_poison(now);
             }
-            if counts_if_blamed(error, policy) {
+            if could_count && !history.is_owed {
                 return Verdict::Count(
                     1 + u32::from(was_owed && !policy.is_exhausted(attempt.record.attempt())),
                 );
