@@ -52,7 +52,8 @@ def test_a_partitioned_table_with_a_long_qualified_name(db):
     schema = "Not in search_path" if db.dialect == "postgres" else db.url.database
     db.table = f"{schema}." + "It's $enqueue$ {outbox}".ljust(63, "x")
     db.migrate("--partition", "month")
-    assert_enqueues(db, re.search(r"^CREATE.* (?:FUNCTION|PROCEDURE) (?:/\*.*\*/ )?(.*)\($", db.migrate("--print", *ADD).stdout, re.MULTILINE)[1])
+    printed = db.migrate("--print", *ADD).stdout
+    assert_enqueues(db, re.search(r"^CREATE.* (?:FUNCTION|PROCEDURE) (?:/\*.*\*/ )?(.*)\($", printed, re.MULTILINE)[1])
 
 
 @on(*SERVERS)
