@@ -75,7 +75,8 @@ pub(crate) fn relays_that_serve_different_destinations_work_through_the_same_lan
     assert!(served.contains(&&json!(["audit"])) && served.contains(&&json!(["rabbit"])), "{served:?}");
     // Each sweep counts unrouted messages again, so the figure can be briefly off.
     let text = Asked::until_there_is("the count", || {
-        Some(bed.ok(&["status"])).filter(|text| text.contains("unrouted  1"))
+        let is_count = |line: &str| line.split_whitespace().take(2).eq(["unrouted", "1"]);
+        Some(bed.ok(&["status"])).filter(|text| text.lines().any(is_count))
     });
     assert!(text.contains("audit"), "{text}");
     stop(audit);
