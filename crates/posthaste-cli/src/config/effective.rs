@@ -15,7 +15,7 @@ use crate::destinations::setting::{holds_secret, table_entry};
 use crate::output::Output;
 
 /// Options that behave differently when they are set, even to their default value.
-const SIGNIFICANT_WHEN_SET: [&str; 2] = ["to", "max_attempts"];
+const SIGNIFICANT_WHEN_SET: [&str; 3] = ["to", "max_attempts", "settle_linger"];
 
 /// Prints every setting with where it comes from. What has no value is a comment.
 pub(crate) fn print(output: &mut Output, command: &Command, sources: &Sources) -> io::Result<()> {

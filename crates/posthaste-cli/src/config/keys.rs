@@ -40,6 +40,7 @@ pub(crate) const KEYS: &[Key] = &[
     relay("lease"),
     relay("publish_timeout"),
     relay("drain_timeout"),
+    relay("poll_interval"),
     relay("idle_poll"),
     relay("upkeep_every"),
     relay("fail_fast"),

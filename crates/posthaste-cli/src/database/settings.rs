@@ -56,7 +56,7 @@ pub(crate) struct ListenArgs {
     #[arg(long, value_name = "FILE", env = "POSTHASTE_LISTEN_URL_FILE")]
     listen_url_file: Option<String>,
 
-    /// Disable LISTEN and poll every --idle-poll; overrides --listen-url
+    /// Disable LISTEN and only poll; overrides --listen-url
     #[arg(long, env = "POSTHASTE_NO_LISTEN")]
     pub(crate) no_listen: bool,
 }

@@ -135,10 +135,12 @@ impl RelayBuilder {
         self
     }
 
-    /// How long to collect outcomes into a batch. Under load the relay waits up to ten times as long. Zero disables the
-    /// wait. Default: 2 ms.
+    /// How long to collect outcomes into a batch. The wait ends early when nothing is left to publish, and zero disables it.
+    ///
+    /// If this is not set, it is 2 ms when something waits for an outcome, such as a retry. Other outcomes are then
+    /// collected for four times the [`poll_interval`](Self::poll_interval).
     pub fn settle_linger(mut self, linger: Duration) -> Self {
-        self.settings.settle_linger = linger;
+        self.settings.settle_linger = Some(linger);
         self
     }
 
@@ -161,7 +163,18 @@ impl RelayBuilder {
         self
     }
 
-    /// Polling interval while the relay is idle. Default: 500 ms.
+    /// Polling interval while messages are arriving, which trades load on the database for latency. Default: 25 ms.
+    ///
+    /// A message waits half of it on average, unless a notification or [`Receipt::wake`](crate::Receipt::wake) announces it.
+    /// Backlogs and retries do not wait for it. Outcomes are persisted every four intervals, so a crash repeats the messages
+    /// of that period too. Use 2 ms for the lowest latency. The interval is at least 1 ms and at most
+    /// [`idle_poll`](Self::idle_poll).
+    pub fn poll_interval(mut self, interval: Duration) -> Self {
+        self.settings.poll_interval = interval;
+        self
+    }
+
+    /// Polling interval after a second without messages. Default: 500 ms.
     pub fn idle_poll(mut self, interval: Duration) -> Self {
         self.settings.idle_poll = interval;
         self

@@ -41,12 +41,13 @@ pub(super) struct Settings {
     pub(super) window_rows: usize,
     pub(super) window_bytes: usize,
     pub(super) settle_batch: usize,
-    pub(super) settle_linger: Duration,
+    pub(super) settle_linger: Option<Duration>,
     pub(super) lease: Duration,
     pub(super) publish_timeout: Duration,
     pub(super) grace_period: Duration,
     pub(super) fixed_concurrency: bool,
     pub(super) drain_timeout: Duration,
+    pub(super) poll_interval: Duration,
     pub(super) idle_poll: Duration,
     pub(super) retries: RetryPolicies,
     pub(super) on_dead: DeadPolicy,
@@ -96,12 +97,13 @@ impl Default for Settings {
             window_rows: 4_096,
             window_bytes: 64 * 1024 * 1024,
             settle_batch: 1_000,
-            settle_linger: Duration::from_millis(2),
+            settle_linger: None,
             lease: Duration::from_secs(10),
             publish_timeout: Duration::from_secs(10),
             grace_period: Duration::from_hours(24),
             fixed_concurrency: false,
             drain_timeout: Duration::from_secs(30),
+            poll_interval: Duration::from_millis(25),
             idle_poll: Duration::from_millis(500),
             retries: RetryPolicies::default(),
             on_dead: DeadPolicy::default(),
@@ -141,10 +143,11 @@ impl Settings {
                 return Err(Error::invalid_input(format!("{name} is 0; it must be greater than zero")));
             }
         }
-        for (name, duration) in durations
-            .into_iter()
-            .chain([("settle_linger", self.settle_linger), ("grace_period", self.grace_period)])
-        {
+        for (name, duration) in durations.into_iter().chain([
+            ("settle_linger", self.settle_linger.unwrap_or_default()),
+            ("poll_interval", self.poll_interval),
+            ("grace_period", self.grace_period),
+        ]) {
             if duration > MAX_DELAY {
                 return Err(Error::invalid_input(format!("{name} is longer than ten years")));
             }

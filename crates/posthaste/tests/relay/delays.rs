@@ -15,7 +15,7 @@ async fn a_delayed_message_is_published_when_its_time_has_come() {
     let _relay = start(relay(&store, &publisher));
     within(secs(91), publisher.log().until_published(1)).await;
     let waited = publisher.log().calls()[0].began - began;
-    assert!(waited >= secs(90) && waited <= millis(90_401), "published after {waited:?}");
+    assert!(waited >= secs(90) && waited <= millis(90_501), "published after {waited:?}");
 }
 
 #[tokio::test(start_paused = true)]

@@ -93,8 +93,8 @@ async fn what_waits_for_a_destination_that_is_away_is_not_read_again_and_again()
     let running = start(two.relay(&store).window_rows(256));
     within(secs(30), store.until(|store| store.records_read() >= 1_500)).await;
     for place in 0..100 {
-        let late = enqueue_one(&store, to_b().aggregate("ours", place));
-        within(secs(1), store.until(|store| state(store, late) == State::Processed)).await;
+        enqueue_one(&store, to_b().aggregate("ours", place));
+        within(secs(1), two.b.log().until_published(place + 1)).await;
     }
     assert!(store.records_read() < 4_500, "{} records for 2,100", store.records_read());
     assert!(store.calls(Op::Read) < 1_000, "{} reads", store.calls(Op::Read));

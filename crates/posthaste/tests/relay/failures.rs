@@ -115,7 +115,7 @@ async fn the_rest_follows_when_the_first_message_got_through() {
     events.until_count("paused", 3).await;
     publisher.otherwise(Step::Publish);
     events.until("resumed").await;
-    within(millis(100), store.until_settled()).await;
+    within(millis(100), publisher.log().until_published(100)).await;
     assert_eq!(events.count("resumed"), 1, "the observer is told once");
 }
 

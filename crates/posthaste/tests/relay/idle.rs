@@ -118,7 +118,7 @@ async fn wake_ups_without_work_do_not_make_the_relay_spin() {
         pass(millis(10)).await;
     }
     let reads = store.calls(Op::Read) - before;
-    assert!(reads <= 250, "{reads} reads for 100 wake-ups");
+    assert!(reads <= 105, "{reads} reads for 100 wake-ups");
 }
 
 #[tokio::test(start_paused = true)]
@@ -168,7 +168,7 @@ async fn a_message_that_comes_to_an_idle_relay_is_published_within_the_idle_inte
 }
 
 #[tokio::test(start_paused = true)]
-async fn messages_that_follow_one_another_are_found_at_once() {
+async fn messages_that_follow_one_another_are_found_within_the_poll_interval() {
     let bell = Waker::default();
     let (store, publisher) = (outbox(4).with_bell(&bell), ScriptedPublisher::default());
     let _relay = start(relay(&store, &publisher));
@@ -177,7 +177,7 @@ async fn messages_that_follow_one_another_are_found_at_once() {
     for round in 2..=20 {
         pass(millis(3)).await;
         enqueue_one(&store, keyed(round));
-        within(millis(10), publisher.log().until_published(round)).await;
+        within(millis(25), publisher.log().until_published(round)).await;
     }
 }
 
@@ -215,5 +215,21 @@ async fn a_commit_wakes_every_relay_of_the_process() {
         pass(secs(30)).await;
         enqueue_loose(&store, 24);
         within(millis(10), publisher.log().until_published(round * 24)).await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_relay_that_is_reading_misses_no_wake_up_that_another_relay_takes() {
+    let (store, publisher) = (outbox(2), ScriptedPublisher::default());
+    let views = [store.other_view(), store.other_view(), store.other_view()];
+    let _relays: Vec<_> =
+        views.iter().map(|view| start(relay(view, &publisher).idle_poll(secs(600)))).collect();
+    views.iter().for_each(|view| view.slow_down(Op::Read, millis(100)));
+    for round in 1..=10 {
+        pass(secs(30)).await;
+        enqueue_loose(&store, 10);
+        pass(millis(50)).await;
+        enqueue_loose(&store, 10);
+        within(millis(200), publisher.log().until_published(round * 20)).await;
     }
 }

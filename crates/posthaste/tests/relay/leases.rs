@@ -437,7 +437,7 @@ async fn lanes_are_given_back_at_once_when_a_relay_stops() {
     assert_eq!(first.memory().messages().len(), ids.len());
     let second = first.other_view();
     let _next = start(relay(&second, &publisher).lease(secs(600)));
-    within(millis(100), second.until_settled()).await;
+    within(millis(200), second.until_settled()).await;
     assert_eq!(publisher.log().calls().len(), ids.len(), "what had not started was left to the next relay");
 }
 

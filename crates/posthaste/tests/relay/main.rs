@@ -18,6 +18,7 @@ mod isolation;
 mod late_commits;
 mod leases;
 mod levels;
+mod load;
 mod partial_failures;
 mod pausing;
 mod ready;

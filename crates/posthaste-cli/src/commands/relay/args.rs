@@ -133,10 +133,14 @@ pub(crate) struct Limits {
     #[arg(default_value = "1000", value_parser = at_least_one, allow_hyphen_values = true)]
     settle_batch: NonZeroUsize,
 
-    /// Time to wait for more outcomes before recording a batch
+    /// Time to wait for more outcomes before recording a batch. Unless this is set, outcomes that nothing waits for
+    /// are collected for four times --poll-interval instead
     #[arg(long, value_name = "TIME", env = "POSTHASTE_SETTLE_LINGER")]
     #[arg(default_value = "2ms", value_parser = durations::parse, allow_hyphen_values = true)]
     settle_linger: Duration,
+
+    #[arg(skip)]
+    settle_linger_is_set: bool,
 
     /// Lease duration. After a crash, another relay takes over within this time
     #[arg(long, value_name = "TIME", env = "POSTHASTE_LEASE")]
@@ -152,6 +156,12 @@ pub(crate) struct Limits {
     #[arg(long, value_name = "TIME", env = "POSTHASTE_DRAIN_TIMEOUT")]
     #[arg(default_value = "30s", value_parser = durations::parse, allow_hyphen_values = true)]
     drain_timeout: Duration,
+
+    /// Polling interval while messages are arriving, at most --idle-poll. A longer one puts less load on the database,
+    /// and 2ms gives the lowest latency
+    #[arg(long, value_name = "TIME", env = "POSTHASTE_POLL_INTERVAL")]
+    #[arg(default_value = "25ms", value_parser = durations::parse, allow_hyphen_values = true)]
+    poll_interval: Duration,
 
     /// Polling interval while idle
     #[arg(long, value_name = "TIME", env = "POSTHASTE_IDLE_POLL")]
@@ -263,9 +273,10 @@ impl Until {
 }
 
 impl RelayArgs {
-    /// Reads secrets from their files, and records whether the attempt limit is explicit.
+    /// Reads secrets from their files, and records which settings are explicit.
     pub(crate) fn resolve(&mut self, sources: &Sources) -> Result<(), Failure> {
         self.failures.max_attempts_is_set = sources.is_set("max_attempts");
+        self.limits.settle_linger_is_set = sources.is_set("settle_linger");
         if let Some(to) = sources.secret("to", "to_file")? {
             self.to = to;
         }
@@ -302,6 +313,8 @@ impl RelayArgs {
             OnDead::Skip => DeadPolicy::Skip,
             OnDead::Park => DeadPolicy::Park,
         };
+        let builder =
+            if limits.settle_linger_is_set { builder.settle_linger(limits.settle_linger) } else { builder };
         builder
             .name(limits.name.clone().unwrap_or_else(host_and_process))
             .max_in_flight(limits.max_in_flight.get())
@@ -310,10 +323,10 @@ impl RelayArgs {
             .window_rows(limits.window_rows.get())
             .window_bytes(limits.window_bytes.get())
             .settle_batch(limits.settle_batch.get())
-            .settle_linger(limits.settle_linger)
             .lease(limits.lease)
             .publish_timeout(limits.publish_timeout)
             .drain_timeout(limits.drain_timeout)
+            .poll_interval(limits.poll_interval)
             .idle_poll(limits.idle_poll)
             .upkeep_every(limits.upkeep_every)
             .retry(self.retry(&DestinationArgs::default()))

@@ -1,6 +1,9 @@
 //! The loop that turns results into the engine's inputs, and its actions into tasks.
 
+use std::future::poll_fn;
+use std::pin::Pin;
 use std::sync::Arc;
+use std::task::Poll;
 use std::time::Duration;
 
 use tokio::task::{JoinError, JoinSet};
@@ -20,7 +23,7 @@ use crate::relay::engine::protocol::{Action, AttemptResult, Goal, Input, Notice}
 use crate::relay::events::{Event, ReleaseReason};
 use crate::relay::failpoint;
 use crate::relay::settings::Retain;
-use crate::store::{RelayId, SettleReport, SettleRequest, Settlement};
+use crate::store::{RelayId, SettleReport, SettleRequest, Settlement, Store};
 
 /// The loop runs at least this often, which health checks rely on.
 const MAX_SLEEP: Duration = Duration::from_secs(1);
@@ -70,6 +73,7 @@ impl EventLoop {
         }
         stop.mark_changed();
         grants.mark_changed();
+        let mut notification = shared.store.rung();
         loop {
             failpoint::turn().await;
             let now = self.step(&mut actions);
@@ -86,7 +90,10 @@ impl EventLoop {
                 Some(result) = self.publishing.next() => self.on_attempts(result),
                 result = result_of(&mut self.setting_idle) => self.on_idle_set(&result),
                 Some(Ok((to, succeeded))) = self.probing.join_next() => self.input(Input::Probed(to, succeeded)),
-                () = shared.store.rung(), if self.engine.wants_notification(now) => self.input(Input::Notified),
+                () = &mut notification, if self.engine.wants_notification(now) => {
+                    notification = next_notification(&*shared.store).await;
+                    self.input(Input::Notified);
+                }
                 () = sleep_until(wake_at.into()) => {}
             }
         }
@@ -255,4 +262,17 @@ impl EventLoop {
         }
         self.input(Input::IdleSet(result.is_ok()));
     }
+}
+
+/// Starts to wait for a notification, so that none is missed during a fetch while another relay shares the store. Pending
+/// ones are dropped, because the fetch that follows covers them.
+async fn next_notification(store: &dyn Store) -> Pin<Box<dyn Future<Output = ()> + Send + '_>> {
+    let mut next = store.rung();
+    for _ in 0..2 {
+        if poll_fn(|context| Poll::Ready(next.as_mut().poll(context).is_pending())).await {
+            break;
+        }
+        next = store.rung();
+    }
+    next
 }

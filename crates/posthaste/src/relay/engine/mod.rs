@@ -10,6 +10,7 @@ mod drain;
 mod fetch;
 mod health;
 mod idle;
+mod linger;
 mod ownership;
 pub(super) mod protocol;
 mod settle;
@@ -25,6 +26,7 @@ use self::drain::Drain;
 use self::fetch::{Fetcher, RowState, Scope, Verdict};
 use self::health::{Verdict as Failure, requested_delay};
 use self::idle::IdleFlag;
+use self::linger::Linger;
 use self::ownership::Ownership;
 use self::protocol::{Action, Attempt, AttemptResult, Goal, Group, Input, Notice, Status, Ticket};
 use self::settle::{Settler, Unsettled};
@@ -86,7 +88,7 @@ impl Engine {
             fetch_backoff: Backoff::default(),
             buffer: Buffer::new(&config),
             dispatcher: Dispatcher::new(config.clone(), now),
-            settler: Settler::new(settings, now),
+            settler: Settler::new(Linger::new(&config), settings.settle_batch, now),
             idle: IdleFlag::new(now),
             actions: Vec::new(),
             config,
@@ -107,7 +109,7 @@ impl Engine {
                 self.idle.finished(succeeded, now);
                 // Producers did not notify for what they enqueued before they saw the flag.
                 if succeeded {
-                    self.fetcher.notify(now);
+                    self.fetcher.poll_soon(now);
                 }
             }
             Input::Notified => self.fetcher.notify(now),
@@ -283,6 +285,7 @@ impl Engine {
 
     fn on_lease(&mut self, leases: &Leases, deadline: Instant, now: Instant) {
         let (lost, acquired) = self.ownership.renew(leases, deadline);
+        self.fetcher.set_total_lanes(self.ownership.total_lanes());
         self.lose_lanes(&lost);
         for lease in &acquired {
             self.reset_lane(lease.lane);
@@ -303,7 +306,7 @@ impl Engine {
         if !acquired.is_empty() {
             let from_expired = acquired.iter().filter(|lease| lease.from_expired).count();
             self.report(Notice::LanesAcquired { lanes: acquired.len(), from_expired });
-            self.fetcher.notify(now);
+            self.fetcher.poll_soon(now);
         }
         self.ownership.rebalance(&leases.shares).into_iter().for_each(|lane| self.reset_lane(lane));
     }
@@ -317,6 +320,8 @@ impl Engine {
         let tokens =
             self.destinations().map(|to| self.ownership.active_token(lane, to).filter(|_| is_reading));
         self.fetcher.reset_lane(lane, tokens.collect(), &mut self.buffer);
+        // A lane is released only when its outcomes are persisted.
+        self.settler.hurry();
     }
 
     fn cancel_attempts(&mut self, lane: Lane) {
@@ -571,6 +576,9 @@ impl Engine {
         if !matches!(outcome, Outcome::Released { .. }) {
             self.buffer.drop_payload(attempt.ticket.id);
         }
+        // The key of such a record goes on, or its lane is released, only when the table shows the outcome.
+        let is_urgent = outcome != Outcome::Processed
+            || self.buffer.get(attempt.ticket).is_some_and(|record| record.scheduled || record.outdated);
         let settlement = Settlement { record: attempt.record_ref(), outcome };
         self.settler.push(
             Unsettled {
@@ -582,10 +590,16 @@ impl Engine {
             },
             now,
         );
+        if is_urgent {
+            self.settler.hurry();
+        }
     }
 
     fn start_settle(&mut self, now: Instant) {
-        let flush = self.buffer.in_flight() == 0 && self.destinations().all(|to| !self.buffer.has_ready(to))
+        let is_quiet =
+            self.buffer.in_flight() == 0 && self.destinations().all(|to| !self.buffer.has_ready(to));
+        let is_running = matches!(self.lifecycle, Lifecycle::Running);
+        let flush = is_quiet && (!is_running || self.settler.is_urgent())
             || matches!(self.lifecycle, Lifecycle::Stopping(_))
             || self.dispatcher.recovery().is_isolating(now);
         self.actions.extend(self.settler.next_batch(flush, now).map(Action::Settle));
@@ -598,7 +612,7 @@ impl Engine {
                 self.actions.push(Action::RenewLease);
             }
         }
-        for settled in self.settler.succeeded(now) {
+        for settled in self.settler.succeeded() {
             let (ticket, record) = (settled.ticket, settled.settlement.record);
             self.dispatcher.recovery().resolved(ticket);
             if report.stale_tokens.contains(&(record.lane, record.token)) {

@@ -4,17 +4,13 @@ use std::collections::VecDeque;
 use std::time::{Duration, Instant};
 
 use super::backoff::Backoff;
+use super::linger::Linger;
 use super::protocol::Ticket;
 use crate::error::{Error, ErrorKind};
 use crate::health::{RelayReport, UnsettledMessage};
 use crate::record::Key;
-use crate::relay::settings::Settings;
 use crate::store::{RecordRef, Settlement};
 
-/// A statement costs the database about as much as this many more outcomes in another statement.
-const OUTCOMES_PER_STATEMENT: usize = 8;
-/// Under load, the linger time grows up to this factor.
-const MAX_LINGER_FACTOR: usize = 10;
 /// The pause between the steps of the search for a refused row.
 const SEARCH_PAUSE: Duration = Duration::from_millis(5);
 const MAX_UNPROVEN_KEYS: usize = 2;
@@ -68,15 +64,14 @@ pub(super) struct Settler {
     /// Nothing was written since a batch was refused, so the database may refuse every row.
     is_all_refused: bool,
     max_batch: usize,
-    /// From this many outcomes on, the linger time is not extended: they occupy too much of the buffer.
-    enough: usize,
-    linger: Duration,
+    linger: Linger,
     lingering_since: Instant,
-    previous_batch: usize,
+    /// Something waits for one of the outcomes in `waiting`.
+    is_hurried: bool,
 }
 
 impl Settler {
-    pub(super) fn new(settings: &Settings, now: Instant) -> Self {
+    pub(super) fn new(linger: Linger, max_batch: usize, now: Instant) -> Self {
         Self {
             waiting: VecDeque::new(),
             parts: VecDeque::new(),
@@ -89,11 +84,10 @@ impl Settler {
             search_at: None,
             rejected_since: None,
             is_all_refused: false,
-            max_batch: settings.settle_batch,
-            enough: (settings.window_rows / 8).clamp(1, settings.settle_batch),
-            linger: settings.settle_linger,
+            max_batch,
+            linger,
             lingering_since: now,
-            previous_batch: 0,
+            is_hurried: false,
         }
     }
 
@@ -138,13 +132,22 @@ impl Settler {
     }
 
     pub(super) fn push(&mut self, outcome: Unsettled, now: Instant) {
-        if self.waiting.is_empty() && self.batch.is_empty() {
-            (self.lingering_since, self.previous_batch) = (now, 0);
+        if self.waiting.is_empty() {
+            (self.lingering_since, self.is_hurried) = (now, false);
         }
         match self.refused.iter_mut().find(|refused| refused.key.is_some() && refused.key == outcome.key) {
             Some(refused) => refused.outcomes.push_back(outcome),
             None => self.waiting.push_back(outcome),
         }
+    }
+
+    /// Something waits for the outcomes that are queued now.
+    pub(super) fn hurry(&mut self) {
+        self.is_hurried = true;
+    }
+
+    pub(super) fn is_urgent(&self) -> bool {
+        self.is_hurried || self.linger.is_urgent(self.waiting.len())
     }
 
     /// Removes and returns the matching outcomes that have not been sent.
@@ -192,10 +195,8 @@ impl Settler {
         if !self.parts.is_empty() {
             return self.search_at.or(Some(self.lingering_since));
         }
-        let load =
-            if self.waiting.len() < self.enough { self.previous_batch / OUTCOMES_PER_STATEMENT } else { 1 };
-        let factor = u32::try_from(load.clamp(1, MAX_LINGER_FACTOR)).unwrap_or(1);
-        let lingering = (!self.waiting.is_empty()).then(|| self.lingering_since + self.linger * factor);
+        let linger = self.linger.duration(self.is_urgent());
+        let lingering = (!self.waiting.is_empty()).then(|| self.lingering_since + linger);
         lingering.into_iter().chain(self.retry_at()).min()
     }
 
@@ -228,10 +229,9 @@ impl Settler {
         }
     }
 
-    pub(super) fn succeeded(&mut self, now: Instant) -> Vec<Unsettled> {
+    pub(super) fn succeeded(&mut self) -> Vec<Unsettled> {
         (self.in_flight, self.backoff, self.search_at) = (false, Backoff::default(), None);
         (self.rejected_since, self.is_all_refused) = (None, false);
-        (self.lingering_since, self.previous_batch) = (now, self.batch.len());
         if std::mem::take(&mut self.source) == Source::Refused
             && let Some(Refused { mut outcomes, .. }) = self.refused.pop_front()
         {
@@ -289,6 +289,7 @@ impl Settler {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::relay::config::Config;
     use crate::{Lane, MessageId, Outcome, Position};
 
     fn outcome(sequence: i64, key: &str) -> Unsettled {
@@ -299,28 +300,31 @@ mod tests {
         Unsettled { ticket: Ticket { id, serial: 0 }, to: 0, key, settlement, is_awaited: false }
     }
 
-    /// How long one outcome waits after a batch of this size.
-    fn wait_after(outcomes: i64, window_rows: usize) -> Duration {
-        let now = crate::clock::test_instant();
-        let mut settler = Settler::new(&Settings { window_rows, ..Settings::default() }, now);
-        (0..outcomes).for_each(|sequence| settler.push(outcome(sequence, "a"), now));
-        assert!(settler.next_batch(true, now).is_some());
-        settler.push(outcome(outcomes, "a"), now);
-        settler.succeeded(now);
-        settler.timeout().unwrap() - now
+    fn settler(now: Instant) -> Settler {
+        Settler::new(Linger::new(&Config::with_window(4_096)), 1_000, now)
     }
 
     #[test]
-    fn outcomes_linger_longer_under_load() {
-        let millis = Duration::from_millis;
-        assert_eq!([1, 15, 40, 500].map(|outcomes| wait_after(outcomes, 4_096)), [2, 2, 10, 20].map(millis));
-        assert_eq!(wait_after(500, 8), millis(2), "but not in a small buffer");
+    fn only_the_batch_that_something_waits_for_is_hurried() {
+        let now = crate::clock::test_instant();
+        let mut settler = settler(now);
+        let waits = [true, false].map(|is_hurried| {
+            settler.push(outcome(1, "a"), now);
+            if is_hurried {
+                settler.hurry();
+            }
+            let at = settler.timeout().unwrap();
+            assert!(settler.next_batch(false, now).is_none() && settler.next_batch(false, at).is_some());
+            settler.succeeded();
+            at - now
+        });
+        assert_eq!(waits, [2, 100].map(Duration::from_millis));
     }
 
     #[test]
     fn a_refused_row_holds_back_only_the_later_outcomes_of_its_key() {
         let (mut now, random) = (crate::clock::test_instant(), &mut fastrand::Rng::with_seed(1));
-        let mut settler = Settler::new(&Settings::default(), now);
+        let mut settler = settler(now);
         (0..)
             .zip(["a", "b", "a", "b", "a", "c", "a"])
             .for_each(|(n, key)| settler.push(outcome(n, key), now));
@@ -332,9 +336,8 @@ mod tests {
                 if batch.iter().any(|one| one.record.position.major == refused) {
                     settler.failed(&Error::new(ErrorKind::Database, "refused"), now, random);
                 } else {
-                    written.extend(
-                        settler.succeeded(now).iter().map(|one| one.settlement.record.position.major),
-                    );
+                    written
+                        .extend(settler.succeeded().iter().map(|one| one.settlement.record.position.major));
                 }
             }
             written

@@ -354,14 +354,21 @@ impl Store for TappedStore {
     }
 
     async fn rung(&self) {
-        let is_asked_to_fail = self.tap.borrow().once.iter().any(|(op, _)| *op == Op::Rung);
+        let mut tap = self.tap.subscribe();
+        let notified = async {
+            match &self.bell {
+                Some(bell) => bell.woken().await,
+                None => self.memory.rung().await,
+            }
+        };
+        let is_asked_to_fail = tokio::select! {
+            biased;
+            _ = tap.wait_for(|tap| tap.once.iter().any(|(op, _)| *op == Op::Rung)) => true,
+            () = notified => false,
+        };
         if is_asked_to_fail {
             self.begin(Op::Rung);
             panic!("injected into rung");
-        }
-        match &self.bell {
-            Some(bell) => bell.woken().await,
-            None => self.memory.rung().await,
         }
     }
 }

@@ -139,6 +139,11 @@ impl LaneReader {
         !self.tail.is_at_end()
     }
 
+    /// Whether the next poll will search again for due rows that an earlier search had to skip.
+    pub(super) fn may_have_due_rows(&self) -> bool {
+        self.due.is_woken()
+    }
+
     /// Whether the tail has work that need not wait for the next poll. `exhaustive`: there will be no poll.
     pub(super) fn has_tail_work(&self, capacities: &[Option<Capacity>], exhaustive: bool) -> bool {
         let can_release =

@@ -24,7 +24,7 @@ use hashbrown::HashMap;
 use self::deferred::Cursor;
 use self::job::{Job, LanePage, LanePlan, PageShape, Schedule, sparse_lanes};
 use self::lane::{Intake, LaneReader};
-use self::poll::Poll;
+use self::poll::{Poll, Polled};
 pub(super) use self::probe::{Probe, Verdict};
 use self::revision::RevisionCheck;
 use self::sweep::SweepPacer;
@@ -111,6 +111,8 @@ pub(super) struct Fetcher {
     /// Whether a revision has changed since this was last asked.
     is_revised: bool,
     poll: Poll,
+    /// The lanes of the outbox, whoever holds them.
+    total_lanes: usize,
     sweep: SweepPacer,
     page_bytes: usize,
     last_duration: Duration,
@@ -133,7 +135,8 @@ impl Fetcher {
             retired: Vec::new(),
             stopped: Vec::new(),
             is_revised: false,
-            poll: Poll::new(config.settings.idle_poll, now),
+            poll: Poll::new(config.settings.poll_interval, config.settings.idle_poll, now),
+            total_lanes: 0,
             sweep: SweepPacer::new(now),
             page_bytes: usize::MAX,
             last_duration: Duration::ZERO,
@@ -151,7 +154,7 @@ impl Fetcher {
     }
 
     pub(super) fn is_idle(&self) -> bool {
-        self.poll.is_idle()
+        self.has_lanes() && self.poll.is_idle()
     }
 
     /// Whether a notification would bring the next fetch forward.
@@ -177,7 +180,16 @@ impl Fetcher {
     }
 
     pub(super) fn notify(&mut self, now: Instant) {
-        self.poll.hint(now);
+        self.poll.notified(now);
+    }
+
+    /// Rows may be waiting for which there will be no notification.
+    pub(super) fn poll_soon(&mut self, now: Instant) {
+        self.poll.soon(now);
+    }
+
+    pub(super) fn set_total_lanes(&mut self, lanes: usize) {
+        self.total_lanes = lanes;
     }
 
     pub(super) fn expect_retry(&mut self, at: Instant) {
@@ -210,7 +222,7 @@ impl Fetcher {
     /// Rows that were left to the next sweep have become deliverable.
     pub(super) fn hurry_sweep(&mut self, now: Instant) {
         self.sweep.hurry();
-        self.poll.hint(now);
+        self.poll.soon(now);
     }
 
     /// Whether an operator has changed the revision of a lane since the last call.
@@ -559,10 +571,13 @@ impl Fetcher {
         let took = took.min(MAX_FETCH_COST);
         self.min_duration = self.min_duration.min(took);
         if plan.is_poll {
-            self.poll.polled(!is_productive, now);
+            let relays = u32::try_from(self.total_lanes / self.lanes.len().max(1)).unwrap_or(1).max(1);
+            self.poll.polled(Polled { began: plan.began, found_work: is_productive, relays }, now);
+        } else if is_productive {
+            self.poll.found_backlog(now);
         }
-        if is_productive {
-            self.poll.found_work(now);
+        if is_productive && self.lanes.values().any(LaneReader::may_have_due_rows) {
+            self.poll.soon(now);
         }
         if plan.job == Job::Sweep {
             self.sweep.fetched(plan.lanes.len(), shape.rows, took, self.last_duration, now);

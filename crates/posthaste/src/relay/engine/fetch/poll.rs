@@ -3,32 +3,59 @@
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
-const MIN_BACKOFF: Duration = Duration::from_millis(2);
-const MAX_BACKOFF: Duration = Duration::from_millis(16);
+/// The resolution of timers.
+const MIN_INTERVAL: Duration = Duration::from_millis(1);
 /// Not zero, because virtual time advances only while every task waits.
 const IMMEDIATE: Duration = Duration::from_micros(1);
-/// After this many empty polls the relay is idle.
-const IDLE_POLLS: u32 = 64;
-/// The same after a notification.
-const POLLS_AFTER_HINT: u32 = 8;
-/// Each productive fetch allows one empty poll without backoff, up to this many.
-const MAX_CREDIT: u32 = 64;
+/// The pause grows by one interval in this much time without work.
+const BACKOFF_STEP: Duration = Duration::from_millis(100);
+/// After this long without work, the idle interval applies.
+const IDLE_AFTER: Duration = Duration::from_secs(1);
+/// A poll that finds work or follows a notification keeps the relay busy for this many intervals, which add up to a limit.
+const BUSY_INTERVALS: u32 = 2;
+const MAX_BUSY_INTERVALS: u32 = 10;
 /// Later retries are found by the idle poll.
 const MAX_RETRY_TIMERS: usize = 4_096;
 
-/// Polls immediately after work, then backs off, and after about a second polls at the idle interval.
+/// What a poll showed.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Polled {
+    pub(super) began: Instant,
+    pub(super) found_work: bool,
+    /// The outbox has this many times the lanes of this relay, and probably that much more traffic.
+    pub(super) relays: u32,
+}
+
+/// Polls at once after a notification and when a retry is due, and otherwise at a steady interval that backs off without work.
+///
+/// Work that a notification announced starts no steady polling, because the next message will be announced too. That ends
+/// when messages come so fast that polling is cheaper: the relay is then no longer [idle](Self::is_idle).
 #[derive(Debug)]
 pub(super) struct Poll {
+    interval: Duration,
     idle_interval: Duration,
-    empty_polls: u32,
-    credit: u32,
     at: Instant,
+    /// When there last was work that no notification had announced.
+    active_at: Instant,
+    is_notified: bool,
+    busy_until: Instant,
+    is_idle: bool,
     retries: BTreeSet<Instant>,
 }
 
 impl Poll {
-    pub(super) fn new(idle_interval: Duration, now: Instant) -> Self {
-        Self { idle_interval, empty_polls: 0, credit: 0, at: now, retries: BTreeSet::new() }
+    pub(super) fn new(interval: Duration, idle_interval: Duration, now: Instant) -> Self {
+        let interval = interval.max(MIN_INTERVAL).min(idle_interval);
+        Self {
+            interval,
+            idle_interval,
+            at: now,
+            active_at: now,
+            is_notified: false,
+            busy_until: now + interval * MAX_BUSY_INTERVALS,
+            is_idle: false,
+            retries: BTreeSet::new(),
+        }
     }
 
     pub(super) fn at(&self) -> Instant {
@@ -39,38 +66,45 @@ impl Poll {
     pub(super) fn is_due(&mut self, now: Instant) -> bool {
         while self.retries.first().is_some_and(|retry| *retry <= now) {
             self.retries.pop_first();
-            self.at = now;
+            (self.at, self.active_at) = (now, now);
         }
         self.at <= now
     }
 
-    pub(super) fn found_work(&mut self, now: Instant) {
-        self.empty_polls = 0;
-        self.credit = (self.credit + 1).min(MAX_CREDIT);
-        self.soon(now);
+    pub(super) fn notified(&mut self, now: Instant) {
+        (self.at, self.is_notified) = (now, true);
     }
 
-    pub(super) fn polled(&mut self, is_empty: bool, now: Instant) {
-        self.at = now + IMMEDIATE;
-        if !is_empty {
-            return;
-        }
-        if let Some(credit) = self.credit.checked_sub(1) {
-            self.credit = credit;
-            return;
-        }
-        self.empty_polls = self.empty_polls.saturating_add(1);
-        let backoff = MIN_BACKOFF.saturating_mul(1 << (self.empty_polls / 2).min(3)).min(MAX_BACKOFF);
-        self.at = now + if self.is_idle() { self.idle_interval } else { backoff.min(self.idle_interval) };
-    }
-
+    /// Rows may have become deliverable without a notification.
     pub(super) fn soon(&mut self, now: Instant) {
-        self.at = self.at.min(now + IMMEDIATE);
+        (self.at, self.active_at) = (self.at.min(now + IMMEDIATE), now);
     }
 
-    pub(super) fn hint(&mut self, now: Instant) {
-        self.empty_polls = self.empty_polls.min(IDLE_POLLS - POLLS_AFTER_HINT);
-        self.at = now;
+    /// Another kind of fetch found work, so there is a backlog.
+    pub(super) fn found_backlog(&mut self, now: Instant) {
+        (self.at, self.active_at) = (self.at.min(now + self.interval), now);
+        self.busy_until = self.busy_until.max(now + self.interval * BUSY_INTERVALS);
+    }
+
+    pub(super) fn polled(&mut self, Polled { began, found_work, relays }: Polled, now: Instant) {
+        let was_notified = std::mem::take(&mut self.is_notified);
+        self.is_idle = began >= self.busy_until;
+        if found_work || was_notified {
+            let unit = self.interval * relays;
+            self.busy_until =
+                (self.busy_until.max(now) + unit * BUSY_INTERVALS).min(now + unit * MAX_BUSY_INTERVALS);
+        }
+        if found_work && !was_notified {
+            self.active_at = now;
+        }
+        // A notification can come before its rows are visible, for example on another node of a cluster.
+        let is_steady = !self.is_idle || was_notified && !found_work;
+        let pause = match now - self.active_at {
+            _ if is_steady => self.interval,
+            quiet if quiet >= IDLE_AFTER => self.idle_interval,
+            quiet => self.interval.mul_f64(quiet.div_duration_f64(BACKOFF_STEP).max(1.0)),
+        };
+        self.at = (began + pause.min(self.idle_interval)).max(now + MIN_INTERVAL);
     }
 
     pub(super) fn add_retry(&mut self, at: Instant) {
@@ -84,8 +118,9 @@ impl Poll {
         self.retries.len()
     }
 
+    /// Whether messages are rare enough for producers to notify.
     pub(super) fn is_idle(&self) -> bool {
-        self.empty_polls >= IDLE_POLLS
+        self.is_idle
     }
 }
 
@@ -93,52 +128,65 @@ impl Poll {
 mod tests {
     use super::*;
 
-    #[test]
-    fn polls_back_off_and_reset_after_work() {
-        let now = crate::clock::test_instant();
-        let idle = Duration::from_millis(250);
-        let mut poll = Poll::new(idle, now);
-        let mut waits = Vec::new();
-        for _ in 0..IDLE_POLLS {
-            poll.polled(true, now);
-            waits.push(poll.at() - now);
+    const MS: Duration = Duration::from_millis(1);
+
+    fn idle_poll() -> (Poll, Instant) {
+        let start = crate::clock::test_instant();
+        let mut poll = Poll::new(MS * 25, MS * 500, start);
+        while poll.at() < start + IDLE_AFTER * 2 {
+            next(&mut poll, false);
         }
-        assert_eq!(waits[0], MIN_BACKOFF);
-        assert!(waits.windows(2).all(|pair| pair[0] <= pair[1]), "{waits:?}");
-        assert!(waits.contains(&MAX_BACKOFF));
-        assert_eq!(waits.last(), Some(&idle));
-        assert!(poll.is_idle());
-        poll.found_work(now);
-        assert_eq!(poll.at() - now, IMMEDIATE);
-        assert!(!poll.is_idle());
+        let now = poll.at();
+        (poll, now)
+    }
+
+    /// Polls when it is due. Returns the pause that follows, in milliseconds.
+    fn next(poll: &mut Poll, found_work: bool) -> u128 {
+        let began = poll.at();
+        assert!(poll.is_due(began));
+        poll.polled(Polled { began, found_work, relays: 1 }, began);
+        (poll.at() - began).as_millis()
     }
 
     #[test]
-    fn a_pause_in_much_work_is_not_slept_through() {
-        let now = crate::clock::test_instant();
-        let mut poll = Poll::new(Duration::from_secs(1), now);
-        let waits = |poll: &mut Poll, worked| {
-            (0..worked).for_each(|_| poll.found_work(now));
-            let mut wait = || {
-                poll.polled(true, now);
-                poll.at() - now
-            };
-            (0..100).map_while(|_| Some(wait()).filter(|wait| *wait == IMMEDIATE)).count()
-        };
-        assert_eq!([1, 5, 1_000].map(|worked| waits(&mut poll, worked)), [1, 5, 64]);
+    fn polls_are_steady_after_work_and_then_back_off() {
+        let (mut poll, _) = idle_poll();
+        let pauses: Vec<_> = (0..17).map(|n| next(&mut poll, n == 0)).collect();
+        assert_eq!(pauses, [25, 25, 25, 25, 25, 31, 39, 48, 61, 76, 95, 119, 149, 186, 232, 500, 500]);
+    }
+
+    #[test]
+    fn announced_work_needs_no_further_poll_and_an_empty_announcement_needs_one() {
+        for (found_work, pauses) in [(true, [500, 500, 500]), (false, [25, 25, 500])] {
+            let (mut poll, now) = idle_poll();
+            poll.notified(now);
+            assert_eq!([next(&mut poll, found_work), next(&mut poll, false), next(&mut poll, false)], pauses);
+        }
+    }
+
+    #[test]
+    fn notifications_are_wanted_only_while_they_are_rarer_than_polls() {
+        for (gap, is_idle) in [(1_000, true), (60, true), (40, false), (5, false)] {
+            let (mut poll, start) = idle_poll();
+            for n in 0..20 {
+                poll.notified(start + MS * gap * n);
+                next(&mut poll, true);
+            }
+            assert_eq!(poll.is_idle(), is_idle, "every {gap} ms");
+            for _ in 0..12 {
+                next(&mut poll, false);
+            }
+            assert!(poll.is_idle(), "after the messages have stopped");
+        }
     }
 
     #[test]
     fn a_known_due_time_is_not_slept_through() {
-        let now = crate::clock::test_instant();
-        let mut poll = Poll::new(Duration::from_secs(1), now);
-        (0..IDLE_POLLS).for_each(|_| poll.polled(true, now));
-        poll.add_retry(now + MIN_BACKOFF * 7);
-        poll.add_retry(now + MIN_BACKOFF * 9);
-        assert_eq!(poll.at(), now + MIN_BACKOFF * 7);
-        assert!(poll.is_due(now + MIN_BACKOFF * 7));
-        poll.polled(true, now);
-        assert!(!poll.is_due(now + MIN_BACKOFF * 8), "it is asked for once");
-        assert_eq!(poll.at(), now + MIN_BACKOFF * 9, "the next one is remembered");
+        let (mut poll, now) = idle_poll();
+        next(&mut poll, false);
+        poll.add_retry(now + MS * 7);
+        poll.add_retry(now + MS * 9);
+        assert_eq!(poll.at(), now + MS * 7);
+        assert_eq!([next(&mut poll, false), next(&mut poll, false)], [2, 25]);
     }
 }

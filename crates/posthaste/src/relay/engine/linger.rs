@@ -1,0 +1,42 @@
+//! How long outcomes are collected into a batch.
+
+use std::time::Duration;
+
+use crate::relay::config::Config;
+
+const DEFAULT_URGENT: Duration = Duration::from_millis(2);
+/// Outcomes that nothing waits for are collected for this many poll intervals.
+const POLLS_PER_BATCH: u32 = 4;
+
+/// A long wait saves transactions, and adds to the duplicates after a crash. A short one applies if something waits.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Linger {
+    urgent: Duration,
+    /// `None` if `settle_linger` is set, which then applies to every outcome.
+    relaxed: Option<Duration>,
+    /// This many outcomes take room in the buffer that the next fetch waits for.
+    crowded: usize,
+}
+
+impl Linger {
+    pub(super) fn new(config: &Config) -> Self {
+        let settings = &config.settings;
+        // Outcomes must be persisted well before the lease can expire.
+        let relaxed =
+            (settings.poll_interval.min(settings.idle_poll) * POLLS_PER_BATCH).min(settings.lease / 10);
+        Self {
+            urgent: settings.settle_linger.unwrap_or(DEFAULT_URGENT.min(relaxed)),
+            relaxed: settings.settle_linger.is_none().then_some(relaxed),
+            crowded: settings.window_rows / config.destinations.len() / 8,
+        }
+    }
+
+    /// Whether this many outcomes are urgent, whatever they are.
+    pub(super) fn is_urgent(&self, outcomes: usize) -> bool {
+        self.relaxed.is_none() || outcomes >= self.crowded
+    }
+
+    pub(super) fn duration(&self, is_urgent: bool) -> Duration {
+        self.relaxed.filter(|_| !is_urgent).unwrap_or(self.urgent)
+    }
+}
