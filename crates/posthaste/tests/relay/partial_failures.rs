@@ -299,6 +299,36 @@ async fn a_backlog_does_not_overload_a_small_receiver() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_receiver_that_sheds_load_is_kept_busy_and_is_not_an_outage() {
+    for (status, workers, total) in [(429, 4, 400), (503, 4, 400), (429, 20, 800), (503, 20, 800)] {
+        for receiver in Receiver::layouts(|| Receiver::new(|_| OK)) {
+            let (store, events) = (database(1), Events::new());
+            let receiver = receiver.with_workers(workers, millis(250)).shedding(status);
+            enqueue_keys(&store, "good", total);
+            let running = start(relay(&store, &receiver).observer(events.clone()));
+            within(millis(250 * (total / workers) as u64 * 3 / 2), receiver.until_delivered(total)).await;
+            assert!(receiver.requests() * 90 <= total * 100, "{status}: {} requests", receiver.requests());
+            assert!(events.count("paused") <= 2, "only the first round looks like an outage");
+            assert_eq!(running.stop().await.dead, 0);
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_outage_is_reported_as_throttling_only_if_the_receiver_asks_to_wait() {
+    let cases = [(Reply::Status(503), false), (Reply::Status(429), true), (Reply::RetryAfter(503, 5), true)];
+    for ((reply, is_throttled), keys) in cases.into_iter().flat_map(|case| [(case, 1), (case, 50)]) {
+        let (store, receiver) = (database(4), Receiver::new(move |_| reply));
+        enqueue_keys(&store, "bad", keys);
+        let running = start(relay(&store, &receiver));
+        pass(secs(20)).await;
+        let outage = running.handle.snapshot().report.destinations.remove(0).outage;
+        assert_eq!(outage.map(|outage| outage.throttled), Some(is_throttled), "{reply:?}, {keys} keys");
+        assert!(receiver.requests() <= 40, "{reply:?}: {} requests", receiver.requests());
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn concurrency_grows_to_the_limit_or_is_fixed_there() {
     for (is_fixed, after) in [(true, millis(100)), (false, secs(7))] {
         let (store, receiver) = (database(4), Receiver::new(|_| Reply::Slow(1)));

@@ -89,6 +89,14 @@ impl Reporter {
                     "this relay cannot deliver; it has left the lanes to other relays"
                 );
             }
+            Notice::Rejoining(to) => {
+                // Nothing has been delivered yet, so this is not logged as a recovery.
+                self.outages.remove(&to);
+                tracing::info!(
+                    destination = name(to),
+                    "the destination accepts connections; taking lanes again"
+                );
+            }
             Notice::Refused { id, ref reason } => {
                 self.refusals.take_if(|(_, since)| since.elapsed() >= REPEAT_INTERVAL);
                 let (count, _) = self.refusals.get_or_insert_with(|| (0, Instant::now()));
@@ -134,6 +142,7 @@ impl Reporter {
             Notice::TargetFailing { .. }
             | Notice::TargetRecovered { .. }
             | Notice::Standby(_)
+            | Notice::Rejoining(_)
             | Notice::Refused { .. } => return,
             Notice::Admitted { records, took } => {
                 tracing::debug!(records, "read");

@@ -166,6 +166,8 @@ pub(crate) enum Notice {
     },
     /// This destination's lanes went to relays that can reach it.
     Standby(usize),
+    /// It asks for those lanes again.
+    Rejoining(usize),
     /// The database refuses to update this message's row.
     Refused {
         id: MessageId,

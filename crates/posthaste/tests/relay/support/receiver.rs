@@ -33,6 +33,8 @@ struct State {
     script: Script,
     /// When each worker is free, and how long a request takes.
     workers: Option<(Vec<Instant>, Duration)>,
+    /// The status of a request that finds every worker busy, if it does not queue.
+    busy: Option<u16>,
     requests: Vec<(MessageId, Instant)>,
     delivered: Vec<MessageId>,
     delivered_at: HashMap<MessageId, Instant>,
@@ -50,7 +52,15 @@ impl Receiver {
     /// A receiver with one URL.
     pub(crate) fn new(script: impl Fn(&Record) -> Reply + Send + 'static) -> Self {
         let (script, (requests, delivered, delivered_at)) = (Box::new(script), Default::default());
-        let state = State { script, workers: None, requests, delivered, delivered_at, is_refusing: false };
+        let state = State {
+            script,
+            workers: None,
+            busy: None,
+            requests,
+            delivered,
+            delivered_at,
+            is_refusing: false,
+        };
         Self { state: Arc::new(Mutex::new(state)), path: |_| None }
     }
 
@@ -79,6 +89,12 @@ impl Receiver {
     /// Requests queue for a worker, and are handled even if the relay has given up on them.
     pub(crate) fn with_workers(self, workers: usize, each: Duration) -> Self {
         self.state().workers = Some((vec![Instant::now(); workers], each));
+        self
+    }
+
+    /// Requests that find no free worker get this status.
+    pub(crate) fn shedding(self, status: u16) -> Self {
+        self.state().busy = Some(status);
         self
     }
 
@@ -117,12 +133,18 @@ impl Publisher for Receiver {
         let (reply, done) = {
             let (mut state, now) = (self.state(), Instant::now());
             state.requests.push((record.id, now));
-            let done = state.workers.as_mut().map_or(now + millis(5), |(workers, each)| {
-                let free = workers.iter_mut().min().expect("there is a worker");
-                *free = now.max(*free) + *each;
-                *free
-            });
-            ((state.script)(&record), done)
+            let is_busy =
+                state.workers.as_ref().is_some_and(|(workers, _)| workers.iter().all(|free| *free > now));
+            let busy = state.busy.filter(|_| is_busy);
+            let done = state.workers.as_mut().filter(|_| busy.is_none()).map_or(
+                now + millis(5),
+                |(workers, each)| {
+                    let free = workers.iter_mut().min().expect("there is a worker");
+                    *free = now.max(*free) + *each;
+                    *free
+                },
+            );
+            (busy.map_or_else(|| (state.script)(&record), Reply::Status), done)
         };
         if timeout(TIMEOUT, sleep_until(done)).await.is_err() {
             return Err(self.timeout_error());

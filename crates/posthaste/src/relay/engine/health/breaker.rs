@@ -194,7 +194,9 @@ impl Breaker {
     pub(super) fn report(&self, now: Instant) -> Outage {
         Outage {
             reason: self.reason.clone(),
-            throttled: matches!(self.class, FailureClass::Throttled { .. }),
+            // A server that answers every request with 502 or 503 is down, unless it says how long to wait.
+            throttled: matches!(self.class, FailureClass::Throttled { .. })
+                && (self.basis > Basis::Inferred || self.is_requested),
             duration: now - self.since,
             retry_in: self.probe_at(true) - now,
         }

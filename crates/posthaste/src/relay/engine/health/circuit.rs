@@ -37,6 +37,9 @@ impl Circuit {
         now: Instant,
     ) -> Option<Pick> {
         let Some(breaker) = self.blocker(is_repeat) else { return self.concurrency.permit(in_flight, now) };
+        if !breaker.blocks(false) && in_flight >= self.concurrency.limit() {
+            return None;
+        }
         // The newest record is the least likely to resemble those that failed.
         let pick = if is_repeat || breaker.basis() > Basis::Inferred { Pick::Oldest } else { Pick::Newest };
         breaker.may_probe(is_repeat, is_in_flight, now).then_some(pick)

@@ -118,11 +118,14 @@ impl Concurrency {
     }
 
     /// Divides the limit, once for all attempts that were in flight together. `latest` is the number of the latest event.
-    pub(super) fn reduce(&mut self, start: Start, divisor: usize, latest: u64, now: Instant) {
+    /// Returns `false` if the attempt started at the lowest limit.
+    pub(super) fn reduce(&mut self, start: Start, divisor: usize, latest: u64, now: Instant) -> bool {
+        let is_lower = start.number <= self.reduced_at || self.limit > 1;
         if start.number > self.reduced_at {
             self.limit = (self.limit / divisor).max(1);
             (self.caution, self.accepts, self.reduced_at) = (Some((self.limit, now + CAUTION)), 0, latest);
         }
+        is_lower
     }
 
     /// Ramps up again after an outage.
@@ -166,7 +169,7 @@ mod tests {
     fn one_overload_cuts_the_limit_once_and_growth_is_then_slow() {
         let at = crate::clock::test_instant();
         let mut concurrency = Concurrency::new(Bounds { initial: 64, ..BOUNDS }, at);
-        (1..=64).for_each(|number| concurrency.reduce(Start { number, at }, 4, 64, at));
+        assert!((1..=64).all(|number| concurrency.reduce(Start { number, at }, 4, 64, at)));
         assert_eq!(rounds(&mut concurrency, 1_000, &[10; 3]), [17, 18, 19]);
     }
 

@@ -8,6 +8,7 @@ mod circuit;
 mod concurrency;
 mod evidence;
 mod history;
+mod shedding;
 mod standby;
 mod targets;
 
@@ -19,6 +20,7 @@ use self::circuit::Circuit;
 use self::concurrency::Bounds;
 use self::evidence::Failure;
 use self::history::{Histories, History};
+use self::shedding::{Hint, Shedding};
 use self::standby::Standby;
 use self::targets::Targets;
 use super::buffer::Buffer;
@@ -79,6 +81,7 @@ pub(super) struct Health {
     whole: Circuit,
     targets: Targets,
     messages: Histories,
+    shedding: Shedding,
     standby: Standby,
     /// Numbers the starts and results.
     events: u64,
@@ -103,6 +106,7 @@ impl Health {
             whole: Circuit::new(bounds, now),
             targets: Targets::new(bounds),
             messages: Histories::default(),
+            shedding: Shedding::default(),
             standby: Standby::default(),
             events: 0,
             last_accepted: None,
@@ -232,6 +236,7 @@ impl Health {
         self.events += 1;
         let (target, number, was_down) = (attempt.group.target, self.events, self.are_targets_down());
         self.messages.accepted(attempt.record.id);
+        self.shedding.accepted(attempt);
         self.standby.accepted();
         (self.last_accepted, self.newly_failing) = (Some((target, now)), 0);
         let accept = |circuit: &mut Circuit, bounds| {
@@ -312,6 +317,12 @@ impl Health {
         };
 
         let (mut history, is_blamed) = self.judge(attempt, class, scope, now);
+        let may_be_busy = self.bounds.timeout.is_some()
+            && matches!(class, FailureClass::Throttled { .. })
+            && error.retry_after().is_none();
+        if may_be_busy {
+            self.shed_load(attempt, is_blamed, now);
+        }
         let was_owed = std::mem::take(&mut history.is_owed);
         if is_blamed {
             // A restart of the server also loses requests that later ones overtake, so one such failure is not enough.
@@ -333,7 +344,8 @@ impl Health {
             };
         }
 
-        self.reduce_concurrency(attempt, class, scope, now);
+        // Fewer simultaneous requests may be all that the target asks for.
+        let is_relieved = self.reduce_concurrency(attempt, class, scope, now) && may_be_busy;
         let outage = self.circuit(target).and_then(|circuit| circuit.breaker.as_ref());
         let since = outage.map_or(history.since, |breaker| breaker.since().min(history.since));
         let could_count = counts_if_blamed(error, policy);
@@ -341,6 +353,7 @@ impl Health {
             could_count && !is_outage && (policy.has_explicit_limit() || now - since >= self.grace_period);
         history.is_owed = history.failures == 1 && scope == FailureScope::Unknown && could_count && !counts;
         self.messages.insert(attempt.record.id, history);
+        let scope = if is_relieved { FailureScope::Unknown } else { scope };
         let (basis, blocks) = self.extent(target, error, scope, counts, now);
         self.newly_failing += usize::from(target != TargetId::NONE && !self.targets.is_failing(target));
         let trip = self.new_trip(attempt, error, basis, blocks);
@@ -417,13 +430,31 @@ impl Health {
         }
     }
 
+    /// Reduces the concurrency where a throttled request shows overload that its own target's circuit does not see.
+    fn shed_load(&mut self, attempt: &Attempt, is_blamed: bool, now: Instant) {
+        let (target, latest) = (attempt.group.target, self.events);
+        let concurrency = match self.shedding.throttled(attempt) {
+            Hint::TargetIsBusy if is_blamed => &mut self.circuit_mut(target, now).concurrency,
+            Hint::DestinationIsBusy => &mut self.whole.concurrency,
+            Hint::NotBusy if target != TargetId::NONE => {
+                return self
+                    .whole
+                    .concurrency
+                    .restart(self.whole.concurrency.limit().max(self.bounds.initial));
+            }
+            _ => return,
+        };
+        concurrency.reduce(attempt.start, 2, latest, now);
+    }
+
+    /// Returns whether the target now gets fewer requests than when this one started.
     fn reduce_concurrency(
         &mut self,
         attempt: &Attempt,
         class: FailureClass,
         scope: FailureScope,
         now: Instant,
-    ) {
+    ) -> bool {
         let (target, start, latest) = (attempt.group.target, attempt.start, self.events);
         let is_adaptive = self.bounds.timeout.is_some();
         let is_timeout = is_adaptive && class == FailureClass::Unavailable && scope == FailureScope::Unknown;
@@ -433,20 +464,16 @@ impl Health {
                 && self.messages.poison(now) < FAILURES_FOR_OUTAGE;
         // A probe tests an outage that is known already.
         if self.blocker(attempt.group).is_some() {
-            return;
+            return false;
         }
-        if is_refusal {
-            self.circuit_mut(target, now).concurrency.reduce(
-                start,
-                if is_timeout { 4 } else { 2 },
-                latest,
-                now,
-            );
-        }
+        let divisor = if is_timeout { 4 } else { 2 };
+        let is_reduced =
+            is_refusal && self.circuit_mut(target, now).concurrency.reduce(start, divisor, latest, now);
         // Targets usually share a server, whose queue delays them all.
         if is_timeout && !self.whole.evidence.has_overtaken(start.number) {
             self.whole.concurrency.reduce(start, 4, latest, now);
         }
+        is_reduced
     }
 
     fn new_trip<'a>(
@@ -516,6 +543,7 @@ impl Health {
 
     pub(super) fn probed(&mut self, succeeded: bool, now: Instant) {
         if self.standby.probed(succeeded, now) {
+            self.notices.push(Notice::Rejoining(self.to));
             self.targets.forget(|_| true);
             let closed = std::mem::replace(&mut self.whole, Circuit::new(self.bounds, now)).breaker;
             self.report_closed(TargetId::NONE, closed);

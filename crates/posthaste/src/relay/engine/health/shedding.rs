@@ -1,0 +1,73 @@
+//! Tells a receiver that refuses requests because it is busy from one that refuses certain messages or targets.
+//!
+//! Both throttle some requests and accept others, but only a busy receiver accepts the retries.
+
+use crate::id::MessageId;
+use crate::relay::engine::protocol::{Attempt, TargetId};
+
+/// After this many throttled retries in a row, the refusals are not put down to load.
+const MAX_FAILED_RETRIES: usize = 3;
+
+/// What a throttled request suggests.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Hint {
+    None,
+    TargetIsBusy,
+    /// Its targets share the capacity.
+    DestinationIsBusy,
+    /// The earlier hints were wrong.
+    NotBusy,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Shedding {
+    last: Option<(MessageId, TargetId)>,
+    failed_retries: usize,
+}
+
+impl Shedding {
+    pub(super) fn accepted(&mut self, attempt: &Attempt) {
+        if attempt.group.is_repeat {
+            self.failed_retries = 0;
+        }
+    }
+
+    pub(super) fn throttled(&mut self, attempt: &Attempt) -> Hint {
+        let (id, target, is_repeat) = (attempt.record.id, attempt.group.target, attempt.group.is_repeat);
+        self.failed_retries = self.failed_retries.saturating_add(usize::from(is_repeat));
+        match self.last.replace((id, target)) {
+            _ if is_repeat && self.failed_retries == MAX_FAILED_RETRIES => Hint::NotBusy,
+            Some((last_id, last_target)) if last_id != id && self.failed_retries < MAX_FAILED_RETRIES => {
+                if last_target == target {
+                    Hint::TargetIsBusy
+                } else {
+                    Hint::DestinationIsBusy
+                }
+            }
+            _ => Hint::None,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::relay::engine::protocol::Group;
+
+    #[test]
+    fn refusals_suggest_load_until_retries_keep_failing() {
+        let mut shedding = Shedding::default();
+        let attempt = |number, target, is_repeat| Attempt {
+            group: Group { target: TargetId::of(target), is_repeat },
+            ..Attempt::numbered(number)
+        };
+        let (first, retry) = (attempt(1, "a", false), attempt(2, "b", true));
+        let (second, other) = (attempt(3, "a", false), attempt(4, "b", false));
+        let hints =
+            [&first, &second, &other, &retry, &retry, &retry, &first].map(|it| shedding.throttled(it));
+        let (none, target) = (Hint::None, Hint::TargetIsBusy);
+        assert_eq!(hints, [none, target, Hint::DestinationIsBusy, target, none, Hint::NotBusy, none]);
+        shedding.accepted(&retry);
+        assert_eq!(shedding.throttled(&second), target);
+    }
+}
