@@ -57,7 +57,8 @@ pub struct TargetReport {
 pub struct Outage {
     /// The reason of the latest failure, such as `connection refused`.
     pub reason: String,
-    /// Whether the latest failure was of the class [`Throttled`](crate::FailureClass::Throttled).
+    /// Whether it asked the relay to wait: the latest failure was of the class [`Throttled`](crate::FailureClass::Throttled),
+    /// and named a delay or a scope other than [`Unknown`](crate::FailureScope::Unknown).
     pub throttled: bool,
     /// Time since the first failure.
     pub duration: Duration,

@@ -52,7 +52,7 @@ pub(crate) async fn run(target: &Target, args: &Args, sources: &Sources) -> Resu
         if finding.severity == Severity::Ok && failing.contains(&name(&finding)) {
             finding.severity = Severity::Info;
             finding.message =
-                finding.message.replace("is available", "accepts connections, but publishes fail");
+                finding.message.replace("is available", "accepts connections, but relays report failures");
         }
         findings.push(finding);
     }

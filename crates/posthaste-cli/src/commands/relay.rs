@@ -9,7 +9,7 @@ mod start;
 use std::time::Duration;
 
 use futures_util::FutureExt;
-use posthaste::{Error, Relay, RelayHandle, Summary};
+use posthaste::{DestinationReport, Error, Relay, RelayHandle, Summary};
 use tokio::time::Instant;
 
 use self::args::Until;
@@ -19,6 +19,7 @@ use self::monitor::Monitor;
 use crate::config::Sources;
 use crate::database::Target;
 use crate::durations::human;
+use crate::escape::printable;
 use crate::failure::Failure;
 use crate::logging::LogArgs;
 use crate::output::messages;
@@ -80,6 +81,16 @@ async fn publish(
     };
     served.close().await;
     logs.say(&summary_line(&summary, begun.elapsed()));
+    if until.once || until.drain {
+        stopping
+            .handle
+            .snapshot()
+            .report
+            .destinations
+            .iter()
+            .filter_map(failure_line)
+            .for_each(|line| logs.say(&line));
+    }
     match served.terminated().now_or_never() {
         Some(reason) => Err(Failure::failed(reason)
             .hint("unwritten messages are still in the table, and no attempt was counted")),
@@ -147,6 +158,16 @@ async fn work(relay: Relay, until: &Until) -> Result<Summary, Error> {
     } else {
         relay.run_until(std::future::pending()).await
     }
+}
+
+/// Why messages remain for a destination that was failing when the relay ended.
+fn failure_line(destination: &DestinationReport) -> Option<String> {
+    let (name, first_target) = (&destination.name, destination.targets.first());
+    let (what, outage) = match &destination.outage {
+        Some(outage) => (format!("destination {name}"), outage),
+        None => (format!("target {} of destination {name}", first_target?.name), &first_target?.outage),
+    };
+    Some(printable(&format!("messages remain pending, because {what} is failing: {}", outage.reason)))
 }
 
 fn summary_line(summary: &Summary, took: Duration) -> String {

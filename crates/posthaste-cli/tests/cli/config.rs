@@ -198,3 +198,17 @@ fn no_distant_name_is_suggested() {
         assert!(!ran.stderr.contains("nearest") && !ran.stderr.contains("closest"), "{ran:?}");
     }
 }
+
+#[test]
+fn a_printed_configuration_sets_the_linger_only_if_it_was_set() {
+    let bed = Bed::bare();
+    for (setting, line) in [
+        ("", "# settle_linger = \"2ms\"  # default"),
+        ("settle_linger = \"2ms\"", "settle_linger = \"2ms\"  # file"),
+    ] {
+        let file =
+            bed.file("posthaste.toml", format!("[database]\nurl = \"sqlite:a.db\"\n[relay]\n{setting}\n"));
+        let printed = check(&bed, &file, |_| {}).succeeded();
+        assert!(printed.lines().any(|printed| printed == line), "no {line} in {printed}");
+    }
+}

@@ -60,13 +60,28 @@ pub(crate) fn an_outage_is_shown_with_its_cause_until_it_ends(bed: &Bed) {
 fn doctor_does_not_call_a_webhook_available_that_answers_502() {
     let (bed, receiver) = (Bed::new(), Receiver::new());
     bed.enqueue(&"{\"event_type\":\"e\",\"headers\":{\"reply-status\":\"502\"}}\n".repeat(20));
-    let _relay = start(&bed, &receiver.url("/"), &[]);
-    wait_for_destination(&bed, "failing", |it| has_reason(&it["outage"], "502"));
-    let text = bed.run(&["doctor", "--to", &receiver.url("/")]).stdout;
+    let relay = start(&bed, &receiver.url("/"), &[]);
+    wait_for_destination(&bed, "failing", |it| {
+        it["state"] == "unavailable" && has_reason(&it["outage"], "502")
+    });
+    relay.until_unready("502");
+    let ran = bed.run(&["doctor", "--to", &receiver.url("/")]);
     assert!(
-        text.contains("502") && text.contains("publishes fail") && !text.contains("(HTTP) is available"),
-        "{text}"
+        ran.code == 1 && ran.stdout.contains("502") && !ran.stdout.contains("(HTTP) is available"),
+        "{ran:?}"
     );
+}
+
+#[test]
+fn a_drain_says_why_it_leaves_messages() {
+    for (path, failing) in
+        [("/", "because destination default is"), ("/{event_type}", "/e of destination default is")]
+    {
+        let (bed, receiver) = (Bed::new(), Receiver::new());
+        bed.enqueue(&"{\"event_type\":\"e\",\"headers\":{\"reply-status\":\"401\"}}\n".repeat(20));
+        let ran = bed.run(&["relay", "--drain", "--retry-base=1ms", "--to", &receiver.url(path)]);
+        assert!(ran.code == 0 && ran.stderr.contains(&format!("{failing} failing: HTTP 401")), "{ran:?}");
+    }
 }
 
 #[test]

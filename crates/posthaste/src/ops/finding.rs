@@ -259,7 +259,11 @@ impl<'a> Context<'a> {
                 Cause::FailingRelay => " This message waits if that relay still holds its lane.",
                 _ => "",
             };
-            finding.summary = format!("Destination {}.{condition}{caveat}", finding.summary);
+            finding.summary = if findings.iter().any(|earlier| earlier.cause == finding.cause) {
+                format!("Destination {}.", finding.summary)
+            } else {
+                format!("Destination {}.{condition}{caveat}", finding.summary)
+            };
             findings.push(finding);
         }
         findings
