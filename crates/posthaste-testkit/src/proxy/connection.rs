@@ -7,12 +7,15 @@ use std::time::Duration;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::net::tcp::{ReadHalf, WriteHalf};
-use tokio::sync::watch;
+use tokio::sync::{mpsc, watch};
+use tokio::time::Instant;
 
-use super::{Fault, Shared};
+use super::{Fault, Shared, timer};
 
 /// How often a throttled connection lets a piece through.
 const PIECES_PER_SECOND: u64 = 50;
+/// How many chunks can be in transit in each direction of a connection with latency.
+const MAX_CHUNKS_IN_TRANSIT: usize = 4_096;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Direction {
@@ -50,8 +53,9 @@ async fn is_cut_before_its_end(client: &mut TcpStream, server: &mut TcpStream, s
     let (client_read, client_write) = client.split();
     let (server_read, server_write) = server.split();
     let mut faults = shared.fault.subscribe();
-    let to_server = pump(client_read, server_write, Direction::ToServer, shared.fault.subscribe());
-    let to_client = pump(server_read, client_write, Direction::ToClient, shared.fault.subscribe());
+    let latency = *shared.latency.lock().unwrap_or_else(PoisonError::into_inner);
+    let to_server = pump(client_read, server_write, Direction::ToServer, latency, shared.fault.subscribe());
+    let to_client = pump(server_read, client_write, Direction::ToClient, latency, shared.fault.subscribe());
     tokio::select! {
         biased;
         _ = faults.wait_for(|fault| fault.ends_connections()) => true,
@@ -87,22 +91,40 @@ async fn pump(
     mut from: ReadHalf<'_>,
     mut to: WriteHalf<'_>,
     direction: Direction,
+    latency: Duration,
     mut faults: watch::Receiver<Fault>,
 ) -> io::Result<()> {
-    let mut buffer = vec![0; 64 * 1024];
-    loop {
-        let count = from.read(&mut buffer).await?;
-        if count == 0 {
-            let _ = piece(&mut faults, direction, 0).await;
-            return to.shutdown().await;
+    // Without latency, a fault that withholds data soon blocks the sender.
+    let (sender, mut in_transit) = mpsc::channel(if latency.is_zero() { 1 } else { MAX_CHUNKS_IN_TRANSIT });
+    let receive = async {
+        let mut buffer = vec![0; 64 * 1024];
+        while let Ok(slot) = sender.reserve().await {
+            let chunk = from.read(&mut buffer).await.map(|count| buffer[..count].to_vec());
+            let is_last = !chunk.as_ref().is_ok_and(|bytes| !bytes.is_empty());
+            slot.send((Instant::now() + latency, chunk));
+            if is_last {
+                break;
+            }
         }
-        let mut rest = &buffer[..count];
-        while !rest.is_empty() {
-            let (now, later) = rest.split_at(piece(&mut faults, direction, rest.len()).await);
-            to.write_all(now).await?;
-            rest = later;
+        Ok(())
+    };
+    let forward = async {
+        while let Some((due, chunk)) = in_transit.recv().await {
+            timer::sleep_until(due).await;
+            let mut rest = &chunk?[..];
+            if rest.is_empty() {
+                break;
+            }
+            while !rest.is_empty() {
+                let (now, later) = rest.split_at(piece(&mut faults, direction, rest.len()).await);
+                to.write_all(now).await?;
+                rest = later;
+            }
         }
-    }
+        let _ = piece(&mut faults, direction, 0).await;
+        to.shutdown().await
+    };
+    tokio::try_join!(receive, forward).map(drop)
 }
 
 /// Waits until bytes may pass, and says how many of those that are there.

@@ -3,6 +3,7 @@
 mod connection;
 #[cfg(test)]
 mod tests;
+mod timer;
 
 use std::io;
 use std::net::SocketAddr;
@@ -60,6 +61,8 @@ pub struct FaultProxy {
 struct Shared {
     fault: watch::Sender<Fault>,
     server: Mutex<String>,
+    /// The one-way latency of new connections.
+    latency: Mutex<Duration>,
     /// How many connections are open now.
     open: watch::Sender<usize>,
     accepted: AtomicU64,
@@ -79,6 +82,7 @@ impl FaultProxy {
         let shared = Arc::new(Shared {
             fault: watch::Sender::default(),
             server: Mutex::new(server.into()),
+            latency: Mutex::default(),
             open: watch::Sender::default(),
             accepted: AtomicU64::new(0),
         });
@@ -122,6 +126,12 @@ impl FaultProxy {
     /// Forwards new connections to another server.
     pub fn lead_to(&self, server: impl Into<String>) {
         *self.shared.server.lock().unwrap_or_else(PoisonError::into_inner) = server.into();
+    }
+
+    /// Adds a latency to each direction of new connections, as a long network path does. Unlike [`Fault::Delay`], it
+    /// does not accumulate over pipelined data or limit the bandwidth, and it can be less than a millisecond.
+    pub fn set_latency(&self, one_way: Duration) {
+        *self.shared.latency.lock().unwrap_or_else(PoisonError::into_inner) = one_way;
     }
 
     /// How many connections clients have open.

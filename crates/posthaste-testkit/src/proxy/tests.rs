@@ -165,6 +165,30 @@ async fn slow_connections_are_slow_and_lose_nothing() {
 }
 
 #[tokio::test]
+async fn latency_delays_pipelined_data_only_once() {
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let proxy = FaultProxy::start(listener.local_addr().unwrap().to_string());
+    let latency = Duration::from_millis(250);
+    proxy.set_latency(latency);
+    let mut client = TcpStream::connect(proxy.address()).await.unwrap();
+    let mut server = listener.accept().await.unwrap().0;
+    // These are at least 256 chunks, so a delay for each would exceed the timeout.
+    let (sent, mut received, began) = ([1, 2, 3, 4].repeat(4 << 20), Vec::new(), Instant::now());
+    let send = async {
+        client.write_all(&sent).await?;
+        client.shutdown().await?;
+        client.read_u8().await
+    };
+    let answer = async {
+        server.read_to_end(&mut received).await?;
+        server.write_u8(7).await
+    };
+    let (reply, ()) = timeout(ENOUGH, async { tokio::try_join!(send, answer) }).await.unwrap().unwrap();
+    assert!(reply == 7 && received == sent);
+    assert!(began.elapsed() >= latency * 2);
+}
+
+#[tokio::test]
 async fn further_connections_go_where_they_are_led() {
     let (_echo, proxy, mut client) = bed().await;
     // Until then it may still be waiting to be let in.
