@@ -1,7 +1,7 @@
 //! The temporary schema, database or file in which a run works.
 
 pub(crate) mod mysql;
-mod postgres;
+pub(crate) mod postgres;
 #[cfg(feature = "sqlite")]
 mod sqlite;
 
@@ -35,8 +35,21 @@ impl Database {
         }
     }
 
-    /// Creates a backend with an empty outbox. The caller must remove it.
-    pub(crate) async fn create_backend(&self, load: &Load) -> Result<Box<dyn Backend>, Error> {
+    pub(crate) fn why_no_server_cpu(&self) -> &'static str {
+        match self {
+            Self::Sqlite(_) => "SQLite has no server; its work is part of this process",
+            Self::Postgres(_) | Self::MySql(_) => {
+                "the server's processes are not visible in /proc; run the benchmark on its Linux host"
+            }
+        }
+    }
+
+    /// Creates a backend with an empty outbox, which relays reach at `relay_url`. The caller must remove it.
+    pub(crate) async fn create_backend(
+        &self,
+        load: &Load,
+        relay_url: &str,
+    ) -> Result<Box<dyn Backend>, Error> {
         self.check_support(load)?;
         let name = format!("posthaste_bench_{}", &uuid::Uuid::new_v4().simple().to_string()[..16]);
         let backend: Box<dyn Backend> = match self {
@@ -44,8 +57,10 @@ impl Database {
             Self::Sqlite(path) => Box::new(sqlite::SqliteBackend::create(path)?),
             #[cfg(not(feature = "sqlite"))]
             Self::Sqlite(_) => return Err(Error::invalid("SQLite requires the `sqlite` feature")),
-            Self::Postgres(url) => Box::new(postgres::PostgresBackend::create(url, name, load).await?),
-            Self::MySql(url) => Box::new(mysql::MySqlBackend::create(url, name, load).await?),
+            Self::Postgres(url) => {
+                Box::new(postgres::PostgresBackend::create(url, relay_url, name, load).await?)
+            }
+            Self::MySql(url) => Box::new(mysql::MySqlBackend::create(url, relay_url, name, load).await?),
         };
         if let Err(error) = backend.create_tables().await {
             backend.remove().await?;
@@ -81,8 +96,8 @@ pub(crate) trait Backend: Send + Sync {
     /// The name of the schema, database or file.
     fn name(&self) -> &str;
 
-    /// The options of the store, if this is MySQL or MariaDB.
-    fn mysql_options(&self) -> Option<&MySqlOptions> {
+    /// The options of the producers' and of the relays' connections, if this is MySQL or MariaDB.
+    fn mysql_options(&self) -> Option<[&MySqlOptions; 2]> {
         None
     }
 
@@ -92,7 +107,7 @@ pub(crate) trait Backend: Send + Sync {
     /// Creates every [`Table`].
     async fn create_tables(&self) -> Result<(), Error>;
 
-    /// Creates a store with its own connections.
+    /// Creates a relay's store, with its own connections.
     fn store(&self) -> Result<Arc<dyn AdminStore>, Error>;
 
     /// Opens a producer's connection.
@@ -111,6 +126,21 @@ pub(crate) trait Backend: Send + Sync {
 
     /// Reads the server's counters. If it updates them lazily, this waits briefly until they cover `rows_written`.
     async fn counters(&self, rows_written: u64) -> Result<Counters, Error>;
+
+    /// The CPU time of the server in microseconds, if it runs on this machine. This sends no query.
+    fn server_cpu(&self) -> Option<u64> {
+        None
+    }
+
+    /// Reads the counters that the server updates immediately.
+    async fn activity(&self) -> Result<Activity, Error> {
+        Ok(Activity::default())
+    }
+
+    /// The number of transactions, if the server counts them. It is exact only while no producer or relay is connected.
+    async fn transactions(&self) -> Result<Option<u64>, Error> {
+        Ok(None)
+    }
 
     /// Begins a transaction that holds a snapshot, and enqueues `batches` in it.
     async fn open_transaction(&self, batches: Batches<'_>) -> Result<OpenTransaction, Error>;
@@ -150,4 +180,12 @@ pub(crate) struct Counters {
     pub(crate) statements: Option<u64>,
     pub(crate) transactions: Option<u64>,
     pub(crate) dead_rows: Option<u64>,
+}
+
+/// Cumulative counters that exclude the queries that read them. [`Usage`](crate::Usage) describes them.
+#[derive(Debug, Clone, Copy, Default)]
+pub(crate) struct Activity {
+    pub(crate) statements: Option<u64>,
+    pub(crate) log_bytes: Option<u64>,
+    pub(crate) binlog_bytes: Option<u64>,
 }

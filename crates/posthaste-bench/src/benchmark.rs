@@ -1,11 +1,14 @@
 //! Repeated runs of one scenario, each on a new backend.
 
+use std::num::NonZeroU64;
 use std::sync::Arc;
 use std::time::Duration;
 
 use posthaste::Publisher;
 
-use crate::scenario::stand_in;
+use crate::load::MAX_MESSAGES;
+use crate::round_trip::Network;
+use crate::scenario::{server_load, stand_in};
 use crate::trial::Trial;
 use crate::{Database, Error, Generator, Load, Report, Reporter, Run, Scenario};
 
@@ -37,6 +40,10 @@ pub struct Benchmark {
     pub destination: Option<Destination>,
     /// Whether baselines are measured. The default is `true`.
     pub baselines: bool,
+    /// The relays' poll interval, if it is not their default.
+    pub poll_interval: Option<Duration>,
+    /// The round trip between the relays and the server, which a proxy simulates. The server must be on this machine.
+    pub round_trip: Option<Duration>,
     pub(crate) scenario: Scenario,
     pub(crate) reporter: Arc<dyn Reporter>,
     generator: Arc<Generator>,
@@ -47,14 +54,33 @@ impl Benchmark {
     ///
     /// # Errors
     /// [`Error::InvalidInput`] if the load is invalid or has options that do not apply to the scenario.
-    pub fn new(scenario: Scenario, load: Load, reporter: Arc<dyn Reporter>) -> Result<Self, Error> {
-        if load.degraded.is_some() && !scenario.publishes() {
+    pub fn new(scenario: Scenario, mut load: Load, reporter: Arc<dyn Reporter>) -> Result<Self, Error> {
+        if load.degraded.is_some() && !matches!(scenario, Scenario::Drain | Scenario::Mixed) {
             return Err(Error::invalid("--degraded applies only to `bench drain` and `bench mixed`"));
         }
-        if load.velmie_stand_in && scenario != Scenario::Drain {
-            return Err(Error::invalid("--velmie-stand-in applies only to `bench drain`"));
+        if load.velmie_stand_in && !matches!(scenario, Scenario::Drain | Scenario::ServerLoad(_)) {
+            return Err(Error::invalid("--velmie-stand-in applies only to `bench drain` and `bench load`"));
         }
-        Ok(Self { destination: None, baselines: true, scenario, reporter, generator: Generator::new(load)? })
+        if let Scenario::ServerLoad(duration) = scenario {
+            let messages = load.rates.iter().map(|rate| server_load::messages_in(duration, *rate).get());
+            // Each rate has its own warm-up, of up to a fifth of its messages.
+            let max = MAX_MESSAGES / 2;
+            load.warm_up = 0;
+            load.messages = NonZeroU64::new(messages.fold(0, u64::saturating_add))
+                .filter(|messages| messages.get() <= max)
+                .ok_or_else(|| {
+                    Error::invalid(format!("--rates and --for must amount to 1 to {max} messages"))
+                })?;
+        }
+        Ok(Self {
+            destination: None,
+            baselines: true,
+            poll_interval: None,
+            round_trip: None,
+            scenario,
+            reporter,
+            generator: Generator::new(load)?,
+        })
     }
 
     /// Runs the benchmark as often as its load specifies. It needs Tokio's multi-threaded runtime.
@@ -69,8 +95,15 @@ impl Benchmark {
         tokio::pin!(stop);
         let load = &self.generator.load;
         let (mut runs, mut backends, mut server) = (Vec::new(), Vec::new(), String::new());
+        let network = tokio::select! {
+            network = Box::pin(self.network(database)) => network?,
+            () = &mut stop => return Err(Error::failed("interrupted")),
+        };
+        let relay_url = network.as_ref().map_or_else(|| database.url(), |network| network.url.clone());
+        let mut has_server_cpu = true;
         for repeat in 0..load.repeats.get() {
-            let backend = database.create_backend(load).await?;
+            let backend = database.create_backend(load, &relay_url).await?;
+            has_server_cpu &= backend.server_cpu().is_some();
             self.reporter.status(&format!("working in {}", backend.name()));
             let trial = Trial::new(self, &*backend, self.generator.clone());
             // Alternating the order cancels out a drift in the machine's speed.
@@ -99,8 +132,16 @@ impl Benchmark {
             to,
             backends,
             load: load.clone(),
+            poll_interval_ms: self.poll_interval.map(|interval| interval.as_secs_f64() * 1e3),
+            round_trip: network.map(|network| network.round_trip),
+            server_cpu_unavailable: (!has_server_cpu).then(|| database.why_no_server_cpu().to_owned()),
             median,
             runs,
         })
+    }
+
+    async fn network(&self, database: &Database) -> Result<Option<Network>, Error> {
+        let Some(round_trip) = self.round_trip else { return Ok(None) };
+        Network::start(database, round_trip).await.map(Some)
     }
 }

@@ -8,6 +8,7 @@
 
 mod backend;
 mod benchmark;
+mod cost;
 mod degraded;
 mod error;
 mod gauge;
@@ -20,6 +21,7 @@ mod progress;
 mod recorder;
 mod relays;
 mod report;
+mod round_trip;
 mod scenario;
 mod server_cpu;
 mod suite;
@@ -28,6 +30,7 @@ mod trial;
 
 pub use backend::Database;
 pub use benchmark::{Benchmark, Destination, PUBLISH_TIMEOUT};
+pub use cost::{Cost, RateCost, Usage};
 pub use degraded::Degraded;
 pub use error::Error;
 pub use gauge::Gauge;
@@ -38,6 +41,7 @@ pub use load::{Content, Layout, Load, Partition};
 pub use producers::{Assignment, Writer, produce};
 pub use progress::{Reporter, watch};
 pub use report::{Baseline, Report, Run};
+pub use round_trip::RoundTrip;
 pub use scenario::Scenario;
 pub use suite::{Plan, Suite};
 pub use table::{group_digits, markdown_table};

@@ -12,7 +12,7 @@ const MIN_PAYLOAD: usize = 32;
 /// The default payload limit of an outbox.
 const MAX_PAYLOAD: usize = 1024 * 1024;
 /// Bounds the ledger's memory.
-const MAX_MESSAGES: u64 = 100_000_000;
+pub(crate) const MAX_MESSAGES: u64 = 100_000_000;
 
 /// The messages, producers and relays of a benchmark. The defaults are those of `posthaste bench`.
 #[expect(clippy::struct_excessive_bools, reason = "they are options")]
@@ -78,6 +78,11 @@ pub struct Load {
     /// Messages enqueued per second [default: unlimited]
     #[arg(long, value_name = "N", value_parser = positive::<NonZeroU64>, allow_hyphen_values = true)]
     pub rate: Option<NonZeroU64>,
+
+    /// The message rates of [`Scenario::ServerLoad`](crate::Scenario::ServerLoad), per second.
+    #[arg(skip)]
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub rates: Vec<NonZeroU64>,
 
     /// Number of relays, each with its own connections
     #[arg(long, value_name = "N", default_value = "1", value_parser = positive::<NonZeroUsize>)]

@@ -39,6 +39,16 @@ pub async fn produce(
     generator: &Arc<Generator>,
     ledger: &Arc<Ledger>,
 ) -> Result<Option<Latency>, Error> {
+    Ok(produce_and_keep(writers, assignment, generator, ledger).await?.0)
+}
+
+/// Like [`produce`], but also returns the writers, which are still connected.
+pub(crate) async fn produce_and_keep(
+    writers: Vec<Box<dyn Writer>>,
+    assignment: Assignment,
+    generator: &Arc<Generator>,
+    ledger: &Arc<Ledger>,
+) -> Result<(Option<Latency>, Vec<Box<dyn Writer>>), Error> {
     let (started, producers, shared) = (Instant::now(), writers.len() as u64, Arc::<AtomicU64>::default());
     let tasks = (0..).zip(writers).map(|(producer, mut writer)| {
         let (generator, ledger) = (generator.clone(), ledger.clone());
@@ -64,10 +74,11 @@ pub async fn produce(
                 durations.push(begun.elapsed());
                 numbers.for_each(|number| ledger.record_commit(number));
             }
-            Ok::<_, Error>(durations)
+            Ok::<_, Error>((durations, writer))
         }
     });
-    Ok(Latency::of(join_all(tasks.collect()).await?.into_iter().flatten()))
+    let (durations, writers): (Vec<_>, _) = join_all(tasks.collect()).await?.into_iter().unzip();
+    Ok((Latency::of(durations.into_iter().flatten()), writers))
 }
 
 #[cfg(test)]

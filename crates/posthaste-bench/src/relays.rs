@@ -3,8 +3,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use posthaste::{Relay, Retain, Summary};
+use posthaste::{Relay, RelayHandle, Retain, Summary};
 use tokio::task::JoinSet;
+use tokio::time::sleep;
 
 use crate::error::join_all;
 use crate::recorder::Recorder;
@@ -39,11 +40,35 @@ impl Relays {
         let running = self.relays.into_iter().map(|relay| relay.run_until(std::future::pending())).collect();
         let work = async {
             let result = work.await?;
-            handles.iter().for_each(posthaste::RelayHandle::stop);
+            handles.iter().for_each(RelayHandle::stop);
             Ok(result)
         };
         Ok(tokio::try_join!(work, finish(running, self.expected_retries))?.0)
     }
+
+    /// Like [`run_during`](Self::run_during), but `work` begins only after the relays have divided the lanes.
+    pub(crate) async fn start_and_run_during<T>(
+        self,
+        work: impl Future<Output = Result<T, Error>>,
+    ) -> Result<T, Error> {
+        let handles: Vec<_> = self.relays.iter().map(Relay::handle).collect();
+        self.run_during(async {
+            while !have_started(&handles) {
+                sleep(Duration::from_millis(10)).await;
+            }
+            work.await
+        })
+        .await
+    }
+}
+
+/// Whether every lane is held, and no relay holds more than its share.
+fn have_started(relays: &[RelayHandle]) -> bool {
+    let snapshots: Vec<_> = relays.iter().map(RelayHandle::snapshot).collect();
+    let held: usize = snapshots.iter().map(|relay| relay.lanes_held).sum();
+    snapshots.iter().all(|relay| {
+        relay.ready && held == relay.lanes_total && relay.lanes_held <= held.div_ceil(relays.len())
+    })
 }
 
 fn build(trial: &Trial<'_>, recorder: Arc<Recorder>) -> Result<Relay, Error> {

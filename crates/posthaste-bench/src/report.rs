@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use crate::backend::Counters;
-use crate::{Latency, Load};
+use crate::{Latency, Load, RateCost, RoundTrip};
 
 /// The result of a benchmark.
 #[derive(Debug, Clone, Serialize, Deserialize)]
@@ -23,6 +23,15 @@ pub struct Report {
     pub backends: Vec<String>,
     /// The parameters.
     pub load: Load,
+    /// The relays' poll interval, if it was set.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub poll_interval_ms: Option<f64>,
+    /// The simulated round trip to the database, if there was one.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub round_trip: Option<RoundTrip>,
+    /// The reason why the server's CPU time could not be measured.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub server_cpu_unavailable: Option<String>,
     /// The median of each value over all runs.
     pub median: Run,
     /// The individual runs.
@@ -74,6 +83,9 @@ pub struct Run {
     /// The throughputs that this run is compared with.
     #[serde(rename = "floors", skip_serializing_if = "Vec::is_empty", default)]
     pub baselines: Vec<Baseline>,
+    /// The resource use at each message rate (load).
+    #[serde(skip_serializing_if = "Vec::is_empty", default)]
+    pub rates: Vec<RateCost>,
 }
 
 /// A throughput that a [`Run`] is compared with.

@@ -6,6 +6,7 @@ mod drain;
 mod enqueue;
 mod idle;
 mod mixed;
+pub(crate) mod server_load;
 pub(crate) mod stand_in;
 
 use std::time::Duration;
@@ -31,12 +32,14 @@ pub enum Scenario {
     Baseline,
     /// Relays have no work for the given time.
     Idle(Duration),
+    /// Producers run for the given time at each of the load's [rates](crate::Load::rates), with and without relays.
+    ServerLoad(Duration),
 }
 
 impl Scenario {
     /// Whether the scenario publishes messages.
     pub fn publishes(self) -> bool {
-        matches!(self, Self::Drain | Self::Mixed)
+        matches!(self, Self::Drain | Self::Mixed | Self::ServerLoad(_))
     }
 
     pub(crate) fn name(self) -> &'static str {
@@ -46,6 +49,7 @@ impl Scenario {
             Self::Mixed => "mixed",
             Self::Baseline => "floor",
             Self::Idle(_) => "idle",
+            Self::ServerLoad(_) => "load",
         }
     }
 
@@ -53,24 +57,25 @@ impl Scenario {
     pub(crate) async fn run(self, trial: &Trial<'_>, baselines_first: bool) -> Result<Run, Error> {
         if let (Self::Enqueue | Self::Drain | Self::Mixed, Some(load)) = (self, trial.load().for_warm_up()) {
             let warm_up = Trial::new(trial.benchmark, trial.backend, Generator::new(load)?);
-            self.measure(&warm_up).await?;
+            self.measure(&warm_up, baselines_first).await?;
             if trial.load().velmie_stand_in {
                 stand_in::run(&warm_up).await?;
             }
         }
         let earlier = if baselines_first { self.baselines(trial).await? } else { Vec::new() };
-        let mut run = self.measure(trial).await?;
+        let mut run = self.measure(trial, baselines_first).await?;
         let baselines = if baselines_first { earlier } else { self.baselines(trial).await? };
         baselines.into_iter().for_each(|(what, per_second)| run.compare_with(what, per_second));
         Ok(run)
     }
 
-    async fn measure(self, trial: &Trial<'_>) -> Result<Run, Error> {
+    async fn measure(self, trial: &Trial<'_>, baselines_first: bool) -> Result<Run, Error> {
         match self {
             Self::Enqueue => enqueue::run(trial, Table::Outbox).await,
             Self::Drain => drain::run(trial).await,
             Self::Mixed => mixed::run(trial).await,
             Self::Idle(duration) => idle::run(trial, duration).await,
+            Self::ServerLoad(duration) => Box::pin(server_load::run(trial, duration, baselines_first)).await,
             Self::Baseline => {
                 let gauge = Gauge::start();
                 let baselines = [baseline::insert(trial).await?, baseline::update(trial).await?];
@@ -93,7 +98,7 @@ impl Scenario {
             // At a fixed rate, throughput measures nothing.
             (Self::Mixed, _) if load.rate.is_some() => Vec::new(),
             (Self::Enqueue | Self::Mixed, _) => vec![baseline::insert(trial).await?],
-            (Self::Baseline | Self::Idle(_), _) => Vec::new(),
+            (Self::Baseline | Self::Idle(_) | Self::ServerLoad(_), _) => Vec::new(),
         })
     }
 }

@@ -14,16 +14,28 @@ pub(crate) fn cpu_with_children(parent: u32, name: &str) -> Option<Duration> {
         let exited = Stat::of(parent)?.exited_children_ticks;
         let processes = fs::read_dir("/proc").ok()?;
         let pids = processes.filter_map(|entry| entry.ok()?.file_name().to_str()?.parse().ok());
-        let children = pids.filter_map(Stat::of).filter(|child| child.parent == parent);
-        let running: u64 = children.map(|child| child.own_ticks).sum();
+        let children =
+            pids.filter_map(|pid| Some((pid, Stat::of(pid).filter(|child| child.parent == parent)?)));
+        let running: Duration = children.map(|(pid, child)| own_cpu(pid, &child)).sum();
         let stat = Stat::of(parent)?;
         // A child that exited during the scan could be missing from both sums.
         if stat.exited_children_ticks == exited {
-            let ticks = stat.own_ticks + exited + running;
-            return Some(Duration::from_millis(ticks * 1_000 / rustix::param::clock_ticks_per_second()));
+            return Some(own_cpu(parent, &stat) + from_ticks(exited) + running);
         }
     }
     None
+}
+
+/// Ticks cover all threads, but are rounded down to 10 ms, and that error adds up over many processes. `schedstat` has
+/// nanoseconds, but covers only the main thread.
+fn own_cpu(pid: u32, stat: &Stat) -> Duration {
+    let schedstat = fs::read_to_string(format!("/proc/{pid}/schedstat")).unwrap_or_default();
+    let nanos = schedstat.split(' ').next().and_then(|nanos| nanos.parse().ok()).unwrap_or(0);
+    from_ticks(stat.own_ticks).max(Duration::from_nanos(nanos))
+}
+
+fn from_ticks(ticks: u64) -> Duration {
+    Duration::from_millis(ticks * 1_000 / rustix::param::clock_ticks_per_second())
 }
 
 pub(crate) fn parent_of(pid: u32) -> Option<u32> {

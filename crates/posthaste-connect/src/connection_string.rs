@@ -175,6 +175,18 @@ pub fn with_database(url: &str, database: &str) -> String {
     format!("{server}/{}{query}", utf8_percent_encode(database, NON_ALPHANUMERIC))
 }
 
+/// Returns a URL or Go DSN with its hosts replaced by `host:port`.
+pub fn with_address(url: &str, new: &str) -> String {
+    let rest = split_scheme(url).map(|(_, rest)| rest);
+    let Parts { address, path, query, .. } = Parts::split(rest.unwrap_or(url));
+    let head = &url[..url.len() - address.len() - path.len() - query.len()];
+    if rest.is_some() {
+        format!("{head}{new}{path}{query}")
+    } else {
+        format!("{head}tcp({new}){path}{query}")
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -229,6 +241,7 @@ mod tests {
                 let text = form.replace("PW", password);
                 assert_eq!(summary(&text), format!("u|{password}|d|h 1"), "{text}");
                 assert_eq!(summary(&with_database(&text, "x_y")), format!("u|{password}|x_y|h 1"), "{text}");
+                assert_eq!(summary(&with_address(&text, "g:2")), format!("u|{password}|d|g 2"), "{text}");
                 assert_eq!(redact(&text), form.replace("PW", "***"), "{text}");
             }
         }

@@ -22,6 +22,8 @@ mod unroutable;
 mod url;
 
 pub use cloud_events::CloudEvents;
+#[doc(hidden)]
+pub use connection_string::with_address;
 pub use connection_string::{ConnectionString, Engine, Host, with_database};
 pub use content_type::DefaultContentType;
 #[doc(hidden)]

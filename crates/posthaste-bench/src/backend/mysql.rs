@@ -5,13 +5,13 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use mysql_async::prelude::{FromRow, Queryable};
-use mysql_async::{Conn, IsolationLevel, Statement, Transaction, TxOpts, Value};
+use mysql_async::{Conn, IsolationLevel, Row, Statement, Transaction, TxOpts, Value};
 use posthaste::{Admin, Message, Outbox};
 use posthaste_connect::with_database;
 use posthaste_mysql::{MySqlOptions, MySqlStore, Payload};
 use tokio::sync::Mutex;
 
-use super::{AdminStore, Backend, Batches, Count, Counters, OpenTransaction, Table};
+use super::{Activity, AdminStore, Backend, Batches, Count, Counters, OpenTransaction, Table};
 use crate::latency::micros;
 use crate::server_cpu::cpu_with_children;
 use crate::{Error, Layout, Load, Partition, Writer};
@@ -19,6 +19,7 @@ use crate::{Error, Layout, Load, Partition, Writer};
 pub(super) struct MySqlBackend {
     name: String,
     options: MySqlOptions,
+    relay_options: MySqlOptions,
     /// It has no default database, so the statement counter excludes it.
     conn: Mutex<Conn>,
     /// The first column of the outbox's primary key, and its value in the last marked row.
@@ -28,7 +29,7 @@ pub(super) struct MySqlBackend {
 }
 
 impl MySqlBackend {
-    pub(super) async fn create(url: &str, name: String, load: &Load) -> Result<Self, Error> {
+    pub(super) async fn create(url: &str, relay_url: &str, name: String, load: &Load) -> Result<Self, Error> {
         let mut conn = connect(&MySqlOptions::new(url)).await?;
         let mut options = MySqlOptions::new(with_database(url, &name));
         options.payload = if load.layout == Some(Layout::Binary) { Payload::Binary } else { Payload::Json };
@@ -36,8 +37,11 @@ impl MySqlBackend {
             Partition::Day => posthaste_mysql::Partition::Day,
             Partition::Month => posthaste_mysql::Partition::Month,
         });
+        let mut relay_options = options.clone();
+        relay_options.url = with_database(relay_url, &name);
         let server = server_pid(&mut conn).await;
-        let backend = Self { name, options, conn: Mutex::new(conn), cursor: Mutex::default(), server };
+        let backend =
+            Self { name, options, relay_options, conn: Mutex::new(conn), cursor: Mutex::default(), server };
         // Clearing a table may have to wait for the rollback of a large transaction.
         backend.execute("SET SESSION lock_wait_timeout = 600").await?;
         backend.execute("CREATE DATABASE {db} DEFAULT CHARACTER SET utf8mb4").await?;
@@ -91,8 +95,12 @@ pub(crate) fn values(message: &Message) -> Vec<Value> {
 }
 
 async fn server_pid(conn: &mut Conn) -> Option<u32> {
-    let (directory, file): (String, String) =
-        conn.query_first("SELECT @@datadir, IFNULL(@@pid_file, '')").await.ok()??;
+    let (host, directory, file): (String, String, String) =
+        conn.query_first("SELECT @@hostname, @@datadir, IFNULL(@@pid_file, '')").await.ok()??;
+    // A remote server can have the same path as a local one.
+    if std::fs::read_to_string("/proc/sys/kernel/hostname").ok()?.trim() != host {
+        return None;
+    }
     std::fs::read_to_string(Path::new(&directory).join(file)).ok()?.trim().parse().ok()
 }
 
@@ -102,8 +110,8 @@ impl Backend for MySqlBackend {
         &self.name
     }
 
-    fn mysql_options(&self) -> Option<&MySqlOptions> {
-        Some(&self.options)
+    fn mysql_options(&self) -> Option<[&MySqlOptions; 2]> {
+        Some([&self.options, &self.relay_options])
     }
 
     async fn version(&self) -> Result<String, Error> {
@@ -125,7 +133,7 @@ impl Backend for MySqlBackend {
     }
 
     fn store(&self) -> Result<Arc<dyn AdminStore>, Error> {
-        Ok(Arc::new(MySqlStore::new(self.options.clone())?))
+        Ok(Arc::new(MySqlStore::new(self.relay_options.clone())?))
     }
 
     async fn writer(&self, table: Table) -> Result<Box<dyn Writer>, Error> {
@@ -189,15 +197,28 @@ impl Backend for MySqlBackend {
                           FROM performance_schema.events_statements_summary_by_digest \
                           WHERE schema_name = '{db}' AND @@performance_schema = 1";
         Ok(Counters {
-            cpu_micros: ["mysqld", "mariadbd"]
-                .iter()
-                .find_map(|name| cpu_with_children(self.server?, name))
-                .map(micros),
+            cpu_micros: self.server_cpu(),
             log_bytes: self.status(&["Innodb_os_log_written"]).await?,
             statements: self.first::<Option<u64>>(statements).await?.flatten(),
             transactions: None,
             dead_rows: updated.zip(deleted).map(|(updated, deleted)| updated + deleted),
         })
+    }
+
+    fn server_cpu(&self) -> Option<u64> {
+        ["mysqld", "mariadbd"].iter().find_map(|name| cpu_with_children(self.server?, name)).map(micros)
+    }
+
+    async fn activity(&self) -> Result<Activity, Error> {
+        // It fails without a binary log, or without the privilege.
+        let files = self.conn.lock().await.query::<Row, _>("SHOW BINARY LOGS").await.ok();
+        let binlog_bytes =
+            files.and_then(|files| files.iter().map(|file| file.get_opt::<u64, _>(1)?.ok()).sum());
+        let log_bytes = self.status(&["Innodb_os_log_written"]).await?;
+        let own: Option<(String, u64)> = self.first("SHOW SESSION STATUS LIKE 'Questions'").await?;
+        let all = self.status(&["Questions"]).await?;
+        let statements = all.zip(own).and_then(|(all, (_, own))| all.checked_sub(own));
+        Ok(Activity { statements, log_bytes, binlog_bytes })
     }
 
     async fn open_transaction(&self, batches: Batches<'_>) -> Result<OpenTransaction, Error> {

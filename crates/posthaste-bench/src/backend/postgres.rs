@@ -11,7 +11,7 @@ use tokio::time::{Instant, sleep};
 use tokio_postgres::types::ToSql;
 use tokio_postgres::{Client, IsolationLevel, Statement};
 
-use super::{AdminStore, Backend, Batches, Count, Counters, OpenTransaction, Table};
+use super::{Activity, AdminStore, Backend, Batches, Count, Counters, OpenTransaction, Table};
 use crate::latency::micros;
 use crate::server_cpu::{cpu_with_children, parent_of};
 use crate::{Error, Load, Partition, Writer};
@@ -20,11 +20,28 @@ use crate::{Error, Load, Partition, Writer};
 const STATISTICS_TIMEOUT: Duration = Duration::from_secs(2);
 /// How long dropping the schema waits for connections that are being closed.
 const REMOVE_TIMEOUT: Duration = Duration::from_secs(10);
+/// Waits up to a second for the sessions that began after this one to end, which makes them report their statistics. It is
+/// one transaction however long it waits.
+const AWAIT_DISCONNECTS: &str = "
+    DO $$ BEGIN
+        FOR attempt IN 1..100 LOOP
+            EXIT WHEN NOT EXISTS (
+                SELECT FROM pg_stat_activity AS other, pg_stat_activity AS own
+                WHERE own.pid = pg_backend_pid() AND other.backend_start > own.backend_start
+                    AND other.datid = own.datid AND other.usesysid = own.usesysid);
+            PERFORM pg_sleep(0.01), pg_stat_clear_snapshot();
+        END LOOP;
+        IF to_regproc('pg_stat_force_next_flush') IS NOT NULL THEN PERFORM pg_stat_force_next_flush(); END IF;
+    END $$";
+const WAL_BYTES: &str = "SELECT pg_wal_lsn_diff(pg_current_wal_lsn(), '0/0')::bigint";
+const TRANSACTIONS: &str =
+    "SELECT xact_commit + xact_rollback FROM pg_stat_database WHERE datname = current_database()";
 const NO_TIMEOUTS: &str = "SET statement_timeout = 0; SET idle_in_transaction_session_timeout = 0";
 
 pub(super) struct PostgresBackend {
     name: String,
     options: PostgresOptions,
+    relay_options: PostgresOptions,
     unprepared: bool,
     outbox: Outbox,
     client: Client,
@@ -34,12 +51,14 @@ pub(super) struct PostgresBackend {
 }
 
 impl PostgresBackend {
-    pub(super) async fn create(url: &str, name: String, load: &Load) -> Result<Self, Error> {
+    pub(super) async fn create(url: &str, relay_url: &str, name: String, load: &Load) -> Result<Self, Error> {
         let mut options = PostgresOptions::new(without_schema(url)).table(format!("{name}.outbox"));
         options.partition = load.partition.map(|partition| match partition {
             Partition::Day => posthaste_postgres::Partition::Day,
             Partition::Month => posthaste_postgres::Partition::Month,
         });
+        let mut relay_options = options.clone();
+        relay_options.url = without_schema(relay_url);
         let store = PostgresStore::new(options.clone())?;
         let client = store.client().await?;
         let sql = "SELECT pg_backend_pid(), to_regclass('pg_stat_statements') IS NOT NULL";
@@ -47,6 +66,7 @@ impl PostgresBackend {
         let backend = Self {
             name,
             options,
+            relay_options,
             unprepared: load.unprepared,
             outbox: store.outbox(),
             client,
@@ -76,6 +96,16 @@ impl PostgresBackend {
         Ok(std::array::from_fn(|column| u64::try_from(row.get::<_, Option<i64>>(column)?).ok()))
     }
 
+    /// The number of executed statements that match a condition on `pg_stat_statements`.
+    async fn statements(&self, condition: &str) -> Option<u64> {
+        if !self.has_pg_stat_statements {
+            return None;
+        }
+        // The query fails if the extension's library is not preloaded.
+        let sql = format!("SELECT sum(calls)::bigint FROM pg_stat_statements WHERE {condition}");
+        self.numbers(&sql).await.ok().and_then(|[calls]| calls)
+    }
+
     async fn dead_rows(&self, rows_written: u64) -> Result<Option<u64>, Error> {
         let sql = "SELECT sum(n_tup_ins + n_tup_upd + n_tup_del)::bigint, sum(n_tup_upd + n_tup_del)::bigint \
                    FROM pg_stat_all_tables WHERE schemaname = '{schema}'";
@@ -88,6 +118,10 @@ impl PostgresBackend {
             sleep(Duration::from_millis(50)).await;
         }
     }
+}
+
+pub(crate) async fn connect(url: &str) -> Result<Client, Error> {
+    Ok(PostgresStore::new(PostgresOptions::new(without_schema(url)))?.client().await?)
 }
 
 /// Removes the `schema` parameter, which would conflict with the temporary schema.
@@ -119,7 +153,7 @@ impl Backend for PostgresBackend {
     }
 
     fn store(&self) -> Result<Arc<dyn AdminStore>, Error> {
-        Ok(Arc::new(PostgresStore::new(self.options.clone())?))
+        Ok(Arc::new(PostgresStore::new(self.relay_options.clone())?))
     }
 
     async fn writer(&self, table: Table) -> Result<Box<dyn Writer>, Error> {
@@ -168,18 +202,25 @@ impl Backend for PostgresBackend {
 
     async fn counters(&self, rows_written: u64) -> Result<Counters, Error> {
         let dead_rows = self.dead_rows(rows_written).await?;
-        let sql = "SELECT pg_wal_lsn_diff(pg_current_wal_lsn(), '0/0')::bigint, \
-                   (SELECT xact_commit + xact_rollback FROM pg_stat_database WHERE datname = current_database())";
-        let [log_bytes, transactions] = self.numbers(sql).await?;
-        let [statements] = if self.has_pg_stat_statements {
-            // The query fails if the extension's library is not preloaded.
-            let sql = "SELECT sum(calls)::bigint FROM pg_stat_statements WHERE query LIKE '%{schema}%'";
-            self.numbers(sql).await.unwrap_or_default()
-        } else {
-            [None]
-        };
-        let cpu_micros = self.server.and_then(|server| cpu_with_children(server, "postgres")).map(micros);
-        Ok(Counters { cpu_micros, log_bytes, statements, transactions, dead_rows })
+        let [log_bytes, transactions] = self.numbers(&format!("{WAL_BYTES}, ({TRANSACTIONS})")).await?;
+        let statements = self.statements("query LIKE '%{schema}%'").await;
+        Ok(Counters { cpu_micros: self.server_cpu(), log_bytes, statements, transactions, dead_rows })
+    }
+
+    fn server_cpu(&self) -> Option<u64> {
+        cpu_with_children(self.server?, "postgres").map(micros)
+    }
+
+    async fn activity(&self) -> Result<Activity, Error> {
+        let condition = "dbid = (SELECT oid FROM pg_database WHERE datname = current_database()) \
+                         AND query !~ 'pg_stat_statements|pg_wal_lsn_diff'";
+        let ([log_bytes], statements) = (self.numbers(WAL_BYTES).await?, self.statements(condition).await);
+        Ok(Activity { statements, log_bytes, binlog_bytes: None })
+    }
+
+    async fn transactions(&self) -> Result<Option<u64>, Error> {
+        self.execute(AWAIT_DISCONNECTS).await?;
+        self.numbers(TRANSACTIONS).await.map(|[transactions]| transactions)
     }
 
     async fn open_transaction(&self, batches: Batches<'_>) -> Result<OpenTransaction, Error> {

@@ -22,7 +22,15 @@ pub(super) async fn run(trial: &Trial<'_>) -> Result<Run, Error> {
         ledger.wait_for(expected).await;
         Ok(Run { enqueue_latency, ..gauge.stop(expected) })
     };
-    let run = trial.watch(expected, "published", || ledger.delivered(), relays.run_during(work)).await?;
+    let work = async {
+        // A relay needs dozens of round trips to start, which would determine the high percentiles.
+        if trial.benchmark.round_trip.is_some() && load.degraded.is_none() {
+            relays.start_and_run_during(work).await
+        } else {
+            relays.run_during(work).await
+        }
+    };
+    let run = trial.watch(expected, "published", || ledger.delivered(), work).await?;
     ledger.check(expected)?;
     drop(open_transactions);
     let after = trial.backend.counters(load.messages() + load.committed_backlog() + expected).await?;

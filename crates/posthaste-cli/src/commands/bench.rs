@@ -1,5 +1,6 @@
 //! `posthaste bench`: the arguments and destination of a benchmark.
 
+mod load;
 mod print;
 
 use std::sync::Arc;
@@ -40,6 +41,8 @@ enum Kind {
     Floor(Measure),
     /// Measure the resource use of an idle relay
     Idle(IdleArgs),
+    /// Measure the load on the database server at fixed message rates, with and without a relay
+    Load(load::Args),
     /// Run all benchmarks at several sizes, and write a report with charts
     Suite(Suite),
 }
@@ -49,6 +52,9 @@ enum Kind {
 struct Measure {
     #[command(flatten)]
     load: Load,
+
+    #[command(flatten)]
+    relay: RelayArgs,
 
     /// Skip the baseline measurements; cannot be combined with --velmie-stand-in
     #[arg(long, visible_alias = "no-baseline", conflicts_with = "velmie_stand_in")]
@@ -78,6 +84,19 @@ struct Measure {
 }
 
 #[derive(Debug, clap::Args)]
+#[command(next_help_heading = "Relay")]
+struct RelayArgs {
+    /// Poll interval, as for `posthaste relay` [default: the relay's]
+    #[arg(long, value_name = "TIME", value_parser = durations::parse_delay_or_zero, allow_hyphen_values = true)]
+    poll_interval: Option<Duration>,
+
+    /// Simulate this round trip to the database, such as 2ms, with a proxy for the relays' connections (PostgreSQL and
+    /// MySQL on localhost or 127.0.0.1)
+    #[arg(long, value_name = "TIME", value_parser = durations::parse, allow_hyphen_values = true)]
+    round_trip: Option<Duration>,
+}
+
+#[derive(Debug, clap::Args)]
 struct IdleArgs {
     /// Duration of the measurement
     #[arg(long = "for", value_name = "TIME", default_value = "10s", value_parser = durations::parse)]
@@ -101,6 +120,8 @@ Examples:
   posthaste bench drain --velmie-stand-in --layout binary
   posthaste bench mixed --rate 1000 --messages 20000 --json
   posthaste bench mixed --rate 500 --messages 5000 --degraded unavailable --backlog 100000
+  posthaste bench mixed --rate 100 --messages 1000 --round-trip 2ms
+  posthaste bench load --rates 10,100 --for 5s
   posthaste bench suite --plan mini --out bench-today";
 
 pub(crate) async fn run(target: &Target, args: Args, sources: &Sources) -> Result<(), Failure> {
@@ -110,6 +131,7 @@ pub(crate) async fn run(target: &Target, args: Args, sources: &Sources) -> Resul
         Kind::Mixed(measure) => (Scenario::Mixed, measure),
         Kind::Floor(measure) => (Scenario::Baseline, measure),
         Kind::Idle(idle) => (Scenario::Idle(idle.duration), idle.measure),
+        Kind::Load(load) => load.into_benchmark(),
         Kind::Suite(suite) => return run_suite(&database(target)?, &suite).await,
     };
     let to = (measure.bench_to != "null").then_some(measure.bench_to);
@@ -120,8 +142,17 @@ pub(crate) async fn run(target: &Target, args: Args, sources: &Sources) -> Resul
     if to.is_some() && measure.load.velmie_stand_in {
         return Err(Failure::bad_input("--velmie-stand-in cannot be used with --to"));
     }
+    let RelayArgs { poll_interval, round_trip } = measure.relay;
+    if poll_interval.or(round_trip).is_some() && matches!(scenario, Scenario::Enqueue | Scenario::Baseline) {
+        return Err(Failure::bad_input(
+            "--poll-interval and --round-trip are for drain, mixed, load and idle",
+        )
+        .hint("remove them; this benchmark has no relay"));
+    }
     let mut benchmark = Benchmark::new(scenario, measure.load, Arc::new(Stderr { quiet: measure.quiet }))?;
     benchmark.baselines = !measure.no_floor;
+    benchmark.poll_interval = poll_interval;
+    benchmark.round_trip = round_trip;
     let database = database(target)?;
     let mut clients = Vec::new();
     if let Some(to) = to {

@@ -5,6 +5,7 @@ use std::process::Stdio;
 use serde_json::Value;
 
 use crate::mysql_server::KINDS;
+use crate::server::url_with;
 use crate::support::{Bed, Ran, Running};
 
 const SMALL: [&str; 6] = ["--messages", "200", "--warm-up", "20", "--repeats", "1"];
@@ -143,6 +144,107 @@ fn mysql_is_measured_and_its_databases_removed() {
     }
 }
 
+const SHORT_LOAD: [&str; 7] = ["bench", "load", "--for", "500ms", "--repeats", "1", "--quiet"];
+
+/// Runs `bench load`, and checks that each rate has `figures` for `system`.
+fn load(bed: &Bed, options: &[&str], system: &str, figures: &[&str]) -> Value {
+    let report: Value =
+        serde_json::from_str(&bed.ok(&[&SHORT_LOAD[..], &["--json"], options].concat())).unwrap();
+    let rates = report["median"]["rates"].as_array().unwrap();
+    assert_eq!(Value::from_iter(rates.iter().map(|at| at["rate"].clone())), report["load"]["rates"]);
+    for cost in rates.iter().map(|at| &at[system]) {
+        assert!(cost["latency"]["p99_ms"].is_f64(), "{cost}");
+        for figure in figures.iter().chain(&["process_cpu_cores"]) {
+            for part in ["producer", "with_relay", "relay"] {
+                assert!(cost[part][figure].is_f64(), "{part} {figure}: {cost}");
+            }
+        }
+        let has_server_cpu = cost["relay"]["server_cpu_cores"].is_f64();
+        assert_ne!(has_server_cpu, report["server_cpu_unavailable"].is_string(), "{report}");
+    }
+    report
+}
+
+#[test]
+fn load_on_sqlite_has_no_server_figures() {
+    let bed = Bed::bare();
+    let report =
+        load(&bed, &["--rates", "10,200", "--relays", "2", "--poll-interval", "0"], "posthaste", &[]);
+    assert_eq!((&report["load"]["messages"], &report["poll_interval_ms"]), (&105.into(), &0.0.into()));
+    assert!(report["median"]["rates"][0]["posthaste"]["relay"]["log_bytes_per_second"].is_null());
+    let text = bed.ok(&[&SHORT_LOAD[..], &["--rates", "20"]].concat());
+    for part in ["load on SQLite 3.", "SQLite has no server", "process cores", "producer alone", "p99 ms"] {
+        assert!(text.contains(part), "{text}");
+    }
+    assert!(!text.contains("server cores"), "{text}");
+    assert_eq!(std::fs::read_dir(bed.path("")).unwrap().count(), 0);
+}
+
+#[test]
+fn load_counts_transactions_and_wal_on_postgres() {
+    let Some(bed) = Bed::bare_on_postgres() else { return };
+    // Other tests' transactions are not counted in a separate database.
+    let schema = bed.schema();
+    schema.sql("CREATE DATABASE {}");
+    let url = url_with(&schema.sql("SELECT current_user"), None, Some(&schema.name));
+    let figures = ["transactions_per_second", "log_bytes_per_second"];
+    let report = load(&bed, &["--rates", "400", "--database-url", &url], "posthaste", &figures);
+    schema.sql("DROP DATABASE {} WITH (FORCE)");
+    let producer =
+        |figure: &str| report["median"]["rates"][0]["posthaste"]["producer"][figure].as_f64().unwrap();
+    let per_message = producer("transactions_per_second") / producer("messages_per_second");
+    // The margin is for autovacuum.
+    assert!((0.85..1.15).contains(&per_message), "{report}");
+}
+
+#[test]
+fn load_counts_statements_and_compares_with_the_stand_in_on_mysql() {
+    for (kind, system) in KINDS.into_iter().zip(["velmie_stand_in", "posthaste"]) {
+        let options = ["--rates", "20", "--velmie-stand-in"];
+        load(&Bed::bare_on_mysql(kind), &options, system, &["statements_per_second", "log_bytes_per_second"]);
+    }
+}
+
+fn check_round_trip(bed: &Bed) {
+    let reports = [
+        bench(bed, &["drain", "--round-trip", "2ms", "--no-floor"]),
+        bench(bed, &["mixed", "--round-trip", "2ms", "--rate", "1000"]),
+        load(bed, &["--round-trip", "2ms", "--rates", "20"], "posthaste", &[]),
+    ];
+    for report in reports {
+        assert_eq!(report["round_trip"]["requested_ms"], 2.0);
+        assert!(report["round_trip"]["measured_ms"].is_f64(), "{report}");
+    }
+}
+
+#[test]
+fn a_round_trip_is_simulated_on_postgres() {
+    if let Some(bed) = Bed::bare_on_postgres() {
+        check_round_trip(&bed);
+    }
+}
+
+#[test]
+fn a_round_trip_is_simulated_on_mysql() {
+    check_round_trip(&Bed::bare_on_mysql(KINDS[0]));
+}
+
+#[test]
+fn a_round_trip_needs_a_url_that_can_be_proxied() {
+    let bed = Bed::bare();
+    let socket = bed.path("socket").display().to_string();
+    for url in [
+        format!("postgres:///d?host={socket}"),
+        format!("host={socket} dbname=d"),
+        format!("mysql://root@localhost/d?socket={socket}"),
+        format!("root@unix({socket})/d"),
+        "postgres://127.0.0.1:1,127.0.0.1:2/d".to_owned(),
+    ] {
+        bed.run(&["--database-url", &url, "bench", "drain", "--round-trip", "2ms"])
+            .failed_with(2, &["--round-trip requires a database URL that connects to localhost"]);
+    }
+}
+
 #[test]
 fn people_read_a_table() {
     let bed = Bed::bare();
@@ -221,6 +323,16 @@ fn loads_that_make_no_sense_are_refused() {
         (&["enqueue", "--to", "amqp://localhost"], "--to is for drain and mixed"),
         (&["drain", "--to", "rabbit"], "--to names no destination"),
         (&["drain", "--to", "stdout"], "cannot publish to stdout"),
+        (&["load", "--rates", "10,0"], "at least 1"),
+        (&["load", "--for", "0s"], "--for"),
+        (&["load", "--rates", "18446744073709551615", "--for", "1000y"], "1 to 50000000 messages"),
+        (&["load", "--velmie-stand-in"], "does not support --velmie-stand-in"),
+        (&["load", "--poll-interval", "-1ms"], "must not be negative"),
+        (&["load", "--round-trip", "2ms"], "does not support --round-trip"),
+        (&["drain", "--round-trip", "2"], "needs a unit"),
+        (&["drain", "--round-trip", "2s"], "--round-trip must be at most 200ms"),
+        (&["enqueue", "--round-trip", "2ms"], "has no relay"),
+        (&["floor", "--poll-interval", "0"], "has no relay"),
         (&["suite", "--resume", "--out", "nowhere"], "no nowhere/results.jsonl to resume"),
         (&[], "Usage"),
     ];

@@ -3,10 +3,10 @@
 use std::io;
 
 use clap::ValueEnum;
-use posthaste_bench::{Report, Reporter, Run, group_digits};
+use posthaste_bench::{Cost, RateCost, Report, Reporter, RoundTrip, Run, Usage, group_digits};
 
 use crate::failure::{note, tell};
-use crate::output::{Output, Table};
+use crate::output::{Output, Style, Table};
 use crate::progress::Progress;
 
 /// Shows warnings on stderr, and progress unless `quiet`.
@@ -40,6 +40,20 @@ pub(super) fn report(output: &mut Output, report: &Report) -> io::Result<()> {
         let backlog =
             if load.backlog() > 0 { format!(", backlog of {}", load.backlog()) } else { String::new() };
         table.field("  degraded", format!("{}{backlog}", case.get_name()));
+    }
+    if let Some(ms) = report.poll_interval_ms {
+        table.field("  poll interval", format!("{ms} ms"));
+    }
+    if let Some(RoundTrip { requested_ms, measured_ms, .. }) = report.round_trip {
+        table.field("  round trip", format!("{requested_ms:.2} ms requested, {measured_ms:.2} ms measured"));
+    }
+    if !run.rates.is_empty() {
+        if let Some(reason) = &report.server_cpu_unavailable {
+            table.field("  server CPU", format!("unavailable: {reason}"));
+        }
+        output.table(&table)?;
+        output.line("")?;
+        return output.table(&costs(&run.rates));
     }
     if run.messages > 0 {
         table.field("  messages", format!("{} of {} bytes", run.messages, load.payload_bytes));
@@ -84,4 +98,50 @@ fn add_resource_use(table: &mut Table, run: &Run) {
             table.field(name, format!("{value:.2} {unit}per {per}"));
         }
     }
+}
+
+/// A heading, the number of decimal places, and the value.
+type Column = (&'static str, usize, fn(&Usage) -> Option<f64>);
+
+const COLUMNS: [Column; 7] = [
+    ("msgs/s", 0, |usage| usage.messages_per_second),
+    ("server cores", 3, |usage| usage.server_cpu_cores),
+    ("process cores", 3, |usage| usage.process_cpu_cores),
+    ("statements/s", 1, |usage| usage.statements_per_second),
+    ("transactions/s", 1, |usage| usage.transactions_per_second),
+    ("log bytes/s", 0, |usage| usage.log_bytes_per_second),
+    ("binlog bytes/s", 0, |usage| usage.binlog_bytes_per_second),
+];
+
+/// Four rows for each rate and system. Columns without values are omitted.
+fn costs(rates: &[RateCost]) -> Table {
+    let is_used = |(_, _, value): &&Column| rates.iter().any(|at| value(&at.posthaste.with_relay).is_some());
+    let columns: Vec<_> = COLUMNS.iter().filter(is_used).collect();
+    let headings = ["rate", ""].into_iter().chain(columns.iter().map(|column| column.0));
+    let mut table = Table::with_headings(&headings.chain(["p50 ms", "p99 ms"]).collect::<Vec<_>>());
+    for at in rates {
+        for (prefix, cost) in [("", Some(&at.posthaste)), ("stand-in: ", at.velmie_stand_in.as_ref())] {
+            let Some(Cost { producer, with_relay, relay, ratio, latency, .. }) = cost else { continue };
+            for (name, usage, fixed_places, latency) in [
+                ("producer alone", producer, None, None),
+                ("with relay", with_relay, None, *latency),
+                ("relay", relay, None, None),
+                ("relay / producer", ratio, Some(2), None),
+            ] {
+                let mut cells = vec![at.rate.to_string(), format!("{prefix}{name}")];
+                cells.extend(columns.iter().map(|(_, places, value)| {
+                    value(usage)
+                        .map(|value| number(value, fixed_places.unwrap_or(*places)))
+                        .unwrap_or_default()
+                }));
+                cells.extend(latency.iter().flat_map(|it| [number(it.p50_ms, 1), number(it.p99_ms, 1)]));
+                table.row(cells.into_iter().map(|cell| (cell, Style::Plain)).collect());
+            }
+        }
+    }
+    table
+}
+
+fn number(value: f64, places: usize) -> String {
+    if places == 0 && value >= 0.0 { group_digits(value) } else { format!("{value:.places$}") }
 }
