@@ -86,6 +86,9 @@ fn build(trial: &Trial<'_>, recorder: Arc<Recorder>) -> Result<Relay, Error> {
     if trial.benchmark.destination.is_some() && load.relays.get() == 1 {
         builder = builder.lease(Duration::from_mins(2));
     }
+    if let Some(interval) = trial.benchmark.poll_interval {
+        builder = builder.poll_interval(interval);
+    }
     if let Some(outcomes) = load.settle_batch {
         builder = builder.settle_batch(outcomes.get());
     }

@@ -151,7 +151,7 @@ fn load(bed: &Bed, options: &[&str], system: &str, figures: &[&str]) -> Value {
     let report: Value =
         serde_json::from_str(&bed.ok(&[&SHORT_LOAD[..], &["--json"], options].concat())).unwrap();
     let rates = report["median"]["rates"].as_array().unwrap();
-    assert_eq!(Value::from_iter(rates.iter().map(|at| at["rate"].clone())), report["load"]["rates"]);
+    assert_eq!(rates.iter().map(|at| at["rate"].clone()).collect::<Value>(), report["load"]["rates"]);
     for cost in rates.iter().map(|at| &at[system]) {
         assert!(cost["latency"]["p99_ms"].is_f64(), "{cost}");
         for figure in figures.iter().chain(&["process_cpu_cores"]) {
