@@ -174,7 +174,7 @@ async fn latency_delays_pipelined_data_only_once() {
     let mut server = listener.accept().await.unwrap().0;
     // These are at least 256 chunks, so a delay for each would exceed the timeout.
     let (sent, mut received, began) = ([1, 2, 3, 4].repeat(4 << 20), Vec::new(), Instant::now());
-    let send = async {
+    let ask = async {
         client.write_all(&sent).await?;
         client.shutdown().await?;
         client.read_u8().await
@@ -183,7 +183,7 @@ async fn latency_delays_pipelined_data_only_once() {
         server.read_to_end(&mut received).await?;
         server.write_u8(7).await
     };
-    let (reply, ()) = timeout(ENOUGH, async { tokio::try_join!(send, answer) }).await.unwrap().unwrap();
+    let (reply, ()) = timeout(ENOUGH, async { tokio::try_join!(ask, answer) }).await.unwrap().unwrap();
     assert!(reply == 7 && received == sent);
     assert!(began.elapsed() >= latency * 2);
 }
