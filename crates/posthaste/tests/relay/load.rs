@@ -31,7 +31,7 @@ struct Load {
 
 /// Enqueues at random times with the given mean rate.
 async fn load(rate: u32, wake: Wake, relays: usize, configure: fn(RelayBuilder) -> RelayBuilder) -> Load {
-    let (publisher, table) = (ScriptedPublisher::default(), outbox(12));
+    let (publisher, table) = (ScriptedPublisher::default(), outbox(16));
     let bells: Vec<_> = (0..relays).map(|_| Waker::default()).collect();
     let views: Vec<_> = bells.iter().map(|bell| table.other_view().with_bell(bell)).collect();
     let _relays: Vec<_> = views.iter().map(|view| start(configure(relay(view, &publisher)))).collect();
@@ -73,7 +73,7 @@ async fn load(rate: u32, wake: Wake, relays: usize, configure: fn(RelayBuilder) 
 
 #[tokio::test(start_paused = true)]
 async fn one_message_a_second_costs_few_calls() {
-    for (wake, calls, p50) in [(Wake::Never, 16, 200), (Wake::WhileIdle, 8, 1), (Wake::Always, 8, 1)] {
+    for (wake, calls, p50) in [(Wake::Never, 18, 100), (Wake::WhileIdle, 8, 1), (Wake::Always, 8, 1)] {
         let load = load(1, wake, 1, |relay| relay).await;
         assert!(load.calls <= calls && load.p50 <= millis(p50), "{wake:?}: {load:?}");
     }

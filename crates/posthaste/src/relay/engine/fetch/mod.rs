@@ -571,7 +571,8 @@ impl Fetcher {
         let took = took.min(MAX_FETCH_COST);
         self.min_duration = self.min_duration.min(took);
         if plan.is_poll {
-            let relays = u32::try_from(self.total_lanes / self.lanes.len().max(1)).unwrap_or(1).max(1);
+            let relays =
+                u32::try_from(self.total_lanes.div_ceil(self.lanes.len().max(1))).unwrap_or(1).max(1);
             self.poll.polled(Polled { began: plan.began, found_work: is_productive, relays }, now);
         } else if is_productive {
             self.poll.found_backlog(now);

@@ -7,8 +7,9 @@ use std::time::{Duration, Instant};
 const MIN_INTERVAL: Duration = Duration::from_millis(1);
 /// Not zero, because virtual time advances only while every task waits.
 const IMMEDIATE: Duration = Duration::from_micros(1);
-/// The pause grows by one interval in this much time without work.
+/// The pause grows by one interval in this much time without work, up to a number of intervals.
 const BACKOFF_STEP: Duration = Duration::from_millis(100);
+const MAX_BACKOFF: f64 = 4.0;
 /// After this long without work, the idle interval applies.
 const IDLE_AFTER: Duration = Duration::from_secs(1);
 /// A poll that finds work or follows a notification keeps the relay busy for this many intervals, which add up to a limit.
@@ -102,7 +103,7 @@ impl Poll {
         let pause = match now - self.active_at {
             _ if is_steady => self.interval,
             quiet if quiet >= IDLE_AFTER => self.idle_interval,
-            quiet => self.interval.mul_f64(quiet.div_duration_f64(BACKOFF_STEP).max(1.0)),
+            quiet => self.interval.mul_f64(quiet.div_duration_f64(BACKOFF_STEP).clamp(1.0, MAX_BACKOFF)),
         };
         self.at = (began + pause.min(self.idle_interval)).max(now + MIN_INTERVAL);
     }
@@ -151,8 +152,11 @@ mod tests {
     #[test]
     fn polls_are_steady_after_work_and_then_back_off() {
         let (mut poll, _) = idle_poll();
-        let pauses: Vec<_> = (0..17).map(|n| next(&mut poll, n == 0)).collect();
-        assert_eq!(pauses, [25, 25, 25, 25, 25, 31, 39, 48, 61, 76, 95, 119, 149, 186, 232, 500, 500]);
+        let pauses: Vec<_> = (0..19).map(|n| next(&mut poll, n == 0)).collect();
+        assert_eq!(
+            pauses,
+            [25, 25, 25, 25, 25, 31, 39, 48, 61, 76, 95, 100, 100, 100, 100, 100, 100, 500, 500]
+        );
     }
 
     #[test]
