@@ -17,7 +17,8 @@ def tagged(value):
 
 
 class Crate:
-    def __init__(self, document):
+    def __init__(self, name: str) -> None:
+        document = json.loads(Path(sys.argv[1], f"{name}.json").read_bytes())
         self.index, self.paths = document["index"], document["paths"]
         self.root = self.index[str(document["root"])]
 
@@ -102,11 +103,21 @@ class Crate:
                 yield from self.lines(f"{path}::{item['name']}", item)
             elif not (target := self.index.get(str(it["id"]))):
                 yield f"{path}::{it['name']} re-export"
+                yield from self.moved(f"{path}::{it['name']}", it["source"])
             elif it["is_glob"]:
                 content = tagged(target["inner"])[1]
                 yield from self.members(path, content.get("items", content.get("variants")))
             else:
                 yield from self.lines(f"{path}::{it['name']}", target)
+
+    def moved(self, path: str, source: str) -> list[str]:
+        """Lists an item that is re-exported from the root of the proxy crate, under the path that it was released with."""
+        crate, _, name = source.partition("::")
+        if crate != "posthaste_proxy":
+            return []
+        other = Crate(crate)
+        (item,) = (each for each in other.items(other.root["inner"]["module"]["items"]) if each["name"] == name)
+        return list(other.lines(path, item))
 
     def closed_set(self, path, item, what, ids, has_hidden):
         yield from self.members(path, ids)
@@ -170,7 +181,7 @@ def main():
         for target in package["targets"]:
             if "lib" in target["kind"] and package["publish"] != []:
                 name = target["name"]
-                crate = Crate(json.loads(Path(sys.argv[1], f"{name}.json").read_bytes()))
+                crate = Crate(name)
                 lines.update(crate.lines(name, crate.root))
                 lines.update(f"{name} feature {feature}" for feature in package["features"])
     print(*sorted(lines), sep="\n")

@@ -5,7 +5,7 @@ use std::time::Duration;
 use mysql_async::prelude::Queryable;
 use posthaste_connect::{ConnectionString, Engine, Host, with_address};
 use posthaste_mysql::MySqlOptions;
-use posthaste_testkit::FaultProxy;
+use posthaste_proxy::FaultProxy;
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 

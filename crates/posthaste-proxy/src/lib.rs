@@ -1,4 +1,4 @@
-//! A TCP proxy before a server that does to connections what networks do.
+//! A TCP proxy that injects network faults and latency, for Posthaste's tests and benchmarks.
 
 mod connection;
 #[cfg(test)]
