@@ -12,8 +12,11 @@ use std::time::Duration;
 use tokio::time::Instant;
 use tokio_postgres::Row;
 
-/// The shortest time between two looks.
-const LOOK_EVERY: Duration = Duration::from_millis(20);
+/// The interval between looks while reads return many rows, and while they return few.
+const MIN_INTERVAL: Duration = Duration::from_millis(20);
+const MAX_INTERVAL: Duration = Duration::from_millis(250);
+/// Reads return the rows after the watermark again until they are settled. This many cost as much as a look.
+const ROWS_PER_LOOK: usize = 100;
 /// How many positions are followed at a time.
 const MOST_FOLLOWED: usize = 16;
 
@@ -26,8 +29,8 @@ struct State {
     looked_at: Option<Instant>,
     firm: Option<i64>,
     followed: VecDeque<Followed>,
-    /// The last read found nothing: there is nothing to be firm about.
-    found_nothing: bool,
+    /// The rows that reads have returned since the last look.
+    rows: usize,
 }
 
 /// A position that was given out, and who may still have something up to it; `None`: not looked since.
@@ -57,12 +60,14 @@ impl Firm {
     /// Whether it is time for another look.
     pub(crate) fn is_due(&self, now: Instant) -> bool {
         let state = self.state();
-        !state.found_nothing && state.looked_at.is_none_or(|at| now - at >= LOOK_EVERY)
+        let interval = if state.rows < ROWS_PER_LOOK { MAX_INTERVAL } else { MIN_INTERVAL };
+        state.looked_at.is_none_or(|at| state.rows > 0 && now - at >= interval)
     }
 
-    /// Notes whether a read found anything.
-    pub(crate) fn note_found(&self, any: bool) {
-        self.state().found_nothing = !any;
+    /// Counts the rows that a read returned, including those that it skipped.
+    pub(crate) fn note_rows(&self, rows: usize) {
+        let mut state = self.state();
+        state.rows = state.rows.saturating_add(rows);
     }
 
     /// Forgets everything: the server may be another one.
@@ -78,7 +83,7 @@ impl Firm {
     /// Notes a look that was taken just before the snapshot of a read, with the last position that was read.
     pub(crate) fn note_look(&self, look: &Look, last_read: Option<i64>, now: Instant) {
         let mut state = self.state();
-        state.looked_at = Some(now);
+        (state.looked_at, state.rows) = (Some(now), 0);
         let by_sequence = look.given_out.is_some();
         if let Some(position) = look.given_out {
             state.follow(position, Some(look.holders.clone()));
@@ -165,6 +170,33 @@ mod tests {
         assert_eq!(note(Some(9), &[]), Some(7));
         firm.reset();
         assert_eq!(firm.position(), None);
+    }
+
+    /// The numbers of the reads that look, out of reads 25 ms apart that return so many rows.
+    fn looks(rows: impl IntoIterator<Item = usize>) -> Vec<u32> {
+        let (firm, start, mut looks) = (Firm::default(), Instant::now(), Vec::new());
+        for (read, rows) in (0..).zip(rows) {
+            let now = start + Duration::from_millis(25) * read;
+            if firm.is_due(now) {
+                firm.note_look(&look(Some(read.into()), &[]), None, now);
+                looks.push(read);
+            }
+            firm.note_rows(rows);
+        }
+        looks
+    }
+
+    #[test]
+    fn looks_are_as_frequent_as_the_rows_justify() {
+        assert_eq!(looks([0; 40]), [0]);
+        assert_eq!(looks([8; 40]), [0, 10, 20, 30]);
+        assert_eq!(looks([40; 10]), [0, 3, 6, 9]);
+        assert_eq!(looks([1_000; 4]), [0, 1, 2, 3]);
+    }
+
+    #[test]
+    fn a_look_follows_the_last_row_even_if_later_reads_are_empty() {
+        assert_eq!(looks((0..40).map(|read| usize::from(read == 3))), [0, 10]);
     }
 
     proptest::proptest! {

@@ -59,7 +59,8 @@ pub(crate) struct Decoded<'a> {
     pub(crate) needs_search: bool,
     /// Whether skipped rows used up the statement's limit and left the page mostly empty.
     pub(crate) is_short: bool,
-    /// The highest position of all rows, in the page or not.
+    /// The number and the highest position of all rows, in the page or not.
+    pub(crate) rows: usize,
     pub(crate) last_read: Option<i64>,
     pub(crate) evidence: Evidence,
     /// The visibility watermark and the epoch, which the caller derives from the rest.
@@ -88,6 +89,7 @@ impl<'s, 'a> Decoder<'s, 'a> {
             has_scheduled: false,
             needs_search: false,
             is_short: false,
+            rows: 0,
             last_read: None,
             evidence,
             firm: None,
@@ -134,6 +136,7 @@ impl<'s, 'a> Decoder<'s, 'a> {
 
     fn observe(&mut self, row: &Row) -> i64 {
         let seq = row.get(column::SEQ);
+        self.decoded.rows += 1;
         self.decoded.last_read = self.decoded.last_read.max(Some(seq));
         self.decoded.evidence.note_row(seq, row.get(column::CREATED_AT));
         seq

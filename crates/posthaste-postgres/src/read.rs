@@ -163,7 +163,7 @@ impl Inner {
             } else if !looks.is_empty() {
                 self.firm.note_look(&look, read.last_read, now);
             }
-            self.firm.note_found(read.last_read.is_some());
+            self.firm.note_rows(read.rows);
             // What others look at later is newer than this snapshot.
             read.firm = self.firm.position();
             rewinds.set_watermark(read.firm, &read.evidence);
