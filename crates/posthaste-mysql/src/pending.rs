@@ -54,16 +54,26 @@ struct Stretch<'e> {
     entries: Vec<&'e Entry>,
     /// More stands there than may be looked at.
     is_cut: bool,
+    /// The lane has a ready entry before the scan's start.
+    skips_rows: bool,
+}
+
+/// What the walks showed.
+pub(crate) struct Walked {
+    pub(crate) fetched: Fetched,
+    pub(crate) deferred: Vec<MessageId>,
+    /// Whether a scan starts after a ready row. Otherwise each has seen its lane from the start.
+    pub(crate) skips_rows: bool,
 }
 
 impl Inner {
-    /// Returns a page and its deferred payloads, if little is pending and nothing is due.
+    /// Returns a page, if little is pending and nothing is due.
     pub(crate) async fn read_pending(
         &self,
         session: &mut Session,
         order: Order,
         selection: &Selection<'_>,
-    ) -> Result<Option<(Fetched, Vec<MessageId>)>, Failure> {
+    ) -> Result<Option<Walked>, Failure> {
         // A walk misses a row that another relay is just rescheduling or parking, so it needs the lanes to itself. The
         // caller of a read says whether it shares them; a fetch relies on the lane table.
         let request = selection.read;
@@ -111,7 +121,9 @@ impl Inner {
                 page.set_revision(lane(get(row, "lane")?), get(row, "revision")?);
             }
             fill(&mut page, &stretches, rows);
-            return Ok(Some(search.finish(page)));
+            let (fetched, deferred) = search.finish(page);
+            let skips_rows = stretches.iter().any(|stretch| stretch.skips_rows);
+            return Ok(Some(Walked { fetched, deferred, skips_rows }));
         }
         self.walks_rest.begin();
         Ok(None)
@@ -210,7 +222,9 @@ fn stretches<'e>(request: &ReadRequest, entries: &'e [Entry]) -> Vec<Stretch<'e>
         };
         let entries = of_lane.get(&scan.lane).into_iter().flatten().filter(is_in);
         let is_cut = entries.clone().nth(request.max_scanned).is_some();
-        Stretch { entries: entries.copied().take(request.max_scanned).collect(), is_cut }
+        let first = of_lane.get(&scan.lane).and_then(|entries| entries.first());
+        let skips_rows = first.is_some_and(|entry| Some(entry.id.position) <= scan.after);
+        Stretch { entries: entries.copied().take(request.max_scanned).collect(), is_cut, skips_rows }
     };
     request.scans.iter().map(stretch).collect()
 }

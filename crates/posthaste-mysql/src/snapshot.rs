@@ -48,19 +48,28 @@ struct Entry {
     key: Option<Key>,
 }
 
+/// What a snapshot showed.
+pub(crate) struct Snapshot {
+    pub(crate) fetched: Fetched,
+    pub(crate) deferred: Vec<MessageId>,
+    /// The ready rows, each with the index of its scan.
+    pub(crate) listed: Vec<(usize, Position)>,
+}
+
 impl Inner {
-    /// Returns a page and its deferred payloads. Reads again if it had to repair the `created_ts` of a row.
+    /// Reads a page, and leaves the COMMIT to the caller. Reads again if it had to repair the `created_ts` of a row.
     pub(crate) async fn read_snapshot(
         &self,
         session: &mut Session,
         order: Order,
         selection: &Selection<'_>,
-    ) -> Result<(Fetched, Vec<MessageId>), Failure> {
+    ) -> Result<Snapshot, Failure> {
         let mut strays = Vec::new();
         let found = self.read_once(session, order, selection, &mut strays).await?;
         if strays.is_empty() {
             return Ok(found);
         }
+        session.ask("COMMIT").await?;
         session.ask(&self.sql.put_right.bind(&[("ids", list(strays.drain(..).map(uuid)))])).await?;
         self.read_once(session, order, selection, &mut strays).await
     }
@@ -71,7 +80,7 @@ impl Inner {
         order: Order,
         selection: &Selection<'_>,
         strays: &mut Vec<Uuid>,
-    ) -> Result<(Fetched, Vec<MessageId>), Failure> {
+    ) -> Result<Snapshot, Failure> {
         let request = selection.read;
         // One more entry shows whether the scan has reached its end.
         let scan_limit = request.max_scanned.saturating_add(1);
@@ -114,15 +123,10 @@ impl Inner {
         if reader.page.is_short() && listing.limit < scan_limit {
             reader.scan(&Listing { scans, limit: scan_limit - listing.limit, with_keys: true }, None).await?;
         }
-        let ((mut fetched, deferred), listed) = (reader.search.finish(reader.page), reader.listed);
-        session.ask("COMMIT").await?;
-        if selection.wants_horizon {
-            fetched.uncommitted =
-                self.find_uncommitted(session, order, request, &fetched.page.reached, &listed).await?;
-        }
+        let ((fetched, deferred), listed) = (reader.search.finish(reader.page), reader.listed);
         let is_busy = !has_blockers && fetched.page.records.len() >= request.scans.len();
         self.reads_find_much.store(is_busy, Ordering::Relaxed);
-        Ok((fetched, deferred))
+        Ok(Snapshot { fetched, deferred, listed })
     }
 
     /// Starts the snapshot. After a full page it lists all lanes at once; otherwise probing for empty lanes is cheaper.

@@ -4,27 +4,33 @@ use std::collections::HashSet;
 
 use posthaste::{Position, Reached, ReadRequest};
 
-use crate::connection::Session;
+use crate::connection::Answer;
 use crate::error::Failure;
 use crate::order::Order;
 use crate::row::{RowId, take};
 use crate::schedule::MAX_ARMS;
-use crate::store::Inner;
+use crate::sql::Sql;
 use crate::value::{Literal, int, limit};
 
 /// A lane with fewer ready rows is cheaper to scan again than to check.
 const MIN_ROWS: usize = 256;
 
-impl Inner {
-    /// Computes [`Fetched::uncommitted`](posthaste::Fetched::uncommitted) by walking the index without a snapshot.
-    pub(crate) async fn find_uncommitted(
-        &self,
-        session: &mut Session,
+/// Computes [`Fetched::uncommitted`](posthaste::Fetched::uncommitted) by walking the index after the snapshot has ended.
+pub(crate) struct UncommittedCheck {
+    pub(crate) statements: Vec<String>,
+    /// For each scan, the rows that the snapshot showed.
+    visible: Vec<HashSet<Position>>,
+    uncommitted: Vec<Option<Position>>,
+}
+
+impl UncommittedCheck {
+    pub(crate) fn new(
+        sql: &Sql,
         order: Order,
         request: &ReadRequest,
         reached: &[Reached],
         listed: &[(usize, Position)],
-    ) -> Result<Vec<Option<Position>>, Failure> {
+    ) -> Self {
         let mut visible = vec![HashSet::new(); reached.len()];
         for (scan, position) in listed {
             visible[*scan].insert(*position);
@@ -36,7 +42,7 @@ impl Inner {
             } else if reached.end || reached.position.is_some() {
                 arms.push(
                     order.bind(
-                        &self.sql.places,
+                        &sql.places,
                         &[
                             ("scan", limit(index)),
                             ("key_columns", Literal::made(String::new())),
@@ -54,16 +60,19 @@ impl Inner {
                 );
             }
         }
-        for arms in arms.chunks(MAX_ARMS) {
-            let sql =
-                format!("SET TRANSACTION ISOLATION LEVEL READ UNCOMMITTED;{}", arms.join(" UNION ALL "));
-            for mut row in session.ask(&sql).await?.into_iter().flat_map(|answer| answer.rows) {
-                let (scan, position) = (take::<usize>(&mut row, 0)?, RowId::decode(&mut row)?.position);
-                if !visible[scan].contains(&position)
-                    && uncommitted[scan].is_none_or(|first| position < first)
-                {
-                    uncommitted[scan] = Some(position);
-                }
+        let walk = |arms: &[String]| {
+            format!("SET TRANSACTION ISOLATION LEVEL READ UNCOMMITTED;{}", arms.join(" UNION ALL "))
+        };
+        Self { statements: arms.chunks(MAX_ARMS).map(walk).collect(), visible, uncommitted }
+    }
+
+    /// Decodes the results of the statements.
+    pub(crate) fn finish(self, answers: Vec<Answer>) -> Result<Vec<Option<Position>>, Failure> {
+        let Self { visible, mut uncommitted, .. } = self;
+        for mut row in answers.into_iter().flat_map(|answer| answer.rows) {
+            let (scan, position) = (take::<usize>(&mut row, 0)?, RowId::decode(&mut row)?.position);
+            if !visible[scan].contains(&position) && uncommitted[scan].is_none_or(|first| position < first) {
+                uncommitted[scan] = Some(position);
             }
         }
         Ok(uncommitted)

@@ -9,6 +9,7 @@ use std::collections::HashMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use mysql_async::Row;
 use posthaste::dialect::MySqlTable;
 use posthaste::{Fetched, Lane, Position, ReadRequest};
 use tokio::time::Instant;
@@ -32,6 +33,24 @@ pub(crate) struct Horizon {
     major: i64,
     /// The server's time afterwards, in microseconds.
     read_at: i64,
+}
+
+/// Asks whether positions up to an earlier horizon are being taken again, as after `TRUNCATE` or a failover. It must follow
+/// the read that it vouches for.
+pub(crate) struct RewindCheck {
+    pub(crate) sql: String,
+    order: Order,
+    known: Horizon,
+}
+
+impl RewindCheck {
+    /// Decodes the rows of the last statement.
+    pub(crate) fn is_rewound(&self, rows: &[Row]) -> Result<bool, Failure> {
+        match self.order {
+            Order::Time => Ok(first::<i64>(rows, "now")? < self.known.read_at),
+            Order::Sequence => rows.first().map_or(Ok(false), |row| get(row, "reused")),
+        }
+    }
 }
 
 #[derive(Default)]
@@ -79,6 +98,20 @@ impl Watermarks {
         {
             state.clear(old.1 != order);
         }
+    }
+
+    /// Forgets all positions, and resets the lanes.
+    pub(crate) fn rewind(&self) {
+        tracing::warn!("the outbox's sequence or the server's clock has gone back; reading all lanes again");
+        self.lock().clear(true);
+    }
+
+    /// Adds the horizon and the watermarks to a result.
+    pub(crate) fn report(&self, horizon: Horizon, request: &ReadRequest, fetched: &mut Fetched) {
+        fetched.horizon = Some(last_at(horizon.major));
+        let mut state = self.lock();
+        state.horizon = Some(horizon);
+        state.advance(request, fetched);
     }
 
     /// How often positions have lost their meaning within an epoch. It is part of every lane's revision.
@@ -157,40 +190,16 @@ impl Inner {
         Ok(users == Some(0))
     }
 
-    /// Adds the horizon and the watermarks to a result. If positions have gone back, it resets the lanes instead.
-    pub(crate) async fn add_watermarks(
-        &self,
-        session: &mut Session,
-        order: Order,
-        request: &ReadRequest,
-        horizon: Option<Horizon>,
-        fetched: &mut Fetched,
-    ) -> Result<(), Failure> {
-        let resumes = horizon.is_some() || request.scans.iter().any(|scan| scan.after.is_some());
-        let known = self.watermarks.lock().horizon.filter(|_| resumes);
-        if let Some(known) = known
-            && self.is_rewound(session, order, known).await?
-        {
-            tracing::warn!(
-                "the outbox's sequence or the server's clock has gone back; reading all lanes again"
-            );
-            self.watermarks.lock().clear(true);
-        } else if let Some(horizon) = horizon {
-            fetched.horizon = Some(last_at(horizon.major));
-            let mut state = self.watermarks.lock();
-            state.horizon = Some(horizon);
-            state.advance(request, fetched);
-        }
-        Ok(())
-    }
-
-    /// Whether positions up to an earlier horizon are being taken again, as after `TRUNCATE` or a failover.
-    async fn is_rewound(&self, session: &mut Session, order: Order, known: Horizon) -> Result<bool, Failure> {
-        if order == Order::Time {
-            return Ok(first::<i64>(&session.rows(&self.sql.clock.text()).await?, "now")? < known.read_at);
-        }
-        let sql = self.sql.sequence_reused.bind(&[("seq", int(known.major)), ("since", time(known.read_at))]);
-        session.rows_of(&sql, 1).await?.first().map_or(Ok(false), |row| get(row, "reused"))
+    /// The check for a rewind, if a horizon has been reported.
+    pub(crate) fn rewind_check(&self, order: Order) -> Option<RewindCheck> {
+        let known = self.watermarks.lock().horizon?;
+        let sql = match order {
+            Order::Time => self.sql.clock.text(),
+            Order::Sequence => {
+                self.sql.sequence_reused.bind(&[("seq", int(known.major)), ("since", time(known.read_at))])
+            }
+        };
+        Some(RewindCheck { sql, order, known })
     }
 }
 

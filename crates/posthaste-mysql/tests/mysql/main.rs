@@ -7,6 +7,7 @@ mod backlog;
 mod client;
 mod conformance;
 mod conformance_partitioned;
+mod cost;
 mod freeze;
 mod locking;
 mod network;
