@@ -192,6 +192,29 @@ async fn slow_messages_delay_only_their_keys() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn more_hanging_messages_than_may_be_in_flight_delay_no_other() {
+    let hanging = || Receiver::new(|record| if record.event_type == "live" { OK } else { Reply::Slow(60) });
+    for (layout, receiver) in Receiver::layouts(hanging).into_iter().enumerate() {
+        let store = database(4);
+        enqueue(&store, &many(600, |key| message(&format!("bad{}", key % 100), key)));
+        let running = start(relay(&store, &receiver));
+        let waited = live_traffic(&store, &receiver, 200, millis(200)).await;
+        assert!(waited <= secs(5), "layout {layout}: a healthy message waited {waited:?}");
+        running.handle.abandon();
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn many_targets_recover_together_while_others_are_healthy() {
+    let (store, receiver) = (database(4), Receiver::failing(Reply::Status(503)).by_key());
+    enqueue_keys(&store, "bad", 500);
+    let _relay = start(relay(&store, &receiver));
+    live_traffic(&store, &receiver, 60, millis(250)).await;
+    receiver.answer(OK);
+    within(secs(8), receiver.until_delivered(560)).await;
+}
+
+#[tokio::test(start_paused = true)]
 async fn an_explicit_limit_ends_a_slow_message_but_not_a_hanging_receiver() {
     for receiver in Receiver::layouts(|| Receiver::failing(Reply::Slow(12))) {
         let store = database(4);

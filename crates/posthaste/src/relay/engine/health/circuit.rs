@@ -36,7 +36,13 @@ impl Circuit {
         is_in_flight: impl Fn(Ticket) -> bool,
         now: Instant,
     ) -> Option<Pick> {
-        let Some(breaker) = self.blocker(is_repeat) else { return self.concurrency.permit(in_flight, now) };
+        let Some(breaker) = self.blocker(is_repeat) else {
+            // A repeat is likely to be slow again, so it gets no slot beyond the limit.
+            return self
+                .concurrency
+                .permit(in_flight, now)
+                .filter(|pick| !is_repeat || *pick == Pick::Oldest);
+        };
         if !breaker.blocks(false) && in_flight >= self.concurrency.limit() {
             return None;
         }
@@ -55,6 +61,13 @@ impl Circuit {
         self.concurrency.started(attempt.start, in_flight);
         if let Some(breaker) = &mut self.breaker {
             breaker.started(attempt.ticket, is_repeat);
+        }
+    }
+
+    /// A failure ends a silence, unless later attempts have shown that there is no queue.
+    pub(super) fn failed(&mut self, attempt: &Attempt, now: Instant) {
+        if !self.evidence.has_overtaken(attempt.start.number) {
+            self.concurrency.end_silence(now);
         }
     }
 

@@ -10,6 +10,7 @@ use crate::relay::engine::protocol::Start;
 
 /// After this long without an answer, one more publish may start, and another whenever the silence has doubled.
 const MIN_SILENCE: Duration = Duration::from_secs(1);
+const MAX_EXTRAS: u32 = 8;
 /// The least number of accepted records that earn one more slot after overload, which bounds the share of refusals.
 const MIN_ACCEPTS_PER_SLOT: usize = 8;
 /// Growth is slow for this long after overload.
@@ -35,6 +36,13 @@ pub(super) struct Concurrency {
     /// Failures of attempts up to this one belong to the overload that was already handled.
     reduced_at: u64,
     silent_since: Instant,
+    /// The publishes that this silence has admitted beyond the limit.
+    extras: u32,
+    /// The latest attempt beyond the limit. If it is accepted promptly, the next one needs no silence.
+    latest_extra: u64,
+    has_pass: bool,
+    /// Until then, an eighth of the slots stays free for the records that overtake slow ones.
+    reserved_until: Option<Instant>,
 }
 
 impl Concurrency {
@@ -48,6 +56,10 @@ impl Concurrency {
             exhausted_by: 0,
             reduced_at: 0,
             silent_since: now,
+            extras: 0,
+            latest_extra: 0,
+            has_pass: false,
+            reserved_until: None,
         }
     }
 
@@ -60,12 +72,12 @@ impl Concurrency {
         if in_flight < self.limit {
             return Some(Pick::Oldest);
         }
-        (now >= self.next_extra(in_flight)?).then_some(Pick::Newest)
+        (self.has_pass || now >= self.next_extra(in_flight)?).then_some(Pick::Newest)
     }
 
     /// When a publish beyond the limit may start, if nothing is answered.
     pub(super) fn next_extra(&self, in_flight: usize) -> Option<Instant> {
-        let extras = in_flight.checked_sub(self.limit).filter(|extras| *extras < 8)?;
+        let extras = Some(self.extras).filter(|extras| in_flight >= self.limit && *extras < MAX_EXTRAS)?;
         self.silent_since.checked_add(self.silence().checked_mul(1 << extras)?)
     }
 
@@ -76,7 +88,11 @@ impl Concurrency {
     /// `in_flight` includes the new attempt.
     pub(super) fn started(&mut self, start: Start, in_flight: usize) {
         if in_flight == 1 {
-            self.silent_since = start.at;
+            (self.silent_since, self.extras, self.has_pass) = (start.at, 0, false);
+        }
+        if in_flight > self.limit {
+            self.extras += u32::from(!std::mem::take(&mut self.has_pass));
+            self.latest_extra = start.number;
         }
         if in_flight >= self.limit {
             self.exhausted_by = start.number;
@@ -86,12 +102,21 @@ impl Concurrency {
     pub(super) fn accepted(&mut self, start: Start, bounds: Bounds, now: Instant) {
         let (latency, has_overtaken) = (now - start.at, start.at >= self.silent_since + self.silence());
         let fastest = *self.fastest.insert(self.fastest.map_or(latency, |fastest| fastest.min(latency)));
-        self.silent_since = now;
+        self.end_silence(now);
         let is_within = |quarters: u32| {
             bounds
                 .timeout
                 .is_none_or(|timeout| latency <= fastest + timeout.saturating_sub(fastest) / 4 * quarters)
         };
+        if start.number == self.latest_extra && is_within(1) {
+            self.has_pass = true;
+            if has_overtaken {
+                // The slots are taken by slow records, not by a queue.
+                self.reserved_until = Some(now + CAUTION);
+                self.grow(self.limit, bounds, now);
+            }
+            return;
+        }
         if !is_within(3) && self.limit > bounds.initial {
             self.limit -= 1;
         }
@@ -105,16 +130,19 @@ impl Concurrency {
             _ if is_within(1) => 1,
             _ => MIN_ACCEPTS_PER_SLOT,
         };
-        if has_overtaken && is_within(1) {
-            // The slots are taken by slow records, not by a queue.
-            self.limit = (self.limit * 2).min(bounds.max);
-        } else if self.accepts >= accepts_per_slot {
-            (self.limit, self.accepts) = ((self.limit + 1).min(bounds.max), 0);
+        if self.accepts >= accepts_per_slot {
+            self.grow(1, bounds, now);
         }
     }
 
-    pub(super) fn failed(&mut self, now: Instant) {
-        self.silent_since = now;
+    fn grow(&mut self, slots: usize, bounds: Bounds, now: Instant) {
+        let reserved = if self.reserved_until > Some(now) { bounds.max / 8 } else { 0 };
+        (self.limit, self.accepts) = ((self.limit + slots).min(bounds.max - reserved).max(self.limit), 0);
+    }
+
+    /// Notes a result that says something about the load.
+    pub(super) fn end_silence(&mut self, now: Instant) {
+        (self.silent_since, self.extras) = (now, 0);
     }
 
     /// Divides the limit, once for all attempts that were in flight together. `latest` is the number of the latest event.
@@ -177,12 +205,18 @@ mod tests {
     fn silence_admits_a_few_more_and_their_success_doubles_the_limit() {
         let (at, seconds) = (crate::clock::test_instant(), Duration::from_secs);
         let mut concurrency = Concurrency::new(BOUNDS, at);
-        let permits = [(7, 0), (8, 0), (8, 1), (9, 1), (9, 2), (10, 3)]
-            .map(|(in_flight, after)| concurrency.permit(in_flight, at + seconds(after)));
-        assert_eq!(permits, [Some(Pick::Oldest), None, Some(Pick::Newest), None, Some(Pick::Newest), None]);
+        let permits = |concurrency: &Concurrency, cases: [(usize, u64); 2]| {
+            cases.map(|(in_flight, after)| concurrency.permit(in_flight, at + seconds(after)))
+        };
+        assert_eq!(permits(&concurrency, [(7, 0), (8, 0)]), [Some(Pick::Oldest), None]);
+        assert_eq!(permits(&concurrency, [(8, 0), (8, 1)]), [None, Some(Pick::Newest)]);
         let extra = Start { number: 9, at: at + seconds(1) };
         concurrency.started(extra, 9);
+        assert_eq!(permits(&concurrency, [(9, 1), (9, 2)]), [None, Some(Pick::Newest)]);
+
         concurrency.accepted(extra, BOUNDS, extra.at);
-        assert_eq!(concurrency.limit(), 16);
+        assert_eq!(permits(&concurrency, [(15, 1), (16, 1)]), [Some(Pick::Oldest), Some(Pick::Newest)]);
+        concurrency.started(Start { number: 20, ..extra }, 17);
+        assert_eq!(permits(&concurrency, [(17, 1), (17, 2)]), [None, Some(Pick::Newest)]);
     }
 }

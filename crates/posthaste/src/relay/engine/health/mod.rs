@@ -39,6 +39,8 @@ const FAILURES_FOR_OUTAGE: usize = 3;
 /// The same for errors of the class `Failed`, which are cheap and often concern one kind of message. Trying each key once
 /// lets the other kinds through.
 const ERRORS_FOR_OUTAGE: usize = 16_384;
+/// A target that recovers ends the pauses of this many others.
+const PROBES_PER_RECOVERY: usize = 4;
 /// The longest backoff of a message whose failures cost no attempts.
 const MAX_MESSAGE_BACKOFF: Duration = Duration::from_mins(1);
 /// A drain waits for a message that timed out or was throttled until it has failed this often.
@@ -176,8 +178,11 @@ impl Health {
                 return None;
             }
         }
-        let whole =
-            self.whole.permit(group.is_repeat && !has_target, buffer.in_flight_to(to), is_in_flight, now)?;
+        let (in_flight, is_repeat) = (buffer.in_flight_to(to), group.is_repeat);
+        let whole = self.whole.permit(is_repeat && !has_target, in_flight, is_in_flight, now)?;
+        if is_repeat && self.whole.breaker.is_none() && whole == Pick::Newest {
+            return None;
+        }
         let Some(target) = self.targets.get(group.target).filter(|_| has_target) else { return Some(whole) };
         let in_flight = buffer.in_flight_at(to, group.target);
         let own = target.permit(group.is_repeat, in_flight, is_in_flight, now)?;
@@ -251,10 +256,10 @@ impl Health {
             let bounds = self.targets.bounds();
             let (has_own_rows, closed) = accept(self.targets.entry(target, now), bounds);
             has_rows |= has_own_rows;
-            if closed.is_some() && was_down {
-                // The targets probably failed for one reason, and would otherwise recover one probe at a time.
-                self.targets.breakers().filter(|it| !it.is_requested()).for_each(|it| it.end_pause(now));
-                has_rows = true;
+            if closed.is_some() {
+                // The targets may have failed for one reason, and would otherwise recover one probe at a time.
+                has_rows |=
+                    self.targets.end_pauses(if was_down { usize::MAX } else { PROBES_PER_RECOVERY }, now);
             }
             self.report_closed(target, closed);
         }
@@ -298,8 +303,8 @@ impl Health {
         let (class, target) = (error.class(), attempt.group.target);
         let is_outage = matches!(class, FailureClass::Unavailable | FailureClass::Throttled { .. });
         let scope = error.scope().filter(|_| class != FailureClass::Rejected);
-        self.whole.concurrency.failed(now);
-        self.circuit_mut(target, now).concurrency.failed(now);
+        self.whole.failed(attempt, now);
+        self.circuit_mut(target, now).failed(attempt, now);
         if scope.is_none() && is_outage {
             let trip = self.new_trip(attempt, error, Basis::Destination, Blocks::All);
             self.trip(TargetId::NONE, &trip, now, random);

@@ -1,6 +1,7 @@
 //! The circuits of a destination's targets. Only those that are failing or in use are kept.
 
 use std::collections::BTreeMap;
+use std::ops::Bound;
 use std::time::{Duration, Instant};
 
 use hashbrown::HashMap;
@@ -25,12 +26,20 @@ pub(super) struct Targets {
     circuits: HashMap<TargetId, Circuit>,
     /// The names of the targets that have a breaker.
     failing: BTreeMap<TargetId, String>,
+    /// The target whose pause was ended last. They take turns.
+    last_hurried: TargetId,
     prune_at: usize,
 }
 
 impl Targets {
     pub(super) fn new(bounds: Bounds) -> Self {
-        Self { bounds, circuits: HashMap::new(), failing: BTreeMap::new(), prune_at: MIN_KEPT }
+        Self {
+            bounds,
+            circuits: HashMap::new(),
+            failing: BTreeMap::new(),
+            last_hurried: TargetId::NONE,
+            prune_at: MIN_KEPT,
+        }
     }
 
     pub(super) fn bounds(&self) -> Bounds {
@@ -79,6 +88,21 @@ impl Targets {
 
     pub(super) fn breakers(&mut self) -> impl Iterator<Item = &mut Breaker> {
         self.circuits.values_mut().filter_map(|circuit| circuit.breaker.as_mut())
+    }
+
+    /// Ends the pauses of the next `count` failing targets, unless they asked for them. Returns whether any ended.
+    pub(super) fn end_pauses(&mut self, count: usize, now: Instant) -> bool {
+        let (last, mut has_ended) = (self.last_hurried, false);
+        let later = self.failing.range((Bound::Excluded(last), Bound::Unbounded));
+        for (target, _) in later.chain(self.failing.range(..=last)).take(count) {
+            self.last_hurried = *target;
+            let breaker = self.circuits.get_mut(target).and_then(|circuit| circuit.breaker.as_mut());
+            if let Some(breaker) = breaker.filter(|it| !it.is_requested() && it.probe_at(true) > now) {
+                breaker.end_pause(now);
+                has_ended = true;
+            }
+        }
+        has_ended
     }
 
     /// Forgets the outages that match.
