@@ -31,7 +31,8 @@ Examples:
 
 pub(crate) const RESUME_HELP: &str = "\
 Relays continue within a second, in order per key. They also try failing destinations and targets \
-again at once, even after a Retry-After, and whether or not the destination was paused.
+again at once, even after a Retry-After, and whether or not the destination was paused. A message that `posthaste status` \
+counts as waiting has its own retry time, which `posthaste retry` ends.
 
 Examples:
   posthaste resume rabbit";
@@ -45,6 +46,9 @@ pub(crate) async fn run(target: &Target, args: Args, paused: bool) -> Result<(),
         changed => changed?,
     };
     let backoff_ended = !paused && end_backoff(&*admin).await;
+    if backoff_ended && admin.stats(Some(1)).await.is_ok_and(|stats| stats.waiting.count > 0) {
+        tell("note", "some messages wait for a delay or retry time of their own; see `posthaste retry`");
+    }
     let mut output = Output::new();
     if args.json {
         output.json(&json!({ "destination": args.destination, "paused": paused, "changed": changed, "backoff_ended": backoff_ended }))?;

@@ -92,7 +92,8 @@ pub(super) struct Until {
     #[arg(long)]
     pub(super) once: bool,
 
-    /// When no message can be published. Delayed, blocked, paused and unrouted messages stay pending
+    /// When no message can be published. It waits out an outage, but delayed, blocked, paused and unrouted messages stay
+    /// pending, as do those that wait for a retry
     #[arg(long)]
     pub(super) drain: bool,
 

@@ -109,8 +109,8 @@ fn describe_number(number: u16, said: &str, grants: &str) -> (ErrorKind, String)
             (Kind::PayloadTooLarge, format!("it is larger than the server's max_allowed_packet ({said})"))
         }
         3140 | 3141 | 3143 | 3144 | 4025 => {
-            let text = "the payload is not JSON, which this outbox requires (see `posthaste migrate --payload binary`), \
-                        or a value violates a table constraint";
+            let text = "a value violates a table constraint, or a new payload is not JSON and this outbox requires that \
+                        (see `posthaste migrate --payload binary`)";
             (Kind::InvalidMessage, format!("{text} ({number}: {said})"))
         }
         1264 | 1292 | 1300 | 1366 | 1406 | 3819 => {
