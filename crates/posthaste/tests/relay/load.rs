@@ -73,7 +73,7 @@ async fn load(rate: u32, wake: Wake, relays: usize, configure: fn(RelayBuilder) 
 
 #[tokio::test(start_paused = true)]
 async fn one_message_a_second_costs_few_calls() {
-    for (wake, calls, p50) in [(Wake::Never, 18, 100), (Wake::WhileIdle, 8, 1), (Wake::Always, 8, 1)] {
+    for (wake, calls, p50) in [(Wake::Never, 17, 100), (Wake::WhileIdle, 8, 1), (Wake::Always, 8, 1)] {
         let load = load(1, wake, 1, |relay| relay).await;
         assert!(load.calls <= calls && load.p50 <= millis(p50), "{wake:?}: {load:?}");
     }

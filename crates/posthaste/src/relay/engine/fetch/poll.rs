@@ -8,7 +8,7 @@ const MIN_INTERVAL: Duration = Duration::from_millis(1);
 /// Not zero, because virtual time advances only while every task waits.
 const IMMEDIATE: Duration = Duration::from_micros(1);
 /// The pause grows by one interval in this much time without work, up to a number of intervals.
-const BACKOFF_STEP: Duration = Duration::from_millis(100);
+const BACKOFF_STEP: Duration = Duration::from_millis(50);
 const MAX_BACKOFF: f64 = 4.0;
 /// After this long without work, the idle interval applies.
 const IDLE_AFTER: Duration = Duration::from_secs(1);
@@ -152,11 +152,8 @@ mod tests {
     #[test]
     fn polls_are_steady_after_work_and_then_back_off() {
         let (mut poll, _) = idle_poll();
-        let pauses: Vec<_> = (0..19).map(|n| next(&mut poll, n == 0)).collect();
-        assert_eq!(
-            pauses,
-            [25, 25, 25, 25, 25, 31, 39, 48, 61, 76, 95, 100, 100, 100, 100, 100, 100, 500, 500]
-        );
+        let pauses: Vec<_> = (0..16).map(|n| next(&mut poll, n == 0)).collect();
+        assert_eq!(pauses, [25, 25, 25, 37, 56, 84, 100, 100, 100, 100, 100, 100, 100, 100, 500, 500]);
     }
 
     #[test]
