@@ -41,7 +41,7 @@ pub enum Fault {
 /// A fault-injecting TCP proxy. It runs on its own thread in real time, and closes its connections when dropped.
 ///
 /// ```
-/// use posthaste_testkit::{Fault, FaultProxy};
+/// use posthaste_proxy::{Fault, FaultProxy};
 ///
 /// let proxy = FaultProxy::start("127.0.0.1:5432");
 /// let address = proxy.address(); // For the client to connect to.
