@@ -174,7 +174,7 @@ impl RelayBuilder {
         self
     }
 
-    /// Polling interval after a second without messages. Default: 500 ms.
+    /// Polling interval after about a second without messages. Default: 500 ms.
     pub fn idle_poll(mut self, interval: Duration) -> Self {
         self.settings.idle_poll = interval;
         self

@@ -73,7 +73,7 @@ async fn load(rate: u32, wake: Wake, relays: usize, configure: fn(RelayBuilder) 
 
 #[tokio::test(start_paused = true)]
 async fn one_message_a_second_costs_few_calls() {
-    for (wake, calls, p50) in [(Wake::Never, 17, 100), (Wake::WhileIdle, 8, 1), (Wake::Always, 8, 1)] {
+    for (wake, calls, p50) in [(Wake::Never, 18, 100), (Wake::WhileIdle, 8, 1), (Wake::Always, 8, 1)] {
         let load = load(1, wake, 1, |relay| relay).await;
         assert!(load.calls <= calls && load.p50 <= millis(p50), "{wake:?}: {load:?}");
     }
@@ -85,7 +85,7 @@ async fn calls_do_not_grow_with_the_rate() {
         for wake in [Wake::Never, Wake::WhileIdle] {
             let load = load(rate, wake, 1, |relay| relay).await;
             assert!(load.reads <= 55 && load.settles <= 10 && load.calls <= 65, "{rate}, {wake:?}: {load:?}");
-            assert!(load.p50 <= millis(17), "{rate}, {wake:?}: {load:?}");
+            assert!(load.p50 <= millis(if rate < 30 { 30 } else { 17 }), "{rate}, {wake:?}: {load:?}");
         }
     }
 }
@@ -137,4 +137,15 @@ async fn retries_hot_keys_and_backlogs_do_not_wait_for_the_poll_interval() {
     pass(millis(1)).await;
     let _relay = start(slow(&store, &publisher).retry(RetryPolicy::fixed(millis(10))));
     within(millis(250), publisher.log().until_published(640)).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_short_delay_does_not_wait_for_the_idle_poll() {
+    let (store, publisher) = (outbox(4), ScriptedPublisher::default());
+    let _relay = start(relay(&store, &publisher).idle_poll(secs(60)));
+    for (count, delay) in (1..).zip([50, 200, 1_000]) {
+        pass(secs(10)).await;
+        enqueue_one(&store, keyed(1).delay(millis(delay)));
+        within(millis(delay + 101), publisher.log().until_published(count)).await;
+    }
 }

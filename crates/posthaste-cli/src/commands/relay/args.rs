@@ -158,7 +158,7 @@ pub(crate) struct Limits {
     #[arg(default_value = "30s", value_parser = durations::parse, allow_hyphen_values = true)]
     drain_timeout: Duration,
 
-    /// Polling interval while messages are arriving, at most --idle-poll. A longer one puts less load on the database,
+    /// Polling interval while messages are arriving; --idle-poll caps it. A longer one puts less load on the database,
     /// and 2ms gives the lowest latency
     #[arg(long, value_name = "TIME", env = "POSTHASTE_POLL_INTERVAL")]
     #[arg(default_value = "25ms", value_parser = durations::parse, allow_hyphen_values = true)]

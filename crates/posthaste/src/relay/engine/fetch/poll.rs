@@ -10,8 +10,8 @@ const IMMEDIATE: Duration = Duration::from_micros(1);
 /// The pause grows by one interval in this much time without work, up to a number of intervals.
 const BACKOFF_STEP: Duration = Duration::from_millis(50);
 const MAX_BACKOFF: f64 = 4.0;
-/// After this long without work, the idle interval applies.
-const IDLE_AFTER: Duration = Duration::from_secs(1);
+/// After this long without work, the idle interval applies. A job that enqueues every second stays below it.
+const IDLE_AFTER: Duration = Duration::from_millis(1_200);
 /// A poll that finds work or follows a notification keeps the relay busy for this many intervals, which add up to a limit.
 const BUSY_INTERVALS: u32 = 2;
 const MAX_BUSY_INTERVALS: u32 = 10;
@@ -95,13 +95,13 @@ impl Poll {
             self.busy_until =
                 (self.busy_until.max(now) + unit * BUSY_INTERVALS).min(now + unit * MAX_BUSY_INTERVALS);
         }
-        if found_work && !was_notified {
+        // A notification without rows is for another relay, if there is one. Otherwise they are delayed or not yet visible.
+        let expects_more = if was_notified { !found_work && relays == 1 } else { found_work };
+        if expects_more {
             self.active_at = now;
         }
-        // A notification can come before its rows are visible, for example on another node of a cluster.
-        let is_steady = !self.is_idle || was_notified && !found_work;
         let pause = match now - self.active_at {
-            _ if is_steady => self.interval,
+            _ if !self.is_idle => self.interval,
             quiet if quiet >= IDLE_AFTER => self.idle_interval,
             quiet => self.interval.mul_f64(quiet.div_duration_f64(BACKOFF_STEP).clamp(1.0, MAX_BACKOFF)),
         };
@@ -152,13 +152,16 @@ mod tests {
     #[test]
     fn polls_are_steady_after_work_and_then_back_off() {
         let (mut poll, _) = idle_poll();
-        let pauses: Vec<_> = (0..16).map(|n| next(&mut poll, n == 0)).collect();
-        assert_eq!(pauses, [25, 25, 25, 37, 56, 84, 100, 100, 100, 100, 100, 100, 100, 100, 500, 500]);
+        let pauses: Vec<_> = (0..18).map(|n| next(&mut poll, n == 0)).collect();
+        assert_eq!(
+            pauses,
+            [25, 25, 25, 37, 56, 84, 100, 100, 100, 100, 100, 100, 100, 100, 100, 100, 500, 500]
+        );
     }
 
     #[test]
-    fn announced_work_needs_no_further_poll_and_an_empty_announcement_needs_one() {
-        for (found_work, pauses) in [(true, [500, 500, 500]), (false, [25, 25, 500])] {
+    fn announced_work_needs_no_further_poll_and_an_empty_announcement_does() {
+        for (found_work, pauses) in [(true, [500, 500, 500]), (false, [25, 25, 25])] {
             let (mut poll, now) = idle_poll();
             poll.notified(now);
             assert_eq!([next(&mut poll, found_work), next(&mut poll, false), next(&mut poll, false)], pauses);
