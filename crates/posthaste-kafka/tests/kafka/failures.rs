@@ -108,9 +108,11 @@ async fn a_lost_acknowledgement_causes_no_duplicate() {
 #[tokio::test]
 async fn the_producer_is_replaced_after_a_fatal_error() {
     let server = Server::start().await;
-    server.broker.on_once(ApiKey::InitProducerId, |_| Control::Error(ErrorCode::ClusterAuthorizationFailed));
+    // Not just once: the first producer may already have been replaced when the record is published.
+    server.broker.on(ApiKey::InitProducerId, |_| Control::Error(ErrorCode::ClusterAuthorizationFailed));
     let publisher = publisher(&server.url("topic=events"));
     assert_fails(&publisher, record("r"), Unavailable, "Kafka").await;
+    server.broker.clear_hooks();
     assert_recovers(&publisher, record("r")).await;
 }
 
