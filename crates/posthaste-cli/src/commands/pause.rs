@@ -31,8 +31,8 @@ Examples:
 
 pub(crate) const RESUME_HELP: &str = "\
 Relays continue within a second, in order per key. They also try failing destinations and targets \
-again at once, even after a Retry-After, and whether or not the destination was paused. A message that `posthaste status` \
-counts as waiting has its own retry time, which `posthaste retry` ends.
+again at once, even after a Retry-After, and whether or not the destination was paused. A retry time that is stored with a \
+message stays; `posthaste retry` ends it.
 
 Examples:
   posthaste resume rabbit";

@@ -167,7 +167,7 @@ impl RelayBuilder {
     ///
     /// A message waits half of it on average, unless a notification or [`Receipt::wake`](crate::Receipt::wake) announces it.
     /// Backlogs and retries do not wait for it. Outcomes are persisted every four intervals, so a crash repeats the messages
-    /// of that period too. Use 2 ms for the lowest latency. The interval is at least 1 ms and at most
+    /// of that period too. 2 ms removes most of the wait. The interval is at least 1 ms and at most
     /// [`idle_poll`](Self::idle_poll).
     pub fn poll_interval(mut self, interval: Duration) -> Self {
         self.settings.poll_interval = interval;

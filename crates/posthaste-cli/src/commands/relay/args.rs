@@ -159,7 +159,7 @@ pub(crate) struct Limits {
     drain_timeout: Duration,
 
     /// Polling interval while messages are arriving; --idle-poll caps it. A longer one puts less load on the database,
-    /// and 2ms gives the lowest latency
+    /// and 2ms removes most of the wait
     #[arg(long, value_name = "TIME", env = "POSTHASTE_POLL_INTERVAL")]
     #[arg(default_value = "25ms", value_parser = durations::parse, allow_hyphen_values = true)]
     poll_interval: Duration,
