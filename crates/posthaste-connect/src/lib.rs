@@ -14,6 +14,8 @@ mod keywords;
 mod lazy_connection;
 pub mod metadata;
 mod parameters;
+#[doc(hidden)]
+pub mod pool;
 mod redact;
 mod secret;
 mod template;

@@ -9,6 +9,8 @@ mod error;
 mod fetch;
 mod health;
 mod id;
+#[doc(hidden)]
+pub mod internal;
 mod memory;
 mod message;
 pub mod ops;

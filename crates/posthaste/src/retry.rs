@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use crate::admin::Glob;
 use crate::error::Error;
+use crate::internal::backoff::exponential;
 
 /// The backoff and attempt limit for failed publishes.
 ///
@@ -126,11 +127,7 @@ pub(crate) fn full_jitter(
     attempts: u32,
     random: &mut fastrand::Rng,
 ) -> Duration {
-    if base.is_zero() {
-        return Duration::ZERO;
-    }
-    let doubled = 2_u32.checked_pow(attempts.saturating_sub(1)).and_then(|factor| base.checked_mul(factor));
-    let ceiling = doubled.map_or(cap, |doubled| doubled.min(cap));
+    let ceiling = exponential(base, attempts.saturating_sub(1), cap);
     let micros = u64::try_from(ceiling.as_micros()).unwrap_or(u64::MAX);
     Duration::from_micros(random.u64(0..=micros))
 }

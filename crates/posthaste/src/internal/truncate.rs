@@ -1,0 +1,14 @@
+//! Length limits of stored text.
+
+/// Maximum length of a message's stored error.
+const MAX_ERROR_CHARS: usize = 1_024;
+
+/// The first `count` characters of `text`.
+pub fn truncate_chars(text: &str, count: usize) -> &str {
+    text.char_indices().nth(count).map_or(text, |(end, _)| &text[..end])
+}
+
+/// The part of an error that is stored with a message.
+pub fn truncate_error(error: &str) -> &str {
+    truncate_chars(error, MAX_ERROR_CHARS)
+}
