@@ -1,0 +1,84 @@
+"""Fails if modules of a crate import each other: import_cycles.py SRC_DIRECTORY…
+
+Within each module, the children (with everything below them) and the module's own code must form an acyclic graph. Comments,
+inline test modules and `pub use` re-exports of a module's own children are not imports.
+"""
+
+import re
+import sys
+from collections import defaultdict
+from collections.abc import Iterator
+from graphlib import CycleError, TopologicalSorter
+from pathlib import Path
+
+Module = tuple[str, ...]
+
+NOT_CODE = re.compile(r'//[^\n]*|r(#+)".*?"\1|\'\\?"\'|"(?:\\.|[^"\\])*"|^#\[cfg\(test\)\]\nmod \w+ \{.*?^\}', re.DOTALL | re.MULTILINE)
+REEXPORT = re.compile(r"^pub(?:\([^)]*\))? use (?!crate::|super::)[^;]*;", re.MULTILINE)
+PATH_START = re.compile(r"(?<![\w:])\w+(?=::)")
+TOKEN = re.compile(r"\s*(\w+|::|\S)")
+
+
+def module_of(file: Path, source: Path) -> Module:
+    parts = file.relative_to(source).with_suffix("").parts
+    return parts[:-1] if parts[-1] == "mod" or parts in [("lib",), ("main",)] else parts
+
+
+def paths(code: str, start: int) -> Iterator[Module]:
+    """Expands the path or `use` tree that begins at an offset."""
+    path: Module = ()
+    groups: list[Module] = []
+    expects_name = True
+    for match in TOKEN.finditer(code, start):
+        token = match[1]
+        if token == "::":
+            expects_name = True
+        elif token == "{" and expects_name:
+            groups.append(path)
+        elif token.isidentifier() and expects_name:
+            path, expects_name = (*path, token), False
+        elif not groups:
+            break
+        elif token in ",}":
+            yield path
+            path, expects_name = groups[-1] if token == "," else groups.pop(), token == ","
+    yield path
+
+
+def resolve(path: Module, origin: Module, modules: set[Module]) -> Module | None:
+    """The innermost module that a path names, or None if it is outside the crate."""
+    if path[0] not in ("crate", "self", "super") and (*origin, path[0]) not in modules:
+        return None
+    target = origin
+    for name in path:
+        if name in ("crate", "super"):
+            target = () if name == "crate" else target[:-1]
+        elif (*target, name) in modules:
+            target = (*target, name)
+        elif name != "self":
+            break
+    return target
+
+
+def cycles(source: Path) -> Iterator[str]:
+    files = {module_of(file, source): file for file in sorted(source.rglob("*.rs"))}
+    graphs: dict[Module, dict[Module, dict[Module, Path]]] = defaultdict(lambda: defaultdict(dict))
+    for origin, file in files.items():
+        code = REEXPORT.sub("", NOT_CODE.sub("", file.read_text()))
+        for start in PATH_START.finditer(code):
+            for path in paths(code, start.start()):
+                target = resolve(path, origin, set(files))
+                if target is not None and target != origin:
+                    depth = next(n for n in range(len(origin) + 1) if origin[: n + 1] != target[: n + 1])
+                    graphs[origin[:depth]][origin[: depth + 1]][target[: depth + 1]] = file
+    for graph in graphs.values():
+        try:
+            TopologicalSorter(graph).prepare()
+        except CycleError as error:
+            cycle = error.args[1][::-1]
+            yield ", ".join(f"{graph[a][b]} imports {'::'.join(b) or 'the crate root'}" for a, b in zip(cycle, cycle[1:], strict=False))
+
+
+if __name__ == "__main__":
+    found = [cycle for source in sys.argv[1:] for cycle in cycles(Path(source))]
+    sys.exit("\n".join(f"import cycle: {cycle}" for cycle in found) or None)
