@@ -2,6 +2,10 @@
 //! `openssl req -x509`), or named only by their common name. Database servers commonly have them.
 //!
 //! A chain is rejected if it uses anything that this module does not evaluate, such as name constraints.
+//! Linking OpenSSL instead would add a system library to every build, so a test compares the two.
+
+#[cfg(test)]
+mod openssl_tests;
 
 use std::net::IpAddr;
 
@@ -61,6 +65,11 @@ pub(super) fn verify_chain(
 ) -> Result<(), CertificateError> {
     let mut current = &parse(leaf)?;
     check_usable(current, now)?;
+    let serves_tls =
+        |usage: KeyUsage| usage.digital_signature() || usage.key_encipherment() || usage.key_agreement();
+    if !extension(current)?.is_none_or(serves_tls) {
+        return Err(CertificateError::InvalidPurpose);
+    }
     if roots.iter().any(|root| root.as_ref() == leaf.as_ref()) {
         return Ok(());
     }
