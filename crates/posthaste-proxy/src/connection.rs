@@ -24,7 +24,7 @@ enum Direction {
 }
 
 impl Fault {
-    /// Whether a connection does not go on as it was.
+    /// Whether the fault closes existing connections.
     fn ends_connections(self) -> bool {
         matches!(self, Self::Reset | Self::Refuse | Self::HalfClose)
     }
