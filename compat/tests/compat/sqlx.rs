@@ -21,8 +21,8 @@ async_tests!(
     postgres,
     Sqlx::<Postgres>::default(),
     Kind::Postgres,
-    a_hundred_thousand_go_at_once_and_in_order,
-    a_conflict_is_known_by_its_code
+    a_batch_of_100_000_keeps_its_order,
+    a_conflict_is_detected_by_its_code
 );
 async_tests!(mysql, Sqlx::<MySql>::default(), Kind::MySql);
 async_tests!(sqlite, Sqlx::<Sqlite>::default(), Kind::Sqlite);
@@ -97,7 +97,7 @@ where
 }
 
 #[tokio::test]
-async fn a_connection_that_is_in_no_transaction_is_refused() {
+async fn a_connection_outside_a_transaction_is_refused() {
     let database = Database::new(crate::database::Kind::Postgres).await;
     let mut connection = ::sqlx::PgConnection::connect(&database.url).await.unwrap();
     let message = Message::new("a");

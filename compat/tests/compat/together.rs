@@ -7,7 +7,7 @@ use posthaste::{Admin, BoxError, Message, Relay, publish_fn};
 use posthaste_sqlite::{SqliteOptions, SqliteStore};
 
 #[tokio::test]
-async fn what_sqlx_commits_is_published_by_a_relay_beside_it() {
+async fn a_relay_in_the_same_process_publishes_messages_committed_with_sqlx() {
     let folder = tempfile::tempdir().unwrap();
     let path = folder.path().join("shop.db");
     let store = SqliteStore::open(&path, SqliteOptions::default().create(true)).unwrap();

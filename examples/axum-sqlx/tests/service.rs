@@ -78,7 +78,7 @@ async fn an_order_is_published_once() {
 }
 
 #[tokio::test]
-async fn the_program_ends_when_it_is_asked_to() {
+async fn the_program_exits_cleanly_on_a_signal() {
     let (server, name) = (server(), format!("ph_example_axum_{}", std::process::id()));
     let url = format!("{}/{name}", server.rsplit_once('/').unwrap().0);
     let pool = sqlx::PgPool::connect(&server).await.unwrap();

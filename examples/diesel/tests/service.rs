@@ -10,7 +10,7 @@ use program::{Program, SIGNALS};
 use tokio::sync::{mpsc, oneshot};
 
 #[tokio::test]
-async fn orders_are_published_and_what_fails_is_not() {
+async fn only_committed_orders_are_published() {
     let folder = tempfile::tempdir().unwrap();
     let (published, mut publishes) = mpsc::unbounded_channel();
     let destination = move |record: std::sync::Arc<posthaste::Record>| published.send(record).unwrap();
@@ -36,7 +36,7 @@ async fn orders_are_published_and_what_fails_is_not() {
 }
 
 #[test]
-fn the_program_ends_when_it_is_asked_to() {
+fn the_program_exits_cleanly_on_a_signal() {
     let folder = tempfile::tempdir().unwrap();
     for signal in SIGNALS {
         let mut command = Command::new(env!("CARGO_BIN_EXE_posthaste-example-diesel"));

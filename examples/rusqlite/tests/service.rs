@@ -24,7 +24,7 @@ fn orders_are_published() {
 }
 
 #[test]
-fn the_program_ends_when_it_is_asked_to() {
+fn the_program_exits_cleanly_on_a_signal() {
     let folder = tempfile::tempdir().unwrap();
     for signal in SIGNALS {
         let mut command = Command::new(env!("CARGO_BIN_EXE_posthaste-example-rusqlite"));

@@ -16,7 +16,7 @@ fn server() -> String {
 }
 
 #[tokio::test]
-async fn orders_are_published_and_what_fails_is_not() {
+async fn only_committed_orders_are_published() {
     let server = server();
     let schema = format!("ph_example_sea_orm_{}", std::process::id());
     let db = sea_orm::Database::connect(&server).await.unwrap();
@@ -48,7 +48,7 @@ async fn orders_are_published_and_what_fails_is_not() {
 }
 
 #[tokio::test]
-async fn the_program_ends_when_it_is_asked_to() {
+async fn the_program_exits_cleanly_on_a_signal() {
     let (server, name) = (server(), format!("ph_example_sea_orm_{}", std::process::id()));
     let url = format!("{}/{name}", server.rsplit_once('/').unwrap().0);
     let db = sea_orm::Database::connect(&server).await.unwrap();

@@ -26,7 +26,7 @@ fn ids(lines: &[Value]) -> Vec<String> {
 }
 
 #[test]
-fn status_of_an_empty_outbox_is_zero_not_absent() {
+fn status_of_an_empty_outbox_reports_zeros() {
     let status = Bed::new().status();
     let expected = json!({
         "ready": 0,
@@ -110,7 +110,7 @@ pub(crate) fn list_json_has_every_field(bed: &Bed) {
     );
 }
 
-pub(crate) fn show_has_the_payload_and_what_blocks_it(bed: &Bed) {
+pub(crate) fn show_prints_the_payload_and_the_blocker(bed: &Bed) {
     mixed(bed);
     let dead = ids(&bed.list(&["--state", "dead"]));
     assert_eq!(bed.show(&dead[0])["payload"], "{\"n\": 1}");
@@ -130,7 +130,7 @@ pub(crate) fn show_has_the_payload_and_what_blocks_it(bed: &Bed) {
     bed.run(&["show", nowhere]).failed_with(1, &["there is no message", "hint: "]);
 }
 
-pub(crate) fn redrive_by_id_names_those_that_are_not_dead(bed: &Bed) {
+pub(crate) fn redrive_by_id_reports_messages_that_are_not_dead(bed: &Bed) {
     mixed(bed);
     let dead = ids(&bed.list(&["--state", "dead"]));
     let ready = ids(&bed.list(&["--state", "ready"])).remove(0);
@@ -198,7 +198,7 @@ pub(crate) fn discard_deletes_dead_messages_only(bed: &Bed) {
 }
 
 #[test]
-fn purge_deletes_what_was_settled_long_ago() {
+fn purge_deletes_old_settled_messages() {
     let bed = Bed::new();
     mixed(&bed);
     assert_eq!(bed.ok(&["purge", "--older-than", "1d"]), "purged 0 messages\n");

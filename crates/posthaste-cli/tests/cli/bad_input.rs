@@ -10,7 +10,7 @@ fn refused(arguments: &[&str], parts: &[&str]) {
 }
 
 #[test]
-fn names_that_are_empty_or_too_long() {
+fn empty_or_overlong_names_are_refused() {
     let long = "x".repeat(129);
     refused(&["enqueue", "--event-type", ""], &["event_type is empty"]);
     refused(&["enqueue", "--event-type", &long], &["event_type has 129 characters"]);
@@ -26,7 +26,7 @@ fn names_that_are_empty_or_too_long() {
 }
 
 #[test]
-fn an_aggregate_without_a_type_or_an_id() {
+fn an_aggregate_without_a_type_or_id_is_refused() {
     for aggregate in ["7", "/7", "order/", "", "/"] {
         refused(&["enqueue", "--event-type", "e", "--aggregate", aggregate], &["TYPE/ID"]);
     }
@@ -37,7 +37,7 @@ fn an_aggregate_without_a_type_or_an_id() {
 }
 
 #[test]
-fn ids_that_are_no_uuid_of_version_7() {
+fn ids_other_than_uuid_v7_are_refused() {
     refused(&["enqueue", "--event-type", "e", "--id", "7"], &["not a UUID"]);
     let version_4 = "f47ac10b-58cc-4372-a567-0e02b2c3d479";
     refused(&["enqueue", "--event-type", "e", "--id", version_4], &["version 7"]);
@@ -47,7 +47,7 @@ fn ids_that_are_no_uuid_of_version_7() {
 }
 
 #[test]
-fn json_that_is_none_is_refused_before_sql_unless_told_otherwise() {
+fn invalid_json_is_refused_unless_validation_is_disabled() {
     let bed = Bed::bare();
     let broken =
         ["enqueue", "--event-type", "e", "--content-type", "application/json", "--payload", "{\"a\":"];
@@ -59,7 +59,7 @@ fn json_that_is_none_is_refused_before_sql_unless_told_otherwise() {
 }
 
 #[test]
-fn headers_that_are_no_flat_object() {
+fn headers_must_be_a_flat_object() {
     let bed = Bed::new();
     let cases = [
         (r#"{"a": 1}"#, "flat object of strings"),
@@ -92,7 +92,7 @@ fn headers_that_are_no_flat_object() {
 }
 
 #[test]
-fn a_payload_over_the_limit() {
+fn an_oversized_payload_is_refused() {
     let bed = Bed::new();
     let big = "x".repeat(1024 * 1024 + 1);
     let file = bed.file("big", &big);
@@ -106,7 +106,7 @@ fn a_payload_over_the_limit() {
     assert_eq!(bed.status()["ready"], 1);
 }
 
-pub(crate) fn a_bad_line_7_is_named_and_nothing_is_enqueued(bed: &Bed) {
+pub(crate) fn an_invalid_line_is_reported_and_nothing_is_enqueued(bed: &Bed) {
     let good = "{\"event_type\":\"e\"}\n";
     let bad = [
         "{",
@@ -150,7 +150,7 @@ pub(crate) fn a_duplicate_in_ndjson_is_named_and_nothing_is_enqueued(bed: &Bed) 
 }
 
 #[test]
-fn durations_and_numbers_that_are_zero_or_negative() {
+fn out_of_range_durations_and_numbers_are_refused() {
     let options = [
         (&["enqueue", "--event-type", "e", "--delay"][..], "duration or zero"),
         (&["purge", "--older-than"], "duration"),
@@ -193,7 +193,7 @@ fn durations_and_numbers_that_are_zero_or_negative() {
 }
 
 #[test]
-fn settings_that_contradict_each_other() {
+fn conflicting_settings_are_refused() {
     let bed = Bed::new();
     bed.run(&["relay", "--drain", "--retry-base", "10s", "--retry-cap", "5s"]).failed_with(2, &["cap"]);
     bed.run(&["relay", "--drain", "--retry-base", "-1s"]).failed_with(2, &["negative"]);
@@ -229,7 +229,7 @@ fn settings_that_contradict_each_other() {
 }
 
 #[test]
-fn urls_that_are_none() {
+fn invalid_urls_are_refused() {
     let cases = [
         ("", "database URL is empty"),
         ("outbox.db", "has no scheme"),
@@ -252,7 +252,7 @@ fn urls_that_are_none() {
 }
 
 #[test]
-fn table_names_that_are_none() {
+fn invalid_table_names_are_refused() {
     for table in ["", "sqlite_outbox", "a\nb", &"x".repeat(64)] {
         let bed = Bed::bare();
         for command in ["migrate", "status"] {

@@ -99,7 +99,7 @@ fn latency_is_measured_with_a_backlog_on_mysql() {
 }
 
 #[test]
-fn the_stand_in_is_labelled_and_its_best_setting_reported_on_mysql() {
+fn the_velmie_baseline_is_labelled_and_its_best_setting_reported_on_mysql() {
     for (kind, layout) in KINDS.into_iter().zip(["json", "binary"]) {
         let report = bench(&Bed::bare_on_mysql(kind), &["drain", "--velmie-stand-in", "--layout", layout]);
         let (best, settings) = report["median"]["floors"].as_array().unwrap().split_last().unwrap();
@@ -166,7 +166,7 @@ fn load(bed: &Bed, options: &[&str], system: &str, figures: &[&str]) -> Value {
 }
 
 #[test]
-fn load_on_sqlite_has_no_server_figures() {
+fn load_on_sqlite_has_no_server_metrics() {
     let bed = Bed::bare();
     let report =
         load(&bed, &["--rates", "10,200", "--relays", "2", "--poll-interval", "0"], "posthaste", &[]);
@@ -246,7 +246,7 @@ fn a_round_trip_needs_a_url_that_can_be_proxied() {
 }
 
 #[test]
-fn people_read_a_table() {
+fn the_default_output_is_a_table() {
     let bed = Bed::bare();
     let text =
         bed.ok(&["bench", "drain", "--quiet", "--messages", "50", "--in-flight", "3", "--repeats", "3"]);
@@ -269,7 +269,7 @@ fn long(bed: &Bed, options: &[&str]) -> (Running, String) {
 }
 
 #[test]
-fn an_interrupted_benchmark_removes_what_it_made() {
+fn an_interrupted_benchmark_cleans_up() {
     let Some(bed) = Bed::bare_on_postgres() else { return };
     let gone = |name: &str| {
         bed.schema().sql(&format!("SELECT count(*) FROM pg_namespace WHERE nspname = '{name}'")) == "0"
@@ -294,7 +294,7 @@ fn an_interrupted_benchmark_removes_what_it_made() {
 }
 
 #[test]
-fn what_is_there_is_left_alone() {
+fn existing_data_is_not_touched() {
     let bed = Bed::new();
     bed.enqueue_one(&["--event-type", "precious"]);
     bed.run(&["bench", "drain"]).failed_with(2, &["already exists", "name a new file"]);
@@ -303,7 +303,7 @@ fn what_is_there_is_left_alone() {
 }
 
 #[test]
-fn loads_that_make_no_sense_are_refused() {
+fn invalid_workloads_are_refused() {
     let bed = Bed::bare();
     let cases: &[(&[&str], &str)] = &[
         (&["drain", "--payload-bytes", "31"], "--payload-bytes must be 32 to 1048576"),
@@ -342,7 +342,7 @@ fn loads_that_make_no_sense_are_refused() {
 }
 
 #[test]
-fn a_broker_is_published_to() {
+fn a_broker_can_be_the_destination() {
     let bed = Bed::bare();
     let url = crate::rabbitmq::broker();
     let drain = bench(&bed, &["drain", "--to", &url, "--keys", "10"]);
@@ -400,12 +400,12 @@ fn killed_and_resumed(bed: &Bed) {
 }
 
 #[test]
-fn a_suite_that_is_killed_goes_on_where_it_was_on_sqlite() {
+fn a_suite_that_is_killed_resumes_on_sqlite() {
     killed_and_resumed(&Bed::bare());
 }
 
 #[test]
-fn a_suite_that_is_killed_goes_on_where_it_was_on_postgres() {
+fn a_suite_that_is_killed_resumes_on_postgres() {
     if let Some(bed) = Bed::bare_on_postgres() {
         killed_and_resumed(&bed);
     }

@@ -146,7 +146,7 @@ impl Consumer {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn nothing_is_lost_whatever_becomes_of_the_broker() {
+async fn nothing_is_lost_when_the_broker_fails() {
     let mut node = Node::start("").await;
     declare(&connect(&node).await).await;
     let bed = Bed::new();
@@ -245,7 +245,7 @@ impl Crowd<'_> {
 }
 
 #[test]
-fn nothing_is_lost_when_relays_come_and_go_as_well() {
+fn nothing_is_lost_when_relays_are_replaced_during_broker_faults() {
     let Some(bed) = Bed::on_postgres() else { return };
     tokio::runtime::Runtime::new().unwrap().block_on(relays_and_broker_come_and_go(&bed));
 }

@@ -20,7 +20,7 @@ fn settings(text: &str) -> Vec<String> {
 }
 
 #[test]
-fn the_sample_holds_every_key_with_its_default() {
+fn the_sample_lists_every_key_with_its_default() {
     let bed = Bed::bare();
     let sample = std::fs::read_to_string(SAMPLE).unwrap();
     // What is set by the sample is the default, but for the database, which has none.
@@ -37,7 +37,7 @@ fn the_sample_holds_every_key_with_its_default() {
 }
 
 #[test]
-fn the_command_line_goes_before_the_environment_and_that_before_the_file() {
+fn the_command_line_overrides_the_environment_which_overrides_the_file() {
     let bed = Bed::bare();
     let file = bed.file("posthaste.toml", "[database]\nurl = \"sqlite:a.db\"\n[relay]\nlease = \"21s\"\nretry_base = \"22s\"\nmax_attempts = 23\n[log]\nformat = \"json\"\n");
     let printed = check(&bed, &file, |command| {
@@ -77,7 +77,7 @@ fn no_secret_is_printed() {
 }
 
 #[test]
-fn what_is_wrong_is_said_with_its_place_and_changes_nothing() {
+fn errors_name_their_location_and_change_nothing() {
     let bed = Bed::new();
     let cases = [
         ("[relay]\nmax_atempts = 3\n", "posthaste.toml, line 2, column 1: there is no key relay.max_atempts"),
@@ -103,7 +103,7 @@ fn what_is_wrong_is_said_with_its_place_and_changes_nothing() {
 }
 
 #[test]
-fn a_variable_that_is_not_known_is_refused_with_the_nearest_name() {
+fn an_unknown_variable_is_refused_with_the_nearest_name() {
     let bed = Bed::new();
     let file = bed.file("posthaste.toml", "[destinations.rabbit]\nto = \"null\"\n");
     let with = |arguments: &[&str], name: &str| {
@@ -162,7 +162,7 @@ fn every_command_takes_its_database_from_the_file() {
 }
 
 #[test]
-fn a_secret_in_the_environment_goes_before_a_file_and_not_beside_one() {
+fn a_secret_overrides_its_file_only_from_a_higher_layer() {
     let bed = Bed::new();
     let file = bed.file("posthaste.toml", "[database]\nurl_file = \"/nowhere\"\n");
     // POSTHASTE_DATABASE_URL is set: the file that is not there does not matter.

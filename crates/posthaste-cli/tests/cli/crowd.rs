@@ -369,11 +369,11 @@ fn check(crowd: &Crowd, file: &Path, with_kills: bool) {
 }
 
 #[test]
-fn relays_that_come_and_go_publish_each_message_once_and_in_order() {
+fn relays_that_start_and_stop_publish_each_message_once_and_in_order() {
     crowd(false);
 }
 
 #[test]
-fn relays_that_are_killed_and_restarts_lose_nothing_and_keep_the_order() {
+fn kills_and_server_restarts_lose_nothing_and_keep_the_order() {
     crowd(true);
 }

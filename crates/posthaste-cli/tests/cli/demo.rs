@@ -14,7 +14,7 @@ fn figure(text: &str, name: &str) -> u64 {
 }
 
 #[test]
-fn every_promise_is_kept() {
+fn every_guarantee_holds() {
     let text = demo(&["--messages", "400", "--keys", "20"]).succeeded();
     assert_eq!(figure(&text, "committed"), 400);
     assert_eq!(figure(&text, "published") + figure(&text, "dead"), 400, "{text}");
@@ -27,7 +27,7 @@ fn every_promise_is_kept() {
 }
 
 #[test]
-fn extremes_work() {
+fn extreme_settings_work() {
     let text = demo(&["--messages", "1", "--keys", "1", "--fail", "0"]).succeeded();
     assert_eq!((figure(&text, "committed"), figure(&text, "retried")), (1, 0));
     let text = demo(&["--messages", "30", "--keys", "100", "--fail", "1"]).succeeded();
@@ -35,7 +35,7 @@ fn extremes_work() {
 }
 
 #[test]
-fn what_it_keeps_can_be_mended_with_the_commands_it_prints() {
+fn kept_dead_letters_can_be_redriven_with_the_printed_commands() {
     let bed = Bed::bare();
     let mut command = bare_command(&["demo", "--messages", "60", "--keys", "10", "--fail", "0.5", "--keep"]);
     command.env("TMPDIR", bed.path(""));
@@ -51,7 +51,7 @@ fn what_it_keeps_can_be_mended_with_the_commands_it_prints() {
 }
 
 #[test]
-fn it_cleans_up_after_itself() {
+fn temporary_files_are_removed() {
     let bed = Bed::bare();
     let mut command = bare_command(&["demo", "--messages", "20"]);
     command.env("TMPDIR", bed.path(""));

@@ -51,7 +51,7 @@ fn destinations_are_set_by_file_environment_and_command_line() {
 }
 
 #[test]
-fn the_secret_of_a_destination_stands_in_a_file_or_is_not_shown() {
+fn a_destination_secret_is_read_from_a_file_or_redacted() {
     let bed = Bed::new();
     let secret = bed.file("rabbit", "amqp://ann:s3cret@host/shop\n");
     let text =
@@ -67,7 +67,7 @@ fn the_secret_of_a_destination_stands_in_a_file_or_is_not_shown() {
 }
 
 #[test]
-fn what_makes_no_sense_is_refused() {
+fn invalid_destinations_and_routes_are_refused() {
     let bed = Bed::new();
     let cases = [
         (
@@ -121,7 +121,7 @@ fn what_makes_no_sense_is_refused() {
 }
 
 #[test]
-fn each_message_goes_where_its_route_leads_and_without_one_it_stays() {
+fn messages_follow_their_routes_and_unrouted_ones_stay_pending() {
     let bed = Bed::new();
     for (event_type, aggregate) in
         [("order.a", "shop/1"), ("order.b", "bar/1"), ("mail.a", "shop/2"), ("mail.b", "x/1")]
@@ -155,7 +155,7 @@ fn each_message_goes_where_its_route_leads_and_without_one_it_stays() {
 }
 
 #[test]
-fn a_relay_serves_only_what_it_is_told_to() {
+fn a_relay_serves_only_the_selected_destinations() {
     let bed = Bed::new();
     for event_type in ["order.a", "mail.a"] {
         bed.enqueue_one(&["--event-type", event_type, "--aggregate", "shop/1"]);

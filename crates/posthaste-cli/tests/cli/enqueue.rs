@@ -4,7 +4,7 @@ use serde_json::{Value, json};
 
 use crate::support::{Bed, json_lines};
 
-pub(crate) fn a_message_with_everything_comes_out_as_it_went_in(bed: &Bed) {
+pub(crate) fn every_message_field_round_trips(bed: &Bed) {
     let id = bed.enqueue_one(&[
         "--event-type",
         "order.created",
@@ -62,12 +62,12 @@ pub(crate) fn absent_fields_are_null_and_a_tombstone_has_no_payload(bed: &Bed) {
     );
 }
 
-pub(crate) fn an_empty_payload_is_no_tombstone(bed: &Bed) {
+pub(crate) fn an_empty_payload_is_not_a_tombstone(bed: &Bed) {
     bed.enqueue_one(&["--event-type", "e", "--payload", ""]);
     assert_eq!(bed.drain()[0]["payload"], "");
 }
 
-pub(crate) fn payloads_come_from_files_and_stdin_byte_for_byte(bed: &Bed) {
+pub(crate) fn payloads_are_read_from_files_and_stdin_byte_for_byte(bed: &Bed) {
     let file = bed.file("payload.bin", b"\xff\x00\r\n");
     bed.enqueue_one(&["--event-type", "file", "--payload-file", &file]);
     bed.run_with_input(&["enqueue", "--event-type", "stdin", "--payload-file", "-"], "a\n\u{2028}é\0")
@@ -78,20 +78,20 @@ pub(crate) fn payloads_come_from_files_and_stdin_byte_for_byte(bed: &Bed) {
     assert_eq!(lines[1]["payload"], "a\n\u{2028}é\0");
 }
 
-pub(crate) fn headers_come_from_a_file_too(bed: &Bed) {
+pub(crate) fn headers_are_read_from_a_file(bed: &Bed) {
     let file = bed.file("headers.json", r#"{"a": "1", "b": ""}"#);
     bed.enqueue_one(&["--event-type", "e", "--headers-file", &file, "--header", "c=3"]);
     assert_eq!(bed.drain()[0]["headers"], json!({ "a": "1", "b": "", "c": "3" }));
 }
 
-pub(crate) fn an_id_may_be_given_and_is_refused_the_second_time(bed: &Bed) {
+pub(crate) fn a_duplicate_explicit_id_is_refused(bed: &Bed) {
     let id = "01890a5d-ac96-774b-bcce-b302099a8057";
     assert_eq!(bed.enqueue_one(&["--event-type", "e", "--id", id]), id);
     bed.run(&["enqueue", "--event-type", "e", "--id", id]).failed_with(1, &[id]);
     assert_eq!(bed.drain().len(), 1);
 }
 
-pub(crate) fn an_idempotency_key_is_taken_once(bed: &Bed) {
+pub(crate) fn a_duplicate_idempotency_key_is_refused(bed: &Bed) {
     let first = ["enqueue", "--event-type", "e", "--idempotency-key", "k"];
     bed.ok(&first);
     bed.run(&first).failed_with(1, &["hint: the message was enqueued before"]);
@@ -181,7 +181,7 @@ pub(crate) fn ndjson_keeps_bytes_and_order(bed: &Bed) {
 }
 
 #[test]
-fn what_the_relay_writes_can_be_enqueued_again() {
+fn relay_output_can_be_enqueued_again() {
     let bed = Bed::new();
     bed.enqueue(concat!(
         r#"{"event_type":"a","aggregate_type":"t","aggregate_id":"1","payload":{"x": 1}}"#,
@@ -206,7 +206,7 @@ fn what_the_relay_writes_can_be_enqueued_again() {
     assert_eq!(without_time(other.drain_by_event_type()), without_time(first));
 }
 
-pub(crate) fn ndjson_comes_from_a_file_and_from_nothing(bed: &Bed) {
+pub(crate) fn ndjson_accepts_a_file_and_empty_input(bed: &Bed) {
     let file = bed.file("messages.ndjson", "{\"event_type\":\"a\"}\n{\"event_type\":\"b\"}");
     assert_eq!(bed.ok(&["enqueue", "--ndjson", &file]), "2\n");
     assert_eq!(bed.run_with_input(&["enqueue", "--ndjson", "-"], "").succeeded(), "0\n");
@@ -214,7 +214,7 @@ pub(crate) fn ndjson_comes_from_a_file_and_from_nothing(bed: &Bed) {
 }
 
 #[test]
-fn a_row_that_another_program_inserts_is_a_whole_message() {
+fn a_row_inserted_by_another_program_is_a_valid_message() {
     let bed = Bed::new();
     let database = rusqlite::Connection::open(bed.database()).unwrap();
     database

@@ -147,7 +147,7 @@ pub(crate) fn families(metrics: &str) -> BTreeSet<String> {
 }
 
 #[test]
-fn what_was_published_failed_and_waits_is_counted() {
+fn metrics_count_published_and_waiting_messages() {
     let bed = Bed::new();
     let asked = Asked::start(&bed, &[]);
     asked.until_ready();
@@ -206,7 +206,7 @@ fn a_relay_that_loses_its_loop_is_unready_within_two_intervals() {
 }
 
 #[test]
-fn what_is_asked_wrongly_is_refused() {
+fn invalid_requests_and_addresses_are_refused() {
     let bed = Bed::new();
     let asked = Asked::start(&bed, &[]);
     assert_eq!(asked.ask("POST /metrics").0, 405);
@@ -232,7 +232,7 @@ fn idle_clients_do_not_block_a_health_probe() {
 }
 
 #[test]
-fn all_families_are_there_before_anything_has_happened() {
+fn all_metric_families_exist_at_startup() {
     let bed = Bed::new();
     let asked = Asked::start(&bed, &[]);
     let before = families(&asked.get("/metrics").1);
@@ -258,7 +258,7 @@ fn through_a_door(bed: &Bed) -> (String, Door) {
 }
 
 #[test]
-fn a_database_that_is_away_is_waited_for_and_makes_the_relay_unready() {
+fn an_unavailable_database_is_awaited_and_makes_the_relay_unready() {
     let Some(bed) = Bed::on_postgres() else { return };
     let (url, mut door) = through_a_door(&bed);
     let options = ["relay", "--http", "127.0.0.1:0", "--to", "null", "--lease", "2s", "--database-url", &url];
@@ -279,7 +279,7 @@ fn a_database_that_is_away_is_waited_for_and_makes_the_relay_unready() {
 }
 
 #[test]
-fn a_relay_that_is_to_fail_fast_or_to_end_does_not_wait_for_its_database() {
+fn fail_fast_drain_and_once_do_not_wait_for_the_database() {
     let Some(bed) = Bed::on_postgres() else { return };
     let (url, _door) = through_a_door(&bed);
     for option in ["--fail-fast", "--drain", "--once"] {
@@ -299,7 +299,7 @@ fn a_relay_that_waits_for_its_database_can_be_stopped() {
 }
 
 #[test]
-fn a_broker_that_is_away_makes_the_relay_unready_unless_it_is_to_fail_fast() {
+fn an_unavailable_broker_makes_the_relay_unready_or_fails_fast() {
     let bed = Bed::new();
     let to = ["--to", "amqp://127.0.0.1:1/?exchange=x"];
     let asked = Asked::start(&bed, &to);

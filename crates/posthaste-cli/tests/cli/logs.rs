@@ -83,7 +83,7 @@ fn neither_payloads_nor_passwords_are_logged_on_mysql() {
 }
 
 #[test]
-fn a_log_in_json_holds_nothing_else() {
+fn a_json_log_contains_only_json() {
     let bed = Bed::new();
     bed.enqueue_one(&["--event-type", "e"]);
     let ran = bed.run(&["relay", "--drain", "--to", "null", "--log-format", "json", "--log-level", "debug"]);

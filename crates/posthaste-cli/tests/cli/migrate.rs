@@ -23,7 +23,7 @@ pub(crate) const COMMANDS: &[&[&str]] = &[
 ];
 
 #[test]
-fn migrate_makes_the_file_and_running_it_again_does_nothing() {
+fn migrate_creates_the_file_and_is_idempotent() {
     let bed = Bed::bare();
     let applied = bed.ok(&["migrate"]);
     assert!(applied.starts_with("applied 1: "), "{applied}");
@@ -45,7 +45,7 @@ fn check_fails_while_migrations_are_pending_and_changes_nothing() {
 }
 
 #[test]
-fn printed_migrations_make_the_same_tables() {
+fn printed_migrations_create_the_same_tables() {
     let bed = Bed::bare();
     let sql = run(bare_command(&["migrate", "--print"]), b"").succeeded();
     assert!(!bed.database().exists());
@@ -56,7 +56,7 @@ fn printed_migrations_make_the_same_tables() {
 }
 
 #[test]
-fn two_tables_in_one_database_do_not_meet() {
+fn two_tables_in_one_database_are_independent() {
     let bed = Bed::new();
     bed.ok(&["migrate", "--table", "other"]);
     bed.ok(&["enqueue", "--event-type", "a"]);
@@ -67,7 +67,7 @@ fn two_tables_in_one_database_do_not_meet() {
 }
 
 #[test]
-fn many_migrate_at_the_same_time() {
+fn concurrent_migrate_commands_apply_once() {
     let bed = Bed::bare();
     let children: Vec<_> = (0..6)
         .map(|_| bed.command(&["migrate"]).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap())
@@ -80,7 +80,7 @@ fn many_migrate_at_the_same_time() {
 }
 
 #[test]
-fn no_database_at_all() {
+fn a_missing_database_is_reported() {
     for arguments in COMMANDS {
         let bed = Bed::bare();
         bed.run(arguments).failed_with(1, &["posthaste migrate"]);
@@ -93,7 +93,7 @@ fn no_database_at_all() {
 }
 
 #[test]
-fn a_database_that_is_not_migrated() {
+fn an_unmigrated_database_is_reported() {
     let bed = Bed::bare();
     rusqlite::Connection::open(bed.database()).unwrap().execute_batch("CREATE TABLE t (x)").unwrap();
     for arguments in COMMANDS {
@@ -102,7 +102,7 @@ fn a_database_that_is_not_migrated() {
 }
 
 #[test]
-fn a_schema_newer_than_the_binary() {
+fn a_schema_newer_than_the_binary_is_refused() {
     let bed = Bed::new();
     let database = rusqlite::Connection::open(bed.database()).unwrap();
     let columns = "INSERT INTO outbox_migrations (version, name) VALUES (9999, 'from the future')";
@@ -113,7 +113,7 @@ fn a_schema_newer_than_the_binary() {
 }
 
 #[test]
-fn a_table_of_that_name_that_is_no_outbox() {
+fn an_unrelated_table_with_the_same_name_is_kept() {
     let bed = Bed::bare();
     let database = rusqlite::Connection::open(bed.database()).unwrap();
     database.execute_batch("CREATE TABLE outbox (letter TEXT); INSERT INTO outbox VALUES ('dear')").unwrap();
@@ -123,7 +123,7 @@ fn a_table_of_that_name_that_is_no_outbox() {
 }
 
 #[test]
-fn a_file_that_is_no_database() {
+fn a_file_that_is_not_a_database_is_refused() {
     let bed = Bed::bare();
     fs::write(bed.database(), "Dear diary, ".repeat(500)).unwrap();
     for arguments in COMMANDS.iter().chain([&["migrate"][..]].iter()) {
@@ -134,7 +134,7 @@ fn a_file_that_is_no_database() {
 }
 
 #[test]
-fn a_database_file_that_is_read_only() {
+fn a_read_only_database_file_is_reported() {
     let bed = Bed::new();
     bed.enqueue_one(&["--event-type", "e"]);
     let binary = bed.path("posthaste");

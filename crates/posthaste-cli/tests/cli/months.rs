@@ -41,7 +41,7 @@ fn every_source_of_a_duration_warns_once() {
 }
 
 #[test]
-fn it_still_means_months() {
+fn uppercase_m_means_months() {
     let bed = Bed::new();
     let shown = bed.show(&bed.enqueue_one(&["--event-type", "e", "--delay", "5M"]));
     let time = |field: &str| humantime::parse_rfc3339(shown[field].as_str().unwrap()).unwrap();

@@ -14,7 +14,7 @@ fn run_at(url: &str, arguments: &[&str]) -> Ran {
 }
 
 #[test]
-fn migrate_makes_the_tables_once() {
+fn migrate_creates_the_tables_once() {
     for kind in KINDS {
         let bed = Bed::bare_on_mysql(kind);
         let pending = bed.run(&["migrate", "--check"]);
@@ -35,7 +35,7 @@ fn migrate_makes_the_tables_once() {
 }
 
 #[test]
-fn many_migrate_at_the_same_time() {
+fn concurrent_migrate_commands_apply_once() {
     for kind in KINDS {
         let bed = Bed::bare_on_mysql(kind);
         let start =
@@ -48,7 +48,7 @@ fn many_migrate_at_the_same_time() {
 
 /// The same script serves both servers, and takes neither to be printed.
 #[test]
-fn printed_migrations_make_the_same_tables() {
+fn printed_migrations_create_the_same_tables() {
     for kind in KINDS {
         for options in [
             &[][..],
@@ -70,7 +70,7 @@ fn printed_migrations_make_the_same_tables() {
 }
 
 #[test]
-fn a_table_of_velmies_is_completed_and_said_to_be() {
+fn a_velmie_table_is_upgraded_with_a_notice() {
     for kind in KINDS {
         let bed = Bed::bare_on_mysql(kind);
         bed.ok(&["migrate"]);
@@ -121,7 +121,7 @@ fn options_of_other_databases_are_refused() {
 }
 
 #[test]
-fn commands_say_that_the_tables_are_missing() {
+fn commands_report_missing_tables() {
     for kind in KINDS {
         let bed = Bed::bare_on_mysql(kind);
         for arguments in COMMANDS {
@@ -133,7 +133,7 @@ fn commands_say_that_the_tables_are_missing() {
 }
 
 #[test]
-fn payloads_that_are_no_json_are_refused_by_the_json_layout() {
+fn the_json_layout_refuses_other_payloads() {
     for kind in KINDS {
         let bed = Bed::bare_on_mysql(kind);
         bed.ok(&["migrate"]);
@@ -145,7 +145,7 @@ fn payloads_that_are_no_json_are_refused_by_the_json_layout() {
 }
 
 #[test]
-fn partitions_are_made_and_dropped() {
+fn partitions_are_created_and_dropped() {
     posthaste_testkit::avoid_midnight();
     for kind in KINDS {
         let bed = Bed::bare_on_mysql(kind);
@@ -182,7 +182,7 @@ fn a_large_last_partition_is_split_only_on_request() {
 }
 
 #[test]
-fn cleanup_deletes_what_was_settled_long_ago() {
+fn cleanup_deletes_old_settled_messages() {
     for kind in KINDS {
         let bed = Bed::on_mysql(kind);
         bed.enqueue("{\"event_type\":\"good\"}\n{\"event_type\":\"bad\"}\n");

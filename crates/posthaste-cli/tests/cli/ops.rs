@@ -91,7 +91,7 @@ fn check_labels(expression: &str, known: &Labels) {
 }
 
 #[test]
-fn dashboard_alerts_and_documentation_name_the_programs_metrics() {
+fn dashboard_alerts_and_documentation_use_existing_metrics() {
     let text = scrape();
     let (known, labels) = (metrics(&text), labels(&text));
     let dashboard: Value = serde_json::from_str(&file("ops/grafana/posthaste.json")).unwrap();
@@ -139,7 +139,7 @@ fn dashboard_alerts_and_documentation_name_the_programs_metrics() {
 }
 
 #[test]
-fn units_images_and_manifests_name_the_programs_options_variables_and_paths() {
+fn units_images_and_manifests_use_existing_options_variables_and_paths() {
     let bed = Bed::new();
     let help = run(bare_command(&["relay", "--help"]), b"").succeeded();
     let is_known = |word: &str, text: &str| {
@@ -220,7 +220,7 @@ fn every_container_is_restricted_and_can_use_a_local_image() {
 }
 
 #[test]
-fn the_units_command_reads_its_credentials() {
+fn the_systemd_command_reads_its_credentials() {
     let unit = file("ops/systemd/posthaste.service").replace("\\\n", " ");
     assert!(!unit.contains("%d"), "that specifier needs systemd 251");
     let bed = Bed::bare();
@@ -252,7 +252,7 @@ fn compose_loads_the_broker_definitions_and_checks_health_over_tcp() {
 }
 
 #[test]
-fn the_unit_is_understood_by_systemd_and_says_what_the_relay_relies_on() {
+fn the_systemd_unit_is_valid_and_has_the_required_settings() {
     let unit = file("ops/systemd/posthaste.service");
     // The relay tells the service manager how it does, ends with 2 if a start anew is in vain, and drains for 30 seconds.
     for setting in [
@@ -275,7 +275,7 @@ fn the_unit_is_understood_by_systemd_and_says_what_the_relay_relies_on() {
 }
 
 #[test]
-fn the_image_is_built_by_its_own_rust() {
+fn the_image_is_built_with_its_own_toolchain() {
     let manifest = file("Cargo.toml");
     let version = manifest.lines().find_map(|line| line.strip_prefix("rust-version = ")).unwrap();
     let image = format!("FROM rust:{}-", version.trim_matches('"'));

@@ -57,7 +57,7 @@ pub(crate) fn an_outage_is_shown_with_its_cause_until_it_ends(bed: &Bed) {
 }
 
 #[test]
-fn doctor_does_not_call_a_webhook_available_that_answers_502() {
+fn doctor_reports_a_webhook_that_returns_502_as_unavailable() {
     let (bed, receiver) = (Bed::new(), Receiver::new());
     bed.enqueue(&"{\"event_type\":\"e\",\"headers\":{\"reply-status\":\"502\"}}\n".repeat(20));
     let relay = start(&bed, &receiver.url("/"), &[]);
@@ -73,7 +73,7 @@ fn doctor_does_not_call_a_webhook_available_that_answers_502() {
 }
 
 #[test]
-fn a_drain_says_why_it_leaves_messages() {
+fn a_drain_reports_why_messages_remain() {
     for (path, failing) in
         [("/", "because destination default is"), ("/{event_type}", "/e of destination default is")]
     {

@@ -20,7 +20,7 @@ const READING: &[&[&str]] = &[
 ];
 
 #[test]
-fn a_reader_that_goes_away_is_no_error() {
+fn a_closed_pipe_is_not_an_error() {
     let bed = Bed::new();
     for arguments in READING {
         let (reader, writer) = std::io::pipe().unwrap();
@@ -43,7 +43,7 @@ fn a_full_disk_is_an_error() {
 }
 
 #[test]
-fn a_closed_stderr_is_nothing_to_panic_about() {
+fn a_closed_stderr_does_not_cause_a_panic() {
     let bed = Bed::new();
     bed.enqueue_one(&["--event-type", "e"]);
     for (arguments, code) in
@@ -68,7 +68,7 @@ fn there_are_no_colours_without_a_terminal() {
 }
 
 #[test]
-fn text_from_the_database_cannot_steer_the_terminal() {
+fn text_from_the_database_cannot_control_the_terminal() {
     let bed = Bed::new();
     let id = bed.enqueue_one(&["--event-type", "a\x1b[31mb", "--payload", "c\x1b[2Jd", "--header", "e=\x07"]);
     for text in [bed.ok(&["list"]), bed.ok(&["show", &id])] {
@@ -101,7 +101,7 @@ fn a_stdout_that_cannot_be_written_publishes_nothing() {
 }
 
 #[test]
-fn a_closed_stdout_is_warned_of() {
+fn a_closed_stdout_causes_a_warning() {
     let bed = Bed::new();
     bed.enqueue_one(&["--event-type", "e"]);
     let null = OpenOptions::new().read(true).write(true).open("/dev/null").unwrap();

@@ -19,7 +19,7 @@ fn run_at(url: &str, arguments: &[&str]) -> Ran {
 }
 
 #[test]
-fn migrate_makes_the_tables_once() {
+fn migrate_creates_the_tables_once() {
     let Some(bed) = Bed::bare_on_postgres() else { return };
     let pending = bed.run(&["migrate", "--check"]);
     assert_eq!(
@@ -33,7 +33,7 @@ fn migrate_makes_the_tables_once() {
 }
 
 #[test]
-fn many_migrate_at_the_same_time() {
+fn concurrent_migrate_commands_apply_once() {
     let Some(bed) = Bed::bare_on_postgres() else { return };
     let start = |_| bed.command(&["migrate"]).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
     let children: Vec<_> = (0..6).map(start).collect();
@@ -42,7 +42,7 @@ fn many_migrate_at_the_same_time() {
 }
 
 #[test]
-fn printed_migrations_make_the_same_tables_and_take_no_server() {
+fn printed_migrations_create_the_same_tables_and_need_no_server() {
     let Some(bed) = Bed::bare_on_postgres() else { return };
     let print = |options: &[&str]| {
         let url = format!("postgresql://nobody@127.0.0.1:1/nowhere?schema={}", bed.schema().name);
@@ -61,7 +61,7 @@ fn printed_migrations_make_the_same_tables_and_take_no_server() {
 }
 
 #[test]
-fn settings_count_when_the_outbox_is_made() {
+fn settings_apply_only_when_the_outbox_is_created() {
     let Some(bed) = Bed::bare_on_postgres() else { return };
     bed.ok(&["migrate", "--lanes", "16", "--wake-trigger"]);
     assert_eq!(bed.status()["lanes"]["total"], 16);
@@ -74,7 +74,7 @@ fn settings_count_when_the_outbox_is_made() {
 }
 
 #[test]
-fn the_wake_trigger_can_be_added_to_an_outbox_that_is_there() {
+fn the_wake_trigger_can_be_added_to_an_existing_outbox() {
     let Some(bed) = Bed::on_postgres() else { return };
     let check = bed.run(&["migrate", "--check", "--wake-trigger"]);
     assert_eq!((check.code, check.stdout.as_str()), (1, "pending 1: wake trigger\n"));
@@ -92,7 +92,7 @@ fn the_wake_trigger_can_be_added_to_an_outbox_that_is_there() {
 
 /// Who adds it waits for a lock for a second at most: producers queue behind it.
 #[test]
-fn adding_the_wake_trigger_gives_way_to_a_long_transaction() {
+fn adding_the_wake_trigger_yields_to_a_long_transaction() {
     let Some(bed) = Bed::on_postgres() else { return };
     let producer = bed.schema().hold("INSERT INTO {}.outbox (event_type) VALUES ('e')");
     bed.run(&["migrate", "--wake-trigger"]).failed_with(1, &["a lock was not granted in time"]);
@@ -101,7 +101,7 @@ fn adding_the_wake_trigger_gives_way_to_a_long_transaction() {
 }
 
 #[test]
-fn an_inbox_stands_by_itself() {
+fn an_inbox_can_be_created_alone() {
     let Some(bed) = Bed::bare_on_postgres() else { return };
     assert_eq!(bed.ok(&["migrate", "--inbox-only"]), "applied 2: inbox\n");
     assert_eq!(bed.ok(&["migrate", "--inbox-only", "--check"]), "up to date\n");
@@ -110,7 +110,7 @@ fn an_inbox_stands_by_itself() {
 }
 
 #[test]
-fn sqlite_refuses_what_is_postgresqls() {
+fn sqlite_refuses_postgresql_options() {
     let bed = Bed::new();
     let options: &[&[&str]] = &[
         &["migrate", "--partition", "day"],
@@ -155,7 +155,7 @@ fn the_schema_is_named_in_the_url_or_with_the_table() {
 }
 
 #[test]
-fn purge_deletes_what_was_settled_long_ago() {
+fn purge_deletes_old_settled_messages() {
     let Some(bed) = Bed::on_postgres() else { return };
     bed.enqueue("{\"event_type\":\"good\"}\n{\"event_type\":\"bad\"}\n");
     bed.kill_bad_messages();
@@ -168,7 +168,7 @@ fn purge_deletes_what_was_settled_long_ago() {
 }
 
 #[test]
-fn a_bad_line_far_behind_is_named_and_nothing_is_enqueued() {
+fn a_late_duplicate_line_is_reported_and_nothing_is_enqueued() {
     let Some(bed) = Bed::on_postgres() else { return };
     let good = "{\"event_type\":\"e\",\"payload\":\"x\"}\n".repeat(2_500);
     let key = "{\"event_type\":\"e\",\"idempotency_key\":\"k\"}\n";
@@ -225,7 +225,7 @@ fn a_waiting_relay_is_woken_by_enqueue_without_polling() {
 }
 
 #[test]
-fn a_relay_may_listen_elsewhere_or_not_at_all() {
+fn a_relay_can_listen_on_another_url_or_not_at_all() {
     let Some(bed) = Bed::on_postgres() else { return };
     bed.enqueue_one(&["--event-type", "e"]);
     let mut command = bed.command(&["relay", "--drain", "-q"]);
@@ -246,7 +246,7 @@ fn a_relay_may_listen_elsewhere_or_not_at_all() {
 }
 
 #[test]
-fn a_database_that_is_not_migrated_or_newer_or_of_somebody_else() {
+fn an_unmigrated_newer_or_foreign_database_is_refused() {
     let Some(bed) = Bed::bare_on_postgres() else { return };
     for arguments in COMMANDS {
         bed.run(arguments).failed_with(1, &["there is no outbox table", "posthaste migrate"]);
@@ -264,7 +264,7 @@ fn a_database_that_is_not_migrated_or_newer_or_of_somebody_else() {
 }
 
 #[test]
-fn a_wrong_role_host_or_database() {
+fn a_wrong_role_host_or_database_is_reported() {
     let Some(bed) = Bed::on_postgres() else { return };
     bed.schema().role();
     let known = format!("{}:s3cret", bed.schema().name);
@@ -291,7 +291,7 @@ fn a_wrong_role_host_or_database() {
 }
 
 #[test]
-fn what_a_role_lacks_is_said() {
+fn missing_privileges_are_reported() {
     let Some(bed) = Bed::on_postgres() else { return };
     bed.enqueue_one(&["--event-type", "e"]);
     let url = bed.schema().role();
@@ -309,7 +309,7 @@ fn what_a_role_lacks_is_said() {
 }
 
 #[test]
-fn a_producer_needs_no_more_than_its_rights() {
+fn a_producer_needs_only_minimal_privileges() {
     let Some(bed) = Bed::on_postgres() else { return };
     let url = bed.schema().role();
     bed.schema().sql(
@@ -329,14 +329,14 @@ fn a_producer_needs_no_more_than_its_rights() {
 }
 
 #[test]
-fn plain_sql_is_a_whole_message() {
+fn a_plain_insert_is_a_valid_message() {
     let Some(bed) = Bed::on_postgres() else { return };
     bed.schema().sql("INSERT INTO {}.outbox (event_type, payload) VALUES ('e', '\\xff00')");
     assert_eq!(bed.drain()[0]["payload_base64"], "/wA=");
 }
 
 #[test]
-fn partitions_are_made_ahead_and_old_ones_dropped() {
+fn partitions_are_created_ahead_and_old_ones_dropped() {
     posthaste_testkit::avoid_midnight();
     let Some(bed) = Bed::bare_on_postgres() else { return };
     bed.ok(&["migrate", "--partition", "day"]);
@@ -368,7 +368,7 @@ fn partitions_are_made_ahead_and_old_ones_dropped() {
 }
 
 #[test]
-fn partitions_from_printed_sql_need_a_length_once() {
+fn partitions_from_printed_sql_need_the_period_once() {
     posthaste_testkit::avoid_midnight();
     let Some(bed) = Bed::bare_on_postgres() else { return };
     bed.schema().sql_as_it_is(&bed.ok(&["migrate", "--print", "--partition", "month"]));
@@ -409,7 +409,7 @@ fn the_maintainer_runs_until_it_is_stopped() {
 }
 
 #[test]
-fn a_maintainer_with_much_to_do_ends_when_it_is_asked_to() {
+fn a_busy_maintainer_stops_on_sigterm() {
     let Some(bed) = Bed::bare_on_postgres() else { return };
     bed.ok(&["migrate", "--partition", "day"]);
     let mut running = bed.start(&["partitions", "--once", "--lookahead", "3000d", "--log-level", "info"]);

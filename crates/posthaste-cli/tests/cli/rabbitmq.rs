@@ -33,7 +33,7 @@ async fn exchange(connection: &Connection) -> (Channel, String, String) {
 }
 
 #[tokio::test]
-async fn messages_go_to_the_broker() {
+async fn messages_are_published_to_the_broker() {
     let url = broker();
     let connection = Connection::connect(&url, ConnectionProperties::default()).await.unwrap();
     let (channel, exchange, queue) = exchange(&connection).await;
@@ -61,7 +61,7 @@ async fn messages_go_to_the_broker() {
 }
 
 #[test]
-fn a_broker_that_is_away_counts_no_attempts_and_shows_no_password() {
+fn an_unavailable_broker_counts_no_attempts_and_shows_no_password() {
     let bed = Bed::new();
     bed.enqueue(&numbered_lines(5, 2));
     let to = bed.file("to", "amqp://ann:s3cret@127.0.0.1:1/?exchange=x");
@@ -82,7 +82,7 @@ fn a_broker_that_is_away_counts_no_attempts_and_shows_no_password() {
 }
 
 #[test]
-fn what_is_wrong_with_the_url_is_said_without_the_password() {
+fn url_errors_do_not_show_the_password() {
     let bed = Bed::new();
     for (url, said) in [
         ("amqp://ann:s3cret@host/?exchnage=x", "\"exchnage\""),

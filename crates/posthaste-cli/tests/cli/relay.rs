@@ -14,7 +14,7 @@ pub(crate) fn drain_publishes_everything_in_order_and_ends(bed: &Bed) {
     assert_eq!(bed.drain(), Vec::<Value>::new());
 }
 
-pub(crate) fn once_does_one_round_and_null_swallows(bed: &Bed) {
+pub(crate) fn once_runs_one_round_and_null_discards(bed: &Bed) {
     assert_eq!(bed.ok(&["relay", "--once", "-q"]), "");
     bed.enqueue(&numbered_lines(10, 3));
     let ran = bed.run(&["relay", "--once", "--to", "null"]);
@@ -23,7 +23,7 @@ pub(crate) fn once_does_one_round_and_null_swallows(bed: &Bed) {
     assert_eq!(bed.status()["ready"], 0);
 }
 
-pub(crate) fn for_a_time_ends_by_itself(bed: &Bed) {
+pub(crate) fn for_exits_after_its_duration(bed: &Bed) {
     bed.enqueue(&numbered_lines(10, 3));
     // On a busy machine the time can be up before everything is published.
     let mut published = Vec::new();
@@ -35,7 +35,7 @@ pub(crate) fn for_a_time_ends_by_itself(bed: &Bed) {
     assert_eq!(check_numbered(&published, 10), 0);
 }
 
-pub(crate) fn retain_decides_what_is_kept(bed: &Bed) {
+pub(crate) fn retain_controls_deletion(bed: &Bed) {
     bed.enqueue(&numbered_lines(5, 1));
     bed.ok(&["relay", "--drain", "-q", "--retain", "delete"]);
     assert_eq!(bed.list(&[]), Vec::<Value>::new());
@@ -47,7 +47,7 @@ pub(crate) fn retain_decides_what_is_kept(bed: &Bed) {
 }
 
 #[test]
-fn a_relay_that_runs_publishes_what_comes_and_drains_on_sigterm_and_ctrl_c() {
+fn a_running_relay_publishes_new_messages_and_drains_on_sigterm_and_ctrl_c() {
     for signal in ["TERM", "INT"] {
         let bed = Bed::new();
         let mut relay = bed.start(&["relay", "--idle-poll", "10ms", "--lease", "5m"]);
@@ -67,7 +67,7 @@ fn a_relay_that_runs_publishes_what_comes_and_drains_on_sigterm_and_ctrl_c() {
     }
 }
 
-pub(crate) fn a_reader_that_goes_away_ends_the_relay_and_nothing_is_lost_or_counted(bed: &Bed) {
+pub(crate) fn a_closed_pipe_stops_the_relay_without_losses_or_attempts(bed: &Bed) {
     // More than the pipe holds, so that the relay cannot be done before the reader goes.
     bed.enqueue(&big_lines(600));
     let mut relay = bed.start(&["relay", "--drain"]);
@@ -86,7 +86,7 @@ pub(crate) fn a_reader_that_goes_away_ends_the_relay_and_nothing_is_lost_or_coun
     assert_eq!(bed.drain().len(), left.len());
 }
 
-pub(crate) fn a_reader_that_stalls_costs_no_attempts_and_makes_no_repeats(bed: &Bed) {
+pub(crate) fn a_stalled_reader_causes_no_attempts_or_duplicates(bed: &Bed) {
     bed.enqueue(&big_lines(300));
     let mut relay = bed.start(&["relay", "--drain", "-v", "--publish-timeout", "2s"]);
     relay.wait_for_log("stdout is not being read");
@@ -98,7 +98,7 @@ pub(crate) fn a_reader_that_stalls_costs_no_attempts_and_makes_no_repeats(bed: &
 }
 
 #[test]
-fn a_second_signal_abandons() {
+fn a_second_signal_abandons_the_drain() {
     let bed = Bed::new();
     bed.enqueue(&big_lines(300));
     let mut relay = bed.start(&["relay", "--publish-timeout", "10m", "--drain-timeout", "10m"]);
@@ -117,7 +117,7 @@ fn a_second_signal_abandons() {
 }
 
 #[test]
-fn of_two_relays_one_works_and_the_other_takes_over() {
+fn a_standby_relay_takes_over() {
     let bed = Bed::new();
     let options = ["relay", "--idle-poll", "10ms", "--lease", "5m"];
     let mut first = bed.start(&[&options[..], &["--name", "first"]].concat());
@@ -168,7 +168,7 @@ fn big_lines(count: usize) -> String {
 }
 
 #[test]
-fn once_publishes_as_many_messages_as_its_help_says() {
+fn once_publishes_the_documented_number_of_messages() {
     let bed = Bed::new();
     bed.enqueue(&numbered_lines(5_000, 5_000));
     assert_eq!(json_lines(&bed.ok(&["relay", "--once", "--to", "stdout", "-q"])).len(), 2_048);

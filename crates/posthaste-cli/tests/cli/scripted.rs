@@ -201,7 +201,7 @@ fn publish_with_a_bad_one(answer: Answer) -> Value {
 }
 
 #[test]
-fn a_connection_closed_over_a_message_costs_that_message_only() {
+fn a_connection_closed_because_of_a_message_affects_only_that_message() {
     for code in [501, 502] {
         let dead = publish_with_a_bad_one(Answer::Close(code));
         assert_eq!(dead["last_error"], "refused by the broker: frame or syntax error", "{dead}");
@@ -209,7 +209,7 @@ fn a_connection_closed_over_a_message_costs_that_message_only() {
 }
 
 #[test]
-fn a_message_over_which_the_broker_fails_is_tried_again_until_it_is_given_up() {
+fn a_message_that_causes_an_internal_error_is_retried_and_dead_lettered() {
     let dead = publish_with_a_bad_one(Answer::Close(541));
     assert_eq!(dead["last_error"], "refused by the broker: internal error (541)", "{dead}");
     assert_eq!(dead["attempts"], 2, "{dead}");
@@ -218,7 +218,7 @@ fn a_message_over_which_the_broker_fails_is_tried_again_until_it_is_given_up() {
 /// Whether nobody answers, or only this message goes unanswered, cannot be told while nothing else is under way: then no attempt
 /// is counted, and nothing else is held up for good.
 #[test]
-fn a_message_that_is_never_confirmed_holds_up_no_other() {
+fn a_message_that_is_never_confirmed_blocks_no_other() {
     let (broker, bed) = (Broker::start(Answer::Silence), Bed::new());
     bed.enqueue(&(good(0..30) + &line("bad", 1_000) + &good(30..60)));
     let url = broker.url();

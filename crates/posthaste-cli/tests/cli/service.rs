@@ -5,7 +5,7 @@ use std::os::unix::net::UnixDatagram;
 use crate::support::{Bed, Running};
 
 #[test]
-fn the_service_manager_hears_of_the_beginning_the_life_and_the_end() {
+fn the_service_manager_is_notified_of_readiness_liveness_and_shutdown() {
     let bed = Bed::new();
     let socket = UnixDatagram::bind(bed.path("notify")).unwrap();
     socket.set_read_timeout(Some(std::time::Duration::from_secs(55))).unwrap();

@@ -55,7 +55,7 @@ fn destination(bed: &Bed, name: &str) -> Value {
     all.find(|destination| destination["name"] == name).unwrap().clone()
 }
 
-pub(crate) fn relays_that_serve_different_destinations_work_through_the_same_lanes(bed: &Bed) {
+pub(crate) fn relays_that_serve_different_destinations_share_the_lanes(bed: &Bed) {
     let (audit, rabbit) = (serve(bed, &["--serve", "audit"]), serve(bed, &["--serve", "rabbit"]));
     enqueue(bed, 50);
     rabbit.until_metric(ORDERS, 50.0);
@@ -84,7 +84,7 @@ pub(crate) fn relays_that_serve_different_destinations_work_through_the_same_lan
     assert_eq!(bed.list(&["--state", "ready"]).len(), 1);
 }
 
-pub(crate) fn a_paused_destination_is_left_alone_until_it_is_resumed(bed: &Bed) {
+pub(crate) fn a_paused_destination_receives_nothing_until_it_is_resumed(bed: &Bed) {
     bed.run(&["pause", "audit"])
         .failed_with(2, &["unknown destination \"audit\"; no relay has registered a destination yet"]);
     let both = serve(bed, &[]);
@@ -126,7 +126,7 @@ pub(crate) fn the_only_destination_can_be_paused(bed: &Bed) {
 }
 
 #[test]
-fn a_destination_cannot_have_the_name_of_the_only_one() {
+fn the_destination_name_default_is_reserved() {
     let bed = Bed::new();
     let file = bed.file("posthaste.toml", "[destinations.default]\nto = \"null\"\n");
     bed.run(&["relay", "--drain", "--config", &file]).failed_with(2, &["line 2", "choose another name"]);

@@ -36,7 +36,7 @@ async fn kafka_receives_all_but_an_oversized_message() {
 
 #[cfg(not(feature = "kafka"))]
 #[test]
-fn a_binary_without_kafka_says_how_to_get_it() {
+fn a_binary_without_kafka_names_the_feature() {
     Bed::new()
         .run(&["config", "check", "--to", "kafka://host?topic=t"])
         .failed_with(2, &["--features kafka"]);

@@ -41,7 +41,7 @@ fn a_relay_signs_requests_and_dead_letters_only_what_is_refused() {
 }
 
 #[test]
-fn a_relay_waits_for_a_receiver_unless_it_is_to_fail_fast() {
+fn a_relay_waits_for_a_receiver_unless_fail_fast_is_set() {
     let (bed, receiver) = (Bed::new(), Receiver::new());
     receiver.kill();
     bed.enqueue_one(&["--event-type", "waits"]);
@@ -147,7 +147,7 @@ fn a_benchmark_publishes_to_a_webhook_with_its_settings() {
 }
 
 #[test]
-fn a_benchmark_says_why_the_destination_refused_it() {
+fn a_benchmark_reports_why_the_destination_refused_it() {
     let (bed, receiver) = (Bed::bare(), Receiver::new());
     bed.run(&["bench", "drain", "--warm-up=1", "--to", &receiver.url("/"), "--set=headers.reply-status=413"])
         .failed_with(1, &["a publish failed: HTTP 413"]);

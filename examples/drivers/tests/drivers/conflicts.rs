@@ -17,7 +17,7 @@ fn postgres(state: &str) -> String {
 const MYSQL: &str = "SIGNAL SQLSTATE '40001' SET MYSQL_ERRNO = 1213, MESSAGE_TEXT = 'lost'";
 
 #[tokio::test]
-async fn tokio_postgres_has_a_code() {
+async fn tokio_postgres_reports_an_sql_state() {
     let client = postgres_client(&Database::new(Kind::Postgres).await.url).await;
     for (state, expected) in
         [("40001", SqlState::T_R_SERIALIZATION_FAILURE), ("40P01", SqlState::T_R_DEADLOCK_DETECTED)]
@@ -28,7 +28,7 @@ async fn tokio_postgres_has_a_code() {
 }
 
 #[tokio::test]
-async fn sea_orm_has_the_error_of_sqlx() {
+async fn sea_orm_wraps_the_sqlx_error() {
     for (kind, sql, expected) in [
         (Kind::Postgres, &*postgres("40001"), "40001"),
         (Kind::Postgres, &*postgres("40P01"), "40P01"),
@@ -42,14 +42,14 @@ async fn sea_orm_has_the_error_of_sqlx() {
 }
 
 #[tokio::test]
-async fn mysql_async_has_a_number() {
+async fn mysql_async_reports_an_error_number() {
     let mut connection = Database::new(Kind::MySql).await.mysql_connection().await;
     let error = connection.query_drop(MYSQL).await.unwrap_err();
     assert!(matches!(&error, ::mysql_async::Error::Server(error) if error.code == 1213), "{error:?}");
 }
 
 #[tokio::test]
-async fn diesel_has_a_kind_or_a_state() {
+async fn diesel_reports_a_kind_or_an_sql_state() {
     let mut connection = PgConnection::establish(&Database::new(Kind::Postgres).await.url).unwrap();
     let error = connection.batch_execute(&postgres("40001")).unwrap_err();
     assert!(
@@ -68,7 +68,7 @@ fn state(error: &DieselError) -> String {
 
 /// A transaction that has read cannot write any more once another one wrote.
 #[tokio::test]
-async fn on_sqlite_rusqlite_has_a_code_and_diesel_a_text() {
+async fn on_sqlite_rusqlite_reports_a_code_and_diesel_a_message() {
     let database = Database::new(Kind::Sqlite).await;
     let other = ::rusqlite::Connection::open(&database.url).unwrap();
     let (begin, write) = ("BEGIN; SELECT * FROM orders", "INSERT INTO orders VALUES (NULL)");

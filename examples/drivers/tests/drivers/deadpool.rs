@@ -10,7 +10,7 @@ use crate::scenarios::{Driver, End, Op, Said, async_tests, poll_times, run_op};
 #[derive(Default)]
 struct Deadpool(OnceCell<Pool>);
 
-async_tests!(deadpool, Deadpool::default(), Kind::Postgres, a_conflict_is_known_by_its_code);
+async_tests!(deadpool, Deadpool::default(), Kind::Postgres, a_conflict_is_detected_by_its_code);
 
 impl Driver for Deadpool {
     async fn run(&self, database: &Database, ops: &[Op], end: End) -> Vec<Said> {
@@ -67,7 +67,7 @@ async fn apply(database: &Database, tx: &mut Transaction<'_>, ops: &[Op]) -> Vec
 }
 
 #[tokio::test]
-async fn a_client_that_is_known_to_be_in_a_transaction() {
+async fn a_pooled_client_in_a_plain_transaction_can_be_used() {
     let database = Database::new(crate::database::Kind::Postgres).await;
     let config = Config { url: Some(database.url.clone()), ..Config::default() };
     let pool = config.create_pool(Some(Runtime::Tokio1), tokio_postgres::NoTls).unwrap();

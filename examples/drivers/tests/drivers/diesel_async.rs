@@ -13,7 +13,7 @@ use crate::scenarios::{Driver, End, Op, Said, async_tests, poll_times, run_op};
 struct Pg;
 struct Mysql;
 
-async_tests!(postgres, Pg, Kind::Postgres, a_conflict_is_known_by_its_code);
+async_tests!(postgres, Pg, Kind::Postgres, a_conflict_is_detected_by_its_code);
 async_tests!(mysql, Mysql, Kind::MySql);
 
 macro_rules! driver {
@@ -80,7 +80,7 @@ driver!(Pg, AsyncPgConnection, apply_pg);
 driver!(Mysql, AsyncMysqlConnection, apply_mysql);
 
 #[tokio::test]
-async fn a_connection_that_is_in_no_transaction_is_refused() {
+async fn a_connection_outside_a_transaction_is_refused() {
     let database = Database::new(crate::database::Kind::Postgres).await;
     let mut connection = AsyncPgConnection::establish(&database.url).await.unwrap();
     let error =

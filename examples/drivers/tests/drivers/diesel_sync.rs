@@ -13,7 +13,7 @@ struct Pg;
 struct Mysql;
 struct Sqlite;
 
-tests!(postgres, Pg, Kind::Postgres, a_conflict_is_known_by_its_code);
+tests!(postgres, Pg, Kind::Postgres, a_conflict_is_detected_by_its_code);
 tests!(mysql, Mysql, Kind::MySql);
 tests!(sqlite, Sqlite, Kind::Sqlite);
 
@@ -69,7 +69,7 @@ driver!(Mysql, MysqlConnection, apply_mysql);
 driver!(Sqlite, SqliteConnection, apply_sqlite);
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_connection_that_is_in_no_transaction_is_refused() {
+async fn a_connection_outside_a_transaction_is_refused() {
     let database = Database::new(crate::database::Kind::Sqlite).await;
     let mut connection = SqliteConnection::establish(&database.url).unwrap();
     let error = database.outbox.enqueue(InTransaction(&mut connection), &Message::new("a")).unwrap_err();

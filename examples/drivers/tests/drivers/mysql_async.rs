@@ -12,7 +12,7 @@ use crate::scenarios::{Driver, End, Op, Said, async_tests, poll_times, run_op};
 #[derive(Default)]
 struct MysqlAsync(OnceCell<Pool>);
 
-async_tests!(mysql, MysqlAsync::default(), Kind::MySql, a_hundred_thousand_go_at_once_and_in_order);
+async_tests!(mysql, MysqlAsync::default(), Kind::MySql, a_batch_of_100_000_keeps_its_order);
 
 impl Driver for MysqlAsync {
     async fn run(&self, database: &Database, ops: &[Op], end: End) -> Vec<Said> {
@@ -72,7 +72,7 @@ async fn a_connection_in_a_plain_transaction_can_be_used() {
 }
 
 #[tokio::test]
-async fn a_connection_that_is_in_no_transaction_is_refused() {
+async fn a_connection_outside_a_transaction_is_refused() {
     let database = Database::new(crate::database::Kind::MySql).await;
     let mut connection = ::mysql_async::Conn::from_url(&database.url).await.unwrap();
     for before in

@@ -90,7 +90,7 @@ where
 }
 
 #[tokio::test]
-async fn a_connection_that_is_in_no_transaction_is_refused() {
+async fn a_connection_outside_a_transaction_is_refused() {
     let database = Database::new(Of::Sqlite).await;
     let mut connection = Connection::open(&database.url).unwrap();
     let message = Message::new("a");

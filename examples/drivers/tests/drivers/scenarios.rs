@@ -122,7 +122,7 @@ pub async fn commit_keeps_everything_in_order(driver: impl Driver, kind: Kind) {
     assert_eq!(events(&database.committed().await), (expected.to_vec(), 1));
 }
 
-pub async fn what_is_not_committed_is_not_there(driver: impl Driver, kind: Kind) {
+pub async fn rolled_back_messages_are_not_stored(driver: impl Driver, kind: Kind) {
     let database = Database::new(kind).await;
     let ops = [Op::Order(1), Op::Enqueue(message("a")), Op::EnqueueAll(vec![message("b"), message("c")])];
     for end in [End::Rollback, End::Drop] {
@@ -142,7 +142,7 @@ pub async fn a_panic_leaves_nothing(driver: impl Driver, kind: Kind) {
     assert_eq!(events(&database.committed().await), (vec![], 0));
 }
 
-pub async fn savepoints_count(driver: impl Driver, kind: Kind) {
+pub async fn savepoints_are_respected(driver: impl Driver, kind: Kind) {
     let database = Database::new(kind).await;
     let ops = [
         Op::Enqueue(message("outer")),
@@ -202,7 +202,7 @@ pub async fn duplicates_leave_the_transaction_usable(driver: impl Driver, kind: 
 /// Control characters are data like others.
 const CONTROLS: &str = "\u{1}\u{8}\t\r\n\u{1b}\u{7f}\u{85}\u{2028}";
 
-pub async fn everything_arrives_as_it_was(driver: impl Driver, kind: Kind) {
+pub async fn every_field_is_stored_unchanged(driver: impl Driver, kind: Kind) {
     let database = Database::new(kind).await;
     let bytes: Vec<u8> = (0..=255).cycle().take(70_000).collect();
     let full = |n: u32| {
@@ -302,7 +302,7 @@ pub async fn a_nul_character_is_refused(driver: impl Driver, kind: Kind) {
     assert_eq!(events(&database.committed().await), (vec!["kept", "kept too"], 1));
 }
 
-pub async fn what_the_server_would_not_take_is_refused(driver: impl Driver, kind: Kind) {
+pub async fn a_message_over_the_packet_limit_is_refused(driver: impl Driver, kind: Kind) {
     let mut database = Database::new(kind).await;
     if kind != Kind::MySql {
         return;
@@ -321,11 +321,11 @@ pub async fn what_the_server_would_not_take_is_refused(driver: impl Driver, kind
     assert_eq!(events(&database.committed().await), (vec!["kept"], 0));
 }
 
-pub async fn many_go_at_once_and_in_order(driver: impl Driver, kind: Kind) {
+pub async fn a_large_batch_keeps_its_order(driver: impl Driver, kind: Kind) {
     go_at_once_and_in_order(driver, kind, if kind == Kind::Postgres { 12_000 } else { 1_200 }).await;
 }
 
-pub async fn a_hundred_thousand_go_at_once_and_in_order(driver: impl Driver, kind: Kind) {
+pub async fn a_batch_of_100_000_keeps_its_order(driver: impl Driver, kind: Kind) {
     go_at_once_and_in_order(driver, kind, 100_000).await;
 }
 
@@ -341,7 +341,7 @@ async fn go_at_once_and_in_order(driver: impl Driver, kind: Kind, count: usize) 
     assert!(database.enqueued().await == expected, "some are missing, or not in their order");
 }
 
-pub async fn an_inbox_takes_a_message_once(driver: impl Driver, kind: Kind) {
+pub async fn an_inbox_accepts_a_message_once(driver: impl Driver, kind: Kind) {
     let database = Database::new(kind).await;
     let ops = [Op::FirstTime("1"), Op::FirstTime("1"), Op::FirstTime("2"), Op::FirstTime("")];
     let expected = [Ok(1), Ok(0), Ok(1), Err(ErrorKind::InvalidInput)];
@@ -350,7 +350,7 @@ pub async fn an_inbox_takes_a_message_once(driver: impl Driver, kind: Kind) {
     assert_eq!(driver.run(&database, &ops[..1], End::Commit).await, [Ok(0)]);
 }
 
-pub async fn of_two_copies_at_once_one_has_an_effect(driver: impl Driver, kind: Kind) {
+pub async fn an_inbox_accepts_one_of_two_concurrent_copies(driver: impl Driver, kind: Kind) {
     // It has one writer.
     if kind == Kind::Sqlite {
         return;
@@ -364,7 +364,7 @@ pub async fn of_two_copies_at_once_one_has_an_effect(driver: impl Driver, kind: 
     }
 }
 
-pub async fn a_lost_transaction_is_a_conflict(driver: impl Driver, kind: Kind) {
+pub async fn a_serialization_failure_is_a_conflict(driver: impl Driver, kind: Kind) {
     let database = Database::new(kind).await;
     let taken = || message("taken").idempotency_key("key");
     let look = Op::Sql(format!("SELECT id FROM {}", database.orders()));
@@ -407,7 +407,7 @@ pub async fn a_deadlock_is_a_conflict(driver: impl Driver, kind: Kind) {
 }
 
 /// On PostgreSQL: as a server that speaks another language says it.
-pub async fn a_conflict_is_known_by_its_code(driver: impl Driver, kind: Kind) {
+pub async fn a_conflict_is_detected_by_its_code(driver: impl Driver, kind: Kind) {
     let database = Database::new(kind).await;
     let schema = &database.name;
     let function =
@@ -468,17 +468,17 @@ macro_rules! tests {
 
             $crate::scenarios::tests!(@each $driver, $kind,
                 commit_keeps_everything_in_order,
-                what_is_not_committed_is_not_there,
+                rolled_back_messages_are_not_stored,
                 a_panic_leaves_nothing,
-                savepoints_count,
+                savepoints_are_respected,
                 duplicates_leave_the_transaction_usable,
-                everything_arrives_as_it_was,
+                every_field_is_stored_unchanged,
                 a_nul_character_is_refused,
-                what_the_server_would_not_take_is_refused,
-                many_go_at_once_and_in_order,
-                an_inbox_takes_a_message_once,
-                of_two_copies_at_once_one_has_an_effect,
-                a_lost_transaction_is_a_conflict,
+                a_message_over_the_packet_limit_is_refused,
+                a_large_batch_keeps_its_order,
+                an_inbox_accepts_a_message_once,
+                an_inbox_accepts_one_of_two_concurrent_copies,
+                a_serialization_failure_is_a_conflict,
                 a_deadlock_is_a_conflict
                 $(, $more)*);
         }

@@ -10,7 +10,7 @@ use crate::scenarios::{Driver, End, Op, Said, async_tests, poll_times, run_op, s
 #[derive(Default)]
 struct SeaOrm(OnceCell<DatabaseConnection>);
 
-async_tests!(postgres, SeaOrm::default(), Kind::Postgres, a_conflict_is_known_by_its_code);
+async_tests!(postgres, SeaOrm::default(), Kind::Postgres, a_conflict_is_detected_by_its_code);
 async_tests!(mysql, SeaOrm::default(), Kind::MySql);
 async_tests!(sqlite, SeaOrm::default(), Kind::Sqlite);
 

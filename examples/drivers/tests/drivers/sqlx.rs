@@ -17,7 +17,7 @@ impl<DB: Sql> Default for Sqlx<DB> {
     }
 }
 
-async_tests!(postgres, Sqlx::<Postgres>::default(), Kind::Postgres, a_conflict_is_known_by_its_code);
+async_tests!(postgres, Sqlx::<Postgres>::default(), Kind::Postgres, a_conflict_is_detected_by_its_code);
 async_tests!(mysql, Sqlx::<MySql>::default(), Kind::MySql);
 async_tests!(sqlite, Sqlx::<Sqlite>::default(), Kind::Sqlite);
 
@@ -96,7 +96,7 @@ where
 /// sqlx up to 0.9.0 can give a connection back to the pool inside an open transaction, when `begin()` is cancelled. A
 /// transaction that is begun on it is still one of its own: what it commits is there, what it rolls back is not.
 #[tokio::test]
-async fn a_cancelled_begin_does_no_harm_to_the_next_transaction() {
+async fn a_cancelled_begin_does_not_affect_the_next_transaction() {
     let database = Database::new(crate::database::Kind::Postgres).await;
     let pool = connect::<Postgres>(&database.url).await;
     let mut polls = 0;
@@ -117,7 +117,7 @@ async fn a_cancelled_begin_does_no_harm_to_the_next_transaction() {
 }
 
 #[tokio::test]
-async fn a_connection_that_is_in_no_transaction_is_refused() {
+async fn a_connection_outside_a_transaction_is_refused() {
     let database = Database::new(crate::database::Kind::Postgres).await;
     let mut connection = ::sqlx::PgConnection::connect(&database.url).await.unwrap();
     let message = Message::new("a");

@@ -15,8 +15,8 @@ enum Way {
 
 struct TokioPostgres(Way);
 
-async_tests!(shared, TokioPostgres(Way::Shared), Kind::Postgres, a_hundred_thousand_go_at_once_and_in_order);
-tests!(exclusive, TokioPostgres(Way::Exclusive), Kind::Postgres, a_conflict_is_known_by_its_code);
+async_tests!(shared, TokioPostgres(Way::Shared), Kind::Postgres, a_batch_of_100_000_keeps_its_order);
+tests!(exclusive, TokioPostgres(Way::Exclusive), Kind::Postgres, a_conflict_is_detected_by_its_code);
 tests!(prepared, TokioPostgres(Way::Prepared), Kind::Postgres);
 
 impl Driver for TokioPostgres {

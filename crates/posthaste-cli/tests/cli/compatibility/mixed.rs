@@ -80,7 +80,7 @@ fn the_release_works_on_new_tables(bed: &Bed, _database: &str, release: &str) {
 
 #[test]
 #[ignore = "needs the released binary"]
-fn the_recorded_interface_is_that_of_the_release() {
+fn the_recorded_interface_matches_the_release() {
     for release in releases() {
         let binary = released_binary(&release);
         let actual: String = interface_of(&binary).into_iter().map(|entry| entry + "\n").collect();

@@ -86,9 +86,9 @@ fn released_tables_work_without_migrating(bed: &Bed, database: &str, release: &s
     check_contents(bed, database, release);
 }
 
-on_each_database!(released_tables_take_additions);
+on_each_database!(released_tables_accept_additions);
 
-fn released_tables_take_additions(bed: &Bed, database: &str, release: &str) {
+fn released_tables_accept_additions(bed: &Bed, database: &str, release: &str) {
     restore(bed, database, release);
     assert_eq!(bed.ok(&["migrate"]), "up to date\n");
     for name in ["idempotency-key-index", "aggregate-index"] {

@@ -4,7 +4,7 @@ use super::{Db, Engine, postgres_sql};
 use crate::cluster::Cluster;
 use crate::support::{Bed, json_lines};
 
-on_every_database!(odd_rows_stop_neither_the_relay_nor_any_command);
+on_every_database!(unusual_rows_stop_neither_the_relay_nor_any_command);
 
 /// Assignments after which a message is still due.
 fn deliverable(engine: Engine) -> Vec<&'static str> {
@@ -63,7 +63,7 @@ fn undeliverable(engine: Engine) -> &'static [&'static str] {
     }
 }
 
-fn odd_rows_stop_neither_the_relay_nor_any_command(db: &Db) {
+fn unusual_rows_stop_neither_the_relay_nor_any_command(db: &Db) {
     let lenient = match db.engine {
         Engine::Sqlite => "PRAGMA ignore_check_constraints = 1;",
         Engine::Postgres => "",

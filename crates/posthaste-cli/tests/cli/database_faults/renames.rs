@@ -61,7 +61,7 @@ fn postgres_functions_follow_a_renamed_schema_also_in_open_sessions() {
 }
 
 #[test]
-fn postgres_functions_that_were_copied_write_beside_themselves() {
+fn copied_postgres_functions_write_to_their_own_schema() {
     let (original, copy) = (postgres(), postgres());
     let (from, to) = (&original.schema().name, &copy.schema().name);
     // As a restore under another name does: the same bodies in a second schema.
@@ -121,7 +121,7 @@ fn postgres_functions_that_name_the_old_schema_are_errors_and_are_repaired() {
 }
 
 #[test]
-fn a_copied_procedure_writes_beside_itself_or_is_repaired_on_mysql_and_mariadb() {
+fn a_copied_procedure_writes_to_its_own_schema_or_is_repaired_on_mysql_and_mariadb() {
     let call = "CALL outbox_enqueue('e', '1', NULL, NULL, NULL, NULL, NULL, NULL)";
     for kind in KINDS {
         let (original, copy) = (Bed::on_mysql(kind), Bed::on_mysql(kind));

@@ -5,7 +5,7 @@ use super::{enqueue, every_state, words};
 use crate::misconfiguration::on_terminal;
 
 #[test]
-fn bulk_changes_need_a_yes() {
+fn bulk_changes_require_confirmation() {
     for line in [
         "cancel --all",
         "retry --aggregate order/7",
@@ -28,7 +28,7 @@ fn bulk_changes_need_a_yes() {
 }
 
 #[test]
-fn ids_dry_runs_empty_selections_and_yes_are_not_asked_about() {
+fn ids_dry_runs_empty_selections_and_yes_need_no_confirmation() {
     let db = sqlite();
     let id = enqueue(&db, "e");
     for (line, expected) in [

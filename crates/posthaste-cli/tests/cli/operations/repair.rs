@@ -10,7 +10,7 @@ use crate::support::{Bed, Running, check_numbered, json_lines, numbered_lines};
 
 on_every_database!(
     dry_runs_count_and_filters_limit_every_repair,
-    repairs_keep_the_order_beside_a_running_relay,
+    repairs_keep_the_order_while_a_relay_runs,
     a_replay_of_several_batches_keeps_the_order
 );
 
@@ -49,7 +49,7 @@ fn published(bed: &Bed, relay: &mut Running, count: usize) -> Vec<Value> {
     lines
 }
 
-fn repairs_keep_the_order_beside_a_running_relay(db: &Db) {
+fn repairs_keep_the_order_while_a_relay_runs(db: &Db) {
     let mut relay = db.start(&words(RELAY));
     db.wait_for_status("leased", |status| status["lanes"]["leased"] != 0);
     let mut after = |line: &str, expected: &[&String]| {

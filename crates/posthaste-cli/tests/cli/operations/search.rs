@@ -79,7 +79,7 @@ fn dead_letters_are_grouped_by_error(db: &Db) {
 }
 
 #[test]
-fn a_search_that_times_out_says_so_and_can_be_continued() {
+fn a_search_reports_a_timeout_and_can_be_continued() {
     let bed = Bed::new();
     bed.enqueue(&"{\"event_type\":\"e\"}\n".repeat(70_000));
     let id = enqueue(&bed, "last --idempotency-key wanted");

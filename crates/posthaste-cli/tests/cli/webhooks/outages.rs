@@ -33,7 +33,7 @@ fn a_failing_path_delays_no_other() {
 }
 
 #[test]
-fn an_error_for_every_request_kills_nothing_and_keeps_the_order() {
+fn an_error_for_every_request_dead_letters_nothing_and_keeps_the_order() {
     for status in [401, 404, 500] {
         let (bed, receiver) = (Bed::new(), Receiver::new());
         receiver.refuse("/", status, None);
