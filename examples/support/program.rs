@@ -1,4 +1,4 @@
-//! An example as a program of its own, which is asked to stop as systemd and Kubernetes do it (TERM), and by Ctrl-C (INT).
+//! Runs an example as a process, and stops it with SIGTERM (as systemd and Kubernetes do) or SIGINT (Ctrl-C).
 
 use std::io::{BufRead, BufReader, Lines, Write};
 use std::process::{Child, ChildStdout, Command, Stdio};
@@ -11,7 +11,7 @@ pub struct Program {
 }
 
 impl Program {
-    /// Begins it. Its input stays open.
+    /// Starts the program. Its stdin stays open.
     pub fn start(command: &mut Command) -> Self {
         let mut child = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap();
         let lines = BufReader::new(child.stdout.take().unwrap()).lines();
@@ -23,15 +23,15 @@ impl Program {
         writeln!(self.child.stdin.as_mut().unwrap(), "{line}").unwrap();
     }
 
-    /// Reads on to the line that begins like this, and returns the rest of it.
+    /// Waits for a line with this prefix, and returns the rest of that line.
     pub fn says(&mut self, start: &str) -> String {
         let found = self.lines.find_map(|line| line.unwrap().strip_prefix(start).map(str::to_owned));
         found.unwrap_or_else(|| panic!("it ended without saying {start:?}"))
     }
 
-    /// Sends the signal, and waits until it has ended by itself, and well.
+    /// Sends the signal, and asserts that the program exits successfully.
     pub fn stops_by(mut self, signal: &str) {
-        // Waiting would close it.
+        // `wait` would close stdin.
         let _input = self.child.stdin.take();
         let process = self.child.id().to_string();
         assert!(Command::new("kill").args(["-s", signal, &process]).status().unwrap().success());
@@ -41,7 +41,7 @@ impl Program {
 }
 
 impl Drop for Program {
-    /// It is still there where a test failed.
+    /// Kills a program that a failed test left running.
     fn drop(&mut self) {
         let _ = self.child.kill();
         let _ = self.child.wait();

@@ -1,5 +1,5 @@
-//! The outbox of cf-gears-toolkit-db, set up as in its own benchmark. Its order is that of 64 partitions, by which keys are
-//! ordered too. A sequencer moves what was enqueued to a second table, where processors go through it with a cursor.
+//! The outbox of cf-gears-toolkit-db, set up as in its own benchmark. It orders messages within 64 partitions, and
+//! therefore per key. A sequencer moves enqueued messages to a second table, which processors read with a cursor.
 
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;

@@ -1,5 +1,5 @@
-//! graphile_worker, set up as in its own benchmark: jobs are fetched in batches and completed in batches. Order comes from
-//! named queues, one for each key; without them it is faster and has none.
+//! graphile_worker, set up as in its own benchmark: jobs are fetched and completed in batches. One named queue per key
+//! provides ordering; without queues it is faster but unordered.
 
 use std::sync::Arc;
 use std::time::Duration;

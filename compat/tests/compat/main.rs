@@ -1,4 +1,4 @@
-//! The scenarios of `examples/drivers`, with the versions before the current ones.
+//! The scenarios of `examples/drivers`, with older driver versions.
 
 #[path = "../../../examples/drivers/tests/drivers/database.rs"]
 mod database;

@@ -1,5 +1,5 @@
-//! What must not compile: enqueueing on what is in no transaction. `ci/refused` compiles it, and looks at what the compiler
-//! says of each line that ends in a comment.
+//! Code that must not compile: enqueueing outside a transaction. `ci/refused` compiles it, and checks the compiler's
+//! error for each line that ends in a comment.
 
 use posthaste::{MemoryStore, Message, Outbox};
 

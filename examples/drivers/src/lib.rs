@@ -1,4 +1,4 @@
-//! Nothing but tests: see `tests/`. The examples of the guide are compiled here, where all drivers are.
+//! This crate contains only tests: see `tests/`. It also compiles the guide's examples, because it has every driver.
 
 #[cfg(doctest)]
 #[doc = include_str!("../../../docs/guide.md")]

@@ -1,4 +1,4 @@
-//! The program as a whole, on a file of its own.
+//! End-to-end tests of the program, each with its own database file.
 
 #[path = "../../support/program.rs"]
 mod program;

@@ -1,4 +1,4 @@
-//! The service as a whole, on a schema or a database of its own.
+//! End-to-end tests of the service, each in its own schema or database.
 
 #[path = "../../support/program.rs"]
 mod program;

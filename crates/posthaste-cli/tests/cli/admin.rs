@@ -4,7 +4,7 @@ use serde_json::{Value, json};
 
 use crate::support::Bed;
 
-/// Three dead messages (two event types), one ready, one waiting; published ones besides.
+/// Creates three dead messages (two event types), and one that is published, one ready and one waiting.
 fn mixed(bed: &Bed) {
     bed.enqueue(concat!(
         r#"{"event_type":"bad.order","aggregate_type":"order","aggregate_id":"1","payload":{"n": 1}}"#,

@@ -1,8 +1,8 @@
-//! Bad usage and bad input: exit code 2, one line that says what is wrong, and nothing is changed.
+//! Invalid usage and input: exit code 2, a one-line error, and no changes.
 
 use crate::support::{Bed, bare_command, run};
 
-/// Refused with exit code 2 and a line that has these parts, and the outbox stays empty.
+/// Asserts exit code 2, an error that contains `parts`, and that the outbox stays empty.
 fn refused(arguments: &[&str], parts: &[&str]) {
     let bed = Bed::new();
     bed.run(arguments).failed_with(2, parts);
@@ -51,7 +51,7 @@ fn invalid_json_is_refused_unless_validation_is_disabled() {
     let bed = Bed::bare();
     let broken =
         ["enqueue", "--event-type", "e", "--content-type", "application/json", "--payload", "{\"a\":"];
-    // There is no database: the payload was looked at first.
+    // No database exists yet, which shows that the payload is validated first.
     bed.run(&broken).failed_with(2, &["not valid JSON"]);
     bed.ok(&["migrate"]);
     bed.ok(&[&broken[..], &["--no-validate-payload"]].concat());
@@ -273,7 +273,7 @@ fn a_password_is_never_printed() {
     let commands: &[&[&str]] = &[
         &["status"],
         &["migrate"],
-        // It would wait for the server otherwise.
+        // Without the flag, the relay would wait for the server.
         &["relay", "--fail-fast"],
         &["list"],
         &["enqueue", "--event-type", "e"],

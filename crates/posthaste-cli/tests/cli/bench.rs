@@ -10,7 +10,7 @@ use crate::support::{Bed, Ran, Running};
 
 const SMALL: [&str; 6] = ["--messages", "200", "--warm-up", "20", "--repeats", "1"];
 
-/// Runs a benchmark, and checks what every report has.
+/// Runs a benchmark, and checks the fields that all reports share.
 fn bench(bed: &Bed, options: &[&str]) -> Value {
     let report: Value =
         serde_json::from_str(&bed.ok(&[&["bench"], options, &SMALL, &["--json", "--quiet"]].concat()))
@@ -146,7 +146,7 @@ fn mysql_is_measured_and_its_databases_removed() {
 
 const SHORT_LOAD: [&str; 7] = ["bench", "load", "--for", "500ms", "--repeats", "1", "--quiet"];
 
-/// Runs `bench load`, and checks that each rate has `figures` for `system`.
+/// Runs `bench load`, and checks that each rate has `metrics` for `system`.
 fn load(bed: &Bed, options: &[&str], system: &str, figures: &[&str]) -> Value {
     let report: Value =
         serde_json::from_str(&bed.ok(&[&SHORT_LOAD[..], &["--json"], options].concat())).unwrap();
@@ -255,7 +255,7 @@ fn the_default_output_is_a_table() {
     }
 }
 
-/// A benchmark that takes long, once it works in what it made.
+/// Starts a long benchmark and waits until it publishes. Also returns the name of its schema or file.
 fn long(bed: &Bed, options: &[&str]) -> (Running, String) {
     let load =
         ["bench", "mixed", "--rate", "200", "--messages", "1000000", "--warm-up", "0", "--repeats", "1"];
@@ -281,7 +281,7 @@ fn an_interrupted_benchmark_cleans_up() {
     assert_eq!((code, stdout.as_str()), (Some(1), ""));
     assert!(stderr.contains("error: interrupted"), "{stderr}");
     assert!(gone(&name));
-    // And so does one whose parent is gone.
+    // A benchmark also cleans up when its parent exits.
     let (mut running, name) = long(&bed, &["--with-parent"]);
     running.close_stdin();
     assert_eq!(running.end().0, Some(1));
@@ -352,18 +352,18 @@ fn a_broker_can_be_the_destination() {
     bench(&bed, &["mixed", "--to", &url, "--rate", "1000", "--no-floor"]);
 }
 
-/// Runs the suite in the bed's directory.
+/// The command that runs the suite in the fixture's directory.
 fn suite(bed: &Bed, options: &[&str]) -> std::process::Command {
     let out = bed.path("out");
     bed.command(&[&["bench", "suite", "--plan", "tiny", "--out", out.to_str().unwrap()], options].concat())
 }
 
-/// A suite may take longer than other commands.
+/// Runs a command without the watchdog, because a suite may exceed its limit.
 fn ran(mut command: std::process::Command) -> Ran {
     Ran::of(command.output().unwrap())
 }
 
-/// A suite is killed, and goes on where it was.
+/// Kills a suite and checks that it resumes where it stopped.
 fn killed_and_resumed(bed: &Bed) {
     let child =
         suite(bed, &[]).stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
@@ -390,11 +390,11 @@ fn killed_and_resumed(bed: &Bed) {
                   log_bytes_per_message,dead_rows_per_message\n";
     assert!(csv.starts_with(header) && csv.lines().all(|line| line.split(',').count() == 19), "{csv}");
     assert!(std::fs::read_to_string(bed.path("out/backlog.svg")).unwrap().contains("</svg>"));
-    // The benchmark that was under way when its suite was killed has cleared up by itself.
+    // The benchmark that was running when its suite was killed cleans up by itself.
     while std::fs::read_dir(bed.path("")).unwrap().count() > 1 {
         std::thread::yield_now();
     }
-    // There is nothing left to do.
+    // Resuming a finished suite succeeds.
     ran(suite(bed, &["--resume"])).succeeded();
     ran(suite(bed, &["--resume", "--plan", "mini"])).failed_with(2, &["cannot be used multiple times"]);
 }

@@ -1,6 +1,6 @@
-//! From the table to a real RabbitMQ that is killed, restarted, alarmed, and has its exchange and its connections taken away:
-//! nothing is lost, nothing dies, no attempt is counted, and the order of each key stays. A consumer counts. The same with
-//! several relays that are killed and added meanwhile.
+//! Delivery to a real RabbitMQ that is killed, restarted, put into a memory alarm, and loses its exchange and its
+//! connections. A consumer checks that no message is lost or dead-lettered, no attempt is counted, and each key stays
+//! in order. A second test also kills and adds relays.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::fs::File;
@@ -20,11 +20,11 @@ use crate::support::Bed;
 const EXCHANGE: &str = "events";
 const QUEUE: &str = "consumer";
 const KEYS: usize = 30;
-/// The most messages that a relay publishes at the same time, and that it holds.
+/// A relay's limits on concurrent publishes and on buffered messages.
 const IN_FLIGHT: usize = 16;
 const WINDOW: usize = 64;
 
-/// A relay whose log goes to a file, so that it may say as much as it likes for as long as it likes.
+/// A relay that logs to a file, so that a full pipe cannot block it.
 struct Daemon {
     child: Child,
     http: Http,
@@ -66,7 +66,7 @@ impl Drop for Daemon {
     }
 }
 
-/// What was enqueued.
+/// Enqueues numbered messages and counts them.
 struct Producer<'a> {
     bed: &'a Bed,
     enqueued: usize,
@@ -100,7 +100,7 @@ async fn connect(node: &Node) -> Channel {
     connection.create_channel().await.unwrap()
 }
 
-/// A durable exchange, and a durable queue with everything that is published to it.
+/// Declares a durable exchange, and a durable queue that receives all of its messages.
 async fn declare(channel: &Channel) {
     let durable = ExchangeDeclareOptions { durable: true, ..ExchangeDeclareOptions::default() };
     let none = FieldTable::default;
@@ -111,18 +111,18 @@ async fn declare(channel: &Channel) {
     channel.queue_bind(QUEUE.into(), EXCHANGE.into(), "#".into(), bind, none()).await.unwrap();
 }
 
-/// Takes what arrives, and counts it: everything at least once, and in order per key after removing repeats.
+/// Checks deliveries: every message at least once, and in order per key after removing duplicates.
 #[derive(Default)]
 struct Consumer {
     seen: BTreeSet<String>,
-    /// The number that each key's next message has.
+    /// The next expected number of each key.
     next: BTreeMap<String, usize>,
-    /// The highest number of an attempt.
+    /// The highest attempt number seen.
     attempts: i64,
 }
 
 impl Consumer {
-    /// Takes what is there, and returns how much of it was there before.
+    /// Empties the queue, and returns the number of duplicates.
     async fn take(&mut self, node: &Node) -> usize {
         let (channel, mut repeats) = (connect(node).await, 0);
         let options = BasicGetOptions { no_ack: true };
@@ -155,8 +155,8 @@ async fn nothing_is_lost_when_the_broker_fails() {
     producer.enqueue(500);
     producer.until_done(&daemon);
 
-    // A power cut, and an outage in which a message would have died five times over. Nothing was taken before: the broker
-    // could have forgotten that.
+    // A crash, with an outage long enough to exhaust five attempts if they were counted. Nothing is consumed before it,
+    // because the broker could forget that.
     producer.enqueue(500);
     node.kill();
     producer.enqueue(500);
@@ -168,7 +168,7 @@ async fn nothing_is_lost_when_the_broker_fails() {
     let repeats = consumer.take(&node).await;
     assert!(repeats <= IN_FLIGHT, "{repeats} repeats after a power cut");
 
-    // Restarted in order.
+    // A graceful restart.
     producer.enqueue(500);
     node.stop().await;
     node.run().await;
@@ -176,7 +176,7 @@ async fn nothing_is_lost_when_the_broker_fails() {
     let repeats = consumer.take(&node).await;
     assert!(repeats <= IN_FLIGHT, "{repeats} repeats after a restart");
 
-    // No memory left.
+    // A memory alarm.
     node.ctl(&["set_vm_memory_high_watermark", "0"]).await;
     producer.enqueue(500);
     daemon.http.until_unready("blocked by the broker");
@@ -185,7 +185,7 @@ async fn nothing_is_lost_when_the_broker_fails() {
     let repeats = consumer.take(&node).await;
     assert!(repeats <= IN_FLIGHT, "{repeats} repeats after an alarm");
 
-    // All connections closed, again and again.
+    // All connections are closed, repeatedly.
     for _ in 0..3 {
         producer.enqueue(500);
         node.ctl(&["close_all_connections", "by the test"]).await;
@@ -194,7 +194,7 @@ async fn nothing_is_lost_when_the_broker_fails() {
     let repeats = consumer.take(&node).await;
     assert!(repeats <= 3 * IN_FLIGHT, "{repeats} repeats after three lost connections");
 
-    // The exchange deleted, and there again.
+    // The exchange is deleted and declared again.
     let channel = connect(&node).await;
     channel.exchange_delete(EXCHANGE.into(), ExchangeDeleteOptions::default()).await.unwrap();
     producer.enqueue(500);
@@ -204,7 +204,7 @@ async fn nothing_is_lost_when_the_broker_fails() {
     let repeats = consumer.take(&node).await;
     assert!(repeats <= IN_FLIGHT, "{repeats} repeats after the exchange was missing");
 
-    // None of it was a message's fault, and the lease was kept all the time.
+    // No failure was attributed to a message, and the lease was never lost.
     assert_eq!((consumer.seen.len(), consumer.attempts), (producer.enqueued, 1));
     daemon.http.until_metric("posthaste_messages{state=\"dead\"}", 0.0);
     for name in
@@ -215,7 +215,7 @@ async fn nothing_is_lost_when_the_broker_fails() {
     daemon.stop();
 }
 
-/// Relays on one table, the oldest first.
+/// The relays of one table, oldest first.
 struct Crowd<'a> {
     bed: &'a Bed,
     relays: VecDeque<Daemon>,
@@ -228,14 +228,14 @@ impl Crowd<'_> {
         self.relays.push_back(Daemon::start(self.bed, node, &format!("relay {}", self.started)));
     }
 
-    /// Kills the oldest (SIGKILL), while messages come, and starts another one.
+    /// Kills the oldest relay with SIGKILL, enqueues messages, and starts another relay.
     fn change(&mut self, node: &Node, producer: &mut Producer<'_>) {
         drop(self.relays.pop_front());
         producer.enqueue(300);
         self.add(node);
     }
 
-    /// Waits until one of them says so: which one it is depends on who has which keys.
+    /// Waits until any relay reports `reason`. Which one does depends on the assignment of keys.
     fn until_unready(&self, why: &str) {
         Asked::until_there_is(why, || {
             let says_so = |relay: &Daemon| relay.http.readiness().1["reasons"].to_string().contains(why);
@@ -284,7 +284,7 @@ async fn relays_and_broker_come_and_go(bed: &Bed) {
     assert_eq!(bed.status()["dead"], 0);
     let repeats = consumer.take(&node).await;
     assert_eq!(consumer.seen.len(), producer.enqueued, "messages were lost");
-    // Of each relay what was under way when something went wrong, and of those that were killed what they held.
+    // Each fault may duplicate what every relay had in flight, and each kill what that relay had buffered.
     let (troubles, most_relays, kills) = (4, 4, 4);
     let most = IN_FLIGHT * troubles * most_relays + WINDOW * kills;
     assert!(repeats <= most, "{repeats} repeats");

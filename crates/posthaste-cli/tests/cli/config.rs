@@ -1,4 +1,4 @@
-//! `posthaste.toml`, `config check`, and which of file, environment and command line counts.
+//! `posthaste.toml`, `config check`, and the precedence of file, environment and command line.
 
 use std::process::Command;
 
@@ -13,7 +13,7 @@ fn check(bed: &Bed, file: &str, change: impl FnOnce(&mut Command)) -> Ran {
     run(command, b"")
 }
 
-/// The lines that set something, without what is behind `#`.
+/// The lines that set a key, without their comments.
 fn settings(text: &str) -> Vec<String> {
     let lines = text.lines().filter(|line| !line.starts_with('#') && line.contains(" = "));
     lines.map(|line| line.split("  #").next().unwrap().to_owned()).collect()
@@ -23,7 +23,7 @@ fn settings(text: &str) -> Vec<String> {
 fn the_sample_lists_every_key_with_its_default() {
     let bed = Bed::bare();
     let sample = std::fs::read_to_string(SAMPLE).unwrap();
-    // What is set by the sample is the default, but for the database, which has none.
+    // The sample sets only defaults, except for the database URL, which has none.
     let set = settings(&check(&bed, SAMPLE, |_| {}).succeeded());
     let mut defaults = settings(
         &check(&bed, &bed.file("empty.toml", ""), |command| {
@@ -54,7 +54,7 @@ fn the_command_line_overrides_the_environment_which_overrides_the_file() {
     ] {
         assert!(printed.lines().any(|printed| printed == line), "no {line} in {printed}");
     }
-    // What is printed is a configuration again.
+    // The output is itself a valid configuration.
     let again = check(&bed, &bed.file("again.toml", &printed), |_| {}).succeeded();
     assert_eq!(settings(&again), settings(&printed));
 }
@@ -129,7 +129,7 @@ fn an_unknown_variable_is_refused_with_the_nearest_name() {
     let destination = "POSTHASTE_DESTINATION_RABBIT_EXCHANGE";
     with(&["relay", "--drain"], destination).failed_with(2, &["there are no destinations"]);
     with(&["status"], "POSTHASTE_TABEL").failed_with(2, &["the nearest variable is POSTHASTE_TABLE"]);
-    // What is for others: another command, Kubernetes, tests.
+    // Variables meant for another command, for Kubernetes or for tests are ignored.
     with(&["status"], destination).succeeded();
     for name in [
         "POSTHASTE_BENCH_TO",
@@ -165,7 +165,7 @@ fn every_command_takes_its_database_from_the_file() {
 fn a_secret_overrides_its_file_only_from_a_higher_layer() {
     let bed = Bed::new();
     let file = bed.file("posthaste.toml", "[database]\nurl_file = \"/nowhere\"\n");
-    // POSTHASTE_DATABASE_URL is set: the file that is not there does not matter.
+    // POSTHASTE_DATABASE_URL is set, so the missing file is not read.
     bed.ok(&["status", "--config", &file]);
     let mut command = bed.command(&["status"]);
     command.env("POSTHASTE_DATABASE_URL_FILE", "/nowhere");

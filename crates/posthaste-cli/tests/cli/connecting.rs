@@ -12,7 +12,7 @@ use tokio::net::{TcpListener, TcpStream};
 
 use crate::support::{Ran, bare_command, run};
 
-/// Full of URL delimiters.
+/// A password that contains URL delimiters.
 const PASSWORD: &str = "s3c?r=t@x/y#z";
 const ENCODED_PASSWORD: &str = "s3c%3Fr%3Dt%40x%2Fy%23z";
 const BENCH: [&str; 9] =

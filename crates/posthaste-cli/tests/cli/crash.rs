@@ -1,4 +1,4 @@
-//! The relay is killed, again and again: nothing is lost, and the order per key stays.
+//! The relay is killed repeatedly: no message is lost, and each key stays in order.
 
 use crate::support::{Bed, check_numbered, json_lines, numbered_lines};
 

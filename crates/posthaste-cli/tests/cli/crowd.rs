@@ -1,6 +1,6 @@
-//! A crowd: 50 producers whose transactions are of all lengths and end in all ways, and relay processes that come, go and
-//! are killed, on a server that is restarted. Nothing is lost, nothing of a rollback is published, each key keeps its
-//! order; and nothing is published twice unless somebody was killed.
+//! 50 producers with transactions of varied lengths and outcomes, while relays start, stop and are killed and the
+//! server restarts. No message is lost, no rolled-back message is published, and each key stays in order. Duplicates
+//! occur only after a kill.
 
 use std::fs::OpenOptions;
 use std::io::ErrorKind as IoKind;
@@ -24,18 +24,18 @@ const PRODUCERS: usize = 50;
 const KEYS: usize = 40;
 const STOCK: i32 = 12;
 
-/// How long the crowd is at it; longer by this variable.
+/// The duration of a run. `POSTHASTE_TEST_CROWD_SECONDS` overrides it.
 fn length() -> Duration {
     let seconds = std::env::var("POSTHASTE_TEST_CROWD_SECONDS").ok();
     Duration::from_secs(seconds.map_or(8, |text| text.parse().unwrap()))
 }
 
-/// What happened, in the order in which it did.
+/// The producers' shared state, which records transactions in the order in which they ended.
 struct Crowd {
     url: String,
     outbox: Outbox,
     checker: Mutex<InvariantChecker>,
-    /// A transaction holds its keys until it is over: of those that overlap, no order is promised.
+    /// A transaction locks its keys until it ends, because overlapping transactions have no guaranteed order.
     keys: Vec<Arc<AsyncMutex<()>>>,
     until: Instant,
     counts: Mutex<Counts>,
@@ -53,9 +53,9 @@ struct Counts {
 enum End {
     Committed,
     RolledBack,
-    /// It lost against another one.
+    /// A deadlock or serialization failure.
     Conflict,
-    /// The connection broke; nobody knows.
+    /// The connection broke, so the outcome is unknown.
     Unknown,
 }
 
@@ -150,7 +150,7 @@ impl Crowd {
         enqueued(self.outbox.enqueue_all(&mut *tx, rest).await.map(|_| ()))
     }
 
-    /// Whether a transaction of which nobody knows took effect: all of it or nothing.
+    /// Whether a transaction with an unknown outcome committed. Asserts that it was atomic.
     async fn is_there(&self, client: &mut Client, messages: &[Message]) -> bool {
         let ids: Vec<_> = messages.iter().map(|message| *message.id().as_uuid()).collect();
         let sql = "SELECT count(*) FROM outbox WHERE id = ANY ($1)";
@@ -172,13 +172,13 @@ fn ended_by(error: &tokio_postgres::Error) -> End {
     }
 }
 
-/// What a transaction does.
+/// The plan of one transaction.
 struct Work {
     isolation: IsolationLevel,
     kept: Vec<Message>,
-    /// Enqueued behind a savepoint to which it goes back.
+    /// Messages enqueued after a savepoint that is then rolled back.
     undone: Vec<Message>,
-    /// Rows that it changes, in an order of its own: so that some meet in a deadlock.
+    /// Rows to update, in random order so that some transactions deadlock.
     stock: Vec<i32>,
     takes: Duration,
     rolls_back: bool,
@@ -206,7 +206,7 @@ impl Work {
     }
 }
 
-/// A few different numbers below `most`, in order.
+/// A few distinct numbers below `max`, sorted.
 fn pick(random: &mut fastrand::Rng, most: usize, count: std::ops::Range<usize>) -> Vec<usize> {
     let mut picked: Vec<_> = (0..random.usize(count)).map(|_| random.usize(0..most)).collect();
     picked.sort_unstable();
@@ -225,13 +225,13 @@ async fn connect(url: &str) -> Client {
     panic!("the server did not come back");
 }
 
-/// The relays: processes that write to the end of one file, so that its lines are in the order in which they published.
+/// Relay processes that append to one file, so that its lines are in publish order.
 struct Relays {
     url: String,
     lease: &'static str,
     file: PathBuf,
     running: Vec<Child>,
-    /// Whether one may have been started while the server was down.
+    /// Whether a relay may have been started while the server was down.
     may_fail: bool,
 }
 
@@ -260,7 +260,7 @@ impl Relays {
         assert!(Command::new("kill").args(["-s", signal, &id]).status().unwrap().success());
         let status = relay.wait().unwrap();
         match status.code() {
-            // By SIGTERM too, if that comes before the program has begun to listen for it, and so to do anything.
+            // SIGTERM also kills a relay that has not installed its signal handler yet, and so has done no work.
             None => {}
             Some(code) => assert!(code == 0 || (code == 1 && self.may_fail), "{status}"),
         }
@@ -278,7 +278,7 @@ impl Drop for Relays {
     }
 }
 
-/// Who comes and goes meanwhile.
+/// Starts, stops and kills relays, and restarts the server, until the deadline.
 fn coming_and_going(
     runtime: &Runtime,
     relays: &mut Relays,

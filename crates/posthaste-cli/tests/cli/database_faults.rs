@@ -62,7 +62,7 @@ impl std::ops::Deref for Db {
 }
 
 impl Db {
-    /// On servers it has more lanes than the default, so that a repair that assumes the default loses some.
+    /// On servers, creates more lanes than the default, so that a repair that assumes the default loses some.
     pub(crate) fn new(engine: Engine, options: &[&str]) -> Option<Self> {
         let bed = match engine {
             Engine::Sqlite => return Some(Self { bed: Bed::new(), engine }),

@@ -6,7 +6,7 @@ fn demo(arguments: &[&str]) -> Ran {
     run(bare_command(&[&["demo"], arguments].concat()), b"")
 }
 
-/// The number in the line that begins with a name.
+/// The number in the line that starts with `name`.
 fn figure(text: &str, name: &str) -> u64 {
     let line = text.lines().find_map(|line| line.trim_start().strip_prefix(name));
     let line = line.unwrap_or_else(|| panic!("no line {name:?} in {text}"));

@@ -1,4 +1,4 @@
-//! Several destinations and routes: what the file says about them, and what a relay makes of it.
+//! Multiple destinations and routes: their configuration, and how a relay applies it.
 
 use crate::http::Asked;
 use crate::support::{Bed, json_lines, run};
@@ -40,7 +40,7 @@ fn destinations_are_set_by_file_environment_and_command_line() {
          rate_limit = 100  # environment\nretry_base = \"4s\"  # command line\n\n[[routes]]\nevent_type = \"order.*\"\n\
          aggregate_type = \"shop\"\nto = \"out\"\n\n[[routes]]\nevent_type = \"mail.*\"\nto = \"none\"\n"
     );
-    // Routes on the command line go before those of the file.
+    // Routes on the command line override those in the file.
     let routes = ["--route", "a.*@shop=out", "--route", "*=none"];
     let printed = bed.ok(&[&["config", "check", "--config", &file][..], &routes].concat());
     let (_, printed) = printed.split_once("[[routes]]").unwrap();
@@ -149,7 +149,7 @@ fn messages_follow_their_routes_and_unrouted_ones_stay_pending() {
     assert_eq!(asked.relay.end().0, Some(0));
     let left = bed.list(&["--state", "ready"]);
     assert_eq!((left.len(), &left[0]["event_type"], &left[0]["attempts"]), (1, &"order.b".into(), &0.into()));
-    // It goes out once a relay runs that knows a route.
+    // The message is published once a relay has a route for it.
     let route = ["relay", "--drain", "-q", "--config", &file, "--route", "mail.*=none", "--route", "*=out"];
     assert_eq!(json_lines(&bed.ok(&route))[0]["event_type"], "order.b");
 }

@@ -1,10 +1,10 @@
-//! Text input is UTF-8, with or without a byte order mark. Other encodings are named.
+//! Text input is UTF-8, with or without a byte order mark. Errors name other encodings.
 
 use crate::support::{Bed, Ran, bare_command, run};
 
 const BOM: char = '\u{feff}';
 
-/// Gives each kind of text input to the command that reads it.
+/// Passes each kind of text input to the command that reads it.
 fn read_each(bed: &Bed, encode: impl Fn(&str) -> Vec<u8>) -> Vec<Ran> {
     let file = |text: &str| bed.file("input", encode(text));
     let (headers, message) = ("{\"tenant\":\"acme\"}\r\n", "{\"event_type\":\"e\"}\r\n");

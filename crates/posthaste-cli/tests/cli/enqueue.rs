@@ -1,4 +1,4 @@
-//! `enqueue`: what goes in comes out, byte for byte.
+//! `enqueue`: messages are published byte for byte as they were enqueued.
 
 use serde_json::{Value, json};
 

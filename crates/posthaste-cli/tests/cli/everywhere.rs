@@ -1,4 +1,4 @@
-//! What is the same on every database: each test runs on each.
+//! Tests that run on every database.
 
 use crate::support::Bed;
 use crate::{admin, bad_input, counts, crash, enqueue, outage_reports, relay, secrets, shared_table, ui};

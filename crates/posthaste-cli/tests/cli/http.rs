@@ -24,13 +24,13 @@ fn pause() {
     let _ = asked.recv_timeout(PAUSE);
 }
 
-/// A relay that can be asked.
+/// A relay that serves HTTP.
 pub(crate) struct Asked {
     pub(crate) relay: Running,
     http: Http,
 }
 
-/// Where it can be asked.
+/// A client for a relay's HTTP address.
 pub(crate) struct Http(String);
 
 impl std::ops::Deref for Asked {
@@ -42,7 +42,7 @@ impl std::ops::Deref for Asked {
 }
 
 impl Asked {
-    /// Starts a relay with an HTTP port, to nowhere unless the options say otherwise.
+    /// Starts a relay with an HTTP port. The destination is `null` unless `options` sets one.
     pub(crate) fn start(bed: &Bed, options: &[&str]) -> Self {
         let http = ["relay", "--http", "127.0.0.1:0", "--count-every", "20ms", "--idle-poll", "20ms"];
         let to: &[&str] = if options.contains(&"--to") { &[] } else { &["--to", "null"] };
@@ -68,13 +68,13 @@ impl Asked {
 }
 
 impl Http {
-    /// The address that a log names.
+    /// Reads the address from a relay's log.
     pub(crate) fn in_log(log: &str) -> Option<Self> {
         let (_, rest) = log.split_once("address=")?;
         Some(Self(rest.split_once('\n')?.0.trim().to_owned()))
     }
 
-    /// The status and the body of an answer.
+    /// Sends a request, and returns the status and body of the response.
     pub(crate) fn ask(&self, request: &str) -> (u16, String) {
         let mut stream = TcpStream::connect(&self.0).unwrap();
         // One write: bytes that arrive after a refusal would make the server reset the connection.
@@ -121,12 +121,12 @@ impl Http {
         Self::until(why, || self.readiness(), is_why);
     }
 
-    /// Asks for the metrics until one of them, with its labels, has this value.
+    /// Polls until the metric `name`, which includes its labels, has this value.
     pub(crate) fn until_metric(&self, name: &str, value: f64) {
         self.until_metric_is(&value.to_string(), name, |found| (found - value).abs() < 1e-9);
     }
 
-    /// As `until_metric`, for a value that is as wished.
+    /// Polls until the value of the metric `name` satisfies a predicate.
     pub(crate) fn until_metric_is(&self, what: &str, name: &str, wished: impl Fn(f64) -> bool) {
         let has_come = |text: &String| value_of(text, name).is_some_and(&wished);
         Self::until(&format!("{name} {what}"), || self.get("/metrics").1, has_come);
@@ -140,7 +140,7 @@ fn value_of(metrics: &str, name: &str) -> Option<f64> {
     line[name.len()..].trim().parse().ok()
 }
 
-/// The names of the families.
+/// The names of the metric families.
 pub(crate) fn families(metrics: &str) -> BTreeSet<String> {
     let types = metrics.lines().filter_map(|line| line.strip_prefix("# TYPE "));
     types.map(|line| line.split(' ').next().unwrap().to_owned()).collect()
@@ -156,7 +156,7 @@ fn metrics_count_published_and_waiting_messages() {
     asked.until_metric("posthaste_published_total{destination=\"default\",event_type=\"e\"}", 20.0);
     asked.until_metric("posthaste_messages{state=\"waiting\"}", 1.0);
     asked.until_metric("posthaste_messages{state=\"ready\"}", 0.0);
-    // A message that waits for its time is no lag.
+    // A delayed message does not count as lag.
     asked.until_metric("posthaste_oldest_ready_age_seconds", 0.0);
     asked.until_metric("posthaste_lanes_held", 1.0);
     asked.until_metric("posthaste_in_flight{destination=\"default\"}", 0.0);
@@ -200,7 +200,7 @@ fn a_relay_that_loses_its_loop_is_unready_within_two_intervals() {
         },
     );
     assert_eq!(answer["reasons"], serde_json::json!(["the relay's event loop is not running"]));
-    // However busy the machine: what it says is that of its own clock.
+    // These times come from the relay's own clock, so the machine's load does not affect them.
     assert!(longest <= 2.0, "it was ready {longest} s after the last turn");
     assert!(turned(&answer) >= 2.0, "{answer}");
 }
@@ -223,7 +223,7 @@ fn invalid_requests_and_addresses_are_refused() {
 fn idle_clients_do_not_block_a_health_probe() {
     let bed = Bed::new();
     let asked = Asked::start(&bed, &[]);
-    // Three times as many as there are places; each may be silent for five seconds.
+    // Three times the server's connection limit. Each client may be idle for five seconds.
     let silent: Vec<_> = (0..192).map(|_| TcpStream::connect(&asked.http.0).unwrap()).collect();
     let began = Instant::now();
     assert_eq!(asked.get("/livez"), (200, "ok\n".to_owned()));
@@ -248,7 +248,7 @@ fn all_metric_families_exist_at_startup() {
     );
 }
 
-/// The server's URL through a door, and the door.
+/// The outbox's URL through a proxy that starts by refusing connections, and that proxy.
 fn through_a_door(bed: &Bed) -> (String, Door) {
     let config: tokio_postgres::Config = server_url().parse().unwrap();
     let tokio_postgres::config::Host::Tcp(host) = &config.get_hosts()[0] else { panic!("no TCP") };

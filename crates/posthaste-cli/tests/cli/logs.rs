@@ -1,4 +1,4 @@
-//! What must not be in a log, whatever `RUST_LOG` asks for.
+//! Secrets are never logged, whatever the value of `RUST_LOG`.
 
 use crate::mysql_server::{KINDS, PASSWORD};
 use crate::rabbitmq::broker;
@@ -6,8 +6,7 @@ use crate::support::{Bed, Ran, run};
 
 const MARK: &str = "m4rk3d-s3cret";
 
-/// A relay's log with everything switched on, of a message that its destination sends back, on a database at this URL; and
-/// of relays that do not get to theirs.
+/// The trace-level logs of a relay on `url` whose destination returns a message, and of relays that fail to connect.
 fn log(bed: &Bed, url: &str, to: &str) -> String {
     let line = serde_json::json!({ "event_type": "e", "payload": MARK });
     let mut logs = String::new();
@@ -32,7 +31,7 @@ fn log(bed: &Bed, url: &str, to: &str) -> String {
     logs
 }
 
-/// URLs with the same login that lead to no server, and to a database that is not there.
+/// URLs with the same credentials, for an unreachable server and for a missing database.
 fn astray(url: &str) -> Vec<String> {
     let Some((login, place)) = url.rsplit_once('@') else { return Vec::new() };
     let (server, _) = place.split_once('/').unwrap();
@@ -53,7 +52,7 @@ fn check(log: &str) {
     assert_eq!(foreign, None);
 }
 
-/// An exchange of which no queue takes anything, so that the broker sends messages back.
+/// A destination with no bound queue, so that the broker returns messages.
 fn to() -> String {
     format!("{}/?exchange=amq.topic&routing_key=nobody.{}", broker(), posthaste::MessageId::generate())
 }

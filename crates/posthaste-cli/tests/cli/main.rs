@@ -1,4 +1,4 @@
-//! Drives the real binary, each test on a database of its own.
+//! Tests of the real binary. Each test has its own database.
 #![allow(clippy::unwrap_used, reason = "all of it is tests")]
 
 mod admin;

@@ -1,4 +1,4 @@
-//! `migrate`, and databases that are not as they should be.
+//! `migrate`, and missing or unusable databases.
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
@@ -14,7 +14,7 @@ pub(crate) const COMMANDS: &[&[&str]] = &[
     &["show", "01890a5d-ac96-774b-bcce-b302099a8057"],
     &["enqueue", "--event-type", "e"],
     &["relay", "--drain"],
-    // It would wait for a server that is away otherwise.
+    // Without the flag, the relay would wait for an unavailable server.
     &["relay", "--fail-fast"],
     &["redrive", "--all"],
     &["discard", "--all-dead"],
@@ -144,7 +144,7 @@ fn a_read_only_database_file_is_reported() {
     mode(&binary, 0o755);
     mode(&bed.database(), 0o444);
     mode(&bed.path(""), 0o555);
-    // Root may write everything, so the command runs as somebody else.
+    // Root ignores file permissions, so the command runs as another user.
     let is_root = fs::OpenOptions::new().append(true).open(bed.database()).is_ok();
     for arguments in [&["enqueue", "--event-type", "e"][..], &["relay", "--drain"]] {
         let mut command = crate::support::isolated_command(&binary, arguments);

@@ -1,4 +1,4 @@
-//! Settings that would silently send messages to the wrong place, and `config check` output used as a configuration.
+//! Settings that would silently misroute messages, and `config check` output used as a configuration.
 
 use std::fs::File;
 use std::io::{BufRead, BufReader, Write};

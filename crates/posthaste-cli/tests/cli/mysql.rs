@@ -1,4 +1,4 @@
-//! What is MySQL's and MariaDB's own; what is the same everywhere is in `everywhere.rs`.
+//! Tests specific to MySQL and MariaDB. Those for all databases are in `everywhere.rs`.
 
 use std::process::Stdio;
 
@@ -6,7 +6,7 @@ use crate::migrate::COMMANDS;
 use crate::mysql_server::KINDS;
 use crate::support::{Bed, Ran, bare_command, run};
 
-/// A command on another URL than the bed's.
+/// Runs a command against `url`.
 fn run_at(url: &str, arguments: &[&str]) -> Ran {
     let mut command = bare_command(arguments);
     command.env("POSTHASTE_DATABASE_URL", url);
@@ -46,7 +46,7 @@ fn concurrent_migrate_commands_apply_once() {
     }
 }
 
-/// The same script serves both servers, and takes neither to be printed.
+/// One script works on both servers, and printing it needs no server.
 #[test]
 fn printed_migrations_create_the_same_tables() {
     for kind in KINDS {

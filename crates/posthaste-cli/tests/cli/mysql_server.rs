@@ -1,4 +1,4 @@
-//! A database on a MySQL or MariaDB server, for a test alone.
+//! A per-test database on a MySQL or MariaDB server.
 
 use mysql_async::prelude::Queryable;
 use mysql_async::{Conn, Error, Opts, OptsBuilder, Row, Value};
@@ -13,7 +13,7 @@ pub(crate) enum Kind {
 pub(crate) const KINDS: [Kind; 2] = [Kind::MySql, Kind::MariaDb];
 
 impl Kind {
-    /// Where the server is; `ci/mysql-server` and `ci/mariadb-server` start them.
+    /// The server's URL. `ci/mysql-server` and `ci/mariadb-server` start the servers.
     fn server_url(self) -> String {
         let (variable, otherwise) = match self {
             Self::MySql => ("POSTHASTE_TEST_MYSQL", "mysql://root@127.0.0.1:33069/mysql"),
@@ -28,10 +28,10 @@ impl Kind {
     }
 }
 
-/// The password of users that tests make.
+/// The password of the users that tests create.
 pub(crate) const PASSWORD: &str = "m4rk3d-p4ssw0rd";
 
-/// A database, and maybe a user of the same name, that are dropped at the end of the test.
+/// A database and an optional user of the same name, both dropped at the end of the test.
 pub(crate) struct OwnDatabase {
     kind: Kind,
     pub(crate) name: String,
@@ -51,7 +51,7 @@ impl OwnDatabase {
         format!("{server}/{}", self.name)
     }
 
-    /// A user with rights on the outbox, and the URL with which it connects.
+    /// Creates a user with `privileges` on the outbox, and returns its URL.
     pub(crate) fn user(&self, rights: &str) -> String {
         let name = &self.name;
         self.sql(&format!("CREATE USER {name}@'%' IDENTIFIED BY '{PASSWORD}'"));
@@ -60,12 +60,12 @@ impl OwnDatabase {
         format!("mysql://{name}:{PASSWORD}@{}:{}/{name}", opts.ip_or_hostname(), opts.tcp_port())
     }
 
-    /// Runs a statement in which `{}` stands for the database's name, and gives the first value of its last row.
+    /// Runs a statement with `{}` replaced by the database's name. Returns the first value of the last row.
     pub(crate) fn sql(&self, sql: &str) -> String {
         self.try_sql(sql).unwrap()
     }
 
-    /// As `sql`, for a statement that may fail.
+    /// Like `sql`, for a statement that may fail.
     pub(crate) fn try_sql(&self, sql: &str) -> Result<String, Error> {
         execute(self.kind, &sql.replace("{}", &self.name))
     }

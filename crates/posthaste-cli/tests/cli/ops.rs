@@ -1,4 +1,4 @@
-//! What lies in `ops/`, and the documentation of the metrics, are about this program and no other.
+//! The files in `ops/` and the documentation of the metrics match the binary.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
@@ -23,12 +23,12 @@ fn is_part(letter: char) -> bool {
     letter.is_ascii_alphanumeric() || letter == '_'
 }
 
-/// All words that begin so.
+/// The words of `text` that start with `prefix`.
 fn words(text: &str, prefix: &str) -> BTreeSet<String> {
     text.split(|letter| !is_part(letter)).filter(|word| word.starts_with(prefix)).map(str::to_owned).collect()
 }
 
-/// What a relay says that has published a message and counted the table.
+/// The metrics of a relay that has published a message and counted the table.
 fn scrape() -> String {
     let bed = Bed::new();
     let asked = Asked::start(&bed, &[]);
@@ -38,7 +38,7 @@ fn scrape() -> String {
     asked.get("/metrics").1
 }
 
-/// The names of the program's metrics, those of a histogram's parts included.
+/// The metric names, including the `_bucket`, `_sum` and `_count` series of histograms.
 fn metrics(text: &str) -> BTreeSet<String> {
     let names = families(text);
     let histograms = names.iter().filter(|name| name.ends_with("_duration_seconds"));
@@ -63,7 +63,7 @@ fn labels(text: &str) -> Labels {
     labels
 }
 
-/// Whatever an expression selects or groups by is a label of its metrics, with a value that occurs.
+/// Checks that an expression selects and groups only by labels and values that its metrics have.
 fn check_labels(expression: &str, known: &Labels) {
     for (place, _) in expression.match_indices('{') {
         let name = expression[..place].rsplit(|letter| !is_part(letter)).next().unwrap();
@@ -183,7 +183,7 @@ fn units_images_and_manifests_use_existing_options_variables_and_paths() {
     assert_eq!(asked.get(scrape).0, 200);
     assert_eq!(manifests[2]["kind"].as_str(), Some("PodDisruptionBudget"));
     assert_eq!(manifests[2]["spec"]["selector"], deployment["spec"]["selector"]);
-    // The configuration in the manifest is one that the program takes.
+    // The configuration in the manifest is valid.
     for secret in ["database-url", "rabbitmq-url"] {
         bed.file(
             secret,
@@ -197,7 +197,7 @@ fn units_images_and_manifests_use_existing_options_variables_and_paths() {
     check.current_dir(bed.path(""));
     let printed = run(check, b"").succeeded();
     assert!(printed.contains("listen = \"0.0.0.0:9186\"  # file"), "{printed}");
-    // So that a relay has the time to drain.
+    // The grace period must leave the relay time to drain.
     let grace = deployment["spec"]["template"]["spec"]["terminationGracePeriodSeconds"].as_i64().unwrap();
     assert!(grace > 30 && printed.contains("drain_timeout = \"30s\"  # file"), "{printed}");
 }
@@ -254,7 +254,7 @@ fn compose_loads_the_broker_definitions_and_checks_health_over_tcp() {
 #[test]
 fn the_systemd_unit_is_valid_and_has_the_required_settings() {
     let unit = file("ops/systemd/posthaste.service");
-    // The relay tells the service manager how it does, ends with 2 if a start anew is in vain, and drains for 30 seconds.
+    // The relay notifies the service manager, exits with 2 if a restart cannot help, and drains for 30 seconds.
     for setting in [
         "Type=notify",
         "WatchdogSec=90s",
@@ -269,7 +269,7 @@ fn the_systemd_unit_is_valid_and_has_the_required_settings() {
     let unit = unit.replace("/usr/local/bin/posthaste", env!("CARGO_BIN_EXE_posthaste"));
     let unit = bed.file("posthaste.service", unit);
     let output = Command::new("systemd-analyze").args(["verify", "--man=no", &unit]).output().unwrap();
-    // What it does not understand it only mentions.
+    // `systemd-analyze` only warns about settings that it does not know.
     let said = String::from_utf8(output.stderr).unwrap();
     assert!(output.status.success() && !said.contains("posthaste.service"), "{said}");
 }
@@ -280,6 +280,6 @@ fn the_image_is_built_with_its_own_toolchain() {
     let version = manifest.lines().find_map(|line| line.strip_prefix("rust-version = ")).unwrap();
     let image = format!("FROM rust:{}-", version.trim_matches('"'));
     assert!(file("ops/docker/Dockerfile").contains(&image), "no {image}");
-    // Rustup would fetch what that file names.
+    // Otherwise rustup would download the toolchain that this file names.
     assert!(file(".dockerignore").lines().any(|line| line == "rust-toolchain.toml"));
 }

@@ -1,4 +1,4 @@
-//! What the commands, `/readyz` and the metrics say about a webhook that fails.
+//! How the commands, `/readyz` and the metrics report a failing webhook.
 
 use serde_json::{Value, json};
 

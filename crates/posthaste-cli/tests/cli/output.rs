@@ -1,4 +1,4 @@
-//! How output behaves: readers that go away, full disks, no colours where there is no terminal.
+//! Output to closed pipes, full disks and streams that are not terminals.
 
 use std::fs::OpenOptions;
 use std::process::Stdio;

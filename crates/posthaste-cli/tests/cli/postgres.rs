@@ -1,4 +1,4 @@
-//! What is PostgreSQL's own; what is the same everywhere is in `everywhere.rs`.
+//! Tests specific to PostgreSQL. Those for all databases are in `everywhere.rs`.
 
 use std::collections::BTreeSet;
 use std::fs::{self, File};
@@ -11,7 +11,7 @@ use crate::migrate::COMMANDS;
 use crate::server::url_with;
 use crate::support::{Bed, Ran, bare_command, check_numbered, json_lines, numbered_lines, run};
 
-/// A command on another URL than the bed's.
+/// Runs a command against `url`.
 fn run_at(url: &str, arguments: &[&str]) -> Ran {
     let mut command = bare_command(arguments);
     command.env("POSTHASTE_DATABASE_URL", url);
@@ -90,7 +90,7 @@ fn the_wake_trigger_can_be_added_to_an_existing_outbox() {
     assert_eq!(relay.end().0, Some(0));
 }
 
-/// Who adds it waits for a lock for a second at most: producers queue behind it.
+/// The migration waits at most one second for its lock, because producers queue behind it.
 #[test]
 fn adding_the_wake_trigger_yields_to_a_long_transaction() {
     let Some(bed) = Bed::on_postgres() else { return };
@@ -148,7 +148,7 @@ fn the_schema_is_named_in_the_url_or_with_the_table() {
     let lines = run_at(&other, &["relay", "--drain", "-q", "--table", odd]).succeeded();
     assert!(lines.contains("\"event_type\":\"odd\"") && lines.lines().count() == 1, "{lines}");
     assert_eq!(bed.status()["ready"], 1);
-    // What the table itself says goes before what the URL says.
+    // A schema in the table name overrides the one in the URL.
     let elsewhere = format!("{plain}?schema=nowhere");
     let status = run_at(&elsewhere, &["status", "--json", "--table", &table]).succeeded();
     assert_eq!(serde_json::from_str::<Value>(&status).unwrap()["ready"], 1);
@@ -172,7 +172,7 @@ fn a_late_duplicate_line_is_reported_and_nothing_is_enqueued() {
     let Some(bed) = Bed::on_postgres() else { return };
     let good = "{\"event_type\":\"e\",\"payload\":\"x\"}\n".repeat(2_500);
     let key = "{\"event_type\":\"e\",\"idempotency_key\":\"k\"}\n";
-    // The same key again, in a later chunk; and in the same one.
+    // The key is repeated in a later chunk, and then in the same chunk.
     for (input, line) in [(format!("{key}{good}\n{key}{good}"), 2_503), (format!("{good}{key}{key}"), 2_502)]
     {
         let ran = bed.run_with_input(&["enqueue", "--ndjson", "-"], &input);
@@ -303,7 +303,7 @@ fn missing_privileges_are_reported() {
     run_at(&url, &["enqueue", "--event-type", "e"]).failed_with(1, &["INSERT on"]);
     bed.schema().sql("GRANT SELECT ON ALL TABLES IN SCHEMA {} TO {}");
     run_at(&url, &["status"]).succeeded();
-    // It is said at once, and not tried again and again.
+    // The relay fails at once instead of retrying.
     run_at(&url, &["relay"]).failed_with(1, &["permission denied"]);
     run_at(&url, &["migrate", "--table", "other"]).failed_with(1, &["CREATE on the schema"]);
 }
@@ -321,7 +321,7 @@ fn a_producer_needs_only_minimal_privileges() {
         .failed_with(1, &["was already used"]);
     run_at(&url, &["list"]).failed_with(1, &["permission denied"]);
     assert_eq!(bed.drain().len(), 1);
-    // Only to take a key back, whose message was refused, it needs more.
+    // More privileges are needed only to release the key of a refused message.
     let with_id = ["enqueue", "--event-type", "e", "--id", "0198c7b2-0000-7000-8000-000000000000"];
     run_at(&url, &with_id).succeeded();
     run_at(&url, &[&with_id[..], &["--idempotency-key", "l"]].concat())

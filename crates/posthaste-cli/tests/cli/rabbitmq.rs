@@ -1,4 +1,4 @@
-//! `relay --to amqp://…`: from the table to a real broker, and what is said where that does not work.
+//! `relay --to amqp://…`: delivery to a real broker, and the errors when it fails.
 
 use std::collections::BTreeSet;
 
@@ -8,7 +8,7 @@ use lapin::{Channel, Connection, ConnectionProperties, ExchangeKind};
 
 use crate::support::{Bed, numbered_lines};
 
-/// The broker that the tests are given. Without one they fail.
+/// The URL of the test broker, which is started if necessary. Tests fail without one.
 pub(crate) fn broker() -> String {
     std::env::var("POSTHASTE_TEST_RABBITMQ").unwrap_or_else(|_| {
         let script = concat!(env!("CARGO_MANIFEST_DIR"), "/../../ci/rabbitmq-server");
@@ -18,7 +18,7 @@ pub(crate) fn broker() -> String {
     })
 }
 
-/// A topic exchange that is gone with the connection, and a queue with everything that is published to it.
+/// Declares a topic exchange and a queue that receives all of its messages. Both end with the connection.
 async fn exchange(connection: &Connection) -> (Channel, String, String) {
     let channel = connection.create_channel().await.unwrap();
     let name = format!("posthaste_test_{}", posthaste::MessageId::generate());

@@ -1,4 +1,4 @@
-//! `relay`: ends as told, drains when asked to stop, loses nothing.
+//! `relay`: its exit conditions, graceful shutdown and takeover.
 
 use serde_json::Value;
 
@@ -25,7 +25,7 @@ pub(crate) fn once_runs_one_round_and_null_discards(bed: &Bed) {
 
 pub(crate) fn for_exits_after_its_duration(bed: &Bed) {
     bed.enqueue(&numbered_lines(10, 3));
-    // On a busy machine the time can be up before everything is published.
+    // On a busy machine, the time can expire before everything is published.
     let mut published = Vec::new();
     for time in ["300ms", "3s", "60s"] {
         if published.len() < 10 {
@@ -68,7 +68,7 @@ fn a_running_relay_publishes_new_messages_and_drains_on_sigterm_and_ctrl_c() {
 }
 
 pub(crate) fn a_closed_pipe_stops_the_relay_without_losses_or_attempts(bed: &Bed) {
-    // More than the pipe holds, so that the relay cannot be done before the reader goes.
+    // More than the pipe's buffer, so that the relay cannot finish before the pipe is closed.
     bed.enqueue(&big_lines(600));
     let mut relay = bed.start(&["relay", "--drain"]);
     relay.line();
@@ -161,7 +161,7 @@ pub(crate) fn logs_go_to_stderr_as_text_or_json(bed: &Bed) {
     assert_eq!(quiet.stderr, "");
 }
 
-/// As `numbered_lines`, and some 10 kB each.
+/// Like `numbered_lines`, with about 10 kB per message.
 fn big_lines(count: usize) -> String {
     let header = format!(",\"headers\":{{\"h\":\"{}\"}}}}\n", "x".repeat(10_000));
     numbered_lines(count, 50).replace("}\n", &header)

@@ -1,5 +1,4 @@
-//! A broker that says what a real one hardly ever does, and the relay before it: the message that it is about is the only one
-//! that suffers.
+//! A fake broker with responses that are hard to get from a real one. They affect only the message that caused them.
 
 use std::collections::{BTreeSet, HashMap};
 use std::io::{self, Read, Write};
@@ -13,19 +12,19 @@ use serde_json::Value;
 use crate::http::{Asked, Http};
 use crate::support::Bed;
 
-/// What the broker does with a message whose payload is `bad`.
+/// The broker's response to a message whose payload is `bad`.
 #[derive(Debug, Clone, Copy)]
 enum Answer {
-    /// It closes the connection with this code.
+    /// Closes the connection with this code.
     Close(u16),
-    /// It confirms everything else, and of this it says nothing.
+    /// Never confirms the message.
     Silence,
 }
 
-/// As much of AMQP 0-9-1 as a publisher needs.
+/// A broker that implements the part of AMQP 0-9-1 that a publisher needs.
 struct Broker {
     address: SocketAddr,
-    /// The payloads that it confirmed.
+    /// The confirmed payloads.
     confirmed: Arc<Mutex<BTreeSet<String>>>,
 }
 
@@ -40,7 +39,7 @@ impl Broker {
         let address = listener.local_addr().unwrap();
         let confirmed: Arc<Mutex<BTreeSet<String>>> = Arc::default();
         let all = confirmed.clone();
-        // It ends with the test's process.
+        // The thread ends with the test process.
         thread::spawn(move || {
             for stream in listener.incoming().flatten() {
                 let confirmed = all.clone();
@@ -55,7 +54,7 @@ impl Broker {
     }
 }
 
-/// A message on its way on a channel.
+/// The message that a channel is receiving.
 #[derive(Default)]
 struct UnderWay {
     tag: u64,
@@ -71,7 +70,7 @@ struct Session {
 }
 
 impl Session {
-    /// Until the client goes, or is sent away.
+    /// Serves the client until either side closes the connection.
     fn run(mut self) -> io::Result<()> {
         self.stream.read_exact(&mut [0; 8])?;
         let start = [&[0, 9][..], &long(&[]), &long(b"PLAIN"), &long(b"en_US")].concat();
@@ -102,11 +101,11 @@ impl Session {
         }
     }
 
-    /// Answers a method; `false`: that was the last one.
+    /// Responds to a method. Returns `false` if it ends the connection.
     fn method(&mut self, channel: u16, payload: &[u8]) -> io::Result<bool> {
         let number = |at: usize| u16::from_be_bytes([payload[at], payload[at + 1]]);
         match (number(0), number(2)) {
-            // Start-ok, tune: channels, bytes of a frame, heartbeats.
+            // Start-ok is answered with tune: channel limit, frame size and heartbeat.
             (10, 11) => self.say(0, 10, 30, &[0x07, 0xFF, 0, 2, 0, 0, 0, 60])?,
             (10, 40) => self.say(0, 10, 41, &[0])?,
             (20, 10) => self.say(channel, 20, 11, &[0; 4])?,
@@ -124,7 +123,7 @@ impl Session {
         Ok(true)
     }
 
-    /// Answers a message, once it is whole.
+    /// Responds to a message once its body is complete.
     fn complete(&mut self, channel: u16) -> io::Result<()> {
         let under_way = &self.under_way[&channel];
         if under_way.body.len() < under_way.size {
@@ -137,7 +136,7 @@ impl Session {
             }
             Answer::Silence if body == "bad" => Ok(()),
             Answer::Close(_) | Answer::Silence => {
-                // Before the relay can know of it.
+                // Record the payload before the relay can see the confirm.
                 self.confirmed.lock().unwrap().insert(body);
                 self.say(channel, 60, 80, &[&tag.to_be_bytes()[..], &[0]].concat())
             }
@@ -152,7 +151,7 @@ impl Session {
     }
 }
 
-/// A long text, or a table without entries.
+/// Encodes a long string. An empty one is also an empty table.
 fn long(text: &[u8]) -> Vec<u8> {
     [&u32::try_from(text.len()).unwrap().to_be_bytes()[..], text].concat()
 }
@@ -167,7 +166,7 @@ fn good(numbers: Range<usize>) -> String {
     numbers.map(|number| line(&number.to_string(), number % 7)).collect()
 }
 
-/// Publishes good messages with a bad one among them. Returns the bad one as it stands in the table.
+/// Publishes good messages and one bad message. Returns the bad one as `list` shows it.
 fn publish_with_a_bad_one(answer: Answer) -> Value {
     const GOOD: usize = 60;
     let (broker, bed) = (Broker::start(answer), Bed::new());
@@ -215,8 +214,8 @@ fn a_message_that_causes_an_internal_error_is_retried_and_dead_lettered() {
     assert_eq!(dead["attempts"], 2, "{dead}");
 }
 
-/// Whether nobody answers, or only this message goes unanswered, cannot be told while nothing else is under way: then no attempt
-/// is counted, and nothing else is held up for good.
+/// With nothing else in flight, one unconfirmed message looks like an unresponsive broker. No attempt is counted then,
+/// and other messages are not blocked permanently.
 #[test]
 fn a_message_that_is_never_confirmed_blocks_no_other() {
     let (broker, bed) = (Broker::start(Answer::Silence), Bed::new());

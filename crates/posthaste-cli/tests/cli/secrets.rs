@@ -1,8 +1,8 @@
-//! What is in a message stays out of the log, whatever is asked for and whatever goes wrong.
+//! Message contents are never logged, at any level or on any error.
 
 use crate::support::{Bed, Ran, run};
 
-/// In a payload, as it is and in base64, and in a header.
+/// A payload value, its base64 encoding, and a header value.
 const SECRETS: [&str; 3] = ["Zahl4711", "WmFobDQ3MTE", "Kopf4711"];
 
 fn keeps_secrets(ran: &Ran) {
@@ -25,7 +25,7 @@ pub(crate) fn no_content_of_a_message_is_logged_at_any_level(bed: &Bed) {
         r#"{"event_type":"bad","payload":{"number":"Zahl4711"},"headers":{"name":"Kopf4711"}}"#.to_owned(),
     ];
     assert_eq!(quietly(&["enqueue", "--ndjson", "-"], &lines.join("\n")).code, 0);
-    // Refused as a repeat, as no JSON, as a line that is none.
+    // Errors for a duplicate, for invalid JSON and for an invalid line.
     assert_ne!(quietly(&["enqueue", "--ndjson", "-"], &lines[0]).code, 0);
     let not_json =
         ["enqueue", "--event-type", "e", "--payload", "{Zahl4711", "--content-type", "application/json"];

@@ -1,19 +1,19 @@
-//! A schema on a PostgreSQL server, for a test alone.
+//! A per-test schema on a PostgreSQL server.
 
 use tokio_postgres::{Client, Error, NoTls, SimpleQueryMessage};
 
-/// A schema, and maybe a role of the same name, that are dropped at the end of the test.
+/// A schema and an optional role of the same name, both dropped at the end of the test.
 pub(crate) struct Schema {
     pub(crate) name: String,
 }
 
-/// Where the server is; override with `POSTHASTE_TEST_POSTGRES`.
+/// The server's URL. `POSTHASTE_TEST_POSTGRES` overrides it.
 pub(crate) fn server_url() -> String {
     std::env::var("POSTHASTE_TEST_POSTGRES")
         .unwrap_or_else(|_| "postgres://postgres@127.0.0.1:5432/test".to_owned())
 }
 
-/// The server's URL, with another user and maybe another host or database.
+/// The server's URL with another user, and optionally another host or database.
 pub(crate) fn url_with(user: &str, host: Option<&str>, database: Option<&str>) -> String {
     let config: tokio_postgres::Config = server_url().parse().unwrap();
     let own_host = match config.get_hosts() {
@@ -43,18 +43,18 @@ impl Schema {
         format!("{url}{separator}schema={}", self.name)
     }
 
-    /// Runs SQL in which `{}` stands for the schema's name, and gives the first value of its last row.
+    /// Runs SQL with `{}` replaced by the schema's name. Returns the first value of the last row.
     pub(crate) fn sql(&self, sql: &str) -> String {
         self.sql_as_it_is(&sql.replace("{}", &self.name))
     }
 
-    /// As `sql`, for SQL in which `{}` stands for itself.
+    /// Like `sql`, without replacing `{}`.
     #[expect(clippy::unused_self, reason = "so that no test runs SQL without a schema of its own")]
     pub(crate) fn sql_as_it_is(&self, sql: &str) -> String {
         execute(sql).unwrap()
     }
 
-    /// Runs SQL in a transaction that stays open until what it gives is dropped.
+    /// Runs SQL in a transaction that stays open until the result is dropped.
     pub(crate) fn hold(&self, sql: &str) -> Held {
         let sql = format!("BEGIN; {}", sql.replace("{}", &self.name));
         let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build();
@@ -68,21 +68,21 @@ impl Schema {
         Held { client, runtime }
     }
 
-    /// A role with the schema's name and a password that may do everything, and the URL with which it connects.
+    /// Creates a superuser with the schema's name and a password, and returns its URL.
     pub(crate) fn owner(&self, password: &str) -> String {
         self.sql(&format!("CREATE ROLE {{}} LOGIN SUPERUSER PASSWORD '{password}'"));
         let login = format!("{}:{password}", self.name);
         format!("{}?schema={}", url_with(&login, None, None), self.name)
     }
 
-    /// A role with the schema's name that may do nothing yet, and the URL with which it connects.
+    /// Creates a role with the schema's name and no privileges, and returns its URL.
     pub(crate) fn role(&self) -> String {
         self.sql("CREATE ROLE {} LOGIN");
         format!("{}?schema={}", url_with(&self.name, None, None), self.name)
     }
 }
 
-/// A transaction that is open.
+/// An open transaction, rolled back when dropped.
 pub(crate) struct Held {
     client: Client,
     runtime: tokio::runtime::Runtime,

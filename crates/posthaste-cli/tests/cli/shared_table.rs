@@ -1,4 +1,4 @@
-//! Relays of one table that serve different destinations, and destinations that are paused.
+//! Relays that serve different destinations of one table, and paused destinations.
 
 use serde_json::{Value, json};
 
@@ -24,7 +24,7 @@ to = "rabbit"
 const ORDERS: &str = "posthaste_published_total{destination=\"rabbit\",event_type=\"order.a\"}";
 const AUDITS: &str = "posthaste_published_total{destination=\"audit\",event_type=\"audit.a\"}";
 
-/// A relay on these destinations, or on all.
+/// Starts a relay with the `--serve` options in `serve`. Without any, it serves all destinations.
 fn serve(bed: &Bed, serve: &[&str]) -> Asked {
     let file = bed.file("posthaste.toml", FILE);
     let options =
@@ -37,7 +37,7 @@ fn stop(asked: Asked) {
     assert_eq!(asked.relay.end().0, Some(0));
 }
 
-/// Messages for both destinations, each key with both.
+/// Enqueues one message per key for each destination.
 fn enqueue(bed: &Bed, keys: usize) {
     let line = |key: usize, event_type: &str| {
         format!(
@@ -48,7 +48,7 @@ fn enqueue(bed: &Bed, keys: usize) {
     bed.enqueue(&(0..keys).map(|key| line(key, "order.a") + &line(key, "audit.a")).collect::<String>());
 }
 
-/// The state of a destination as `status` has it.
+/// A destination's entry in `status`.
 fn destination(bed: &Bed, name: &str) -> Value {
     let status = bed.status();
     let mut all = status["destinations"].as_array().unwrap().iter();
@@ -73,7 +73,7 @@ pub(crate) fn relays_that_serve_different_destinations_share_the_lanes(bed: &Bed
     let served: Vec<_> =
         status["relays"].as_array().unwrap().iter().map(|relay| &relay["destinations"]).collect();
     assert!(served.contains(&&json!(["audit"])) && served.contains(&&json!(["rabbit"])), "{served:?}");
-    // Each sweep counts unrouted messages again, so the figure can be briefly off.
+    // Each sweep counts unrouted messages again, so the count can be briefly wrong.
     let text = Asked::until_there_is("the count", || {
         let is_count = |line: &str| line.split_whitespace().take(2).eq(["unrouted", "1"]);
         Some(bed.ok(&["status"])).filter(|text| text.lines().any(is_count))
@@ -99,7 +99,7 @@ pub(crate) fn a_paused_destination_receives_nothing_until_it_is_resumed(bed: &Be
     both.until_ready();
     assert_eq!(both.readiness().1["destinations"][0]["state"], "paused");
     stop(both);
-    // Whoever starts now obeys, too.
+    // The pause also applies to a relay that starts later.
     bed.enqueue(&"{\"event_type\":\"order.a\"}\n".repeat(5));
     let both = serve(bed, &[]);
     both.until_metric(ORDERS, 5.0);
@@ -115,7 +115,7 @@ pub(crate) fn a_paused_destination_receives_nothing_until_it_is_resumed(bed: &Be
     stop(both);
 }
 
-/// A relay without routes has a destination, too.
+/// A relay without routes has the destination `default`.
 pub(crate) fn the_only_destination_can_be_paused(bed: &Bed) {
     assert!(bed.drain().is_empty());
     assert_eq!(bed.ok(&["pause", "default"]), "paused default\n");

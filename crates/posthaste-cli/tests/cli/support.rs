@@ -1,4 +1,4 @@
-//! A database, the binary to work on it, and ways to wait that are no sleeping.
+//! Helpers that create a database, run the binary on it, and wait for conditions.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
@@ -19,14 +19,14 @@ use tempfile::TempDir;
 use crate::mysql_server::{Kind, OwnDatabase};
 use crate::server::Schema;
 
-/// A directory with (maybe) a database in it, or beside a schema on a server.
+/// A temporary directory and a database: an SQLite file in it, a PostgreSQL schema or a MySQL database.
 pub(crate) struct Bed {
     directory: TempDir,
     schema: Option<Schema>,
     mysql: Option<OwnDatabase>,
 }
 
-/// What a command did.
+/// The exit code and output of a command.
 #[derive(Debug)]
 pub(crate) struct Ran {
     pub(crate) code: i32,
@@ -35,7 +35,7 @@ pub(crate) struct Ran {
 }
 
 impl Bed {
-    /// No database yet.
+    /// A directory without a database.
     pub(crate) fn bare() -> Self {
         Self { directory: tempfile::tempdir().unwrap(), schema: None, mysql: None }
     }
@@ -45,7 +45,7 @@ impl Bed {
         Some(Self { schema: Some(Schema::new()?), ..Self::bare() })
     }
 
-    /// A schema on PostgreSQL with the tables.
+    /// A migrated schema on PostgreSQL.
     pub(crate) fn on_postgres() -> Option<Self> {
         let bed = Self::bare_on_postgres()?;
         bed.ok(&["migrate"]);
@@ -57,7 +57,7 @@ impl Bed {
         Self { mysql: Some(OwnDatabase::new(kind)), ..Self::bare() }
     }
 
-    /// A database on MySQL or MariaDB with the tables, whose payloads are bytes.
+    /// A migrated database on MySQL or MariaDB, with binary payloads.
     pub(crate) fn on_mysql(kind: Kind) -> Self {
         let bed = Self::bare_on_mysql(kind);
         bed.ok(&["migrate", "--payload", "binary"]);
@@ -72,7 +72,7 @@ impl Bed {
         self.schema.as_ref().unwrap()
     }
 
-    /// A database with the tables.
+    /// A migrated SQLite database.
     pub(crate) fn new() -> Self {
         let bed = Self::bare();
         bed.ok(&["migrate"]);
@@ -96,14 +96,14 @@ impl Bed {
         }
     }
 
-    /// Writes a file, and gives its path as an argument.
+    /// Writes a file, and returns its path.
     pub(crate) fn file(&self, name: &str, content: impl AsRef<[u8]>) -> String {
         let path = self.path(name);
         std::fs::write(&path, content).unwrap();
         path.to_str().unwrap().to_owned()
     }
 
-    /// The command, on this bed's database.
+    /// The binary's command, with this fixture's database.
     pub(crate) fn command(&self, arguments: &[&str]) -> Command {
         let mut command = bare_command(arguments);
         command.env("POSTHASTE_DATABASE_URL", self.url()).current_dir(self.directory.path());
@@ -118,7 +118,7 @@ impl Bed {
         run(self.command(arguments), input.as_ref())
     }
 
-    /// Runs a command that must succeed, and gives its stdout.
+    /// Runs a command that must succeed, and returns its stdout.
     pub(crate) fn ok(&self, arguments: &[&str]) -> String {
         self.run(arguments).succeeded()
     }
@@ -128,17 +128,17 @@ impl Bed {
         self.run_with_input(&["enqueue", "--ndjson", "-"], lines).succeeded();
     }
 
-    /// Enqueues one message, and gives its id.
+    /// Enqueues one message, and returns its id.
     pub(crate) fn enqueue_one(&self, arguments: &[&str]) -> String {
         self.ok(&[&["enqueue"], arguments].concat()).trim_end().to_owned()
     }
 
-    /// Publishes everything that is ready, and gives the lines, those of one key in order.
+    /// Publishes all ready messages and returns them, in order per key.
     pub(crate) fn drain(&self) -> Vec<Value> {
         json_lines(&self.ok(&["relay", "--drain", "--quiet"]))
     }
 
-    /// As `drain`, in the order of the event types: messages without a key have no order.
+    /// Like `drain`, sorted by event type, because messages without a key have no order.
     pub(crate) fn drain_by_event_type(&self) -> Vec<Value> {
         let mut lines = self.drain();
         lines.sort_by(|a, b| a["event_type"].as_str().cmp(&b["event_type"].as_str()));
@@ -157,19 +157,19 @@ impl Bed {
         json_lines(&self.ok(&[&["list", "--json"], arguments].concat()))
     }
 
-    /// Starts a command that goes on running.
+    /// Starts a long-running command.
     pub(crate) fn start(&self, arguments: &[&str]) -> Running {
         self.start_into(arguments, Stdio::piped())
     }
 
-    /// As `start`, with its stdout elsewhere than in a pipe, which would stall it when nobody reads.
+    /// Like `start`, with stdout redirected, because an unread pipe would block the command.
     pub(crate) fn start_into(&self, arguments: &[&str], stdout: impl Into<Stdio>) -> Running {
         let mut command = self.command(arguments);
         command.stdin(Stdio::null()).stdout(stdout).stderr(Stdio::piped());
         Running::of(command.spawn().unwrap())
     }
 
-    /// Makes every ready message whose event type begins with `bad` dead.
+    /// Dead-letters every ready message whose event type starts with `bad`, and publishes the others.
     pub(crate) fn kill_bad_messages(&self) {
         let store: Arc<dyn Store> = match (&self.schema, &self.mysql) {
             (Some(schema), _) => Arc::new(PostgresStore::new(PostgresOptions::new(schema.url())).unwrap()),
@@ -188,7 +188,7 @@ impl Bed {
         runtime.block_on(relay.drain()).unwrap();
     }
 
-    /// Asks for the status until it is as wished. Each question takes a process, so it is no busy loop.
+    /// Polls `status` until it satisfies a predicate.
     pub(crate) fn wait_for_status(&self, what: &str, wished: impl Fn(&Value) -> bool) {
         let mut status = Value::Null;
         let began = tokio::time::Instant::now();
@@ -202,7 +202,7 @@ impl Bed {
     }
 }
 
-/// The command, on no database.
+/// The binary's command, without a database.
 pub(crate) fn bare_command(arguments: &[&str]) -> Command {
     isolated_command(env!("CARGO_BIN_EXE_posthaste"), arguments)
 }
@@ -221,7 +221,7 @@ pub(crate) fn run(mut command: Command, input: &[u8]) -> Ran {
     let _watchdog = Watchdog::over(&child);
     let mut stdin = child.stdin.take().unwrap();
     let output = thread::scope(|scope| {
-        // A command that does not read its input may end before it is written.
+        // A command that does not read its input may exit before the input is written.
         scope.spawn(move || drop(stdin.write_all(input)));
         child.wait_with_output().unwrap()
     });
@@ -242,7 +242,7 @@ impl Ran {
         self.stdout
     }
 
-    /// The command failed with this code, and says this in its line `error: …`.
+    /// Asserts that the command failed with `code` and an `error: …` line, and that stderr contains `parts`.
     pub(crate) fn failed_with(&self, code: i32, parts: &[&str]) -> &Self {
         assert_eq!(self.code, code, "{self:?}");
         assert!(self.stderr.starts_with("error: ") || self.stderr.contains("\nerror: "), "{self:?}");
@@ -254,7 +254,7 @@ impl Ran {
     }
 }
 
-/// A command that goes on running. Dropped, it is killed.
+/// A running command, killed when dropped.
 pub(crate) struct Running {
     _watchdog: Watchdog,
     child: Child,
@@ -263,7 +263,7 @@ pub(crate) struct Running {
 }
 
 impl Running {
-    /// A process whose stderr is a pipe.
+    /// Wraps a process whose stderr is a pipe.
     pub(crate) fn of(mut child: Child) -> Self {
         let stdout = child.stdout.take().map(BufReader::new);
         let stderr = BufReader::new(child.stderr.take().unwrap());
@@ -278,7 +278,7 @@ impl Running {
         line
     }
 
-    /// Waits for a line on stderr that contains a text, and gives it.
+    /// Waits for a line on stderr that contains `text`, and returns it.
     pub(crate) fn wait_for_log(&mut self, text: &str) -> String {
         let mut seen = String::new();
         loop {
@@ -305,14 +305,14 @@ impl Running {
         self.child.stdin = None;
     }
 
-    /// Sends a signal by its name: `TERM`, `INT`, `KILL`.
+    /// Sends a signal by name: `TERM`, `INT`, `KILL`.
     pub(crate) fn signal(&self, name: &str) {
         let process = self.child.id().to_string();
         let status = Command::new("kill").args(["-s", name, &process]).status().unwrap();
         assert!(status.success(), "kill -s {name} failed");
     }
 
-    /// Reads both outputs to their ends, and waits for the end of the process. The code is `None` after a signal.
+    /// Waits for the process to exit. Returns its code (`None` after a signal), stdout and stderr.
     pub(crate) fn end(mut self) -> (Option<i32>, String, String) {
         let mut stdout = Vec::new();
         let mut stderr = String::new();
@@ -326,7 +326,7 @@ impl Running {
     }
 }
 
-/// Kills a process that runs for three minutes, so that a test that would hang fails.
+/// Kills a process after three minutes, so that a test fails instead of hanging.
 pub(crate) struct Watchdog(#[expect(dead_code, reason = "its drop is the signal")] mpsc::Sender<()>);
 
 impl Watchdog {
@@ -349,7 +349,7 @@ impl Drop for Running {
     }
 }
 
-/// The JSON objects of lines. A last line that was cut off by a kill is left out.
+/// Parses one JSON object per line. Ignores a last line that a kill truncated.
 pub(crate) fn json_lines(text: &str) -> Vec<Value> {
     let complete = text.rfind('\n').map_or("", |end| &text[..end]);
     complete.lines().map(|line| serde_json::from_str(line).unwrap()).collect()
@@ -367,7 +367,7 @@ pub(crate) fn numbered_lines(count: usize, keys: usize) -> String {
 }
 
 /// Checks published lines of [`numbered_lines`]: every message at least once, in order per key after removing
-/// repeats. Returns how many repeats there were.
+/// duplicates. Returns the number of duplicates.
 pub(crate) fn check_numbered(published: &[Value], count: usize) -> usize {
     let mut seen = BTreeSet::new();
     let mut next: BTreeMap<&str, u64> = BTreeMap::new();

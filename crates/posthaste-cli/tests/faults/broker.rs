@@ -1,4 +1,4 @@
-//! An exchange on RabbitMQ, and everything that arrives there.
+//! A RabbitMQ exchange, and the messages that it receives.
 
 use std::net::SocketAddr;
 use std::sync::Mutex;
@@ -9,7 +9,7 @@ use lapin::{Channel, Connection, ConnectionProperties, ExchangeKind};
 use posthaste::MessageId;
 use tokio::runtime::Runtime;
 
-/// The exchange and its queue are gone with the connection.
+/// An exchange and its queue, which are deleted when the connection closes.
 pub(crate) struct Broker {
     runtime: Runtime,
     url: String,
@@ -36,13 +36,13 @@ impl Broker {
         address.split('/').next().unwrap().to_owned()
     }
 
-    /// The exchange by way of a proxy.
+    /// The exchange's URL through a proxy.
     pub(crate) fn url_by(&self, proxy: SocketAddr) -> String {
         let url = self.url.replace(&self.address(), &proxy.to_string());
         format!("{url}?exchange={}&heartbeat=1&connect_timeout=1", self.exchange)
     }
 
-    /// Everything that arrived so far, in order.
+    /// The messages received so far, in order.
     pub(crate) fn arrived(&self) -> Vec<MessageId> {
         let mut arrived = self.arrived.lock().unwrap();
         let options = BasicGetOptions { no_ack: true };

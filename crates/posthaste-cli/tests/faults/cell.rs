@@ -1,4 +1,4 @@
-//! One cell of the crash matrix: a relay meets something at a place of its code, and others go on.
+//! One cell of the crash matrix: a relay fails at a failpoint, and other relays continue.
 
 use posthaste::Message;
 use posthaste::failpoint as place;
@@ -9,7 +9,7 @@ use crate::relays::{Process, Relays, until};
 use crate::stores::{self, Database};
 use crate::support::Bed;
 
-/// The most records that a relay has in hand.
+/// The maximum number of records that a relay buffers.
 const WINDOW: usize = 64;
 const RELAY: [&str; 10] = [
     "--lease",
@@ -24,20 +24,20 @@ const RELAY: [&str; 10] = [
     "50ms",
 ];
 
-/// What happens to a relay.
+/// The failure to inject.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Blow {
-    /// SIGKILL, exactly there.
+    /// SIGKILL at the failpoint.
     Kill,
-    /// SIGSTOP; others take its lanes over when its lease is over; then SIGCONT.
+    /// SIGSTOP, then SIGCONT after the lease has expired and another relay has taken over the lanes.
     Freeze,
     /// The process aborts, as when a handler overflows its stack.
     Abort,
-    /// The task panics, and the process goes on.
+    /// The task panics, and the process continues.
     Panic,
 }
 
-/// A place in the relay's code, how often it is reached before, and what happens there.
+/// A failure at the `nth` time that a relay reaches a failpoint.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Cell {
     pub(crate) place: &'static str,
@@ -45,11 +45,11 @@ pub(crate) struct Cell {
     pub(crate) blow: Blow,
 }
 
-/// What came of it.
+/// The result of a cell.
 pub(crate) struct Found {
     pub(crate) violations: Violations,
     pub(crate) published: usize,
-    /// How many times something was published once more.
+    /// The number of duplicate publishes.
     pub(crate) repeats: usize,
     pub(crate) allowed_repeats: usize,
 }
@@ -67,7 +67,7 @@ impl Cell {
         scene.produce("before", 16);
         scene.hold_one_back();
         if self.is_about_care() {
-            // Who takes over from a relay that died writes attempts down before it makes them.
+            // Only a relay that takes over from a crashed one records attempts before it makes them.
             let killed = scene.relays.start_with_failpoint(&RELAY, "after-read=abort");
             assert_eq!(killed.end(), None);
         }
@@ -98,14 +98,14 @@ impl Cell {
     fn freeze(self, scene: &mut Scene<'_>, mut struck: Process) {
         struck.until_frozen();
         while scene.is_locked() {
-            // On SQLite whoever is frozen in the middle of a write holds up all others, producers too, until it goes on.
+            // On SQLite, a relay frozen during a write blocks all other writers, including producers.
             struck.signal("CONT");
             until("the write is over", || !scene.is_locked());
             struck.signal("STOP");
             struck.until_frozen();
         }
         scene.let_go();
-        // It waits for the frozen one's lanes.
+        // The drain waits for the frozen relay's lanes.
         scene.drain();
         scene.all_is_published(&format!("{self:?}: what the frozen relay had in hand"));
         struck.signal("CONT");
@@ -115,7 +115,7 @@ impl Cell {
     fn panic(self, scene: &mut Scene<'_>, mut struck: Process) {
         let starts = [place::BEFORE_LEASE, place::AFTER_LEASE].contains(&self.place) && self.nth == 1;
         if starts || self.place == place::BEFORE_LEAVE || self.place == place::AFTER_LEAVE {
-            // There is no task that could be started anew.
+            // At these failpoints there is no task to restart.
             until("the relay ends", || struck.has_ended());
             return;
         }
@@ -125,7 +125,7 @@ impl Cell {
         self.goes_on(scene, struck);
     }
 
-    /// The relay works again by itself, and ends as it should.
+    /// Checks that the relay recovers by itself and exits cleanly.
     fn goes_on(self, scene: &mut Scene<'_>, struck: Process) {
         if !self.is_at_the_end() {
             scene.produce("then", 2);
@@ -152,12 +152,12 @@ impl Cell {
         }
     }
 
-    /// How many records may have been published without anybody having written that down.
+    /// The maximum number of records that may have been published but not settled.
     fn may_be_in_doubt(self) -> usize {
         let begins = [place::BEFORE_LEASE, place::AFTER_LEASE, place::BEFORE_READ, place::AFTER_READ]
             .contains(&self.place);
         let nothing_in_hand = self.is_at_the_end() || (begins && self.nth == 1);
-        // A panic in one of the relay's own tasks costs what that task had in hand, and nothing has been published in it.
+        // A panic in one of the relay's own tasks loses only that task's records, none of which it has published.
         let publishing =
             [place::BEFORE_PUBLISH, place::AFTER_PUBLISH].contains(&self.place) || self.is_about_care();
         let in_doubt = !nothing_in_hand && (self.blow != Blow::Panic || publishing);
@@ -171,7 +171,7 @@ impl Cell {
         let violations = checker.check();
         Found {
             repeats: violations.duplicates.values().map(|times| times - 1).sum(),
-            // A relay that lost its lease, by itself or on a busy machine, may publish what it had in hand once more.
+            // A relay that lost its lease, through the failure or under load, may publish its buffered records again.
             allowed_repeats: self.may_be_in_doubt() + scene.relays.lapses() * WINDOW,
             published: published.len(),
             violations,
@@ -179,11 +179,11 @@ impl Cell {
     }
 }
 
-/// An outbox, who produces for it, and who relays.
+/// An outbox with its producers and relays.
 struct Scene<'a> {
     relays: Relays<'a>,
     producer: Producer,
-    /// A transaction that is open over all of it, and what it enqueued. (On `SQLite` nobody else could write.)
+    /// A transaction that stays open during the failure, and its messages. Not on `SQLite`, which has one writer.
     held_back: Option<(Producer, Vec<Message>)>,
     checker: InvariantChecker,
     committed: Vec<Message>,
@@ -202,7 +202,7 @@ impl<'a> Scene<'a> {
         }
     }
 
-    /// Commits so many rounds of a message for each of ten keys and one without a key, and rolls some back.
+    /// Commits `rounds` messages for each of ten keys and without a key, and rolls back some others.
     fn produce(&mut self, round: &str, rounds: usize) {
         for number in 0..rounds {
             let keys = (0..10).map(|key| key.to_string()).chain([String::new()]);
@@ -230,7 +230,7 @@ impl<'a> Scene<'a> {
         }
     }
 
-    /// Commits it.
+    /// Commits the open transaction.
     fn let_go(&mut self) {
         if let Some((mut producer, late)) = self.held_back.take() {
             producer.commit().unwrap();
@@ -243,12 +243,12 @@ impl<'a> Scene<'a> {
         self.committed.extend(committed);
     }
 
-    /// Whether somebody is in the middle of writing to the file of a `SQLite` database.
+    /// Whether a `SQLite` write is in progress.
     fn is_locked(&self) -> bool {
         !self.has_open_transactions && stores::is_locked(self.relays.bed())
     }
 
-    /// Publishes everything, with a relay that nothing happens to.
+    /// Publishes everything with a relay that has no failpoint.
     fn drain(&self) {
         let drained = self.relays.start(|| self.relays.command(&[&RELAY[..], &["--drain"]].concat())).end();
         assert_eq!(drained, Some(0), "{}", self.relays.log());

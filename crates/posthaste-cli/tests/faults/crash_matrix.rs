@@ -1,4 +1,4 @@
-//! The crash matrix: every place of the relay's code, with every blow, on every database.
+//! The crash matrix: every failpoint, with every failure, on every database.
 
 use std::sync::Mutex;
 
@@ -9,7 +9,7 @@ use crate::cell::{Blow, Cell, Found};
 use crate::report;
 use crate::stores::Database;
 
-/// Each place, and the second time at which it is tried beside the first: in the middle of the work.
+/// Each failpoint, with a later hit to test besides the first, when the relay is busy.
 const PLACES: [(&str, Option<u32>); 15] = [
     (place::BEFORE_BEGIN_ATTEMPT, Some(5)),
     (place::AFTER_BEGIN_ATTEMPT, Some(5)),
@@ -28,7 +28,7 @@ const PLACES: [(&str, Option<u32>); 15] = [
     (place::AFTER_LEAVE, None),
 ];
 
-/// What every run of the tests tries on every database.
+/// The cells that every test run covers on every database.
 const ALWAYS: [Cell; 6] = [
     Cell { place: place::BEFORE_SETTLE, nth: 1, blow: Blow::Kill },
     Cell { place: place::AFTER_LEASE, nth: 4, blow: Blow::Kill },
@@ -58,7 +58,7 @@ fn all_cells() -> Vec<Cell> {
 
 fn matrix(database: Database) {
     let cells = cells();
-    // Cells spend most of their time waiting for a lease to end.
+    // Cells run in parallel, because they mostly wait for a lease to expire.
     let waiting = Mutex::new(cells.iter().copied().enumerate().collect::<Vec<_>>());
     let found = Mutex::new(Vec::new());
     std::thread::scope(|scope| {

@@ -1,7 +1,7 @@
-//! Relays of the real binary that are killed, frozen and cut off, on every database: what is lost, published although it
-//! was rolled back, published twice or out of order is counted against what is allowed.
+//! Kills, freezes and disconnects real relay processes on every database. Counts losses, published rollbacks,
+//! duplicates and order violations, and compares them with the guarantees.
 //!
-//! What `./test` runs is bounded; `./test --faults` runs all of it (docs/reliability.md).
+//! `./test` runs a subset, and `./test --faults` runs everything (docs/reliability.md).
 #![allow(clippy::unwrap_used, reason = "all of it is tests")]
 
 mod broker;

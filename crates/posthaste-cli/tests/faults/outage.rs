@@ -1,5 +1,5 @@
-//! Outages: the relay's way to its database or to its broker is cut for a while. It rests meanwhile, recovers by itself, and
-//! leaves nothing behind.
+//! Network outages between a relay and its database or broker. The relay uses little CPU during an outage, recovers by
+//! itself, and leaks nothing.
 
 use std::time::Duration;
 
@@ -18,14 +18,15 @@ const FAULTS: [(&str, Fault); 6] = [
     ("half-close", Fault::HalfClose),
     ("reset", Fault::Reset),
     ("refuse", Fault::Refuse),
-    // Something comes through, and nothing in time.
+    // Data flows, but too slowly for any timeout.
     ("slow", Fault::Throttle(25)),
 ];
 const RELAY: [&str; 8] =
     ["--lease", "1s", "--idle-poll", "100ms", "--publish-timeout", "500ms", "--window-rows", "64"];
-/// The most records that a relay has in hand.
+/// The maximum number of records that a relay buffers.
 const WINDOW: usize = 64;
-/// Of the time that an outage takes, the relay may spend this share computing, after what it had in hand. Measured is 0.3 to 2.5 %.
+/// The share of an outage that the relay may spend on the CPU, besides `BUFFERED_CPU` for its buffered records.
+/// Measured: 0.3 to 2.5 %.
 const MOST_CPU: f64 = 0.05;
 const IN_HAND: Duration = Duration::from_millis(100);
 
@@ -33,7 +34,7 @@ fn length() -> Duration {
     Duration::from_secs(if report::is_whole() { 15 } else { 2 })
 }
 
-/// What a relay has open.
+/// A relay's open files and threads.
 #[derive(Debug, Clone, Copy, Default)]
 struct Use {
     files: usize,
@@ -44,14 +45,14 @@ fn used(relay: &Process) -> Use {
     Use { files: relay.entries("fd"), threads: relay.entries("task") }
 }
 
-/// Where the proxy stands.
+/// The server behind the proxy.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Before {
     Database(Database),
     Broker,
 }
 
-/// A relay in front of which a proxy stands, and what it is to publish.
+/// A relay that connects through a proxy, and its producer.
 struct Scene<'a> {
     relays: &'a Relays<'a>,
     proxy: &'a FaultProxy,
@@ -60,7 +61,7 @@ struct Scene<'a> {
     checker: InvariantChecker,
     next: usize,
     before: Before,
-    /// What the relay used before the first outage: what each of them leaves behind adds up.
+    /// The relay's usage before the first outage, so that leaks accumulate over all outages.
     first: Use,
 }
 
@@ -87,7 +88,7 @@ impl Scene<'_> {
         });
     }
 
-    /// One outage. Gives a row of the table.
+    /// Runs one outage, and returns its row of the report.
     fn outage(&mut self, relay: &Process, name: &str, fault: Fault) -> Vec<String> {
         let cpu_before = relay.stat().cpu;
         self.proxy.set(fault);
@@ -100,7 +101,7 @@ impl Scene<'_> {
         let healed = Instant::now();
         self.until_published(&format!("after {name}, the relay publishes again"));
         let recovered = healed.elapsed();
-        // The connections of before are gone, or in use again.
+        // Connections from before the outage are closed or reused.
         let first = self.first;
         let tidy = || used(relay).files <= first.files + 2 && used(relay).threads <= first.threads + 2;
         until("the relay has no more files and threads than before all outages", tidy);
@@ -154,7 +155,7 @@ fn outages(before: Before) {
     let found = scene.checker.check();
     assert!(found.is_at_least_once(), "{found}");
     let repeats: usize = found.duplicates.values().map(|times| times - 1).sum();
-    // A confirm that an outage swallows is in doubt, and so is what a lost lease gives to others.
+    // A confirm lost in an outage causes duplicates, and so does a lost lease.
     let in_doubt = if before == Before::Broker { FAULTS.len() } else { 0 };
     assert!(
         repeats <= (in_doubt + relays.lapses()) * WINDOW,

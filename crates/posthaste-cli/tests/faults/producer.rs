@@ -1,4 +1,4 @@
-//! A producer: transactions that enqueue, on any of the databases, and end in all ways.
+//! A producer that runs transactions on any of the databases.
 
 use mysql_async::prelude::Queryable;
 use posthaste::{Error, ErrorKind, Message, Outbox};
@@ -6,21 +6,21 @@ use tokio::runtime::Runtime;
 
 use crate::support::Bed;
 
-/// How a transaction ended that did not end as it should.
+/// The reason why a transaction failed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Ended {
-    /// It lost against another one (deadlock, serialization failure, lock wait), and is undone.
+    /// A deadlock, serialization failure or lock timeout. The transaction is rolled back.
     Conflict,
     /// The connection broke.
     Broken,
 }
 
-/// A connection of a producer's own.
+/// A producer with its own connection.
 pub(crate) struct Producer {
     runtime: Runtime,
     session: Session,
     outbox: Outbox,
-    /// What stands before the names of tables.
+    /// The qualifier of table names.
     prefix: String,
 }
 
@@ -39,7 +39,7 @@ impl Producer {
         Self { runtime, session, outbox, prefix }
     }
 
-    /// Begins a transaction with SQL of the database (`BEGIN …`).
+    /// Begins a transaction with the database's own SQL.
     pub(crate) fn begin(&mut self, serializable: bool) -> Result<(), Ended> {
         match (&self.session, serializable) {
             (Session::Sqlite(_), _) => self.execute("BEGIN IMMEDIATE"),
@@ -68,7 +68,7 @@ impl Producer {
         enqueued.map(|_| ()).map_err(|error| ended_by(&error))
     }
 
-    /// Runs a statement without parameters, in which `{}` stands before the names of tables.
+    /// Runs a statement without parameters, with `{}` replaced by the qualifier of table names.
     pub(crate) fn execute(&mut self, sql: &str) -> Result<(), Ended> {
         let sql = &sql.replace("{}", &self.prefix);
         match &mut self.session {
@@ -110,13 +110,13 @@ impl Producer {
 
     pub(crate) fn roll_back(&mut self) -> Result<(), Ended> {
         match &self.session {
-            // It was refused before it began.
+            // The transaction never began.
             Session::Sqlite(connection) if connection.is_autocommit() => Ok(()),
             _ => self.execute("ROLLBACK"),
         }
     }
 
-    /// The number that a query gives.
+    /// Runs a query that returns one number.
     pub(crate) fn number(&mut self, sql: &str) -> i64 {
         let sql = &sql.replace("{}", &self.prefix);
         match &mut self.session {
@@ -126,7 +126,7 @@ impl Producer {
         }
     }
 
-    /// Enqueues and commits, without anybody in the way.
+    /// Enqueues and commits. Panics on a conflict.
     pub(crate) fn place(&mut self, messages: &[Message]) {
         self.begin(false).unwrap();
         self.enqueue(messages).unwrap();
@@ -142,7 +142,7 @@ fn ended_by(error: &Error) -> Ended {
     }
 }
 
-/// A connection, and what stands before the names of tables on it.
+/// Opens a connection, and returns it with the qualifier of table names.
 async fn connect(bed: &Bed) -> (Session, String) {
     let url = bed.url();
     if url.starts_with("sqlite:") {
@@ -153,7 +153,7 @@ async fn connect(bed: &Bed) -> (Session, String) {
         let server = crate::server::server_url();
         let (client, connection) = tokio_postgres::connect(&server, tokio_postgres::NoTls).await.unwrap();
         tokio::spawn(connection);
-        // Who is in a deadlock learns of it soon.
+        // Detect deadlocks quickly.
         let named = format!("SET application_name = '{}'; SET deadlock_timeout = '100ms'", bed.schema().name);
         client.batch_execute(&named).await.unwrap();
         (Session::Postgres(client), format!("{}.", bed.schema().name))
@@ -166,7 +166,7 @@ async fn connect(bed: &Bed) -> (Session, String) {
     }
 }
 
-/// Messages of a key, whose payload says which in the key each is.
+/// Messages of one key, each with its number as the payload.
 pub(crate) fn messages(key: &str, numbers: std::ops::Range<usize>) -> Vec<Message> {
     numbers.map(|number| Message::new("e").aggregate("k", key).payload(number.to_string())).collect()
 }

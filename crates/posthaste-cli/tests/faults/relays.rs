@@ -1,5 +1,4 @@
-//! Relays: processes of the real binary that write to the end of one file, so that its lines are in the order in which they
-//! published.
+//! Relay processes that append to one file, so that its lines are in publish order.
 
 use std::fs::OpenOptions;
 use std::path::{Path, PathBuf};
@@ -12,7 +11,7 @@ use tokio::time::Instant;
 
 use crate::support::Bed;
 
-/// What a relay that loses its lanes says, in one way or another.
+/// The log messages of a relay that lost lanes.
 const LOST_LANES: [&str; 3] =
     ["publishing is suspended", "another relay took over lanes", "while records of it were in flight"];
 
@@ -32,7 +31,7 @@ fn becomes_so(mut is_so: impl FnMut() -> bool) -> bool {
     true
 }
 
-/// Lets time pass where time itself is what is looked at: an outage's length, or that of a transaction.
+/// Sleeps. Only for durations under test, such as the length of an outage or a transaction.
 pub(crate) fn pass(time: Duration) {
     let until = Instant::now() + time;
     while Instant::now() < until {
@@ -60,8 +59,8 @@ impl<'a> Relays<'a> {
         command
     }
 
-    /// A relay that has started. One that meets a database that does not answer in time ends at once, as a machine with much
-    /// to do makes it happen now and then; its supervisor, which we are, starts it again.
+    /// Starts a relay and waits until it runs. On a busy machine the database may time out at startup, which makes the
+    /// relay exit. It is then restarted, as a supervisor would do.
     pub(crate) fn start(&self, mut make: impl FnMut() -> Command) -> Process {
         let deadline = Instant::now() + Duration::from_mins(2);
         while Instant::now() < deadline {
@@ -77,12 +76,12 @@ impl<'a> Relays<'a> {
         panic!("no relay starts: {}", self.log());
     }
 
-    /// As `until`, and tells what the relays have said when it does not become so.
+    /// Like `until`, with the relays' log in the failure message.
     pub(crate) fn until(&self, what: &str, is_so: impl FnMut() -> bool) {
         assert!(becomes_so(is_so), "{what}: not in two minutes: {}", self.log());
     }
 
-    /// A relay that meets something at a place of its code, as `posthaste::failpoint` describes it.
+    /// Starts a relay with a failpoint, in the syntax of `posthaste::failpoint`.
     pub(crate) fn start_with_failpoint(&self, arguments: &[&str], failpoint: &str) -> Process {
         self.start(|| {
             let mut command = self.command(arguments);
@@ -95,7 +94,7 @@ impl<'a> Relays<'a> {
         self.bed
     }
 
-    /// What was published so far, in order.
+    /// The messages published so far, in order.
     pub(crate) fn published(&self) -> Vec<MessageId> {
         let text = std::fs::read_to_string(&self.published).unwrap_or_default();
         let complete = text.rfind('\n').map_or("", |end| &text[..end]);
@@ -113,7 +112,7 @@ impl<'a> Relays<'a> {
     }
 }
 
-/// The id in a line. One that was cut off by a kill stands before the next relay's first one.
+/// The id in a line. If a kill truncated a line, the next relay's first message follows on the same line.
 fn id_of(line: &str) -> MessageId {
     let value: Value = serde_json::from_str(line)
         .or_else(|_| serde_json::from_str(&line[line.rfind("{\"id\":").unwrap()..]))
@@ -121,11 +120,11 @@ fn id_of(line: &str) -> MessageId {
     MessageId::new(value["id"].as_str().unwrap().parse().unwrap()).unwrap()
 }
 
-/// A relay that runs. Dropped, it is killed.
+/// A running relay, killed when dropped.
 pub(crate) struct Process(Child);
 
 impl Process {
-    /// Sends a signal by its name: `TERM`, `KILL`, `CONT`.
+    /// Sends a signal by name: `TERM`, `KILL`, `CONT`.
     pub(crate) fn signal(&self, name: &str) {
         let process = self.0.id().to_string();
         assert!(
@@ -138,7 +137,7 @@ impl Process {
         self.0.try_wait().unwrap().is_some()
     }
 
-    /// Waits until it is frozen. Panics when it ends instead.
+    /// Waits until the process is stopped. Panics if it exits instead.
     pub(crate) fn until_frozen(&mut self) {
         until("the relay is frozen", || {
             assert!(!self.has_ended(), "it ended before it came to the place");
@@ -146,18 +145,18 @@ impl Process {
         });
     }
 
-    /// Waits for the end; the code is `None` after a signal.
+    /// Waits for the process to exit. The code is `None` after a signal.
     pub(crate) fn end(mut self) -> Option<i32> {
         until("the relay ends", || self.has_ended());
         self.0.wait().unwrap().code()
     }
 
-    /// How many files (`fd`) or threads (`task`) it has.
+    /// The number of open files (`fd`) or threads (`task`).
     pub(crate) fn entries(&self, what: &str) -> usize {
         std::fs::read_dir(format!("/proc/{}/{what}", self.0.id())).unwrap().count()
     }
 
-    /// How many connections by TCP it has, also such as the other side has closed.
+    /// The number of TCP connections, including those that the peer has closed.
     pub(crate) fn connections(&self) -> usize {
         let process = format!("/proc/{}", self.0.id());
         let files = std::fs::read_dir(format!("{process}/fd")).unwrap();
@@ -169,7 +168,7 @@ impl Process {
 
     pub(crate) fn stat(&self) -> Stat {
         let text = std::fs::read_to_string(format!("/proc/{}/stat", self.0.id())).unwrap();
-        // The name, in parentheses, may hold anything.
+        // The name, in parentheses, may contain any character.
         let fields: Vec<_> = text.rsplit(") ").next().unwrap().split(' ').collect();
         let ticks = |field: usize| fields[field].parse::<u64>().unwrap();
         Stat {
@@ -180,10 +179,10 @@ impl Process {
     }
 }
 
-/// What the kernel says of a process.
+/// Fields of `/proc/PID/stat`.
 #[derive(Debug)]
 pub(crate) struct Stat {
-    /// `T` is frozen.
+    /// `T` if the process is stopped.
     pub(crate) state: char,
     pub(crate) cpu: Duration,
     pub(crate) resident_pages: u64,

@@ -1,13 +1,13 @@
-//! Tables of what was found: on stderr, and for `./test --faults` in files.
+//! Result tables, written to stderr and, for `./test --faults`, to files.
 
 use std::io::Write as _;
 
-/// Whether everything is to be tried, and not only what fits in every run of the tests.
+/// Whether to run the full fault suite instead of the default subset.
 pub(crate) fn is_whole() -> bool {
     std::env::var_os("POSTHASTE_TEST_FAULTS").is_some()
 }
 
-/// Prints a table, and adds it to the file of this name in the directory of `POSTHASTE_TEST_FAULTS_REPORT`, if given.
+/// Prints a table. If `POSTHASTE_TEST_FAULTS_REPORT` names a directory, also appends it to `NAME.md` there.
 pub(crate) fn table(name: &str, title: &str, head: &[&str], rows: &[Vec<String>]) {
     let width = |column: usize| {
         let cells = rows.iter().map(|row| row[column].chars().count());

@@ -1,6 +1,6 @@
-//! The soak: relays that join, leave, freeze and die at random, and sessions that are cut, under producers whose
-//! transactions are of all lengths and end in all ways. What every run of the tests does takes half a minute;
-//! `POSTHASTE_TEST_SOAK_SECONDS` makes it longer.
+//! The soak test: relays start, stop, freeze and crash at random and sessions are terminated, while producers run
+//! transactions of varied lengths and outcomes. It takes half a minute by default; `POSTHASTE_TEST_SOAK_SECONDS`
+//! overrides that.
 
 use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard};
@@ -19,11 +19,11 @@ use crate::stores::{self, Database};
 const PRODUCERS: usize = 8;
 const KEYS: usize = 30;
 const STOCK: u32 = 5;
-/// So large that it shows where payloads stay that are published: in the tables or in memory.
+/// Large enough to reveal published payloads that stay in the tables or in memory.
 const PAYLOAD: usize = 16 * 1024;
-/// The most connections that a relay has to its database.
+/// The maximum number of database connections of a relay.
 const CONNECTIONS: usize = 5;
-/// The most records that a relay has in hand.
+/// The maximum number of records that a relay buffers.
 const WINDOW: usize = 64;
 const RELAY: [&str; 12] = [
     "--lease",
@@ -36,7 +36,7 @@ const RELAY: [&str; 12] = [
     "64",
     "--retain",
     "delete",
-    // A record may be in flight at several deaths.
+    // A record may be in flight during several crashes.
     "--max-attempts",
     "1000",
 ];
@@ -48,13 +48,13 @@ fn length() -> Duration {
     )
 }
 
-/// What the producers share.
+/// The producers' shared state.
 struct Shared<'a> {
     relays: &'a Relays<'a>,
     database: Database,
     checker: Mutex<InvariantChecker>,
     counts: Mutex<BTreeMap<&'static str, u64>>,
-    /// A transaction holds its keys until it is over: of those that overlap, no order is promised.
+    /// A transaction locks its keys until it ends, because overlapping transactions have no guaranteed order.
     keys: Vec<Mutex<()>>,
     payload: Bytes,
     until: Instant,
@@ -69,7 +69,7 @@ impl Shared<'_> {
         self.counts.lock().unwrap().get(what).copied().unwrap_or(0)
     }
 
-    /// Until the time is over, and there was something of everything. (On `SQLite` one writes at a time: nobody loses.)
+    /// True until the deadline has passed and every outcome has occurred. `SQLite` has one writer, so no conflicts.
     fn goes_on(&self) -> bool {
         let is_enough = self.counted("committed") > 50
             && self.counted("rolled back") > 5
@@ -79,7 +79,7 @@ impl Shared<'_> {
 
     fn produce(&self, number: usize) {
         let mut random = fastrand::Rng::with_seed(number as u64);
-        // Producers whose clocks are wrong: their ids say nothing about the order.
+        // The producers' clocks are skewed, so ids do not reflect the order.
         let skew = Duration::from_mins(30) * u32::try_from(number).unwrap();
         let ids = IdGenerator::new(Behind(skew), number as u64);
         let mut producer = Producer::new(self.relays.bed());
@@ -88,7 +88,7 @@ impl Shared<'_> {
             let _held: Vec<MutexGuard<'_, ()>> =
                 keys.iter().map(|key| self.keys[*key].lock().unwrap()).collect();
             let work = Work::random(&mut random, &keys, &ids, &self.payload);
-            // On SQLite nobody else can write meanwhile.
+            // On SQLite, a long transaction blocks all other writers.
             let longest = if self.database == Database::Sqlite { 10 } else { u64::MAX };
             let is_there = match work.run(&mut producer, longest) {
                 Ok(()) => !work.rolls_back,
@@ -125,7 +125,7 @@ impl Shared<'_> {
     }
 }
 
-/// A clock that is behind.
+/// A clock that runs behind by a fixed offset.
 struct Behind(Duration);
 
 impl Clock for Behind {
@@ -134,7 +134,7 @@ impl Clock for Behind {
     }
 }
 
-/// A few different keys, in order.
+/// A few distinct keys, sorted.
 fn pick(random: &mut fastrand::Rng) -> Vec<usize> {
     let mut picked: Vec<_> = (0..random.usize(1..4)).map(|_| random.usize(0..KEYS)).collect();
     picked.sort_unstable();
@@ -142,11 +142,11 @@ fn pick(random: &mut fastrand::Rng) -> Vec<usize> {
     picked
 }
 
-/// What a transaction does.
+/// The plan of one transaction.
 struct Work {
     serializable: bool,
     messages: Vec<Message>,
-    /// Rows that it changes, in an order of its own: so that some meet in a deadlock.
+    /// Rows to update, in random order so that some transactions deadlock.
     stock: Vec<u32>,
     takes: u64,
     rolls_back: bool,
@@ -185,26 +185,26 @@ impl Work {
         self.messages[0].id().to_string()
     }
 
-    /// Whether it was committed, where nobody has said so.
+    /// Whether a transaction with an unknown outcome committed.
     fn is_done(&self, producer: &mut Producer) -> bool {
         producer.number(&format!("SELECT count(*) FROM {{}}done WHERE name = '{}'", self.name())) > 0
     }
 }
 
-/// Letters in which no compression finds anything.
+/// An incompressible payload.
 fn payload() -> Bytes {
     let mut random = fastrand::Rng::with_seed(3);
     (0..PAYLOAD).map(|_| random.alphanumeric() as u8).collect()
 }
 
-/// The relays, and what happened to them.
+/// The relays, and counts of the injected faults.
 struct Crowd<'a> {
     shared: &'a Shared<'a>,
     random: fastrand::Rng,
     running: Vec<Process>,
     frozen: Vec<(Instant, Process)>,
     started: usize,
-    /// Deaths and freezes: as often, what a relay had in hand may be published once more.
+    /// The number of kills and freezes. Each may duplicate a relay's buffered records.
     blows: usize,
     cuts: usize,
 }
@@ -225,7 +225,7 @@ impl Crowd<'_> {
         self.running.push(relay);
     }
 
-    /// Something happens to one of the relays.
+    /// Resumes the relays that are due, and performs one random action.
     fn turn(&mut self) {
         let now = Instant::now();
         while let Some(due) = self.frozen.iter().position(|(until, _)| *until <= now) {
@@ -263,7 +263,7 @@ impl Crowd<'_> {
         let relay = self.running.swap_remove(which);
         relay.signal("TERM");
         let code = relay.end();
-        // One that lost its lease has abandoned something, and says so.
+        // A relay that lost its lease abandons its records, and exits with 1.
         let abandoned = code == Some(1) && self.shared.relays.lapses() > 0;
         assert!(code == Some(0) || abandoned, "{code:?}: {}", self.shared.relays.log());
     }
@@ -279,10 +279,10 @@ impl Crowd<'_> {
     }
 }
 
-/// What must not grow.
+/// Resource usage that must stay bounded.
 #[derive(Debug, Clone, Copy)]
 struct Sample {
-    /// The memory of a relay that nothing happens to, in MiB.
+    /// The memory of the relay that runs throughout, in MiB.
     memory: u64,
     /// The connections of that relay.
     connections: usize,
@@ -344,7 +344,7 @@ fn soak(database: Database) {
         }
     });
     crowd.end_all();
-    // A record in hand of a frozen relay waits for the end of its lease.
+    // Records that a frozen relay had buffered wait for its lease to expire.
     let drained = relays.start(|| relays.command(&[&RELAY[..], &["--drain"]].concat())).end();
     assert_eq!(drained, Some(0), "{}", relays.log());
     until("the relay that lasts has no more connections than it may", || {
@@ -408,9 +408,9 @@ fn check(crowd: &Crowd<'_>, samples: &[Sample], last: Sample) {
     assert!(found.is_at_least_once(), "{found}");
     assert!(repeats <= allowed, "{repeats} repeats, {allowed} allowed");
     assert!(last.memory <= early.memory + 8, "{early:?}, {last:?}");
-    // What is published is deleted, and its room is used again.
+    // Published rows are deleted, and their space is reused.
     assert!(last.table <= written / 2 + 16, "{last:?} of {written} MiB");
-    // A producer has 1, and what was killed may be seen for a moment.
+    // Each producer has one session, and those of a killed relay may linger briefly.
     assert!(most <= CONNECTIONS * 10 + PRODUCERS + 10, "{most} sessions");
 }
 

@@ -1,4 +1,4 @@
-//! The databases on which the faults are tried.
+//! The databases under test.
 
 use std::net::SocketAddr;
 
@@ -14,7 +14,7 @@ pub(crate) enum Database {
 }
 
 impl Database {
-    /// An outbox of its own for each use. A missing server is a failure.
+    /// Creates a new outbox. A missing server fails the test.
     pub(crate) fn bed(self) -> Bed {
         match self {
             Self::Sqlite => Bed::new(),
@@ -34,25 +34,25 @@ impl Database {
     }
 }
 
-/// Where the server of an outbox is.
+/// The address of an outbox's server.
 pub(crate) fn address(bed: &Bed) -> String {
     let url = bed.url();
     let authority = url.split("://").nth(1).unwrap();
     authority.split(['/', '?']).next().unwrap().rsplit('@').next().unwrap().to_owned()
 }
 
-/// The outbox by way of a proxy, on connections that can be told from others.
+/// Like `tagged_url`, through a proxy.
 pub(crate) fn url_by(bed: &Bed, proxy: SocketAddr) -> String {
     url_as(bed).replace(&address(bed), &proxy.to_string())
 }
 
-/// The outbox, on connections that can be told from others.
+/// The outbox's URL, with a tag that identifies its sessions.
 pub(crate) fn url_as(bed: &Bed) -> String {
     let url = bed.url();
     if url.starts_with("postgres:") { format!("{url}&application_name={}", bed.schema().name) } else { url }
 }
 
-/// How many sessions the server has for relays and producers of this outbox.
+/// The number of sessions of this outbox's relays and producers.
 pub(crate) fn sessions(bed: &Bed, database: Database) -> usize {
     let count = match database {
         Database::Sqlite => return 0,
@@ -67,8 +67,8 @@ pub(crate) fn sessions(bed: &Bed, database: Database) -> usize {
     count.parse().unwrap()
 }
 
-/// Where MySQL and MariaDB list sessions, and the columns of their ids and databases. MySQL's `information_schema` fails while
-/// any session runs a statement whose text is no UTF-8; MariaDB's `performance_schema` is off by default.
+/// The table that lists sessions, and its id and database columns. MySQL's `information_schema` fails while any session
+/// runs a statement that is not valid UTF-8, and MariaDB's `performance_schema` is off by default.
 fn session_table(database: Database) -> [&'static str; 3] {
     match database {
         Database::MySql => ["performance_schema.threads", "processlist_id", "processlist_db"],
@@ -76,7 +76,7 @@ fn session_table(database: Database) -> [&'static str; 3] {
     }
 }
 
-/// Cuts a session off, whoever it belongs to. Says whether there was one.
+/// Terminates a random session of this outbox. Returns whether there was one.
 pub(crate) fn cut_a_session(bed: &Bed, database: Database) -> bool {
     match database {
         Database::Sqlite => false,
@@ -89,20 +89,20 @@ pub(crate) fn cut_a_session(bed: &Bed, database: Database) -> bool {
             let [table, id, db] = session_table(database);
             let sql = format!("SELECT {id} FROM {table} WHERE {db} = '{{}}' ORDER BY rand() LIMIT 1");
             let session = bed.mysql().sql(&sql);
-            // It may have gone by itself in the meantime.
+            // The session may have ended in the meantime.
             !session.is_empty() && bed.mysql().try_sql(&format!("KILL {session}")).is_ok()
         }
     }
 }
 
-/// Makes room that deleted rows took usable again, as PostgreSQL does by itself once a minute.
+/// Reclaims the space of deleted rows, as PostgreSQL's autovacuum does once a minute.
 pub(crate) fn vacuum(bed: &Bed, database: Database) {
     if database == Database::Postgres {
         bed.schema().sql("VACUUM (TRUNCATE false) {}.outbox");
     }
 }
 
-/// How much room the outbox takes, in bytes.
+/// The size of the outbox in bytes.
 pub(crate) fn size(bed: &Bed, database: Database) -> u64 {
     let size = match database {
         Database::Sqlite => {
@@ -128,7 +128,7 @@ pub(crate) fn size(bed: &Bed, database: Database) -> u64 {
     size.parse().unwrap()
 }
 
-/// Whether somebody is in the middle of writing to the file of a `SQLite` database.
+/// Whether a `SQLite` write is in progress.
 pub(crate) fn is_locked(bed: &Bed) -> bool {
     let connection = rusqlite::Connection::open(bed.database()).unwrap();
     connection.busy_timeout(std::time::Duration::ZERO).unwrap();

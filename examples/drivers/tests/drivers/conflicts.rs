@@ -1,4 +1,4 @@
-//! Where each driver says that a transaction lost against another one, as the table in docs/guide.md has it.
+//! How each driver reports a transaction conflict, as listed in docs/guide.md.
 
 use ::diesel::connection::SimpleConnection;
 use ::diesel::result::{DatabaseErrorKind, Error as DieselError};
@@ -9,7 +9,7 @@ use ::tokio_postgres::error::SqlState;
 
 use crate::database::{Database, Kind, postgres_client};
 
-/// A statement that fails as one that lost does.
+/// A statement that fails with this SQLSTATE.
 fn postgres(state: &str) -> String {
     format!("DO 'BEGIN RAISE EXCEPTION ''lost'' USING ERRCODE = ''{state}''; END'")
 }
@@ -66,7 +66,7 @@ fn state(error: &DieselError) -> String {
     information.sqlstate().unwrap().to_string()
 }
 
-/// A transaction that has read cannot write any more once another one wrote.
+/// A transaction that has read cannot write after another one has written.
 #[tokio::test]
 async fn on_sqlite_rusqlite_reports_a_code_and_diesel_a_message() {
     let database = Database::new(Kind::Sqlite).await;

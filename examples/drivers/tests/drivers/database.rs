@@ -1,5 +1,5 @@
-//! A database for each test, and what comes of it: published by a relay, or looked at through a connection that has nothing to
-//! do with the driver under test.
+//! A per-test database. Its contents are checked with a relay, or through a connection that is independent of the
+//! driver under test.
 
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::{Arc, Mutex};
@@ -36,7 +36,7 @@ pub fn postgres_url() -> String {
         .unwrap_or_else(|_| "postgres://postgres@127.0.0.1:5432/postgres".to_owned())
 }
 
-/// The server, without a database.
+/// The server's URL, without a database.
 fn mysql_url() -> String {
     let url =
         std::env::var("POSTHASTE_TEST_MARIADB").unwrap_or_else(|_| "mysql://root@127.0.0.1:3306".to_owned());
@@ -126,13 +126,13 @@ impl Database {
         Self::with(Kind::Sqlite, name, url, "outbox", store, Some(folder))
     }
 
-    /// The table of the business.
+    /// The name of the application's table.
     pub fn orders(&self) -> String {
         if self.kind == Kind::Postgres { format!("{}.orders", self.name) } else { "orders".to_owned() }
     }
 
-    /// The event types of all that a relay has published until now, in its order and as often as it did; and how many orders
-    /// were committed.
+    /// Drains the outbox. Returns the event types published so far, in order and with duplicates, and the number of
+    /// committed orders.
     pub async fn committed(&self) -> (Vec<String>, i64) {
         let published = self.published.clone();
         let publisher = publish_fn(move |record| {
@@ -145,7 +145,7 @@ impl Database {
         (published, self.number(&format!("SELECT count(*) FROM {}", self.orders())).await)
     }
 
-    /// The event types in the table, in their order.
+    /// The event types in the table, in order.
     pub async fn enqueued(&self) -> Vec<String> {
         let sql = match self.kind {
             Kind::Postgres => format!("SELECT event_type FROM {}.outbox ORDER BY seq", self.name),
@@ -182,7 +182,7 @@ impl Database {
         }
     }
 
-    /// Enqueues and commits a message through a connection of its own.
+    /// Enqueues and commits a message on a separate connection.
     pub async fn commit_elsewhere(&self, message: &Message) {
         match self.kind {
             Kind::Postgres => {
@@ -198,7 +198,7 @@ impl Database {
                 tx.commit().await.unwrap();
             }
             Kind::Sqlite => {
-                // The version of rusqlite may be one without an adapter.
+                // This version of rusqlite may have no adapter.
                 let connection = rusqlite::Connection::open(&self.url).unwrap();
                 connection
                     .execute(
@@ -216,7 +216,7 @@ impl Database {
 }
 
 impl Drop for Database {
-    /// Best effort, on a thread with a runtime of its own.
+    /// Drops the database on a best-effort basis, on a thread with its own runtime.
     fn drop(&mut self) {
         let (kind, name, url) = (self.kind, self.name.clone(), self.url.clone());
         let clean = move || {

@@ -1,4 +1,4 @@
-//! deadpool-postgres: one pool for all transactions of a test, so that what one leaves behind would meet the next.
+//! deadpool-postgres. All transactions of a test share one pool, so that leaked state affects the next one.
 
 use deadpool_postgres::{Config, Pool, Runtime, Transaction};
 use posthaste::tokio_postgres_0_7::InTransaction;

@@ -1,4 +1,4 @@
-//! diesel: calls return results.
+//! diesel, whose calls are synchronous.
 
 use ::diesel::connection::SimpleConnection;
 use ::diesel::result::Error as DieselError;

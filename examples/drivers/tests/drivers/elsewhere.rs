@@ -1,4 +1,4 @@
-//! What another connection does meanwhile.
+//! Concurrent transactions on another connection.
 
 use std::time::Duration;
 
@@ -11,12 +11,12 @@ use crate::database::{Database, Kind, postgres_client};
 
 #[derive(Debug, Clone)]
 pub enum Elsewhere {
-    /// It enqueues and commits.
+    /// Enqueues and commits.
     Commit(Message),
-    /// It enqueues, and then waits for the order 1, which the transaction under test has; when it has it, it commits. The
-    /// server will rather end the other one than this one.
+    /// Enqueues, waits for order 1, which the transaction under test has locked, and commits. In a deadlock, the server
+    /// aborts the transaction under test.
     Entangle(Message),
-    /// It notes a message in the inbox, waits until the transaction under test waits for it, and commits or rolls back.
+    /// Records a message in the inbox, waits until that blocks the transaction under test, and commits or rolls back.
     Note(&'static str, bool),
 }
 
@@ -29,7 +29,7 @@ impl Database {
         }
     }
 
-    /// Waits until the other connection is through.
+    /// Waits until the concurrent transaction has ended.
     pub async fn over_there(&self) {
         let running = self.elsewhere.lock().unwrap().take();
         running.expect("there is one").await.unwrap();
@@ -86,12 +86,12 @@ async fn until_postgres_waits(watch: &tokio_postgres::Client, schema: &str) {
     }
 }
 
-/// Waits until a transaction waits for the lock of a row in a database. That is asked of the engine's status: `innodb_trx` is
-/// a copy, which is not renewed as long as anybody asks often enough.
+/// Waits until a transaction waits for a row lock in a database. Reads the engine's status, because `innodb_trx` is a
+/// cache that is not refreshed while it is polled frequently.
 async fn until_mysql_waits(watch: &mut mysql_async::Conn, database: &str) {
     let of_database = format!("of table `{database}`.");
     loop {
-        // Statements in it are as their clients sent them, in whatever bytes.
+        // The status quotes statements as their clients sent them, so it may not be valid UTF-8.
         let status = watch.query_first("SHOW ENGINE INNODB STATUS").await.unwrap();
         let (_, _, status): (Vec<u8>, Vec<u8>, Vec<u8>) = status.expect("it has one row");
         let status = String::from_utf8_lossy(&status);
@@ -127,7 +127,7 @@ async fn entangle_mysql(
     told: oneshot::Sender<()>,
 ) {
     let mut tx = connection.start_transaction(TxOpts::default()).await.unwrap();
-    // The server ends the transaction that wrote less.
+    // The server aborts the transaction that wrote less.
     for order in 2..20 {
         tx.query_drop(format!("INSERT INTO {orders} VALUES ({order})")).await.unwrap();
     }

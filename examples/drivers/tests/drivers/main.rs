@@ -1,5 +1,5 @@
-//! Every driver goes through the same scenarios, on real servers: `scenarios.rs` has them, the other files say how each
-//! driver begins, nests and ends a transaction.
+//! Runs the scenarios of `scenarios.rs` with every driver, on real servers. Each driver's file defines how it begins,
+//! nests and ends a transaction.
 
 mod conflicts;
 mod database;

@@ -85,7 +85,7 @@ async fn a_connection_outside_a_transaction_is_refused() {
         assert_eq!(error.unwrap_err().kind(), ErrorKind::InvalidInput, "{before}");
     }
     assert!(database.committed().await.0.is_empty());
-    // Without autocommit, each statement begins one.
+    // Without autocommit, any statement begins a transaction.
     connection.query_drop("SET autocommit = 0").await.unwrap();
     database.outbox.enqueue(InTransaction(&mut connection), &Message::new("lost")).await.unwrap();
     connection.query_drop("ROLLBACK").await.unwrap();

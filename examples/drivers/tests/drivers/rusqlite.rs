@@ -1,4 +1,4 @@
-//! rusqlite: calls return results.
+//! rusqlite, whose calls are synchronous.
 
 use std::ops::Deref;
 

@@ -1,4 +1,4 @@
-//! What has to hold with every driver.
+//! Scenarios that every driver must pass.
 
 use std::future::Future;
 use std::pin::pin;
@@ -11,20 +11,20 @@ use posthaste::{ErrorKind, Message};
 use crate::database::{Database, Kind};
 use crate::elsewhere::Elsewhere;
 
-/// What is done in a transaction.
+/// An operation in a transaction.
 #[derive(Debug, Clone)]
 pub enum Op {
-    /// The business write.
+    /// The application's own write.
     Order(i64),
     Sql(String),
     Enqueue(Message),
     EnqueueAll(Vec<Message>),
     FirstTime(&'static str),
-    /// In a savepoint, which is kept or rolled back.
+    /// Operations in a savepoint, which is released or rolled back.
     Nested(Vec<Op>, bool),
-    /// On another connection.
+    /// An action on another connection.
     Elsewhere(Elsewhere),
-    /// Of a driver with futures: that of an operation is polled so many times, and dropped.
+    /// Polls an operation's future this many times, and drops it. Only for async drivers.
     Cancel(Box<Op>, usize),
     Panic,
 }
@@ -34,26 +34,26 @@ pub enum Op {
 pub enum End {
     Commit,
     Rollback,
-    /// It is dropped, where the driver's can be.
+    /// Drops the transaction, if the driver allows it.
     Drop,
 }
 
-/// What an operation came to: how many were enqueued, whether it was the first time, whether it came to its end.
+/// An operation's result: the number of enqueued messages, or 1 if an id was new or a cancelled future completed.
 pub type Said = Result<usize, ErrorKind>;
 
-/// A cancelled query can leave a connection of sqlx to MySQL in a state in which it never answers again: it must not go
-/// back to the pool.
+/// Whether the connection must not return to the pool. A cancelled query can leave an sqlx connection to MySQL
+/// permanently unresponsive.
 pub fn spoils_the_connection(database: &Database, ops: &[Op]) -> bool {
     database.kind == Kind::MySql && ops.iter().any(|op| matches!(op, Op::Cancel(..)))
 }
 
 /// A driver under test.
 pub trait Driver {
-    /// Runs operations in one transaction. After `Op::Panic` it panics.
+    /// Runs operations in one transaction. Panics at `Op::Panic`.
     fn run(&self, database: &Database, ops: &[Op], end: End) -> impl Future<Output = Vec<Said>>;
 }
 
-/// Runs the operations that all drivers run alike; `await` is given by those that wait.
+/// Runs the operations that are the same for all drivers. Async drivers pass `await`.
 macro_rules! run_op {
     ($database:expr, $op:expr, $tx:expr $(, $wait:tt)?) => {
         match $op {
@@ -81,7 +81,7 @@ macro_rules! run_op {
 }
 pub(crate) use run_op;
 
-/// Polls a future at most so many times, each time when it has asked for it. Whether it came to its end.
+/// Polls a future at most `times` times, each time after a wake-up. Returns whether it completed.
 pub async fn poll_times<F: Future>(future: F, times: usize) -> bool {
     let mut future = pin!(future);
     for _ in 0..times {
@@ -129,7 +129,7 @@ pub async fn rolled_back_messages_are_not_stored(driver: impl Driver, kind: Kind
         assert_eq!(driver.run(&database, &ops, end).await, [Ok(0), Ok(1), Ok(2)], "{end:?}");
         assert_eq!(events(&database.committed().await), (vec![], 0), "{end:?}");
     }
-    // The same rows again: nothing of the others is left, nor open.
+    // The same rows can be inserted again, so no data or lock is left over.
     driver.run(&database, &ops, End::Commit).await;
     assert_eq!(events(&database.committed().await), (vec!["a", "b", "c"], 1));
 }
@@ -178,7 +178,7 @@ pub async fn duplicates_leave_the_transaction_usable(driver: impl Driver, kind: 
         Op::EnqueueAll(vec![message("lost"), message("same id").with_id(first.id()), other_key.clone()]),
         Op::EnqueueAll(vec![message("lost"), Message::new("")]),
         Op::EnqueueAll(hundred),
-        // Its key is free, although one with a used id was refused.
+        // The key is still free, because the earlier message with it was refused for its id.
         Op::Enqueue(other_key),
         Op::EnqueueAll(vec![message("x"), message("y").idempotency_key("y")]),
     ];
@@ -199,7 +199,7 @@ pub async fn duplicates_leave_the_transaction_usable(driver: impl Driver, kind: 
     assert_eq!(events(&database.committed().await), (vec!["first", "other", "x", "y"], 1));
 }
 
-/// Control characters are data like others.
+/// Control characters, which must be stored unchanged.
 const CONTROLS: &str = "\u{1}\u{8}\t\r\n\u{1b}\u{7f}\u{85}\u{2028}";
 
 pub async fn every_field_is_stored_unchanged(driver: impl Driver, kind: Kind) {
@@ -275,7 +275,7 @@ pub async fn every_field_is_stored_unchanged(driver: impl Driver, kind: Kind) {
     assert_eq!(database.number(&at_once).await, 5);
 }
 
-/// The one character that PostgreSQL cannot store, and that ends a text for much other software.
+/// NUL is the one character that PostgreSQL cannot store, and it terminates strings in much other software.
 pub async fn a_nul_character_is_refused(driver: impl Driver, kind: Kind) {
     let database = Database::new(kind).await;
     let with = [
@@ -291,7 +291,7 @@ pub async fn a_nul_character_is_refused(driver: impl Driver, kind: Kind) {
     for message in with {
         ops.extend([Op::Enqueue(message.clone()), Op::EnqueueAll(vec![Message::new("lost"), message])]);
     }
-    // In a payload it is a byte like any other; in JSON it is escaped, and nobody unescapes it.
+    // NUL is allowed in a payload: as a byte, or as a JSON escape that is never decoded.
     ops.push(Op::Enqueue(message("kept").json("\0").unwrap()));
     ops.push(Op::Enqueue(Message::new("kept too").aggregate("order", 1).payload("\0")));
     let said = driver.run(&database, &ops, End::Commit).await;
@@ -333,7 +333,7 @@ async fn go_at_once_and_in_order(driver: impl Driver, kind: Kind, count: usize) 
     let database = Database::new(kind).await;
     let name = |n: usize| format!("event {n:05}");
     let mut messages: Vec<_> = (0..count).map(|n| message(&name(n))).collect();
-    // Ids do not say the order.
+    // The order must not depend on the ids.
     messages[..10].reverse();
     let expected: Vec<_> = messages.iter().map(|message| message.event_type().to_owned()).collect();
     let said = driver.run(&database, &[Op::EnqueueAll(messages), Op::EnqueueAll(vec![])], End::Commit).await;
@@ -351,7 +351,7 @@ pub async fn an_inbox_accepts_a_message_once(driver: impl Driver, kind: Kind) {
 }
 
 pub async fn an_inbox_accepts_one_of_two_concurrent_copies(driver: impl Driver, kind: Kind) {
-    // It has one writer.
+    // SQLite has one writer.
     if kind == Kind::Sqlite {
         return;
     }
@@ -378,12 +378,12 @@ pub async fn a_serialization_failure_is_a_conflict(driver: impl Driver, kind: Ki
         ],
         // A deferred transaction that has read cannot write once another one has.
         Kind::Sqlite => vec![look, elsewhere, Op::Enqueue(taken())],
-        // Its transactions only deadlock.
+        // MySQL's only conflicts are deadlocks.
         Kind::MySql => return,
     };
     let said = driver.run(&database, &ops, End::Rollback).await;
     assert_eq!(said.last(), Some(&Err(ErrorKind::Conflict)));
-    // Run again from its start, it succeeds.
+    // Retrying the whole transaction succeeds.
     assert_eq!(driver.run(&database, &[Op::Enqueue(message("again"))], End::Commit).await, [Ok(1)]);
     assert_eq!(events(&database.committed().await), (vec!["taken", "again"], 0));
 }
@@ -395,7 +395,7 @@ pub async fn a_deadlock_is_a_conflict(driver: impl Driver, kind: Kind) {
     match kind {
         Kind::Postgres => ops.insert(0, Op::Sql("SET LOCAL deadlock_timeout = '10ms'".to_owned())),
         Kind::MySql => {}
-        // It has one writer.
+        // SQLite has one writer.
         Kind::Sqlite => return,
     }
     let said = driver.run(&database, &ops, End::Rollback).await;
@@ -406,7 +406,7 @@ pub async fn a_deadlock_is_a_conflict(driver: impl Driver, kind: Kind) {
     assert_eq!(database.committed().await.0, ["taken", "again"]);
 }
 
-/// On PostgreSQL: as a server that speaks another language says it.
+/// Imitates a PostgreSQL server whose messages are in another language.
 pub async fn a_conflict_is_detected_by_its_code(driver: impl Driver, kind: Kind) {
     let database = Database::new(kind).await;
     let schema = &database.name;
@@ -428,7 +428,7 @@ pub async fn a_cancelled_enqueue_can_be_rolled_back(driver: impl Driver, kind: K
 }
 
 pub async fn a_cancelled_enqueue_all_can_be_rolled_back(driver: impl Driver, kind: Kind) {
-    // So many that they take several statements, but on PostgreSQL. On SQLite each has one of its own.
+    // Enough messages for several statements, except on PostgreSQL. SQLite uses one statement per message.
     let count = if kind == Kind::Sqlite { 5 } else { 600 };
     let many = (0..count).map(|n| message("a").idempotency_key(format!("key {n}"))).collect();
     can_be_cancelled(driver, kind, Op::EnqueueAll(many), Ok(count)).await;
@@ -438,7 +438,7 @@ pub async fn a_cancelled_first_time_can_be_rolled_back(driver: impl Driver, kind
     can_be_cancelled(driver, kind, Op::FirstTime("1"), Ok(1)).await;
 }
 
-/// Drops an operation at each of its awaits, and the transaction with it: nothing is left, nor in the way of the same again.
+/// Drops an operation and its transaction at each await. Nothing may remain or block a retry.
 async fn can_be_cancelled(driver: impl Driver, kind: Kind, op: Op, expected: Said) {
     let database = Database::new(kind).await;
     let mut polls = 0;
@@ -458,7 +458,7 @@ async fn can_be_cancelled(driver: impl Driver, kind: Kind, op: Op, expected: Sai
     assert_eq!(driver.run(&database, &[op], End::Commit).await, [expected]);
 }
 
-/// The tests of one driver on one kind of database.
+/// Defines the tests of one driver on one kind of database.
 macro_rules! tests {
     ($name:ident, $driver:expr, $kind:expr $(, $more:ident)*) => {
         mod $name {
@@ -492,7 +492,7 @@ macro_rules! tests {
 }
 pub(crate) use tests;
 
-/// Those of one whose calls are futures, which can be dropped.
+/// Like `tests`, with the cancellation tests for async drivers.
 macro_rules! async_tests {
     ($name:ident, $driver:expr, $kind:expr $(, $more:ident)*) => {
         $crate::scenarios::tests!($name, $driver, $kind,

@@ -1,4 +1,4 @@
-//! sqlx: one pool of one connection for all transactions of a test, so that what one leaves behind meets the next.
+//! sqlx. All transactions of a test share a pool of one connection, so that leaked state affects the next one.
 
 use ::sqlx::pool::PoolOptions;
 use ::sqlx::{Connection, Database as Sql, Executor, MySql, Pool, Postgres, Sqlite, Transaction};
@@ -93,8 +93,8 @@ where
     said
 }
 
-/// sqlx up to 0.9.0 can give a connection back to the pool inside an open transaction, when `begin()` is cancelled. A
-/// transaction that is begun on it is still one of its own: what it commits is there, what it rolls back is not.
+/// sqlx up to 0.9.0 can return a connection to the pool inside an open transaction when `begin()` is cancelled. The
+/// next transaction on that connection must still commit and roll back correctly.
 #[tokio::test]
 async fn a_cancelled_begin_does_not_affect_the_next_transaction() {
     let database = Database::new(crate::database::Kind::Postgres).await;

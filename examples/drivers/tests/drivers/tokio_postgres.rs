@@ -94,7 +94,7 @@ async fn a_connection_in_a_plain_transaction_can_be_used() {
     }
 }
 
-/// Where a function was handed a `&mut Transaction`, `&mut tx` and `&mut *tx` both do.
+/// With a `&mut Transaction`, both `&mut tx` and `&mut *tx` work.
 #[tokio::test]
 async fn a_borrowed_transaction_can_be_borrowed_again() {
     let database = Database::new(crate::database::Kind::Postgres).await;

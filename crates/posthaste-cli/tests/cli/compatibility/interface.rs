@@ -10,7 +10,7 @@ use crate::http::Asked;
 use crate::support::{Bed, json_lines, run};
 use crate::ui::Ui;
 
-/// What a binary offers, one entry per line of `released/COMMIT/interface.txt`.
+/// The interface of a binary, one entry per line of `released/COMMIT/interface.txt`.
 #[derive(Default)]
 struct Interface(BTreeSet<String>);
 

@@ -1,4 +1,4 @@
-//! Each released binary beside the current one. `./test full mixed` builds them and runs these tests.
+//! Each released binary alongside the current one. `./test full mixed` builds them and runs these tests.
 
 use std::fs::{self, File};
 

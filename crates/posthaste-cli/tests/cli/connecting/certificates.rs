@@ -1,4 +1,4 @@
-//! Certificates as administrators make them with `openssl`.
+//! Certificates as administrators create them with `openssl`.
 
 use std::path::Path;
 use std::process::Command;
@@ -11,7 +11,7 @@ pub(super) fn create(directory: &Path) {
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
 }
 
-/// Makes a certificate the `server.crt` and `server.key` of `to`.
+/// Copies a certificate to `server.crt` and `server.key` in `to`.
 pub(super) fn install(from: &Path, name: &str, to: &Path) {
     use std::os::unix::fs::{MetadataExt, chown};
     for extension in ["crt", "key"] {

@@ -1,4 +1,4 @@
-//! Partition maintenance beside other maintainers and producers.
+//! Partition maintenance that runs concurrently with other maintainers and producers.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;

@@ -5,7 +5,7 @@ use crate::mysql_server::KINDS;
 use crate::operations::doctor::{doctor, fix};
 use crate::support::{Bed, bare_command, run};
 
-/// Applies the script three times: to nothing, to itself, and to an outbox that has been in use.
+/// Applies the script to an empty database, and then twice to an outbox that is in use.
 fn check_repeatable(bed: &Bed, options: &[&str], apply: impl Fn(&str), enqueue: impl Fn()) {
     let script = bed.ok(&[&["migrate", "--print"], options].concat());
     apply(&script);

@@ -18,7 +18,7 @@ fn postgres() -> Db {
     Db::new(Engine::Postgres, &["--wake-trigger"]).unwrap()
 }
 
-/// An empty schema, and the statements that give its name to `old`.
+/// An empty schema, and the statements that rename `old` to its name.
 fn renaming(old: &Db) -> (Db, String) {
     let new = Db { bed: Bed::bare_on_postgres().unwrap(), engine: Engine::Postgres };
     let rename =
@@ -64,7 +64,7 @@ fn postgres_functions_follow_a_renamed_schema_also_in_open_sessions() {
 fn copied_postgres_functions_write_to_their_own_schema() {
     let (original, copy) = (postgres(), postgres());
     let (from, to) = (&original.schema().name, &copy.schema().name);
-    // As a restore under another name does: the same bodies in a second schema.
+    // Imitates a restore under another name: the same bodies in a second schema.
     copy.schema().sql_as_it_is(&format!(
         "DO $$ DECLARE f oid; BEGIN
          FOR f IN SELECT oid FROM pg_proc WHERE proname = 'outbox_enqueue' AND pronamespace = '{from}'::regnamespace LOOP

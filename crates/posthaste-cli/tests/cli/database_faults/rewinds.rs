@@ -1,4 +1,4 @@
-//! Positions that go back or occur twice.
+//! Positions that decrease or occur twice.
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! Bulk changes ask first on a terminal.
+//! Bulk changes require confirmation on a terminal.
 
 use super::doctor::sqlite;
 use super::{enqueue, every_state, words};

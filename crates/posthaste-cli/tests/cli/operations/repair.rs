@@ -84,7 +84,7 @@ fn a_replay_of_several_batches_keeps_the_order(db: &Db) {
 #[test]
 fn cancel_reports_messages_in_flight_and_unknown_ids() {
     let bed = Bed::new();
-    // Nobody reads the pipe, so a message larger than its buffer stays in flight.
+    // The pipe is never read, so a message larger than its buffer stays in flight.
     let payload = bed.file("payload", "x".repeat(1_000_000));
     let id = bed.enqueue_one(&["--event-type", "e", "--payload-file", &payload]);
     let _relay = bed.start(&words(&format!("{RELAY} --publish-timeout 1m")));

@@ -1,4 +1,4 @@
-//! A receiver that fails in part, or with a status that does not say "outage".
+//! A receiver that fails partially, or with a status that does not indicate an outage.
 
 use serde_json::json;
 
@@ -60,7 +60,7 @@ fn retry_after_is_honoured_with_any_status() {
         bed.enqueue(&numbered_lines(1, 1));
         let relay = start(&bed, &receiver.url("/{event_type}"));
         bed.wait_for_status("failing", |_| receiver.refused("/e") > 0);
-        // By the time that this one is due, a retry that ignored the header would have happened.
+        // By the time this message is due, a retry that ignored the header would have happened.
         bed.enqueue_one(&["--event-type", "later", "--delay", "1s"]);
         bed.wait_for_status("past the delay", |_| !receiver.requests().is_empty());
         stop(relay);
