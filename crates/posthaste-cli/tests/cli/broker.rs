@@ -13,9 +13,9 @@ use lapin::types::FieldTable;
 use lapin::{Channel, Connection, ConnectionProperties, ExchangeKind};
 use serde_json::json;
 
-use crate::http::{Asked, Http};
+use crate::http::Http;
 use crate::node::Node;
-use crate::support::Bed;
+use crate::support::{Bed, until_some};
 
 const EXCHANGE: &str = "events";
 const QUEUE: &str = "consumer";
@@ -48,7 +48,7 @@ impl Daemon {
         command.env("POSTHASTE_TO", to).env("NO_COLOR", "1").stdin(Stdio::null()).stdout(Stdio::null());
         let child = command.stderr(File::create(&log).unwrap()).spawn().unwrap();
         let read = || Http::in_log(&std::fs::read_to_string(&log).unwrap());
-        let http = Asked::until_there_is("an address in the log", read);
+        let http = until_some("an address in the log", read);
         Self { child, http }
     }
 
@@ -237,7 +237,7 @@ impl Crowd<'_> {
 
     /// Waits until any relay reports `reason`. Which one does depends on the assignment of keys.
     fn until_unready(&self, why: &str) {
-        Asked::until_there_is(why, || {
+        until_some(why, || {
             let says_so = |relay: &Daemon| relay.http.readiness().1["reasons"].to_string().contains(why);
             self.relays.iter().any(says_so).then_some(())
         });

@@ -35,9 +35,8 @@ use std::time::Duration;
 
 use serde_json::Value;
 
-use crate::http::Asked;
 use crate::mysql_server::Kind;
-use crate::support::{Bed, Running, isolated_command, run};
+use crate::support::{Bed, Running, isolated_command, run, until};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Engine {
@@ -96,7 +95,7 @@ impl Db {
     }
 
     fn until_settled(&self) {
-        Asked::until_there_is("an empty outbox", || (self.status()["ready"] == 0).then_some(()));
+        until("an empty outbox", || self.status()["ready"] == 0);
     }
 }
 

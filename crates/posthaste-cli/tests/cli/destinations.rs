@@ -1,7 +1,7 @@
 //! Multiple destinations and routes: their configuration, and how a relay applies it.
 
 use crate::http::Asked;
-use crate::support::{Bed, json_lines, run};
+use crate::support::{Bed, json_lines, run, until_some};
 
 const FILE: &str = r#"
 [destinations.out]
@@ -140,8 +140,7 @@ fn messages_follow_their_routes_and_unrouted_ones_stay_pending() {
     asked.until_metric(&published("none", "mail.b"), 1.0);
     asked.until_metric("posthaste_unrouted", 1.0);
     asked.until_ready();
-    let readiness =
-        Asked::until_there_is("the count", || Some(asked.readiness().1).filter(|it| it["unrouted"] == 1));
+    let readiness = until_some("the count", || Some(asked.readiness().1).filter(|it| it["unrouted"] == 1));
     assert_eq!(readiness["destinations"][1]["name"], "none", "{readiness}");
     let line: serde_json::Value = serde_json::from_str(&asked.relay.line()).unwrap();
     assert_eq!(line["event_type"], "order.a");

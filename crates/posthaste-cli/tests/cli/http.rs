@@ -3,26 +3,14 @@
 use std::collections::BTreeSet;
 use std::io::{Read, Write};
 use std::net::TcpStream;
-use std::sync::mpsc;
 use std::time::Duration;
 
+use posthaste_testkit::{Fault, FaultProxy};
 use serde_json::Value;
 use tokio::time::Instant;
 
-use crate::door::Door;
 use crate::server::server_url;
-use crate::support::{Bed, Running, numbered_lines};
-
-/// For a machine that is busy with other things.
-const PATIENCE: Duration = Duration::from_secs(110);
-/// So that asking does not keep the machine busy.
-const PAUSE: Duration = Duration::from_millis(10);
-
-/// Lets a moment pass between two questions.
-fn pause() {
-    let (_asking, asked) = mpsc::channel::<()>();
-    let _ = asked.recv_timeout(PAUSE);
-}
+use crate::support::{Bed, Running, numbered_lines, until_matches};
 
 /// A relay that serves HTTP.
 pub(crate) struct Asked {
@@ -31,6 +19,7 @@ pub(crate) struct Asked {
 }
 
 /// A client for a relay's HTTP address.
+#[derive(Debug)]
 pub(crate) struct Http(String);
 
 impl std::ops::Deref for Asked {
@@ -47,18 +36,6 @@ impl Asked {
         let http = ["relay", "--http", "127.0.0.1:0", "--count-every", "20ms", "--idle-poll", "20ms"];
         let to: &[&str] = if options.contains(&"--to") { &[] } else { &["--to", "null"] };
         Self::of(bed.start(&[&http[..], to, options].concat()))
-    }
-
-    /// Waits until there is something.
-    pub(crate) fn until_there_is<T>(what: &str, mut look: impl FnMut() -> Option<T>) -> T {
-        let began = Instant::now();
-        loop {
-            if let Some(found) = look() {
-                return found;
-            }
-            assert!(began.elapsed() < PATIENCE, "there never was {what}");
-            pause();
-        }
     }
 
     pub(crate) fn of(mut relay: Running) -> Self {
@@ -95,30 +72,13 @@ impl Http {
         (status, serde_json::from_str(&body).unwrap())
     }
 
-    /// Asks until the answer is as wished.
-    pub(crate) fn until<T: std::fmt::Debug>(
-        what: &str,
-        mut ask: impl FnMut() -> T,
-        mut wished: impl FnMut(&T) -> bool,
-    ) -> T {
-        let began = Instant::now();
-        loop {
-            let answer = ask();
-            if wished(&answer) {
-                return answer;
-            }
-            assert!(began.elapsed() < PATIENCE, "it never was {what}: {answer:?}");
-            pause();
-        }
-    }
-
     pub(crate) fn until_ready(&self) {
-        Self::until("ready", || self.readiness(), |(status, _)| *status == 200);
+        until_matches("ready", || self.readiness(), |(status, _)| *status == 200);
     }
 
     pub(crate) fn until_unready(&self, why: &str) {
         let is_why = |answer: &(u16, Value)| answer.0 == 503 && answer.1["reasons"].to_string().contains(why);
-        Self::until(why, || self.readiness(), is_why);
+        until_matches(why, || self.readiness(), is_why);
     }
 
     /// Polls until the metric `name`, which includes its labels, has this value.
@@ -129,7 +89,7 @@ impl Http {
     /// Polls until the value of the metric `name` satisfies a predicate.
     pub(crate) fn until_metric_is(&self, what: &str, name: &str, wished: impl Fn(f64) -> bool) {
         let has_come = |text: &String| value_of(text, name).is_some_and(&wished);
-        Self::until(&format!("{name} {what}"), || self.get("/metrics").1, has_come);
+        until_matches(&format!("{name} {what}"), || self.get("/metrics").1, has_come);
     }
 }
 
@@ -168,7 +128,7 @@ fn metrics_count_published_and_waiting_messages() {
     assert!(text.contains(&count("posthaste_publish_duration_seconds")), "{text}");
     assert!(text.contains(&count("posthaste_end_to_end_duration_seconds")), "{text}");
     assert_eq!(value_of(&text, "posthaste_messages_capped{state=\"ready\"}"), Some(0.0), "{text}");
-    let (_, body) = Http::until("ready", || asked.readiness(), |(status, _)| *status == 200);
+    let (_, body) = until_matches("ready", || asked.readiness(), |(status, _)| *status == 200);
     assert_eq!(body["destinations"][0]["state"], "running");
     assert!(body["read"]["last_success_seconds_ago"].is_number(), "{body}");
     assert!(body["destinations"][0]["last_success_seconds_ago"].is_number(), "{body}");
@@ -189,7 +149,7 @@ fn a_relay_that_loses_its_loop_is_unready_within_two_intervals() {
     bed.enqueue_one(&["--event-type", "the last one"]);
     let turned = |answer: &Value| answer["loop"]["last_success_seconds_ago"].as_f64().unwrap();
     let mut longest = 0.0_f64;
-    let (_, answer) = Http::until(
+    let (_, answer) = until_matches(
         "unready",
         || asked.readiness(),
         |(status, answer)| {
@@ -249,30 +209,31 @@ fn all_metric_families_exist_at_startup() {
 }
 
 /// The outbox's URL through a proxy that starts by refusing connections, and that proxy.
-fn through_a_door(bed: &Bed) -> (String, Door) {
+fn through_refusing_proxy(bed: &Bed) -> (String, FaultProxy) {
     let config: tokio_postgres::Config = server_url().parse().unwrap();
     let tokio_postgres::config::Host::Tcp(host) = &config.get_hosts()[0] else { panic!("no TCP") };
     let server = format!("{host}:{}", config.get_ports().first().copied().unwrap_or(5432));
-    let door = Door::before(server.clone());
-    (bed.url().replace(&server, &door.address().to_string()), door)
+    let proxy = FaultProxy::start(server.clone());
+    proxy.set(Fault::Refuse);
+    (bed.url().replace(&server, &proxy.address().to_string()), proxy)
 }
 
 #[test]
 fn an_unavailable_database_is_awaited_and_makes_the_relay_unready() {
     let Some(bed) = Bed::on_postgres() else { return };
-    let (url, mut door) = through_a_door(&bed);
+    let (url, proxy) = through_refusing_proxy(&bed);
     let options = ["relay", "--http", "127.0.0.1:0", "--to", "null", "--lease", "2s", "--database-url", &url];
     let mut asked = Asked::of(bed.start(&options));
     asked.until_unready("waiting for the database");
     assert_eq!(asked.get("/livez").0, 200, "a start anew would not help");
     asked.relay.wait_for_log("the database cannot be reached; trying again");
-    door.open();
+    proxy.heal();
     asked.until_ready();
     bed.enqueue(&numbered_lines(20, 3));
     asked.until_metric("posthaste_settled_total", 20.0);
-    door.close();
+    proxy.set(Fault::Refuse);
     asked.until_unready("");
-    door.open();
+    proxy.heal();
     asked.until_ready();
     asked.relay.signal("TERM");
     assert_eq!(asked.relay.end().0, Some(0));
@@ -281,7 +242,7 @@ fn an_unavailable_database_is_awaited_and_makes_the_relay_unready() {
 #[test]
 fn fail_fast_drain_and_once_do_not_wait_for_the_database() {
     let Some(bed) = Bed::on_postgres() else { return };
-    let (url, _door) = through_a_door(&bed);
+    let (url, _proxy) = through_refusing_proxy(&bed);
     for option in ["--fail-fast", "--drain", "--once"] {
         bed.run(&["relay", option, "--to", "null", "--database-url", &url]).failed_with(1, &["cannot"]);
     }
@@ -290,7 +251,7 @@ fn fail_fast_drain_and_once_do_not_wait_for_the_database() {
 #[test]
 fn a_relay_that_waits_for_its_database_can_be_stopped() {
     let Some(bed) = Bed::on_postgres() else { return };
-    let (url, _door) = through_a_door(&bed);
+    let (url, _proxy) = through_refusing_proxy(&bed);
     let mut relay = bed.start(&["relay", "--to", "null", "--database-url", &url]);
     relay.wait_for_log("trying again");
     relay.signal("TERM");

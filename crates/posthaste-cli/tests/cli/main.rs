@@ -18,7 +18,6 @@ mod crowd;
 mod database_faults;
 mod demo;
 mod destinations;
-mod door;
 mod encodings;
 mod enqueue;
 mod everywhere;

@@ -4,14 +4,7 @@ use std::process::Stdio;
 
 use crate::migrate::COMMANDS;
 use crate::mysql_server::KINDS;
-use crate::support::{Bed, Ran, bare_command, run};
-
-/// Runs a command against `url`.
-fn run_at(url: &str, arguments: &[&str]) -> Ran {
-    let mut command = bare_command(arguments);
-    command.env("POSTHASTE_DATABASE_URL", url);
-    run(command, b"")
-}
+use crate::support::{Bed, Ran, run_at};
 
 #[test]
 fn migrate_creates_the_tables_once() {

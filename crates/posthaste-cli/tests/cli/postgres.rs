@@ -9,14 +9,7 @@ use serde_json::Value;
 use crate::http::Asked;
 use crate::migrate::COMMANDS;
 use crate::server::url_with;
-use crate::support::{Bed, Ran, bare_command, check_numbered, json_lines, numbered_lines, run};
-
-/// Runs a command against `url`.
-fn run_at(url: &str, arguments: &[&str]) -> Ran {
-    let mut command = bare_command(arguments);
-    command.env("POSTHASTE_DATABASE_URL", url);
-    run(command, b"")
-}
+use crate::support::{Bed, Ran, bare_command, check_numbered, json_lines, numbered_lines, run, run_at};
 
 #[test]
 fn migrate_creates_the_tables_once() {

@@ -9,8 +9,8 @@ use std::thread;
 
 use serde_json::Value;
 
-use crate::http::{Asked, Http};
-use crate::support::Bed;
+use crate::http::Asked;
+use crate::support::{Bed, until_matches, until_some};
 
 /// The broker's response to a message whose payload is `bad`.
 #[derive(Debug, Clone, Copy)]
@@ -224,10 +224,10 @@ fn a_message_that_is_never_confirmed_blocks_no_other() {
     let asked = Asked::start(&bed, &["--to", &*url, "--publish-timeout", "500ms", "--max-attempts", "2"]);
     asked.until_unready("destination default");
     bed.enqueue(&good(60..90));
-    Asked::until_there_is("a confirmation of every good one", || {
+    until_some("a confirmation of every good one", || {
         (broker.confirmed.lock().unwrap().len() == 90).then_some(())
     });
-    Http::until(
+    until_matches(
         "settled",
         || bed.list(&["--state", "processed", "--limit", "1000"]).len(),
         |settled| *settled == 90,

@@ -3,7 +3,7 @@
 use serde_json::{Value, json};
 
 use crate::http::Asked;
-use crate::support::Bed;
+use crate::support::{Bed, until_some};
 
 const FILE: &str = r#"
 [destinations.audit]
@@ -74,7 +74,7 @@ pub(crate) fn relays_that_serve_different_destinations_share_the_lanes(bed: &Bed
         status["relays"].as_array().unwrap().iter().map(|relay| &relay["destinations"]).collect();
     assert!(served.contains(&&json!(["audit"])) && served.contains(&&json!(["rabbit"])), "{served:?}");
     // Each sweep counts unrouted messages again, so the count can be briefly wrong.
-    let text = Asked::until_there_is("the count", || {
+    let text = until_some("the count", || {
         let is_count = |line: &str| line.split_whitespace().take(2).eq(["unrouted", "1"]);
         Some(bed.ok(&["status"])).filter(|text| text.lines().any(is_count))
     });

@@ -1,7 +1,7 @@
 //! Helpers that create a database, run the binary on it, and wait for conditions.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fmt::Write as _;
+use std::fmt::{Debug, Write as _};
 use std::io::{BufRead, BufReader, Read, Write};
 use std::path::PathBuf;
 use std::process::{Child, ChildStderr, ChildStdout, Command, Output, Stdio};
@@ -15,6 +15,7 @@ use posthaste_postgres::{PostgresOptions, PostgresStore};
 use posthaste_sqlite::{SqliteOptions, SqliteStore};
 use serde_json::{Value, json};
 use tempfile::TempDir;
+use tokio::time::Instant;
 
 use crate::mysql_server::{Kind, OwnDatabase};
 use crate::server::Schema;
@@ -190,16 +191,43 @@ impl Bed {
 
     /// Polls `status` until it satisfies a predicate.
     pub(crate) fn wait_for_status(&self, what: &str, wished: impl Fn(&Value) -> bool) {
-        let mut status = Value::Null;
-        let began = tokio::time::Instant::now();
-        while began.elapsed() < Duration::from_mins(2) {
-            status = self.status();
-            if wished(&status) {
-                return;
-            }
-        }
-        panic!("the status never became {what}: {status}");
+        until_matches(what, || self.status(), wished);
     }
+}
+
+/// Polls until a value is accepted, and returns it. Panics with the last value after two minutes, which is ten times
+/// what any wait takes on an idle machine.
+pub(crate) fn until_matches<T: Debug>(
+    what: &str,
+    mut poll: impl FnMut() -> T,
+    mut accept: impl FnMut(&T) -> bool,
+) -> T {
+    let deadline = Instant::now() + Duration::from_mins(2);
+    loop {
+        let value = poll();
+        if accept(&value) {
+            return value;
+        }
+        assert!(Instant::now() < deadline, "timed out waiting for {what:?}; last value: {value:?}");
+        thread::park_timeout(Duration::from_millis(10));
+    }
+}
+
+/// Polls until a value exists, and returns it.
+pub(crate) fn until_some<T: Debug>(what: &str, poll: impl FnMut() -> Option<T>) -> T {
+    until_matches(what, poll, Option::is_some).unwrap()
+}
+
+/// Polls until a condition holds.
+pub(crate) fn until(what: &str, condition: impl FnMut() -> bool) {
+    until_matches(what, condition, |holds| *holds);
+}
+
+/// Runs a command against `url`.
+pub(crate) fn run_at(url: &str, arguments: &[&str]) -> Ran {
+    let mut command = bare_command(arguments);
+    command.env("POSTHASTE_DATABASE_URL", url);
+    run(command, b"")
 }
 
 /// The binary's command, without a database.

@@ -7,8 +7,7 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use serde_json::Value;
 
-use crate::http::Asked;
-use crate::support::{Bed, Running};
+use crate::support::{Bed, Running, until_some};
 
 pub(crate) struct Ui {
     process: Running,
@@ -41,7 +40,7 @@ impl Ui {
     }
 
     fn wait_for(&self, path: &str, wanted: impl Fn(&str) -> bool) {
-        Asked::until_there_is(path, || wanted(&self.send(&format!("GET {path}"), "")).then_some(()));
+        until_some(path, || wanted(&self.send(&format!("GET {path}"), "")).then_some(()));
     }
 }
 

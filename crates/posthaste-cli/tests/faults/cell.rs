@@ -5,9 +5,9 @@ use posthaste::failpoint as place;
 use posthaste_testkit::{InvariantChecker, Violations};
 
 use crate::producer::{Producer, messages};
-use crate::relays::{Process, Relays, until};
+use crate::relays::{Process, Relays};
 use crate::stores::{self, Database};
-use crate::support::Bed;
+use crate::support::{Bed, until};
 
 /// The maximum number of records that a relay buffers.
 const WINDOW: usize = 64;

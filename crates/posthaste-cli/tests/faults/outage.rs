@@ -8,9 +8,10 @@ use tokio::time::Instant;
 
 use crate::broker::Broker;
 use crate::producer::{Producer, messages};
-use crate::relays::{Process, Relays, pass, until};
+use crate::relays::{Process, Relays, pass};
 use crate::report;
 use crate::stores::{self, Database};
+use crate::support::until;
 
 const FAULTS: [(&str, Fault); 6] = [
     ("blackhole", Fault::Blackhole),

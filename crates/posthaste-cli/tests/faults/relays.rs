@@ -9,27 +9,11 @@ use posthaste::MessageId;
 use serde_json::Value;
 use tokio::time::Instant;
 
-use crate::support::Bed;
+use crate::support::{Bed, until, until_matches};
 
 /// The log messages of a relay that lost lanes.
 const LOST_LANES: [&str; 3] =
     ["publishing is suspended", "another relay took over lanes", "while records of it were in flight"];
-
-/// Asks until something is so. Nothing that is waited for takes a tenth of this time on a machine that is free.
-pub(crate) fn until(what: &str, is_so: impl FnMut() -> bool) {
-    assert!(becomes_so(is_so), "{what}: not in two minutes");
-}
-
-fn becomes_so(mut is_so: impl FnMut() -> bool) -> bool {
-    let deadline = Instant::now() + Duration::from_mins(2);
-    while !is_so() {
-        if Instant::now() > deadline {
-            return false;
-        }
-        std::thread::park_timeout(Duration::from_millis(5));
-    }
-    true
-}
 
 /// Sleeps. Only for durations under test, such as the length of an outage or a transaction.
 pub(crate) fn pass(time: Duration) {
@@ -77,8 +61,9 @@ impl<'a> Relays<'a> {
     }
 
     /// Like `until`, with the relays' log in the failure message.
-    pub(crate) fn until(&self, what: &str, is_so: impl FnMut() -> bool) {
-        assert!(becomes_so(is_so), "{what}: not in two minutes: {}", self.log());
+    pub(crate) fn until(&self, what: &str, mut condition: impl FnMut() -> bool) {
+        let log = std::fmt::from_fn(|f| f.write_str(&self.log()));
+        until_matches(what, || (condition(), &log), |(holds, _)| *holds);
     }
 
     /// Starts a relay with a failpoint, in the syntax of `posthaste::failpoint`.

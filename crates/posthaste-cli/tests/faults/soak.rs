@@ -12,9 +12,10 @@ use posthaste_testkit::InvariantChecker;
 use tokio::time::Instant;
 
 use crate::producer::{Ended, Producer};
-use crate::relays::{Process, Relays, pass, until};
+use crate::relays::{Process, Relays, pass};
 use crate::report;
 use crate::stores::{self, Database};
+use crate::support::until;
 
 const PRODUCERS: usize = 8;
 const KEYS: usize = 30;

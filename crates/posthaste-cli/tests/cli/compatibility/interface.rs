@@ -7,7 +7,7 @@ use serde_json::Value;
 
 use super::{Binary, CURRENT, recorded, releases};
 use crate::http::Asked;
-use crate::support::{Bed, json_lines, run};
+use crate::support::{Bed, json_lines, run, until_some};
 use crate::ui::Ui;
 
 /// The interface of a binary, one entry per line of `released/COMMIT/interface.txt`.
@@ -84,7 +84,7 @@ impl Interface {
         }
         relay.until_metric("posthaste_settled_total", 2.0);
         relay.until_metric("posthaste_messages{state=\"waiting\"}", 1.0);
-        let ready = Asked::until_there_is("readiness", || Some(relay.readiness()).filter(|it| it.0 == 200));
+        let ready = until_some("readiness", || Some(relay.readiness()).filter(|it| it.0 == 200));
         self.add_json("readyz", &ready.1);
         self.add_metrics(&relay.get("/metrics").1);
         let routes =

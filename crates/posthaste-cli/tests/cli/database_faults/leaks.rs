@@ -2,6 +2,7 @@
 
 use super::{Db, Engine};
 use crate::http::Asked;
+use crate::support::until_some;
 
 on_every_database!(no_server_error_shows_a_row);
 
@@ -72,7 +73,7 @@ fn no_server_error_shows_a_row(db: &Db) {
     for (fault, undo, cause) in faults(db.engine) {
         db.sql(&fault);
         let asked = Asked::start(db, &["--drain-timeout", "100ms", "-vv"]);
-        let body = Asked::until_there_is("a failed settle", || {
+        let body = until_some("a failed settle", || {
             Some(asked.get("/readyz").1).filter(|body| body.contains("settle failed"))
         });
         asked.relay.signal("TERM");

@@ -4,9 +4,8 @@ use std::process::{Child, Command, Stdio};
 
 use super::postgres_sql;
 use crate::cluster::Cluster;
-use crate::http::Asked;
 use crate::operations::doctor::doctor;
-use crate::support::Bed;
+use crate::support::{Bed, until_some};
 
 fn assert_warns(bed: &Bed, url: &str, sign: &str) {
     assert!(doctor(bed, &format!("--database-url {url}")).expect("single_writer", "warning").contains(sign));
@@ -41,7 +40,7 @@ fn a_mariadb_galera_node_is_a_warning() {
     ));
     let mut server = Server(command.stdout(Stdio::null()).spawn().unwrap());
     let url = format!("mysql://root@127.0.0.1:{port}/mysql");
-    Asked::until_there_is("a Galera node", || {
+    until_some("a Galera node", || {
         assert_eq!(server.0.try_wait().unwrap(), None, "the server has stopped");
         std::net::TcpStream::connect(("127.0.0.1", port)).ok()?;
         (bed.run(&["migrate", "--database-url", &url]).code == 0).then_some(())

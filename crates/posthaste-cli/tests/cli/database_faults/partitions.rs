@@ -4,8 +4,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 
 use super::{Db, Engine, block_on};
-use crate::http::Asked;
 use crate::server::server_url;
+use crate::support::until_some;
 
 fn check_concurrent_runs(engine: Engine) {
     let Some(db) = Db::new(engine, &["--partition", "month"]) else { return };
@@ -64,9 +64,9 @@ fn postgres_attaching_a_partition_fails_no_insert() {
     };
     let inserted = thread::scope(|scope| {
         let producer = scope.spawn(|| block_on(produce()));
-        Asked::until_there_is("a message", || db.list(&["--limit", "1"]).pop());
+        until_some("a message", || db.list(&["--limit", "1"]).pop());
         // A slow commit may postpone a change.
-        Asked::until_there_is("a complete run", || {
+        until_some("a complete run", || {
             (db.run(&["partitions", "--once", "--partition", "month"]).code == 0).then_some(())
         });
         done.store(true, Ordering::Relaxed);

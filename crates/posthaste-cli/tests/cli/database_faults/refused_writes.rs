@@ -3,7 +3,7 @@
 use super::{Db, Engine, postgres_sql, suggested_fix};
 use crate::cluster::Cluster;
 use crate::http::Asked;
-use crate::support::{Bed, json_lines};
+use crate::support::{Bed, json_lines, until, until_some};
 
 on_every_database!(a_refused_settle_fails_readiness_and_the_exit_code);
 
@@ -23,7 +23,7 @@ fn check_trigger(db: &Db, trigger: &str, reason: &str) {
     db.sql(trigger);
     let start_failing = || {
         let asked = Asked::start(db, &["--drain-timeout", "1s"]);
-        Asked::until_there_is("the reason in /readyz", || {
+        until_some("the reason in /readyz", || {
             let (status, body) = asked.get("/readyz");
             (status == 503 && body.contains(reason)).then_some(())
         });
@@ -44,7 +44,7 @@ fn check_trigger(db: &Db, trigger: &str, reason: &str) {
         "DROP TRIGGER refuse"
     });
     db.until_settled();
-    Asked::until_there_is("readiness", || (recovering.get("/readyz").0 == 200).then_some(()));
+    until("readiness", || recovering.get("/readyz").0 == 200);
 }
 
 fn a_refused_settle_fails_readiness_and_the_exit_code(db: &Db) {
@@ -82,7 +82,7 @@ fn postgres_names_the_fix_for_a_replica_identity_that_forbids_updates() {
     );
     let mut relay = bed.start(&["relay", "--to", "null", "--database-url", &url]);
     postgres_sql(&url, &suggested_fix(&relay.wait_for_log("cannot update table")).replace('\\', ""));
-    Asked::until_there_is("a processed message", || {
+    until_some("a processed message", || {
         json_lines(&bed.ok(&["list", "--json", "--state", "processed", "--database-url", &url])).pop()
     });
 }

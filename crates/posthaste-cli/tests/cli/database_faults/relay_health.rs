@@ -13,9 +13,8 @@ use posthaste_sqlite::{SqliteOptions, SqliteStore};
 use tokio::runtime::Runtime;
 
 use super::{Db, Engine};
-use crate::http::Asked;
 use crate::operations::doctor::{doctor, fix};
-use crate::support::numbered_lines;
+use crate::support::{numbered_lines, until_some};
 
 on_every_database!(
     a_store_notices_when_the_column_is_dropped_or_added,
@@ -158,7 +157,7 @@ fn only_the_key_of_a_refused_row_waits(db: &Db) {
         let mut relay = db.start(&["relay", "--to", "null"]);
         assert!(relay.wait_for_log("refuses to update this message's row").contains(&id));
         db.enqueue_one(&["--event-type", "later", "--aggregate", "t/2", "--payload", "0"]);
-        Asked::until_there_is("no other pending key", || {
+        until_some("no other pending key", || {
             let pending = db.list(&["--state", "pending"]);
             (pending.len() == 4 && pending.iter().all(|message| message["aggregate_id"] == "1")).then_some(())
         });

@@ -7,9 +7,8 @@ use mysql_async::prelude::Queryable;
 use super::doctor::{doctor, fix};
 use super::{enqueue, ok};
 use crate::database_faults::{Db, Engine};
-use crate::http::Asked;
 use crate::mysql_server::Kind;
-use crate::support::Bed;
+use crate::support::{Bed, until_some};
 
 fn databases(options: &[&str]) -> [Db; 2] {
     [Engine::MySql, Engine::MariaDb].map(|engine| Db::new(engine, options).unwrap())
@@ -65,7 +64,7 @@ fn an_open_transaction_is_a_warning() {
         let mut open =
             runtime.block_on(mysql_async::Conn::from_url(db.url() + "?prefer_socket=false")).unwrap();
         runtime.block_on(open.query_drop("START TRANSACTION WITH CONSISTENT SNAPSHOT")).unwrap();
-        Asked::until_there_is("an old transaction", || {
+        until_some("an old transaction", || {
             // InnoDB refreshes its list only after 100 ms without a reader.
             runtime.block_on(async { tokio::time::sleep(Duration::from_millis(250)).await });
             let report = doctor(&db, "--max-transaction-age 0");

@@ -4,8 +4,7 @@ use super::doctor::{doctor, fix};
 use super::{enqueue, ok};
 use crate::cluster::Cluster;
 use crate::database_faults::{Db, Engine, postgres_sql, suggested_fix};
-use crate::http::Asked;
-use crate::support::Bed;
+use crate::support::{Bed, until_some};
 
 fn database(options: &[&str]) -> Db {
     Db::new(Engine::Postgres, options).unwrap()
@@ -42,7 +41,7 @@ fn a_pooler_needs_a_direct_connection_for_wake_up() {
     let pooler = std::env::var("POSTHASTE_TEST_POSTGRES_POOLER").expect("the URL of a PgBouncer");
     let indirect = format!("--database-url {pooler} --table {}.outbox", db.schema().name);
     let until = |options: &str, severity| {
-        Asked::until_there_is(severity, || doctor(&db, options).find("wake_up", severity).cloned())
+        until_some(severity, || doctor(&db, options).find("wake_up", severity).cloned())
     };
     assert!(until(&indirect, "warning")["fix"].as_str().unwrap().contains("--listen-url"));
     until(&format!("{indirect} --listen-url {}", db.url()), "ok");
@@ -67,7 +66,7 @@ fn an_open_transaction_is_a_warning() {
         doctor(&db, "--max-transaction-age 0").expect("transactions", "warning").contains("has been open")
     );
     // Another test's session can briefly show a snapshot without a start time, which is reported as an unknown age.
-    Asked::until_there_is("a report without old transactions", || {
+    until_some("a report without old transactions", || {
         let report = doctor(&db, "--max-transaction-age 1000d");
         assert_eq!(report.find("transactions", "warning"), None);
         report.find("transactions", "ok").map(drop)
@@ -82,9 +81,7 @@ fn vacuum_prepared_transactions_and_read_only_servers_are_checked() {
     ok(&bed, &format!("migrate --database-url {url}"));
     let options = format!("--database-url {url} --max-transaction-age 0 --no-listen");
     // Statistics are updated asynchronously.
-    let until = |check, severity| {
-        Asked::until_there_is(check, || doctor(&bed, &options).find(check, severity).cloned())
-    };
+    let until = |check, severity| until_some(check, || doctor(&bed, &options).find(check, severity).cloned());
     for (check, damage) in [
         ("transactions", "BEGIN; PREPARE TRANSACTION 'forgotten'"),
         (
