@@ -9,6 +9,12 @@ mod scenarios;
 
 #[path = "../../../examples/drivers/tests/drivers/rusqlite.rs"]
 mod rusqlite;
+#[path = "../../../examples/drivers/tests/drivers/sea_orm.rs"]
 mod sea_orm;
+#[path = "../../../examples/drivers/tests/drivers/sqlx.rs"]
 mod sqlx;
 mod together;
+
+// The version-specific parts of `sqlx.rs`.
+use ::sqlx::raw_sql;
+use posthaste::sqlx_0_8 as sqlx_adapter;

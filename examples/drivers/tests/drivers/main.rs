@@ -13,4 +13,12 @@ mod mysql_async;
 mod rusqlite;
 mod sea_orm;
 mod sqlx;
+mod sqlx_begin;
 mod tokio_postgres;
+
+// The version-specific parts of `sqlx.rs`, which `compat/` also compiles with sqlx 0.8.
+use posthaste::sqlx_0_9 as sqlx_adapter;
+
+fn raw_sql(sql: &str) -> ::sqlx::RawSql {
+    ::sqlx::raw_sql(::sqlx::AssertSqlSafe(sql.to_owned()))
+}

@@ -2,12 +2,13 @@
 
 use ::sqlx::pool::PoolOptions;
 use ::sqlx::{Connection, Database as Sql, Executor, MySql, Pool, Postgres, Sqlite, Transaction};
-use posthaste::sqlx_0_9::{Backend, InTransaction};
 use posthaste::{ErrorKind, Message};
 use tokio::sync::OnceCell;
 
 use crate::database::Database;
+use crate::raw_sql;
 use crate::scenarios::{Driver, End, Op, Said, async_tests, poll_times, run_op, spoils_the_connection};
+use crate::sqlx_adapter::{Backend, InTransaction};
 
 struct Sqlx<DB: Sql>(OnceCell<Pool<DB>>);
 
@@ -17,7 +18,13 @@ impl<DB: Sql> Default for Sqlx<DB> {
     }
 }
 
-async_tests!(postgres, Sqlx::<Postgres>::default(), Kind::Postgres, a_conflict_is_detected_by_its_code);
+async_tests!(
+    postgres,
+    Sqlx::<Postgres>::default(),
+    Kind::Postgres,
+    a_batch_of_100_000_keeps_its_order,
+    a_conflict_is_detected_by_its_code
+);
 async_tests!(mysql, Sqlx::<MySql>::default(), Kind::MySql);
 async_tests!(sqlite, Sqlx::<Sqlite>::default(), Kind::Sqlite);
 
@@ -45,7 +52,7 @@ where
     }
 }
 
-async fn connect<DB: Sql>(url: &str) -> Pool<DB> {
+pub async fn connect<DB: Sql>(url: &str) -> Pool<DB> {
     PoolOptions::new().max_connections(1).connect(url).await.unwrap()
 }
 
@@ -59,15 +66,9 @@ where
         said.push(match op {
             Op::Order(id) => {
                 let sql = format!("INSERT INTO {} (id) VALUES ({id})", database.orders());
-                tx.execute(::sqlx::raw_sql(::sqlx::AssertSqlSafe(sql)))
-                    .await
-                    .map(|_| 0)
-                    .map_err(|_| ErrorKind::Database)
+                tx.execute(raw_sql(&sql)).await.map(|_| 0).map_err(|_| ErrorKind::Database)
             }
-            Op::Sql(sql) => {
-                let sql = ::sqlx::raw_sql(::sqlx::AssertSqlSafe(sql.clone()));
-                tx.fetch_all(sql).await.map(|_| 0).map_err(|_| ErrorKind::Database)
-            }
+            Op::Sql(sql) => tx.fetch_all(raw_sql(sql)).await.map(|_| 0).map_err(|_| ErrorKind::Database),
             Op::Elsewhere(what) => {
                 database.elsewhere(what).await;
                 Ok(0)
@@ -91,29 +92,6 @@ where
         });
     }
     said
-}
-
-/// sqlx up to 0.9.0 can return a connection to the pool inside an open transaction when `begin()` is cancelled. The
-/// next transaction on that connection must still commit and roll back correctly.
-#[tokio::test]
-async fn a_cancelled_begin_does_not_affect_the_next_transaction() {
-    let database = Database::new(crate::database::Kind::Postgres).await;
-    let pool = connect::<Postgres>(&database.url).await;
-    let mut polls = 0;
-    loop {
-        let finished = poll_times(pool.begin(), polls).await;
-        let mut tx = pool.begin().await.unwrap();
-        database.outbox.enqueue(&mut tx, &Message::new("lost")).await.unwrap();
-        tx.rollback().await.unwrap();
-        let mut tx = pool.begin().await.unwrap();
-        database.outbox.enqueue(&mut tx, &Message::new("kept")).await.unwrap();
-        tx.commit().await.unwrap();
-        polls += 1;
-        assert_eq!(database.committed().await.0, vec!["kept"; polls]);
-        if finished {
-            break;
-        }
-    }
 }
 
 #[tokio::test]
