@@ -19,18 +19,18 @@ impl Program {
     }
 
     #[allow(dead_code, reason = "not all of them read")]
-    pub fn types(&mut self, line: &str) {
+    pub fn write_line(&mut self, line: &str) {
         writeln!(self.child.stdin.as_mut().unwrap(), "{line}").unwrap();
     }
 
     /// Waits for a line with this prefix, and returns the rest of that line.
-    pub fn says(&mut self, start: &str) -> String {
+    pub fn wait_for_line(&mut self, start: &str) -> String {
         let found = self.lines.find_map(|line| line.unwrap().strip_prefix(start).map(str::to_owned));
         found.unwrap_or_else(|| panic!("it ended without saying {start:?}"))
     }
 
     /// Sends the signal, and asserts that the program exits successfully.
-    pub fn stops_by(mut self, signal: &str) {
+    pub fn stop_with(mut self, signal: &str) {
         // `wait` would close stdin.
         let _input = self.child.stdin.take();
         let process = self.child.id().to_string();

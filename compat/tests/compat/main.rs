@@ -1,9 +1,9 @@
 //! The scenarios of `examples/drivers`, with older driver versions.
 
+#[path = "../../../examples/drivers/tests/drivers/concurrent.rs"]
+mod concurrent;
 #[path = "../../../examples/drivers/tests/drivers/database.rs"]
 mod database;
-#[path = "../../../examples/drivers/tests/drivers/elsewhere.rs"]
-mod elsewhere;
 #[path = "../../../examples/drivers/tests/drivers/scenarios.rs"]
 mod scenarios;
 

@@ -89,10 +89,10 @@ async fn the_program_exits_cleanly_on_a_signal() {
     for (id, signal) in SIGNALS.into_iter().enumerate() {
         let mut command = Command::new(env!("CARGO_BIN_EXE_posthaste-example-axum-sqlx"));
         let mut program = Program::start(command.env("DATABASE_URL", &url).env("ADDRESS", "127.0.0.1:0"));
-        let port = program.says("listening on 127.0.0.1:").parse().unwrap();
+        let port = program.wait_for_line("listening on 127.0.0.1:").parse().unwrap();
         assert_eq!(post(port, &format!(r#"{{"id": {id}, "total": "1.00"}}"#)), "HTTP/1.1 201 Created");
-        program.says("order.created");
-        program.stops_by(signal);
+        program.wait_for_line("order.created");
+        program.stop_with(signal);
     }
     execute(&pool, format!("DROP DATABASE {name} WITH (FORCE)")).await;
 }

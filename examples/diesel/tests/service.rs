@@ -41,7 +41,7 @@ fn the_program_exits_cleanly_on_a_signal() {
     for signal in SIGNALS {
         let mut command = Command::new(env!("CARGO_BIN_EXE_posthaste-example-diesel"));
         let mut program = Program::start(command.arg(folder.path().join("shop.db")));
-        program.says("order.created");
-        program.stops_by(signal);
+        program.wait_for_line("order.created");
+        program.stop_with(signal);
     }
 }

@@ -29,8 +29,8 @@ fn the_program_exits_cleanly_on_a_signal() {
     for signal in SIGNALS {
         let mut command = Command::new(env!("CARGO_BIN_EXE_posthaste-example-rusqlite"));
         let mut program = Program::start(command.arg(folder.path().join("shop.db")));
-        program.types("12.50");
-        program.says("order.created");
-        program.stops_by(signal);
+        program.write_line("12.50");
+        program.wait_for_line("order.created");
+        program.stop_with(signal);
     }
 }

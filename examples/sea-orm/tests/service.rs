@@ -61,8 +61,8 @@ async fn the_program_exits_cleanly_on_a_signal() {
     for signal in SIGNALS {
         let mut command = Command::new(env!("CARGO_BIN_EXE_posthaste-example-sea-orm"));
         let mut program = Program::start(command.env("DATABASE_URL", &url));
-        program.says("order.created");
-        program.stops_by(signal);
+        program.wait_for_line("order.created");
+        program.stop_with(signal);
     }
     db.execute_unprepared(&format!("DROP DATABASE {name} WITH (FORCE)")).await.unwrap();
 }

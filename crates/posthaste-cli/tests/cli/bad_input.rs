@@ -1,66 +1,67 @@
 //! Invalid usage and input: exit code 2, a one-line error, and no changes.
 
-use crate::support::{Bed, bare_command, run};
+use crate::support::{Fixture, bare_command, run};
 
 /// Asserts exit code 2, an error that contains `parts`, and that the outbox stays empty.
-fn refused(arguments: &[&str], parts: &[&str]) {
-    let bed = Bed::new();
-    bed.run(arguments).failed_with(2, parts);
-    assert_eq!(bed.status()["ready"], 0);
+fn assert_refused(arguments: &[&str], parts: &[&str]) {
+    let fixture = Fixture::new();
+    fixture.run(arguments).failed_with(2, parts);
+    assert_eq!(fixture.status()["ready"], 0);
 }
 
 #[test]
 fn empty_or_overlong_names_are_refused() {
     let long = "x".repeat(129);
-    refused(&["enqueue", "--event-type", ""], &["event_type is empty"]);
-    refused(&["enqueue", "--event-type", &long], &["event_type has 129 characters"]);
+    assert_refused(&["enqueue", "--event-type", ""], &["event_type is empty"]);
+    assert_refused(&["enqueue", "--event-type", &long], &["event_type has 129 characters"]);
     let aggregate = format!("order/{long}");
-    refused(
+    assert_refused(
         &["enqueue", "--event-type", "e", "--aggregate", &aggregate],
         &["aggregate_id has 129 characters"],
     );
     let aggregate = format!("{long}/7");
-    refused(&["enqueue", "--event-type", "e", "--aggregate", &aggregate], &["aggregate_type has 129"]);
+    assert_refused(&["enqueue", "--event-type", "e", "--aggregate", &aggregate], &["aggregate_type has 129"]);
     let fits = "é".repeat(128);
-    Bed::new().ok(&["enqueue", "--event-type", &fits]);
+    Fixture::new().ok(&["enqueue", "--event-type", &fits]);
 }
 
 #[test]
 fn an_aggregate_without_a_type_or_id_is_refused() {
     for aggregate in ["7", "/7", "order/", "", "/"] {
-        refused(&["enqueue", "--event-type", "e", "--aggregate", aggregate], &["TYPE/ID"]);
+        assert_refused(&["enqueue", "--event-type", "e", "--aggregate", aggregate], &["TYPE/ID"]);
     }
-    let bed = Bed::new();
+    let fixture = Fixture::new();
     let line = "{\"event_type\":\"e\",\"aggregate_id\":\"7\"}\n";
-    bed.run_with_input(&["enqueue", "--ndjson", "-"], line)
+    fixture
+        .run_with_input(&["enqueue", "--ndjson", "-"], line)
         .failed_with(2, &["line 1: aggregate_id is set but aggregate_type is empty"]);
 }
 
 #[test]
 fn ids_other_than_uuid_v7_are_refused() {
-    refused(&["enqueue", "--event-type", "e", "--id", "7"], &["not a UUID"]);
+    assert_refused(&["enqueue", "--event-type", "e", "--id", "7"], &["not a UUID"]);
     let version_4 = "f47ac10b-58cc-4372-a567-0e02b2c3d479";
-    refused(&["enqueue", "--event-type", "e", "--id", version_4], &["version 7"]);
+    assert_refused(&["enqueue", "--event-type", "e", "--id", version_4], &["version 7"]);
     for command in ["show", "redrive", "discard"] {
-        refused(&[command, "7"], &["not a message id"]);
+        assert_refused(&[command, "7"], &["not a message id"]);
     }
 }
 
 #[test]
 fn invalid_json_is_refused_unless_validation_is_disabled() {
-    let bed = Bed::bare();
+    let fixture = Fixture::bare();
     let broken =
         ["enqueue", "--event-type", "e", "--content-type", "application/json", "--payload", "{\"a\":"];
     // No database exists yet, which shows that the payload is validated first.
-    bed.run(&broken).failed_with(2, &["not valid JSON"]);
-    bed.ok(&["migrate"]);
-    bed.ok(&[&broken[..], &["--no-validate-payload"]].concat());
-    assert_eq!(bed.drain()[0]["payload"], "{\"a\":");
+    fixture.run(&broken).failed_with(2, &["not valid JSON"]);
+    fixture.ok(&["migrate"]);
+    fixture.ok(&[&broken[..], &["--no-validate-payload"]].concat());
+    assert_eq!(fixture.drain()[0]["payload"], "{\"a\":");
 }
 
 #[test]
 fn headers_must_be_a_flat_object() {
-    let bed = Bed::new();
+    let fixture = Fixture::new();
     let cases = [
         (r#"{"a": 1}"#, "flat object of strings"),
         (r#"{"a": {"b": "c"}}"#, "flat object of strings"),
@@ -72,41 +73,44 @@ fn headers_must_be_a_flat_object() {
         (r#"{"": "x"}"#, "header name"),
     ];
     for (content, part) in cases {
-        let file = bed.file("headers.json", content);
-        bed.run(&["enqueue", "--event-type", "e", "--headers-file", &file]).failed_with(2, &[part]);
+        let file = fixture.file("headers.json", content);
+        fixture.run(&["enqueue", "--event-type", "e", "--headers-file", &file]).failed_with(2, &[part]);
     }
-    bed.run(&["enqueue", "--event-type", "e", "--headers-file", "nowhere.json"])
+    fixture
+        .run(&["enqueue", "--event-type", "e", "--headers-file", "nowhere.json"])
         .failed_with(2, &["nowhere.json cannot be read"]);
-    bed.run(&["enqueue", "--event-type", "e", "--header", "a"]).failed_with(2, &["NAME=VALUE"]);
-    bed.run(&["enqueue", "--event-type", "e", "--header", "a=1", "--header", "a=2"])
+    fixture.run(&["enqueue", "--event-type", "e", "--header", "a"]).failed_with(2, &["NAME=VALUE"]);
+    fixture
+        .run(&["enqueue", "--event-type", "e", "--header", "a=1", "--header", "a=2"])
         .failed_with(2, &["twice"]);
-    assert_eq!(bed.status()["ready"], 0);
-    bed.ok(&[
+    assert_eq!(fixture.status()["ready"], 0);
+    fixture.ok(&[
         "enqueue",
         "--event-type",
         "e",
         "--headers-file",
-        &bed.file("h", r#"{"": "x"}"#),
+        &fixture.file("h", r#"{"": "x"}"#),
         "--no-validate-headers",
     ]);
 }
 
 #[test]
 fn an_oversized_payload_is_refused() {
-    let bed = Bed::new();
+    let fixture = Fixture::new();
     let big = "x".repeat(1024 * 1024 + 1);
-    let file = bed.file("big", &big);
+    let file = fixture.file("big", &big);
     for source in [file.as_str(), "-"] {
         let arguments = ["enqueue", "--event-type", "e", "--payload-file", source];
-        bed.run_with_input(&arguments, &big).failed_with(2, &["max_payload_bytes", "hint: "]);
+        fixture.run_with_input(&arguments, &big).failed_with(2, &["max_payload_bytes", "hint: "]);
     }
-    bed.ok(&["enqueue", "--event-type", "e", "--payload-file", &file, "--max-payload-bytes", "2000000"]);
-    bed.run(&["enqueue", "--event-type", "e", "--payload", "abc", "--max-payload-bytes", "2"])
+    fixture.ok(&["enqueue", "--event-type", "e", "--payload-file", &file, "--max-payload-bytes", "2000000"]);
+    fixture
+        .run(&["enqueue", "--event-type", "e", "--payload", "abc", "--max-payload-bytes", "2"])
         .failed_with(2, &["payload has 3 bytes"]);
-    assert_eq!(bed.status()["ready"], 1);
+    assert_eq!(fixture.status()["ready"], 1);
 }
 
-pub(crate) fn an_invalid_line_is_reported_and_nothing_is_enqueued(bed: &Bed) {
+pub(crate) fn an_invalid_line_is_reported_and_nothing_is_enqueued(fixture: &Fixture) {
     let good = "{\"event_type\":\"e\"}\n";
     let bad = [
         "{",
@@ -125,28 +129,29 @@ pub(crate) fn an_invalid_line_is_reported_and_nothing_is_enqueued(bed: &Bed) {
     ];
     for line in bad {
         let input = format!("{}{line}\n{good}", good.repeat(6));
-        let ran = bed.run_with_input(&["enqueue", "--ndjson", "-"], &input);
-        ran.failed_with(2, &["line 7: "]);
-        let file = bed.file("messages.ndjson", &input);
-        bed.run(&["enqueue", "--ndjson", &file]).failed_with(2, &["line 7: "]);
+        let result = fixture.run_with_input(&["enqueue", "--ndjson", "-"], &input);
+        result.failed_with(2, &["line 7: "]);
+        let file = fixture.file("messages.ndjson", &input);
+        fixture.run(&["enqueue", "--ndjson", &file]).failed_with(2, &["line 7: "]);
     }
     let not_utf8 = [good.repeat(6).as_bytes(), b"{\"event_type\":\"\xff\"}\n"].concat();
-    bed.run_with_input(&["enqueue", "--ndjson", "-"], not_utf8).failed_with(2, &["line 7: "]);
-    assert_eq!(bed.status()["ready"], 0);
+    fixture.run_with_input(&["enqueue", "--ndjson", "-"], not_utf8).failed_with(2, &["line 7: "]);
+    assert_eq!(fixture.status()["ready"], 0);
 }
 
-pub(crate) fn a_duplicate_in_ndjson_is_named_and_nothing_is_enqueued(bed: &Bed) {
-    let id = bed.enqueue_one(&["--event-type", "e", "--idempotency-key", "k"]);
+pub(crate) fn a_duplicate_in_ndjson_is_named_and_nothing_is_enqueued(fixture: &Fixture) {
+    let id = fixture.enqueue_one(&["--event-type", "e", "--idempotency-key", "k"]);
     let lines = [
         r#"{"event_type":"e","idempotency_key":"k"}"#.to_owned(),
         format!(r#"{{"event_type":"e","id":"{id}"}}"#),
     ];
     for line in lines {
         let input = format!("{{\"event_type\":\"e\"}}\n\n{line}\n{{\"event_type\":\"e\"}}\n");
-        bed.run_with_input(&["enqueue", "--ndjson", "-"], input)
+        fixture
+            .run_with_input(&["enqueue", "--ndjson", "-"], input)
             .failed_with(1, &["line 3: ", "nothing was enqueued", "--skip-duplicates"]);
     }
-    assert_eq!(bed.status()["ready"], 1);
+    assert_eq!(fixture.status()["ready"], 1);
 }
 
 #[test]
@@ -176,7 +181,7 @@ fn out_of_range_durations_and_numbers_are_refused() {
         (&["demo", "--messages"], "number"),
         (&["demo", "--keys"], "number"),
     ];
-    let bed = Bed::new();
+    let fixture = Fixture::new();
     for (arguments, kind) in options {
         let (values, zero) = match kind {
             "duration" => (["0s", "-1s", "soon"], "greater than zero"),
@@ -184,19 +189,19 @@ fn out_of_range_durations_and_numbers_are_refused() {
             _ => (["0", "-1", "many"], "at least 1"),
         };
         for (value, part) in values.into_iter().zip([zero, "negative", "invalid value"]) {
-            bed.run(&[arguments, &[value]].concat()).failed_with(2, &[part]);
+            fixture.run(&[arguments, &[value]].concat()).failed_with(2, &[part]);
         }
     }
     for fail in ["-0.1", "1.1", "often"] {
-        bed.run(&["demo", "--fail", fail]).failed_with(2, &["from 0 (never) to 1 (always)"]);
+        fixture.run(&["demo", "--fail", fail]).failed_with(2, &["from 0 (never) to 1 (always)"]);
     }
 }
 
 #[test]
 fn conflicting_settings_are_refused() {
-    let bed = Bed::new();
-    bed.run(&["relay", "--drain", "--retry-base", "10s", "--retry-cap", "5s"]).failed_with(2, &["cap"]);
-    bed.run(&["relay", "--drain", "--retry-base", "-1s"]).failed_with(2, &["negative"]);
+    let fixture = Fixture::new();
+    fixture.run(&["relay", "--drain", "--retry-base", "10s", "--retry-cap", "5s"]).failed_with(2, &["cap"]);
+    fixture.run(&["relay", "--drain", "--retry-base", "-1s"]).failed_with(2, &["negative"]);
     let usage_errors: &[&[&str]] = &[
         &["relay", "--once", "--drain"],
         &["relay", "--drain", "--for", "1s"],
@@ -223,7 +228,7 @@ fn conflicting_settings_are_refused() {
         &["status", "--nonsense"],
     ];
     for arguments in usage_errors {
-        bed.run(arguments).failed_with(2, &[]);
+        fixture.run(arguments).failed_with(2, &[]);
     }
     assert_eq!(run(bare_command(&[]), b"").code, 2);
 }
@@ -254,9 +259,9 @@ fn invalid_urls_are_refused() {
 #[test]
 fn invalid_table_names_are_refused() {
     for table in ["", "sqlite_outbox", "a\nb", &"x".repeat(64)] {
-        let bed = Bed::bare();
+        let fixture = Fixture::bare();
         for command in ["migrate", "status"] {
-            assert_eq!(bed.run(&[command, "--table", table]).failed_with(2, &[]).code, 2);
+            assert_eq!(fixture.run(&[command, "--table", table]).failed_with(2, &[]).code, 2);
         }
     }
 }
@@ -281,31 +286,31 @@ fn a_password_is_never_printed() {
         &["status", "--nonsense"],
         &["status", "--help"],
     ];
-    let secretive = |ran: &crate::support::Ran| {
-        assert!(!ran.stdout.contains("s3cret") && !ran.stderr.contains("s3cret"), "{ran:?}");
+    let assert_redacted = |result: &crate::support::RunResult| {
+        assert!(!result.stdout.contains("s3cret") && !result.stderr.contains("s3cret"), "{result:?}");
     };
     for url in urls {
         for arguments in commands {
             let mut command = bare_command(arguments);
             command.env("POSTHASTE_DATABASE_URL", url);
-            let ran = run(command, b"");
-            secretive(&ran);
-            assert!(!ran.stderr.contains("warning"), "the environment is the right place: {ran:?}");
+            let result = run(command, b"");
+            assert_redacted(&result);
+            assert!(!result.stderr.contains("warning"), "the environment is the right place: {result:?}");
 
-            let ran = run(bare_command(&[arguments, &["--database-url", url][..]].concat()), b"");
-            secretive(&ran);
+            let result = run(bare_command(&[arguments, &["--database-url", url][..]].concat()), b"");
+            assert_redacted(&result);
         }
-        let ran = run(bare_command(&["--database-url", url, "status"]), b"");
-        assert!(ran.stderr.starts_with("warning: the password"), "{ran:?}");
-        let ran = run(bare_command(&["status", url]), b"");
-        assert_eq!(ran.code, 2);
-        secretive(&ran);
+        let result = run(bare_command(&["--database-url", url, "status"]), b"");
+        assert!(result.stderr.starts_with("warning: the password"), "{result:?}");
+        let result = run(bare_command(&["status", url]), b"");
+        assert_eq!(result.code, 2);
+        assert_redacted(&result);
     }
 }
 
 #[test]
 fn purging_dead_letters_without_include_dead_names_the_option() {
-    refused(&["purge", "--state", "dead"], &["--include-dead"]);
+    assert_refused(&["purge", "--state", "dead"], &["--include-dead"]);
 }
 
 #[test]

@@ -15,7 +15,7 @@ use serde_json::json;
 
 use crate::http::Http;
 use crate::node::Node;
-use crate::support::{Bed, until_some};
+use crate::support::{Fixture, until_some};
 
 const EXCHANGE: &str = "events";
 const QUEUE: &str = "consumer";
@@ -31,9 +31,9 @@ struct Daemon {
 }
 
 impl Daemon {
-    fn start(bed: &Bed, node: &Node, name: &str) -> Self {
-        let log = bed.path(name);
-        let mut command = bed.command(&["relay", "--http", "127.0.0.1:0", "--name", name]);
+    fn start(fixture: &Fixture, node: &Node, name: &str) -> Self {
+        let log = fixture.path(name);
+        let mut command = fixture.command(&["relay", "--http", "127.0.0.1:0", "--name", name]);
         for (option, value) in [
             ("--max-attempts", "5"),
             ("--max-in-flight", &*IN_FLIGHT.to_string()),
@@ -68,7 +68,7 @@ impl Drop for Daemon {
 
 /// Enqueues numbered messages and counts them.
 struct Producer<'a> {
-    bed: &'a Bed,
+    fixture: &'a Fixture,
     enqueued: usize,
 }
 
@@ -80,7 +80,7 @@ impl Producer<'_> {
                 .to_string()
                 + "\n"
         });
-        self.bed.enqueue(&lines.collect::<String>());
+        self.fixture.enqueue(&lines.collect::<String>());
         self.enqueued += count;
     }
 
@@ -90,7 +90,7 @@ impl Producer<'_> {
             daemon.http.until_metric(&format!("posthaste_messages{{state=\"{state}\"}}"), 0.0);
         }
         let all = self.enqueued as f64;
-        daemon.http.until_metric_is("all of it", "posthaste_settled_total", |value| value >= all);
+        daemon.http.until_metric_matches("all of it", "posthaste_settled_total", |value| value >= all);
         daemon.http.until_ready();
     }
 }
@@ -124,7 +124,7 @@ struct Consumer {
 impl Consumer {
     /// Empties the queue, and returns the number of duplicates.
     async fn take(&mut self, node: &Node) -> usize {
-        let (channel, mut repeats) = (connect(node).await, 0);
+        let (channel, mut duplicates) = (connect(node).await, 0);
         let options = BasicGetOptions { no_ack: true };
         while let Some(message) = channel.basic_get(QUEUE.into(), options).await.unwrap() {
             let properties = &message.delivery.properties;
@@ -132,7 +132,7 @@ impl Consumer {
             let attempt = headers["x-outbox-attempt"].as_long_long_int().unwrap();
             self.attempts = self.attempts.max(attempt);
             if !self.seen.insert(properties.message_id().as_ref().unwrap().to_string()) {
-                repeats += 1;
+                duplicates += 1;
                 continue;
             }
             let key = format!("{:?}", headers["x-outbox-aggregate-key"]);
@@ -141,7 +141,7 @@ impl Consumer {
             assert_eq!(number, *expected, "out of order: {key}");
             *expected += 1;
         }
-        repeats
+        duplicates
     }
 }
 
@@ -149,9 +149,9 @@ impl Consumer {
 async fn nothing_is_lost_when_the_broker_fails() {
     let mut node = Node::start("").await;
     declare(&connect(&node).await).await;
-    let bed = Bed::new();
-    let daemon = Daemon::start(&bed, &node, "relay");
-    let (mut producer, mut consumer) = (Producer { bed: &bed, enqueued: 0 }, Consumer::default());
+    let fixture = Fixture::new();
+    let daemon = Daemon::start(&fixture, &node, "relay");
+    let (mut producer, mut consumer) = (Producer { fixture: &fixture, enqueued: 0 }, Consumer::default());
     producer.enqueue(500);
     producer.until_done(&daemon);
 
@@ -162,19 +162,19 @@ async fn nothing_is_lost_when_the_broker_fails() {
     producer.enqueue(500);
     daemon.http.until_unready("destination default");
     let pauses = "posthaste_destination_pauses_total{destination=\"default\"}";
-    daemon.http.until_metric_is("eight attempts in vain", pauses, |value| value >= 8.0);
+    daemon.http.until_metric_matches("eight attempts in vain", pauses, |value| value >= 8.0);
     node.run().await;
     producer.until_done(&daemon);
-    let repeats = consumer.take(&node).await;
-    assert!(repeats <= IN_FLIGHT, "{repeats} repeats after a power cut");
+    let duplicates = consumer.take(&node).await;
+    assert!(duplicates <= IN_FLIGHT, "{duplicates} repeats after a power cut");
 
     // A graceful restart.
     producer.enqueue(500);
     node.stop().await;
     node.run().await;
     producer.until_done(&daemon);
-    let repeats = consumer.take(&node).await;
-    assert!(repeats <= IN_FLIGHT, "{repeats} repeats after a restart");
+    let duplicates = consumer.take(&node).await;
+    assert!(duplicates <= IN_FLIGHT, "{duplicates} repeats after a restart");
 
     // A memory alarm.
     node.ctl(&["set_vm_memory_high_watermark", "0"]).await;
@@ -182,8 +182,8 @@ async fn nothing_is_lost_when_the_broker_fails() {
     daemon.http.until_unready("blocked by the broker");
     node.ctl(&["set_vm_memory_high_watermark", "0.4"]).await;
     producer.until_done(&daemon);
-    let repeats = consumer.take(&node).await;
-    assert!(repeats <= IN_FLIGHT, "{repeats} repeats after an alarm");
+    let duplicates = consumer.take(&node).await;
+    assert!(duplicates <= IN_FLIGHT, "{duplicates} repeats after an alarm");
 
     // All connections are closed, repeatedly.
     for _ in 0..3 {
@@ -191,8 +191,8 @@ async fn nothing_is_lost_when_the_broker_fails() {
         node.ctl(&["close_all_connections", "by the test"]).await;
     }
     producer.until_done(&daemon);
-    let repeats = consumer.take(&node).await;
-    assert!(repeats <= 3 * IN_FLIGHT, "{repeats} repeats after three lost connections");
+    let duplicates = consumer.take(&node).await;
+    assert!(duplicates <= 3 * IN_FLIGHT, "{duplicates} repeats after three lost connections");
 
     // The exchange is deleted and declared again.
     let channel = connect(&node).await;
@@ -201,8 +201,8 @@ async fn nothing_is_lost_when_the_broker_fails() {
     daemon.http.until_unready("exchange missing");
     declare(&channel).await;
     producer.until_done(&daemon);
-    let repeats = consumer.take(&node).await;
-    assert!(repeats <= IN_FLIGHT, "{repeats} repeats after the exchange was missing");
+    let duplicates = consumer.take(&node).await;
+    assert!(duplicates <= IN_FLIGHT, "{duplicates} repeats after the exchange was missing");
 
     // No failure was attributed to a message, and the lease was never lost.
     assert_eq!((consumer.seen.len(), consumer.attempts), (producer.enqueued, 1));
@@ -216,77 +216,78 @@ async fn nothing_is_lost_when_the_broker_fails() {
 }
 
 /// The relays of one table, oldest first.
-struct Crowd<'a> {
-    bed: &'a Bed,
+struct Relays<'a> {
+    fixture: &'a Fixture,
     relays: VecDeque<Daemon>,
     started: usize,
 }
 
-impl Crowd<'_> {
+impl Relays<'_> {
     fn add(&mut self, node: &Node) {
         self.started += 1;
-        self.relays.push_back(Daemon::start(self.bed, node, &format!("relay {}", self.started)));
+        self.relays.push_back(Daemon::start(self.fixture, node, &format!("relay {}", self.started)));
     }
 
     /// Kills the oldest relay with SIGKILL, enqueues messages, and starts another relay.
-    fn change(&mut self, node: &Node, producer: &mut Producer<'_>) {
+    fn replace_oldest(&mut self, node: &Node, producer: &mut Producer<'_>) {
         drop(self.relays.pop_front());
         producer.enqueue(300);
         self.add(node);
     }
 
     /// Waits until any relay reports `reason`. Which one does depends on the assignment of keys.
-    fn until_unready(&self, why: &str) {
-        until_some(why, || {
-            let says_so = |relay: &Daemon| relay.http.readiness().1["reasons"].to_string().contains(why);
-            self.relays.iter().any(says_so).then_some(())
+    fn until_unready(&self, reason: &str) {
+        until_some(reason, || {
+            let has_reason =
+                |relay: &Daemon| relay.http.readiness().1["reasons"].to_string().contains(reason);
+            self.relays.iter().any(has_reason).then_some(())
         });
     }
 }
 
 #[test]
 fn nothing_is_lost_when_relays_are_replaced_during_broker_faults() {
-    let Some(bed) = Bed::on_postgres() else { return };
-    tokio::runtime::Runtime::new().unwrap().block_on(relays_and_broker_come_and_go(&bed));
+    let Some(fixture) = Fixture::on_postgres() else { return };
+    tokio::runtime::Runtime::new().unwrap().block_on(replace_relays_during_broker_faults(&fixture));
 }
 
-async fn relays_and_broker_come_and_go(bed: &Bed) {
+async fn replace_relays_during_broker_faults(fixture: &Fixture) {
     let mut node = Node::start("").await;
     declare(&connect(&node).await).await;
-    let (mut producer, mut consumer) = (Producer { bed, enqueued: 0 }, Consumer::default());
-    let mut crowd = Crowd { bed, relays: VecDeque::new(), started: 0 };
-    (0..3).for_each(|_| crowd.add(&node));
+    let (mut producer, mut consumer) = (Producer { fixture, enqueued: 0 }, Consumer::default());
+    let mut cluster = Relays { fixture, relays: VecDeque::new(), started: 0 };
+    (0..3).for_each(|_| cluster.add(&node));
     producer.enqueue(300);
 
     node.stop().await;
-    crowd.change(&node, &mut producer);
+    cluster.replace_oldest(&node, &mut producer);
     node.run().await;
 
     node.ctl(&["set_vm_memory_high_watermark", "0"]).await;
     producer.enqueue(300);
-    crowd.until_unready("blocked by the broker");
-    crowd.change(&node, &mut producer);
+    cluster.until_unready("blocked by the broker");
+    cluster.replace_oldest(&node, &mut producer);
     node.ctl(&["set_vm_memory_high_watermark", "0.4"]).await;
 
     producer.enqueue(300);
     node.ctl(&["close_all_connections", "by the test"]).await;
-    crowd.change(&node, &mut producer);
-    crowd.add(&node);
+    cluster.replace_oldest(&node, &mut producer);
+    cluster.add(&node);
 
     let channel = connect(&node).await;
     channel.exchange_delete(EXCHANGE.into(), ExchangeDeleteOptions::default()).await.unwrap();
     producer.enqueue(300);
-    crowd.until_unready("exchange missing");
-    crowd.change(&node, &mut producer);
+    cluster.until_unready("exchange missing");
+    cluster.replace_oldest(&node, &mut producer);
     declare(&channel).await;
 
-    bed.wait_for_status("done", |status| status["ready"] == 0 && status["waiting"] == 0);
-    assert_eq!(bed.status()["dead"], 0);
-    let repeats = consumer.take(&node).await;
+    fixture.wait_for_status("done", |status| status["ready"] == 0 && status["waiting"] == 0);
+    assert_eq!(fixture.status()["dead"], 0);
+    let duplicates = consumer.take(&node).await;
     assert_eq!(consumer.seen.len(), producer.enqueued, "messages were lost");
     // Each fault may duplicate what every relay had in flight, and each kill what that relay had buffered.
-    let (troubles, most_relays, kills) = (4, 4, 4);
-    let most = IN_FLIGHT * troubles * most_relays + WINDOW * kills;
-    assert!(repeats <= most, "{repeats} repeats");
-    crowd.relays.into_iter().for_each(Daemon::stop);
+    let (faults, max_relays, kills) = (4, 4, 4);
+    let max_duplicates = IN_FLIGHT * faults * max_relays + WINDOW * kills;
+    assert!(duplicates <= max_duplicates, "{duplicates} repeats");
+    cluster.relays.into_iter().for_each(Daemon::stop);
 }

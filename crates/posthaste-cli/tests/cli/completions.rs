@@ -2,7 +2,7 @@
 
 use std::process::Command;
 
-use crate::support::{Ran, bare_command, run};
+use crate::support::{RunResult, bare_command, run};
 
 fn script(shell: &str) -> String {
     run(bare_command(&["completions", shell]), b"").succeeded()
@@ -23,5 +23,5 @@ fn bash_completes_an_option() {
     let complete = r#"source "$0"; COMP_WORDS=(posthaste enqueue --sk); COMP_CWORD=2
         _posthaste posthaste --sk enqueue; echo "${COMPREPLY[@]}""#;
     let output = Command::new("bash").args(["-c", complete]).arg(file.path()).output().unwrap();
-    assert_eq!(Ran::of(output).succeeded(), "--skip-duplicates\n");
+    assert_eq!(RunResult::new(output).succeeded(), "--skip-duplicates\n");
 }

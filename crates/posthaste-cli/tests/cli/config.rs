@@ -2,12 +2,12 @@
 
 use std::process::Command;
 
-use crate::support::{Bed, Ran, run};
+use crate::support::{Fixture, RunResult, run};
 
 const SAMPLE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../posthaste.toml");
 
-fn check(bed: &Bed, file: &str, change: impl FnOnce(&mut Command)) -> Ran {
-    let mut command = bed.command(&["config", "check", "--config", file]);
+fn check(fixture: &Fixture, file: &str, change: impl FnOnce(&mut Command)) -> RunResult {
+    let mut command = fixture.command(&["config", "check", "--config", file]);
     command.env_remove("POSTHASTE_DATABASE_URL");
     change(&mut command);
     run(command, b"")
@@ -21,12 +21,12 @@ fn settings(text: &str) -> Vec<String> {
 
 #[test]
 fn the_sample_lists_every_key_with_its_default() {
-    let bed = Bed::bare();
+    let fixture = Fixture::bare();
     let sample = std::fs::read_to_string(SAMPLE).unwrap();
     // The sample sets only defaults, except for the database URL, which has none.
-    let set = settings(&check(&bed, SAMPLE, |_| {}).succeeded());
+    let set = settings(&check(&fixture, SAMPLE, |_| {}).succeeded());
     let mut defaults = settings(
-        &check(&bed, &bed.file("empty.toml", ""), |command| {
+        &check(&fixture, &fixture.file("empty.toml", ""), |command| {
             command.env("POSTHASTE_DATABASE_URL", "sqlite:outbox.db");
         })
         .succeeded(),
@@ -38,9 +38,9 @@ fn the_sample_lists_every_key_with_its_default() {
 
 #[test]
 fn the_command_line_overrides_the_environment_which_overrides_the_file() {
-    let bed = Bed::bare();
-    let file = bed.file("posthaste.toml", "[database]\nurl = \"sqlite:a.db\"\n[relay]\nlease = \"21s\"\nretry_base = \"22s\"\nmax_attempts = 23\n[log]\nformat = \"json\"\n");
-    let printed = check(&bed, &file, |command| {
+    let fixture = Fixture::bare();
+    let file = fixture.file("posthaste.toml", "[database]\nurl = \"sqlite:a.db\"\n[relay]\nlease = \"21s\"\nretry_base = \"22s\"\nmax_attempts = 23\n[log]\nformat = \"json\"\n");
+    let printed = check(&fixture, &file, |command| {
         command.env("POSTHASTE_LEASE", "31s").env("POSTHASTE_RETRY_BASE", "32s").args(["--lease", "41s"]);
     })
     .succeeded();
@@ -55,22 +55,22 @@ fn the_command_line_overrides_the_environment_which_overrides_the_file() {
         assert!(printed.lines().any(|printed| printed == line), "no {line} in {printed}");
     }
     // The output is itself a valid configuration.
-    let again = check(&bed, &bed.file("again.toml", &printed), |_| {}).succeeded();
+    let again = check(&fixture, &fixture.file("again.toml", &printed), |_| {}).succeeded();
     assert_eq!(settings(&again), settings(&printed));
 }
 
 #[test]
 fn no_secret_is_printed() {
-    let bed = Bed::bare();
-    let database = bed.file("database", "postgres://ann:s3cret@host/db\n");
+    let fixture = Fixture::bare();
+    let database = fixture.file("database", "postgres://ann:s3cret@host/db\n");
     let to = "amqp://bob:s3cret@rabbit/?exchange=events";
     let text = format!(
         "[database]\nurl_file = {database:?}\nlisten_url = \"postgres://ann:s3cret@host/db\"\n[relay]\nto = \"{to}\"\n"
     );
-    let file = bed.file("posthaste.toml", text);
-    let ran = check(&bed, &file, |_| {});
-    assert!(!ran.stderr.contains("s3cret"), "{}", ran.stderr);
-    let printed = ran.succeeded();
+    let file = fixture.file("posthaste.toml", text);
+    let result = check(&fixture, &file, |_| {});
+    assert!(!result.stderr.contains("s3cret"), "{}", result.stderr);
+    let printed = result.succeeded();
     assert!(!printed.contains("s3cret"), "{printed}");
     assert!(printed.contains("to = \"amqp://bob:***@rabbit/?exchange=events\"  # file"), "{printed}");
     assert!(printed.contains("url_file = "), "{printed}");
@@ -78,7 +78,7 @@ fn no_secret_is_printed() {
 
 #[test]
 fn errors_name_their_location_and_change_nothing() {
-    let bed = Bed::new();
+    let fixture = Fixture::new();
     let cases = [
         ("[relay]\nmax_atempts = 3\n", "posthaste.toml, line 2, column 1: there is no key relay.max_atempts"),
         ("[relay]\nmax_atempts = 3\n", "hint: the nearest key is relay.max_attempts"),
@@ -91,23 +91,23 @@ fn errors_name_their_location_and_change_nothing() {
         ("[relay]\nto_file = \"/nowhere/to\"\n", "relay.to_file: /nowhere/to cannot be read"),
         ("[relay]\nlease = \n", "line 2"),
     ];
-    for (text, said) in cases {
-        let file = bed.file("posthaste.toml", text);
+    for (text, expected) in cases {
+        let file = fixture.file("posthaste.toml", text);
         for command in [&["config", "check"][..], &["relay", "--drain"]] {
-            let ran = bed.run(&[command, &["--config", &file]].concat());
-            ran.failed_with(2, &[said]);
-            assert!(!ran.stderr.contains("s3cret"), "{}", ran.stderr);
+            let result = fixture.run(&[command, &["--config", &file]].concat());
+            result.failed_with(2, &[expected]);
+            assert!(!result.stderr.contains("s3cret"), "{}", result.stderr);
         }
     }
-    bed.run(&["status", "--config", "nowhere.toml"]).failed_with(2, &["nowhere.toml cannot be read"]);
+    fixture.run(&["status", "--config", "nowhere.toml"]).failed_with(2, &["nowhere.toml cannot be read"]);
 }
 
 #[test]
 fn an_unknown_variable_is_refused_with_the_nearest_name() {
-    let bed = Bed::new();
-    let file = bed.file("posthaste.toml", "[destinations.rabbit]\nto = \"null\"\n");
+    let fixture = Fixture::new();
+    let file = fixture.file("posthaste.toml", "[destinations.rabbit]\nto = \"null\"\n");
     let with = |arguments: &[&str], name: &str| {
-        let mut command = bed.command(arguments);
+        let mut command = fixture.command(arguments);
         command.env(name, "s3cret");
         run(command, b"")
     };
@@ -121,9 +121,9 @@ fn an_unknown_variable_is_refused_with_the_nearest_name() {
         ("POSTHASTE_DESTINATION_RABIT_TO", "the nearest variable is POSTHASTE_DESTINATION_RABBIT_TO"),
     ] {
         for command in [&relay[..], &["config", "check", "--config", &file]] {
-            let ran = with(command, name);
-            ran.failed_with(2, &[&format!("there is no variable {name}\n"), nearest]);
-            assert!(!ran.stderr.contains("s3cret"), "{}", ran.stderr);
+            let result = with(command, name);
+            result.failed_with(2, &[&format!("there is no variable {name}\n"), nearest]);
+            assert!(!result.stderr.contains("s3cret"), "{}", result.stderr);
         }
     }
     let destination = "POSTHASTE_DESTINATION_RABBIT_EXCHANGE";
@@ -146,69 +146,70 @@ fn an_unknown_variable_is_refused_with_the_nearest_name() {
 
 #[test]
 fn every_command_takes_its_database_from_the_file() {
-    let bed = Bed::new();
-    bed.enqueue_one(&["--event-type", "e"]);
-    let secret = bed.file("database-url", format!("{}\n", bed.url()));
-    let file = bed
+    let fixture = Fixture::new();
+    fixture.enqueue_one(&["--event-type", "e"]);
+    let secret = fixture.file("database-url", format!("{}\n", fixture.url()));
+    let file = fixture
         .file("posthaste.toml", format!("[database]\nurl_file = {secret:?}\n[relay]\nretain = \"delete\"\n"));
     let with_file = |arguments: &[&str]| {
-        let mut command = bed.command(arguments);
+        let mut command = fixture.command(arguments);
         command.env_remove("POSTHASTE_DATABASE_URL").env("POSTHASTE_CONFIG", &file);
         run(command, b"").succeeded()
     };
     assert!(with_file(&["status"]).contains("ready"));
     assert_eq!(with_file(&["relay", "--drain", "-q"]).lines().count(), 1);
-    assert!(bed.list(&[]).is_empty(), "the file's retention counts");
+    assert!(fixture.list(&[]).is_empty(), "the file's retention counts");
 }
 
 #[test]
 fn a_secret_overrides_its_file_only_from_a_higher_layer() {
-    let bed = Bed::new();
-    let file = bed.file("posthaste.toml", "[database]\nurl_file = \"/nowhere\"\n");
+    let fixture = Fixture::new();
+    let file = fixture.file("posthaste.toml", "[database]\nurl_file = \"/nowhere\"\n");
     // POSTHASTE_DATABASE_URL is set, so the missing file is not read.
-    bed.ok(&["status", "--config", &file]);
-    let mut command = bed.command(&["status"]);
+    fixture.ok(&["status", "--config", &file]);
+    let mut command = fixture.command(&["status"]);
     command.env("POSTHASTE_DATABASE_URL_FILE", "/nowhere");
     run(command, b"").failed_with(2, &["database.url and database.url_file are both given (environment)"]);
-    let empty = bed.file("empty", "\n");
-    bed.run(&["status", "--database-url-file", &empty]).failed_with(2, &["is empty"]);
+    let empty = fixture.file("empty", "\n");
+    fixture.run(&["status", "--database-url-file", &empty]).failed_with(2, &["is empty"]);
 }
 
 #[test]
 fn no_distant_name_is_suggested() {
-    let bed = Bed::new();
-    bed.drain();
+    let fixture = Fixture::new();
+    fixture.drain();
     let routes = "[destinations.rabbit]\nto = \"null\"\n[[routes]]\n";
     let check = |text: &str, options: &[&str]| {
-        bed.run(&[&["config", "check", "--config", &bed.file("posthaste.toml", text)], options].concat())
+        fixture
+            .run(&[&["config", "check", "--config", &fixture.file("posthaste.toml", text)], options].concat())
     };
-    let mut variable = bed.command(&["status"]);
+    let mut variable = fixture.command(&["status"]);
     variable.env("POSTHASTE_BANANA", "1");
-    for ran in [
+    for result in [
         check("[relay]\nbanana = 1\n", &[]),
         check("[destinations.a]\nto = \"null\"\nbanana = 1\n", &[]),
         check(&format!("{routes}to = \"banana\"\n"), &[]),
         check(&format!("{routes}to = \"rabbit\"\nbanana = \"x\"\n"), &[]),
         check(&format!("{routes}to = \"rabbit\"\n"), &["--serve", "banana"]),
-        bed.run(&["pause", "banana"]),
+        fixture.run(&["pause", "banana"]),
         run(variable, b""),
     ] {
-        ran.failed_with(2, &[]);
-        assert!(ran.stderr.to_lowercase().contains("banana"), "{ran:?}");
-        assert!(!ran.stderr.contains("nearest") && !ran.stderr.contains("closest"), "{ran:?}");
+        result.failed_with(2, &[]);
+        assert!(result.stderr.to_lowercase().contains("banana"), "{result:?}");
+        assert!(!result.stderr.contains("nearest") && !result.stderr.contains("closest"), "{result:?}");
     }
 }
 
 #[test]
 fn a_printed_configuration_sets_the_linger_only_if_it_was_set() {
-    let bed = Bed::bare();
+    let fixture = Fixture::bare();
     for (setting, line) in [
         ("", "# settle_linger = \"2ms\"  # default"),
         ("settle_linger = \"2ms\"", "settle_linger = \"2ms\"  # file"),
     ] {
-        let file =
-            bed.file("posthaste.toml", format!("[database]\nurl = \"sqlite:a.db\"\n[relay]\n{setting}\n"));
-        let printed = check(&bed, &file, |_| {}).succeeded();
+        let file = fixture
+            .file("posthaste.toml", format!("[database]\nurl = \"sqlite:a.db\"\n[relay]\n{setting}\n"));
+        let printed = check(&fixture, &file, |_| {}).succeeded();
         assert!(printed.lines().any(|printed| printed == line), "no {line} in {printed}");
     }
 }

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use tokio::net::{TcpListener, TcpStream};
 
-use crate::support::{Ran, bare_command, run};
+use crate::support::{RunResult, bare_command, run};
 
 /// A password that contains URL delimiters.
 const PASSWORD: &str = "s3c?r=t@x/y#z";
@@ -27,16 +27,16 @@ fn rows<const N: usize>(table: &str) -> impl Iterator<Item = [String; N]> {
 }
 
 /// `expected` is `ok` or a part of the error.
-fn assert_outcome(ran: &Ran, expected: &str, case: &str) {
-    assert_eq!(ran.code == 0, expected == "ok", "{case}: {ran:?}");
-    assert!(expected == "ok" || ran.stderr.contains(expected), "{case}: no {expected:?} in {ran:?}");
+fn assert_outcome(result: &RunResult, expected: &str, case: &str) {
+    assert_eq!(result.code == 0, expected == "ok", "{case}: {result:?}");
+    assert!(expected == "ok" || result.stderr.contains(expected), "{case}: no {expected:?} in {result:?}");
     for piece in ["s3c?", "s3c%", "y#z", "panicked"] {
-        assert!(!ran.stderr.contains(piece) && !ran.stdout.contains(piece), "{case}: {ran:?}");
+        assert!(!result.stderr.contains(piece) && !result.stdout.contains(piece), "{case}: {result:?}");
     }
 }
 
 /// Runs a command in `home`, with no other settings than `variables` (`A=1 B=2`).
-fn run_in(home: &std::path::Path, mut command: Command, url: &str, variables: &str) -> Ran {
+fn run_in(home: &std::path::Path, mut command: Command, url: &str, variables: &str) -> RunResult {
     command.env_clear().current_dir(home).env("HOME", home).env("PATH", std::env::var_os("PATH").unwrap());
     command.env("POSTHASTE_DATABASE_URL", url).env("PGCONNECT_TIMEOUT", "60");
     command.envs(variables.split_whitespace().map(|pair| pair.split_once('=').unwrap()));

@@ -1,15 +1,15 @@
 //! The relay is killed repeatedly: no message is lost, and each key stays in order.
 
-use crate::support::{Bed, check_numbered, json_lines, numbered_lines};
+use crate::support::{Fixture, check_numbered, json_lines, numbered_lines};
 
-pub(crate) fn kill_9_and_restart_loses_nothing(bed: &Bed) {
+pub(crate) fn kill_9_and_restart_loses_nothing(fixture: &Fixture) {
     const MESSAGES: usize = 3_000;
     const KILLS: usize = 6;
-    bed.enqueue(&numbered_lines(MESSAGES, 30));
+    fixture.enqueue(&numbered_lines(MESSAGES, 30));
     let mut published = Vec::new();
     let options = ["relay", "--lease", "1s", "--max-in-flight", "16", "--window-rows", "64"];
     for kill in 0..KILLS {
-        let mut relay = bed.start(&options);
+        let mut relay = fixture.start(&options);
         let mut text = String::new();
         for _ in 0..=(kill * 37 % 150) {
             text.push_str(&relay.line());
@@ -20,8 +20,8 @@ pub(crate) fn kill_9_and_restart_loses_nothing(bed: &Bed) {
         text.push_str(&rest);
         published.extend(json_lines(&text));
     }
-    published.extend(bed.drain());
+    published.extend(fixture.drain());
     check_numbered(&published, MESSAGES);
-    let status = bed.status();
+    let status = fixture.status();
     assert_eq!((&status["ready"], &status["dead"]), (&0.into(), &0.into()), "{status}");
 }

@@ -25,13 +25,13 @@ const KEYS: usize = 40;
 const STOCK: i32 = 12;
 
 /// The duration of a run. `POSTHASTE_TEST_CROWD_SECONDS` overrides it.
-fn length() -> Duration {
+fn run_duration() -> Duration {
     let seconds = std::env::var("POSTHASTE_TEST_CROWD_SECONDS").ok();
     Duration::from_secs(seconds.map_or(8, |text| text.parse().unwrap()))
 }
 
 /// The producers' shared state, which records transactions in the order in which they ended.
-struct Crowd {
+struct Workload {
     url: String,
     outbox: Outbox,
     checker: Mutex<InvariantChecker>,
@@ -59,7 +59,7 @@ enum End {
     Unknown,
 }
 
-impl Crowd {
+impl Workload {
     async fn produce(self: Arc<Self>, seed: u64) {
         let mut random = fastrand::Rng::with_seed(seed);
         let mut client = connect(&self.url).await;
@@ -68,15 +68,15 @@ impl Crowd {
             let _held = self.hold(&keys).await;
             let work = Work::random(&mut random, &keys);
             let end = self.transact(&mut client, &work).await;
-            let is_there = match end {
+            let is_committed = match end {
                 End::Committed => true,
                 End::RolledBack | End::Conflict => false,
                 End::Unknown => {
                     client = connect(&self.url).await;
-                    self.is_there(&mut client, &work.kept).await
+                    self.is_committed(&mut client, &work.kept).await
                 }
             };
-            self.note(&end, &work, is_there);
+            self.record(&end, &work, is_committed);
         }
     }
 
@@ -93,11 +93,11 @@ impl Crowd {
         held
     }
 
-    fn note(&self, end: &End, work: &Work, is_there: bool) {
+    fn record(&self, end: &End, work: &Work, is_committed: bool) {
         let mut checker = self.checker.lock().unwrap();
         work.undone.iter().for_each(|message| checker.rolled_back(message));
         for message in &work.kept {
-            if is_there {
+            if is_committed {
                 checker.committed(message);
             } else {
                 checker.rolled_back(message);
@@ -120,7 +120,7 @@ impl Crowd {
                 Ok(()) => End::RolledBack,
                 Err(_) => End::Unknown,
             },
-            Ok(()) => tx.commit().await.map_or_else(|error| ended_by(&error), |()| End::Committed),
+            Ok(()) => tx.commit().await.map_or_else(|error| classify(&error), |()| End::Committed),
             Err(end) => match (end, tx.rollback().await) {
                 (End::Conflict, Ok(())) => End::Conflict,
                 _ => End::Unknown,
@@ -139,19 +139,19 @@ impl Crowd {
         enqueued(self.outbox.enqueue(&mut *tx, first).await.map(|_| ()))?;
         for row in &work.stock {
             let update = "UPDATE stock SET n = n + 1 WHERE id = $1";
-            tx.execute(update, &[row]).await.map_err(|error| ended_by(&error))?;
-            tokio::time::sleep(work.takes / 2).await;
+            tx.execute(update, &[row]).await.map_err(|error| classify(&error))?;
+            tokio::time::sleep(work.duration / 2).await;
         }
         if !work.undone.is_empty() {
-            let savepoint = tx.savepoint("s").await.map_err(|error| ended_by(&error))?;
+            let savepoint = tx.savepoint("s").await.map_err(|error| classify(&error))?;
             enqueued(self.outbox.enqueue_all(&savepoint, &work.undone).await.map(|_| ()))?;
-            savepoint.rollback().await.map_err(|error| ended_by(&error))?;
+            savepoint.rollback().await.map_err(|error| classify(&error))?;
         }
         enqueued(self.outbox.enqueue_all(&mut *tx, rest).await.map(|_| ()))
     }
 
     /// Whether a transaction with an unknown outcome committed. Asserts that it was atomic.
-    async fn is_there(&self, client: &mut Client, messages: &[Message]) -> bool {
+    async fn is_committed(&self, client: &mut Client, messages: &[Message]) -> bool {
         let ids: Vec<_> = messages.iter().map(|message| *message.id().as_uuid()).collect();
         let sql = "SELECT count(*) FROM outbox WHERE id = ANY ($1)";
         let found: i64 = loop {
@@ -165,7 +165,7 @@ impl Crowd {
     }
 }
 
-fn ended_by(error: &tokio_postgres::Error) -> End {
+fn classify(error: &tokio_postgres::Error) -> End {
     match error.code().map(tokio_postgres::error::SqlState::code) {
         Some("40001" | "40P01") => End::Conflict,
         _ => End::Unknown,
@@ -180,7 +180,7 @@ struct Work {
     undone: Vec<Message>,
     /// Rows to update, in random order so that some transactions deadlock.
     stock: Vec<i32>,
-    takes: Duration,
+    duration: Duration,
     rolls_back: bool,
 }
 
@@ -200,15 +200,15 @@ impl Work {
             kept: repeated,
             undone,
             stock,
-            takes: Duration::from_millis(if random.u8(0..60) == 0 { 400 } else { random.u64(0..20) }),
+            duration: Duration::from_millis(if random.u8(0..60) == 0 { 400 } else { random.u64(0..20) }),
             rolls_back: random.u8(0..7) == 0,
         }
     }
 }
 
 /// A few distinct numbers below `max`, sorted.
-fn pick(random: &mut fastrand::Rng, most: usize, count: std::ops::Range<usize>) -> Vec<usize> {
-    let mut picked: Vec<_> = (0..random.usize(count)).map(|_| random.usize(0..most)).collect();
+fn pick(random: &mut fastrand::Rng, max: usize, count: std::ops::Range<usize>) -> Vec<usize> {
+    let mut picked: Vec<_> = (0..random.usize(count)).map(|_| random.usize(0..max)).collect();
     picked.sort_unstable();
     picked.dedup();
     picked
@@ -254,8 +254,8 @@ impl Relays {
         self.running.push(relay);
     }
 
-    fn end(&mut self, which: usize, signal: &str) {
-        let mut relay = self.running.swap_remove(which);
+    fn end(&mut self, index: usize, signal: &str) {
+        let mut relay = self.running.swap_remove(index);
         let id = relay.id().to_string();
         assert!(Command::new("kill").args(["-s", signal, &id]).status().unwrap().success());
         let status = relay.wait().unwrap();
@@ -279,13 +279,7 @@ impl Drop for Relays {
 }
 
 /// Starts, stops and kills relays, and restarts the server, until the deadline.
-fn coming_and_going(
-    runtime: &Runtime,
-    relays: &mut Relays,
-    cluster: &Cluster,
-    until: Instant,
-    with_kills: bool,
-) {
+fn churn(runtime: &Runtime, relays: &mut Relays, cluster: &Cluster, until: Instant, with_kills: bool) {
     let mut random = fastrand::Rng::with_seed(11);
     let mut round = 0;
     while Instant::now() < until {
@@ -309,7 +303,7 @@ fn coming_and_going(
     }
 }
 
-fn crowd(with_kills: bool) {
+fn run_workload(with_kills: bool) {
     let cluster = Cluster::start(&["max_connections=200"]);
     let url = cluster.url("postgres");
     let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build().unwrap();
@@ -323,8 +317,8 @@ fn crowd(with_kills: bool) {
     let stock = "CREATE TABLE stock (id int PRIMARY KEY, n int NOT NULL); \
                  INSERT INTO stock SELECT generate_series(1, 12), 0";
     runtime.block_on(async { connect(&url).await.batch_execute(stock).await.unwrap() });
-    let until = Instant::now() + length();
-    let crowd = Arc::new(Crowd {
+    let until = Instant::now() + run_duration();
+    let workload = Arc::new(Workload {
         outbox: Outbox::new("outbox").unwrap(),
         checker: Mutex::default(),
         keys: (0..KEYS).map(|_| Arc::default()).collect(),
@@ -333,10 +327,10 @@ fn crowd(with_kills: bool) {
         until,
     });
     let producers: Vec<_> =
-        (0..PRODUCERS as u64).map(|seed| runtime.spawn(crowd.clone().produce(seed))).collect();
+        (0..PRODUCERS as u64).map(|seed| runtime.spawn(workload.clone().produce(seed))).collect();
     relays.start();
     relays.start();
-    coming_and_going(&runtime, &mut relays, &cluster, until, with_kills);
+    churn(&runtime, &mut relays, &cluster, until, with_kills);
     runtime.block_on(async {
         for producer in producers {
             producer.await.unwrap();
@@ -347,21 +341,21 @@ fn crowd(with_kills: bool) {
     }
     let drained = relays.command(&["relay", "--drain", "-q"]).status().unwrap();
     assert!(drained.success());
-    check(&crowd, &file, with_kills);
+    check(&workload, &file, with_kills);
     let open = "SELECT count(*) FROM outbox WHERE status <> 1";
     let open: i64 =
         runtime.block_on(async { connect(&url).await.query_one(open, &[]).await.unwrap().get(0) });
     assert_eq!(open, 0);
 }
 
-fn check(crowd: &Crowd, file: &Path, with_kills: bool) {
-    let mut checker = crowd.checker.lock().unwrap();
+fn check(workload: &Workload, file: &Path, with_kills: bool) {
+    let mut checker = workload.checker.lock().unwrap();
     let lines = json_lines(&std::fs::read_to_string(file).unwrap());
     for line in &lines {
         let id = line["id"].as_str().unwrap().parse().unwrap();
         checker.published(MessageId::new(id).unwrap());
     }
-    let (counts, found) = (crowd.counts.lock().unwrap(), checker.check());
+    let (counts, found) = (workload.counts.lock().unwrap(), checker.check());
     eprintln!("{counts:?}; {} published, {} twice", lines.len(), found.duplicates.len());
     assert!(found.is_at_least_once(), "{found}");
     assert!(with_kills || found.is_exactly_once(), "nobody was killed: {found}");
@@ -370,10 +364,10 @@ fn check(crowd: &Crowd, file: &Path, with_kills: bool) {
 
 #[test]
 fn relays_that_start_and_stop_publish_each_message_once_and_in_order() {
-    crowd(false);
+    run_workload(false);
 }
 
 #[test]
 fn kills_and_server_restarts_lose_nothing_and_keep_the_order() {
-    crowd(true);
+    run_workload(true);
 }

@@ -36,7 +36,7 @@ use std::time::Duration;
 use serde_json::Value;
 
 use crate::mysql_server::Kind;
-use crate::support::{Bed, Running, isolated_command, run, until};
+use crate::support::{Fixture, Running, isolated_command, run, until};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Engine {
@@ -48,29 +48,29 @@ pub(crate) enum Engine {
 
 /// A migrated outbox that the test can reach with plain SQL.
 pub(crate) struct Db {
-    bed: Bed,
+    fixture: Fixture,
     engine: Engine,
 }
 
 impl std::ops::Deref for Db {
-    type Target = Bed;
+    type Target = Fixture;
 
-    fn deref(&self) -> &Bed {
-        &self.bed
+    fn deref(&self) -> &Fixture {
+        &self.fixture
     }
 }
 
 impl Db {
     /// On servers, creates more lanes than the default, so that a repair that assumes the default loses some.
     pub(crate) fn new(engine: Engine, options: &[&str]) -> Option<Self> {
-        let bed = match engine {
-            Engine::Sqlite => return Some(Self { bed: Bed::new(), engine }),
-            Engine::Postgres => Bed::bare_on_postgres()?,
-            Engine::MySql => Bed::bare_on_mysql(Kind::MySql),
-            Engine::MariaDb => Bed::bare_on_mysql(Kind::MariaDb),
+        let fixture = match engine {
+            Engine::Sqlite => return Some(Self { fixture: Fixture::new(), engine }),
+            Engine::Postgres => Fixture::bare_on_postgres()?,
+            Engine::MySql => Fixture::bare_on_mysql(Kind::MySql),
+            Engine::MariaDb => Fixture::bare_on_mysql(Kind::MariaDb),
         };
-        bed.ok(&[&["migrate", "--lanes", "70"], options].concat());
-        Some(Self { bed, engine })
+        fixture.ok(&[&["migrate", "--lanes", "70"], options].concat());
+        Some(Self { fixture, engine })
     }
 
     /// Runs statements in one session, with unqualified table names.
@@ -100,12 +100,12 @@ impl Db {
 }
 
 /// Pipes a script into the `mariadb` client, connected to a test's database.
-fn mysql_client(bed: &Bed, script: &str) -> String {
-    let opts = mysql_async::Opts::from_url(&bed.url()).unwrap();
+fn mysql_client(fixture: &Fixture, script: &str) -> String {
+    let opts = mysql_async::Opts::from_url(&fixture.url()).unwrap();
     let (host, port) = (format!("-h{}", opts.ip_or_hostname()), format!("-P{}", opts.tcp_port()));
     let user = format!("-u{}", opts.user().unwrap());
     let mut client =
-        isolated_command("mariadb", &["--no-defaults", "-N", &host, &port, &user, &bed.mysql().name]);
+        isolated_command("mariadb", &["--no-defaults", "-N", &host, &port, &user, &fixture.mysql().name]);
     client.envs(opts.pass().map(|password| ("MYSQL_PWD", password)));
     run(client, script.as_bytes()).succeeded()
 }

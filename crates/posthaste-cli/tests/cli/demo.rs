@@ -1,13 +1,13 @@
 //! `demo`.
 
-use crate::support::{Bed, Ran, bare_command, json_lines, run};
+use crate::support::{Fixture, RunResult, bare_command, json_lines, run};
 
-fn demo(arguments: &[&str]) -> Ran {
+fn demo(arguments: &[&str]) -> RunResult {
     run(bare_command(&[&["demo"], arguments].concat()), b"")
 }
 
 /// The number in the line that starts with `name`.
-fn figure(text: &str, name: &str) -> u64 {
+fn count_of(text: &str, name: &str) -> u64 {
     let line = text.lines().find_map(|line| line.trim_start().strip_prefix(name));
     let line = line.unwrap_or_else(|| panic!("no line {name:?} in {text}"));
     line.split_whitespace().next().unwrap().parse().unwrap()
@@ -16,11 +16,11 @@ fn figure(text: &str, name: &str) -> u64 {
 #[test]
 fn every_guarantee_holds() {
     let text = demo(&["--messages", "400", "--keys", "20"]).succeeded();
-    assert_eq!(figure(&text, "committed"), 400);
-    assert_eq!(figure(&text, "published") + figure(&text, "dead"), 400, "{text}");
-    assert!(figure(&text, "rolled back on purpose") > 0);
+    assert_eq!(count_of(&text, "committed"), 400);
+    assert_eq!(count_of(&text, "published") + count_of(&text, "dead"), 400, "{text}");
+    assert!(count_of(&text, "rolled back on purpose") > 0);
     for name in ["rolled back, but published", "lost", "duplicates", "order violations"] {
-        assert_eq!(figure(&text, name), 0, "{text}");
+        assert_eq!(count_of(&text, name), 0, "{text}");
     }
     assert!(text.contains("msgs/s") && text.contains("p50") && text.contains("p99"), "{text}");
     assert!(!text.contains("BROKEN"));
@@ -29,18 +29,18 @@ fn every_guarantee_holds() {
 #[test]
 fn extreme_settings_work() {
     let text = demo(&["--messages", "1", "--keys", "1", "--fail", "0"]).succeeded();
-    assert_eq!((figure(&text, "committed"), figure(&text, "retried")), (1, 0));
+    assert_eq!((count_of(&text, "committed"), count_of(&text, "retried")), (1, 0));
     let text = demo(&["--messages", "30", "--keys", "100", "--fail", "1"]).succeeded();
-    assert_eq!((figure(&text, "published"), figure(&text, "dead")), (0, 30), "{text}");
+    assert_eq!((count_of(&text, "published"), count_of(&text, "dead")), (0, 30), "{text}");
 }
 
 #[test]
 fn kept_dead_letters_can_be_redriven_with_the_printed_commands() {
-    let bed = Bed::bare();
+    let fixture = Fixture::bare();
     let mut command = bare_command(&["demo", "--messages", "60", "--keys", "10", "--fail", "0.5", "--keep"]);
-    command.env("TMPDIR", bed.path(""));
+    command.env("TMPDIR", fixture.path(""));
     let text = run(command, b"").succeeded();
-    let dead = figure(&text, "dead");
+    let dead = count_of(&text, "dead");
     assert!(dead > 0, "{text}");
     let path = text.lines().find_map(|line| line.strip_prefix("database: ")).unwrap();
     let url = format!("sqlite:{path}");
@@ -52,9 +52,9 @@ fn kept_dead_letters_can_be_redriven_with_the_printed_commands() {
 
 #[test]
 fn temporary_files_are_removed() {
-    let bed = Bed::bare();
+    let fixture = Fixture::bare();
     let mut command = bare_command(&["demo", "--messages", "20"]);
-    command.env("TMPDIR", bed.path(""));
+    command.env("TMPDIR", fixture.path(""));
     run(command, b"").succeeded();
-    assert_eq!(std::fs::read_dir(bed.path("")).unwrap().count(), 0);
+    assert_eq!(std::fs::read_dir(fixture.path("")).unwrap().count(), 0);
 }

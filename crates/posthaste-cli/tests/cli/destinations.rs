@@ -1,7 +1,7 @@
 //! Multiple destinations and routes: their configuration, and how a relay applies it.
 
-use crate::http::Asked;
-use crate::support::{Bed, json_lines, run, until_some};
+use crate::http::HttpRelay;
+use crate::support::{Fixture, json_lines, run, until_some};
 
 const FILE: &str = r#"
 [destinations.out]
@@ -24,25 +24,25 @@ to = "none"
 
 #[test]
 fn destinations_are_set_by_file_environment_and_command_line() {
-    let bed = Bed::new();
-    let file = bed.file("posthaste.toml", FILE);
+    let fixture = Fixture::new();
+    let file = fixture.file("posthaste.toml", FILE);
     let arguments = ["config", "check", "--config", &file, "--set", "destinations.none.retry_base=4s"];
-    let mut command = bed.command(&arguments);
+    let mut command = fixture.command(&arguments);
     command
         .env("POSTHASTE_DESTINATION_OUT_MAX_IN_FLIGHT", "8")
         .env("POSTHASTE_DESTINATION_NONE_RETRY_BASE", "3s");
     command.env("POSTHASTE_DESTINATION_NONE_RATE_LIMIT", "100");
     let printed = run(command, b"").succeeded();
-    let (_, outlets) = printed.split_once("\n[destinations.out]\n").unwrap();
+    let (_, destinations) = printed.split_once("\n[destinations.out]\n").unwrap();
     assert_eq!(
-        outlets,
+        destinations,
         "to = \"stdout\"  # file\nmax_in_flight = 8  # environment\n\n[destinations.none]\nto = \"null\"  # file\n\
          rate_limit = 100  # environment\nretry_base = \"4s\"  # command line\n\n[[routes]]\nevent_type = \"order.*\"\n\
          aggregate_type = \"shop\"\nto = \"out\"\n\n[[routes]]\nevent_type = \"mail.*\"\nto = \"none\"\n"
     );
     // Routes on the command line override those in the file.
     let routes = ["--route", "a.*@shop=out", "--route", "*=none"];
-    let printed = bed.ok(&[&["config", "check", "--config", &file][..], &routes].concat());
+    let printed = fixture.ok(&[&["config", "check", "--config", &file][..], &routes].concat());
     let (_, printed) = printed.split_once("[[routes]]").unwrap();
     assert_eq!(
         printed,
@@ -52,15 +52,15 @@ fn destinations_are_set_by_file_environment_and_command_line() {
 
 #[test]
 fn a_destination_secret_is_read_from_a_file_or_redacted() {
-    let bed = Bed::new();
-    let secret = bed.file("rabbit", "amqp://ann:s3cret@host/shop\n");
+    let fixture = Fixture::new();
+    let secret = fixture.file("rabbit", "amqp://ann:s3cret@host/shop\n");
     let text =
         format!("[destinations.rabbit]\nto_file = {secret:?}\nexchange = \"events\"\nmandatory = false\n");
-    let file = bed.file("posthaste.toml", &text);
-    let printed = bed.ok(&["config", "check", "--config", &file]);
+    let file = fixture.file("posthaste.toml", &text);
+    let printed = fixture.ok(&["config", "check", "--config", &file]);
     assert!(printed.contains("exchange = \"events\"") && printed.contains("mandatory = false"), "{printed}");
     assert!(!printed.contains("s3cret"), "{printed}");
-    let mut command = bed.command(&["config", "check", "--config", &file]);
+    let mut command = fixture.command(&["config", "check", "--config", &file]);
     command.env("POSTHASTE_DESTINATION_RABBIT_TO", "amqp://ann:s3cret@other/");
     let printed = run(command, b"").succeeded();
     assert!(printed.contains("to = \"amqp://ann:***@other/\"  # environment"), "{printed}");
@@ -68,7 +68,7 @@ fn a_destination_secret_is_read_from_a_file_or_redacted() {
 
 #[test]
 fn invalid_destinations_and_routes_are_refused() {
-    let bed = Bed::new();
+    let fixture = Fixture::new();
     let cases = [
         (
             "[destinations.a]\nto = \"null\"\nexchagne = \"x\"\n",
@@ -103,67 +103,68 @@ fn invalid_destinations_and_routes_are_refused() {
         ("[relay]\nserve = [\"b\"]\n[destinations.a]\nto = \"null\"\n", "relay.serve names b"),
         ("[destinations.a]\nto = \"null\"\nretry_cap = \"1ms\"\n", "the backoff cap is below the base delay"),
     ];
-    for (text, said) in cases {
-        let file = bed.file("posthaste.toml", text);
+    for (text, expected) in cases {
+        let file = fixture.file("posthaste.toml", text);
         for command in [&["config", "check"][..], &["relay", "--drain"]] {
-            bed.run(&[command, &["--config", &file]].concat()).failed_with(2, &[said]);
+            fixture.run(&[command, &["--config", &file]].concat()).failed_with(2, &[expected]);
         }
     }
-    for (set, said) in [
+    for (set, expected) in [
         ("lease=5s", "written destinations.NAME.KEY=VALUE"),
         ("destinations.a.exchagne=x", "the nearest key is destinations.a.exchange"),
         ("destinations.a.rate_limit=0", "destinations.a.rate_limit: must be at least 1"),
     ] {
-        bed.run(&["relay", "--drain", "--set", "destinations.a.to=null", "--set", set])
-            .failed_with(2, &[said]);
+        fixture
+            .run(&["relay", "--drain", "--set", "destinations.a.to=null", "--set", set])
+            .failed_with(2, &[expected]);
     }
-    bed.run(&["relay", "--drain", "--route", "x"]).failed_with(2, &["--route is written"]);
+    fixture.run(&["relay", "--drain", "--route", "x"]).failed_with(2, &["--route is written"]);
 }
 
 #[test]
 fn messages_follow_their_routes_and_unrouted_ones_stay_pending() {
-    let bed = Bed::new();
+    let fixture = Fixture::new();
     for (event_type, aggregate) in
         [("order.a", "shop/1"), ("order.b", "bar/1"), ("mail.a", "shop/2"), ("mail.b", "x/1")]
     {
-        bed.enqueue_one(&["--event-type", event_type, "--aggregate", aggregate]);
+        fixture.enqueue_one(&["--event-type", event_type, "--aggregate", aggregate]);
     }
-    let file = bed.file("posthaste.toml", FILE);
+    let file = fixture.file("posthaste.toml", FILE);
     let options =
         ["relay", "--config", &file, "--http", "127.0.0.1:0", "--idle-poll", "20ms", "--count-every", "20ms"];
-    let mut asked = Asked::of(bed.start(&options));
+    let mut relay = HttpRelay::new(fixture.start(&options));
     let published = |destination: &str, event_type: &str| {
         format!("posthaste_published_total{{destination=\"{destination}\",event_type=\"{event_type}\"}}")
     };
-    asked.until_metric(&published("out", "order.a"), 1.0);
-    asked.until_metric(&published("none", "mail.a"), 1.0);
-    asked.until_metric(&published("none", "mail.b"), 1.0);
-    asked.until_metric("posthaste_unrouted", 1.0);
-    asked.until_ready();
-    let readiness = until_some("the count", || Some(asked.readiness().1).filter(|it| it["unrouted"] == 1));
+    relay.until_metric(&published("out", "order.a"), 1.0);
+    relay.until_metric(&published("none", "mail.a"), 1.0);
+    relay.until_metric(&published("none", "mail.b"), 1.0);
+    relay.until_metric("posthaste_unrouted", 1.0);
+    relay.until_ready();
+    let readiness = until_some("the count", || Some(relay.readiness().1).filter(|it| it["unrouted"] == 1));
     assert_eq!(readiness["destinations"][1]["name"], "none", "{readiness}");
-    let line: serde_json::Value = serde_json::from_str(&asked.relay.line()).unwrap();
+    let line: serde_json::Value = serde_json::from_str(&relay.process.line()).unwrap();
     assert_eq!(line["event_type"], "order.a");
-    asked.relay.signal("TERM");
-    assert_eq!(asked.relay.end().0, Some(0));
-    let left = bed.list(&["--state", "ready"]);
+    relay.process.signal("TERM");
+    assert_eq!(relay.process.end().0, Some(0));
+    let left = fixture.list(&["--state", "ready"]);
     assert_eq!((left.len(), &left[0]["event_type"], &left[0]["attempts"]), (1, &"order.b".into(), &0.into()));
     // The message is published once a relay has a route for it.
     let route = ["relay", "--drain", "-q", "--config", &file, "--route", "mail.*=none", "--route", "*=out"];
-    assert_eq!(json_lines(&bed.ok(&route))[0]["event_type"], "order.b");
+    assert_eq!(json_lines(&fixture.ok(&route))[0]["event_type"], "order.b");
 }
 
 #[test]
 fn a_relay_serves_only_the_selected_destinations() {
-    let bed = Bed::new();
+    let fixture = Fixture::new();
     for event_type in ["order.a", "mail.a"] {
-        bed.enqueue_one(&["--event-type", event_type, "--aggregate", "shop/1"]);
-        bed.enqueue_one(&["--event-type", event_type, "--aggregate", "shop/2"]);
+        fixture.enqueue_one(&["--event-type", event_type, "--aggregate", "shop/1"]);
+        fixture.enqueue_one(&["--event-type", event_type, "--aggregate", "shop/2"]);
     }
-    let file = bed.file("posthaste.toml", FILE);
+    let file = fixture.file("posthaste.toml", FILE);
     let serve = |name: &str| {
-        let bed = &bed;
-        let asked = Asked::of(bed.start(&[
+        let fixture = &fixture;
+        let relay = HttpRelay::new(fixture.start(&[
             "relay",
             "--config",
             &file,
@@ -174,19 +175,19 @@ fn a_relay_serves_only_the_selected_destinations() {
             "--idle-poll",
             "20ms",
         ]));
-        asked.until_metric(
+        relay.until_metric(
             &format!(
                 "posthaste_published_total{{destination=\"{name}\",event_type=\"{}\"}}",
                 if name == "out" { "order.a" } else { "mail.a" }
             ),
             2.0,
         );
-        assert_eq!(asked.readiness().1["destinations"].as_array().unwrap().len(), 1);
-        asked.relay.signal("TERM");
-        assert_eq!(asked.relay.end().0, Some(0));
+        assert_eq!(relay.readiness().1["destinations"].as_array().unwrap().len(), 1);
+        relay.process.signal("TERM");
+        assert_eq!(relay.process.end().0, Some(0));
     };
     serve("out");
-    assert_eq!(bed.list(&["--state", "ready"]).len(), 2);
+    assert_eq!(fixture.list(&["--state", "ready"]).len(), 2);
     serve("none");
-    assert!(bed.list(&["--state", "ready"]).is_empty());
+    assert!(fixture.list(&["--state", "ready"]).is_empty());
 }

@@ -2,10 +2,10 @@
 
 use serde_json::{Value, json};
 
-use crate::support::{Bed, json_lines};
+use crate::support::{Fixture, json_lines};
 
-pub(crate) fn every_message_field_round_trips(bed: &Bed) {
-    let id = bed.enqueue_one(&[
+pub(crate) fn every_message_field_round_trips(fixture: &Fixture) {
+    let id = fixture.enqueue_one(&[
         "--event-type",
         "order.created",
         "--aggregate",
@@ -21,7 +21,7 @@ pub(crate) fn every_message_field_round_trips(bed: &Bed) {
         "--idempotency-key",
         "key-1",
     ]);
-    let mut lines = bed.drain();
+    let mut lines = fixture.drain();
     let enqueued_at = lines[0]["enqueued_at"].take();
     assert_eq!(
         lines,
@@ -42,9 +42,9 @@ pub(crate) fn every_message_field_round_trips(bed: &Bed) {
     assert_eq!((enqueued_at.len(), &enqueued_at[23..]), (24, "Z"), "{enqueued_at}");
 }
 
-pub(crate) fn absent_fields_are_null_and_a_tombstone_has_no_payload(bed: &Bed) {
-    let id = bed.enqueue_one(&["--event-type", "user.deleted"]);
-    let mut lines = bed.drain();
+pub(crate) fn absent_fields_are_null_and_a_tombstone_has_no_payload(fixture: &Fixture) {
+    let id = fixture.enqueue_one(&["--event-type", "user.deleted"]);
+    let mut lines = fixture.drain();
     lines[0]["enqueued_at"].take();
     assert_eq!(
         lines,
@@ -62,44 +62,45 @@ pub(crate) fn absent_fields_are_null_and_a_tombstone_has_no_payload(bed: &Bed) {
     );
 }
 
-pub(crate) fn an_empty_payload_is_not_a_tombstone(bed: &Bed) {
-    bed.enqueue_one(&["--event-type", "e", "--payload", ""]);
-    assert_eq!(bed.drain()[0]["payload"], "");
+pub(crate) fn an_empty_payload_is_not_a_tombstone(fixture: &Fixture) {
+    fixture.enqueue_one(&["--event-type", "e", "--payload", ""]);
+    assert_eq!(fixture.drain()[0]["payload"], "");
 }
 
-pub(crate) fn payloads_are_read_from_files_and_stdin_byte_for_byte(bed: &Bed) {
-    let file = bed.file("payload.bin", b"\xff\x00\r\n");
-    bed.enqueue_one(&["--event-type", "file", "--payload-file", &file]);
-    bed.run_with_input(&["enqueue", "--event-type", "stdin", "--payload-file", "-"], "a\n\u{2028}é\0")
+pub(crate) fn payloads_are_read_from_files_and_stdin_byte_for_byte(fixture: &Fixture) {
+    let file = fixture.file("payload.bin", b"\xff\x00\r\n");
+    fixture.enqueue_one(&["--event-type", "file", "--payload-file", &file]);
+    fixture
+        .run_with_input(&["enqueue", "--event-type", "stdin", "--payload-file", "-"], "a\n\u{2028}é\0")
         .succeeded();
-    let lines = bed.drain_by_event_type();
+    let lines = fixture.drain_by_event_type();
     assert_eq!(lines[0]["payload_base64"], "/wANCg==");
     assert_eq!(lines[0].get("payload"), None);
     assert_eq!(lines[1]["payload"], "a\n\u{2028}é\0");
 }
 
-pub(crate) fn headers_are_read_from_a_file(bed: &Bed) {
-    let file = bed.file("headers.json", r#"{"a": "1", "b": ""}"#);
-    bed.enqueue_one(&["--event-type", "e", "--headers-file", &file, "--header", "c=3"]);
-    assert_eq!(bed.drain()[0]["headers"], json!({ "a": "1", "b": "", "c": "3" }));
+pub(crate) fn headers_are_read_from_a_file(fixture: &Fixture) {
+    let file = fixture.file("headers.json", r#"{"a": "1", "b": ""}"#);
+    fixture.enqueue_one(&["--event-type", "e", "--headers-file", &file, "--header", "c=3"]);
+    assert_eq!(fixture.drain()[0]["headers"], json!({ "a": "1", "b": "", "c": "3" }));
 }
 
-pub(crate) fn a_duplicate_explicit_id_is_refused(bed: &Bed) {
+pub(crate) fn a_duplicate_explicit_id_is_refused(fixture: &Fixture) {
     let id = "01890a5d-ac96-774b-bcce-b302099a8057";
-    assert_eq!(bed.enqueue_one(&["--event-type", "e", "--id", id]), id);
-    bed.run(&["enqueue", "--event-type", "e", "--id", id]).failed_with(1, &[id]);
-    assert_eq!(bed.drain().len(), 1);
+    assert_eq!(fixture.enqueue_one(&["--event-type", "e", "--id", id]), id);
+    fixture.run(&["enqueue", "--event-type", "e", "--id", id]).failed_with(1, &[id]);
+    assert_eq!(fixture.drain().len(), 1);
 }
 
-pub(crate) fn a_duplicate_idempotency_key_is_refused(bed: &Bed) {
+pub(crate) fn a_duplicate_idempotency_key_is_refused(fixture: &Fixture) {
     let first = ["enqueue", "--event-type", "e", "--idempotency-key", "k"];
-    bed.ok(&first);
-    bed.run(&first).failed_with(1, &["hint: the message was enqueued before"]);
-    assert_eq!(bed.drain().len(), 1);
+    fixture.ok(&first);
+    fixture.run(&first).failed_with(1, &["hint: the message was enqueued before"]);
+    assert_eq!(fixture.drain().len(), 1);
 }
 
-pub(crate) fn duplicates_can_be_skipped(bed: &Bed) {
-    let id = bed.enqueue_one(&["--event-type", "a", "--idempotency-key", "old"]);
+pub(crate) fn duplicates_can_be_skipped(fixture: &Fixture) {
+    let id = fixture.enqueue_one(&["--event-type", "a", "--idempotency-key", "old"]);
     let lines = [
         json!({ "event_type": "b", "idempotency_key": "new" }),
         json!({ "event_type": "key in the table", "idempotency_key": "old" }),
@@ -109,53 +110,57 @@ pub(crate) fn duplicates_can_be_skipped(bed: &Bed) {
     ];
     let input = lines.map(|line| line.to_string()).join("\n");
     for (enqueued, skipped) in [("2\n", "skipped 3 duplicates"), ("0\n", "skipped 5 duplicates")] {
-        let ran = bed.run_with_input(&["enqueue", "--ndjson", "-", "--skip-duplicates"], &input);
-        assert!(ran.stderr.contains(skipped), "{ran:?}");
-        assert_eq!(ran.succeeded(), enqueued);
+        let result = fixture.run_with_input(&["enqueue", "--ndjson", "-", "--skip-duplicates"], &input);
+        assert!(result.stderr.contains(skipped), "{result:?}");
+        assert_eq!(result.succeeded(), enqueued);
     }
-    assert_eq!(bed.enqueue_one(&["--event-type", "d", "--idempotency-key", "old", "--skip-duplicates"]), "");
-    let stored: Vec<_> = bed.list(&[]).iter().map(|line| line["event_type"].clone()).collect();
+    assert_eq!(
+        fixture.enqueue_one(&["--event-type", "d", "--idempotency-key", "old", "--skip-duplicates"]),
+        ""
+    );
+    let stored: Vec<_> = fixture.list(&[]).iter().map(|line| line["event_type"].clone()).collect();
     assert_eq!(stored, ["a", "b", "c"]);
 }
 
 #[test]
 fn ndjson_accepts_integer_ids_and_a_zero_delay() {
-    let bed = Bed::new();
+    let fixture = Fixture::new();
     let ids = ["7", "-7", "123456789012345678901234567890"];
     for (id, delay) in ids.into_iter().zip(["0", "0.0", r#""0s""#]) {
-        bed.enqueue(&format!(
+        fixture.enqueue(&format!(
             r#"{{"event_type":"e","aggregate_type":"t","aggregate_id": {id} ,"idempotency_key":{id},"delay":{delay}}}"#
         ));
     }
     let ready: Vec<_> =
-        bed.list(&["--state", "ready"]).iter().map(|line| line["aggregate_id"].clone()).collect();
+        fixture.list(&["--state", "ready"]).iter().map(|line| line["aggregate_id"].clone()).collect();
     assert_eq!(ready, ids);
 }
 
 #[test]
 fn an_ndjson_error_names_its_field() {
-    let bed = Bed::new();
+    let fixture = Fixture::new();
     let fields = "event_type aggregate_type aggregate_id payload payload_base64 content_type headers idempotency_key delay id";
     for field in fields.split(' ') {
         for value in [json!(true), json!(-1.5)] {
             let mut line = json!({ "event_type": "e" });
             line[field] = value;
-            bed.run_with_input(&["enqueue", "--ndjson", "-"], line.to_string())
+            fixture
+                .run_with_input(&["enqueue", "--ndjson", "-"], line.to_string())
                 .failed_with(2, &[&format!("line 1: {field}")]);
         }
     }
 }
 
-pub(crate) fn a_delayed_message_waits(bed: &Bed) {
-    bed.enqueue_one(&["--event-type", "late", "--delay", "1h"]);
-    bed.enqueue("{\"event_type\":\"later\",\"delay\":7200}\n");
-    bed.enqueue_one(&["--event-type", "now"]);
-    let published: Vec<_> = bed.drain().iter().map(|line| line["event_type"].clone()).collect();
+pub(crate) fn a_delayed_message_waits(fixture: &Fixture) {
+    fixture.enqueue_one(&["--event-type", "late", "--delay", "1h"]);
+    fixture.enqueue("{\"event_type\":\"later\",\"delay\":7200}\n");
+    fixture.enqueue_one(&["--event-type", "now"]);
+    let published: Vec<_> = fixture.drain().iter().map(|line| line["event_type"].clone()).collect();
     assert_eq!(published, ["now"]);
-    assert_eq!(bed.status()["waiting"], 2);
+    assert_eq!(fixture.status()["waiting"], 2);
 }
 
-pub(crate) fn ndjson_keeps_bytes_and_order(bed: &Bed) {
+pub(crate) fn ndjson_keeps_bytes_and_order(fixture: &Fixture) {
     let payloads = [
         (r#"{"b": 1.0,  "a":1e5, "a":2,"é":"\/\u00e9"}"#, None),
         ("[ 1 , 2 ]", None),
@@ -169,9 +174,9 @@ pub(crate) fn ndjson_keeps_bytes_and_order(bed: &Bed) {
                 + "\n"
         })
         .collect();
-    let ran = bed.run_with_input(&["enqueue", "--ndjson", "-"], format!("\n{lines}\r\n"));
-    assert_eq!(ran.succeeded(), "4\n");
-    let published = bed.drain();
+    let result = fixture.run_with_input(&["enqueue", "--ndjson", "-"], format!("\n{lines}\r\n"));
+    assert_eq!(result.succeeded(), "4\n");
+    let published = fixture.drain();
     assert_eq!(published.len(), payloads.len());
     for ((json, text), line) in payloads.iter().zip(&published) {
         assert_eq!(line["payload"], text.unwrap_or(json));
@@ -182,20 +187,20 @@ pub(crate) fn ndjson_keeps_bytes_and_order(bed: &Bed) {
 
 #[test]
 fn relay_output_can_be_enqueued_again() {
-    let bed = Bed::new();
-    bed.enqueue(concat!(
+    let fixture = Fixture::new();
+    fixture.enqueue(concat!(
         r#"{"event_type":"a","aggregate_type":"t","aggregate_id":"1","payload":{"x": 1}}"#,
         "\n",
         r#"{"event_type":"b","payload_base64":"AP8=","headers":{"k":"v"}}"#,
         "\n"
     ));
-    let first = bed.drain_by_event_type();
+    let first = fixture.drain_by_event_type();
     let mut lines = String::new();
     for line in &first {
         lines.push_str(&line.to_string());
         lines.push('\n');
     }
-    let other = Bed::new();
+    let other = Fixture::new();
     other.enqueue(&lines);
     let without_time = |mut lines: Vec<Value>| {
         for line in &mut lines {
@@ -206,17 +211,17 @@ fn relay_output_can_be_enqueued_again() {
     assert_eq!(without_time(other.drain_by_event_type()), without_time(first));
 }
 
-pub(crate) fn ndjson_accepts_a_file_and_empty_input(bed: &Bed) {
-    let file = bed.file("messages.ndjson", "{\"event_type\":\"a\"}\n{\"event_type\":\"b\"}");
-    assert_eq!(bed.ok(&["enqueue", "--ndjson", &file]), "2\n");
-    assert_eq!(bed.run_with_input(&["enqueue", "--ndjson", "-"], "").succeeded(), "0\n");
-    assert_eq!(bed.drain().len(), 2);
+pub(crate) fn ndjson_accepts_a_file_and_empty_input(fixture: &Fixture) {
+    let file = fixture.file("messages.ndjson", "{\"event_type\":\"a\"}\n{\"event_type\":\"b\"}");
+    assert_eq!(fixture.ok(&["enqueue", "--ndjson", &file]), "2\n");
+    assert_eq!(fixture.run_with_input(&["enqueue", "--ndjson", "-"], "").succeeded(), "0\n");
+    assert_eq!(fixture.drain().len(), 2);
 }
 
 #[test]
 fn a_row_inserted_by_another_program_is_a_valid_message() {
-    let bed = Bed::new();
-    let database = rusqlite::Connection::open(bed.database()).unwrap();
+    let fixture = Fixture::new();
+    let database = rusqlite::Connection::open(fixture.database()).unwrap();
     database
         .execute_batch(
             "INSERT INTO outbox (event_type, payload) VALUES ('text', '{\"a\": 1}');
@@ -224,21 +229,21 @@ fn a_row_inserted_by_another_program_is_a_valid_message() {
              INSERT INTO outbox (event_type) VALUES ('tombstone');",
         )
         .unwrap();
-    let lines = bed.drain_by_event_type();
+    let lines = fixture.drain_by_event_type();
     assert_eq!(lines[0]["payload_base64"], "/wA=");
     assert_eq!(lines[1]["payload"], "{\"a\": 1}");
     assert_eq!((lines[2].get("payload"), lines[2].get("payload_base64")), (None, None));
-    let ids: Vec<_> = bed.list(&[]).iter().map(|line| line["id"].as_str().unwrap().to_owned()).collect();
+    let ids: Vec<_> = fixture.list(&[]).iter().map(|line| line["id"].as_str().unwrap().to_owned()).collect();
     for id in ids {
-        assert_eq!(bed.show(&id)["state"], "processed");
+        assert_eq!(fixture.show(&id)["state"], "processed");
     }
 }
 
-pub(crate) fn many_lines_are_enqueued_in_bounded_time(bed: &Bed) {
+pub(crate) fn many_lines_are_enqueued_in_bounded_time(fixture: &Fixture) {
     let lines = "{\"event_type\":\"e\",\"payload\":{\"a\":1}}\n".repeat(20_000);
-    assert_eq!(bed.run_with_input(&["enqueue", "--ndjson", "-"], lines).succeeded(), "20000\n");
-    assert_eq!(bed.status()["ready"], 10_000, "counts are capped");
-    let exact: Value = serde_json::from_str(&bed.ok(&["status", "--json", "--exact"])).unwrap();
+    assert_eq!(fixture.run_with_input(&["enqueue", "--ndjson", "-"], lines).succeeded(), "20000\n");
+    assert_eq!(fixture.status()["ready"], 10_000, "counts are capped");
+    let exact: Value = serde_json::from_str(&fixture.ok(&["status", "--json", "--exact"])).unwrap();
     assert_eq!(exact["ready"], 20_000);
-    assert_eq!(json_lines(&bed.ok(&["relay", "--drain", "-q"])).len(), 20_000);
+    assert_eq!(json_lines(&fixture.ok(&["relay", "--drain", "-q"])).len(), 20_000);
 }

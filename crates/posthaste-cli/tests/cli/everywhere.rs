@@ -1,23 +1,23 @@
 //! Tests that run on every database.
 
-use crate::support::Bed;
+use crate::support::Fixture;
 use crate::{admin, bad_input, counts, crash, enqueue, outage_reports, relay, secrets, shared_table, ui};
 
 macro_rules! on_every_database {
     ($($file:ident::$test:ident,)*) => {
         mod sqlite {
-            $(#[test] fn $test() { super::$file::$test(&super::Bed::new()); })*
+            $(#[test] fn $test() { super::$file::$test(&super::Fixture::new()); })*
         }
         mod mysql {
             use crate::mysql_server::Kind;
-            $(#[test] fn $test() { super::$file::$test(&super::Bed::on_mysql(Kind::MySql)); })*
+            $(#[test] fn $test() { super::$file::$test(&super::Fixture::on_mysql(Kind::MySql)); })*
         }
         mod mariadb {
             use crate::mysql_server::Kind;
-            $(#[test] fn $test() { super::$file::$test(&super::Bed::on_mysql(Kind::MariaDb)); })*
+            $(#[test] fn $test() { super::$file::$test(&super::Fixture::on_mysql(Kind::MariaDb)); })*
         }
         mod postgres {
-            $(#[test] fn $test() { super::Bed::on_postgres().iter().for_each(super::$file::$test); })*
+            $(#[test] fn $test() { super::Fixture::on_postgres().iter().for_each(super::$file::$test); })*
         }
     };
 }

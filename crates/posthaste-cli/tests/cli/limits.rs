@@ -5,11 +5,11 @@ use std::process::Stdio;
 
 use serde_json::json;
 
-use crate::support::{Bed, Ran, Watchdog};
+use crate::support::{Fixture, RunResult, Watchdog};
 
 #[test]
 fn oversized_input_is_refused_before_it_ends() {
-    let bed = Bed::new();
+    let fixture = Fixture::new();
     for (arguments, limit) in [
         (["status", "--config", "/dev/stdin"], "1048576 bytes"),
         (["status", "--database-url-file", "/dev/stdin"], "65536 bytes"),
@@ -19,31 +19,32 @@ fn oversized_input_is_refused_before_it_ends() {
         (["enqueue", "--ndjson", "/dev/stdin"], "8388608 bytes"),
         (["enqueue", "--ndjson", "-"], "8388608 bytes"),
     ] {
-        let mut child = bed.command(&arguments).stdin(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
-        let _watchdog = Watchdog::over(&child);
+        let mut child =
+            fixture.command(&arguments).stdin(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
+        let _watchdog = Watchdog::new(&child);
         let written = io::copy(&mut io::repeat(b'x').take(16 << 20), &mut child.stdin.take().unwrap());
-        Ran::of(child.wait_with_output().unwrap()).failed_with(2, &[limit]);
+        RunResult::new(child.wait_with_output().unwrap()).failed_with(2, &[limit]);
         assert!(written.is_err(), "{arguments:?} read all of its input");
     }
 }
 
 #[test]
 fn errors_escape_and_truncate_what_they_quote() {
-    let bed = Bed::new();
+    let fixture = Fixture::new();
     for name in ["\x1b[2J\x07\u{9b}\r".to_owned(), "é".repeat(450_000), "a \n".repeat(200_000)] {
         let argument: String = name.chars().take(50_000).collect();
-        let line = bed.file("line", json!({ &name: 1 }).to_string());
-        let config = bed.file("config", format!("{} = 1", json!(name)));
+        let line = fixture.file("line", json!({ &name: 1 }).to_string());
+        let config = fixture.file("config", format!("{} = 1", json!(name)));
         for (arguments, cause) in [
             (["enqueue", "--ndjson", &line], "unknown field"),
             (["status", "--config", &config], "there is no key"),
             (["status", "--config", &argument], "cannot be read"),
             (["relay", "--lease", &argument], "--lease"),
         ] {
-            let ran = bed.run(&arguments);
-            assert!(ran.stderr.len() < 4_000, "{cause}: {} bytes", ran.stderr.len());
-            assert!(!ran.stderr.contains(|c: char| c.is_control() && c != '\n'), "{ran:?}");
-            ran.failed_with(2, &[cause]);
+            let result = fixture.run(&arguments);
+            assert!(result.stderr.len() < 4_000, "{cause}: {} bytes", result.stderr.len());
+            assert!(!result.stderr.contains(|c: char| c.is_control() && c != '\n'), "{result:?}");
+            result.failed_with(2, &[cause]);
         }
     }
 }

@@ -4,25 +4,25 @@ use std::process::Stdio;
 
 use crate::migrate::COMMANDS;
 use crate::mysql_server::KINDS;
-use crate::support::{Bed, Ran, run_at};
+use crate::support::{Fixture, RunResult, run_at};
 
 #[test]
 fn migrate_creates_the_tables_once() {
     for kind in KINDS {
-        let bed = Bed::bare_on_mysql(kind);
-        let pending = bed.run(&["migrate", "--check"]);
+        let fixture = Fixture::bare_on_mysql(kind);
+        let pending = fixture.run(&["migrate", "--check"]);
         assert_eq!(
             (pending.code, pending.stdout.as_str()),
             (1, "pending 1: outbox\npending 2: inbox\npending 3: destinations\n")
         );
         assert_eq!(
-            bed.ok(&["migrate", "--lanes", "16"]),
+            fixture.ok(&["migrate", "--lanes", "16"]),
             "applied 1: outbox\napplied 2: inbox\napplied 3: destinations\n"
         );
-        assert_eq!(bed.ok(&["migrate"]), "up to date\n");
-        assert_eq!(bed.ok(&["migrate", "--check"]), "up to date\n");
-        assert_eq!(bed.status()["lanes"]["total"], 16);
-        let mariadb = bed.url().replacen("mysql:", "mariadb:", 1);
+        assert_eq!(fixture.ok(&["migrate"]), "up to date\n");
+        assert_eq!(fixture.ok(&["migrate", "--check"]), "up to date\n");
+        assert_eq!(fixture.status()["lanes"]["total"], 16);
+        let mariadb = fixture.url().replacen("mysql:", "mariadb:", 1);
         run_at(&mariadb, &["status"]).succeeded();
     }
 }
@@ -30,12 +30,13 @@ fn migrate_creates_the_tables_once() {
 #[test]
 fn concurrent_migrate_commands_apply_once() {
     for kind in KINDS {
-        let bed = Bed::bare_on_mysql(kind);
+        let fixture = Fixture::bare_on_mysql(kind);
         let start =
-            |_| bed.command(&["migrate"]).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
+            |_| fixture.command(&["migrate"]).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
         let children: Vec<_> = (0..4).map(start).collect();
-        let ran = children.into_iter().map(|child| Ran::of(child.wait_with_output().unwrap()).succeeded());
-        assert_eq!(ran.filter(|stdout| stdout.starts_with("applied 1")).count(), 1);
+        let result =
+            children.into_iter().map(|child| RunResult::new(child.wait_with_output().unwrap()).succeeded());
+        assert_eq!(result.filter(|stdout| stdout.starts_with("applied 1")).count(), 1);
     }
 }
 
@@ -49,13 +50,13 @@ fn printed_migrations_create_the_same_tables() {
             &["--partition", "day"],
             &["--payload", "json", "--lanes", "8"],
         ] {
-            let bed = Bed::bare_on_mysql(kind);
+            let fixture = Fixture::bare_on_mysql(kind);
             let print = [&["migrate", "--print", "--no-enqueue-function"], options].concat();
             let script = run_at("mysql://nobody@127.0.0.1:1/nowhere", &print).succeeded();
-            bed.mysql().sql(&format!("USE {{}};\n{script}"));
-            assert_eq!(bed.ok(&["migrate", "--check", "--add", "sequence"]), "up to date\n");
-            bed.enqueue_one(&["--event-type", "e", "--payload", "{}"]);
-            assert_eq!(bed.drain().len(), 1);
+            fixture.mysql().sql(&format!("USE {{}};\n{script}"));
+            assert_eq!(fixture.ok(&["migrate", "--check", "--add", "sequence"]), "up to date\n");
+            fixture.enqueue_one(&["--event-type", "e", "--payload", "{}"]);
+            assert_eq!(fixture.drain().len(), 1);
         }
         let inbox = run_at("mysql://h/d", &["migrate", "--print", "--inbox-only"]).succeeded();
         assert!(inbox.starts_with("-- 2: inbox") && !inbox.contains("-- 1: "), "{inbox}");
@@ -65,8 +66,8 @@ fn printed_migrations_create_the_same_tables() {
 #[test]
 fn a_velmie_table_is_upgraded_with_a_notice() {
     for kind in KINDS {
-        let bed = Bed::bare_on_mysql(kind);
-        bed.ok(&["migrate"]);
+        let fixture = Fixture::bare_on_mysql(kind);
+        fixture.ok(&["migrate"]);
         for drop in [
             "DROP TABLE {}.outbox_migrations, {}.outbox_lane, {}.outbox_relay, {}.outbox_key, {}.outbox_inbox, \
              {}.outbox_destination",
@@ -74,66 +75,68 @@ fn a_velmie_table_is_upgraded_with_a_notice() {
             "ALTER TABLE {}.outbox DROP COLUMN held_key, DROP COLUMN lane",
             "ALTER TABLE {}.outbox DROP COLUMN parked, DROP COLUMN tombstone, DROP COLUMN content_type",
         ] {
-            bed.mysql().sql(drop);
+            fixture.mysql().sql(drop);
         }
-        bed.mysql().sql(
+        fixture.mysql().sql(
             "INSERT INTO {}.outbox (id, aggregate_type, aggregate_id, event_type, payload) VALUES \
              (UNHEX('018CC251F40070008000000000000001'), 'order', '7', 'theirs', '{\"n\":1}')"
-                .replace("{}.", &format!("{}.", bed.mysql().name))
+                .replace("{}.", &format!("{}.", fixture.mysql().name))
                 .as_str(),
         );
-        let ran = bed.run(&["migrate"]);
+        let result = fixture.run(&["migrate"]);
         assert_eq!(
-            (ran.code, ran.stdout.as_str()),
+            (result.code, result.stdout.as_str()),
             (0, "applied 1: outbox\napplied 2: inbox\napplied 3: destinations\n"),
-            "{ran:?}"
+            "{result:?}"
         );
-        assert!(ran.stderr.contains("ADD INDEX posthaste_ready"), "{ran:?}");
-        assert!(ran.stderr.contains("reads the whole table"), "{ran:?}");
-        assert_eq!(bed.drain()[0]["event_type"], "theirs");
+        assert!(result.stderr.contains("ADD INDEX posthaste_ready"), "{result:?}");
+        assert!(result.stderr.contains("reads the whole table"), "{result:?}");
+        assert_eq!(fixture.drain()[0]["event_type"], "theirs");
     }
 }
 
 #[test]
 fn options_of_other_databases_are_refused() {
-    let bed = Bed::bare_on_mysql(KINDS[0]);
-    bed.run(&["migrate", "--wake-trigger"])
+    let fixture = Fixture::bare_on_mysql(KINDS[0]);
+    fixture
+        .run(&["migrate", "--wake-trigger"])
         .failed_with(2, &["--wake-trigger", "is for PostgreSQL", "hint: "]);
-    bed.run(&["relay", "--no-listen"]).failed_with(2, &["--no-listen", "is for PostgreSQL"]);
-    let sqlite = Bed::new();
+    fixture.run(&["relay", "--no-listen"]).failed_with(2, &["--no-listen", "is for PostgreSQL"]);
+    let sqlite = Fixture::new();
     sqlite.run(&["migrate", "--payload", "binary"]).failed_with(2, &["--payload", "is for MySQL", "hint: "]);
     sqlite
         .run(&["cleanup", "--retention", "1d", "--once"])
         .failed_with(2, &["cleanup is for MySQL", "hint: "]);
-    bed.run(&["migrate", "--payload", "text"]).failed_with(2, &["json", "binary"]);
+    fixture.run(&["migrate", "--payload", "text"]).failed_with(2, &["json", "binary"]);
     for bad in ["mysql://u:secret@h", "mysql:h/d", "mysql://u:secret@h/d?sslmode=x"] {
-        let ran = run_at(bad, &["status"]);
-        assert_eq!(ran.code, 2, "{ran:?}");
-        assert!(!ran.stderr.contains("secret"), "{ran:?}");
+        let result = run_at(bad, &["status"]);
+        assert_eq!(result.code, 2, "{result:?}");
+        assert!(!result.stderr.contains("secret"), "{result:?}");
     }
 }
 
 #[test]
 fn commands_report_missing_tables() {
     for kind in KINDS {
-        let bed = Bed::bare_on_mysql(kind);
+        let fixture = Fixture::bare_on_mysql(kind);
         for arguments in COMMANDS {
-            bed.run(arguments).failed_with(1, &["outbox", "posthaste migrate"]);
+            fixture.run(arguments).failed_with(1, &["outbox", "posthaste migrate"]);
         }
-        bed.mysql().sql("CREATE TABLE {}.outbox (id INT PRIMARY KEY)");
-        bed.run(&["migrate"]).failed_with(1, &["is not an outbox"]);
+        fixture.mysql().sql("CREATE TABLE {}.outbox (id INT PRIMARY KEY)");
+        fixture.run(&["migrate"]).failed_with(1, &["is not an outbox"]);
     }
 }
 
 #[test]
 fn the_json_layout_refuses_other_payloads() {
     for kind in KINDS {
-        let bed = Bed::bare_on_mysql(kind);
-        bed.ok(&["migrate"]);
-        bed.run(&["enqueue", "--event-type", "e", "--payload", "text"])
+        let fixture = Fixture::bare_on_mysql(kind);
+        fixture.ok(&["migrate"]);
+        fixture
+            .run(&["enqueue", "--event-type", "e", "--payload", "text"])
             .failed_with(2, &["JSON", "--payload binary"]);
-        bed.enqueue_one(&["--event-type", "e", "--payload", "{\"a\":1}"]);
-        assert_eq!(bed.drain().len(), 1);
+        fixture.enqueue_one(&["--event-type", "e", "--payload", "{\"a\":1}"]);
+        assert_eq!(fixture.drain().len(), 1);
     }
 }
 
@@ -141,71 +144,71 @@ fn the_json_layout_refuses_other_payloads() {
 fn partitions_are_created_and_dropped() {
     posthaste_testkit::avoid_midnight();
     for kind in KINDS {
-        let bed = Bed::bare_on_mysql(kind);
-        bed.ok(&["migrate", "--partition", "day"]);
-        let lock = format!("lock {}", bed.mysql().name);
+        let fixture = Fixture::bare_on_mysql(kind);
+        fixture.ok(&["migrate", "--partition", "day"]);
+        let lock = format!("lock {}", fixture.mysql().name);
         let partitions = |options: &[&str]| {
             let arguments = ["partitions", "--once", "--lock-name", &lock];
-            bed.run(&[&arguments, options].concat()).succeeded()
+            fixture.run(&[&arguments, options].concat()).succeeded()
         };
         let made = partitions(&["--period", "day", "--lookahead", "960h"]);
         assert_eq!(made.lines().filter(|line| line.starts_with("created p20")).count(), 10, "{made}");
         assert_eq!(partitions(&[]), "nothing to do\n");
         assert_eq!(partitions(&["--retention", "168h"]), "nothing to do\n");
-        bed.run(&["partitions", "--once", "--lock-name", &"x".repeat(65)]).failed_with(2, &["64"]);
-        bed.run(&["migrate", "--partition", "month"]).failed_with(2, &["different partition period"]);
+        fixture.run(&["partitions", "--once", "--lock-name", &"x".repeat(65)]).failed_with(2, &["64"]);
+        fixture.run(&["migrate", "--partition", "month"]).failed_with(2, &["different partition period"]);
     }
 }
 
 #[test]
 fn a_large_last_partition_is_split_only_on_request() {
     for kind in KINDS {
-        let bed = Bed::bare_on_mysql(kind);
-        bed.ok(&["migrate", "--partition", "month", "--payload", "binary"]);
+        let fixture = Fixture::bare_on_mysql(kind);
+        fixture.ok(&["migrate", "--partition", "month", "--payload", "binary"]);
         let row = |n| format!("(X'0FFFFFFFFFFF7{n:019X}', 'e', REPEAT('x', 1000000))");
         let rows = (0..20).map(row).collect::<Vec<_>>().join(", ");
-        bed.mysql().sql(&format!("INSERT INTO {{}}.outbox (id, event_type, payload) VALUES {rows}"));
-        let split = ["partitions", "--once", "--lookahead", "200d", "--lock-name", &bed.mysql().name];
-        let refused = bed.run(&split);
+        fixture.mysql().sql(&format!("INSERT INTO {{}}.outbox (id, event_type, payload) VALUES {rows}"));
+        let split = ["partitions", "--once", "--lookahead", "200d", "--lock-name", &fixture.mysql().name];
+        let refused = fixture.run(&split);
         assert_eq!((refused.code, refused.stdout.as_str()), (1, "postponed split\n"), "{refused:?}");
         assert!(refused.stderr.contains("--allow-blocking"), "{refused:?}");
-        assert!(bed.ok(&[&split[..], &["--allow-blocking"]].concat()).starts_with("created p20"));
-        assert_eq!(bed.status()["ready"], 20);
+        assert!(fixture.ok(&[&split[..], &["--allow-blocking"]].concat()).starts_with("created p20"));
+        assert_eq!(fixture.status()["ready"], 20);
     }
 }
 
 #[test]
 fn cleanup_deletes_old_settled_messages() {
     for kind in KINDS {
-        let bed = Bed::on_mysql(kind);
-        bed.enqueue("{\"event_type\":\"good\"}\n{\"event_type\":\"bad\"}\n");
-        bed.kill_bad_messages();
-        bed.enqueue_one(&["--event-type", "ready"]);
-        let url = bed.mysql().user("SELECT, DELETE");
-        let lock = format!("lock {}", bed.mysql().name);
+        let fixture = Fixture::on_mysql(kind);
+        fixture.enqueue("{\"event_type\":\"good\"}\n{\"event_type\":\"bad\"}\n");
+        fixture.dead_letter_bad_messages();
+        fixture.enqueue_one(&["--event-type", "ready"]);
+        let url = fixture.mysql().user("SELECT, DELETE");
+        let lock = format!("lock {}", fixture.mysql().name);
         let cleanup = |options: &[&str]| {
             let arguments = ["cleanup", "--once", "--lock-name", &lock, "--retention", "168h"];
             run_at(&url, &[&arguments, options].concat()).succeeded()
         };
         assert_eq!(cleanup(&["--include-dead"]), "deleted 0 messages (0 dead)\n");
-        bed.mysql().sql("UPDATE {}.outbox SET processed_at = processed_at - INTERVAL 30 DAY");
+        fixture.mysql().sql("UPDATE {}.outbox SET processed_at = processed_at - INTERVAL 30 DAY");
         assert_eq!(cleanup(&["--limit", "0"]), "deleted 1 message (0 dead)\n");
         assert_eq!(cleanup(&["--include-dead"]), "deleted 1 message (1 dead)\n");
-        assert_eq!(bed.list(&[]).len(), 1);
-        bed.run(&["cleanup", "--retention", "0s"]).failed_with(2, &["retention"]);
-        bed.run(&["cleanup", "--once"]).failed_with(2, &["--retention"]);
-        assert_eq!(bed.ok(&["purge", "--older-than", "7d"]), "purged 0 messages\n");
+        assert_eq!(fixture.list(&[]).len(), 1);
+        fixture.run(&["cleanup", "--retention", "0s"]).failed_with(2, &["retention"]);
+        fixture.run(&["cleanup", "--once"]).failed_with(2, &["--retention"]);
+        assert_eq!(fixture.ok(&["purge", "--older-than", "7d"]), "purged 0 messages\n");
     }
 }
 
 #[test]
 fn the_hint_for_an_oversized_packet_names_the_server_setting() {
     for kind in KINDS {
-        let bed = Bed::bare_on_mysql(kind);
-        bed.ok(&["migrate", "--payload", "binary"]);
+        let fixture = Fixture::bare_on_mysql(kind);
+        fixture.ok(&["migrate", "--payload", "binary"]);
         // The default of max_allowed_packet is 64 MiB on MySQL and 16 MiB on MariaDB.
-        let file = bed.file("payload", vec![b'x'; 65 << 20]);
-        let ran = bed.run(&[
+        let file = fixture.file("payload", vec![b'x'; 65 << 20]);
+        let result = fixture.run(&[
             "enqueue",
             "--event-type",
             "e",
@@ -214,7 +217,7 @@ fn the_hint_for_an_oversized_packet_names_the_server_setting() {
             "--max-payload-bytes",
             "99000000",
         ]);
-        ran.failed_with(2, &["raise max_allowed_packet on the server"]);
-        assert!(!ran.stderr.contains("--max-payload-bytes"), "{}", ran.stderr);
+        result.failed_with(2, &["raise max_allowed_packet on the server"]);
+        assert!(!result.stderr.contains("--max-payload-bytes"), "{}", result.stderr);
     }
 }

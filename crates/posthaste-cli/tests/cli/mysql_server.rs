@@ -15,11 +15,11 @@ pub(crate) const KINDS: [Kind; 2] = [Kind::MySql, Kind::MariaDb];
 impl Kind {
     /// The server's URL. `ci/mysql-server` and `ci/mariadb-server` start the servers.
     fn server_url(self) -> String {
-        let (variable, otherwise) = match self {
+        let (variable, default) = match self {
             Self::MySql => ("POSTHASTE_TEST_MYSQL", "mysql://root@127.0.0.1:33069/mysql"),
             Self::MariaDb => ("POSTHASTE_TEST_MARIADB", "mysql://root@127.0.0.1:3306/mysql"),
         };
-        std::env::var(variable).unwrap_or_else(|_| otherwise.to_owned())
+        std::env::var(variable).unwrap_or_else(|_| default.to_owned())
     }
 
     fn opts(self) -> Opts {
@@ -32,12 +32,12 @@ impl Kind {
 pub(crate) const PASSWORD: &str = "m4rk3d-p4ssw0rd";
 
 /// A database and an optional user of the same name, both dropped at the end of the test.
-pub(crate) struct OwnDatabase {
+pub(crate) struct TestDatabase {
     kind: Kind,
     pub(crate) name: String,
 }
 
-impl OwnDatabase {
+impl TestDatabase {
     pub(crate) fn new(kind: Kind) -> Self {
         let name = format!("pt{}", &uuid::Uuid::new_v4().simple().to_string()[..24]);
         let created = execute(kind, &format!("CREATE DATABASE {name} DEFAULT CHARACTER SET utf8mb4"));
@@ -52,10 +52,10 @@ impl OwnDatabase {
     }
 
     /// Creates a user with `privileges` on the outbox, and returns its URL.
-    pub(crate) fn user(&self, rights: &str) -> String {
+    pub(crate) fn user(&self, privileges: &str) -> String {
         let name = &self.name;
         self.sql(&format!("CREATE USER {name}@'%' IDENTIFIED BY '{PASSWORD}'"));
-        self.sql(&format!("GRANT {rights} ON {{}}.outbox TO {name}@'%'"));
+        self.sql(&format!("GRANT {privileges} ON {{}}.outbox TO {name}@'%'"));
         let opts = self.kind.opts();
         format!("mysql://{name}:{PASSWORD}@{}:{}/{name}", opts.ip_or_hostname(), opts.tcp_port())
     }
@@ -71,7 +71,7 @@ impl OwnDatabase {
     }
 }
 
-impl Drop for OwnDatabase {
+impl Drop for TestDatabase {
     fn drop(&mut self) {
         for drop in [format!("DROP DATABASE {}", self.name), format!("DROP USER IF EXISTS {}@'%'", self.name)]
         {

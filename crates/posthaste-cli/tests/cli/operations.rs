@@ -11,7 +11,7 @@ mod search;
 use serde_json::Value;
 
 use crate::database_faults::Db;
-use crate::support::{Bed, Ran, json_lines};
+use crate::support::{Fixture, RunResult, json_lines};
 
 const UNKNOWN_ID: &str = "01890a5d-ac96-774b-bcce-b302099a8057";
 
@@ -20,17 +20,17 @@ fn words(line: &str) -> Vec<&str> {
 }
 
 /// Runs a command line whose arguments contain no spaces.
-fn run(bed: &Bed, line: &str) -> Ran {
-    bed.run(&words(line))
+fn run(fixture: &Fixture, line: &str) -> RunResult {
+    fixture.run(&words(line))
 }
 
-fn ok(bed: &Bed, line: &str) -> String {
-    run(bed, line).succeeded()
+fn ok(fixture: &Fixture, line: &str) -> String {
+    run(fixture, line).succeeded()
 }
 
 /// Runs a command with `--json`.
-fn objects(bed: &Bed, line: &str) -> Vec<Value> {
-    json_lines(&ok(bed, &format!("{line} --json")))
+fn objects(fixture: &Fixture, line: &str) -> Vec<Value> {
+    json_lines(&ok(fixture, &format!("{line} --json")))
 }
 
 fn field(objects: &[Value], name: &str) -> Vec<String> {
@@ -38,13 +38,13 @@ fn field(objects: &[Value], name: &str) -> Vec<String> {
 }
 
 /// Enqueues a message, given as its event type and further options. Returns its id.
-fn enqueue(bed: &Bed, message: &str) -> String {
-    bed.enqueue_one(&words(&format!("--payload 1 --event-type {message}")))
+fn enqueue(fixture: &Fixture, message: &str) -> String {
+    fixture.enqueue_one(&words(&format!("--payload 1 --event-type {message}")))
 }
 
 /// The event types of the messages that match a filter.
-fn listed(bed: &Bed, filter: &str) -> String {
-    field(&bed.list(&words(filter)), "event_type").join(" ")
+fn listed(fixture: &Fixture, filter: &str) -> String {
+    field(&fixture.list(&words(filter)), "event_type").join(" ")
 }
 
 /// Enqueues one message in each state, named after it, and two more dead letters.
@@ -53,7 +53,7 @@ fn every_state(db: &Db) {
     for message in ["bad.a --aggregate order/8", "bad.b", "bad.c"] {
         enqueue(db, message);
     }
-    db.kill_bad_messages();
+    db.dead_letter_bad_messages();
     db.sql("UPDATE outbox SET last_error = 'Timeout' WHERE event_type = 'bad.c'");
     for message in [
         "delayed --aggregate order/7 --delay 300d",

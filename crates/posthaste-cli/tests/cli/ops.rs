@@ -7,8 +7,8 @@ use std::process::Command;
 use serde_json::Value;
 use yaml_rust2::{Yaml, YamlLoader};
 
-use crate::http::{Asked, families};
-use crate::support::{Bed, bare_command, run};
+use crate::http::{HttpRelay, families};
+use crate::support::{Fixture, bare_command, run};
 
 fn file(path: &str) -> String {
     let root = PathBuf::from(concat!(env!("CARGO_MANIFEST_DIR"), "/../.."));
@@ -19,23 +19,26 @@ fn yaml(path: &str) -> Vec<Yaml> {
     YamlLoader::load_from_str(&file(path)).unwrap()
 }
 
-fn is_part(letter: char) -> bool {
+fn is_word_part(letter: char) -> bool {
     letter.is_ascii_alphanumeric() || letter == '_'
 }
 
 /// The words of `text` that start with `prefix`.
 fn words(text: &str, prefix: &str) -> BTreeSet<String> {
-    text.split(|letter| !is_part(letter)).filter(|word| word.starts_with(prefix)).map(str::to_owned).collect()
+    text.split(|letter| !is_word_part(letter))
+        .filter(|word| word.starts_with(prefix))
+        .map(str::to_owned)
+        .collect()
 }
 
 /// The metrics of a relay that has published a message and counted the table.
 fn scrape() -> String {
-    let bed = Bed::new();
-    let asked = Asked::start(&bed, &[]);
-    bed.enqueue_one(&["--event-type", "e"]);
-    asked.until_metric("posthaste_settled_total", 1.0);
-    asked.until_metric("posthaste_messages{state=\"ready\"}", 0.0);
-    asked.get("/metrics").1
+    let fixture = Fixture::new();
+    let relay = HttpRelay::start(&fixture, &[]);
+    fixture.enqueue_one(&["--event-type", "e"]);
+    relay.until_metric("posthaste_settled_total", 1.0);
+    relay.until_metric("posthaste_messages{state=\"ready\"}", 0.0);
+    relay.get("/metrics").1
 }
 
 /// The metric names, including the `_bucket`, `_sum` and `_count` series of histograms.
@@ -65,9 +68,9 @@ fn labels(text: &str) -> Labels {
 
 /// Checks that an expression selects and groups only by labels and values that its metrics have.
 fn check_labels(expression: &str, known: &Labels) {
-    for (place, _) in expression.match_indices('{') {
-        let name = expression[..place].rsplit(|letter| !is_part(letter)).next().unwrap();
-        for condition in expression[place + 1..].split('}').next().unwrap().split(',') {
+    for (index, _) in expression.match_indices('{') {
+        let name = expression[..index].rsplit(|letter| !is_word_part(letter)).next().unwrap();
+        for condition in expression[index + 1..].split('}').next().unwrap().split(',') {
             let (label, value) = condition.split_once('=').unwrap();
             if label == "job" {
                 continue;
@@ -78,8 +81,8 @@ fn check_labels(expression: &str, known: &Labels) {
         }
     }
     let named = words(expression, "posthaste_");
-    for (place, by) in expression.match_indices("by (") {
-        for label in expression[place + by.len()..].split(')').next().unwrap().split(", ") {
+    for (index, by) in expression.match_indices("by (") {
+        for label in expression[index + by.len()..].split(')').next().unwrap().split(", ") {
             let is_known = named.iter().any(|name| known.get(name).is_some_and(|of| of.contains_key(label)));
             // Prometheus itself adds the job and the instance.
             assert!(
@@ -133,20 +136,20 @@ fn dashboard_alerts_and_documentation_use_existing_metrics() {
         Vec::<&String>::new(),
         "there are no such metrics"
     );
-    let is_part = |name: &&String| ["_bucket", "_sum", "_count"].iter().any(|part| name.ends_with(part));
-    let undocumented: Vec<_> = known.difference(&documented).filter(|name| !is_part(name)).collect();
+    let is_series = |name: &&String| ["_bucket", "_sum", "_count"].iter().any(|part| name.ends_with(part));
+    let undocumented: Vec<_> = known.difference(&documented).filter(|name| !is_series(name)).collect();
     assert_eq!(undocumented, Vec::<&String>::new(), "these are not documented");
 }
 
 #[test]
 fn units_images_and_manifests_use_existing_options_variables_and_paths() {
-    let bed = Bed::new();
+    let fixture = Fixture::new();
     let help = run(bare_command(&["relay", "--help"]), b"").succeeded();
     let is_known = |word: &str, text: &str| {
         text.split(|letter: char| !(letter.is_alphanumeric() || "-_".contains(letter)))
             .any(|found| found == word)
     };
-    let asked = Asked::start(&bed, &[]);
+    let relay = HttpRelay::start(&fixture, &[]);
     for path in [
         "ops/systemd/posthaste.service",
         "ops/docker/Dockerfile",
@@ -158,8 +161,8 @@ fn units_images_and_manifests_use_existing_options_variables_and_paths() {
     ] {
         let text = file(path);
         for variable in words(&text, "POSTHASTE_").iter().filter(|name| name.len() > "POSTHASTE_".len()) {
-            let of_destination = variable.starts_with("POSTHASTE_DESTINATION_");
-            assert!(is_known(variable, &help) || of_destination, "{path}: {variable}");
+            let is_for_destination = variable.starts_with("POSTHASTE_DESTINATION_");
+            assert!(is_known(variable, &help) || is_for_destination, "{path}: {variable}");
         }
         for line in text.lines().filter(|line| line.contains("posthaste ") || line.contains("args:")) {
             let words = line.split(|letter: char| !(letter.is_alphanumeric() || "-_".contains(letter)));
@@ -176,25 +179,25 @@ fn units_images_and_manifests_use_existing_options_variables_and_paths() {
     for (probe, expected) in [("livenessProbe", "/livez"), ("readinessProbe", "/readyz")] {
         let path = container[probe]["httpGet"]["path"].as_str().unwrap();
         assert_eq!(path, expected);
-        assert_ne!(asked.get(path).0, 404, "{path}");
+        assert_ne!(relay.get(path).0, 404, "{path}");
     }
     let scrape =
         deployment["spec"]["template"]["metadata"]["annotations"]["prometheus.io/path"].as_str().unwrap();
-    assert_eq!(asked.get(scrape).0, 200);
+    assert_eq!(relay.get(scrape).0, 200);
     assert_eq!(manifests[2]["kind"].as_str(), Some("PodDisruptionBudget"));
     assert_eq!(manifests[2]["spec"]["selector"], deployment["spec"]["selector"]);
     // The configuration in the manifest is valid.
     for secret in ["database-url", "rabbitmq-url"] {
-        bed.file(
+        fixture.file(
             secret,
-            if secret == "database-url" { bed.url() } else { "amqp://h/?exchange=x".to_owned() },
+            if secret == "database-url" { fixture.url() } else { "amqp://h/?exchange=x".to_owned() },
         );
     }
     let config = manifests[0]["data"]["posthaste.toml"].as_str().unwrap();
-    let config = config.replace("/run/secrets/posthaste/", bed.path("").to_str().unwrap());
-    let config = bed.file("posthaste.toml", config);
+    let config = config.replace("/run/secrets/posthaste/", fixture.path("").to_str().unwrap());
+    let config = fixture.file("posthaste.toml", config);
     let mut check = bare_command(&["config", "check", "--config", &config]);
-    check.current_dir(bed.path(""));
+    check.current_dir(fixture.path(""));
     let printed = run(check, b"").succeeded();
     assert!(printed.contains("listen = \"0.0.0.0:9186\"  # file"), "{printed}");
     // The grace period must leave the relay time to drain.
@@ -223,14 +226,14 @@ fn every_container_is_restricted_and_can_use_a_local_image() {
 fn the_systemd_command_reads_its_credentials() {
     let unit = file("ops/systemd/posthaste.service").replace("\\\n", " ");
     assert!(!unit.contains("%d"), "that specifier needs systemd 251");
-    let bed = Bed::bare();
-    bed.file("database-url", bed.url());
-    bed.file("rabbitmq-url", "amqp://127.0.0.1:1/?exchange=x");
+    let fixture = Fixture::bare();
+    fixture.file("database-url", fixture.url());
+    fixture.file("rabbitmq-url", "amqp://127.0.0.1:1/?exchange=x");
     let options = unit.lines().find_map(|line| line.strip_prefix("ExecStart=/usr/local/bin/posthaste relay"));
     let options = options.unwrap().replace("${CREDENTIALS_DIRECTORY}", ".").replace("/etc/posthaste", ".");
-    bed.file("posthaste.toml", file("posthaste.toml"));
+    fixture.file("posthaste.toml", file("posthaste.toml"));
     let mut check = bare_command(&["config", "check"]);
-    check.args(options.split_whitespace()).current_dir(bed.path(""));
+    check.args(options.split_whitespace()).current_dir(fixture.path(""));
     let printed = run(check, b"").succeeded();
     assert!(printed.contains("./database-url") && printed.contains("./rabbitmq-url"), "{printed}");
 }
@@ -265,13 +268,13 @@ fn the_systemd_unit_is_valid_and_has_the_required_settings() {
         assert!(unit.lines().any(|line| line == setting), "no {setting}");
     }
     assert!(!unit.contains("ExecStartPre="), "RestartPreventExitStatus covers only the main process");
-    let bed = Bed::bare();
+    let fixture = Fixture::bare();
     let unit = unit.replace("/usr/local/bin/posthaste", env!("CARGO_BIN_EXE_posthaste"));
-    let unit = bed.file("posthaste.service", unit);
+    let unit = fixture.file("posthaste.service", unit);
     let output = Command::new("systemd-analyze").args(["verify", "--man=no", &unit]).output().unwrap();
     // `systemd-analyze` only warns about settings that it does not know.
-    let said = String::from_utf8(output.stderr).unwrap();
-    assert!(output.status.success() && !said.contains("posthaste.service"), "{said}");
+    let warnings = String::from_utf8(output.stderr).unwrap();
+    assert!(output.status.success() && !warnings.contains("posthaste.service"), "{warnings}");
 }
 
 #[test]

@@ -2,28 +2,28 @@
 
 use serde_json::{Value, json};
 
-use crate::http::Asked;
-use crate::support::{Bed, json_lines};
+use crate::http::HttpRelay;
+use crate::support::{Fixture, json_lines};
 use crate::webhooks::receiver::Receiver;
 
-fn start(bed: &Bed, url: &str, options: &[&str]) -> Asked {
-    Asked::start(bed, &[&["--to", url, "--lease=3s", "--publish-timeout=2m"], options].concat())
+fn start(fixture: &Fixture, url: &str, options: &[&str]) -> HttpRelay {
+    HttpRelay::start(fixture, &[&["--to", url, "--lease=3s", "--publish-timeout=2m"], options].concat())
 }
 
-fn wait_for_destination(bed: &Bed, what: &str, wanted: impl Fn(&Value) -> bool) {
-    bed.wait_for_status(what, |status| wanted(&status["destinations"][0]));
+fn wait_for_destination(fixture: &Fixture, what: &str, wanted: impl Fn(&Value) -> bool) {
+    fixture.wait_for_status(what, |status| wanted(&status["destinations"][0]));
 }
 
 fn has_reason(incident: &Value, reason: &str) -> bool {
     incident["reason"].as_str().is_some_and(|text| text.contains(reason))
 }
 
-pub(crate) fn an_outage_is_shown_with_its_cause_until_it_ends(bed: &Bed) {
+pub(crate) fn an_outage_is_shown_with_its_cause_until_it_ends(fixture: &Fixture) {
     let receiver = Receiver::new();
     receiver.kill();
-    let id = bed.enqueue_one(&["--event-type", "e", "--aggregate", "order/7"]);
-    let relay = start(bed, &receiver.url("/"), &[]);
-    wait_for_destination(bed, "unavailable", |it| {
+    let id = fixture.enqueue_one(&["--event-type", "e", "--aggregate", "order/7"]);
+    let relay = start(fixture, &receiver.url("/"), &[]);
+    wait_for_destination(fixture, "unavailable", |it| {
         it["state"] == "unavailable" && has_reason(&it["outage"], "connection refused")
     });
     for command in [
@@ -33,42 +33,42 @@ pub(crate) fn an_outage_is_shown_with_its_cause_until_it_ends(bed: &Bed) {
         &["explain", "--aggregate", "order/7"],
         &["doctor"],
     ] {
-        let text = bed.run(command).stdout;
+        let text = fixture.run(command).stdout;
         assert!(
             text.contains("default unavailable since ") && text.contains("connection refused"),
             "{command:?}: {text}"
         );
     }
     for command in [&["explain", "--json"][..], &["explain", "--json", &id]] {
-        assert_eq!(json_lines(&bed.ok(command))[0]["cause"], "unavailable");
+        assert_eq!(json_lines(&fixture.ok(command))[0]["cause"], "unavailable");
     }
     relay.until_unready("connection refused");
     assert!(has_reason(&relay.readiness().1["destinations"][0]["outage"], "connection refused"));
-    relay.until_metric_is(
+    relay.until_metric_matches(
         "positive",
         "posthaste_destination_outage_seconds{destination=\"default\"}",
         |it| it > 0.0,
     );
 
     receiver.start();
-    wait_for_destination(bed, "running", |it| it["state"] == "running" && it["outage"].is_null());
-    bed.wait_for_status("idle", |status| status["in_flight"] == 0 && status["published"] == 1);
-    assert!(!bed.ok(&["status"]).contains("unavailable"));
+    wait_for_destination(fixture, "running", |it| it["state"] == "running" && it["outage"].is_null());
+    fixture.wait_for_status("idle", |status| status["in_flight"] == 0 && status["published"] == 1);
+    assert!(!fixture.ok(&["status"]).contains("unavailable"));
 }
 
 #[test]
 fn doctor_reports_a_webhook_that_returns_502_as_unavailable() {
-    let (bed, receiver) = (Bed::new(), Receiver::new());
-    bed.enqueue(&"{\"event_type\":\"e\",\"headers\":{\"reply-status\":\"502\"}}\n".repeat(20));
-    let relay = start(&bed, &receiver.url("/"), &[]);
-    wait_for_destination(&bed, "failing", |it| {
+    let (fixture, receiver) = (Fixture::new(), Receiver::new());
+    fixture.enqueue(&"{\"event_type\":\"e\",\"headers\":{\"reply-status\":\"502\"}}\n".repeat(20));
+    let relay = start(&fixture, &receiver.url("/"), &[]);
+    wait_for_destination(&fixture, "failing", |it| {
         it["state"] == "unavailable" && has_reason(&it["outage"], "502")
     });
     relay.until_unready("502");
-    let ran = bed.run(&["doctor", "--to", &receiver.url("/")]);
+    let result = fixture.run(&["doctor", "--to", &receiver.url("/")]);
     assert!(
-        ran.code == 1 && ran.stdout.contains("502") && !ran.stdout.contains("(HTTP) is available"),
-        "{ran:?}"
+        result.code == 1 && result.stdout.contains("502") && !result.stdout.contains("(HTTP) is available"),
+        "{result:?}"
     );
 }
 
@@ -77,39 +77,42 @@ fn a_drain_reports_why_messages_remain() {
     for (path, failing) in
         [("/", "because destination default is"), ("/{event_type}", "/e of destination default is")]
     {
-        let (bed, receiver) = (Bed::new(), Receiver::new());
-        bed.enqueue(&"{\"event_type\":\"e\",\"headers\":{\"reply-status\":\"401\"}}\n".repeat(20));
-        let ran = bed.run(&["relay", "--drain", "--retry-base=1ms", "--to", &receiver.url(path)]);
-        assert!(ran.code == 0 && ran.stderr.contains(&format!("{failing} failing: HTTP 401")), "{ran:?}");
+        let (fixture, receiver) = (Fixture::new(), Receiver::new());
+        fixture.enqueue(&"{\"event_type\":\"e\",\"headers\":{\"reply-status\":\"401\"}}\n".repeat(20));
+        let result = fixture.run(&["relay", "--drain", "--retry-base=1ms", "--to", &receiver.url(path)]);
+        assert!(
+            result.code == 0 && result.stderr.contains(&format!("{failing} failing: HTTP 401")),
+            "{result:?}"
+        );
     }
 }
 
 #[test]
 fn resume_and_retry_end_a_retry_after() {
     for command in [&["resume", "default"][..], &["retry", "--all"]] {
-        let (bed, receiver) = (Bed::new(), Receiver::new());
+        let (fixture, receiver) = (Fixture::new(), Receiver::new());
         receiver.refuse("/limited", 429, Some(3600));
-        bed.enqueue_one(&["--event-type", "limited"]);
-        let relay = start(&bed, &receiver.url("/{event_type}"), &[]);
-        wait_for_destination(&bed, "waiting for an hour", |it| {
+        fixture.enqueue_one(&["--event-type", "limited"]);
+        let relay = start(&fixture, &receiver.url("/{event_type}"), &[]);
+        wait_for_destination(&fixture, "waiting for an hour", |it| {
             it["targets"][0]["retry_in_seconds"].as_u64() > Some(3_000)
                 && has_reason(&it["targets"][0], "429")
         });
         assert_eq!(receiver.refused("/limited"), 1);
         relay.until_metric("posthaste_destination_failing_targets{destination=\"default\"}", 1.0);
-        let status = bed.ok(&["status"]);
+        let status = fixture.ok(&["status"]);
         assert!(
             status.contains("/limited throttled since ") && status.contains("posthaste resume default"),
             "{status}"
         );
-        bed.enqueue_one(&["--event-type", "other"]);
-        bed.wait_for_status("delivering to the other path", |_| receiver.requests().len() == 1);
+        fixture.enqueue_one(&["--event-type", "other"]);
+        fixture.wait_for_status("delivering to the other path", |_| receiver.requests().len() == 1);
 
         receiver.accept("/limited");
-        assert!(!bed.run(&["retry", "--all", "--dry-run"]).stderr.contains("again now"));
-        let ran = bed.run(command);
-        assert!(ran.code == 0 && ran.stderr.contains("again now"), "{ran:?}");
-        wait_for_destination(&bed, "recovered", |it| {
+        assert!(!fixture.run(&["retry", "--all", "--dry-run"]).stderr.contains("again now"));
+        let result = fixture.run(command);
+        assert!(result.code == 0 && result.stderr.contains("again now"), "{result:?}");
+        wait_for_destination(&fixture, "recovered", |it| {
             it["targets"] == json!([]) && receiver.requests().len() == 2
         });
     }
@@ -125,18 +128,18 @@ fn the_grace_period_can_be_set_for_the_relay_and_for_a_destination() {
         ("default", format!("{fast}to = \"{url}\"\n{settings}")),
         ("hook", format!("{fast}[destinations.hook]\nto = \"{url}\"\n{settings}")),
     ] {
-        let bed = Bed::new();
-        let relay = Asked::of(bed.start(&[
+        let fixture = Fixture::new();
+        let relay = HttpRelay::new(fixture.start(&[
             "relay",
             "--http=127.0.0.1:0",
             "--config",
-            &bed.file("posthaste.toml", config),
+            &fixture.file("posthaste.toml", config),
         ]));
         relay.until_metric(
             &format!("posthaste_destination_concurrency_limit{{destination=\"{name}\"}}"),
             77.0,
         );
-        bed.enqueue(r#"{"event_type":"e","headers":{"reply-status":"500"}}"#);
-        bed.wait_for_status("dead", |status| status["dead"] == 1);
+        fixture.enqueue(r#"{"event_type":"e","headers":{"reply-status":"500"}}"#);
+        fixture.wait_for_status("dead", |status| status["dead"] == 1);
     }
 }

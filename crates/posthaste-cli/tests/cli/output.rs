@@ -3,7 +3,7 @@
 use std::fs::OpenOptions;
 use std::process::Stdio;
 
-use crate::support::{Bed, Ran, bare_command, run};
+use crate::support::{Fixture, RunResult, bare_command, run};
 
 const READING: &[&[&str]] = &[
     &["status"],
@@ -21,60 +21,61 @@ const READING: &[&[&str]] = &[
 
 #[test]
 fn a_closed_pipe_is_not_an_error() {
-    let bed = Bed::new();
+    let fixture = Fixture::new();
     for arguments in READING {
         let (reader, writer) = std::io::pipe().unwrap();
         drop(reader);
-        let child = bed.command(arguments).stdout(writer).stderr(Stdio::piped()).spawn().unwrap();
-        let ran = Ran::of(child.wait_with_output().unwrap());
-        assert_eq!((ran.code, ran.stderr.as_str()), (0, ""), "{arguments:?}");
+        let child = fixture.command(arguments).stdout(writer).stderr(Stdio::piped()).spawn().unwrap();
+        let result = RunResult::new(child.wait_with_output().unwrap());
+        assert_eq!((result.code, result.stderr.as_str()), (0, ""), "{arguments:?}");
     }
 }
 
 #[test]
 fn a_full_disk_is_an_error() {
-    let bed = Bed::new();
-    bed.enqueue_one(&["--event-type", "e"]);
+    let fixture = Fixture::new();
+    fixture.enqueue_one(&["--event-type", "e"]);
     for arguments in READING.iter().filter(|arguments| !arguments[0].starts_with("--")) {
         let full = OpenOptions::new().write(true).open("/dev/full").unwrap();
-        let child = bed.command(arguments).stdout(full).stderr(Stdio::piped()).spawn().unwrap();
-        Ran::of(child.wait_with_output().unwrap()).failed_with(1, &["the output cannot be written"]);
+        let child = fixture.command(arguments).stdout(full).stderr(Stdio::piped()).spawn().unwrap();
+        RunResult::new(child.wait_with_output().unwrap()).failed_with(1, &["the output cannot be written"]);
     }
 }
 
 #[test]
 fn a_closed_stderr_does_not_cause_a_panic() {
-    let bed = Bed::new();
-    bed.enqueue_one(&["--event-type", "e"]);
+    let fixture = Fixture::new();
+    fixture.enqueue_one(&["--event-type", "e"]);
     for (arguments, code) in
         [(&["relay", "--drain", "-v"][..], 0), (&["status", "--nonsense"], 2), (&["show", "7"], 2)]
     {
         let (reader, writer) = std::io::pipe().unwrap();
         drop(reader);
-        let child = bed.command(arguments).stdout(Stdio::piped()).stderr(writer).spawn().unwrap();
-        assert_eq!(Ran::of(child.wait_with_output().unwrap()).code, code, "{arguments:?}");
+        let child = fixture.command(arguments).stdout(Stdio::piped()).stderr(writer).spawn().unwrap();
+        assert_eq!(RunResult::new(child.wait_with_output().unwrap()).code, code, "{arguments:?}");
     }
 }
 
 #[test]
 fn there_are_no_colours_without_a_terminal() {
-    let bed = Bed::new();
-    bed.enqueue_one(&["--event-type", "bad"]);
-    bed.kill_bad_messages();
+    let fixture = Fixture::new();
+    fixture.enqueue_one(&["--event-type", "bad"]);
+    fixture.dead_letter_bad_messages();
     for arguments in READING.iter().chain([&["relay", "--drain", "-v"][..]].iter()) {
-        let ran = bed.run(arguments);
-        assert!(!ran.stdout.contains('\x1b') && !ran.stderr.contains('\x1b'), "{ran:?}");
+        let result = fixture.run(arguments);
+        assert!(!result.stdout.contains('\x1b') && !result.stderr.contains('\x1b'), "{result:?}");
     }
 }
 
 #[test]
 fn text_from_the_database_cannot_control_the_terminal() {
-    let bed = Bed::new();
-    let id = bed.enqueue_one(&["--event-type", "a\x1b[31mb", "--payload", "c\x1b[2Jd", "--header", "e=\x07"]);
-    for text in [bed.ok(&["list"]), bed.ok(&["show", &id])] {
+    let fixture = Fixture::new();
+    let id =
+        fixture.enqueue_one(&["--event-type", "a\x1b[31mb", "--payload", "c\x1b[2Jd", "--header", "e=\x07"]);
+    for text in [fixture.ok(&["list"]), fixture.ok(&["show", &id])] {
         assert!(!text.contains(['\x1b', '\x07']), "{text:?}");
     }
-    assert_eq!(bed.show(&id)["payload"], "c\x1b[2Jd");
+    assert_eq!(fixture.show(&id)["payload"], "c\x1b[2Jd");
 }
 
 #[test]
@@ -92,22 +93,22 @@ fn every_command_has_help_and_a_version_exists() {
 
 #[test]
 fn a_stdout_that_cannot_be_written_publishes_nothing() {
-    let bed = Bed::new();
-    bed.enqueue_one(&["--event-type", "e"]);
+    let fixture = Fixture::new();
+    fixture.enqueue_one(&["--event-type", "e"]);
     let null = OpenOptions::new().read(true).open("/dev/null").unwrap();
-    let child = bed.command(&["relay", "--drain"]).stdout(null).stderr(Stdio::piped()).spawn().unwrap();
-    Ran::of(child.wait_with_output().unwrap()).failed_with(1, &["stdout is open for reading only"]);
-    assert_eq!(bed.status()["ready"], 1);
+    let child = fixture.command(&["relay", "--drain"]).stdout(null).stderr(Stdio::piped()).spawn().unwrap();
+    RunResult::new(child.wait_with_output().unwrap()).failed_with(1, &["stdout is open for reading only"]);
+    assert_eq!(fixture.status()["ready"], 1);
 }
 
 #[test]
 fn a_closed_stdout_causes_a_warning() {
-    let bed = Bed::new();
-    bed.enqueue_one(&["--event-type", "e"]);
+    let fixture = Fixture::new();
+    fixture.enqueue_one(&["--event-type", "e"]);
     let null = OpenOptions::new().read(true).write(true).open("/dev/null").unwrap();
-    let child = bed.command(&["relay", "--once"]).stdout(null).stderr(Stdio::piped()).spawn().unwrap();
-    let ran = Ran::of(child.wait_with_output().unwrap());
-    assert!(ran.stderr.contains("stdout is closed or the null device"), "{}", ran.stderr);
+    let child = fixture.command(&["relay", "--once"]).stdout(null).stderr(Stdio::piped()).spawn().unwrap();
+    let result = RunResult::new(child.wait_with_output().unwrap());
+    assert!(result.stderr.contains("stdout is closed or the null device"), "{}", result.stderr);
 }
 
 #[test]

@@ -6,47 +6,52 @@ use std::process::Stdio;
 
 use serde_json::Value;
 
-use crate::http::Asked;
+use crate::http::HttpRelay;
 use crate::migrate::COMMANDS;
 use crate::server::url_with;
-use crate::support::{Bed, Ran, bare_command, check_numbered, json_lines, numbered_lines, run, run_at};
+use crate::support::{
+    Fixture, RunResult, bare_command, check_numbered, json_lines, numbered_lines, run, run_at,
+};
 
 #[test]
 fn migrate_creates_the_tables_once() {
-    let Some(bed) = Bed::bare_on_postgres() else { return };
-    let pending = bed.run(&["migrate", "--check"]);
+    let Some(fixture) = Fixture::bare_on_postgres() else { return };
+    let pending = fixture.run(&["migrate", "--check"]);
     assert_eq!(
         (pending.code, pending.stdout.as_str()),
         (1, "pending 1: outbox\npending 2: inbox\npending 3: destinations\n")
     );
-    assert_eq!(bed.ok(&["migrate"]), "applied 1: outbox\napplied 2: inbox\napplied 3: destinations\n");
-    assert_eq!(bed.ok(&["migrate"]), "up to date\n");
-    assert_eq!(bed.ok(&["migrate", "--check"]), "up to date\n");
-    assert_eq!(bed.status()["lanes"]["total"], 64);
+    assert_eq!(fixture.ok(&["migrate"]), "applied 1: outbox\napplied 2: inbox\napplied 3: destinations\n");
+    assert_eq!(fixture.ok(&["migrate"]), "up to date\n");
+    assert_eq!(fixture.ok(&["migrate", "--check"]), "up to date\n");
+    assert_eq!(fixture.status()["lanes"]["total"], 64);
 }
 
 #[test]
 fn concurrent_migrate_commands_apply_once() {
-    let Some(bed) = Bed::bare_on_postgres() else { return };
-    let start = |_| bed.command(&["migrate"]).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
+    let Some(fixture) = Fixture::bare_on_postgres() else { return };
+    let start =
+        |_| fixture.command(&["migrate"]).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
     let children: Vec<_> = (0..6).map(start).collect();
-    let ran = children.into_iter().map(|child| Ran::of(child.wait_with_output().unwrap()).succeeded());
-    assert_eq!(ran.filter(|stdout| stdout.starts_with("applied 1")).count(), 1);
+    let result =
+        children.into_iter().map(|child| RunResult::new(child.wait_with_output().unwrap()).succeeded());
+    assert_eq!(result.filter(|stdout| stdout.starts_with("applied 1")).count(), 1);
 }
 
 #[test]
 fn printed_migrations_create_the_same_tables_and_need_no_server() {
-    let Some(bed) = Bed::bare_on_postgres() else { return };
+    let Some(fixture) = Fixture::bare_on_postgres() else { return };
     let print = |options: &[&str]| {
-        let url = format!("postgresql://nobody@127.0.0.1:1/nowhere?schema={}", bed.schema().name);
+        let url = format!("postgresql://nobody@127.0.0.1:1/nowhere?schema={}", fixture.schema().name);
         run_at(&url, &[&["migrate", "--print"], options].concat()).succeeded()
     };
-    bed.schema().sql_as_it_is(&print(&["--lanes", "8", "--wake-trigger"]));
-    assert_eq!(bed.ok(&["migrate", "--check"]), "up to date\n");
-    bed.enqueue_one(&["--event-type", "e"]);
-    assert_eq!(bed.drain().len(), 1);
-    assert_eq!(bed.status()["lanes"]["total"], 8);
-    let triggers = bed.schema().sql("SELECT count(*) FROM pg_trigger WHERE tgrelid = '{}.outbox'::regclass");
+    fixture.schema().raw_sql(&print(&["--lanes", "8", "--wake-trigger"]));
+    assert_eq!(fixture.ok(&["migrate", "--check"]), "up to date\n");
+    fixture.enqueue_one(&["--event-type", "e"]);
+    assert_eq!(fixture.drain().len(), 1);
+    assert_eq!(fixture.status()["lanes"]["total"], 8);
+    let triggers =
+        fixture.schema().sql("SELECT count(*) FROM pg_trigger WHERE tgrelid = '{}.outbox'::regclass");
     assert_eq!(triggers, "1");
     assert!(print(&["--partition", "month"]).contains("PARTITION BY RANGE (id)"));
     let inbox = print(&["--inbox-only"]);
@@ -55,29 +60,29 @@ fn printed_migrations_create_the_same_tables_and_need_no_server() {
 
 #[test]
 fn settings_apply_only_when_the_outbox_is_created() {
-    let Some(bed) = Bed::bare_on_postgres() else { return };
-    bed.ok(&["migrate", "--lanes", "16", "--wake-trigger"]);
-    assert_eq!(bed.status()["lanes"]["total"], 16);
-    let again = bed.run(&["migrate", "--lanes", "32"]);
+    let Some(fixture) = Fixture::bare_on_postgres() else { return };
+    fixture.ok(&["migrate", "--lanes", "16", "--wake-trigger"]);
+    assert_eq!(fixture.status()["lanes"]["total"], 16);
+    let again = fixture.run(&["migrate", "--lanes", "32"]);
     assert_eq!((again.code, again.stdout.as_str()), (0, "up to date\n"));
     assert!(again.stderr.contains("the outbox already exists"), "{again:?}");
-    assert_eq!(bed.status()["lanes"]["total"], 16);
-    bed.run(&["migrate", "--partition", "day"]).failed_with(2, &["is not partitioned"]);
-    bed.run(&["partitions", "--once"]).failed_with(2, &["is not partitioned"]);
+    assert_eq!(fixture.status()["lanes"]["total"], 16);
+    fixture.run(&["migrate", "--partition", "day"]).failed_with(2, &["is not partitioned"]);
+    fixture.run(&["partitions", "--once"]).failed_with(2, &["is not partitioned"]);
 }
 
 #[test]
 fn the_wake_trigger_can_be_added_to_an_existing_outbox() {
-    let Some(bed) = Bed::on_postgres() else { return };
-    let check = bed.run(&["migrate", "--check", "--wake-trigger"]);
+    let Some(fixture) = Fixture::on_postgres() else { return };
+    let check = fixture.run(&["migrate", "--check", "--wake-trigger"]);
     assert_eq!((check.code, check.stdout.as_str()), (1, "pending 1: wake trigger\n"));
-    assert_eq!(bed.ok(&["migrate", "--wake-trigger"]), "applied 1: wake trigger\n");
-    assert_eq!(bed.ok(&["migrate", "--wake-trigger"]), "up to date\n");
-    assert_eq!(bed.ok(&["migrate"]), "up to date\n", "and without the option it stays");
-    let mut relay = bed.start(&["relay", "--idle-poll", "1h"]);
-    let awaiting = || bed.schema().sql("SELECT idle FROM {}.outbox_wake") == "t";
+    assert_eq!(fixture.ok(&["migrate", "--wake-trigger"]), "applied 1: wake trigger\n");
+    assert_eq!(fixture.ok(&["migrate", "--wake-trigger"]), "up to date\n");
+    assert_eq!(fixture.ok(&["migrate"]), "up to date\n", "and without the option it stays");
+    let mut relay = fixture.start(&["relay", "--idle-poll", "1h"]);
+    let awaiting = || fixture.schema().sql("SELECT idle FROM {}.outbox_wake") == "t";
     assert!((0..2_000).any(|_| awaiting()), "the relay never said that it wants to be called");
-    bed.schema().sql("INSERT INTO {}.outbox (event_type) VALUES ('plain')");
+    fixture.schema().sql("INSERT INTO {}.outbox (event_type) VALUES ('plain')");
     assert!(relay.line().contains("plain"));
     relay.signal("TERM");
     assert_eq!(relay.end().0, Some(0));
@@ -86,25 +91,25 @@ fn the_wake_trigger_can_be_added_to_an_existing_outbox() {
 /// The migration waits at most one second for its lock, because producers queue behind it.
 #[test]
 fn adding_the_wake_trigger_yields_to_a_long_transaction() {
-    let Some(bed) = Bed::on_postgres() else { return };
-    let producer = bed.schema().hold("INSERT INTO {}.outbox (event_type) VALUES ('e')");
-    bed.run(&["migrate", "--wake-trigger"]).failed_with(1, &["a lock was not granted in time"]);
+    let Some(fixture) = Fixture::on_postgres() else { return };
+    let producer = fixture.schema().hold("INSERT INTO {}.outbox (event_type) VALUES ('e')");
+    fixture.run(&["migrate", "--wake-trigger"]).failed_with(1, &["a lock was not granted in time"]);
     drop(producer);
-    assert_eq!(bed.ok(&["migrate", "--wake-trigger"]), "applied 1: wake trigger\n");
+    assert_eq!(fixture.ok(&["migrate", "--wake-trigger"]), "applied 1: wake trigger\n");
 }
 
 #[test]
 fn an_inbox_can_be_created_alone() {
-    let Some(bed) = Bed::bare_on_postgres() else { return };
-    assert_eq!(bed.ok(&["migrate", "--inbox-only"]), "applied 2: inbox\n");
-    assert_eq!(bed.ok(&["migrate", "--inbox-only", "--check"]), "up to date\n");
-    bed.run(&["status"]).failed_with(1, &["there is no outbox table", "posthaste migrate"]);
-    assert_eq!(bed.ok(&["migrate"]), "applied 1: outbox\napplied 3: destinations\n");
+    let Some(fixture) = Fixture::bare_on_postgres() else { return };
+    assert_eq!(fixture.ok(&["migrate", "--inbox-only"]), "applied 2: inbox\n");
+    assert_eq!(fixture.ok(&["migrate", "--inbox-only", "--check"]), "up to date\n");
+    fixture.run(&["status"]).failed_with(1, &["there is no outbox table", "posthaste migrate"]);
+    assert_eq!(fixture.ok(&["migrate"]), "applied 1: outbox\napplied 3: destinations\n");
 }
 
 #[test]
 fn sqlite_refuses_postgresql_options() {
-    let bed = Bed::new();
+    let fixture = Fixture::new();
     let options: &[&[&str]] = &[
         &["migrate", "--partition", "day"],
         &["migrate", "--wake-trigger"],
@@ -115,32 +120,32 @@ fn sqlite_refuses_postgresql_options() {
         &["relay", "--listen-url", "postgres://host/db"],
         &["relay", "--no-listen"],
     ];
-    let mut command = bed.command(&["relay", "--drain", "-q"]);
+    let mut command = fixture.command(&["relay", "--drain", "-q"]);
     command.env("POSTHASTE_LISTEN_URL", "");
     run(command, b"").succeeded();
     for arguments in options {
         let option = arguments.iter().rfind(|argument| argument.starts_with("--")).unwrap();
-        bed.run(arguments).failed_with(2, &[option, "is for PostgreSQL", "hint: "]);
+        fixture.run(arguments).failed_with(2, &[option, "is for PostgreSQL", "hint: "]);
     }
-    bed.run(&["partitions", "--once"]).failed_with(2, &["has no partitions", "hint: "]);
+    fixture.run(&["partitions", "--once"]).failed_with(2, &["has no partitions", "hint: "]);
 }
 
 #[test]
 fn the_schema_is_named_in_the_url_or_with_the_table() {
-    let Some(bed) = Bed::on_postgres() else { return };
-    let schema = &bed.schema().name;
+    let Some(fixture) = Fixture::on_postgres() else { return };
+    let schema = &fixture.schema().name;
     let plain = crate::server::server_url();
-    bed.enqueue_one(&["--event-type", "e"]);
+    fixture.enqueue_one(&["--event-type", "e"]);
     let table = format!("{schema}.outbox");
     let status = run_at(&plain, &["status", "--json", "--table", &table]).succeeded();
     assert_eq!(serde_json::from_str::<Value>(&status).unwrap()["ready"], 1);
-    let other = bed.schema().url().replacen("postgres:", "postgresql:", 1);
+    let other = fixture.schema().url().replacen("postgres:", "postgresql:", 1);
     let odd = "Or\"der select";
     run_at(&other, &["migrate", "--table", odd]).succeeded();
     run_at(&other, &["enqueue", "--event-type", "odd", "--table", odd]).succeeded();
     let lines = run_at(&other, &["relay", "--drain", "-q", "--table", odd]).succeeded();
     assert!(lines.contains("\"event_type\":\"odd\"") && lines.lines().count() == 1, "{lines}");
-    assert_eq!(bed.status()["ready"], 1);
+    assert_eq!(fixture.status()["ready"], 1);
     // A schema in the table name overrides the one in the URL.
     let elsewhere = format!("{plain}?schema=nowhere");
     let status = run_at(&elsewhere, &["status", "--json", "--table", &table]).succeeded();
@@ -149,52 +154,55 @@ fn the_schema_is_named_in_the_url_or_with_the_table() {
 
 #[test]
 fn purge_deletes_old_settled_messages() {
-    let Some(bed) = Bed::on_postgres() else { return };
-    bed.enqueue("{\"event_type\":\"good\"}\n{\"event_type\":\"bad\"}\n");
-    bed.kill_bad_messages();
-    bed.enqueue_one(&["--event-type", "ready"]);
-    assert_eq!(bed.ok(&["purge", "--older-than", "1d", "--include-dead"]), "purged 0 messages (0 dead)\n");
-    bed.schema().sql("UPDATE {}.outbox SET processed_at = processed_at - interval '30 days'");
-    assert_eq!(bed.ok(&["purge", "--older-than", "7d"]), "purged 1 message\n");
-    assert_eq!(bed.ok(&["purge", "--older-than", "7d", "--include-dead"]), "purged 1 message (1 dead)\n");
-    assert_eq!(bed.list(&[]).len(), 1);
+    let Some(fixture) = Fixture::on_postgres() else { return };
+    fixture.enqueue("{\"event_type\":\"good\"}\n{\"event_type\":\"bad\"}\n");
+    fixture.dead_letter_bad_messages();
+    fixture.enqueue_one(&["--event-type", "ready"]);
+    assert_eq!(
+        fixture.ok(&["purge", "--older-than", "1d", "--include-dead"]),
+        "purged 0 messages (0 dead)\n"
+    );
+    fixture.schema().sql("UPDATE {}.outbox SET processed_at = processed_at - interval '30 days'");
+    assert_eq!(fixture.ok(&["purge", "--older-than", "7d"]), "purged 1 message\n");
+    assert_eq!(fixture.ok(&["purge", "--older-than", "7d", "--include-dead"]), "purged 1 message (1 dead)\n");
+    assert_eq!(fixture.list(&[]).len(), 1);
 }
 
 #[test]
 fn a_late_duplicate_line_is_reported_and_nothing_is_enqueued() {
-    let Some(bed) = Bed::on_postgres() else { return };
+    let Some(fixture) = Fixture::on_postgres() else { return };
     let good = "{\"event_type\":\"e\",\"payload\":\"x\"}\n".repeat(2_500);
     let key = "{\"event_type\":\"e\",\"idempotency_key\":\"k\"}\n";
     // The key is repeated in a later chunk, and then in the same chunk.
     for (input, line) in [(format!("{key}{good}\n{key}{good}"), 2_503), (format!("{good}{key}{key}"), 2_502)]
     {
-        let ran = bed.run_with_input(&["enqueue", "--ndjson", "-"], &input);
-        ran.failed_with(1, &[&format!("error: line {line}: "), "nothing was enqueued"]);
-        assert_eq!(bed.status()["ready"], 0);
+        let result = fixture.run_with_input(&["enqueue", "--ndjson", "-"], &input);
+        result.failed_with(1, &[&format!("error: line {line}: "), "nothing was enqueued"]);
+        assert_eq!(fixture.status()["ready"], 0);
     }
-    assert_eq!(bed.run_with_input(&["enqueue", "--ndjson", "-"], &good).succeeded(), "2500\n");
+    assert_eq!(fixture.run_with_input(&["enqueue", "--ndjson", "-"], &good).succeeded(), "2500\n");
 }
 
 #[test]
 fn two_relays_share_the_work_and_publish_each_message_once() {
-    let Some(bed) = Bed::on_postgres() else { return };
+    let Some(fixture) = Fixture::on_postgres() else { return };
     let names = ["first", "second"];
     let relays = names.map(|name| {
-        let stdout = File::create(bed.path(name)).unwrap();
-        bed.start_into(&["relay", "--idle-poll", "20ms", "--name", name], stdout)
+        let stdout = File::create(fixture.path(name)).unwrap();
+        fixture.start_into(&["relay", "--idle-poll", "20ms", "--name", name], stdout)
     });
-    bed.wait_for_status("shared by two relays", |status| {
+    fixture.wait_for_status("shared by two relays", |status| {
         let relays = status["relays"].as_array().unwrap();
         relays.len() == 2 && relays.iter().all(|relay| relay["lanes"] == 32)
     });
-    bed.enqueue(&numbered_lines(4_000, 200));
-    bed.wait_for_status("drained", |status| status["ready"] == 0);
+    fixture.enqueue(&numbered_lines(4_000, 200));
+    fixture.wait_for_status("drained", |status| status["ready"] == 0);
     for relay in relays {
         relay.signal("TERM");
         let (code, _, stderr) = relay.end();
         assert_eq!(code, Some(0), "{stderr}");
     }
-    let published = names.map(|name| json_lines(&fs::read_to_string(bed.path(name)).unwrap()));
+    let published = names.map(|name| json_lines(&fs::read_to_string(fixture.path(name)).unwrap()));
     let keys = published.each_ref().map(|lines| {
         assert!(!lines.is_empty(), "one of the relays did nothing");
         lines.iter().map(|line| line["aggregate_id"].as_str().unwrap()).collect::<BTreeSet<_>>()
@@ -205,13 +213,13 @@ fn two_relays_share_the_work_and_publish_each_message_once() {
 
 #[test]
 fn a_waiting_relay_is_woken_by_enqueue_without_polling() {
-    let Some(bed) = Bed::on_postgres() else { return };
-    let mut relay = bed.start(&["relay", "--idle-poll", "1h"]);
-    let first = bed.enqueue_one(&["--event-type", "first"]);
+    let Some(fixture) = Fixture::on_postgres() else { return };
+    let mut relay = fixture.start(&["relay", "--idle-poll", "1h"]);
+    let first = fixture.enqueue_one(&["--event-type", "first"]);
     assert!(relay.line().contains(&first));
-    let awaiting = || bed.schema().sql("SELECT idle FROM {}.outbox_wake") == "t";
+    let awaiting = || fixture.schema().sql("SELECT idle FROM {}.outbox_wake") == "t";
     assert!((0..2_000).any(|_| awaiting()), "the relay never said that it wants to be called");
-    let second = bed.enqueue_one(&["--event-type", "second"]);
+    let second = fixture.enqueue_one(&["--event-type", "second"]);
     assert!(relay.line().contains(&second));
     relay.signal("TERM");
     assert_eq!(relay.end().0, Some(0));
@@ -219,48 +227,48 @@ fn a_waiting_relay_is_woken_by_enqueue_without_polling() {
 
 #[test]
 fn a_relay_can_listen_on_another_url_or_not_at_all() {
-    let Some(bed) = Bed::on_postgres() else { return };
-    bed.enqueue_one(&["--event-type", "e"]);
-    let mut command = bed.command(&["relay", "--drain", "-q"]);
+    let Some(fixture) = Fixture::on_postgres() else { return };
+    fixture.enqueue_one(&["--event-type", "e"]);
+    let mut command = fixture.command(&["relay", "--drain", "-q"]);
     command.env("POSTHASTE_LISTEN_URL", crate::server::server_url());
     assert_eq!(json_lines(&run(command, b"").succeeded()).len(), 1);
-    let listening = Asked::start(&bed, &[]);
+    let listening = HttpRelay::start(&fixture, &[]);
     listening.until_metric("posthaste_listening", 1.0);
-    listening.relay.signal("TERM");
-    assert_eq!(listening.relay.end().0, Some(0));
-    let mut relay = bed.start(&["relay", "--no-listen", "--idle-poll", "20ms"]);
-    let id = bed.enqueue_one(&["--event-type", "polled"]);
+    listening.process.signal("TERM");
+    assert_eq!(listening.process.end().0, Some(0));
+    let mut relay = fixture.start(&["relay", "--no-listen", "--idle-poll", "20ms"]);
+    let id = fixture.enqueue_one(&["--event-type", "polled"]);
     assert!(relay.line().contains(&id));
-    assert_eq!(bed.schema().sql("SELECT idle FROM {}.outbox_wake"), "f");
+    assert_eq!(fixture.schema().sql("SELECT idle FROM {}.outbox_wake"), "f");
     let url = "postgres://ann:s3cret@127.0.0.1:1/db";
-    let ran = bed.run(&["relay", "--drain", "--listen-url", url]);
-    assert!(ran.stderr.starts_with("warning: the password in --listen-url"), "{ran:?}");
-    assert!(!ran.stderr.contains("s3cret"), "{ran:?}");
+    let result = fixture.run(&["relay", "--drain", "--listen-url", url]);
+    assert!(result.stderr.starts_with("warning: the password in --listen-url"), "{result:?}");
+    assert!(!result.stderr.contains("s3cret"), "{result:?}");
 }
 
 #[test]
 fn an_unmigrated_newer_or_foreign_database_is_refused() {
-    let Some(bed) = Bed::bare_on_postgres() else { return };
+    let Some(fixture) = Fixture::bare_on_postgres() else { return };
     for arguments in COMMANDS {
-        bed.run(arguments).failed_with(1, &["there is no outbox table", "posthaste migrate"]);
+        fixture.run(arguments).failed_with(1, &["there is no outbox table", "posthaste migrate"]);
     }
-    bed.schema().sql("CREATE TABLE {}.outbox (letter text)");
+    fixture.schema().sql("CREATE TABLE {}.outbox (letter text)");
     for arguments in COMMANDS.iter().chain([&["migrate"][..]].iter()) {
-        bed.run(arguments).failed_with(1, &["was not created by posthaste"]);
+        fixture.run(arguments).failed_with(1, &["was not created by posthaste"]);
     }
-    bed.schema().sql("DROP TABLE {}.outbox");
-    bed.ok(&["migrate"]);
-    bed.schema().sql("INSERT INTO {}.outbox_migrations (version, name) VALUES (9999, 'from the future')");
+    fixture.schema().sql("DROP TABLE {}.outbox");
+    fixture.ok(&["migrate"]);
+    fixture.schema().sql("INSERT INTO {}.outbox_migrations (version, name) VALUES (9999, 'from the future')");
     for arguments in COMMANDS.iter().chain([&["migrate"][..], &["migrate", "--check"]].iter()) {
-        bed.run(arguments).failed_with(1, &["9999", "upgrade"]);
+        fixture.run(arguments).failed_with(1, &["9999", "upgrade"]);
     }
 }
 
 #[test]
 fn a_wrong_role_host_or_database_is_reported() {
-    let Some(bed) = Bed::on_postgres() else { return };
-    bed.schema().role();
-    let known = format!("{}:s3cret", bed.schema().name);
+    let Some(fixture) = Fixture::on_postgres() else { return };
+    fixture.schema().role();
+    let known = format!("{}:s3cret", fixture.schema().name);
     let cases = [
         (url_with("no_such_role:s3cret", None, None), 1, "the server refused the user"),
         (url_with("ann:s3cret", Some("127.0.0.1:1"), None), 1, "the server cannot be reached"),
@@ -272,29 +280,29 @@ fn a_wrong_role_host_or_database_is_reported() {
     ];
     for (url, code, part) in cases {
         for arguments in COMMANDS.iter().chain([&["migrate"][..], &["migrate", "--check"]].iter()) {
-            let ran = run_at(&url, arguments);
-            ran.failed_with(code, &[part]);
-            assert!(!ran.stderr.contains("db error"), "said twice: {ran:?}");
-            assert!(!ran.stderr.contains("s3cret") && !ran.stderr.contains("warning"), "{ran:?}");
+            let result = run_at(&url, arguments);
+            result.failed_with(code, &[part]);
+            assert!(!result.stderr.contains("db error"), "said twice: {result:?}");
+            assert!(!result.stderr.contains("s3cret") && !result.stderr.contains("warning"), "{result:?}");
         }
-        let ran = run(bare_command(&["status", "--database-url", &url]), b"");
-        assert!(ran.stderr.starts_with("warning: the password in --database-url"), "{ran:?}");
-        assert!(!ran.stderr.contains("s3cret"), "{ran:?}");
+        let result = run(bare_command(&["status", "--database-url", &url]), b"");
+        assert!(result.stderr.starts_with("warning: the password in --database-url"), "{result:?}");
+        assert!(!result.stderr.contains("s3cret"), "{result:?}");
     }
 }
 
 #[test]
 fn missing_privileges_are_reported() {
-    let Some(bed) = Bed::on_postgres() else { return };
-    bed.enqueue_one(&["--event-type", "e"]);
-    let url = bed.schema().role();
+    let Some(fixture) = Fixture::on_postgres() else { return };
+    fixture.enqueue_one(&["--event-type", "e"]);
+    let url = fixture.schema().role();
     for arguments in COMMANDS {
         run_at(&url, arguments).failed_with(1, &["permission denied", "this requires", "docs/postgres.md"]);
     }
-    bed.schema().sql("GRANT USAGE ON SCHEMA {} TO {}; GRANT SELECT ON {}.outbox_migrations TO {}");
+    fixture.schema().sql("GRANT USAGE ON SCHEMA {} TO {}; GRANT SELECT ON {}.outbox_migrations TO {}");
     run_at(&url, &["status"]).failed_with(1, &["SELECT, UPDATE and DELETE on"]);
     run_at(&url, &["enqueue", "--event-type", "e"]).failed_with(1, &["INSERT on"]);
-    bed.schema().sql("GRANT SELECT ON ALL TABLES IN SCHEMA {} TO {}");
+    fixture.schema().sql("GRANT SELECT ON ALL TABLES IN SCHEMA {} TO {}");
     run_at(&url, &["status"]).succeeded();
     // The relay fails at once instead of retrying.
     run_at(&url, &["relay"]).failed_with(1, &["permission denied"]);
@@ -303,9 +311,9 @@ fn missing_privileges_are_reported() {
 
 #[test]
 fn a_producer_needs_only_minimal_privileges() {
-    let Some(bed) = Bed::on_postgres() else { return };
-    let url = bed.schema().role();
-    bed.schema().sql(
+    let Some(fixture) = Fixture::on_postgres() else { return };
+    let url = fixture.schema().role();
+    fixture.schema().sql(
         "GRANT USAGE ON SCHEMA {} TO {}; GRANT INSERT ON {}.outbox, {}.outbox_key TO {}; \
          GRANT SELECT ON {}.outbox_wake TO {}",
     );
@@ -313,7 +321,7 @@ fn a_producer_needs_only_minimal_privileges() {
     run_at(&url, &["enqueue", "--event-type", "e", "--idempotency-key", "k"])
         .failed_with(1, &["was already used"]);
     run_at(&url, &["list"]).failed_with(1, &["permission denied"]);
-    assert_eq!(bed.drain().len(), 1);
+    assert_eq!(fixture.drain().len(), 1);
     // More privileges are needed only to release the key of a refused message.
     let with_id = ["enqueue", "--event-type", "e", "--id", "0198c7b2-0000-7000-8000-000000000000"];
     run_at(&url, &with_id).succeeded();
@@ -323,28 +331,28 @@ fn a_producer_needs_only_minimal_privileges() {
 
 #[test]
 fn a_plain_insert_is_a_valid_message() {
-    let Some(bed) = Bed::on_postgres() else { return };
-    bed.schema().sql("INSERT INTO {}.outbox (event_type, payload) VALUES ('e', '\\xff00')");
-    assert_eq!(bed.drain()[0]["payload_base64"], "/wA=");
+    let Some(fixture) = Fixture::on_postgres() else { return };
+    fixture.schema().sql("INSERT INTO {}.outbox (event_type, payload) VALUES ('e', '\\xff00')");
+    assert_eq!(fixture.drain()[0]["payload_base64"], "/wA=");
 }
 
 #[test]
 fn partitions_are_created_ahead_and_old_ones_dropped() {
     posthaste_testkit::avoid_midnight();
-    let Some(bed) = Bed::bare_on_postgres() else { return };
-    bed.ok(&["migrate", "--partition", "day"]);
-    assert_eq!(bed.ok(&["migrate", "--partition", "day"]), "up to date\n");
-    bed.run(&["migrate", "--partition", "month"]).failed_with(2, &["different partition period"]);
-    bed.enqueue(&numbered_lines(300, 7));
-    assert_eq!(check_numbered(&bed.drain(), 300), 0);
-    assert_eq!(bed.ok(&["partitions", "--once"]), "nothing to do\n");
-    let made = bed.ok(&["partitions", "--once", "--lookahead", "33d"]);
+    let Some(fixture) = Fixture::bare_on_postgres() else { return };
+    fixture.ok(&["migrate", "--partition", "day"]);
+    assert_eq!(fixture.ok(&["migrate", "--partition", "day"]), "up to date\n");
+    fixture.run(&["migrate", "--partition", "month"]).failed_with(2, &["different partition period"]);
+    fixture.enqueue(&numbered_lines(300, 7));
+    assert_eq!(check_numbered(&fixture.drain(), 300), 0);
+    assert_eq!(fixture.ok(&["partitions", "--once"]), "nothing to do\n");
+    let made = fixture.ok(&["partitions", "--once", "--lookahead", "33d"]);
     assert_eq!(made.lines().filter(|line| line.starts_with("created outbox_p")).count(), 3, "{made}");
 
     for (name, last, status) in [("done", "0193a000", 1), ("open", "0193b000", 0), ("dead", "0193c000", -1)] {
         let bounds =
             format!("FROM ('{last}-0000-0000-0000-000000000000') TO ('{last}-0001-0000-0000-000000000000')");
-        bed.schema().sql(&format!(
+        fixture.schema().sql(&format!(
             "CREATE TABLE {{}}.{name} PARTITION OF {{}}.outbox FOR VALUES {bounds}; \
              INSERT INTO {{}}.outbox (id, event_type, status) \
              VALUES ('{last}-0000-7000-8000-000000000000', 'e', {status})"
@@ -352,44 +360,44 @@ fn partitions_are_created_ahead_and_old_ones_dropped() {
     }
     let kept = |name: &str| format!("kept {name}, which contains unpublished messages\n");
     for off in ["forever", "0", "0s"] {
-        assert_eq!(bed.ok(&["partitions", "--once", "--retention", off]), "nothing to do\n");
+        assert_eq!(fixture.ok(&["partitions", "--once", "--retention", off]), "nothing to do\n");
     }
-    let text = bed.ok(&["partitions", "--once", "--lookahead", "1d"]);
+    let text = fixture.ok(&["partitions", "--once", "--lookahead", "1d"]);
     assert_eq!(text, format!("dropped done\n{}{}", kept("dead"), kept("open")));
-    let text = bed.ok(&["partitions", "--once", "--lookahead", "1d", "--include-dead"]);
+    let text = fixture.ok(&["partitions", "--once", "--lookahead", "1d", "--include-dead"]);
     assert_eq!(text, format!("dropped dead\n{}", kept("open")));
 }
 
 #[test]
 fn partitions_from_printed_sql_need_the_period_once() {
     posthaste_testkit::avoid_midnight();
-    let Some(bed) = Bed::bare_on_postgres() else { return };
-    bed.schema().sql_as_it_is(&bed.ok(&["migrate", "--print", "--partition", "month"]));
-    bed.run(&["partitions", "--once"]).failed_with(2, &["has no partition", "--partition month"]);
-    let made = bed.ok(&["partitions", "--once", "--partition", "month", "--lookahead", "1d"]);
+    let Some(fixture) = Fixture::bare_on_postgres() else { return };
+    fixture.schema().raw_sql(&fixture.ok(&["migrate", "--print", "--partition", "month"]));
+    fixture.run(&["partitions", "--once"]).failed_with(2, &["has no partition", "--partition month"]);
+    let made = fixture.ok(&["partitions", "--once", "--partition", "month", "--lookahead", "1d"]);
     assert!(made.starts_with("created outbox_p"), "{made}");
-    assert_eq!(bed.ok(&["partitions", "--once", "--lookahead", "1d"]), "nothing to do\n");
+    assert_eq!(fixture.ok(&["partitions", "--once", "--lookahead", "1d"]), "nothing to do\n");
 }
 
 #[test]
 fn a_lookahead_of_zero_uses_the_default() {
-    let Some(bed) = Bed::bare_on_postgres() else { return };
-    bed.schema().sql_as_it_is(&bed.ok(&["migrate", "--print", "--partition", "day"]));
+    let Some(fixture) = Fixture::bare_on_postgres() else { return };
+    fixture.schema().raw_sql(&fixture.ok(&["migrate", "--print", "--partition", "day"]));
     // A partition whose lock is not granted in time is listed too, as postponed.
-    let ran = bed.run(&["partitions", "--once", "--partition", "day", "--lookahead", "0"]);
-    assert!(ran.stdout.lines().count() >= 30, "{ran:?}");
+    let result = fixture.run(&["partitions", "--once", "--partition", "day", "--lookahead", "0"]);
+    assert!(result.stdout.lines().count() >= 30, "{result:?}");
 }
 
 #[test]
 fn the_maintainer_runs_until_it_is_stopped() {
     for signal in ["TERM", "INT"] {
-        let Some(bed) = Bed::bare_on_postgres() else { return };
-        bed.ok(&["migrate", "--partition", "month"]);
-        let mut running = bed.start(&["partitions", "--lookahead", "100d", "--check-every", "20ms"]);
+        let Some(fixture) = Fixture::bare_on_postgres() else { return };
+        fixture.ok(&["migrate", "--partition", "month"]);
+        let mut running = fixture.start(&["partitions", "--lookahead", "100d", "--check-every", "20ms"]);
         let first = running.line();
         let name = first.trim_end().strip_prefix("created ").unwrap().to_owned();
         running.line();
-        bed.schema().sql(&format!("DROP TABLE {{}}.\"{name}\""));
+        fixture.schema().sql(&format!("DROP TABLE {{}}.\"{name}\""));
         loop {
             if running.line() == first {
                 break;
@@ -403,28 +411,28 @@ fn the_maintainer_runs_until_it_is_stopped() {
 
 #[test]
 fn a_busy_maintainer_stops_on_sigterm() {
-    let Some(bed) = Bed::bare_on_postgres() else { return };
-    bed.ok(&["migrate", "--partition", "day"]);
-    let mut running = bed.start(&["partitions", "--once", "--lookahead", "3000d", "--log-level", "info"]);
+    let Some(fixture) = Fixture::bare_on_postgres() else { return };
+    fixture.ok(&["migrate", "--partition", "day"]);
+    let mut running = fixture.start(&["partitions", "--once", "--lookahead", "3000d", "--log-level", "info"]);
     running.wait_for_log("partition created");
     running.signal("TERM");
     let (code, _, stderr) = running.end();
     assert_eq!(code, Some(0), "{stderr}");
-    let made = bed.schema().sql("SELECT count(*) FROM pg_tables WHERE schemaname = '{}'");
+    let made = fixture.schema().sql("SELECT count(*) FROM pg_tables WHERE schemaname = '{}'");
     assert!(made.trim().parse::<u32>().unwrap() < 1_000, "{made}");
 }
 
 #[test]
 fn a_long_reader_postpones_a_drop() {
     posthaste_testkit::avoid_midnight();
-    let Some(bed) = Bed::bare_on_postgres() else { return };
-    bed.ok(&["migrate", "--partition", "day"]);
+    let Some(fixture) = Fixture::bare_on_postgres() else { return };
+    fixture.ok(&["migrate", "--partition", "day"]);
     let bounds = "FROM ('0193a000-0000-0000-0000-000000000000') TO ('0193a001-0000-0000-0000-000000000000')";
-    bed.schema().sql(&format!("CREATE TABLE {{}}.old PARTITION OF {{}}.outbox FOR VALUES {bounds}"));
-    let reader = bed.schema().hold("SELECT count(*) FROM {}.old");
-    let ran = bed.run(&["partitions", "--once"]);
-    assert_eq!(ran.stdout, "postponed old\n", "{ran:?}");
-    ran.failed_with(1, &["1 change was postponed", "hint: run it again"]);
+    fixture.schema().sql(&format!("CREATE TABLE {{}}.old PARTITION OF {{}}.outbox FOR VALUES {bounds}"));
+    let reader = fixture.schema().hold("SELECT count(*) FROM {}.old");
+    let result = fixture.run(&["partitions", "--once"]);
+    assert_eq!(result.stdout, "postponed old\n", "{result:?}");
+    result.failed_with(1, &["1 change was postponed", "hint: run it again"]);
     drop(reader);
-    assert_eq!(bed.ok(&["partitions", "--once"]), "dropped old\n");
+    assert_eq!(fixture.ok(&["partitions", "--once"]), "dropped old\n");
 }

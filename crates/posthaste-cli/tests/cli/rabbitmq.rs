@@ -6,7 +6,7 @@ use lapin::options::{BasicGetOptions, ExchangeDeclareOptions, QueueBindOptions, 
 use lapin::types::FieldTable;
 use lapin::{Channel, Connection, ConnectionProperties, ExchangeKind};
 
-use crate::support::{Bed, numbered_lines};
+use crate::support::{Fixture, numbered_lines};
 
 /// The URL of the test broker, which is started if necessary. Tests fail without one.
 pub(crate) fn broker() -> String {
@@ -37,20 +37,20 @@ async fn messages_are_published_to_the_broker() {
     let url = broker();
     let connection = Connection::connect(&url, ConnectionProperties::default()).await.unwrap();
     let (channel, exchange, queue) = exchange(&connection).await;
-    let bed = Bed::new();
-    bed.enqueue(&numbered_lines(500, 7));
+    let fixture = Fixture::new();
+    fixture.enqueue(&numbered_lines(500, 7));
     let to =
         format!("{url}?exchange={exchange}&routing_key=eu.%7Bevent_type%7D&default_content_type=text/x+y");
     let run = tokio::task::spawn_blocking(move || {
-        let ran = bed.run(&["relay", "--drain", "--to", &to]);
-        (bed, ran)
+        let result = fixture.run(&["relay", "--drain", "--to", &to]);
+        (fixture, result)
     });
-    let (bed, ran) = run.await.unwrap();
-    assert!(ran.stderr.contains("published 500 messages in "), "{}", ran.stderr);
-    assert!(ran.stderr.contains("set POSTHASTE_TO"), "the password can be seen: {}", ran.stderr);
-    assert!(!ran.stderr.contains("guest:guest"), "{}", ran.stderr);
-    assert_eq!(ran.succeeded(), "");
-    assert_eq!(bed.status()["ready"], 0);
+    let (fixture, result) = run.await.unwrap();
+    assert!(result.stderr.contains("published 500 messages in "), "{}", result.stderr);
+    assert!(result.stderr.contains("set POSTHASTE_TO"), "the password can be seen: {}", result.stderr);
+    assert!(!result.stderr.contains("guest:guest"), "{}", result.stderr);
+    assert_eq!(result.succeeded(), "");
+    assert_eq!(fixture.status()["ready"], 0);
     let (mut ids, options) = (BTreeSet::new(), BasicGetOptions { no_ack: true });
     while let Some(message) = channel.basic_get(queue.as_str().into(), options).await.unwrap() {
         assert!(message.delivery.routing_key.as_str().starts_with("eu."));
@@ -62,10 +62,10 @@ async fn messages_are_published_to_the_broker() {
 
 #[test]
 fn an_unavailable_broker_counts_no_attempts_and_shows_no_password() {
-    let bed = Bed::new();
-    bed.enqueue(&numbered_lines(5, 2));
-    let to = bed.file("to", "amqp://ann:s3cret@127.0.0.1:1/?exchange=x");
-    let mut relay = bed.start(&["relay", "--max-attempts", "1", "--to-file", &to]);
+    let fixture = Fixture::new();
+    fixture.enqueue(&numbered_lines(5, 2));
+    let to = fixture.file("to", "amqp://ann:s3cret@127.0.0.1:1/?exchange=x");
+    let mut relay = fixture.start(&["relay", "--max-attempts", "1", "--to-file", &to]);
     let mut stderr = String::new();
     // Each pause follows a failed publish.
     while stderr.matches("pause=").count() < 2 {
@@ -76,23 +76,23 @@ fn an_unavailable_broker_counts_no_attempts_and_shows_no_password() {
     stderr += &rest;
     assert_eq!(code, Some(0), "{stderr}");
     assert!(stderr.contains("connection refused") && !stderr.contains("s3cret"), "{stderr}");
-    let left = bed.list(&["--state", "ready"]);
+    let left = fixture.list(&["--state", "ready"]);
     assert_eq!(left.len(), 5);
     assert!(left.iter().all(|message| message["attempts"] == 0), "{left:?}");
 }
 
 #[test]
 fn url_errors_do_not_show_the_password() {
-    let bed = Bed::new();
-    for (url, said) in [
+    let fixture = Fixture::new();
+    for (url, expected) in [
         ("amqp://ann:s3cret@host/?exchnage=x", "\"exchnage\""),
         ("amqp://ann:s3cret@host/?exchange=x&routing_key=%7Btype%7D", "the fields are event_type"),
         ("amqp://ann:s3cret@host/a/b", "%2F"),
         ("amqps://ann:s3cret@host/?cacertfile=/nowhere.pem", "/nowhere.pem"),
         ("rabbit://ann:s3cret@host/", "--to names no destination"),
     ] {
-        let ran = bed.run(&["relay", "--drain", "--to", url]);
-        assert!(!ran.stderr.contains("s3cret"), "{}", ran.stderr);
-        ran.failed_with(2, &[said]);
+        let result = fixture.run(&["relay", "--drain", "--to", url]);
+        assert!(!result.stderr.contains("s3cret"), "{}", result.stderr);
+        result.failed_with(2, &[expected]);
     }
 }

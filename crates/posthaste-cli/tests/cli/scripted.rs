@@ -9,12 +9,12 @@ use std::thread;
 
 use serde_json::Value;
 
-use crate::http::Asked;
-use crate::support::{Bed, until_matches, until_some};
+use crate::http::HttpRelay;
+use crate::support::{Fixture, until_matches, until_some};
 
 /// The broker's response to a message whose payload is `bad`.
 #[derive(Debug, Clone, Copy)]
-enum Answer {
+enum Response {
     /// Closes the connection with this code.
     Close(u16),
     /// Never confirms the message.
@@ -34,7 +34,7 @@ const BODY: u8 = 3;
 const FRAME_END: u8 = 0xCE;
 
 impl Broker {
-    fn start(answer: Answer) -> Self {
+    fn start(response: Response) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let address = listener.local_addr().unwrap();
         let confirmed: Arc<Mutex<BTreeSet<String>>> = Arc::default();
@@ -43,7 +43,9 @@ impl Broker {
         thread::spawn(move || {
             for stream in listener.incoming().flatten() {
                 let confirmed = all.clone();
-                thread::spawn(move || Session { stream, answer, confirmed, under_way: HashMap::new() }.run());
+                thread::spawn(move || {
+                    Session { stream, response, confirmed, incoming: HashMap::new() }.run()
+                });
             }
         });
         Self { address, confirmed }
@@ -56,7 +58,7 @@ impl Broker {
 
 /// The message that a channel is receiving.
 #[derive(Default)]
-struct UnderWay {
+struct Incoming {
     tag: u64,
     size: usize,
     body: Vec<u8>,
@@ -64,17 +66,17 @@ struct UnderWay {
 
 struct Session {
     stream: TcpStream,
-    answer: Answer,
+    response: Response,
     confirmed: Arc<Mutex<BTreeSet<String>>>,
-    under_way: HashMap<u16, UnderWay>,
+    incoming: HashMap<u16, Incoming>,
 }
 
 impl Session {
     /// Serves the client until either side closes the connection.
     fn run(mut self) -> io::Result<()> {
         self.stream.read_exact(&mut [0; 8])?;
-        let start = [&[0, 9][..], &long(&[]), &long(b"PLAIN"), &long(b"en_US")].concat();
-        self.say(0, 10, 10, &start)?;
+        let start = [&[0, 9][..], &long_string(&[]), &long_string(b"PLAIN"), &long_string(b"en_US")].concat();
+        self.send(0, 10, 10, &start)?;
         loop {
             let mut head = [0; 7];
             self.stream.read_exact(&mut head)?;
@@ -85,15 +87,15 @@ impl Session {
             match head[0] {
                 METHOD if !self.method(channel, &payload)? => return Ok(()),
                 HEADER => {
-                    let under_way = self.under_way.entry(channel).or_default();
-                    under_way.size =
+                    let incoming = self.incoming.entry(channel).or_default();
+                    incoming.size =
                         usize::try_from(u64::from_be_bytes(payload[4..12].try_into().unwrap())).unwrap();
-                    under_way.body.clear();
+                    incoming.body.clear();
                     self.complete(channel)?;
                 }
                 BODY => {
                     payload.pop();
-                    self.under_way.entry(channel).or_default().body.extend(payload);
+                    self.incoming.entry(channel).or_default().body.extend(payload);
                     self.complete(channel)?;
                 }
                 _ => {}
@@ -106,15 +108,15 @@ impl Session {
         let number = |at: usize| u16::from_be_bytes([payload[at], payload[at + 1]]);
         match (number(0), number(2)) {
             // Start-ok is answered with tune: channel limit, frame size and heartbeat.
-            (10, 11) => self.say(0, 10, 30, &[0x07, 0xFF, 0, 2, 0, 0, 0, 60])?,
-            (10, 40) => self.say(0, 10, 41, &[0])?,
-            (20, 10) => self.say(channel, 20, 11, &[0; 4])?,
-            (20, 40) => self.say(channel, 20, 41, &[])?,
-            (40, 10) => self.say(channel, 40, 11, &[])?,
-            (85, 10) => self.say(channel, 85, 11, &[])?,
-            (60, 40) => self.under_way.entry(channel).or_default().tag += 1,
+            (10, 11) => self.send(0, 10, 30, &[0x07, 0xFF, 0, 2, 0, 0, 0, 60])?,
+            (10, 40) => self.send(0, 10, 41, &[0])?,
+            (20, 10) => self.send(channel, 20, 11, &[0; 4])?,
+            (20, 40) => self.send(channel, 20, 41, &[])?,
+            (40, 10) => self.send(channel, 40, 11, &[])?,
+            (85, 10) => self.send(channel, 85, 11, &[])?,
+            (60, 40) => self.incoming.entry(channel).or_default().tag += 1,
             (10, 50) => {
-                self.say(0, 10, 51, &[])?;
+                self.send(0, 10, 51, &[])?;
                 return Ok(false);
             }
             (10, 51) => return Ok(false),
@@ -125,25 +127,25 @@ impl Session {
 
     /// Responds to a message once its body is complete.
     fn complete(&mut self, channel: u16) -> io::Result<()> {
-        let under_way = &self.under_way[&channel];
-        if under_way.body.len() < under_way.size {
+        let incoming = &self.incoming[&channel];
+        if incoming.body.len() < incoming.size {
             return Ok(());
         }
-        let (tag, body) = (under_way.tag, String::from_utf8_lossy(&under_way.body).into_owned());
-        match self.answer {
-            Answer::Close(code) if body == "bad" => {
-                self.say(0, 10, 50, &[&code.to_be_bytes()[..], &[4], b"said", &[0, 60, 0, 40]].concat())
+        let (tag, body) = (incoming.tag, String::from_utf8_lossy(&incoming.body).into_owned());
+        match self.response {
+            Response::Close(code) if body == "bad" => {
+                self.send(0, 10, 50, &[&code.to_be_bytes()[..], &[4], b"said", &[0, 60, 0, 40]].concat())
             }
-            Answer::Silence if body == "bad" => Ok(()),
-            Answer::Close(_) | Answer::Silence => {
+            Response::Silence if body == "bad" => Ok(()),
+            Response::Close(_) | Response::Silence => {
                 // Record the payload before the relay can see the confirm.
                 self.confirmed.lock().unwrap().insert(body);
-                self.say(channel, 60, 80, &[&tag.to_be_bytes()[..], &[0]].concat())
+                self.send(channel, 60, 80, &[&tag.to_be_bytes()[..], &[0]].concat())
             }
         }
     }
 
-    fn say(&mut self, channel: u16, class: u16, method: u16, arguments: &[u8]) -> io::Result<()> {
+    fn send(&mut self, channel: u16, class: u16, method: u16, arguments: &[u8]) -> io::Result<()> {
         let payload = [&class.to_be_bytes()[..], &method.to_be_bytes(), arguments].concat();
         let size = u32::try_from(payload.len()).unwrap().to_be_bytes();
         let frame = [&[METHOD][..], &channel.to_be_bytes(), &size, &payload, &[FRAME_END]].concat();
@@ -152,7 +154,7 @@ impl Session {
 }
 
 /// Encodes a long string. An empty one is also an empty table.
-fn long(text: &[u8]) -> Vec<u8> {
+fn long_string(text: &[u8]) -> Vec<u8> {
     [&u32::try_from(text.len()).unwrap().to_be_bytes()[..], text].concat()
 }
 
@@ -167,11 +169,11 @@ fn good(numbers: Range<usize>) -> String {
 }
 
 /// Publishes good messages and one bad message. Returns the bad one as `list` shows it.
-fn publish_with_a_bad_one(answer: Answer) -> Value {
+fn publish_with_bad_message(response: Response) -> Value {
     const GOOD: usize = 60;
-    let (broker, bed) = (Broker::start(answer), Bed::new());
+    let (broker, fixture) = (Broker::start(response), Fixture::new());
     let lines = good(0..GOOD / 2) + &line("bad", 1_000) + &good(GOOD / 2..GOOD);
-    bed.enqueue(&lines);
+    fixture.enqueue(&lines);
     let url = broker.url();
     let options = [
         "--to",
@@ -185,16 +187,16 @@ fn publish_with_a_bad_one(answer: Answer) -> Value {
         "--retry-cap",
         "20ms",
     ];
-    let asked = Asked::start(&bed, &options);
-    asked.until_metric("posthaste_messages{state=\"dead\"}", 1.0);
-    asked.until_metric("posthaste_messages{state=\"ready\"}", 0.0);
-    asked.until_metric("posthaste_messages{state=\"waiting\"}", 0.0);
+    let relay = HttpRelay::start(&fixture, &options);
+    relay.until_metric("posthaste_messages{state=\"dead\"}", 1.0);
+    relay.until_metric("posthaste_messages{state=\"ready\"}", 0.0);
+    relay.until_metric("posthaste_messages{state=\"waiting\"}", 0.0);
     let expected: BTreeSet<_> = (0..GOOD).map(|number| number.to_string()).collect();
     assert_eq!(*broker.confirmed.lock().unwrap(), expected);
-    let processed = bed.list(&["--state", "processed", "--limit", "1000"]);
+    let processed = fixture.list(&["--state", "processed", "--limit", "1000"]);
     assert_eq!(processed.len(), GOOD);
     assert!(processed.iter().all(|message| message["attempts"] == 0), "{processed:?}");
-    let dead = bed.list(&["--state", "dead"]);
+    let dead = fixture.list(&["--state", "dead"]);
     assert_eq!(dead[0]["aggregate_id"], "1000");
     dead[0].clone()
 }
@@ -202,14 +204,14 @@ fn publish_with_a_bad_one(answer: Answer) -> Value {
 #[test]
 fn a_connection_closed_because_of_a_message_affects_only_that_message() {
     for code in [501, 502] {
-        let dead = publish_with_a_bad_one(Answer::Close(code));
+        let dead = publish_with_bad_message(Response::Close(code));
         assert_eq!(dead["last_error"], "refused by the broker: frame or syntax error", "{dead}");
     }
 }
 
 #[test]
 fn a_message_that_causes_an_internal_error_is_retried_and_dead_lettered() {
-    let dead = publish_with_a_bad_one(Answer::Close(541));
+    let dead = publish_with_bad_message(Response::Close(541));
     assert_eq!(dead["last_error"], "refused by the broker: internal error (541)", "{dead}");
     assert_eq!(dead["attempts"], 2, "{dead}");
 }
@@ -218,20 +220,21 @@ fn a_message_that_causes_an_internal_error_is_retried_and_dead_lettered() {
 /// and other messages are not blocked permanently.
 #[test]
 fn a_message_that_is_never_confirmed_blocks_no_other() {
-    let (broker, bed) = (Broker::start(Answer::Silence), Bed::new());
-    bed.enqueue(&(good(0..30) + &line("bad", 1_000) + &good(30..60)));
+    let (broker, fixture) = (Broker::start(Response::Silence), Fixture::new());
+    fixture.enqueue(&(good(0..30) + &line("bad", 1_000) + &good(30..60)));
     let url = broker.url();
-    let asked = Asked::start(&bed, &["--to", &*url, "--publish-timeout", "500ms", "--max-attempts", "2"]);
-    asked.until_unready("destination default");
-    bed.enqueue(&good(60..90));
+    let relay =
+        HttpRelay::start(&fixture, &["--to", &*url, "--publish-timeout", "500ms", "--max-attempts", "2"]);
+    relay.until_unready("destination default");
+    fixture.enqueue(&good(60..90));
     until_some("a confirmation of every good one", || {
         (broker.confirmed.lock().unwrap().len() == 90).then_some(())
     });
     until_matches(
         "settled",
-        || bed.list(&["--state", "processed", "--limit", "1000"]).len(),
+        || fixture.list(&["--state", "processed", "--limit", "1000"]).len(),
         |settled| *settled == 90,
     );
-    let processed = bed.list(&["--state", "processed", "--limit", "1000"]);
+    let processed = fixture.list(&["--state", "processed", "--limit", "1000"]);
     assert!(processed.iter().all(|message| message["attempts"] == 0), "{processed:?}");
 }

@@ -45,17 +45,17 @@ impl Schema {
 
     /// Runs SQL with `{}` replaced by the schema's name. Returns the first value of the last row.
     pub(crate) fn sql(&self, sql: &str) -> String {
-        self.sql_as_it_is(&sql.replace("{}", &self.name))
+        self.raw_sql(&sql.replace("{}", &self.name))
     }
 
     /// Like `sql`, without replacing `{}`.
     #[expect(clippy::unused_self, reason = "so that no test runs SQL without a schema of its own")]
-    pub(crate) fn sql_as_it_is(&self, sql: &str) -> String {
+    pub(crate) fn raw_sql(&self, sql: &str) -> String {
         execute(sql).unwrap()
     }
 
     /// Runs SQL in a transaction that stays open until the result is dropped.
-    pub(crate) fn hold(&self, sql: &str) -> Held {
+    pub(crate) fn hold(&self, sql: &str) -> OpenTransaction {
         let sql = format!("BEGIN; {}", sql.replace("{}", &self.name));
         let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build();
         let runtime = runtime.unwrap();
@@ -65,11 +65,11 @@ impl Schema {
             client.batch_execute(&sql).await.unwrap();
             client
         });
-        Held { client, runtime }
+        OpenTransaction { client, runtime }
     }
 
     /// Creates a superuser with the schema's name and a password, and returns its URL.
-    pub(crate) fn owner(&self, password: &str) -> String {
+    pub(crate) fn superuser(&self, password: &str) -> String {
         self.sql(&format!("CREATE ROLE {{}} LOGIN SUPERUSER PASSWORD '{password}'"));
         let login = format!("{}:{password}", self.name);
         format!("{}?schema={}", url_with(&login, None, None), self.name)
@@ -83,12 +83,12 @@ impl Schema {
 }
 
 /// An open transaction, rolled back when dropped.
-pub(crate) struct Held {
+pub(crate) struct OpenTransaction {
     client: Client,
     runtime: tokio::runtime::Runtime,
 }
 
-impl Drop for Held {
+impl Drop for OpenTransaction {
     fn drop(&mut self) {
         self.runtime.block_on(self.client.batch_execute("ROLLBACK")).unwrap();
     }

@@ -3,25 +3,25 @@
 use posthaste_testkit::broker::{LONG_TIMEOUT, ServerProcess};
 use posthaste_testkit::reserve_port;
 
-use crate::support::{Bed, numbered_lines};
+use crate::support::{Fixture, numbered_lines};
 
 const DRAIN: [&str; 6] = ["relay", "--drain", "--fail-fast", "--publish-timeout=100s", "--lease=5m", "--to"];
 
 /// Relays 50 messages and one that is too large. The server's password is `hunter2`.
 fn relay_to(url: &str, target: &str) {
-    let bed = Bed::new();
-    bed.enqueue(&format!(r#"{{"event_type":"e","payload":"{}"}}"#, "x".repeat(1_000_001)));
-    bed.enqueue(&numbered_lines(50, 5));
+    let fixture = Fixture::new();
+    fixture.enqueue(&format!(r#"{{"event_type":"e","payload":"{}"}}"#, "x".repeat(1_000_001)));
+    fixture.enqueue(&numbered_lines(50, 5));
     let relay = |password: &str| {
-        let file = format!("password_file={}", bed.file("password", password));
-        let ran =
-            bed.run(&[&DRAIN[..], &[url, "--set", target, "--set", &file, "--log-level=trace"]].concat());
-        assert!(!ran.stderr.contains(password), "{}", ran.stderr);
-        ran
+        let file = format!("password_file={}", fixture.file("password", password));
+        let result =
+            fixture.run(&[&DRAIN[..], &[url, "--set", target, "--set", &file, "--log-level=trace"]].concat());
+        assert!(!result.stderr.contains(password), "{}", result.stderr);
+        result
     };
     relay("hunter3").failed_with(1, &["cannot be reached"]);
     let log = relay("hunter2").stderr;
-    let dead = bed.list(&["--state", "dead"]);
+    let dead = fixture.list(&["--state", "dead"]);
     assert!(matches!(&dead[..], [dead] if dead.to_string().contains("too large")), "{dead:?}\n{log}");
 }
 
@@ -37,7 +37,7 @@ async fn kafka_receives_all_but_an_oversized_message() {
 #[cfg(not(feature = "kafka"))]
 #[test]
 fn a_binary_without_kafka_names_the_feature() {
-    Bed::new()
+    Fixture::new()
         .run(&["config", "check", "--to", "kafka://host?topic=t"])
         .failed_with(2, &["--features kafka"]);
 }
@@ -78,31 +78,31 @@ async fn redis_receives_all_but_an_oversized_message() {
 
 #[tokio::test]
 async fn doctor_and_fail_fast_refuse_a_redis_replica() {
-    let (bed, port) = (Bed::new(), reserve_port());
+    let (fixture, port) = (Fixture::new(), reserve_port());
     let command =
         format!("redis-server --bind 127.0.0.1 --port {port} --replicaof 127.0.0.1 {}", reserve_port());
     let server = ServerProcess::new(&command, "Ready to accept");
     server.start().await;
     let url = format!("redis://127.0.0.1:{port}?stream=events");
-    let ran = bed.run(&["doctor", "--publish-timeout=100s", "--lease=5m", "--to", &url]);
-    assert!(ran.code == 1 && ran.stdout.contains("read-only replica"), "{ran:?}");
-    bed.run(&[&DRAIN[..], &[&url]].concat()).failed_with(1, &["read-only replica"]);
+    let result = fixture.run(&["doctor", "--publish-timeout=100s", "--lease=5m", "--to", &url]);
+    assert!(result.code == 1 && result.stdout.contains("read-only replica"), "{result:?}");
+    fixture.run(&[&DRAIN[..], &[&url]].concat()).failed_with(1, &["read-only replica"]);
 }
 
 #[test]
 fn a_wait_timeout_that_is_too_long_is_reduced_with_a_warning() {
-    let (bed, url) =
-        (Bed::new(), format!("redis://127.0.0.1:{}?stream=s&wait=1&wait_timeout=1m", reserve_port()));
+    let (fixture, url) =
+        (Fixture::new(), format!("redis://127.0.0.1:{}?stream=s&wait=1&wait_timeout=1m", reserve_port()));
     for (command, code) in [(&["config", "check"][..], 0), (&["relay", "--drain"], 0), (&["doctor"], 1)] {
-        let ran = bed.run(&[command, &["--to", &url]].concat());
-        let warnings = format!("{}{}", ran.stdout, ran.stderr).matches("is reduced to 7.5s").count();
-        assert_eq!((ran.code, warnings), (code, 1), "{ran:?}");
+        let result = fixture.run(&[command, &["--to", &url]].concat());
+        let warnings = format!("{}{}", result.stdout, result.stderr).matches("is reduced to 7.5s").count();
+        assert_eq!((result.code, warnings), (code, 1), "{result:?}");
     }
 }
 
 #[test]
 fn config_check_hides_broker_credentials() {
-    let bed = Bed::new();
+    let fixture = Fixture::new();
     for url in [
         "nats://hunter2@a,nats://hunter2@b?subject=s",
         "nats+tls://hunter2@host?subject=s",
@@ -112,7 +112,7 @@ fn config_check_hides_broker_credentials() {
         #[cfg(feature = "kafka")]
         "kafka://user:hunter2@host?topic=t&ssl.key.password=hunter2",
     ] {
-        let shown = bed.ok(&["config", "check", "--to", url]);
+        let shown = fixture.ok(&["config", "check", "--to", url]);
         assert!(shown.contains("***") && !shown.contains("hunter2"), "{shown}");
     }
 }

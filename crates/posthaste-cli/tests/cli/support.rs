@@ -17,25 +17,25 @@ use serde_json::{Value, json};
 use tempfile::TempDir;
 use tokio::time::Instant;
 
-use crate::mysql_server::{Kind, OwnDatabase};
+use crate::mysql_server::{Kind, TestDatabase};
 use crate::server::Schema;
 
 /// A temporary directory and a database: an SQLite file in it, a PostgreSQL schema or a MySQL database.
-pub(crate) struct Bed {
+pub(crate) struct Fixture {
     directory: TempDir,
     schema: Option<Schema>,
-    mysql: Option<OwnDatabase>,
+    mysql: Option<TestDatabase>,
 }
 
 /// The exit code and output of a command.
 #[derive(Debug)]
-pub(crate) struct Ran {
+pub(crate) struct RunResult {
     pub(crate) code: i32,
     pub(crate) stdout: String,
     pub(crate) stderr: String,
 }
 
-impl Bed {
+impl Fixture {
     /// A directory without a database.
     pub(crate) fn bare() -> Self {
         Self { directory: tempfile::tempdir().unwrap(), schema: None, mysql: None }
@@ -48,24 +48,24 @@ impl Bed {
 
     /// A migrated schema on PostgreSQL.
     pub(crate) fn on_postgres() -> Option<Self> {
-        let bed = Self::bare_on_postgres()?;
-        bed.ok(&["migrate"]);
-        Some(bed)
+        let fixture = Self::bare_on_postgres()?;
+        fixture.ok(&["migrate"]);
+        Some(fixture)
     }
 
     /// A database on MySQL or MariaDB without tables.
     pub(crate) fn bare_on_mysql(kind: Kind) -> Self {
-        Self { mysql: Some(OwnDatabase::new(kind)), ..Self::bare() }
+        Self { mysql: Some(TestDatabase::new(kind)), ..Self::bare() }
     }
 
     /// A migrated database on MySQL or MariaDB, with binary payloads.
     pub(crate) fn on_mysql(kind: Kind) -> Self {
-        let bed = Self::bare_on_mysql(kind);
-        bed.ok(&["migrate", "--payload", "binary"]);
-        bed
+        let fixture = Self::bare_on_mysql(kind);
+        fixture.ok(&["migrate", "--payload", "binary"]);
+        fixture
     }
 
-    pub(crate) fn mysql(&self) -> &OwnDatabase {
+    pub(crate) fn mysql(&self) -> &TestDatabase {
         self.mysql.as_ref().unwrap()
     }
 
@@ -75,9 +75,9 @@ impl Bed {
 
     /// A migrated SQLite database.
     pub(crate) fn new() -> Self {
-        let bed = Self::bare();
-        bed.ok(&["migrate"]);
-        bed
+        let fixture = Self::bare();
+        fixture.ok(&["migrate"]);
+        fixture
     }
 
     /// A path in the directory.
@@ -111,11 +111,11 @@ impl Bed {
         command
     }
 
-    pub(crate) fn run(&self, arguments: &[&str]) -> Ran {
+    pub(crate) fn run(&self, arguments: &[&str]) -> RunResult {
         self.run_with_input(arguments, "")
     }
 
-    pub(crate) fn run_with_input(&self, arguments: &[&str], input: impl AsRef<[u8]>) -> Ran {
+    pub(crate) fn run_with_input(&self, arguments: &[&str], input: impl AsRef<[u8]>) -> RunResult {
         run(self.command(arguments), input.as_ref())
     }
 
@@ -167,11 +167,11 @@ impl Bed {
     pub(crate) fn start_into(&self, arguments: &[&str], stdout: impl Into<Stdio>) -> Running {
         let mut command = self.command(arguments);
         command.stdin(Stdio::null()).stdout(stdout).stderr(Stdio::piped());
-        Running::of(command.spawn().unwrap())
+        Running::new(command.spawn().unwrap())
     }
 
     /// Dead-letters every ready message whose event type starts with `bad`, and publishes the others.
-    pub(crate) fn kill_bad_messages(&self) {
+    pub(crate) fn dead_letter_bad_messages(&self) {
         let store: Arc<dyn Store> = match (&self.schema, &self.mysql) {
             (Some(schema), _) => Arc::new(PostgresStore::new(PostgresOptions::new(schema.url())).unwrap()),
             (None, Some(database)) => Arc::new(MySqlStore::new(MySqlOptions::new(database.url())).unwrap()),
@@ -190,8 +190,8 @@ impl Bed {
     }
 
     /// Polls `status` until it satisfies a predicate.
-    pub(crate) fn wait_for_status(&self, what: &str, wished: impl Fn(&Value) -> bool) {
-        until_matches(what, || self.status(), wished);
+    pub(crate) fn wait_for_status(&self, what: &str, accept: impl Fn(&Value) -> bool) {
+        until_matches(what, || self.status(), accept);
     }
 }
 
@@ -224,7 +224,7 @@ pub(crate) fn until(what: &str, condition: impl FnMut() -> bool) {
 }
 
 /// Runs a command against `url`.
-pub(crate) fn run_at(url: &str, arguments: &[&str]) -> Ran {
+pub(crate) fn run_at(url: &str, arguments: &[&str]) -> RunResult {
     let mut command = bare_command(arguments);
     command.env("POSTHASTE_DATABASE_URL", url);
     run(command, b"")
@@ -243,21 +243,21 @@ pub(crate) fn isolated_command(program: impl AsRef<std::ffi::OsStr>, arguments: 
     command
 }
 
-pub(crate) fn run(mut command: Command, input: &[u8]) -> Ran {
+pub(crate) fn run(mut command: Command, input: &[u8]) -> RunResult {
     command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
     let mut child = command.spawn().unwrap();
-    let _watchdog = Watchdog::over(&child);
+    let _watchdog = Watchdog::new(&child);
     let mut stdin = child.stdin.take().unwrap();
     let output = thread::scope(|scope| {
         // A command that does not read its input may exit before the input is written.
         scope.spawn(move || drop(stdin.write_all(input)));
         child.wait_with_output().unwrap()
     });
-    Ran::of(output)
+    RunResult::new(output)
 }
 
-impl Ran {
-    pub(crate) fn of(output: Output) -> Self {
+impl RunResult {
+    pub(crate) fn new(output: Output) -> Self {
         Self {
             code: output.status.code().expect("ended by a signal"),
             stdout: String::from_utf8(output.stdout).unwrap(),
@@ -292,10 +292,10 @@ pub(crate) struct Running {
 
 impl Running {
     /// Wraps a process whose stderr is a pipe.
-    pub(crate) fn of(mut child: Child) -> Self {
+    pub(crate) fn new(mut child: Child) -> Self {
         let stdout = child.stdout.take().map(BufReader::new);
         let stderr = BufReader::new(child.stderr.take().unwrap());
-        Self { _watchdog: Watchdog::over(&child), child, stdout, stderr }
+        Self { _watchdog: Watchdog::new(&child), child, stdout, stderr }
     }
 
     /// Waits for the next line on stdout.
@@ -358,15 +358,15 @@ impl Running {
 pub(crate) struct Watchdog(#[expect(dead_code, reason = "its drop is the signal")] mpsc::Sender<()>);
 
 impl Watchdog {
-    pub(crate) fn over(child: &Child) -> Self {
-        let (over, ended) = mpsc::channel();
+    pub(crate) fn new(child: &Child) -> Self {
+        let (sender, ended) = mpsc::channel();
         let process = child.id().to_string();
         thread::spawn(move || {
             if ended.recv_timeout(Duration::from_mins(3)) == Err(mpsc::RecvTimeoutError::Timeout) {
                 let _ = Command::new("kill").args(["-s", "KILL", &process]).status();
             }
         });
-        Self(over)
+        Self(sender)
     }
 }
 

@@ -7,7 +7,7 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use serde_json::Value;
 
-use crate::support::{Bed, Running, until_some};
+use crate::support::{Fixture, Running, until_some};
 
 pub(crate) struct Ui {
     process: Running,
@@ -15,13 +15,13 @@ pub(crate) struct Ui {
 }
 
 impl Ui {
-    fn start(bed: &Bed, options: &[&str]) -> Self {
+    fn start(fixture: &Fixture, options: &[&str]) -> Self {
         let defaults =
             ["ui", "--listen", "0", "--refresh", "100ms", "--time-limit", "2m", "--log-format", "json"];
-        Self::of(bed.start(&[&defaults, options].concat()))
+        Self::new(fixture.start(&[&defaults, options].concat()))
     }
 
-    pub(crate) fn of(mut process: Running) -> Self {
+    pub(crate) fn new(mut process: Running) -> Self {
         let address = process.line().split('/').nth(2).unwrap().to_owned();
         Self { process, address }
     }
@@ -44,10 +44,11 @@ impl Ui {
     }
 }
 
-pub(crate) fn the_dashboard_shows_messages_and_logs_a_change(bed: &Bed) {
-    let id = bed.enqueue_one(&["--event-type", "bad.paid", "--aggregate", "order/7", "--payload", "[4711]"]);
-    bed.kill_bad_messages();
-    let mut ui = Ui::start(bed, &[]);
+pub(crate) fn the_dashboard_shows_messages_and_logs_a_change(fixture: &Fixture) {
+    let id =
+        fixture.enqueue_one(&["--event-type", "bad.paid", "--aggregate", "order/7", "--payload", "[4711]"]);
+    fixture.dead_letter_bad_messages();
+    let mut ui = Ui::start(fixture, &[]);
     ui.wait_for("/", |page| page.contains("Dead<strong>1<") && page.contains("Throughput</h2><strong>0/s"));
     for path in ["/dead", "/messages", "/timeline?aggregate=order/7", &format!("/messages/{id}")] {
         ui.wait_for(path, |page| page.contains("refused by the test"));
@@ -57,26 +58,27 @@ pub(crate) fn the_dashboard_shows_messages_and_logs_a_change(bed: &Bed) {
     assert_eq!(line["changed"], 1, "{line}");
     assert_eq!(line["command"], format!("posthaste redrive {id}"));
     assert_eq!(line["peer"], "127.0.0.1");
-    assert_eq!(bed.status()["ready"], 1);
+    assert_eq!(fixture.status()["ready"], 1);
 }
 
 #[test]
 fn an_exposed_dashboard_requires_a_password() {
     // There is no database, so nothing would listen even without the check.
-    let bed = Bed::bare();
+    let fixture = Fixture::bare();
     for option in ["--listen=0.0.0.0:0", "--listen=[::]:0", "--allow-host=outbox.test"] {
-        bed.run(&["ui", option]).failed_with(2, &["requires authentication", "POSTHASTE_UI_PASSWORD"]);
+        fixture.run(&["ui", option]).failed_with(2, &["requires authentication", "POSTHASTE_UI_PASSWORD"]);
     }
-    bed.run(&["ui", "--password-file", &bed.file("empty", "\n")])
+    fixture
+        .run(&["ui", "--password-file", &fixture.file("empty", "\n")])
         .failed_with(2, &["--password-file", "empty"]);
 }
 
 #[test]
 fn the_security_options_take_effect() {
-    let bed = Bed::new();
-    let id = bed.enqueue_one(&["--event-type", "paid", "--payload", "[4711]"]);
-    let file = bed.file("password", "correct horse\r\n");
-    let ui = Ui::start(&bed, &["--password-file", &file, "--read-only", "--hide-payloads"]);
+    let fixture = Fixture::new();
+    let id = fixture.enqueue_one(&["--event-type", "paid", "--payload", "[4711]"]);
+    let file = fixture.file("password", "correct horse\r\n");
+    let ui = Ui::start(&fixture, &["--password-file", &file, "--read-only", "--hide-payloads"]);
     assert!(ui.send("GET /", "admin:wrong").starts_with("HTTP/1.1 401"));
     let page = ui.send(&format!("GET /messages/{id}"), "admin:correct horse");
     assert!(page.contains("Read-only") && page.contains("Payload hidden"), "{page}");
@@ -88,11 +90,11 @@ fn the_security_options_take_effect() {
 
 #[test]
 fn a_failing_store_is_reported_until_it_recovers() {
-    let bed = Bed::new();
-    let ui = Ui::start(&bed, &[]);
+    let fixture = Fixture::new();
+    let ui = Ui::start(&fixture, &[]);
     let healthy = |page: &str| page.contains("Backlog") && !page.contains("Cannot read the database");
     ui.wait_for("/", healthy);
-    let database = rusqlite::Connection::open(bed.database()).unwrap();
+    let database = rusqlite::Connection::open(fixture.database()).unwrap();
     database.busy_timeout(std::time::Duration::from_mins(2)).unwrap();
     database.execute_batch("ALTER TABLE outbox RENAME TO moved").unwrap();
     ui.wait_for("/", |page| page.contains("Cannot read the database") && page.contains("Showing data from"));

@@ -6,7 +6,7 @@ pub(crate) mod receiver;
 mod outages;
 
 use self::receiver::Receiver;
-use crate::support::{Bed, json_lines, run};
+use crate::support::{Fixture, json_lines, run};
 
 const SECRET: &str = "whsec_s3crets3crets3crets3crets3cretAA";
 const DRAIN: [&str; 6] =
@@ -14,40 +14,40 @@ const DRAIN: [&str; 6] =
 
 #[test]
 fn a_relay_signs_requests_and_dead_letters_only_what_is_refused() {
-    let (bed, receiver) = (Bed::new(), Receiver::new());
-    bed.enqueue(r#"{"event_type":"bad","headers":{"note":"a\r\nb"}}"#);
-    bed.enqueue(r#"{"event_type":"bad","headers":{"reply-status":"413"}}"#);
-    let id = bed.enqueue_one(&["--event-type", "order.paid", "--payload", "{}"]);
-    let mut command = bed.command(&DRAIN);
+    let (fixture, receiver) = (Fixture::new(), Receiver::new());
+    fixture.enqueue(r#"{"event_type":"bad","headers":{"note":"a\r\nb"}}"#);
+    fixture.enqueue(r#"{"event_type":"bad","headers":{"reply-status":"413"}}"#);
+    let id = fixture.enqueue_one(&["--event-type", "order.paid", "--payload", "{}"]);
+    let mut command = fixture.command(&DRAIN);
     command
         .args([&receiver.url("/{event_type}?code=s3cret"), "--set", "cloudevents=true", "--fail-fast"])
         .env(
             "POSTHASTE_DESTINATION_SECRET_FILE",
-            bed.file("secrets", format!("{SECRET}\r\n{SECRET}BBBB\r\n")),
+            fixture.file("secrets", format!("{SECRET}\r\n{SECRET}BBBB\r\n")),
         )
-        .env("POSTHASTE_DESTINATION_TOKEN_FILE", bed.file("token", "\u{feff}s3cret\n"))
-        .env("POSTHASTE_DESTINATION_HEADERS_FILE", bed.file("headers", "# comment\nTenant: a:b\n"))
+        .env("POSTHASTE_DESTINATION_TOKEN_FILE", fixture.file("token", "\u{feff}s3cret\n"))
+        .env("POSTHASTE_DESTINATION_HEADERS_FILE", fixture.file("headers", "# comment\nTenant: a:b\n"))
         .env("POSTHASTE_DESTINATION_HEADERS_X_API_KEY", "s3cret")
         .env("RUST_LOG", "trace");
-    let ran = run(command, b"");
-    assert!(ran.code == 0 && !ran.stderr.contains("s3cret"), "{ran:?}");
+    let result = run(command, b"");
+    assert!(result.code == 0 && !result.stderr.contains("s3cret"), "{result:?}");
     let request = receiver.requests().remove(0);
     assert_eq!((&*request.uri, &*request.body), ("/order.paid?code=s3cret", &b"{}"[..]));
     let values =
         ["webhook-id", "ce-id", "authorization", "tenant", "x-api-key"].map(|name| &*request.headers[name]);
     assert_eq!(values, [&*id, &id, "Bearer s3cret", "a:b", "s3cret"]);
     assert_eq!(request.headers["webhook-signature"].matches("v1,").count(), 2);
-    assert_eq!(bed.list(&["--state", "dead"]).len(), 2);
+    assert_eq!(fixture.list(&["--state", "dead"]).len(), 2);
 }
 
 #[test]
 fn a_relay_waits_for_a_receiver_unless_fail_fast_is_set() {
-    let (bed, receiver) = (Bed::new(), Receiver::new());
+    let (fixture, receiver) = (Fixture::new(), Receiver::new());
     receiver.kill();
-    bed.enqueue_one(&["--event-type", "waits"]);
+    fixture.enqueue_one(&["--event-type", "waits"]);
     let url = receiver.url("/");
-    bed.run(&[&DRAIN[..], &[&url, "--fail-fast"]].concat()).failed_with(1, &["connection refused"]);
-    let mut relay = bed.start(&[&DRAIN[..], &[&url]].concat());
+    fixture.run(&[&DRAIN[..], &[&url, "--fail-fast"]].concat()).failed_with(1, &["connection refused"]);
+    let mut relay = fixture.start(&[&DRAIN[..], &[&url]].concat());
     relay.wait_for_log("connection refused");
     receiver.start();
     assert_eq!(relay.end().0, Some(0));
@@ -63,10 +63,10 @@ fn json_without_a_content_type_gets_the_default_or_one_warning() {
         ("{}", "default_content_type=application/json", Some(JSON), 0),
         ("{}", "headers.content-type=application/json", Some(JSON), 0),
     ] {
-        let (bed, receiver) = (Bed::new(), Receiver::new());
-        bed.enqueue(&format!("{{\"event_type\":\"e\",\"payload\":{payload:?}}}\n").repeat(3));
-        let ran = bed.run(&[&DRAIN[..], &[&receiver.url("/"), "--set", set]].concat());
-        assert_eq!(ran.stderr.matches("JSON without a content type").count(), warnings, "{ran:?}");
+        let (fixture, receiver) = (Fixture::new(), Receiver::new());
+        fixture.enqueue(&format!("{{\"event_type\":\"e\",\"payload\":{payload:?}}}\n").repeat(3));
+        let result = fixture.run(&[&DRAIN[..], &[&receiver.url("/"), "--set", set]].concat());
+        assert_eq!(result.stderr.matches("JSON without a content type").count(), warnings, "{result:?}");
         let requests = receiver.requests();
         let types = requests.iter().map(|request| request.headers.get("content-type").map(String::as_str));
         assert_eq!(types.collect::<Vec<_>>(), [content_type; 3]);
@@ -75,16 +75,16 @@ fn json_without_a_content_type_gets_the_default_or_one_warning() {
 
 #[test]
 fn stdout_takes_a_default_content_type_from_the_environment() {
-    let bed = Bed::new();
-    bed.enqueue_one(&["--event-type", "e", "--payload", "a,b"]);
-    let mut command = bed.command(&[&DRAIN[..], &["stdout"]].concat());
+    let fixture = Fixture::new();
+    fixture.enqueue_one(&["--event-type", "e", "--payload", "a,b"]);
+    let mut command = fixture.command(&[&DRAIN[..], &["stdout"]].concat());
     command.env("POSTHASTE_DESTINATION_DEFAULT_CONTENT_TYPE", "text/csv");
     assert_eq!(json_lines(&run(command, b"").succeeded())[0]["content_type"], "text/csv");
 }
 
 #[test]
 fn config_check_layers_settings_and_prints_no_secret() {
-    let bed = Bed::bare();
+    let fixture = Fixture::bare();
     let url = "to = 'http://s3cret@127.0.0.1/hook?code=s3cret'";
     for (head, path, variable) in [
         (format!("[relay]\n{url}\n[destination]"), "", "POSTHASTE_DESTINATION_TOKEN"),
@@ -94,7 +94,8 @@ fn config_check_layers_settings_and_prints_no_secret() {
             "{head}\nsecret = ['{SECRET}', '{SECRET}']\ntoken_file = 'missing'\ncloudevents = true\n\
              unavailable_statuses = [401, 403]\nheaders = {{ One = 's3cret', Two = 's3cret' }}\n"
         );
-        let mut command = bed.command(&["config", "check", "--config", &bed.file("posthaste.toml", text)]);
+        let mut command =
+            fixture.command(&["config", "check", "--config", &fixture.file("posthaste.toml", text)]);
         command.arg(format!("--set={path}headers.TWO=s3cret")).env(variable, "s3cret");
         let printed = run(command, b"").succeeded();
         assert!(!printed.contains("s3cret"), "{printed}");
@@ -113,7 +114,7 @@ fn config_check_layers_settings_and_prints_no_secret() {
 
 #[test]
 fn invalid_settings_are_named() {
-    let bed = Bed::bare();
+    let fixture = Fixture::bare();
     for (set, cause) in [
         ("secret=s3cret", "24 to 64 bytes"),
         ("secret=s3cret", "set secret_file or POSTHASTE_DESTINATION_SECRET instead"),
@@ -129,16 +130,16 @@ fn invalid_settings_are_named() {
         ("max_message_bytes=-1", "non-negative integer"),
         ("rate_limit=5", "[destinations.NAME]"),
     ] {
-        let ran = bed.run(&["config", "check", "--to", "http://127.0.0.1/", "--set", set]);
-        assert!(!ran.failed_with(2, &[cause]).stderr.contains("s3cret"), "{ran:?}");
+        let result = fixture.run(&["config", "check", "--to", "http://127.0.0.1/", "--set", set]);
+        assert!(!result.failed_with(2, &[cause]).stderr.contains("s3cret"), "{result:?}");
     }
 }
 
 #[test]
 fn a_benchmark_publishes_to_a_webhook_with_its_settings() {
-    let (bed, receiver) = (Bed::bare(), Receiver::new());
+    let (fixture, receiver) = (Fixture::bare(), Receiver::new());
     let mut command =
-        bed.command(&["bench", "drain", "--messages=50", "--warm-up=0", "--repeats=1", "--json"]);
+        fixture.command(&["bench", "drain", "--messages=50", "--warm-up=0", "--repeats=1", "--json"]);
     command.args(["--to", &receiver.url("/"), "--set", "headers.tenant=acme"]);
     let report = json_lines(&run(command, b"").succeeded()).remove(0);
     assert_eq!(report["to"], "http");
@@ -148,7 +149,8 @@ fn a_benchmark_publishes_to_a_webhook_with_its_settings() {
 
 #[test]
 fn a_benchmark_reports_why_the_destination_refused_it() {
-    let (bed, receiver) = (Bed::bare(), Receiver::new());
-    bed.run(&["bench", "drain", "--warm-up=1", "--to", &receiver.url("/"), "--set=headers.reply-status=413"])
+    let (fixture, receiver) = (Fixture::bare(), Receiver::new());
+    fixture
+        .run(&["bench", "drain", "--warm-up=1", "--to", &receiver.url("/"), "--set=headers.reply-status=413"])
         .failed_with(1, &["a publish failed: HTTP 413"]);
 }

@@ -17,7 +17,7 @@ pub(crate) struct Broker {
     queue: String,
     channel: Channel,
     _connection: Connection,
-    arrived: Mutex<Vec<MessageId>>,
+    received: Mutex<Vec<MessageId>>,
 }
 
 impl Broker {
@@ -28,7 +28,7 @@ impl Broker {
         let runtime = runtime.unwrap();
         let exchange = format!("posthaste_test_{}", MessageId::generate());
         let (connection, channel, queue) = runtime.block_on(declare(&url, &exchange));
-        Self { runtime, url, exchange, queue, channel, _connection: connection, arrived: Mutex::default() }
+        Self { runtime, url, exchange, queue, channel, _connection: connection, received: Mutex::default() }
     }
 
     pub(crate) fn address(&self) -> String {
@@ -37,24 +37,24 @@ impl Broker {
     }
 
     /// The exchange's URL through a proxy.
-    pub(crate) fn url_by(&self, proxy: SocketAddr) -> String {
+    pub(crate) fn proxied_url(&self, proxy: SocketAddr) -> String {
         let url = self.url.replace(&self.address(), &proxy.to_string());
         format!("{url}?exchange={}&heartbeat=1&connect_timeout=1", self.exchange)
     }
 
     /// The messages received so far, in order.
-    pub(crate) fn arrived(&self) -> Vec<MessageId> {
-        let mut arrived = self.arrived.lock().unwrap();
+    pub(crate) fn received(&self) -> Vec<MessageId> {
+        let mut received = self.received.lock().unwrap();
         let options = BasicGetOptions { no_ack: true };
         self.runtime.block_on(async {
             while let Some(message) =
                 self.channel.basic_get(self.queue.as_str().into(), options).await.unwrap()
             {
                 let id = message.delivery.properties.message_id().as_ref().unwrap().to_string();
-                arrived.push(MessageId::new(id.parse().unwrap()).unwrap());
+                received.push(MessageId::new(id.parse().unwrap()).unwrap());
             }
         });
-        arrived.clone()
+        received.clone()
     }
 }
 

@@ -2,55 +2,59 @@
 
 use std::sync::Mutex;
 
-use posthaste::failpoint as place;
+use posthaste::failpoint;
 use tokio::time::Instant;
 
-use crate::cell::{Blow, Cell, Found};
+use crate::cell::{Cell, Failure, Findings};
 use crate::report;
 use crate::stores::Database;
 
 /// Each failpoint, with a later hit to test besides the first, when the relay is busy.
-const PLACES: [(&str, Option<u32>); 15] = [
-    (place::BEFORE_BEGIN_ATTEMPT, Some(5)),
-    (place::AFTER_BEGIN_ATTEMPT, Some(5)),
-    (place::BEFORE_PUBLISH, Some(30)),
-    (place::IN_PUBLISH, Some(30)),
-    (place::AFTER_PUBLISH, Some(30)),
-    (place::BEFORE_READ, Some(3)),
-    (place::AFTER_READ, Some(3)),
-    (place::BEFORE_SETTLE, Some(2)),
-    (place::AFTER_SETTLE, Some(2)),
-    (place::BEFORE_LEASE, Some(4)),
-    (place::AFTER_LEASE, Some(4)),
-    (place::BEFORE_UPKEEP, Some(3)),
-    (place::AFTER_UPKEEP, Some(3)),
-    (place::BEFORE_LEAVE, None),
-    (place::AFTER_LEAVE, None),
+const FAILPOINTS: [(&str, Option<u32>); 15] = [
+    (failpoint::BEFORE_BEGIN_ATTEMPT, Some(5)),
+    (failpoint::AFTER_BEGIN_ATTEMPT, Some(5)),
+    (failpoint::BEFORE_PUBLISH, Some(30)),
+    (failpoint::IN_PUBLISH, Some(30)),
+    (failpoint::AFTER_PUBLISH, Some(30)),
+    (failpoint::BEFORE_READ, Some(3)),
+    (failpoint::AFTER_READ, Some(3)),
+    (failpoint::BEFORE_SETTLE, Some(2)),
+    (failpoint::AFTER_SETTLE, Some(2)),
+    (failpoint::BEFORE_LEASE, Some(4)),
+    (failpoint::AFTER_LEASE, Some(4)),
+    (failpoint::BEFORE_UPKEEP, Some(3)),
+    (failpoint::AFTER_UPKEEP, Some(3)),
+    (failpoint::BEFORE_LEAVE, None),
+    (failpoint::AFTER_LEAVE, None),
 ];
 
 /// The cells that every test run covers on every database.
-const ALWAYS: [Cell; 6] = [
-    Cell { place: place::BEFORE_SETTLE, nth: 1, blow: Blow::Kill },
-    Cell { place: place::AFTER_LEASE, nth: 4, blow: Blow::Kill },
-    Cell { place: place::AFTER_PUBLISH, nth: 30, blow: Blow::Freeze },
-    Cell { place: place::BEFORE_BEGIN_ATTEMPT, nth: 5, blow: Blow::Freeze },
-    Cell { place: place::BEFORE_PUBLISH, nth: 30, blow: Blow::Panic },
-    Cell { place: place::IN_PUBLISH, nth: 30, blow: Blow::Abort },
+const DEFAULT_CELLS: [Cell; 6] = [
+    Cell { failpoint: failpoint::BEFORE_SETTLE, nth: 1, failure: Failure::Kill },
+    Cell { failpoint: failpoint::AFTER_LEASE, nth: 4, failure: Failure::Kill },
+    Cell { failpoint: failpoint::AFTER_PUBLISH, nth: 30, failure: Failure::Freeze },
+    Cell { failpoint: failpoint::BEFORE_BEGIN_ATTEMPT, nth: 5, failure: Failure::Freeze },
+    Cell { failpoint: failpoint::BEFORE_PUBLISH, nth: 30, failure: Failure::Panic },
+    Cell { failpoint: failpoint::IN_PUBLISH, nth: 30, failure: Failure::Abort },
 ];
 
 fn cells() -> Vec<Cell> {
     if let Ok(wanted) = std::env::var("POSTHASTE_TEST_FAULTS_CELLS") {
         return all_cells().into_iter().filter(|cell| format!("{cell:?}").contains(&wanted)).collect();
     }
-    if report::is_whole() { all_cells() } else { ALWAYS.to_vec() }
+    if report::is_full_run() { all_cells() } else { DEFAULT_CELLS.to_vec() }
 }
 
 fn all_cells() -> Vec<Cell> {
     let mut cells = Vec::new();
-    for (place, later) in PLACES {
-        let kill = if place == place::IN_PUBLISH { Blow::Abort } else { Blow::Kill };
+    for (failpoint, later) in FAILPOINTS {
+        let kill = if failpoint == failpoint::IN_PUBLISH { Failure::Abort } else { Failure::Kill };
         for nth in [Some(1), later].into_iter().flatten() {
-            cells.extend([kill, Blow::Freeze, Blow::Panic].map(|blow| Cell { place, nth, blow }));
+            cells.extend([kill, Failure::Freeze, Failure::Panic].map(|failure| Cell {
+                failpoint,
+                nth,
+                failure,
+            }));
         }
     }
     cells
@@ -64,19 +68,19 @@ fn matrix(database: Database) {
     std::thread::scope(|scope| {
         for _ in 0..3 {
             scope.spawn(|| {
-                while let Some((place, cell)) = { waiting.lock().unwrap().pop() } {
-                    let began = Instant::now();
-                    let came_of_it = std::panic::catch_unwind(|| cell.run(database));
-                    found.lock().unwrap().push((place, cell, came_of_it.ok(), began.elapsed()));
+                while let Some((index, cell)) = { waiting.lock().unwrap().pop() } {
+                    let start_time = Instant::now();
+                    let outcome = std::panic::catch_unwind(|| cell.run(database));
+                    found.lock().unwrap().push((index, cell, outcome.ok(), start_time.elapsed()));
                 }
             });
         }
     });
     let mut found = found.into_inner().unwrap();
-    found.sort_by_key(|(place, ..)| *place);
-    let row = |(_, cell, found, took): &(usize, Cell, Option<Found>, std::time::Duration)| {
+    found.sort_by_key(|(index, ..)| *index);
+    let row = |(_, cell, found, took): &(usize, Cell, Option<Findings>, std::time::Duration)| {
         let took = format!("{:.1} s", took.as_secs_f64());
-        [&described(*cell)[..], &counted(found.as_ref()), &[took]].concat()
+        [&describe(*cell)[..], &counts_of(found.as_ref()), &[took]].concat()
     };
     let head =
         ["place", "time", "what", "published", "repeats", "allowed", "lost", "leaked", "disorder", "took"];
@@ -93,18 +97,18 @@ fn matrix(database: Database) {
     assert_eq!(bad.count(), 0, "some cells of the crash matrix are not as promised");
 }
 
-fn described(cell: Cell) -> [String; 3] {
-    let blow = format!("{:?}", cell.blow).to_lowercase();
-    [cell.place.to_owned(), cell.nth.to_string(), blow]
+fn describe(cell: Cell) -> [String; 3] {
+    let failure = format!("{:?}", cell.failure).to_lowercase();
+    [cell.failpoint.to_owned(), cell.nth.to_string(), failure]
 }
 
-fn counted(found: Option<&Found>) -> Vec<String> {
+fn counts_of(found: Option<&Findings>) -> Vec<String> {
     let Some(found) = found else { return vec!["failed".to_owned(); 6] };
     let violations = &found.violations;
     let counts = [
         found.published,
-        found.repeats,
-        found.allowed_repeats,
+        found.duplicates,
+        found.allowed_duplicates,
         violations.lost.len(),
         violations.leaked.len() + violations.unknown.len(),
         violations.disorders.len(),

@@ -8,7 +8,7 @@ use tokio::time::Instant;
 
 use crate::broker::Broker;
 use crate::producer::{Producer, messages};
-use crate::relays::{Process, Relays, pass};
+use crate::relays::{Process, Relays, sleep};
 use crate::report;
 use crate::stores::{self, Database};
 use crate::support::until;
@@ -28,50 +28,50 @@ const RELAY: [&str; 8] =
 const WINDOW: usize = 64;
 /// The share of an outage that the relay may spend on the CPU, besides `BUFFERED_CPU` for its buffered records.
 /// Measured: 0.3 to 2.5 %.
-const MOST_CPU: f64 = 0.05;
-const IN_HAND: Duration = Duration::from_millis(100);
+const MAX_CPU_SHARE: f64 = 0.05;
+const BUFFERED_CPU: Duration = Duration::from_millis(100);
 
-fn length() -> Duration {
-    Duration::from_secs(if report::is_whole() { 15 } else { 2 })
+fn outage_duration() -> Duration {
+    Duration::from_secs(if report::is_full_run() { 15 } else { 2 })
 }
 
 /// A relay's open files and threads.
 #[derive(Debug, Clone, Copy, Default)]
-struct Use {
+struct Usage {
     files: usize,
     threads: usize,
 }
 
-fn used(relay: &Process) -> Use {
-    Use { files: relay.entries("fd"), threads: relay.entries("task") }
+fn usage(relay: &Process) -> Usage {
+    Usage { files: relay.entries("fd"), threads: relay.entries("task") }
 }
 
 /// The server behind the proxy.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Before {
+enum Upstream {
     Database(Database),
     Broker,
 }
 
 /// A relay that connects through a proxy, and its producer.
-struct Scene<'a> {
+struct Scenario<'a> {
     relays: &'a Relays<'a>,
     proxy: &'a FaultProxy,
     broker: Option<&'a Broker>,
     producer: Producer,
     checker: InvariantChecker,
     next: usize,
-    before: Before,
+    upstream: Upstream,
     /// The relay's usage before the first outage, so that leaks accumulate over all outages.
-    first: Use,
+    baseline: Usage,
 }
 
-impl Scene<'_> {
+impl Scenario<'_> {
     fn produce(&mut self) {
         for number in self.next..self.next + 5 {
             let committed: Vec<_> =
                 (0..10).flat_map(|key| messages(&key.to_string(), number..number + 1)).collect();
-            self.producer.place(&committed);
+            self.producer.enqueue_and_commit(&committed);
             committed.iter().for_each(|message| self.checker.committed(message));
         }
         self.next += 5;
@@ -94,78 +94,79 @@ impl Scene<'_> {
         let cpu_before = relay.stat().cpu;
         self.proxy.set(fault);
         self.produce();
-        let began = Instant::now();
-        pass(length());
-        let (cpu, took) = (relay.stat().cpu.saturating_sub(cpu_before), began.elapsed());
+        let start_time = Instant::now();
+        sleep(outage_duration());
+        let (cpu, took) = (relay.stat().cpu.saturating_sub(cpu_before), start_time.elapsed());
         let share = cpu.as_secs_f64() / took.as_secs_f64();
         self.proxy.heal();
         let healed = Instant::now();
         self.until_published(&format!("after {name}, the relay publishes again"));
         let recovered = healed.elapsed();
         // Connections from before the outage are closed or reused.
-        let first = self.first;
-        let tidy = || used(relay).files <= first.files + 2 && used(relay).threads <= first.threads + 2;
-        until("the relay has no more files and threads than before all outages", tidy);
-        if let Before::Database(database) = self.before {
-            let most = 5 + 1;
-            until("no session is left over", || stores::sessions(self.relays.bed(), database) <= most);
+        let baseline = self.baseline;
+        let has_no_leak =
+            || usage(relay).files <= baseline.files + 2 && usage(relay).threads <= baseline.threads + 2;
+        until("the relay has no more files and threads than before all outages", has_no_leak);
+        if let Upstream::Database(database) = self.upstream {
+            let max = 5 + 1;
+            until("no session is left over", || stores::sessions(self.relays.fixture(), database) <= max);
         }
-        assert!(cpu < IN_HAND + took.mul_f64(MOST_CPU), "{name}: {cpu:?} of {took:?} computing");
+        assert!(cpu < BUFFERED_CPU + took.mul_f64(MAX_CPU_SHARE), "{name}: {cpu:?} of {took:?} computing");
         vec![
             name.to_owned(),
             format!("{:.1} %", share * 100.0),
             format!("{:.1} s", recovered.as_secs_f64()),
             self.proxy.accepted().to_string(),
-            format!("{} / {}", used(relay).files, used(relay).threads),
+            format!("{} / {}", usage(relay).files, usage(relay).threads),
         ]
     }
 }
 
-fn outages(before: Before) {
-    let database = if let Before::Database(database) = before { database } else { Database::Sqlite };
-    let bed = database.bed();
-    let relays = Relays::new(&bed);
-    let broker = (before == Before::Broker).then(Broker::new);
-    let proxy = FaultProxy::start(broker.as_ref().map_or_else(|| stores::address(&bed), Broker::address));
-    let to = broker.as_ref().map_or("stdout".to_owned(), |broker| broker.url_by(proxy.address()));
+fn outages(upstream: Upstream) {
+    let database = if let Upstream::Database(database) = upstream { database } else { Database::Sqlite };
+    let fixture = database.fixture();
+    let relays = Relays::new(&fixture);
+    let broker = (upstream == Upstream::Broker).then(Broker::new);
+    let proxy = FaultProxy::start(broker.as_ref().map_or_else(|| stores::address(&fixture), Broker::address));
+    let to = broker.as_ref().map_or("stdout".to_owned(), |broker| broker.proxied_url(proxy.address()));
     let relay = relays.start(|| {
         let mut command = relays.command(&[&RELAY[..], &["--to", &to]].concat());
-        if let Before::Database(_) = before {
-            command.env("POSTHASTE_DATABASE_URL", stores::url_by(&bed, proxy.address()));
+        if let Upstream::Database(_) = upstream {
+            command.env("POSTHASTE_DATABASE_URL", stores::proxied_url(&fixture, proxy.address()));
         }
         command
     });
-    let mut scene = Scene {
+    let mut scenario = Scenario {
         relays: &relays,
         proxy: &proxy,
         broker: broker.as_ref(),
-        producer: Producer::new(&bed),
+        producer: Producer::new(&fixture),
         checker: InvariantChecker::default(),
         next: 0,
-        before,
-        first: Use::default(),
+        upstream,
+        baseline: Usage::default(),
     };
-    scene.produce();
-    scene.until_published("the relay publishes");
-    scene.first = used(&relay);
-    let rows: Vec<_> = FAULTS.iter().map(|(name, fault)| scene.outage(&relay, name, *fault)).collect();
+    scenario.produce();
+    scenario.until_published("the relay publishes");
+    scenario.baseline = usage(&relay);
+    let rows: Vec<_> = FAULTS.iter().map(|(name, fault)| scenario.outage(&relay, name, *fault)).collect();
     relay.signal("TERM");
     assert_eq!(relay.end(), Some(0), "{}", relays.log());
-    let published = scene.published();
-    published.iter().for_each(|id| scene.checker.published(*id));
-    let found = scene.checker.check();
+    let published = scenario.published();
+    published.iter().for_each(|id| scenario.checker.published(*id));
+    let found = scenario.checker.check();
     assert!(found.is_at_least_once(), "{found}");
-    let repeats: usize = found.duplicates.values().map(|times| times - 1).sum();
+    let duplicates: usize = found.duplicates.values().map(|times| times - 1).sum();
     // A confirm lost in an outage causes duplicates, and so does a lost lease.
-    let in_doubt = if before == Before::Broker { FAULTS.len() } else { 0 };
+    let in_doubt = if upstream == Upstream::Broker { FAULTS.len() } else { 0 };
     assert!(
-        repeats <= (in_doubt + relays.lapses()) * WINDOW,
-        "{repeats} repeats, {} lapses",
-        relays.lapses()
+        duplicates <= (in_doubt + relays.lease_losses()) * WINDOW,
+        "{duplicates} repeats, {} lapses",
+        relays.lease_losses()
     );
-    let title = match before {
-        Before::Database(database) => format!("Outages of {}", database.name()),
-        Before::Broker => "Outages of RabbitMQ".to_owned(),
+    let title = match upstream {
+        Upstream::Database(database) => format!("Outages of {}", database.name()),
+        Upstream::Broker => "Outages of RabbitMQ".to_owned(),
     };
     report::table(
         "outages",
@@ -177,20 +178,20 @@ fn outages(before: Before) {
 
 #[test]
 fn outages_of_postgres() {
-    outages(Before::Database(Database::Postgres));
+    outages(Upstream::Database(Database::Postgres));
 }
 
 #[test]
 fn outages_of_mysql() {
-    outages(Before::Database(Database::MySql));
+    outages(Upstream::Database(Database::MySql));
 }
 
 #[test]
 fn outages_of_mariadb() {
-    outages(Before::Database(Database::MariaDb));
+    outages(Upstream::Database(Database::MariaDb));
 }
 
 #[test]
 fn outages_of_rabbitmq() {
-    outages(Before::Broker);
+    outages(Upstream::Broker);
 }

@@ -9,14 +9,14 @@ use posthaste::MessageId;
 use serde_json::Value;
 use tokio::time::Instant;
 
-use crate::support::{Bed, until, until_matches};
+use crate::support::{Fixture, until, until_matches};
 
 /// The log messages of a relay that lost lanes.
 const LOST_LANES: [&str; 3] =
     ["publishing is suspended", "another relay took over lanes", "while records of it were in flight"];
 
 /// Sleeps. Only for durations under test, such as the length of an outage or a transaction.
-pub(crate) fn pass(time: Duration) {
+pub(crate) fn sleep(time: Duration) {
     let until = Instant::now() + time;
     while Instant::now() < until {
         std::thread::park_timeout(until - Instant::now());
@@ -25,20 +25,20 @@ pub(crate) fn pass(time: Duration) {
 
 /// The relays of one outbox.
 pub(crate) struct Relays<'a> {
-    bed: &'a Bed,
+    fixture: &'a Fixture,
     published: PathBuf,
     log: PathBuf,
 }
 
 impl<'a> Relays<'a> {
-    pub(crate) fn new(bed: &'a Bed) -> Self {
-        Self { bed, published: bed.path("published"), log: bed.path("log") }
+    pub(crate) fn new(fixture: &'a Fixture) -> Self {
+        Self { fixture, published: fixture.path("published"), log: fixture.path("log") }
     }
 
     /// The command of a relay.
     pub(crate) fn command(&self, arguments: &[&str]) -> Command {
         let append = |path: &Path| OpenOptions::new().create(true).append(true).open(path).unwrap();
-        let mut command = self.bed.command(&[&["relay"], arguments].concat());
+        let mut command = self.fixture.command(&[&["relay"], arguments].concat());
         command.stdin(Stdio::null()).stdout(append(&self.published)).stderr(append(&self.log));
         command
     }
@@ -75,8 +75,8 @@ impl<'a> Relays<'a> {
         })
     }
 
-    pub(crate) fn bed(&self) -> &'a Bed {
-        self.bed
+    pub(crate) fn fixture(&self) -> &'a Fixture {
+        self.fixture
     }
 
     /// The messages published so far, in order.
@@ -87,9 +87,9 @@ impl<'a> Relays<'a> {
     }
 
     /// How often a relay lost lanes or its lease.
-    pub(crate) fn lapses(&self) -> usize {
+    pub(crate) fn lease_losses(&self) -> usize {
         let log = self.log();
-        log.lines().filter(|line| LOST_LANES.iter().any(|said| line.contains(said))).count()
+        log.lines().filter(|line| LOST_LANES.iter().any(|message| line.contains(message))).count()
     }
 
     pub(crate) fn log(&self) -> String {

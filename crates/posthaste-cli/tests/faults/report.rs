@@ -3,7 +3,7 @@
 use std::io::Write as _;
 
 /// Whether to run the full fault suite instead of the default subset.
-pub(crate) fn is_whole() -> bool {
+pub(crate) fn is_full_run() -> bool {
     std::env::var_os("POSTHASTE_TEST_FAULTS").is_some()
 }
 

@@ -11,8 +11,8 @@ use posthaste::{Clock, IdGenerator, Message, SystemClock};
 use posthaste_testkit::InvariantChecker;
 use tokio::time::Instant;
 
-use crate::producer::{Ended, Producer};
-use crate::relays::{Process, Relays, pass};
+use crate::producer::{Aborted, Producer};
+use crate::relays::{Process, Relays, sleep};
 use crate::report;
 use crate::stores::{self, Database};
 use crate::support::until;
@@ -42,10 +42,10 @@ const RELAY: [&str; 12] = [
     "1000",
 ];
 
-fn length() -> Duration {
+fn soak_duration() -> Duration {
     let seconds = std::env::var("POSTHASTE_TEST_SOAK_SECONDS").ok();
     Duration::from_secs(
-        seconds.map_or(if report::is_whole() { 120 } else { 25 }, |text| text.parse().unwrap()),
+        seconds.map_or(if report::is_full_run() { 120 } else { 25 }, |text| text.parse().unwrap()),
     )
 }
 
@@ -71,7 +71,7 @@ impl Shared<'_> {
     }
 
     /// True until the deadline has passed and every outcome has occurred. `SQLite` has one writer, so no conflicts.
-    fn goes_on(&self) -> bool {
+    fn should_continue(&self) -> bool {
         let is_enough = self.counted("committed") > 50
             && self.counted("rolled back") > 5
             && (self.database == Database::Sqlite || self.counted("conflicts") > 0);
@@ -82,54 +82,54 @@ impl Shared<'_> {
         let mut random = fastrand::Rng::with_seed(number as u64);
         // The producers' clocks are skewed, so ids do not reflect the order.
         let skew = Duration::from_mins(30) * u32::try_from(number).unwrap();
-        let ids = IdGenerator::new(Behind(skew), number as u64);
-        let mut producer = Producer::new(self.relays.bed());
-        while self.goes_on() {
+        let ids = IdGenerator::new(SkewedClock(skew), number as u64);
+        let mut producer = Producer::new(self.relays.fixture());
+        while self.should_continue() {
             let keys = pick(&mut random);
             let _held: Vec<MutexGuard<'_, ()>> =
                 keys.iter().map(|key| self.keys[*key].lock().unwrap()).collect();
             let work = Work::random(&mut random, &keys, &ids, &self.payload);
             // On SQLite, a long transaction blocks all other writers.
             let longest = if self.database == Database::Sqlite { 10 } else { u64::MAX };
-            let is_there = match work.run(&mut producer, longest) {
+            let is_committed = match work.run(&mut producer, longest) {
                 Ok(()) => !work.rolls_back,
-                Err(Ended::Conflict) => {
+                Err(Aborted::Conflict) => {
                     let _ = producer.roll_back();
                     self.count("conflicts");
                     false
                 }
-                Err(Ended::Broken) => {
+                Err(Aborted::Broken) => {
                     self.count("cut off");
-                    producer = Producer::new(self.relays.bed());
-                    work.is_done(&mut producer)
+                    producer = Producer::new(self.relays.fixture());
+                    work.has_committed(&mut producer)
                 }
             };
-            self.note(&work, is_there);
-            pass(Duration::from_millis(random.u64(0..8)));
+            self.record(&work, is_committed);
+            sleep(Duration::from_millis(random.u64(0..8)));
         }
     }
 
-    fn note(&self, work: &Work, is_there: bool) {
+    fn record(&self, work: &Work, is_committed: bool) {
         let mut checker = self.checker.lock().unwrap();
         for message in &work.messages {
-            if is_there {
+            if is_committed {
                 checker.committed(message);
             } else {
                 checker.rolled_back(message);
             }
         }
         drop(checker);
-        if is_there {
+        if is_committed {
             *self.counts.lock().unwrap().entry("messages").or_default() += work.messages.len() as u64;
         }
-        self.count(if is_there { "committed" } else { "rolled back" });
+        self.count(if is_committed { "committed" } else { "rolled back" });
     }
 }
 
 /// A clock that runs behind by a fixed offset.
-struct Behind(Duration);
+struct SkewedClock(Duration);
 
-impl Clock for Behind {
+impl Clock for SkewedClock {
     fn now(&self) -> SystemTime {
         SystemClock.now() - self.0
     }
@@ -149,7 +149,7 @@ struct Work {
     messages: Vec<Message>,
     /// Rows to update, in random order so that some transactions deadlock.
     stock: Vec<u32>,
-    takes: u64,
+    millis: u64,
     rolls_back: bool,
 }
 
@@ -162,22 +162,22 @@ impl Work {
             serializable: random.u8(0..5) == 0,
             messages: (0..random.usize(1..4)).flat_map(|_| keys).map(message).collect(),
             stock: (0..random.usize(0..4)).map(|_| random.u32(1..=STOCK)).collect(),
-            takes: if random.u8(0..80) == 0 { 500 } else { random.u64(0..10) },
+            millis: if random.u8(0..80) == 0 { 500 } else { random.u64(0..10) },
             rolls_back: random.u8(0..8) == 0,
         }
     }
 
-    fn run(&self, producer: &mut Producer, longest: u64) -> Result<(), Ended> {
+    fn run(&self, producer: &mut Producer, longest: u64) -> Result<(), Aborted> {
         producer.begin(self.serializable)?;
         let (first, rest) = self.messages.split_first().unwrap();
         producer.enqueue(std::slice::from_ref(first))?;
         producer.execute(&format!("INSERT INTO {{}}done VALUES ('{}')", self.name()))?;
-        let pause = Duration::from_millis(self.takes.min(longest)).div_f64(self.stock.len() as f64 + 1.0);
+        let pause = Duration::from_millis(self.millis.min(longest)).div_f64(self.stock.len() as f64 + 1.0);
         for row in &self.stock {
             producer.execute(&format!("UPDATE {{}}stock SET n = n + 1 WHERE id = {row}"))?;
-            pass(pause);
+            sleep(pause);
         }
-        pass(pause);
+        sleep(pause);
         producer.enqueue(rest)?;
         if self.rolls_back { producer.roll_back() } else { producer.commit() }
     }
@@ -187,7 +187,7 @@ impl Work {
     }
 
     /// Whether a transaction with an unknown outcome committed.
-    fn is_done(&self, producer: &mut Producer) -> bool {
+    fn has_committed(&self, producer: &mut Producer) -> bool {
         producer.number(&format!("SELECT count(*) FROM {{}}done WHERE name = '{}'", self.name())) > 0
     }
 }
@@ -199,18 +199,18 @@ fn payload() -> Bytes {
 }
 
 /// The relays, and counts of the injected faults.
-struct Crowd<'a> {
+struct Chaos<'a> {
     shared: &'a Shared<'a>,
     random: fastrand::Rng,
     running: Vec<Process>,
     frozen: Vec<(Instant, Process)>,
     started: usize,
     /// The number of kills and freezes. Each may duplicate a relay's buffered records.
-    blows: usize,
+    failures: usize,
     cuts: usize,
 }
 
-impl Crowd<'_> {
+impl Chaos<'_> {
     fn start(&mut self) {
         self.started += 1;
         let (shared, skew) = (self.shared, self.random.i64(-36_000..36_000));
@@ -219,7 +219,7 @@ impl Crowd<'_> {
             if shared.database != Database::Sqlite {
                 // The database's clock decides, so this must change nothing.
                 command.env("POSTHASTE_TEST_CLOCK_SKEW", skew.to_string());
-                command.env("POSTHASTE_DATABASE_URL", stores::url_as(shared.relays.bed()));
+                command.env("POSTHASTE_DATABASE_URL", stores::tagged_url(shared.relays.fixture()));
             }
             command
         });
@@ -227,7 +227,7 @@ impl Crowd<'_> {
     }
 
     /// Resumes the relays that are due, and performs one random action.
-    fn turn(&mut self) {
+    fn step(&mut self) {
         let now = Instant::now();
         while let Some(due) = self.frozen.iter().position(|(until, _)| *until <= now) {
             let (_, relay) = self.frozen.swap_remove(due);
@@ -235,37 +235,37 @@ impl Crowd<'_> {
             self.running.push(relay);
         }
         let count = self.running.len();
-        let which = if count == 0 { 0 } else { self.random.usize(0..count) };
+        let index = if count == 0 { 0 } else { self.random.usize(0..count) };
         match self.random.u8(0..6) {
-            0 if count > 2 => self.end(which),
+            0 if count > 2 => self.end(index),
             1 if count > 0 => {
-                let relay = self.running.swap_remove(which);
+                let relay = self.running.swap_remove(index);
                 relay.signal("KILL");
                 assert_eq!(relay.end(), None);
-                self.blows += 1;
+                self.failures += 1;
             }
             2 if count > 1 => {
-                let relay = self.running.swap_remove(which);
+                let relay = self.running.swap_remove(index);
                 relay.signal("STOP");
                 let until = now + Duration::from_millis(self.random.u64(100..4_000));
                 self.frozen.push((until, relay));
-                self.blows += 1;
+                self.failures += 1;
             }
             3 => {
-                let was_cut = stores::cut_a_session(self.shared.relays.bed(), self.shared.database);
+                let was_cut = stores::terminate_session(self.shared.relays.fixture(), self.shared.database);
                 self.cuts += usize::from(was_cut);
             }
             _ if count < 4 => self.start(),
-            _ => self.end(which),
+            _ => self.end(index),
         }
     }
 
-    fn end(&mut self, which: usize) {
-        let relay = self.running.swap_remove(which);
+    fn end(&mut self, index: usize) {
+        let relay = self.running.swap_remove(index);
         relay.signal("TERM");
         let code = relay.end();
         // A relay that lost its lease abandons its records, and exits with 1.
-        let abandoned = code == Some(1) && self.shared.relays.lapses() > 0;
+        let abandoned = code == Some(1) && self.shared.relays.lease_losses() > 0;
         assert!(code == Some(0) || abandoned, "{code:?}: {}", self.shared.relays.log());
     }
 
@@ -293,22 +293,22 @@ struct Sample {
 }
 
 impl Sample {
-    fn take(shared: &Shared<'_>, lasting: &Process) -> Self {
-        let (bed, database) = (shared.relays.bed(), shared.database);
-        stores::vacuum(bed, database);
+    fn take(shared: &Shared<'_>, stable_relay: &Process) -> Self {
+        let (fixture, database) = (shared.relays.fixture(), shared.database);
+        stores::vacuum(fixture, database);
         Self {
-            memory: lasting.stat().resident_pages * 4 / 1024,
-            connections: lasting.connections(),
-            sessions: stores::sessions(bed, database),
-            table: stores::size(bed, database) / 1024 / 1024,
+            memory: stable_relay.stat().resident_pages * 4 / 1024,
+            connections: stable_relay.connections(),
+            sessions: stores::sessions(fixture, database),
+            table: stores::size(fixture, database) / 1024 / 1024,
         }
     }
 }
 
 fn soak(database: Database) {
-    let bed = database.bed();
-    let relays = Relays::new(&bed);
-    let mut producer = Producer::new(&bed);
+    let fixture = database.fixture();
+    let relays = Relays::new(&fixture);
+    let mut producer = Producer::new(&fixture);
     producer.execute("CREATE TABLE {}done (name varchar(40) PRIMARY KEY)").unwrap();
     producer.execute("CREATE TABLE {}stock (id int PRIMARY KEY, n int NOT NULL)").unwrap();
     for row in 1..=STOCK {
@@ -321,67 +321,67 @@ fn soak(database: Database) {
         counts: Mutex::default(),
         keys: (0..KEYS).map(|_| Mutex::default()).collect(),
         payload: payload(),
-        until: Instant::now() + length(),
+        until: Instant::now() + soak_duration(),
     };
     let random = fastrand::Rng::with_seed(7);
-    let mut crowd = Crowd {
+    let mut chaos = Chaos {
         shared: &shared,
         random,
         running: Vec::new(),
         frozen: Vec::new(),
         started: 0,
-        blows: 0,
+        failures: 0,
         cuts: 0,
     };
-    let lasting = relays.start(|| relays.command(&RELAY));
+    let stable_relay = relays.start(|| relays.command(&RELAY));
     let mut samples = Vec::new();
     std::thread::scope(|scope| {
         let shared = &shared;
         (0..PRODUCERS).for_each(|number| drop(scope.spawn(move || shared.produce(number))));
-        while shared.goes_on() {
-            pass(Duration::from_millis(crowd.random.u64(100..400)));
-            crowd.turn();
-            samples.push(Sample::take(shared, &lasting));
+        while shared.should_continue() {
+            sleep(Duration::from_millis(chaos.random.u64(100..400)));
+            chaos.step();
+            samples.push(Sample::take(shared, &stable_relay));
         }
     });
-    crowd.end_all();
+    chaos.end_all();
     // Records that a frozen relay had buffered wait for its lease to expire.
     let drained = relays.start(|| relays.command(&[&RELAY[..], &["--drain"]].concat())).end();
     assert_eq!(drained, Some(0), "{}", relays.log());
     until("the relay that lasts has no more connections than it may", || {
-        lasting.connections() <= CONNECTIONS
+        stable_relay.connections() <= CONNECTIONS
     });
-    let last = Sample::take(&shared, &lasting);
-    lasting.signal("TERM");
-    assert_eq!(lasting.end(), Some(0), "{}", relays.log());
-    let status = bed.status();
+    let last = Sample::take(&shared, &stable_relay);
+    stable_relay.signal("TERM");
+    assert_eq!(stable_relay.end(), Some(0), "{}", relays.log());
+    let status = fixture.status();
     assert_eq!((&status["ready"], &status["dead"]), (&0.into(), &0.into()), "{status}");
-    assert_eq!(Producer::new(&bed).number("SELECT count(*) FROM {}outbox"), 0, "all of it is deleted");
+    assert_eq!(Producer::new(&fixture).number("SELECT count(*) FROM {}outbox"), 0, "all of it is deleted");
     drop(producer);
-    until("no session is left", || stores::sessions(&bed, database) == 0);
-    check(&crowd, &samples, last);
+    until("no session is left", || stores::sessions(&fixture, database) == 0);
+    check(&chaos, &samples, last);
 }
 
-fn check(crowd: &Crowd<'_>, samples: &[Sample], last: Sample) {
-    let shared = crowd.shared;
+fn check(chaos: &Chaos<'_>, samples: &[Sample], last: Sample) {
+    let shared = chaos.shared;
     let mut checker = shared.checker.lock().unwrap();
     let published = shared.relays.published();
     published.iter().for_each(|id| checker.published(*id));
     let found = checker.check();
     let count = |what| shared.counted(what);
     let written = count("messages") * PAYLOAD as u64 / 1024 / 1024;
-    let repeats: usize = found.duplicates.values().map(|times| times - 1).sum();
-    let allowed = (crowd.blows + shared.relays.lapses()) * WINDOW;
+    let duplicates: usize = found.duplicates.values().map(|times| times - 1).sum();
+    let allowed = (chaos.failures + shared.relays.lease_losses()) * WINDOW;
     let early = samples[samples.len() / 4];
-    let most = samples.iter().map(|sample| sample.sessions).max().unwrap_or(0);
+    let max_sessions = samples.iter().map(|sample| sample.sessions).max().unwrap_or(0);
     let row = [
         shared.database.name().to_owned(),
-        format!("{} s", length().as_secs()),
+        format!("{} s", soak_duration().as_secs()),
         format!("{} / {}", count("committed"), count("rolled back")),
         format!("{} / {}", count("conflicts"), count("cut off")),
-        format!("{} / {} / {}", crowd.started, crowd.blows, crowd.cuts),
+        format!("{} / {} / {}", chaos.started, chaos.failures, chaos.cuts),
         published.len().to_string(),
-        format!("{repeats} / {allowed}"),
+        format!("{duplicates} / {allowed}"),
         format!(
             "{} / {} / {}",
             found.lost.len(),
@@ -389,7 +389,7 @@ fn check(crowd: &Crowd<'_>, samples: &[Sample], last: Sample) {
             found.disorders.len()
         ),
         format!("{} → {} MiB", early.memory, last.memory),
-        format!("{most} / {}", last.connections),
+        format!("{max_sessions} / {}", last.connections),
         format!("{} → {} of {written} MiB", early.table, last.table),
     ];
     let head = [
@@ -407,12 +407,12 @@ fn check(crowd: &Crowd<'_>, samples: &[Sample], last: Sample) {
     ];
     report::table("soak", &format!("Soak, {}", shared.database.name()), &head, &[row.to_vec()]);
     assert!(found.is_at_least_once(), "{found}");
-    assert!(repeats <= allowed, "{repeats} repeats, {allowed} allowed");
+    assert!(duplicates <= allowed, "{duplicates} repeats, {allowed} allowed");
     assert!(last.memory <= early.memory + 8, "{early:?}, {last:?}");
     // Published rows are deleted, and their space is reused.
     assert!(last.table <= written / 2 + 16, "{last:?} of {written} MiB");
     // Each producer has one session, and those of a killed relay may linger briefly.
-    assert!(most <= CONNECTIONS * 10 + PRODUCERS + 10, "{most} sessions");
+    assert!(max_sessions <= CONNECTIONS * 10 + PRODUCERS + 10, "{max_sessions} sessions");
 }
 
 #[test]

@@ -3,7 +3,7 @@
 use std::net::SocketAddr;
 
 use crate::mysql_server::Kind;
-use crate::support::Bed;
+use crate::support::Fixture;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Database {
@@ -15,12 +15,12 @@ pub(crate) enum Database {
 
 impl Database {
     /// Creates a new outbox. A missing server fails the test.
-    pub(crate) fn bed(self) -> Bed {
+    pub(crate) fn fixture(self) -> Fixture {
         match self {
-            Self::Sqlite => Bed::new(),
-            Self::Postgres => Bed::on_postgres().expect("a PostgreSQL server"),
-            Self::MySql => Bed::on_mysql(Kind::MySql),
-            Self::MariaDb => Bed::on_mysql(Kind::MariaDb),
+            Self::Sqlite => Fixture::new(),
+            Self::Postgres => Fixture::on_postgres().expect("a PostgreSQL server"),
+            Self::MySql => Fixture::on_mysql(Kind::MySql),
+            Self::MariaDb => Fixture::on_mysql(Kind::MariaDb),
         }
     }
 
@@ -35,33 +35,37 @@ impl Database {
 }
 
 /// The address of an outbox's server.
-pub(crate) fn address(bed: &Bed) -> String {
-    let url = bed.url();
+pub(crate) fn address(fixture: &Fixture) -> String {
+    let url = fixture.url();
     let authority = url.split("://").nth(1).unwrap();
     authority.split(['/', '?']).next().unwrap().rsplit('@').next().unwrap().to_owned()
 }
 
 /// Like `tagged_url`, through a proxy.
-pub(crate) fn url_by(bed: &Bed, proxy: SocketAddr) -> String {
-    url_as(bed).replace(&address(bed), &proxy.to_string())
+pub(crate) fn proxied_url(fixture: &Fixture, proxy: SocketAddr) -> String {
+    tagged_url(fixture).replace(&address(fixture), &proxy.to_string())
 }
 
 /// The outbox's URL, with a tag that identifies its sessions.
-pub(crate) fn url_as(bed: &Bed) -> String {
-    let url = bed.url();
-    if url.starts_with("postgres:") { format!("{url}&application_name={}", bed.schema().name) } else { url }
+pub(crate) fn tagged_url(fixture: &Fixture) -> String {
+    let url = fixture.url();
+    if url.starts_with("postgres:") {
+        format!("{url}&application_name={}", fixture.schema().name)
+    } else {
+        url
+    }
 }
 
 /// The number of sessions of this outbox's relays and producers.
-pub(crate) fn sessions(bed: &Bed, database: Database) -> usize {
+pub(crate) fn sessions(fixture: &Fixture, database: Database) -> usize {
     let count = match database {
         Database::Sqlite => return 0,
         Database::Postgres => {
-            bed.schema().sql("SELECT count(*) FROM pg_stat_activity WHERE application_name = '{}'")
+            fixture.schema().sql("SELECT count(*) FROM pg_stat_activity WHERE application_name = '{}'")
         }
         Database::MySql | Database::MariaDb => {
             let [table, _, db] = session_table(database);
-            bed.mysql().sql(&format!("SELECT count(*) FROM {table} WHERE {db} = '{{}}'"))
+            fixture.mysql().sql(&format!("SELECT count(*) FROM {table} WHERE {db} = '{{}}'"))
         }
     };
     count.parse().unwrap()
@@ -77,50 +81,50 @@ fn session_table(database: Database) -> [&'static str; 3] {
 }
 
 /// Terminates a random session of this outbox. Returns whether there was one.
-pub(crate) fn cut_a_session(bed: &Bed, database: Database) -> bool {
+pub(crate) fn terminate_session(fixture: &Fixture, database: Database) -> bool {
     match database {
         Database::Sqlite => false,
         Database::Postgres => {
             let sql = "SELECT count(pg_terminate_backend(pid)) FROM (SELECT pid FROM pg_stat_activity \
                        WHERE application_name = '{}' ORDER BY random() LIMIT 1) one";
-            bed.schema().sql(sql) != "0"
+            fixture.schema().sql(sql) != "0"
         }
         Database::MySql | Database::MariaDb => {
             let [table, id, db] = session_table(database);
             let sql = format!("SELECT {id} FROM {table} WHERE {db} = '{{}}' ORDER BY rand() LIMIT 1");
-            let session = bed.mysql().sql(&sql);
+            let session = fixture.mysql().sql(&sql);
             // The session may have ended in the meantime.
-            !session.is_empty() && bed.mysql().try_sql(&format!("KILL {session}")).is_ok()
+            !session.is_empty() && fixture.mysql().try_sql(&format!("KILL {session}")).is_ok()
         }
     }
 }
 
 /// Reclaims the space of deleted rows, as PostgreSQL's autovacuum does once a minute.
-pub(crate) fn vacuum(bed: &Bed, database: Database) {
+pub(crate) fn vacuum(fixture: &Fixture, database: Database) {
     if database == Database::Postgres {
-        bed.schema().sql("VACUUM (TRUNCATE false) {}.outbox");
+        fixture.schema().sql("VACUUM (TRUNCATE false) {}.outbox");
     }
 }
 
 /// The size of the outbox in bytes.
-pub(crate) fn size(bed: &Bed, database: Database) -> u64 {
+pub(crate) fn size(fixture: &Fixture, database: Database) -> u64 {
     let size = match database {
         Database::Sqlite => {
             let length = |suffix: &str| {
-                let path = format!("{}{suffix}", bed.database().display());
+                let path = format!("{}{suffix}", fixture.database().display());
                 std::fs::metadata(path).map_or(0, |metadata| metadata.len())
             };
             return length("") + length("-wal");
         }
-        Database::Postgres => bed.schema().sql(
+        Database::Postgres => fixture.schema().sql(
             "SELECT COALESCE(sum(pg_total_relation_size(oid)), 0) FROM pg_class \
              WHERE relnamespace = '{}'::regnamespace AND relkind = 'r' AND relname LIKE 'outbox%'",
         ),
-        Database::MySql => bed.mysql().sql(
+        Database::MySql => fixture.mysql().sql(
             "SELECT COALESCE(sum(file_size), 0) FROM information_schema.innodb_tablespaces \
              WHERE name LIKE '{}/outbox%'",
         ),
-        Database::MariaDb => bed.mysql().sql(
+        Database::MariaDb => fixture.mysql().sql(
             "SELECT COALESCE(sum(file_size), 0) FROM information_schema.innodb_sys_tablespaces \
              WHERE name LIKE '{}/outbox%'",
         ),
@@ -129,8 +133,8 @@ pub(crate) fn size(bed: &Bed, database: Database) -> u64 {
 }
 
 /// Whether a `SQLite` write is in progress.
-pub(crate) fn is_locked(bed: &Bed) -> bool {
-    let connection = rusqlite::Connection::open(bed.database()).unwrap();
+pub(crate) fn is_locked(fixture: &Fixture) -> bool {
+    let connection = rusqlite::Connection::open(fixture.database()).unwrap();
     connection.busy_timeout(std::time::Duration::ZERO).unwrap();
     connection.execute_batch("BEGIN IMMEDIATE; ROLLBACK").is_err()
 }

@@ -25,7 +25,7 @@ pub struct Database {
     pub url: String,
     pub outbox: Outbox,
     pub inbox: posthaste::Inbox,
-    pub elsewhere: Mutex<Option<JoinHandle<()>>>,
+    pub concurrent: Mutex<Option<JoinHandle<()>>>,
     store: Arc<dyn Store>,
     published: Arc<Mutex<Vec<String>>>,
     _folder: Option<tempfile::TempDir>,
@@ -73,7 +73,7 @@ impl Database {
             url,
             outbox: Outbox::new(table).unwrap(),
             inbox: posthaste::Inbox::new(table).unwrap(),
-            elsewhere: Mutex::default(),
+            concurrent: Mutex::default(),
             store: Arc::new(store),
             published: Arc::default(),
             _folder: folder,
@@ -152,10 +152,10 @@ impl Database {
             Kind::MySql => "SELECT event_type FROM outbox ORDER BY created_at, id".to_owned(),
             Kind::Sqlite => "SELECT event_type FROM outbox ORDER BY seq".to_owned(),
         };
-        self.texts(&sql).await
+        self.strings(&sql).await
     }
 
-    pub async fn texts(&self, sql: &str) -> Vec<String> {
+    pub async fn strings(&self, sql: &str) -> Vec<String> {
         match self.kind {
             Kind::Postgres => {
                 let rows = postgres_client(&self.url).await.query(sql, &[]).await.unwrap();
@@ -183,7 +183,7 @@ impl Database {
     }
 
     /// Enqueues and commits a message on a separate connection.
-    pub async fn commit_elsewhere(&self, message: &Message) {
+    pub async fn commit_concurrently(&self, message: &Message) {
         match self.kind {
             Kind::Postgres => {
                 let mut client = postgres_client(&self.url).await;

@@ -5,7 +5,7 @@ use posthaste::tokio_postgres_0_7::InTransaction;
 use tokio::sync::OnceCell;
 
 use crate::database::Database;
-use crate::scenarios::{Driver, End, Op, Said, async_tests, poll_times, run_op};
+use crate::scenarios::{Driver, End, Op, OpResult, async_tests, poll_times, run_op};
 
 #[derive(Default)]
 struct Deadpool(OnceCell<Pool>);
@@ -13,27 +13,27 @@ struct Deadpool(OnceCell<Pool>);
 async_tests!(deadpool, Deadpool::default(), Kind::Postgres, a_conflict_is_detected_by_its_code);
 
 impl Driver for Deadpool {
-    async fn run(&self, database: &Database, ops: &[Op], end: End) -> Vec<Said> {
+    async fn run(&self, database: &Database, ops: &[Op], end: End) -> Vec<OpResult> {
         let connect = async || {
             let config = Config { url: Some(database.url.clone()), ..Config::default() };
             config.create_pool(Some(Runtime::Tokio1), tokio_postgres::NoTls).unwrap()
         };
         let mut client = self.0.get_or_init(connect).await.get().await.unwrap();
         let mut tx = client.transaction().await.unwrap();
-        let said = Box::pin(apply(database, &mut tx, ops)).await;
+        let results = Box::pin(apply(database, &mut tx, ops)).await;
         match end {
             End::Commit => tx.commit().await.unwrap(),
             End::Rollback => tx.rollback().await.unwrap(),
             End::Drop => drop(tx),
         }
-        said
+        results
     }
 }
 
-async fn apply(database: &Database, tx: &mut Transaction<'_>, ops: &[Op]) -> Vec<Said> {
-    let mut said = Vec::new();
+async fn apply(database: &Database, tx: &mut Transaction<'_>, ops: &[Op]) -> Vec<OpResult> {
+    let mut results = Vec::new();
     for op in ops {
-        said.push(match op {
+        results.push(match op {
             Op::Order(id) => {
                 let sql = format!("INSERT INTO {} (id) VALUES ({id})", database.orders());
                 tx.execute(&sql, &[]).await.map(|_| 0).map_err(|_| posthaste::ErrorKind::Database)
@@ -41,8 +41,8 @@ async fn apply(database: &Database, tx: &mut Transaction<'_>, ops: &[Op]) -> Vec
             Op::Sql(sql) => {
                 tx.batch_execute(sql).await.map(|()| 0).map_err(|_| posthaste::ErrorKind::Database)
             }
-            Op::Elsewhere(what) => {
-                database.elsewhere(what).await;
+            Op::Concurrent(what) => {
+                database.concurrent(what).await;
                 Ok(0)
             }
             Op::Nested(ops, commit) => {
@@ -63,7 +63,7 @@ async fn apply(database: &Database, tx: &mut Transaction<'_>, ops: &[Op]) -> Vec
             op => run_op!(database, op, &*tx, await),
         });
     }
-    said
+    results
 }
 
 #[tokio::test]

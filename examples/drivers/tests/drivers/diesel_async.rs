@@ -8,7 +8,7 @@ use posthaste::diesel_async_0_10::InTransaction;
 use posthaste::{ErrorKind, Message};
 
 use crate::database::Database;
-use crate::scenarios::{Driver, End, Op, Said, async_tests, poll_times, run_op};
+use crate::scenarios::{Driver, End, Op, OpResult, async_tests, poll_times, run_op};
 
 struct Pg;
 struct Mysql;
@@ -19,17 +19,17 @@ async_tests!(mysql, Mysql, Kind::MySql);
 macro_rules! driver {
     ($driver:ident, $connection:ty, $apply:ident) => {
         impl Driver for $driver {
-            async fn run(&self, database: &Database, ops: &[Op], end: End) -> Vec<Said> {
+            async fn run(&self, database: &Database, ops: &[Op], end: End) -> Vec<OpResult> {
                 let mut connection = <$connection>::establish(&database.url).await.unwrap();
-                let mut said = Vec::new();
+                let mut results = Vec::new();
                 let ended: QueryResult<()> = connection
                     .transaction(async |connection| {
-                        said = $apply(database, connection, ops).await;
+                        results = $apply(database, connection, ops).await;
                         if end == End::Commit { Ok(()) } else { Err(DieselError::RollbackTransaction) }
                     })
                     .await;
                 assert!(end != End::Commit || ended.is_ok(), "{ended:?}");
-                said
+                results
             }
         }
 
@@ -37,11 +37,11 @@ macro_rules! driver {
             database: &'a Database,
             connection: &'a mut $connection,
             ops: &'a [Op],
-        ) -> BoxFuture<'a, Vec<Said>> {
+        ) -> BoxFuture<'a, Vec<OpResult>> {
             Box::pin(async move {
-                let mut said = Vec::new();
+                let mut results = Vec::new();
                 for op in ops {
-                    said.push(match op {
+                    results.push(match op {
                         Op::Order(id) => {
                             let sql = format!("INSERT INTO {} (id) VALUES ({id})", database.orders());
                             connection.batch_execute(&sql).await.map(|()| 0).map_err(|_| ErrorKind::Database)
@@ -49,8 +49,8 @@ macro_rules! driver {
                         Op::Sql(sql) => {
                             connection.batch_execute(sql).await.map(|()| 0).map_err(|_| ErrorKind::Database)
                         }
-                        Op::Elsewhere(what) => {
-                            database.elsewhere(what).await;
+                        Op::Concurrent(what) => {
+                            database.concurrent(what).await;
                             Ok(0)
                         }
                         Op::Nested(ops, commit) => {
@@ -70,7 +70,7 @@ macro_rules! driver {
                         op => run_op!(database, op, InTransaction(connection), await),
                     });
                 }
-                said
+                results
             })
         }
     };

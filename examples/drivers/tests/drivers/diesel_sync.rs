@@ -7,7 +7,7 @@ use posthaste::diesel_2::InTransaction;
 use posthaste::{ErrorKind, Message};
 
 use crate::database::Database;
-use crate::scenarios::{Driver, End, Op, Said, run_op, tests};
+use crate::scenarios::{Driver, End, Op, OpResult, run_op, tests};
 
 struct Pg;
 struct Mysql;
@@ -20,24 +20,24 @@ tests!(sqlite, Sqlite, Kind::Sqlite);
 macro_rules! driver {
     ($driver:ident, $connection:ty, $apply:ident) => {
         impl Driver for $driver {
-            async fn run(&self, database: &Database, ops: &[Op], end: End) -> Vec<Said> {
+            async fn run(&self, database: &Database, ops: &[Op], end: End) -> Vec<OpResult> {
                 tokio::task::block_in_place(|| {
                     let mut connection = <$connection>::establish(&database.url).unwrap();
-                    let mut said = Vec::new();
+                    let mut results = Vec::new();
                     let ended: QueryResult<()> = connection.transaction(|connection| {
-                        said = $apply(database, connection, ops);
+                        results = $apply(database, connection, ops);
                         if end == End::Commit { Ok(()) } else { Err(DieselError::RollbackTransaction) }
                     });
                     assert!(end != End::Commit || ended.is_ok(), "{ended:?}");
-                    said
+                    results
                 })
             }
         }
 
-        fn $apply(database: &Database, connection: &mut $connection, ops: &[Op]) -> Vec<Said> {
-            let mut said = Vec::new();
+        fn $apply(database: &Database, connection: &mut $connection, ops: &[Op]) -> Vec<OpResult> {
+            let mut results = Vec::new();
             for op in ops {
-                said.push(match op {
+                results.push(match op {
                     Op::Order(id) => {
                         let sql = format!("INSERT INTO {} (id) VALUES ({id})", database.orders());
                         connection.batch_execute(&sql).map(|()| 0).map_err(|_| ErrorKind::Database)
@@ -45,8 +45,8 @@ macro_rules! driver {
                     Op::Sql(sql) => {
                         connection.batch_execute(sql).map(|()| 0).map_err(|_| ErrorKind::Database)
                     }
-                    Op::Elsewhere(what) => {
-                        tokio::runtime::Handle::current().block_on(database.elsewhere(what));
+                    Op::Concurrent(what) => {
+                        tokio::runtime::Handle::current().block_on(database.concurrent(what));
                         Ok(0)
                     }
                     Op::Nested(ops, commit) => {
@@ -59,7 +59,7 @@ macro_rules! driver {
                     op => run_op!(database, op, InTransaction(connection)),
                 });
             }
-            said
+            results
         }
     };
 }

@@ -1,9 +1,9 @@
 //! Runs the scenarios of `scenarios.rs` with every driver, on real servers. Each driver's file defines how it begins,
 //! nests and ends a transaction.
 
+mod concurrent;
 mod conflicts;
 mod database;
-mod elsewhere;
 mod scenarios;
 
 mod deadpool;

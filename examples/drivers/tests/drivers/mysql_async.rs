@@ -7,7 +7,7 @@ use posthaste::{ErrorKind, Message};
 use tokio::sync::OnceCell;
 
 use crate::database::Database;
-use crate::scenarios::{Driver, End, Op, Said, async_tests, poll_times, run_op};
+use crate::scenarios::{Driver, End, Op, OpResult, async_tests, poll_times, run_op};
 
 #[derive(Default)]
 struct MysqlAsync(OnceCell<Pool>);
@@ -15,30 +15,30 @@ struct MysqlAsync(OnceCell<Pool>);
 async_tests!(mysql, MysqlAsync::default(), Kind::MySql, a_batch_of_100_000_keeps_its_order);
 
 impl Driver for MysqlAsync {
-    async fn run(&self, database: &Database, ops: &[Op], end: End) -> Vec<Said> {
+    async fn run(&self, database: &Database, ops: &[Op], end: End) -> Vec<OpResult> {
         let pool = self.0.get_or_init(async || Pool::new(database.url.as_str())).await;
         let mut tx = pool.start_transaction(TxOpts::default()).await.unwrap();
-        let said = Box::pin(apply(database, &mut tx, ops)).await;
+        let results = Box::pin(apply(database, &mut tx, ops)).await;
         match end {
             End::Commit => tx.commit().await.unwrap(),
             End::Rollback => tx.rollback().await.unwrap(),
             End::Drop => drop(tx),
         }
-        said
+        results
     }
 }
 
-async fn apply(database: &Database, tx: &mut Transaction<'_>, ops: &[Op]) -> Vec<Said> {
-    let mut said = Vec::new();
+async fn apply(database: &Database, tx: &mut Transaction<'_>, ops: &[Op]) -> Vec<OpResult> {
+    let mut results = Vec::new();
     for op in ops {
-        said.push(match op {
+        results.push(match op {
             Op::Order(id) => {
                 let sql = format!("INSERT INTO {} (id) VALUES ({id})", database.orders());
                 tx.query_drop(sql).await.map(|()| 0).map_err(|_| ErrorKind::Database)
             }
             Op::Sql(sql) => tx.query_drop(sql).await.map(|()| 0).map_err(|_| ErrorKind::Database),
-            Op::Elsewhere(what) => {
-                database.elsewhere(what).await;
+            Op::Concurrent(what) => {
+                database.concurrent(what).await;
                 Ok(0)
             }
             Op::Nested(ops, commit) => {
@@ -55,7 +55,7 @@ async fn apply(database: &Database, tx: &mut Transaction<'_>, ops: &[Op]) -> Vec
             op => run_op!(database, op, &mut *tx, await),
         });
     }
-    said
+    results
 }
 
 #[tokio::test]

@@ -6,18 +6,18 @@ use ::rusqlite::{Connection, Savepoint, Transaction};
 use posthaste::rusqlite::InTransaction;
 use posthaste::{ErrorKind, Message, OutboxTransaction};
 
-use crate::database::{Database, Kind as Of};
-use crate::scenarios::{Driver, End, Op, Said, run_op, tests};
+use crate::database::{Database, Kind as DatabaseKind};
+use crate::scenarios::{Driver, End, Op, OpResult, run_op, tests};
 
 struct Rusqlite;
 
 tests!(sqlite, Rusqlite, Kind::Sqlite);
 
 impl Driver for Rusqlite {
-    async fn run(&self, database: &Database, ops: &[Op], end: End) -> Vec<Said> {
+    async fn run(&self, database: &Database, ops: &[Op], end: End) -> Vec<OpResult> {
         let mut connection = Connection::open(&database.url).unwrap();
         let mut tx = connection.transaction().unwrap();
-        let mut said = Vec::new();
+        let mut results = Vec::new();
         for op in ops {
             let nested = |ops: &[Op], commit: bool, tx: &mut Transaction<'_>| {
                 let mut inner = tx.savepoint().unwrap();
@@ -31,10 +31,10 @@ impl Driver for Rusqlite {
                 }
                 Ok(0)
             };
-            said.push(match op {
+            results.push(match op {
                 Op::Nested(ops, commit) => nested(ops, *commit, &mut tx),
-                Op::Elsewhere(what) => {
-                    database.elsewhere(what).await;
+                Op::Concurrent(what) => {
+                    database.concurrent(what).await;
                     Ok(0)
                 }
                 Op::EnqueueAll(_) => run_op!(database, op, &mut tx),
@@ -46,11 +46,11 @@ impl Driver for Rusqlite {
             End::Rollback => tx.rollback().unwrap(),
             End::Drop => drop(tx),
         }
-        said
+        results
     }
 }
 
-fn one<'t, T>(database: &'t Database, tx: &'t T, op: &'t Op) -> Said
+fn one<'t, T>(database: &'t Database, tx: &'t T, op: &'t Op) -> OpResult
 where
     T: Deref<Target = Connection>,
     &'t T: OutboxTransaction,
@@ -91,7 +91,7 @@ where
 
 #[tokio::test]
 async fn a_connection_outside_a_transaction_is_refused() {
-    let database = Database::new(Of::Sqlite).await;
+    let database = Database::new(DatabaseKind::Sqlite).await;
     let mut connection = Connection::open(&database.url).unwrap();
     let message = Message::new("a");
     let error = database.outbox.enqueue(InTransaction(&mut connection), &message).unwrap_err();

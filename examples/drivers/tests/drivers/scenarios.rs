@@ -8,8 +8,8 @@ use std::time::Duration;
 use futures_util::FutureExt;
 use posthaste::{ErrorKind, Message};
 
+use crate::concurrent::Concurrent;
 use crate::database::{Database, Kind};
-use crate::elsewhere::Elsewhere;
 
 /// An operation in a transaction.
 #[derive(Debug, Clone)]
@@ -23,7 +23,7 @@ pub enum Op {
     /// Operations in a savepoint, which is released or rolled back.
     Nested(Vec<Op>, bool),
     /// An action on another connection.
-    Elsewhere(Elsewhere),
+    Concurrent(Concurrent),
     /// Polls an operation's future this many times, and drops it. Only for async drivers.
     Cancel(Box<Op>, usize),
     Panic,
@@ -39,18 +39,18 @@ pub enum End {
 }
 
 /// An operation's result: the number of enqueued messages, or 1 if an id was new or a cancelled future completed.
-pub type Said = Result<usize, ErrorKind>;
+pub type OpResult = Result<usize, ErrorKind>;
 
 /// Whether the connection must not return to the pool. A cancelled query can leave an sqlx connection to MySQL
 /// permanently unresponsive.
-pub fn spoils_the_connection(database: &Database, ops: &[Op]) -> bool {
+pub fn breaks_the_connection(database: &Database, ops: &[Op]) -> bool {
     database.kind == Kind::MySql && ops.iter().any(|op| matches!(op, Op::Cancel(..)))
 }
 
 /// A driver under test.
 pub trait Driver {
     /// Runs operations in one transaction. Panics at `Op::Panic`.
-    fn run(&self, database: &Database, ops: &[Op], end: End) -> impl Future<Output = Vec<Said>>;
+    fn run(&self, database: &Database, ops: &[Op], end: End) -> impl Future<Output = Vec<OpResult>>;
 }
 
 /// Runs the operations that are the same for all drivers. Async drivers pass `await`.
@@ -116,8 +116,8 @@ pub async fn commit_keeps_everything_in_order(driver: impl Driver, kind: Kind) {
     let database = Database::new(kind).await;
     let many = (0..5).map(|n| message(&format!("many {n}"))).collect();
     let ops = [Op::Order(1), Op::Enqueue(message("one")), Op::EnqueueAll(many), Op::Enqueue(message("last"))];
-    let said = driver.run(&database, &ops, End::Commit).await;
-    assert_eq!(said, [Ok(0), Ok(1), Ok(5), Ok(1)]);
+    let results = driver.run(&database, &ops, End::Commit).await;
+    assert_eq!(results, [Ok(0), Ok(1), Ok(5), Ok(1)]);
     let expected = ["one", "many 0", "many 1", "many 2", "many 3", "many 4", "last"];
     assert_eq!(events(&database.committed().await), (expected.to_vec(), 1));
 }
@@ -182,7 +182,7 @@ pub async fn duplicates_leave_the_transaction_usable(driver: impl Driver, kind: 
         Op::Enqueue(other_key),
         Op::EnqueueAll(vec![message("x"), message("y").idempotency_key("y")]),
     ];
-    let said = driver.run(&database, &ops, End::Commit).await;
+    let results = driver.run(&database, &ops, End::Commit).await;
     let expected = [
         Ok(0),
         Err(DuplicateKey),
@@ -195,7 +195,7 @@ pub async fn duplicates_leave_the_transaction_usable(driver: impl Driver, kind: 
         Ok(1),
         Ok(2),
     ];
-    assert_eq!(said, expected);
+    assert_eq!(results, expected);
     assert_eq!(events(&database.committed().await), (vec!["first", "other", "x", "y"], 1));
 }
 
@@ -247,7 +247,7 @@ pub async fn every_field_is_stored_unchanged(driver: impl Driver, kind: Kind) {
     let order = if kind == Kind::MySql { "created_at, id" } else { "seq" };
     let is_tombstone = if kind == Kind::MySql { "tombstone" } else { "payload IS NULL" };
     let payloads = database
-        .texts(&format!(
+        .strings(&format!(
             "SELECT CASE WHEN {is_tombstone} THEN 'none' ELSE {hex} END FROM {table}
              WHERE {is_tombstone} OR {hex} <> '' ORDER BY {order}"
         ))
@@ -263,7 +263,7 @@ pub async fn every_field_is_stored_unchanged(driver: impl Driver, kind: Kind) {
              application/x; charset=\"ü\"{CONTROLS}|value\\ {{\"x\": 'ü'}}{CONTROLS}|key\\\"{n}'{CONTROLS}"
         );
         let like = format!("SELECT {text} FROM {table} WHERE event_type LIKE 'full {n}%'");
-        assert_eq!(database.texts(&like).await, [expected]);
+        assert_eq!(database.strings(&like).await, [expected]);
     }
     let delayed = match kind {
         Kind::Postgres => format!("SELECT count(*) FROM {table} WHERE next_attempt_at BETWEEN now() + interval '58 min' AND now() + interval '61 min'"),
@@ -294,11 +294,11 @@ pub async fn a_nul_character_is_refused(driver: impl Driver, kind: Kind) {
     // NUL is allowed in a payload: as a byte, or as a JSON escape that is never decoded.
     ops.push(Op::Enqueue(message("kept").json("\0").unwrap()));
     ops.push(Op::Enqueue(Message::new("kept too").aggregate("order", 1).payload("\0")));
-    let said = driver.run(&database, &ops, End::Commit).await;
+    let results = driver.run(&database, &ops, End::Commit).await;
     let mut expected = vec![Ok(0), Err(ErrorKind::InvalidInput)];
     expected.extend([Err(ErrorKind::InvalidMessage); 14]);
     expected.extend([Ok(1), Ok(1)]);
-    assert_eq!(said, expected);
+    assert_eq!(results, expected);
     assert_eq!(events(&database.committed().await), (vec!["kept", "kept too"], 1));
 }
 
@@ -307,10 +307,11 @@ pub async fn a_message_over_the_packet_limit_is_refused(driver: impl Driver, kin
     if kind != Kind::MySql {
         return;
     }
-    let most = usize::try_from(database.number("SELECT CAST(@@max_allowed_packet AS SIGNED)").await).unwrap();
+    let max_packet =
+        usize::try_from(database.number("SELECT CAST(@@max_allowed_packet AS SIGNED)").await).unwrap();
     let rules = posthaste::Rules::default().max_payload_bytes(usize::MAX);
     database.outbox = database.outbox.clone().with_rules(rules);
-    let large = Message::new("too large").payload(vec![0_u8; most]).idempotency_key("key");
+    let large = Message::new("too large").payload(vec![0_u8; max_packet]).idempotency_key("key");
     let ops = [
         Op::Enqueue(large.clone()),
         Op::EnqueueAll(vec![message("lost"), large]),
@@ -322,22 +323,23 @@ pub async fn a_message_over_the_packet_limit_is_refused(driver: impl Driver, kin
 }
 
 pub async fn a_large_batch_keeps_its_order(driver: impl Driver, kind: Kind) {
-    go_at_once_and_in_order(driver, kind, if kind == Kind::Postgres { 12_000 } else { 1_200 }).await;
+    check_batch_order(driver, kind, if kind == Kind::Postgres { 12_000 } else { 1_200 }).await;
 }
 
 pub async fn a_batch_of_100_000_keeps_its_order(driver: impl Driver, kind: Kind) {
-    go_at_once_and_in_order(driver, kind, 100_000).await;
+    check_batch_order(driver, kind, 100_000).await;
 }
 
-async fn go_at_once_and_in_order(driver: impl Driver, kind: Kind, count: usize) {
+async fn check_batch_order(driver: impl Driver, kind: Kind, count: usize) {
     let database = Database::new(kind).await;
     let name = |n: usize| format!("event {n:05}");
     let mut messages: Vec<_> = (0..count).map(|n| message(&name(n))).collect();
     // The order must not depend on the ids.
     messages[..10].reverse();
     let expected: Vec<_> = messages.iter().map(|message| message.event_type().to_owned()).collect();
-    let said = driver.run(&database, &[Op::EnqueueAll(messages), Op::EnqueueAll(vec![])], End::Commit).await;
-    assert_eq!(said, [Ok(count), Ok(0)]);
+    let results =
+        driver.run(&database, &[Op::EnqueueAll(messages), Op::EnqueueAll(vec![])], End::Commit).await;
+    assert_eq!(results, [Ok(count), Ok(0)]);
     assert!(database.enqueued().await == expected, "some are missing, or not in their order");
 }
 
@@ -357,32 +359,32 @@ pub async fn an_inbox_accepts_one_of_two_concurrent_copies(driver: impl Driver, 
     }
     let database = Database::new(kind).await;
     for (id, commit) in [("1", true), ("2", false)] {
-        let ops = [Op::Elsewhere(Elsewhere::Note(id, commit)), Op::FirstTime(id)];
-        let said = driver.run(&database, &ops, End::Commit).await;
-        assert_eq!(said, [Ok(0), Ok(usize::from(!commit))], "the other one commits: {commit}");
-        database.over_there().await;
+        let ops = [Op::Concurrent(Concurrent::Claim(id, commit)), Op::FirstTime(id)];
+        let results = driver.run(&database, &ops, End::Commit).await;
+        assert_eq!(results, [Ok(0), Ok(usize::from(!commit))], "the other one commits: {commit}");
+        database.join_concurrent().await;
     }
 }
 
 pub async fn a_serialization_failure_is_a_conflict(driver: impl Driver, kind: Kind) {
     let database = Database::new(kind).await;
     let taken = || message("taken").idempotency_key("key");
-    let look = Op::Sql(format!("SELECT id FROM {}", database.orders()));
-    let elsewhere = Op::Elsewhere(Elsewhere::Commit(taken()));
+    let select = Op::Sql(format!("SELECT id FROM {}", database.orders()));
+    let concurrent = Op::Concurrent(Concurrent::Commit(taken()));
     let ops = match kind {
         Kind::Postgres => vec![
             Op::Sql("SET TRANSACTION ISOLATION LEVEL REPEATABLE READ".to_owned()),
-            look,
-            elsewhere,
+            select,
+            concurrent,
             Op::Enqueue(taken()),
         ],
         // A deferred transaction that has read cannot write once another one has.
-        Kind::Sqlite => vec![look, elsewhere, Op::Enqueue(taken())],
+        Kind::Sqlite => vec![select, concurrent, Op::Enqueue(taken())],
         // MySQL's only conflicts are deadlocks.
         Kind::MySql => return,
     };
-    let said = driver.run(&database, &ops, End::Rollback).await;
-    assert_eq!(said.last(), Some(&Err(ErrorKind::Conflict)));
+    let results = driver.run(&database, &ops, End::Rollback).await;
+    assert_eq!(results.last(), Some(&Err(ErrorKind::Conflict)));
     // Retrying the whole transaction succeeds.
     assert_eq!(driver.run(&database, &[Op::Enqueue(message("again"))], End::Commit).await, [Ok(1)]);
     assert_eq!(events(&database.committed().await), (vec!["taken", "again"], 0));
@@ -391,16 +393,16 @@ pub async fn a_serialization_failure_is_a_conflict(driver: impl Driver, kind: Ki
 pub async fn a_deadlock_is_a_conflict(driver: impl Driver, kind: Kind) {
     let database = Database::new(kind).await;
     let taken = || message("taken").idempotency_key("key");
-    let mut ops = vec![Op::Order(1), Op::Elsewhere(Elsewhere::Entangle(taken())), Op::Enqueue(taken())];
+    let mut ops = vec![Op::Order(1), Op::Concurrent(Concurrent::Deadlock(taken())), Op::Enqueue(taken())];
     match kind {
         Kind::Postgres => ops.insert(0, Op::Sql("SET LOCAL deadlock_timeout = '10ms'".to_owned())),
         Kind::MySql => {}
         // SQLite has one writer.
         Kind::Sqlite => return,
     }
-    let said = driver.run(&database, &ops, End::Rollback).await;
-    assert_eq!(said.last(), Some(&Err(ErrorKind::Conflict)));
-    database.over_there().await;
+    let results = driver.run(&database, &ops, End::Rollback).await;
+    assert_eq!(results.last(), Some(&Err(ErrorKind::Conflict)));
+    database.join_concurrent().await;
     let ops = [Op::Enqueue(taken()), Op::Enqueue(message("again"))];
     assert_eq!(driver.run(&database, &ops, End::Commit).await, [Err(ErrorKind::DuplicateKey), Ok(1)]);
     assert_eq!(database.committed().await.0, ["taken", "again"]);
@@ -419,8 +421,8 @@ pub async fn a_conflict_is_detected_by_its_code(driver: impl Driver, kind: Kind)
         )),
         Op::Enqueue(message("a")),
     ];
-    let said = driver.run(&database, &ops, End::Rollback).await;
-    assert_eq!(said, [Ok(0), Ok(0), Err(ErrorKind::Conflict)]);
+    let results = driver.run(&database, &ops, End::Rollback).await;
+    assert_eq!(results, [Ok(0), Ok(0), Err(ErrorKind::Conflict)]);
 }
 
 pub async fn a_cancelled_enqueue_can_be_rolled_back(driver: impl Driver, kind: Kind) {
@@ -439,15 +441,15 @@ pub async fn a_cancelled_first_time_can_be_rolled_back(driver: impl Driver, kind
 }
 
 /// Drops an operation and its transaction at each await. Nothing may remain or block a retry.
-async fn can_be_cancelled(driver: impl Driver, kind: Kind, op: Op, expected: Said) {
+async fn can_be_cancelled(driver: impl Driver, kind: Kind, op: Op, expected: OpResult) {
     let database = Database::new(kind).await;
     let mut polls = 0;
     loop {
         let cancelled = Op::Cancel(Box::new(op.clone()), polls);
-        let said = driver.run(&database, &[Op::Order(1), cancelled], End::Drop).await;
-        assert_eq!(said[0], Ok(0), "the order is new after {polls} polls");
+        let results = driver.run(&database, &[Op::Order(1), cancelled], End::Drop).await;
+        assert_eq!(results[0], Ok(0), "the order is new after {polls} polls");
         assert_eq!(driver.run(&database, &[Op::Sql("SELECT 1".to_owned())], End::Commit).await, [Ok(0)]);
-        if said[1] == Ok(1) {
+        if results[1] == Ok(1) {
             break;
         }
         polls += 1;

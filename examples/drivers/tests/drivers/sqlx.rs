@@ -7,7 +7,7 @@ use tokio::sync::OnceCell;
 
 use crate::database::Database;
 use crate::raw_sql;
-use crate::scenarios::{Driver, End, Op, Said, async_tests, poll_times, run_op, spoils_the_connection};
+use crate::scenarios::{Driver, End, Op, OpResult, async_tests, breaks_the_connection, poll_times, run_op};
 use crate::sqlx_adapter::{Backend, InTransaction};
 
 struct Sqlx<DB: Sql>(OnceCell<Pool<DB>>);
@@ -33,22 +33,22 @@ where
     DB: Backend,
     for<'c> &'c mut DB::Connection: Executor<'c, Database = DB>,
 {
-    async fn run(&self, database: &Database, ops: &[Op], end: End) -> Vec<Said> {
+    async fn run(&self, database: &Database, ops: &[Op], end: End) -> Vec<OpResult> {
         let own;
-        let pool = if spoils_the_connection(database, ops) {
+        let pool = if breaks_the_connection(database, ops) {
             own = connect(&database.url).await;
             &own
         } else {
             self.0.get_or_init(|| connect(&database.url)).await
         };
         let mut tx = pool.begin().await.unwrap();
-        let said = Box::pin(apply(database, &mut tx, ops)).await;
+        let results = Box::pin(apply(database, &mut tx, ops)).await;
         match end {
             End::Commit => tx.commit().await.unwrap(),
             End::Rollback => tx.rollback().await.unwrap(),
             End::Drop => drop(tx),
         }
-        said
+        results
     }
 }
 
@@ -56,21 +56,21 @@ pub async fn connect<DB: Sql>(url: &str) -> Pool<DB> {
     PoolOptions::new().max_connections(1).connect(url).await.unwrap()
 }
 
-async fn apply<DB>(database: &Database, tx: &mut Transaction<'_, DB>, ops: &[Op]) -> Vec<Said>
+async fn apply<DB>(database: &Database, tx: &mut Transaction<'_, DB>, ops: &[Op]) -> Vec<OpResult>
 where
     DB: Backend,
     for<'c> &'c mut DB::Connection: Executor<'c, Database = DB>,
 {
-    let mut said = Vec::new();
+    let mut results = Vec::new();
     for op in ops {
-        said.push(match op {
+        results.push(match op {
             Op::Order(id) => {
                 let sql = format!("INSERT INTO {} (id) VALUES ({id})", database.orders());
                 tx.execute(raw_sql(&sql)).await.map(|_| 0).map_err(|_| ErrorKind::Database)
             }
             Op::Sql(sql) => tx.fetch_all(raw_sql(sql)).await.map(|_| 0).map_err(|_| ErrorKind::Database),
-            Op::Elsewhere(what) => {
-                database.elsewhere(what).await;
+            Op::Concurrent(what) => {
+                database.concurrent(what).await;
                 Ok(0)
             }
             Op::Nested(ops, commit) => {
@@ -91,7 +91,7 @@ where
             op => run_op!(database, op, &mut *tx, await),
         });
     }
-    said
+    results
 }
 
 #[tokio::test]

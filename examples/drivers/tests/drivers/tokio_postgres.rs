@@ -4,33 +4,33 @@ use ::tokio_postgres::Transaction;
 use posthaste::tokio_postgres_0_7::{InTransaction, Prepared};
 
 use crate::database::{Database, postgres_client};
-use crate::scenarios::{Driver, End, Op, Said, async_tests, poll_times, run_op, tests};
+use crate::scenarios::{Driver, End, Op, OpResult, async_tests, poll_times, run_op, tests};
 
 #[derive(Clone, Copy)]
-enum Way {
+enum Mode {
     Shared,
     Exclusive,
     Prepared,
 }
 
-struct TokioPostgres(Way);
+struct TokioPostgres(Mode);
 
-async_tests!(shared, TokioPostgres(Way::Shared), Kind::Postgres, a_batch_of_100_000_keeps_its_order);
-tests!(exclusive, TokioPostgres(Way::Exclusive), Kind::Postgres, a_conflict_is_detected_by_its_code);
-tests!(prepared, TokioPostgres(Way::Prepared), Kind::Postgres);
+async_tests!(shared, TokioPostgres(Mode::Shared), Kind::Postgres, a_batch_of_100_000_keeps_its_order);
+tests!(exclusive, TokioPostgres(Mode::Exclusive), Kind::Postgres, a_conflict_is_detected_by_its_code);
+tests!(prepared, TokioPostgres(Mode::Prepared), Kind::Postgres);
 
 impl Driver for TokioPostgres {
-    async fn run(&self, database: &Database, ops: &[Op], end: End) -> Vec<Said> {
+    async fn run(&self, database: &Database, ops: &[Op], end: End) -> Vec<OpResult> {
         let mut client = postgres_client(&database.url).await;
         let prepared = Prepared::new(&client, &database.outbox).await.unwrap();
         let mut tx = client.transaction().await.unwrap();
-        let said = Box::pin(self.apply(database, &prepared, &mut tx, ops)).await;
+        let results = Box::pin(self.apply(database, &prepared, &mut tx, ops)).await;
         match end {
             End::Commit => tx.commit().await.unwrap(),
             End::Rollback => tx.rollback().await.unwrap(),
             End::Drop => drop(tx),
         }
-        said
+        results
     }
 }
 
@@ -41,10 +41,10 @@ impl TokioPostgres {
         prepared: &Prepared,
         tx: &mut Transaction<'_>,
         ops: &[Op],
-    ) -> Vec<Said> {
-        let mut said = Vec::new();
+    ) -> Vec<OpResult> {
+        let mut results = Vec::new();
         for op in ops {
-            said.push(match op {
+            results.push(match op {
                 Op::Order(id) => {
                     let sql = format!("INSERT INTO {} (id) VALUES ({id})", database.orders());
                     tx.execute(&sql, &[]).await.map(|_| 0).map_err(|_| posthaste::ErrorKind::Database)
@@ -52,8 +52,8 @@ impl TokioPostgres {
                 Op::Sql(sql) => {
                     tx.batch_execute(sql).await.map(|()| 0).map_err(|_| posthaste::ErrorKind::Database)
                 }
-                Op::Elsewhere(what) => {
-                    database.elsewhere(what).await;
+                Op::Concurrent(what) => {
+                    database.concurrent(what).await;
                     Ok(0)
                 }
                 Op::Nested(ops, commit) => {
@@ -71,13 +71,13 @@ impl TokioPostgres {
                     Ok(usize::from(poll_times(cancelled, *polls).await))
                 }
                 op => match self.0 {
-                    Way::Shared => run_op!(database, op, &*tx, await),
-                    Way::Exclusive => run_op!(database, op, &mut *tx, await),
-                    Way::Prepared => run_op!(database, op, prepared.on(tx), await),
+                    Mode::Shared => run_op!(database, op, &*tx, await),
+                    Mode::Exclusive => run_op!(database, op, &mut *tx, await),
+                    Mode::Prepared => run_op!(database, op, prepared.on(tx), await),
                 },
             });
         }
-        said
+        results
     }
 }
 

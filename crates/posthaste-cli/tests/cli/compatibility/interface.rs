@@ -6,8 +6,8 @@ use std::process::{Command, Stdio};
 use serde_json::Value;
 
 use super::{Binary, CURRENT, recorded, releases};
-use crate::http::Asked;
-use crate::support::{Bed, json_lines, run, until_some};
+use crate::http::HttpRelay;
+use crate::support::{Fixture, json_lines, run, until_some};
 use crate::ui::Ui;
 
 /// The interface of a binary, one entry per line of `released/COMMIT/interface.txt`.
@@ -78,9 +78,9 @@ impl Interface {
 
     fn add_relay(&mut self, binary: &Binary<'_>) {
         let arguments = ["relay", "--http", "127.0.0.1:0", "--count-every", "50ms", "--lease", "2m"];
-        let mut relay = Asked::of(binary.start(&arguments, Stdio::piped()));
+        let mut relay = HttpRelay::new(binary.start(&arguments, Stdio::piped()));
         for _ in 0..2 {
-            self.add_json("relay", &serde_json::from_str(&relay.relay.line()).unwrap());
+            self.add_json("relay", &serde_json::from_str(&relay.process.line()).unwrap());
         }
         relay.until_metric("posthaste_settled_total", 2.0);
         relay.until_metric("posthaste_messages{state=\"waiting\"}", 1.0);
@@ -118,15 +118,15 @@ impl Interface {
             "purge --event-type text --yes",
         ] {
             let arguments: Vec<_> = command.split(' ').chain(["--json"]).collect();
-            let ran = run(binary.command(&arguments), b"");
-            let lines = json_lines(&ran.stdout);
-            assert!(!lines.is_empty(), "{command}: {ran:?}");
+            let result = run(binary.command(&arguments), b"");
+            let lines = json_lines(&result.stdout);
+            assert!(!lines.is_empty(), "{command}: {result:?}");
             lines.iter().for_each(|line| self.add_json(arguments[0], line));
         }
     }
 
     fn add_dashboard(&mut self, binary: &Binary<'_>) {
-        let ui = Ui::of(binary.start(&["ui", "--listen", "0"], Stdio::piped()));
+        let ui = Ui::new(binary.start(&["ui", "--listen", "0"], Stdio::piped()));
         let pages = "/ /overview /find?q=k /messages /dead /relays /activity /timeline?aggregate=b/1 \
             /messages/01890a5d-ac96-774b-bcce-b302099a8057 /dead?exact_error=x \
             /messages?state=ready&aggregate=b/1&event_type=e&idempotency_key=k&error=x&since=2h&until=now&order=oldest";
@@ -160,7 +160,7 @@ const BLOCKED_MESSAGES: &str = r#"{"event_type":"blocker","aggregate_type":"b","
 
 pub(super) fn interface_of(path: &str) -> BTreeSet<String> {
     let mut interface = Interface::default();
-    let binary = Binary { path, bed: &Bed::bare() };
+    let binary = Binary { path, fixture: &Fixture::bare() };
     interface.add_command(&binary, &[]);
     let bench =
         binary.ok(&["bench", "drain", "--messages", "200", "--warm-up", "20", "--repeats", "1", "--json"]);
@@ -184,30 +184,30 @@ pub(super) fn interface_of(path: &str) -> BTreeSet<String> {
 }
 
 /// A directory with the files that the recorded configurations name.
-fn configuration_directory() -> Bed {
+fn configuration_directory() -> Fixture {
     const SEED: &str = "SUACSSL3UAHUDXKFSNVUZRF5UHPMWZ6BFDTJ7M6USDXIEDNPPQYYYCU3VY";
-    let bed = Bed::bare();
-    bed.file("database-url", "postgres://127.0.0.1:1/shop");
-    bed.file("destination-url", "null");
-    bed.file("secret", "whsec_MfKQ9r8GKYqrTwjUPD8ILPZIo2LaLaSw");
-    bed.file("headers", "x-tenant: acme");
-    bed.file("nkey", SEED);
+    let fixture = Fixture::bare();
+    fixture.file("database-url", "postgres://127.0.0.1:1/shop");
+    fixture.file("destination-url", "null");
+    fixture.file("secret", "whsec_MfKQ9r8GKYqrTwjUPD8ILPZIo2LaLaSw");
+    fixture.file("headers", "x-tenant: acme");
+    fixture.file("nkey", SEED);
     let section = |name, text| format!("-----BEGIN {name}-----\n{text}\n------END {name}------\n");
-    bed.file("credentials", section("NATS USER JWT", "a.b.c") + &section("USER NKEY SEED", SEED));
+    fixture.file("credentials", section("NATS USER JWT", "a.b.c") + &section("USER NKEY SEED", SEED));
     let certificate =
         "req -x509 -newkey ec -pkeyopt ec_paramgen_curve:prime256v1 -nodes -subj /CN=relay -keyout -";
     let mut openssl = Command::new("openssl");
     openssl.args(certificate.split(' '));
-    bed.file("client.pem", run(openssl, b"").succeeded());
-    bed
+    fixture.file("client.pem", run(openssl, b"").succeeded());
+    fixture
 }
 
 /// Checks that every key of a release's configuration files takes effect.
 pub(super) fn check_configuration(path: &str, release: &str) {
-    let bed = configuration_directory();
+    let fixture = configuration_directory();
     for text in recorded(release, "configurations.txt").split("\n---\n") {
-        let file = bed.file("posthaste.toml", text);
-        let mut command = Binary { path, bed: &bed }.command(&["config", "check", "--config", &file]);
+        let file = fixture.file("posthaste.toml", text);
+        let mut command = Binary { path, fixture: &fixture }.command(&["config", "check", "--config", &file]);
         command.env_remove("POSTHASTE_DATABASE_URL");
         let effective = run(command, b"").succeeded();
         for setting in text.lines() {

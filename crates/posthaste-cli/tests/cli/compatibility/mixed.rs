@@ -4,7 +4,7 @@ use std::fs::{self, File};
 
 use super::interface::{check_configuration, interface_of};
 use super::{ADD_INDEX, Binary, CURRENT, FIRST_RELEASE, recorded, releases};
-use crate::support::{Bed, Running, check_numbered, json_lines, numbered_lines};
+use crate::support::{Fixture, Running, check_numbered, json_lines, numbered_lines};
 
 fn released_binary(release: &str) -> String {
     let directory = std::env::var("POSTHASTE_TEST_RELEASED_BINARIES");
@@ -22,9 +22,9 @@ on_each_database!(
     a_rolling_upgrade_and_a_rollback_lose_nothing
 );
 
-fn a_rolling_upgrade_and_a_rollback_lose_nothing(bed: &Bed, database: &str, release: &str) {
-    let (old, new) = (Binary { path: &released_binary(release), bed }, Binary { path: CURRENT, bed });
-    let output = || File::options().create(true).append(true).open(bed.path("published")).unwrap();
+fn a_rolling_upgrade_and_a_rollback_lose_nothing(fixture: &Fixture, database: &str, release: &str) {
+    let (old, new) = (Binary { path: &released_binary(release), fixture }, Binary { path: CURRENT, fixture });
+    let output = || File::options().create(true).append(true).open(fixture.path("published")).unwrap();
     let messages = numbered_lines(2_000, 100);
     let mut messages = messages.split_inclusive('\n');
     let mut produce = || {
@@ -32,7 +32,7 @@ fn a_rolling_upgrade_and_a_rollback_lose_nothing(bed: &Bed, database: &str, rele
             assert_eq!(service.ok(&["migrate"]), "up to date\n");
             service.enqueue(&messages.by_ref().take(200).collect::<String>());
         }
-        bed.wait_for_status("drained", |status| status["ready"] == 0);
+        fixture.wait_for_status("drained", |status| status["ready"] == 0);
     };
 
     old.ok(&["migrate"]);
@@ -40,7 +40,7 @@ fn a_rolling_upgrade_and_a_rollback_lose_nothing(bed: &Bed, database: &str, rele
     produce();
 
     let new_relay = new.start(&["relay"], output());
-    bed.wait_for_status("shared by both relays", |status| {
+    fixture.wait_for_status("shared by both relays", |status| {
         let relays = status["relays"].as_array().unwrap();
         relays.len() == 2 && (database == "sqlite" || relays.iter().all(|relay| relay["lanes"] == 32))
     });
@@ -61,7 +61,7 @@ fn a_rolling_upgrade_and_a_rollback_lose_nothing(bed: &Bed, database: &str, rele
     produce();
     stop(old_relay);
 
-    let published = json_lines(&fs::read_to_string(bed.path("published")).unwrap());
+    let published = json_lines(&fs::read_to_string(fixture.path("published")).unwrap());
     assert_eq!(check_numbered(&published, 2_000), 0, "duplicates");
 }
 
@@ -70,9 +70,9 @@ on_each_database!(
     the_release_works_on_new_tables
 );
 
-fn the_release_works_on_new_tables(bed: &Bed, _database: &str, release: &str) {
-    let old = Binary { path: &released_binary(release), bed };
-    bed.ok(&ADD_INDEX);
+fn the_release_works_on_new_tables(fixture: &Fixture, _database: &str, release: &str) {
+    let old = Binary { path: &released_binary(release), fixture };
+    fixture.ok(&ADD_INDEX);
     assert_eq!(old.ok(&["migrate"]), "up to date\n");
     old.ok(&["enqueue", "--event-type", "e", "--idempotency-key", "k"]);
     assert_eq!(json_lines(&old.ok(&["relay", "--drain"]))[0]["idempotency_key"], "k");

@@ -2,7 +2,7 @@
 
 use std::process::{Command, Stdio};
 
-use crate::support::{Bed, Running, isolated_command, run};
+use crate::support::{Fixture, Running, isolated_command, run};
 
 /// One test for each database, which runs on an empty database for each release.
 macro_rules! on_each_database {
@@ -10,13 +10,13 @@ macro_rules! on_each_database {
         mod $test {
             use crate::compatibility::releases;
             use crate::mysql_server::Kind;
-            use crate::support::Bed;
+            use crate::support::Fixture;
 
             #[test]
             $(#[$attribute])*
             fn sqlite() {
                 for release in releases() {
-                    super::$test(&Bed::bare(), "sqlite", &release);
+                    super::$test(&Fixture::bare(), "sqlite", &release);
                 }
             }
 
@@ -24,7 +24,7 @@ macro_rules! on_each_database {
             $(#[$attribute])*
             fn postgres() {
                 for release in releases() {
-                    super::$test(&Bed::bare_on_postgres().unwrap(), "postgres", &release);
+                    super::$test(&Fixture::bare_on_postgres().unwrap(), "postgres", &release);
                 }
             }
 
@@ -32,7 +32,7 @@ macro_rules! on_each_database {
             $(#[$attribute])*
             fn mysql() {
                 for release in releases() {
-                    super::$test(&Bed::bare_on_mysql(Kind::MySql), "mysql", &release);
+                    super::$test(&Fixture::bare_on_mysql(Kind::MySql), "mysql", &release);
                 }
             }
 
@@ -40,7 +40,7 @@ macro_rules! on_each_database {
             $(#[$attribute])*
             fn mariadb() {
                 for release in releases() {
-                    super::$test(&Bed::bare_on_mysql(Kind::MariaDb), "mariadb", &release);
+                    super::$test(&Fixture::bare_on_mysql(Kind::MariaDb), "mariadb", &release);
                 }
             }
         }
@@ -75,13 +75,13 @@ fn recorded(release: &str, name: &str) -> String {
 /// One version of the binary, on a test's database.
 struct Binary<'a> {
     path: &'a str,
-    bed: &'a Bed,
+    fixture: &'a Fixture,
 }
 
 impl Binary<'_> {
     fn command(&self, arguments: &[&str]) -> Command {
         let mut command = isolated_command(self.path, arguments);
-        command.env("POSTHASTE_DATABASE_URL", self.bed.url()).current_dir(self.bed.path(""));
+        command.env("POSTHASTE_DATABASE_URL", self.fixture.url()).current_dir(self.fixture.path(""));
         command
     }
 
@@ -95,6 +95,6 @@ impl Binary<'_> {
 
     fn start(&self, arguments: &[&str], stdout: impl Into<Stdio>) -> Running {
         let mut command = self.command(arguments);
-        Running::of(command.stdin(Stdio::null()).stdout(stdout).stderr(Stdio::piped()).spawn().unwrap())
+        Running::new(command.stdin(Stdio::null()).stdout(stdout).stderr(Stdio::piped()).spawn().unwrap())
     }
 }

@@ -6,33 +6,35 @@ use posthaste_postgres::{PostgresOptions, PostgresStore};
 use serde_json::{Value, json};
 
 use super::{FIRST_RELEASE, recorded};
-use crate::support::Bed;
+use crate::support::Fixture;
 
-fn restore(bed: &Bed, database: &str, release: &str) {
+fn restore(fixture: &Fixture, database: &str, release: &str) {
     let sql = recorded(release, &format!("{database}.sql"));
     match database {
-        "sqlite" => rusqlite::Connection::open(bed.database()).unwrap().execute_batch(&sql).unwrap(),
-        "postgres" => drop(bed.schema().sql_as_it_is(&sql.replace("posthaste_fixture", &bed.schema().name))),
-        _ => drop(bed.mysql().sql(&format!("USE {{}}; {}", sql.replace("posthaste_fixture", "{}")))),
+        "sqlite" => rusqlite::Connection::open(fixture.database()).unwrap().execute_batch(&sql).unwrap(),
+        "postgres" => {
+            drop(fixture.schema().raw_sql(&sql.replace("posthaste_fixture", &fixture.schema().name)))
+        }
+        _ => drop(fixture.mysql().sql(&format!("USE {{}}; {}", sql.replace("posthaste_fixture", "{}")))),
     }
 }
 
 #[tokio::main(flavor = "current_thread")]
-async fn is_new_to_the_inbox(bed: &Bed, database: &str, id: &str) -> bool {
+async fn is_new_to_the_inbox(fixture: &Fixture, database: &str, id: &str) -> bool {
     match database {
         "sqlite" => {
-            let mut connection = rusqlite::Connection::open(bed.database()).unwrap();
+            let mut connection = rusqlite::Connection::open(fixture.database()).unwrap();
             let tx = connection.transaction().unwrap();
             Inbox::new("outbox").unwrap().first_time(&tx, "billing", id).unwrap()
         }
         "postgres" => {
-            let store = PostgresStore::new(PostgresOptions::new(bed.url())).unwrap();
+            let store = PostgresStore::new(PostgresOptions::new(fixture.url())).unwrap();
             let mut client = store.client().await.unwrap();
             let tx = client.transaction().await.unwrap();
             store.inbox().first_time(&tx, "billing", id).await.unwrap()
         }
         _ => {
-            let store = MySqlStore::new(MySqlOptions::new(bed.url())).unwrap();
+            let store = MySqlStore::new(MySqlOptions::new(fixture.url())).unwrap();
             let mut client = store.client().await.unwrap();
             let mut tx = client.start_transaction(mysql_async::TxOpts::default()).await.unwrap();
             store.inbox().first_time(&mut tx, "billing", id).await.unwrap()
@@ -44,101 +46,102 @@ fn event_types(messages: &[Value]) -> Vec<&str> {
     messages.iter().map(|message| message["event_type"].as_str().unwrap()).collect()
 }
 
-fn check_contents(bed: &Bed, database: &str, release: &str) {
+fn check_contents(fixture: &Fixture, database: &str, release: &str) {
     if release != FIRST_RELEASE {
-        assert_eq!(event_types(&bed.list(&["--state", "cancelled"])), ["cancelled"]);
-        bed.ok(&["discard", "--state", "cancelled", "--yes"]);
+        assert_eq!(event_types(&fixture.list(&["--state", "cancelled"])), ["cancelled"]);
+        fixture.ok(&["discard", "--state", "cancelled", "--yes"]);
     }
-    assert_eq!(event_types(&bed.list(&["--idempotency-key", "used"])), ["processed"]);
-    assert_eq!(event_types(&bed.list(&["--aggregate", "order/2"])), ["dead", "ready"]);
+    assert_eq!(event_types(&fixture.list(&["--idempotency-key", "used"])), ["processed"]);
+    assert_eq!(event_types(&fixture.list(&["--aggregate", "order/2"])), ["dead", "ready"]);
     for (state, expected) in [
         ("processed", &["processed"][..]),
         ("dead", &["dead", "parking"]),
         ("waiting", &["behind-parking", "delayed", "behind-delayed"]),
         ("ready", &["ready"]),
     ] {
-        assert_eq!(event_types(&bed.list(&["--state", state])), expected);
+        assert_eq!(event_types(&fixture.list(&["--state", state])), expected);
     }
     // Before a relay runs, because it may purge entries of this age.
-    bed.run(&["enqueue", "--event-type", "e", "--idempotency-key", "used"])
+    fixture
+        .run(&["enqueue", "--event-type", "e", "--idempotency-key", "used"])
         .failed_with(1, &["idempotency key"]);
-    assert!(!is_new_to_the_inbox(bed, database, "seen"));
-    assert!(is_new_to_the_inbox(bed, database, "unseen"));
+    assert!(!is_new_to_the_inbox(fixture, database, "seen"));
+    assert!(is_new_to_the_inbox(fixture, database, "unseen"));
 
-    bed.enqueue_one(&["--event-type", "new", "--aggregate", "order/2"]);
-    let published = bed.drain();
+    fixture.enqueue_one(&["--event-type", "new", "--aggregate", "order/2"]);
+    let published = fixture.drain();
     assert_eq!(event_types(&published), ["ready", "new"]);
     assert_eq!(published[0]["payload"], "\"grüße\"");
     assert_eq!(published[0]["headers"], json!({ "tenant": "acme" }));
 
-    bed.ok(&["redrive", "--event-type", "parking"]);
-    assert_eq!(event_types(&bed.drain()), ["parking", "behind-parking"]);
-    bed.ok(&["redrive", "--all"]);
-    assert_eq!(event_types(&bed.drain()), ["dead"]);
-    assert_eq!(event_types(&bed.list(&["--state", "waiting"])), ["delayed", "behind-delayed"]);
+    fixture.ok(&["redrive", "--event-type", "parking"]);
+    assert_eq!(event_types(&fixture.drain()), ["parking", "behind-parking"]);
+    fixture.ok(&["redrive", "--all"]);
+    assert_eq!(event_types(&fixture.drain()), ["dead"]);
+    assert_eq!(event_types(&fixture.list(&["--state", "waiting"])), ["delayed", "behind-delayed"]);
 }
 
 on_each_database!(released_tables_work_without_migrating);
 
-fn released_tables_work_without_migrating(bed: &Bed, database: &str, release: &str) {
-    restore(bed, database, release);
-    assert_eq!(bed.ok(&["migrate", "--check"]), "up to date\n");
-    check_contents(bed, database, release);
+fn released_tables_work_without_migrating(fixture: &Fixture, database: &str, release: &str) {
+    restore(fixture, database, release);
+    assert_eq!(fixture.ok(&["migrate", "--check"]), "up to date\n");
+    check_contents(fixture, database, release);
 }
 
 on_each_database!(released_tables_accept_additions);
 
-fn released_tables_accept_additions(bed: &Bed, database: &str, release: &str) {
-    restore(bed, database, release);
-    assert_eq!(bed.ok(&["migrate"]), "up to date\n");
+fn released_tables_accept_additions(fixture: &Fixture, database: &str, release: &str) {
+    restore(fixture, database, release);
+    assert_eq!(fixture.ok(&["migrate"]), "up to date\n");
     for name in ["idempotency-key-index", "aggregate-index"] {
         let (add, check) = (["migrate", "--add", name], ["migrate", "--add", name, "--check"]);
         if release == FIRST_RELEASE {
-            let pending = bed.run(&check);
+            let pending = fixture.run(&check);
             assert_eq!((pending.code, pending.stdout), (1, format!("pending {name}\n")));
-            assert_eq!(bed.ok(&add), format!("added {name}\n"));
+            assert_eq!(fixture.ok(&add), format!("added {name}\n"));
         }
-        assert_eq!(bed.ok(&check), "up to date\n");
-        assert_eq!(bed.ok(&add), "up to date\n");
+        assert_eq!(fixture.ok(&check), "up to date\n");
+        assert_eq!(fixture.ok(&add), "up to date\n");
     }
-    check_contents(bed, database, release);
+    check_contents(fixture, database, release);
 }
 
 on_each_database!(released_tables_are_converted_to_a_sequence);
 
-fn released_tables_are_converted_to_a_sequence(bed: &Bed, database: &str, release: &str) {
-    restore(bed, database, release);
+fn released_tables_are_converted_to_a_sequence(fixture: &Fixture, database: &str, release: &str) {
+    restore(fixture, database, release);
     let convert = ["migrate", "--add", "sequence"];
     if matches!(database, "sqlite" | "postgres") {
-        bed.run(&convert).failed_with(2, &["is for MySQL"]);
+        fixture.run(&convert).failed_with(2, &["is for MySQL"]);
         return;
     }
     let advice = "posthaste migrate --add sequence";
     if release == FIRST_RELEASE {
-        assert!(bed.run(&["doctor"]).stdout.contains(advice));
-        let pending = bed.run(&[&convert[..], &["--check"]].concat());
+        assert!(fixture.run(&["doctor"]).stdout.contains(advice));
+        let pending = fixture.run(&[&convert[..], &["--check"]].concat());
         assert_eq!((pending.code, pending.stdout.as_str()), (1, "pending sequence\n"));
-        let converted = bed.run(&convert);
+        let converted = fixture.run(&convert);
         assert!(converted.stderr.contains("producers and relays wait"), "{converted:?}");
         assert_eq!(converted.succeeded(), "added sequence\n");
     }
-    assert_eq!(bed.ok(&convert), "up to date\n");
-    assert!(!bed.run(&["doctor"]).stdout.contains(advice));
-    check_contents(bed, database, release);
+    assert_eq!(fixture.ok(&convert), "up to date\n");
+    assert!(!fixture.run(&["doctor"]).stdout.contains(advice));
+    check_contents(fixture, database, release);
 }
 
 // SQLite has no routines, so the command enqueues there.
 on_each_database!(the_enqueue_routine_works_before_and_after_migrating);
 
-fn the_enqueue_routine_works_before_and_after_migrating(bed: &Bed, database: &str, release: &str) {
-    restore(bed, database, release);
+fn the_enqueue_routine_works_before_and_after_migrating(fixture: &Fixture, database: &str, release: &str) {
+    restore(fixture, database, release);
     let enqueue = |event_type: &str, key: &str| {
         let values = format!(
             r#"'{event_type}', '"grüße"', 'order', '2', '{{"tenant": "acme"}}', NULL, '{key}', NULL"#
         );
         match database {
-            "postgres" => drop(bed.schema().sql(&format!("SELECT {{}}.outbox_enqueue({values})"))),
-            "sqlite" => drop(bed.ok(&[
+            "postgres" => drop(fixture.schema().sql(&format!("SELECT {{}}.outbox_enqueue({values})"))),
+            "sqlite" => drop(fixture.ok(&[
                 "enqueue",
                 "--event-type",
                 event_type,
@@ -149,18 +152,18 @@ fn the_enqueue_routine_works_before_and_after_migrating(bed: &Bed, database: &st
                 key,
                 "--skip-duplicates",
             ])),
-            _ => drop(bed.mysql().sql(&format!("CALL {{}}.outbox_enqueue({values})"))),
+            _ => drop(fixture.mysql().sql(&format!("CALL {{}}.outbox_enqueue({values})"))),
         }
     };
     if release == FIRST_RELEASE {
-        bed.ok(&["migrate"]);
+        fixture.ok(&["migrate"]);
     }
     enqueue("duplicate", "used");
     enqueue("before", "first");
-    bed.ok(&["migrate"]);
+    fixture.ok(&["migrate"]);
     enqueue("duplicate", "first");
     enqueue("after", "second");
-    let published = bed.drain();
+    let published = fixture.drain();
     assert_eq!(event_types(&published), ["ready", "before", "after"]);
     for message in published {
         assert_eq!(
@@ -172,7 +175,7 @@ fn the_enqueue_routine_works_before_and_after_migrating(bed: &Bed, database: &st
 
 #[test]
 fn an_unknown_addition_is_refused_before_anything_is_created() {
-    let bed = Bed::bare();
-    bed.run(&["migrate", "--add", "other"]).failed_with(2, &["idempotency-key-index"]);
-    assert!(!bed.database().exists());
+    let fixture = Fixture::bare();
+    fixture.run(&["migrate", "--add", "other"]).failed_with(2, &["idempotency-key-index"]);
+    assert!(!fixture.database().exists());
 }

@@ -9,7 +9,7 @@ use tempfile::TempDir;
 use tokio::time::{Instant, sleep};
 
 use super::{BENCH, PASSWORD, assert_outcome, certificates, delayed, rows, run_in};
-use crate::support::{Ran, bare_command};
+use crate::support::{RunResult, bare_command};
 
 struct Server {
     process: Child,
@@ -49,7 +49,7 @@ impl Server {
         server
     }
 
-    fn client(&self, flags: &str, sql: &str) -> Ran {
+    fn client(&self, flags: &str, sql: &str) -> RunResult {
         let mut command = Command::new("mariadb");
         command.args(["--no-defaults", "-h127.0.0.1", "-P", &self.port.to_string(), "-e", sql]);
         command.args(flags.split_whitespace());
@@ -60,7 +60,7 @@ impl Server {
         self.client("-uroot --skip-ssl", sql).succeeded();
     }
 
-    fn posthaste(&self, url: &str, arguments: &[&str]) -> Ran {
+    fn posthaste(&self, url: &str, arguments: &[&str]) -> RunResult {
         let separator = if url.replace(PASSWORD, "").contains('?') { '&' } else { '?' };
         let url = format!("{url}{separator}connect_timeout=60")
             .replace("$APP", &format!("mysql://app:{PASSWORD}@$DB"))
@@ -74,8 +74,8 @@ impl Server {
     fn check(&self, cases: &str) {
         for [url, flags, expected] in rows(cases) {
             if !flags.is_empty() {
-                let ran = self.client(&flags, "SELECT 1");
-                assert_eq!(ran.code == 0, expected == "ok", "mariadb {flags}: {ran:?}");
+                let result = self.client(&flags, "SELECT 1");
+                assert_eq!(result.code == 0, expected == "ok", "mariadb {flags}: {result:?}");
             }
             assert_outcome(&self.posthaste(&url, &["list"]), &expected, &url);
         }
@@ -119,8 +119,8 @@ fn check_doctor(server: &Server) {
         ("read_only = OFF", "$APP?ssl-ca=ca.crt", "a verified server certificate"),
     ] {
         server.execute(&format!("SET GLOBAL {setting}"));
-        let ran = server.posthaste(url, &["doctor"]);
-        assert!(ran.stdout.contains(expected), "{ran:?}");
+        let result = server.posthaste(url, &["doctor"]);
+        assert!(result.stdout.contains(expected), "{result:?}");
     }
 }
 

@@ -10,7 +10,7 @@ use tempfile::TempDir;
 
 use super::{BENCH, PASSWORD, assert_outcome, certificates, delayed, rows, run_in};
 use crate::cluster::{Cluster, Halt};
-use crate::support::{Ran, bare_command};
+use crate::support::{RunResult, bare_command};
 
 /// `app` needs TLS and a password, `certified` a client certificate, and `plain` must not use TLS.
 const HBA: &str = "local all all trust
@@ -70,14 +70,14 @@ impl Server {
         fs::set_permissions(path, Permissions::from_mode(mode)).unwrap();
     }
 
-    fn psql(&self, url: &str, variables: &str, sql: &str) -> Ran {
+    fn psql(&self, url: &str, variables: &str, sql: &str) -> RunResult {
         let mut command = Command::new("psql");
         command.args(["-XwAt", "-c", sql, &self.expand(url)]);
         // Keeps Debian's wrapper from choosing a default cluster.
         run_in(self.home.path(), command, "", &self.expand(&format!("PGPORT=$PORT {variables}")))
     }
 
-    fn posthaste(&self, url: &str, variables: &str, arguments: &[&str]) -> Ran {
+    fn posthaste(&self, url: &str, variables: &str, arguments: &[&str]) -> RunResult {
         run_in(self.home.path(), bare_command(arguments), &self.expand(url), &self.expand(variables))
     }
 
@@ -95,8 +95,8 @@ impl Server {
     /// Also checks that `psql` connects in exactly the same cases.
     fn compare(&self, cases: &str) {
         for [url, variables, expected] in rows(cases) {
-            let ran = self.psql(&url, &variables, "SELECT 1");
-            assert_eq!(ran.code == 0, expected == "ok", "psql: {variables} {url}: {ran:?}");
+            let result = self.psql(&url, &variables, "SELECT 1");
+            assert_eq!(result.code == 0, expected == "ok", "psql: {variables} {url}: {result:?}");
         }
         self.check(cases);
     }

@@ -1,7 +1,7 @@
 //! Errors in which the server quotes a row.
 
 use super::{Db, Engine};
-use crate::http::Asked;
+use crate::http::HttpRelay;
 use crate::support::until_some;
 
 on_every_database!(no_server_error_shows_a_row);
@@ -72,12 +72,12 @@ fn no_server_error_shows_a_row(db: &Db) {
     ]);
     for (fault, undo, cause) in faults(db.engine) {
         db.sql(&fault);
-        let asked = Asked::start(db, &["--drain-timeout", "100ms", "-vv"]);
+        let relay = HttpRelay::start(db, &["--drain-timeout", "100ms", "-vv"]);
         let body = until_some("a failed settle", || {
-            Some(asked.get("/readyz").1).filter(|body| body.contains("settle failed"))
+            Some(relay.get("/readyz").1).filter(|body| body.contains("settle failed"))
         });
-        asked.relay.signal("TERM");
-        let (_, _, log) = asked.relay.end();
+        relay.process.signal("TERM");
+        let (_, _, log) = relay.process.end();
         for text in [body, log] {
             assert!(text.contains(cause) && !text.contains(SECRET), "{fault}: {text}");
         }

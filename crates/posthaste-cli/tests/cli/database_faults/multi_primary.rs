@@ -5,11 +5,13 @@ use std::process::{Child, Command, Stdio};
 use super::postgres_sql;
 use crate::cluster::Cluster;
 use crate::operations::doctor::doctor;
-use crate::support::{Bed, until_some};
+use crate::support::{Fixture, until_some};
 
-fn assert_warns(bed: &Bed, url: &str, sign: &str) {
-    assert!(doctor(bed, &format!("--database-url {url}")).expect("single_writer", "warning").contains(sign));
-    let relay = bed.run(&["relay", "--drain", "--database-url", url]);
+fn assert_warns(fixture: &Fixture, url: &str, sign: &str) {
+    assert!(
+        doctor(fixture, &format!("--database-url {url}")).expect("single_writer", "warning").contains(sign)
+    );
+    let relay = fixture.run(&["relay", "--drain", "--database-url", url]);
     assert!(relay.code == 0 && relay.stderr.matches(sign).count() == 1, "{relay:?}");
 }
 
@@ -24,10 +26,10 @@ impl Drop for Server {
 
 #[test]
 fn a_mariadb_galera_node_is_a_warning() {
-    let bed = Bed::bare();
+    let fixture = Fixture::bare();
     let [port, group_port] = [(); 2].map(|()| posthaste_testkit::reserve_port());
     let mut command = Command::new(concat!(env!("CARGO_MANIFEST_DIR"), "/../../ci/mariadb-server"));
-    command.args(["run", &port.to_string()]).arg(bed.path("node"));
+    command.args(["run", &port.to_string()]).arg(fixture.path("node"));
     command.args(["--innodb-buffer-pool-size=32M", "--innodb-log-file-size=16M", "--binlog-format=ROW"]);
     command.args([
         "--innodb-autoinc-lock-mode=2",
@@ -43,24 +45,24 @@ fn a_mariadb_galera_node_is_a_warning() {
     until_some("a Galera node", || {
         assert_eq!(server.0.try_wait().unwrap(), None, "the server has stopped");
         std::net::TcpStream::connect(("127.0.0.1", port)).ok()?;
-        (bed.run(&["migrate", "--database-url", &url]).code == 0).then_some(())
+        (fixture.run(&["migrate", "--database-url", &url]).code == 0).then_some(())
     });
-    assert_warns(&bed, &url, "Galera");
+    assert_warns(&fixture, &url, "Galera");
 }
 
 #[test]
 fn a_postgres_subscription_to_the_outbox_is_a_warning() {
-    let (cluster, bed) = (Cluster::start(&["wal_level=logical"]), Bed::bare());
+    let (cluster, fixture) = (Cluster::start(&["wal_level=logical"]), Fixture::bare());
     let url = cluster.url("postgres");
     let peer = format!("postgres://postgres@{}/peer", cluster.address());
     postgres_sql(&url, "CREATE DATABASE peer");
     for url in [&url, &peer] {
-        bed.ok(&["migrate", "--database-url", url]);
+        fixture.ok(&["migrate", "--database-url", url]);
     }
-    doctor(&bed, &format!("--database-url {url}")).expect("single_writer", "ok");
+    doctor(&fixture, &format!("--database-url {url}")).expect("single_writer", "ok");
     postgres_sql(&peer, "CREATE PUBLICATION p FOR TABLE outbox");
     postgres_sql(&peer, "SELECT pg_create_logical_replication_slot('s', 'pgoutput')");
     let options = "create_slot = false, copy_data = false";
     postgres_sql(&url, &format!("CREATE SUBSCRIPTION s CONNECTION '{peer}' PUBLICATION p WITH ({options})"));
-    assert_warns(&bed, &url, "subscription");
+    assert_warns(&fixture, &url, "subscription");
 }

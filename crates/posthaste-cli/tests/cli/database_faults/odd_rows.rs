@@ -2,7 +2,7 @@
 
 use super::{Db, Engine, postgres_sql};
 use crate::cluster::Cluster;
-use crate::support::{Bed, json_lines};
+use crate::support::{Fixture, json_lines};
 
 on_every_database!(unusual_rows_stop_neither_the_relay_nor_any_command);
 
@@ -107,10 +107,10 @@ fn unusual_rows_stop_neither_the_relay_nor_any_command(db: &Db) {
 
 #[test]
 fn postgres_with_sql_ascii_delivers_text_that_is_not_utf8() {
-    let (cluster, bed) = (Cluster::start(&[]), Bed::bare());
+    let (cluster, fixture) = (Cluster::start(&[]), Fixture::bare());
     postgres_sql(&cluster.url("postgres"), "CREATE DATABASE raw ENCODING 'SQL_ASCII' TEMPLATE template0");
     let url = cluster.url("postgres").replace("/postgres?", "/raw?");
-    let ok = |arguments: &[&str]| bed.ok(&[arguments, &["--database-url", &url]].concat());
+    let ok = |arguments: &[&str]| fixture.ok(&[arguments, &["--database-url", &url]].concat());
     ok(&["migrate"]);
     postgres_sql(
         &url,

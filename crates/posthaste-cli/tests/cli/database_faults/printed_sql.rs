@@ -3,53 +3,58 @@
 use super::{Db, Engine, mysql_client};
 use crate::mysql_server::KINDS;
 use crate::operations::doctor::{doctor, fix};
-use crate::support::{Bed, bare_command, run};
+use crate::support::{Fixture, bare_command, run};
 
 /// Applies the script to an empty database, and then twice to an outbox that is in use.
-fn check_repeatable(bed: &Bed, options: &[&str], apply: impl Fn(&str), enqueue: impl Fn()) {
-    let script = bed.ok(&[&["migrate", "--print"], options].concat());
+fn check_repeatable(fixture: &Fixture, options: &[&str], apply: impl Fn(&str), enqueue: impl Fn()) {
+    let script = fixture.ok(&[&["migrate", "--print"], options].concat());
     apply(&script);
     for _ in 0..2 {
         enqueue();
         apply(&script);
-        assert_eq!(bed.ok(&["migrate", "--check"]), "up to date\n");
-        let report = doctor(bed, "");
+        assert_eq!(fixture.ok(&["migrate", "--check"]), "up to date\n");
+        let report = doctor(fixture, "");
         report.expect("side_tables", "ok");
         report.expect("relay_health", "ok");
-        assert_eq!(bed.drain().len(), 1);
+        assert_eq!(fixture.drain().len(), 1);
     }
 }
 
 #[test]
 fn the_script_for_mysql_and_mariadb_can_be_repeated_and_has_the_procedure() {
-    for bed in KINDS.map(Bed::bare_on_mysql) {
+    for fixture in KINDS.map(Fixture::bare_on_mysql) {
         let call = "CALL `it's_enqueue`('e', '1', NULL, NULL, NULL, NULL, NULL, NULL)";
-        let odd = bed.ok(&["migrate", "--print", "--table", &format!("{}.it's", bed.mysql().name)]);
-        mysql_client(&bed, &format!("{odd}{odd}{call}"));
-        let apply = |script: &str| drop(mysql_client(&bed, script));
-        check_repeatable(&bed, &[], apply, || apply(&call.replace("it's", "outbox")));
-        doctor(&bed, "").expect("enqueue_function", "ok");
+        let odd = fixture.ok(&["migrate", "--print", "--table", &format!("{}.it's", fixture.mysql().name)]);
+        mysql_client(&fixture, &format!("{odd}{odd}{call}"));
+        let apply = |script: &str| drop(mysql_client(&fixture, script));
+        check_repeatable(&fixture, &[], apply, || apply(&call.replace("it's", "outbox")));
+        doctor(&fixture, "").expect("enqueue_function", "ok");
     }
 }
 
 #[test]
 fn the_script_for_postgres_can_be_repeated() {
     for options in [&["--wake-trigger"][..], &["--partition", "month"]] {
-        let bed = Bed::bare_on_postgres().unwrap();
-        let apply = |script: &str| drop(bed.schema().sql_as_it_is(script));
-        check_repeatable(&bed, options, apply, || drop(bed.schema().sql("SELECT {}.outbox_enqueue('e')")));
-        doctor(&bed, "").expect("enqueue_function", "ok");
+        let fixture = Fixture::bare_on_postgres().unwrap();
+        let apply = |script: &str| drop(fixture.schema().raw_sql(script));
+        check_repeatable(&fixture, options, apply, || {
+            drop(fixture.schema().sql("SELECT {}.outbox_enqueue('e')"))
+        });
+        doctor(&fixture, "").expect("enqueue_function", "ok");
     }
 }
 
 #[test]
 fn the_script_for_sqlite_can_be_repeated_and_names_its_dialect() {
-    let bed = Bed::bare();
+    let fixture = Fixture::bare();
     let apply =
-        |script: &str| rusqlite::Connection::open(bed.database()).unwrap().execute_batch(script).unwrap();
-    check_repeatable(&bed, &[], apply, || apply("INSERT INTO outbox (event_type) VALUES ('e')"));
-    let ran = run(bare_command(&["migrate", "--print"]), b"");
-    assert!(ran.stderr.contains("SQLite") && ran.stdout.starts_with("-- The outbox for SQLite"), "{ran:?}");
+        |script: &str| rusqlite::Connection::open(fixture.database()).unwrap().execute_batch(script).unwrap();
+    check_repeatable(&fixture, &[], apply, || apply("INSERT INTO outbox (event_type) VALUES ('e')"));
+    let result = run(bare_command(&["migrate", "--print"]), b"");
+    assert!(
+        result.stderr.contains("SQLite") && result.stdout.starts_with("-- The outbox for SQLite"),
+        "{result:?}"
+    );
 }
 
 #[test]
@@ -72,10 +77,10 @@ fn a_missing_routine_is_reported_on_postgres_mysql_and_mariadb() {
 
 #[test]
 fn a_copy_of_the_sqlite_file_alone_has_every_change() {
-    let bed = Bed::new();
+    let fixture = Fixture::new();
     let count_in_copy = |rows: &str| -> i64 {
-        let copy = Bed::bare();
-        std::fs::copy(bed.database(), copy.database()).unwrap();
+        let copy = Fixture::bare();
+        std::fs::copy(fixture.database(), copy.database()).unwrap();
         let connection = rusqlite::Connection::open(copy.database()).unwrap();
         connection.query_row(&format!("SELECT count(*) FROM {rows}"), [], |row| row.get(0)).unwrap()
     };
@@ -89,7 +94,7 @@ fn a_copy_of_the_sqlite_file_alone_has_every_change() {
         ("pause default", "outbox_destination WHERE paused_at IS NOT NULL", 1),
         ("purge --older-than 1ms", "outbox", 0),
     ] {
-        bed.ok(&command.split(' ').collect::<Vec<_>>());
+        fixture.ok(&command.split(' ').collect::<Vec<_>>());
         assert_eq!(count_in_copy(rows), count, "{command}");
     }
 }

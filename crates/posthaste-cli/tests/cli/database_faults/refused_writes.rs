@@ -2,8 +2,8 @@
 
 use super::{Db, Engine, postgres_sql, suggested_fix};
 use crate::cluster::Cluster;
-use crate::http::Asked;
-use crate::support::{Bed, json_lines, until, until_some};
+use crate::http::HttpRelay;
+use crate::support::{Fixture, json_lines, until, until_some};
 
 on_every_database!(a_refused_settle_fails_readiness_and_the_exit_code);
 
@@ -22,16 +22,16 @@ fn check_trigger(db: &Db, trigger: &str, reason: &str) {
     db.enqueue_one(&["--event-type", "e"]);
     db.sql(trigger);
     let start_failing = || {
-        let asked = Asked::start(db, &["--drain-timeout", "1s"]);
+        let relay = HttpRelay::start(db, &["--drain-timeout", "1s"]);
         until_some("the reason in /readyz", || {
-            let (status, body) = asked.get("/readyz");
+            let (status, body) = relay.get("/readyz");
             (status == 503 && body.contains(reason)).then_some(())
         });
-        asked
+        relay
     };
     let stopped = start_failing();
-    stopped.relay.signal("TERM");
-    let (code, _, log) = stopped.relay.end();
+    stopped.process.signal("TERM");
+    let (code, _, log) = stopped.process.end();
     assert!(code == Some(1) && log.contains(reason), "{code:?}: {log}");
     let drained = db.run(&["relay", "--to", "null", "--drain", "--drain-timeout", "1s"]);
     assert!(drained.code == 1 && drained.stderr.contains(reason), "{drained:?}");
@@ -72,18 +72,18 @@ fn postgres_reports_a_trigger_that_skips_updates() {
 /// `NOTHING` fails the same check on every version as `FULL` does on PostgreSQL 18.
 #[test]
 fn postgres_names_the_fix_for_a_replica_identity_that_forbids_updates() {
-    let (cluster, bed) = (Cluster::start(&[]), Bed::bare());
+    let (cluster, fixture) = (Cluster::start(&[]), Fixture::bare());
     let url = cluster.url("postgres");
-    bed.ok(&["migrate", "--database-url", &url]);
+    fixture.ok(&["migrate", "--database-url", &url]);
     postgres_sql(
         &url,
         "ALTER TABLE outbox REPLICA IDENTITY NOTHING; CREATE PUBLICATION p FOR TABLE outbox;
          INSERT INTO outbox (event_type) VALUES ('e')",
     );
-    let mut relay = bed.start(&["relay", "--to", "null", "--database-url", &url]);
+    let mut relay = fixture.start(&["relay", "--to", "null", "--database-url", &url]);
     postgres_sql(&url, &suggested_fix(&relay.wait_for_log("cannot update table")).replace('\\', ""));
     until_some("a processed message", || {
-        json_lines(&bed.ok(&["list", "--json", "--state", "processed", "--database-url", &url])).pop()
+        json_lines(&fixture.ok(&["list", "--json", "--state", "processed", "--database-url", &url])).pop()
     });
 }
 

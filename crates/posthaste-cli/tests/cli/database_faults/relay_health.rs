@@ -72,8 +72,8 @@ fn migrate_succeeds_without_the_column_while_postgres_or_sqlite_is_locked() {
         let _reader = (engine == Engine::Postgres).then(|| db.schema().hold("SELECT FROM {}.outbox_relay"));
         let writer = rusqlite::Connection::open(db.database()).unwrap();
         writer.execute_batch("BEGIN IMMEDIATE").unwrap();
-        let ran = db.run(&["migrate"]);
-        assert!(ran.code == 0 && ran.stderr.contains("warning: adding relay-health"), "{ran:?}");
+        let result = db.run(&["migrate"]);
+        assert!(result.code == 0 && result.stderr.contains("warning: adding relay-health"), "{result:?}");
         db.run(&["migrate", "--add", "relay-health"]).failed_with(1, &["lock"]);
         drop(writer);
         doctor(&db, "").expect("relay_health", "warning");

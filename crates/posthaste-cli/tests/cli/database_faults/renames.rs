@@ -8,7 +8,7 @@ use super::{Db, Engine, block_on, mysql_client};
 use crate::mysql_server::KINDS;
 use crate::operations::doctor::{doctor, fix};
 use crate::server::server_url;
-use crate::support::Bed;
+use crate::support::Fixture;
 
 /// One call of each overload, and one with a repeated idempotency key.
 const CALLS: &str = "SELECT {}.outbox_enqueue('e', 'x', idempotency_key => 'k'), {}.outbox_enqueue('e', idempotency_key => 'k'),
@@ -20,7 +20,7 @@ fn postgres() -> Db {
 
 /// An empty schema, and the statements that rename `old` to its name.
 fn renaming(old: &Db) -> (Db, String) {
-    let new = Db { bed: Bed::bare_on_postgres().unwrap(), engine: Engine::Postgres };
+    let new = Db { fixture: Fixture::bare_on_postgres().unwrap(), engine: Engine::Postgres };
     let rename =
         format!("DROP SCHEMA {0}; ALTER SCHEMA {1} RENAME TO {0}", new.schema().name, old.schema().name);
     (new, rename)
@@ -33,7 +33,7 @@ fn postgres_functions_follow_a_renamed_schema_also_in_open_sessions() {
     let (from, to) = (&old.schema().name, &new.schema().name);
     let recreate = old.ok(&["migrate", "--print", "--wake-trigger"]);
     // One session calls the functions under both names.
-    old.schema().sql_as_it_is(&format!(
+    old.schema().raw_sql(&format!(
         "{}; TRUNCATE {from}.outbox, {from}.outbox_key; {rename}; CREATE SCHEMA {from}; {recreate} {}",
         CALLS.replace("{}", from),
         CALLS.replace("{}", to)
@@ -65,7 +65,7 @@ fn copied_postgres_functions_write_to_their_own_schema() {
     let (original, copy) = (postgres(), postgres());
     let (from, to) = (&original.schema().name, &copy.schema().name);
     // Imitates a restore under another name: the same bodies in a second schema.
-    copy.schema().sql_as_it_is(&format!(
+    copy.schema().raw_sql(&format!(
         "DO $$ DECLARE f oid; BEGIN
          FOR f IN SELECT oid FROM pg_proc WHERE proname = 'outbox_enqueue' AND pronamespace = '{from}'::regnamespace LOOP
              EXECUTE replace(pg_get_functiondef(f), 'FUNCTION {from}.', 'FUNCTION {to}.');
@@ -124,7 +124,7 @@ fn postgres_functions_that_name_the_old_schema_are_errors_and_are_repaired() {
 fn a_copied_procedure_writes_to_its_own_schema_or_is_repaired_on_mysql_and_mariadb() {
     let call = "CALL outbox_enqueue('e', '1', NULL, NULL, NULL, NULL, NULL, NULL)";
     for kind in KINDS {
-        let (original, copy) = (Bed::on_mysql(kind), Bed::on_mysql(kind));
+        let (original, copy) = (Fixture::on_mysql(kind), Fixture::on_mysql(kind));
         let qualifier = format!("`{}`.", original.mysql().name);
         let table = format!("{qualifier}outbox");
         let script = original.ok(&["migrate", "--print", "--add", "enqueue-function", "--table", &table]);

@@ -9,7 +9,7 @@ use posthaste_testkit::FaultProxy;
 
 use super::{Db, Engine, next_messages, postgres_sql, suggested_fix};
 use crate::cluster::{Cluster, Halt};
-use crate::support::{Bed, check_numbered, json_lines};
+use crate::support::{Fixture, check_numbered, json_lines};
 
 const RELAY: [&str; 7] = ["relay", "--to", "stdout", "--lease", "5m", "--idle-poll", "50ms"];
 const RESET_SQLITE: &str = "DELETE FROM outbox; DELETE FROM sqlite_sequence";
@@ -55,11 +55,11 @@ fn postgres_keeps_order_after_setval() {
 
 #[test]
 fn postgres_keeps_order_after_promotion_of_a_lagging_standby() {
-    let (primary, bed) = (Cluster::start(&[]), Bed::bare());
+    let (primary, fixture) = (Cluster::start(&[]), Fixture::bare());
     let proxy = FaultProxy::start(primary.address());
     let url = primary.url("postgres").replace(&primary.address(), &proxy.address().to_string());
-    bed.ok(&["migrate", "--database-url", &url]);
-    let mut relay = bed.start(&[&RELAY[..], &["--database-url", &url]].concat());
+    fixture.ok(&["migrate", "--database-url", &url]);
+    let mut relay = fixture.start(&[&RELAY[..], &["--database-url", &url]].concat());
     relay.wait_for_log("relay started");
     // The standby has the relay's lease, but none of the messages.
     let standby = primary.standby(&[]);

@@ -6,11 +6,11 @@ use posthaste_postgres::{PostgresOptions, PostgresStore};
 use super::{block_on, postgres_sql};
 use crate::cluster::Cluster;
 use crate::operations::doctor::doctor;
-use crate::support::{Bed, run};
+use crate::support::{Fixture, run};
 
 #[test]
 fn postgres_uses_the_schema_that_psql_would() {
-    let (cluster, bed) = (Cluster::start(&[]), Bed::bare());
+    let (cluster, fixture) = (Cluster::start(&[]), Fixture::bare());
     let url = cluster.url("postgres");
     let with_path = |path: &str| {
         format!("{url}{}options=-csearch_path%3D{path}", if url.contains('?') { '&' } else { '?' })
@@ -21,7 +21,7 @@ fn postgres_uses_the_schema_that_psql_would() {
          CREATE ROLE ann LOGIN SUPERUSER; CREATE ROLE bob LOGIN SUPERUSER; ALTER ROLE bob SET search_path = missing, by_role",
     );
     let posthaste = |url: &str, options: &str, arguments: &[&str]| {
-        let mut command = bed.command(arguments);
+        let mut command = fixture.command(arguments);
         command.env("POSTHASTE_DATABASE_URL", url).env("PGOPTIONS", options);
         run(command, b"")
     };
@@ -58,19 +58,19 @@ fn postgres_uses_the_schema_that_psql_would() {
     posthaste(&url, "", &["migrate"]).succeeded();
     posthaste(&url, "", &["enqueue", "--event-type", "in-public"]).succeeded();
     for (url, options, schema) in &cases {
-        let ran = posthaste(url, options, &["relay", "--drain"]);
-        assert!(ran.code == 0 && ran.stderr.contains("public has an outbox too"), "{ran:?}");
-        let published = ran.stdout;
+        let result = posthaste(url, options, &["relay", "--drain"]);
+        assert!(result.code == 0 && result.stderr.contains("public has an outbox too"), "{result:?}");
+        let published = result.stdout;
         assert!(published.lines().count() == 1 && published.contains(schema), "{schema}: {published}");
     }
 
-    doctor(&bed, &format!("--database-url {}", with_path("by_url"))).expect("search_path", "warning");
+    doctor(&fixture, &format!("--database-url {}", with_path("by_url"))).expect("search_path", "warning");
 
     postgres_sql(&url, "CREATE SCHEMA empty");
     for command in [&["migrate"][..], &["status"], &["relay", "--drain"]] {
-        let ran = posthaste(&with_path("empty"), "", command);
-        assert!(ran.code == 0 && ran.stderr.matches("search_path").count() == 1, "{ran:?}");
-        assert!(command[0] != "relay" || ran.stdout.contains("in-public"), "{ran:?}");
+        let result = posthaste(&with_path("empty"), "", command);
+        assert!(result.code == 0 && result.stderr.matches("search_path").count() == 1, "{result:?}");
+        assert!(command[0] != "relay" || result.stdout.contains("in-public"), "{result:?}");
     }
-    doctor(&bed, &format!("--database-url {}", with_path("empty"))).expect("search_path", "warning");
+    doctor(&fixture, &format!("--database-url {}", with_path("empty"))).expect("search_path", "warning");
 }

@@ -18,8 +18,11 @@ fn bulk_changes_require_confirmation() {
         every_state(&db);
         let before = db.list(&[]);
         for answer in ["\n", "no\n", "\x04"] {
-            let ran = on_terminal(&db, &words(line), answer);
-            assert!(ran.code == 1 && ran.stderr.contains("order/") && ran.stderr.ends_with('?'), "{ran:?}");
+            let result = on_terminal(&db, &words(line), answer);
+            assert!(
+                result.code == 1 && result.stderr.contains("order/") && result.stderr.ends_with('?'),
+                "{result:?}"
+            );
         }
         assert_eq!(db.list(&[]), before, "{line}");
         on_terminal(&db, &words(line), "y\n").succeeded();

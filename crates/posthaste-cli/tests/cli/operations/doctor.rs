@@ -6,7 +6,7 @@ use serde_json::Value;
 
 use super::{every_state, ok, run, words};
 use crate::database_faults::{Db, Engine, on_every_database, suggested_fix};
-use crate::support::Bed;
+use crate::support::Fixture;
 
 on_every_database!(warnings_do_not_fail_and_nothing_changes, damaged_side_tables_and_schemas_are_errors);
 
@@ -17,13 +17,13 @@ pub(super) fn sqlite() -> Db {
 pub(crate) struct Report(Vec<Value>);
 
 /// Runs `doctor`, and checks its exit code and that every problem has a fix.
-pub(crate) fn doctor(bed: &Bed, options: &str) -> Report {
-    let ran = run(bed, &format!("doctor --json {options}"));
-    let report: Value = serde_json::from_str(&ran.stdout).unwrap_or_else(|_| panic!("{ran:?}"));
+pub(crate) fn doctor(fixture: &Fixture, options: &str) -> Report {
+    let result = run(fixture, &format!("doctor --json {options}"));
+    let report: Value = serde_json::from_str(&result.stdout).unwrap_or_else(|_| panic!("{result:?}"));
     let findings = report["findings"].as_array().unwrap();
     assert!(findings.iter().all(|it| it["fix"].is_null() == (it["severity"] == "ok")), "{report}");
     let has_errors = findings.iter().any(|it| it["severity"] == "error");
-    assert_eq!((ran.code, report["ok"].as_bool()), (has_errors.into(), Some(!has_errors)), "{report}");
+    assert_eq!((result.code, report["ok"].as_bool()), (has_errors.into(), Some(!has_errors)), "{report}");
     Report(findings.clone())
 }
 
@@ -84,7 +84,7 @@ fn damaged_side_tables_and_schemas_are_errors(db: &Db) {
 
 #[test]
 fn sqlite_files_are_checked() {
-    let bare = Bed::bare();
+    let bare = Fixture::bare();
     assert!(doctor(&bare, "").expect("connection", "error").contains("posthaste migrate"));
     assert!(!bare.database().exists());
     bare.file("outbox.db", "not a database ".repeat(100));
@@ -108,7 +108,7 @@ fn unreachable_servers_are_errors_without_their_passwords() {
         let options = format!(
             "--database-url {scheme}://{server} --to amqp://{server}?exchange=x --publish-timeout 1s"
         );
-        let report = doctor(&Bed::bare(), &options);
+        let report = doctor(&Fixture::bare(), &options);
         for check in ["connection", "destination"] {
             assert!(!report.expect(check, "error").contains("s3cret"));
         }
@@ -117,17 +117,17 @@ fn unreachable_servers_are_errors_without_their_passwords() {
 
 #[test]
 fn each_configured_rabbitmq_destination_is_checked() {
-    let (bed, broker) = (Bed::new(), crate::rabbitmq::broker());
+    let (fixture, broker) = (Fixture::new(), crate::rabbitmq::broker());
     let closed = posthaste_testkit::reserve_port();
-    bed.file("single.toml", format!("[relay]\nto = '{broker}?exchange=amq.topic'"));
-    doctor(&bed, "--config single.toml").expect("destination", "ok");
+    fixture.file("single.toml", format!("[relay]\nto = '{broker}?exchange=amq.topic'"));
+    doctor(&fixture, "--config single.toml").expect("destination", "ok");
     let destinations = format!(
         "[destinations.up]\nto = '{broker}?exchange=amq.topic'\n\
          [destinations.down]\nto = 'amqp://127.0.0.1:{closed}?exchange=x'\n\
          [[routes]]\nevent_type = 'a'\nto = 'up'\n[[routes]]\nto = 'down'"
     );
-    bed.file("routed.toml", destinations);
-    let report = doctor(&bed, "--config routed.toml");
+    fixture.file("routed.toml", destinations);
+    let report = doctor(&fixture, "--config routed.toml");
     assert!(report.expect("destination", "ok").starts_with("up "));
     assert!(report.expect("destination", "error").starts_with("down "));
 }

@@ -8,7 +8,7 @@ use super::doctor::{doctor, fix};
 use super::{enqueue, ok};
 use crate::database_faults::{Db, Engine};
 use crate::mysql_server::Kind;
-use crate::support::{Bed, until_some};
+use crate::support::{Fixture, until_some};
 
 fn databases(options: &[&str]) -> [Db; 2] {
     [Engine::MySql, Engine::MariaDb].map(|engine| Db::new(engine, options).unwrap())
@@ -31,15 +31,15 @@ fn the_suggested_grants_let_a_user_relay() {
 #[test]
 fn ordering_and_rewritten_numbers_are_reported() {
     let [mysql, mariadb] = databases(&[]);
-    let binary = Bed::on_mysql(Kind::MySql);
-    for (bed, severity, stored) in
+    let binary = Fixture::on_mysql(Kind::MySql);
+    for (fixture, severity, stored) in
         [(&*mysql, "info", "10.5"), (&*mariadb, "ok", "10.50"), (&binary, "ok", "10.50")]
     {
-        let report = doctor(bed, "");
+        let report = doctor(fixture, "");
         report.expect("ordering", "ok");
         report.expect("payload", severity);
         assert_eq!(
-            bed.show(&bed.enqueue_one(&["--event-type", "e", "--payload", "10.50"]))["payload"],
+            fixture.show(&fixture.enqueue_one(&["--event-type", "e", "--payload", "10.50"]))["payload"],
             stored
         );
     }

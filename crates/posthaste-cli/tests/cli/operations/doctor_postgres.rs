@@ -4,7 +4,7 @@ use super::doctor::{doctor, fix};
 use super::{enqueue, ok};
 use crate::cluster::Cluster;
 use crate::database_faults::{Db, Engine, postgres_sql, suggested_fix};
-use crate::support::{Bed, until_some};
+use crate::support::{Fixture, until_some};
 
 fn database(options: &[&str]) -> Db {
     Db::new(Engine::Postgres, options).unwrap()
@@ -77,11 +77,12 @@ fn an_open_transaction_is_a_warning() {
 fn vacuum_prepared_transactions_and_read_only_servers_are_checked() {
     let cluster =
         Cluster::start(&["autovacuum=on", "autovacuum_naptime=86400", "max_prepared_transactions=1"]);
-    let (bed, url) = (Bed::bare(), cluster.url("postgres"));
-    ok(&bed, &format!("migrate --database-url {url}"));
+    let (fixture, url) = (Fixture::bare(), cluster.url("postgres"));
+    ok(&fixture, &format!("migrate --database-url {url}"));
     let options = format!("--database-url {url} --max-transaction-age 0 --no-listen");
     // Statistics are updated asynchronously.
-    let until = |check, severity| until_some(check, || doctor(&bed, &options).find(check, severity).cloned());
+    let until =
+        |check, severity| until_some(check, || doctor(&fixture, &options).find(check, severity).cloned());
     for (check, damage) in [
         ("transactions", "BEGIN; PREPARE TRANSACTION 'forgotten'"),
         (
@@ -98,5 +99,5 @@ fn vacuum_prepared_transactions_and_read_only_servers_are_checked() {
         until(check, "ok");
     }
     postgres_sql(&url, "ALTER ROLE postgres SET default_transaction_read_only = on");
-    assert!(doctor(&bed, &options).expect("connection", "error").contains("read-only"));
+    assert!(doctor(&fixture, &options).expect("connection", "error").contains("read-only"));
 }

@@ -2,17 +2,18 @@
 
 use super::{UNKNOWN_ID, enqueue, every_state, field, listed, objects, ok, run};
 use crate::database_faults::{Db, on_every_database};
-use crate::support::Bed;
+use crate::support::Fixture;
 
 on_every_database!(a_stuck_key_is_explained_and_resolved, pauses_and_routes_are_explained);
 
-fn causes(bed: &Bed, selection: &str) -> String {
-    field(objects(bed, &format!("explain {selection}"))[0]["findings"].as_array().unwrap(), "cause").join(" ")
+fn causes(fixture: &Fixture, selection: &str) -> String {
+    field(objects(fixture, &format!("explain {selection}"))[0]["findings"].as_array().unwrap(), "cause")
+        .join(" ")
 }
 
-fn run_first_suggestion(bed: &Bed, selection: &str) {
-    let text = ok(bed, &format!("explain {selection}"));
-    ok(bed, text.lines().find_map(|line| line.split_once("run: posthaste ")).unwrap().1);
+fn run_first_suggestion(fixture: &Fixture, selection: &str) {
+    let text = ok(fixture, &format!("explain {selection}"));
+    ok(fixture, text.lines().find_map(|line| line.split_once("run: posthaste ")).unwrap().1);
 }
 
 fn a_stuck_key_is_explained_and_resolved(db: &Db) {
@@ -63,15 +64,15 @@ fn pauses_and_routes_are_explained(db: &Db) {
 
 #[test]
 fn suggested_commands_act_on_the_explained_outbox() {
-    let bed = Bed::new();
+    let fixture = Fixture::new();
     let other = "--database-url sqlite:other.db --table events";
     for command in ["migrate", "enqueue --event-type later --aggregate order/7 --delay 1d"] {
-        ok(&bed, &format!("{command} {other}"));
+        ok(&fixture, &format!("{command} {other}"));
     }
     let selection = format!("--aggregate order/7 {other}");
-    run_first_suggestion(&bed, &selection);
-    assert_eq!(causes(&bed, &selection), "no_relay");
-    assert!(ok(&bed, &format!("explain {selection}")).contains("relay --to DESTINATION"));
+    run_first_suggestion(&fixture, &selection);
+    assert_eq!(causes(&fixture, &selection), "no_relay");
+    assert!(ok(&fixture, &format!("explain {selection}")).contains("relay --to DESTINATION"));
 }
 
 #[test]

@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 
 use super::{UNKNOWN_ID, enqueue, every_state, field, listed, objects, ok, run, words};
 use crate::database_faults::{Db, on_every_database};
-use crate::support::{Bed, Running, check_numbered, json_lines, numbered_lines};
+use crate::support::{Fixture, Running, check_numbered, json_lines, numbered_lines};
 
 on_every_database!(
     dry_runs_count_and_filters_limit_every_repair,
@@ -41,11 +41,11 @@ fn dry_runs_count_and_filters_limit_every_repair(db: &Db) {
 }
 
 /// The next `count` distinct messages, once all of them are settled.
-fn published(bed: &Bed, relay: &mut Running, count: usize) -> Vec<Value> {
+fn published(fixture: &Fixture, relay: &mut Running, count: usize) -> Vec<Value> {
     let mut seen = HashSet::new();
     let lines = std::iter::repeat_with(|| serde_json::from_str::<Value>(&relay.line()).unwrap());
     let lines = lines.filter(|line| seen.insert(line["id"].to_string())).take(count).collect();
-    bed.wait_for_status("settled", |status| status["ready"] == 0 && status["waiting"] == 0);
+    fixture.wait_for_status("settled", |status| status["ready"] == 0 && status["waiting"] == 0);
     lines
 }
 
@@ -83,15 +83,15 @@ fn a_replay_of_several_batches_keeps_the_order(db: &Db) {
 
 #[test]
 fn cancel_reports_messages_in_flight_and_unknown_ids() {
-    let bed = Bed::new();
+    let fixture = Fixture::new();
     // The pipe is never read, so a message larger than its buffer stays in flight.
-    let payload = bed.file("payload", "x".repeat(1_000_000));
-    let id = bed.enqueue_one(&["--event-type", "e", "--payload-file", &payload]);
-    let _relay = bed.start(&words(&format!("{RELAY} --publish-timeout 1m")));
-    bed.wait_for_status("leased", |status| status["lanes"]["leased"] != 0);
-    let ran = run(&bed, &format!("cancel {id} {UNKNOWN_ID} --json"));
-    assert!(ran.code == 1 && ran.stderr.contains("in flight"), "{ran:?}");
-    let mut report = json_lines(&ran.stdout).remove(0);
+    let payload = fixture.file("payload", "x".repeat(1_000_000));
+    let id = fixture.enqueue_one(&["--event-type", "e", "--payload-file", &payload]);
+    let _relay = fixture.start(&words(&format!("{RELAY} --publish-timeout 1m")));
+    fixture.wait_for_status("leased", |status| status["lanes"]["leased"] != 0);
+    let result = run(&fixture, &format!("cancel {id} {UNKNOWN_ID} --json"));
+    assert!(result.code == 1 && result.stderr.contains("in flight"), "{result:?}");
+    let mut report = json_lines(&result.stdout).remove(0);
     assert!(report["warnings"].take()[0].as_str().unwrap().contains("in flight"));
     let expected = json!({
         "action": "cancel", "dry_run": false, "matched": 1, "changed": 1, "dead": 0, "may_be_in_flight": 1,
@@ -106,8 +106,8 @@ fn a_failed_batch_reports_what_was_changed_before_it() {
     let db = super::doctor::sqlite();
     every_state(&db);
     db.sql("CREATE TRIGGER keep BEFORE DELETE ON outbox WHEN OLD.event_type = 'bad.b' BEGIN SELECT RAISE(ABORT, 'audited'); END");
-    let ran = run(&db, "discard --all --rate 10 --json");
-    let report = &json_lines(&ran.failed_with(1, &["a trigger refused the change"]).stdout)[0];
+    let result = run(&db, "discard --all --rate 10 --json");
+    let report = &json_lines(&result.failed_with(1, &["a trigger refused the change"]).stdout)[0];
     assert_eq!((&report["changed"], &report["complete"]), (&json!(1), &json!(false)));
     assert_eq!(listed(&db, "--state dead"), "bad.b bad.c");
 }

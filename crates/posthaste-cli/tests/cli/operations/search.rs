@@ -6,7 +6,7 @@ use posthaste::ops::parse_time;
 
 use super::{enqueue, every_state, field, listed, objects, ok, run};
 use crate::database_faults::{Db, on_every_database};
-use crate::support::{Bed, Ran, json_lines, numbered_lines};
+use crate::support::{Fixture, RunResult, json_lines, numbered_lines};
 
 on_every_database!(
     filters_select_messages,
@@ -45,16 +45,16 @@ fn filters_select_messages(db: &Db) {
 }
 
 /// Follows the cursors to the end.
-fn pages(bed: &Bed, options: &str) -> Vec<Ran> {
-    let mut pages = vec![run(bed, &format!("list --json {options}"))];
+fn pages(fixture: &Fixture, options: &str) -> Vec<RunResult> {
+    let mut pages = vec![run(fixture, &format!("list --json {options}"))];
     while let Some((_, cursor)) = pages.last().unwrap().stderr.split_once("--after ") {
-        pages.push(run(bed, &format!("list --json {options} --after {cursor}")));
+        pages.push(run(fixture, &format!("list --json {options} --after {cursor}")));
     }
     pages
 }
 
-fn ids_of(pages: Vec<Ran>) -> Vec<String> {
-    field(&json_lines(&pages.into_iter().map(Ran::succeeded).collect::<String>()), "id")
+fn ids_of(pages: Vec<RunResult>) -> Vec<String> {
+    field(&json_lines(&pages.into_iter().map(RunResult::succeeded).collect::<String>()), "id")
 }
 
 fn pages_cover_every_message_once(db: &Db) {
@@ -80,15 +80,15 @@ fn dead_letters_are_grouped_by_error(db: &Db) {
 
 #[test]
 fn a_search_reports_a_timeout_and_can_be_continued() {
-    let bed = Bed::new();
-    bed.enqueue(&"{\"event_type\":\"e\"}\n".repeat(70_000));
-    let id = enqueue(&bed, "last --idempotency-key wanted");
+    let fixture = Fixture::new();
+    fixture.enqueue(&"{\"event_type\":\"e\"}\n".repeat(70_000));
+    let id = enqueue(&fixture, "last --idempotency-key wanted");
     let options = "--idempotency-key wanted --timeout 1ns";
-    let first = run(&bed, &format!("list {options}"));
+    let first = run(&fixture, &format!("list {options}"));
     assert!(first.stderr.contains("time limit") && first.stderr.contains("migrate --add"), "{first:?}");
     assert_eq!(first.succeeded(), "");
-    assert_eq!(ids_of(pages(&bed, options)), [id]);
-    assert_eq!(listed(&bed, "--idempotency-key wanted --timeout forever"), "last");
+    assert_eq!(ids_of(pages(&fixture, options)), [id]);
+    assert_eq!(listed(&fixture, "--idempotency-key wanted --timeout forever"), "last");
 }
 
 #[test]
@@ -110,7 +110,7 @@ fn times_are_read_in_their_usual_forms() {
 
 #[test]
 fn invalid_filters_are_refused() {
-    let bed = Bed::new();
+    let fixture = Fixture::new();
     for (line, cause) in [
         ("list --since soon", "--since"),
         ("list --since 1h --until 2h", "since"),
@@ -125,6 +125,6 @@ fn invalid_filters_are_refused() {
         ("purge --state pending", "pending"),
         ("purge --include-dead", "--older-than"),
     ] {
-        run(&bed, line).failed_with(2, &[cause]);
+        run(&fixture, line).failed_with(2, &[cause]);
     }
 }

@@ -3,10 +3,10 @@
 use serde_json::json;
 
 use super::Receiver;
-use crate::support::{Bed, Running, numbered_lines};
+use crate::support::{Fixture, Running, numbered_lines};
 
-fn start(bed: &Bed, url: &str) -> Running {
-    bed.start(&["relay", "--lease=5m", "--publish-timeout=2m", "--retry-base=1ms", "--to", url])
+fn start(fixture: &Fixture, url: &str) -> Running {
+    fixture.start(&["relay", "--lease=5m", "--publish-timeout=2m", "--retry-base=1ms", "--to", url])
 }
 
 /// Stops the relay and returns its log.
@@ -20,30 +20,30 @@ fn stop(relay: Running) -> String {
 #[test]
 fn a_failing_path_delays_no_other() {
     for (status, retry_after) in [(503, None), (429, Some(3600))] {
-        let (bed, receiver) = (Bed::new(), Receiver::new());
+        let (fixture, receiver) = (Fixture::new(), Receiver::new());
         receiver.refuse("/e", status, retry_after);
-        bed.enqueue(&numbered_lines(2_000, 2_000));
-        let relay = start(&bed, &receiver.url("/{event_type}"));
-        bed.wait_for_status("failing", |_| receiver.refused("/e") > 0);
-        bed.enqueue(&format!("{}\n", json!({ "event_type": "healthy" })).repeat(20));
-        bed.wait_for_status("delivering to the healthy path", |_| receiver.requests().len() == 20);
+        fixture.enqueue(&numbered_lines(2_000, 2_000));
+        let relay = start(&fixture, &receiver.url("/{event_type}"));
+        fixture.wait_for_status("failing", |_| receiver.refused("/e") > 0);
+        fixture.enqueue(&format!("{}\n", json!({ "event_type": "healthy" })).repeat(20));
+        fixture.wait_for_status("delivering to the healthy path", |_| receiver.requests().len() == 20);
         stop(relay);
-        assert_eq!(bed.status()["dead"], 0);
+        assert_eq!(fixture.status()["dead"], 0);
     }
 }
 
 #[test]
 fn an_error_for_every_request_dead_letters_nothing_and_keeps_the_order() {
     for status in [401, 404, 500] {
-        let (bed, receiver) = (Bed::new(), Receiver::new());
+        let (fixture, receiver) = (Fixture::new(), Receiver::new());
         receiver.refuse("/", status, None);
-        bed.enqueue(&numbered_lines(100, 1));
-        let relay = start(&bed, &receiver.url("/"));
-        bed.wait_for_status("past the default attempt limit", |_| receiver.refused("/") > 5);
+        fixture.enqueue(&numbered_lines(100, 1));
+        let relay = start(&fixture, &receiver.url("/"));
+        fixture.wait_for_status("past the default attempt limit", |_| receiver.refused("/") > 5);
         receiver.accept("/");
-        bed.wait_for_status("drained", |status| receiver.requests().len() == 100 || status["dead"] != 0);
+        fixture.wait_for_status("drained", |status| receiver.requests().len() == 100 || status["dead"] != 0);
         let log = stop(relay);
-        assert_eq!(bed.status()["dead"], 0, "{log}");
+        assert_eq!(fixture.status()["dead"], 0, "{log}");
         assert!(log.lines().count() < 20, "{log}");
         let requests = receiver.requests();
         let numbers =
@@ -55,15 +55,15 @@ fn an_error_for_every_request_dead_letters_nothing_and_keeps_the_order() {
 #[test]
 fn retry_after_is_honoured_with_any_status() {
     for status in [413, 403, 500, 422] {
-        let (bed, receiver) = (Bed::new(), Receiver::new());
+        let (fixture, receiver) = (Fixture::new(), Receiver::new());
         receiver.refuse("/e", status, Some(3600));
-        bed.enqueue(&numbered_lines(1, 1));
-        let relay = start(&bed, &receiver.url("/{event_type}"));
-        bed.wait_for_status("failing", |_| receiver.refused("/e") > 0);
+        fixture.enqueue(&numbered_lines(1, 1));
+        let relay = start(&fixture, &receiver.url("/{event_type}"));
+        fixture.wait_for_status("failing", |_| receiver.refused("/e") > 0);
         // By the time this message is due, a retry that ignored the header would have happened.
-        bed.enqueue_one(&["--event-type", "later", "--delay", "1s"]);
-        bed.wait_for_status("past the delay", |_| !receiver.requests().is_empty());
+        fixture.enqueue_one(&["--event-type", "later", "--delay", "1s"]);
+        fixture.wait_for_status("past the delay", |_| !receiver.requests().is_empty());
         stop(relay);
-        assert_eq!((receiver.refused("/e"), bed.status()["dead"].as_u64()), (1, Some(0)), "{status}");
+        assert_eq!((receiver.refused("/e"), fixture.status()["dead"].as_u64()), (1, Some(0)), "{status}");
     }
 }

@@ -10,69 +10,69 @@ use tokio::sync::oneshot;
 use crate::database::{Database, Kind, postgres_client};
 
 #[derive(Debug, Clone)]
-pub enum Elsewhere {
+pub enum Concurrent {
     /// Enqueues and commits.
     Commit(Message),
     /// Enqueues, waits for order 1, which the transaction under test has locked, and commits. In a deadlock, the server
     /// aborts the transaction under test.
-    Entangle(Message),
+    Deadlock(Message),
     /// Records a message in the inbox, waits until that blocks the transaction under test, and commits or rolls back.
-    Note(&'static str, bool),
+    Claim(&'static str, bool),
 }
 
 impl Database {
-    pub async fn elsewhere(&self, what: &Elsewhere) {
+    pub async fn concurrent(&self, what: &Concurrent) {
         match what {
-            Elsewhere::Commit(message) => self.commit_elsewhere(message).await,
-            Elsewhere::Entangle(message) => self.entangle(message.clone()).await,
-            Elsewhere::Note(id, commit) => self.note(id, *commit).await,
+            Concurrent::Commit(message) => self.commit_concurrently(message).await,
+            Concurrent::Deadlock(message) => self.deadlock(message.clone()).await,
+            Concurrent::Claim(id, commit) => self.claim(id, *commit).await,
         }
     }
 
     /// Waits until the concurrent transaction has ended.
-    pub async fn over_there(&self) {
-        let running = self.elsewhere.lock().unwrap().take();
+    pub async fn join_concurrent(&self) {
+        let running = self.concurrent.lock().unwrap().take();
         running.expect("there is one").await.unwrap();
     }
 
-    async fn entangle(&self, message: Message) {
-        let (told, entangled) = oneshot::channel();
+    async fn deadlock(&self, message: Message) {
+        let (ready, enqueued) = oneshot::channel();
         let (outbox, orders) = (self.outbox.clone(), self.orders());
         let running = match self.kind {
             Kind::Postgres => {
                 let client = postgres_client(&self.url).await;
-                tokio::spawn(entangle_postgres(client, outbox, orders, message, told))
+                tokio::spawn(deadlock_postgres(client, outbox, orders, message, ready))
             }
             Kind::MySql => {
                 let connection = self.mysql_connection().await;
-                tokio::spawn(entangle_mysql(connection, outbox, orders, message, told))
+                tokio::spawn(deadlock_mysql(connection, outbox, orders, message, ready))
             }
             Kind::Sqlite => unreachable!("it has one writer"),
         };
-        *self.elsewhere.lock().unwrap() = Some(running);
-        entangled.await.unwrap();
+        *self.concurrent.lock().unwrap() = Some(running);
+        enqueued.await.unwrap();
         match self.kind {
             Kind::MySql => until_mysql_waits(&mut self.mysql_connection().await, &self.name).await,
             _ => until_postgres_waits(&postgres_client(&self.url).await, &self.name).await,
         }
     }
 
-    async fn note(&self, id: &'static str, commit: bool) {
-        let (told, noted) = oneshot::channel();
+    async fn claim(&self, id: &'static str, commit: bool) {
+        let (ready, claimed) = oneshot::channel();
         let (inbox, name) = (self.inbox.clone(), self.name.clone());
         let running = match self.kind {
             Kind::Postgres => {
                 let (client, watch) = (postgres_client(&self.url).await, postgres_client(&self.url).await);
-                tokio::spawn(note_postgres(client, watch, inbox, name, (id, commit), told))
+                tokio::spawn(claim_postgres(client, watch, inbox, name, (id, commit), ready))
             }
             Kind::MySql => {
                 let (connection, watch) = (self.mysql_connection().await, self.mysql_connection().await);
-                tokio::spawn(note_mysql(connection, watch, inbox, name, (id, commit), told))
+                tokio::spawn(claim_mysql(connection, watch, inbox, name, (id, commit), ready))
             }
             Kind::Sqlite => unreachable!("it has one writer"),
         };
-        *self.elsewhere.lock().unwrap() = Some(running);
-        noted.await.unwrap();
+        *self.concurrent.lock().unwrap() = Some(running);
+        claimed.await.unwrap();
     }
 }
 
@@ -104,27 +104,27 @@ async fn until_mysql_waits(watch: &mut mysql_async::Conn, database: &str) {
     }
 }
 
-async fn entangle_postgres(
+async fn deadlock_postgres(
     mut client: tokio_postgres::Client,
     outbox: Outbox,
     orders: String,
     message: Message,
-    told: oneshot::Sender<()>,
+    ready: oneshot::Sender<()>,
 ) {
     let tx = client.transaction().await.unwrap();
     tx.batch_execute("SET LOCAL deadlock_timeout = '1h'").await.unwrap();
     outbox.enqueue(&tx, &message).await.unwrap();
-    told.send(()).unwrap();
+    ready.send(()).unwrap();
     tx.batch_execute(&format!("INSERT INTO {orders} VALUES (1)")).await.unwrap();
     tx.commit().await.unwrap();
 }
 
-async fn entangle_mysql(
+async fn deadlock_mysql(
     mut connection: mysql_async::Conn,
     outbox: Outbox,
     orders: String,
     message: Message,
-    told: oneshot::Sender<()>,
+    ready: oneshot::Sender<()>,
 ) {
     let mut tx = connection.start_transaction(TxOpts::default()).await.unwrap();
     // The server aborts the transaction that wrote less.
@@ -132,37 +132,37 @@ async fn entangle_mysql(
         tx.query_drop(format!("INSERT INTO {orders} VALUES ({order})")).await.unwrap();
     }
     outbox.enqueue(&mut tx, &message).await.unwrap();
-    told.send(()).unwrap();
+    ready.send(()).unwrap();
     tx.query_drop(format!("INSERT INTO {orders} VALUES (1)")).await.unwrap();
     tx.commit().await.unwrap();
 }
 
-async fn note_postgres(
+async fn claim_postgres(
     mut client: tokio_postgres::Client,
     watch: tokio_postgres::Client,
     inbox: Inbox,
     schema: String,
     (id, commit): (&str, bool),
-    told: oneshot::Sender<()>,
+    ready: oneshot::Sender<()>,
 ) {
     let tx = client.transaction().await.unwrap();
     assert!(inbox.first_time(&tx, "consumer", id).await.unwrap());
-    told.send(()).unwrap();
+    ready.send(()).unwrap();
     until_postgres_waits(&watch, &schema).await;
     if commit { tx.commit().await.unwrap() } else { tx.rollback().await.unwrap() }
 }
 
-async fn note_mysql(
+async fn claim_mysql(
     mut connection: mysql_async::Conn,
     mut watch: mysql_async::Conn,
     inbox: Inbox,
     database: String,
     (id, commit): (&str, bool),
-    told: oneshot::Sender<()>,
+    ready: oneshot::Sender<()>,
 ) {
     let mut tx = connection.start_transaction(TxOpts::default()).await.unwrap();
     assert!(inbox.first_time(&mut tx, "consumer", id).await.unwrap());
-    told.send(()).unwrap();
+    ready.send(()).unwrap();
     until_mysql_waits(&mut watch, &database).await;
     if commit { tx.commit().await.unwrap() } else { tx.rollback().await.unwrap() }
 }
