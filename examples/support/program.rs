@@ -18,7 +18,7 @@ impl Program {
         Self { child, lines }
     }
 
-    #[allow(dead_code, reason = "not all of them read")]
+    #[allow(dead_code, reason = "only some examples read stdin")]
     pub fn write_line(&mut self, line: &str) {
         writeln!(self.child.stdin.as_mut().unwrap(), "{line}").unwrap();
     }
@@ -26,7 +26,7 @@ impl Program {
     /// Waits for a line with this prefix, and returns the rest of that line.
     pub fn wait_for_line(&mut self, start: &str) -> String {
         let found = self.lines.find_map(|line| line.unwrap().strip_prefix(start).map(str::to_owned));
-        found.unwrap_or_else(|| panic!("it ended without saying {start:?}"))
+        found.unwrap_or_else(|| panic!("the program exited without printing {start:?}"))
     }
 
     /// Sends the signal, and asserts that the program exits successfully.

@@ -175,7 +175,7 @@ pub(crate) fn redrive_can_be_stopped_and_run_again(fixture: &Fixture) {
     fixture.enqueue(&"{\"event_type\":\"bad\"}\n".repeat(50));
     fixture.dead_letter_bad_messages();
     let running = fixture.start(&["redrive", "--all", "--rate", "1"]);
-    fixture.wait_for_status("redriven in part", |status| status["ready"].as_u64() > Some(0));
+    fixture.wait_for_status("partly redriven", |status| status["ready"].as_u64() > Some(0));
     running.signal("INT");
     let (code, stdout, stderr) = running.end();
     assert_eq!(code, Some(1), "{stderr}");
@@ -197,7 +197,7 @@ pub(crate) fn discard_deletes_dead_messages_only(fixture: &Fixture) {
     assert_eq!(fixture.ok(&["discard", "--event-type", "bad.u*"]), "discarded 1 message\n");
     assert_eq!(fixture.ok(&["discard", "--all-dead"]), "discarded 1 message\n");
     assert_eq!(fixture.status()["dead"], 0);
-    assert_eq!(fixture.drain().len(), 1, "what was ready is still there");
+    assert_eq!(fixture.drain().len(), 1, "the ready message is kept");
 }
 
 #[test]

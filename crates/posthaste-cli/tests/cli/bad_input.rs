@@ -295,7 +295,10 @@ fn a_password_is_never_printed() {
             command.env("POSTHASTE_DATABASE_URL", url);
             let result = run(command, b"");
             assert_redacted(&result);
-            assert!(!result.stderr.contains("warning"), "the environment is the right place: {result:?}");
+            assert!(
+                !result.stderr.contains("warning"),
+                "a password in the environment needs no warning: {result:?}"
+            );
 
             let result = run(bare_command(&[arguments, &["--database-url", url][..]].concat()), b"");
             assert_redacted(&result);

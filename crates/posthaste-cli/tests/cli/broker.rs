@@ -90,7 +90,7 @@ impl Producer<'_> {
             daemon.http.until_metric(&format!("posthaste_messages{{state=\"{state}\"}}"), 0.0);
         }
         let all = self.enqueued as f64;
-        daemon.http.until_metric_matches("all of it", "posthaste_settled_total", |value| value >= all);
+        daemon.http.until_metric_matches("of all messages", "posthaste_settled_total", |value| value >= all);
         daemon.http.until_ready();
     }
 }
@@ -162,11 +162,11 @@ async fn nothing_is_lost_when_the_broker_fails() {
     producer.enqueue(500);
     daemon.http.until_unready("destination default");
     let pauses = "posthaste_destination_pauses_total{destination=\"default\"}";
-    daemon.http.until_metric_matches("eight attempts in vain", pauses, |value| value >= 8.0);
+    daemon.http.until_metric_matches("of at least 8", pauses, |value| value >= 8.0);
     node.run().await;
     producer.until_done(&daemon);
     let duplicates = consumer.take(&node).await;
-    assert!(duplicates <= IN_FLIGHT, "{duplicates} repeats after a power cut");
+    assert!(duplicates <= IN_FLIGHT, "{duplicates} duplicates after a crash");
 
     // A graceful restart.
     producer.enqueue(500);
@@ -174,7 +174,7 @@ async fn nothing_is_lost_when_the_broker_fails() {
     node.run().await;
     producer.until_done(&daemon);
     let duplicates = consumer.take(&node).await;
-    assert!(duplicates <= IN_FLIGHT, "{duplicates} repeats after a restart");
+    assert!(duplicates <= IN_FLIGHT, "{duplicates} duplicates after a restart");
 
     // A memory alarm.
     node.ctl(&["set_vm_memory_high_watermark", "0"]).await;
@@ -183,7 +183,7 @@ async fn nothing_is_lost_when_the_broker_fails() {
     node.ctl(&["set_vm_memory_high_watermark", "0.4"]).await;
     producer.until_done(&daemon);
     let duplicates = consumer.take(&node).await;
-    assert!(duplicates <= IN_FLIGHT, "{duplicates} repeats after an alarm");
+    assert!(duplicates <= IN_FLIGHT, "{duplicates} duplicates after an alarm");
 
     // All connections are closed, repeatedly.
     for _ in 0..3 {
@@ -192,7 +192,7 @@ async fn nothing_is_lost_when_the_broker_fails() {
     }
     producer.until_done(&daemon);
     let duplicates = consumer.take(&node).await;
-    assert!(duplicates <= 3 * IN_FLIGHT, "{duplicates} repeats after three lost connections");
+    assert!(duplicates <= 3 * IN_FLIGHT, "{duplicates} duplicates after three lost connections");
 
     // The exchange is deleted and declared again.
     let channel = connect(&node).await;
@@ -202,7 +202,7 @@ async fn nothing_is_lost_when_the_broker_fails() {
     declare(&channel).await;
     producer.until_done(&daemon);
     let duplicates = consumer.take(&node).await;
-    assert!(duplicates <= IN_FLIGHT, "{duplicates} repeats after the exchange was missing");
+    assert!(duplicates <= IN_FLIGHT, "{duplicates} duplicates after the exchange was missing");
 
     // No failure was attributed to a message, and the lease was never lost.
     assert_eq!((consumer.seen.len(), consumer.attempts), (producer.enqueued, 1));
@@ -288,6 +288,6 @@ async fn replace_relays_during_broker_faults(fixture: &Fixture) {
     // Each fault may duplicate what every relay had in flight, and each kill what that relay had buffered.
     let (faults, max_relays, kills) = (4, 4, 4);
     let max_duplicates = IN_FLIGHT * faults * max_relays + WINDOW * kills;
-    assert!(duplicates <= max_duplicates, "{duplicates} repeats");
+    assert!(duplicates <= max_duplicates, "{duplicates} duplicates");
     cluster.relays.into_iter().for_each(Daemon::stop);
 }

@@ -158,7 +158,7 @@ fn every_command_takes_its_database_from_the_file() {
     };
     assert!(with_file(&["status"]).contains("ready"));
     assert_eq!(with_file(&["relay", "--drain", "-q"]).lines().count(), 1);
-    assert!(fixture.list(&[]).is_empty(), "the file's retention counts");
+    assert!(fixture.list(&[]).is_empty(), "the file's retention applies");
 }
 
 #[test]

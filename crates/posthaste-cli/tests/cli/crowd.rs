@@ -222,7 +222,7 @@ async fn connect(url: &str) -> Client {
         }
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
-    panic!("the server did not come back");
+    panic!("the server did not restart");
 }
 
 /// Relay processes that append to one file, so that its lines are in publish order.
@@ -358,7 +358,7 @@ fn check(workload: &Workload, file: &Path, with_kills: bool) {
     let (counts, found) = (workload.counts.lock().unwrap(), checker.check());
     eprintln!("{counts:?}; {} published, {} twice", lines.len(), found.duplicates.len());
     assert!(found.is_at_least_once(), "{found}");
-    assert!(with_kills || found.is_exactly_once(), "nobody was killed: {found}");
+    assert!(with_kills || found.is_exactly_once(), "duplicates without a kill: {found}");
     assert!(!with_kills || counts.broken > 0, "no restart was noticed: {counts:?}");
 }
 

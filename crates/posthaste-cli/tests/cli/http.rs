@@ -163,7 +163,7 @@ fn a_relay_that_loses_its_loop_is_unready_within_two_intervals() {
     );
     assert_eq!(response["reasons"], serde_json::json!(["the relay's event loop is not running"]));
     // These times come from the relay's own clock, so the machine's load does not affect them.
-    assert!(longest <= 2.0, "it was ready {longest} s after the last turn");
+    assert!(longest <= 2.0, "still ready {longest} s after the last iteration");
     assert!(loop_age(&response) >= 2.0, "{response}");
 }
 
@@ -189,7 +189,11 @@ fn idle_clients_do_not_block_a_health_probe() {
     let silent: Vec<_> = (0..192).map(|_| TcpStream::connect(&relay.http.0).unwrap()).collect();
     let start_time = Instant::now();
     assert_eq!(relay.get("/livez"), (200, "ok\n".to_owned()));
-    assert!(start_time.elapsed() < Duration::from_secs(5), "it waited for them: {:?}", start_time.elapsed());
+    assert!(
+        start_time.elapsed() < Duration::from_secs(5),
+        "the probe was blocked: {:?}",
+        start_time.elapsed()
+    );
     drop(silent);
 }
 
@@ -227,7 +231,7 @@ fn an_unavailable_database_is_awaited_and_makes_the_relay_unready() {
     let options = ["relay", "--http", "127.0.0.1:0", "--to", "null", "--lease", "2s", "--database-url", &url];
     let mut relay = HttpRelay::new(fixture.start(&options));
     relay.until_unready("waiting for the database");
-    assert_eq!(relay.get("/livez").0, 200, "a start anew would not help");
+    assert_eq!(relay.get("/livez").0, 200, "a restart would not help");
     relay.process.wait_for_log("the database cannot be reached; trying again");
     proxy.heal();
     relay.until_ready();

@@ -1,12 +1,12 @@
 //! Tests of the real binary. Each test has its own database.
-#![allow(clippy::unwrap_used, reason = "all of it is tests")]
+#![allow(clippy::unwrap_used, reason = "test code")]
 
 mod admin;
 mod bad_input;
 mod bench;
 mod broker;
 #[path = "../../../posthaste-postgres/tests/postgres/support/cluster.rs"]
-#[allow(dead_code, unreachable_pub, reason = "it is shared, and used in part")]
+#[allow(dead_code, unreachable_pub, reason = "shared with other test binaries")]
 mod cluster;
 mod compatibility;
 mod completions;
@@ -31,7 +31,7 @@ mod months;
 mod mysql;
 mod mysql_server;
 #[path = "../../../posthaste-rabbitmq/tests/rabbitmq/support/node.rs"]
-#[allow(dead_code, unreachable_pub, reason = "it is shared, and used in part")]
+#[allow(dead_code, unreachable_pub, reason = "shared with other test binaries")]
 mod node;
 mod operations;
 mod ops;

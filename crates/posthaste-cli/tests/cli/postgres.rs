@@ -78,10 +78,10 @@ fn the_wake_trigger_can_be_added_to_an_existing_outbox() {
     assert_eq!((check.code, check.stdout.as_str()), (1, "pending 1: wake trigger\n"));
     assert_eq!(fixture.ok(&["migrate", "--wake-trigger"]), "applied 1: wake trigger\n");
     assert_eq!(fixture.ok(&["migrate", "--wake-trigger"]), "up to date\n");
-    assert_eq!(fixture.ok(&["migrate"]), "up to date\n", "and without the option it stays");
+    assert_eq!(fixture.ok(&["migrate"]), "up to date\n", "the trigger is kept without the option");
     let mut relay = fixture.start(&["relay", "--idle-poll", "1h"]);
     let awaiting = || fixture.schema().sql("SELECT idle FROM {}.outbox_wake") == "t";
-    assert!((0..2_000).any(|_| awaiting()), "the relay never said that it wants to be called");
+    assert!((0..2_000).any(|_| awaiting()), "the relay never requested a wake-up");
     fixture.schema().sql("INSERT INTO {}.outbox (event_type) VALUES ('plain')");
     assert!(relay.line().contains("plain"));
     relay.signal("TERM");
@@ -218,7 +218,7 @@ fn a_waiting_relay_is_woken_by_enqueue_without_polling() {
     let first = fixture.enqueue_one(&["--event-type", "first"]);
     assert!(relay.line().contains(&first));
     let awaiting = || fixture.schema().sql("SELECT idle FROM {}.outbox_wake") == "t";
-    assert!((0..2_000).any(|_| awaiting()), "the relay never said that it wants to be called");
+    assert!((0..2_000).any(|_| awaiting()), "the relay never requested a wake-up");
     let second = fixture.enqueue_one(&["--event-type", "second"]);
     assert!(relay.line().contains(&second));
     relay.signal("TERM");
@@ -282,7 +282,7 @@ fn a_wrong_role_host_or_database_is_reported() {
         for arguments in COMMANDS.iter().chain([&["migrate"][..], &["migrate", "--check"]].iter()) {
             let result = run_at(&url, arguments);
             result.failed_with(code, &[part]);
-            assert!(!result.stderr.contains("db error"), "said twice: {result:?}");
+            assert!(!result.stderr.contains("db error"), "the cause is repeated: {result:?}");
             assert!(!result.stderr.contains("s3cret") && !result.stderr.contains("warning"), "{result:?}");
         }
         let result = run(bare_command(&["status", "--database-url", &url]), b"");

@@ -47,7 +47,11 @@ async fn messages_are_published_to_the_broker() {
     });
     let (fixture, result) = run.await.unwrap();
     assert!(result.stderr.contains("published 500 messages in "), "{}", result.stderr);
-    assert!(result.stderr.contains("set POSTHASTE_TO"), "the password can be seen: {}", result.stderr);
+    assert!(
+        result.stderr.contains("set POSTHASTE_TO"),
+        "no warning about the visible password: {}",
+        result.stderr
+    );
     assert!(!result.stderr.contains("guest:guest"), "{}", result.stderr);
     assert_eq!(result.succeeded(), "");
     assert_eq!(fixture.status()["ready"], 0);

@@ -61,9 +61,9 @@ fn a_running_relay_publishes_new_messages_and_drains_on_sigterm_and_ctrl_c() {
         assert!(stderr.contains("stopping") && stderr.contains("published "), "{stderr}");
         text.push_str(&rest);
         let mut published = json_lines(&text);
-        assert_eq!(fixture.status()["relays"], Value::Array(vec![]), "the lanes were given back");
+        assert_eq!(fixture.status()["relays"], Value::Array(vec![]), "the lanes were released");
         published.extend(fixture.drain());
-        assert_eq!(check_numbered(&published, 2_000), 0, "no repeats without a kill");
+        assert_eq!(check_numbered(&published, 2_000), 0, "no duplicates without a kill");
     }
 }
 
@@ -141,7 +141,7 @@ fn a_standby_relay_takes_over() {
     let (code, rest, stderr) = first.end();
     assert_eq!((code, rest.as_str()), (Some(0), ""), "{stderr}");
     let id = fixture.enqueue_one(&["--event-type", "after"]);
-    assert!(second.line().contains(&id), "the second relay goes on, and repeats nothing");
+    assert!(second.line().contains(&id), "the second relay continues without duplicates");
     second.signal("TERM");
     assert_eq!(second.end().0, Some(0));
     assert_eq!(check_numbered(&json_lines(&text), 1_000), 0);

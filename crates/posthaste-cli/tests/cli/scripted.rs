@@ -227,7 +227,7 @@ fn a_message_that_is_never_confirmed_blocks_no_other() {
         HttpRelay::start(&fixture, &["--to", &*url, "--publish-timeout", "500ms", "--max-attempts", "2"]);
     relay.until_unready("destination default");
     fixture.enqueue(&good(60..90));
-    until_some("a confirmation of every good one", || {
+    until_some("confirms of all good messages", || {
         (broker.confirmed.lock().unwrap().len() == 90).then_some(())
     });
     until_matches(

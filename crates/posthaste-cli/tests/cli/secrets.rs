@@ -7,7 +7,7 @@ const SECRETS: [&str; 3] = ["Zahl4711", "WmFobDQ3MTE", "Kopf4711"];
 
 fn assert_no_secrets(result: &RunResult) {
     for secret in SECRETS {
-        assert!(!result.stderr.contains(secret), "{secret} was told: {}", result.stderr);
+        assert!(!result.stderr.contains(secret), "{secret} was logged: {}", result.stderr);
     }
 }
 
@@ -33,7 +33,7 @@ pub(crate) fn no_content_of_a_message_is_logged_at_any_level(fixture: &Fixture) 
     let invalid_line = r#"{"event_type":"e","payload":"Zahl4711","headers":{"name":["Kopf4711"]}}"#;
     assert_eq!(run_traced(&["enqueue", "--ndjson", "-"], invalid_line).code, 2);
     let result = run_traced(&["relay", "--drain"], "");
-    assert!(result.stderr.contains("TRACE"), "all that there is was logged: {}", result.stderr);
+    assert!(result.stderr.contains("TRACE"), "tracing is enabled: {}", result.stderr);
     assert!(result.stdout.contains("Zahl4711") && result.stdout.contains("Kopf4711"), "{result:?}");
     assert_eq!(run_traced(&["list"], "").code, 0);
     assert_eq!(run_traced(&["status"], "").code, 0);

@@ -49,7 +49,7 @@ impl Schema {
     }
 
     /// Like `sql`, without replacing `{}`.
-    #[expect(clippy::unused_self, reason = "so that no test runs SQL without a schema of its own")]
+    #[expect(clippy::unused_self, reason = "requires the test to have its own schema")]
     pub(crate) fn raw_sql(&self, sql: &str) -> String {
         execute(sql).unwrap()
     }

@@ -121,7 +121,7 @@ pub(crate) fn the_only_destination_can_be_paused(fixture: &Fixture) {
     assert!(fixture.drain().is_empty());
     assert_eq!(fixture.ok(&["pause", "default"]), "paused default\n");
     fixture.enqueue_one(&["--event-type", "order.a"]);
-    assert!(fixture.drain().is_empty(), "draining ends: there is nothing that may be published");
+    assert!(fixture.drain().is_empty(), "a drain of a paused destination exits");
     assert_eq!(fixture.ok(&["resume", "default"]), "resumed default\n");
     assert_eq!(fixture.drain().len(), 1);
 }

@@ -355,7 +355,7 @@ impl Running {
 }
 
 /// Kills a process after three minutes, so that a test fails instead of hanging.
-pub(crate) struct Watchdog(#[expect(dead_code, reason = "its drop is the signal")] mpsc::Sender<()>);
+pub(crate) struct Watchdog(#[expect(dead_code, reason = "dropping it stops the watchdog")] mpsc::Sender<()>);
 
 impl Watchdog {
     pub(crate) fn new(child: &Child) -> Self {

@@ -107,7 +107,7 @@ impl Cell {
         scenario.commit_open_transaction();
         // The drain waits for the frozen relay's lanes.
         scenario.drain();
-        scenario.assert_all_published(&format!("{self:?}: what the frozen relay had in hand"));
+        scenario.assert_all_published(&format!("{self:?}: the frozen relay's buffered records"));
         victim.signal("CONT");
         self.check_recovery(scenario, victim);
     }
@@ -133,7 +133,7 @@ impl Cell {
     fn check_recovery(self, scenario: &mut Scenario<'_>, victim: Process) {
         if !self.is_at_shutdown() {
             scenario.produce("then", 2);
-            let what = format!("{self:?}: the relay that it happened to publishes");
+            let what = format!("{self:?}: the failed relay publishes again");
             scenario.relays.until(&what, || scenario.is_all_published());
             victim.signal("TERM");
         }

@@ -82,8 +82,18 @@ fn matrix(database: Database) {
         let took = format!("{:.1} s", took.as_secs_f64());
         [&describe(*cell)[..], &counts_of(found.as_ref()), &[took]].concat()
     };
-    let head =
-        ["place", "time", "what", "published", "repeats", "allowed", "lost", "leaked", "disorder", "took"];
+    let head = [
+        "failpoint",
+        "hit",
+        "failure",
+        "published",
+        "duplicates",
+        "allowed",
+        "lost",
+        "leaked",
+        "out of order",
+        "took",
+    ];
     let rows: Vec<_> = found.iter().map(row).collect();
     report::table("crash", &format!("Crash matrix, {}", database.name()), &head, &rows);
     let bad = found.iter().filter(|(_, _, found, _)| found.as_ref().is_none_or(|found| !found.is_allowed()));
@@ -94,7 +104,7 @@ fn matrix(database: Database) {
             found.as_ref().map_or("FAILED".to_owned(), |found| found.violations.to_string())
         );
     }
-    assert_eq!(bad.count(), 0, "some cells of the crash matrix are not as promised");
+    assert_eq!(bad.count(), 0, "some cells of the crash matrix violate a guarantee");
 }
 
 fn describe(cell: Cell) -> [String; 3] {

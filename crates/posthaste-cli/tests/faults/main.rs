@@ -2,23 +2,23 @@
 //! duplicates and order violations, and compares them with the guarantees.
 //!
 //! `./test` runs a subset, and `./test --faults` runs everything (docs/reliability.md).
-#![allow(clippy::unwrap_used, reason = "all of it is tests")]
+#![allow(clippy::unwrap_used, reason = "test code")]
 
 mod broker;
 mod cell;
 mod crash_matrix;
 #[path = "../cli/mysql_server.rs"]
-#[allow(dead_code, reason = "it is shared, and used in part")]
+#[allow(dead_code, reason = "shared with other test binaries")]
 mod mysql_server;
 mod outage;
 mod producer;
 mod relays;
 mod report;
 #[path = "../cli/server.rs"]
-#[allow(dead_code, reason = "it is shared, and used in part")]
+#[allow(dead_code, reason = "shared with other test binaries")]
 mod server;
 mod soak;
 mod stores;
 #[path = "../cli/support.rs"]
-#[allow(dead_code, reason = "it is shared, and used in part")]
+#[allow(dead_code, reason = "shared with other test binaries")]
 mod support;

@@ -111,7 +111,7 @@ impl Scenario<'_> {
             let max = 5 + 1;
             until("no session is left over", || stores::sessions(self.relays.fixture(), database) <= max);
         }
-        assert!(cpu < BUFFERED_CPU + took.mul_f64(MAX_CPU_SHARE), "{name}: {cpu:?} of {took:?} computing");
+        assert!(cpu < BUFFERED_CPU + took.mul_f64(MAX_CPU_SHARE), "{name}: {cpu:?} of CPU time in {took:?}");
         vec![
             name.to_owned(),
             format!("{:.1} %", share * 100.0),
@@ -161,7 +161,7 @@ fn outages(upstream: Upstream) {
     let in_doubt = if upstream == Upstream::Broker { FAULTS.len() } else { 0 };
     assert!(
         duplicates <= (in_doubt + relays.lease_losses()) * WINDOW,
-        "{duplicates} repeats, {} lapses",
+        "{duplicates} duplicates, {} lease losses",
         relays.lease_losses()
     );
     let title = match upstream {

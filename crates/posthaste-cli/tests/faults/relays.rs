@@ -57,7 +57,7 @@ impl<'a> Relays<'a> {
                 return process;
             }
         }
-        panic!("no relay starts: {}", self.log());
+        panic!("the relay failed to start: {}", self.log());
     }
 
     /// Like `until`, with the relays' log in the failure message.
@@ -125,7 +125,7 @@ impl Process {
     /// Waits until the process is stopped. Panics if it exits instead.
     pub(crate) fn until_frozen(&mut self) {
         until("the relay is frozen", || {
-            assert!(!self.has_ended(), "it ended before it came to the place");
+            assert!(!self.has_ended(), "the relay exited before the failpoint");
             self.stat().state == 'T'
         });
     }

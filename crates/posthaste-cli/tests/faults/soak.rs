@@ -348,15 +348,13 @@ fn soak(database: Database) {
     // Records that a frozen relay had buffered wait for its lease to expire.
     let drained = relays.start(|| relays.command(&[&RELAY[..], &["--drain"]].concat())).end();
     assert_eq!(drained, Some(0), "{}", relays.log());
-    until("the relay that lasts has no more connections than it may", || {
-        stable_relay.connections() <= CONNECTIONS
-    });
+    until("the stable relay is within its connection limit", || stable_relay.connections() <= CONNECTIONS);
     let last = Sample::take(&shared, &stable_relay);
     stable_relay.signal("TERM");
     assert_eq!(stable_relay.end(), Some(0), "{}", relays.log());
     let status = fixture.status();
     assert_eq!((&status["ready"], &status["dead"]), (&0.into(), &0.into()), "{status}");
-    assert_eq!(Producer::new(&fixture).number("SELECT count(*) FROM {}outbox"), 0, "all of it is deleted");
+    assert_eq!(Producer::new(&fixture).number("SELECT count(*) FROM {}outbox"), 0, "all rows are deleted");
     drop(producer);
     until("no session is left", || stores::sessions(&fixture, database) == 0);
     check(&chaos, &samples, last);
@@ -397,17 +395,17 @@ fn check(chaos: &Chaos<'_>, samples: &[Sample], last: Sample) {
         "time",
         "committed / rolled back",
         "conflicts / cut off",
-        "relays / blows / cuts",
+        "relays / failures / terminated sessions",
         "published",
-        "repeats / allowed",
-        "lost / leaked / disorder",
+        "duplicates / allowed",
+        "lost / leaked / out of order",
         "memory",
-        "most sessions / the lasting relay's",
-        "tables of what was written",
+        "peak sessions / stable relay's",
+        "table size / payloads written",
     ];
     report::table("soak", &format!("Soak, {}", shared.database.name()), &head, &[row.to_vec()]);
     assert!(found.is_at_least_once(), "{found}");
-    assert!(duplicates <= allowed, "{duplicates} repeats, {allowed} allowed");
+    assert!(duplicates <= allowed, "{duplicates} duplicates, {allowed} allowed");
     assert!(last.memory <= early.memory + 8, "{early:?}, {last:?}");
     // Published rows are deleted, and their space is reused.
     assert!(last.table <= written / 2 + 16, "{last:?} of {written} MiB");

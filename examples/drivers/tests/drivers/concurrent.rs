@@ -32,7 +32,7 @@ impl Database {
     /// Waits until the concurrent transaction has ended.
     pub async fn join_concurrent(&self) {
         let running = self.concurrent.lock().unwrap().take();
-        running.expect("there is one").await.unwrap();
+        running.expect("a concurrent transaction was started").await.unwrap();
     }
 
     async fn deadlock(&self, message: Message) {
@@ -47,7 +47,7 @@ impl Database {
                 let connection = self.mysql_connection().await;
                 tokio::spawn(deadlock_mysql(connection, outbox, orders, message, ready))
             }
-            Kind::Sqlite => unreachable!("it has one writer"),
+            Kind::Sqlite => unreachable!("SQLite has one writer"),
         };
         *self.concurrent.lock().unwrap() = Some(running);
         enqueued.await.unwrap();
@@ -69,7 +69,7 @@ impl Database {
                 let (connection, watch) = (self.mysql_connection().await, self.mysql_connection().await);
                 tokio::spawn(claim_mysql(connection, watch, inbox, name, (id, commit), ready))
             }
-            Kind::Sqlite => unreachable!("it has one writer"),
+            Kind::Sqlite => unreachable!("SQLite has one writer"),
         };
         *self.concurrent.lock().unwrap() = Some(running);
         claimed.await.unwrap();
@@ -93,7 +93,7 @@ async fn until_mysql_waits(watch: &mut mysql_async::Conn, database: &str) {
     loop {
         // The status quotes statements as their clients sent them, so it may not be valid UTF-8.
         let status = watch.query_first("SHOW ENGINE INNODB STATUS").await.unwrap();
-        let (_, _, status): (Vec<u8>, Vec<u8>, Vec<u8>) = status.expect("it has one row");
+        let (_, _, status): (Vec<u8>, Vec<u8>, Vec<u8>) = status.expect("the status has one row");
         let status = String::from_utf8_lossy(&status);
         let waits =
             |transaction: &str| transaction.contains("\nLOCK WAIT ") && transaction.contains(&of_database);

@@ -340,7 +340,7 @@ async fn check_batch_order(driver: impl Driver, kind: Kind, count: usize) {
     let results =
         driver.run(&database, &[Op::EnqueueAll(messages), Op::EnqueueAll(vec![])], End::Commit).await;
     assert_eq!(results, [Ok(count), Ok(0)]);
-    assert!(database.enqueued().await == expected, "some are missing, or not in their order");
+    assert!(database.enqueued().await == expected, "messages are missing or out of order");
 }
 
 pub async fn an_inbox_accepts_a_message_once(driver: impl Driver, kind: Kind) {
@@ -361,7 +361,11 @@ pub async fn an_inbox_accepts_one_of_two_concurrent_copies(driver: impl Driver, 
     for (id, commit) in [("1", true), ("2", false)] {
         let ops = [Op::Concurrent(Concurrent::Claim(id, commit)), Op::FirstTime(id)];
         let results = driver.run(&database, &ops, End::Commit).await;
-        assert_eq!(results, [Ok(0), Ok(usize::from(!commit))], "the other one commits: {commit}");
+        assert_eq!(
+            results,
+            [Ok(0), Ok(usize::from(!commit))],
+            "the concurrent transaction commits: {commit}"
+        );
         database.join_concurrent().await;
     }
 }
@@ -453,9 +457,9 @@ async fn can_be_cancelled(driver: impl Driver, kind: Kind, op: Op, expected: OpR
             break;
         }
         polls += 1;
-        assert!(polls < 1_000, "it never ends");
+        assert!(polls < 1_000, "the operation never completes");
     }
-    assert!(polls > 0, "it awaits something");
+    assert!(polls > 0, "the operation never yielded");
     assert_eq!(events(&database.committed().await), (vec![], 0));
     assert_eq!(driver.run(&database, &[op], End::Commit).await, [expected]);
 }
