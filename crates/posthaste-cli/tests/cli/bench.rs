@@ -69,7 +69,7 @@ fn degraded_drains_report_the_delivered_messages() {
     }
 }
 
-/// A run succeeds only if every measured message is delivered, and the table holds the backlog unless it was uncommitted.
+/// A run succeeds only if every measured message is delivered, and the table holds the backlog if it committed.
 fn check_latency_with_backlog(fixture: &Fixture, cases: &[&str]) {
     for case in cases {
         let report = bench(fixture, &["mixed", "--rate", "2000", "--degraded", case, "--backlog", "1500"]);

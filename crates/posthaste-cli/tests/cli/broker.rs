@@ -218,19 +218,19 @@ async fn nothing_is_lost_when_the_broker_fails() {
 /// The relays of one table, oldest first.
 struct Relays<'a> {
     fixture: &'a Fixture,
-    relays: VecDeque<Daemon>,
+    running: VecDeque<Daemon>,
     started: usize,
 }
 
 impl Relays<'_> {
     fn add(&mut self, node: &Node) {
         self.started += 1;
-        self.relays.push_back(Daemon::start(self.fixture, node, &format!("relay {}", self.started)));
+        self.running.push_back(Daemon::start(self.fixture, node, &format!("relay {}", self.started)));
     }
 
     /// Kills the oldest relay with SIGKILL, enqueues messages, and starts another relay.
     fn replace_oldest(&mut self, node: &Node, producer: &mut Producer<'_>) {
-        drop(self.relays.pop_front());
+        drop(self.running.pop_front());
         producer.enqueue(300);
         self.add(node);
     }
@@ -240,7 +240,7 @@ impl Relays<'_> {
         until_some(reason, || {
             let has_reason =
                 |relay: &Daemon| relay.http.readiness().1["reasons"].to_string().contains(reason);
-            self.relays.iter().any(has_reason).then_some(())
+            self.running.iter().any(has_reason).then_some(())
         });
     }
 }
@@ -255,30 +255,30 @@ async fn replace_relays_during_broker_faults(fixture: &Fixture) {
     let mut node = Node::start("").await;
     declare(&connect(&node).await).await;
     let (mut producer, mut consumer) = (Producer { fixture, enqueued: 0 }, Consumer::default());
-    let mut cluster = Relays { fixture, relays: VecDeque::new(), started: 0 };
-    (0..3).for_each(|_| cluster.add(&node));
+    let mut relays = Relays { fixture, running: VecDeque::new(), started: 0 };
+    (0..3).for_each(|_| relays.add(&node));
     producer.enqueue(300);
 
     node.stop().await;
-    cluster.replace_oldest(&node, &mut producer);
+    relays.replace_oldest(&node, &mut producer);
     node.run().await;
 
     node.ctl(&["set_vm_memory_high_watermark", "0"]).await;
     producer.enqueue(300);
-    cluster.until_unready("blocked by the broker");
-    cluster.replace_oldest(&node, &mut producer);
+    relays.until_unready("blocked by the broker");
+    relays.replace_oldest(&node, &mut producer);
     node.ctl(&["set_vm_memory_high_watermark", "0.4"]).await;
 
     producer.enqueue(300);
     node.ctl(&["close_all_connections", "by the test"]).await;
-    cluster.replace_oldest(&node, &mut producer);
-    cluster.add(&node);
+    relays.replace_oldest(&node, &mut producer);
+    relays.add(&node);
 
     let channel = connect(&node).await;
     channel.exchange_delete(EXCHANGE.into(), ExchangeDeleteOptions::default()).await.unwrap();
     producer.enqueue(300);
-    cluster.until_unready("exchange missing");
-    cluster.replace_oldest(&node, &mut producer);
+    relays.until_unready("exchange missing");
+    relays.replace_oldest(&node, &mut producer);
     declare(&channel).await;
 
     fixture.wait_for_status("done", |status| status["ready"] == 0 && status["waiting"] == 0);
@@ -289,5 +289,5 @@ async fn replace_relays_during_broker_faults(fixture: &Fixture) {
     let (faults, max_relays, kills) = (4, 4, 4);
     let max_duplicates = IN_FLIGHT * faults * max_relays + WINDOW * kills;
     assert!(duplicates <= max_duplicates, "{duplicates} duplicates");
-    cluster.relays.into_iter().for_each(Daemon::stop);
+    relays.running.into_iter().for_each(Daemon::stop);
 }

@@ -5,7 +5,7 @@ use crate::support::{Fixture, json_lines};
 const INVISIBLE: &str = "\u{202e}\u{2066}\u{61c}\u{200b}\u{feff}\u{2028}\u{2029}\u{9b}\u{7f}\u{e0041}";
 
 #[test]
-fn every_command_escapes_them_and_json_keeps_its_values() {
+fn every_command_escapes_invisible_characters_and_json_keeps_its_values() {
     let fixture = Fixture::new();
     let text = format!("a{INVISIBLE}z");
     let (key, header) = (format!("t/{text}"), format!("{text}={text}"));

@@ -78,7 +78,7 @@ impl Scenario<'_> {
     }
 
     fn published(&self) -> Vec<posthaste::MessageId> {
-        self.broker.map_or_else(|| self.relays.published(), Broker::arrived)
+        self.broker.map_or_else(|| self.relays.published(), Broker::received)
     }
 
     fn until_published(&self, what: &str) {

@@ -58,7 +58,7 @@ const RECORDS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/cli/compatibil
 /// This release has no schema additions, enqueue routines or cancelled messages.
 const FIRST_RELEASE: &str = "986bd30";
 
-/// The commits of all releases, or the one in `POSTHASTE_TEST_RELEASE`. Prints each, so that a failure names its release.
+/// The commits of all releases, or the one in `POSTHASTE_TEST_RELEASE`. Prints each, to identify it in failures.
 fn releases() -> impl Iterator<Item = String> {
     let name = |entry: std::io::Result<std::fs::DirEntry>| entry.unwrap().file_name().into_string().unwrap();
     let releases = match std::env::var("POSTHASTE_TEST_RELEASE") {

@@ -13,7 +13,7 @@ fn restore(fixture: &Fixture, database: &str, release: &str) {
     match database {
         "sqlite" => rusqlite::Connection::open(fixture.database()).unwrap().execute_batch(&sql).unwrap(),
         "postgres" => {
-            drop(fixture.schema().raw_sql(&sql.replace("posthaste_fixture", &fixture.schema().name)))
+            drop(fixture.schema().raw_sql(&sql.replace("posthaste_fixture", &fixture.schema().name)));
         }
         _ => drop(fixture.mysql().sql(&format!("USE {{}}; {}", sql.replace("posthaste_fixture", "{}")))),
     }

@@ -38,7 +38,7 @@ fn the_script_for_postgres_can_be_repeated() {
         let fixture = Fixture::bare_on_postgres().unwrap();
         let apply = |script: &str| drop(fixture.schema().raw_sql(script));
         check_repeatable(&fixture, options, apply, || {
-            drop(fixture.schema().sql("SELECT {}.outbox_enqueue('e')"))
+            drop(fixture.schema().sql("SELECT {}.outbox_enqueue('e')"));
         });
         doctor(&fixture, "").expect("enqueue_function", "ok");
     }
