@@ -8,7 +8,7 @@
 )]
 
 pub mod cluster;
-pub mod cutter;
+pub mod cutting_proxy;
 pub mod pooler;
 pub mod producers;
 

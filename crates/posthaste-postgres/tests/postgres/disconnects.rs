@@ -9,7 +9,7 @@ use posthaste::{
 };
 use posthaste_postgres::{Partition, PartitionPlan, PostgresOptions, PostgresStore};
 
-use crate::support::cutter::Cutter;
+use crate::support::cutting_proxy::Cutter;
 use crate::support::producers::connect;
 use crate::support::{self, Schema, all_lanes, until};
 
@@ -435,7 +435,7 @@ async fn listening_that_is_cut_begins_again() {
     let Some(schema) = Schema::new().await else { return };
     PostgresStore::new(schema.options()).unwrap().migrate().await.unwrap();
     // As many messages as connecting, LISTEN and the trial take, and some. A dozen at a time: each has three connections.
-    let most = if support::cutter::counts_every_message() { 36 } else { 12 };
+    let most = if support::cutting_proxy::counts_every_message() { 36 } else { 12 };
     for first in (0..most).step_by(12) {
         let several = (first..first + 12).map(|messages| listens_again(&schema, messages));
         futures_util::future::join_all(several).await;
