@@ -61,11 +61,11 @@ pub fn damaged(valid: &[&str], test: impl Fn(&[u8])) {
     let count =
         std::env::var("POSTHASTE_TEST_DAMAGED").ok().and_then(|count| count.parse().ok()).unwrap_or(3_000);
     let mut random = fastrand::Rng::with_seed(0x00da_3a9e);
-    for whole in valid {
-        try_on(&test, whole.as_bytes());
+    for seed in valid {
+        run_case(&test, seed.as_bytes());
     }
     for _ in 0..count {
-        try_on(&test, &one(valid, &mut random));
+        run_case(&test, &mutate(valid, &mut random));
     }
 }
 
@@ -77,17 +77,17 @@ pub fn damaged_text(valid: &[&str], test: impl Fn(&str)) {
     damaged(valid, |bytes| test(&String::from_utf8_lossy(bytes)));
 }
 
-fn try_on(test: &impl Fn(&[u8]), input: &[u8]) {
+fn run_case(test: &impl Fn(&[u8]), input: &[u8]) {
     if let Err(panic) = catch_unwind(AssertUnwindSafe(|| test(input))) {
         eprintln!("the input was \"{}\"", input.escape_ascii());
         resume_unwind(panic);
     }
 }
 
-fn one(valid: &[&str], random: &mut fastrand::Rng) -> Vec<u8> {
-    let whole =
+fn mutate(valid: &[&str], random: &mut fastrand::Rng) -> Vec<u8> {
+    let seed =
         |random: &mut fastrand::Rng| random.choice(valid).copied().unwrap_or_default().as_bytes().to_vec();
-    let mut text = whole(random);
+    let mut text = seed(random);
     for _ in 0..random.usize(1..5) {
         let (at, other) = (random.usize(0..=text.len()), random.usize(0..=text.len()));
         let (from, to) = (at.min(other), at.max(other));
@@ -95,11 +95,11 @@ fn one(valid: &[&str], random: &mut fastrand::Rng) -> Vec<u8> {
             0 => text.truncate(at),
             1 => drop(text.drain(from..to.min(from + 8))),
             2 => {
-                let twice = text[from..to].to_vec();
-                text.splice(to..to, twice);
+                let repeated = text[from..to].to_vec();
+                text.splice(to..to, repeated);
             }
             3 => {
-                let end = whole(random);
+                let end = seed(random);
                 text.truncate(at);
                 text.extend(end.into_iter().skip(other));
             }
@@ -118,7 +118,7 @@ mod tests {
     use std::collections::HashSet;
 
     #[test]
-    fn inputs_are_many_and_a_panic_comes_through() {
+    fn inputs_vary_and_panics_propagate() {
         let seen = RefCell::new(HashSet::new());
         super::damaged(&["a valid text", "another"], |input| {
             seen.borrow_mut().insert(input.to_vec());

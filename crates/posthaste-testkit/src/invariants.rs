@@ -80,38 +80,38 @@ impl InvariantChecker {
 
     /// Returns the violations found so far.
     pub fn check(&self) -> Violations {
-        let mut times: BTreeMap<MessageId, usize> = BTreeMap::new();
-        let mut firsts = Vec::new();
+        let mut counts: BTreeMap<MessageId, usize> = BTreeMap::new();
+        let mut first_publishes = Vec::new();
         for id in &self.published {
-            let count = times.entry(*id).or_default();
+            let count = counts.entry(*id).or_default();
             *count += 1;
             if *count == 1 {
-                firsts.push(*id);
+                first_publishes.push(*id);
             }
         }
         let needed = self.committed.keys().filter(|id| !self.given_up.contains(id));
-        let strangers = || firsts.iter().filter(|id| !self.committed.contains_key(id)).copied();
+        let uncommitted = || first_publishes.iter().filter(|id| !self.committed.contains_key(id)).copied();
         Violations {
-            lost: needed.filter(|id| !times.contains_key(id)).copied().collect(),
-            leaked: strangers().filter(|id| self.rolled_back.contains(id)).collect(),
-            unknown: strangers().filter(|id| !self.rolled_back.contains(id)).collect(),
-            disorders: self.disorders(&firsts),
-            duplicates: times.into_iter().filter(|(_, count)| *count > 1).collect(),
+            lost: needed.filter(|id| !counts.contains_key(id)).copied().collect(),
+            leaked: uncommitted().filter(|id| self.rolled_back.contains(id)).collect(),
+            unknown: uncommitted().filter(|id| !self.rolled_back.contains(id)).collect(),
+            disorders: self.disorders(&first_publishes),
+            duplicates: counts.into_iter().filter(|(_, count)| *count > 1).collect(),
         }
     }
 
     /// Looks at the first time that each was published.
-    fn disorders(&self, firsts: &[MessageId]) -> Vec<Disorder> {
+    fn disorders(&self, first_publishes: &[MessageId]) -> Vec<Disorder> {
         let mut latest: BTreeMap<&Key, (usize, MessageId)> = BTreeMap::new();
         let mut disorders = Vec::new();
-        for id in firsts.iter().filter(|id| !self.given_up.contains(id)) {
-            let Some((place, Some(key))) = self.committed.get(id) else { continue };
+        for id in first_publishes.iter().filter(|id| !self.given_up.contains(id)) {
+            let Some((index, Some(key))) = self.committed.get(id) else { continue };
             match latest.get(key) {
-                Some((later_place, later)) if later_place > place => {
+                Some((later_index, later)) if later_index > index => {
                     disorders.push(Disorder { key: key.clone(), earlier: *id, later: *later });
                 }
                 _ => {
-                    latest.insert(key, (*place, *id));
+                    latest.insert(key, (*index, *id));
                 }
             }
         }
@@ -159,7 +159,7 @@ mod tests {
     }
 
     #[test]
-    fn order_and_repeats_are_fine_at_least_once() {
+    fn ordered_duplicates_satisfy_at_least_once() {
         let messages = of_key("a", 3);
         for published in [&[0, 1, 2][..], &[0, 1, 0, 1, 2], &[0, 0, 1, 1, 0, 2]] {
             let found = checker(&messages, published).check();
@@ -169,7 +169,7 @@ mod tests {
     }
 
     #[test]
-    fn a_message_that_was_not_published_is_lost_unless_given_up() {
+    fn unpublished_message_is_lost_unless_dead_lettered() {
         let messages = of_key("a", 3);
         let mut checker = checker(&messages, &[0, 2]);
         assert_eq!(checker.check().lost, [messages[1].id()]);
@@ -178,7 +178,7 @@ mod tests {
     }
 
     #[test]
-    fn a_later_message_that_overtakes_is_found_once() {
+    fn overtaking_is_reported_once() {
         let messages = of_key("a", 4);
         let found = checker(&messages, &[0, 2, 1, 2, 1, 3]).check();
         let (earlier, later) = (messages[1].id(), messages[2].id());
@@ -194,7 +194,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_rolled_back_or_never_enqueued_must_not_be_published() {
+    fn rolled_back_and_unknown_publishes_are_reported() {
         let messages = of_key("a", 3);
         let mut checker = checker(&messages[..1], &[0]);
         checker.rolled_back(&messages[1]);

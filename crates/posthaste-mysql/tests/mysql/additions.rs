@@ -8,7 +8,7 @@ use crate::support::{Fixture, SERVERS, Server, enqueue, velmie};
 
 const INDEX: &str = Addition::IDEMPOTENCY_KEY_INDEX;
 
-async fn build_behind_a_transaction(server: Server) {
+async fn build_during_a_transaction(server: Server) {
     let fixture = Fixture::migrated(server, |options| options.partition(Partition::Month)).await;
     let (store, outbox) = (&fixture.store, fixture.store.outbox());
     let mut producer = fixture.database.client().await;
@@ -31,8 +31,8 @@ async fn build_behind_a_transaction(server: Server) {
 }
 
 #[tokio::test]
-async fn a_build_yields_to_producers_behind_a_long_transaction() {
-    tokio::join!(build_behind_a_transaction(Server::MySql), build_behind_a_transaction(Server::MariaDb));
+async fn build_yields_to_producers_during_a_long_transaction() {
+    tokio::join!(build_during_a_transaction(Server::MySql), build_during_a_transaction(Server::MariaDb));
 }
 
 #[tokio::test]

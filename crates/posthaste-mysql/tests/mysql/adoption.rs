@@ -57,7 +57,7 @@ async fn settle_all(store: &MySqlStore, outcome: Outcome) -> usize {
 }
 
 #[tokio::test]
-async fn every_variant_is_completed_and_serves_both_kinds_of_producers() {
+async fn every_variant_is_adopted_and_serves_both_kinds_of_producers() {
     for server in SERVERS {
         for (payload, is_scheduled, is_partitioned) in [
             ("JSON", false, false),
@@ -84,8 +84,8 @@ async fn every_variant_is_completed_and_serves_both_kinds_of_producers() {
             assert!(store.changes_to_adopt().await.unwrap().is_empty(), "{variant}");
             assert!(store.migrate().await.unwrap().is_empty(), "{variant}");
 
-            let ours = Message::new("ours").aggregate("order", 7).json(&1).unwrap().idempotency_key("k");
-            enqueue(&database, &store.outbox(), &[ours, Message::new("tombstone").aggregate("order", 7)])
+            let message = Message::new("ours").aggregate("order", 7).json(&1).unwrap().idempotency_key("k");
+            enqueue(&database, &store.outbox(), &[message, Message::new("tombstone").aggregate("order", 7)])
                 .await;
             insert(&database, "7", "after").await;
             let records = read(&store).await;
@@ -95,16 +95,16 @@ async fn every_variant_is_completed_and_serves_both_kinds_of_producers() {
             assert_eq!(before.payload.as_deref(), Some(&b"{\"n\": 1}"[..]), "{variant}");
             assert_eq!(records.iter().find(|it| it.event_type == "tombstone").unwrap().payload, None);
             assert_eq!(settle_all(&store, Outcome::Processed).await, 4, "{variant}");
-            let left: u64 =
+            let unsettled: u64 =
                 database.value("SELECT COUNT(*) FROM outbox WHERE status <> 1 OR processed_at IS NULL").await;
-            assert_eq!(left, 0, "{variant}");
+            assert_eq!(unsettled, 0, "{variant}");
         }
     }
 }
 
 /// In which a settle changes them where they stand.
 #[tokio::test]
-async fn rows_of_a_new_outbox_have_the_format_that_keeps_their_length_and_others_can_get_it() {
+async fn new_outbox_uses_redundant_rows_and_adopted_one_can_be_converted() {
     let format = "SELECT LOWER(ROW_FORMAT) FROM information_schema.TABLES \
                   WHERE TABLE_SCHEMA = DATABASE() AND TABLE_NAME = 'outbox'";
     for server in SERVERS {
@@ -128,7 +128,7 @@ async fn rows_of_a_new_outbox_have_the_format_that_keeps_their_length_and_others
 
 /// The one way in which MariaDB partitions a table of velmie's: its primary key takes no generated column.
 #[tokio::test]
-async fn an_outbox_that_is_partitioned_by_created_at_is_completed_and_looked_after() {
+async fn outbox_partitioned_by_created_at_is_adopted_and_maintained() {
     let database = Database::new(Server::MariaDb).await;
     let create = table("JSON", true, true, Server::MariaDb)
         .replace("created_ts BIGINT NOT NULL DEFAULT (CONV(SUBSTR(HEX(id), 1, 12), 16, 10) DIV 1000),", "")
@@ -149,13 +149,13 @@ async fn an_outbox_that_is_partitioned_by_created_at_is_completed_and_looked_aft
     assert!(report.created.len() >= 2, "{report:?}");
     assert_eq!(report.dropped, ["p2020"]);
     insert(&database, "7", "today").await;
-    let in_last: u64 = database.value("SELECT COUNT(*) FROM outbox PARTITION (pmax)").await;
-    assert_eq!(in_last, 0, "it lies in the partition of its time");
+    let in_pmax: u64 = database.value("SELECT COUNT(*) FROM outbox PARTITION (pmax)").await;
+    assert_eq!(in_pmax, 0, "it lies in the partition of its time");
 }
 
 /// Its relay leaves `next_attempt_at` where it was, on what it gave up and on what it has delivered.
 #[tokio::test]
-async fn what_its_relay_left_behind_holds_back_nobody() {
+async fn rows_settled_by_velmie_block_nothing() {
     for server in SERVERS {
         let database = Database::new(server).await;
         database.execute(&table("JSON", true, false, server)).await;
@@ -199,7 +199,7 @@ async fn side_tables_without_transactions_are_refused() {
 
 /// Two keys whose hashes are the same share a lane and a place in the index of what is held back, and nothing else.
 #[tokio::test]
-async fn keys_of_the_same_hash_do_not_hold_each_other_back() {
+async fn keys_with_the_same_hash_do_not_block_each_other() {
     for server in SERVERS {
         let fixture = Fixture::migrated(server, |options| options).await;
         let same: bool = fixture.database.value("SELECT CRC32('plumless') = CRC32('buckeroo')").await;
@@ -231,7 +231,7 @@ async fn keys_of_the_same_hash_do_not_hold_each_other_back() {
 
 /// Keys that a collation makes equal are different ones.
 #[tokio::test]
-async fn keys_are_compared_as_bytes_whatever_the_collation() {
+async fn keys_are_compared_as_bytes_under_any_collation() {
     for server in SERVERS {
         let database = Database::new(server).await;
         database.execute(&table("JSON", true, false, server)).await;
@@ -247,7 +247,7 @@ async fn keys_are_compared_as_bytes_whatever_the_collation() {
 }
 
 #[tokio::test]
-async fn what_is_no_outbox_is_refused_and_left_alone() {
+async fn incompatible_table_is_refused_and_not_modified() {
     for server in SERVERS {
         let good = table("JSON", false, false, server);
         let cases = [
@@ -262,14 +262,14 @@ async fn what_is_no_outbox_is_refused_and_left_alone() {
                 "created_at",
             ),
         ];
-        for (create, named) in cases {
+        for (create, expected) in cases {
             let database = Database::new(server).await;
             database.execute(&create).await;
             let store = MySqlStore::new(database.options()).unwrap();
             let connected = MySqlStore::connect(database.options()).await;
             for error in [store.migrate().await.unwrap_err(), connected.unwrap_err()] {
                 assert_eq!(error.kind(), ErrorKind::ForeignTable, "{server:?} {create}");
-                assert!(error.to_string().contains(named), "{error}");
+                assert!(error.to_string().contains(expected), "{error}");
             }
             let tables: Vec<String> = database.values("SHOW TABLES").await;
             assert_eq!(tables, ["outbox"], "nothing was made beside it");
@@ -279,7 +279,7 @@ async fn what_is_no_outbox_is_refused_and_left_alone() {
 
 /// Before anything is made beside it.
 #[tokio::test]
-async fn a_side_table_of_somebody_elses_is_refused_and_left_alone() {
+async fn foreign_side_table_is_refused_and_not_modified() {
     for server in SERVERS {
         for side in ["migrations", "lane", "relay", "destination", "key", "inbox"] {
             let database = Database::new(server).await;
@@ -287,9 +287,9 @@ async fn a_side_table_of_somebody_elses_is_refused_and_left_alone() {
             let store = MySqlStore::new(database.options()).unwrap();
             let error = store.migrate().await.unwrap_err();
             assert_eq!(error.kind(), ErrorKind::ForeignTable, "{server:?} {side}: {error}");
-            let said = error.to_string();
-            assert!(said.contains(&format!("`outbox_{side}` was not created by posthaste")), "{said}");
-            assert!(said.contains("choose another name"), "{said}");
+            let message = error.to_string();
+            assert!(message.contains(&format!("`outbox_{side}` was not created by posthaste")), "{message}");
+            assert!(message.contains("choose another name"), "{message}");
             let tables: Vec<String> = database.values("SHOW TABLES").await;
             assert_eq!(tables, [format!("outbox_{side}")], "{server:?}: nothing was made beside it");
         }
@@ -297,35 +297,35 @@ async fn a_side_table_of_somebody_elses_is_refused_and_left_alone() {
 }
 
 #[tokio::test]
-async fn a_view_is_called_a_view() {
+async fn view_is_reported_as_a_view() {
     for server in SERVERS {
         for name in ["outbox", "outbox_lane"] {
             let database = Database::new(server).await;
             database.execute(&format!("CREATE VIEW {name} AS SELECT 1 AS id")).await;
             let error = MySqlStore::new(database.options()).unwrap().migrate().await.unwrap_err();
             assert_eq!(error.kind(), ErrorKind::ForeignTable, "{server:?}");
-            let said = error.to_string();
-            assert!(said.contains(&format!("`{name}` is a view; choose another name")), "{said}");
+            let message = error.to_string();
+            assert!(message.contains(&format!("`{name}` is a view; choose another name")), "{message}");
         }
     }
 }
 
 /// DDL is no part of a transaction: wherever a migration is cut off, the next one completes it.
 #[tokio::test]
-async fn a_migration_that_was_cut_off_is_completed() {
+async fn interrupted_migration_is_completed() {
     for server in SERVERS {
-        let whole = Database::new(server).await;
-        let store = MySqlStore::new(whole.options()).unwrap();
+        let template = Database::new(server).await;
+        let store = MySqlStore::new(template.options()).unwrap();
         let script = store.migration_sql().iter().map(|it| it.sql.clone()).collect::<String>();
         let statements: Vec<_> =
             script.split(";\n").filter(|it| it.contains("TABLE") || it.contains("INSERT")).collect();
-        for done in 0..statements.len() {
+        for applied in 0..statements.len() {
             let database = Database::new(server).await;
-            for statement in &statements[..done] {
+            for statement in &statements[..applied] {
                 database.execute(statement).await;
             }
             let store = MySqlStore::new(database.options()).unwrap();
-            store.migrate().await.unwrap_or_else(|error| panic!("{server:?} after {done}: {error:?}"));
+            store.migrate().await.unwrap_or_else(|error| panic!("{server:?} after {applied}: {error:?}"));
             assert!(store.pending_migrations().await.unwrap().is_empty());
             enqueue(&database, &store.outbox(), &[Message::new("e").payload("1")]).await;
             assert_eq!(settle_all(&store, Outcome::Processed).await, 1);
@@ -346,7 +346,7 @@ async fn a_migration_that_was_cut_off_is_completed() {
 
 /// Two producers of ours and of velmie's in one transaction each keep their order, whatever the clocks in their ids say.
 #[tokio::test]
-async fn order_is_that_of_the_server() {
+async fn order_follows_the_server_clock() {
     for server in SERVERS {
         let database = Database::new(server).await;
         database.execute(&table("JSON", false, false, server)).await;

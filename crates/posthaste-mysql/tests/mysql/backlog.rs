@@ -133,7 +133,7 @@ async fn the_watermark_stops_before_a_statement_that_has_not_inserted_its_row() 
 }
 
 #[tokio::test]
-async fn a_late_commit_beside_a_backlog_is_not_overtaken() {
+async fn late_commit_next_to_a_backlog_is_not_overtaken() {
     on_every_outbox(async |fixture| {
         let lane = block(&fixture).await;
         await_watermark(&fixture.store, lane).await;
@@ -173,7 +173,7 @@ async fn a_sequence_that_restarts_resets_the_lanes_and_deletions_do_not() {
 }
 
 #[tokio::test]
-async fn a_user_with_the_relays_grants_gets_a_watermark_whatever_the_tables_name() {
+async fn relay_grants_suffice_for_a_watermark_with_any_table_name() {
     for server in SERVERS {
         let fixture = Fixture::migrated(server, |options| options).await;
         let lane = block(&fixture).await;
@@ -185,7 +185,7 @@ async fn a_user_with_the_relays_grants_gets_a_watermark_whatever_the_tables_name
             database.execute(&format!("GRANT SELECT ON {table} TO '{user}'@'%', '{user}'@'localhost'")).await;
         }
         let mut options = database.options().table(name);
-        options.url = server.url_of(&database.name, Some(user));
+        options.url = server.url_for(&database.name, Some(user));
         let store = MySqlStore::new(options).unwrap();
         let watermark = await_watermark(&store, lane).await;
         database.execute(&format!("DROP USER '{user}'@'%', '{user}'@'localhost'")).await;

@@ -3,7 +3,7 @@
 mod mysql_binary {
     use posthaste_testkit::store_conformance;
 
-    type Fixture = crate::support::On<false, true>;
+    type Fixture = crate::support::Variant<false, true>;
     store_conformance!(Fixture);
     posthaste_testkit::fetch_conformance!(Fixture);
     posthaste_testkit::operations_conformance!(Fixture);
@@ -12,7 +12,7 @@ mod mysql_binary {
 mod mysql_json {
     use posthaste_testkit::store_conformance;
 
-    type Fixture = crate::support::On<false, false>;
+    type Fixture = crate::support::Variant<false, false>;
     store_conformance!(Fixture);
     posthaste_testkit::fetch_conformance!(Fixture);
     posthaste_testkit::operations_conformance!(Fixture);
@@ -21,7 +21,7 @@ mod mysql_json {
 mod mariadb_binary {
     use posthaste_testkit::store_conformance;
 
-    type Fixture = crate::support::On<true, true>;
+    type Fixture = crate::support::Variant<true, true>;
     store_conformance!(Fixture);
     posthaste_testkit::fetch_conformance!(Fixture);
     posthaste_testkit::operations_conformance!(Fixture);
@@ -30,7 +30,7 @@ mod mariadb_binary {
 mod mariadb_json {
     use posthaste_testkit::store_conformance;
 
-    type Fixture = crate::support::On<true, false>;
+    type Fixture = crate::support::Variant<true, false>;
     store_conformance!(Fixture);
     posthaste_testkit::fetch_conformance!(Fixture);
     posthaste_testkit::operations_conformance!(Fixture);

@@ -3,7 +3,7 @@
 mod mysql_partitioned {
     use posthaste_testkit::store_conformance;
 
-    type Fixture = crate::support::On<false, true, true>;
+    type Fixture = crate::support::Variant<false, true, true>;
     store_conformance!(Fixture);
     posthaste_testkit::fetch_conformance!(Fixture);
     posthaste_testkit::operations_conformance!(Fixture);
@@ -12,7 +12,7 @@ mod mysql_partitioned {
 mod mariadb_partitioned {
     use posthaste_testkit::store_conformance;
 
-    type Fixture = crate::support::On<true, true, true>;
+    type Fixture = crate::support::Variant<true, true, true>;
     store_conformance!(Fixture);
     posthaste_testkit::fetch_conformance!(Fixture);
     posthaste_testkit::operations_conformance!(Fixture);

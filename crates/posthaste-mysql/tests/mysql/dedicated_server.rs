@@ -15,32 +15,32 @@ use tokio::time::Instant;
 use crate::support::everything;
 
 /// A server that ends with the test.
-struct OwnServer {
-    folder: std::path::PathBuf,
+struct DedicatedServer {
+    directory: std::path::PathBuf,
     port: u16,
     child: Child,
 }
 
-impl OwnServer {
+impl DedicatedServer {
     fn start(name: &str, flags: &[&str]) -> Self {
         let port = posthaste_testkit::reserve_port();
-        let folder = std::env::temp_dir().join(format!("posthaste-{name}-{}-{port}", std::process::id()));
-        std::fs::create_dir_all(&folder).unwrap();
-        let child = Self::spawn(&folder, port, flags);
-        Self { folder, port, child }
+        let directory = std::env::temp_dir().join(format!("posthaste-{name}-{}-{port}", std::process::id()));
+        std::fs::create_dir_all(&directory).unwrap();
+        let child = Self::spawn(&directory, port, flags);
+        Self { directory, port, child }
     }
 
-    fn spawn(folder: &Path, port: u16, flags: &[&str]) -> Child {
+    fn spawn(directory: &Path, port: u16, flags: &[&str]) -> Child {
         let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../ci/mysql-server");
         Command::new(script)
             .arg("run")
             .arg(port.to_string())
-            .arg(folder)
+            .arg(directory)
             .args(["--innodb-buffer-pool-size=64M", "--performance-schema=OFF"])
             .args(flags)
             .stdin(Stdio::null())
             .stdout(Stdio::null())
-            .stderr(std::fs::File::create(folder.join("log")).unwrap())
+            .stderr(std::fs::File::create(directory.join("log")).unwrap())
             .spawn()
             .unwrap()
     }
@@ -48,7 +48,7 @@ impl OwnServer {
     fn restart(&mut self, flags: &[&str]) {
         self.child.kill().unwrap();
         self.child.wait().unwrap();
-        self.child = Self::spawn(&self.folder, self.port, flags);
+        self.child = Self::spawn(&self.directory, self.port, flags);
     }
 
     fn url(&self, database: &str) -> String {
@@ -64,7 +64,7 @@ impl OwnServer {
             match Conn::new(opts.clone()).await {
                 Ok(conn) => return conn,
                 Err(error) => {
-                    let log = std::fs::read_to_string(self.folder.join("log")).unwrap_or_default();
+                    let log = std::fs::read_to_string(self.directory.join("log")).unwrap_or_default();
                     assert!(Instant::now() < deadline, "the server does not answer: {error}\n{log}");
                     tokio::time::sleep(Duration::from_millis(100)).await;
                 }
@@ -73,15 +73,15 @@ impl OwnServer {
     }
 }
 
-impl Drop for OwnServer {
+impl Drop for DedicatedServer {
     fn drop(&mut self) {
         let _ = self.child.kill();
         let _ = self.child.wait();
-        let _ = std::fs::remove_dir_all(&self.folder);
+        let _ = std::fs::remove_dir_all(&self.directory);
     }
 }
 
-async fn migrated(server: &OwnServer) -> MySqlStore {
+async fn migrated(server: &DedicatedServer) -> MySqlStore {
     server.client().await.query_drop("CREATE DATABASE IF NOT EXISTS d").await.unwrap();
     let options = MySqlOptions::new(server.url("d")).payload(Payload::Binary);
     let options = options.connect_timeout(Duration::from_mins(1)).statement_timeout(Duration::from_mins(1));
@@ -95,13 +95,13 @@ fn lease(relay: RelayId) -> LeaseRequest {
 }
 
 #[tokio::test]
-async fn a_server_that_becomes_read_only_or_restarts_is_ridden_out() {
+async fn store_survives_read_only_mode_and_a_restart() {
     // Defaults under which a session that does not say otherwise never sees what is committed after its first look.
     let defaults = ["--autocommit=0", "--transaction-isolation=REPEATABLE-READ"];
-    let mut server = OwnServer::start("restart", &defaults);
+    let mut server = DedicatedServer::start("restart", &defaults);
     let store = migrated(&server).await;
-    let me = RelayId::random();
-    assert_eq!(store.lease(&lease(me)).await.unwrap().lanes.len(), 64);
+    let relay = RelayId::random();
+    assert_eq!(store.lease(&lease(relay)).await.unwrap().lanes.len(), 64);
     for seen in 0..4 {
         assert_eq!(store.read(&everything()).await.unwrap().records.len(), seen, "no snapshot is kept");
         let mut producer = store.client().await.unwrap();
@@ -111,7 +111,7 @@ async fn a_server_that_becomes_read_only_or_restarts_is_ridden_out() {
     }
     let mut conn = server.client().await;
     conn.query_drop("SET GLOBAL super_read_only = 1").await.unwrap();
-    let error = store.lease(&lease(me)).await.unwrap_err();
+    let error = store.lease(&lease(relay)).await.unwrap_err();
     assert_eq!(error.kind(), ErrorKind::ReadOnly, "{error:?}");
     let mut producer = store.client().await.unwrap();
     let mut tx = producer.start_transaction(TxOpts::default()).await.unwrap();
@@ -120,13 +120,13 @@ async fn a_server_that_becomes_read_only_or_restarts_is_ridden_out() {
     tx.rollback().await.unwrap();
     assert_eq!(store.read(&everything()).await.unwrap_err().kind(), ErrorKind::ReadOnly);
     conn.query_drop("SET GLOBAL super_read_only = 0").await.unwrap();
-    store.lease(&lease(me)).await.unwrap();
+    store.lease(&lease(relay)).await.unwrap();
 
     server.restart(&defaults);
     drop(server.client().await);
     let deadline = Instant::now() + Duration::from_secs(30);
     loop {
-        match store.lease(&lease(me)).await {
+        match store.lease(&lease(relay)).await {
             Ok(leases) => {
                 assert_eq!(leases.lanes.len(), 64);
                 break;
@@ -141,18 +141,18 @@ async fn a_server_that_becomes_read_only_or_restarts_is_ridden_out() {
 }
 
 #[tokio::test]
-async fn what_the_server_takes_in_no_packet_is_refused_before_it_is_sent() {
-    let server = OwnServer::start("packet", &["--max-allowed-packet=256K"]);
+async fn message_larger_than_a_packet_is_refused_before_sending() {
+    let server = DedicatedServer::start("packet", &["--max-allowed-packet=256K"]);
     let store = migrated(&server).await;
     let mut conn = store.client().await.unwrap();
     let mut tx = conn.start_transaction(TxOpts::default()).await.unwrap();
     let outbox = store.outbox();
-    let of = |bytes: usize| Message::new("e").payload(vec![0xff; bytes]);
-    outbox.enqueue(&mut tx, &of(100_000)).await.unwrap();
-    let error = outbox.enqueue(&mut tx, &of(300_000)).await.unwrap_err();
+    let with_size = |bytes: usize| Message::new("e").payload(vec![0xff; bytes]);
+    outbox.enqueue(&mut tx, &with_size(100_000)).await.unwrap();
+    let error = outbox.enqueue(&mut tx, &with_size(300_000)).await.unwrap_err();
     assert_eq!(error.kind(), ErrorKind::PayloadTooLarge, "{error:?}");
     assert!(error.to_string().contains("max_allowed_packet of 262144"), "{error}");
-    let batch = [of(100_000), of(100_000), of(10), of(100_000)];
+    let batch = [with_size(100_000), with_size(100_000), with_size(10), with_size(100_000)];
     outbox.enqueue_all(&mut tx, &batch).await.unwrap();
     let text = Message::new("text").payload("x".repeat(240_000));
     outbox.enqueue(&mut tx, &text).await.unwrap();
@@ -162,8 +162,8 @@ async fn what_the_server_takes_in_no_packet_is_refused_before_it_is_sent() {
 }
 
 #[tokio::test]
-async fn a_server_with_small_pages_has_rows_of_its_usual_format() {
-    let server = OwnServer::start("pages", &["--innodb-page-size=8k"]);
+async fn server_with_small_pages_uses_its_default_row_format() {
+    let server = DedicatedServer::start("pages", &["--innodb-page-size=8k"]);
     let store = migrated(&server).await;
     let mut client = server.client().await;
     client.query_drop("USE d").await.unwrap();

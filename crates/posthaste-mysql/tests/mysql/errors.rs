@@ -23,7 +23,7 @@ fn refused<T: std::fmt::Debug>(result: Result<T, Error>, kind: ErrorKind, says: 
 }
 
 #[tokio::test]
-async fn a_wrong_url_says_what_is_wrong() {
+async fn invalid_url_gives_a_specific_error() {
     for server in SERVERS {
         let database = Database::new(server).await;
         let user = database.name.replace("posthaste_test_", "pt_")[..30].to_owned();
@@ -32,16 +32,16 @@ async fn a_wrong_url_says_what_is_wrong() {
             MySqlStore::connect(MySqlOptions::new(url).connect_timeout(Duration::from_mins(1))).await
         };
         refused(
-            connect(server.url_of("no_such_database", None)).await,
+            connect(server.url_for("no_such_database", None)).await,
             ErrorKind::InvalidInput,
             "no_such_database",
         );
-        let wrong = server.url_of(&database.name, Some(&format!("{user}:sesame")));
+        let wrong = server.url_for(&database.name, Some(&format!("{user}:sesame")));
         refused(connect(wrong).await, ErrorKind::PermissionDenied, "refused the user");
-        let no_rights = server.url_of(&database.name, Some(&format!("{user}:open")));
-        refused(connect(no_rights).await, ErrorKind::PermissionDenied, "this requires");
-        let nowhere = "mysql://root@empty-label..invalid/d".to_owned();
-        refused(connect(nowhere).await, ErrorKind::Unavailable, "cannot be reached");
+        let no_privileges = server.url_for(&database.name, Some(&format!("{user}:open")));
+        refused(connect(no_privileges).await, ErrorKind::PermissionDenied, "this requires");
+        let unresolvable = "mysql://root@empty-label..invalid/d".to_owned();
+        refused(connect(unresolvable).await, ErrorKind::Unavailable, "cannot be reached");
         let closed = "mysql://root@127.0.0.1:1/d".to_owned();
         refused(connect(closed).await, ErrorKind::Unavailable, "cannot be reached");
         refused(connect("mysql://u:sesame@h".to_owned()).await, ErrorKind::InvalidInput, "no database");
@@ -50,7 +50,7 @@ async fn a_wrong_url_says_what_is_wrong() {
 }
 
 #[tokio::test]
-async fn settings_that_make_no_sense_are_refused() {
+async fn invalid_options_are_refused() {
     let options = || MySqlOptions::new("mysql://h/d");
     for bad in [
         options().lanes(0),
@@ -65,11 +65,11 @@ async fn settings_that_make_no_sense_are_refused() {
 }
 
 #[tokio::test]
-async fn tables_that_are_missing_or_newer_are_told() {
+async fn missing_or_newer_schema_is_reported() {
     for server in SERVERS {
         let fixture = Fixture::with(server, |options| options).await;
-        let me = RelayId::random();
-        refused(fixture.store.lease(&lease(me)).await, ErrorKind::NotMigrated, "posthaste migrate");
+        let relay = RelayId::random();
+        refused(fixture.store.lease(&lease(relay)).await, ErrorKind::NotMigrated, "posthaste migrate");
         refused(fixture.store.read(&everything()).await, ErrorKind::NotMigrated, "posthaste migrate");
         let mut conn = fixture.database.client().await;
         let mut tx = conn.start_transaction(TxOpts::default()).await.unwrap();
@@ -77,16 +77,16 @@ async fn tables_that_are_missing_or_newer_are_told() {
         refused(enqueued, ErrorKind::NotMigrated, "posthaste migrate");
         tx.rollback().await.unwrap();
         fixture.store.migrate().await.unwrap();
-        fixture.store.lease(&lease(me)).await.unwrap();
+        fixture.store.lease(&lease(relay)).await.unwrap();
         fixture.database.execute("INSERT INTO outbox_migrations (version, name) VALUES (99, 'later')").await;
-        refused(fixture.store.lease(&lease(me)).await, ErrorKind::SchemaTooNew, "upgrade");
+        refused(fixture.store.lease(&lease(relay)).await, ErrorKind::SchemaTooNew, "upgrade");
         refused(fixture.store.migrate().await, ErrorKind::SchemaTooNew, "upgrade");
         refused(fixture.store.pending_migrations().await, ErrorKind::SchemaTooNew, "upgrade");
     }
 }
 
 #[tokio::test]
-async fn a_table_of_somebody_elses_is_left_alone() {
+async fn foreign_table_is_not_modified() {
     for server in SERVERS {
         for create in [
             "CREATE TABLE outbox_migrations (name VARCHAR(10))",
@@ -107,8 +107,8 @@ async fn a_table_of_somebody_elses_is_left_alone() {
 async fn killed_connections_are_replaced() {
     for server in SERVERS {
         let fixture = Fixture::migrated(server, |options| options).await;
-        let me = RelayId::random();
-        fixture.store.lease(&lease(me)).await.unwrap();
+        let relay = RelayId::random();
+        fixture.store.lease(&lease(relay)).await.unwrap();
         fixture.store.read(&everything()).await.unwrap();
         let others = format!(
             "SELECT ID FROM {} WHERE DB = '{}' AND ID <> CONNECTION_ID()",
@@ -126,10 +126,10 @@ async fn killed_connections_are_replaced() {
             }
         }
         for _ in 0..2 {
-            let first = fixture.store.lease(&lease(me)).await;
+            let first = fixture.store.lease(&lease(relay)).await;
             if let Err(error) = first {
                 assert_eq!(error.kind(), ErrorKind::Unavailable, "{error:?}");
-                fixture.store.lease(&lease(me)).await.unwrap();
+                fixture.store.lease(&lease(relay)).await.unwrap();
             }
             if let Err(error) = fixture.store.read(&everything()).await {
                 assert_eq!(error.kind(), ErrorKind::Unavailable, "{error:?}");
@@ -140,7 +140,7 @@ async fn killed_connections_are_replaced() {
 }
 
 #[tokio::test]
-async fn every_call_ends_in_time_when_nothing_comes_through() {
+async fn every_call_times_out_when_all_traffic_is_dropped() {
     for server in SERVERS {
         let database = Database::new(server).await;
         let proxy = FaultProxy::start(server.address());
@@ -149,20 +149,20 @@ async fn every_call_ends_in_time_when_nothing_comes_through() {
         options.url = options.url.replace(&server.address(), &proxy.address().to_string());
         MySqlStore::new(database.options()).unwrap().migrate().await.unwrap();
         let store = MySqlStore::new(options).unwrap();
-        let me = RelayId::random();
-        store.lease(&lease(me)).await.unwrap();
+        let relay = RelayId::random();
+        store.lease(&lease(relay)).await.unwrap();
         store.read(&everything()).await.unwrap();
         proxy.set(Fault::Blackhole);
         for _ in 0..2 {
-            let began = tokio::time::Instant::now();
-            refused(store.lease(&lease(me)).await, ErrorKind::Unavailable, "in time");
+            let started = tokio::time::Instant::now();
+            refused(store.lease(&lease(relay)).await, ErrorKind::Unavailable, "in time");
             refused(store.read(&everything()).await, ErrorKind::Unavailable, "in time");
             refused(store.stats(None).await, ErrorKind::Unavailable, "in time");
-            assert!(began.elapsed() < Duration::from_secs(20), "within their time, on a busy machine too");
+            assert!(started.elapsed() < Duration::from_secs(20), "within their time, on a busy machine too");
         }
         proxy.heal();
         let mut tries = 0;
-        while store.lease(&lease(me)).await.is_err() {
+        while store.lease(&lease(relay)).await.is_err() {
             tries += 1;
             assert!(tries < 20, "it does not come back");
         }
@@ -171,7 +171,7 @@ async fn every_call_ends_in_time_when_nothing_comes_through() {
 }
 
 #[tokio::test]
-async fn a_lock_of_somebody_elses_ends_a_call_in_time() {
+async fn call_blocked_by_a_lock_times_out() {
     for server in SERVERS {
         let fixture =
             Fixture::migrated(server, |options| options.statement_timeout(Duration::from_secs(1))).await;
@@ -179,20 +179,20 @@ async fn a_lock_of_somebody_elses_ends_a_call_in_time() {
         conn.query_drop("START TRANSACTION").await.unwrap();
         conn.query_drop("SELECT * FROM outbox_relay FOR UPDATE").await.unwrap();
         conn.query_drop("SELECT * FROM outbox_lane FOR UPDATE").await.unwrap();
-        let me = RelayId::random();
-        let blocked = fixture.store.lease(&lease(me)).await;
+        let relay = RelayId::random();
+        let blocked = fixture.store.lease(&lease(relay)).await;
         match blocked {
             Ok(leases) => assert!(leases.lanes.is_empty(), "locked lanes are left alone"),
             Err(error) => assert_eq!(error.kind(), ErrorKind::Unavailable, "{error:?}"),
         }
         conn.query_drop("ROLLBACK").await.unwrap();
-        let has_all = async || fixture.store.lease(&lease(me)).await.is_ok_and(|it| it.lanes.len() == 64);
+        let has_all = async || fixture.store.lease(&lease(relay)).await.is_ok_and(|it| it.lanes.len() == 64);
         until("the relay holds all lanes", has_all).await;
     }
 }
 
 #[tokio::test]
-async fn names_may_be_reserved_odd_and_long() {
+async fn table_names_can_be_reserved_unusual_or_long() {
     for server in SERVERS {
         let database = Database::new(server).await;
         let longest = "x".repeat(64);
@@ -201,8 +201,8 @@ async fn names_may_be_reserved_odd_and_long() {
             let store = MySqlStore::new(database.options().table(&table)).unwrap();
             store.migrate().await.unwrap_or_else(|error| panic!("{name}: {error:?}"));
             enqueue(&database, &store.outbox(), &[Message::new("e").payload("1").idempotency_key("k")]).await;
-            let me = RelayId::random();
-            assert_eq!(store.lease(&lease(me)).await.unwrap().lanes.len(), 64, "{name}");
+            let relay = RelayId::random();
+            assert_eq!(store.lease(&lease(relay)).await.unwrap().lanes.len(), 64, "{name}");
             assert_eq!(store.read(&everything()).await.unwrap().records.len(), 1, "{name}");
             assert_eq!(store.stats(None).await.unwrap().ready.count, 1, "{name}");
             assert!(store.migrate().await.unwrap().is_empty(), "{name}");
@@ -221,7 +221,7 @@ async fn names_may_be_reserved_odd_and_long() {
 
 /// A session that is set to cut off what is too long, in another time zone, changes nothing.
 #[tokio::test]
-async fn a_producers_session_may_be_set_up_in_any_way() {
+async fn producer_session_settings_do_not_affect_messages() {
     for server in SERVERS {
         let fixture = Fixture::migrated(server, |options| options).await;
         let mut conn = fixture.database.client().await;
@@ -247,7 +247,7 @@ async fn a_producers_session_may_be_set_up_in_any_way() {
 
 /// The server makes a certificate of its own, which nobody else vouches for.
 #[tokio::test]
-async fn connections_are_encrypted_and_certificates_checked_as_asked() {
+async fn tls_follows_ssl_mode() {
     let database = Database::new(support::Server::MySql).await;
     let with = |mode: &str| {
         let mut options = database.options();
@@ -269,7 +269,7 @@ async fn connections_are_encrypted_and_certificates_checked_as_asked() {
 
 /// The server closes a session that rests for too long, and the store has another one when it needs it.
 #[tokio::test]
-async fn connections_that_the_server_closed_for_idleness_are_replaced() {
+async fn idle_connections_closed_by_the_server_are_replaced() {
     for server in SERVERS {
         let short = |options: MySqlOptions| options.statement_timeout(Duration::from_millis(2_500));
         let fixture = Fixture::migrated(server, short).await;
@@ -280,13 +280,13 @@ async fn connections_that_the_server_closed_for_idleness_are_replaced() {
             );
             fixture.database.value(&others).await
         };
-        let me = RelayId::random();
+        let relay = RelayId::random();
         until("the store has a session", async || {
-            fixture.store.lease(&lease(me)).await.is_ok() && sessions().await > 0
+            fixture.store.lease(&lease(relay)).await.is_ok() && sessions().await > 0
         })
         .await;
         until("the server has closed all sessions", async || sessions().await == 0).await;
-        fixture.store.lease(&lease(me)).await.unwrap();
+        fixture.store.lease(&lease(relay)).await.unwrap();
         fixture.store.read(&everything()).await.unwrap();
     }
 }

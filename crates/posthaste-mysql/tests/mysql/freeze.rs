@@ -33,16 +33,16 @@ struct Frozen {
 }
 
 #[derive(Debug, Clone, Copy)]
-enum When {
+enum Operation {
     Renewing,
     Settling,
     BeginningAnAttempt,
     Redriving,
 }
 
-impl When {
+impl Operation {
     /// What the relay is at when it freezes.
-    async fn work(self, frozen: &Frozen) -> Result<(), Error> {
+    async fn run(self, frozen: &Frozen) -> Result<(), Error> {
         let Frozen { store, relay, record } = frozen;
         match self {
             Self::Renewing => store.lease(&lease(*relay, Duration::from_secs(2))).await.map(drop),
@@ -78,12 +78,12 @@ async fn freeze_with_locks(fixture: &Fixture, proxy: &FaultProxy, frozen: &Froze
         std::future::pending::<()>().await;
     };
     tokio::select! {
-        done = When::Redriving.work(frozen) => done.unwrap_err(),
+        result = Operation::Redriving.run(frozen) => result.unwrap_err(),
         () = freeze => unreachable!("it never ends"),
     }
 }
 
-async fn another_takes_over(server: support::Server, when: When) {
+async fn check_takeover(server: support::Server, operation: Operation) {
     let fixture = Fixture::migrated(server, |options| options).await;
     let messages = [Message::new("dead").payload("1"), Message::new("ready").payload("1")];
     enqueue(&fixture.database, &fixture.store.outbox(), &messages).await;
@@ -105,62 +105,62 @@ async fn another_takes_over(server: support::Server, when: When) {
     assert_eq!(lanes.len(), 64);
     let records = fixture.store.read(&everything()).await.unwrap().records;
     let dead = Outcome::Dead { attempts: 1, error: "no".into(), park: false };
-    let dead_one = records.iter().find(|it| it.event_type == "dead").unwrap();
-    while store.settle(&settle(relay, of(dead_one, 1), dead.clone())).await.is_err() {}
+    let dead_record = records.iter().find(|it| it.event_type == "dead").unwrap();
+    while store.settle(&settle(relay, of(dead_record, 1), dead.clone())).await.is_err() {}
     while store.redrive(&DeadSelection::All, Mode::DryRun).await.is_err() {}
     let record = of(records.iter().find(|it| it.event_type == "ready").unwrap(), 1);
     let frozen = Frozen { store, relay, record };
 
-    let error = if matches!(when, When::Redriving) {
+    let error = if matches!(operation, Operation::Redriving) {
         freeze_with_locks(&fixture, &proxy, &frozen).await
     } else {
         proxy.set(Fault::Mute);
-        when.work(&frozen).await.unwrap_err()
+        operation.run(&frozen).await.unwrap_err()
     };
     assert_eq!(error.kind(), ErrorKind::Unavailable, "{error:?}");
 
     // Whoever is next gets every lane, and can settle in each: no more than the lease has to end.
     let other = RelayId::random();
-    let began = tokio::time::Instant::now();
+    let started = tokio::time::Instant::now();
     loop {
         let leases = fixture.store.lease(&lease(other, Duration::from_mins(5))).await;
         if leases.is_ok_and(|leases| leases.lanes.len() == 64) {
             break;
         }
-        assert!(began.elapsed() < Duration::from_secs(60), "{server:?}: locks are left of {when:?}");
+        assert!(started.elapsed() < Duration::from_secs(60), "{server:?}: locks are left of {operation:?}");
         tokio::time::sleep(Duration::from_millis(50)).await;
     }
     let locked: i64 = fixture
         .database
         .value("SELECT COUNT(*) FROM (SELECT lane FROM outbox_lane WHERE lane >= 0 FOR UPDATE SKIP LOCKED) t")
         .await;
-    assert_eq!(locked, 64, "{server:?}: all can be locked after {when:?}");
+    assert_eq!(locked, 64, "{server:?}: all can be locked after {operation:?}");
 }
 
 #[tokio::test]
-async fn in_the_middle_of_a_renewal() {
+async fn lanes_are_taken_over_after_a_freeze_in_a_renewal() {
     for server in SERVERS {
-        another_takes_over(server, When::Renewing).await;
+        check_takeover(server, Operation::Renewing).await;
     }
 }
 
 #[tokio::test]
-async fn in_the_middle_of_a_settle() {
+async fn lanes_are_taken_over_after_a_freeze_in_a_settle() {
     for server in SERVERS {
-        another_takes_over(server, When::Settling).await;
+        check_takeover(server, Operation::Settling).await;
     }
 }
 
 #[tokio::test]
-async fn in_the_middle_of_beginning_an_attempt() {
+async fn lanes_are_taken_over_after_a_freeze_in_begin_attempt() {
     for server in SERVERS {
-        another_takes_over(server, When::BeginningAnAttempt).await;
+        check_takeover(server, Operation::BeginningAnAttempt).await;
     }
 }
 
 #[tokio::test]
-async fn in_the_middle_of_a_redrive() {
+async fn lanes_are_taken_over_after_a_freeze_in_a_redrive() {
     for server in SERVERS {
-        another_takes_over(server, When::Redriving).await;
+        check_takeover(server, Operation::Redriving).await;
     }
 }

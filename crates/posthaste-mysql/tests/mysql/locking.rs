@@ -17,7 +17,7 @@ use crate::support::{Database, SERVERS, Server, enqueue, everything, until};
 
 const PRODUCERS: usize = 50;
 const RELAYS: usize = 10;
-const EACH: usize = 20;
+const TRANSACTIONS: usize = 20;
 
 /// A transaction that does business and enqueues; what it meets is not to be an error.
 async fn produce(database: Arc<Database>, outbox: Arc<Outbox>, producer: usize) {
@@ -28,7 +28,7 @@ async fn produce(database: Arc<Database>, outbox: Arc<Outbox>, producer: usize) 
     )
     .await
     .unwrap();
-    for n in 0..EACH {
+    for n in 0..TRANSACTIONS {
         let mut tx = conn.start_transaction(TxOpts::default()).await.unwrap();
         tx.query_drop(format!("UPDATE account SET balance = balance + 1 WHERE id = {producer}"))
             .await
@@ -40,20 +40,20 @@ async fn produce(database: Arc<Database>, outbox: Arc<Outbox>, producer: usize) 
             .enqueue_all(&mut tx, &messages)
             .await
             .unwrap_or_else(|error| panic!("a producer met {error:?}"));
-        let loose = Message::new("l").payload("1").idempotency_key(format!("{producer}-{n}"));
-        outbox.enqueue(&mut tx, &loose).await.unwrap_or_else(|error| panic!("a producer met {error:?}"));
+        let unkeyed = Message::new("l").payload("1").idempotency_key(format!("{producer}-{n}"));
+        outbox.enqueue(&mut tx, &unkeyed).await.unwrap_or_else(|error| panic!("a producer met {error:?}"));
         tx.commit().await.unwrap();
     }
 }
 
 /// A relay that settles what it reads, in every way there is.
 async fn relay(store: MySqlStore, done: Arc<AtomicBool>, settled: Arc<AtomicUsize>) {
-    let me = RelayId::random();
+    let relay_id = RelayId::random();
     let mut round = 0_usize;
     let mut give_back = Vec::new();
     while !done.load(Ordering::SeqCst) {
         round += 1;
-        let renewal = LeaseRequest::new(me, Duration::from_secs(20));
+        let renewal = LeaseRequest::new(relay_id, Duration::from_secs(20));
         let request = LeaseRequest { give_back: std::mem::take(&mut give_back), ..renewal };
         let leases = store.lease(&request).await.unwrap();
         give_back = leases
@@ -80,27 +80,28 @@ async fn relay(store: MySqlStore, done: Arc<AtomicBool>, settled: Arc<AtomicUsiz
             },
         };
         let settlements = page.records.iter().enumerate().map(settle).collect();
-        let request = SettleRequest { relay: me, delete_processed: round.is_multiple_of(2), settlements };
+        let request =
+            SettleRequest { relay: relay_id, delete_processed: round.is_multiple_of(2), settlements };
         settled.fetch_add(store.settle(&request).await.unwrap().applied, Ordering::SeqCst);
         if round.is_multiple_of(5) {
             store.redrive(&DeadSelection::All, Mode::UpTo(100)).await.unwrap();
             let keep = Some(Duration::ZERO);
-            let upkeep = UpkeepRequest {
-                relay: me,
+            let maintenance = UpkeepRequest {
+                relay: relay_id,
                 lease: Duration::from_secs(20),
                 keep_processed: keep,
                 keep_keys: keep,
                 keep_inbox: None,
                 limit: 50,
             };
-            store.upkeep(&upkeep).await.unwrap();
+            store.upkeep(&maintenance).await.unwrap();
         }
         tokio::task::yield_now().await;
     }
-    store.leave(me).await.unwrap();
+    store.leave(relay_id).await.unwrap();
 }
 
-async fn nobody_loses(server: Server, rows_before: usize) {
+async fn check_no_deadlocks(server: Server, rows_before: usize) {
     let database = Arc::new(Database::new(server).await);
     let store = MySqlStore::new(database.options()).unwrap();
     store.migrate().await.unwrap();
@@ -132,26 +133,26 @@ async fn nobody_loses(server: Server, rows_before: usize) {
         relay.await.unwrap();
     }
     let balance: u64 = database.value("SELECT CAST(SUM(balance) AS UNSIGNED) FROM account").await;
-    assert_eq!(balance, (PRODUCERS * EACH) as u64);
+    assert_eq!(balance, (PRODUCERS * TRANSACTIONS) as u64);
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn fifty_producers_and_ten_relays_never_lose_on_a_small_table() {
+async fn fifty_producers_and_ten_relays_never_deadlock_on_a_small_table() {
     for server in SERVERS {
-        nobody_loses(server, 0).await;
+        check_no_deadlocks(server, 0).await;
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn fifty_producers_and_ten_relays_never_lose_on_a_larger_table() {
+async fn fifty_producers_and_ten_relays_never_deadlock_on_a_larger_table() {
     for server in SERVERS {
-        nobody_loses(server, 5_000).await;
+        check_no_deadlocks(server, 5_000).await;
     }
 }
 
 /// A settle waits for no row but its own, on a table that is nearly empty too, where a scan looks cheap.
 #[tokio::test]
-async fn an_open_transaction_beside_the_rows_holds_up_no_settle() {
+async fn open_transaction_on_adjacent_rows_does_not_block_a_settle() {
     for server in SERVERS {
         for (delete_processed, is_processed) in [(false, true), (true, true), (false, false)] {
             let database = Database::new(server).await;
@@ -166,8 +167,8 @@ async fn an_open_transaction_beside_the_rows_holds_up_no_settle() {
                 let committed = [message(), message()];
                 enqueue(&database, &store.outbox(), &committed).await;
                 store.outbox().enqueue(&mut tx, &message()).await.unwrap();
-                let me = RelayId::random();
-                let request = LeaseRequest::new(me, Duration::from_secs(20));
+                let relay_id = RelayId::random();
+                let request = LeaseRequest::new(relay_id, Duration::from_secs(20));
                 let leases = store.lease(&request).await.unwrap();
                 let records = store.read(&everything()).await.unwrap().records;
                 assert_eq!(records.len(), 2, "{server:?} {n}");
@@ -185,9 +186,9 @@ async fn an_open_transaction_beside_the_rows_holds_up_no_settle() {
                     },
                 };
                 let settlements = records.iter().map(settle).collect();
-                let request = SettleRequest { relay: me, delete_processed, settlements };
+                let request = SettleRequest { relay: relay_id, delete_processed, settlements };
                 assert_eq!(store.settle(&request).await.unwrap().applied, 2);
-                store.leave(me).await.unwrap();
+                store.leave(relay_id).await.unwrap();
                 tx.rollback().await.unwrap();
             }
         }
@@ -196,7 +197,7 @@ async fn an_open_transaction_beside_the_rows_holds_up_no_settle() {
 
 /// Of two rows of each kind, somebody has locked the first.
 #[tokio::test]
-async fn a_purge_of_any_kind_leaves_locked_rows_and_waits_for_none() {
+async fn every_purge_skips_locked_rows() {
     for server in SERVERS {
         let database = Database::new(server).await;
         let store = MySqlStore::new(database.options()).unwrap();
@@ -231,7 +232,7 @@ async fn a_purge_of_any_kind_leaves_locked_rows_and_waits_for_none() {
         }
         let day = Duration::from_hours(24);
         let purge = Purge { older_than: day, include_dead: true, limit: 10 };
-        let upkeep = UpkeepRequest {
+        let maintenance = UpkeepRequest {
             relay: RelayId::random(),
             lease: Duration::from_secs(20),
             keep_processed: None,
@@ -241,7 +242,7 @@ async fn a_purge_of_any_kind_leaves_locked_rows_and_waits_for_none() {
         };
         for is_locked in [true, false] {
             assert_eq!(store.purge(&purge).await.unwrap(), Purged { processed: 1, dead: 1 }, "{server:?}");
-            let report = store.upkeep(&upkeep).await.unwrap();
+            let report = store.upkeep(&maintenance).await.unwrap();
             assert_eq!((report.keys_purged, report.inbox_purged), (1, 1), "{server:?}");
             if is_locked {
                 database.execute("COMMIT").await;
@@ -267,14 +268,14 @@ async fn no_transaction_is_open_and_nothing_is_locked_while_messages_are_publish
         store.migrate().await.unwrap();
         let messages = [1, 2, 3].map(|key| Message::new("e").aggregate("a", key).payload("1"));
         enqueue(&database, &store.outbox(), &messages).await;
-        let begun = Arc::new(AtomicUsize::new(0));
+        let started = Arc::new(AtomicUsize::new(0));
         let gate = Arc::new(tokio::sync::Semaphore::new(0));
         let publisher = {
-            let (begun, gate) = (begun.clone(), gate.clone());
+            let (started, gate) = (started.clone(), gate.clone());
             publish_fn(move |_| {
-                let (begun, gate) = (begun.clone(), gate.clone());
+                let (started, gate) = (started.clone(), gate.clone());
                 async move {
-                    begun.fetch_add(1, Ordering::SeqCst);
+                    started.fetch_add(1, Ordering::SeqCst);
                     gate.acquire().await?.forget();
                     Ok::<_, BoxError>(())
                 }
@@ -283,15 +284,13 @@ async fn no_transaction_is_open_and_nothing_is_locked_while_messages_are_publish
         let relay = Relay::builder(Arc::new(store)).publisher(publisher).build().unwrap();
         let handle = relay.handle();
         let task = tokio::spawn(relay.run_until(std::future::pending()));
-        until("all are being published", async || begun.load(Ordering::SeqCst) == 3).await;
+        until("all are being published", async || started.load(Ordering::SeqCst) == 3).await;
         // The relay's lease and its polls are transactions of a moment.
         until("no transaction is open", async || transactions(&database, "%").await == 0).await;
-        let waits_for_nothing = "SELECT id FROM outbox FOR UPDATE NOWAIT";
-        until("no row is locked", async || {
-            database.client().await.query_drop(waits_for_nothing).await.is_ok()
-        })
-        .await;
-        assert_eq!(begun.load(Ordering::SeqCst), 3, "they are still being published");
+        let lock_nowait = "SELECT id FROM outbox FOR UPDATE NOWAIT";
+        until("no row is locked", async || database.client().await.query_drop(lock_nowait).await.is_ok())
+            .await;
+        assert_eq!(started.load(Ordering::SeqCst), 3, "they are still being published");
         gate.add_permits(3);
         handle.stop();
         task.await.unwrap().unwrap();
@@ -311,8 +310,8 @@ async fn a_settle_locks_no_gap() {
             Message::new("e").aggregate("a", 1).payload("1").with_id(id)
         };
         enqueue(&database, &store.outbox(), &[message(0), message(10), message(20)]).await;
-        let me = RelayId::random();
-        let leases = store.lease(&LeaseRequest::new(me, Duration::from_secs(20))).await.unwrap();
+        let relay_id = RelayId::random();
+        let leases = store.lease(&LeaseRequest::new(relay_id, Duration::from_secs(20))).await.unwrap();
         let records = store.read(&everything()).await.unwrap().records;
         let settle = |record: &Record| Settlement {
             record: RecordRef {
@@ -324,17 +323,20 @@ async fn a_settle_locks_no_gap() {
             outcome: Outcome::Processed,
         };
         let request = SettleRequest {
-            relay: me,
+            relay: relay_id,
             delete_processed: false,
             settlements: records.iter().map(settle).collect(),
         };
-        let of = |n: u128| format!("id = 0x{:032X}", first + n);
-        database.execute(&format!("DELETE FROM outbox WHERE {}", of(10))).await;
+        let condition = |n: u128| format!("id = 0x{:032X}", first + n);
+        database.execute(&format!("DELETE FROM outbox WHERE {}", condition(10))).await;
         // Which locks the row alone.
         database.execute("SET SESSION TRANSACTION ISOLATION LEVEL READ COMMITTED").await;
         database.execute("BEGIN").await;
         database
-            .execute(&format!("SELECT 1 FROM outbox FORCE INDEX (PRIMARY) WHERE {} FOR UPDATE", of(20)))
+            .execute(&format!(
+                "SELECT 1 FROM outbox FORCE INDEX (PRIMARY) WHERE {} FOR UPDATE",
+                condition(20)
+            ))
             .await;
         let outbox = store.outbox();
         let settling = tokio::spawn(async move { store.settle(&request).await.map(|report| report.applied) });

@@ -58,7 +58,7 @@ impl<const MARIADB: bool> NetworkFixture for Fixture<MARIADB> {
     }
 
     async fn produce(&self) -> Result<(), Error> {
-        let produced = tokio::time::timeout(self.limit * 3, self.place());
+        let produced = tokio::time::timeout(self.limit * 3, self.commit_message());
         produced.await.unwrap_or_else(|_| Err(Error::new(ErrorKind::Unavailable, "the producer gave up")))
     }
 
@@ -72,18 +72,18 @@ impl<const MARIADB: bool> NetworkFixture for Fixture<MARIADB> {
 }
 
 impl<const MARIADB: bool> Fixture<MARIADB> {
-    async fn place(&self) -> Result<(), Error> {
+    async fn commit_message(&self) -> Result<(), Error> {
         let opts = Opts::from_url(&self.database.url()).unwrap();
         let opts = OptsBuilder::from_opts(opts).tcp_port(self.proxy.address().port()).prefer_socket(false);
-        let mut conn = Conn::new(opts).await.map_err(broken)?;
-        let mut tx = conn.start_transaction(TxOpts::default()).await.map_err(broken)?;
+        let mut conn = Conn::new(opts).await.map_err(connection_error)?;
+        let mut tx = conn.start_transaction(TxOpts::default()).await.map_err(connection_error)?;
         self.store.outbox().enqueue(&mut tx, &Message::new("e").aggregate("k", 1)).await?;
-        tx.commit().await.map_err(broken)?;
-        conn.disconnect().await.map_err(broken)
+        tx.commit().await.map_err(connection_error)?;
+        conn.disconnect().await.map_err(connection_error)
     }
 }
 
-fn broken(error: mysql_async::Error) -> Error {
+fn connection_error(error: mysql_async::Error) -> Error {
     assert!(!matches!(error, mysql_async::Error::Server(_)), "{error:?}");
     Error::new(ErrorKind::Unavailable, "the producer's connection broke").with_source(error)
 }

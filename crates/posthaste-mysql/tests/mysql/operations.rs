@@ -3,13 +3,13 @@
 use posthaste::Admin;
 use posthaste_testkit::store::{repair, search};
 
-use crate::support::{Fixture, On, SERVERS, Server, velmie};
+use crate::support::{Fixture, SERVERS, Server, Variant, velmie};
 
-async fn adopted(server: Server) -> On<false, false, false> {
+async fn adopted(server: Server) -> Variant<false, false, false> {
     let fixture = Fixture::with(server, |options| options).await;
     fixture.database.execute(&velmie::table("JSON", true, true, server)).await;
     fixture.store.migrate().await.unwrap();
-    On(fixture)
+    Variant(fixture)
 }
 
 #[tokio::test]

@@ -50,26 +50,26 @@ async fn names(database: &Database) -> Vec<String> {
 }
 
 #[tokio::test]
-async fn partitions_are_made_ahead_and_only_once() {
+async fn partitions_are_created_in_advance_and_only_once() {
     for server in SERVERS {
-        for (every, least) in [(Partition::Day, 30), (Partition::Month, 3)] {
+        for (every, minimum) in [(Partition::Day, 30), (Partition::Month, 3)] {
             let fixture = Fixture::migrated(server, |options| options.partition(every)).await;
-            let made = names(&fixture.database).await;
-            assert!(made.len() > least && made.last().unwrap() == "pmax", "{server:?} {made:?}");
+            let created = names(&fixture.database).await;
+            assert!(created.len() > minimum && created.last().unwrap() == "pmax", "{server:?} {created:?}");
             let length = if every == Partition::Day { 9 } else { 7 };
-            assert!(made[..made.len() - 1].iter().all(|name| name.len() == length), "{made:?}");
+            assert!(created[..created.len() - 1].iter().all(|name| name.len() == length), "{created:?}");
             assert_eq!(fixture.store.partitioned_by().await.unwrap(), Some(every));
             let again = fixture.store.maintain_partitions(&plan(&fixture, every)).await.unwrap();
             assert!(again.ours && again.created.len() <= 1, "but for midnight, nothing is to do: {again:?}");
             enqueue(&fixture.database, &fixture.store.outbox(), &[Message::new("e").payload("1")]).await;
-            let in_last: u64 = fixture.database.value("SELECT COUNT(*) FROM outbox PARTITION (pmax)").await;
-            assert_eq!(in_last, 0, "it lies in the partition of its time");
+            let in_pmax: u64 = fixture.database.value("SELECT COUNT(*) FROM outbox PARTITION (pmax)").await;
+            assert_eq!(in_pmax, 0, "it lies in the partition of its time");
         }
     }
 }
 
 #[tokio::test]
-async fn old_partitions_are_dropped_when_all_in_them_is_over() {
+async fn expired_partitions_are_dropped_once_all_rows_are_settled() {
     for server in SERVERS {
         let fixture = with_old_partitions(server).await;
         old_message(&fixture.database, "0001", 1).await;
@@ -88,16 +88,16 @@ async fn old_partitions_are_dropped_when_all_in_them_is_over() {
         let dropped = fixture.store.maintain_partitions(&plan).await.unwrap();
         assert_eq!(dropped.dropped, ["p20240101", "p20240102"], "{server:?}");
         assert!(!names(&fixture.database).await.iter().any(|name| name.starts_with("p2024")));
-        let left: u64 = fixture.database.value("SELECT COUNT(*) FROM outbox").await;
-        assert_eq!(left, 0);
-        let ended = fixture.store.read(&everything()).await.unwrap();
-        assert!(ended.records.is_empty());
+        let remaining: u64 = fixture.database.value("SELECT COUNT(*) FROM outbox").await;
+        assert_eq!(remaining, 0);
+        let page = fixture.store.read(&everything()).await.unwrap();
+        assert!(page.records.is_empty());
     }
 }
 
 /// A transaction that has enqueued into an old partition and not committed is not overlooked.
 #[tokio::test]
-async fn an_open_transaction_keeps_what_it_wrote_into() {
+async fn open_transaction_keeps_its_partition() {
     for server in SERVERS {
         let fixture = with_old_partitions(server).await;
         let plan = plan(&fixture, Partition::Day).retention(Some(DAY));
@@ -122,9 +122,9 @@ async fn a_split_that_would_copy_much_needs_permission() {
         for server in SERVERS {
             let fixture = with_old_partitions(server).await;
             let mut producer = fixture.database.client().await;
-            let far = "UNHEX(CONCAT('0FFFFFFFFFFF7', LPAD(HEX(n), 19, '0')))";
+            let future_id = "UNHEX(CONCAT('0FFFFFFFFFFF7', LPAD(HEX(n), 19, '0')))";
             let insert = format!(
-                "BEGIN; INSERT INTO outbox (id, event_type, payload) SELECT {far}, 'e', REPEAT('x', {bytes}) FROM {}",
+                "BEGIN; INSERT INTO outbox (id, event_type, payload) SELECT {future_id}, 'e', REPEAT('x', {bytes}) FROM {}",
                 support::numbers(rows)
             );
             producer.query_drop(insert + if commits { "; COMMIT" } else { "" }).await.unwrap();
@@ -157,21 +157,21 @@ async fn one_instance_works_at_a_time() {
 }
 
 #[tokio::test]
-async fn other_ways_of_partitioning_are_refused() {
+async fn other_partitioning_schemes_are_refused() {
     for server in SERVERS {
-        for by in [
+        for clause in [
             "",
             "PARTITION BY HASH (created_ts) PARTITIONS 2",
             "PARTITION BY RANGE (created_ts) (PARTITION p1 VALUES LESS THAN (2000000000))",
             "PARTITION BY RANGE (created_ts) SUBPARTITION BY HASH (created_ts) SUBPARTITIONS 2 (PARTITION pmax VALUES LESS THAN MAXVALUE)",
         ] {
             let fixture = Fixture::migrated(server, |options| options).await;
-            if !by.is_empty() {
-                fixture.database.execute(&format!("ALTER TABLE outbox {by}")).await;
+            if !clause.is_empty() {
+                fixture.database.execute(&format!("ALTER TABLE outbox {clause}")).await;
             }
             let plan = plan(&fixture, Partition::Day);
             let error = fixture.store.maintain_partitions(&plan).await.unwrap_err();
-            assert_eq!(error.kind(), ErrorKind::InvalidInput, "{server:?} {by}: {error:?}");
+            assert_eq!(error.kind(), ErrorKind::InvalidInput, "{server:?} {clause}: {error:?}");
             let zero = plan.retention(Some(Duration::ZERO));
             let error = fixture.store.maintain_partitions(&zero).await.unwrap_err();
             assert_eq!(error.kind(), ErrorKind::InvalidInput, "{error:?}");
@@ -181,7 +181,7 @@ async fn other_ways_of_partitioning_are_refused() {
 }
 
 #[tokio::test]
-async fn the_maintainers_go_on_until_they_are_stopped() {
+async fn maintainers_run_until_stopped() {
     for server in SERVERS {
         let fixture = with_old_partitions(server).await;
         let every = Duration::from_millis(20);
@@ -192,12 +192,12 @@ async fn the_maintainers_go_on_until_they_are_stopped() {
             }
         };
         old_message(&fixture.database, "0001", 0).await;
-        let over = async {
+        let settle = async {
             // The first passes find something that is not over; a later one drops it.
             fixture.database.execute("UPDATE outbox SET status = 1").await;
             until_dropped.await;
         };
-        fixture.store.maintain_partitions_until(&plan, every, over).await.unwrap();
+        fixture.store.maintain_partitions_until(&plan, every, settle).await.unwrap();
         old_message(&fixture.database, "0002", 1).await;
         fixture.database.execute("UPDATE outbox SET processed_at = NOW(6) - INTERVAL 1 DAY").await;
         let cleanup =

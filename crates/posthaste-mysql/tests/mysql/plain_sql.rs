@@ -55,7 +55,7 @@ const CONTRACT: [&str; 2] = [
 ];
 
 #[tokio::test]
-async fn what_the_contract_says_to_insert_is_published() {
+async fn documented_inserts_are_published() {
     let [order, key] = CONTRACT;
     for server in SERVERS {
         let fixture = Fixture::migrated(server, |options| options).await;
@@ -90,7 +90,7 @@ async fn what_the_contract_says_to_insert_is_published() {
 
 /// One row that cannot be read would stop the whole outbox.
 #[tokio::test]
-async fn no_row_stops_the_others() {
+async fn malformed_row_does_not_block_other_rows() {
     for server in SERVERS {
         let fixture = Fixture::migrated(server, |options| options).await;
         // As old programs do: no date is refused, nor a value that is missing.
@@ -112,9 +112,9 @@ async fn no_row_stops_the_others() {
             ("seq", "-5"),
             ("seq", "1"),
         ];
-        for (place, (columns, values)) in rows.iter().enumerate() {
+        for (index, (columns, values)) in rows.iter().enumerate() {
             let insert = format!(
-                "INSERT INTO outbox (event_type, payload, aggregate_type, {columns}) VALUES ('{place}', '1', 'a', {values})"
+                "INSERT INTO outbox (event_type, payload, aggregate_type, {columns}) VALUES ('{index}', '1', 'a', {values})"
             );
             fixture.database.execute(&insert).await;
         }
@@ -143,7 +143,7 @@ async fn no_row_stops_the_others() {
 
 /// On MariaDB `created_ts` is a plain column. Where it is wrong no settle finds the row, which would be published for ever.
 #[tokio::test]
-async fn a_row_with_the_time_of_another_id_is_put_right() {
+async fn row_with_wrong_created_ts_is_repaired() {
     let fixture = Fixture::migrated(Server::MariaDb, |options| options).await;
     let insert = "INSERT INTO outbox (event_type, payload, id, created_ts, next_attempt_at) VALUES
         ('one', '1', X'01A28414709C735E9F310D3202A05E01', 1, NULL),
@@ -160,15 +160,15 @@ async fn a_row_with_the_time_of_another_id_is_put_right() {
 
 /// Where much is pending, rows are read with their neighbours in the primary key, among which a twin that was given up may be.
 #[tokio::test]
-async fn a_twin_that_was_given_up_is_not_taken_for_a_message() {
+async fn dead_row_with_a_duplicate_id_is_not_read() {
     let fixture = Fixture::migrated(Server::MariaDb, |options| options).await;
     let row = |n: i32| format!("('ready', '1', X'01A28414709C735E9F310D32{n:08X}')");
     let rows: Vec<_> = (0..1_100).map(row).collect();
     let insert = format!("INSERT INTO outbox (event_type, payload, id) VALUES {}", rows.join(","));
     fixture.database.execute(&insert).await;
-    let twins = "INSERT INTO outbox (event_type, payload, id, created_ts, status, created_at)
+    let duplicates = "INSERT INTO outbox (event_type, payload, id, created_ts, status, created_at)
         SELECT 'its twin', '2', id, created_ts + 1, -1, created_at FROM outbox LIMIT 500";
-    fixture.database.execute(twins).await;
+    fixture.database.execute(duplicates).await;
     let records = fixture.store.read(&everything()).await.unwrap().records;
     assert_eq!(records.len(), 1_100);
     assert!(records.iter().all(|record| record.event_type == "ready"));
@@ -176,7 +176,7 @@ async fn a_twin_that_was_given_up_is_not_taken_for_a_message() {
 
 /// A header is what stands there: the server's word on MySQL, which keeps numbers as numbers, and the producer's on MariaDB.
 #[tokio::test]
-async fn headers_come_as_they_stand() {
+async fn headers_are_returned_as_stored() {
     for server in SERVERS {
         let fixture = Fixture::migrated(server, |options| options).await;
         let mut headers =
@@ -207,7 +207,7 @@ async fn headers_come_as_they_stand() {
 
 /// Without a sequence, the last row of these statements comes first, so reading only a part of one would reorder it.
 #[tokio::test(flavor = "multi_thread")]
-async fn what_a_statement_inserts_is_read_in_order_while_others_insert() {
+async fn multi_row_insert_is_read_in_order_during_concurrent_inserts() {
     const PRODUCERS: usize = 4;
     const STATEMENTS: usize = 150;
     const ROWS: usize = 8;
@@ -239,7 +239,7 @@ async fn what_a_statement_inserts_is_read_in_order_while_others_insert() {
         database.execute("SET SESSION TRANSACTION ISOLATION LEVEL READ COMMITTED").await;
         let mut keys: BTreeMap<String, Vec<_>> = BTreeMap::new();
         loop {
-            let is_over = producers.iter().all(JoinHandle::is_finished);
+            let is_finished = producers.iter().all(JoinHandle::is_finished);
             let page = store.read(&everything()).await.unwrap();
             for record in &page.records {
                 keys.entry(record.aggregate.aggregate_id().to_owned()).or_default().push(record.position);
@@ -248,7 +248,7 @@ async fn what_a_statement_inserts_is_read_in_order_while_others_insert() {
             let ids = ids.collect::<Vec<_>>().join(", ");
             if !ids.is_empty() {
                 database.execute(&format!("DELETE FROM outbox WHERE id IN ({ids})")).await;
-            } else if is_over {
+            } else if is_finished {
                 break;
             }
         }

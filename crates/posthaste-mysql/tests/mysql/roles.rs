@@ -20,8 +20,10 @@ impl Role {
     async fn new(database: &Database, name: &str, grants: &[(&str, &str)]) -> Self {
         let user = format!("pt_{name}_{}", &database.name["posthaste_test_".len()..][..12]);
         database.execute(&format!("CREATE USER '{user}'@'%' IDENTIFIED BY 'x'")).await;
-        for (rights, table) in grants {
-            database.execute(&format!("GRANT {rights} ON `{}`.{table} TO '{user}'@'%'", database.name)).await;
+        for (privileges, table) in grants {
+            database
+                .execute(&format!("GRANT {privileges} ON `{}`.{table} TO '{user}'@'%'", database.name))
+                .await;
         }
         Self { user }
     }
@@ -43,12 +45,12 @@ impl Role {
 
     fn store(&self, database: &Database) -> MySqlStore {
         let mut options = database.options();
-        options.url = database.server.url_of(&database.name, Some(&format!("{}:x", self.user)));
+        options.url = database.server.url_for(&database.name, Some(&format!("{}:x", self.user)));
         MySqlStore::new(options).unwrap()
     }
 
     async fn connect(&self, database: &Database) -> Conn {
-        let url = database.server.url_of(&database.name, Some(&format!("{}:x", self.user)));
+        let url = database.server.url_for(&database.name, Some(&format!("{}:x", self.user)));
         connect(OptsBuilder::from_opts(Opts::from_url(&url).unwrap()).prefer_socket(false).into()).await
     }
 
@@ -62,7 +64,7 @@ fn lease(relay: RelayId) -> LeaseRequest {
 }
 
 #[tokio::test]
-async fn a_migrator_can_make_every_table() {
+async fn migrator_can_create_every_table() {
     for server in SERVERS {
         let database = Database::new(server).await;
         let role = Role::documented(&database, "migr", "migrator").await;
@@ -72,7 +74,7 @@ async fn a_migrator_can_make_every_table() {
 }
 
 #[tokio::test]
-async fn a_consumer_can_note_messages_and_nothing_else() {
+async fn consumer_can_only_record_messages() {
     for server in SERVERS {
         let fixture = Fixture::migrated(server, |options| options).await;
         let role = Role::documented(&fixture.database, "cons", "consumer").await;
@@ -129,7 +131,7 @@ async fn a_producer_needs_insert_and_nothing_else() {
 
 /// Who may not see the tables is not told that there are none.
 #[tokio::test]
-async fn the_right_to_see_the_migrations_is_asked_for_by_name() {
+async fn missing_privilege_on_migrations_table_is_named() {
     for server in SERVERS {
         let fixture = Fixture::migrated(server, |options| options).await;
         let grants = [("INSERT", "outbox"), ("INSERT", "outbox_key")];
@@ -143,7 +145,7 @@ async fn the_right_to_see_the_migrations_is_asked_for_by_name() {
 
 /// An id that is there already, under a key that is not: the key was written, and is to be taken back.
 #[tokio::test]
-async fn only_to_take_a_key_back_a_producer_needs_more() {
+async fn producer_needs_extra_privileges_only_to_undo_a_key() {
     for server in SERVERS {
         let fixture = Fixture::migrated(server, |options| options).await;
         let outbox = fixture.store.outbox();
@@ -151,11 +153,11 @@ async fn only_to_take_a_key_back_a_producer_needs_more() {
         enqueue(&fixture.database, &outbox, std::slice::from_ref(&message)).await;
         let again = message.idempotency_key("k");
         let grants = [("INSERT", "outbox"), ("INSERT", "outbox_key")];
-        for (more, kind) in [
+        for (extra, kind) in [
             (None, ErrorKind::PermissionDenied),
             (Some(("SELECT, DELETE", "outbox_key")), ErrorKind::DuplicateId),
         ] {
-            let grants: Vec<_> = grants.into_iter().chain(more).collect();
+            let grants: Vec<_> = grants.into_iter().chain(extra).collect();
             let role = Role::new(&fixture.database, "back", &grants).await;
             let mut conn = role.connect(&fixture.database).await;
             let mut tx = conn.start_transaction(TxOpts::default()).await.unwrap();
@@ -170,25 +172,25 @@ async fn only_to_take_a_key_back_a_producer_needs_more() {
 }
 
 #[tokio::test]
-async fn a_relay_needs_rights_on_the_outbox_and_its_side_tables_only() {
+async fn relay_needs_privileges_only_on_the_outbox_and_its_side_tables() {
     for server in SERVERS {
         let fixture = Fixture::migrated(server, |options| options).await;
         let role = Role::documented(&fixture.database, "relay", "relay").await;
         let store = role.store(&fixture.database);
         let messages = [Message::new("a").payload("1"), Message::new("b").payload("1")];
         enqueue(&fixture.database, &fixture.store.outbox(), &messages).await;
-        let some = RelayId::random();
-        let request = LeaseRequest { destinations: vec!["audit".into(), "rabbit".into()], ..lease(some) };
+        let routed = RelayId::random();
+        let request = LeaseRequest { destinations: vec!["audit".into(), "rabbit".into()], ..lease(routed) };
         assert_eq!(
             store.lease(&request).await.unwrap().lanes.len(),
             2 * 64,
             "it may bring destinations of its own"
         );
-        store.leave(some).await.unwrap();
+        store.leave(routed).await.unwrap();
         assert!(store.set_paused("audit", true).await.unwrap());
         assert_eq!(store.paused().await.unwrap(), ["audit"]);
-        let me = RelayId::random();
-        let leases = store.lease(&lease(me)).await.unwrap();
+        let relay = RelayId::random();
+        let leases = store.lease(&lease(relay)).await.unwrap();
         let records = store.read(&everything()).await.unwrap().records;
         let settlements = records.iter().map(|record| Settlement {
             record: RecordRef {
@@ -200,21 +202,21 @@ async fn a_relay_needs_rights_on_the_outbox_and_its_side_tables_only() {
             outcome: Outcome::Processed,
         });
         let request =
-            SettleRequest { relay: me, delete_processed: false, settlements: settlements.collect() };
+            SettleRequest { relay: relay, delete_processed: false, settlements: settlements.collect() };
         assert_eq!(store.settle(&request).await.unwrap().applied, 2);
         fixture.advance(Duration::from_secs(5)).await;
         let keep = Some(Duration::from_secs(1));
-        let upkeep = UpkeepRequest {
-            relay: me,
+        let maintenance = UpkeepRequest {
+            relay: relay,
             lease: Duration::from_secs(5),
             keep_processed: keep,
             keep_keys: keep,
             keep_inbox: keep,
             limit: 10,
         };
-        assert_eq!(store.upkeep(&upkeep).await.unwrap().purged, 2);
+        assert_eq!(store.upkeep(&maintenance).await.unwrap().purged, 2);
         store.stats(None).await.unwrap();
-        store.leave(me).await.unwrap();
+        store.leave(relay).await.unwrap();
         assert!(store.migrate().await.unwrap().is_empty(), "what is there needs no right");
         role.drop(&fixture.database).await;
     }
@@ -240,16 +242,16 @@ async fn a_cleanup_needs_select_and_delete_on_the_outbox() {
         }
         let cleanup =
             Cleanup::new(Duration::from_hours(1)).include_dead(true).lock_name(&fixture.database.name);
-        let young = store.clean_up(&cleanup).await.unwrap();
-        assert_eq!((young.ours, young.processed, young.dead), (true, 0, 0));
+        let recent = store.clean_up(&cleanup).await.unwrap();
+        assert_eq!((recent.ours, recent.processed, recent.dead), (true, 0, 0));
         fixture.advance(Duration::from_hours(2)).await;
         let without_dead = store.clean_up(&cleanup.clone().include_dead(false).limit(0)).await.unwrap();
         assert_eq!((without_dead.processed, without_dead.dead), (1, 0));
         let with_dead = store.clean_up(&cleanup).await.unwrap();
         assert_eq!((with_dead.processed, with_dead.dead), (0, 1));
-        let left: Vec<String> =
+        let remaining: Vec<String> =
             fixture.database.values("SELECT event_type FROM outbox ORDER BY event_type").await;
-        assert_eq!(left, ["parked", "ready", "waits"]);
+        assert_eq!(remaining, ["parked", "ready", "waits"]);
         for bad in
             [Cleanup::new(Duration::ZERO), cleanup.clone().lock_name(""), cleanup.lock_name("x".repeat(65))]
         {
@@ -260,7 +262,7 @@ async fn a_cleanup_needs_select_and_delete_on_the_outbox() {
 }
 
 #[tokio::test]
-async fn partitions_need_no_drop_unless_something_is_to_be_dropped() {
+async fn partition_maintenance_needs_drop_only_to_drop() {
     posthaste_testkit::avoid_midnight();
     for server in SERVERS {
         let fixture = Fixture::migrated(server, |options| options.partition(Partition::Day)).await;
@@ -271,10 +273,10 @@ async fn partitions_need_no_drop_unless_something_is_to_be_dropped() {
             .lookahead(Duration::from_hours(40 * 24));
         let role = Role::new(&fixture.database, "part", &without).await;
         assert!(role.store(&fixture.database).pending_migrations().await.unwrap().is_empty());
-        let made = role.store(&fixture.database).maintain_partitions(&plan).await;
+        let created = role.store(&fixture.database).maintain_partitions(&plan).await;
         // MariaDB asks for DROP to split a partition too.
-        if server == support::Server::MySql || made.is_ok() {
-            assert_eq!(made.unwrap().created.len(), 10, "{server:?}");
+        if server == support::Server::MySql || created.is_ok() {
+            assert_eq!(created.unwrap().created.len(), 10, "{server:?}");
         }
         role.drop(&fixture.database).await;
         let role = Role::documented(&fixture.database, "drop", "posthaste partitions").await;

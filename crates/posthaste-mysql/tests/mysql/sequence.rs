@@ -221,7 +221,7 @@ async fn an_interrupted_conversion_is_completed() {
 }
 
 #[tokio::test]
-async fn a_conversion_leaves_columns_of_the_application_alone() {
+async fn conversion_does_not_modify_application_columns() {
     for server in SERVERS {
         for (name, definition) in [("seq", "INT DEFAULT 7"), ("number", "INT AUTO_INCREMENT UNIQUE")] {
             let fixture = Fixture::released(server, |options| options).await;
@@ -235,7 +235,7 @@ async fn a_conversion_leaves_columns_of_the_application_alone() {
     }
 }
 
-async fn convert_behind_a_transaction(server: Server) {
+async fn convert_during_a_transaction(server: Server) {
     let fixture = Fixture::released(server, |options| options).await;
     let mut open = fixture.database.client().await;
     open.query_drop(format!("BEGIN; {}", descending_ids(0..1))).await.unwrap();
@@ -254,5 +254,5 @@ async fn convert_behind_a_transaction(server: Server) {
 
 #[tokio::test]
 async fn a_conversion_yields_to_a_long_transaction() {
-    tokio::join!(convert_behind_a_transaction(Server::MySql), convert_behind_a_transaction(Server::MariaDb));
+    tokio::join!(convert_during_a_transaction(Server::MySql), convert_during_a_transaction(Server::MariaDb));
 }

@@ -12,7 +12,7 @@ use crate::support::{Fixture, SERVERS, Server, enqueue, everything};
 const LEASE: Duration = Duration::from_mins(10);
 
 /// The tables as they were, with a relay that holds all lanes, in the words of its version.
-async fn of_the_version_before(server: Server) -> (Fixture, RelayId) {
+async fn with_previous_version(server: Server) -> (Fixture, RelayId) {
     let fixture = Fixture::with(server, |options| options).await;
     for migration in fixture.store.migration_sql().iter().filter(|migration| migration.version <= 2) {
         fixture.database.execute(&migration.sql).await;
@@ -38,9 +38,9 @@ fn serving(destination: &str) -> LeaseRequest {
 }
 
 #[tokio::test]
-async fn a_relay_before_the_migration_is_told_to_migrate() {
+async fn new_relay_requires_the_migration() {
     for server in SERVERS {
-        let (fixture, _) = of_the_version_before(server).await;
+        let (fixture, _) = with_previous_version(server).await;
         let error = fixture.store.lease(&serving("default")).await.unwrap_err();
         assert_eq!(error.kind(), ErrorKind::NotMigrated, "{error}");
         assert_eq!(fixture.store.paused().await.unwrap_err().kind(), ErrorKind::NotMigrated);
@@ -51,9 +51,9 @@ async fn a_relay_before_the_migration_is_told_to_migrate() {
 
 /// Also by a migration that was cut off before it was noted, and is run again.
 #[tokio::test]
-async fn lanes_of_a_relay_of_the_version_before_are_its_own_until_its_lease_is_over() {
+async fn old_relay_keeps_its_lanes_until_its_lease_expires() {
     for server in SERVERS {
-        let (fixture, old) = of_the_version_before(server).await;
+        let (fixture, old) = with_previous_version(server).await;
         for _ in 0..2 {
             fixture.database.execute("DELETE FROM outbox_migrations WHERE version = 3").await;
             assert_eq!(fixture.store.migrate().await.unwrap().len(), 1);
@@ -92,9 +92,9 @@ async fn lanes_of_a_relay_of_the_version_before_are_its_own_until_its_lease_is_o
 
 /// A relay that is stopped in a rolling deployment gives its lanes back in the words of its version.
 #[tokio::test]
-async fn lanes_that_a_relay_of_the_version_before_gives_back_are_free_at_once() {
+async fn lanes_released_by_an_old_relay_are_free_immediately() {
     for server in SERVERS {
-        let (fixture, old) = of_the_version_before(server).await;
+        let (fixture, old) = with_previous_version(server).await;
         fixture.store.migrate().await.unwrap();
         let audit = serving("audit");
         fixture.store.lease(&audit).await.unwrap();

@@ -13,7 +13,7 @@ async fn interrupt_and_resume(options: impl FnOnce(PostgresOptions) -> PostgresO
     let (schema, store) = (&fixture.schema, &fixture.store);
     // An open transaction keeps the build in progress, as a large table would.
     let producer = support::client().await.unwrap();
-    producer.batch_execute(&schema.named(&format!("BEGIN; {INSERT}"))).await.unwrap();
+    producer.batch_execute(&schema.expand(&format!("BEGIN; {INSERT}"))).await.unwrap();
     let blocker: i32 = producer.query_one("SELECT pg_backend_pid()", &[]).await.unwrap().get(0);
     // A simple query closes the portal, whose snapshot would delay the builds of other tests.
     producer.batch_execute("SELECT 1").await.unwrap();
@@ -48,12 +48,12 @@ async fn interrupt_and_resume(options: impl FnOnce(PostgresOptions) -> PostgresO
 }
 
 #[tokio::test]
-async fn a_build_blocks_no_producer_and_resumes_after_an_interruption() {
+async fn build_does_not_block_producers_and_resumes_after_interruption() {
     interrupt_and_resume(|options| options).await;
 }
 
 #[tokio::test]
-async fn a_partitioned_build_blocks_no_producer_and_resumes_after_an_interruption() {
+async fn partitioned_build_does_not_block_producers_and_resumes_after_interruption() {
     interrupt_and_resume(|options| options.partition(Partition::Month)).await;
 }
 

@@ -11,7 +11,7 @@ async fn by_fallback<T>(fixture: &PostgresFixture, query: impl AsyncFn() -> T) -
     // Preparing a statement has no short timeout, so that happens first.
     query().await;
     let (schema, locker) = (&fixture.schema, support::client().await.unwrap());
-    locker.batch_execute(&schema.named("BEGIN; LOCK TABLE {}outbox")).await.unwrap();
+    locker.batch_execute(&schema.expand("BEGIN; LOCK TABLE {}outbox")).await.unwrap();
     let waits = "SELECT count(*) > 0 FROM pg_stat_activity \
                  WHERE wait_event_type = 'Lock' AND query ~ 'pending_id' AND position('{}' IN query) > 0";
     let unlock = async {

@@ -31,7 +31,7 @@ async fn enqueue(fixture: &PostgresFixture, message: &Message) -> Result<(), Err
 }
 
 #[tokio::test]
-async fn a_wrong_url_says_what_is_wrong() {
+async fn invalid_url_gives_a_specific_error() {
     let Some(schema) = Schema::new().await else { return };
     let connect =
         |url: &str| PostgresStore::connect(PostgresOptions::new(url).connect_timeout(Duration::from_mins(1)));
@@ -61,7 +61,7 @@ async fn a_wrong_url_says_what_is_wrong() {
 }
 
 #[tokio::test]
-async fn a_setting_that_makes_no_sense_is_refused() {
+async fn invalid_options_are_refused() {
     let new = |options: PostgresOptions| PostgresStore::new(options);
     let options = || PostgresOptions::new("postgres://h/d");
     refused(new(options().table("")), ErrorKind::InvalidInput, "empty");
@@ -72,7 +72,7 @@ async fn a_setting_that_makes_no_sense_is_refused() {
 }
 
 #[tokio::test]
-async fn a_table_that_is_not_ours_is_left_alone() {
+async fn foreign_table_is_not_modified() {
     let Some(fixture) = PostgresFixture::with(|options| options).await else { return };
     fixture.schema.execute("CREATE TABLE {}outbox (id int)").await;
     refused(fixture.store.migrate().await, ErrorKind::ForeignTable, "another name");
@@ -87,12 +87,12 @@ async fn a_table_that_is_not_ours_is_left_alone() {
 }
 
 #[tokio::test]
-async fn a_side_table_that_is_not_ours_is_left_alone_and_nothing_is_made() {
+async fn foreign_side_table_stops_the_migration_without_changes() {
     let Some(fixture) = PostgresFixture::with(|options| options).await else { return };
     fixture.schema.execute("CREATE TABLE {}outbox_lane (id int)").await;
     refused(fixture.store.migrate().await, ErrorKind::ForeignTable, "another name");
-    let there = format!("SELECT count(*) FROM pg_tables WHERE schemaname = '{}'", fixture.schema.name);
-    assert_eq!(fixture.schema.value::<i64>(&there).await, 1);
+    let tables = format!("SELECT count(*) FROM pg_tables WHERE schemaname = '{}'", fixture.schema.name);
+    assert_eq!(fixture.schema.value::<i64>(&tables).await, 1);
     // Tables, indexes and types share their names.
     fixture.schema.execute("DROP TABLE {}outbox_lane; CREATE TYPE {}outbox_lane AS ENUM ('x')").await;
     refused(fixture.store.migrate().await, ErrorKind::ForeignTable, "another name");
@@ -111,7 +111,7 @@ async fn a_newer_schema_is_refused() {
 }
 
 #[tokio::test]
-async fn a_relay_without_tables_is_told_to_migrate() {
+async fn relay_without_tables_reports_not_migrated() {
     let Some(fixture) = PostgresFixture::with(|options| options).await else { return };
     refused(
         fixture.store.lease(&lease(RelayId::random())).await,
@@ -125,7 +125,7 @@ async fn a_relay_without_tables_is_told_to_migrate() {
 }
 
 #[tokio::test]
-async fn names_of_every_kind_are_migrated_and_used() {
+async fn unusual_table_names_are_migrated_and_used() {
     let long = "ü".repeat(31);
     for table in
         ["select", "My \"Table\"", "with space", "Ünïcode", "a'b", "{outbox}", "a\\b", &"x".repeat(63), &long]
@@ -142,13 +142,13 @@ async fn names_of_every_kind_are_migrated_and_used() {
         tx.commit().await.unwrap();
         store.lease(&lease(RelayId::random())).await.unwrap();
         assert_eq!(store.read(&all_lanes()).await.unwrap().records.len(), 1, "{table}");
-        let made: String = schema.value(&format!("SELECT string_agg(relname, ',') FROM pg_class WHERE relnamespace = '{}'::regnamespace AND relkind = 'r'", schema.name)).await;
-        assert_eq!(made.split(',').count(), 8, "{made}");
+        let created: String = schema.value(&format!("SELECT string_agg(relname, ',') FROM pg_class WHERE relnamespace = '{}'::regnamespace AND relkind = 'r'", schema.name)).await;
+        assert_eq!(created.split(',').count(), 8, "{created}");
     }
 }
 
 #[tokio::test]
-async fn the_schema_is_made_if_it_is_missing() {
+async fn missing_schema_is_created() {
     let Some(schema) = Schema::new().await else { return };
     let name = format!("{}_x", schema.name);
     let store = PostgresStore::new(PostgresOptions::new(format!("{}?schema={name}", server_url()))).unwrap();
@@ -157,7 +157,7 @@ async fn the_schema_is_made_if_it_is_missing() {
 }
 
 #[tokio::test]
-async fn sequences_may_go_beyond_32_bits() {
+async fn sequence_can_exceed_32_bits() {
     let Some(fixture) = PostgresFixture::migrated(|options| options).await else { return };
     fixture.schema.execute("ALTER TABLE {}outbox ALTER seq RESTART WITH 9223372036854775800").await;
     enqueue(&fixture, &Message::new("e").aggregate("a", 1)).await.unwrap();
@@ -187,7 +187,7 @@ async fn a_plain_insert_is_a_complete_message() {
 
 /// By the name of the rule or the column, and so that the rest of the statement is undone.
 #[tokio::test]
-async fn a_plain_insert_that_breaks_a_rule_is_refused() {
+async fn plain_insert_that_violates_a_constraint_is_refused() {
     let Some(fixture) = PostgresFixture::migrated(|options| options).await else { return };
     let names = "outbox_names_have_128_characters";
     let too_long = format!("(event_type) VALUES ('{}')", "ü".repeat(129));
@@ -204,7 +204,7 @@ async fn a_plain_insert_that_breaks_a_rule_is_refused() {
         ("(event_type, headers) VALUES ('e', NULL)", "headers"),
         ("(event_type, seq) VALUES ('e', 1)", ""),
     ] {
-        let sql = fixture.schema.named(&format!("INSERT INTO {{}}outbox {bad}"));
+        let sql = fixture.schema.expand(&format!("INSERT INTO {{}}outbox {bad}"));
         let error = fixture.schema.client.batch_execute(&sql).await.unwrap_err();
         let error = error.as_db_error().unwrap();
         assert_eq!(error.constraint().or(error.column()).unwrap_or_default(), rule, "{bad}: {error}");
@@ -213,10 +213,10 @@ async fn a_plain_insert_that_breaks_a_rule_is_refused() {
 }
 
 #[tokio::test]
-async fn a_blackholed_connection_is_given_up_in_time_and_replaced() {
+async fn blackholed_connection_times_out_and_is_replaced() {
     let Some(schema) = Schema::new().await else { return };
     let proxy = FaultProxy::start(support::address());
-    let options = PostgresOptions::new(support::url_by(&proxy))
+    let options = PostgresOptions::new(support::url_through(&proxy))
         .table(schema.table())
         .statement_timeout(Duration::from_millis(500));
     let store = PostgresStore::new(options.connect_timeout(Duration::from_millis(500))).unwrap();
@@ -225,12 +225,12 @@ async fn a_blackholed_connection_is_given_up_in_time_and_replaced() {
     eventually(|| async { store.lease(&lease(relay)).await }).await;
     store.read(&all_lanes()).await.unwrap();
     proxy.set(Fault::Blackhole);
-    let began = tokio::time::Instant::now();
+    let started = tokio::time::Instant::now();
     refused(store.read(&all_lanes()).await, ErrorKind::Unavailable, "in time");
     refused(store.lease(&lease(relay)).await, ErrorKind::Unavailable, "in time");
     refused(store.leave(relay).await, ErrorKind::Unavailable, "in time");
     refused(store.stats(None).await, ErrorKind::Unavailable, "in time");
-    assert!(began.elapsed() < Duration::from_secs(5), "{:?}", began.elapsed());
+    assert!(started.elapsed() < Duration::from_secs(5), "{:?}", started.elapsed());
     proxy.heal();
     eventually(|| async { store.read(&all_lanes()).await }).await;
     eventually(|| async { store.lease(&lease(relay)).await }).await;
@@ -254,7 +254,7 @@ async fn eventually<T, F: Future<Output = Result<T, Error>>>(ask: impl Fn() -> F
 async fn a_connection_that_breaks_is_replaced() {
     let Some(schema) = Schema::new().await else { return };
     let proxy = FaultProxy::start(support::address());
-    let options = PostgresOptions::new(support::url_by(&proxy)).table(schema.table());
+    let options = PostgresOptions::new(support::url_through(&proxy)).table(schema.table());
     let store = PostgresStore::new(options).unwrap();
     store.migrate().await.unwrap();
     let relay = RelayId::random();
@@ -291,7 +291,7 @@ async fn sessions_that_are_killed_are_replaced() {
 }
 
 #[tokio::test]
-async fn a_server_that_takes_no_writes_is_read_only_and_recovers() {
+async fn read_only_server_is_reported_and_recovers() {
     let Some(schema) = Schema::new().await else { return };
     let store = PostgresStore::new(schema.options()).unwrap();
     store.migrate().await.unwrap();
@@ -313,7 +313,7 @@ async fn a_server_that_takes_no_writes_is_read_only_and_recovers() {
 }
 
 #[tokio::test]
-async fn a_statement_that_waits_too_long_for_a_lock_is_given_up() {
+async fn statement_times_out_waiting_for_a_lock() {
     let Some(schema) = Schema::new().await else { return };
     let store = PostgresStore::new(schema.options().statement_timeout(Duration::from_millis(300))).unwrap();
     PostgresStore::new(schema.options()).unwrap().migrate().await.unwrap();
@@ -327,7 +327,7 @@ async fn a_statement_that_waits_too_long_for_a_lock_is_given_up() {
 }
 
 #[tokio::test]
-async fn the_isolation_is_ours_whatever_the_default() {
+async fn store_overrides_the_default_isolation_level() {
     let Some(schema) = Schema::new().await else { return };
     for isolation in ["serializable", "repeatable read"] {
         let role = format!("{}{}", schema.name.replace("posthaste_test", "iso"), isolation.len());
@@ -357,10 +357,10 @@ async fn the_isolation_is_ours_whatever_the_default() {
 }
 
 #[tokio::test]
-async fn a_business_transaction_of_any_isolation_enqueues_and_learns_of_conflicts() {
+async fn enqueue_reports_conflicts_at_every_isolation_level() {
     let Some(fixture) = PostgresFixture::migrated(|options| options).await else { return };
     fixture.schema.execute("CREATE TABLE {}stock (n int); INSERT INTO {}stock VALUES (0)").await;
-    let update = fixture.schema.named("UPDATE {}stock SET n = n + 1");
+    let update = fixture.schema.expand("UPDATE {}stock SET n = n + 1");
     for isolation in ["READ COMMITTED", "REPEATABLE READ", "SERIALIZABLE"] {
         let (mut a, mut b) = (support::client().await.unwrap(), support::client().await.unwrap());
         for client in [&a, &b] {
@@ -375,7 +375,7 @@ async fn a_business_transaction_of_any_isolation_enqueues_and_learns_of_conflict
         let outbox = fixture.store.outbox();
         let key = || Message::new("e").idempotency_key(isolation);
         b.query("SELECT 1", &[]).await.unwrap();
-        b.query(&fixture.schema.named("SELECT * FROM {}stock"), &[]).await.unwrap();
+        b.query(&fixture.schema.expand("SELECT * FROM {}stock"), &[]).await.unwrap();
         a.batch_execute(&update).await.unwrap();
         outbox.enqueue(&a, &key()).await.unwrap();
         a.commit().await.unwrap();
@@ -410,7 +410,7 @@ async fn one_connection_is_enough() {
 
 /// Debian's server comes with a certificate that nobody has signed.
 #[tokio::test]
-async fn tls_is_used_and_checked_as_sslmode_says() {
+async fn tls_follows_sslmode() {
     let Some(schema) = Schema::new().await else { return };
     let on: String = schema.value("SHOW ssl").await;
     let connect = |mode: &str| {
@@ -432,20 +432,20 @@ async fn tls_is_used_and_checked_as_sslmode_says() {
             .await;
         assert_eq!(ssl, encrypted, "{mode}");
         drop(store);
-        let gone = format!(
+        let sessions = format!(
             "SELECT count(*) FROM pg_stat_activity WHERE application_name = '{}'",
             &schema.name[15..]
         );
-        while schema.value::<i64>(&gone).await > 0 {
+        while schema.value::<i64>(&sessions).await > 0 {
             tokio::task::yield_now().await;
         }
     }
     let own: String = schema.value("SHOW ssl_cert_file").await;
-    let (own, another) = (own.as_str(), "/etc/ssl/certs/ISRG_Root_X1.pem");
+    let (own, other_ca) = (own.as_str(), "/etc/ssl/certs/ISRG_Root_X1.pem");
     let with = |mode: &str, root: &str| connect(&format!("{mode}&sslrootcert={root}"));
     with("verify-ca", own).await.unwrap();
     for (mode, root) in
-        [("verify-full", own), ("verify-ca", another), ("verify-full", another), ("require", another)]
+        [("verify-full", own), ("verify-ca", other_ca), ("verify-full", other_ca), ("require", other_ca)]
     {
         let error = with(mode, root).await.unwrap_err();
         assert!(
@@ -456,7 +456,7 @@ async fn tls_is_used_and_checked_as_sslmode_says() {
 }
 
 #[tokio::test]
-async fn prepared_statements_enqueue_the_same() {
+async fn prepared_enqueue_behaves_like_unprepared() {
     let Some(fixture) = PostgresFixture::direct(|options| options).await else { return };
     let mut client = support::client().await.unwrap();
     let outbox = fixture.store.outbox();

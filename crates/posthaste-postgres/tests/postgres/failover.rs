@@ -5,16 +5,17 @@ use posthaste::{Position, Store};
 use crate::support::{PostgresFixture, all_lanes, until};
 
 /// Up to where nothing new can appear, by the store's last read.
-async fn firm(fixture: &PostgresFixture) -> Option<Position> {
+async fn watermark(fixture: &PostgresFixture) -> Option<Position> {
     fixture.store.read(&all_lanes()).await.ok()?.reached[0].firm
 }
 
 #[tokio::test]
-async fn what_was_firm_on_the_server_before_is_not_on_the_next_one() {
+async fn watermark_is_reset_after_failover() {
     let Some(fixture) = PostgresFixture::direct(|options| options).await else { return };
     let schema = &fixture.schema;
     schema.execute("INSERT INTO {}outbox (event_type) SELECT 'e' FROM generate_series(1, 100)").await;
-    until("all of it is firm", async || firm(&fixture).await == Some(Position::from_sequence(100))).await;
+    until("all of it is firm", async || watermark(&fixture).await == Some(Position::from_sequence(100)))
+        .await;
 
     // The last rows had not come to the standby, nor the numbers they had.
     schema
@@ -26,6 +27,6 @@ async fn what_was_firm_on_the_server_before_is_not_on_the_next_one() {
              WHERE pid <> pg_backend_pid() AND position('{}' IN query) > 0",
         )
         .await;
-    until("it reads again", async || firm(&fixture).await.is_some()).await;
-    assert_eq!(firm(&fixture).await, Some(Position::from_sequence(40)));
+    until("it reads again", async || watermark(&fixture).await.is_some()).await;
+    assert_eq!(watermark(&fixture).await, Some(Position::from_sequence(40)));
 }

@@ -20,21 +20,25 @@ fn request() -> UpkeepRequest {
     }
 }
 
-async fn inbox(fixture: &PostgresFixture, rows: &str) {
+async fn fill_inbox(fixture: &PostgresFixture, rows: &str) {
     let insert = "INSERT INTO {}outbox_inbox (consumer, message_id, seen_at)";
     fixture.schema.execute(&format!("{insert} {rows}")).await;
 }
 
-async fn left(fixture: &PostgresFixture) -> i64 {
+async fn inbox_rows(fixture: &PostgresFixture) -> i64 {
     fixture.schema.value("SELECT count(*) FROM {}outbox_inbox").await
 }
 
 #[tokio::test]
-async fn the_inbox_is_purged_in_bounded_steps_and_only_of_what_is_old() {
+async fn expired_inbox_rows_are_purged_in_bounded_steps() {
     let Some(fixture) = PostgresFixture::migrated(|options| options).await else { return };
-    inbox(&fixture, "SELECT 'c', n::text, now() - interval '25 hours' FROM generate_series(1, 25) n").await;
-    inbox(&fixture, "SELECT 'c', 'young ' || n, now() - interval '23 hours' FROM generate_series(1, 3) n")
+    fill_inbox(&fixture, "SELECT 'c', n::text, now() - interval '25 hours' FROM generate_series(1, 25) n")
         .await;
+    fill_inbox(
+        &fixture,
+        "SELECT 'c', 'young ' || n, now() - interval '23 hours' FROM generate_series(1, 3) n",
+    )
+    .await;
     let forever = UpkeepRequest { keep_inbox: None, ..request() };
     assert_eq!(fixture.store.upkeep(&forever).await.unwrap().inbox_purged, 0);
     let mut steps = Vec::new();
@@ -44,13 +48,13 @@ async fn the_inbox_is_purged_in_bounded_steps_and_only_of_what_is_old() {
         steps.push((report.inbox_purged, report.more));
     }
     assert_eq!(steps, [(10, true), (10, true), (5, false)]);
-    assert_eq!(left(&fixture).await, 3);
+    assert_eq!(inbox_rows(&fixture).await, 3);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_relay_purges_the_inbox() {
     let Some(fixture) = PostgresFixture::migrated(|options| options).await else { return };
-    inbox(&fixture, "VALUES ('c', 'old', now() - interval '31 days'), ('c', 'young', now())").await;
+    fill_inbox(&fixture, "VALUES ('c', 'old', now() - interval '31 days'), ('c', 'young', now())").await;
     let relay = Relay::builder(Arc::new(fixture.store.clone()))
         .publisher(publish_fn(async |_| Ok::<_, BoxError>(())))
         .upkeep_every(Duration::from_millis(20))
@@ -58,14 +62,14 @@ async fn a_relay_purges_the_inbox() {
         .unwrap();
     let handle = relay.handle();
     let task = tokio::spawn(relay.run_until(std::future::pending()));
-    support::until("the old entry is gone", async || left(&fixture).await == 1).await;
+    support::until("the old entry is gone", async || inbox_rows(&fixture).await == 1).await;
     handle.stop();
     task.await.unwrap().unwrap();
 }
 
 /// Of two rows of each kind, somebody has locked the first.
 #[tokio::test]
-async fn a_purge_of_any_kind_leaves_locked_rows_and_waits_for_none() {
+async fn every_purge_skips_locked_rows() {
     let Some(fixture) = PostgresFixture::migrated(|options| options).await else { return };
     let old = "now() - interval '2 days'";
     let rows = format!(
@@ -87,11 +91,11 @@ async fn a_purge_of_any_kind_leaves_locked_rows_and_waits_for_none() {
         .await;
     let purge = Purge { older_than: DAY, include_dead: true, limit: 10 };
     assert_eq!(fixture.store.purge(&purge).await.unwrap(), Purged { processed: 1, dead: 1 });
-    let upkeep = UpkeepRequest { keep_keys: Some(DAY), ..request() };
-    let report = fixture.store.upkeep(&upkeep).await.unwrap();
+    let maintenance = UpkeepRequest { keep_keys: Some(DAY), ..request() };
+    let report = fixture.store.upkeep(&maintenance).await.unwrap();
     assert_eq!((report.keys_purged, report.inbox_purged), (1, 1));
     fixture.schema.execute("COMMIT").await;
     assert_eq!(fixture.store.purge(&purge).await.unwrap(), Purged { processed: 1, dead: 1 });
-    let report = fixture.store.upkeep(&upkeep).await.unwrap();
+    let report = fixture.store.upkeep(&maintenance).await.unwrap();
     assert_eq!((report.keys_purged, report.inbox_purged), (1, 1), "they were left for the next time");
 }

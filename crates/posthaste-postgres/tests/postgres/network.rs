@@ -27,7 +27,7 @@ impl NetworkFixture for Fixture {
         let schema = Schema::new().await?;
         let proxy = FaultProxy::start(support::address());
         PostgresStore::new(schema.options()).unwrap().migrate().await.unwrap();
-        let url = format!("{}&application_name={}", support::url_by(&proxy), schema.name);
+        let url = format!("{}&application_name={}", support::url_through(&proxy), schema.name);
         let options = PostgresOptions::new(url)
             .table(schema.table())
             .connections(2)
@@ -63,10 +63,11 @@ impl NetworkFixture for Fixture {
 
     async fn produce(&self) -> Result<(), Error> {
         let produced = tokio::time::timeout(self.limit * 3, async {
-            let (mut client, connection) =
-                tokio_postgres::connect(&support::url_by(&self.proxy), NoTls).await.map_err(broken)?;
+            let (mut client, connection) = tokio_postgres::connect(&support::url_through(&self.proxy), NoTls)
+                .await
+                .map_err(connection_error)?;
             tokio::spawn(connection);
-            place(&mut client, &self.store).await
+            commit_message(&mut client, &self.store).await
         });
         produced.await.unwrap_or_else(|_| Err(Error::new(ErrorKind::Unavailable, "the producer gave up")))
     }
@@ -76,17 +77,17 @@ impl NetworkFixture for Fixture {
     }
 
     async fn ring(&self) {
-        place(&mut *self.producer.lock().await, &self.store).await.unwrap();
+        commit_message(&mut *self.producer.lock().await, &self.store).await.unwrap();
     }
 }
 
-async fn place(client: &mut Client, store: &PostgresStore) -> Result<(), Error> {
-    let tx = client.transaction().await.map_err(broken)?;
+async fn commit_message(client: &mut Client, store: &PostgresStore) -> Result<(), Error> {
+    let tx = client.transaction().await.map_err(connection_error)?;
     store.outbox().enqueue(&tx, &Message::new("e").aggregate("k", 1)).await?;
-    tx.commit().await.map_err(broken)
+    tx.commit().await.map_err(connection_error)
 }
 
-fn broken(error: tokio_postgres::Error) -> Error {
+fn connection_error(error: tokio_postgres::Error) -> Error {
     assert!(error.as_db_error().is_none(), "{error:?}");
     Error::new(ErrorKind::Unavailable, "the producer's connection broke").with_source(error)
 }

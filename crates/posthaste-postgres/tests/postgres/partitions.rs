@@ -35,7 +35,7 @@ async fn enqueue(fixture: &PostgresFixture, message: &Message) {
 }
 
 /// The milliseconds at which a day began, as SQL.
-fn day_began(days_ago: u32) -> String {
+fn day_start(days_ago: u32) -> String {
     format!(
         "(extract(epoch FROM date_trunc('day', now() AT TIME ZONE 'UTC') AT TIME ZONE 'UTC' - interval '{days_ago} days') * 1000)::bigint"
     )
@@ -48,7 +48,7 @@ fn id(ms: &str, tail: &str) -> String {
 
 /// Rows of long ago, a millisecond apart; `statuses` gives a status `s` for each `n`.
 async fn old_rows(fixture: &PostgresFixture, days_ago: u32, statuses: &str) {
-    let id = id(&format!("{} + n", day_began(days_ago)), "70008000000000000000");
+    let id = id(&format!("{} + n", day_start(days_ago)), "70008000000000000000");
     let insert =
         format!("INSERT INTO {{}}outbox (id, event_type, status) SELECT {id}, 'old', s FROM {statuses}");
     fixture.schema.execute(&insert).await;
@@ -56,7 +56,7 @@ async fn old_rows(fixture: &PostgresFixture, days_ago: u32, statuses: &str) {
 
 /// A partition of long ago with rows of these states.
 async fn old_partition(fixture: &PostgresFixture, days_ago: u32, statuses: &str) -> String {
-    let (lower, upper) = (day_began(days_ago), day_began(days_ago - 1));
+    let (lower, upper) = (day_start(days_ago), day_start(days_ago - 1));
     let name = format!("old_{days_ago}");
     let none = "00000000000000000000";
     let bounds: String = fixture
@@ -81,7 +81,7 @@ const SCATTERED: [i32; 5] = [20, 400, -1, -400, 0];
 
 /// An INSERT of a message named `<key> <number>`, with an id of a day relative to today.
 fn insert_on(day: i32, key: &str, number: usize, next_attempt_at: &str) -> String {
-    let ms = format!("{} + {day} * 86400000::bigint + {number}", day_began(0));
+    let ms = format!("{} + {day} * 86400000::bigint + {number}", day_start(0));
     let id = id(&ms, &format!("700080000000000000{:02x}", key.as_bytes()[0]));
     format!(
         "INSERT INTO {{}}outbox (id, event_type, aggregate_type, aggregate_id, next_attempt_at)
@@ -102,7 +102,7 @@ async fn a_key_is_read_in_order_across_partitions_including_a_late_commit() {
     let Some(fixture) = partitioned().await else { return };
     let late = support::client().await.unwrap();
     let begin = format!("BEGIN; {}", insert_on(10, "a", 9, "NULL"));
-    late.batch_execute(&fixture.schema.named(&begin)).await.unwrap();
+    late.batch_execute(&fixture.schema.expand(&begin)).await.unwrap();
     for (number, day) in SCATTERED.into_iter().enumerate() {
         fixture.schema.execute(&insert_on(day, "a", number, "NULL")).await;
     }
@@ -154,7 +154,7 @@ async fn rows_with_the_same_ctid_in_other_partitions_are_not_settled() {
 }
 
 #[tokio::test]
-async fn partitions_are_made_ahead_and_take_the_messages() {
+async fn partitions_are_created_in_advance_and_receive_messages() {
     let Some(fixture) = partitioned().await else { return };
     enqueue(&fixture, &Message::new("e")).await;
     assert_eq!(rows_in(&fixture, "outbox_default").await, 0, "it went into the partition of today");
@@ -165,7 +165,7 @@ async fn partitions_are_made_ahead_and_take_the_messages() {
 }
 
 #[tokio::test]
-async fn partitions_are_made_whatever_the_server_thinks_of_backslashes() {
+async fn partitions_are_created_without_standard_conforming_strings() {
     let Some(schema) = Schema::new().await else { return };
     let url = format!("{}?options=-c%20standard_conforming_strings%3Doff", support::server_url());
     let options = PostgresOptions::new(url).table(schema.table()).partition(Partition::Day);
@@ -182,23 +182,23 @@ async fn a_table_that_is_not_partitioned_is_refused() {
 }
 
 #[tokio::test]
-async fn a_partition_is_dropped_when_all_in_it_is_over_and_old() {
+async fn expired_partition_is_dropped_once_all_rows_are_settled() {
     let Some(fixture) = partitioned().await else { return };
-    let over = old_partition(&fixture, 20, "1, 1, 1").await;
+    let finished = old_partition(&fixture, 20, "1, 1, 1").await;
     let open = old_partition(&fixture, 19, "1, 0").await;
     let dead = old_partition(&fixture, 18, "1, -1").await;
-    let young = old_partition(&fixture, 5, "1").await;
+    let recent = old_partition(&fixture, 5, "1").await;
     let report = fixture.store.maintain_partitions(&plan()).await.unwrap();
-    assert_eq!((report.dropped, report.kept), (vec![over], vec![dead.clone(), open.clone()]));
+    assert_eq!((report.dropped, report.kept), (vec![finished], vec![dead.clone(), open.clone()]));
     let report = fixture.store.maintain_partitions(&plan().include_dead(true)).await.unwrap();
     assert_eq!((report.dropped, report.kept), (vec![dead], vec![open]));
-    assert_eq!(rows_in(&fixture, &young).await, 1);
+    assert_eq!(rows_in(&fixture, &recent).await, 1);
     let keep = fixture.store.maintain_partitions(&plan().retention(None)).await.unwrap();
     assert!(keep.dropped.is_empty());
 }
 
 #[tokio::test]
-async fn rows_in_the_default_partition_are_moved_into_one_of_their_own() {
+async fn rows_in_the_default_partition_are_moved_to_a_new_partition() {
     let Some(fixture) = partitioned().await else { return };
     fixture.schema.execute("DO $$ DECLARE p text; BEGIN FOR p IN SELECT inhrelid::regclass FROM pg_inherits WHERE inhparent = '{}outbox'::regclass AND inhrelid <> '{}outbox_default'::regclass LOOP EXECUTE 'DROP TABLE ' || p; END LOOP; END $$").await;
     enqueue(&fixture, &Message::new("before").aggregate("a", 1)).await;
@@ -207,7 +207,7 @@ async fn rows_in_the_default_partition_are_moved_into_one_of_their_own() {
         let row = fixture
             .schema
             .client
-            .query_one(&fixture.schema.named("SELECT seq, lane FROM {}outbox"), &[])
+            .query_one(&fixture.schema.expand("SELECT seq, lane FROM {}outbox"), &[])
             .await
             .unwrap();
         (row.get(0), row.get(1))
@@ -219,7 +219,7 @@ async fn rows_in_the_default_partition_are_moved_into_one_of_their_own() {
     let row = fixture
         .schema
         .client
-        .query_one(&fixture.schema.named("SELECT seq, lane FROM {}outbox WHERE event_type = 'before'"), &[])
+        .query_one(&fixture.schema.expand("SELECT seq, lane FROM {}outbox WHERE event_type = 'before'"), &[])
         .await
         .unwrap();
     assert_eq!(lane, (row.get(0), row.get(1)));
@@ -236,16 +236,19 @@ async fn old_rows_in_the_default_partition_are_moved_and_dropped_too() {
     let forever = fixture.store.maintain_partitions(&plan().retention(None)).await.unwrap();
     assert_eq!((forever.created.len(), forever.dropped.len()), (2, 0), "{forever:?}");
     assert_eq!(rows_in(&fixture, "outbox_default").await, 0);
-    let [pending, over] = &forever.created[..] else { unreachable!() };
+    let [pending, finished] = &forever.created[..] else { unreachable!() };
     let report = fixture.store.maintain_partitions(&plan()).await.unwrap();
-    assert_eq!((&report.dropped[..], &report.kept[..]), (&[over.clone()][..], &[pending.clone()][..]));
+    assert_eq!((&report.dropped[..], &report.kept[..]), (&[finished.clone()][..], &[pending.clone()][..]));
     old_rows(&fixture, 12, "(VALUES (1, 1)) u(s, n)").await;
-    let at_once = fixture.store.maintain_partitions(&plan()).await.unwrap();
-    assert_eq!((&at_once.created, &at_once.dropped), (&vec![over.clone()], &vec![over.clone()]));
+    let same_round = fixture.store.maintain_partitions(&plan()).await.unwrap();
+    assert_eq!(
+        (&same_round.created, &same_round.dropped),
+        (&vec![finished.clone()], &vec![finished.clone()])
+    );
 }
 
 #[tokio::test]
-async fn a_day_with_very_many_rows_in_the_default_partition_gets_several() {
+async fn large_day_in_the_default_partition_is_split() {
     let options = |options: PostgresOptions| {
         options.partition(Partition::Day).statement_timeout(Duration::from_secs(60))
     };
@@ -260,31 +263,31 @@ async fn a_day_with_very_many_rows_in_the_default_partition_gets_several() {
 }
 
 #[tokio::test]
-async fn a_long_reader_postpones_the_change_and_holds_up_no_producer() {
+async fn long_reader_postpones_maintenance_without_blocking_producers() {
     let Some(fixture) = partitioned().await else { return };
-    let over = old_partition(&fixture, 20, "1").await;
+    let finished = old_partition(&fixture, 20, "1").await;
     fixture.schema.execute("BEGIN; SELECT count(*) FROM {}outbox").await;
     let plan_now = plan();
     let (report, slowest) = tokio::join!(fixture.store.maintain_partitions(&plan_now), async {
         let mut slowest = Duration::ZERO;
         for n in 0..100 {
-            let began = tokio::time::Instant::now();
+            let started = tokio::time::Instant::now();
             enqueue(&fixture, &Message::new(format!("e{n}"))).await;
-            slowest = slowest.max(began.elapsed());
+            slowest = slowest.max(started.elapsed());
         }
         slowest
     });
     let report = report.unwrap();
-    assert_eq!((report.postponed, report.dropped), (vec![over.clone()], Vec::new()));
+    assert_eq!((report.postponed, report.dropped), (vec![finished.clone()], Vec::new()));
     assert!(slowest < Duration::from_secs(1), "{slowest:?}");
     fixture.schema.execute("COMMIT").await;
-    assert_eq!(fixture.store.maintain_partitions(&plan()).await.unwrap().dropped, [over]);
+    assert_eq!(fixture.store.maintain_partitions(&plan()).await.unwrap().dropped, [finished]);
 }
 
 #[tokio::test]
-async fn many_maintainers_at_once_are_no_trouble() {
+async fn concurrent_maintainers_do_not_conflict() {
     let Some(fixture) = partitioned().await else { return };
-    let over = old_partition(&fixture, 20, "1").await;
+    let finished = old_partition(&fixture, 20, "1").await;
     let tasks: Vec<_> = (0..4)
         .map(|_| {
             let store = fixture.store.clone();
@@ -301,14 +304,14 @@ async fn many_maintainers_at_once_are_no_trouble() {
         .await
         .map(|report| dropped.extend(report.dropped))
         .unwrap();
-    assert_eq!(dropped, [over]);
+    assert_eq!(dropped, [finished]);
     let count: i64 =
         fixture.schema.value("SELECT count(*) FROM pg_inherits WHERE inhparent = '{}outbox'::regclass").await;
     assert_eq!(count, 1 + 1 + 1 + 40, "the default one, yesterday, today and 40 days ahead");
 }
 
 #[tokio::test]
-async fn months_are_made_too() {
+async fn monthly_partitions_are_created() {
     let Some(fixture) = PostgresFixture::direct(|options| options.partition(Partition::Month)).await else {
         return;
     };
@@ -319,12 +322,12 @@ async fn months_are_made_too() {
 type Rounds = tokio::sync::mpsc::UnboundedReceiver<Result<PartitionReport, ErrorKind>>;
 
 /// Runs the maintainer that goes on, and hands on what each round did.
-fn keep(
+fn spawn_maintainer(
     fixture: &PostgresFixture,
     plan: PartitionPlan,
 ) -> (tokio::sync::oneshot::Sender<()>, Rounds, tokio::task::JoinHandle<Result<(), posthaste::Error>>) {
     let (stop, stopped) = tokio::sync::oneshot::channel();
-    let (rounds, heard) = tokio::sync::mpsc::unbounded_channel();
+    let (rounds, received) = tokio::sync::mpsc::unbounded_channel();
     let store = fixture.store.clone();
     let task = tokio::spawn(async move {
         let stopped = async { drop(stopped.await) };
@@ -335,22 +338,22 @@ fn keep(
             })
             .await
     });
-    (stop, heard, task)
+    (stop, received, task)
 }
 
 #[tokio::test]
-async fn the_maintainer_goes_on_until_it_is_stopped() {
+async fn maintainer_runs_until_stopped() {
     let Some(fixture) = partitioned().await else { return };
     let every = Duration::from_millis(20);
-    let (stop, mut rounds, task) = keep(&fixture, plan().check_every(every));
+    let (stop, mut rounds, task) = spawn_maintainer(&fixture, plan().check_every(every));
     assert_eq!(rounds.recv().await.unwrap(), Ok(PartitionReport::default()));
     // The maintainer must not meet the partition before its row is in it.
     fixture.schema.execute("BEGIN").await;
-    let over = old_partition(&fixture, 20, "1").await;
+    let finished = old_partition(&fixture, 20, "1").await;
     fixture.schema.execute("COMMIT").await;
     loop {
         let report = rounds.recv().await.unwrap().unwrap();
-        if report.dropped == [over.clone()] {
+        if report.dropped == [finished.clone()] {
             break;
         }
         assert_eq!(report, PartitionReport::default());
@@ -360,9 +363,9 @@ async fn the_maintainer_goes_on_until_it_is_stopped() {
 }
 
 #[tokio::test]
-async fn the_maintainer_rides_out_trouble_and_tells_of_it() {
+async fn maintainer_reports_errors_and_recovers() {
     let Some(fixture) = partitioned().await else { return };
-    let (stop, mut rounds, task) = keep(&fixture, plan().check_every(Duration::from_millis(20)));
+    let (stop, mut rounds, task) = spawn_maintainer(&fixture, plan().check_every(Duration::from_millis(20)));
     rounds.recv().await.unwrap().unwrap();
     fixture.schema.execute("ALTER TABLE {}outbox RENAME TO gone").await;
     while rounds.recv().await.unwrap().is_ok() {}
@@ -373,11 +376,11 @@ async fn the_maintainer_rides_out_trouble_and_tells_of_it() {
 }
 
 #[tokio::test]
-async fn the_maintainer_finishes_its_change_when_it_is_stopped_and_begins_no_other() {
+async fn stopped_maintainer_finishes_its_change_and_starts_no_other() {
     let Some(fixture) = partitioned().await else { return };
     let (first, second) = (old_partition(&fixture, 20, "1").await, old_partition(&fixture, 21, "1").await);
     fixture.schema.execute(&format!("BEGIN; SELECT count(*) FROM {{}}{first}")).await;
-    let (stop, mut rounds, task) = keep(&fixture, plan());
+    let (stop, mut rounds, task) = spawn_maintainer(&fixture, plan());
     // The first change waits for its lock.
     let waiting =
         format!("SELECT count(*) FROM pg_locks WHERE NOT granted AND relation = '{{}}{first}'::regclass");
@@ -391,15 +394,15 @@ async fn the_maintainer_finishes_its_change_when_it_is_stopped_and_begins_no_oth
 }
 
 #[tokio::test]
-async fn a_maintainer_that_cannot_work_says_so_at_once() {
+async fn misconfigured_maintainer_fails_immediately() {
     let Some(fixture) = PostgresFixture::migrated(|options| options).await else { return };
-    for (plan, says) in
+    for (plan, text) in
         [(plan(), "not partitioned"), (plan().check_every(Duration::ZERO), "check_every is 0")]
     {
-        let (_stop, _rounds, task) = keep(&fixture, plan);
+        let (_stop, _rounds, task) = spawn_maintainer(&fixture, plan);
         let error = task.await.unwrap().unwrap_err();
         assert_eq!(error.kind(), ErrorKind::InvalidInput);
-        assert!(error.to_string().contains(says), "{error}");
+        assert!(error.to_string().contains(text), "{error}");
     }
 }
 

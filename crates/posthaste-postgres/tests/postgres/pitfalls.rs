@@ -31,10 +31,10 @@ fn start(
 async fn an_unrelated_open_transaction_delays_nothing() {
     let Some(fixture) = PostgresFixture::direct(|options| options).await else { return };
     fixture.schema.execute("CREATE TABLE {}other (n int)").await;
-    let strangers = support::client().await.unwrap();
+    let unrelated = support::client().await.unwrap();
     let begin =
         "BEGIN ISOLATION LEVEL REPEATABLE READ; SELECT pg_current_xact_id(); INSERT INTO {}other VALUES (1)";
-    strangers.batch_execute(&fixture.schema.named(begin)).await.unwrap();
+    unrelated.batch_execute(&fixture.schema.expand(begin)).await.unwrap();
     let (handle, task) = start(&fixture.store, ScriptedPublisher::default());
     for n in 0..5_u64 {
         let messages: Vec<_> = (0..20).map(|key| Message::new("e").aggregate("k", key)).collect();
@@ -43,7 +43,7 @@ async fn an_unrelated_open_transaction_delays_nothing() {
     }
     handle.stop();
     task.await.unwrap().unwrap();
-    strangers.batch_execute("ROLLBACK").await.unwrap();
+    unrelated.batch_execute("ROLLBACK").await.unwrap();
 }
 
 /// While a destination takes its time, no session of the relay is in a transaction: nothing is locked, and vacuum is not
@@ -81,11 +81,11 @@ async fn no_transaction_is_open_while_publishing() {
 #[tokio::test]
 async fn the_schema_has_no_trigger_or_type_and_indexes_no_content() {
     let Some(fixture) = PostgresFixture::migrated(|options| options).await else { return };
-    let here = format!("'{}'::regnamespace", fixture.schema.name);
+    let namespace = format!("'{}'::regnamespace", fixture.schema.name);
     for (what, sql) in [
-        ("triggers", format!("SELECT count(*) FROM pg_trigger t JOIN pg_class c ON c.oid = tgrelid WHERE relnamespace = {here}")),
-        ("other functions", format!("SELECT count(*) FROM pg_proc WHERE pronamespace = {here} AND proname NOT IN ('outbox_lane_of', 'outbox_enqueue')")),
-        ("enums", format!("SELECT count(*) FROM pg_type WHERE typnamespace = {here} AND typtype = 'e'")),
+        ("triggers", format!("SELECT count(*) FROM pg_trigger t JOIN pg_class c ON c.oid = tgrelid WHERE relnamespace = {namespace}")),
+        ("other functions", format!("SELECT count(*) FROM pg_proc WHERE pronamespace = {namespace} AND proname NOT IN ('outbox_lane_of', 'outbox_enqueue')")),
+        ("enums", format!("SELECT count(*) FROM pg_type WHERE typnamespace = {namespace} AND typtype = 'e'")),
         // OFFSET keeps the planner from rendering the indexes of other tests, which may be dropped meanwhile.
         ("indexes of content", format!("SELECT count(*) FROM (SELECT indexdef FROM pg_indexes WHERE schemaname = '{}' OFFSET 0) own WHERE indexdef ~ 'payload|headers|last_error'", fixture.schema.name)),
         ("whole indexes besides the key", "SELECT count(*) FROM pg_index WHERE indrelid = '{}outbox'::regclass AND indpred IS NULL AND NOT indisprimary".to_owned()),
@@ -118,7 +118,7 @@ async fn renewing_a_lease_writes_one_row() {
 
 /// Several outboxes in one process and one database have nothing to do with one another.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn outboxes_beside_one_another_do_not_mix() {
+async fn outboxes_in_one_database_are_independent() {
     let mut running = Vec::new();
     for n in 0..3_u64 {
         let Some(fixture) = PostgresFixture::direct(|options| options).await else { return };
@@ -144,17 +144,17 @@ async fn outboxes_beside_one_another_do_not_mix() {
 
 /// A server that hangs up at once: the relay, and what listens, try again ever more seldom.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_server_that_hangs_up_is_not_stormed() {
+async fn reconnects_back_off_when_the_server_closes_connections() {
     let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
     let url = format!("postgres://nobody@{}/none?sslmode=disable", listener.local_addr().unwrap());
     let store = PostgresStore::new(PostgresOptions::new(url)).unwrap();
     let (handle, task) = start(&store, ScriptedPublisher::default());
     let mut attempts = 0;
-    let time_is_up = tokio::time::sleep(Duration::from_secs(3));
-    tokio::pin!(time_is_up);
+    let deadline = tokio::time::sleep(Duration::from_secs(3));
+    tokio::pin!(deadline);
     loop {
         tokio::select! {
-            () = &mut time_is_up => break,
+            () = &mut deadline => break,
             accepted = listener.accept() => {
                 drop(accepted.unwrap());
                 attempts += 1;
@@ -168,7 +168,7 @@ async fn a_server_that_hangs_up_is_not_stormed() {
 
 /// A number is passed on as it stands, and takes no other header with it.
 #[tokio::test]
-async fn headers_come_as_the_database_has_them() {
+async fn headers_are_returned_as_stored() {
     let Some(fixture) = PostgresFixture::direct(|options| options).await else { return };
     let insert = r#"INSERT INTO {}outbox (event_type, headers)
         VALUES ('e', '{"tenant": "acme", "no": 12345678901234567890123, "price": 1.10, "large": 1e400}')"#;

@@ -67,14 +67,14 @@ async fn an_idle_relay_is_woken_by_an_enqueue() {
 
 /// Heard without a relay: one that has just said that it is idle looks a few times more by itself.
 #[tokio::test]
-async fn every_way_to_enqueue_or_mend_calls_while_a_relay_is_idle() {
+async fn enqueue_redrive_discard_and_purge_notify_an_idle_relay() {
     let Some(fixture) = PostgresFixture::direct(|options| options).await else { return };
     let (listener, mut connection) = tokio_postgres::connect(&server_url(), NoTls).await.unwrap();
-    let (sender, mut calls) = mpsc::unbounded_channel();
+    let (sender, mut notifications) = mpsc::unbounded_channel();
     tokio::spawn(async move {
         while let Some(Ok(message)) = poll_fn(|cx| connection.poll_message(cx)).await {
-            if let AsyncMessage::Notification(call) = message {
-                sender.send(call).unwrap();
+            if let AsyncMessage::Notification(notification) = message {
+                sender.send(notification).unwrap();
             }
         }
     });
@@ -82,35 +82,35 @@ async fn every_way_to_enqueue_or_mend_calls_while_a_relay_is_idle() {
     listener.batch_execute(&format!("LISTEN {}", quote(&channel))).await.unwrap();
     fixture.schema.execute("UPDATE {}outbox_wake SET idle = true").await;
 
-    let mut called = async |what: &str| {
-        let call = tokio::time::timeout(Duration::from_mins(1), calls.recv()).await;
-        assert!(call.is_ok(), "{what} calls nobody");
+    let mut expect_notification = async |what: &str| {
+        let notification = tokio::time::timeout(Duration::from_mins(1), notifications.recv()).await;
+        assert!(notification.is_ok(), "{what} calls nobody");
     };
 
     let (outbox, mut client) = (fixture.store.outbox(), support::client().await.unwrap());
-    for (alone, key) in [(true, None), (true, Some("a")), (false, None), (false, Some("b"))] {
+    for (single, key) in [(true, None), (true, Some("a")), (false, None), (false, Some("b"))] {
         let message = Message::new("e");
         let message = if let Some(key) = key { message.idempotency_key(key) } else { message };
         let tx = client.transaction().await.unwrap();
-        if alone {
+        if single {
             outbox.enqueue(&tx, &message).await.unwrap();
         } else {
             outbox.enqueue_all(&tx, &[message]).await.unwrap();
         }
         tx.commit().await.unwrap();
-        called(&format!("alone: {alone}, key: {key:?}")).await;
+        expect_notification(&format!("alone: {single}, key: {key:?}")).await;
     }
 
     // Dead messages may have held up others.
     fixture.schema.execute("UPDATE {}outbox SET status = -1, processed_at = now() - interval '1 day'").await;
     let store = &fixture.store;
     assert_eq!(store.redrive(&DeadSelection::All, Mode::UpTo(1)).await.unwrap(), 1);
-    called("a redrive").await;
+    expect_notification("a redrive").await;
     assert_eq!(store.discard(&DeadSelection::All, Mode::UpTo(1)).await.unwrap(), 1);
-    called("a discard").await;
+    expect_notification("a discard").await;
     let old = Purge { older_than: Duration::from_hours(1), include_dead: true, limit: 10 };
     assert_eq!(store.purge(&old).await.unwrap().dead, 2);
-    called("a purge").await;
+    expect_notification("a purge").await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -141,7 +141,7 @@ async fn a_listener_that_is_killed_listens_again() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_plain_insert_wakes_by_the_trigger() {
+async fn plain_insert_notifies_through_the_trigger() {
     let Some(fixture) = PostgresFixture::direct(|options| options.wake_trigger(true)).await else { return };
     let (task, handle, mut published) = relay(&fixture.store, Duration::from_mins(10));
     until("the relay is idle", || async { fixture.schema.value("SELECT idle FROM {}outbox_wake").await })
@@ -168,7 +168,7 @@ const CONTRACT: [&str; 3] = [
 ];
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_the_contract_says_to_insert_is_published() {
+async fn documented_inserts_are_published() {
     let Some(fixture) = PostgresFixture::direct(|options| options).await else { return };
     let schema = &fixture.schema;
     schema.execute("CREATE TABLE {}orders (id int, state text)").await;
@@ -198,7 +198,7 @@ async fn what_the_contract_says_to_insert_is_published() {
 /// Behind a pooler in transaction mode nothing can be heard: the relay finds out and polls. `POSTHASTE_TEST_POSTGRES_POOLER`
 /// says where there is one.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn behind_a_pooler_the_relay_polls() {
+async fn relay_polls_through_a_pooler() {
     let pooler = support::pooler_url().expect("POSTHASTE_TEST_POSTGRES_POOLER is not set");
     let Some(schema) = Schema::new().await else { return };
     let address = support::address_of(&pooler);
@@ -297,13 +297,13 @@ async fn nothing_is_lost_and_order_is_kept_while_sessions_are_killed() {
             committed.iter().all(|number| found().contains(number))
         })
         .await;
-        let mut first_times = Vec::new();
+        let mut deduplicated = Vec::new();
         for number in found() {
-            if !first_times.contains(&number) {
-                first_times.push(number);
+            if !deduplicated.contains(&number) {
+                deduplicated.push(number);
             }
         }
-        assert_eq!(first_times, committed, "key {key}");
+        assert_eq!(deduplicated, committed, "key {key}");
     }
     let pending = "SELECT count(*) FROM {}outbox WHERE status <> 1";
     until("everything is settled", async || schema.value::<i64>(pending).await == 0).await;

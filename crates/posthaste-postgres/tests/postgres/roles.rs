@@ -44,9 +44,9 @@ impl<'a> Role<'a> {
     async fn grant(&self, role: &str) {
         let docs = include_str!("../../../../docs/postgres.md");
         let start = format!("```sql\n-- {role}\n");
-        let (_, behind) =
+        let (_, rest) =
             docs.split_once(&start).unwrap_or_else(|| panic!("docs/postgres.md has no grants for {role}"));
-        let sql = behind.split("```").next().unwrap();
+        let sql = rest.split("```").next().unwrap();
         let sql = sql
             .replace("app.", &format!("{}.", self.schema.name))
             .replace("SCHEMA app", &format!("SCHEMA {}", self.schema.name));
@@ -68,13 +68,13 @@ async fn migrated() -> Option<Schema> {
     Some(schema)
 }
 
-async fn refused(client: &Client, sql: &str) {
+async fn assert_denied(client: &Client, sql: &str) {
     let error = client.batch_execute(sql).await.unwrap_err();
     assert_eq!(error.code().unwrap().code(), "42501", "{sql}: {error}");
 }
 
 #[tokio::test]
-async fn a_migrator_needs_no_more_than_create_on_the_schema() {
+async fn migrator_needs_only_create_on_the_schema() {
     let Some(schema) = Schema::new().await else { return };
     let role = Role::new(&schema, "migrator").await;
     let error = role.store().migrate().await.unwrap_err();
@@ -105,7 +105,7 @@ async fn a_producer_can_enqueue_and_neither_read_nor_settle() {
     assert_eq!(again.kind(), ErrorKind::DuplicateKey);
     outbox.enqueue_all(&tx, &[Message::new("e"), Message::new("e").idempotency_key("l")]).await.unwrap();
     tx.commit().await.unwrap();
-    client.batch_execute(&schema.named("INSERT INTO {}outbox (event_type) VALUES ('plain')")).await.unwrap();
+    client.batch_execute(&schema.expand("INSERT INTO {}outbox (event_type) VALUES ('plain')")).await.unwrap();
     for sql in [
         "SELECT payload FROM {}outbox",
         "UPDATE {}outbox SET status = 1",
@@ -117,7 +117,7 @@ async fn a_producer_can_enqueue_and_neither_read_nor_settle() {
         "UPDATE {}outbox_destination SET paused_at = NULL",
         "UPDATE {}outbox_wake SET idle = true",
     ] {
-        refused(&client, &schema.named(sql)).await;
+        assert_denied(&client, &schema.expand(sql)).await;
     }
     let error = role.store().lease(&lease()).await.unwrap_err();
     assert_eq!(error.kind(), ErrorKind::PermissionDenied);
@@ -129,15 +129,19 @@ fn lease() -> LeaseRequest {
 }
 
 #[tokio::test]
-async fn a_relay_can_do_its_work_and_not_change_the_schema() {
+async fn relay_can_work_but_cannot_change_the_schema() {
     let Some(schema) = migrated().await else { return };
     schema.execute("INSERT INTO {}outbox (event_type) VALUES ('a'), ('b')").await;
     let role = Role::new(&schema, "relay").await;
     role.grant("relay").await;
     let store = role.store();
-    let some = LeaseRequest { destinations: vec!["audit".into(), "rabbit".into()], ..lease() };
-    assert_eq!(store.lease(&some).await.unwrap().lanes.len(), 2 * 64, "it may bring destinations of its own");
-    store.leave(some.relay).await.unwrap();
+    let routed = LeaseRequest { destinations: vec!["audit".into(), "rabbit".into()], ..lease() };
+    assert_eq!(
+        store.lease(&routed).await.unwrap().lanes.len(),
+        2 * 64,
+        "it may bring destinations of its own"
+    );
+    store.leave(routed.relay).await.unwrap();
     assert!(store.set_paused("audit", true).await.unwrap());
     assert_eq!(store.paused().await.unwrap(), ["audit"]);
     let request = lease();
@@ -162,7 +166,7 @@ async fn a_relay_can_do_its_work_and_not_change_the_schema() {
         SettleRequest { relay: request.relay, delete_processed: true, settlements: settlements.collect() };
     assert_eq!(store.settle(&settle).await.unwrap().applied, 2);
     store.set_idle(request.relay, true).await.unwrap();
-    let upkeep = UpkeepRequest {
+    let maintenance = UpkeepRequest {
         relay: request.relay,
         lease: Duration::from_secs(9),
         keep_processed: Some(Duration::from_secs(1)),
@@ -173,20 +177,20 @@ async fn a_relay_can_do_its_work_and_not_change_the_schema() {
     schema
         .execute("INSERT INTO {}outbox_inbox VALUES ('c', 'old', now() - interval '1 hour'), ('c', 'young', now() + interval '1 hour')")
         .await;
-    let report = store.upkeep(&upkeep).await.unwrap();
+    let report = store.upkeep(&maintenance).await.unwrap();
     assert_eq!((report.ours, report.inbox_purged), (true, 1));
     assert_eq!(store.redrive(&posthaste::DeadSelection::All, posthaste::Mode::UpTo(9)).await.unwrap(), 1);
     assert_eq!(store.stats(None).await.unwrap().ready.count, 1);
     assert!(store.pending_migrations().await.unwrap().is_empty());
     store.leave(request.relay).await.unwrap();
     let client = role.client().await;
-    refused(&client, &schema.named("CREATE TABLE {}x (n int)")).await;
-    assert!(client.batch_execute(&schema.named("DROP TABLE {}outbox")).await.is_err());
+    assert_denied(&client, &schema.expand("CREATE TABLE {}x (n int)")).await;
+    assert!(client.batch_execute(&schema.expand("DROP TABLE {}outbox")).await.is_err());
     role.drop().await;
 }
 
 #[tokio::test]
-async fn a_consumer_can_note_messages_and_nothing_else() {
+async fn consumer_can_only_record_messages() {
     let Some(schema) = Schema::new().await else { return };
     let owner =
         PostgresStore::new(PostgresOptions::new(support::server_url()).table(schema.table())).unwrap();
@@ -207,8 +211,8 @@ async fn a_consumer_can_note_messages_and_nothing_else() {
         assert_eq!(inbox.first_time(&tx, "invoicing", id).await.unwrap(), expected);
         tx.commit().await.unwrap();
     }
-    refused(&client, &schema.named("SELECT * FROM {}outbox_inbox")).await;
-    refused(&client, &schema.named("DELETE FROM {}outbox_inbox")).await;
+    assert_denied(&client, &schema.expand("SELECT * FROM {}outbox_inbox")).await;
+    assert_denied(&client, &schema.expand("DELETE FROM {}outbox_inbox")).await;
     schema.execute("UPDATE {}outbox_inbox SET seen_at = now() - interval '2 days'").await;
     assert_eq!(owner.purge_inbox(Duration::from_secs(86_400), 10).await.unwrap(), 1);
     assert_eq!(owner.migrate().await.unwrap().len(), 2, "the outbox can follow");
@@ -217,7 +221,7 @@ async fn a_consumer_can_note_messages_and_nothing_else() {
 
 /// Two deliveries of one message at once: the second waits for the first, and takes effect only if that is undone.
 #[tokio::test]
-async fn of_two_consumers_at_once_one_sees_a_message_for_the_first_time() {
+async fn only_one_concurrent_consumer_sees_a_message_first() {
     let Some(schema) = migrated().await else { return };
     let inbox = std::sync::Arc::new(Inbox::new(&schema.table()).unwrap());
     for (id, commits) in [("1", true), ("2", false)] {

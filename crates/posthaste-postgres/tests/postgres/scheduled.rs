@@ -17,8 +17,8 @@ async fn index_size(fixture: &PostgresFixture) -> i64 {
 }
 
 /// A row of a key, held back or not.
-async fn insert(fixture: &PostgresFixture, event_type: &str, key: &str, held_back: bool) {
-    let at = if held_back { "now() + interval '1 day'" } else { "NULL" };
+async fn insert(fixture: &PostgresFixture, event_type: &str, key: &str, scheduled: bool) {
+    let at = if scheduled { "now() + interval '1 day'" } else { "NULL" };
     let sql = format!(
         "INSERT INTO {{}}outbox (event_type, aggregate_type, aggregate_id, next_attempt_at)
          VALUES ('{event_type}', 'k', '{key}', {at})"
@@ -26,7 +26,7 @@ async fn insert(fixture: &PostgresFixture, event_type: &str, key: &str, held_bac
     fixture.schema.execute(&sql).await;
 }
 
-async fn the_only_key_that_waits_is_blocked(fixture: &PostgresFixture) {
+async fn check_only_scheduled_key_is_blocked(fixture: &PostgresFixture) {
     insert(fixture, "a1", "a", false).await;
     insert(fixture, "b1", "b", false).await;
     assert_eq!(read(fixture).await, ["a1", "b1"], "nothing is held back");
@@ -34,8 +34,8 @@ async fn the_only_key_that_waits_is_blocked(fixture: &PostgresFixture) {
     insert(fixture, "c2", "c", false).await;
     insert(fixture, "a2", "a", false).await;
     assert_eq!(read(fixture).await, ["a1", "a2", "b1"]);
-    let mend = "UPDATE {}outbox SET next_attempt_at = NULL WHERE event_type = 'c1'";
-    fixture.schema.execute(mend).await;
+    let unschedule = "UPDATE {}outbox SET next_attempt_at = NULL WHERE event_type = 'c1'";
+    fixture.schema.execute(unschedule).await;
     assert_eq!(read(fixture).await, ["a1", "a2", "b1", "c1", "c2"]);
     insert(fixture, "late", "", true).await;
     assert_eq!(read(fixture).await, ["a1", "a2", "b1", "c1", "c2"]);
@@ -45,26 +45,26 @@ async fn the_only_key_that_waits_is_blocked(fixture: &PostgresFixture) {
 }
 
 #[tokio::test]
-async fn a_key_is_blocked_where_no_other_ever_was() {
+async fn key_is_blocked_when_the_schedule_index_is_small() {
     let Some(fixture) = PostgresFixture::direct(|options| options).await else { return };
-    the_only_key_that_waits_is_blocked(&fixture).await;
+    check_only_scheduled_key_is_blocked(&fixture).await;
     assert!(index_size(&fixture).await <= 65_536);
 }
 
 #[tokio::test]
-async fn a_key_is_blocked_where_many_others_were() {
+async fn key_is_blocked_when_the_schedule_index_is_large() {
     let Some(fixture) = PostgresFixture::direct(|options| options).await else { return };
     let many = "INSERT INTO {}outbox (event_type, aggregate_type, aggregate_id, next_attempt_at)
         SELECT 'old', 'k', 'old ' || n, now() + interval '1 day' FROM generate_series(1, 5000) n";
     fixture.schema.execute(many).await;
     fixture.schema.execute("DELETE FROM {}outbox").await;
     assert!(index_size(&fixture).await > 65_536);
-    the_only_key_that_waits_is_blocked(&fixture).await;
+    check_only_scheduled_key_is_blocked(&fixture).await;
 }
 
 /// A read probes only the keys that have scheduled rows, as long as it can list them all.
 #[tokio::test]
-async fn a_key_is_blocked_whether_more_or_fewer_rows_are_scheduled_than_keys_are_read() {
+async fn key_is_blocked_for_any_number_of_scheduled_rows() {
     let Some(fixture) = PostgresFixture::direct(|options| options).await else { return };
     insert(&fixture, "z1", "z", true).await;
     for (event_type, key) in [("z2", "z"), ("x1", "x"), ("y1", "y")] {

@@ -19,10 +19,10 @@ use crate::support::producers::{Checker, connect, produce};
 use crate::support::{self, until};
 
 const KEYS: usize = 4;
-const EACH: usize = 150;
+const MESSAGES_PER_KEY: usize = 150;
 
 /// A relay that notes what it publishes and what its store reports.
-struct Running {
+struct RunningRelay {
     handle: RelayHandle,
     task: tokio::task::JoinHandle<Result<Summary, Error>>,
     errors: Errors,
@@ -31,9 +31,9 @@ struct Running {
 /// What a store reported.
 type Errors = Arc<Mutex<Vec<(ErrorKind, String)>>>;
 
-struct Noting(Errors);
+struct ErrorRecorder(Errors);
 
-impl Observer for Noting {
+impl Observer for ErrorRecorder {
     fn event(&self, event: &Event<'_>) {
         if let Event::StoreFailed { error, .. } = event {
             self.0.lock().unwrap().push((error.kind(), error.to_string()));
@@ -41,7 +41,7 @@ impl Observer for Noting {
     }
 }
 
-impl Running {
+impl RunningRelay {
     /// Its lease is so long that no restart outlasts it.
     fn start(store: &PostgresStore, checker: &Checker) -> Self {
         let (checker, errors) = (checker.clone(), Errors::default());
@@ -51,15 +51,15 @@ impl Running {
                 async { Ok::<_, BoxError>(()) }
             }))
             .lease(Duration::from_mins(2))
-            .observer(Noting(errors.clone()))
+            .observer(ErrorRecorder(errors.clone()))
             .build()
             .unwrap();
         let handle = relay.handle();
         Self { handle, task: tokio::spawn(relay.run_until(std::future::pending())), errors }
     }
 
-    fn has_seen(&self, kind: ErrorKind, says: &str) -> bool {
-        self.errors.lock().unwrap().iter().any(|(seen, text)| *seen == kind && text.contains(says))
+    fn has_seen(&self, kind: ErrorKind, needle: &str) -> bool {
+        self.errors.lock().unwrap().iter().any(|(seen, text)| *seen == kind && text.contains(needle))
     }
 
     async fn stop(self) {
@@ -84,7 +84,7 @@ async fn until_drained(url: &str) {
 }
 
 /// Whether the relay that took the lanes first has them still: nobody else had them in between.
-async fn assert_kept_its_place(url: &str) {
+async fn assert_kept_lanes(url: &str) {
     let taken_once = "SELECT count(*) FROM outbox_lane l JOIN outbox_relay r ON r.id = l.owner
                       WHERE l.token = 1 AND l.lane >= 0";
     assert_eq!(count(url, taken_once).await, 64);
@@ -92,19 +92,20 @@ async fn assert_kept_its_place(url: &str) {
 }
 
 /// The server goes and comes back under load; the relay is not restarted and loses neither its place nor a message.
-async fn a_restart_is_ridden_out(how: Halt) {
+async fn check_survives_restarts(mode: Halt) {
     let cluster = Cluster::start(&[]);
     let url = cluster.url("postgres");
     let store = migrated(&url).await;
     let checker = Checker::default();
-    let relay = Running::start(&store, &checker);
-    let producers: Vec<_> =
-        (0..KEYS).map(|key| produce(url.clone(), "outbox".to_owned(), key, EACH, checker.clone())).collect();
+    let relay = RunningRelay::start(&store, &checker);
+    let producers: Vec<_> = (0..KEYS)
+        .map(|key| produce(url.clone(), "outbox".to_owned(), key, MESSAGES_PER_KEY, checker.clone()))
+        .collect();
     let published = || relay.handle.summary().published;
     for restart in 1..=3_u64 {
         // It happens while work is under way, whatever the machine's speed.
         until("the relay is at it", async || published() > restart * 100).await;
-        cluster.halt(how);
+        cluster.halt(mode);
         // A quick restart could fall between two polls.
         until("the relay has noticed", async || relay.has_seen(ErrorKind::Unavailable, "")).await;
         cluster.again();
@@ -113,30 +114,30 @@ async fn a_restart_is_ridden_out(how: Halt) {
         producer.await.unwrap();
     }
     until_drained(&url).await;
-    assert_kept_its_place(&url).await;
+    assert_kept_lanes(&url).await;
     let found = checker.lock().unwrap().check();
-    assert!(found.is_exactly_once(), "{how:?}: {found}");
+    assert!(found.is_exactly_once(), "{mode:?}: {found}");
     relay.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_orderly_restart_under_load_is_ridden_out() {
-    a_restart_is_ridden_out(Halt::Fast).await;
+async fn relay_survives_a_clean_restart_under_load() {
+    check_survives_restarts(Halt::Fast).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_crash_under_load_is_ridden_out() {
-    a_restart_is_ridden_out(Halt::Immediate).await;
+async fn relay_survives_a_server_crash_under_load() {
+    check_survives_restarts(Halt::Immediate).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_kill_of_the_server_under_load_is_ridden_out() {
-    a_restart_is_ridden_out(Halt::Kill).await;
+async fn relay_survives_a_server_kill_under_load() {
+    check_survives_restarts(Halt::Kill).await;
 }
 
 /// Two relays and eight producers have two sessions among them, which are killed, and so is the pooler itself.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_small_pool_that_loses_sessions_and_its_pooler_is_ridden_out() {
+async fn relays_survive_session_and_pooler_kills_with_a_small_pool() {
     let cluster = Cluster::start(&[]);
     let direct = cluster.url("postgres");
     let pooler = Pooler::start(&direct, &["default_pool_size=2"]);
@@ -145,16 +146,17 @@ async fn a_small_pool_that_loses_sessions_and_its_pooler_is_ridden_out() {
     let checker = Checker::default();
     let mut relays = Vec::new();
     for _ in 0..2 {
-        relays.push(Running::start(&migrated(&url).await, &checker));
+        relays.push(RunningRelay::start(&migrated(&url).await, &checker));
     }
-    let producers: Vec<_> =
-        (0..8).map(|key| produce(url.clone(), "outbox".to_owned(), key, EACH, checker.clone())).collect();
+    let producers: Vec<_> = (0..8)
+        .map(|key| produce(url.clone(), "outbox".to_owned(), key, MESSAGES_PER_KEY, checker.clone()))
+        .collect();
     let published = || relays.iter().map(|relay| relay.handle.summary().published).sum::<u64>();
     let kill = "SELECT count(pg_terminate_backend(pid)) FROM pg_stat_activity
                 WHERE backend_type = 'client backend' AND pid <> pg_backend_pid()";
-    for blow in 1..=9_u64 {
-        until("the relays are at it", async || published() > blow * 100).await;
-        if blow % 3 == 0 {
+    for round in 1..=9_u64 {
+        until("the relays are at it", async || published() > round * 100).await;
+        if round % 3 == 0 {
             for relay in &relays {
                 relay.errors.lock().unwrap().clear();
             }
@@ -181,7 +183,7 @@ async fn a_small_pool_that_loses_sessions_and_its_pooler_is_ridden_out() {
 
 /// What a message costs the server in all: a row with its payload once, and a settle that does not write it again.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_payload_is_written_to_the_log_once() {
+async fn payload_is_written_to_the_wal_once() {
     const MESSAGES: i64 = 2_000;
     const PAYLOAD: u16 = 4_096;
     let cluster = Cluster::start(&["full_page_writes=off"]);
@@ -199,7 +201,7 @@ async fn a_payload_is_written_to_the_log_once() {
         store.outbox().enqueue_all(&tx, &messages).await.unwrap();
         tx.commit().await.unwrap();
     }
-    let relay = Running::start(&store, &Checker::default());
+    let relay = RunningRelay::start(&store, &Checker::default());
     until_drained(&url).await;
     relay.stop().await;
     let written = count(&url, position).await - before;
@@ -210,12 +212,12 @@ async fn a_payload_is_written_to_the_log_once() {
 
 /// Numbers that were given out before a crash and never used are no gap that anything waits for.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn numbers_lost_in_a_crash_hold_up_nothing() {
+async fn sequence_numbers_lost_in_a_crash_block_nothing() {
     let cluster = Cluster::start(&[]);
     let url = cluster.url("postgres");
     let store = migrated(&url).await;
     let checker = Checker::default();
-    let relay = Running::start(&store, &checker);
+    let relay = RunningRelay::start(&store, &checker);
     let mut client = connect(&url).await;
     for _ in 0..10 {
         let tx = client.transaction().await.unwrap();
@@ -231,7 +233,7 @@ async fn numbers_lost_in_a_crash_hold_up_nothing() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_server_without_a_free_connection_says_so_and_the_relay_waits() {
+async fn connection_limit_is_reported_and_the_relay_waits() {
     // There must be room for the five connections of the relay beside those of the test.
     let cluster = Cluster::start(&["max_connections=12", "superuser_reserved_connections=3"]);
     let admin = cluster.url("postgres");
@@ -244,14 +246,14 @@ async fn a_server_without_a_free_connection_says_so_and_the_relay_waits() {
     let sessions = "SELECT count(*) = 1 FROM pg_stat_activity WHERE backend_type = 'client backend'";
     until("the migration has disconnected", async || owner.query_one(sessions, &[]).await.unwrap().get(0))
         .await;
-    let mut taken = take_all_places(&app).await;
+    let mut taken = exhaust_connections(&app).await;
     let store = PostgresStore::new(PostgresOptions::new(&app)).unwrap();
     let error = PostgresStore::connect(PostgresOptions::new(&app)).await.unwrap_err();
     assert_eq!(error.kind(), ErrorKind::Unavailable);
     assert!(error.to_string().contains("too many connections"), "{error}");
 
     let checker = Checker::default();
-    let relay = Running::start(&store, &checker);
+    let relay = RunningRelay::start(&store, &checker);
     for round in 1..=2 {
         until("the relay has noticed", async || {
             relay.has_seen(ErrorKind::Unavailable, "too many connections")
@@ -266,13 +268,13 @@ async fn a_server_without_a_free_connection_says_so_and_the_relay_waits() {
         let kill = "SELECT count(pg_terminate_backend(pid)) FROM pg_stat_activity WHERE application_name = 'posthaste'";
         while round == 1 && !relay.has_seen(ErrorKind::Unavailable, "too many connections") {
             owner.query_one(kill, &[]).await.unwrap();
-            taken.extend(take_all_places(&app).await);
+            taken.extend(exhaust_connections(&app).await);
         }
     }
     relay.stop().await;
 }
 
-async fn take_all_places(url: &str) -> Vec<Client> {
+async fn exhaust_connections(url: &str) -> Vec<Client> {
     let mut taken = Vec::new();
     while let Ok((client, connection)) = tokio_postgres::connect(url, NoTls).await {
         tokio::spawn(connection);
@@ -282,17 +284,17 @@ async fn take_all_places(url: &str) -> Vec<Client> {
 }
 
 #[tokio::test]
-async fn a_wrong_password_is_refused_and_not_told() {
+async fn wrong_password_is_refused_and_not_revealed() {
     let cluster = Cluster::start(&["password_encryption=scram-sha-256"]);
     let owner = connect(&cluster.url("postgres")).await;
     owner.batch_execute("CREATE ROLE locked LOGIN SUPERUSER PASSWORD 'open sesame'").await.unwrap();
     let connect = |user: &str| PostgresStore::connect(PostgresOptions::new(cluster.url(user)));
     for user in ["locked:close%20sesame", "locked"] {
         let error = connect(user).await.unwrap_err();
-        let said = format!("{error:?} {error}");
-        assert_eq!(error.kind(), ErrorKind::PermissionDenied, "{user}: {said}");
-        assert!(said.contains("the user"), "{said}");
-        assert!(!said.contains("sesame"), "{said}");
+        let text = format!("{error:?} {error}");
+        assert_eq!(error.kind(), ErrorKind::PermissionDenied, "{user}: {text}");
+        assert!(text.contains("the user"), "{text}");
+        assert!(!text.contains("sesame"), "{text}");
     }
     connect("locked:open%20sesame").await.unwrap();
 }
@@ -320,7 +322,7 @@ impl Drop for SmallDisk {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_full_disk_is_waited_for() {
+async fn relay_waits_while_the_disk_is_full() {
     let cluster = Cluster::start(&[]);
     let disk = SmallDisk::mount(&cluster).expect("this test needs permission to mount a tmpfs");
     let url = cluster.url("postgres");
@@ -342,7 +344,7 @@ async fn a_full_disk_is_waited_for() {
 
     let store = PostgresStore::new(PostgresOptions::new(&url)).unwrap();
     let checker = Checker::default();
-    let relay = Running::start(&store, &checker);
+    let relay = RunningRelay::start(&store, &checker);
     until("the relay has noticed", async || relay.has_seen(ErrorKind::Unavailable, "disk is full")).await;
     let mut client = connect(&url).await;
     let tx = client.transaction().await.unwrap();
@@ -367,7 +369,7 @@ async fn a_full_disk_is_waited_for() {
 /// The server that everybody writes to is lost; for a time there is only a standby that takes no writes, and then it is
 /// promoted.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_failover_is_ridden_out() {
+async fn relay_survives_a_failover() {
     // A commit waits until the standby has it: what was confirmed is not lost with the first server.
     let primary = Cluster::start(&["wal_level=replica", "hot_standby=on"]);
     let proxy = FaultProxy::start(primary.address());
@@ -383,9 +385,10 @@ async fn a_failover_is_ridden_out() {
     until("the standby follows", async || count(&primary_url, in_sync).await == 1).await;
 
     let checker = Checker::default();
-    let relay = Running::start(&store, &checker);
-    let producers: Vec<_> =
-        (0..KEYS).map(|key| produce(url.clone(), "outbox".to_owned(), key, EACH, checker.clone())).collect();
+    let relay = RunningRelay::start(&store, &checker);
+    let producers: Vec<_> = (0..KEYS)
+        .map(|key| produce(url.clone(), "outbox".to_owned(), key, MESSAGES_PER_KEY, checker.clone()))
+        .collect();
     until("the relay is at it", async || relay.handle.summary().published > 100).await;
     // Backends briefly outlive a killed postmaster, and could show a commit that the standby never receives.
     proxy.set(Fault::Refuse);
@@ -403,14 +406,14 @@ async fn a_failover_is_ridden_out() {
         producer.await.unwrap();
     }
     until_drained(&url).await;
-    assert_kept_its_place(&url).await;
+    assert_kept_lanes(&url).await;
     let found = checker.lock().unwrap().check();
     assert!(found.is_exactly_once(), "{found}");
     relay.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_lease_is_kept_across_a_crash_because_it_is_a_row() {
+async fn lease_survives_a_server_crash() {
     let cluster = Cluster::start(&[]);
     let url = cluster.url("postgres");
     let store = migrated(&url).await;

@@ -15,7 +15,7 @@ use crate::support::{self, Schema, all_lanes, until};
 const LIMIT: Duration = Duration::from_millis(400);
 const DAY: Duration = Duration::from_hours(24);
 
-struct Bed {
+struct Fixture {
     schema: Schema,
     proxy: FaultProxy,
     store: PostgresStore,
@@ -25,12 +25,12 @@ struct Bed {
     record: RecordRef,
 }
 
-impl Bed {
+impl Fixture {
     async fn new() -> Option<Self> {
         let schema = Schema::new().await?;
         let proxy = FaultProxy::start(support::address());
         PostgresStore::new(schema.options().partition(Partition::Month)).unwrap().migrate().await.unwrap();
-        let options = PostgresOptions::new(support::url_by(&proxy))
+        let options = PostgresOptions::new(support::url_through(&proxy))
             .table(schema.table())
             .connections(1)
             .connect_timeout(LIMIT)
@@ -114,50 +114,50 @@ fn upkeep(relay: RelayId) -> UpkeepRequest {
 
 #[tokio::test]
 async fn every_operation_on_a_network_that_drops_all_traffic_times_out() {
-    let Some(bed) = Bed::new().await else { return };
+    let Some(fixture) = Fixture::new().await else { return };
     for name in OPERATIONS {
         // So that there is a connection that the trouble comes over.
-        until("there is a connection", async || bed.store.stats(Some(1)).await.is_ok()).await;
-        bed.proxy.set(Fault::Blackhole);
-        let error = bed.run(name).await.unwrap_err();
+        until("there is a connection", async || fixture.store.stats(Some(1)).await.is_ok()).await;
+        fixture.proxy.set(Fault::Blackhole);
+        let error = fixture.run(name).await.unwrap_err();
         assert_eq!(error.kind(), ErrorKind::Unavailable, "{name}: {error:?}");
         assert!(error.to_string().contains("in time"), "{name}: {error}");
         // Neither is a new connection made.
-        let error = bed.run(name).await.unwrap_err();
+        let error = fixture.run(name).await.unwrap_err();
         assert_eq!(error.kind(), ErrorKind::Unavailable, "{name}: {error:?}");
-        bed.proxy.heal();
-        until(name, async || bed.run(name).await.is_ok()).await;
+        fixture.proxy.heal();
+        until(name, async || fixture.run(name).await.is_ok()).await;
     }
 }
 
 #[tokio::test]
-async fn every_operation_that_meets_a_lock_ends_in_time() {
-    let Some(bed) = Bed::new().await else { return };
+async fn every_operation_blocked_by_a_lock_times_out() {
+    let Some(fixture) = Fixture::new().await else { return };
     let tables = ["outbox", "outbox_lane", "outbox_relay", "outbox_key", "outbox_inbox", "outbox_wake"];
     let lock: Vec<_> = tables.iter().map(|table| format!("{{}}{table}")).collect();
     // Adding the trigger is what a migration of this outbox has to do; it is done once the lock is gone.
     for name in OPERATIONS {
-        bed.schema.execute(&format!("BEGIN; LOCK TABLE {}", lock.join(", "))).await;
-        let error = bed.run(name).await.unwrap_err();
+        fixture.schema.execute(&format!("BEGIN; LOCK TABLE {}", lock.join(", "))).await;
+        let error = fixture.run(name).await.unwrap_err();
         assert_eq!(error.kind(), ErrorKind::Unavailable, "{name}: {error:?}");
-        let said = error.to_string();
-        assert!(["in time", "timed out"].iter().any(|says| said.contains(says)), "{name}: {said}");
-        bed.schema.execute("ROLLBACK").await;
-        until(name, async || bed.run(name).await.is_ok()).await;
+        let message = error.to_string();
+        assert!(["in time", "timed out"].iter().any(|text| message.contains(text)), "{name}: {message}");
+        fixture.schema.execute("ROLLBACK").await;
+        until(name, async || fixture.run(name).await.is_ok()).await;
     }
     // Partitions put it off instead.
-    bed.schema.execute("BEGIN; LOCK TABLE {}outbox IN ACCESS SHARE MODE").await;
+    fixture.schema.execute("BEGIN; LOCK TABLE {}outbox IN ACCESS SHARE MODE").await;
     let plan = PartitionPlan::new(Partition::Month).lookahead(90 * DAY);
-    bed.direct.maintain_partitions(&plan).await.unwrap();
-    bed.schema.execute("ROLLBACK").await;
+    fixture.direct.maintain_partitions(&plan).await.unwrap();
+    fixture.schema.execute("ROLLBACK").await;
 }
 
 /// The server reports at COMMIT that its disk is full, as a deferred check may: nothing is there afterwards, it is an
 /// outage and no message's fault, and it passes.
 #[tokio::test]
-async fn a_commit_that_fails_for_want_of_room_undoes_all_of_it() {
-    let Some(bed) = Bed::new().await else { return };
-    bed.schema
+async fn commit_that_fails_on_a_full_disk_is_rolled_back() {
+    let Some(fixture) = Fixture::new().await else { return };
+    fixture.schema
         .execute(
             "CREATE TABLE {}disk (is_full boolean); INSERT INTO {}disk VALUES (true);
              CREATE FUNCTION {}check_disk() RETURNS trigger LANGUAGE plpgsql AS $f$ BEGIN
@@ -168,7 +168,7 @@ async fn a_commit_that_fails_for_want_of_room_undoes_all_of_it() {
                  FOR EACH ROW EXECUTE FUNCTION {}check_disk()",
         )
         .await;
-    let outbox = bed.store.outbox();
+    let outbox = fixture.store.outbox();
     let mut client = support::client().await.unwrap();
     let enqueue = async |client: &mut tokio_postgres::Client| {
         let tx = client.transaction().await.unwrap();
@@ -176,13 +176,17 @@ async fn a_commit_that_fails_for_want_of_room_undoes_all_of_it() {
         tx.commit().await
     };
     assert!(enqueue(&mut client).await.is_err());
-    assert_eq!(bed.schema.value::<i64>("SELECT count(*) FROM {}outbox").await, 1);
-    assert_eq!(bed.schema.value::<i64>("SELECT count(*) FROM {}outbox_key").await, 0, "the key goes with it");
-    let error = bed.direct.settle(&settle(bed.relay, bed.record)).await.unwrap_err();
+    assert_eq!(fixture.schema.value::<i64>("SELECT count(*) FROM {}outbox").await, 1);
+    assert_eq!(
+        fixture.schema.value::<i64>("SELECT count(*) FROM {}outbox_key").await,
+        0,
+        "the key goes with it"
+    );
+    let error = fixture.direct.settle(&settle(fixture.relay, fixture.record)).await.unwrap_err();
     assert_eq!(error.kind(), ErrorKind::Unavailable, "{error:?}");
     assert!(error.to_string().contains("disk is full"), "{error}");
-    assert_eq!(bed.schema.value::<i64>("SELECT count(*) FROM {}outbox WHERE status = 0").await, 1);
-    bed.schema.execute("UPDATE {}disk SET is_full = false").await;
+    assert_eq!(fixture.schema.value::<i64>("SELECT count(*) FROM {}outbox WHERE status = 0").await, 1);
+    fixture.schema.execute("UPDATE {}disk SET is_full = false").await;
     enqueue(&mut client).await.unwrap();
-    assert_eq!(bed.direct.settle(&settle(bed.relay, bed.record)).await.unwrap().applied, 1);
+    assert_eq!(fixture.direct.settle(&settle(fixture.relay, fixture.record)).await.unwrap().applied, 1);
 }

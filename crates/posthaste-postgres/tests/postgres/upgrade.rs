@@ -11,7 +11,7 @@ use crate::support::{PostgresFixture, all_lanes};
 const LEASE: Duration = Duration::from_mins(10);
 
 /// The tables as they were, with a relay that holds all lanes, in the words of its version.
-async fn of_the_version_before() -> Option<(PostgresFixture, RelayId)> {
+async fn with_previous_version() -> Option<(PostgresFixture, RelayId)> {
     let fixture = PostgresFixture::with(|options| options).await?;
     for migration in fixture.store.migration_sql().iter().filter(|migration| migration.version <= 2) {
         fixture.schema.client.batch_execute(&migration.sql).await.unwrap();
@@ -31,8 +31,8 @@ fn serving(destination: &str) -> LeaseRequest {
 }
 
 #[tokio::test]
-async fn a_relay_before_the_migration_is_told_to_migrate() {
-    let Some((fixture, _)) = of_the_version_before().await else { return };
+async fn new_relay_requires_the_migration() {
+    let Some((fixture, _)) = with_previous_version().await else { return };
     let error = fixture.store.lease(&serving("default")).await.unwrap_err();
     assert_eq!(error.kind(), ErrorKind::NotMigrated, "{error}");
     assert_eq!(fixture.store.paused().await.unwrap_err().kind(), ErrorKind::NotMigrated);
@@ -41,8 +41,8 @@ async fn a_relay_before_the_migration_is_told_to_migrate() {
 }
 
 #[tokio::test]
-async fn lanes_of_a_relay_of_the_version_before_are_its_own_until_its_lease_is_over() {
-    let Some((fixture, old)) = of_the_version_before().await else { return };
+async fn old_relay_keeps_its_lanes_until_its_lease_expires() {
+    let Some((fixture, old)) = with_previous_version().await else { return };
     assert_eq!(fixture.store.migrate().await.unwrap().len(), 1);
     let (new, audit) = (serving("default"), serving("audit"));
     for request in [&new, &audit] {
@@ -79,8 +79,8 @@ async fn lanes_of_a_relay_of_the_version_before_are_its_own_until_its_lease_is_o
 
 /// A relay that is stopped in a rolling deployment gives its lanes back in the words of its version.
 #[tokio::test]
-async fn lanes_that_a_relay_of_the_version_before_gives_back_are_free_at_once() {
-    let Some((fixture, old)) = of_the_version_before().await else { return };
+async fn lanes_released_by_an_old_relay_are_free_immediately() {
+    let Some((fixture, old)) = with_previous_version().await else { return };
     fixture.store.migrate().await.unwrap();
     let audit = serving("audit");
     fixture.store.lease(&audit).await.unwrap();

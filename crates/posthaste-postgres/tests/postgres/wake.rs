@@ -9,7 +9,7 @@ use posthaste_postgres::PostgresStore;
 use posthaste_testkit::{Fault, FaultProxy};
 use tokio::task::JoinSet;
 
-use crate::support::{self, PostgresFixture, until, url_by};
+use crate::support::{self, PostgresFixture, until, url_through};
 
 async fn relay(store: &PostgresStore) -> RelayId {
     let relay = RelayId::random();
@@ -18,31 +18,31 @@ async fn relay(store: &PostgresStore) -> RelayId {
 }
 
 /// Whether producers call.
-async fn calls(fixture: &PostgresFixture) -> bool {
+async fn producers_notify(fixture: &PostgresFixture) -> bool {
     fixture.schema.value("SELECT idle FROM {}outbox_wake").await
 }
 
-async fn an_idle_relay(fixture: &PostgresFixture) -> RelayId {
+async fn idle_relay(fixture: &PostgresFixture) -> RelayId {
     let relay = relay(&fixture.store).await;
     fixture.store.set_idle(relay, true).await.unwrap();
-    until("the relay is to be called", || calls(fixture)).await;
+    until("the relay is to be called", || producers_notify(fixture)).await;
     relay
 }
 
 #[tokio::test]
-async fn nobody_calls_a_busy_relay() {
+async fn busy_relay_is_not_notified() {
     let Some(fixture) = PostgresFixture::direct(|options| options).await else { return };
-    let relay = an_idle_relay(&fixture).await;
+    let relay = idle_relay(&fixture).await;
     fixture.store.set_idle(relay, false).await.unwrap();
-    assert!(!calls(&fixture).await);
+    assert!(!producers_notify(&fixture).await);
 }
 
 #[tokio::test]
-async fn nobody_calls_a_relay_that_died_idle() {
+async fn relay_that_died_while_idle_is_not_notified() {
     let Some(fixture) = PostgresFixture::direct(|options| options).await else { return };
-    an_idle_relay(&fixture).await;
+    idle_relay(&fixture).await;
     fixture.schema.execute("UPDATE {}outbox_relay SET leased_until = now() - interval '1 second'").await;
-    let upkeep = UpkeepRequest {
+    let maintenance = UpkeepRequest {
         relay: RelayId::random(),
         lease: Duration::from_secs(1),
         keep_processed: None,
@@ -50,53 +50,54 @@ async fn nobody_calls_a_relay_that_died_idle() {
         keep_inbox: None,
         limit: 10,
     };
-    fixture.store.upkeep(&upkeep).await.unwrap();
-    assert!(!calls(&fixture).await);
+    fixture.store.upkeep(&maintenance).await.unwrap();
+    assert!(!producers_notify(&fixture).await);
 }
 
 #[tokio::test]
-async fn a_relay_that_cannot_hear_does_not_ask_for_calls() {
+async fn relay_that_cannot_listen_requests_no_notifications() {
     let proxy = FaultProxy::start(support::address());
-    let Some(fixture) = PostgresFixture::direct(|options| options.listen_url(url_by(&proxy))).await else {
+    let Some(fixture) = PostgresFixture::direct(|options| options.listen_url(url_through(&proxy))).await
+    else {
         return;
     };
-    let relay = an_idle_relay(&fixture).await;
+    let relay = idle_relay(&fixture).await;
     proxy.set(Fault::Refuse);
     proxy.until_open(|open| open == 0).await;
     until("the relay knows that it cannot hear", || async { !fixture.store.is_listening() }).await;
     for idle in [false, true] {
         fixture.store.set_idle(relay, idle).await.unwrap();
     }
-    assert!(!calls(&fixture).await);
+    assert!(!producers_notify(&fixture).await);
 }
 
 /// Whether calls arrive is tried out with one call, which is not lost among those of producers.
 #[tokio::test]
-async fn a_relay_finds_out_that_it_hears_while_many_call() {
+async fn listener_probe_succeeds_among_many_notifications() {
     let proxy = FaultProxy::start(support::address());
     let Some(fixture) = PostgresFixture::direct(|options| options).await else { return };
     let channel = PostgresTable::parse(&fixture.schema.table()).unwrap().channel();
-    let mut calling = JoinSet::new();
+    let mut notifiers = JoinSet::new();
     for _ in 0..4 {
-        let (caller, channel) = (support::client().await.unwrap(), channel.clone());
-        calling.spawn(async move {
+        let (client, channel) = (support::client().await.unwrap(), channel.clone());
+        notifiers.spawn(async move {
             loop {
                 let many = "SELECT pg_notify($1, n::text) FROM generate_series(1, 100) n";
-                caller.query(many, &[&channel]).await.unwrap();
+                client.query(many, &[&channel]).await.unwrap();
             }
         });
     }
-    for tried in 1..=20 {
-        let store = PostgresStore::new(fixture.schema.options().listen_url(url_by(&proxy))).unwrap();
+    for attempt in 1..=20 {
+        let store = PostgresStore::new(fixture.schema.options().listen_url(url_through(&proxy))).unwrap();
         store.set_idle(relay(&store).await, true).await.unwrap();
         until("it listens", || async { store.is_listening() }).await;
-        assert_eq!(proxy.accepted(), tried, "one connection was enough");
+        assert_eq!(proxy.accepted(), attempt, "one connection was enough");
     }
 }
 
 /// What was enqueued between the trial call and the relay's wish to be called was announced to nobody.
 #[tokio::test]
-async fn a_relay_looks_once_more_when_producers_know_that_it_listens() {
+async fn relay_polls_again_after_requesting_notifications() {
     let Some(fixture) = PostgresFixture::direct(|options| options).await else { return };
     let relay = relay(&fixture.store).await;
     fixture.schema.execute("BEGIN; SELECT FROM {}outbox_wake FOR UPDATE").await;
@@ -104,16 +105,16 @@ async fn a_relay_looks_once_more_when_producers_know_that_it_listens() {
     fixture.store.rung().await;
     // One call may ring twice.
     fixture.store.rung().now_or_never();
-    assert!(!calls(&fixture).await, "the trial call comes first");
+    assert!(!producers_notify(&fixture).await, "the trial call comes first");
     fixture.schema.execute("COMMIT").await;
-    let looked = tokio::time::timeout(Duration::from_mins(1), fixture.store.rung()).await;
-    assert!(looked.is_ok());
-    assert!(calls(&fixture).await);
+    let notified = tokio::time::timeout(Duration::from_mins(1), fixture.store.rung()).await;
+    assert!(notified.is_ok());
+    assert!(producers_notify(&fixture).await);
 }
 
 /// One relay falls idle while another starts to work: each would see the other as it was, did it not wait for it.
 #[tokio::test]
-async fn a_relay_that_starts_to_work_does_not_take_back_the_wish_of_another() {
+async fn busy_relay_does_not_clear_the_request_of_an_idle_relay() {
     let Some(fixture) = PostgresFixture::direct(|options| options).await else { return };
     let stores = [fixture.store.clone(), PostgresStore::new(fixture.schema.options()).unwrap()];
     let mut relays = Vec::new();
@@ -124,9 +125,9 @@ async fn a_relay_that_starts_to_work_does_not_take_back_the_wish_of_another() {
         relays.push(relay);
     }
     for n in 0..200 {
-        let change = |which: usize, idle| stores[which].set_idle(relays[which], idle);
+        let change = |index: usize, idle| stores[index].set_idle(relays[index], idle);
         let (busy, idle) = tokio::join!(change(n % 2, false), change(1 - n % 2, true));
         busy.and(idle).unwrap();
-        assert!(calls(&fixture).await, "in round {n}");
+        assert!(producers_notify(&fixture).await, "in round {n}");
     }
 }

@@ -7,7 +7,7 @@ use posthaste::{MemoryStore, Message, Relay, RelayHandle, RetryPolicy};
 use posthaste_rabbitmq::RabbitPublisher;
 use tokio::time::Instant;
 
-use crate::support::{Place, eventually, long};
+use crate::support::{Sandbox, eventually, long_string};
 
 const KEYS: usize = 20;
 const IN_FLIGHT: usize = 4;
@@ -38,10 +38,10 @@ async fn until_retried(relay: &RelayHandle, count: u64) {
 }
 
 /// Consumes `count` messages, which must be in order and must have cost no attempt.
-async fn consume(place: &Place, queue: &str, store: &MemoryStore, count: usize) {
+async fn consume(sandbox: &Sandbox, queue: &str, store: &MemoryStore, count: usize) {
     let mut arrived: Vec<usize> = Vec::new();
     eventually("all messages arrive", async || {
-        arrived.extend(place.payloads(queue).await.iter().map(|payload| payload.parse::<usize>().unwrap()));
+        arrived.extend(sandbox.payloads(queue).await.iter().map(|payload| payload.parse::<usize>().unwrap()));
         arrived.len() >= count
     })
     .await;
@@ -52,34 +52,34 @@ async fn consume(place: &Place, queue: &str, store: &MemoryStore, count: usize) 
 
 #[tokio::test]
 async fn a_full_queue_costs_no_attempts_and_does_not_flood_its_sibling() {
-    let (place, store) = (Place::new().await, MemoryStore::new(4));
+    let (sandbox, store) = (Sandbox::new().await, MemoryStore::new(4));
     let mut limit = FieldTable::default();
     limit.insert("x-max-length".into(), AMQPValue::LongInt(10));
-    limit.insert("x-overflow".into(), long("reject-publish"));
-    let full = place.queue("full", limit).await;
-    let sibling = place.queue("full", FieldTable::default()).await;
-    let other = place.queue("other", FieldTable::default()).await;
+    limit.insert("x-overflow".into(), long_string("reject-publish"));
+    let full = sandbox.queue("full", limit).await;
+    let sibling = sandbox.queue("full", FieldTable::default()).await;
+    let other = sandbox.queue("other", FieldTable::default()).await;
     enqueue(&store, "full", 60);
     let started = Instant::now();
-    let relay = start(&store, place.publisher(), RetryPolicy::immediate().max_attempts(1));
+    let relay = start(&store, sandbox.publisher(), RetryPolicy::immediate().max_attempts(1));
     until_retried(&relay, IN_FLIGHT as u64 + 5).await;
     enqueue(&store, "other", 60);
-    consume(&place, &other, &store, 60).await;
+    consume(&sandbox, &other, &store, 60).await;
 
-    let copies = place.take(&sibling).await.len();
+    let copies = sandbox.take(&sibling).await.len();
     let max_probes = 7 + usize::try_from(started.elapsed().as_secs()).unwrap();
     assert!(copies <= 10 + 2 * IN_FLIGHT + max_probes, "{copies} copies");
-    consume(&place, &full, &store, 60).await;
+    consume(&sandbox, &full, &store, 60).await;
 }
 
 #[tokio::test]
 async fn a_late_binding_costs_no_attempts() {
-    let (place, store) = (Place::new().await, MemoryStore::new(4));
+    let (sandbox, store) = (Sandbox::new().await, MemoryStore::new(4));
     enqueue(&store, "late", 60);
-    let relay = start(&store, place.publisher(), RetryPolicy::immediate());
+    let relay = start(&store, sandbox.publisher(), RetryPolicy::immediate());
     until_retried(&relay, KEYS as u64 + 5).await;
-    let queue = place.queue("late", FieldTable::default()).await;
-    consume(&place, &queue, &store, 60).await;
+    let queue = sandbox.queue("late", FieldTable::default()).await;
+    consume(&sandbox, &queue, &store, 60).await;
 }
 
 mod slow {
@@ -103,6 +103,6 @@ mod slow {
         let publisher =
             RabbitPublisher::start(options(&node.url()).exchange("events").declare(topology)).unwrap();
         until_published(&publisher, record("sample")).await;
-        assert_eq!(Place::on(&node.url()).await.payloads("events").await, ["sample"]);
+        assert_eq!(Sandbox::on(&node.url()).await.payloads("events").await, ["sample"]);
     }
 }

@@ -14,11 +14,11 @@ use posthaste_testkit::{
 };
 use tokio::sync::Mutex;
 
-use crate::support::{self, Place, at, options};
+use crate::support::{self, Sandbox, options, with_address};
 
 struct Fixture {
     timeout: Duration,
-    place: Place,
+    sandbox: Sandbox,
     queue: String,
     proxy: FaultProxy,
     publisher: RabbitPublisher,
@@ -32,21 +32,21 @@ impl PublisherFixture for Fixture {
     }
 
     async fn with_timeout(timeout: Duration) -> Option<Self> {
-        let place = Place::new().await;
+        let sandbox = Sandbox::new().await;
         // Everything that the suite publishes, but not what is spoiled.
-        let queue = place.queue("thing.#", FieldTable::default()).await;
+        let queue = sandbox.queue("thing.#", FieldTable::default()).await;
         for key in ["order.#", "grüße 🦀", "it's \"quoted\"", "semi;colon, comma", "new\r\nline", " spaces "]
         {
-            place.bind(&queue, key).await;
+            sandbox.bind(&queue, key).await;
         }
-        let proxy = FaultProxy::start(support::address(&place.url));
-        let options = options(&at(&place.url, proxy.address()))
-            .exchange(&place.exchange)
+        let proxy = FaultProxy::start(support::address(&sandbox.url));
+        let options = options(&with_address(&sandbox.url, proxy.address()))
+            .exchange(&sandbox.exchange)
             .routing_key("{event_type}")
             .publish_timeout(timeout)
             .connect_timeout(timeout.max(Duration::from_secs(3)));
         let publisher = RabbitPublisher::start(options).unwrap();
-        Some(Self { timeout, place, queue, proxy, publisher, arrived: Mutex::default() })
+        Some(Self { timeout, sandbox, queue, proxy, publisher, arrived: Mutex::default() })
     }
 
     fn publisher(&self) -> Arc<dyn Publisher> {
@@ -65,14 +65,14 @@ impl PublisherFixture for Fixture {
     async fn with_broken_target(&self) -> Option<Arc<dyn Publisher>> {
         let mut full = FieldTable::default();
         full.insert("x-max-length".into(), AMQPValue::LongInt(0));
-        full.insert("x-overflow".into(), support::long("reject-publish"));
-        self.place.queue("broken", full).await;
+        full.insert("x-overflow".into(), support::long_string("reject-publish"));
+        self.sandbox.queue("broken", full).await;
         Some(self.publisher())
     }
 
     async fn arrived(&self) -> Vec<Arrival> {
         let mut arrived = self.arrived.lock().await;
-        arrived.extend(self.place.take(&self.queue).await.into_iter().map(arrival));
+        arrived.extend(self.sandbox.take(&self.queue).await.into_iter().map(arrival));
         arrived.clone()
     }
 

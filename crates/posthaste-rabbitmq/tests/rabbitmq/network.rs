@@ -15,7 +15,8 @@ use posthaste_testkit::{Fault, FaultProxy, record};
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::support::{
-    self, Place, at, eventually, options, outcome, publish, publish_all, unavailable, until, until_published,
+    self, Sandbox, eventually, options, outcome, publish, publish_all, publish_until, unavailable,
+    until_published, with_address,
 };
 
 /// How long a publish may take that is expected to give up.
@@ -23,9 +24,9 @@ const SHORT: Duration = Duration::from_millis(500);
 /// How long a publish may take that is expected to get through, on a machine that is busy.
 const LONG: Duration = Duration::from_secs(20);
 /// What is over by then has ended by itself, and not because a connection was found to be dead.
-const PATIENCE: Duration = Duration::from_secs(10);
+const DEADLINE: Duration = Duration::from_secs(10);
 /// While the broker is away, the publisher may spend this share of the time computing. Measured is about a hundredth.
-const MOST_CPU: f64 = 0.3;
+const MAX_CPU_SHARE: f64 = 0.3;
 
 /// What the publisher does while something happens to its connection.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -43,33 +44,33 @@ impl Operation {
     const ALL: [Self; 4] = [Self::Connect, Self::Declare, Self::Publish, Self::PublishMany];
 }
 
-fn is_whole() -> bool {
+fn is_full_run() -> bool {
     std::env::var_os("POSTHASTE_TEST_FAULTS").is_some()
 }
 
 /// A broker behind a proxy, and what has to arrive there.
-struct Scene {
-    place: Place,
+struct Fixture {
+    sandbox: Sandbox,
     queue: String,
     proxy: FaultProxy,
     published: BTreeSet<String>,
     arrived: BTreeSet<String>,
 }
 
-impl Scene {
+impl Fixture {
     async fn new() -> Self {
-        let place = Place::new().await;
+        let sandbox = Sandbox::new().await;
         // The publishers declare it.
-        place.delete().await;
-        let queue = format!("{}_queue", place.exchange);
-        let proxy = FaultProxy::start(support::address(&place.url));
-        Self { place, queue, proxy, published: BTreeSet::new(), arrived: BTreeSet::new() }
+        sandbox.delete().await;
+        let queue = format!("{}_queue", sandbox.exchange);
+        let proxy = FaultProxy::start(support::address(&sandbox.url));
+        Self { sandbox, queue, proxy, published: BTreeSet::new(), arrived: BTreeSet::new() }
     }
 
     fn publisher(&self, limit: Duration) -> RabbitPublisher {
         let queue = QueueSpec::new(&self.queue).bind("#");
-        let options = options(&at(&self.place.url, self.proxy.address()))
-            .exchange(&self.place.exchange)
+        let options = options(&with_address(&self.sandbox.url, self.proxy.address()))
+            .exchange(&self.sandbox.exchange)
             .declare(Topology::new(ExchangeType::Topic).queue(queue))
             .connect_timeout(limit * 2)
             .publish_timeout(limit);
@@ -84,16 +85,16 @@ impl Scene {
     }
 
     /// What becomes of an operation under a fault, and after it.
-    async fn cell(&mut self, operation: Operation, fault: Fault) {
+    async fn check(&mut self, operation: Operation, fault: Fault) {
         let what = format!("{operation:?} under {fault:?}");
         let publisher = self.publisher(SHORT);
         if operation != Operation::Connect {
             until_published(&publisher, self.records(&format!("{what}: before"), 1).remove(0)).await;
         }
-        let count = if is_whole() { 2_000 } else { 100 };
+        let count = if is_full_run() { 2_000 } else { 100 };
         let records = self.records(&what, if operation == Operation::PublishMany { count } else { 2 });
-        let (results, took) = self.break_down(operation, fault, &publisher, &records).await;
-        assert!(took < PATIENCE, "{what} took {took:?}, with a limit of {SHORT:?}");
+        let (results, elapsed) = self.publish_under_fault(operation, fault, &publisher, &records).await;
+        assert!(elapsed < DEADLINE, "{what} took {elapsed:?}, with a limit of {SHORT:?}");
         results.iter().for_each(|result| assert_unavailable(result, &what));
         self.proxy.heal();
         for record in records {
@@ -103,11 +104,11 @@ impl Scene {
         self.proxy.until_open(|open| open == 1).await;
         publisher.close().await;
         self.proxy.until_open(|open| open == 0).await;
-        eprintln!("{what}: {took:?}");
+        eprintln!("{what}: {elapsed:?}");
     }
 
     /// Publishes under a fault that comes in the middle of an operation. Also returns how long that took.
-    async fn break_down(
+    async fn publish_under_fault(
         &mut self,
         operation: Operation,
         fault: Fault,
@@ -116,46 +117,46 @@ impl Scene {
     ) -> (Vec<Result<(), PublishError>>, Duration) {
         let missing = unavailable("exchange missing");
         if operation == Operation::Declare {
-            self.place.delete().await;
-            until(publisher, record("lost"), |outcome| *outcome == missing).await;
+            self.sandbox.delete().await;
+            publish_until(publisher, record("lost"), |outcome| *outcome == missing).await;
         }
         // Of many, everything arrives, and nothing is confirmed.
         self.proxy.set(if operation == Operation::PublishMany { Fault::Mute } else { fault });
-        let began = Instant::now();
+        let started = Instant::now();
         if operation == Operation::PublishMany {
             let publishing =
-                async { (publish_all(publisher, records.iter().cloned()).await, began.elapsed()) };
-            return tokio::join!(publishing, self.breaks_in(fault)).0;
+                async { (publish_all(publisher, records.iter().cloned()).await, started.elapsed()) };
+            return tokio::join!(publishing, self.inject_after_first_arrival(fault)).0;
         }
         if operation == Operation::Declare {
-            until(publisher, record("lost"), |outcome| *outcome != missing).await;
+            publish_until(publisher, record("lost"), |outcome| *outcome != missing).await;
         }
         // One meets the connection that was there, the next one a new one or none.
         let mut results = Vec::new();
         for record in records {
             results.push(publish(publisher, record.clone()).await);
         }
-        (results, began.elapsed())
+        (results, started.elapsed())
     }
 
     /// The fault comes once some of what is published has arrived.
-    async fn breaks_in(&mut self, fault: Fault) {
+    async fn inject_after_first_arrival(&mut self, fault: Fault) {
         let before = self.arrived.len();
         eventually("something arrives", async || {
-            self.arrived.extend(self.place.payloads(&self.queue).await);
+            self.arrived.extend(self.sandbox.payloads(&self.queue).await);
             self.arrived.len() > before
         })
         .await;
         self.proxy.set(fault);
     }
 
-    async fn everything_has_arrived(mut self) {
-        self.arrived.extend(self.place.payloads(&self.queue).await);
+    async fn assert_all_arrived(mut self) {
+        self.arrived.extend(self.sandbox.payloads(&self.queue).await);
         let lost: Vec<_> = self.published.difference(&self.arrived).collect();
         assert!(lost.is_empty(), "published, and not there: {lost:?}");
         let queue = self.queue.as_str().into();
-        self.place.channel.queue_delete(queue, QueueDeleteOptions::default()).await.unwrap();
-        self.place.delete().await;
+        self.sandbox.channel.queue_delete(queue, QueueDeleteOptions::default()).await.unwrap();
+        self.sandbox.delete().await;
     }
 }
 
@@ -165,99 +166,102 @@ fn assert_unavailable(result: &Result<(), PublishError>, what: &str) {
     assert_eq!(class, Err(FailureClass::Unavailable), "{what}: {result:?}");
 }
 
-async fn ends_in_time(fault: Fault) {
-    let mut scene = Scene::new().await;
+async fn check_outage(fault: Fault) {
+    let mut fixture = Fixture::new().await;
     for operation in Operation::ALL {
-        scene.cell(operation, fault).await;
+        fixture.check(operation, fault).await;
     }
-    scene.everything_has_arrived().await;
+    fixture.assert_all_arrived().await;
 }
 
-macro_rules! ends_in_time {
+macro_rules! check_outage {
     ($($test:ident = $fault:expr,)*) => {$(
         #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
         async fn $test() {
-            ends_in_time($fault).await;
+            check_outage($fault).await;
         }
     )*};
 }
 
-ends_in_time! {
-    what_a_blackhole_swallows_ends_in_time = Fault::Blackhole,
-    what_is_never_answered_ends_in_time = Fault::Mute,
-    what_is_reset_ends = Fault::Reset,
-    what_is_refused_ends = Fault::Refuse,
-    what_is_half_closed_ends = Fault::HalfClose,
-    what_takes_hours_ends_in_time = Fault::Delay(Duration::from_hours(1)),
-    what_trickles_ends_in_time = Fault::Throttle(25),
+check_outage! {
+    publish_times_out_when_traffic_is_dropped = Fault::Blackhole,
+    publish_times_out_without_responses = Fault::Mute,
+    publish_fails_when_connections_are_reset = Fault::Reset,
+    publish_fails_when_connections_are_refused = Fault::Refuse,
+    publish_fails_when_connections_are_half_closed = Fault::HalfClose,
+    publish_times_out_under_extreme_latency = Fault::Delay(Duration::from_hours(1)),
+    publish_times_out_under_extreme_throttling = Fault::Throttle(25),
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_is_slow_only_takes_longer() {
-    let mut scene = Scene::new().await;
+async fn publish_succeeds_on_a_slow_network() {
+    let mut fixture = Fixture::new().await;
     for fault in [Fault::Delay(Duration::from_millis(3)), Fault::Throttle(200_000)] {
-        scene.proxy.set(fault);
-        let publisher = scene.publisher(LONG);
-        for result in publish_all(&publisher, scene.records(&format!("{fault:?}"), 200)).await {
+        fixture.proxy.set(fault);
+        let publisher = fixture.publisher(LONG);
+        for result in publish_all(&publisher, fixture.records(&format!("{fault:?}"), 200)).await {
             assert_eq!(outcome(&result), Ok(()), "{fault:?}");
         }
         publisher.close().await;
     }
-    scene.everything_has_arrived().await;
+    fixture.assert_all_arrived().await;
 }
 
 /// The broker goes on confirming what gets through. That does not put the blame on what has not got there yet.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_does_not_fit_through_a_narrow_network_in_time_has_not_failed() {
-    let mut scene = Scene::new().await;
-    let publisher = scene.publisher(Duration::from_secs(1));
-    until_published(&publisher, scene.records("before", 1).remove(0)).await;
+async fn timeout_on_a_throttled_network_is_an_outage() {
+    let mut fixture = Fixture::new().await;
+    let publisher = fixture.publisher(Duration::from_secs(1));
+    until_published(&publisher, fixture.records("before", 1).remove(0)).await;
     // Ten times what fits through.
-    scene.proxy.set(Fault::Throttle(100_000));
+    fixture.proxy.set(Fault::Throttle(100_000));
     let large = |n: usize| Record { payload: Some(Bytes::from(vec![b'x'; 5_000])), ..record(&n.to_string()) };
     let results = publish_all(&publisher, (0..200).map(large)).await;
     let unconfirmed: Vec<_> = results.iter().filter(|result| result.is_err()).collect();
     eprintln!("{} of {} were not confirmed in time", unconfirmed.len(), results.len());
     unconfirmed.iter().for_each(|result| assert_unavailable(result, "a narrow network"));
-    scene.proxy.heal();
-    until_published(&publisher, scene.records("after", 1).remove(0)).await;
-    scene.everything_has_arrived().await;
+    fixture.proxy.heal();
+    until_published(&publisher, fixture.records("after", 1).remove(0)).await;
+    fixture.assert_all_arrived().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_broker_that_is_away_is_left_alone() {
-    let mut scene = Scene::new().await;
-    let publisher = scene.publisher(SHORT);
-    let length = Duration::from_secs(if is_whole() { 15 } else { 1 });
+async fn publisher_backs_off_during_an_outage() {
+    let mut fixture = Fixture::new().await;
+    let publisher = fixture.publisher(SHORT);
+    let length = Duration::from_secs(if is_full_run() { 15 } else { 1 });
     for fault in [Fault::Blackhole, Fault::Mute, Fault::Reset, Fault::Refuse, Fault::HalfClose] {
-        until_published(&publisher, scene.records(&format!("before {fault:?}"), 1).remove(0)).await;
-        scene.proxy.set(fault);
-        let (began, computed, connections) = (Instant::now(), cpu(), scene.proxy.accepted());
-        while began.elapsed() < length {
+        until_published(&publisher, fixture.records(&format!("before {fault:?}"), 1).remove(0)).await;
+        fixture.proxy.set(fault);
+        let (started, cpu_time, connections) = (Instant::now(), process_cpu_time(), fixture.proxy.accepted());
+        while started.elapsed() < length {
             // As a relay does that looks whether it is back.
             assert_unavailable(
-                &timeout(PATIENCE, publish(&publisher, record("lost"))).await.unwrap(),
+                &timeout(DEADLINE, publish(&publisher, record("lost"))).await.unwrap(),
                 "away",
             );
             sleep(Duration::from_millis(50)).await;
         }
-        let (took, computed) = (began.elapsed(), cpu().saturating_sub(computed));
-        let connections = scene.proxy.accepted() - connections;
-        scene.proxy.heal();
-        let share = computed.as_secs_f64() / took.as_secs_f64();
-        eprintln!("{fault:?}: {:.1} % computing, {connections} connections in {took:?}", share * 100.0);
-        assert!(share < MOST_CPU, "{fault:?}: {computed:?} of {took:?} computing");
+        let (elapsed, cpu_time) = (started.elapsed(), process_cpu_time().saturating_sub(cpu_time));
+        let connections = fixture.proxy.accepted() - connections;
+        fixture.proxy.heal();
+        let share = cpu_time.as_secs_f64() / elapsed.as_secs_f64();
+        eprintln!("{fault:?}: {:.1} % computing, {connections} connections in {elapsed:?}", share * 100.0);
+        assert!(share < MAX_CPU_SHARE, "{fault:?}: {cpu_time:?} of {elapsed:?} computing");
         // The pauses between them are 150 ms at least, but for the first ones.
-        let most = took.as_millis() / 150 + 3;
-        assert!(u128::from(connections) <= most, "{fault:?}: {connections} connections in {took:?}");
+        let max_connections = elapsed.as_millis() / 150 + 3;
+        assert!(
+            u128::from(connections) <= max_connections,
+            "{fault:?}: {connections} connections in {elapsed:?}"
+        );
     }
-    until_published(&publisher, scene.records("after", 1).remove(0)).await;
-    scene.proxy.until_open(|open| open == 1).await;
-    scene.everything_has_arrived().await;
+    until_published(&publisher, fixture.records("after", 1).remove(0)).await;
+    fixture.proxy.until_open(|open| open == 1).await;
+    fixture.assert_all_arrived().await;
 }
 
 /// The processor time that this process has taken.
-fn cpu() -> Duration {
+fn process_cpu_time() -> Duration {
     let stat = std::fs::read_to_string("/proc/self/stat").unwrap();
     // The name, in parentheses, may hold anything.
     let fields: Vec<_> = stat.rsplit(") ").next().unwrap().split(' ').collect();

@@ -9,7 +9,9 @@ use posthaste_rabbitmq::RabbitPublisher;
 use posthaste_testkit::record;
 
 use crate::support::node::Node;
-use crate::support::{self, Place, outcome, publish, publish_all, unavailable, until, until_published};
+use crate::support::{
+    self, Sandbox, outcome, publish, publish_all, publish_until, unavailable, until_published,
+};
 
 const SMALL: usize = 40;
 const ROUNDS: usize = 5;
@@ -17,45 +19,47 @@ const ROUNDS: usize = 5;
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_alarm_makes_the_destination_unavailable_and_loses_nothing() {
     let node = Node::start("").await;
-    let place = Place::on(&node.url()).await;
-    let queue = place.queue("#", FieldTable::default()).await;
-    let options = place.options().publish_timeout(Duration::from_secs(2));
+    let sandbox = Sandbox::on(&node.url()).await;
+    let queue = sandbox.queue("#", FieldTable::default()).await;
+    let options = sandbox.options().publish_timeout(Duration::from_secs(2));
     let publisher = RabbitPublisher::start(options).unwrap();
     until_published(&publisher, record("before")).await;
     node.ctl(&["set_vm_memory_high_watermark", "0"]).await;
     // The broker says so once something is published to it.
-    let under_way = publish_all(&publisher, (0..20).map(|n| record(&n.to_string()))).await;
-    for result in &under_way {
+    let in_flight = publish_all(&publisher, (0..20).map(|n| record(&n.to_string()))).await;
+    for result in &in_flight {
         let class = result.as_ref().map_err(posthaste::PublishError::class).err();
         assert!(class.is_none_or(|class| class == FailureClass::Unavailable), "{result:?}");
     }
-    until(&publisher, record("lost"), |outcome| *outcome == unavailable("blocked by the broker")).await;
+    publish_until(&publisher, record("lost"), |outcome| *outcome == unavailable("blocked by the broker"))
+        .await;
     for _ in 0..20 {
         assert_eq!(outcome(&publish(&publisher, record("lost")).await), unavailable("blocked by the broker"));
     }
     node.ctl(&["set_vm_memory_high_watermark", "0.4"]).await;
     until_published(&publisher, record("after")).await;
-    let mut arrived = place.payloads(&queue).await;
+    let mut arrived = sandbox.payloads(&queue).await;
     arrived.retain(|payload| payload == "before" || payload == "after");
     // A publish that timed out is repeated.
     arrived.dedup();
     assert_eq!(arrived, ["before", "after"]);
     // It can be closed while it is blocked.
     node.ctl(&["set_vm_memory_high_watermark", "0"]).await;
-    until(&publisher, record("lost"), |outcome| *outcome == unavailable("blocked by the broker")).await;
+    publish_until(&publisher, record("lost"), |outcome| *outcome == unavailable("blocked by the broker"))
+        .await;
     tokio::time::timeout(Duration::from_mins(1), publisher.close()).await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn closed_connections_limits_and_rights_are_what_they_are() {
+async fn forced_disconnects_size_limits_and_permissions_are_handled() {
     let node = Node::start("max_message_size = 65536\n").await;
-    let place = Place::on(&node.url()).await;
-    let queue = place.queue("#", FieldTable::default()).await;
-    let publisher = place.publisher();
+    let sandbox = Sandbox::on(&node.url()).await;
+    let queue = sandbox.queue("#", FieldTable::default()).await;
+    let publisher = sandbox.publisher();
     until_published(&publisher, record("first")).await;
-    too_large_is_rejected_and_takes_no_other_with_it(&place).await;
-    closed_by_hand(&node, &publisher).await;
-    let mut arrived = place.payloads(&queue).await;
+    check_oversized_message_is_rejected_alone(&sandbox).await;
+    check_forced_disconnect(&node, &publisher).await;
+    let mut arrived = sandbox.payloads(&queue).await;
     arrived.sort_unstable();
     arrived.dedup();
     let small = |round| (0..SMALL).map(move |n| format!("{round}/{n}"));
@@ -63,8 +67,8 @@ async fn closed_connections_limits_and_rights_are_what_they_are() {
     expected.extend(["first", "second", "third"].map(str::to_owned));
     expected.sort_unstable();
     assert_eq!(arrived, expected);
-    rights(&node, &place).await;
-    rights_by_routing_key(&node).await;
+    check_write_permission(&node, &sandbox).await;
+    check_topic_permission(&node).await;
 }
 
 fn is_large(record: &Record) -> bool {
@@ -73,8 +77,8 @@ fn is_large(record: &Record) -> bool {
 
 /// The broker closes the channel over it. Those that were under way with it may have to be published again, and are not
 /// to blame; those that come later are not touched, though the large ones come again with them.
-async fn too_large_is_rejected_and_takes_no_other_with_it(place: &Place) {
-    let publisher = RabbitPublisher::start(place.options().channels(1)).unwrap();
+async fn check_oversized_message_is_rejected_alone(sandbox: &Sandbox) {
+    let publisher = RabbitPublisher::start(sandbox.options().channels(1)).unwrap();
     let large = || Record { payload: Some(Bytes::from(vec![b'x'; 70_000])), ..record("large") };
     let small = |round: usize| (0..SMALL).map(move |n| record(&format!("{round}/{n}")));
     let (mut waiting, mut rejected): (Vec<Record>, _) = ((0..4).map(|_| large()).collect(), 0);
@@ -105,7 +109,7 @@ async fn too_large_is_rejected_and_takes_no_other_with_it(place: &Place) {
     publisher.close().await;
 }
 
-async fn closed_by_hand(node: &Node, publisher: &RabbitPublisher) {
+async fn check_forced_disconnect(node: &Node, publisher: &RabbitPublisher) {
     let list = node.ctl(&["list_connections", "pid", "client_properties"]).await;
     let line = list.lines().find(|line| line.contains("Posthaste")).unwrap_or_else(|| panic!("{list}"));
     let pid = line.split_whitespace().next().unwrap();
@@ -115,11 +119,11 @@ async fn closed_by_hand(node: &Node, publisher: &RabbitPublisher) {
 }
 
 /// Without the right to write, every publish would be refused: the destination is at fault, not the record.
-async fn rights(node: &Node, place: &Place) {
+async fn check_write_permission(node: &Node, sandbox: &Sandbox) {
     node.ctl(&["add_user", "reader", "secret"]).await;
     node.ctl(&["set_permissions", "reader", ".*", "^$", ".*"]).await;
-    let url = place.url.replace("guest:guest", "reader:secret");
-    let options = support::options(&url).exchange(&place.exchange);
+    let url = sandbox.url.replace("guest:guest", "reader:secret");
+    let options = support::options(&url).exchange(&sandbox.exchange);
     let publisher = RabbitPublisher::start(options).unwrap();
     for _ in 0..5 {
         let result = publish(&publisher, record("r")).await;
@@ -128,22 +132,22 @@ async fn rights(node: &Node, place: &Place) {
     node.ctl(&["set_permissions", "reader", ".*", ".*", ".*"]).await;
     // The broker remembers what it refused on a connection for a while.
     node.ctl(&["close_all_connections", "rights have changed"]).await;
-    let place = Place::on(&node.url()).await;
-    place.queue("#", FieldTable::default()).await;
-    let options = support::options(&url).exchange(&place.exchange);
+    let sandbox = Sandbox::on(&node.url()).await;
+    sandbox.queue("#", FieldTable::default()).await;
+    let options = support::options(&url).exchange(&sandbox.exchange);
     let publisher = RabbitPublisher::start(options).unwrap();
     until_published(&publisher, record("r")).await;
 }
 
 /// Where others are let in, the record is at fault, and takes nobody with it.
-async fn rights_by_routing_key(node: &Node) {
-    let place = Place::on(&node.url()).await;
-    place.queue("#", FieldTable::default()).await;
+async fn check_topic_permission(node: &Node) {
+    let sandbox = Sandbox::on(&node.url()).await;
+    sandbox.queue("#", FieldTable::default()).await;
     node.ctl(&["add_user", "writer", "secret"]).await;
     node.ctl(&["set_permissions", "writer", ".*", ".*", ".*"]).await;
-    node.ctl(&["set_topic_permissions", "writer", &place.exchange, "^thing", ".*"]).await;
-    let options = support::options(&place.url.replace("guest:guest", "writer:secret"));
-    let publisher = RabbitPublisher::start(options.exchange(&place.exchange)).unwrap();
+    node.ctl(&["set_topic_permissions", "writer", &sandbox.exchange, "^thing", ".*"]).await;
+    let options = support::options(&sandbox.url.replace("guest:guest", "writer:secret"));
+    let publisher = RabbitPublisher::start(options.exchange(&sandbox.exchange)).unwrap();
     let forbidden = Record { event_type: "other.happened".into(), ..record("forbidden") };
     for _ in 0..3 {
         until_published(&publisher, record("allowed")).await;

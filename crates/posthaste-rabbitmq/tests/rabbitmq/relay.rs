@@ -62,30 +62,30 @@ async fn consume(url: &str) -> BTreeMap<String, Vec<usize>> {
 }
 
 /// Waits until so many more were published.
-async fn flows(handle: &RelayHandle) {
+async fn wait_for_progress(handle: &RelayHandle) {
     let before = handle.summary().published;
     eventually("messages flow", async || handle.summary().published >= before + 200).await;
 }
 
-async fn trouble(node: &mut Node, handle: &RelayHandle, reasons: &Mutex<BTreeSet<String>>) {
-    flows(handle).await;
+async fn inject_faults(node: &mut Node, handle: &RelayHandle, reasons: &Mutex<BTreeSet<String>>) {
+    wait_for_progress(handle).await;
     node.kill();
     node.run().await;
-    flows(handle).await;
+    wait_for_progress(handle).await;
     node.ctl(&["close_all_connections", "by hand"]).await;
-    flows(handle).await;
+    wait_for_progress(handle).await;
     node.ctl(&["set_vm_memory_high_watermark", "0"]).await;
     let blocked = || reasons.lock().unwrap().contains("blocked by the broker");
     eventually("the alarm stops it", async || blocked()).await;
     node.ctl(&["set_vm_memory_high_watermark", "0.4"]).await;
-    flows(handle).await;
+    wait_for_progress(handle).await;
     let connection = Connection::connect(&node.url(), ConnectionProperties::default()).await.unwrap();
     let channel = connection.create_channel().await.unwrap();
     channel.exchange_delete(EXCHANGE.into(), ExchangeDeleteOptions::default()).await.unwrap();
-    flows(handle).await;
+    wait_for_progress(handle).await;
     node.stop().await;
     node.run().await;
-    flows(handle).await;
+    wait_for_progress(handle).await;
 }
 
 fn options(url: &str) -> RabbitOptions {
@@ -98,7 +98,7 @@ fn options(url: &str) -> RabbitOptions {
 
 fn check(arrived: &BTreeMap<String, Vec<usize>>, rounds: usize, summary: &Summary) {
     assert_eq!(arrived.len(), KEYS);
-    let mut repeats = 0;
+    let mut duplicates = 0;
     for (key, numbers) in arrived {
         let mut next = 0;
         for number in numbers {
@@ -106,17 +106,17 @@ fn check(arrived: &BTreeMap<String, Vec<usize>>, rounds: usize, summary: &Summar
             if *number == next {
                 next += 1;
             } else {
-                repeats += 1;
+                duplicates += 1;
             }
         }
         assert_eq!(next, rounds, "{key} has lost some");
     }
-    println!("{rounds} rounds of {KEYS} keys, {repeats} repeats, {summary:?}");
+    println!("{rounds} rounds of {KEYS} keys, {duplicates} repeats, {summary:?}");
     assert_eq!(summary.dead, 0, "an outage is not the message's fault");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn nothing_is_lost_and_every_key_is_in_order_whatever_happens_to_the_broker() {
+async fn broker_faults_lose_and_reorder_nothing() {
     let mut node = Node::start("").await;
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("outbox.db");
@@ -140,7 +140,7 @@ async fn nothing_is_lost_and_every_key_is_in_order_whatever_happens_to_the_broke
     let running = tokio::spawn(relay.run_until(std::future::pending()));
     let (stop, stops) = watch::channel(false);
     let producer = tokio::spawn(produce(path, store.outbox(), stops));
-    trouble(&mut node, &handle, &reasons).await;
+    inject_faults(&mut node, &handle, &reasons).await;
     stop.send_replace(true);
     let rounds = producer.await.unwrap();
     let backlog = async || {

@@ -13,16 +13,16 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::time::sleep;
 
 use crate::support::{
-    Place, address, at, failed, long, options, outcome, publish, publish_all, unavailable, until,
-    until_published, url,
+    Sandbox, address, failed, long_string, options, outcome, publish, publish_all, publish_until,
+    unavailable, until_published, url, with_address,
 };
 
 /// Returned messages must not be mistaken for others': the broker confirms many at once, and not in order.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn each_unroutable_record_fails_and_no_other() {
-    let place = Place::new().await;
-    let queue = place.queue("here.#", FieldTable::default()).await;
-    let publisher = place.publisher();
+async fn only_unroutable_records_fail() {
+    let sandbox = Sandbox::new().await;
+    let queue = sandbox.queue("here.#", FieldTable::default()).await;
+    let publisher = sandbox.publisher();
     let records = |round: usize| {
         (0..400).map(move |n| {
             let event_type = if n % 7 == 3 { "nowhere" } else { "here" };
@@ -42,14 +42,14 @@ async fn each_unroutable_record_fails_and_no_other() {
             }
         }
     }
-    let mut arrived = place.payloads(&queue).await;
+    let mut arrived = sandbox.payloads(&queue).await;
     arrived.sort_unstable();
     expected.sort_unstable();
     assert_eq!(arrived, expected);
 }
 
 /// Passes everything on between a client and a broker, but of two messages the second one is confirmed first.
-async fn second_first(broker: String) -> String {
+async fn reorder_confirms(broker: String) -> String {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap().to_string();
     tokio::spawn(async move {
@@ -79,43 +79,43 @@ async fn second_first(broker: String) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_unroutable_record_is_known_as_such_though_confirms_come_out_of_order() {
-    let place = Place::new().await;
-    let url = at(&place.url, &second_first(address(&place.url)).await);
-    let publisher = RabbitPublisher::start(options(&url).exchange(&place.exchange).channels(1)).unwrap();
+async fn unroutable_record_is_detected_with_reordered_confirms() {
+    let sandbox = Sandbox::new().await;
+    let url = with_address(&sandbox.url, &reorder_confirms(address(&sandbox.url)).await);
+    let publisher = RabbitPublisher::start(options(&url).exchange(&sandbox.exchange).channels(1)).unwrap();
     let results = publish_all(&publisher, ["first", "second"].map(record)).await;
     assert_eq!(results.iter().map(outcome).collect::<Vec<_>>(), [failed("unroutable"), failed("unroutable")]);
 }
 
 #[tokio::test]
-async fn an_unroutable_record_is_published_once_a_queue_takes_it() {
-    let place = Place::new().await;
-    let publisher = place.publisher();
+async fn unroutable_record_is_published_once_a_queue_is_bound() {
+    let sandbox = Sandbox::new().await;
+    let publisher = sandbox.publisher();
     let record = record("r");
     for _ in 0..2 {
         assert_eq!(outcome(&publish(&publisher, record.clone()).await), failed("unroutable"));
     }
-    let queue = place.queue("thing.happened", FieldTable::default()).await;
+    let queue = sandbox.queue("thing.happened", FieldTable::default()).await;
     assert_eq!(outcome(&publish(&publisher, record).await), Ok(()));
-    assert_eq!(place.payloads(&queue).await, ["r"]);
+    assert_eq!(sandbox.payloads(&queue).await, ["r"]);
 }
 
 #[tokio::test]
 async fn without_mandatory_an_unroutable_record_counts_as_published() {
-    let place = Place::new().await;
-    let publisher = RabbitPublisher::start(place.options().mandatory(false)).unwrap();
+    let sandbox = Sandbox::new().await;
+    let publisher = RabbitPublisher::start(sandbox.options().mandatory(false)).unwrap();
     assert_eq!(outcome(&publish(&publisher, record("r")).await), Ok(()));
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_full_queue_nacks_and_each_record_has_its_own_answer() {
-    let place = Place::new().await;
+async fn full_queue_nacks_only_its_own_records() {
+    let sandbox = Sandbox::new().await;
     let mut full = FieldTable::default();
     full.insert("x-max-length".into(), AMQPValue::LongInt(3));
-    full.insert("x-overflow".into(), long("reject-publish"));
-    let small = place.queue("small", full).await;
-    let large = place.queue("large", FieldTable::default()).await;
-    let publisher = place.publisher();
+    full.insert("x-overflow".into(), long_string("reject-publish"));
+    let small = sandbox.queue("small", full).await;
+    let large = sandbox.queue("large", FieldTable::default()).await;
+    let publisher = sandbox.publisher();
     let to = |event_type: &str, n: usize| Record { event_type: event_type.into(), ..record(&n.to_string()) };
     for n in 0..3 {
         assert_eq!(outcome(&publish(&publisher, to("small", n)).await), Ok(()));
@@ -125,16 +125,16 @@ async fn a_full_queue_nacks_and_each_record_has_its_own_answer() {
         let expected = if n % 10 == 4 { failed("nacked") } else { Ok(()) };
         assert_eq!(outcome(result), expected, "{n}");
     }
-    assert_eq!(place.take(&small).await.len(), 3);
-    assert_eq!(place.take(&large).await.len(), 90);
+    assert_eq!(sandbox.take(&small).await.len(), 3);
+    assert_eq!(sandbox.take(&large).await.len(), 90);
     assert_eq!(outcome(&publish(&publisher, to("small", 3)).await), Ok(()), "there is room again");
 }
 
 #[tokio::test]
-async fn what_amqp_has_no_room_for_is_rejected_and_costs_nothing() {
-    let place = Place::new().await;
-    place.queue("#", FieldTable::default()).await;
-    let publisher = place.publisher();
+async fn record_exceeding_amqp_limits_is_rejected_without_side_effects() {
+    let sandbox = Sandbox::new().await;
+    sandbox.queue("#", FieldTable::default()).await;
+    let publisher = sandbox.publisher();
     until_published(&publisher, record("before")).await;
     let header = |name: &str, size: usize| BTreeMap::from([(name.to_owned(), "v".repeat(size))]);
     let bad = [
@@ -166,17 +166,17 @@ async fn what_amqp_has_no_room_for_is_rejected_and_costs_nothing() {
 
 /// The 404 closes the channel once, with what is under way there; later ones do not come near it.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_exchange_deleted_under_load_makes_the_destination_unavailable_until_it_is_back() {
-    let place = Place::new().await;
-    let queue = place.queue("#", FieldTable::default()).await;
-    let publisher = place.publisher();
+async fn exchange_deleted_under_load_is_an_outage_until_it_is_recreated() {
+    let sandbox = Sandbox::new().await;
+    let queue = sandbox.queue("#", FieldTable::default()).await;
+    let publisher = sandbox.publisher();
     until_published(&publisher, record("before")).await;
     let load = (0..300).map(|n| record(&n.to_string()));
-    let (results, ()) = tokio::join!(publish_all(&publisher, load), place.delete());
-    let mut there = vec!["before".to_owned()];
+    let (results, ()) = tokio::join!(publish_all(&publisher, load), sandbox.delete());
+    let mut confirmed = vec!["before".to_owned()];
     for (n, result) in results.iter().enumerate() {
         match outcome(result) {
-            Ok(()) => there.push(n.to_string()),
+            Ok(()) => confirmed.push(n.to_string()),
             // Deleting takes the bindings first.
             error => assert!(
                 [unavailable("exchange missing"), failed("unroutable"), unavailable("channel closed")]
@@ -185,74 +185,74 @@ async fn an_exchange_deleted_under_load_makes_the_destination_unavailable_until_
             ),
         }
     }
-    until(&publisher, record("lost"), |outcome| *outcome == unavailable("exchange missing")).await;
+    publish_until(&publisher, record("lost"), |outcome| *outcome == unavailable("exchange missing")).await;
     for _ in 0..20 {
         assert_eq!(outcome(&publish(&publisher, record("lost")).await), unavailable("exchange missing"));
     }
-    place.declare().await;
-    place.bind(&queue, "#").await;
+    sandbox.declare().await;
+    sandbox.bind(&queue, "#").await;
     until_published(&publisher, record("after")).await;
-    let mut arrived = place.payloads(&queue).await;
-    there.push("after".to_owned());
+    let mut arrived = sandbox.payloads(&queue).await;
+    confirmed.push("after".to_owned());
     arrived.sort_unstable();
-    there.sort_unstable();
-    arrived.retain(|payload| there.contains(payload));
+    confirmed.sort_unstable();
+    arrived.retain(|payload| confirmed.contains(payload));
     arrived.dedup();
-    assert_eq!(arrived, there, "what was Ok is there");
+    assert_eq!(arrived, confirmed, "what was Ok is there");
 }
 
 #[tokio::test]
-async fn an_exchange_that_is_missing_from_the_start_is_found_once_it_is_there() {
-    let place = Place::new().await;
-    place.delete().await;
-    let publisher = place.publisher();
+async fn initially_missing_exchange_is_used_once_it_exists() {
+    let sandbox = Sandbox::new().await;
+    sandbox.delete().await;
+    let publisher = sandbox.publisher();
     assert_eq!(outcome(&publish(&publisher, record("r")).await), unavailable("exchange missing"));
-    place.declare().await;
-    place.queue("#", FieldTable::default()).await;
+    sandbox.declare().await;
+    sandbox.queue("#", FieldTable::default()).await;
     until_published(&publisher, record("r")).await;
 }
 
 #[tokio::test]
-async fn the_exchange_and_queues_are_declared_where_that_is_wanted_and_again_when_they_are_gone() {
-    let place = Place::new().await;
-    place.delete().await;
-    let name = format!("{}_queue", place.exchange);
+async fn topology_is_declared_and_redeclared_after_deletion() {
+    let sandbox = Sandbox::new().await;
+    sandbox.delete().await;
+    let name = format!("{}_queue", sandbox.exchange);
     let queue = QueueSpec::new(&name).bind("thing.*");
     let topology = Topology::new(ExchangeType::Topic).queue(queue);
-    let publisher = RabbitPublisher::start(place.options().declare(topology)).unwrap();
+    let publisher = RabbitPublisher::start(sandbox.options().declare(topology)).unwrap();
     until_published(&publisher, record("first")).await;
-    place.delete().await;
+    sandbox.delete().await;
     until_published(&publisher, record("second")).await;
-    assert_eq!(place.payloads(&name).await, ["first", "second"]);
+    assert_eq!(sandbox.payloads(&name).await, ["first", "second"]);
     let other = Topology::new(ExchangeType::Fanout);
-    let other = RabbitPublisher::start(place.options().declare(other)).unwrap();
+    let other = RabbitPublisher::start(sandbox.options().declare(other)).unwrap();
     assert_eq!(outcome(&publish(&other, record("r")).await), unavailable("declaration refused"));
-    place.channel.queue_delete(name.into(), lapin::options::QueueDeleteOptions::default()).await.unwrap();
-    place.delete().await;
+    sandbox.channel.queue_delete(name.into(), lapin::options::QueueDeleteOptions::default()).await.unwrap();
+    sandbox.delete().await;
 }
 
 #[tokio::test]
-async fn the_default_exchange_takes_the_routing_key_for_a_queue() {
-    let place = Place::new().await;
-    let queue = place.queue("unused", FieldTable::default()).await;
-    let options = options(&place.url).routing_key("{header.queue}");
+async fn default_exchange_routes_by_queue_name() {
+    let sandbox = Sandbox::new().await;
+    let queue = sandbox.queue("unused", FieldTable::default()).await;
+    let options = options(&sandbox.url).routing_key("{header.queue}");
     let publisher = RabbitPublisher::start(options).unwrap();
     let headers = BTreeMap::from([("queue".to_owned(), queue.clone())]);
     assert_eq!(outcome(&publish(&publisher, Record { headers, ..record("r") }).await), Ok(()));
-    assert_eq!(place.payloads(&queue).await, ["r"]);
+    assert_eq!(sandbox.payloads(&queue).await, ["r"]);
     let error = publish(&publisher, record("no header")).await.unwrap_err();
     assert_eq!(error.class(), FailureClass::Rejected);
     assert!(error.reason().contains("\"queue\""), "{error}");
 }
 
 #[tokio::test]
-async fn a_login_that_is_refused_and_a_vhost_that_is_missing_are_told_apart_and_never_leak() {
+async fn login_and_vhost_errors_are_distinct_and_reveal_no_credentials() {
     let url = url();
     let address = address(&url);
     let cases = [
         (format!("amqp://guest:s3cret@{address}"), "login refused: user or password"),
         (format!("{url}/posthaste_missing"), "vhost missing or not allowed"),
-        (at(&url, "127.0.0.1:1"), "connection refused"),
+        (with_address(&url, "127.0.0.1:1"), "connection refused"),
     ];
     for (url, reason) in cases {
         let publisher = RabbitPublisher::start(options(&url)).unwrap();
@@ -268,15 +268,15 @@ async fn a_login_that_is_refused_and_a_vhost_that_is_missing_are_told_apart_and_
 
 #[tokio::test]
 async fn properties_arrive() {
-    let place = Place::new().await;
-    let queue = place.queue("#", FieldTable::default()).await;
+    let sandbox = Sandbox::new().await;
+    let queue = sandbox.queue("#", FieldTable::default()).await;
     let publisher = RabbitPublisher::start(
-        place.options().routing_key("eu.{aggregate_type}.{event_type}").persistent(true),
+        sandbox.options().routing_key("eu.{aggregate_type}.{event_type}").persistent(true),
     )
     .unwrap();
     let sent = Record { attempts: 4, payload: Some(Bytes::from_static(b"{}")), ..record("7") };
     assert_eq!(outcome(&publish(&publisher, sent.clone()).await), Ok(()));
-    let delivery = place.take(&queue).await.remove(0).delivery;
+    let delivery = sandbox.take(&queue).await.remove(0).delivery;
     let properties = &delivery.properties;
     assert_eq!(delivery.routing_key.as_str(), "eu.thing.thing.happened");
     assert_eq!(properties.kind().as_ref().unwrap().as_str(), "thing.happened");
@@ -284,16 +284,16 @@ async fn properties_arrive() {
     assert_eq!((*properties.delivery_mode(), *properties.timestamp()), (Some(2), Some(1_767_225_600)));
     let headers = properties.headers().as_ref().unwrap().inner();
     assert_eq!(headers["x-outbox-attempt"], AMQPValue::LongLongInt(5));
-    assert_eq!(headers["x-outbox-aggregate-key"], long("thing/7"));
+    assert_eq!(headers["x-outbox-aggregate-key"], long_string("thing/7"));
 }
 
 #[tokio::test]
-async fn a_closed_publisher_says_so_and_the_broker_sees_it_go() {
-    let place = Place::new().await;
-    place.queue("#", FieldTable::default()).await;
-    let proxy = FaultProxy::start(address(&place.url));
+async fn closed_publisher_reports_it_and_disconnects() {
+    let sandbox = Sandbox::new().await;
+    sandbox.queue("#", FieldTable::default()).await;
+    let proxy = FaultProxy::start(address(&sandbox.url));
     let start = || {
-        let options = options(&at(&place.url, proxy.address())).exchange(&place.exchange);
+        let options = options(&with_address(&sandbox.url, proxy.address())).exchange(&sandbox.exchange);
         RabbitPublisher::start(options).unwrap()
     };
     let publisher = start();

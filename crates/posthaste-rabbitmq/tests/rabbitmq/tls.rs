@@ -14,10 +14,10 @@ use tokio_rustls::rustls::ServerConfig;
 use tokio_rustls::rustls::crypto::ring;
 use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer, PrivatePkcs8KeyDer};
 
-use crate::support::{self, Place, at, options, outcome, publish, unavailable};
+use crate::support::{self, Sandbox, options, outcome, publish, unavailable, with_address};
 
 /// A proxy for `localhost`, and the file with the certificate to trust.
-async fn proxy(to: String, dir: &tempfile::TempDir) -> (SocketAddr, PathBuf) {
+async fn proxy(upstream: String, dir: &tempfile::TempDir) -> (SocketAddr, PathBuf) {
     let mut ca_params = CertificateParams::new(Vec::new()).unwrap();
     ca_params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
     let ca_key = KeyPair::generate().unwrap();
@@ -40,10 +40,10 @@ async fn proxy(to: String, dir: &tempfile::TempDir) -> (SocketAddr, PathBuf) {
     let address = listener.local_addr().unwrap();
     tokio::spawn(async move {
         while let Ok((client, _)) = listener.accept().await {
-            let (acceptor, to) = (acceptor.clone(), to.clone());
+            let (acceptor, upstream) = (acceptor.clone(), upstream.clone());
             tokio::spawn(async move {
                 let Ok(mut client) = acceptor.accept(client).await else { return };
-                let mut server = TcpStream::connect(to).await.unwrap();
+                let mut server = TcpStream::connect(upstream).await.unwrap();
                 let _ = tokio::io::copy_bidirectional(&mut client, &mut server).await;
             });
         }
@@ -53,25 +53,25 @@ async fn proxy(to: String, dir: &tempfile::TempDir) -> (SocketAddr, PathBuf) {
 
 #[tokio::test]
 async fn the_brokers_certificate_and_name_are_verified() {
-    let place = Place::new().await;
-    let queue = place.queue("#", FieldTable::default()).await;
+    let sandbox = Sandbox::new().await;
+    let queue = sandbox.queue("#", FieldTable::default()).await;
     let dir = tempfile::tempdir().unwrap();
-    let (address, file) = proxy(support::address(&place.url), &dir).await;
+    let (address, file) = proxy(support::address(&sandbox.url), &dir).await;
     let secure = |host: &str| {
-        let url = at(&place.url, format!("{host}:{}", address.port())).replace("amqp:", "amqps:");
-        options(&url).exchange(&place.exchange)
+        let url = with_address(&sandbox.url, format!("{host}:{}", address.port())).replace("amqp:", "amqps:");
+        options(&url).exchange(&sandbox.exchange)
     };
     let trusted = RabbitPublisher::start(secure("localhost").ca_file(&file)).unwrap();
     for n in 0..100 {
         assert_eq!(outcome(&publish(&trusted, record(&n.to_string())).await), Ok(()));
     }
-    assert_eq!(place.take(&queue).await.len(), 100);
+    assert_eq!(sandbox.take(&queue).await.len(), 100);
     trusted.close().await;
-    let stranger = RabbitPublisher::start(secure("localhost")).unwrap();
-    assert_eq!(outcome(&publish(&stranger, record("r")).await), unavailable("TLS handshake failed"));
+    let untrusting = RabbitPublisher::start(secure("localhost")).unwrap();
+    assert_eq!(outcome(&publish(&untrusting, record("r")).await), unavailable("TLS handshake failed"));
     let other_name = RabbitPublisher::start(secure("127.0.0.1").ca_file(&file)).unwrap();
     assert_eq!(outcome(&publish(&other_name, record("r")).await), unavailable("TLS handshake failed"));
-    let plain = at(&place.url, format!("localhost:{}", address.port()));
+    let plain = with_address(&sandbox.url, format!("localhost:{}", address.port()));
     let plain = RabbitPublisher::start(options(&plain)).unwrap();
     let class = publish(&plain, record("r")).await.unwrap_err().class();
     assert_eq!(class, posthaste::FailureClass::Unavailable);

@@ -9,7 +9,8 @@ use tokio::net::TcpListener;
 use tokio::time::Instant;
 
 use crate::support::{
-    self, Place, at, eventually, options, outcome, publish, publish_all, unavailable, until_published,
+    self, Sandbox, eventually, options, outcome, publish, publish_all, unavailable, until_published,
+    with_address,
 };
 
 /// The threads that lapin runs a connection on.
@@ -20,7 +21,7 @@ fn connection_threads() -> usize {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_broker_that_accepts_and_never_answers_holds_nothing_up_and_costs_no_threads() {
+async fn unresponsive_broker_times_out_and_leaks_no_threads() {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let url = format!("amqp://{}", listener.local_addr().unwrap());
     let options = options(&url)
@@ -30,11 +31,11 @@ async fn a_broker_that_accepts_and_never_answers_holds_nothing_up_and_costs_no_t
     let publisher = RabbitPublisher::start(options).unwrap();
     let mut connections = Vec::new();
     while connections.len() < 6 {
-        let began = Instant::now();
+        let started = Instant::now();
         for result in publish_all(&publisher, (0..20).map(|n| record(&n.to_string()))).await {
             assert_eq!(outcome(&result), unavailable("no answer from the broker"));
         }
-        assert!(began.elapsed() < Duration::from_secs(5), "all at once, not one after another");
+        assert!(started.elapsed() < Duration::from_secs(5), "all at once, not one after another");
         let accept = tokio::time::timeout(Duration::from_secs(5), listener.accept()).await;
         // Kept open: only we can end it.
         connections.push(accept.unwrap().unwrap());
@@ -45,13 +46,13 @@ async fn a_broker_that_accepts_and_never_answers_holds_nothing_up_and_costs_no_t
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn silence_in_the_middle_ends_in_time_and_leaves_no_old_connection_behind() {
-    let place = Place::new().await;
-    let queue = place.queue("#", FieldTable::default()).await;
+async fn connection_that_stops_responding_times_out_and_is_closed() {
+    let sandbox = Sandbox::new().await;
+    let queue = sandbox.queue("#", FieldTable::default()).await;
     let others = connection_threads();
-    let proxy = FaultProxy::start(support::address(&place.url));
-    let options = options(&at(&place.url, proxy.address()))
-        .exchange(&place.exchange)
+    let proxy = FaultProxy::start(support::address(&sandbox.url));
+    let options = options(&with_address(&sandbox.url, proxy.address()))
+        .exchange(&sandbox.exchange)
         .connect_timeout(Duration::from_secs(1))
         .publish_timeout(Duration::from_secs(1));
     let publisher = RabbitPublisher::start(options).unwrap();
@@ -65,7 +66,7 @@ async fn silence_in_the_middle_ends_in_time_and_leaves_no_old_connection_behind(
     }
     until_published(&publisher, record("after")).await;
     eventually("one connection", async || connection_threads() == others + 1).await;
-    let mut arrived = place.payloads(&queue).await;
+    let mut arrived = sandbox.payloads(&queue).await;
     arrived.retain(|payload| !payload.starts_with("lost"));
     arrived.dedup();
     assert_eq!(arrived, ["before 0", "before 1", "before 2", "after"]);
@@ -76,12 +77,12 @@ async fn silence_in_the_middle_ends_in_time_and_leaves_no_old_connection_behind(
 }
 
 #[tokio::test]
-async fn an_idle_connection_that_goes_silent_is_replaced() {
-    let place = Place::new().await;
-    place.queue("#", FieldTable::default()).await;
-    let proxy = FaultProxy::start(support::address(&place.url));
-    let options = options(&at(&place.url, proxy.address()))
-        .exchange(&place.exchange)
+async fn unresponsive_idle_connection_is_replaced() {
+    let sandbox = Sandbox::new().await;
+    sandbox.queue("#", FieldTable::default()).await;
+    let proxy = FaultProxy::start(support::address(&sandbox.url));
+    let options = options(&with_address(&sandbox.url, proxy.address()))
+        .exchange(&sandbox.exchange)
         .heartbeat(Duration::from_secs(1))
         .connect_timeout(Duration::from_millis(500));
     let publisher = RabbitPublisher::start(options).unwrap();
@@ -90,18 +91,18 @@ async fn an_idle_connection_that_goes_silent_is_replaced() {
     eventually("it is noticed without a publish", async || !format!("{publisher:?}").contains("\"up\""))
         .await;
     proxy.heal();
-    let began = Instant::now();
+    let started = Instant::now();
     until_published(&publisher, record("r")).await;
-    assert!(began.elapsed() < Duration::from_secs(8), "it did not take a publish's time limit");
+    assert!(started.elapsed() < Duration::from_secs(8), "it did not take a publish's time limit");
 }
 
 #[tokio::test]
-async fn a_broker_that_comes_late_is_waited_for() {
-    let place = Place::new().await;
-    place.queue("#", FieldTable::default()).await;
-    let proxy = FaultProxy::start(support::address(&place.url));
+async fn publish_waits_for_a_delayed_connection() {
+    let sandbox = Sandbox::new().await;
+    sandbox.queue("#", FieldTable::default()).await;
+    let proxy = FaultProxy::start(support::address(&sandbox.url));
     proxy.set(Fault::Blackhole);
-    let options = options(&at(&place.url, proxy.address())).exchange(&place.exchange);
+    let options = options(&with_address(&sandbox.url, proxy.address())).exchange(&sandbox.exchange);
     let publisher = RabbitPublisher::start(options).unwrap();
     let (result, ()) = tokio::join!(publish(&publisher, record("r")), async {
         proxy.until_open(|open| open > 0).await;

@@ -109,7 +109,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn a_closed_gate_lets_through_as_many_as_it_is_told() {
+    async fn closed_gate_admits_the_given_number_of_waiters() {
         let gate = Gate::closed();
         let tasks: Vec<_> = (0..5)
             .map(|_| {
@@ -131,7 +131,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn who_is_dropped_waits_no_longer() {
+    async fn cancelled_waiter_is_no_longer_counted() {
         let gate = Gate::closed();
         let task = tokio::spawn({
             let gate = gate.clone();

@@ -52,16 +52,16 @@ impl Step {
 
 #[derive(Debug, Default)]
 struct Script {
-    of_ids: BTreeMap<MessageId, VecDeque<Step>>,
+    by_id: BTreeMap<MessageId, VecDeque<Step>>,
     always: BTreeMap<MessageId, Step>,
-    of_calls: BTreeMap<usize, Step>,
+    by_call: BTreeMap<usize, Step>,
     otherwise: Option<Step>,
 }
 
 impl ScriptedPublisher {
     /// Queues one step for each publish of this record. The other rules apply once the steps are used up.
     pub fn on(&self, id: MessageId, steps: impl IntoIterator<Item = Step>) {
-        self.script().of_ids.entry(id).or_default().extend(steps);
+        self.script().by_id.entry(id).or_default().extend(steps);
     }
 
     /// Sets the step for this record after those of [`on`](Self::on) are used up.
@@ -71,7 +71,7 @@ impl ScriptedPublisher {
 
     /// Sets the step for the nth call, counting from 1. Rules for a specific record take precedence.
     pub fn on_call(&self, number: usize, step: Step) {
-        self.script().of_calls.insert(number, step);
+        self.script().by_call.insert(number, step);
     }
 
     /// Sets the default step.
@@ -91,10 +91,10 @@ impl ScriptedPublisher {
 
 impl Script {
     fn next(&mut self, id: MessageId, number: usize) -> Step {
-        let of_id = self.of_ids.get_mut(&id).and_then(VecDeque::pop_front);
-        of_id
+        let queued = self.by_id.get_mut(&id).and_then(VecDeque::pop_front);
+        queued
             .or_else(|| self.always.get(&id).cloned())
-            .or_else(|| self.of_calls.remove(&number))
+            .or_else(|| self.by_call.remove(&number))
             .or_else(|| self.otherwise.clone())
             .unwrap_or(Step::Publish)
     }

@@ -17,7 +17,7 @@ fn ends(log: &PublishLog) -> Vec<Option<End>> {
 }
 
 #[tokio::test]
-async fn a_script_is_followed_by_id_then_by_call_then_otherwise() {
+async fn script_rules_apply_by_id_then_by_call_then_by_default() {
     let publisher = ScriptedPublisher::default();
     let (flaky, poison, plain) = (record("flaky"), record("poison"), record("plain"));
     publisher.on(flaky.id, [Step::Fail(FailureClass::Failed), Step::Publish]);
@@ -38,7 +38,7 @@ async fn a_script_is_followed_by_id_then_by_call_then_otherwise() {
 }
 
 #[tokio::test]
-async fn a_call_is_logged_with_its_end_however_it_ends() {
+async fn every_kind_of_call_result_is_logged() {
     let publisher = ScriptedPublisher::default();
     let gate = Gate::closed();
     for (number, step) in [(1, Step::Panic), (2, Step::Hang), (3, Step::publish_after(&gate))] {
@@ -61,7 +61,7 @@ async fn a_call_is_logged_with_its_end_however_it_ends() {
 }
 
 #[tokio::test]
-async fn a_recording_publisher_logs_what_the_inner_one_does() {
+async fn recording_publisher_logs_the_inner_results() {
     let destination = MemoryDestination::default();
     let publisher = RecordingPublisher::new(destination.clone());
     let (good, bad) = (Record { attempts: 2, ..record("good") }, record("bad"));

@@ -60,11 +60,11 @@ impl Operation {
 
     /// Does it, with a deadline of the test's own, far behind that of any operation.
     pub(super) async fn run(self, fixture: &impl NetworkFixture, relay: RelayId) -> Result<(), Error> {
-        let ended = tokio::time::timeout(Duration::from_secs(30), self.ask(fixture, relay)).await;
-        ended.unwrap_or_else(|_| panic!("{self:?} goes on and on"))
+        let result = tokio::time::timeout(Duration::from_secs(30), self.call(fixture, relay)).await;
+        result.unwrap_or_else(|_| panic!("{self:?} goes on and on"))
     }
 
-    async fn ask(self, fixture: &impl NetworkFixture, relay: RelayId) -> Result<(), Error> {
+    async fn call(self, fixture: &impl NetworkFixture, relay: RelayId) -> Result<(), Error> {
         let (store, admin) = (fixture.store(), fixture.admin());
         // Of a lane that this relay may not hold: what is asked for matters less than that the answer comes. A store whose
         // positions name the id knows without asking that any other position is of no record.

@@ -23,14 +23,14 @@ pub async fn ends_in_time<F: NetworkFixture>(fault: Fault) {
     let mut worst = (Duration::ZERO, Operation::Lease);
     for operation in Operation::ALL {
         // So that there is a connection to which it happens.
-        works(&fixture, relay, operation).await;
+        run_until_ok(&fixture, relay, operation).await;
         fixture.proxy().set(fault);
         for connection in ["one that was there", "a new one"] {
-            let began = Instant::now();
-            let ended = operation.run(&fixture, relay).await;
-            let took = began.elapsed();
-            worst = if took > worst.0 { (took, operation) } else { worst };
-            let error = ended.expect_err(&format!("{operation:?} on {connection}, under {fault:?}"));
+            let started = Instant::now();
+            let result = operation.run(&fixture, relay).await;
+            let elapsed = started.elapsed();
+            worst = if elapsed > worst.0 { (elapsed, operation) } else { worst };
+            let error = result.expect_err(&format!("{operation:?} on {connection}, under {fault:?}"));
             let kind = error.kind();
             assert_eq!(
                 kind,
@@ -39,10 +39,10 @@ pub async fn ends_in_time<F: NetworkFixture>(fault: Fault) {
             );
         }
         fixture.proxy().heal();
-        works(&fixture, relay, operation).await;
+        run_until_ok(&fixture, relay, operation).await;
     }
     eprintln!("{fault:?}: the longest was {:?} with {:?}, of a limit of {SHORT:?}", worst.1, worst.0);
-    no_session_is_left_over(&fixture).await;
+    assert_no_leaked_sessions(&fixture).await;
 }
 
 /// Checks that every operation succeeds on a network that is slow but within the timeouts.
@@ -55,11 +55,11 @@ pub async fn only_takes_longer<F: NetworkFixture>() {
     for fault in [Fault::Delay(Duration::from_millis(3)), Fault::Throttle(200_000)] {
         fixture.proxy().set(fault);
         for operation in Operation::ALL {
-            let ended = operation.run(&fixture, relay).await;
-            ended.unwrap_or_else(|error| panic!("{operation:?} under {fault:?}: {error:?}"));
+            let result = operation.run(&fixture, relay).await;
+            result.unwrap_or_else(|error| panic!("{operation:?} under {fault:?}: {error:?}"));
         }
     }
-    no_session_is_left_over(&fixture).await;
+    assert_no_leaked_sessions(&fixture).await;
 }
 
 /// Checks that a store receives wake-up notifications again after a fault ends.
@@ -72,39 +72,39 @@ pub async fn is_woken_again<F: NetworkFixture>(fault: Fault) {
         return;
     }
     let relay = RelayId::random();
-    works(&fixture, relay, Operation::Lease).await;
+    run_until_ok(&fixture, relay, Operation::Lease).await;
     let deadline = Instant::now() + Duration::from_mins(1);
     while let Err(error) = fixture.store().set_idle(relay, true).await {
         assert!(error.kind() == ErrorKind::Unavailable && Instant::now() < deadline, "{error:?}");
     }
-    rings(&fixture).await;
+    assert_notified(&fixture).await;
     fixture.proxy().set(fault);
     // Whoever waits meanwhile is not told anything, or is told for nothing; it is not told less afterwards.
     let _ = tokio::time::timeout(SHORT, fixture.store().rung()).await;
     fixture.proxy().heal();
-    rings(&fixture).await;
-    no_session_is_left_over(&fixture).await;
+    assert_notified(&fixture).await;
+    assert_no_leaked_sessions(&fixture).await;
 }
 
-async fn rings(fixture: &impl NetworkFixture) {
+async fn assert_notified(fixture: &impl NetworkFixture) {
     let store = fixture.store();
-    let rings = async {
+    let assert_notified = async {
         loop {
             fixture.ring().await;
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
     };
-    let rung = async {
+    let notified = async {
         tokio::select! {
             () = store.rung() => {}
-            () = rings => {}
+            () = assert_notified => {}
         }
     };
-    assert!(tokio::time::timeout(Duration::from_mins(1), rung).await.is_ok(), "nobody is woken");
+    assert!(tokio::time::timeout(Duration::from_mins(1), notified).await.is_ok(), "nobody is woken");
 }
 
 /// Asks until it works.
-async fn works(fixture: &impl NetworkFixture, relay: RelayId, operation: Operation) {
+async fn run_until_ok(fixture: &impl NetworkFixture, relay: RelayId, operation: Operation) {
     let deadline = Instant::now() + Duration::from_mins(1);
     let mut last: Result<(), Error> = Ok(());
     while Instant::now() < deadline {
@@ -122,14 +122,14 @@ async fn works(fixture: &impl NetworkFixture, relay: RelayId, operation: Operati
     panic!("{operation:?} does not work again: {last:?}");
 }
 
-async fn no_session_is_left_over(fixture: &impl NetworkFixture) {
+async fn assert_no_leaked_sessions(fixture: &impl NetworkFixture) {
     let deadline = Instant::now() + Duration::from_mins(1);
     loop {
-        let (sessions, most) = (fixture.sessions().await, fixture.connections());
-        if sessions <= most {
+        let (sessions, max) = (fixture.sessions().await, fixture.connections());
+        if sessions <= max {
             return;
         }
-        assert!(Instant::now() < deadline, "the server has {sessions} sessions of a store that has {most}");
+        assert!(Instant::now() < deadline, "the server has {sessions} sessions of a store that has {max}");
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
 }

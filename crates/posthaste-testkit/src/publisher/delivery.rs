@@ -113,14 +113,14 @@ pub async fn event_type_key_and_content_type_arrive(f: &dyn PublisherFixture) {
         ..record("r")
     };
     deliver(f, record.clone()).await;
-    let (arrival, can) = (only_arrival(f).await, f.capabilities());
-    if can.event_type {
+    let (arrival, supports) = (only_arrival(f).await, f.capabilities());
+    if supports.event_type {
         assert_eq!(arrival.event_type, Some(record.event_type));
     }
-    if can.key {
+    if supports.key {
         assert_eq!(arrival.key, Some(record.aggregate));
     }
-    if can.content_type {
+    if supports.content_type {
         assert_eq!(arrival.content_type, record.content_type);
     }
 }
@@ -143,8 +143,8 @@ pub async fn headers_arrive(f: &dyn PublisherFixture) {
 
 /// Text that the destination cannot represent must cause an error instead of being dropped.
 pub async fn strange_text_arrives_or_is_refused(f: &dyn PublisherFixture) {
-    let strange = ["grüße 🦀", "it's \"quoted\"", "semi;colon, comma", "new\r\nline", " spaces "];
-    for (n, text) in strange.iter().enumerate() {
+    let unusual = ["grüße 🦀", "it's \"quoted\"", "semi;colon, comma", "new\r\nline", " spaces "];
+    for (n, text) in unusual.iter().enumerate() {
         let record = Record {
             event_type: (*text).into(),
             aggregate: Key::new("thing", text),
@@ -157,19 +157,19 @@ pub async fn strange_text_arrives_or_is_refused(f: &dyn PublisherFixture) {
         let arrived = f.arrived().await;
         let arrival = arrived.iter().find(|arrival| arrival.payload == record.payload);
         if let Err(error) = result {
-            super::failure::assert_blames_the_record(&error);
+            super::failure::assert_record_error(&error);
             assert_eq!(arrival, None, "what is refused does not arrive");
             continue;
         }
         let arrival = arrival.unwrap_or_else(|| panic!("what is published arrives: {text:?}"));
-        let can = f.capabilities();
-        if can.headers {
+        let supports = f.capabilities();
+        if supports.headers {
             assert_eq!(arrival.headers, record.headers, "the headers");
         }
-        if can.key {
+        if supports.key {
             assert_eq!(arrival.key, Some(record.aggregate), "the key");
         }
-        if can.event_type {
+        if supports.event_type {
             assert_eq!(arrival.event_type, Some(record.event_type), "the event type");
         }
     }

@@ -17,7 +17,7 @@ use super::support::{
 
 /// The record itself is refused: not the destination is away.
 #[track_caller]
-pub(super) fn assert_blames_the_record(error: &PublishError) {
+pub(super) fn assert_record_error(error: &PublishError) {
     let class = error.class();
     assert!(
         matches!(class, FailureClass::Rejected | FailureClass::Failed),
@@ -70,11 +70,11 @@ pub async fn it_works_again_when_the_destination_is_back(f: &dyn PublisherFixtur
 /// Connections may take a few attempts to come back. While they do, the destination is unavailable; the relay backs
 /// off and tries again.
 async fn until_delivered(f: &dyn PublisherFixture, record: Record) {
-    let patience = DEADLINE.max(f.time_limit() * 10);
-    let begun = Instant::now();
+    let timeout = DEADLINE.max(f.time_limit() * 10);
+    let started = Instant::now();
     while let Err(error) = publish(f, record.clone()).await {
         assert_eq!(error.class(), FailureClass::Unavailable, "while it reconnects: {error:?}");
-        assert!(begun.elapsed() < patience, "the destination is back, but nothing is delivered: {error:?}");
+        assert!(started.elapsed() < timeout, "the destination is back, but nothing is delivered: {error:?}");
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
 }
@@ -110,7 +110,7 @@ pub async fn a_record_that_is_refused_is_to_blame_itself(f: &dyn PublisherFixtur
     for _ in 0..2 {
         let error = publish(f, spoiled.clone()).await;
         let Err(error) = error else { panic!("a record that the destination refuses must not be Ok") };
-        assert_blames_the_record(&error);
+        assert_record_error(&error);
         assert!(
             !error.reason().contains("secret"),
             "the reason is stored and shown, so it must not hold the payload: {}",
@@ -129,7 +129,7 @@ pub async fn a_refused_record_takes_no_other_with_it(f: &dyn PublisherFixture) {
         for (n, result) in results.into_iter().enumerate() {
             match result {
                 Ok(()) => assert_ne!(n, 4, "the refused one must not be Ok"),
-                Err(error) if n == 4 => assert_blames_the_record(&error),
+                Err(error) if n == 4 => assert_record_error(&error),
                 // A channel that broke may cost its neighbours an attempt, but not more than that.
                 Err(_) => until_delivered(f, records[n].clone()).await,
             }

@@ -24,13 +24,13 @@ use super::fixture::{Arrival, Capabilities, Outage, PublisherFixture};
 /// ```
 #[derive(Debug, Clone)]
 pub struct MemoryDestination {
-    taken: Arc<Mutex<Taken>>,
+    state: Arc<Mutex<State>>,
     outage: Arc<watch::Sender<Option<Outage>>>,
     time_limit: Duration,
 }
 
 #[derive(Debug, Default)]
-struct Taken {
+struct State {
     records: Vec<Arc<Record>>,
     refused: BTreeSet<MessageId>,
 }
@@ -38,15 +38,15 @@ struct Taken {
 impl Default for MemoryDestination {
     /// Creates a destination with a publish timeout of 100 ms.
     fn default() -> Self {
-        let (taken, outage) = (Arc::default(), Arc::new(watch::Sender::new(None)));
-        Self { taken, outage, time_limit: Duration::from_millis(100) }
+        let (state, outage) = (Arc::default(), Arc::new(watch::Sender::new(None)));
+        Self { state, outage, time_limit: Duration::from_millis(100) }
     }
 }
 
 impl MemoryDestination {
     /// The published records, in arrival order.
     pub fn records(&self) -> Vec<Arc<Record>> {
-        self.taken().records.clone()
+        self.state().records.clone()
     }
 
     /// Begins an outage, or ends one with `None`.
@@ -56,18 +56,18 @@ impl MemoryDestination {
 
     /// Makes every later publish of this record fail.
     pub fn refuse(&self, id: MessageId) {
-        self.taken().refused.insert(id);
+        self.state().refused.insert(id);
     }
 
-    fn taken(&self) -> MutexGuard<'_, Taken> {
-        self.taken.lock().unwrap_or_else(PoisonError::into_inner)
+    fn state(&self) -> MutexGuard<'_, State> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Waits for silence to end, but not for ever.
-    async fn answer(&self) -> Result<(), PublishError> {
+    async fn respond(&self) -> Result<(), PublishError> {
         let mut outage = self.outage.subscribe();
-        let answers = outage.wait_for(|outage| *outage != Some(Outage::Silent));
-        match tokio::time::timeout(self.time_limit, answers).await {
+        let responsive = outage.wait_for(|outage| *outage != Some(Outage::Silent));
+        match tokio::time::timeout(self.time_limit, responsive).await {
             Ok(Ok(outage)) if outage.is_none() => Ok(()),
             Ok(_) => Err(PublishError::unavailable("destination refuses connections")),
             Err(_) => Err(PublishError::unavailable("destination does not answer")),
@@ -80,12 +80,12 @@ impl Publisher for MemoryDestination {
     async fn publish(&self, record: Arc<Record>) -> Result<(), PublishError> {
         // As on a network, others come in between.
         tokio::task::yield_now().await;
-        self.answer().await?;
-        let mut taken = self.taken();
-        if taken.refused.contains(&record.id) {
+        self.respond().await?;
+        let mut state = self.state();
+        if state.refused.contains(&record.id) {
             return Err(PublishError::rejected("destination refuses this record"));
         }
-        taken.records.push(record);
+        state.records.push(record);
         Ok(())
     }
 }

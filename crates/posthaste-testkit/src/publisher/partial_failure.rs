@@ -11,7 +11,7 @@ use super::support::{DEADLINE, record};
 const BROKEN: &str = "broken";
 const HEALTHY: &str = "thing.happened";
 
-pub async fn a_broken_target_is_named_and_its_failure_has_a_scope(f: &dyn PublisherFixture) {
+pub async fn broken_target_is_identified_and_its_failure_is_scoped(f: &dyn PublisherFixture) {
     let Some(publisher) = f.with_broken_target().await else { return };
     let (healthy, broken) = (record("r"), Record { event_type: BROKEN.into(), ..record("r") });
     let error = publisher.publish(broken.clone().into()).await.expect_err("the target is broken");

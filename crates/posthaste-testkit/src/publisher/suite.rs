@@ -49,7 +49,7 @@ macro_rules! publisher_conformance {
                     publishes_dropped_during_an_outage_do_no_harm,
                 }
                 partial_failure {
-                    a_broken_target_is_named_and_its_failure_has_a_scope,
+                    broken_target_is_identified_and_its_failure_is_scoped,
                     a_relay_delivers_past_a_broken_target,
                 }
             }

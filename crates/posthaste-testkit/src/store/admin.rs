@@ -4,7 +4,7 @@ use posthaste::{Glob, ListFilter, MessageInfo, Outcome, State};
 
 use super::fixture::StoreFixture;
 use super::support::{
-    LONG, Relay, dead, enqueue, enqueue_all, find, find_now, keyed, loose, ok, read_all, retry, show,
+    LONG, Relay, dead, enqueue, enqueue_all, find, find_now, keyed, ok, read_all, retry, show, unkeyed,
 };
 
 fn any() -> ListFilter {
@@ -22,11 +22,11 @@ fn types(infos: &[MessageInfo]) -> Vec<&str> {
 /// One message in every state, in the order: ready, waiting, blocked, dead, processed.
 async fn one_of_each(f: &dyn StoreFixture) {
     for message in [
-        loose("ready"),
+        unkeyed("ready"),
         keyed("a", "waiting").delay(LONG),
         keyed("a", "blocked"),
         keyed("b", "dead"),
-        loose("processed"),
+        unkeyed("processed"),
     ] {
         enqueue(f, &[message]).await;
     }
@@ -60,7 +60,7 @@ pub async fn what_is_due_is_listed_as_ready(f: &dyn StoreFixture) {
 
 pub async fn a_list_can_be_of_some_event_types(f: &dyn StoreFixture) {
     for label in ["order.created", "order.paid", "user.created", "Order.created", "order_created", "100%"] {
-        enqueue(f, &[loose(label)]).await;
+        enqueue(f, &[unkeyed(label)]).await;
     }
     for (pattern, expected) in [
         ("order.*", &["order.created", "order.paid"][..]),
@@ -92,8 +92,8 @@ pub async fn a_list_is_bounded_and_has_the_oldest_first(f: &dyn StoreFixture) {
 
 /// The limit applies to matching messages, not to scanned ones.
 pub async fn a_list_finds_a_match_behind_many_others(f: &dyn StoreFixture) {
-    enqueue_all(f, &(0..300).map(|_| loose("hay")).collect::<Vec<_>>()).await;
-    enqueue(f, &[loose("needle").delay(LONG)]).await;
+    enqueue_all(f, &(0..300).map(|_| unkeyed("hay")).collect::<Vec<_>>()).await;
+    enqueue(f, &[unkeyed("needle").delay(LONG)]).await;
     let by_type = ListFilter { event_type: Some(Glob::new("need*")), limit: 1, ..any() };
     assert_eq!(types(&list(f, &by_type).await), ["needle"]);
     let by_state = ListFilter { state: Some(State::Waiting), limit: 1, ..any() };
@@ -117,12 +117,12 @@ pub async fn a_listed_message_says_what_became_of_it(f: &dyn StoreFixture) {
 }
 
 pub async fn a_message_that_is_not_there_is_not_shown(f: &dyn StoreFixture) {
-    enqueue(f, &[loose("l1")]).await;
+    enqueue(f, &[unkeyed("l1")]).await;
     assert_eq!(ok(f.admin().show(posthaste::MessageId::generate()).await, "show"), None);
 }
 
 pub async fn a_message_says_whom_it_waits_for(f: &dyn StoreFixture) {
-    let ids = enqueue(f, &[keyed("a", "a1"), keyed("a", "a2"), keyed("b", "b1"), loose("l1")]).await;
+    let ids = enqueue(f, &[keyed("a", "a1"), keyed("a", "a2"), keyed("b", "b1"), unkeyed("l1")]).await;
     for id in &ids {
         assert_eq!(show(f, *id).await.blocked_by, None, "nobody waits for anybody yet");
     }

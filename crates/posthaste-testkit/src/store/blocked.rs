@@ -6,26 +6,26 @@ use posthaste::{Blocked, Keys, Outcome, Position, ReadRequest, Record};
 
 use super::fixture::StoreFixture;
 use super::support::{
-    LONG, Relay, dead, enqueue, everything, find_now, in_lane, key, keyed, keys_in_one_lane, labels, loose,
-    read, read_all, retry,
+    LONG, Relay, dead, enqueue, everything, find_now, in_lane, key, keyed, keys_in_one_lane, labels, read,
+    read_all, retry, unkeyed,
 };
 
-fn naming(request: ReadRequest) -> ReadRequest {
+fn with_blocked(request: ReadRequest) -> ReadRequest {
     ReadRequest { name_blocked: true, ..request }
 }
 
 /// What a request names, by key and position.
 async fn blocked(f: &dyn StoreFixture, request: ReadRequest) -> BTreeSet<(String, Position)> {
     let page = read(&f.store(), &request).await;
-    let named = |blocked: &Blocked| (blocked.key.aggregate_id().to_owned(), blocked.position);
-    let set: BTreeSet<_> = page.blocked.iter().map(named).collect();
+    let reported = |blocked: &Blocked| (blocked.key.aggregate_id().to_owned(), blocked.position);
+    let set: BTreeSet<_> = page.blocked.iter().map(reported).collect();
     assert_eq!(set.len(), page.blocked.len(), "each is named once: {:?}", page.blocked);
     set
 }
 
-fn places(records: &[&Record]) -> BTreeSet<(String, Position)> {
-    let place = |record: &&Record| (record.aggregate.aggregate_id().to_owned(), record.position);
-    records.iter().map(place).collect()
+fn positions(records: &[&Record]) -> BTreeSet<(String, Position)> {
+    let position = |record: &&Record| (record.aggregate.aggregate_id().to_owned(), record.position);
+    records.iter().map(position).collect()
 }
 
 /// Enqueues these, and reads them while nothing is held back.
@@ -37,14 +37,14 @@ async fn enqueue_and_read(f: &dyn StoreFixture, key: &str, count: usize) -> Vec<
 
 pub async fn the_first_blocked_record_of_each_key_is_named_if_asked_for(f: &dyn StoreFixture) {
     let (a, b) = (enqueue_and_read(f, "a", 3).await, enqueue_and_read(f, "b", 2).await);
-    enqueue(f, &[keyed("c", "c1"), loose("l1").delay(LONG), loose("l2")]).await;
-    assert!(blocked(f, naming(everything(f))).await.is_empty(), "nothing holds back a key");
+    enqueue(f, &[keyed("c", "c1"), unkeyed("l1").delay(LONG), unkeyed("l2")]).await;
+    assert!(blocked(f, with_blocked(everything(f))).await.is_empty(), "nothing holds back a key");
     let relay = Relay::join(f).await;
     relay.settle(&a[0], retry(LONG)).await;
     relay.settle(&b[0], retry(LONG)).await;
     assert!(blocked(f, everything(f)).await.is_empty(), "nobody asked");
-    assert_eq!(blocked(f, naming(everything(f))).await, places(&[&a[1], &b[1]]));
-    let page = read(&f.store(), &naming(in_lane(f, a[0].lane))).await;
+    assert_eq!(blocked(f, with_blocked(everything(f))).await, positions(&[&a[1], &b[1]]));
+    let page = read(&f.store(), &with_blocked(in_lane(f, a[0].lane))).await;
     let found = page.blocked.iter().find(|blocked| blocked.key == key("a"));
     assert_eq!(found.map(|blocked| (blocked.lane, blocked.position)), Some((a[1].lane, a[1].position)));
 }
@@ -55,19 +55,19 @@ pub async fn whatever_holds_a_key_back_blocks_it(f: &dyn StoreFixture) {
     let relay = Relay::join(f).await;
     relay.settle(&a[0], dead(true)).await;
     relay.settle(&b[0], dead(false)).await;
-    let named = blocked(f, naming(everything(f))).await;
+    let reported = blocked(f, with_blocked(everything(f))).await;
     assert_eq!(
-        named.len(),
+        reported.len(),
         2,
         "behind a delay and behind a dead one that parks, not behind one that is skipped"
     );
-    assert!(named.is_superset(&places(&[&a[1]])), "{named:?}");
+    assert!(reported.is_superset(&positions(&[&a[1]])), "{reported:?}");
     f.advance(LONG).await;
     // A position may be a time, and those were shifted.
     let keys =
-        |named: BTreeSet<(String, Position)>| named.into_iter().map(|(key, _)| key).collect::<Vec<_>>();
-    let due = blocked(f, naming(everything(f))).await;
-    assert_eq!(keys(due), keys(named), "what is due is not settled yet");
+        |reported: BTreeSet<(String, Position)>| reported.into_iter().map(|(key, _)| key).collect::<Vec<_>>();
+    let due = blocked(f, with_blocked(everything(f))).await;
+    assert_eq!(keys(due), keys(reported), "what is due is not settled yet");
 }
 
 pub async fn what_is_in_hand_or_of_other_keys_is_not_named(f: &dyn StoreFixture) {
@@ -76,11 +76,11 @@ pub async fn what_is_in_hand_or_of_other_keys_is_not_named(f: &dyn StoreFixture)
     relay.settle(&a[0], retry(LONG)).await;
     relay.settle(&b[0], retry(LONG)).await;
     let in_hand = ReadRequest { in_hand: vec![a[1].position], ..everything(f) };
-    assert_eq!(blocked(f, naming(in_hand)).await, places(&[&a[2], &b[1]]));
+    assert_eq!(blocked(f, with_blocked(in_hand)).await, positions(&[&a[2], &b[1]]));
     let except = ReadRequest { keys: Keys::Except(vec![key("a")]), ..everything(f) };
-    assert_eq!(blocked(f, naming(except)).await, places(&[&b[1]]));
+    assert_eq!(blocked(f, with_blocked(except)).await, positions(&[&b[1]]));
     let only = ReadRequest { keys: Keys::Only(vec![key("a")]), ..everything(f) };
-    assert_eq!(blocked(f, naming(only)).await, places(&[&a[1]]));
+    assert_eq!(blocked(f, with_blocked(only)).await, positions(&[&a[1]]));
 }
 
 pub async fn what_was_not_looked_at_is_not_named(f: &dyn StoreFixture) {
@@ -91,8 +91,8 @@ pub async fn what_was_not_looked_at_is_not_named(f: &dyn StoreFixture) {
     let relay = Relay::join(f).await;
     relay.settle(&first[0], retry(LONG)).await;
     relay.settle(&last[0], retry(LONG)).await;
-    let lane = naming(in_lane(f, between[0].lane));
-    assert_eq!(blocked(f, lane.clone()).await, places(&[&first[1], &last[1]]));
+    let lane = with_blocked(in_lane(f, between[0].lane));
+    assert_eq!(blocked(f, lane.clone()).await, positions(&[&first[1], &last[1]]));
     for bounded in
         [ReadRequest { max_scanned: 2, ..lane.clone() }, ReadRequest { max_rows: 1, ..lane.clone() }]
     {
@@ -104,7 +104,7 @@ pub async fn what_was_not_looked_at_is_not_named(f: &dyn StoreFixture) {
     }
     let mut scan = lane.scans[0];
     scan.after = Some(between[0].position);
-    assert_eq!(blocked(f, ReadRequest { scans: vec![scan], ..lane }).await, places(&[&last[1]]));
+    assert_eq!(blocked(f, ReadRequest { scans: vec![scan], ..lane }).await, positions(&[&last[1]]));
 }
 
 pub async fn a_record_is_named_until_the_one_before_it_is_settled(f: &dyn StoreFixture) {
@@ -112,8 +112,8 @@ pub async fn a_record_is_named_until_the_one_before_it_is_settled(f: &dyn StoreF
     let relay = Relay::join(f).await;
     relay.settle(&a[0], retry(LONG)).await;
     f.advance(LONG).await;
-    assert_eq!(blocked(f, naming(everything(f))).await.len(), 1);
+    assert_eq!(blocked(f, with_blocked(everything(f))).await.len(), 1);
     relay.settle(&find_now(f, "a1").await, Outcome::Processed).await;
-    let page = read(&f.store(), &naming(everything(f))).await;
+    let page = read(&f.store(), &with_blocked(everything(f))).await;
     assert!(page.blocked.is_empty() && labels(&page.records) == ["a2"], "{page:?}");
 }

@@ -6,7 +6,7 @@ use std::time::Duration;
 use posthaste::{ErrorKind, Key, MAX_NAME_CHARS, Message, Record};
 
 use super::fixture::{Payloads, StoreFixture};
-use super::support::{enqueue, enqueue_all, find, find_now, keyed, loose, ok, read_all, refused, show};
+use super::support::{enqueue, enqueue_all, find, find_now, keyed, ok, read_all, refused, show, unkeyed};
 
 /// Enqueues messages, singly and in a batch, and checks that each comes out as it went in.
 async fn check_round_trip(f: &dyn StoreFixture, messages: &[Message]) {
@@ -30,11 +30,11 @@ async fn check_bytes(f: &dyn StoreFixture, messages: &[Message]) {
         return;
     }
     let mut transaction = f.begin().await;
-    ok(transaction.enqueue(&loose("before")).await, "enqueue");
+    ok(transaction.enqueue(&unkeyed("before")).await, "enqueue");
     for payload in [&b""[..], b"x", b"\0", b"\xff\xfe", b"{\"a\":1", b"\"\xff\""] {
         let message = Message::new("no JSON").payload(payload);
         refused(transaction.enqueue(&message).await, ErrorKind::InvalidMessage, "a payload that is no JSON");
-        let batch = [loose("first"), message];
+        let batch = [unkeyed("first"), message];
         refused(transaction.enqueue_all(&batch).await, ErrorKind::InvalidMessage, "the same in a batch");
     }
     transaction.commit().await;
@@ -141,15 +141,15 @@ pub async fn every_field_comes_out_as_it_went_in(f: &dyn StoreFixture) {
         .header("tenant", "acme")
         .header("empty", "")
         .header("traceparent", "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01");
-    let type_alone = Message::new("type alone").aggregate("order", "");
-    check_round_trip(f, &[full, type_alone, Message::new("bare")]).await;
+    let type_only = Message::new("type alone").aggregate("order", "");
+    check_round_trip(f, &[full, type_only, Message::new("bare")]).await;
     let with_key = Message::new("with a key").idempotency_key("order 7, once");
     enqueue(f, std::slice::from_ref(&with_key)).await;
     check_record(&find_now(f, "with a key").await, &with_key);
     check_details(f, &with_key).await;
 }
 
-const STRANGE: [&str; 9] = [
+const UNUSUAL: [&str; 9] = [
     "grüße",
     "日本語",
     "🦀 crab",
@@ -162,14 +162,14 @@ const STRANGE: [&str; 9] = [
 ];
 
 pub async fn strange_text_comes_out_as_it_went_in(f: &dyn StoreFixture) {
-    let messages = STRANGE.map(|text| {
+    let messages = UNUSUAL.map(|text| {
         Message::new(text).aggregate(text, text).content_type(text).header(text, text).content_type(text)
     });
     check_round_trip(f, &messages).await;
     if f.payloads() == Payloads::AnyBytes {
         check_round_trip_of_text(f).await;
     }
-    let with_keys = STRANGE.map(|text| Message::new("with a key").idempotency_key(text));
+    let with_keys = UNUSUAL.map(|text| Message::new("with a key").idempotency_key(text));
     enqueue_all(f, &with_keys).await;
     let records = read_all(f).await;
     for message in &with_keys {
@@ -179,8 +179,8 @@ pub async fn strange_text_comes_out_as_it_went_in(f: &dyn StoreFixture) {
 }
 
 async fn check_round_trip_of_text(f: &dyn StoreFixture) {
-    let ids = enqueue_all(f, &STRANGE.map(|text| Message::new("text").text(text))).await;
-    for (id, text) in ids.iter().zip(STRANGE) {
+    let ids = enqueue_all(f, &UNUSUAL.map(|text| Message::new("text").text(text))).await;
+    for (id, text) in ids.iter().zip(UNUSUAL) {
         assert_eq!(show(f, *id).await.payload.as_deref(), Some(text.as_bytes()));
     }
 }
@@ -220,12 +220,12 @@ pub async fn header_names_keep_their_case(f: &dyn StoreFixture) {
 
 pub async fn the_time_of_enqueueing_is_the_databases(f: &dyn StoreFixture) {
     let hour = Duration::from_hours(1);
-    enqueue(f, &[loose("before")]).await;
+    enqueue(f, &[unkeyed("before")]).await;
     f.advance(hour).await;
     let id = enqueue(f, &[keyed("a", "after")]).await[0];
     let records = read_all(f).await;
     let (before, after) = (find(&records, "before").enqueued_at, find(&records, "after").enqueued_at);
-    let passed = after.duration_since(before).unwrap_or_default();
-    assert!(passed >= hour && passed < hour * 2, "an hour passed between them, not {passed:?}");
+    let elapsed = after.duration_since(before).unwrap_or_default();
+    assert!(elapsed >= hour && elapsed < hour * 2, "an hour passed between them, not {elapsed:?}");
     assert_eq!(show(f, id).await.info.enqueued_at, after, "the operator sees the same time");
 }

@@ -12,7 +12,7 @@ use super::fixture::StoreFixture;
 use super::support::{LONG, check_sum, enqueue, keyed, keys_in_one_lane, ok, read_all};
 
 /// A relay that serves some destinations.
-pub(super) struct Server {
+pub(super) struct RoutedRelay {
     pub(super) id: RelayId,
     store: Arc<dyn Store>,
     destinations: Vec<String>,
@@ -20,7 +20,7 @@ pub(super) struct Server {
     pub(super) leases: Leases,
 }
 
-impl Server {
+impl RoutedRelay {
     /// A relay that holds nothing yet.
     fn on(store: Arc<dyn Store>, destinations: &[&str]) -> Self {
         let destinations = destinations.iter().map(|name| (*name).to_owned()).collect();
@@ -29,16 +29,16 @@ impl Server {
 
     /// A relay that has taken what it could get.
     pub(super) async fn join(f: &dyn StoreFixture, destinations: &[&str]) -> Self {
-        let mut server = Self::on(f.store(), destinations);
-        server.renew().await;
-        server
+        let mut relay = Self::on(f.store(), destinations);
+        relay.renew().await;
+        relay
     }
 
     pub(super) async fn renew(&mut self) {
-        self.give_back(&[]).await;
+        self.release(&[]).await;
     }
 
-    async fn give_back(&mut self, holds: &[Hold]) {
+    async fn release(&mut self, holds: &[Hold]) {
         let request = LeaseRequest {
             name: "conformance".into(),
             destinations: self.destinations.clone(),
@@ -55,10 +55,10 @@ impl Server {
 
     /// Gives back what it holds beyond its shares, as relays do.
     async fn shrink(&mut self) {
-        let of = |to: usize| self.held(to).into_iter().skip(self.leases.shares[to]);
-        let beyond = |to| of(to).map(move |lane| Hold { lane, destination: to });
-        let beyond: Vec<_> = (0..self.destinations.len()).flat_map(beyond).collect();
-        self.give_back(&beyond).await;
+        let over_share = |index: usize| self.held(index).into_iter().skip(self.leases.shares[index]);
+        let excess = |index| over_share(index).map(move |lane| Hold { lane, destination: index });
+        let excess: Vec<_> = (0..self.destinations.len()).flat_map(excess).collect();
+        self.release(&excess).await;
     }
 
     pub(super) async fn leave(&self) {
@@ -114,21 +114,21 @@ fn share(f: &dyn StoreFixture, relays: usize) -> usize {
 }
 
 pub async fn relays_of_different_destinations_hold_the_same_lanes(f: &dyn StoreFixture) {
-    let mut audit = Server::join(f, &["audit"]).await;
-    let rabbit = Server::join(f, &["rabbit"]).await;
+    let mut audit = RoutedRelay::join(f, &["audit"]).await;
+    let rabbit = RoutedRelay::join(f, &["rabbit"]).await;
     audit.renew().await;
-    for server in [&audit, &rabbit] {
-        assert_eq!(server.held(0), all_lanes(f));
-        assert_eq!(server.leases.shares, [share(f, 1)], "who serves something else does not count");
-        assert!(server.leases.lanes.iter().all(|lease| !lease.from_expired), "nobody had them before");
+    for relay in [&audit, &rabbit] {
+        assert_eq!(relay.held(0), all_lanes(f));
+        assert_eq!(relay.leases.shares, [share(f, 1)], "who serves something else does not count");
+        assert!(relay.leases.lanes.iter().all(|lease| !lease.from_expired), "nobody had them before");
     }
 }
 
 pub async fn a_relay_takes_lanes_for_each_of_its_destinations(f: &dyn StoreFixture) {
-    let both = Server::join(f, &["audit", "rabbit"]).await;
+    let both = RoutedRelay::join(f, &["audit", "rabbit"]).await;
     assert_eq!((both.held(0), both.held(1)), (all_lanes(f), all_lanes(f)));
     assert_eq!((both.leases.shares.clone(), both.leases.total), (vec![share(f, 1); 2], share(f, 1)));
-    let mail = Server::join(f, &["mail", "rabbit"]).await;
+    let mail = RoutedRelay::join(f, &["mail", "rabbit"]).await;
     assert_eq!(mail.held(0), all_lanes(f), "what the other one does not serve is free");
     assert_eq!(mail.held(1), BTreeSet::new(), "what it serves is held");
 }
@@ -137,17 +137,17 @@ pub async fn no_two_destinations_of_a_lane_have_the_same_token(f: &dyn StoreFixt
     let mut seen = BTreeSet::new();
     for destinations in [&["audit", "rabbit"][..], &["rabbit"], &[DEFAULT_DESTINATION], &["mail", "audit"]] {
         for _ in 0..3 {
-            let server = Server::join(f, destinations).await;
-            for lease in &server.leases.lanes {
+            let relay = RoutedRelay::join(f, destinations).await;
+            for lease in &relay.leases.lanes {
                 assert!(seen.insert((lease.lane, lease.token)), "a token came twice: {lease:?}");
             }
-            server.leave().await;
+            relay.leave().await;
         }
     }
 }
 
 pub async fn a_renewal_keeps_what_is_held_for_each(f: &dyn StoreFixture) {
-    let mut both = Server::join(f, &["audit", "rabbit"]).await;
+    let mut both = RoutedRelay::join(f, &["audit", "rabbit"]).await;
     let before = both.leases.clone();
     both.renew().await;
     assert_eq!(both.leases, before);
@@ -158,8 +158,8 @@ pub async fn a_renewal_keeps_what_is_held_for_each(f: &dyn StoreFixture) {
 }
 
 pub async fn lanes_are_shared_by_the_relays_of_a_destination(f: &dyn StoreFixture) {
-    let mut both = Server::join(f, &["audit", "rabbit"]).await;
-    let mut audit = Server::join(f, &["audit"]).await;
+    let mut both = RoutedRelay::join(f, &["audit", "rabbit"]).await;
+    let mut audit = RoutedRelay::join(f, &["audit"]).await;
     assert_eq!(audit.held(0), BTreeSet::new());
     both.renew().await;
     assert_eq!(both.leases.shares, [share(f, 2), share(f, 1)], "one of them has a second relay");
@@ -172,46 +172,47 @@ pub async fn lanes_are_shared_by_the_relays_of_a_destination(f: &dyn StoreFixtur
 }
 
 pub async fn the_default_destination_excludes_all_others(f: &dyn StoreFixture) {
-    let every = Server::join(f, &[DEFAULT_DESTINATION]).await;
-    let (mut audit, mut rabbit) = (Server::join(f, &["audit"]).await, Server::join(f, &["rabbit"]).await);
+    let default_relay = RoutedRelay::join(f, &[DEFAULT_DESTINATION]).await;
+    let (mut audit, mut rabbit) =
+        (RoutedRelay::join(f, &["audit"]).await, RoutedRelay::join(f, &["rabbit"]).await);
     assert!(audit.leases.lanes.is_empty() && rabbit.leases.lanes.is_empty(), "all messages are taken");
-    every.leave().await;
+    default_relay.leave().await;
     audit.renew().await;
     rabbit.renew().await;
     assert_eq!((audit.held(0), rabbit.held(0)), (all_lanes(f), all_lanes(f)));
-    let mut every = Server::join(f, &[DEFAULT_DESTINATION]).await;
-    assert!(every.leases.lanes.is_empty(), "some messages are taken");
+    let mut default_relay = RoutedRelay::join(f, &[DEFAULT_DESTINATION]).await;
+    assert!(default_relay.leases.lanes.is_empty(), "some messages are taken");
     audit.leave().await;
-    every.renew().await;
-    assert!(every.leases.lanes.is_empty(), "some messages are taken still");
+    default_relay.renew().await;
+    assert!(default_relay.leases.lanes.is_empty(), "some messages are taken still");
     rabbit.leave().await;
-    every.renew().await;
-    assert_eq!(every.held(0), all_lanes(f));
+    default_relay.renew().await;
+    assert_eq!(default_relay.held(0), all_lanes(f));
 }
 
 pub async fn relays_of_the_default_destination_count_in_all_shares(f: &dyn StoreFixture) {
-    let mut every = Server::join(f, &[DEFAULT_DESTINATION]).await;
-    let mut audit = Server::join(f, &["audit"]).await;
-    let rabbit = Server::join(f, &["rabbit"]).await;
-    every.renew().await;
+    let mut default_relay = RoutedRelay::join(f, &[DEFAULT_DESTINATION]).await;
+    let mut audit = RoutedRelay::join(f, &["audit"]).await;
+    let rabbit = RoutedRelay::join(f, &["rabbit"]).await;
+    default_relay.renew().await;
     audit.renew().await;
-    assert_eq!(every.leases.shares, [share(f, 3)], "it shares the lanes with all relays");
+    assert_eq!(default_relay.leases.shares, [share(f, 3)], "it shares the lanes with all relays");
     assert_eq!(audit.leases.shares, [share(f, 2)], "who serves something else does not count");
     assert_eq!(rabbit.leases.shares, [share(f, 2)]);
 }
 
 /// This happens during a rolling deployment.
 pub async fn lanes_pass_from_the_default_destination_to_others_as_they_are_given_back(f: &dyn StoreFixture) {
-    let mut every = Server::join(f, &[DEFAULT_DESTINATION]).await;
-    let mut both = Server::join(f, &["audit", "rabbit"]).await;
-    every.renew().await;
-    every.shrink().await;
+    let mut default_relay = RoutedRelay::join(f, &[DEFAULT_DESTINATION]).await;
+    let mut both = RoutedRelay::join(f, &["audit", "rabbit"]).await;
+    default_relay.renew().await;
+    default_relay.shrink().await;
     both.renew().await;
-    let given: BTreeSet<_> = all_lanes(f).difference(&every.held(0)).copied().collect();
-    assert_eq!(given.len(), share(f, 1) - share(f, 2));
-    assert_eq!((both.held(0), both.held(1)), (given.clone(), given));
+    let released: BTreeSet<_> = all_lanes(f).difference(&default_relay.held(0)).copied().collect();
+    assert_eq!(released.len(), share(f, 1) - share(f, 2));
+    assert_eq!((both.held(0), both.held(1)), (released.clone(), released));
     assert!(both.leases.lanes.iter().all(|lease| !lease.from_expired), "they were given back, not lost");
-    every.leave().await;
+    default_relay.leave().await;
     both.renew().await;
     assert_eq!((both.held(0), both.held(1)), (all_lanes(f), all_lanes(f)));
 }
@@ -220,37 +221,40 @@ pub async fn who_takes_a_lane_over_ends_every_hold_in_its_way(f: &dyn StoreFixtu
     enqueue(f, &[keyed("a", "a1"), keyed("a", "a2")]).await;
     let records = read_all(f).await;
     let (first, lane) = (&records[0], records[0].lane);
-    let mut every = Server::join(f, &[DEFAULT_DESTINATION]).await;
-    let old = every.token(lane, 0);
+    let mut default_relay = RoutedRelay::join(f, &[DEFAULT_DESTINATION]).await;
+    let old = default_relay.token(lane, 0);
     f.advance(LONG * 2).await;
-    let audit = Server::join(f, &["audit"]).await;
+    let audit = RoutedRelay::join(f, &["audit"]).await;
     assert_eq!(audit.held(0), all_lanes(f));
     assert!(audit.leases.lanes.iter().all(|lease| lease.from_expired), "they were lost by their owner");
-    assert!(!every.begin_attempt(first, old).await, "it is over with all of the lane");
-    assert_eq!(every.settle(&[(first, old)]).await, [(lane, old)]);
-    every.renew().await;
-    assert!(every.leases.lanes.is_empty(), "it does not get them back");
-    every.leave().await;
+    assert!(!default_relay.begin_attempt(first, old).await, "it is over with all of the lane");
+    assert_eq!(default_relay.settle(&[(first, old)]).await, [(lane, old)]);
+    default_relay.renew().await;
+    assert!(default_relay.leases.lanes.is_empty(), "it does not get them back");
+    default_relay.leave().await;
     // The other way round: one takes from two.
-    let rabbit = Server::join(f, &["rabbit"]).await;
+    let rabbit = RoutedRelay::join(f, &["rabbit"]).await;
     f.advance(LONG * 2).await;
-    let every = Server::join(f, &[DEFAULT_DESTINATION]).await;
-    assert_eq!(every.held(0), all_lanes(f));
-    assert!(every.leases.lanes.iter().all(|lease| lease.from_expired), "they were lost by their owners");
-    for server in [audit, rabbit] {
-        let token = server.token(lane, 0);
-        assert_eq!(server.settle(&[(first, token)]).await, [(lane, token)]);
+    let default_relay = RoutedRelay::join(f, &[DEFAULT_DESTINATION]).await;
+    assert_eq!(default_relay.held(0), all_lanes(f));
+    assert!(
+        default_relay.leases.lanes.iter().all(|lease| lease.from_expired),
+        "they were lost by their owners"
+    );
+    for relay in [audit, rabbit] {
+        let token = relay.token(lane, 0);
+        assert_eq!(relay.settle(&[(first, token)]).await, [(lane, token)]);
     }
-    assert_eq!(every.settle(&[(first, every.token(lane, 0))]).await, []);
+    assert_eq!(default_relay.settle(&[(first, default_relay.token(lane, 0))]).await, []);
 }
 
 pub async fn lanes_of_an_expired_lease_are_taken_over_for_their_destination(f: &dyn StoreFixture) {
     enqueue(f, &[keyed("a", "a1"), keyed("a", "a2")]).await;
     let records = read_all(f).await;
     let lane = records[0].lane;
-    let both = Server::join(f, &["audit", "rabbit"]).await;
+    let both = RoutedRelay::join(f, &["audit", "rabbit"]).await;
     f.advance(LONG * 2).await;
-    let audit = Server::join(f, &["audit"]).await;
+    let audit = RoutedRelay::join(f, &["audit"]).await;
     assert_eq!(audit.held(0), all_lanes(f));
     assert!(audit.leases.lanes.iter().all(|lease| lease.from_expired), "they were lost by their owner");
     let (lost, kept) = (both.token(lane, 0), both.token(lane, 1));
@@ -260,31 +264,31 @@ pub async fn lanes_of_an_expired_lease_are_taken_over_for_their_destination(f: &
 }
 
 pub async fn leaving_gives_back_all_destinations(f: &dyn StoreFixture) {
-    let both = Server::join(f, &["audit", "rabbit"]).await;
+    let both = RoutedRelay::join(f, &["audit", "rabbit"]).await;
     both.leave().await;
-    let next = Server::join(f, &["rabbit", "audit"]).await;
+    let next = RoutedRelay::join(f, &["rabbit", "audit"]).await;
     assert_eq!((next.held(0), next.held(1)), (all_lanes(f), all_lanes(f)));
     assert!(next.leases.lanes.iter().all(|lease| !lease.from_expired), "they were left in good order");
 }
 
 pub async fn what_is_given_back_is_not_taken_again_in_the_same_call(f: &dyn StoreFixture) {
-    let mut both = Server::join(f, &["audit", "rabbit"]).await;
+    let mut both = RoutedRelay::join(f, &["audit", "rabbit"]).await;
     let (before, lane) = (both.holds(), Lane(0));
-    both.give_back(&[Hold { lane, destination: 1 }]).await;
-    let left: Vec<_> = before.difference(&both.holds()).copied().collect();
-    assert_eq!(left, [Hold { lane, destination: 1 }], "the lane is held for the other one still");
+    both.release(&[Hold { lane, destination: 1 }]).await;
+    let removed: Vec<_> = before.difference(&both.holds()).copied().collect();
+    assert_eq!(removed, [Hold { lane, destination: 1 }], "the lane is held for the other one still");
     both.renew().await;
     assert_eq!(both.holds(), before, "nobody else wants it, so the next call takes it");
 }
 
 pub async fn giving_back_what_there_is_not_does_nothing(f: &dyn StoreFixture) {
-    let mut audit = Server::join(f, &["audit"]).await;
+    let mut audit = RoutedRelay::join(f, &["audit"]).await;
     let before = audit.leases.clone();
-    let mut rabbit = Server::join(f, &["rabbit", "audit"]).await;
-    let of_others: Vec<_> = all_lanes(f).into_iter().map(|lane| Hold { lane, destination: 1 }).collect();
-    rabbit.give_back(&of_others).await;
+    let mut rabbit = RoutedRelay::join(f, &["rabbit", "audit"]).await;
+    let foreign: Vec<_> = all_lanes(f).into_iter().map(|lane| Hold { lane, destination: 1 }).collect();
+    rabbit.release(&foreign).await;
     rabbit
-        .give_back(&[Hold { lane: Lane(0), destination: 2 }, Hold { lane: Lane(9_999), destination: 0 }])
+        .release(&[Hold { lane: Lane(0), destination: 2 }, Hold { lane: Lane(9_999), destination: 0 }])
         .await;
     assert_eq!(rabbit.held(0), all_lanes(f));
     audit.renew().await;
@@ -296,15 +300,15 @@ pub async fn settles_and_attempts_are_fenced_by_the_token_of_their_destination(f
     enqueue(f, &[keyed(&keys[0], "m1"), keyed(&keys[1], "m2")]).await;
     let records = read_all(f).await;
     let lane = records[0].lane;
-    let mut both = Server::join(f, &["audit", "rabbit"]).await;
+    let mut both = RoutedRelay::join(f, &["audit", "rabbit"]).await;
     let (audit, rabbit) = (both.token(lane, 0), both.token(lane, 1));
     assert!(both.begin_attempt(&records[0], audit).await && both.begin_attempt(&records[1], rabbit).await);
-    both.give_back(&[Hold { lane, destination: 0 }]).await;
+    both.release(&[Hold { lane, destination: 0 }]).await;
     assert!(!both.begin_attempt(&records[0], audit).await, "given back");
     assert!(both.begin_attempt(&records[1], rabbit).await, "held still");
     let stale = both.settle(&[(&records[0], audit), (&records[1], rabbit)]).await;
     assert_eq!(stale, [(lane, audit)], "the other one is written all the same");
-    let next = Server::join(f, &["audit"]).await;
+    let next = RoutedRelay::join(f, &["audit"]).await;
     assert_eq!(next.held(0), BTreeSet::from([lane]), "the first one holds the others");
     assert_eq!(next.settle(&[(&records[0], next.token(lane, 0))]).await, []);
     assert!(read_all(f).await.is_empty());
@@ -312,14 +316,14 @@ pub async fn settles_and_attempts_are_fenced_by_the_token_of_their_destination(f
 
 pub async fn names_are_compared_exactly(f: &dyn StoreFixture) {
     let names = ["audit", "Audit", "AUDIT", "a_dit", "audi", "audit.eu", "audit-", "DEFAULT", "default."];
-    let mut servers = Vec::new();
+    let mut relays = Vec::new();
     for name in names {
-        servers.push(Server::join(f, &[name]).await);
+        relays.push(RoutedRelay::join(f, &[name]).await);
     }
-    for (mut server, name) in servers.into_iter().zip(names) {
-        server.renew().await;
-        assert_eq!(server.held(0), all_lanes(f), "{name} is a destination of its own");
-        assert_eq!(server.leases.shares, [share(f, 1)], "{name} is served by one relay");
+    for (mut relay, name) in relays.into_iter().zip(names) {
+        relay.renew().await;
+        assert_eq!(relay.held(0), all_lanes(f), "{name} is a destination of its own");
+        assert_eq!(relay.leases.shares, [share(f, 1)], "{name} is served by one relay");
         assert!(ok(f.admin().set_paused(name, true).await, "set_paused"), "{name} was not paused before");
     }
 }
@@ -327,12 +331,12 @@ pub async fn names_are_compared_exactly(f: &dyn StoreFixture) {
 pub async fn many_destinations_are_no_trouble(f: &dyn StoreFixture) {
     let names: Vec<_> = (0..50).map(|number| format!("{}-{number:02}", "x".repeat(61))).collect();
     let names: Vec<_> = names.iter().map(String::as_str).collect();
-    let mut many = Server::join(f, &names).await;
+    let mut many = RoutedRelay::join(f, &names).await;
     for _ in 0..2 {
         assert_eq!(many.leases.lanes.len(), names.len() * usize::from(f.lanes()));
         many.renew().await;
     }
-    let last = Server::join(f, &names[49..]).await;
+    let last = RoutedRelay::join(f, &names[49..]).await;
     assert!(last.leases.lanes.is_empty(), "also the last one is held");
 }
 
@@ -342,33 +346,34 @@ pub async fn relays_of_any_destinations_that_lease_at_once_never_hold_the_same(f
         [&["audit"][..], &["audit", "rabbit"], &[DEFAULT_DESTINATION], &["rabbit"], &["rabbit", "audit"]];
     for _ in 0..5 {
         let lease = |(number, kind): (usize, &&[&str])| {
-            let mut server = Server::on(if number % 2 == 0 { store.clone() } else { second.clone() }, kind);
+            let mut relay =
+                RoutedRelay::on(if number % 2 == 0 { store.clone() } else { second.clone() }, kind);
             tokio::spawn(async move {
-                server.renew().await;
-                server.shrink().await;
-                server.renew().await;
-                server
+                relay.renew().await;
+                relay.shrink().await;
+                relay.renew().await;
+                relay
             })
         };
         let tasks: Vec<_> = kinds.iter().enumerate().map(lease).collect();
         let mut held = BTreeSet::new();
-        let mut servers = Vec::new();
+        let mut relays = Vec::new();
         for task in tasks {
-            servers.push(task.await.unwrap_or_else(|error| panic!("a relay's task failed: {error}")));
+            relays.push(task.await.unwrap_or_else(|error| panic!("a relay's task failed: {error}")));
         }
         // What a relay was told first may have changed since, but only by its own doing.
-        for server in &mut servers {
-            server.renew().await;
-            for hold in server.holds() {
-                let name = server.destinations[hold.destination].clone();
+        for relay in &mut relays {
+            relay.renew().await;
+            for hold in relay.holds() {
+                let name = relay.destinations[hold.destination].clone();
                 assert!(held.insert((hold.lane, name.clone())), "{:?} is held twice for {name}", hold.lane);
             }
         }
         for (lane, _) in held.iter().filter(|(_, name)| name == DEFAULT_DESTINATION) {
             assert_eq!(held.iter().filter(|(other, _)| other == lane).count(), 1, "{lane:?}: {held:?}");
         }
-        for server in servers {
-            server.leave().await;
+        for relay in relays {
+            relay.leave().await;
         }
     }
 }

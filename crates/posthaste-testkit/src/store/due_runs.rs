@@ -11,7 +11,7 @@ use super::fetch::{Model, limited};
 use super::fixture::StoreFixture;
 use super::support::{
     LONG, Relay, VERY_LONG, enqueue, enqueue_all, everything, fetch, find_now, key, keyed, keys_in_one_lane,
-    labels, loose, retry,
+    labels, retry, unkeyed,
 };
 
 /// Moves the cursors of the request on. Returns whether the scans and searches are complete.
@@ -67,7 +67,7 @@ pub async fn the_search_passes_blocked_records_with_the_same_due_time(f: &dyn St
     enqueue(f, &[keyed(&keys[0], "head").delay(VERY_LONG)]).await;
     let mut messages: Vec<_> = (0..6_000).map(|_| keyed(&keys[0], "blocked").delay(LONG)).collect();
     messages.extend((0..40).map(|_| keyed(&keys[1], "free").delay(LONG)));
-    messages.extend((0..100).map(|_| loose("free").delay(LONG)));
+    messages.extend((0..100).map(|_| unkeyed("free").delay(LONG)));
     enqueue_all(f, &messages).await;
     f.advance(LONG).await;
     let mut request = FetchRequest::new(ReadRequest { max_rows: 30, max_scanned: 1_000, ..everything(f) });

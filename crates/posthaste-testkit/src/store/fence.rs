@@ -9,7 +9,7 @@ use posthaste::{
 
 use super::fixture::StoreFixture;
 use super::support::{
-    LONG, Relay, check_sum, dead, enqueue, find_now, keyed, labels, loose, ok, read_all, retry, show,
+    LONG, Relay, check_sum, dead, enqueue, find_now, keyed, labels, ok, read_all, retry, show, unkeyed,
 };
 
 #[track_caller]
@@ -25,7 +25,7 @@ fn every_outcome() -> [Outcome; 5] {
 }
 
 /// Checks that no outcome of this relay is written any more.
-async fn check_powerless(f: &dyn StoreFixture, relay: &Relay, record: &Record) {
+async fn check_fenced(f: &dyn StoreFixture, relay: &Relay, record: &Record) {
     let before = show(f, record.id).await;
     for outcome in every_outcome() {
         let report = relay.try_settle(&[(record, outcome)]).await;
@@ -43,52 +43,52 @@ pub async fn who_lost_its_lane_to_another_relay_writes_nothing(f: &dyn StoreFixt
     let first = Relay::join(f).await;
     f.advance(LONG * 2).await;
     let second = Relay::join(f).await;
-    check_powerless(f, &first, &record).await;
+    check_fenced(f, &first, &record).await;
     second.settle(&record, Outcome::Processed).await;
 }
 
 pub async fn who_left_writes_nothing(f: &dyn StoreFixture) {
-    enqueue(f, &[loose("l1")]).await;
+    enqueue(f, &[unkeyed("l1")]).await;
     let record = find_now(f, "l1").await;
     let relay = Relay::join(f).await;
     relay.leave().await;
-    check_powerless(f, &relay, &record).await;
+    check_fenced(f, &relay, &record).await;
 }
 
 pub async fn who_gave_its_lane_back_writes_nothing(f: &dyn StoreFixture) {
-    enqueue(f, &[loose("l1")]).await;
+    enqueue(f, &[unkeyed("l1")]).await;
     let record = find_now(f, "l1").await;
     let mut relay = Relay::join(f).await;
     let before = relay.lanes.clone();
-    relay.give_back(&[record.lane]).await;
+    relay.release(&[record.lane]).await;
     relay.lanes = before;
-    check_powerless(f, &relay, &record).await;
+    check_fenced(f, &relay, &record).await;
 }
 
 /// While the lane had another owner, that relay may have published the same records.
 pub async fn who_got_its_lane_back_writes_nothing_by_the_old_token(f: &dyn StoreFixture) {
-    enqueue(f, &[loose("l1")]).await;
+    enqueue(f, &[unkeyed("l1")]).await;
     let record = find_now(f, "l1").await;
     let mut relay = Relay::join(f).await;
     let before = relay.lanes.clone();
-    relay.give_back(&[record.lane]).await;
+    relay.release(&[record.lane]).await;
     relay.renew().await;
     assert!(relay.held().contains(&record.lane));
     let old = Relay { id: relay.id, lanes: before, ..Relay::on(f.store()) };
-    check_powerless(f, &old, &record).await;
+    check_fenced(f, &old, &record).await;
     relay.settle(&record, Outcome::Processed).await;
 }
 
 pub async fn the_right_token_in_the_wrong_hands_writes_nothing(f: &dyn StoreFixture) {
-    enqueue(f, &[loose("l1")]).await;
+    enqueue(f, &[unkeyed("l1")]).await;
     let record = find_now(f, "l1").await;
     let owner = Relay::join(f).await;
-    let thief = Relay { id: RelayId::random(), lanes: owner.lanes.clone(), ..Relay::on(f.store()) };
-    check_powerless(f, &thief, &record).await;
+    let impostor = Relay { id: RelayId::random(), lanes: owner.lanes.clone(), ..Relay::on(f.store()) };
+    check_fenced(f, &impostor, &record).await;
 }
 
 pub async fn a_lane_that_nobody_holds_is_settled_by_nobody(f: &dyn StoreFixture) {
-    enqueue(f, &[loose("l1")]).await;
+    enqueue(f, &[unkeyed("l1")]).await;
     let record = find_now(f, "l1").await;
     for token in [0, 1, -1, i64::MAX] {
         let record = RecordRef { id: record.id, position: record.position, lane: record.lane, token };
@@ -101,7 +101,7 @@ pub async fn a_lane_that_nobody_holds_is_settled_by_nobody(f: &dyn StoreFixture)
 
 /// Until another relay takes the lane, no other relay can have published its records.
 pub async fn a_lease_that_ran_out_still_settles_while_nobody_took_the_lane(f: &dyn StoreFixture) {
-    enqueue(f, &[loose("l1"), loose("l2")]).await;
+    enqueue(f, &[unkeyed("l1"), unkeyed("l2")]).await;
     let records = read_all(f).await;
     let relay = Relay::join(f).await;
     f.advance(LONG * 2).await;
@@ -119,7 +119,7 @@ pub async fn one_batch_can_be_stale_in_some_lanes_and_fresh_in_others(f: &dyn St
     let mut relay = Relay::join(f).await;
     let held = relay.lanes.clone();
     let lost: Vec<_> = (0..f.lanes()).filter(|lane| lane % 2 == 0).map(Lane).collect();
-    relay.give_back(&lost).await;
+    relay.release(&lost).await;
     relay.lanes = held;
     let settled: Vec<_> = records.iter().map(|record| (record, Outcome::Processed)).collect();
     let report = relay.try_settle(&settled).await;
@@ -127,16 +127,16 @@ pub async fn one_batch_can_be_stale_in_some_lanes_and_fresh_in_others(f: &dyn St
     assert_eq!((report.stale, report.applied, report.gone), (stale.len(), many - stale.len(), 0));
     let tokens: BTreeSet<_> = stale.iter().map(|it| (it.lane, relay.lanes[&it.lane].token)).collect();
     assert_eq!(report.stale_tokens.iter().copied().collect::<BTreeSet<_>>(), tokens);
-    let left: BTreeSet<_> = read_all(f).await.into_iter().map(|record| record.id).collect();
+    let remaining: BTreeSet<_> = read_all(f).await.into_iter().map(|record| record.id).collect();
     assert_eq!(
-        left,
+        remaining,
         stale.iter().map(|record| record.id).collect(),
         "those of the lost lanes are as they were"
     );
 }
 
 pub async fn settling_twice_does_no_harm(f: &dyn StoreFixture) {
-    enqueue(f, &[loose("l1"), loose("l2"), loose("l3")]).await;
+    enqueue(f, &[unkeyed("l1"), unkeyed("l2"), unkeyed("l3")]).await;
     let records = read_all(f).await;
     let relay = Relay::join(f).await;
     let settled = [(&records[0], Outcome::Processed), (&records[1], retry(LONG)), (&records[2], dead(false))];
@@ -163,7 +163,7 @@ async fn details(f: &dyn StoreFixture, records: &[Record]) -> Vec<posthaste::Mes
 pub async fn no_outcome_changes_a_settled_record(f: &dyn StoreFixture) {
     let relay = Relay::join(f).await;
     for settled_as in [Outcome::Processed, dead(true), dead(false)] {
-        enqueue(f, &[loose("l1")]).await;
+        enqueue(f, &[unkeyed("l1")]).await;
         let record = find_now(f, "l1").await;
         relay.settle(&record, settled_as).await;
         let before = show(f, record.id).await;
@@ -177,7 +177,7 @@ pub async fn no_outcome_changes_a_settled_record(f: &dyn StoreFixture) {
 }
 
 pub async fn a_discarded_record_is_gone(f: &dyn StoreFixture) {
-    enqueue(f, &[loose("l1"), loose("l2")]).await;
+    enqueue(f, &[unkeyed("l1"), unkeyed("l2")]).await;
     let records = read_all(f).await;
     let relay = Relay::join(f).await;
     let l1 = find_now(f, "l1").await;
@@ -194,11 +194,11 @@ pub async fn a_record_at_that_position_with_another_id_is_gone(f: &dyn StoreFixt
     enqueue(f, &[keyed("a", "a1"), keyed("a", "a2")]).await;
     let records = read_all(f).await;
     let relay = Relay::join(f).await;
-    let names = relay.names(&records[0]);
+    let reference = relay.reference(&records[0]);
     let wrong = [
-        RecordRef { id: MessageId::generate(), ..names },
-        RecordRef { id: records[1].id, ..names },
-        RecordRef { position: Position { major: i64::MAX - 1, minor: 0 }, ..names },
+        RecordRef { id: MessageId::generate(), ..reference },
+        RecordRef { id: records[1].id, ..reference },
+        RecordRef { position: Position { major: i64::MAX - 1, minor: 0 }, ..reference },
     ];
     for record in wrong {
         for delete_processed in [false, true] {
@@ -232,7 +232,7 @@ pub async fn an_attempt_is_written_before_it_is_made(f: &dyn StoreFixture) {
 }
 
 pub async fn the_next_owner_sees_the_attempts_of_the_last(f: &dyn StoreFixture) {
-    enqueue(f, &[loose("l1")]).await;
+    enqueue(f, &[unkeyed("l1")]).await;
     let record = find_now(f, "l1").await;
     for attempt in 1..=3 {
         let relay = Relay::join(f).await;
@@ -244,14 +244,14 @@ pub async fn the_next_owner_sees_the_attempts_of_the_last(f: &dyn StoreFixture) 
 }
 
 pub async fn another_store_on_the_database_is_fenced_the_same(f: &dyn StoreFixture) {
-    enqueue(f, &[loose("l1")]).await;
+    enqueue(f, &[unkeyed("l1")]).await;
     let record = find_now(f, "l1").await;
     let first = Relay::join(f).await;
     f.advance(LONG * 2).await;
     let mut second = Relay::on(f.second().await);
     second.renew().await;
     assert!(second.begin_attempt(&record, 1).await);
-    check_powerless(f, &first, &record).await;
+    check_fenced(f, &first, &record).await;
     second.settle(&record, Outcome::Processed).await;
     assert_eq!(labels(&read_all(f).await), Vec::<&str>::new());
 }

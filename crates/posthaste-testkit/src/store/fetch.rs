@@ -10,8 +10,8 @@ use posthaste::{
 
 use super::fixture::StoreFixture;
 use super::support::{
-    LONG, Relay, bytes, dead, enqueue, enqueue_all, everything, fetch, key, keyed, loose, ok, read, read_all,
-    retry,
+    LONG, Relay, bytes, dead, enqueue, enqueue_all, everything, fetch, key, keyed, ok, read, read_all, retry,
+    unkeyed,
 };
 
 #[derive(Debug, Clone, Copy, PartialEq)]
@@ -31,7 +31,7 @@ impl Model {
         let message = |n: usize| {
             let keys = [3, 30][n % 2];
             let message =
-                if n.is_multiple_of(7) { loose("m") } else { keyed(&rng.u8(..keys).to_string(), "m") };
+                if n.is_multiple_of(7) { unkeyed("m") } else { keyed(&rng.u8(..keys).to_string(), "m") };
             message.payload(bytes(rng.usize(2..60)))
         };
         enqueue_all(f, &(0..300).map(message).collect::<Vec<_>>()).await;
@@ -108,10 +108,10 @@ impl Model {
             let lane = usize::from(record.lane.0);
             let (scan, reached) = (read.scans[lane], page.reached[lane]);
             let (Keys::Only(keys) | Keys::Except(keys)) = &read.keys;
-            let is_asked_for = keys.contains(&record.aggregate) == matches!(read.keys, Keys::Only(_))
+            let is_requested = keys.contains(&record.aggregate) == matches!(read.keys, Keys::Only(_))
                 && !read.in_hand.contains(&at);
             let earlier = self.before(record).filter(|row| returned.contains(&row.0.position)).count();
-            let is_passed = *state == State::Ready
+            let is_scanned = *state == State::Ready
                 && Some(at) > scan.after
                 && scan.until.is_none_or(|until| at <= until)
                 && (reached.end || Some(at) <= reached.position);
@@ -125,7 +125,7 @@ impl Model {
                         DueRecords::UpTo(last) => at <= last || record.key().is_none(),
                         DueRecords::All => true,
                     };
-                assert!(is_asked_for && (is_passed || is_due), "{at:?} ({state:?}) was not asked for");
+                assert!(is_requested && (is_scanned || is_due), "{at:?} ({state:?}) was not asked for");
                 assert!(earlier < read.max_per_key, "{at:?} exceeds its key's limit");
                 assert!(
                     scheduled.all(|it| returned.contains(&it) || request.admitted.contains(&it)),
@@ -136,7 +136,7 @@ impl Model {
             } else if blocked.is_some() {
                 assert!(scheduled.next().is_some(), "nothing blocks {at:?}");
             } else {
-                assert!(!is_passed || !is_asked_for || earlier >= read.max_per_key, "{at:?} was skipped");
+                assert!(!is_scanned || !is_requested || earlier >= read.max_per_key, "{at:?} was skipped");
             }
         }
     }

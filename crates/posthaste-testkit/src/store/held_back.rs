@@ -7,7 +7,7 @@ use posthaste::{DueRecords, Outcome, Position, ReadRequest, Record, Scan};
 use super::fixture::StoreFixture;
 use super::support::{
     LONG, Relay, VERY_LONG, bytes, dead, enqueue, everything, find, find_now, in_lane, key, keyed,
-    keys_in_one_lane, label_set, labels, labels_of, loose, read, read_all, retry,
+    keys_in_one_lane, label_set, labels, labels_of, read, read_all, retry, unkeyed,
 };
 
 const NOTHING: [&str; 0] = [];
@@ -23,7 +23,7 @@ async fn read_with(f: &dyn StoreFixture, due: DueRecords) -> Vec<Record> {
 }
 
 pub async fn a_delayed_message_is_not_read_before_its_time(f: &dyn StoreFixture) {
-    enqueue(f, &[loose("later").delay(LONG), keyed("a", "a1").delay(LONG), loose("now")]).await;
+    enqueue(f, &[unkeyed("later").delay(LONG), keyed("a", "a1").delay(LONG), unkeyed("now")]).await;
     assert_eq!(labels(&read_all(f).await), ["now"]);
     f.advance(LONG / 2).await;
     assert_eq!(labels(&read_all(f).await), ["now"], "half of the delay is over");
@@ -32,7 +32,7 @@ pub async fn a_delayed_message_is_not_read_before_its_time(f: &dyn StoreFixture)
 }
 
 pub async fn a_due_record_says_that_it_was_held_back(f: &dyn StoreFixture) {
-    enqueue(f, &[loose("later").delay(LONG), loose("now")]).await;
+    enqueue(f, &[unkeyed("later").delay(LONG), unkeyed("now")]).await;
     f.advance(LONG).await;
     let records = read_all(f).await;
     assert!(find(&records, "later").held_back);
@@ -68,7 +68,7 @@ pub async fn later_records_wait_until_the_due_one_is_settled(f: &dyn StoreFixtur
 }
 
 pub async fn later_records_wait_for_a_retry(f: &dyn StoreFixture) {
-    enqueue(f, &[keyed("a", "a1"), keyed("a", "a2"), keyed("b", "b1"), loose("l1")]).await;
+    enqueue(f, &[keyed("a", "a1"), keyed("a", "a2"), keyed("b", "b1"), unkeyed("l1")]).await;
     let relay = Relay::join(f).await;
     relay.settle_now(f, "a1", retry(LONG)).await;
     assert_eq!(label_set(&read_all(f).await), ["b1", "l1"].into(), "a1 waits, and a2 for it; others go on");
@@ -106,9 +106,9 @@ pub async fn earlier_records_do_not_wait_for_a_later_delayed_one(f: &dyn StoreFi
 }
 
 pub async fn records_without_a_key_wait_for_nobody(f: &dyn StoreFixture) {
-    enqueue(f, &[loose("l1").delay(LONG), loose("l2")]).await;
-    let type_alone = |label: &str| loose(label).aggregate("thing", "");
-    enqueue(f, &[type_alone("t1").delay(LONG), type_alone("t2"), type_alone("t3")]).await;
+    enqueue(f, &[unkeyed("l1").delay(LONG), unkeyed("l2")]).await;
+    let type_only = |label: &str| unkeyed(label).aggregate("thing", "");
+    enqueue(f, &[type_only("t1").delay(LONG), type_only("t2"), type_only("t3")]).await;
     let relay = Relay::join(f).await;
     assert_eq!(label_set(&read_all(f).await), ["l2", "t2", "t3"].into());
     relay.settle_now(f, "t2", dead(true)).await;
@@ -160,7 +160,8 @@ pub async fn blocked_records_can_fill_no_page(f: &dyn StoreFixture) {
 }
 
 pub async fn due_records_are_read_only_if_asked_for(f: &dyn StoreFixture) {
-    enqueue(f, &[keyed("a", "a1").delay(LONG), keyed("a", "a2"), loose("l1").delay(LONG), loose("l2")]).await;
+    enqueue(f, &[keyed("a", "a1").delay(LONG), keyed("a", "a2"), unkeyed("l1").delay(LONG), unkeyed("l2")])
+        .await;
     f.advance(LONG).await;
     assert_eq!(labels(&read_with(f, DueRecords::Skip).await), ["l2"], "what is due keeps its key waiting");
     assert_eq!(label_set(&read_with(f, DueRecords::All).await), ["a1", "l1", "l2"].into());
@@ -182,8 +183,8 @@ pub async fn due_records_with_a_key_can_be_asked_for_up_to_a_position(f: &dyn St
 }
 
 pub async fn due_records_without_a_key_are_read_wherever_they_stand(f: &dyn StoreFixture) {
-    let type_alone = loose("t1").aggregate("thing", "").delay(LONG);
-    enqueue(f, &[loose("l1").delay(LONG), type_alone, keyed("a", "a1").delay(LONG)]).await;
+    let type_only = unkeyed("t1").aggregate("thing", "").delay(LONG);
+    enqueue(f, &[unkeyed("l1").delay(LONG), type_only, keyed("a", "a1").delay(LONG)]).await;
     f.advance(LONG).await;
     let records = read_with(f, DueRecords::UpTo(Position::START)).await;
     assert_eq!(label_set(&records), ["l1", "t1"].into());
@@ -221,7 +222,7 @@ pub async fn due_records_are_read_of_the_scanned_lanes_only(f: &dyn StoreFixture
 }
 
 pub async fn due_records_in_hand_are_passed_over(f: &dyn StoreFixture) {
-    enqueue(f, &[loose("l1").delay(LONG), loose("l2").delay(LONG)]).await;
+    enqueue(f, &[unkeyed("l1").delay(LONG), unkeyed("l2").delay(LONG)]).await;
     f.advance(LONG).await;
     let l1 = find_now(f, "l1").await;
     let request = ReadRequest { in_hand: vec![l1.position], ..everything(f) };
@@ -230,7 +231,8 @@ pub async fn due_records_in_hand_are_passed_over(f: &dyn StoreFixture) {
 
 pub async fn the_choice_of_keys_holds_for_due_records(f: &dyn StoreFixture) {
     use posthaste::Keys;
-    enqueue(f, &[keyed("a", "a1").delay(LONG), keyed("b", "b1").delay(LONG), loose("l1").delay(LONG)]).await;
+    enqueue(f, &[keyed("a", "a1").delay(LONG), keyed("b", "b1").delay(LONG), unkeyed("l1").delay(LONG)])
+        .await;
     f.advance(LONG).await;
     let except = ReadRequest { keys: Keys::Except(vec![key("a")]), ..everything(f) };
     assert_eq!(label_set(&read(&f.store(), &except).await.records), ["b1", "l1"].into());
@@ -241,7 +243,7 @@ pub async fn the_choice_of_keys_holds_for_due_records(f: &dyn StoreFixture) {
 /// Otherwise many retries could starve new records.
 pub async fn due_records_take_at_most_half_of_a_page(f: &dyn StoreFixture) {
     for n in 0..6 {
-        enqueue(f, &[loose(&format!("due{n}")).delay(LONG), loose(&format!("ready{n}"))]).await;
+        enqueue(f, &[unkeyed(&format!("due{n}")).delay(LONG), unkeyed(&format!("ready{n}"))]).await;
     }
     f.advance(LONG).await;
     for (max_rows, due) in [(1, 1), (2, 1), (4, 2), (6, 3)] {
@@ -252,7 +254,7 @@ pub async fn due_records_take_at_most_half_of_a_page(f: &dyn StoreFixture) {
 }
 
 pub async fn due_records_count_towards_the_bytes_of_a_page(f: &dyn StoreFixture) {
-    enqueue(f, &[loose("due").payload(bytes(100)).delay(LONG), loose("ready").payload(bytes(100))]).await;
+    enqueue(f, &[unkeyed("due").payload(bytes(100)).delay(LONG), unkeyed("ready").payload(bytes(100))]).await;
     f.advance(LONG).await;
     for (max_bytes, expected) in [(1, 1), (199, 1), (200, 2)] {
         let page = read(&f.store(), &ReadRequest { max_bytes, ..everything(f) }).await;
@@ -273,7 +275,7 @@ pub async fn a_due_record_that_fills_a_page_does_not_end_its_scan(f: &dyn StoreF
 pub async fn what_has_been_due_for_longest_is_read_first(f: &dyn StoreFixture) {
     enqueue(
         f,
-        &[loose("third").delay(LONG * 3), loose("first").delay(LONG), loose("second").delay(LONG * 2)],
+        &[unkeyed("third").delay(LONG * 3), unkeyed("first").delay(LONG), unkeyed("second").delay(LONG * 2)],
     )
     .await;
     f.advance(LONG * 4).await;
@@ -296,7 +298,7 @@ pub async fn a_due_record_is_read_once_in_a_page(f: &dyn StoreFixture) {
 }
 
 pub async fn available_at_holds_a_message_back(f: &dyn StoreFixture) {
-    enqueue(f, &[loose("now")]).await;
+    enqueue(f, &[unkeyed("now")]).await;
     let now = find_now(f, "now").await.enqueued_at;
     enqueue(f, &[keyed("a", "past").available_at(now - LONG)]).await;
     enqueue(f, &[keyed("b", "future").available_at(now + VERY_LONG), keyed("b", "b2")]).await;
@@ -308,7 +310,7 @@ pub async fn available_at_holds_a_message_back(f: &dyn StoreFixture) {
 pub async fn a_delay_is_kept_to_the_millisecond(f: &dyn StoreFixture) {
     let delays = [1, 999, 1_500, 86_400_001].map(Duration::from_millis);
     for delay in delays {
-        let id = enqueue(f, &[loose("delayed").delay(delay)]).await[0];
+        let id = enqueue(f, &[unkeyed("delayed").delay(delay)]).await[0];
         let info = super::support::show(f, id).await.info;
         let until =
             info.next_attempt_at.unwrap_or_else(|| panic!("a delayed message says until when it waits"));
@@ -319,6 +321,6 @@ pub async fn a_delay_is_kept_to_the_millisecond(f: &dyn StoreFixture) {
 }
 
 pub async fn the_longest_delay_is_no_trouble(f: &dyn StoreFixture) {
-    enqueue(f, &[loose("far").delay(posthaste::MAX_DELAY), loose("now")]).await;
+    enqueue(f, &[unkeyed("far").delay(posthaste::MAX_DELAY), unkeyed("now")]).await;
     assert_eq!(labels(&read_all(f).await), ["now"]);
 }

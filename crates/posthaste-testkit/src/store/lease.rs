@@ -25,8 +25,8 @@ fn assert_disjoint(relays: &[&Relay]) {
 
 /// A relay gives back what it holds beyond its share, as relays do when they see that there are others.
 async fn shrink(relay: &mut Relay, share: usize) {
-    let beyond: Vec<_> = relay.held().into_iter().skip(share).collect();
-    relay.give_back(&beyond).await;
+    let excess: Vec<_> = relay.held().into_iter().skip(share).collect();
+    relay.release(&excess).await;
 }
 
 pub async fn the_first_relay_takes_all_lanes(f: &dyn StoreFixture) {
@@ -75,7 +75,7 @@ pub async fn nobody_takes_more_than_its_share(f: &dyn StoreFixture) {
     let mut first = Relay::join(f).await;
     let mut second = Relay::join(f).await;
     let all: Vec<_> = first.held().into_iter().collect();
-    first.give_back(&all).await;
+    first.release(&all).await;
     second.renew().await;
     assert_eq!(second.held().len(), ceil_share(f, 2), "all lanes are free, but another relay is there");
     first.renew().await;
@@ -220,7 +220,7 @@ pub async fn lanes_given_back_are_not_taken_again_in_the_same_call(f: &dyn Store
     let mut relay = Relay::join(f).await;
     let before = relay.lanes.clone();
     let last = *before.keys().last().unwrap_or_else(|| panic!("it holds all lanes"));
-    relay.give_back(&[last]).await;
+    relay.release(&[last]).await;
     assert!(!relay.held().contains(&last), "given back");
     relay.renew().await;
     assert_eq!(relay.held(), all_lanes(f), "nobody else wants it, so the next call takes it");
@@ -232,7 +232,7 @@ pub async fn lanes_of_others_cannot_be_given_back(f: &dyn StoreFixture) {
     let mut first = Relay::join(f).await;
     let before = first.lanes.clone();
     let mut second = Relay::on(f.store());
-    second.give_back(&all_lanes(f).into_iter().collect::<Vec<_>>()).await;
+    second.release(&all_lanes(f).into_iter().collect::<Vec<_>>()).await;
     assert!(second.held().is_empty());
     first.renew().await;
     assert_eq!(first.lanes, before, "a relay gives back only what is its own");
@@ -319,7 +319,7 @@ pub async fn tokens_never_come_back(f: &dyn StoreFixture) {
             0 => relay.leave().await,
             1 => f.advance(LONG * 2).await,
             2 => {
-                relay.give_back(&[lane]).await;
+                relay.release(&[lane]).await;
                 relay.leave().await;
             }
             _ => {}
@@ -349,7 +349,7 @@ pub async fn being_idle_changes_nothing_else(f: &dyn StoreFixture) {
         assert_eq!(relay.lanes, before);
     }
     ok(f.store().set_idle(RelayId::random(), true).await, "set_idle of a relay that never joined");
-    super::support::enqueue(f, &[super::support::loose("l1")]).await;
+    super::support::enqueue(f, &[super::support::unkeyed("l1")]).await;
     assert_eq!(super::support::read_all(f).await.len(), 1);
     relay.leave().await;
     ok(f.store().set_idle(relay.id, false).await, "set_idle of a relay that left");

@@ -6,13 +6,13 @@ use posthaste::{DeadSelection, ErrorKind, Glob, Lane, MessageId, Mode, Outcome, 
 
 use super::fixture::StoreFixture;
 use super::support::{
-    LONG, Relay, dead, enqueue, everything, exists, find, find_now, keyed, kill, label_set, labels,
-    labels_of, loose, ok, read, read_all, refused, retry, show,
+    LONG, Relay, dead, dead_letter, enqueue, everything, exists, find, find_now, keyed, label_set, labels,
+    labels_of, ok, read, read_all, refused, retry, show, unkeyed,
 };
 
 const ALL: Mode = Mode::UpTo(1_000);
 /// The shortest age that a purge is given; everything settled before the last advance is older.
-const MOMENT: Duration = Duration::from_millis(1);
+const MIN_AGE: Duration = Duration::from_millis(1);
 
 async fn redrive(f: &dyn StoreFixture, selection: &DeadSelection, mode: Mode) -> u64 {
     ok(f.admin().redrive(selection, mode).await, "redrive")
@@ -26,8 +26,8 @@ async fn discard(f: &dyn StoreFixture, selection: &DeadSelection, mode: Mode) ->
 async fn dead_messages(f: &dyn StoreFixture, labels: &[&str]) -> Vec<MessageId> {
     let mut ids = Vec::new();
     for label in labels {
-        ids.extend(enqueue(f, &[loose(label)]).await);
-        kill(f, label, false).await;
+        ids.extend(enqueue(f, &[unkeyed(label)]).await);
+        dead_letter(f, label, false).await;
     }
     ids
 }
@@ -59,9 +59,9 @@ pub async fn dead_messages_are_selected_by_id(f: &dyn StoreFixture) {
     assert_eq!(states(f, &ids).await, [State::Ready, State::Dead, State::Ready, State::Dead]);
     assert_eq!(discard(f, &DeadSelection::Ids(vec![ids[1], ids[0]]), ALL).await, 1, "l1 is dead no more");
     assert!(exists(f, ids[0]).await && !exists(f, ids[1]).await);
-    for nobody in [DeadSelection::Ids(Vec::new()), DeadSelection::Ids(vec![MessageId::generate()])] {
-        assert_eq!(redrive(f, &nobody, ALL).await, 0);
-        assert_eq!(discard(f, &nobody, ALL).await, 0);
+    for no_match in [DeadSelection::Ids(Vec::new()), DeadSelection::Ids(vec![MessageId::generate()])] {
+        assert_eq!(redrive(f, &no_match, ALL).await, 0);
+        assert_eq!(discard(f, &no_match, ALL).await, 0);
     }
     assert_eq!(show(f, ids[3]).await.info.state, State::Dead);
 }
@@ -86,9 +86,14 @@ pub async fn all_dead_messages_can_be_selected(f: &dyn StoreFixture) {
 }
 
 /// One message in each state but dead.
-async fn the_living(f: &dyn StoreFixture) -> Vec<MessageId> {
-    let messages =
-        [loose("ready"), loose("delayed").delay(LONG), loose("failed"), loose("begun"), loose("processed")];
+async fn live_messages(f: &dyn StoreFixture) -> Vec<MessageId> {
+    let messages = [
+        unkeyed("ready"),
+        unkeyed("delayed").delay(LONG),
+        unkeyed("failed"),
+        unkeyed("begun"),
+        unkeyed("processed"),
+    ];
     let ids = enqueue(f, &messages).await;
     let relay = Relay::join(f).await;
     let records = read_all(f).await;
@@ -101,7 +106,7 @@ async fn the_living(f: &dyn StoreFixture) -> Vec<MessageId> {
 
 /// Buffered messages are pending, so redrive and discard must not affect them.
 pub async fn only_the_dead_are_redriven_or_discarded(f: &dyn StoreFixture) {
-    let ids = the_living(f).await;
+    let ids = live_messages(f).await;
     let mut before = Vec::new();
     for id in &ids {
         before.push(show(f, *id).await);
@@ -143,12 +148,12 @@ pub async fn a_limit_takes_the_oldest_first(f: &dyn StoreFixture) {
 
 pub async fn the_largest_bounds_of_mending_are_no_trouble(f: &dyn StoreFixture) {
     let ids = dead_messages(f, &["l1", "l2", "l3"]).await;
-    let most = Mode::UpTo(u64::MAX);
-    let strangers = (0..20_000).map(|_| MessageId::generate());
-    let among_many = DeadSelection::Ids(strangers.chain([ids[0]]).collect());
-    assert_eq!(redrive(f, &among_many, most).await, 1);
+    let unlimited = Mode::UpTo(u64::MAX);
+    let unknown = (0..20_000).map(|_| MessageId::generate());
+    let among_many = DeadSelection::Ids(unknown.chain([ids[0]]).collect());
+    assert_eq!(redrive(f, &among_many, unlimited).await, 1);
     assert_eq!(
-        discard(f, &DeadSelection::Ids(vec![ids[1], ids[1]]), most).await,
+        discard(f, &DeadSelection::Ids(vec![ids[1], ids[1]]), unlimited).await,
         1,
         "named twice, counted once"
     );
@@ -156,7 +161,7 @@ pub async fn the_largest_bounds_of_mending_are_no_trouble(f: &dyn StoreFixture) 
     let purged = ok(f.admin().purge(&purge(Duration::MAX)).await, "purge");
     assert_eq!(purged, Purged::default(), "nothing is that old");
     f.advance(LONG).await;
-    assert_eq!(ok(f.admin().purge(&purge(MOMENT)).await, "purge").dead, 1);
+    assert_eq!(ok(f.admin().purge(&purge(MIN_AGE)).await, "purge").dead, 1);
 }
 
 pub async fn two_redrives_at_once_redrive_each_message_once(f: &dyn StoreFixture) {
@@ -184,7 +189,7 @@ pub async fn two_redrives_at_once_redrive_each_message_once(f: &dyn StoreFixture
 
 pub async fn a_redrive_under_park_keeps_the_order(f: &dyn StoreFixture) {
     enqueue(f, &[keyed("a", "a1"), keyed("a", "a2"), keyed("b", "b1")]).await;
-    kill(f, "a1", true).await;
+    dead_letter(f, "a1", true).await;
     enqueue(f, &[keyed("a", "a3")]).await;
     assert_eq!(labels(&read_all(f).await), ["b1"]);
     assert_eq!(redrive(f, &DeadSelection::All, ALL).await, 1);
@@ -203,7 +208,7 @@ pub async fn a_redrive_under_park_keeps_the_order(f: &dyn StoreFixture) {
 
 pub async fn a_discard_under_park_lets_the_key_go_on(f: &dyn StoreFixture) {
     let ids = enqueue(f, &[keyed("a", "a1"), keyed("a", "a2"), keyed("a", "a3")]).await;
-    kill(f, "a1", true).await;
+    dead_letter(f, "a1", true).await;
     assert_eq!(discard(f, &DeadSelection::Ids(vec![ids[0]]), ALL).await, 1);
     assert_eq!(labels(&read_all(f).await), ["a2", "a3"]);
     assert!(!exists(f, ids[0]).await);
@@ -211,7 +216,7 @@ pub async fn a_discard_under_park_lets_the_key_go_on(f: &dyn StoreFixture) {
 
 pub async fn a_redrive_after_a_skip_touches_no_other_message(f: &dyn StoreFixture) {
     enqueue(f, &[keyed("a", "a1"), keyed("a", "a2")]).await;
-    kill(f, "a1", false).await;
+    dead_letter(f, "a1", false).await;
     let relay = Relay::join(f).await;
     relay.settle_now(f, "a2", Outcome::Processed).await;
     enqueue(f, &[keyed("a", "a3")]).await;
@@ -226,15 +231,15 @@ async fn revisions(f: &dyn StoreFixture) -> Vec<i64> {
 
 /// Checks that exactly this lane has another revision than before.
 #[track_caller]
-fn assert_only_changed(before: &[i64], after: &[i64], lane: Lane, by: &str) {
+fn assert_only_changed(before: &[i64], after: &[i64], lane: Lane, action: &str) {
     for (n, (before, after)) in before.iter().zip(after).enumerate() {
         if n == usize::from(lane.0) {
             assert_ne!(
                 before, after,
-                "{by} frees records of {lane:?} or brings them back: its revision must change"
+                "{action} frees records of {lane:?} or brings them back: its revision must change"
             );
         } else {
-            assert_eq!(before, after, "{by} touched only {lane:?}, not lane {n}");
+            assert_eq!(before, after, "{action} touched only {lane:?}, not lane {n}");
         }
     }
 }
@@ -244,7 +249,7 @@ pub async fn mending_a_parked_key_changes_its_lanes_revision(f: &dyn StoreFixtur
     enqueue(f, &[keyed("a", "a1"), keyed("a", "a2")]).await;
     let lane = find_now(f, "a1").await.lane;
     let all = DeadSelection::All;
-    kill(f, "a1", true).await;
+    dead_letter(f, "a1", true).await;
     let before = revisions(f).await;
     redrive(f, &all, Mode::DryRun).await;
     discard(f, &all, Mode::DryRun).await;
@@ -252,25 +257,25 @@ pub async fn mending_a_parked_key_changes_its_lanes_revision(f: &dyn StoreFixtur
     assert_eq!(redrive(f, &all, ALL).await, 1);
     assert_only_changed(&before, &revisions(f).await, lane, "a redrive");
 
-    kill(f, "a1", true).await;
+    dead_letter(f, "a1", true).await;
     let before = revisions(f).await;
     assert_eq!(discard(f, &all, ALL).await, 1);
     assert_only_changed(&before, &revisions(f).await, lane, "a discard");
 
-    kill(f, "a2", true).await;
+    dead_letter(f, "a2", true).await;
     f.advance(LONG).await;
     let before = revisions(f).await;
-    let purge = Purge { older_than: MOMENT, include_dead: true, limit: 10 };
+    let purge = Purge { older_than: MIN_AGE, include_dead: true, limit: 10 };
     assert_eq!(ok(f.admin().purge(&purge).await, "purge").dead, 1);
     assert_only_changed(&before, &revisions(f).await, lane, "a purge");
 }
 
 /// A redriven message is before the relay's cursor.
 pub async fn any_redrive_changes_its_lanes_revision(f: &dyn StoreFixture) {
-    for (message, label) in [(keyed("a", "a1"), "a1"), (loose("l1"), "l1")] {
+    for (message, label) in [(keyed("a", "a1"), "a1"), (unkeyed("l1"), "l1")] {
         enqueue(f, &[message]).await;
         let lane = find_now(f, label).await.lane;
-        kill(f, label, false).await;
+        dead_letter(f, label, false).await;
         let before = revisions(f).await;
         assert_eq!(redrive(f, &DeadSelection::All, ALL).await, 1);
         assert_only_changed(&before, &revisions(f).await, lane, "a redrive");
@@ -279,21 +284,21 @@ pub async fn any_redrive_changes_its_lanes_revision(f: &dyn StoreFixture) {
 
 pub async fn nothing_else_changes_a_revision(f: &dyn StoreFixture) {
     let before = revisions(f).await;
-    the_living(f).await;
-    enqueue(f, &[keyed("a", "a1"), keyed("a", "a2"), keyed("a", "a3"), loose("l1")]).await;
-    kill(f, "a1", false).await;
-    kill(f, "l1", false).await;
+    live_messages(f).await;
+    enqueue(f, &[keyed("a", "a1"), keyed("a", "a2"), keyed("a", "a3"), unkeyed("l1")]).await;
+    dead_letter(f, "a1", false).await;
+    dead_letter(f, "l1", false).await;
     assert_eq!(discard(f, &DeadSelection::All, ALL).await, 2, "a1, whose key went on without it, and l1");
-    kill(f, "a2", true).await;
+    dead_letter(f, "a2", true).await;
     f.advance(LONG).await;
-    let purge = Purge { older_than: MOMENT, include_dead: false, limit: 10 };
+    let purge = Purge { older_than: MIN_AGE, include_dead: false, limit: 10 };
     assert_eq!(ok(f.admin().purge(&purge).await, "purge").processed, 1);
     assert_eq!(revisions(f).await, before, "no record has come free or come back");
 }
 
 pub async fn a_purge_deletes_what_was_settled_long_ago(f: &dyn StoreFixture) {
-    let living = the_living(f).await;
-    let processed = living[4];
+    let live = live_messages(f).await;
+    let processed = live[4];
     let dead = dead_messages(f, &["dead"]).await[0];
     f.advance(LONG).await;
     let purge = Purge { older_than: LONG * 2, include_dead: true, limit: 100 };
@@ -306,33 +311,33 @@ pub async fn a_purge_deletes_what_was_settled_long_ago(f: &dyn StoreFixture) {
     let purged = ok(f.admin().purge(&purge).await, "purge");
     assert_eq!(purged, Purged { processed: 0, dead: 1 });
     assert!(!exists(f, dead).await);
-    for id in &living[..4] {
+    for id in &live[..4] {
         assert!(exists(f, *id).await, "nothing that is pending is ever purged");
     }
 }
 
 pub async fn a_purge_of_no_age_is_refused(f: &dyn StoreFixture) {
-    let living = the_living(f).await;
+    let live = live_messages(f).await;
     let dead = dead_messages(f, &["dead"]).await[0];
     f.advance(LONG).await;
     for include_dead in [false, true] {
         let purge = Purge { older_than: Duration::ZERO, include_dead, limit: 10 };
         refused(f.admin().purge(&purge).await, ErrorKind::InvalidInput, "an age of zero");
     }
-    for id in living.into_iter().chain([dead]) {
+    for id in live.into_iter().chain([dead]) {
         assert!(exists(f, id).await, "nothing was deleted");
     }
 }
 
 pub async fn a_purge_is_bounded(f: &dyn StoreFixture) {
     dead_messages(f, &["d1", "d2", "d3"]).await;
-    enqueue(f, &(0..6).map(|n| loose(&format!("p{n}"))).collect::<Vec<_>>()).await;
+    enqueue(f, &(0..6).map(|n| unkeyed(&format!("p{n}"))).collect::<Vec<_>>()).await;
     let relay = Relay::join(f).await;
     let records = read_all(f).await;
     let settled: Vec<_> = records.iter().map(|record| (record, Outcome::Processed)).collect();
     assert_eq!(relay.try_settle(&settled).await.applied, 6);
     f.advance(LONG).await;
-    let purge = Purge { older_than: MOMENT, include_dead: true, limit: 4 };
+    let purge = Purge { older_than: MIN_AGE, include_dead: true, limit: 4 };
     let mut steps = Vec::new();
     for _ in 0..5 {
         let purged = ok(f.admin().purge(&purge).await, "purge");
@@ -342,10 +347,10 @@ pub async fn a_purge_is_bounded(f: &dyn StoreFixture) {
 }
 
 pub async fn a_purge_of_a_parking_message_lets_its_key_go_on(f: &dyn StoreFixture) {
-    enqueue(f, &[keyed("a", "a1"), keyed("a", "a2"), loose("l1")]).await;
-    kill(f, "a1", true).await;
+    enqueue(f, &[keyed("a", "a1"), keyed("a", "a2"), unkeyed("l1")]).await;
+    dead_letter(f, "a1", true).await;
     f.advance(LONG).await;
-    let purge = Purge { older_than: MOMENT, include_dead: true, limit: 10 };
+    let purge = Purge { older_than: MIN_AGE, include_dead: true, limit: 10 };
     assert_eq!(ok(f.admin().purge(&purge).await, "purge").dead, 1);
     assert_eq!(label_set(&read_all(f).await), ["a2", "l1"].into());
 }

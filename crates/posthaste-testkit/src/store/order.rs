@@ -6,7 +6,7 @@ use posthaste::{Lane, Message, Position};
 
 use super::fixture::StoreFixture;
 use super::support::{
-    enqueue, enqueue_all, in_lane, keyed, label_set, labels, labels_of, loose, ok, read, read_all,
+    enqueue, enqueue_all, in_lane, keyed, label_set, labels, labels_of, ok, read, read_all, unkeyed,
 };
 
 const MANY: usize = 100;
@@ -73,7 +73,7 @@ pub async fn order_is_that_of_enqueueing_not_of_ids(f: &dyn StoreFixture) {
 
 pub async fn positions_are_unique_and_rise_within_a_key(f: &dyn StoreFixture) {
     for n in 0..10 {
-        enqueue(f, &[loose("loose"), keyed("a", "a"), keyed("b", "b")]).await;
+        enqueue(f, &[unkeyed("loose"), keyed("a", "a"), keyed("b", "b")]).await;
         let records = read_all(f).await;
         let positions: BTreeSet<_> = records.iter().map(|record| record.position).collect();
         assert_eq!(positions.len(), 3 * (n + 1), "every position is unique in the table");
@@ -106,8 +106,9 @@ pub async fn each_key_lies_in_one_lane(f: &dyn StoreFixture) {
 
 /// Scanning all lanes must find every message.
 pub async fn every_message_lies_in_a_lane_that_there_is(f: &dyn StoreFixture) {
-    let messages: Vec<_> =
-        (0..150).flat_map(|n| [loose(&format!("l{n}")), keyed(&format!("k{n}"), &format!("m{n}"))]).collect();
+    let messages: Vec<_> = (0..150)
+        .flat_map(|n| [unkeyed(&format!("l{n}")), keyed(&format!("k{n}"), &format!("m{n}"))])
+        .collect();
     let ids = enqueue_all(f, &messages).await;
     let mut read_by_lane = 0;
     for lane in 0..f.lanes() {
@@ -123,7 +124,7 @@ pub async fn every_message_lies_in_a_lane_that_there_is(f: &dyn StoreFixture) {
 pub async fn keys_and_keyless_messages_spread_over_the_lanes(f: &dyn StoreFixture) {
     let many = usize::from(f.lanes()) * 8;
     let messages: Vec<_> =
-        (0..many).flat_map(|n| [loose("loose"), keyed(&format!("key {n}"), "keyed")]).collect();
+        (0..many).flat_map(|n| [unkeyed("loose"), keyed(&format!("key {n}"), "keyed")]).collect();
     enqueue_all(f, &messages).await;
     for label in ["loose", "keyed"] {
         let records = read_all(f).await;
@@ -139,8 +140,8 @@ pub async fn keys_and_keyless_messages_spread_over_the_lanes(f: &dyn StoreFixtur
 }
 
 pub async fn the_type_of_an_aggregate_is_part_of_its_key(f: &dyn StoreFixture) {
-    let delayed = loose("order").aggregate("order", 7).delay(super::support::LONG);
-    enqueue(f, &[delayed, loose("user").aggregate("user", 7)]).await;
+    let delayed = unkeyed("order").aggregate("order", 7).delay(super::support::LONG);
+    enqueue(f, &[delayed, unkeyed("user").aggregate("user", 7)]).await;
     assert_eq!(labels(&read_all(f).await), ["user"], "order 7 waits, user 7 does not");
 }
 
@@ -168,7 +169,7 @@ pub async fn keys_that_look_alike_are_different_keys(f: &dyn StoreFixture) {
 pub async fn nothing_of_an_open_transaction_is_read(f: &dyn StoreFixture) {
     let mut transaction = f.begin().await;
     ok(transaction.enqueue(&keyed("a", "a1")).await, "enqueue");
-    ok(transaction.enqueue_all(&[loose("l1"), loose("l2")]).await, "enqueue_all");
+    ok(transaction.enqueue_all(&[unkeyed("l1"), unkeyed("l2")]).await, "enqueue_all");
     assert_eq!(labels(&read_all(f).await), Vec::<&str>::new(), "not committed yet");
     transaction.commit().await;
     assert_eq!(label_set(&read_all(f).await), ["a1", "l1", "l2"].into(), "committed, all at once");
@@ -177,7 +178,7 @@ pub async fn nothing_of_an_open_transaction_is_read(f: &dyn StoreFixture) {
 pub async fn a_rollback_leaves_nothing(f: &dyn StoreFixture) {
     let mut transaction = f.begin().await;
     let id = ok(transaction.enqueue(&keyed("a", "a1")).await, "enqueue");
-    ok(transaction.enqueue_all(&[loose("l1"), loose("l2")]).await, "enqueue_all");
+    ok(transaction.enqueue_all(&[unkeyed("l1"), unkeyed("l2")]).await, "enqueue_all");
     transaction.rollback().await;
     assert_eq!(labels(&read_all(f).await), Vec::<&str>::new());
     assert!(!super::support::exists(f, id).await, "a rolled back message is nowhere");
@@ -187,7 +188,7 @@ pub async fn a_dropped_transaction_is_rolled_back(f: &dyn StoreFixture) {
     let mut transaction = f.begin().await;
     ok(transaction.enqueue(&keyed("a", "a1")).await, "enqueue");
     drop(transaction);
-    enqueue(f, &[loose("l1")]).await;
+    enqueue(f, &[unkeyed("l1")]).await;
     assert_eq!(labels(&read_all(f).await), ["l1"]);
 }
 

@@ -2,7 +2,7 @@
 
 use posthaste::{DEFAULT_DESTINATION, DestinationInfo, ErrorKind, RelayInfo};
 
-use super::destinations::Server;
+use super::destinations::RoutedRelay;
 use super::fixture::StoreFixture;
 use super::support::{LONG, ok, refused};
 
@@ -28,7 +28,7 @@ fn find<'a>(destinations: &'a [DestinationInfo], name: &str) -> &'a DestinationI
 }
 
 pub async fn a_destination_is_paused_until_it_is_resumed(f: &dyn StoreFixture) {
-    Server::join(f, &["audit", "rabbit"]).await;
+    RoutedRelay::join(f, &["audit", "rabbit"]).await;
     assert!(paused(f).await.is_empty());
     assert!(set_paused(f, "audit", true).await);
     for _ in 0..2 {
@@ -42,7 +42,7 @@ pub async fn a_destination_is_paused_until_it_is_resumed(f: &dyn StoreFixture) {
 }
 
 pub async fn several_destinations_can_be_paused_at_once(f: &dyn StoreFixture) {
-    Server::join(f, &["audit", "mail", "rabbit"]).await;
+    RoutedRelay::join(f, &["audit", "mail", "rabbit"]).await;
     for name in ["rabbit", "audit"] {
         assert!(set_paused(f, name, true).await);
     }
@@ -52,27 +52,27 @@ pub async fn several_destinations_can_be_paused_at_once(f: &dyn StoreFixture) {
 }
 
 pub async fn the_default_destination_can_be_paused(f: &dyn StoreFixture) {
-    Server::join(f, &[DEFAULT_DESTINATION]).await;
+    RoutedRelay::join(f, &[DEFAULT_DESTINATION]).await;
     assert!(set_paused(f, DEFAULT_DESTINATION, true).await);
     assert_eq!(paused(f).await, [DEFAULT_DESTINATION]);
     assert!(set_paused(f, DEFAULT_DESTINATION, false).await);
 }
 
 pub async fn a_pause_outlives_relays_and_takes_no_lanes(f: &dyn StoreFixture) {
-    let mut first = Server::join(f, &["audit"]).await;
+    let mut first = RoutedRelay::join(f, &["audit"]).await;
     set_paused(f, "audit", true).await;
     let before = first.leases.clone();
     first.renew().await;
     assert_eq!(first.leases, before, "it keeps its lanes");
     first.leave().await;
     assert_eq!(paused(f).await, ["audit"], "also while nobody serves it");
-    let second = Server::join(f, &["audit"]).await;
+    let second = RoutedRelay::join(f, &["audit"]).await;
     assert_eq!(second.leases.lanes.len(), usize::from(f.lanes()), "lanes can be taken for it");
     assert_eq!(paused(f).await, ["audit"]);
 }
 
 pub async fn what_is_paused_is_paused_since_the_first_time(f: &dyn StoreFixture) {
-    Server::join(f, &["audit"]).await;
+    RoutedRelay::join(f, &["audit"]).await;
     assert_eq!(find(&destinations(f).await, "audit").paused_for, None);
     set_paused(f, "audit", true).await;
     let paused_for = find(&destinations(f).await, "audit").paused_for;
@@ -89,7 +89,7 @@ pub async fn a_destination_that_no_relay_served_is_refused(f: &dyn StoreFixture)
         ErrorKind::InvalidInput,
         "pausing before any relay ran",
     );
-    Server::join(f, &["mail", "rabbit"]).await.leave().await;
+    RoutedRelay::join(f, &["mail", "rabbit"]).await.leave().await;
     for (name, is_paused) in
         [("rabit", true), ("rabbi", false), ("", true), ("mail,rabbit", true), ("'%", true)]
     {
@@ -106,8 +106,8 @@ pub async fn a_destination_that_no_relay_served_is_refused(f: &dyn StoreFixture)
 pub async fn destinations_are_shown_with_their_relays_and_lanes(f: &dyn StoreFixture) {
     assert!(destinations(f).await.is_empty());
     let lanes = usize::from(f.lanes());
-    let both = Server::join(f, &["rabbit", "audit"]).await;
-    let second = Server::join(f, &["audit"]).await;
+    let both = RoutedRelay::join(f, &["rabbit", "audit"]).await;
+    let second = RoutedRelay::join(f, &["audit"]).await;
     let info = |name: &str, relays, lanes| DestinationInfo {
         name: name.to_owned(),
         paused_for: None,
@@ -118,26 +118,30 @@ pub async fn destinations_are_shown_with_their_relays_and_lanes(f: &dyn StoreFix
     both.leave().await;
     assert_eq!(destinations(f).await, [info("audit", 1, 0), info("rabbit", 0, 0)]);
     second.leave().await;
-    Server::join(f, &["audit"]).await;
+    RoutedRelay::join(f, &["audit"]).await;
     assert_eq!(destinations(f).await, [info("audit", 1, lanes), info("rabbit", 0, 0)]);
     f.advance(LONG * 2).await;
     assert_eq!(destinations(f).await, [info("audit", 0, 0), info("rabbit", 0, 0)], "only live relays count");
 }
 
 pub async fn relays_are_shown_with_their_destinations_and_what_has_no_route(f: &dyn StoreFixture) {
-    let mut some = Server::join(f, &["rabbit", "audit"]).await;
-    some.unrouted = 7;
-    some.renew().await;
-    let every = Server::join(f, &[DEFAULT_DESTINATION]).await;
+    let mut routed = RoutedRelay::join(f, &["rabbit", "audit"]).await;
+    routed.unrouted = 7;
+    routed.renew().await;
+    let default_relay = RoutedRelay::join(f, &[DEFAULT_DESTINATION]).await;
     let stats = ok(f.admin().stats(Some(0)).await, "stats");
-    let shown = |server: &Server| -> &RelayInfo {
-        let id = server.id.to_string();
+    let shown = |relay: &RoutedRelay| -> &RelayInfo {
+        let id = relay.id.to_string();
         let found = stats.relays.iter().find(|relay| relay.id == id);
         found.unwrap_or_else(|| panic!("relay {id} must be shown: {stats:?}"))
     };
     let lanes = usize::from(f.lanes());
-    assert_eq!(shown(&some).destinations, ["rabbit", "audit"], "in its own order");
-    assert_eq!((shown(&some).unrouted, shown(&some).lanes), (7, lanes), "a lane that is held twice is one");
-    assert_eq!(shown(&every).destinations, [DEFAULT_DESTINATION]);
-    assert_eq!((shown(&every).unrouted, stats.lanes_leased), (0, lanes));
+    assert_eq!(shown(&routed).destinations, ["rabbit", "audit"], "in its own order");
+    assert_eq!(
+        (shown(&routed).unrouted, shown(&routed).lanes),
+        (7, lanes),
+        "a lane that is held twice is one"
+    );
+    assert_eq!(shown(&default_relay).destinations, [DEFAULT_DESTINATION]);
+    assert_eq!((shown(&default_relay).unrouted, stats.lanes_leased), (0, lanes));
 }

@@ -5,7 +5,7 @@ use posthaste::{DueRecords, ReadRequest, Scan};
 use super::fixture::StoreFixture;
 use super::support::{
     LONG, enqueue, enqueue_all, everything, in_lane, keyed, keys_in_one_lane, label_set, labels, labels_of,
-    loose, read, read_all,
+    read, read_all, unkeyed,
 };
 
 pub async fn max_per_key_keeps_a_key_from_filling_the_page(f: &dyn StoreFixture) {
@@ -45,8 +45,8 @@ pub async fn max_per_key_holds_for_all_scans_together(f: &dyn StoreFixture) {
 }
 
 pub async fn records_without_a_key_are_not_limited_by_max_per_key(f: &dyn StoreFixture) {
-    let type_alone = (0..5).map(|n| loose(&format!("t{n}")).aggregate("thing", ""));
-    let messages: Vec<_> = (0..5).map(|n| loose(&format!("l{n}"))).chain(type_alone).collect();
+    let type_only = (0..5).map(|n| unkeyed(&format!("t{n}")).aggregate("thing", ""));
+    let messages: Vec<_> = (0..5).map(|n| unkeyed(&format!("l{n}"))).chain(type_only).collect();
     enqueue_all(f, &messages).await;
     let page = read(&f.store(), &ReadRequest { max_per_key: 1, ..everything(f) }).await;
     assert_eq!(page.records.len(), 10);

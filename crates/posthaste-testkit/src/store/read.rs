@@ -7,7 +7,7 @@ use posthaste::{DueRecords, Keys, Lane, Message, Outcome, Page, Position, ReadRe
 use super::fixture::StoreFixture;
 use super::support::{
     LONG, Relay, bytes, enqueue, enqueue_all, everything, in_lane, key, keyed, keys_in_one_lane, label_set,
-    labels, labels_of, loose, read, read_all, scan,
+    labels, labels_of, read, read_all, scan, unkeyed,
 };
 
 /// Enqueues `count` messages of key "a", which all lie in one lane, and reads them.
@@ -19,7 +19,7 @@ async fn sequence(f: &dyn StoreFixture, count: usize) -> Vec<Record> {
     records
 }
 
-fn stretch(lane: Lane, after: Option<Position>, until: Option<Position>) -> Scan {
+fn range(lane: Lane, after: Option<Position>, until: Option<Position>) -> Scan {
     Scan { lane, after, until, due: DueRecords::Skip }
 }
 
@@ -52,7 +52,7 @@ pub async fn after_is_exclusive_and_until_is_inclusive(f: &dyn StoreFixture) {
         (Some(Position::START), at(1), &["a1"]),
     ];
     for (after, until, expected) in cases {
-        let request = ReadRequest { scans: vec![stretch(records[0].lane, after, until)], ..everything(f) };
+        let request = ReadRequest { scans: vec![range(records[0].lane, after, until)], ..everything(f) };
         let page = read(&f.store(), &request).await;
         assert_eq!(labels(&page.records), expected, "after {after:?} until {until:?}");
         assert!(page.reached[0].end, "the stretch was read to its end, after {after:?} until {until:?}");
@@ -66,7 +66,7 @@ pub async fn a_stretch_may_begin_and_end_where_no_record_stands(f: &dyn StoreFix
     relay.settle(&records[1], Outcome::Processed).await;
     let middle = Some(records[1].position);
     for (scan, expected) in
-        [(stretch(records[0].lane, middle, None), ["a3"]), (stretch(records[0].lane, None, middle), ["a1"])]
+        [(range(records[0].lane, middle, None), ["a3"]), (range(records[0].lane, None, middle), ["a1"])]
     {
         let page = read(&f.store(), &ReadRequest { scans: vec![scan], ..everything(f) }).await;
         assert_eq!(labels(&page.records), expected);
@@ -92,7 +92,7 @@ pub async fn two_stretches_of_one_lane_are_read_in_one_request(f: &dyn StoreFixt
     let records = sequence(f, 6).await;
     let at = |n: usize| Some(records[n - 1].position);
     let lane = records[0].lane;
-    let scans = vec![stretch(lane, at(4), None), stretch(lane, None, at(2))];
+    let scans = vec![range(lane, at(4), None), range(lane, None, at(2))];
     let page = read(&f.store(), &ReadRequest { scans, ..everything(f) }).await;
     assert_eq!(labels(&page.records), ["a1", "a2", "a5", "a6"]);
     assert_eq!(page.reached[0].position, at(6), "the answers stand in the order of the scans");
@@ -113,7 +113,7 @@ pub async fn what_is_in_hand_is_passed_over(f: &dyn StoreFixture) {
 }
 
 pub async fn keys_can_be_left_out(f: &dyn StoreFixture) {
-    enqueue(f, &[keyed("a", "a1"), keyed("b", "b1"), loose("l"), keyed("c", "c1"), keyed("a", "a2")]).await;
+    enqueue(f, &[keyed("a", "a1"), keyed("b", "b1"), unkeyed("l"), keyed("c", "c1"), keyed("a", "a2")]).await;
     enqueue(f, &[keyed("", "type alone")]).await;
     let keys = Keys::Except(vec![key("a"), key("c"), key("unheard of"), key("")]);
     let page = read(&f.store(), &ReadRequest { keys, ..everything(f) }).await;
@@ -125,7 +125,7 @@ pub async fn keys_can_be_left_out(f: &dyn StoreFixture) {
 }
 
 pub async fn keys_can_be_singled_out(f: &dyn StoreFixture) {
-    enqueue(f, &[keyed("a", "a1"), keyed("b", "b1"), loose("l"), keyed("c", "c1"), keyed("a", "a2")]).await;
+    enqueue(f, &[keyed("a", "a1"), keyed("b", "b1"), unkeyed("l"), keyed("c", "c1"), keyed("a", "a2")]).await;
     enqueue(f, &[keyed("", "type alone")]).await;
     let keys = Keys::Only(vec![key("a"), key("c"), key("unheard of"), key("")]);
     let page = read(&f.store(), &ReadRequest { keys, ..everything(f) }).await;
@@ -136,7 +136,7 @@ pub async fn keys_can_be_singled_out(f: &dyn StoreFixture) {
 }
 
 pub async fn a_key_of_another_type_is_another_key(f: &dyn StoreFixture) {
-    enqueue(f, &[keyed("a", "thing"), loose("other").aggregate("other", "a")]).await;
+    enqueue(f, &[keyed("a", "thing"), unkeyed("other").aggregate("other", "a")]).await;
     let except = ReadRequest { keys: Keys::Except(vec![key("a")]), ..everything(f) };
     assert_eq!(labels(&read(&f.store(), &except).await.records), ["other"]);
     let only = ReadRequest { keys: Keys::Only(vec![key("a")]), ..everything(f) };
@@ -192,7 +192,7 @@ pub async fn a_large_record_waits_for_the_next_page(f: &dyn StoreFixture) {
     let first = read(&f.store(), &request).await;
     assert_eq!(labels(&first.records), ["a1"], "the small one behind it must not overtake it");
     let lane = first.records[0].lane;
-    let scans = vec![stretch(lane, Some(first.records[0].position), None)];
+    let scans = vec![range(lane, Some(first.records[0].position), None)];
     assert_eq!(labels(&read(&f.store(), &ReadRequest { scans, ..request }).await.records), ["a2"]);
 }
 
@@ -219,7 +219,7 @@ pub async fn max_scanned_ends_a_scan(f: &dyn StoreFixture) {
     assert!(page.records.is_empty(), "the first three are in hand");
     assert_eq!(page.reached[0].position, Some(records[2].position), "it looked at three");
     assert!(!page.reached[0].end, "there is more");
-    let scans = vec![stretch(records[0].lane, page.reached[0].position, None)];
+    let scans = vec![range(records[0].lane, page.reached[0].position, None)];
     let next = read(&f.store(), &ReadRequest { scans, ..request }).await;
     assert_eq!(labels(&next.records), ["a5", "a6"], "the scan goes on behind where it came to");
     assert_eq!(next.reached[0].position, Some(records[5].position));
@@ -229,7 +229,7 @@ pub async fn max_scanned_counts_for_each_scan(f: &dyn StoreFixture) {
     let records = sequence(f, 6).await;
     let lane = records[0].lane;
     let middle = Some(records[2].position);
-    let scans = vec![stretch(lane, None, middle), stretch(lane, middle, None)];
+    let scans = vec![range(lane, None, middle), range(lane, middle, None)];
     let page = read(&f.store(), &ReadRequest { max_scanned: 2, scans, ..everything(f) }).await;
     assert_eq!(labels(&page.records), ["a1", "a2", "a4", "a5"]);
 }
@@ -254,8 +254,8 @@ pub async fn records_that_are_not_ready_are_not_looked_at(f: &dyn StoreFixture) 
 }
 
 /// Walks all lanes by pages with these bounds, as a relay would, and returns what was read.
-async fn walk(f: &dyn StoreFixture, bounds: &ReadRequest) -> Vec<Record> {
-    let mut scans: Vec<_> = (0..f.lanes()).map(|lane| stretch(Lane(lane), None, None)).collect();
+async fn read_in_pages(f: &dyn StoreFixture, bounds: &ReadRequest) -> Vec<Record> {
+    let mut scans: Vec<_> = (0..f.lanes()).map(|lane| range(Lane(lane), None, None)).collect();
     let mut records = Vec::new();
     for _ in 0..2_000 {
         let page = read(&f.store(), &ReadRequest { scans: scans.clone(), ..bounds.clone() }).await;
@@ -277,7 +277,11 @@ async fn walk(f: &dyn StoreFixture, bounds: &ReadRequest) -> Vec<Record> {
 pub async fn a_walk_by_pages_sees_each_record_once(f: &dyn StoreFixture) {
     let messages: Vec<_> = (0..120)
         .map(|n| {
-            if n % 3 == 0 { loose(&format!("l{n}")) } else { keyed(&format!("k{}", n % 7), &format!("m{n}")) }
+            if n % 3 == 0 {
+                unkeyed(&format!("l{n}"))
+            } else {
+                keyed(&format!("k{}", n % 7), &format!("m{n}"))
+            }
         })
         .collect();
     enqueue_all(f, &messages).await;
@@ -292,7 +296,7 @@ pub async fn a_walk_by_pages_sees_each_record_once(f: &dyn StoreFixture) {
         ReadRequest { max_bytes: 1, ..all.clone() },
         ReadRequest { max_bytes: 20, max_rows: 50, ..all.clone() },
     ] {
-        let read = walk(f, &bounds).await;
+        let read = read_in_pages(f, &bounds).await;
         assert_eq!(labels_sorted(&read), expected, "with {bounds:?}");
     }
 }
@@ -305,23 +309,23 @@ fn labels_sorted(records: &[Record]) -> Vec<String> {
 
 pub async fn a_read_changes_nothing(f: &dyn StoreFixture) {
     sequence(f, 3).await;
-    enqueue(f, &[loose("l1"), keyed("b", "b1").delay(LONG)]).await;
+    enqueue(f, &[unkeyed("l1"), keyed("b", "b1").delay(LONG)]).await;
     let first = read(&f.store(), &everything(f)).await;
     let second = read(&f.store(), &everything(f)).await;
-    assert_eq!(seen(first), seen(second), "reading takes nothing away");
+    assert_eq!(without_watermarks(first), without_watermarks(second), "reading takes nothing away");
 }
 
 /// Another process reads the same table.
 pub async fn another_store_on_the_database_reads_the_same(f: &dyn StoreFixture) {
     sequence(f, 3).await;
-    enqueue(f, &[loose("l1"), keyed("b", "b1").delay(LONG), keyed("b", "b2")]).await;
+    enqueue(f, &[unkeyed("l1"), keyed("b", "b1").delay(LONG), keyed("b", "b2")]).await;
     let second = f.second().await;
-    let (there, here) = (read(&second, &everything(f)).await, read(&f.store(), &everything(f)).await);
-    assert_eq!(seen(there), seen(here));
+    let (remote, local) = (read(&second, &everything(f)).await, read(&f.store(), &everything(f)).await);
+    assert_eq!(without_watermarks(remote), without_watermarks(local));
 }
 
 /// A page without what may be known in one read and not yet in the next: which positions are firm.
-fn seen(mut page: Page) -> Page {
+fn without_watermarks(mut page: Page) -> Page {
     page.reached.iter_mut().for_each(|reached| reached.firm = None);
     page
 }
@@ -329,7 +333,7 @@ fn seen(mut page: Page) -> Page {
 /// Databases limit how many parameters a statement may have.
 pub async fn long_lists_of_positions_and_keys_are_no_trouble(f: &dyn StoreFixture) {
     let records = sequence(f, 4).await;
-    enqueue(f, &[keyed("b", "b1"), loose("l1")]).await;
+    enqueue(f, &[keyed("b", "b1"), unkeyed("l1")]).await;
     let far = |n: i64| Position { major: i64::MAX - 100_000 + n, minor: 0 };
     let in_hand: Vec<_> = [records[1].position].into_iter().chain((0..70_000).map(far)).collect();
     let mut keys: Vec<_> = (0..2_000).map(|n| key(&format!("unheard of {n}"))).collect();
@@ -342,13 +346,8 @@ pub async fn long_lists_of_positions_and_keys_are_no_trouble(f: &dyn StoreFixtur
 
 pub async fn the_largest_bounds_are_no_trouble(f: &dyn StoreFixture) {
     sequence(f, 3).await;
-    let most = usize::MAX;
-    let request = ReadRequest {
-        max_rows: most,
-        max_per_key: most,
-        max_bytes: most,
-        max_scanned: most,
-        ..everything(f)
-    };
+    let max = usize::MAX;
+    let request =
+        ReadRequest { max_rows: max, max_per_key: max, max_bytes: max, max_scanned: max, ..everything(f) };
     assert_eq!(labels(&read(&f.store(), &request).await.records), ["a1", "a2", "a3"]);
 }

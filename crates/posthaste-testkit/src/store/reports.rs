@@ -10,7 +10,7 @@ use posthaste::{
 };
 
 use super::fixture::StoreFixture;
-use super::support::{LONG, Relay, enqueue, everything, loose, ok, read, read_all};
+use super::support::{LONG, Relay, enqueue, everything, ok, read, read_all, unkeyed};
 
 fn report(reach: Reach, text: &str) -> RelayReport {
     let mut outage = Outage::default();
@@ -70,7 +70,7 @@ pub async fn a_report_is_stored_until_the_lease_ends(f: &dyn StoreFixture) {
     assert_eq!(reports(f).await, []);
 }
 
-pub async fn no_text_in_a_report_fails_a_renewal(f: &dyn StoreFixture) {
+pub async fn renewal_accepts_any_report_text(f: &dyn StoreFixture) {
     let (request, odd) = (request(), "\0'\"\\u0000 \u{1F980}\u{202E}\n");
     renew(f, &request, &report(Reach::Failing, odd)).await;
     if !stores_reports(f).await {
@@ -108,7 +108,7 @@ pub async fn lanes_go_to_a_relay_that_can_deliver(f: &dyn StoreFixture) {
     );
 }
 
-pub async fn ending_backoffs_revises_every_lane_beside_renewals(f: &dyn StoreFixture) {
+pub async fn ending_backoffs_changes_every_revision_during_renewals(f: &dyn StoreFixture) {
     let (request, up) = (request(), report(Reach::Reachable, ""));
     let held = renew(f, &request, &up).await.lanes;
     if !stores_reports(f).await {
@@ -129,7 +129,7 @@ pub async fn ending_backoffs_revises_every_lane_beside_renewals(f: &dyn StoreFix
 }
 
 pub async fn processed_messages_are_counted_up_to_a_cap(f: &dyn StoreFixture) {
-    enqueue(f, &["a", "b", "c", "d"].map(loose)).await;
+    enqueue(f, &["a", "b", "c", "d"].map(unkeyed)).await;
     let relay = Relay::join(f).await;
     for record in &read_all(f).await[1..] {
         relay.settle(record, Outcome::Processed).await;

@@ -3,7 +3,7 @@
 use posthaste::{DeadSelection, ErrorKind, Mode};
 
 use super::fixture::StoreFixture;
-use super::support::{Relay, enqueue, everything, labels, loose, ok, read_all, refused};
+use super::support::{Relay, enqueue, everything, labels, ok, read_all, refused, unkeyed};
 
 pub async fn migrations_are_pending_until_they_are_applied(f: &dyn StoreFixture) {
     let admin = f.admin();
@@ -16,7 +16,7 @@ pub async fn migrations_are_pending_until_they_are_applied(f: &dyn StoreFixture)
 pub async fn migrating_again_does_nothing(f: &dyn StoreFixture) {
     let admin = f.admin();
     ok(admin.migrate().await, "migrate");
-    enqueue(f, &[loose("l1")]).await;
+    enqueue(f, &[unkeyed("l1")]).await;
     let relay = Relay::join(f).await;
     assert_eq!(ok(admin.migrate().await, "migrate again"), []);
     assert_eq!(labels(&read_all(f).await), ["l1"], "what is there stays");
@@ -39,7 +39,7 @@ pub async fn migrating_at_once_from_many_places_applies_each_migration_once(f: &
     }
     applied.sort_by_key(|migration| migration.version);
     assert_eq!(applied, f.admin().migration_sql());
-    enqueue(f, &[loose("l1")]).await;
+    enqueue(f, &[unkeyed("l1")]).await;
     assert_eq!(labels(&read_all(f).await), ["l1"]);
 }
 
@@ -64,5 +64,5 @@ pub async fn an_outbox_that_was_never_migrated_says_so(f: &dyn StoreFixture) {
     refused(admin.stats(None).await, kind, "stats");
     refused(admin.redrive(&DeadSelection::All, Mode::UpTo(1)).await, kind, "redrive");
     let mut transaction = f.begin().await;
-    refused(transaction.enqueue(&loose("l1")).await, kind, "enqueue");
+    refused(transaction.enqueue(&unkeyed("l1")).await, kind, "enqueue");
 }

@@ -6,7 +6,7 @@ use posthaste::ops::{Cause, Entry, Filter, Operations, Search, StateFilter};
 use posthaste::{Addition, Glob, MessageId, Outcome};
 
 use super::fixture::StoreFixture;
-use super::support::{LONG, Relay, VERY_LONG, dead, enqueue, key, keyed, loose, ok, retry, show};
+use super::support::{LONG, Relay, VERY_LONG, dead, enqueue, key, keyed, ok, retry, show, unkeyed};
 
 /// Steps of a few rows, so that small tables need several.
 pub(super) fn operations(f: &dyn StoreFixture) -> Operations {
@@ -28,8 +28,8 @@ pub(super) async fn every_state(f: &dyn StoreFixture) -> Vec<MessageId> {
         keyed("A", "parked"),
         keyed("A", "blocked.2"),
         keyed("A", "blocked.3"),
-        loose("failed"),
-        loose("dead"),
+        unkeyed("failed"),
+        unkeyed("dead"),
         keyed("a ", "ready"),
     ];
     let ids = enqueue(f, &messages).await;
@@ -100,9 +100,9 @@ pub async fn every_condition_pages_in_both_directions(f: &dyn StoreFixture) {
 }
 
 pub async fn since_is_inclusive_and_until_is_exclusive(f: &dyn StoreFixture) {
-    enqueue(f, &[loose("old")]).await;
+    enqueue(f, &[unkeyed("old")]).await;
     f.advance(LONG).await;
-    let at = show(f, enqueue(f, &[loose("new")]).await[0]).await.info.enqueued_at;
+    let at = show(f, enqueue(f, &[unkeyed("new")]).await[0]).await.info.enqueued_at;
     check(&operations(f), &filter(|it| it.since = Some(at)), "new").await;
     check(&operations(f), &filter(|it| it.until = Some(at)), "old").await;
     check(&operations(f), &filter(|it| it.until = Some(at + Duration::from_hours(100_000_000))), "old new")
@@ -111,8 +111,9 @@ pub async fn since_is_inclusive_and_until_is_exclusive(f: &dyn StoreFixture) {
 
 pub async fn a_search_that_times_out_can_be_continued(f: &dyn StoreFixture) {
     every_state(f).await;
-    let hurried = operations(f).with_time_limit(Duration::ZERO);
-    let (labels, timeouts) = all_pages(&hurried, &filter(|it| it.aggregate = Some(key("a "))), false).await;
+    let zero_timeout = operations(f).with_time_limit(Duration::ZERO);
+    let (labels, timeouts) =
+        all_pages(&zero_timeout, &filter(|it| it.aggregate = Some(key("a "))), false).await;
     assert_eq!(labels, ["ready"]);
     assert!(timeouts > 0);
 }
@@ -174,7 +175,7 @@ pub async fn enqueued_messages_are_counted(f: &dyn StoreFixture) {
     // The count is an estimate: it may miss a message whose commit was slow.
     let mut enqueued = 0;
     while count == 0 {
-        enqueued += enqueue(f, &[loose("counted")]).await.len() as u64;
+        enqueued += enqueue(f, &[unkeyed("counted")]).await.len() as u64;
         tokio::time::sleep(Duration::from_millis(50)).await;
         count = ok(counter.poll().await, "poll");
     }
@@ -184,7 +185,7 @@ pub async fn enqueued_messages_are_counted(f: &dyn StoreFixture) {
 /// For stores that offer the optional indexes. [`operations_conformance!`](crate::operations_conformance) does not run it.
 pub async fn optional_indexes_avoid_scanning(f: &dyn StoreFixture) {
     every_state(f).await;
-    let hurried = operations(f).with_time_limit(Duration::ZERO);
+    let zero_timeout = operations(f).with_time_limit(Duration::ZERO);
     for (index, filter, expected) in [
         (Addition::AGGREGATE_INDEX, filter(|it| it.aggregate = Some(key("none"))), ""),
         (
@@ -194,10 +195,10 @@ pub async fn optional_indexes_avoid_scanning(f: &dyn StoreFixture) {
         ),
     ] {
         let search = Search::new(filter);
-        assert_eq!(ok(hurried.search(&search).await, "search").suggested_index, Some(index));
+        assert_eq!(ok(zero_timeout.search(&search).await, "search").suggested_index, Some(index));
         ok(f.admin().apply_addition(index).await, "apply_addition");
-        assert!(!ok(hurried.search(&search).await, "search").timed_out);
-        check(&hurried, &search.filter, expected).await;
+        assert!(!ok(zero_timeout.search(&search).await, "search").timed_out);
+        check(&zero_timeout, &search.filter, expected).await;
     }
     check(
         &operations(f).with_scan_rows(1),

@@ -6,8 +6,8 @@ use posthaste::{Message, Outcome, Record, SettleRequest, State};
 
 use super::fixture::StoreFixture;
 use super::support::{
-    LONG, Relay, check_sum, dead, enqueue, enqueue_all, exists, find, find_now, keyed, label_set, labels,
-    loose, ok, read_all, retry, show,
+    LONG, Relay, check_sum, dead, enqueue, enqueue_all, exists, find, find_now, keyed, label_set, labels, ok,
+    read_all, retry, show, unkeyed,
 };
 
 const NOTHING: [&str; 0] = [];
@@ -25,12 +25,12 @@ fn outcomes() -> [(&'static str, Outcome, State); 5] {
 /// Covers every outcome from every state that a buffered record can have.
 pub async fn every_outcome_leads_to_its_state(f: &dyn StoreFixture) {
     let relay = Relay::join(f).await;
-    for was_held_back in [false, true] {
+    for was_scheduled in [false, true] {
         for (name, outcome, state) in outcomes() {
-            let message = Message::new(name).aggregate("thing", format!("{name} {was_held_back}"));
-            let message = if was_held_back { message.delay(LONG) } else { message };
+            let message = Message::new(name).aggregate("thing", format!("{name} {was_scheduled}"));
+            let message = if was_scheduled { message.delay(LONG) } else { message };
             let id = enqueue(f, &[message]).await[0];
-            if was_held_back {
+            if was_scheduled {
                 f.advance(LONG).await;
             }
             let records = read_all(f).await;
@@ -40,7 +40,7 @@ pub async fn every_outcome_leads_to_its_state(f: &dyn StoreFixture) {
             renewed.renew().await;
             renewed.settle(record, outcome).await;
             let info = show(f, id).await.info;
-            assert_eq!(info.state, state, "{name}, held back: {was_held_back}");
+            assert_eq!(info.state, state, "{name}, held back: {was_scheduled}");
             let is_settled = matches!(state, State::Processed | State::Dead);
             assert_eq!(info.settled_at.is_some(), is_settled, "{name}: settled_at");
             if is_settled {
@@ -51,7 +51,7 @@ pub async fn every_outcome_leads_to_its_state(f: &dyn StoreFixture) {
 }
 
 pub async fn a_processed_record_is_not_read_again(f: &dyn StoreFixture) {
-    enqueue(f, &[keyed("a", "a1"), keyed("a", "a2"), loose("l1")]).await;
+    enqueue(f, &[keyed("a", "a1"), keyed("a", "a2"), unkeyed("l1")]).await;
     let relay = Relay::join(f).await;
     relay.settle_now(f, "a1", Outcome::Processed).await;
     relay.settle_now(f, "l1", Outcome::Processed).await;
@@ -61,7 +61,7 @@ pub async fn a_processed_record_is_not_read_again(f: &dyn StoreFixture) {
 }
 
 pub async fn a_retry_keeps_its_attempts_and_its_error(f: &dyn StoreFixture) {
-    let id = enqueue(f, &[loose("l1")]).await[0];
+    let id = enqueue(f, &[unkeyed("l1")]).await[0];
     let relay = Relay::join(f).await;
     let outcome = Outcome::Retry { after: LONG, attempts: 3, error: "broker said nö".into() };
     relay.settle_now(f, "l1", outcome).await;
@@ -74,7 +74,7 @@ pub async fn a_retry_keeps_its_attempts_and_its_error(f: &dyn StoreFixture) {
 }
 
 pub async fn a_retry_waits_from_when_it_is_settled(f: &dyn StoreFixture) {
-    enqueue(f, &[loose("l1")]).await;
+    enqueue(f, &[unkeyed("l1")]).await;
     let mut relay = Relay::join(f).await;
     let record = find_now(f, "l1").await;
     f.advance(LONG * 2).await;
@@ -117,7 +117,7 @@ pub async fn a_relay_that_deletes_keeps_what_holds_its_keys_back(f: &dyn StoreFi
 /// Retry times must be rounded up, so that a very short backoff does not become zero.
 pub async fn a_retry_is_never_too_early_by_rounding(f: &dyn StoreFixture) {
     let delays = [Duration::from_nanos(1), Duration::from_nanos(1_500), Duration::from_micros(1_999)];
-    let messages: Vec<_> = (0..=delays.len()).map(|n| loose(&format!("l{n}"))).collect();
+    let messages: Vec<_> = (0..=delays.len()).map(|n| unkeyed(&format!("l{n}"))).collect();
     let ids = enqueue_all(f, &messages).await;
     let records = read_all(f).await;
     let relay = Relay::join(f).await;
@@ -137,7 +137,7 @@ pub async fn a_retry_is_never_too_early_by_rounding(f: &dyn StoreFixture) {
 }
 
 pub async fn the_longest_retry_is_no_trouble(f: &dyn StoreFixture) {
-    let ids = enqueue(f, &[loose("l1"), loose("l2")]).await;
+    let ids = enqueue(f, &[unkeyed("l1"), unkeyed("l2")]).await;
     let relay = Relay::join(f).await;
     relay.settle_now(f, "l1", retry(Duration::MAX)).await;
     relay.settle_now(f, "l2", retry(posthaste::MAX_DELAY)).await;
@@ -147,7 +147,7 @@ pub async fn the_longest_retry_is_no_trouble(f: &dyn StoreFixture) {
 }
 
 pub async fn a_dead_record_keeps_its_attempts_and_its_error(f: &dyn StoreFixture) {
-    let ids = enqueue(f, &[loose("l1"), keyed("a", "a1")]).await;
+    let ids = enqueue(f, &[unkeyed("l1"), keyed("a", "a1")]).await;
     let relay = Relay::join(f).await;
     relay.settle_now(f, "l1", Outcome::Dead { attempts: 5, error: "too large".into(), park: false }).await;
     relay.settle_now(f, "a1", Outcome::Dead { attempts: 1, error: "refused".into(), park: true }).await;
@@ -163,7 +163,7 @@ pub async fn a_dead_record_keeps_its_attempts_and_its_error(f: &dyn StoreFixture
 }
 
 pub async fn an_error_text_is_cut_to_1024_characters(f: &dyn StoreFixture) {
-    let ids = enqueue(f, &[loose("l1"), loose("l2"), loose("l3")]).await;
+    let ids = enqueue(f, &[unkeyed("l1"), unkeyed("l2"), unkeyed("l3")]).await;
     let relay = Relay::join(f).await;
     let with = |error: String| Outcome::Retry { after: LONG, attempts: 1, error };
     relay.settle_now(f, "l1", with("語".repeat(5_000))).await;
@@ -179,7 +179,7 @@ pub async fn an_error_text_is_cut_to_1024_characters(f: &dyn StoreFixture) {
 /// An error message that the database cannot store must not fail the whole batch.
 pub async fn any_error_text_can_be_settled(f: &dyn StoreFixture) {
     let texts = ["", "with a \0 in it", "'quoted' \\ $1 ? %s", "\u{FFFD}\u{202E}", "line\r\nbreak"];
-    let messages: Vec<_> = (0..texts.len()).map(|n| loose(&format!("l{n}"))).collect();
+    let messages: Vec<_> = (0..texts.len()).map(|n| unkeyed(&format!("l{n}"))).collect();
     let ids = enqueue_all(f, &messages).await;
     let records = read_all(f).await;
     let relay = Relay::join(f).await;
@@ -222,7 +222,7 @@ pub async fn a_released_record_that_was_held_back_stays_so(f: &dyn StoreFixture)
 }
 
 pub async fn processed_records_can_be_deleted_at_once(f: &dyn StoreFixture) {
-    let messages = ["processed", "retry", "dead", "released", "untouched"].map(loose);
+    let messages = ["processed", "retry", "dead", "released", "untouched"].map(unkeyed);
     let ids = enqueue(f, &messages).await;
     let records = read_all(f).await;
     let relay = Relay::join(f).await;
@@ -256,7 +256,7 @@ pub async fn deleting_a_processed_record_lets_its_key_go_on(f: &dyn StoreFixture
 }
 
 pub async fn settling_nothing_is_no_trouble(f: &dyn StoreFixture) {
-    let id = enqueue(f, &[loose("l1")]).await[0];
+    let id = enqueue(f, &[unkeyed("l1")]).await[0];
     let relay = Relay::join(f).await;
     let report = relay.try_settle(&[]).await;
     assert_eq!(report, posthaste::SettleReport::default());
@@ -277,7 +277,7 @@ pub async fn settling_touches_no_other_record(f: &dyn StoreFixture) {
 
 pub async fn each_record_of_a_batch_has_its_own_outcome(f: &dyn StoreFixture) {
     let cases: Vec<_> = outcomes().into_iter().cycle().take(50).collect();
-    let messages: Vec<_> = (0..cases.len()).map(|n| loose(&format!("m{n}"))).collect();
+    let messages: Vec<_> = (0..cases.len()).map(|n| unkeyed(&format!("m{n}"))).collect();
     let ids = enqueue_all(f, &messages).await;
     let records = read_all(f).await;
     let relay = Relay::join(f).await;

@@ -5,7 +5,7 @@ use std::time::Duration;
 use posthaste::{Count, Outcome, Stats};
 
 use super::fixture::StoreFixture;
-use super::support::{LONG, Relay, dead, enqueue, enqueue_all, find, keyed, loose, ok, read_all, retry};
+use super::support::{LONG, Relay, dead, enqueue, enqueue_all, find, keyed, ok, read_all, retry, unkeyed};
 
 async fn stats(f: &dyn StoreFixture) -> Stats {
     ok(f.admin().stats(None).await, "stats")
@@ -31,15 +31,15 @@ pub async fn an_empty_outbox_has_nothing_to_count(f: &dyn StoreFixture) {
 
 pub async fn each_state_is_counted(f: &dyn StoreFixture) {
     let messages = [
-        loose("ready"),
+        unkeyed("ready"),
         keyed("a", "ready too"),
-        loose("delayed").delay(LONG),
-        loose("failing"),
+        unkeyed("delayed").delay(LONG),
+        unkeyed("failing"),
         keyed("b", "delayed head").delay(LONG),
         keyed("b", "blocked"),
         keyed("b", "blocked too"),
-        loose("dead"),
-        loose("processed"),
+        unkeyed("dead"),
+        unkeyed("processed"),
     ];
     enqueue(f, &messages).await;
     let relay = Relay::join(f).await;
@@ -55,7 +55,7 @@ pub async fn each_state_is_counted(f: &dyn StoreFixture) {
 }
 
 pub async fn what_is_due_counts_as_ready(f: &dyn StoreFixture) {
-    enqueue(f, &[loose("l1").delay(LONG), keyed("a", "a1").delay(LONG), keyed("a", "a2")]).await;
+    enqueue(f, &[unkeyed("l1").delay(LONG), keyed("a", "a1").delay(LONG), keyed("a", "a2")]).await;
     assert_eq!(counts(&stats(f).await), [0, 3, 1, 0]);
     f.advance(LONG).await;
     assert_eq!(counts(&stats(f).await), [2, 1, 1, 0], "a2 still waits until a1 is settled");
@@ -72,9 +72,9 @@ pub async fn what_waits_behind_a_parked_key_counts_as_blocked(f: &dyn StoreFixtu
 }
 
 pub async fn counts_stop_at_the_cap(f: &dyn StoreFixture) {
-    let ready = (0..8).map(|n| loose(&format!("ready{n}")));
-    let delayed = (0..7).map(|n| loose(&format!("delayed{n}")).delay(LONG));
-    let dying = (0..6).map(|n| loose(&format!("dying{n}")));
+    let ready = (0..8).map(|n| unkeyed(&format!("ready{n}")));
+    let delayed = (0..7).map(|n| unkeyed(&format!("delayed{n}")).delay(LONG));
+    let dying = (0..6).map(|n| unkeyed(&format!("dying{n}")));
     enqueue_all(f, &ready.collect::<Vec<_>>()).await;
     let backlog = ok(f.admin().stats(Some(5)).await, "stats");
     assert_eq!(
@@ -111,9 +111,9 @@ fn assert_age(stats: &Stats, age: Duration) {
 }
 
 pub async fn the_age_is_that_of_the_oldest_ready_message(f: &dyn StoreFixture) {
-    enqueue(f, &[loose("old")]).await;
+    enqueue(f, &[unkeyed("old")]).await;
     f.advance(LONG).await;
-    enqueue(f, &[loose("young")]).await;
+    enqueue(f, &[unkeyed("young")]).await;
     f.advance(LONG).await;
     assert_age(&stats(f).await, LONG * 2);
     let relay = Relay::join(f).await;
@@ -125,7 +125,7 @@ pub async fn the_age_is_that_of_the_oldest_ready_message(f: &dyn StoreFixture) {
 
 /// A message that is not due yet does not count towards lag.
 pub async fn what_waits_has_no_age(f: &dyn StoreFixture) {
-    enqueue(f, &[loose("delayed").delay(LONG * 4), keyed("a", "a1"), keyed("a", "a2")]).await;
+    enqueue(f, &[unkeyed("delayed").delay(LONG * 4), keyed("a", "a1"), keyed("a", "a2")]).await;
     let relay = Relay::join(f).await;
     relay.settle_now(f, "a1", dead(true)).await;
     f.advance(LONG * 3).await;
@@ -138,8 +138,8 @@ pub async fn lanes_and_relays_are_shown(f: &dyn StoreFixture) {
     let mut first = Relay::join(f).await;
     let second = Relay::join(f).await;
     let share = first.renew().await.shares[0];
-    let beyond: Vec<_> = first.held().into_iter().skip(share).collect();
-    first.give_back(&beyond).await;
+    let excess: Vec<_> = first.held().into_iter().skip(share).collect();
+    first.release(&excess).await;
     let stats = stats(f).await;
     assert_eq!(stats.lanes_leased, share, "what was given back is held by nobody");
     assert_eq!(stats.relays.len(), 2);

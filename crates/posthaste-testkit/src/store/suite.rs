@@ -211,9 +211,9 @@ macro_rules! store_conformance {
                 }
                 reports from new {
                     a_report_is_stored_until_the_lease_ends,
-                    no_text_in_a_report_fails_a_renewal,
+                    renewal_accepts_any_report_text,
                     lanes_go_to_a_relay_that_can_deliver,
-                    ending_backoffs_revises_every_lane_beside_renewals,
+                    ending_backoffs_changes_every_revision_during_renewals,
                     processed_messages_are_counted_up_to_a_cap,
                 }
                 pausing from new {

@@ -18,7 +18,7 @@ pub(super) const LONG: Duration = Duration::from_mins(30);
 pub(super) const VERY_LONG: Duration = Duration::from_hours(6);
 
 /// A message without a key. The event type serves as a label by which the behaviours tell messages apart.
-pub(super) fn loose(label: &str) -> Message {
+pub(super) fn unkeyed(label: &str) -> Message {
     Message::new(label).payload(format!("\"{label}\""))
 }
 
@@ -29,7 +29,7 @@ pub(super) fn bytes(count: usize) -> String {
 
 /// A message with a key.
 pub(super) fn keyed(key: &str, label: &str) -> Message {
-    loose(label).aggregate("thing", key)
+    unkeyed(label).aggregate("thing", key)
 }
 
 /// The key of [`keyed`].
@@ -229,11 +229,11 @@ impl Relay {
     }
 
     pub(super) async fn renew(&mut self) -> Leases {
-        self.give_back(&[]).await
+        self.release(&[]).await
     }
 
     /// Renews and gives lanes back.
-    pub(super) async fn give_back(&mut self, lanes: &[Lane]) -> Leases {
+    pub(super) async fn release(&mut self, lanes: &[Lane]) -> Leases {
         let request = LeaseRequest {
             name: "conformance".into(),
             give_back: lanes.iter().map(|lane| Hold { lane: *lane, destination: 0 }).collect(),
@@ -256,7 +256,7 @@ impl Relay {
     }
 
     /// How this relay names a record. It must hold, or have held, its lane.
-    pub(super) fn names(&self, record: &Record) -> RecordRef {
+    pub(super) fn reference(&self, record: &Record) -> RecordRef {
         let lease = self.lanes.get(&record.lane);
         let token = lease.unwrap_or_else(|| panic!("the relay must hold {:?}", record.lane)).token;
         RecordRef { id: record.id, position: record.position, lane: record.lane, token }
@@ -264,7 +264,7 @@ impl Relay {
 
     pub(super) fn request(&self, outcomes: &[(&Record, Outcome)]) -> SettleRequest {
         let settlement = |(record, outcome): &(&Record, Outcome)| Settlement {
-            record: self.names(record),
+            record: self.reference(record),
             outcome: outcome.clone(),
         };
         let settlements = outcomes.iter().map(settlement).collect();
@@ -290,7 +290,7 @@ impl Relay {
     }
 
     pub(super) async fn begin_attempt(&self, record: &Record, attempts: u32) -> bool {
-        let attempt = BeginAttempt { relay: self.id, record: self.names(record), attempts };
+        let attempt = BeginAttempt { relay: self.id, record: self.reference(record), attempts };
         ok(self.store.begin_attempt(&attempt).await, "begin_attempt")
     }
 }
@@ -310,7 +310,7 @@ pub(super) fn dead(park: bool) -> Outcome {
 }
 
 /// Makes the message with this label dead, whose key is parked or goes on. It must be readable.
-pub(super) async fn kill(f: &dyn StoreFixture, label: &str, park: bool) {
+pub(super) async fn dead_letter(f: &dyn StoreFixture, label: &str, park: bool) {
     let relay = Relay::join(f).await;
     relay.settle_now(f, label, dead(park)).await;
     relay.leave().await;

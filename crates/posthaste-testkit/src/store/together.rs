@@ -8,7 +8,9 @@ use posthaste::{DueRecords, Lane, Outcome, ReadRequest, Scan, SettleReport, Stor
 use tokio::task::JoinHandle;
 
 use super::fixture::StoreFixture;
-use super::support::{Relay, check_sum, enqueue, enqueue_all, everything, keyed, loose, ok, read, read_all};
+use super::support::{
+    Relay, check_sum, enqueue, enqueue_all, everything, keyed, ok, read, read_all, unkeyed,
+};
 
 async fn joined<T>(task: JoinHandle<T>) -> T {
     task.await.unwrap_or_else(|error| panic!("a task failed: {error}"))
@@ -45,13 +47,13 @@ pub async fn the_same_outcomes_settled_at_once_are_written_once(f: &dyn StoreFix
 }
 
 /// Works on its lanes until all messages are processed, and says how many outcomes of its own were written.
-async fn work(store: Arc<dyn Store>, bounds: ReadRequest, left: Arc<AtomicUsize>) -> usize {
+async fn work(store: Arc<dyn Store>, bounds: ReadRequest, remaining: Arc<AtomicUsize>) -> usize {
     let mut relay = Relay::on(store);
     let mut applied = 0;
-    while left.load(Ordering::SeqCst) > 0 {
+    while remaining.load(Ordering::SeqCst) > 0 {
         let share = relay.renew().await.shares[0];
-        let beyond: Vec<_> = relay.held().into_iter().skip(share).collect();
-        relay.give_back(&beyond).await;
+        let excess: Vec<_> = relay.held().into_iter().skip(share).collect();
+        relay.release(&excess).await;
         let scan = |lane: &Lane| Scan { lane: *lane, after: None, until: None, due: DueRecords::All };
         let request = ReadRequest { scans: relay.lanes.keys().map(scan).collect(), ..bounds.clone() };
         let records = read(&relay.store, &request).await.records;
@@ -61,7 +63,7 @@ async fn work(store: Arc<dyn Store>, bounds: ReadRequest, left: Arc<AtomicUsize>
         }
         let settled: Vec<_> = records.iter().map(|record| (record, Outcome::Processed)).collect();
         let report = relay.try_settle(&settled).await;
-        left.fetch_sub(report.applied, Ordering::SeqCst);
+        remaining.fetch_sub(report.applied, Ordering::SeqCst);
         applied += report.applied;
     }
     relay.leave().await;
@@ -70,16 +72,16 @@ async fn work(store: Arc<dyn Store>, bounds: ReadRequest, left: Arc<AtomicUsize>
 
 pub async fn relays_that_share_the_work_settle_each_message_once(f: &dyn StoreFixture) {
     let count = 600;
-    let left = Arc::new(AtomicUsize::new(count));
+    let remaining = Arc::new(AtomicUsize::new(count));
     let bounds = ReadRequest { max_rows: 15, ..everything(f) };
     let (store, second) = (f.store(), f.second().await);
     let relays: Vec<_> = [&store, &second, &store]
         .into_iter()
-        .map(|store| tokio::spawn(work(store.clone(), bounds.clone(), left.clone())))
+        .map(|store| tokio::spawn(work(store.clone(), bounds.clone(), remaining.clone())))
         .collect();
     for n in 0..count / 10 {
         let of_key = |m: usize| keyed(&format!("k{}", (n + m) % 40), "m");
-        let messages: Vec<_> = (0..9).map(of_key).chain([loose("l")]).collect();
+        let messages: Vec<_> = (0..9).map(of_key).chain([unkeyed("l")]).collect();
         if n % 2 == 0 {
             enqueue(f, &messages).await
         } else {

@@ -6,8 +6,8 @@ use posthaste::{ErrorKind, MessageId, Outcome, RelayId, UpkeepReport, UpkeepRequ
 
 use super::fixture::StoreFixture;
 use super::support::{
-    LONG, Relay, VERY_LONG, dead, enqueue, enqueue_all, exists, find, keyed, loose, ok, read_all, refused,
-    retry,
+    LONG, Relay, VERY_LONG, dead, enqueue, enqueue_all, exists, find, keyed, ok, read_all, refused, retry,
+    unkeyed,
 };
 
 const DAY: Duration = Duration::from_hours(24);
@@ -23,7 +23,7 @@ fn request(relay: RelayId) -> UpkeepRequest {
     }
 }
 
-async fn tidy_up(f: &dyn StoreFixture, request: &UpkeepRequest) -> UpkeepReport {
+async fn maintain(f: &dyn StoreFixture, request: &UpkeepRequest) -> UpkeepReport {
     ok(f.store().upkeep(request).await, "upkeep")
 }
 
@@ -54,35 +54,35 @@ async fn count_of(f: &dyn StoreFixture, ids: &[MessageId]) -> usize {
 pub async fn old_processed_records_are_purged(f: &dyn StoreFixture) {
     let old = processed(f, 5).await;
     f.advance(DAY + LONG).await;
-    let young = processed(f, 3).await;
+    let recent = processed(f, 3).await;
     f.advance(LONG).await;
-    let report = tidy_up(f, &request(RelayId::random())).await;
+    let report = maintain(f, &request(RelayId::random())).await;
     assert_eq!((report.ours, report.purged, report.more), (true, 5, false), "{report:?}");
-    assert_eq!((count_of(f, &old).await, count_of(f, &young).await), (0, 3));
+    assert_eq!((count_of(f, &old).await, count_of(f, &recent).await), (0, 3));
 }
 
 /// Age counts from when a message was processed, not from when it was enqueued.
 pub async fn a_record_processed_late_is_kept_as_long_as_any(f: &dyn StoreFixture) {
-    let id = enqueue(f, &[loose("l1")]).await[0];
+    let id = enqueue(f, &[unkeyed("l1")]).await[0];
     f.advance(DAY * 3).await;
     let relay = Relay::join(f).await;
     relay.settle_now(f, "l1", Outcome::Processed).await;
     f.advance(DAY / 2).await;
-    assert_eq!(tidy_up(f, &request(relay.id)).await.purged, 0);
+    assert_eq!(maintain(f, &request(relay.id)).await.purged, 0);
     assert!(exists(f, id).await, "it was processed half a day ago");
     f.advance(DAY).await;
-    assert_eq!(tidy_up(f, &request(relay.id)).await.purged, 1);
+    assert_eq!(maintain(f, &request(relay.id)).await.purged, 1);
 }
 
 pub async fn what_is_not_processed_is_never_purged_by_upkeep(f: &dyn StoreFixture) {
     let messages = [
-        loose("ready"),
-        loose("delayed").delay(DAY * 1_000),
+        unkeyed("ready"),
+        unkeyed("delayed").delay(DAY * 1_000),
         keyed("a", "retry"),
         keyed("a", "blocked"),
         keyed("b", "parked"),
         keyed("b", "behind"),
-        loose("dead"),
+        unkeyed("dead"),
     ];
     let ids = enqueue(f, &messages).await;
     let relay = Relay::join(f).await;
@@ -92,7 +92,7 @@ pub async fn what_is_not_processed_is_never_purged_by_upkeep(f: &dyn StoreFixtur
     relay.settle(find(&records, "dead"), dead(false)).await;
     f.advance(DAY * 100).await;
     let request = UpkeepRequest { keep_processed: Some(Duration::ZERO), ..request(relay.id) };
-    assert_eq!(tidy_up(f, &request).await.purged, 0);
+    assert_eq!(maintain(f, &request).await.purged, 0);
     assert_eq!(count_of(f, &ids).await, ids.len(), "all of them are still there");
 }
 
@@ -105,13 +105,13 @@ pub async fn processed_records_can_be_kept_for_ever(f: &dyn StoreFixture) {
         keep_inbox: None,
         ..request(RelayId::random())
     };
-    let report = tidy_up(f, &keep).await;
+    let report = maintain(f, &keep).await;
     assert_eq!(report, UpkeepReport { ours: true, ..UpkeepReport::default() });
     assert_eq!(count_of(f, &ids).await, 3);
-    let most = Some(Duration::MAX);
+    let max = Some(Duration::MAX);
     let longer =
-        UpkeepRequest { keep_processed: most, keep_keys: most, keep_inbox: most, limit: usize::MAX, ..keep };
-    assert_eq!(tidy_up(f, &longer).await.purged, 0, "the longest time and the largest limit are no trouble");
+        UpkeepRequest { keep_processed: max, keep_keys: max, keep_inbox: max, limit: usize::MAX, ..keep };
+    assert_eq!(maintain(f, &longer).await.purged, 0, "the longest time and the largest limit are no trouble");
 }
 
 pub async fn a_purge_is_bounded_and_says_that_there_is_more(f: &dyn StoreFixture) {
@@ -120,57 +120,57 @@ pub async fn a_purge_is_bounded_and_says_that_there_is_more(f: &dyn StoreFixture
     let request = UpkeepRequest { limit: 10, ..request(RelayId::random()) };
     let mut purged = Vec::new();
     for _ in 0..3 {
-        let report = tidy_up(f, &request).await;
+        let report = maintain(f, &request).await;
         purged.push((report.purged, report.more));
     }
     assert_eq!(purged, [(10, true), (10, true), (5, false)]);
     assert_eq!(count_of(f, &ids).await, 0);
-    assert!(!tidy_up(f, &request).await.more);
+    assert!(!maintain(f, &request).await.more);
 }
 
 /// A purge scans a bounded number of records, so retained ones must not use up that limit.
 pub async fn many_records_that_stay_hide_none_that_may_go(f: &dyn StoreFixture) {
-    let waiting: Vec<_> = (0..2_500).map(|_| loose("waiting").delay(DAY * 1_000)).collect();
+    let waiting: Vec<_> = (0..2_500).map(|_| unkeyed("waiting").delay(DAY * 1_000)).collect();
     enqueue_all(f, &waiting).await;
     processed(f, 3).await;
     f.advance(DAY + LONG).await;
     let request = UpkeepRequest { limit: 10, ..request(RelayId::random()) };
     let mut purged = 0;
     for _ in 0..5 {
-        purged += tidy_up(f, &request).await.purged;
+        purged += maintain(f, &request).await.purged;
     }
     assert_eq!(purged, 3);
 }
 
 pub async fn one_relay_at_a_time_does_the_upkeep(f: &dyn StoreFixture) {
     let (first, second) = (RelayId::random(), RelayId::random());
-    assert!(tidy_up(f, &request(first)).await.ours);
+    assert!(maintain(f, &request(first)).await.ours);
     let ids = processed(f, 2).await;
     f.advance(DAY * 2).await;
-    assert!(tidy_up(f, &request(first)).await.ours, "the same one may go on");
+    assert!(maintain(f, &request(first)).await.ours, "the same one may go on");
     processed(f, 1).await;
-    let report = tidy_up(f, &request(second)).await;
+    let report = maintain(f, &request(second)).await;
     assert_eq!(report, UpkeepReport::default(), "another one does nothing meanwhile");
     assert_eq!(count_of(f, &ids).await, 0);
 }
 
 pub async fn the_upkeep_passes_on_when_its_lease_is_over(f: &dyn StoreFixture) {
     let (first, second) = (RelayId::random(), RelayId::random());
-    assert!(tidy_up(f, &request(first)).await.ours);
+    assert!(maintain(f, &request(first)).await.ours);
     f.advance(LONG * 3 / 4).await;
-    assert!(tidy_up(f, &request(first)).await.ours, "each call renews the lease");
+    assert!(maintain(f, &request(first)).await.ours, "each call renews the lease");
     f.advance(LONG * 3 / 4).await;
-    assert!(!tidy_up(f, &request(second)).await.ours, "it was renewed");
+    assert!(!maintain(f, &request(second)).await.ours, "it was renewed");
     f.advance(LONG / 2).await;
-    assert!(tidy_up(f, &request(second)).await.ours, "now it is over");
-    assert!(!tidy_up(f, &request(first)).await.ours, "and the first one has to wait in turn");
+    assert!(maintain(f, &request(second)).await.ours, "now it is over");
+    assert!(!maintain(f, &request(first)).await.ours, "and the first one has to wait in turn");
 }
 
 pub async fn the_upkeep_is_free_at_once_when_its_relay_leaves(f: &dyn StoreFixture) {
     let first = Relay::join(f).await;
-    assert!(tidy_up(f, &request(first.id)).await.ours);
+    assert!(maintain(f, &request(first.id)).await.ours);
     first.leave().await;
-    assert!(tidy_up(f, &request(RelayId::random())).await.ours);
+    assert!(maintain(f, &request(RelayId::random())).await.ours);
 }
 
 pub async fn the_upkeep_of_two_relays_at_once_is_one_relays(f: &dyn StoreFixture) {
@@ -179,18 +179,18 @@ pub async fn the_upkeep_of_two_relays_at_once_is_one_relays(f: &dyn StoreFixture
             .into_iter()
             .map(|store| tokio::spawn(async move { store.upkeep(&request(RelayId::random())).await }))
             .collect();
-        let mut ours = 0;
+        let mut owners = 0;
         for task in tasks {
             let report = task.await.unwrap_or_else(|error| panic!("the task failed: {error}"));
-            ours += usize::from(ok(report, "upkeep").ours);
+            owners += usize::from(ok(report, "upkeep").ours);
         }
-        assert_eq!(ours, 1, "exactly one of two does it");
+        assert_eq!(owners, 1, "exactly one of two does it");
         f.advance(LONG * 2).await;
     }
 }
 
 pub async fn the_upkeep_holds_no_lane(f: &dyn StoreFixture) {
-    assert!(tidy_up(f, &request(RelayId::random())).await.ours);
+    assert!(maintain(f, &request(RelayId::random())).await.ours);
     let relay = Relay::join(f).await;
     assert_eq!(relay.held().len(), usize::from(f.lanes()), "all lanes are free");
     let stats = ok(f.admin().stats(None).await, "stats");
@@ -198,11 +198,11 @@ pub async fn the_upkeep_holds_no_lane(f: &dyn StoreFixture) {
 }
 
 pub async fn old_idempotency_keys_are_purged(f: &dyn StoreFixture) {
-    let with_key = |label: &str| loose(label).idempotency_key(label);
+    let with_key = |label: &str| unkeyed(label).idempotency_key(label);
     enqueue(f, &[with_key("old1"), with_key("old2")]).await;
     f.advance(DAY + LONG).await;
     enqueue(f, &[with_key("young")]).await;
-    let report = tidy_up(f, &request(RelayId::random())).await;
+    let report = maintain(f, &request(RelayId::random())).await;
     assert_eq!((report.keys_purged, report.purged, report.more), (2, 0, false), "{report:?}");
     enqueue(f, &[with_key("old1")]).await;
     let mut transaction = f.begin().await;
@@ -213,25 +213,25 @@ pub async fn old_idempotency_keys_are_purged(f: &dyn StoreFixture) {
 }
 
 pub async fn the_purge_of_keys_is_bounded(f: &dyn StoreFixture) {
-    let messages: Vec<_> = (0..25).map(|n| loose("l").idempotency_key(format!("key {n}"))).collect();
+    let messages: Vec<_> = (0..25).map(|n| unkeyed("l").idempotency_key(format!("key {n}"))).collect();
     enqueue_all(f, &messages).await;
     f.advance(DAY + LONG).await;
     let request = UpkeepRequest { limit: 10, ..request(RelayId::random()) };
     let mut purged = Vec::new();
     for _ in 0..3 {
-        let report = tidy_up(f, &request).await;
+        let report = maintain(f, &request).await;
         purged.push((report.keys_purged, report.more));
     }
     assert_eq!(purged, [(10, true), (10, true), (5, false)]);
 }
 
 pub async fn idempotency_keys_can_be_kept_for_ever(f: &dyn StoreFixture) {
-    enqueue(f, &[loose("l1").idempotency_key("key")]).await;
+    enqueue(f, &[unkeyed("l1").idempotency_key("key")]).await;
     f.advance(DAY * 1_000).await;
     let request = UpkeepRequest { keep_keys: None, ..request(RelayId::random()) };
-    assert_eq!(tidy_up(f, &request).await.keys_purged, 0);
+    assert_eq!(maintain(f, &request).await.keys_purged, 0);
     let mut transaction = f.begin().await;
-    let again = transaction.enqueue(&loose("l2").idempotency_key("key")).await;
+    let again = transaction.enqueue(&unkeyed("l2").idempotency_key("key")).await;
     refused(again, ErrorKind::DuplicateKey, "a key that is kept for ever");
 }
 
@@ -239,7 +239,7 @@ pub async fn idempotency_keys_can_be_kept_for_ever(f: &dyn StoreFixture) {
 pub async fn relays_that_died_long_ago_are_forgotten_and_their_lanes_free(f: &dyn StoreFixture) {
     let dead = Relay::join(f).await;
     f.advance(DAY * 30).await;
-    assert!(tidy_up(f, &request(RelayId::random())).await.ours);
+    assert!(maintain(f, &request(RelayId::random())).await.ours);
     let stats = ok(f.admin().stats(None).await, "stats");
     let dead_id = dead.id.to_string();
     assert!(stats.relays.iter().all(|relay| relay.id != dead_id), "the dead one is forgotten: {stats:?}");
@@ -254,7 +254,7 @@ pub async fn relays_that_died_long_ago_are_forgotten_and_their_lanes_free(f: &dy
 pub async fn a_relay_that_died_just_now_is_still_shown(f: &dyn StoreFixture) {
     let relay = Relay::join(f).await;
     f.advance(LONG * 2).await;
-    assert!(tidy_up(f, &request(RelayId::random())).await.ours);
+    assert!(maintain(f, &request(RelayId::random())).await.ours);
     let stats = ok(f.admin().stats(None).await, "stats");
     let id = relay.id.to_string();
     let shown = stats.relays.iter().find(|relay| relay.id == id);
@@ -266,7 +266,7 @@ pub async fn live_relays_are_not_forgotten(f: &dyn StoreFixture) {
     relay.duration = DAY * 60;
     relay.renew().await;
     f.advance(DAY * 30).await;
-    assert!(tidy_up(f, &request(RelayId::random())).await.ours);
+    assert!(maintain(f, &request(RelayId::random())).await.ours);
     let other = Relay::join(f).await;
     assert!(other.held().is_empty(), "its lease goes on");
     f.advance(VERY_LONG).await;

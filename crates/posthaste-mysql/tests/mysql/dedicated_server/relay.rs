@@ -10,7 +10,7 @@ use posthaste_mysql::{MySqlOptions, MySqlStore};
 use posthaste_testkit::FaultProxy;
 use tokio::sync::mpsc;
 
-use super::{OwnServer, lease};
+use super::{DedicatedServer, lease};
 use crate::support::{Fixture, Server, enqueue, until};
 
 const DEADLINE: Duration = Duration::from_secs(90);
@@ -40,7 +40,7 @@ fn open(url: String) -> MySqlStore {
 }
 
 /// Creates an outbox with JSON payloads, and returns a connection to its database.
-async fn create(server: &OwnServer, database: &str) -> Conn {
+async fn create(server: &DedicatedServer, database: &str) -> Conn {
     let mut conn = server.client().await;
     conn.query_drop(format!("CREATE DATABASE {database}")).await.unwrap();
     conn.query_drop(format!("USE {database}")).await.unwrap();
@@ -58,7 +58,7 @@ async fn insert(conn: &mut Conn, payload: &str, headers: &str) -> MessageId {
 
 #[tokio::test]
 async fn json_larger_than_a_packet_is_delivered_whole_or_dead_lettered() {
-    let server = OwnServer::start("json", &[]);
+    let server = DedicatedServer::start("json", &[]);
     let mut conn = create(&server, "d").await;
     let array = format!("[{}]", vec!["false"; 30_000].join(", "));
     let members = |count, value: &str| {
@@ -98,7 +98,7 @@ async fn json_larger_than_a_packet_is_delivered_whole_or_dead_lettered() {
 
 #[tokio::test]
 async fn a_switchover_moves_every_connection_to_the_new_primary() {
-    let old = OwnServer::start("switchover", &[]);
+    let old = DedicatedServer::start("switchover", &[]);
     // Under plain `read_only`, root can still write, so no statement fails by itself.
     for setting in ["super_read_only", "read_only"] {
         let new = Fixture::migrated(Server::MySql, |options| options).await;
@@ -135,7 +135,7 @@ async fn a_switchover_moves_every_connection_to_the_new_primary() {
 
 #[tokio::test]
 async fn statement_logging_is_reported_with_a_fix_that_needs_no_restart() {
-    let server = OwnServer::start("binlog", &["--log-bin=binlog", "--sync-binlog=0"]);
+    let server = DedicatedServer::start("binlog", &["--log-bin=binlog", "--sync-binlog=0"]);
     let mut conn = create(&server, "d").await;
     let id = insert(&mut conn, "1", "{}").await;
     conn.query_drop("SET GLOBAL binlog_format = 'STATEMENT'").await.unwrap();
@@ -154,7 +154,7 @@ async fn statement_logging_is_reported_with_a_fix_that_needs_no_restart() {
 async fn a_scheduled_time_is_exact_in_the_repeated_autumn_hour() {
     /// 2024-10-27 01:00 UTC, when Central European clocks went back.
     const CHANGE: u64 = 1_729_990_800;
-    let server = OwnServer::start("dst", &[]);
+    let server = DedicatedServer::start("dst", &[]);
     let mut conn = create(&server, "d").await;
     for sql in [
         "INSERT INTO mysql.time_zone VALUES (1, 'N')",

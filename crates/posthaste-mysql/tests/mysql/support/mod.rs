@@ -47,11 +47,11 @@ impl Server {
 
     /// Where it is; `ci/mysql-server` and `ci/mariadb-server` start them.
     pub fn url(self) -> String {
-        let (variable, otherwise) = match self {
+        let (variable, default) = match self {
             Self::MySql => ("POSTHASTE_TEST_MYSQL", "mysql://root@127.0.0.1:33069/mysql"),
             Self::MariaDb => ("POSTHASTE_TEST_MARIADB", "mysql://root@127.0.0.1:3306/mysql"),
         };
-        std::env::var(variable).unwrap_or_else(|_| otherwise.to_owned())
+        std::env::var(variable).unwrap_or_else(|_| default.to_owned())
     }
 
     pub fn opts(self) -> Opts {
@@ -60,13 +60,13 @@ impl Server {
     }
 
     /// The same server with another database, and perhaps as somebody else.
-    pub fn url_of(self, database: &str, user: Option<&str>) -> String {
+    pub fn url_for(self, database: &str, user: Option<&str>) -> String {
         let opts = self.opts();
-        let own = match opts.pass() {
+        let default_user = match opts.pass() {
             Some(pass) => format!("{}:{pass}", opts.user().unwrap_or("root")),
             None => opts.user().unwrap_or("root").to_owned(),
         };
-        let user = user.unwrap_or(&own);
+        let user = user.unwrap_or(&default_user);
         format!("mysql://{user}@{}/{database}", self.address())
     }
 
@@ -110,7 +110,7 @@ impl Database {
     }
 
     pub fn url(&self) -> String {
-        self.server.url_of(&self.name, None)
+        self.server.url_for(&self.name, None)
     }
 
     pub fn options(&self) -> MySqlOptions {
@@ -119,8 +119,8 @@ impl Database {
     }
 
     pub async fn execute(&self, sql: &str) {
-        let done = self.conn.lock().await.query_drop(sql).await;
-        done.unwrap_or_else(|error| panic!("{sql}: {error}"));
+        let result = self.conn.lock().await.query_drop(sql).await;
+        result.unwrap_or_else(|error| panic!("{sql}: {error}"));
     }
 
     /// The first value of the first row.
@@ -213,9 +213,9 @@ impl Fixture {
 }
 
 /// The suite's fixture on one kind of server. With `BINARY` it is a new outbox, otherwise one of the first release.
-pub struct On<const MARIADB: bool, const BINARY: bool, const PARTITIONED: bool = false>(pub Fixture);
+pub struct Variant<const MARIADB: bool, const BINARY: bool, const PARTITIONED: bool = false>(pub Fixture);
 
-impl<const MARIADB: bool, const BINARY: bool, const PARTITIONED: bool> On<MARIADB, BINARY, PARTITIONED> {
+impl<const MARIADB: bool, const BINARY: bool, const PARTITIONED: bool> Variant<MARIADB, BINARY, PARTITIONED> {
     fn server() -> Server {
         if MARIADB { Server::MariaDb } else { Server::MySql }
     }
@@ -226,16 +226,16 @@ impl<const MARIADB: bool, const BINARY: bool, const PARTITIONED: bool> On<MARIAD
     }
 
     /// Where little is pending a store does not look into the lanes, but for relays with routes. Both ways are to pass.
-    fn reading(store: MySqlStore) -> Arc<dyn Store> {
-        if BINARY { Arc::new(store) } else { Arc::new(ByLanes(store)) }
+    fn wrap(store: MySqlStore) -> Arc<dyn Store> {
+        if BINARY { Arc::new(store) } else { Arc::new(LaneScanning(store)) }
     }
 }
 
 /// A store whose `read` always looks into the lanes.
-struct ByLanes(MySqlStore);
+struct LaneScanning(MySqlStore);
 
 #[async_trait]
-impl Store for ByLanes {
+impl Store for LaneScanning {
     async fn read(&self, request: &ReadRequest) -> Result<Page, Error> {
         let page = self.0.read(&ReadRequest { name_blocked: true, ..request.clone() }).await?;
         Ok(if request.name_blocked { page } else { Page { blocked: Vec::new(), ..page } })
@@ -284,7 +284,7 @@ impl Store for ByLanes {
 
 #[async_trait]
 impl<const MARIADB: bool, const BINARY: bool, const PARTITIONED: bool> StoreFixture
-    for On<MARIADB, BINARY, PARTITIONED>
+    for Variant<MARIADB, BINARY, PARTITIONED>
 {
     async fn new() -> Option<Self> {
         Some(Self(if BINARY {
@@ -299,7 +299,7 @@ impl<const MARIADB: bool, const BINARY: bool, const PARTITIONED: bool> StoreFixt
     }
 
     fn store(&self) -> Arc<dyn Store> {
-        Self::reading(self.0.store.clone())
+        Self::wrap(self.0.store.clone())
     }
 
     fn admin(&self) -> Arc<dyn Admin> {
@@ -307,7 +307,7 @@ impl<const MARIADB: bool, const BINARY: bool, const PARTITIONED: bool> StoreFixt
     }
 
     async fn second(&self) -> Arc<dyn Store> {
-        Self::reading(MySqlStore::new(self.0.options.clone()).unwrap())
+        Self::wrap(MySqlStore::new(self.0.options.clone()).unwrap())
     }
 
     fn lanes(&self) -> u16 {
@@ -339,7 +339,7 @@ pub struct Transaction {
 enum Request {
     One(Box<Message>, oneshot::Sender<Result<MessageId, Error>>),
     Many(Vec<Message>, oneshot::Sender<Result<Vec<MessageId>, Error>>),
-    End { commit: bool, done: oneshot::Sender<()> },
+    End { commit: bool, result: oneshot::Sender<()> },
 }
 
 impl Transaction {
@@ -368,13 +368,13 @@ async fn serve(outbox: Outbox, mut conn: Conn, mut requests: mpsc::Receiver<Requ
                 let enqueued = outbox.enqueue_all(&mut tx, &messages).await;
                 let _ = answer.send(enqueued.map(|receipts| receipts.iter().map(Receipt::id).collect()));
             }
-            Request::End { commit, done } => {
+            Request::End { commit, result } => {
                 if commit {
                     tx.commit().await.unwrap();
                 } else {
                     tx.rollback().await.unwrap();
                 }
-                let _ = done.send(());
+                let _ = result.send(());
                 return;
             }
         }
@@ -395,11 +395,11 @@ impl FixtureTransaction for Transaction {
     }
 
     async fn commit(self: Box<Self>) {
-        self.ask(|done| Request::End { commit: true, done }).await;
+        self.ask(|result| Request::End { commit: true, result }).await;
     }
 
     async fn rollback(self: Box<Self>) {
-        self.ask(|done| Request::End { commit: false, done }).await;
+        self.ask(|result| Request::End { commit: false, result }).await;
     }
 }
 
@@ -424,9 +424,10 @@ pub async fn until(what: &str, is_so: impl AsyncFn() -> bool) {
 pub fn numbers(count: usize) -> String {
     let digit =
         (1..10).fold("SELECT 0 AS d".to_owned(), |sql, digit| format!("{sql} UNION ALL SELECT {digit}"));
-    let places = 0..count.to_string().len().min(6);
-    let tables: Vec<_> = places.clone().map(|place| format!("({digit}) d{place}")).collect();
-    let sum: Vec<_> = places.map(|place| format!("d{place}.d * 1{}", "0".repeat(place))).collect();
+    let exponents = 0..count.to_string().len().min(6);
+    let tables: Vec<_> = exponents.clone().map(|exponent| format!("({digit}) d{exponent}")).collect();
+    let sum: Vec<_> =
+        exponents.map(|exponent| format!("d{exponent}.d * 1{}", "0".repeat(exponent))).collect();
     format!("(SELECT {} AS n FROM {} HAVING n < {count}) numbers", sum.join(" + "), tables.join(", "))
 }
 

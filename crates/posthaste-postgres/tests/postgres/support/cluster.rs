@@ -23,27 +23,27 @@ pub enum Halt {
 impl Cluster {
     /// A new one, with settings as `name=value`. The role `postgres` needs no password.
     pub fn start(settings: &[&str]) -> Self {
-        let cluster = Self::bare();
-        cluster.make("make", settings);
+        let cluster = Self::allocate();
+        cluster.create("make", settings);
         cluster
     }
 
     /// A standby of this one, with settings of its own.
     pub fn standby(&self, settings: &[&str]) -> Self {
-        let standby = Self::bare();
-        standby.make("follow", &[&[self.port.to_string().as_str()], settings].concat());
+        let standby = Self::allocate();
+        standby.create("follow", &[&[self.port.to_string().as_str()], settings].concat());
         standby
     }
 
     /// A port that was free a moment ago, and a directory that is not there yet.
-    fn bare() -> Self {
+    fn allocate() -> Self {
         let port = posthaste_testkit::reserve_port();
         let name = format!("posthaste-cluster-{}-{port}", std::process::id());
         Self { directory: std::env::temp_dir().join(name), port }
     }
 
-    fn make(&self, how: &str, more: &[&str]) {
-        run(&[&[how, self.directory(), &self.port.to_string()], more].concat());
+    fn create(&self, how: &str, settings: &[&str]) {
+        run(&[&[how, self.directory(), &self.port.to_string()], settings].concat());
     }
 
     pub fn port(&self) -> u16 {

@@ -12,14 +12,14 @@ use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::watch;
 
-pub struct Cutter {
+pub struct CuttingProxy {
     address: SocketAddr,
     state: Arc<State>,
 }
 
 struct State {
     /// How many more messages, in either direction, pass until the cut; `None`: all.
-    left: Mutex<Option<u64>>,
+    remaining: Mutex<Option<u64>>,
     /// Counts the cuts.
     cuts: watch::Sender<u64>,
     every_message: bool,
@@ -29,12 +29,12 @@ struct State {
     round_trips: AtomicU64,
 }
 
-impl Cutter {
+impl CuttingProxy {
     pub async fn start() -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap();
         let state = Arc::new(State {
-            left: Mutex::new(None),
+            remaining: Mutex::new(None),
             cuts: watch::Sender::new(0),
             every_message: counts_every_message(),
             statements: AtomicU64::new(0),
@@ -55,7 +55,7 @@ impl Cutter {
 
     /// Cuts when so many more messages have passed, once.
     pub fn cut_after(&self, messages: u64) {
-        *self.state.left.lock().unwrap() = Some(messages);
+        *self.state.remaining.lock().unwrap() = Some(messages);
     }
 
     /// How many statements have passed.
@@ -70,18 +70,18 @@ impl Cutter {
 
     /// Cuts no more. Says whether it had cut since it was told to.
     pub fn has_cut(&self) -> bool {
-        self.state.left.lock().unwrap().take().is_none()
+        self.state.remaining.lock().unwrap().take().is_none()
     }
 }
 
 impl State {
     /// Whether the next message may pass.
-    fn passes(&self) -> bool {
-        let mut left = self.left.lock().unwrap();
-        match left.as_mut() {
+    fn admit(&self) -> bool {
+        let mut remaining = self.remaining.lock().unwrap();
+        match remaining.as_mut() {
             None => true,
             Some(0) => {
-                *left = None;
+                *remaining = None;
                 self.cuts.send_modify(|cuts| *cuts += 1);
                 false
             }
@@ -101,12 +101,12 @@ async fn serve(client: TcpStream, state: Arc<State>) {
     server.set_nodelay(true).unwrap();
     let (mut client_read, mut client_write) = client.into_split();
     let (mut server_read, mut server_write) = server.into_split();
-    let answered = AtomicBool::new(false);
+    let responded = AtomicBool::new(false);
     tokio::select! {
         biased;
         _ = cuts.changed() => {}
-        () = pump(&mut client_read, &mut server_write, true, &answered, &state) => {}
-        () = pump(&mut server_read, &mut client_write, false, &answered, &state) => {}
+        () = pump(&mut client_read, &mut server_write, true, &responded, &state) => {}
+        () = pump(&mut server_read, &mut client_write, false, &responded, &state) => {}
     }
     // The client sees the cut only when the backend has exited, so that the next step does not race with its locks.
     drop(server_write);
@@ -118,7 +118,7 @@ async fn pump(
     from: &mut OwnedReadHalf,
     to: &mut OwnedWriteHalf,
     is_client: bool,
-    answered: &AtomicBool,
+    responded: &AtomicBool,
     state: &State,
 ) {
     let mut from = BufReader::new(from);
@@ -129,16 +129,16 @@ async fn pump(
         let Some(message) = message(&mut from, has_type).await else { return };
         has_type = true;
         if !is_client && message[0] == b'Z' {
-            answered.store(true, Ordering::SeqCst);
+            responded.store(true, Ordering::SeqCst);
         }
         if is_client && matches!(message[0], b'Q' | b'E') {
             state.statements.fetch_add(1, Ordering::Relaxed);
         }
-        if is_client && is_first && answered.swap(false, Ordering::SeqCst) {
+        if is_client && is_first && responded.swap(false, Ordering::SeqCst) {
             state.round_trips.fetch_add(1, Ordering::SeqCst);
         }
         let counts = state.every_message || is_counted(&message, is_client);
-        if (counts && !state.passes()) || to.write_all(&message).await.is_err() {
+        if (counts && !state.admit()) || to.write_all(&message).await.is_err() {
             return;
         }
     }

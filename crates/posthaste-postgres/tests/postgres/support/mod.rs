@@ -50,7 +50,7 @@ pub fn address_of(url: &str) -> String {
 }
 
 /// The server by way of a proxy before it.
-pub fn url_by(proxy: &FaultProxy) -> String {
+pub fn url_through(proxy: &FaultProxy) -> String {
     url_as("postgres").replace(&address(), &proxy.address().to_string()) + "?sslmode=disable"
 }
 
@@ -99,15 +99,15 @@ impl Schema {
 
     /// A value from the first row of a statement, in which `outbox` stands for the table.
     pub async fn value<T: for<'a> tokio_postgres::types::FromSql<'a>>(&self, sql: &str) -> T {
-        self.client.query_one(&self.named(sql), &[]).await.unwrap().get(0)
+        self.client.query_one(&self.expand(sql), &[]).await.unwrap().get(0)
     }
 
     pub async fn execute(&self, sql: &str) {
-        self.client.batch_execute(&self.named(sql)).await.unwrap();
+        self.client.batch_execute(&self.expand(sql)).await.unwrap();
     }
 
     /// `{}` in a statement stands for the schema's name and a dot.
-    pub fn named(&self, sql: &str) -> String {
+    pub fn expand(&self, sql: &str) -> String {
         sql.replace("{}", &format!("\"{}\".", self.name))
     }
 }
@@ -148,9 +148,9 @@ impl PostgresFixture {
 
     pub async fn at(url: String, options: impl FnOnce(PostgresOptions) -> PostgresOptions) -> Option<Self> {
         let schema = Schema::new().await?;
-        let mut given = options(schema.options());
-        given.url.clone_from(&url);
-        let store = PostgresStore::new(given).unwrap();
+        let mut configured = options(schema.options());
+        configured.url.clone_from(&url);
+        let store = PostgresStore::new(configured).unwrap();
         Some(Self { schema, store, url })
     }
 

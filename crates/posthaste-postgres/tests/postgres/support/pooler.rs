@@ -33,14 +33,14 @@ impl Pooler {
         self.run("again", &[]);
     }
 
-    fn run(&self, what: &str, more: &[&str]) {
-        let output = self.command(what).args(more).output().unwrap();
-        assert!(output.status.success(), "{what}: {}", String::from_utf8_lossy(&output.stderr));
+    fn run(&self, action: &str, arguments: &[&str]) {
+        let output = self.command(action).args(arguments).output().unwrap();
+        assert!(output.status.success(), "{action}: {}", String::from_utf8_lossy(&output.stderr));
     }
 
-    fn command(&self, what: &str) -> Command {
+    fn command(&self, action: &str) -> Command {
         let mut command = Command::new(Path::new(env!("CARGO_MANIFEST_DIR")).join("../../ci/pgbouncer"));
-        command.arg(what).arg(&self.directory);
+        command.arg(action).arg(&self.directory);
         command
     }
 }

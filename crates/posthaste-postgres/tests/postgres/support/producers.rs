@@ -20,9 +20,9 @@ pub fn produce(url: String, table: String, key: usize, count: usize, checker: Ch
         for number in 0..count {
             let message = Message::new("e").aggregate("k", key).payload(number.to_string());
             if number % 4 == 3 {
-                let undone = Message::new("undone").aggregate("k", key);
-                checker.lock().unwrap().rolled_back(&undone);
-                producer.roll_back(&undone).await;
+                let rolled_back = Message::new("undone").aggregate("k", key);
+                checker.lock().unwrap().rolled_back(&rolled_back);
+                producer.roll_back(&rolled_back).await;
             }
             producer.commit(&message).await;
             checker.lock().unwrap().committed(&message);
@@ -42,7 +42,7 @@ impl Producer {
     async fn commit(&mut self, message: &Message) {
         let mut tried = false;
         loop {
-            if tried && self.is_there(message.id()).await {
+            if tried && self.exists(message.id()).await {
                 return;
             }
             tried = true;
@@ -69,12 +69,14 @@ impl Producer {
         }
     }
 
-    async fn is_there(&mut self, id: MessageId) -> bool {
+    async fn exists(&mut self, id: MessageId) -> bool {
         // Without a prepared statement, which a pooler would leave to others.
         let sql = format!("SELECT 1 FROM {} WHERE id = '{}'", self.table, id.as_uuid());
         loop {
             match self.client().await.simple_query(&sql).await {
-                Ok(answer) => return answer.iter().any(|part| matches!(part, SimpleQueryMessage::Row(_))),
+                Ok(response) => {
+                    return response.iter().any(|part| matches!(part, SimpleQueryMessage::Row(_)));
+                }
                 Err(_) => self.client = None,
             }
         }

@@ -39,19 +39,19 @@ pub fn address(url: &str) -> String {
 }
 
 /// The URL with another address.
-pub fn at(url: &str, other: impl std::fmt::Display) -> String {
+pub fn with_address(url: &str, other: impl std::fmt::Display) -> String {
     url.replace(&address(url), &format!("{other}"))
 }
 
 /// A topic exchange for one test, and a way to look at what comes out of it. It is gone with its connection.
-pub struct Place {
+pub struct Sandbox {
     pub url: String,
     pub exchange: String,
     pub channel: Channel,
     _connection: Connection,
 }
 
-impl Place {
+impl Sandbox {
     pub async fn new() -> Self {
         Self::on(&url()).await
     }
@@ -60,9 +60,9 @@ impl Place {
         let connection = Connection::connect(url, ConnectionProperties::default()).await.unwrap();
         let channel = connection.create_channel().await.unwrap();
         let exchange = format!("posthaste_test_{}", MessageId::generate());
-        let place = Self { url: url.to_owned(), exchange, channel, _connection: connection };
-        place.declare().await;
-        place
+        let sandbox = Self { url: url.to_owned(), exchange, channel, _connection: connection };
+        sandbox.declare().await;
+        sandbox
     }
 
     pub async fn declare(&self) {
@@ -124,7 +124,7 @@ pub fn options(url: &str) -> RabbitOptions {
         .publish_timeout(long)
 }
 
-pub fn long(text: &str) -> AMQPValue {
+pub fn long_string(text: &str) -> AMQPValue {
     AMQPValue::LongString(text.into())
 }
 
@@ -169,11 +169,11 @@ pub fn failed(reason: &str) -> Result<(), (FailureClass, String)> {
 
 /// Publishes again and again, as a relay would while the destination is unavailable.
 pub async fn until_published(publisher: &RabbitPublisher, record: Record) {
-    until(publisher, record, Result::is_ok).await;
+    publish_until(publisher, record, Result::is_ok).await;
 }
 
 /// The same until it comes to something.
-pub async fn until(
+pub async fn publish_until(
     publisher: &RabbitPublisher,
     record: Record,
     wanted: impl Fn(&Result<(), (FailureClass, String)>) -> bool,

@@ -9,7 +9,7 @@ use tokio::time::Instant;
 
 const SCRIPT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../ci/rabbitmq-server");
 /// Starting Erlang takes its time on a busy machine.
-const PATIENCE: Duration = Duration::from_secs(300);
+const START_TIMEOUT: Duration = Duration::from_secs(300);
 
 pub struct Node {
     dir: PathBuf,
@@ -44,7 +44,7 @@ impl Node {
             .spawn()
             .unwrap();
         self.child = Some(child);
-        let (deadline, url) = (Instant::now() + PATIENCE, self.url());
+        let (deadline, url) = (Instant::now() + START_TIMEOUT, self.url());
         loop {
             let attempt = Connection::connect(&url, ConnectionProperties::default());
             if matches!(tokio::time::timeout(Duration::from_secs(5), attempt).await, Ok(Ok(_))) {
