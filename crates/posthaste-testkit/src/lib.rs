@@ -15,6 +15,8 @@ pub mod broker;
 mod clock;
 mod damage;
 pub mod doubles;
+#[doc(hidden)]
+pub mod helpers;
 mod host;
 mod invariants;
 #[cfg(unix)]
@@ -24,6 +26,7 @@ mod run;
 mod shared;
 pub mod simulation;
 pub mod store;
+mod wait;
 
 pub use clock::VirtualClock;
 pub use damage::{damaged, damaged_text};

@@ -3,11 +3,9 @@
 use std::time::Duration;
 
 use mysql_async::TxOpts;
-use posthaste::{
-    Admin, ErrorKind, LeaseRequest, Message, MessageId, Outcome, Record, RecordRef, RelayId, SettleRequest,
-    Settlement, State, Store,
-};
+use posthaste::{Admin, ErrorKind, LeaseRequest, Message, MessageId, Outcome, Record, RelayId, State, Store};
 use posthaste_mysql::{MySqlStore, Partition, PartitionPlan};
+use posthaste_testkit::helpers::settle_request;
 
 use crate::support::velmie::table;
 use crate::support::{Database, Fixture, SERVERS, Server, enqueue, everything};
@@ -39,18 +37,7 @@ async fn settle_all(store: &MySqlStore, outcome: Outcome) -> usize {
     let relay = RelayId::random();
     let lease = LeaseRequest::new(relay, Duration::from_mins(1));
     let leases = store.lease(&lease).await.unwrap();
-    let token = |record: &Record| leases.lanes.iter().find(|lease| lease.lane == record.lane).unwrap().token;
-    let settlements = read(store).await;
-    let settlements = settlements.iter().map(|record| Settlement {
-        record: RecordRef {
-            id: record.id,
-            position: record.position,
-            lane: record.lane,
-            token: token(record),
-        },
-        outcome: outcome.clone(),
-    });
-    let request = SettleRequest { relay, delete_processed: false, settlements: settlements.collect() };
+    let request = settle_request(relay, &leases.lanes, &read(store).await, &outcome);
     let report = store.settle(&request).await.unwrap();
     store.leave(relay).await.unwrap();
     report.applied

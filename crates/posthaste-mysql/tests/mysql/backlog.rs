@@ -5,8 +5,9 @@ use std::time::Duration;
 use mysql_async::prelude::Queryable;
 use posthaste::{Admin, FetchRequest, Lane, Position, Reached, Store};
 use posthaste_mysql::{MySqlStore, Partition};
+use posthaste_testkit::helpers::until;
 
-use crate::support::{Fixture, Recording, SERVERS, Server, everything, numbers, until};
+use crate::support::{Fixture, Recording, SERVERS, Server, everything, numbers};
 
 /// More than a read takes without a snapshot.
 const BACKLOG: usize = 1_500;

@@ -3,10 +3,9 @@
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use posthaste::{
-    FetchRequest, LeaseRequest, Outcome, Page, Position, RecordRef, RelayId, SettleRequest, Settlement, Store,
-};
+use posthaste::{FetchRequest, LeaseRequest, Outcome, Page, Position, RelayId, Store};
 use posthaste_mysql::MySqlStore;
+use posthaste_testkit::helpers::settle_request;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 
@@ -98,12 +97,7 @@ async fn a_poll_takes_at_most_two_round_trips_and_a_settle_one() {
         let relay = RelayId::random();
         let leases = observed.store.lease(&LeaseRequest::new(relay, Duration::from_hours(1))).await.unwrap();
         observed.take();
-        let settlements = records.iter().map(|it| {
-            let token = leases.lanes.iter().find(|lease| lease.lane == it.lane).unwrap().token;
-            let record = RecordRef { id: it.id, position: it.position, lane: it.lane, token };
-            Settlement { record, outcome: Outcome::Processed }
-        });
-        let request = SettleRequest { relay, delete_processed: false, settlements: settlements.collect() };
+        let request = settle_request(relay, &leases.lanes, &records, &Outcome::Processed);
         assert_eq!(observed.store.settle(&request).await.unwrap().applied, 10);
         assert_eq!(observed.cost(), (1, 4), "{server:?}");
     }

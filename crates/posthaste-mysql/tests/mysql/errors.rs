@@ -4,23 +4,12 @@ use std::time::Duration;
 
 use mysql_async::TxOpts;
 use mysql_async::prelude::Queryable;
-use posthaste::{Admin, Error, ErrorKind, LeaseRequest, Message, RelayId, Store};
+use posthaste::{Admin, ErrorKind, Message, RelayId, Store};
 use posthaste_mysql::{MySqlOptions, MySqlStore, PartitionPlan};
+use posthaste_testkit::helpers::{assert_error, lease_request, until};
 use posthaste_testkit::{Fault, FaultProxy};
 
-use crate::support::{self, Database, Fixture, SERVERS, enqueue, everything, until};
-
-fn lease(relay: RelayId) -> LeaseRequest {
-    LeaseRequest::new(relay, Duration::from_mins(5))
-}
-
-#[track_caller]
-fn refused<T: std::fmt::Debug>(result: Result<T, Error>, kind: ErrorKind, says: &str) {
-    let error = result.unwrap_err();
-    assert_eq!(error.kind(), kind, "{error:?}");
-    assert!(error.to_string().contains(says), "{error} does not say {says:?}");
-    assert!(!format!("{error:?}").contains("sesame"), "the password must not be told: {error:?}");
-}
+use crate::support::{self, Database, Fixture, SERVERS, enqueue, everything};
 
 #[tokio::test]
 async fn invalid_url_gives_a_specific_error() {
@@ -31,20 +20,20 @@ async fn invalid_url_gives_a_specific_error() {
         let connect = async |url: String| {
             MySqlStore::connect(MySqlOptions::new(url).connect_timeout(Duration::from_mins(1))).await
         };
-        refused(
+        assert_error(
             connect(server.url_for("no_such_database", None)).await,
             ErrorKind::InvalidInput,
             "no_such_database",
         );
         let wrong = server.url_for(&database.name, Some(&format!("{user}:sesame")));
-        refused(connect(wrong).await, ErrorKind::PermissionDenied, "refused the user");
+        assert_error(connect(wrong).await, ErrorKind::PermissionDenied, "refused the user");
         let no_privileges = server.url_for(&database.name, Some(&format!("{user}:open")));
-        refused(connect(no_privileges).await, ErrorKind::PermissionDenied, "this requires");
+        assert_error(connect(no_privileges).await, ErrorKind::PermissionDenied, "this requires");
         let unresolvable = "mysql://root@empty-label..invalid/d".to_owned();
-        refused(connect(unresolvable).await, ErrorKind::Unavailable, "cannot be reached");
+        assert_error(connect(unresolvable).await, ErrorKind::Unavailable, "cannot be reached");
         let closed = "mysql://root@127.0.0.1:1/d".to_owned();
-        refused(connect(closed).await, ErrorKind::Unavailable, "cannot be reached");
-        refused(connect("mysql://u:sesame@h".to_owned()).await, ErrorKind::InvalidInput, "no database");
+        assert_error(connect(closed).await, ErrorKind::Unavailable, "cannot be reached");
+        assert_error(connect("mysql://u:sesame@h".to_owned()).await, ErrorKind::InvalidInput, "no database");
         database.execute(&format!("DROP USER '{user}'@'%'")).await;
     }
 }
@@ -60,7 +49,7 @@ async fn invalid_options_are_refused() {
         options().table("a.b.c"),
         options().table(""),
     ] {
-        refused(MySqlStore::new(bad), ErrorKind::InvalidInput, "");
+        assert_error(MySqlStore::new(bad), ErrorKind::InvalidInput, "");
     }
 }
 
@@ -69,19 +58,23 @@ async fn missing_or_newer_schema_is_reported() {
     for server in SERVERS {
         let fixture = Fixture::with(server, |options| options).await;
         let relay = RelayId::random();
-        refused(fixture.store.lease(&lease(relay)).await, ErrorKind::NotMigrated, "posthaste migrate");
-        refused(fixture.store.read(&everything()).await, ErrorKind::NotMigrated, "posthaste migrate");
+        assert_error(
+            fixture.store.lease(&lease_request(relay)).await,
+            ErrorKind::NotMigrated,
+            "posthaste migrate",
+        );
+        assert_error(fixture.store.read(&everything()).await, ErrorKind::NotMigrated, "posthaste migrate");
         let mut conn = fixture.database.client().await;
         let mut tx = conn.start_transaction(TxOpts::default()).await.unwrap();
         let enqueued = fixture.store.outbox().enqueue(&mut tx, &Message::new("e").payload("1")).await;
-        refused(enqueued, ErrorKind::NotMigrated, "posthaste migrate");
+        assert_error(enqueued, ErrorKind::NotMigrated, "posthaste migrate");
         tx.rollback().await.unwrap();
         fixture.store.migrate().await.unwrap();
-        fixture.store.lease(&lease(relay)).await.unwrap();
+        fixture.store.lease(&lease_request(relay)).await.unwrap();
         fixture.database.execute("INSERT INTO outbox_migrations (version, name) VALUES (99, 'later')").await;
-        refused(fixture.store.lease(&lease(relay)).await, ErrorKind::SchemaTooNew, "upgrade");
-        refused(fixture.store.migrate().await, ErrorKind::SchemaTooNew, "upgrade");
-        refused(fixture.store.pending_migrations().await, ErrorKind::SchemaTooNew, "upgrade");
+        assert_error(fixture.store.lease(&lease_request(relay)).await, ErrorKind::SchemaTooNew, "upgrade");
+        assert_error(fixture.store.migrate().await, ErrorKind::SchemaTooNew, "upgrade");
+        assert_error(fixture.store.pending_migrations().await, ErrorKind::SchemaTooNew, "upgrade");
     }
 }
 
@@ -95,7 +88,7 @@ async fn foreign_table_is_not_modified() {
         ] {
             let fixture = Fixture::with(server, |options| options).await;
             fixture.database.execute(create).await;
-            refused(fixture.store.migrate().await, ErrorKind::ForeignTable, "choose another name");
+            assert_error(fixture.store.migrate().await, ErrorKind::ForeignTable, "choose another name");
             let tables: Vec<String> = fixture.database.values("SHOW TABLES").await;
             assert_eq!(tables.len(), 1, "{server:?} {create}: {tables:?}");
         }
@@ -108,7 +101,7 @@ async fn killed_connections_are_replaced() {
     for server in SERVERS {
         let fixture = Fixture::migrated(server, |options| options).await;
         let relay = RelayId::random();
-        fixture.store.lease(&lease(relay)).await.unwrap();
+        fixture.store.lease(&lease_request(relay)).await.unwrap();
         fixture.store.read(&everything()).await.unwrap();
         let others = format!(
             "SELECT ID FROM {} WHERE DB = '{}' AND ID <> CONNECTION_ID()",
@@ -126,10 +119,10 @@ async fn killed_connections_are_replaced() {
             }
         }
         for _ in 0..2 {
-            let first = fixture.store.lease(&lease(relay)).await;
+            let first = fixture.store.lease(&lease_request(relay)).await;
             if let Err(error) = first {
                 assert_eq!(error.kind(), ErrorKind::Unavailable, "{error:?}");
-                fixture.store.lease(&lease(relay)).await.unwrap();
+                fixture.store.lease(&lease_request(relay)).await.unwrap();
             }
             if let Err(error) = fixture.store.read(&everything()).await {
                 assert_eq!(error.kind(), ErrorKind::Unavailable, "{error:?}");
@@ -150,19 +143,19 @@ async fn every_call_times_out_when_all_traffic_is_dropped() {
         MySqlStore::new(database.options()).unwrap().migrate().await.unwrap();
         let store = MySqlStore::new(options).unwrap();
         let relay = RelayId::random();
-        store.lease(&lease(relay)).await.unwrap();
+        store.lease(&lease_request(relay)).await.unwrap();
         store.read(&everything()).await.unwrap();
         proxy.set(Fault::Blackhole);
         for _ in 0..2 {
             let started = tokio::time::Instant::now();
-            refused(store.lease(&lease(relay)).await, ErrorKind::Unavailable, "in time");
-            refused(store.read(&everything()).await, ErrorKind::Unavailable, "in time");
-            refused(store.stats(None).await, ErrorKind::Unavailable, "in time");
+            assert_error(store.lease(&lease_request(relay)).await, ErrorKind::Unavailable, "in time");
+            assert_error(store.read(&everything()).await, ErrorKind::Unavailable, "in time");
+            assert_error(store.stats(None).await, ErrorKind::Unavailable, "in time");
             assert!(started.elapsed() < Duration::from_secs(20), "within their time, on a busy machine too");
         }
         proxy.heal();
         let mut tries = 0;
-        while store.lease(&lease(relay)).await.is_err() {
+        while store.lease(&lease_request(relay)).await.is_err() {
             tries += 1;
             assert!(tries < 20, "it does not come back");
         }
@@ -180,13 +173,14 @@ async fn call_blocked_by_a_lock_times_out() {
         conn.query_drop("SELECT * FROM outbox_relay FOR UPDATE").await.unwrap();
         conn.query_drop("SELECT * FROM outbox_lane FOR UPDATE").await.unwrap();
         let relay = RelayId::random();
-        let blocked = fixture.store.lease(&lease(relay)).await;
+        let blocked = fixture.store.lease(&lease_request(relay)).await;
         match blocked {
             Ok(leases) => assert!(leases.lanes.is_empty(), "locked lanes are left alone"),
             Err(error) => assert_eq!(error.kind(), ErrorKind::Unavailable, "{error:?}"),
         }
         conn.query_drop("ROLLBACK").await.unwrap();
-        let has_all = async || fixture.store.lease(&lease(relay)).await.is_ok_and(|it| it.lanes.len() == 64);
+        let has_all =
+            async || fixture.store.lease(&lease_request(relay)).await.is_ok_and(|it| it.lanes.len() == 64);
         until("the relay holds all lanes", has_all).await;
     }
 }
@@ -202,18 +196,18 @@ async fn table_names_can_be_reserved_unusual_or_long() {
             store.migrate().await.unwrap_or_else(|error| panic!("{name}: {error:?}"));
             enqueue(&database, &store.outbox(), &[Message::new("e").payload("1").idempotency_key("k")]).await;
             let relay = RelayId::random();
-            assert_eq!(store.lease(&lease(relay)).await.unwrap().lanes.len(), 64, "{name}");
+            assert_eq!(store.lease(&lease_request(relay)).await.unwrap().lanes.len(), 64, "{name}");
             assert_eq!(store.read(&everything()).await.unwrap().records.len(), 1, "{name}");
             assert_eq!(store.stats(None).await.unwrap().ready.count, 1, "{name}");
             assert!(store.migrate().await.unwrap().is_empty(), "{name}");
             let plan = PartitionPlan::new(posthaste_mysql::Partition::Day);
-            refused(store.maintain_partitions(&plan).await, ErrorKind::InvalidInput, "not partitioned");
+            assert_error(store.maintain_partitions(&plan).await, ErrorKind::InvalidInput, "not partitioned");
             let mut conn = database.client().await;
             let mut tx = conn.start_transaction(TxOpts::default()).await.unwrap();
             assert!(store.inbox().first_time(&mut tx, "c", "m").await.unwrap());
             assert!(!store.inbox().first_time(&mut tx, "c", "m").await.unwrap());
             let long = "x".repeat(129);
-            refused(store.inbox().first_time(&mut tx, &long, "m").await, ErrorKind::InvalidInput, "128");
+            assert_error(store.inbox().first_time(&mut tx, &long, "m").await, ErrorKind::InvalidInput, "128");
             tx.commit().await.unwrap();
         }
     }
@@ -263,7 +257,7 @@ async fn tls_follows_ssl_mode() {
     assert_eq!(cipher("disabled").await, "");
     assert_ne!(cipher("required").await, "");
     for mode in ["verify_ca", "verify_identity"] {
-        refused(MySqlStore::connect(with(mode)).await, ErrorKind::Unavailable, "certificate");
+        assert_error(MySqlStore::connect(with(mode)).await, ErrorKind::Unavailable, "certificate");
     }
 }
 
@@ -282,11 +276,11 @@ async fn idle_connections_closed_by_the_server_are_replaced() {
         };
         let relay = RelayId::random();
         until("the store has a session", async || {
-            fixture.store.lease(&lease(relay)).await.is_ok() && sessions().await > 0
+            fixture.store.lease(&lease_request(relay)).await.is_ok() && sessions().await > 0
         })
         .await;
         until("the server has closed all sessions", async || sessions().await == 0).await;
-        fixture.store.lease(&lease(relay)).await.unwrap();
+        fixture.store.lease(&lease_request(relay)).await.unwrap();
         fixture.store.read(&everything()).await.unwrap();
     }
 }

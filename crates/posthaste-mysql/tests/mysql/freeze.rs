@@ -5,25 +5,14 @@ use std::time::Duration;
 
 use mysql_async::prelude::Queryable;
 use posthaste::{
-    Admin, BeginAttempt, DeadSelection, Error, ErrorKind, LeaseRequest, Message, Mode, Outcome, Record,
-    RecordRef, RelayId, SettleRequest, Settlement, Store,
+    Admin, BeginAttempt, DeadSelection, Error, ErrorKind, LeaseRequest, Message, Mode, Outcome, RecordRef,
+    RelayId, Store,
 };
 use posthaste_mysql::MySqlStore;
+use posthaste_testkit::helpers::{record_ref, settle_one};
 use posthaste_testkit::{Fault, FaultProxy};
 
 use crate::support::{self, Fixture, SERVERS, enqueue, everything};
-
-fn lease(relay: RelayId, duration: Duration) -> LeaseRequest {
-    LeaseRequest::new(relay, duration)
-}
-
-fn settle(relay: RelayId, record: RecordRef, outcome: Outcome) -> SettleRequest {
-    SettleRequest { relay, delete_processed: false, settlements: vec![Settlement { record, outcome }] }
-}
-
-fn of(record: &Record, token: i64) -> RecordRef {
-    RecordRef { id: record.id, position: record.position, lane: record.lane, token }
-}
 
 /// A relay that froze and what it had in hand.
 struct Frozen {
@@ -45,8 +34,8 @@ impl Operation {
     async fn run(self, frozen: &Frozen) -> Result<(), Error> {
         let Frozen { store, relay, record } = frozen;
         match self {
-            Self::Renewing => store.lease(&lease(*relay, Duration::from_secs(2))).await.map(drop),
-            Self::Settling => store.settle(&settle(*relay, *record, Outcome::Processed)).await.map(drop),
+            Self::Renewing => store.lease(&LeaseRequest::new(*relay, Duration::from_secs(2))).await.map(drop),
+            Self::Settling => store.settle(&settle_one(*relay, *record, Outcome::Processed)).await.map(drop),
             Self::BeginningAnAttempt => {
                 let attempt = BeginAttempt { relay: *relay, record: *record, attempts: 1 };
                 store.begin_attempt(&attempt).await.map(drop)
@@ -96,7 +85,7 @@ async fn check_takeover(server: support::Server, operation: Operation) {
     let mut tries = 0;
     let lanes = loop {
         tries += 1;
-        match store.lease(&lease(relay, Duration::from_secs(2))).await {
+        match store.lease(&LeaseRequest::new(relay, Duration::from_secs(2))).await {
             Ok(leases) => break leases.lanes,
             // A busy machine may need more than the second.
             Err(error) => assert!(tries < 20, "{error:?}"),
@@ -106,9 +95,9 @@ async fn check_takeover(server: support::Server, operation: Operation) {
     let records = fixture.store.read(&everything()).await.unwrap().records;
     let dead = Outcome::Dead { attempts: 1, error: "no".into(), park: false };
     let dead_record = records.iter().find(|it| it.event_type == "dead").unwrap();
-    while store.settle(&settle(relay, of(dead_record, 1), dead.clone())).await.is_err() {}
+    while store.settle(&settle_one(relay, record_ref(dead_record, 1), dead.clone())).await.is_err() {}
     while store.redrive(&DeadSelection::All, Mode::DryRun).await.is_err() {}
-    let record = of(records.iter().find(|it| it.event_type == "ready").unwrap(), 1);
+    let record = record_ref(records.iter().find(|it| it.event_type == "ready").unwrap(), 1);
     let frozen = Frozen { store, relay, record };
 
     let error = if matches!(operation, Operation::Redriving) {
@@ -123,7 +112,7 @@ async fn check_takeover(server: support::Server, operation: Operation) {
     let other = RelayId::random();
     let started = tokio::time::Instant::now();
     loop {
-        let leases = fixture.store.lease(&lease(other, Duration::from_mins(5))).await;
+        let leases = fixture.store.lease(&LeaseRequest::new(other, Duration::from_mins(5))).await;
         if leases.is_ok_and(|leases| leases.lanes.len() == 64) {
             break;
         }

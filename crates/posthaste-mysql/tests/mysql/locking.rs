@@ -7,13 +7,14 @@ use std::time::Duration;
 use mysql_async::TxOpts;
 use mysql_async::prelude::Queryable;
 use posthaste::{
-    Admin, BoxError, DeadSelection, DueRecords, Hold, Lane, LeaseRequest, Message, MessageId, Mode, Outbox,
-    Outcome, Purge, Purged, ReadRequest, Record, RecordRef, Relay, RelayId, Scan, SettleRequest, Settlement,
-    Store, UpkeepRequest, publish_fn,
+    Admin, BoxError, DeadSelection, DueRecords, Hold, LeaseRequest, Message, MessageId, Mode, Outbox,
+    Outcome, Purge, Purged, ReadRequest, Record, Relay, RelayId, Scan, SettleRequest, Settlement, Store,
+    UpkeepRequest, publish_fn,
 };
 use posthaste_mysql::MySqlStore;
+use posthaste_testkit::helpers::{lane_token, maintenance_request, record_ref, settle_request, until};
 
-use crate::support::{Database, SERVERS, Server, enqueue, everything, until};
+use crate::support::{Database, SERVERS, Server, enqueue, everything};
 
 const PRODUCERS: usize = 50;
 const RELAYS: usize = 10;
@@ -65,14 +66,8 @@ async fn relay(store: MySqlStore, done: Arc<AtomicBool>, settled: Arc<AtomicUsiz
         let scan = |lane| Scan { lane, after: None, until: None, due: DueRecords::All };
         let scans: Vec<_> = leases.lanes.iter().map(|lease| scan(lease.lane)).collect();
         let page = store.read(&ReadRequest { scans, max_rows: 50, ..everything() }).await.unwrap();
-        let token = |lane: Lane| leases.lanes.iter().find(|it| it.lane == lane).unwrap().token;
         let settle = |(n, record): (usize, &Record)| Settlement {
-            record: RecordRef {
-                id: record.id,
-                position: record.position,
-                lane: record.lane,
-                token: token(record.lane),
-            },
+            record: record_ref(record, lane_token(&leases.lanes, record)),
             outcome: match (n + round) % 11 {
                 0 => Outcome::Retry { after: Duration::ZERO, attempts: 1, error: "x".into() },
                 1 => Outcome::Dead { attempts: 1, error: "x".into(), park: n % 2 == 0 },
@@ -85,14 +80,9 @@ async fn relay(store: MySqlStore, done: Arc<AtomicBool>, settled: Arc<AtomicUsiz
         settled.fetch_add(store.settle(&request).await.unwrap().applied, Ordering::SeqCst);
         if round.is_multiple_of(5) {
             store.redrive(&DeadSelection::All, Mode::UpTo(100)).await.unwrap();
-            let keep = Some(Duration::ZERO);
             let maintenance = UpkeepRequest {
-                relay: relay_id,
-                lease: Duration::from_secs(20),
-                keep_processed: keep,
-                keep_keys: keep,
                 keep_inbox: None,
-                limit: 50,
+                ..maintenance_request(relay_id, Duration::from_secs(20), Some(Duration::ZERO), 50)
             };
             store.upkeep(&maintenance).await.unwrap();
         }
@@ -172,21 +162,15 @@ async fn open_transaction_on_adjacent_rows_does_not_block_a_settle() {
                 let leases = store.lease(&request).await.unwrap();
                 let records = store.read(&everything()).await.unwrap().records;
                 assert_eq!(records.len(), 2, "{server:?} {n}");
-                let settle = |record: &Record| Settlement {
-                    record: RecordRef {
-                        id: record.id,
-                        position: record.position,
-                        lane: record.lane,
-                        token: leases.lanes.iter().find(|it| it.lane == record.lane).unwrap().token,
-                    },
-                    outcome: if is_processed {
-                        Outcome::Processed
-                    } else {
-                        Outcome::Dead { attempts: 1, error: String::new(), park: false }
-                    },
+                let outcome = if is_processed {
+                    Outcome::Processed
+                } else {
+                    Outcome::Dead { attempts: 1, error: String::new(), park: false }
                 };
-                let settlements = records.iter().map(settle).collect();
-                let request = SettleRequest { relay: relay_id, delete_processed, settlements };
+                let request = SettleRequest {
+                    delete_processed,
+                    ..settle_request(relay_id, &leases.lanes, &records, &outcome)
+                };
                 assert_eq!(store.settle(&request).await.unwrap().applied, 2);
                 store.leave(relay_id).await.unwrap();
                 tx.rollback().await.unwrap();
@@ -233,12 +217,8 @@ async fn every_purge_skips_locked_rows() {
         let day = Duration::from_hours(24);
         let purge = Purge { older_than: day, include_dead: true, limit: 10 };
         let maintenance = UpkeepRequest {
-            relay: RelayId::random(),
-            lease: Duration::from_secs(20),
             keep_processed: None,
-            keep_keys: Some(day),
-            keep_inbox: Some(day),
-            limit: 10,
+            ..maintenance_request(RelayId::random(), Duration::from_secs(20), Some(day), 10)
         };
         for is_locked in [true, false] {
             assert_eq!(store.purge(&purge).await.unwrap(), Purged { processed: 1, dead: 1 }, "{server:?}");
@@ -313,20 +293,7 @@ async fn a_settle_locks_no_gap() {
         let relay_id = RelayId::random();
         let leases = store.lease(&LeaseRequest::new(relay_id, Duration::from_secs(20))).await.unwrap();
         let records = store.read(&everything()).await.unwrap().records;
-        let settle = |record: &Record| Settlement {
-            record: RecordRef {
-                id: record.id,
-                position: record.position,
-                lane: record.lane,
-                token: leases.lanes.iter().find(|it| it.lane == record.lane).unwrap().token,
-            },
-            outcome: Outcome::Processed,
-        };
-        let request = SettleRequest {
-            relay: relay_id,
-            delete_processed: false,
-            settlements: records.iter().map(settle).collect(),
-        };
+        let request = settle_request(relay_id, &leases.lanes, &records, &Outcome::Processed);
         let condition = |n: u128| format!("id = 0x{:032X}", first + n);
         database.execute(&format!("DELETE FROM outbox WHERE {}", condition(10))).await;
         // Which locks the row alone.

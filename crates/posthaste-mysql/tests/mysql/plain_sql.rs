@@ -6,10 +6,11 @@ use std::time::Duration;
 
 use mysql_async::prelude::Queryable;
 use posthaste::{
-    Admin, BoxError, DeadSelection, LeaseRequest, ListFilter, MessageId, Mode, Outcome, Purge, Record,
-    RecordRef, Relay, RelayId, SettleRequest, Settlement, State, Store, publish_fn,
+    Admin, BoxError, DeadSelection, LeaseRequest, ListFilter, MessageId, Mode, Outcome, Purge, Record, Relay,
+    RelayId, State, Store, publish_fn,
 };
 use posthaste_mysql::MySqlOptions;
+use posthaste_testkit::helpers::settle_request;
 use tokio::task::JoinHandle;
 
 use crate::support::{Database, Fixture, SERVERS, Server, everything};
@@ -23,17 +24,7 @@ async fn read(fixture: &Fixture) -> BTreeMap<String, Record> {
 async fn settle(fixture: &Fixture, records: impl Iterator<Item = &Record>, outcome: Outcome) -> usize {
     let relay = RelayId::random();
     let leases = fixture.store.lease(&LeaseRequest::new(relay, Duration::from_mins(1))).await.unwrap();
-    let settlement = |record: &Record| Settlement {
-        record: RecordRef {
-            id: record.id,
-            position: record.position,
-            lane: record.lane,
-            token: leases.lanes.iter().find(|lease| lease.lane == record.lane).unwrap().token,
-        },
-        outcome: outcome.clone(),
-    };
-    let settlements = records.map(settlement).collect();
-    let request = SettleRequest { relay, delete_processed: false, settlements };
+    let request = settle_request(relay, &leases.lanes, records, &outcome);
     let report = fixture.store.settle(&request).await.unwrap();
     fixture.store.leave(relay).await.unwrap();
     report.applied

@@ -3,11 +3,9 @@
 use std::time::Duration;
 
 use mysql_async::{Conn, Opts, OptsBuilder, TxOpts};
-use posthaste::{
-    Addition, Admin, ErrorKind, LeaseRequest, Message, Outcome, RecordRef, RelayId, SettleRequest,
-    Settlement, Store, UpkeepRequest,
-};
+use posthaste::{Addition, Admin, ErrorKind, LeaseRequest, Message, Outcome, RelayId, Store};
 use posthaste_mysql::{Cleanup, MySqlStore, Partition, PartitionPlan};
+use posthaste_testkit::helpers::{lease_request, maintenance_request, settle_request};
 
 use crate::support::{self, Database, Fixture, SERVERS, connect, enqueue, everything};
 
@@ -57,10 +55,6 @@ impl Role {
     async fn drop(self, database: &Database) {
         database.execute(&format!("DROP USER '{}'@'%'", self.user)).await;
     }
-}
-
-fn lease(relay: RelayId) -> LeaseRequest {
-    LeaseRequest::new(relay, Duration::from_mins(5))
 }
 
 #[tokio::test]
@@ -180,7 +174,8 @@ async fn relay_needs_privileges_only_on_the_outbox_and_its_side_tables() {
         let messages = [Message::new("a").payload("1"), Message::new("b").payload("1")];
         enqueue(&fixture.database, &fixture.store.outbox(), &messages).await;
         let routed = RelayId::random();
-        let request = LeaseRequest { destinations: vec!["audit".into(), "rabbit".into()], ..lease(routed) };
+        let request =
+            LeaseRequest { destinations: vec!["audit".into(), "rabbit".into()], ..lease_request(routed) };
         assert_eq!(
             store.lease(&request).await.unwrap().lanes.len(),
             2 * 64,
@@ -190,30 +185,13 @@ async fn relay_needs_privileges_only_on_the_outbox_and_its_side_tables() {
         assert!(store.set_paused("audit", true).await.unwrap());
         assert_eq!(store.paused().await.unwrap(), ["audit"]);
         let relay = RelayId::random();
-        let leases = store.lease(&lease(relay)).await.unwrap();
+        let leases = store.lease(&lease_request(relay)).await.unwrap();
         let records = store.read(&everything()).await.unwrap().records;
-        let settlements = records.iter().map(|record| Settlement {
-            record: RecordRef {
-                id: record.id,
-                position: record.position,
-                lane: record.lane,
-                token: leases.lanes.iter().find(|it| it.lane == record.lane).unwrap().token,
-            },
-            outcome: Outcome::Processed,
-        });
-        let request =
-            SettleRequest { relay: relay, delete_processed: false, settlements: settlements.collect() };
+        let request = settle_request(relay, &leases.lanes, &records, &Outcome::Processed);
         assert_eq!(store.settle(&request).await.unwrap().applied, 2);
         fixture.advance(Duration::from_secs(5)).await;
-        let keep = Some(Duration::from_secs(1));
-        let maintenance = UpkeepRequest {
-            relay: relay,
-            lease: Duration::from_secs(5),
-            keep_processed: keep,
-            keep_keys: keep,
-            keep_inbox: keep,
-            limit: 10,
-        };
+        let maintenance =
+            maintenance_request(relay, Duration::from_secs(5), Some(Duration::from_secs(1)), 10);
         assert_eq!(store.upkeep(&maintenance).await.unwrap().purged, 2);
         store.stats(None).await.unwrap();
         store.leave(relay).await.unwrap();

@@ -1,15 +1,11 @@
 //! Tables that the version before made are taken over while its relays still run.
 
-use std::time::Duration;
-
-use posthaste::{
-    Admin, ErrorKind, LeaseRequest, Message, Outcome, Record, RecordRef, RelayId, SettleRequest, Settlement,
-    Store,
+use posthaste::{Admin, Message, RelayId, Store};
+use posthaste_testkit::helpers::upgrade::{
+    check_migration_is_required, check_old_relay_keeps_its_lanes, serving,
 };
 
-use crate::support::{Fixture, SERVERS, Server, enqueue, everything};
-
-const LEASE: Duration = Duration::from_mins(10);
+use crate::support::{Fixture, SERVERS, Server, Variant, enqueue};
 
 /// The tables as they were, with a relay that holds all lanes, in the words of its version.
 async fn with_previous_version(server: Server) -> (Fixture, RelayId) {
@@ -33,19 +29,11 @@ async fn with_previous_version(server: Server) -> (Fixture, RelayId) {
     (fixture, old)
 }
 
-fn serving(destination: &str) -> LeaseRequest {
-    LeaseRequest { destinations: vec![destination.to_owned()], ..LeaseRequest::new(RelayId::random(), LEASE) }
-}
-
 #[tokio::test]
 async fn new_relay_requires_the_migration() {
     for server in SERVERS {
         let (fixture, _) = with_previous_version(server).await;
-        let error = fixture.store.lease(&serving("default")).await.unwrap_err();
-        assert_eq!(error.kind(), ErrorKind::NotMigrated, "{error}");
-        assert_eq!(fixture.store.paused().await.unwrap_err().kind(), ErrorKind::NotMigrated);
-        let pending = fixture.store.pending_migrations().await.unwrap();
-        assert_eq!(pending.iter().map(|migration| migration.version).collect::<Vec<_>>(), [3]);
+        check_migration_is_required(&Variant::<false, true>(fixture)).await;
     }
 }
 
@@ -58,35 +46,7 @@ async fn old_relay_keeps_its_lanes_until_its_lease_expires() {
             fixture.database.execute("DELETE FROM outbox_migrations WHERE version = 3").await;
             assert_eq!(fixture.store.migrate().await.unwrap().len(), 1);
         }
-        let (new, audit) = (serving("default"), serving("audit"));
-        for request in [&new, &audit] {
-            let leases = fixture.store.lease(request).await.unwrap();
-            assert!(leases.lanes.is_empty() && leases.total == 64, "they are held: {leases:?}");
-        }
-        fixture.store.leave(audit.relay).await.unwrap();
-        // What it had in flight is settled under the token that it knows, and so is not published again.
-        let page = fixture.store.read(&everything()).await.unwrap();
-        assert!(page.reached.iter().all(|reached| reached.revision == 7));
-        let settle = |record: &Record| Settlement {
-            record: RecordRef { id: record.id, position: record.position, lane: record.lane, token: 1 },
-            outcome: Outcome::Processed,
-        };
-        let settlements = |records: &[Record]| SettleRequest {
-            relay: old,
-            delete_processed: false,
-            settlements: records.iter().map(settle).collect(),
-        };
-        let report = fixture.store.settle(&settlements(&page.records[..1])).await.unwrap();
-        assert_eq!((report.applied, report.stale), (1, 0));
-        let stats = fixture.store.stats(Some(0)).await.unwrap();
-        let held = stats.destinations.iter().map(|it| (it.name.as_str(), it.lanes)).collect::<Vec<_>>();
-        assert_eq!((stats.lanes_leased, held), (64, vec![("audit", 0), ("default", 64)]));
-
-        fixture.advance(LEASE).await;
-        let leases = fixture.store.lease(&new).await.unwrap();
-        assert!(leases.lanes.len() == 64 && leases.lanes.iter().all(|it| it.from_expired && it.token == 2));
-        let report = fixture.store.settle(&settlements(&page.records[1..])).await.unwrap();
-        assert_eq!((report.applied, report.stale), (0, 1), "it is too late");
+        check_old_relay_keeps_its_lanes(&Variant::<false, true>(fixture), old).await;
     }
 }
 

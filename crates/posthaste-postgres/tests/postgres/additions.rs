@@ -2,8 +2,9 @@
 
 use posthaste::{Addition, Admin, ErrorKind};
 use posthaste_postgres::{Partition, PostgresOptions};
+use posthaste_testkit::helpers::until;
 
-use crate::support::{self, PostgresFixture, until};
+use crate::support::{self, PostgresFixture};
 
 const INDEX: &str = Addition::IDEMPOTENCY_KEY_INDEX;
 const INSERT: &str = "INSERT INTO {}outbox (event_type, idempotency_key) VALUES ('e', 'k')";

@@ -3,8 +3,9 @@
 use std::time::Duration;
 
 use posthaste::{Admin, ListFilter, State};
+use posthaste_testkit::helpers::until;
 
-use crate::support::{self, PostgresFixture, until};
+use crate::support::{self, PostgresFixture};
 
 /// Keeps the table locked until the query has moved on to its fallback.
 async fn by_fallback<T>(fixture: &PostgresFixture, query: impl AsyncFn() -> T) -> T {

@@ -3,11 +3,12 @@
 use std::time::Duration;
 
 use posthaste::{
-    Lane, LeaseRequest, Outcome, Record, RecordRef, RelayId, SettleReport, SettleRequest, Settlement, Store,
+    Lane, LeaseRequest, Outcome, Record, RelayId, SettleReport, SettleRequest, Settlement, Store,
 };
 use posthaste_postgres::PostgresStore;
+use posthaste_testkit::helpers::{record_ref, until};
 
-use crate::support::{self, PostgresFixture, all_lanes, until};
+use crate::support::{self, PostgresFixture, all_lanes};
 
 struct Owner {
     fixture: PostgresFixture,
@@ -18,7 +19,7 @@ struct Owner {
 impl Owner {
     /// All lanes, of an outbox with so many messages.
     async fn with_messages(messages: u32) -> Option<Self> {
-        let fixture = PostgresFixture::direct(|options| options).await?;
+        let fixture = PostgresFixture::migrated(|options| options).await?;
         let relay = RelayId::random();
         let duration = Duration::from_secs(600);
         let request = LeaseRequest::new(relay, duration);
@@ -35,15 +36,9 @@ impl Owner {
     }
 
     async fn settle(&self, records: &[Record], delete_processed: bool) -> SettleReport {
-        let settlements = records.iter().map(|record| Settlement {
-            record: RecordRef {
-                id: record.id,
-                position: record.position,
-                lane: record.lane,
-                token: self.token,
-            },
-            outcome: Outcome::Processed,
-        });
+        let settlements = records
+            .iter()
+            .map(|record| Settlement { record: record_ref(record, self.token), outcome: Outcome::Processed });
         let settlements = settlements.collect();
         let request = SettleRequest { relay: self.relay, delete_processed, settlements };
         self.fixture.store.settle(&request).await.unwrap()
@@ -176,10 +171,9 @@ async fn lanes_are_not_taken_over_while_their_outcomes_are_written() {
     ] {
         let Some(owner) = Owner::with_messages(2).await else { return };
         let (records, schema) = (owner.read().await, &owner.fixture.schema);
-        let record =
-            |it: &Record| RecordRef { id: it.id, position: it.position, lane: it.lane, token: owner.token };
-        let settlements =
-            records.iter().map(|it| Settlement { record: record(it), outcome: outcome.clone() });
+        let settlements = records
+            .iter()
+            .map(|it| Settlement { record: record_ref(it, owner.token), outcome: outcome.clone() });
         let request =
             SettleRequest { relay: owner.relay, delete_processed, settlements: settlements.collect() };
         let other = || PostgresStore::new(schema.options()).unwrap();

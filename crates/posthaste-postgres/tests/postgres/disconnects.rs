@@ -5,15 +5,17 @@ use std::time::Duration;
 
 use posthaste::{
     Admin, BeginAttempt, DeadSelection, Error, ErrorKind, LaneLease, LeaseRequest, ListFilter, Message, Mode,
-    Outcome, Purge, Record, RecordRef, RelayId, SettleRequest, Settlement, Store, UpkeepRequest,
+    Outcome, Purge, RecordRef, RelayId, SettleRequest, Settlement, Store,
 };
 use posthaste_postgres::{Partition, PartitionPlan, PostgresOptions, PostgresStore};
+use posthaste_testkit::helpers::{lane_token, maintenance_request, record_ref, retry_on, until};
 
 use crate::support::cutting_proxy::CuttingProxy;
 use crate::support::producers::connect;
-use crate::support::{self, Schema, all_lanes, until};
+use crate::support::{self, Schema, all_lanes, enqueue};
 
 const DAY: Duration = Duration::from_hours(24);
+const TRANSIENT: &[ErrorKind] = &[ErrorKind::Unavailable];
 
 /// An outbox behind a cutter. One connection does everything, so that no other one is cut.
 struct Fixture {
@@ -44,7 +46,7 @@ impl Fixture {
         for messages in 0..1_000 {
             let prepared = prepare().await;
             // So that there is a connection, which is not what is tested here.
-            eventually(async || self.store.stats(Some(1)).await).await;
+            retry_on(TRANSIENT, async || self.store.stats(Some(1)).await).await;
             self.proxy.cut_after(messages);
             let result = step(&prepared).await.map(|_| ());
             let has_cut = self.proxy.has_cut();
@@ -60,48 +62,25 @@ impl Fixture {
         panic!("it never got through");
     }
 
-    async fn enqueue(&self, messages: &[Message]) {
-        let mut client = support::client().await.unwrap();
-        let tx = client.transaction().await.unwrap();
-        self.store.outbox().enqueue_all(&tx, messages).await.unwrap();
-        tx.commit().await.unwrap();
-    }
-
     async fn count(&self, what: &str) -> i64 {
         self.schema.value(&format!("SELECT count(*) FROM {what}")).await
     }
 
     async fn lanes(&self, relay: RelayId) -> Vec<LaneLease> {
-        eventually(async || self.store.lease(&lease(relay)).await).await.lanes
+        retry_on(TRANSIENT, async || self.store.lease(&lease(relay)).await).await.lanes
     }
 
     /// What is ready, with the tokens under which a relay that holds every lane settles it.
-    async fn read_leased(&self, relay: RelayId) -> Vec<(Record, RecordRef)> {
+    async fn read_leased(&self, relay: RelayId) -> Vec<RecordRef> {
         let lanes = self.lanes(relay).await;
         assert_eq!(lanes.len(), 64);
-        let page = eventually(async || self.store.read(&all_lanes()).await).await;
-        let reference = |record: Record| {
-            let token = lanes.iter().find(|lease| lease.lane == record.lane).unwrap().token;
-            let reference = RecordRef { id: record.id, position: record.position, lane: record.lane, token };
-            (record, reference)
-        };
-        page.records.into_iter().map(reference).collect()
+        let page = retry_on(TRANSIENT, async || self.store.read(&all_lanes()).await).await;
+        page.records.iter().map(|record| record_ref(record, lane_token(&lanes, record))).collect()
     }
 }
 
 fn lease(relay: RelayId) -> LeaseRequest {
     LeaseRequest::new(relay, Duration::from_mins(10))
-}
-
-/// Asks until it works.
-async fn eventually<T>(ask: impl AsyncFn() -> Result<T, Error>) -> T {
-    for _ in 0..200 {
-        match ask().await {
-            Ok(value) => return value,
-            Err(error) => assert_eq!(error.kind(), ErrorKind::Unavailable, "{error:?}"),
-        }
-    }
-    panic!("it did not come back");
 }
 
 #[tokio::test]
@@ -115,7 +94,7 @@ async fn interrupted_lease_is_completed_by_the_next_call() {
                 let lanes = fixture.lanes(relay).await;
                 assert_eq!(lanes.len(), 64);
                 assert!(lanes.iter().all(|lease| !lease.from_expired), "nobody's lease ran out");
-                eventually(async || fixture.store.leave(relay).await).await;
+                retry_on(TRANSIENT, async || fixture.store.leave(relay).await).await;
             },
         )
         .await;
@@ -133,7 +112,7 @@ async fn interrupted_leave_can_be_retried() {
             },
             async |relay| fixture.store.leave(*relay).await,
             async |relay| {
-                eventually(async || fixture.store.leave(relay).await).await;
+                retry_on(TRANSIENT, async || fixture.store.leave(relay).await).await;
                 assert_eq!(fixture.count("{}outbox_relay").await, 0);
                 assert_eq!(fixture.count("{}outbox_lane WHERE owner IS NOT NULL").await, 0);
             },
@@ -144,11 +123,11 @@ async fn interrupted_leave_can_be_retried() {
 #[tokio::test]
 async fn interrupted_reads_change_nothing() {
     let Some(fixture) = Fixture::new(|options| options).await else { return };
-    fixture.enqueue(&[Message::new("e").aggregate("a", 1), Message::new("e")]).await;
+    enqueue(&fixture.store, &[Message::new("e").aggregate("a", 1), Message::new("e")]).await;
     let everything = ListFilter { state: None, event_type: None, limit: 9 };
     let id = fixture.store.list(&everything).await.unwrap()[0].id;
     let check = async |()| {
-        let page = eventually(async || fixture.store.read(&all_lanes()).await).await;
+        let page = retry_on(TRANSIENT, async || fixture.store.read(&all_lanes()).await).await;
         assert_eq!(page.records.len(), 2);
     };
     let no_setup = async || ();
@@ -169,18 +148,18 @@ async fn check_settle(delete_processed: bool, outcome: impl Fn(usize) -> Outcome
         .cut_after_each_message(
             async || {
                 fixture.schema.execute("DELETE FROM {}outbox").await;
-                fixture.enqueue(&[1, 2, 3].map(|key| Message::new("e").aggregate("a", key))).await;
+                enqueue(&fixture.store, &[1, 2, 3].map(|key| Message::new("e").aggregate("a", key))).await;
                 let read_leased = fixture.read_leased(relay).await;
                 assert_eq!(read_leased.len(), 3);
                 let settlements = read_leased
                     .iter()
                     .enumerate()
-                    .map(|(n, (_, record))| Settlement { record: *record, outcome: outcome(n) });
+                    .map(|(n, record)| Settlement { record: *record, outcome: outcome(n) });
                 SettleRequest { relay, delete_processed, settlements: settlements.collect() }
             },
             async |request| fixture.store.settle(request).await,
             async |request| {
-                let report = eventually(async || fixture.store.settle(&request).await).await;
+                let report = retry_on(TRANSIENT, async || fixture.store.settle(&request).await).await;
                 // A retry that was written may be written again: it is still pending.
                 assert_eq!((report.applied + report.gone, report.stale), (3, 0), "{report:?}");
                 let expected = |wanted: fn(&Outcome) -> bool| {
@@ -228,17 +207,17 @@ async fn interrupted_deleting_settle_is_atomic() {
 #[tokio::test]
 async fn interrupted_begin_attempt_counts_once() {
     let Some(fixture) = Fixture::new(|options| options).await else { return };
-    fixture.enqueue(&[Message::new("e").aggregate("a", 1)]).await;
+    enqueue(&fixture.store, &[Message::new("e").aggregate("a", 1)]).await;
     let relay = RelayId::random();
     fixture
         .cut_after_each_message(
             async || {
-                let (_, record) = fixture.read_leased(relay).await.remove(0);
+                let record = fixture.read_leased(relay).await.remove(0);
                 BeginAttempt { relay, record, attempts: 3 }
             },
             async |attempt| fixture.store.begin_attempt(attempt).await,
             async |attempt| {
-                assert!(eventually(async || fixture.store.begin_attempt(&attempt).await).await);
+                assert!(retry_on(TRANSIENT, async || fixture.store.begin_attempt(&attempt).await).await);
                 assert_eq!(fixture.count("{}outbox WHERE status = 0 AND attempts = 3").await, 1);
             },
         )
@@ -249,15 +228,7 @@ async fn interrupted_begin_attempt_counts_once() {
 async fn interrupted_cleanup_purges_only_expired_rows() {
     let Some(fixture) = Fixture::new(|options| options).await else { return };
     let relay = RelayId::random();
-    let keep = Some(DAY);
-    let request = UpkeepRequest {
-        relay,
-        lease: Duration::from_mins(10),
-        keep_processed: keep,
-        keep_keys: keep,
-        keep_inbox: keep,
-        limit: 10,
-    };
+    let request = maintenance_request(relay, Duration::from_mins(10), Some(DAY), 10);
     let old = "now() - interval '2 days'";
     fixture.cut_after_each_message(
         async || {
@@ -273,7 +244,7 @@ async fn interrupted_cleanup_purges_only_expired_rows() {
         },
         async |()| fixture.store.upkeep(&request).await,
         async |()| {
-            assert!(eventually(async || fixture.store.upkeep(&request).await).await.ours);
+            assert!(retry_on(TRANSIENT, async || fixture.store.upkeep(&request).await).await.ours);
             assert_eq!(fixture.count("{}outbox WHERE event_type <> 'old'").await, 3);
             for table in ["outbox", "outbox_key", "outbox_inbox"] {
                 let remaining = if table == "outbox" { 3 } else { 1 };
@@ -302,7 +273,7 @@ async fn interrupted_redrive_discard_and_purge_can_be_retried() {
             dead,
             async |()| fixture.store.redrive(&all, limit).await,
             async |()| {
-                eventually(async || fixture.store.redrive(&all, limit).await).await;
+                retry_on(TRANSIENT, async || fixture.store.redrive(&all, limit).await).await;
                 assert_eq!(fixture.count("{}outbox WHERE status = 0 AND attempts = 0").await, 3);
             },
         )
@@ -312,7 +283,7 @@ async fn interrupted_redrive_discard_and_purge_can_be_retried() {
             dead,
             async |()| fixture.store.discard(&all, limit).await,
             async |()| {
-                eventually(async || fixture.store.discard(&all, limit).await).await;
+                retry_on(TRANSIENT, async || fixture.store.discard(&all, limit).await).await;
                 assert_eq!(fixture.count("{}outbox").await, 0);
             },
         )
@@ -323,7 +294,7 @@ async fn interrupted_redrive_discard_and_purge_can_be_retried() {
             dead,
             async |()| fixture.store.purge(&purge).await,
             async |()| {
-                eventually(async || fixture.store.purge(&purge).await).await;
+                retry_on(TRANSIENT, async || fixture.store.purge(&purge).await).await;
                 assert_eq!(fixture.count("{}outbox").await, 0);
             },
         )
@@ -378,16 +349,16 @@ async fn interrupted_migration_is_atomic() {
                 let table = format!("{}.t{}", fixture.schema.name, number.get());
                 let options = PostgresOptions::new(&url).table(table).connections(1).wake_trigger(true);
                 let store = PostgresStore::new(options).unwrap();
-                eventually(async || store.pending_migrations().await).await;
+                retry_on(TRANSIENT, async || store.pending_migrations().await).await;
                 store
             },
             async |store| store.migrate().await,
             async |store| {
-                let pending = eventually(async || store.pending_migrations().await).await;
-                let applied = eventually(async || store.migrate().await).await;
+                let pending = retry_on(TRANSIENT, async || store.pending_migrations().await).await;
+                let applied = retry_on(TRANSIENT, async || store.migrate().await).await;
                 assert_eq!(applied, pending, "either all or none was applied");
                 assert!([0, 3].contains(&applied.len()), "{applied:?}");
-                assert_eq!(eventually(async || store.pending_migrations().await).await, []);
+                assert_eq!(retry_on(TRANSIENT, async || store.pending_migrations().await).await, []);
                 fixture
                     .schema
                     .execute(&format!("INSERT INTO {{}}t{} (event_type) VALUES ('e')", number.get()))
@@ -505,8 +476,7 @@ async fn enqueueing_reading_and_settling_take_one_round_trip_each() {
         let read = since(before);
         assert_eq!(records.len(), 5);
         let settlements = records.iter().enumerate().map(|(n, record)| {
-            let token = lanes.iter().find(|lease| lease.lane == record.lane).unwrap().token;
-            let record = RecordRef { id: record.id, position: record.position, lane: record.lane, token };
+            let record = record_ref(record, lane_token(&lanes, record));
             // Which takes another statement.
             let outcome = if round % 2 == 0 && n == 0 {
                 Outcome::Dead { attempts: 1, error: "no".into(), park: false }

@@ -3,23 +3,14 @@
 use std::time::Duration;
 
 use posthaste::tokio_postgres_0_7::Prepared;
-use posthaste::{Admin, Error, ErrorKind, LeaseRequest, Message, RelayId, Store};
+use posthaste::{Admin, Error, ErrorKind, Message, RelayId, Store};
 use posthaste_postgres::{PostgresOptions, PostgresStore};
+use posthaste_testkit::helpers::{assert_error, lease_request, retry_on};
 use posthaste_testkit::{Fault, FaultProxy};
 
 use crate::support::{self, PostgresFixture, Schema, all_lanes, server_url};
 
-fn lease(relay: RelayId) -> LeaseRequest {
-    LeaseRequest::new(relay, Duration::from_mins(5))
-}
-
-#[track_caller]
-fn refused<T: std::fmt::Debug>(result: Result<T, Error>, kind: ErrorKind, says: &str) {
-    let error = result.unwrap_err();
-    assert_eq!(error.kind(), kind, "{error:?}");
-    assert!(error.to_string().contains(says), "{error} does not say {says:?}");
-    assert!(!format!("{error:?}").contains("sesame"), "the password must not be told: {error:?}");
-}
+const TRANSIENT: &[ErrorKind] = &[ErrorKind::Unavailable, ErrorKind::Database];
 
 /// Enqueues one message with a connection of the test's own.
 async fn enqueue(fixture: &PostgresFixture, message: &Message) -> Result<(), Error> {
@@ -38,25 +29,25 @@ async fn invalid_url_gives_a_specific_error() {
     let role = schema.name.replace("posthaste_test", "role");
     schema.execute(&format!("CREATE ROLE {role} LOGIN PASSWORD 'open'")).await;
     let no_database = &format!("postgres://postgres@{}/no_such_database", support::address());
-    refused(connect(no_database).await, ErrorKind::InvalidInput, "no_such_database");
-    refused(connect(&support::url_as("nobody")).await, ErrorKind::PermissionDenied, "refused the user");
-    refused(
+    assert_error(connect(no_database).await, ErrorKind::InvalidInput, "no_such_database");
+    assert_error(connect(&support::url_as("nobody")).await, ErrorKind::PermissionDenied, "refused the user");
+    assert_error(
         connect("postgres://postgres@empty-label..invalid/test").await,
         ErrorKind::Unavailable,
         "cannot be reached",
     );
-    refused(
+    assert_error(
         connect("postgres://postgres@127.0.0.1:1/test").await,
         ErrorKind::Unavailable,
         "cannot be reached",
     );
-    refused(
+    assert_error(
         connect("postgres://u:sesame@127.0.0.1:5432/test?sslmode=certainly").await,
         ErrorKind::InvalidInput,
         "sslmode",
     );
-    refused(connect("postgres:///test").await, ErrorKind::InvalidInput, "no host");
-    refused(connect("mysql://127.0.0.1/test").await, ErrorKind::InvalidInput, "URL");
+    assert_error(connect("postgres:///test").await, ErrorKind::InvalidInput, "no host");
+    assert_error(connect("mysql://127.0.0.1/test").await, ErrorKind::InvalidInput, "URL");
     schema.execute(&format!("DROP ROLE {role}")).await;
 }
 
@@ -64,21 +55,21 @@ async fn invalid_url_gives_a_specific_error() {
 async fn invalid_options_are_refused() {
     let new = |options: PostgresOptions| PostgresStore::new(options);
     let options = || PostgresOptions::new("postgres://h/d");
-    refused(new(options().table("")), ErrorKind::InvalidInput, "empty");
-    refused(new(options().table("x".repeat(64))), ErrorKind::InvalidInput, "63 bytes");
-    refused(new(options().lanes(0)), ErrorKind::InvalidInput, "lanes");
-    refused(new(options().connections(0)), ErrorKind::InvalidInput, "connections");
-    refused(new(options().statement_timeout(Duration::ZERO)), ErrorKind::InvalidInput, "timeout");
+    assert_error(new(options().table("")), ErrorKind::InvalidInput, "empty");
+    assert_error(new(options().table("x".repeat(64))), ErrorKind::InvalidInput, "63 bytes");
+    assert_error(new(options().lanes(0)), ErrorKind::InvalidInput, "lanes");
+    assert_error(new(options().connections(0)), ErrorKind::InvalidInput, "connections");
+    assert_error(new(options().statement_timeout(Duration::ZERO)), ErrorKind::InvalidInput, "timeout");
 }
 
 #[tokio::test]
 async fn foreign_table_is_not_modified() {
     let Some(fixture) = PostgresFixture::with(|options| options).await else { return };
     fixture.schema.execute("CREATE TABLE {}outbox (id int)").await;
-    refused(fixture.store.migrate().await, ErrorKind::ForeignTable, "another name");
-    refused(fixture.store.pending_migrations().await, ErrorKind::ForeignTable, "another name");
+    assert_error(fixture.store.migrate().await, ErrorKind::ForeignTable, "another name");
+    assert_error(fixture.store.pending_migrations().await, ErrorKind::ForeignTable, "another name");
     fixture.schema.execute("CREATE TABLE {}outbox_migrations (id int)").await;
-    refused(fixture.store.migrate().await, ErrorKind::ForeignTable, "another name");
+    assert_error(fixture.store.migrate().await, ErrorKind::ForeignTable, "another name");
     let count: i64 = fixture
         .schema
         .value("SELECT count(*) FROM information_schema.columns WHERE table_schema = 'x'")
@@ -90,12 +81,12 @@ async fn foreign_table_is_not_modified() {
 async fn foreign_side_table_stops_the_migration_without_changes() {
     let Some(fixture) = PostgresFixture::with(|options| options).await else { return };
     fixture.schema.execute("CREATE TABLE {}outbox_lane (id int)").await;
-    refused(fixture.store.migrate().await, ErrorKind::ForeignTable, "another name");
+    assert_error(fixture.store.migrate().await, ErrorKind::ForeignTable, "another name");
     let tables = format!("SELECT count(*) FROM pg_tables WHERE schemaname = '{}'", fixture.schema.name);
     assert_eq!(fixture.schema.value::<i64>(&tables).await, 1);
     // Tables, indexes and types share their names.
     fixture.schema.execute("DROP TABLE {}outbox_lane; CREATE TYPE {}outbox_lane AS ENUM ('x')").await;
-    refused(fixture.store.migrate().await, ErrorKind::ForeignTable, "another name");
+    assert_error(fixture.store.migrate().await, ErrorKind::ForeignTable, "another name");
 }
 
 #[tokio::test]
@@ -105,23 +96,23 @@ async fn a_newer_schema_is_refused() {
         .schema
         .execute("INSERT INTO {}outbox_migrations (version, name) VALUES (99, 'from the future')")
         .await;
-    refused(fixture.store.lease(&lease(RelayId::random())).await, ErrorKind::SchemaTooNew, "99");
-    refused(fixture.store.migrate().await, ErrorKind::SchemaTooNew, "99");
-    refused(fixture.store.pending_migrations().await, ErrorKind::SchemaTooNew, "99");
+    assert_error(fixture.store.lease(&lease_request(RelayId::random())).await, ErrorKind::SchemaTooNew, "99");
+    assert_error(fixture.store.migrate().await, ErrorKind::SchemaTooNew, "99");
+    assert_error(fixture.store.pending_migrations().await, ErrorKind::SchemaTooNew, "99");
 }
 
 #[tokio::test]
 async fn relay_without_tables_reports_not_migrated() {
     let Some(fixture) = PostgresFixture::with(|options| options).await else { return };
-    refused(
-        fixture.store.lease(&lease(RelayId::random())).await,
+    assert_error(
+        fixture.store.lease(&lease_request(RelayId::random())).await,
         ErrorKind::NotMigrated,
         "posthaste migrate",
     );
     let Some(missing) = PostgresFixture::with(|options| options.table("no_such_schema.outbox")).await else {
         return;
     };
-    refused(missing.store.read(&all_lanes()).await, ErrorKind::NotMigrated, "posthaste migrate");
+    assert_error(missing.store.read(&all_lanes()).await, ErrorKind::NotMigrated, "posthaste migrate");
 }
 
 #[tokio::test]
@@ -140,7 +131,7 @@ async fn unusual_table_names_are_migrated_and_used() {
         store.outbox().enqueue(&tx, &Message::new("e").idempotency_key("k")).await.unwrap();
         assert!(store.inbox().first_time(&tx, "c", "1").await.unwrap());
         tx.commit().await.unwrap();
-        store.lease(&lease(RelayId::random())).await.unwrap();
+        store.lease(&lease_request(RelayId::random())).await.unwrap();
         assert_eq!(store.read(&all_lanes()).await.unwrap().records.len(), 1, "{table}");
         let created: String = schema.value(&format!("SELECT string_agg(relname, ',') FROM pg_class WHERE relnamespace = '{}'::regnamespace AND relkind = 'r'", schema.name)).await;
         assert_eq!(created.split(',').count(), 8, "{created}");
@@ -222,32 +213,18 @@ async fn blackholed_connection_times_out_and_is_replaced() {
     let store = PostgresStore::new(options.connect_timeout(Duration::from_millis(500))).unwrap();
     store.migrate().await.unwrap();
     let relay = RelayId::random();
-    eventually(|| async { store.lease(&lease(relay)).await }).await;
+    retry_on(TRANSIENT, || async { store.lease(&lease_request(relay)).await }).await;
     store.read(&all_lanes()).await.unwrap();
     proxy.set(Fault::Blackhole);
     let started = tokio::time::Instant::now();
-    refused(store.read(&all_lanes()).await, ErrorKind::Unavailable, "in time");
-    refused(store.lease(&lease(relay)).await, ErrorKind::Unavailable, "in time");
-    refused(store.leave(relay).await, ErrorKind::Unavailable, "in time");
-    refused(store.stats(None).await, ErrorKind::Unavailable, "in time");
+    assert_error(store.read(&all_lanes()).await, ErrorKind::Unavailable, "in time");
+    assert_error(store.lease(&lease_request(relay)).await, ErrorKind::Unavailable, "in time");
+    assert_error(store.leave(relay).await, ErrorKind::Unavailable, "in time");
+    assert_error(store.stats(None).await, ErrorKind::Unavailable, "in time");
     assert!(started.elapsed() < Duration::from_secs(5), "{:?}", started.elapsed());
     proxy.heal();
-    eventually(|| async { store.read(&all_lanes()).await }).await;
-    eventually(|| async { store.lease(&lease(relay)).await }).await;
-}
-
-/// Asks until it works.
-async fn eventually<T, F: Future<Output = Result<T, Error>>>(ask: impl Fn() -> F) -> T {
-    for _ in 0..3_000 {
-        match ask().await {
-            Ok(value) => return value,
-            Err(error) => {
-                assert!(matches!(error.kind(), ErrorKind::Unavailable | ErrorKind::Database), "{error:?}");
-            }
-        }
-        tokio::time::sleep(Duration::from_millis(20)).await;
-    }
-    panic!("it did not come back");
+    retry_on(TRANSIENT, || async { store.read(&all_lanes()).await }).await;
+    retry_on(TRANSIENT, || async { store.lease(&lease_request(relay)).await }).await;
 }
 
 #[tokio::test]
@@ -259,11 +236,11 @@ async fn a_connection_that_breaks_is_replaced() {
     store.migrate().await.unwrap();
     let relay = RelayId::random();
     for _ in 0..3 {
-        store.lease(&lease(relay)).await.unwrap();
+        store.lease(&lease_request(relay)).await.unwrap();
         proxy.set(Fault::Reset);
-        assert!(store.lease(&lease(relay)).await.is_err());
+        assert!(store.lease(&lease_request(relay)).await.is_err());
         proxy.heal();
-        let leases = eventually(|| async { store.lease(&lease(relay)).await }).await;
+        let leases = retry_on(TRANSIENT, || async { store.lease(&lease_request(relay)).await }).await;
         assert_eq!(leases.lanes.len(), 64, "the lanes are still held");
         assert!(leases.lanes.iter().all(|lease| lease.token == 1 && !lease.from_expired));
     }
@@ -282,12 +259,15 @@ async fn sessions_that_are_killed_are_replaced() {
     );
     let relay = RelayId::random();
     for _ in 0..5 {
-        eventually(|| async { store.read(&all_lanes()).await }).await;
-        eventually(|| async { store.lease(&lease(relay)).await }).await;
+        retry_on(TRANSIENT, || async { store.read(&all_lanes()).await }).await;
+        retry_on(TRANSIENT, || async { store.lease(&lease_request(relay)).await }).await;
         let killed: i64 = schema.value(&kill).await;
         assert!(killed >= 2, "{killed}");
     }
-    assert_eq!(eventually(|| async { store.lease(&lease(relay)).await }).await.lanes.len(), 64);
+    assert_eq!(
+        retry_on(TRANSIENT, || async { store.lease(&lease_request(relay)).await }).await.lanes.len(),
+        64
+    );
 }
 
 #[tokio::test]
@@ -304,10 +284,10 @@ async fn read_only_server_is_reported_and_recovers() {
     let url = support::url_as(&role);
     let standby = PostgresStore::new(PostgresOptions::new(url).table(schema.table())).unwrap();
     let relay = RelayId::random();
-    refused(standby.lease(&lease(relay)).await, ErrorKind::ReadOnly, "standby");
+    assert_error(standby.lease(&lease_request(relay)).await, ErrorKind::ReadOnly, "standby");
     schema.execute(&format!("ALTER ROLE {role} SET default_transaction_read_only = off")).await;
     // The connection was discarded, so the next one is of the server that takes writes again.
-    standby.lease(&lease(relay)).await.unwrap();
+    standby.lease(&lease_request(relay)).await.unwrap();
     drop(standby);
     schema.execute(&format!("DROP OWNED BY {role}; DROP ROLE {role}")).await;
 }
@@ -318,12 +298,12 @@ async fn statement_times_out_waiting_for_a_lock() {
     let store = PostgresStore::new(schema.options().statement_timeout(Duration::from_millis(300))).unwrap();
     PostgresStore::new(schema.options()).unwrap().migrate().await.unwrap();
     let relay = RelayId::random();
-    eventually(|| async { store.lease(&lease(relay)).await }).await;
+    retry_on(TRANSIENT, || async { store.lease(&lease_request(relay)).await }).await;
     schema.execute("BEGIN; LOCK TABLE {}outbox_lane").await;
-    let error = store.lease(&lease(relay)).await.unwrap_err();
+    let error = store.lease(&lease_request(relay)).await.unwrap_err();
     assert_eq!(error.kind(), ErrorKind::Unavailable, "{error:?}");
     schema.execute("ROLLBACK").await;
-    eventually(|| async { store.lease(&lease(relay)).await }).await;
+    retry_on(TRANSIENT, || async { store.lease(&lease_request(relay)).await }).await;
 }
 
 #[tokio::test]
@@ -340,7 +320,7 @@ async fn store_overrides_the_default_isolation_level() {
                 let store = store.clone();
                 tokio::spawn(async move {
                     for _ in 0..10 {
-                        store.lease(&lease(RelayId::random())).await.unwrap();
+                        store.lease(&lease_request(RelayId::random())).await.unwrap();
                         store.read(&all_lanes()).await.unwrap();
                     }
                 })
@@ -397,7 +377,7 @@ async fn one_connection_is_enough() {
         .map(|_| {
             let store = fixture.store.clone();
             tokio::spawn(async move {
-                store.lease(&lease(RelayId::random())).await.unwrap();
+                store.lease(&lease_request(RelayId::random())).await.unwrap();
                 store.read(&all_lanes()).await.unwrap();
                 store.stats(Some(10)).await.unwrap();
             })
@@ -419,7 +399,7 @@ async fn tls_follows_sslmode() {
         PostgresStore::connect(PostgresOptions::new(url))
     };
     if on != "on" {
-        refused(connect("require").await, ErrorKind::Database, "");
+        assert_error(connect("require").await, ErrorKind::Database, "");
         panic!("this test needs a server with TLS, such as the one that ./test starts");
     }
     for (mode, encrypted) in [("disable", false), ("allow", false), ("prefer", true), ("require", true)] {
@@ -457,7 +437,7 @@ async fn tls_follows_sslmode() {
 
 #[tokio::test]
 async fn prepared_enqueue_behaves_like_unprepared() {
-    let Some(fixture) = PostgresFixture::direct(|options| options).await else { return };
+    let Some(fixture) = PostgresFixture::migrated(|options| options).await else { return };
     let mut client = support::client().await.unwrap();
     let outbox = fixture.store.outbox();
     let prepared = Prepared::new(&client, &outbox).await.unwrap();

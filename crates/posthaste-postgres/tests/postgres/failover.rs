@@ -1,8 +1,9 @@
 //! A server that takes over may know less than the one before it.
 
 use posthaste::{Position, Store};
+use posthaste_testkit::helpers::until;
 
-use crate::support::{PostgresFixture, all_lanes, until};
+use crate::support::{PostgresFixture, all_lanes};
 
 /// Up to where nothing new can appear, by the store's last read.
 async fn watermark(fixture: &PostgresFixture) -> Option<Position> {
@@ -11,7 +12,7 @@ async fn watermark(fixture: &PostgresFixture) -> Option<Position> {
 
 #[tokio::test]
 async fn watermark_is_reset_after_failover() {
-    let Some(fixture) = PostgresFixture::direct(|options| options).await else { return };
+    let Some(fixture) = PostgresFixture::migrated(|options| options).await else { return };
     let schema = &fixture.schema;
     schema.execute("INSERT INTO {}outbox (event_type) SELECT 'e' FROM generate_series(1, 100)").await;
     until("all of it is firm", async || watermark(&fixture).await == Some(Position::from_sequence(100)))

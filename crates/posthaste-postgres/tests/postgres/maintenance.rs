@@ -4,8 +4,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use posthaste::{Admin, BoxError, Purge, Purged, Relay, RelayId, Store, UpkeepRequest, publish_fn};
+use posthaste_testkit::helpers::until;
 
-use crate::support::{self, PostgresFixture};
+use crate::support::PostgresFixture;
 
 const DAY: Duration = Duration::from_hours(24);
 
@@ -62,7 +63,7 @@ async fn a_relay_purges_the_inbox() {
         .unwrap();
     let handle = relay.handle();
     let task = tokio::spawn(relay.run_until(std::future::pending()));
-    support::until("the old entry is gone", async || inbox_rows(&fixture).await == 1).await;
+    until("the old entry is gone", async || inbox_rows(&fixture).await == 1).await;
     handle.stop();
     task.await.unwrap().unwrap();
 }

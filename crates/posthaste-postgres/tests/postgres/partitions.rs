@@ -4,10 +4,11 @@ use std::ops::ControlFlow;
 use std::time::Duration;
 
 use posthaste::{
-    Admin, ErrorKind, LeaseRequest, Message, Outcome, Record, RecordRef, RelayId, SettleReport,
-    SettleRequest, Settlement, Store,
+    Admin, ErrorKind, LeaseRequest, Message, Outcome, Record, RelayId, SettleReport, SettleRequest,
+    Settlement, Store,
 };
 use posthaste_postgres::{Partition, PartitionPlan, PartitionReport, PostgresOptions, PostgresStore};
+use posthaste_testkit::helpers::{record_ref, until};
 use posthaste_testkit::store_conformance;
 
 use crate::support::{self, PartitionedFixture, PostgresFixture, Schema, all_lanes};
@@ -20,7 +21,7 @@ const DAY: Duration = Duration::from_hours(24);
 
 async fn partitioned() -> Option<PostgresFixture> {
     posthaste_testkit::avoid_midnight();
-    PostgresFixture::direct(|options| options.partition(Partition::Day)).await
+    PostgresFixture::migrated(|options| options.partition(Partition::Day)).await
 }
 
 fn plan() -> PartitionPlan {
@@ -141,9 +142,9 @@ async fn rows_with_the_same_ctid_in_other_partitions_are_not_settled() {
         let records = read(&fixture).await;
         // The first batch spans all partitions, including those of the rows that stay.
         for (batch, left) in [(&[1, 3][..], &["a 0", "a 2", "a 4"][..]), (&[0, 2], &["a 4"]), (&[4], &[])] {
-            let settlements = batch.iter().map(|number| {
-                let Record { id, position, lane, .. } = records[*number];
-                Settlement { record: RecordRef { id, position, lane, token }, outcome: Outcome::Processed }
+            let settlements = batch.iter().map(|number| Settlement {
+                record: record_ref(&records[*number], token),
+                outcome: Outcome::Processed,
             });
             let request = SettleRequest { relay, delete_processed, settlements: settlements.collect() };
             let report = fixture.store.settle(&request).await.unwrap();
@@ -252,7 +253,7 @@ async fn large_day_in_the_default_partition_is_split() {
     let options = |options: PostgresOptions| {
         options.partition(Partition::Day).statement_timeout(Duration::from_secs(60))
     };
-    let Some(fixture) = PostgresFixture::direct(options).await else { return };
+    let Some(fixture) = PostgresFixture::migrated(options).await else { return };
     old_rows(&fixture, 3, "(SELECT 1 AS s, n FROM generate_series(1, 100001) n) u").await;
     let report = fixture.store.maintain_partitions(&plan()).await.unwrap();
     assert_eq!((report.created.len(), report.postponed.len()), (2, 0), "{report:?}");
@@ -312,7 +313,7 @@ async fn concurrent_maintainers_do_not_conflict() {
 
 #[tokio::test]
 async fn monthly_partitions_are_created() {
-    let Some(fixture) = PostgresFixture::direct(|options| options.partition(Partition::Month)).await else {
+    let Some(fixture) = PostgresFixture::migrated(|options| options.partition(Partition::Month)).await else {
         return;
     };
     enqueue(&fixture, &Message::new("e")).await;
@@ -383,9 +384,9 @@ async fn stopped_maintainer_finishes_its_change_and_starts_no_other() {
     let (stop, mut rounds, task) = spawn_maintainer(&fixture, plan());
     // The first change waits for its lock.
     let waiting =
-        format!("SELECT count(*) FROM pg_locks WHERE NOT granted AND relation = '{{}}{first}'::regclass");
-    let watch = Watch::new(&fixture).await;
-    watch.until(&waiting, 1).await;
+        format!("SELECT count(*) = 1 FROM pg_locks WHERE NOT granted AND relation = '{{}}{first}'::regclass");
+    let (waiting, observer) = (fixture.schema.expand(&waiting), support::client().await.unwrap());
+    until("the change waits", async || observer.query_one(&waiting, &[]).await.unwrap().get(0)).await;
     stop.send(()).unwrap();
     let report = rounds.recv().await.unwrap().unwrap();
     assert_eq!((report.postponed, report.dropped), (vec![first], Vec::new()), "{second} was not begun");
@@ -403,28 +404,5 @@ async fn misconfigured_maintainer_fails_immediately() {
         let error = task.await.unwrap().unwrap_err();
         assert_eq!(error.kind(), ErrorKind::InvalidInput);
         assert!(error.to_string().contains(text), "{error}");
-    }
-}
-
-/// A connection that looks on.
-struct Watch {
-    client: tokio_postgres::Client,
-    prefix: String,
-}
-
-impl Watch {
-    async fn new(fixture: &PostgresFixture) -> Self {
-        let prefix = format!("\"{}\".", fixture.schema.name);
-        Self { client: support::client().await.unwrap(), prefix }
-    }
-
-    async fn until(&self, count: &str, wanted: i64) {
-        let sql = count.replace("{}", &self.prefix);
-        for _ in 0..5_000 {
-            if self.client.query_one(&sql, &[]).await.unwrap().get::<_, i64>(0) == wanted {
-                return;
-            }
-        }
-        panic!("{sql} never was {wanted}");
     }
 }

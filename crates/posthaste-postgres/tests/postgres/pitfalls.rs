@@ -5,17 +5,11 @@ use std::time::Duration;
 
 use posthaste::{Admin, Error, ListFilter, Message, Relay, RelayHandle, Store, Summary};
 use posthaste_postgres::{PostgresOptions, PostgresStore};
+use posthaste_testkit::helpers::until;
 use posthaste_testkit::{Gate, ScriptedPublisher, Step};
 use tokio::task::JoinHandle;
 
-use crate::support::{self, PostgresFixture, Schema, server_url, until};
-
-async fn enqueue(store: &PostgresStore, messages: &[Message]) {
-    let mut client = support::client().await.unwrap();
-    let tx = client.transaction().await.unwrap();
-    store.outbox().enqueue_all(&tx, messages).await.unwrap();
-    tx.commit().await.unwrap();
-}
+use crate::support::{self, PostgresFixture, Schema, enqueue, server_url};
 
 fn start(
     store: &PostgresStore,
@@ -29,7 +23,7 @@ fn start(
 /// Whoever waits for "every transaction that began before" waits for sessions that have nothing to do with it.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_unrelated_open_transaction_delays_nothing() {
-    let Some(fixture) = PostgresFixture::direct(|options| options).await else { return };
+    let Some(fixture) = PostgresFixture::migrated(|options| options).await else { return };
     fixture.schema.execute("CREATE TABLE {}other (n int)").await;
     let unrelated = support::client().await.unwrap();
     let begin =
@@ -121,7 +115,7 @@ async fn renewing_a_lease_writes_one_row() {
 async fn outboxes_in_one_database_are_independent() {
     let mut running = Vec::new();
     for n in 0..3_u64 {
-        let Some(fixture) = PostgresFixture::direct(|options| options).await else { return };
+        let Some(fixture) = PostgresFixture::migrated(|options| options).await else { return };
         let publisher = ScriptedPublisher::default();
         let log = publisher.log().clone();
         let messages: Vec<_> = (0..=n)
@@ -169,7 +163,7 @@ async fn reconnects_back_off_when_the_server_closes_connections() {
 /// A number is passed on as it stands, and takes no other header with it.
 #[tokio::test]
 async fn headers_are_returned_as_stored() {
-    let Some(fixture) = PostgresFixture::direct(|options| options).await else { return };
+    let Some(fixture) = PostgresFixture::migrated(|options| options).await else { return };
     let insert = r#"INSERT INTO {}outbox (event_type, headers)
         VALUES ('e', '{"tenant": "acme", "no": 12345678901234567890123, "price": 1.10, "large": 1e400}')"#;
     fixture.schema.execute(insert).await;
@@ -182,7 +176,7 @@ async fn headers_are_returned_as_stored() {
 /// Headers that are empty are not sent, which is told by their size.
 #[tokio::test]
 async fn the_smallest_headers_are_read() {
-    let Some(fixture) = PostgresFixture::direct(|options| options).await else { return };
+    let Some(fixture) = PostgresFixture::migrated(|options| options).await else { return };
     let insert = r#"INSERT INTO {}outbox (event_type, headers) VALUES ('e', DEFAULT), ('e', '{"a": ""}')"#;
     fixture.schema.execute(insert).await;
     let page = fixture.store.read(&support::all_lanes()).await.unwrap();

@@ -11,10 +11,11 @@ use posthaste::{
 };
 use posthaste_postgres::{PostgresOptions, PostgresStore};
 use posthaste_testkit::FaultProxy;
+use posthaste_testkit::helpers::until;
 use tokio::sync::mpsc;
 use tokio_postgres::{AsyncMessage, NoTls};
 
-use crate::support::{self, PostgresFixture, Schema, server_url, until};
+use crate::support::{self, PostgresFixture, Schema, enqueue, server_url};
 
 /// A relay that passes on what it publishes.
 fn relay(
@@ -40,16 +41,9 @@ fn relay(
     (task, handle, receiver)
 }
 
-async fn enqueue(store: &PostgresStore, messages: &[Message]) {
-    let mut client = support::client().await.unwrap();
-    let tx = client.transaction().await.unwrap();
-    store.outbox().enqueue_all(&tx, messages).await.unwrap();
-    tx.commit().await.unwrap();
-}
-
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_idle_relay_is_woken_by_an_enqueue() {
-    let Some(fixture) = PostgresFixture::direct(|options| options).await else { return };
+    let Some(fixture) = PostgresFixture::migrated(|options| options).await else { return };
     // So long that a message that is published in time was not found by polling.
     let (task, handle, mut published) = relay(&fixture.store, Duration::from_mins(10));
     let idle = || async { fixture.schema.value::<bool>("SELECT idle FROM {}outbox_wake").await };
@@ -68,7 +62,7 @@ async fn an_idle_relay_is_woken_by_an_enqueue() {
 /// Heard without a relay: one that has just said that it is idle looks a few times more by itself.
 #[tokio::test]
 async fn enqueue_redrive_discard_and_purge_notify_an_idle_relay() {
-    let Some(fixture) = PostgresFixture::direct(|options| options).await else { return };
+    let Some(fixture) = PostgresFixture::migrated(|options| options).await else { return };
     let (listener, mut connection) = tokio_postgres::connect(&server_url(), NoTls).await.unwrap();
     let (sender, mut notifications) = mpsc::unbounded_channel();
     tokio::spawn(async move {
@@ -142,7 +136,7 @@ async fn a_listener_that_is_killed_listens_again() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn plain_insert_notifies_through_the_trigger() {
-    let Some(fixture) = PostgresFixture::direct(|options| options.wake_trigger(true)).await else { return };
+    let Some(fixture) = PostgresFixture::migrated(|options| options.wake_trigger(true)).await else { return };
     let (task, handle, mut published) = relay(&fixture.store, Duration::from_mins(10));
     until("the relay is idle", || async { fixture.schema.value("SELECT idle FROM {}outbox_wake").await })
         .await;
@@ -169,7 +163,7 @@ const CONTRACT: [&str; 3] = [
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn documented_inserts_are_published() {
-    let Some(fixture) = PostgresFixture::direct(|options| options).await else { return };
+    let Some(fixture) = PostgresFixture::migrated(|options| options).await else { return };
     let schema = &fixture.schema;
     schema.execute("CREATE TABLE {}orders (id int, state text)").await;
     let (task, handle, mut published) = relay(&fixture.store, Duration::from_mins(10));

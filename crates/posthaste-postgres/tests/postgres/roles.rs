@@ -3,10 +3,11 @@
 use std::time::Duration;
 
 use posthaste::{
-    Admin, ErrorKind, Inbox, LeaseRequest, Message, Outbox, Outcome, RecordRef, RelayId, SettleRequest,
-    Settlement, Store, UpkeepRequest,
+    Admin, ErrorKind, Inbox, LeaseRequest, Message, Outbox, Outcome, RelayId, SettleRequest, Settlement,
+    Store,
 };
 use posthaste_postgres::{PostgresOptions, PostgresStore};
+use posthaste_testkit::helpers::{lane_token, maintenance_request, record_ref};
 use tokio_postgres::{Client, NoTls};
 
 use crate::support::{self, Schema};
@@ -150,12 +151,7 @@ async fn relay_can_work_but_cannot_change_the_schema() {
     assert_eq!(page.records.len(), 2);
     assert!(page.reached[0].firm.is_some(), "the relay may look at the sequence");
     let settlements = page.records.iter().map(|record| Settlement {
-        record: RecordRef {
-            id: record.id,
-            position: record.position,
-            lane: record.lane,
-            token: lanes[usize::from(record.lane.0)].token,
-        },
+        record: record_ref(record, lane_token(&lanes, record)),
         outcome: if record.event_type == "a" {
             Outcome::Processed
         } else {
@@ -166,14 +162,8 @@ async fn relay_can_work_but_cannot_change_the_schema() {
         SettleRequest { relay: request.relay, delete_processed: true, settlements: settlements.collect() };
     assert_eq!(store.settle(&settle).await.unwrap().applied, 2);
     store.set_idle(request.relay, true).await.unwrap();
-    let maintenance = UpkeepRequest {
-        relay: request.relay,
-        lease: Duration::from_secs(9),
-        keep_processed: Some(Duration::from_secs(1)),
-        keep_keys: Some(Duration::from_secs(1)),
-        keep_inbox: Some(Duration::from_secs(1)),
-        limit: 10,
-    };
+    let maintenance =
+        maintenance_request(request.relay, Duration::from_secs(9), Some(Duration::from_secs(1)), 10);
     schema
         .execute("INSERT INTO {}outbox_inbox VALUES ('c', 'old', now() - interval '1 hour'), ('c', 'young', now() + interval '1 hour')")
         .await;

@@ -10,13 +10,14 @@ use posthaste::{
     RelayId, Store, Summary, publish_fn,
 };
 use posthaste_postgres::{PostgresOptions, PostgresStore};
+use posthaste_testkit::helpers::until;
 use posthaste_testkit::{Fault, FaultProxy};
 use tokio_postgres::{Client, NoTls};
 
 use crate::support::cluster::{Cluster, Halt};
 use crate::support::pooler::Pooler;
 use crate::support::producers::{Checker, connect, produce};
-use crate::support::{self, until};
+use crate::support::{self};
 
 const KEYS: usize = 4;
 const MESSAGES_PER_KEY: usize = 150;

@@ -5,12 +5,13 @@ use std::time::Duration;
 
 use posthaste::{
     Admin, BeginAttempt, DeadSelection, Error, ErrorKind, LeaseRequest, ListFilter, Message, Mode, Outcome,
-    Purge, RecordRef, RelayId, SettleRequest, Settlement, Store, UpkeepRequest,
+    Purge, RecordRef, RelayId, Store,
 };
 use posthaste_postgres::{Partition, PartitionPlan, PostgresOptions, PostgresStore};
+use posthaste_testkit::helpers::{lane_token, maintenance_request, record_ref, settle_one, until};
 use posthaste_testkit::{Fault, FaultProxy};
 
-use crate::support::{self, Schema, all_lanes, until};
+use crate::support::{self, Schema, all_lanes};
 
 const LIMIT: Duration = Duration::from_millis(400);
 const DAY: Duration = Duration::from_hours(24);
@@ -46,8 +47,7 @@ impl Fixture {
         let direct = PostgresStore::new(schema.options()).unwrap();
         let lanes = direct.lease(&lease(relay)).await.unwrap().lanes;
         let record = direct.read(&all_lanes()).await.unwrap().records.remove(0);
-        let token = lanes[usize::from(record.lane.0)].token;
-        let record = RecordRef { id: record.id, position: record.position, lane: record.lane, token };
+        let record = record_ref(&record, lane_token(&lanes, &record));
         Some(Self { schema, proxy, store, direct, relay, record })
     }
 
@@ -65,8 +65,8 @@ impl Fixture {
             "begin_attempt" => {
                 store.begin_attempt(&BeginAttempt { relay, record, attempts: 1 }).await.map(drop)
             }
-            "settle" => store.settle(&settle(relay, record)).await.map(drop),
-            "upkeep" => store.upkeep(&upkeep(relay)).await.map(drop),
+            "settle" => store.settle(&settle_one(relay, record, Outcome::Processed)).await.map(drop),
+            "upkeep" => store.upkeep(&maintenance_request(relay, DAY, Some(DAY), 9)).await.map(drop),
             "leave" => store.leave(relay).await,
             "stats" => store.stats(Some(10)).await.map(drop),
             "list" => store.list(&ListFilter { state: None, event_type: None, limit: 9 }).await.map(drop),
@@ -100,16 +100,6 @@ const OPERATIONS: [&str; 14] = [
 
 fn lease(relay: RelayId) -> LeaseRequest {
     LeaseRequest::new(relay, DAY)
-}
-
-fn settle(relay: RelayId, record: RecordRef) -> SettleRequest {
-    let settlement = Settlement { record, outcome: Outcome::Processed };
-    SettleRequest { relay, delete_processed: false, settlements: vec![settlement] }
-}
-
-fn upkeep(relay: RelayId) -> UpkeepRequest {
-    let keep = Some(DAY);
-    UpkeepRequest { relay, lease: DAY, keep_processed: keep, keep_keys: keep, keep_inbox: keep, limit: 9 }
 }
 
 #[tokio::test]
@@ -182,11 +172,23 @@ async fn commit_that_fails_on_a_full_disk_is_rolled_back() {
         0,
         "the key goes with it"
     );
-    let error = fixture.direct.settle(&settle(fixture.relay, fixture.record)).await.unwrap_err();
+    let error = fixture
+        .direct
+        .settle(&settle_one(fixture.relay, fixture.record, Outcome::Processed))
+        .await
+        .unwrap_err();
     assert_eq!(error.kind(), ErrorKind::Unavailable, "{error:?}");
     assert!(error.to_string().contains("disk is full"), "{error}");
     assert_eq!(fixture.schema.value::<i64>("SELECT count(*) FROM {}outbox WHERE status = 0").await, 1);
     fixture.schema.execute("UPDATE {}disk SET is_full = false").await;
     enqueue(&mut client).await.unwrap();
-    assert_eq!(fixture.direct.settle(&settle(fixture.relay, fixture.record)).await.unwrap().applied, 1);
+    assert_eq!(
+        fixture
+            .direct
+            .settle(&settle_one(fixture.relay, fixture.record, Outcome::Processed))
+            .await
+            .unwrap()
+            .applied,
+        1
+    );
 }

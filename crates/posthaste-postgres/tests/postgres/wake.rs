@@ -4,12 +4,13 @@ use std::time::Duration;
 
 use futures_util::FutureExt;
 use posthaste::dialect::PostgresTable;
-use posthaste::{LeaseRequest, RelayId, Store, UpkeepRequest};
+use posthaste::{LeaseRequest, RelayId, Store};
 use posthaste_postgres::PostgresStore;
+use posthaste_testkit::helpers::{maintenance_request, until};
 use posthaste_testkit::{Fault, FaultProxy};
 use tokio::task::JoinSet;
 
-use crate::support::{self, PostgresFixture, until, url_through};
+use crate::support::{self, PostgresFixture, url_through};
 
 async fn relay(store: &PostgresStore) -> RelayId {
     let relay = RelayId::random();
@@ -31,7 +32,7 @@ async fn idle_relay(fixture: &PostgresFixture) -> RelayId {
 
 #[tokio::test]
 async fn busy_relay_is_not_notified() {
-    let Some(fixture) = PostgresFixture::direct(|options| options).await else { return };
+    let Some(fixture) = PostgresFixture::migrated(|options| options).await else { return };
     let relay = idle_relay(&fixture).await;
     fixture.store.set_idle(relay, false).await.unwrap();
     assert!(!producers_notify(&fixture).await);
@@ -39,17 +40,10 @@ async fn busy_relay_is_not_notified() {
 
 #[tokio::test]
 async fn relay_that_died_while_idle_is_not_notified() {
-    let Some(fixture) = PostgresFixture::direct(|options| options).await else { return };
+    let Some(fixture) = PostgresFixture::migrated(|options| options).await else { return };
     idle_relay(&fixture).await;
     fixture.schema.execute("UPDATE {}outbox_relay SET leased_until = now() - interval '1 second'").await;
-    let maintenance = UpkeepRequest {
-        relay: RelayId::random(),
-        lease: Duration::from_secs(1),
-        keep_processed: None,
-        keep_keys: None,
-        keep_inbox: None,
-        limit: 10,
-    };
+    let maintenance = maintenance_request(RelayId::random(), Duration::from_secs(1), None, 10);
     fixture.store.upkeep(&maintenance).await.unwrap();
     assert!(!producers_notify(&fixture).await);
 }
@@ -57,7 +51,7 @@ async fn relay_that_died_while_idle_is_not_notified() {
 #[tokio::test]
 async fn relay_that_cannot_listen_requests_no_notifications() {
     let proxy = FaultProxy::start(support::address());
-    let Some(fixture) = PostgresFixture::direct(|options| options.listen_url(url_through(&proxy))).await
+    let Some(fixture) = PostgresFixture::migrated(|options| options.listen_url(url_through(&proxy))).await
     else {
         return;
     };
@@ -75,7 +69,7 @@ async fn relay_that_cannot_listen_requests_no_notifications() {
 #[tokio::test]
 async fn listener_probe_succeeds_among_many_notifications() {
     let proxy = FaultProxy::start(support::address());
-    let Some(fixture) = PostgresFixture::direct(|options| options).await else { return };
+    let Some(fixture) = PostgresFixture::migrated(|options| options).await else { return };
     let channel = PostgresTable::parse(&fixture.schema.table()).unwrap().channel();
     let mut notifiers = JoinSet::new();
     for _ in 0..4 {
@@ -98,7 +92,7 @@ async fn listener_probe_succeeds_among_many_notifications() {
 /// What was enqueued between the trial call and the relay's wish to be called was announced to nobody.
 #[tokio::test]
 async fn relay_polls_again_after_requesting_notifications() {
-    let Some(fixture) = PostgresFixture::direct(|options| options).await else { return };
+    let Some(fixture) = PostgresFixture::migrated(|options| options).await else { return };
     let relay = relay(&fixture.store).await;
     fixture.schema.execute("BEGIN; SELECT FROM {}outbox_wake FOR UPDATE").await;
     fixture.store.set_idle(relay, true).await.unwrap();
@@ -115,7 +109,7 @@ async fn relay_polls_again_after_requesting_notifications() {
 /// One relay falls idle while another starts to work: each would see the other as it was, did it not wait for it.
 #[tokio::test]
 async fn busy_relay_does_not_clear_the_request_of_an_idle_relay() {
-    let Some(fixture) = PostgresFixture::direct(|options| options).await else { return };
+    let Some(fixture) = PostgresFixture::migrated(|options| options).await else { return };
     let stores = [fixture.store.clone(), PostgresStore::new(fixture.schema.options()).unwrap()];
     let mut relays = Vec::new();
     for store in &stores {

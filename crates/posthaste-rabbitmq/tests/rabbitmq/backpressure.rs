@@ -5,9 +5,10 @@ use std::sync::Arc;
 use lapin::types::{AMQPValue, FieldTable};
 use posthaste::{MemoryStore, Message, Relay, RelayHandle, RetryPolicy};
 use posthaste_rabbitmq::RabbitPublisher;
+use posthaste_testkit::helpers::until;
 use tokio::time::Instant;
 
-use crate::support::{Sandbox, eventually, long_string};
+use crate::support::{Sandbox, long_string};
 
 const KEYS: usize = 20;
 const IN_FLIGHT: usize = 4;
@@ -32,7 +33,7 @@ fn start(store: &MemoryStore, publisher: RabbitPublisher, retry: RetryPolicy) ->
 }
 
 async fn until_retried(relay: &RelayHandle, count: u64) {
-    eventually("messages are retried", async || relay.summary().retried >= count || relay.summary().dead > 0)
+    until("messages are retried", async || relay.summary().retried >= count || relay.summary().dead > 0)
         .await;
     assert_eq!(relay.summary().dead, 0);
 }
@@ -40,7 +41,7 @@ async fn until_retried(relay: &RelayHandle, count: u64) {
 /// Consumes `count` messages, which must be in order and must have cost no attempt.
 async fn consume(sandbox: &Sandbox, queue: &str, store: &MemoryStore, count: usize) {
     let mut arrived: Vec<usize> = Vec::new();
-    eventually("all messages arrive", async || {
+    until("all messages arrive", async || {
         arrived.extend(sandbox.payloads(queue).await.iter().map(|payload| payload.parse::<usize>().unwrap()));
         arrived.len() >= count
     })

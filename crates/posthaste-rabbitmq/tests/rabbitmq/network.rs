@@ -11,12 +11,13 @@ use bytes::Bytes;
 use lapin::options::QueueDeleteOptions;
 use posthaste::{FailureClass, PublishError, Record};
 use posthaste_rabbitmq::{ExchangeType, QueueSpec, RabbitPublisher, Topology};
+use posthaste_testkit::helpers::until;
 use posthaste_testkit::{Fault, FaultProxy, record};
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::support::{
-    self, Sandbox, eventually, options, outcome, publish, publish_all, publish_until, unavailable,
-    until_published, with_address,
+    self, Sandbox, options, outcome, publish, publish_all, publish_until, unavailable, until_published,
+    with_address,
 };
 
 /// How long a publish may take that is expected to give up.
@@ -142,7 +143,7 @@ impl Fixture {
     /// The fault comes once some of what is published has arrived.
     async fn inject_after_first_arrival(&mut self, fault: Fault) {
         let before = self.arrived.len();
-        eventually("something arrives", async || {
+        until("something arrives", async || {
             self.arrived.extend(self.sandbox.payloads(&self.queue).await);
             self.arrived.len() > before
         })
@@ -174,7 +175,7 @@ async fn check_outage(fault: Fault) {
     fixture.assert_all_arrived().await;
 }
 
-macro_rules! check_outage {
+macro_rules! outage_tests {
     ($($test:ident = $fault:expr,)*) => {$(
         #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
         async fn $test() {
@@ -183,7 +184,7 @@ macro_rules! check_outage {
     )*};
 }
 
-check_outage! {
+outage_tests! {
     publish_times_out_when_traffic_is_dropped = Fault::Blackhole,
     publish_times_out_without_responses = Fault::Mute,
     publish_fails_when_connections_are_reset = Fault::Reset,

@@ -12,11 +12,12 @@ use posthaste::{Admin, Message, Relay, RelayHandle, RetryPolicy, Summary};
 use posthaste_rabbitmq::{ExchangeType, QueueSpec, RabbitOptions, RabbitPublisher, Topology};
 use posthaste_sqlite::rusqlite::{Connection as Sqlite, TransactionBehavior};
 use posthaste_sqlite::{SqliteOptions, SqliteStore};
+use posthaste_testkit::helpers::until;
 use tokio::sync::watch;
 use tokio::time::interval;
 
 use crate::support::node::Node;
-use crate::support::{self, eventually};
+use crate::support::{self};
 
 const KEYS: usize = 20;
 const EXCHANGE: &str = "posthaste_events";
@@ -64,7 +65,7 @@ async fn consume(url: &str) -> BTreeMap<String, Vec<usize>> {
 /// Waits until so many more were published.
 async fn wait_for_progress(handle: &RelayHandle) {
     let before = handle.summary().published;
-    eventually("messages flow", async || handle.summary().published >= before + 200).await;
+    until("messages flow", async || handle.summary().published >= before + 200).await;
 }
 
 async fn inject_faults(node: &mut Node, handle: &RelayHandle, reasons: &Mutex<BTreeSet<String>>) {
@@ -76,7 +77,7 @@ async fn inject_faults(node: &mut Node, handle: &RelayHandle, reasons: &Mutex<BT
     wait_for_progress(handle).await;
     node.ctl(&["set_vm_memory_high_watermark", "0"]).await;
     let blocked = || reasons.lock().unwrap().contains("blocked by the broker");
-    eventually("the alarm stops it", async || blocked()).await;
+    until("the alarm stops it", async || blocked()).await;
     node.ctl(&["set_vm_memory_high_watermark", "0.4"]).await;
     wait_for_progress(handle).await;
     let connection = Connection::connect(&node.url(), ConnectionProperties::default()).await.unwrap();
@@ -149,7 +150,7 @@ async fn broker_faults_lose_and_reorder_nothing() {
     };
     // Slow restarts leave a larger backlog, so the deadline applies to progress.
     while let before @ 1.. = backlog().await {
-        eventually("the backlog shrinks", async || backlog().await <= before.saturating_sub(1_000)).await;
+        until("the backlog shrinks", async || backlog().await <= before.saturating_sub(1_000)).await;
     }
     handle.stop();
     let summary = running.await.unwrap().unwrap();

@@ -4,13 +4,13 @@ use std::time::Duration;
 
 use lapin::types::FieldTable;
 use posthaste_rabbitmq::RabbitPublisher;
+use posthaste_testkit::helpers::until;
 use posthaste_testkit::{Fault, FaultProxy, record};
 use tokio::net::TcpListener;
 use tokio::time::Instant;
 
 use crate::support::{
-    self, Sandbox, eventually, options, outcome, publish, publish_all, unavailable, until_published,
-    with_address,
+    self, Sandbox, options, outcome, publish, publish_all, unavailable, until_published, with_address,
 };
 
 /// The threads that lapin runs a connection on.
@@ -42,7 +42,7 @@ async fn unresponsive_broker_times_out_and_leaks_no_threads() {
         assert!(connection_threads() <= 2, "{} threads", connection_threads());
     }
     publisher.close().await;
-    eventually("no thread is left", async || connection_threads() == 0).await;
+    until("no thread is left", async || connection_threads() == 0).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -65,7 +65,7 @@ async fn connection_that_stops_responding_times_out_and_is_closed() {
         proxy.heal();
     }
     until_published(&publisher, record("after")).await;
-    eventually("one connection", async || connection_threads() == others + 1).await;
+    until("one connection", async || connection_threads() == others + 1).await;
     let mut arrived = sandbox.payloads(&queue).await;
     arrived.retain(|payload| !payload.starts_with("lost"));
     arrived.dedup();
@@ -73,7 +73,7 @@ async fn connection_that_stops_responding_times_out_and_is_closed() {
     // A connection that is silent when it is closed is closed as well.
     proxy.set(Fault::Blackhole);
     tokio::time::timeout(Duration::from_secs(5), publisher.close()).await.unwrap();
-    eventually("none", async || connection_threads() == others).await;
+    until("none", async || connection_threads() == others).await;
 }
 
 #[tokio::test]
@@ -88,8 +88,7 @@ async fn unresponsive_idle_connection_is_replaced() {
     let publisher = RabbitPublisher::start(options).unwrap();
     until_published(&publisher, record("r")).await;
     proxy.set(Fault::Blackhole);
-    eventually("it is noticed without a publish", async || !format!("{publisher:?}").contains("\"up\""))
-        .await;
+    until("it is noticed without a publish", async || !format!("{publisher:?}").contains("\"up\"")).await;
     proxy.heal();
     let started = Instant::now();
     until_published(&publisher, record("r")).await;

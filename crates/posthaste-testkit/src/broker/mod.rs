@@ -8,33 +8,16 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use posthaste::{FailureClass, PublishError, Publisher, Record};
-use tokio::time::{Instant, sleep};
 
 pub use self::certificates::create_certificates;
 pub use self::fixture::{Broker, BrokerFixture, arrival};
 pub use self::process::ServerProcess;
+pub use crate::wait::eventually;
 
 /// A publish timeout that does not expire on a slow machine.
 pub const LONG_TIMEOUT: Duration = Duration::from_secs(100);
 /// A publish timeout for tests that expect it to expire.
 pub const SHORT_TIMEOUT: Duration = Duration::from_secs(1);
-
-/// Repeats an operation until it succeeds.
-///
-/// # Panics
-/// If it still fails after two minutes.
-pub async fn eventually<T, E: std::fmt::Debug, F: Future<Output = Result<T, E>>>(
-    operation: impl Fn() -> F,
-) -> T {
-    let deadline = Instant::now() + Duration::from_mins(2);
-    loop {
-        match operation().await {
-            Ok(value) => return value,
-            Err(error) => assert!(Instant::now() < deadline, "still failing: {error:?}"),
-        }
-        sleep(Duration::from_millis(20)).await;
-    }
-}
 
 /// Publishes a record until it is accepted.
 ///

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
-use super::eventually;
+use crate::wait::eventually;
 
 /// A server with a temporary working directory. Dropping it kills the server and deletes the directory.
 #[derive(Debug)]

@@ -3,12 +3,12 @@
 use std::time::Duration;
 
 use posthaste::{
-    BeginAttempt, DEFAULT_DESTINATION, DeadSelection, DueRecords, Error, Keys, Lane, LeaseRequest,
-    ListFilter, MessageId, Mode, Outcome, Position, Purge, ReadRequest, RecordRef, RelayId, Scan,
-    SettleRequest, Settlement, UpkeepRequest,
+    BeginAttempt, DEFAULT_DESTINATION, DeadSelection, Error, Lane, LeaseRequest, ListFilter, MessageId, Mode,
+    Outcome, Position, Purge, RecordRef, RelayId,
 };
 
 use super::NetworkFixture;
+use crate::helpers::{maintenance_request, read_request, settle_one};
 
 const DAY: Duration = Duration::from_hours(24);
 
@@ -73,12 +73,12 @@ impl Operation {
         let record = RecordRef { id, position, lane: Lane(0), token: 1 };
         match self {
             Self::Lease => store.lease(&LeaseRequest::new(relay, DAY)).await.map(drop),
-            Self::Read => store.read(&everything()).await.map(drop),
+            Self::Read => store.read(&read_request(64, 1_000, 1 << 24)).await.map(drop),
             Self::BeginAttempt => {
                 store.begin_attempt(&BeginAttempt { relay, record, attempts: 1 }).await.map(drop)
             }
-            Self::Settle => store.settle(&settle(relay, record)).await.map(drop),
-            Self::Upkeep => store.upkeep(&upkeep(relay)).await.map(drop),
+            Self::Settle => store.settle(&settle_one(relay, record, Outcome::Processed)).await.map(drop),
+            Self::Upkeep => store.upkeep(&maintenance_request(relay, DAY, Some(DAY), 9)).await.map(drop),
             Self::Paused => store.paused().await.map(drop),
             Self::Leave => store.leave(relay).await,
             Self::Stats => admin.stats(Some(10)).await.map(drop),
@@ -94,29 +94,5 @@ impl Operation {
             Self::Migrate => admin.migrate().await.map(drop),
             Self::Produce => fixture.produce().await,
         }
-    }
-}
-
-fn settle(relay: RelayId, record: RecordRef) -> SettleRequest {
-    let settlement = Settlement { record, outcome: Outcome::Processed };
-    SettleRequest { relay, delete_processed: false, settlements: vec![settlement] }
-}
-
-fn upkeep(relay: RelayId) -> UpkeepRequest {
-    let keep = Some(DAY);
-    UpkeepRequest { relay, lease: DAY, keep_processed: keep, keep_keys: keep, keep_inbox: keep, limit: 9 }
-}
-
-fn everything() -> ReadRequest {
-    let scan = |lane| Scan { lane: Lane(lane), after: None, until: None, due: DueRecords::All };
-    ReadRequest {
-        scans: (0..64).map(scan).collect(),
-        keys: Keys::Except(Vec::new()),
-        in_hand: Vec::new(),
-        max_rows: 1_000,
-        max_per_key: 1_000,
-        max_bytes: 1 << 24,
-        max_scanned: 1_000,
-        name_blocked: false,
     }
 }

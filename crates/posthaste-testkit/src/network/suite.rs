@@ -2,11 +2,12 @@
 
 use std::time::Duration;
 
-use posthaste::{Error, ErrorKind, RelayId};
+use posthaste::{ErrorKind, RelayId};
 use tokio::time::Instant;
 
 use super::{NetworkFixture, Operation};
 use crate::Fault;
+use crate::wait::{eventually, retry_on};
 
 /// How long a store waits that is expected to give up.
 const SHORT: Duration = Duration::from_millis(150);
@@ -88,7 +89,7 @@ pub async fn is_woken_again<F: NetworkFixture>(fault: Fault) {
 
 async fn assert_notified(fixture: &impl NetworkFixture) {
     let store = fixture.store();
-    let assert_notified = async {
+    let produce = async {
         loop {
             fixture.ring().await;
             tokio::time::sleep(Duration::from_millis(20)).await;
@@ -97,39 +98,24 @@ async fn assert_notified(fixture: &impl NetworkFixture) {
     let notified = async {
         tokio::select! {
             () = store.rung() => {}
-            () = assert_notified => {}
+            () = produce => {}
         }
     };
     assert!(tokio::time::timeout(Duration::from_mins(1), notified).await.is_ok(), "nobody is woken");
 }
 
-/// Asks until it works.
 async fn run_until_ok(fixture: &impl NetworkFixture, relay: RelayId, operation: Operation) {
-    let deadline = Instant::now() + Duration::from_mins(1);
-    let mut last: Result<(), Error> = Ok(());
-    while Instant::now() < deadline {
-        last = operation.run(fixture, relay).await;
-        match &last {
-            Ok(()) => return,
-            Err(error) => {
-                let kind = error.kind();
-                let may_pass = matches!(kind, ErrorKind::Unavailable | ErrorKind::Conflict);
-                assert!(may_pass, "{operation:?}: {error:?}");
-            }
-        }
-        tokio::time::sleep(Duration::from_millis(10)).await;
-    }
-    panic!("{operation:?} does not work again: {last:?}");
+    retry_on(&[ErrorKind::Unavailable, ErrorKind::Conflict], || operation.run(fixture, relay)).await;
 }
 
 async fn assert_no_leaked_sessions(fixture: &impl NetworkFixture) {
-    let deadline = Instant::now() + Duration::from_mins(1);
-    loop {
+    eventually(|| async {
         let (sessions, max) = (fixture.sessions().await, fixture.connections());
         if sessions <= max {
-            return;
+            Ok(())
+        } else {
+            Err(format!("the store has {sessions} sessions, and a limit of {max}"))
         }
-        assert!(Instant::now() < deadline, "the server has {sessions} sessions of a store that has {max}");
-        tokio::time::sleep(Duration::from_millis(20)).await;
-    }
+    })
+    .await;
 }

@@ -8,6 +8,7 @@ use posthaste::{DestinationState, MemoryStore, Message, Relay, RetryPolicy};
 
 use super::fixture::PublisherFixture;
 use super::support::{DEADLINE, payloads};
+use crate::wait::until;
 
 const KEYS: u64 = 20;
 const BATCH: u64 = 200;
@@ -41,17 +42,17 @@ pub async fn survives_restart(
     let mut total = 0;
     for _ in 0..RESTARTS {
         enqueue_batch(&store, &mut total);
-        wait_until("the load has started", || has_published(total - BATCH + 1)).await;
+        until("the load has started", async || has_published(total - BATCH + 1)).await;
         kill().await;
         // The first batch may be complete already. This one is certain to meet the outage.
         enqueue_batch(&store, &mut total);
-        wait_until("the relay notices the outage", || {
+        until("the relay notices the outage", async || {
             assert!(!has_published(total), "a dead server confirmed messages");
             handle.snapshot().destinations.iter().any(|it| it.state != DestinationState::Running)
         })
         .await;
         start().await;
-        wait_until("everything is published", || has_published(total)).await;
+        until("everything is published", async || has_published(total)).await;
     }
     handle.stop();
     running.await.expect("the relay does not panic").expect("the relay stops cleanly");
@@ -76,12 +77,4 @@ fn enqueue_batch(store: &MemoryStore, total: &mut u64) {
     }
     transaction.commit();
     *total += BATCH;
-}
-
-async fn wait_until(what: &str, condition: impl Fn() -> bool) {
-    let deadline = tokio::time::Instant::now() + DEADLINE;
-    while !condition() {
-        assert!(tokio::time::Instant::now() < deadline, "timed out waiting until {what}");
-        tokio::time::sleep(Duration::from_millis(1)).await;
-    }
 }

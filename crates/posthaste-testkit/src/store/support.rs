@@ -5,12 +5,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use posthaste::{
-    BeginAttempt, Error, ErrorKind, FetchRequest, Fetched, Hold, Key, Keys, Lane, LaneLease, LeaseRequest,
-    Leases, Message, MessageDetails, MessageId, Outcome, Page, Position, ReadRequest, Record, RecordRef,
-    RelayId, Scan, SettleReport, SettleRequest, Settlement, Store,
+    BeginAttempt, Error, ErrorKind, FetchRequest, Fetched, Hold, Key, Lane, LaneLease, LeaseRequest, Leases,
+    Message, MessageDetails, MessageId, Outcome, Page, Position, ReadRequest, Record, RecordRef, RelayId,
+    Scan, SettleReport, SettleRequest, Settlement, Store,
 };
 
 use super::fixture::StoreFixture;
+use crate::helpers::{read_request, record_ref};
 
 /// Long enough that nothing timed by it ends because a test is slow.
 pub(super) const LONG: Duration = Duration::from_mins(30);
@@ -73,16 +74,7 @@ pub(super) fn refused<T: std::fmt::Debug>(result: Result<T, Error>, kind: ErrorK
 
 /// A request for all lanes from their start, with whatever is due, and no bound that matters.
 pub(super) fn everything(f: &dyn StoreFixture) -> ReadRequest {
-    ReadRequest {
-        scans: (0..f.lanes()).map(|lane| scan(Lane(lane))).collect(),
-        keys: Keys::Except(Vec::new()),
-        in_hand: Vec::new(),
-        max_rows: 100_000,
-        max_per_key: 100_000,
-        max_bytes: 1 << 30,
-        max_scanned: 100_000,
-        name_blocked: false,
-    }
+    read_request(f.lanes(), 100_000, 1 << 30)
 }
 
 /// The same for one lane.
@@ -259,7 +251,7 @@ impl Relay {
     pub(super) fn reference(&self, record: &Record) -> RecordRef {
         let lease = self.lanes.get(&record.lane);
         let token = lease.unwrap_or_else(|| panic!("the relay must hold {:?}", record.lane)).token;
-        RecordRef { id: record.id, position: record.position, lane: record.lane, token }
+        record_ref(record, token)
     }
 
     pub(super) fn request(&self, outcomes: &[(&Record, Outcome)]) -> SettleRequest {

@@ -8,10 +8,11 @@ use mysql_async::{Conn, TxOpts};
 use posthaste::{Admin, BoxError, Message, MessageId, Record, Relay, RelayId, State, Store, publish_fn};
 use posthaste_mysql::{MySqlOptions, MySqlStore};
 use posthaste_testkit::FaultProxy;
+use posthaste_testkit::helpers::until;
 use tokio::sync::mpsc;
 
 use super::{DedicatedServer, lease};
-use crate::support::{Fixture, Server, enqueue, until};
+use crate::support::{Fixture, Server, enqueue};
 
 const DEADLINE: Duration = Duration::from_secs(90);
 

@@ -17,13 +17,13 @@ use async_trait::async_trait;
 use mysql_async::prelude::{FromValue, Queryable};
 use mysql_async::{Conn, Opts, OptsBuilder, TxOpts};
 use posthaste::{
-    Admin, BeginAttempt, DueRecords, Error, FetchRequest, Fetched, Keys, Lane, LeaseRequest, Leases, Message,
-    MessageId, Outbox, Page, ReadRequest, Receipt, RelayId, Scan, SettleReport, SettleRequest, Store,
-    UpkeepReport, UpkeepRequest,
+    Admin, BeginAttempt, Error, FetchRequest, Fetched, LeaseRequest, Leases, Message, Outbox, Page,
+    ReadRequest, RelayId, SettleReport, SettleRequest, Store, UpkeepReport, UpkeepRequest,
 };
 use posthaste_mysql::{MySqlOptions, MySqlStore, Partition, Payload};
+use posthaste_testkit::helpers::{TransactionRequest, read_request, spawn_transaction};
 use posthaste_testkit::{FixtureTransaction, Payloads, StoreFixture};
-use tokio::sync::{mpsc, oneshot};
+use tokio::sync::mpsc;
 
 pub use self::recording::{Published, Recording};
 
@@ -327,80 +327,30 @@ impl<const MARIADB: bool, const BINARY: bool, const PARTITIONED: bool> StoreFixt
     }
 
     async fn begin(&self) -> Box<dyn FixtureTransaction> {
-        Box::new(Transaction::begin(self.0.store.outbox(), self.0.database.client().await))
+        let (outbox, conn) = (self.0.store.outbox(), self.0.database.client().await);
+        spawn_transaction(|requests| serve(outbox, conn, requests))
     }
 }
 
-/// A producer's transaction. The driver's borrows from its connection, so both live on a task.
-pub struct Transaction {
-    requests: mpsc::Sender<Request>,
-}
-
-enum Request {
-    One(Box<Message>, oneshot::Sender<Result<MessageId, Error>>),
-    Many(Vec<Message>, oneshot::Sender<Result<Vec<MessageId>, Error>>),
-    End { commit: bool, result: oneshot::Sender<()> },
-}
-
-impl Transaction {
-    pub fn begin(outbox: Outbox, conn: Conn) -> Self {
-        let (requests, receiver) = mpsc::channel(1);
-        tokio::spawn(serve(outbox, conn, receiver));
-        Self { requests }
-    }
-
-    async fn ask<T>(&self, request: impl FnOnce(oneshot::Sender<T>) -> Request) -> T {
-        let (answer, answered) = oneshot::channel();
-        self.requests.send(request(answer)).await.unwrap_or_else(|_| panic!("the transaction is gone"));
-        answered.await.unwrap()
-    }
-}
-
-async fn serve(outbox: Outbox, mut conn: Conn, mut requests: mpsc::Receiver<Request>) {
+/// Runs a producer's transaction.
+async fn serve(outbox: Outbox, mut conn: Conn, mut requests: mpsc::Receiver<TransactionRequest>) {
     let mut tx = conn.start_transaction(TxOpts::default()).await.unwrap();
     while let Some(request) = requests.recv().await {
         match request {
-            Request::One(message, answer) => {
-                let enqueued = outbox.enqueue(&mut tx, &message).await;
-                let _ = answer.send(enqueued.map(|receipt| receipt.id()));
+            TransactionRequest::Enqueue(message, reply) => {
+                let _ = reply.send(outbox.enqueue(&mut tx, &message).await);
             }
-            Request::Many(messages, answer) => {
-                let enqueued = outbox.enqueue_all(&mut tx, &messages).await;
-                let _ = answer.send(enqueued.map(|receipts| receipts.iter().map(Receipt::id).collect()));
+            TransactionRequest::EnqueueAll(messages, reply) => {
+                let _ = reply.send(outbox.enqueue_all(&mut tx, &messages).await);
             }
-            Request::End { commit, result } => {
-                if commit {
-                    tx.commit().await.unwrap();
-                } else {
-                    tx.rollback().await.unwrap();
-                }
-                let _ = result.send(());
+            TransactionRequest::End(commit, reply) => {
+                if commit { tx.commit().await } else { tx.rollback().await }.unwrap();
+                let _ = reply.send(());
                 return;
             }
         }
     }
     let _ = tx.rollback().await;
-}
-
-#[async_trait]
-impl FixtureTransaction for Transaction {
-    async fn enqueue(&mut self, message: &Message) -> Result<MessageId, Error> {
-        let message = Box::new(message.clone());
-        self.ask(|answer| Request::One(message, answer)).await
-    }
-
-    async fn enqueue_all(&mut self, messages: &[Message]) -> Result<Vec<MessageId>, Error> {
-        let messages = messages.to_vec();
-        self.ask(|answer| Request::Many(messages, answer)).await
-    }
-
-    async fn commit(self: Box<Self>) {
-        self.ask(|result| Request::End { commit: true, result }).await;
-    }
-
-    async fn rollback(self: Box<Self>) {
-        self.ask(|result| Request::End { commit: false, result }).await;
-    }
 }
 
 /// Enqueues messages in one call and one transaction of their own.
@@ -409,15 +359,6 @@ pub async fn enqueue(database: &Database, outbox: &Outbox, messages: &[Message])
     let mut tx = conn.start_transaction(TxOpts::default()).await.unwrap();
     outbox.enqueue_all(&mut tx, messages).await.unwrap();
     tx.commit().await.unwrap();
-}
-
-/// Asks until something is so, for a minute: machines are busy. Each question is a round trip, so it is no busy loop.
-pub async fn until(what: &str, is_so: impl AsyncFn() -> bool) {
-    let deadline = tokio::time::Instant::now() + Duration::from_secs(60);
-    while !is_so().await {
-        assert!(tokio::time::Instant::now() < deadline, "{what}: not in a minute");
-        tokio::time::sleep(Duration::from_millis(5)).await;
-    }
 }
 
 /// A derived table whose column `n` has the numbers below `count`, at most a million.
@@ -433,15 +374,5 @@ pub fn numbers(count: usize) -> String {
 
 /// A request for everything that can be read.
 pub fn everything() -> ReadRequest {
-    let scan = |lane| Scan { lane: Lane(lane), after: None, until: None, due: DueRecords::All };
-    ReadRequest {
-        scans: (0..64).map(scan).collect(),
-        keys: Keys::Except(Vec::new()),
-        in_hand: Vec::new(),
-        max_rows: 100_000,
-        max_per_key: 100_000,
-        max_bytes: 1 << 30,
-        max_scanned: 100_000,
-        name_blocked: false,
-    }
+    read_request(64, 100_000, 1 << 30)
 }

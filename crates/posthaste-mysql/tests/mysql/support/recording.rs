@@ -4,8 +4,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use posthaste::{BoxError, Record, Relay, Store, publish_fn};
-
-use super::until;
+use posthaste_testkit::helpers::until;
 
 /// A relay that keeps the records it publishes.
 pub struct Recording {

@@ -16,11 +16,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use posthaste::{
-    Admin, DueRecords, Error, Keys, Lane, Message, MessageId, ReadRequest, Receipt, Scan, Store,
-};
+use posthaste::{Admin, Message, Outbox, ReadRequest, Store};
 use posthaste_postgres::{Partition, PostgresOptions, PostgresStore};
+use posthaste_testkit::helpers::{TransactionRequest, read_request, spawn_transaction};
 use posthaste_testkit::{FaultProxy, FixtureTransaction, Payloads, StoreFixture};
+use tokio::sync::mpsc;
 use tokio_postgres::{Client, NoTls};
 
 /// Where the server is; override with `POSTHASTE_TEST_POSTGRES`.
@@ -154,11 +154,6 @@ impl PostgresFixture {
         Some(Self { schema, store, url })
     }
 
-    /// Migrated, and connected to the server itself.
-    pub async fn direct(options: impl FnOnce(PostgresOptions) -> PostgresOptions) -> Option<Self> {
-        Self::migrated(options).await
-    }
-
     pub async fn migrated(options: impl FnOnce(PostgresOptions) -> PostgresOptions) -> Option<Self> {
         let fixture = Self::with(options).await?;
         fixture.store.migrate().await.unwrap();
@@ -226,168 +221,54 @@ impl StoreFixture for PostgresFixture {
     }
 
     async fn begin(&self) -> Box<dyn FixtureTransaction> {
-        Box::new(Transaction::begin(&self.url, self.store.outbox()).await)
+        let (outbox, client) = (self.store.outbox(), producers::connect(&self.url).await);
+        spawn_transaction(|requests| serve(outbox, client, requests))
     }
 }
 
-/// A producer's transaction. The driver's borrows from its connection, so both live on a task.
-pub struct Transaction {
-    requests: tokio::sync::mpsc::Sender<Request>,
-}
-
-enum Request {
-    One(Message, tokio::sync::oneshot::Sender<Result<MessageId, Error>>),
-    Many(Vec<Message>, tokio::sync::oneshot::Sender<Result<Vec<MessageId>, Error>>),
-    End { commit: bool, done: tokio::sync::oneshot::Sender<()> },
-}
-
-impl Transaction {
-    async fn begin(url: &str, outbox: posthaste::Outbox) -> Self {
-        let (client, connection) = tokio_postgres::connect(url, NoTls).await.unwrap();
-        tokio::spawn(connection);
-        let (requests, receiver) = tokio::sync::mpsc::channel(1);
-        tokio::spawn(serve(outbox, client, receiver));
-        Self { requests }
-    }
-
-    async fn ask<T>(&self, request: impl FnOnce(tokio::sync::oneshot::Sender<T>) -> Request) -> T {
-        let (sender, receiver) = tokio::sync::oneshot::channel();
-        self.requests.send(request(sender)).await.ok().unwrap();
-        receiver.await.unwrap()
-    }
-}
-
-async fn serve(
-    outbox: posthaste::Outbox,
-    mut client: Client,
-    mut requests: tokio::sync::mpsc::Receiver<Request>,
-) {
+/// Runs a producer's transaction.
+async fn serve(outbox: Outbox, mut client: Client, mut requests: mpsc::Receiver<TransactionRequest>) {
     let tx = client.transaction().await.unwrap();
     while let Some(request) = requests.recv().await {
         match request {
-            Request::One(message, done) => {
-                let _ = done.send(outbox.enqueue(&tx, &message).await.map(|receipt| receipt.id()));
+            TransactionRequest::Enqueue(message, reply) => {
+                let _ = reply.send(outbox.enqueue(&tx, &message).await);
             }
-            Request::Many(messages, done) => {
-                let receipts = outbox.enqueue_all(&tx, &messages).await;
-                let ids = |receipts: Vec<Receipt>| receipts.iter().map(Receipt::id).collect();
-                let _ = done.send(receipts.map(ids));
+            TransactionRequest::EnqueueAll(messages, reply) => {
+                let _ = reply.send(outbox.enqueue_all(&tx, &messages).await);
             }
-            Request::End { commit, done } => {
-                if commit {
-                    tx.commit().await.unwrap();
-                } else {
-                    tx.rollback().await.unwrap();
-                }
-                let _ = done.send(());
+            TransactionRequest::End(commit, reply) => {
+                if commit { tx.commit().await } else { tx.rollback().await }.unwrap();
+                let _ = reply.send(());
                 return;
             }
         }
     }
 }
 
-#[async_trait]
-impl FixtureTransaction for Transaction {
-    async fn enqueue(&mut self, message: &Message) -> Result<MessageId, Error> {
-        self.ask(|done| Request::One(message.clone(), done)).await
-    }
-
-    async fn enqueue_all(&mut self, messages: &[Message]) -> Result<Vec<MessageId>, Error> {
-        self.ask(|done| Request::Many(messages.to_vec(), done)).await
-    }
-
-    async fn commit(self: Box<Self>) {
-        self.ask(|done| Request::End { commit: true, done }).await;
-    }
-
-    async fn rollback(self: Box<Self>) {
-        self.ask(|done| Request::End { commit: false, done }).await;
-    }
+/// Enqueues a batch in a transaction on a new connection.
+pub async fn enqueue(store: &PostgresStore, messages: &[Message]) {
+    let mut client = client().await.unwrap();
+    let tx = client.transaction().await.unwrap();
+    store.outbox().enqueue_all(&tx, messages).await.unwrap();
+    tx.commit().await.unwrap();
 }
 
-/// Asks until something is so, for a minute: machines are busy. Each question is a round trip, so it is no busy loop.
-pub async fn until(what: &str, is_so: impl AsyncFn() -> bool) {
-    let deadline = tokio::time::Instant::now() + Duration::from_secs(60);
-    while !is_so().await {
-        assert!(tokio::time::Instant::now() < deadline, "{what}: not in a minute");
-        tokio::time::sleep(Duration::from_millis(5)).await;
-    }
-}
-
-/// Everything that is ready or due.
+/// A request for all ready and due records.
 pub fn all_lanes() -> ReadRequest {
-    let scan = |lane| Scan { lane: Lane(lane), after: None, until: None, due: DueRecords::All };
-    ReadRequest {
-        scans: (0..64).map(scan).collect(),
-        keys: Keys::Except(Vec::new()),
-        in_hand: Vec::new(),
-        max_rows: 1_000,
-        max_per_key: 1_000,
-        max_bytes: 1 << 24,
-        max_scanned: 1_000,
-        name_blocked: false,
-    }
+    read_request(64, 1_000, 1 << 24)
 }
 
-/// The same on a partitioned outbox.
-pub struct PartitionedFixture(PostgresFixture);
+/// The conformance fixture with a partitioned outbox.
+pub type PartitionedFixture = Variant<false>;
+/// The conformance fixture that connects through a pooler in transaction mode.
+pub type PooledFixture = Variant<true>;
+
+/// A [`PostgresFixture`] that is either pooled or partitioned.
+pub struct Variant<const POOLED: bool>(PostgresFixture);
 
 #[async_trait]
-impl StoreFixture for PartitionedFixture {
-    async fn new() -> Option<Self> {
-        PostgresFixture::migrated(|options| options.partition(Partition::Month)).await.map(Self)
-    }
-
-    async fn unmigrated() -> Option<Self> {
-        PostgresFixture::with(|options| options.partition(Partition::Month)).await.map(Self)
-    }
-
-    fn store(&self) -> Arc<dyn Store> {
-        self.0.store()
-    }
-
-    fn admin(&self) -> Arc<dyn Admin> {
-        self.0.admin()
-    }
-
-    async fn second(&self) -> Arc<dyn Store> {
-        self.0.second().await
-    }
-
-    fn lanes(&self) -> u16 {
-        64
-    }
-
-    fn concurrent_transactions(&self) -> bool {
-        true
-    }
-
-    fn reports_watermark(&self) -> bool {
-        true
-    }
-
-    fn payloads(&self) -> Payloads {
-        Payloads::AnyBytes
-    }
-
-    async fn advance(&self, by: Duration) {
-        self.0.advance(by).await;
-    }
-
-    async fn begin(&self) -> Box<dyn FixtureTransaction> {
-        self.0.begin().await
-    }
-}
-
-/// The same behind a pooler in transaction mode.
-pub struct PooledFixture(PostgresFixture);
-
-#[async_trait]
-impl StoreFixture for PooledFixture {
-    fn payloads(&self) -> Payloads {
-        Payloads::AnyBytes
-    }
-
+impl<const POOLED: bool> StoreFixture for Variant<POOLED> {
     async fn new() -> Option<Self> {
         let fixture = Self::unmigrated().await?;
         fixture.0.store.migrate().await.unwrap();
@@ -395,8 +276,12 @@ impl StoreFixture for PooledFixture {
     }
 
     async fn unmigrated() -> Option<Self> {
-        let pooler = pooler_url().expect("POSTHASTE_TEST_POSTGRES_POOLER is not set");
-        PostgresFixture::at(pooler, |options| options).await.map(Self)
+        if POOLED {
+            let pooler = pooler_url().expect("POSTHASTE_TEST_POSTGRES_POOLER is not set");
+            PostgresFixture::at(pooler, |options| options).await.map(Self)
+        } else {
+            PostgresFixture::with(|options| options.partition(Partition::Month)).await.map(Self)
+        }
     }
 
     fn store(&self) -> Arc<dyn Store> {
@@ -421,6 +306,10 @@ impl StoreFixture for PooledFixture {
 
     fn reports_watermark(&self) -> bool {
         true
+    }
+
+    fn payloads(&self) -> Payloads {
+        Payloads::AnyBytes
     }
 
     async fn advance(&self, by: Duration) {

@@ -21,6 +21,7 @@ use lapin::types::{AMQPValue, FieldTable};
 use lapin::{Channel, Connection, ConnectionProperties, ExchangeKind};
 use posthaste::{FailureClass, MessageId, PublishError, Publisher, Record};
 use posthaste_rabbitmq::{RabbitOptions, RabbitPublisher};
+use posthaste_testkit::helpers::eventually;
 
 /// The broker that the tests are given. Without one they fail.
 pub fn url() -> String {
@@ -178,27 +179,16 @@ pub async fn publish_until(
     record: Record,
     wanted: impl Fn(&Result<(), (FailureClass, String)>) -> bool,
 ) {
-    let deadline = tokio::time::Instant::now() + Duration::from_secs(120);
-    loop {
+    eventually(|| async {
         let outcome = outcome(&publish(publisher, record.clone()).await);
         if wanted(&outcome) {
-            return;
+            return Ok(());
         }
-        let class = outcome.as_ref().map_err(|(class, _)| *class);
         assert!(
-            class == Ok(&()) || class == Err(FailureClass::Unavailable),
-            "while it comes back: {outcome:?}"
+            matches!(outcome, Ok(()) | Err((FailureClass::Unavailable, _))),
+            "during recovery: {outcome:?}"
         );
-        assert!(tokio::time::Instant::now() < deadline, "it does not come: {outcome:?}");
-        tokio::time::sleep(Duration::from_millis(20)).await;
-    }
-}
-
-/// Waits for something to become so.
-pub async fn eventually(what: &str, mut is_so: impl AsyncFnMut() -> bool) {
-    let deadline = tokio::time::Instant::now() + Duration::from_secs(120);
-    while !is_so().await {
-        assert!(tokio::time::Instant::now() < deadline, "{what}: not in time");
-        tokio::time::sleep(Duration::from_millis(20)).await;
-    }
+        Err(outcome)
+    })
+    .await;
 }
