@@ -1,4 +1,4 @@
-//! A wall clock that follows tokio's, which tests pause.
+//! A wall clock for tests that pause Tokio's time.
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 

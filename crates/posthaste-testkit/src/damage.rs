@@ -1,8 +1,8 @@
-//! Input that is nearly right: for tests of everything that is parsed.
+//! Mutation fuzzing for parsers.
 
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 
-/// Pieces of which damage is made: what parsers stumble over.
+/// Byte sequences that commonly break parsers.
 const PIECES: &[&[u8]] = &[
     b"\0",
     b"\"",
@@ -123,7 +123,7 @@ mod tests {
         super::damaged(&["a valid text", "another"], |input| {
             seen.borrow_mut().insert(input.to_vec());
         });
-        assert!(seen.borrow().len() > 1_000, "{} different ones", seen.borrow().len());
+        assert!(seen.borrow().len() > 1_000, "{} distinct inputs", seen.borrow().len());
         let count = Cell::new(0);
         let caught = std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| {
             super::damaged_text(&["x"], |_| {

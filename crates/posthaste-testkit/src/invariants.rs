@@ -1,4 +1,4 @@
-//! Whether what was published is what was promised.
+//! Verification of the delivery guarantees.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -22,7 +22,7 @@ use posthaste::{Key, Message, MessageId};
 /// ```
 #[derive(Debug, Clone, Default)]
 pub struct InvariantChecker {
-    /// Committed messages, and where in the order of enqueueing.
+    /// Each committed message's index in enqueue order, and its key.
     committed: BTreeMap<MessageId, (usize, Option<Key>)>,
     rolled_back: BTreeSet<MessageId>,
     given_up: BTreeSet<MessageId>,
@@ -100,7 +100,7 @@ impl InvariantChecker {
         }
     }
 
-    /// Looks at the first time that each was published.
+    /// Finds order violations among the first publishes of the messages.
     fn disorders(&self, first_publishes: &[MessageId]) -> Vec<Disorder> {
         let mut latest: BTreeMap<&Key, (usize, MessageId)> = BTreeMap::new();
         let mut disorders = Vec::new();

@@ -1,4 +1,4 @@
-//! A table that velmie/outbox made becomes an outbox of ours, and both kinds of producers go on writing into it.
+//! Adoption of a table that velmie/outbox created, while producers of both libraries write to it.
 
 use std::time::Duration;
 
@@ -10,7 +10,7 @@ use posthaste_testkit::helpers::settle_request;
 use crate::support::velmie::table;
 use crate::support::{Database, Fixture, SERVERS, Server, enqueue, everything};
 
-/// As its producer writes.
+/// Inserts a row as velmie's producer does.
 async fn insert(database: &Database, key: &str, event_type: &str) -> MessageId {
     let id = MessageId::generate();
     let insert = format!(
@@ -89,7 +89,7 @@ async fn every_variant_is_adopted_and_serves_both_kinds_of_producers() {
     }
 }
 
-/// In which a settle changes them where they stand.
+/// In the REDUNDANT format, a settle keeps a row's length and so updates it in place.
 #[tokio::test]
 async fn new_outbox_uses_redundant_rows_and_adopted_one_can_be_converted() {
     let format = "SELECT LOWER(ROW_FORMAT) FROM information_schema.TABLES \
@@ -104,7 +104,7 @@ async fn new_outbox_uses_redundant_rows_and_adopted_one_can_be_converted() {
         let store = MySqlStore::new(database.options()).unwrap();
         store.migrate().await.unwrap();
         assert_eq!(database.value::<String>(format).await, "dynamic", "{server:?}");
-        // As docs/mysql.md says.
+        // This is the statement from docs/mysql.md.
         let lock = if server == Server::MariaDb { "SHARED" } else { "NONE" };
         let alter = format!("ALTER TABLE outbox ROW_FORMAT=REDUNDANT, ALGORITHM=INPLACE, LOCK={lock}");
         database.execute(&alter).await;
@@ -113,7 +113,7 @@ async fn new_outbox_uses_redundant_rows_and_adopted_one_can_be_converted() {
     }
 }
 
-/// The one way in which MariaDB partitions a table of velmie's: its primary key takes no generated column.
+/// MariaDB can partition velmie's table only this way, because a primary key cannot contain a generated column.
 #[tokio::test]
 async fn outbox_partitioned_by_created_at_is_adopted_and_maintained() {
     let database = Database::new(Server::MariaDb).await;
@@ -137,10 +137,10 @@ async fn outbox_partitioned_by_created_at_is_adopted_and_maintained() {
     assert_eq!(report.dropped, ["p2020"]);
     insert(&database, "7", "today").await;
     let in_pmax: u64 = database.value("SELECT COUNT(*) FROM outbox PARTITION (pmax)").await;
-    assert_eq!(in_pmax, 0, "it lies in the partition of its time");
+    assert_eq!(in_pmax, 0, "the row is in the partition for its time");
 }
 
-/// Its relay leaves `next_attempt_at` where it was, on what it gave up and on what it has delivered.
+/// velmie's relay does not clear `next_attempt_at` on dead or delivered rows.
 #[tokio::test]
 async fn rows_settled_by_velmie_block_nothing() {
     for server in SERVERS {
@@ -158,17 +158,17 @@ async fn rows_settled_by_velmie_block_nothing() {
         assert_eq!(types(&read(&store).await), ["next"]);
         let dead = store.show(ids[0]).await.unwrap().unwrap().info;
         assert_eq!((dead.state, dead.attempts, dead.last_error.as_deref()), (State::Dead, 5, Some("no")));
-        assert!(dead.settled_at.is_some(), "the last change of the row stands for it");
+        assert!(dead.settled_at.is_some(), "the row's last update serves as its settle time");
         let waiting = insert(&database, "8", "waiting").await;
         let wait = "UPDATE outbox SET next_attempt_at = UTC_TIMESTAMP(6) + INTERVAL 1 HOUR WHERE event_type = 'waiting'";
         database.execute(wait).await;
         insert(&database, "8", "behind").await;
-        assert_eq!(types(&read(&store).await), ["next"], "a retry that waits holds back its key");
+        assert_eq!(types(&read(&store).await), ["next"], "a pending retry blocks its key");
         assert_eq!(store.show(waiting).await.unwrap().unwrap().info.state, State::Waiting);
     }
 }
 
-/// A lane or a token that is written outside of the transaction would let two relays publish at once.
+/// Non-transactional updates of lanes or tokens would let two relays publish concurrently.
 #[tokio::test]
 async fn side_tables_without_transactions_are_refused() {
     for server in SERVERS {
@@ -184,13 +184,13 @@ async fn side_tables_without_transactions_are_refused() {
     }
 }
 
-/// Two keys whose hashes are the same share a lane and a place in the index of what is held back, and nothing else.
+/// Keys with the same hash share only a lane and an entry in the index of scheduled rows.
 #[tokio::test]
 async fn keys_with_the_same_hash_do_not_block_each_other() {
     for server in SERVERS {
         let fixture = Fixture::migrated(server, |options| options).await;
         let same: bool = fixture.database.value("SELECT CRC32('plumless') = CRC32('buckeroo')").await;
-        assert!(same, "they are chosen so");
+        assert!(same, "the test needs keys that collide");
         let message = |event: &str, key: &str| Message::new(event).aggregate("order", key).payload("1");
         let messages = [
             message("waits", "plumless").delay(Duration::from_hours(1)),
@@ -202,7 +202,7 @@ async fn keys_with_the_same_hash_do_not_block_each_other() {
         assert_eq!(types(&records), ["free"], "{server:?}");
         let lanes: Vec<u16> = fixture.database.values("SELECT DISTINCT lane FROM outbox").await;
         assert_eq!(lanes, [records[0].lane.0], "{server:?}: one lane");
-        // And the other way round: both wait, and each lets its own go.
+        // With a scheduled row for both keys, each row blocks only its own key.
         fixture
             .database
             .execute("UPDATE outbox SET next_attempt_at = UTC_TIMESTAMP(6) WHERE event_type = 'free'")
@@ -211,12 +211,12 @@ async fn keys_with_the_same_hash_do_not_block_each_other() {
         assert_eq!(
             types(&read(&fixture.store).await),
             ["free"],
-            "{server:?}: due again, and holds back its own key"
+            "{server:?}: the due row blocks its own key"
         );
     }
 }
 
-/// Keys that a collation makes equal are different ones.
+/// Keys that are equal under the collation are still distinct.
 #[tokio::test]
 async fn keys_are_compared_as_bytes_under_any_collation() {
     for server in SERVERS {
@@ -259,12 +259,12 @@ async fn incompatible_table_is_refused_and_not_modified() {
                 assert!(error.to_string().contains(expected), "{error}");
             }
             let tables: Vec<String> = database.values("SHOW TABLES").await;
-            assert_eq!(tables, ["outbox"], "nothing was made beside it");
+            assert_eq!(tables, ["outbox"], "no other table was created");
         }
     }
 }
 
-/// Before anything is made beside it.
+/// The check must run before any other table is created.
 #[tokio::test]
 async fn foreign_side_table_is_refused_and_not_modified() {
     for server in SERVERS {
@@ -278,7 +278,7 @@ async fn foreign_side_table_is_refused_and_not_modified() {
             assert!(message.contains(&format!("`outbox_{side}` was not created by posthaste")), "{message}");
             assert!(message.contains("choose another name"), "{message}");
             let tables: Vec<String> = database.values("SHOW TABLES").await;
-            assert_eq!(tables, [format!("outbox_{side}")], "{server:?}: nothing was made beside it");
+            assert_eq!(tables, [format!("outbox_{side}")], "{server:?}: no other table was created");
         }
     }
 }
@@ -297,7 +297,7 @@ async fn view_is_reported_as_a_view() {
     }
 }
 
-/// DDL is no part of a transaction: wherever a migration is cut off, the next one completes it.
+/// DDL is not transactional, so the next migration must complete one that was interrupted at any point.
 #[tokio::test]
 async fn interrupted_migration_is_completed() {
     for server in SERVERS {
@@ -317,7 +317,7 @@ async fn interrupted_migration_is_completed() {
             enqueue(&database, &store.outbox(), &[Message::new("e").payload("1")]).await;
             assert_eq!(settle_all(&store, Outcome::Processed).await, 1);
         }
-        // Half of the columns are there already.
+        // Half of the columns already exist.
         let database = Database::new(server).await;
         database.execute(&table("JSON", true, false, server)).await;
         let store = MySqlStore::new(database.options()).unwrap();
@@ -331,7 +331,8 @@ async fn interrupted_migration_is_completed() {
     }
 }
 
-/// Two producers of ours and of velmie's in one transaction each keep their order, whatever the clocks in their ids say.
+/// Messages from velmie's and Posthaste's producers keep their insertion order, regardless of the timestamps in their
+/// ids.
 #[tokio::test]
 async fn order_follows_the_server_clock() {
     for server in SERVERS {
@@ -339,7 +340,7 @@ async fn order_follows_the_server_clock() {
         database.execute(&table("JSON", false, false, server)).await;
         let store = MySqlStore::new(database.options()).unwrap();
         store.migrate().await.unwrap();
-        // Made by a producer whose clock is years ahead.
+        // This id comes from a producer whose clock is years ahead.
         database
             .execute(
                 "INSERT INTO outbox (id, aggregate_type, aggregate_id, event_type, payload) VALUES \

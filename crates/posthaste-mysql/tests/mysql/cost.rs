@@ -103,7 +103,7 @@ async fn a_poll_takes_at_most_two_round_trips_and_a_settle_one() {
     }
 }
 
-/// Leaves a store that has reported a horizon, and that tries walks again. Returns a position after all rows.
+/// Makes the store report a horizon and return to scanning the ready index. Returns a position after all rows.
 async fn after_a_backlog(observed: &Observed) -> Option<Position> {
     observed.insert(1_500).await;
     let page = observed.fetch(None, true).await;
@@ -146,7 +146,7 @@ async fn the_checks_after_a_snapshot_share_a_round_trip() {
         observed.take();
         observed.fetch(page.records.iter().map(|record| record.position).min(), true).await;
         let mut queries = observed.take();
-        // After a second, a fetch first tries a walk again.
+        // After a second, a fetch first tries to scan the ready index again.
         queries.retain(|sql| !sql.contains("is_read_only"));
         assert_eq!(queries.len(), 4, "{server:?}: the horizon, the entries, the rows and the COMMIT");
     }

@@ -1,4 +1,4 @@
-//! Trouble that takes a server of the test's own: one that becomes read-only, restarts, or takes only small packets.
+//! Tests that need a dedicated server: read-only mode, restarts, and small packets or pages.
 
 mod relay;
 
@@ -14,7 +14,7 @@ use tokio::time::Instant;
 
 use crate::support::everything;
 
-/// A server that ends with the test.
+/// A server that is killed when it is dropped.
 struct DedicatedServer {
     directory: std::path::PathBuf,
     port: u16,
@@ -55,7 +55,7 @@ impl DedicatedServer {
         format!("mysql://root@127.0.0.1:{}/{database}", self.port)
     }
 
-    /// Waits until it answers.
+    /// Connects as soon as the server is up.
     async fn client(&self) -> Conn {
         let opts = OptsBuilder::from_opts(Opts::from_url(&self.url("mysql")).unwrap()).prefer_socket(false);
         let opts: Opts = opts.into();
@@ -65,7 +65,7 @@ impl DedicatedServer {
                 Ok(conn) => return conn,
                 Err(error) => {
                     let log = std::fs::read_to_string(self.directory.join("log")).unwrap_or_default();
-                    assert!(Instant::now() < deadline, "the server does not answer: {error}\n{log}");
+                    assert!(Instant::now() < deadline, "the server does not respond: {error}\n{log}");
                     tokio::time::sleep(Duration::from_millis(100)).await;
                 }
             }
@@ -96,7 +96,7 @@ fn lease(relay: RelayId) -> LeaseRequest {
 
 #[tokio::test]
 async fn store_survives_read_only_mode_and_a_restart() {
-    // Defaults under which a session that does not say otherwise never sees what is committed after its first look.
+    // With these defaults, a session never sees commits made after its first read.
     let defaults = ["--autocommit=0", "--transaction-isolation=REPEATABLE-READ"];
     let mut server = DedicatedServer::start("restart", &defaults);
     let store = migrated(&server).await;
@@ -133,7 +133,7 @@ async fn store_survives_read_only_mode_and_a_restart() {
             }
             Err(error) => {
                 assert_eq!(error.kind(), ErrorKind::Unavailable, "{error:?}");
-                assert!(Instant::now() < deadline, "it does not come back: {error:?}");
+                assert!(Instant::now() < deadline, "the store does not recover: {error:?}");
             }
         }
     }

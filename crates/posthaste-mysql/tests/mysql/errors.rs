@@ -1,4 +1,4 @@
-//! Bad input, and trouble with the server.
+//! Invalid input and server errors.
 
 use std::time::Duration;
 
@@ -95,7 +95,7 @@ async fn foreign_table_is_not_modified() {
     }
 }
 
-/// Every connection of the store is killed under its hands; what it was used for is done again.
+/// Every connection of the store is killed. The next call must succeed, at the latest when it is repeated.
 #[tokio::test]
 async fn killed_connections_are_replaced() {
     for server in SERVERS {
@@ -151,13 +151,16 @@ async fn every_call_times_out_when_all_traffic_is_dropped() {
             assert_error(store.lease(&lease_request(relay)).await, ErrorKind::Unavailable, "in time");
             assert_error(store.read(&everything()).await, ErrorKind::Unavailable, "in time");
             assert_error(store.stats(None).await, ErrorKind::Unavailable, "in time");
-            assert!(started.elapsed() < Duration::from_secs(20), "within their time, on a busy machine too");
+            assert!(
+                started.elapsed() < Duration::from_secs(20),
+                "the calls time out promptly, even on a busy machine"
+            );
         }
         proxy.heal();
         let mut tries = 0;
         while store.lease(&lease_request(relay)).await.is_err() {
             tries += 1;
-            assert!(tries < 20, "it does not come back");
+            assert!(tries < 20, "the store does not recover");
         }
         store.read(&everything()).await.unwrap();
     }
@@ -175,7 +178,7 @@ async fn call_blocked_by_a_lock_times_out() {
         let relay = RelayId::random();
         let blocked = fixture.store.lease(&lease_request(relay)).await;
         match blocked {
-            Ok(leases) => assert!(leases.lanes.is_empty(), "locked lanes are left alone"),
+            Ok(leases) => assert!(leases.lanes.is_empty(), "locked lanes are skipped"),
             Err(error) => assert_eq!(error.kind(), ErrorKind::Unavailable, "{error:?}"),
         }
         conn.query_drop("ROLLBACK").await.unwrap();
@@ -213,7 +216,7 @@ async fn table_names_can_be_reserved_unusual_or_long() {
     }
 }
 
-/// A session that is set to cut off what is too long, in another time zone, changes nothing.
+/// A non-strict SQL mode, other quoting rules and another time zone must not change a message.
 #[tokio::test]
 async fn producer_session_settings_do_not_affect_messages() {
     for server in SERVERS {
@@ -239,7 +242,7 @@ async fn producer_session_settings_do_not_affect_messages() {
     }
 }
 
-/// The server makes a certificate of its own, which nobody else vouches for.
+/// The server generates a self-signed certificate.
 #[tokio::test]
 async fn tls_follows_ssl_mode() {
     let database = Database::new(support::Server::MySql).await;
@@ -261,7 +264,7 @@ async fn tls_follows_ssl_mode() {
     }
 }
 
-/// The server closes a session that rests for too long, and the store has another one when it needs it.
+/// The server closes idle sessions, and the store reconnects when it needs one.
 #[tokio::test]
 async fn idle_connections_closed_by_the_server_are_replaced() {
     for server in SERVERS {

@@ -1,5 +1,5 @@
-//! A relay that freezes or vanishes in the middle of something leaves no lock behind for long. The network says nothing of it to
-//! the server: what was sent arrives, and then nothing happens any more.
+//! A relay that freezes or disappears during an operation must not leave locks for long. The server is not told: it
+//! receives what was already sent, and then nothing more.
 
 use std::time::Duration;
 
@@ -14,7 +14,7 @@ use posthaste_testkit::{Fault, FaultProxy};
 
 use crate::support::{self, Fixture, SERVERS, enqueue, everything};
 
-/// A relay that froze and what it had in hand.
+/// A frozen relay and its buffered record.
 struct Frozen {
     store: MySqlStore,
     relay: RelayId,
@@ -30,7 +30,7 @@ enum Operation {
 }
 
 impl Operation {
-    /// What the relay is at when it freezes.
+    /// Runs the operation during which the relay freezes.
     async fn run(self, frozen: &Frozen) -> Result<(), Error> {
         let Frozen { store, relay, record } = frozen;
         match self {
@@ -45,8 +45,8 @@ impl Operation {
     }
 }
 
-/// A redrive locks in one round trip and changes in the next. It freezes between them: while it waits for its locks, so that they
-/// are granted when nobody is there any more.
+/// A redrive locks in one round trip and updates in the next. This freezes it while it waits for its locks, so that
+/// they are granted to a client that no longer responds.
 async fn freeze_with_locks(fixture: &Fixture, proxy: &FaultProxy, frozen: &Frozen) -> Error {
     let mut blocker = fixture.database.client().await;
     blocker.query_drop("START TRANSACTION").await.unwrap();
@@ -68,7 +68,7 @@ async fn freeze_with_locks(fixture: &Fixture, proxy: &FaultProxy, frozen: &Froze
     };
     tokio::select! {
         result = Operation::Redriving.run(frozen) => result.unwrap_err(),
-        () = freeze => unreachable!("it never ends"),
+        () = freeze => unreachable!("this future never completes"),
     }
 }
 
@@ -77,7 +77,7 @@ async fn check_takeover(server: support::Server, operation: Operation) {
     let messages = [Message::new("dead").payload("1"), Message::new("ready").payload("1")];
     enqueue(&fixture.database, &fixture.store.outbox(), &messages).await;
     let proxy = FaultProxy::start(server.address());
-    // As many connections as there are uses, each made before the fault.
+    // Open one connection for each purpose before the fault.
     let mut options = fixture.database.options().connections(4).statement_timeout(Duration::from_secs(1));
     options.url = options.url.replace(&server.address(), &proxy.address().to_string());
     let store = MySqlStore::new(options).unwrap();
@@ -87,7 +87,7 @@ async fn check_takeover(server: support::Server, operation: Operation) {
         tries += 1;
         match store.lease(&LeaseRequest::new(relay, Duration::from_secs(2))).await {
             Ok(leases) => break leases.lanes,
-            // A busy machine may need more than the second.
+            // A busy machine may exceed the one-second timeout.
             Err(error) => assert!(tries < 20, "{error:?}"),
         }
     };
@@ -108,7 +108,7 @@ async fn check_takeover(server: support::Server, operation: Operation) {
     };
     assert_eq!(error.kind(), ErrorKind::Unavailable, "{error:?}");
 
-    // Whoever is next gets every lane, and can settle in each: no more than the lease has to end.
+    // Once the lease expires, the next relay must get every lane and be able to lock each one.
     let other = RelayId::random();
     let started = tokio::time::Instant::now();
     loop {
@@ -116,14 +116,14 @@ async fn check_takeover(server: support::Server, operation: Operation) {
         if leases.is_ok_and(|leases| leases.lanes.len() == 64) {
             break;
         }
-        assert!(started.elapsed() < Duration::from_secs(60), "{server:?}: locks are left of {operation:?}");
+        assert!(started.elapsed() < Duration::from_secs(60), "{server:?}: locks remain after {operation:?}");
         tokio::time::sleep(Duration::from_millis(50)).await;
     }
     let locked: i64 = fixture
         .database
         .value("SELECT COUNT(*) FROM (SELECT lane FROM outbox_lane WHERE lane >= 0 FOR UPDATE SKIP LOCKED) t")
         .await;
-    assert_eq!(locked, 64, "{server:?}: all can be locked after {operation:?}");
+    assert_eq!(locked, 64, "{server:?}: all lanes can be locked after {operation:?}");
 }
 
 #[tokio::test]

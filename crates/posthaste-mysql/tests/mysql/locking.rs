@@ -1,4 +1,4 @@
-//! What the relay does never makes a producer wait for long or lose its transaction, and never loses its own.
+//! The relay must never block a producer for long, and neither may lose a transaction to a deadlock.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
@@ -20,10 +20,10 @@ const PRODUCERS: usize = 50;
 const RELAYS: usize = 10;
 const TRANSACTIONS: usize = 20;
 
-/// A transaction that does business and enqueues; what it meets is not to be an error.
+/// Runs transactions that update an account and enqueue. None may fail.
 async fn produce(database: Arc<Database>, outbox: Arc<Outbox>, producer: usize) {
     let mut conn = database.client().await;
-    // The server's own default, with its gap locks: what most producers use.
+    // Most producers use the server's default isolation level, which takes gap locks.
     conn.query_drop(
         "SET SESSION TRANSACTION ISOLATION LEVEL REPEATABLE READ; SET innodb_lock_wait_timeout = 5",
     )
@@ -40,14 +40,17 @@ async fn produce(database: Arc<Database>, outbox: Arc<Outbox>, producer: usize) 
         outbox
             .enqueue_all(&mut tx, &messages)
             .await
-            .unwrap_or_else(|error| panic!("a producer met {error:?}"));
+            .unwrap_or_else(|error| panic!("a producer failed: {error:?}"));
         let unkeyed = Message::new("l").payload("1").idempotency_key(format!("{producer}-{n}"));
-        outbox.enqueue(&mut tx, &unkeyed).await.unwrap_or_else(|error| panic!("a producer met {error:?}"));
+        outbox
+            .enqueue(&mut tx, &unkeyed)
+            .await
+            .unwrap_or_else(|error| panic!("a producer failed: {error:?}"));
         tx.commit().await.unwrap();
     }
 }
 
-/// A relay that settles what it reads, in every way there is.
+/// Runs a relay that settles what it reads with a mix of outcomes.
 async fn relay(store: MySqlStore, done: Arc<AtomicBool>, settled: Arc<AtomicUsize>) {
     let relay_id = RelayId::random();
     let mut round = 0_usize;
@@ -117,7 +120,7 @@ async fn check_no_deadlocks(server: Server, rows_before: usize) {
     for producer in producers {
         producer.await.unwrap();
     }
-    until("the relays are at work", async || settled.load(Ordering::SeqCst) > 100).await;
+    until("the relays are settling", async || settled.load(Ordering::SeqCst) > 100).await;
     done.store(true, Ordering::SeqCst);
     for relay in relays {
         relay.await.unwrap();
@@ -140,7 +143,7 @@ async fn fifty_producers_and_ten_relays_never_deadlock_on_a_larger_table() {
     }
 }
 
-/// A settle waits for no row but its own, on a table that is nearly empty too, where a scan looks cheap.
+/// A settle must wait only for its own rows, even on a nearly empty table where a full scan seems cheap.
 #[tokio::test]
 async fn open_transaction_on_adjacent_rows_does_not_block_a_settle() {
     for server in SERVERS {
@@ -151,7 +154,7 @@ async fn open_transaction_on_adjacent_rows_does_not_block_a_settle() {
             let message = || Message::new("e").aggregate("a", 1).payload("1");
             let mut conn = database.client().await;
             for n in 0..3 {
-                // Rows of an open transaction lie before, between and behind those that are settled.
+                // The open transaction has rows before and after those that are settled.
                 let mut tx = conn.start_transaction(TxOpts::default()).await.unwrap();
                 store.outbox().enqueue(&mut tx, &message()).await.unwrap();
                 let committed = [message(), message()];
@@ -179,7 +182,7 @@ async fn open_transaction_on_adjacent_rows_does_not_block_a_settle() {
     }
 }
 
-/// Of two rows of each kind, somebody has locked the first.
+/// Each kind of row exists twice, and another session locks the first.
 #[tokio::test]
 async fn every_purge_skips_locked_rows() {
     for server in SERVERS {
@@ -199,7 +202,7 @@ async fn every_purge_skips_locked_rows() {
         ] {
             database.execute(&sql).await;
         }
-        // By primary key, so that no other row is locked with them.
+        // Lock by primary key, so that no other row is locked.
         let ids: Vec<String> =
             database.values("SELECT CONCAT('0x', HEX(id)) FROM outbox WHERE event_type LIKE '%1'").await;
         for sql in [
@@ -231,9 +234,9 @@ async fn every_purge_skips_locked_rows() {
     }
 }
 
-/// The transactions of a state (`%`: any) that are open in the test's database.
+/// Counts the open transactions in the test's database that have this state (`%` for any).
 async fn transactions(database: &Database, state: &str) -> i64 {
-    // The server answers from a copy, which it does not renew while somebody asks more often than every 100 ms.
+    // The server responds from a cache, which it does not refresh while it is queried more often than every 100 ms.
     tokio::time::sleep(Duration::from_millis(150)).await;
     let open = "SELECT COUNT(*) FROM information_schema.innodb_trx t JOIN information_schema.processlist p \
                 ON p.id = t.trx_mysql_thread_id WHERE p.db = DATABASE() AND t.trx_state LIKE";
@@ -264,20 +267,20 @@ async fn no_transaction_is_open_and_nothing_is_locked_while_messages_are_publish
         let relay = Relay::builder(Arc::new(store)).publisher(publisher).build().unwrap();
         let handle = relay.handle();
         let task = tokio::spawn(relay.run_until(std::future::pending()));
-        until("all are being published", async || started.load(Ordering::SeqCst) == 3).await;
-        // The relay's lease and its polls are transactions of a moment.
+        until("all messages are in flight", async || started.load(Ordering::SeqCst) == 3).await;
+        // Lease renewals and polls open short transactions.
         until("no transaction is open", async || transactions(&database, "%").await == 0).await;
         let lock_nowait = "SELECT id FROM outbox FOR UPDATE NOWAIT";
         until("no row is locked", async || database.client().await.query_drop(lock_nowait).await.is_ok())
             .await;
-        assert_eq!(started.load(Ordering::SeqCst), 3, "they are still being published");
+        assert_eq!(started.load(Ordering::SeqCst), 3, "the messages are still in flight");
         gate.add_permits(3);
         handle.stop();
         task.await.unwrap().unwrap();
     }
 }
 
-/// A settle that waits for a row has passed one that is gone. Where that was, others can insert meanwhile.
+/// The settle passes a deleted row and then waits for a locked one. Inserts next to the deleted row must still succeed.
 #[tokio::test]
 async fn a_settle_locks_no_gap() {
     for server in SERVERS {
@@ -296,7 +299,7 @@ async fn a_settle_locks_no_gap() {
         let request = settle_request(relay_id, &leases.lanes, &records, &Outcome::Processed);
         let condition = |n: u128| format!("id = 0x{:032X}", first + n);
         database.execute(&format!("DELETE FROM outbox WHERE {}", condition(10))).await;
-        // Which locks the row alone.
+        // At this isolation level, the query takes no gap lock.
         database.execute("SET SESSION TRANSACTION ISOLATION LEVEL READ COMMITTED").await;
         database.execute("BEGIN").await;
         database

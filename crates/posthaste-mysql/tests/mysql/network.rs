@@ -59,7 +59,7 @@ impl<const MARIADB: bool> NetworkFixture for Fixture<MARIADB> {
 
     async fn produce(&self) -> Result<(), Error> {
         let produced = tokio::time::timeout(self.limit * 3, self.commit_message());
-        produced.await.unwrap_or_else(|_| Err(Error::new(ErrorKind::Unavailable, "the producer gave up")))
+        produced.await.unwrap_or_else(|_| Err(Error::new(ErrorKind::Unavailable, "the producer timed out")))
     }
 
     fn is_woken(&self) -> bool {
@@ -67,7 +67,7 @@ impl<const MARIADB: bool> NetworkFixture for Fixture<MARIADB> {
     }
 
     async fn ring(&self) {
-        unreachable!("nobody is woken");
+        unreachable!("MySQL has no notifications");
     }
 }
 

@@ -1,4 +1,4 @@
-//! Partitions by time: made ahead, and dropped when all in them is over and old.
+//! Time partitions, which are created in advance and dropped once they are expired and all their rows are settled.
 
 use std::time::Duration;
 
@@ -27,12 +27,12 @@ async fn with_old_partitions(server: support::Server) -> Fixture {
     fixture
 }
 
-/// A plan under a lock of the test's own: the names of locks are the whole server's.
+/// A plan with a lock name unique to the test, because lock names are server-wide.
 fn plan(fixture: &Fixture, every: Partition) -> PartitionPlan {
     PartitionPlan::new(every).lock_name(&fixture.database.name)
 }
 
-/// A message whose id was made on 2024-01-01.
+/// Inserts a message whose id dates from 2024-01-01.
 async fn old_message(database: &Database, tail: &str, status: i8) {
     let insert = format!(
         "INSERT INTO outbox (id, event_type, payload, status) VALUES (UNHEX('018CC251F4007000800000000000{tail}'), 'old', '1', {status})"
@@ -60,10 +60,13 @@ async fn partitions_are_created_in_advance_and_only_once() {
             assert!(created[..created.len() - 1].iter().all(|name| name.len() == length), "{created:?}");
             assert_eq!(fixture.store.partitioned_by().await.unwrap(), Some(every));
             let again = fixture.store.maintain_partitions(&plan(&fixture, every)).await.unwrap();
-            assert!(again.ours && again.created.len() <= 1, "but for midnight, nothing is to do: {again:?}");
+            assert!(
+                again.ours && again.created.len() <= 1,
+                "there is no work unless midnight has passed: {again:?}"
+            );
             enqueue(&fixture.database, &fixture.store.outbox(), &[Message::new("e").payload("1")]).await;
             let in_pmax: u64 = fixture.database.value("SELECT COUNT(*) FROM outbox PARTITION (pmax)").await;
-            assert_eq!(in_pmax, 0, "it lies in the partition of its time");
+            assert_eq!(in_pmax, 0, "the row is in the partition for its time");
         }
     }
 }
@@ -82,7 +85,7 @@ async fn expired_partitions_are_dropped_once_all_rows_are_settled() {
         assert_eq!(
             (kept.kept, kept.dropped),
             (vec!["p20240101".to_owned()], vec![]),
-            "one keeps all of them"
+            "one pending row prevents every drop"
         );
         fixture.database.execute("UPDATE outbox SET status = 1 WHERE status = 0").await;
         let dropped = fixture.store.maintain_partitions(&plan).await.unwrap();
@@ -95,7 +98,7 @@ async fn expired_partitions_are_dropped_once_all_rows_are_settled() {
     }
 }
 
-/// A transaction that has enqueued into an old partition and not committed is not overlooked.
+/// An uncommitted insert into an expired partition must prevent the drop.
 #[tokio::test]
 async fn open_transaction_keeps_its_partition() {
     for server in SERVERS {
@@ -193,7 +196,7 @@ async fn maintainers_run_until_stopped() {
         };
         old_message(&fixture.database, "0001", 0).await;
         let settle = async {
-            // The first passes find something that is not over; a later one drops it.
+            // The first rounds find a pending row. A later round drops the partition.
             fixture.database.execute("UPDATE outbox SET status = 1").await;
             until_dropped.await;
         };

@@ -1,4 +1,4 @@
-//! Messages that programs without this crate insert, whatever they write.
+//! Rows that other programs insert with plain SQL, including malformed ones.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
@@ -53,7 +53,7 @@ async fn documented_inserts_are_published() {
         let mut client = fixture.database.client().await;
         client.query_drop("CREATE TABLE orders (id INT, state TEXT)").await.unwrap();
         client.query_drop(key).await.unwrap();
-        // It was there before; the transaction goes on.
+        // The key already exists, and the transaction continues after the error.
         let (before, after) = order.split_once("COMMIT;").unwrap();
         client.query_drop(before).await.unwrap();
         let error = client.query_drop(key).await.unwrap_err();
@@ -79,12 +79,12 @@ async fn documented_inserts_are_published() {
     }
 }
 
-/// One row that cannot be read would stop the whole outbox.
+/// One unreadable row would stop the whole outbox.
 #[tokio::test]
 async fn malformed_row_does_not_block_other_rows() {
     for server in SERVERS {
         let fixture = Fixture::migrated(server, |options| options).await;
-        // As old programs do: no date is refused, nor a value that is missing.
+        // Like legacy programs, allow invalid dates and missing values.
         fixture.database.execute("SET sql_mode = ''").await;
         let rows = [
             (
@@ -113,7 +113,10 @@ async fn malformed_row_does_not_block_other_rows() {
         assert_eq!(records.len(), rows.len(), "{server:?}: {:?}", records.keys());
         assert_eq!(records["0"].idempotency_key.as_deref(), Some("0x4fc0a37e8f5d4d5a9b7c2d1f8e6a0b11"));
         assert_eq!(records["3"].headers["headers"], "[1, 2]");
-        assert_eq!(records["6"].idempotency_key, None, "an empty key would make one message of many");
+        assert_eq!(
+            records["6"].idempotency_key, None,
+            "an empty key would make distinct messages duplicates"
+        );
 
         assert_eq!(settle(&fixture, records.values(), dead()).await, rows.len(), "{server:?}");
         let listed =
@@ -132,7 +135,8 @@ async fn malformed_row_does_not_block_other_rows() {
     }
 }
 
-/// On MariaDB `created_ts` is a plain column. Where it is wrong no settle finds the row, which would be published for ever.
+/// On MariaDB `created_ts` is a plain column. If it is wrong, no settle finds the row, which would be republished
+/// forever.
 #[tokio::test]
 async fn row_with_wrong_created_ts_is_repaired() {
     let fixture = Fixture::migrated(Server::MariaDb, |options| options).await;
@@ -149,7 +153,7 @@ async fn row_with_wrong_created_ts_is_repaired() {
     assert_eq!(fixture.database.values::<String>(dead).await, ["its twin: another message has the same id"]);
 }
 
-/// Where much is pending, rows are read with their neighbours in the primary key, among which a twin that was given up may be.
+/// With many pending rows, the store reads primary key ranges, which may contain a dead row with a duplicate id.
 #[tokio::test]
 async fn dead_row_with_a_duplicate_id_is_not_read() {
     let fixture = Fixture::migrated(Server::MariaDb, |options| options).await;
@@ -165,7 +169,7 @@ async fn dead_row_with_a_duplicate_id_is_not_read() {
     assert!(records.iter().all(|record| record.event_type == "ready"));
 }
 
-/// A header is what stands there: the server's word on MySQL, which keeps numbers as numbers, and the producer's on MariaDB.
+/// A header keeps its stored text. MySQL normalizes numbers, and MariaDB stores what the producer wrote.
 #[tokio::test]
 async fn headers_are_returned_as_stored() {
     for server in SERVERS {
@@ -226,7 +230,7 @@ async fn multi_row_insert_is_read_in_order_during_concurrent_inserts() {
             }
         };
         let producers: Vec<_> = (0..PRODUCERS).map(|n| tokio::spawn(produce(n, database.clone()))).collect();
-        // Without gap locks, at which the producers' transactions would be lost.
+        // Avoid gap locks, which would deadlock the producers' transactions.
         database.execute("SET SESSION TRANSACTION ISOLATION LEVEL READ COMMITTED").await;
         let mut keys: BTreeMap<String, Vec<_>> = BTreeMap::new();
         loop {

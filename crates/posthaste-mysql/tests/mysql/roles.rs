@@ -1,4 +1,4 @@
-//! What each role may do and needs, as docs/mysql.md says.
+//! Tests of each role with the privileges that docs/mysql.md lists.
 
 use std::time::Duration;
 
@@ -9,7 +9,7 @@ use posthaste_testkit::helpers::{lease_request, maintenance_request, settle_requ
 
 use crate::support::{self, Database, Fixture, SERVERS, connect, enqueue, everything};
 
-/// A user with rights on tables of a database, dropped in the end.
+/// A user with privileges on the tables of one database.
 struct Role {
     user: String,
 }
@@ -26,7 +26,7 @@ impl Role {
         Self { user }
     }
 
-    /// A user with the rights that docs/mysql.md lists for a role.
+    /// Creates a user with the privileges that docs/mysql.md lists for a role.
     async fn documented(database: &Database, name: &str, role: &str) -> Self {
         let docs = include_str!("../../../../docs/mysql.md");
         let mut sections = docs.split("\n-- ");
@@ -105,7 +105,7 @@ async fn a_producer_needs_insert_and_nothing_else() {
         let fixture = Fixture::migrated(server, |options| options).await;
         let role = Role::documented(&fixture.database, "prod", "producer").await;
         let pending = role.store(&fixture.database).pending_migrations().await.unwrap();
-        assert!(pending.is_empty(), "as `posthaste enqueue` looks: {pending:?}");
+        assert!(pending.is_empty(), "`posthaste enqueue` runs this check: {pending:?}");
         let mut conn = role.connect(&fixture.database).await;
         let mut tx = conn.start_transaction(TxOpts::default()).await.unwrap();
         let outbox = fixture.store.outbox();
@@ -123,7 +123,7 @@ async fn a_producer_needs_insert_and_nothing_else() {
     }
 }
 
-/// Who may not see the tables is not told that there are none.
+/// A user who cannot see the tables must not be told that they are missing.
 #[tokio::test]
 async fn missing_privilege_on_migrations_table_is_named() {
     for server in SERVERS {
@@ -137,7 +137,7 @@ async fn missing_privilege_on_migrations_table_is_named() {
     }
 }
 
-/// An id that is there already, under a key that is not: the key was written, and is to be taken back.
+/// With a duplicate id and a new idempotency key, the key is already inserted and must be deleted again.
 #[tokio::test]
 async fn producer_needs_extra_privileges_only_to_undo_a_key() {
     for server in SERVERS {
@@ -179,7 +179,7 @@ async fn relay_needs_privileges_only_on_the_outbox_and_its_side_tables() {
         assert_eq!(
             store.lease(&request).await.unwrap().lanes.len(),
             2 * 64,
-            "it may bring destinations of its own"
+            "a relay can register destinations"
         );
         store.leave(routed).await.unwrap();
         assert!(store.set_paused("audit", true).await.unwrap());
@@ -195,7 +195,7 @@ async fn relay_needs_privileges_only_on_the_outbox_and_its_side_tables() {
         assert_eq!(store.upkeep(&maintenance).await.unwrap().purged, 2);
         store.stats(None).await.unwrap();
         store.leave(relay).await.unwrap();
-        assert!(store.migrate().await.unwrap().is_empty(), "what is there needs no right");
+        assert!(store.migrate().await.unwrap().is_empty(), "an up-to-date schema needs no DDL privilege");
         role.drop(&fixture.database).await;
     }
 }
@@ -252,7 +252,7 @@ async fn partition_maintenance_needs_drop_only_to_drop() {
         let role = Role::new(&fixture.database, "part", &without).await;
         assert!(role.store(&fixture.database).pending_migrations().await.unwrap().is_empty());
         let created = role.store(&fixture.database).maintain_partitions(&plan).await;
-        // MariaDB asks for DROP to split a partition too.
+        // MariaDB also requires DROP to split a partition.
         if server == support::Server::MySql || created.is_ok() {
             assert_eq!(created.unwrap().created.len(), 10, "{server:?}");
         }
@@ -265,7 +265,7 @@ async fn partition_maintenance_needs_drop_only_to_drop() {
             .execute("ALTER TABLE outbox REORGANIZE PARTITION pmax INTO (PARTITION pmax VALUES LESS THAN MAXVALUE)")
             .await;
         let report = store.maintain_partitions(&plan.retention(keep)).await.unwrap();
-        assert_eq!(report.dropped, Vec::<String>::new(), "nothing is old");
+        assert_eq!(report.dropped, Vec::<String>::new(), "no partition is expired");
         role.drop(&fixture.database).await;
     }
 }

@@ -1,4 +1,4 @@
-//! Settling by the place at which a record was read: the place is a hint, and rows move.
+//! Settling by the ctid at which a record was read. The ctid is only a hint, because rows move.
 
 use std::time::Duration;
 
@@ -17,7 +17,7 @@ struct Owner {
 }
 
 impl Owner {
-    /// All lanes, of an outbox with so many messages.
+    /// Leases all lanes of a new outbox, and inserts this many messages.
     async fn with_messages(messages: u32) -> Option<Self> {
         let fixture = PostgresFixture::migrated(|options| options).await?;
         let relay = RelayId::random();
@@ -76,7 +76,7 @@ async fn moved_and_unmoved_records_are_settled_together() {
 async fn rewritten_table_is_settled() {
     let Some(owner) = Owner::with_messages(40).await else { return };
     let records = owner.read().await;
-    // Every row gets the place of another one.
+    // Every row gets the ctid of another row.
     let rewrite = "CREATE TEMP TABLE rows AS SELECT seq, id, event_type FROM {}outbox;
         TRUNCATE {}outbox;
         INSERT INTO {}outbox (seq, id, event_type) OVERRIDING SYSTEM VALUE
@@ -95,7 +95,7 @@ async fn row_that_reuses_a_ctid_is_not_settled() {
         owner.fixture.schema.execute("TRUNCATE {}outbox").await;
         owner.fixture.schema.execute("INSERT INTO {}outbox (event_type) VALUES ('other')").await;
         let ctid = "SELECT (SELECT ctid FROM {}outbox) = '(0,1)'::tid";
-        assert!(owner.fixture.schema.value::<bool>(ctid).await, "a row lies where one lay");
+        assert!(owner.fixture.schema.value::<bool>(ctid).await, "the new row reuses a ctid");
         let report = owner.settle(&records, delete).await;
         assert_eq!(report, SettleReport { gone: 5, ..SettleReport::default() });
         assert_eq!(owner.pending().await, 1);
@@ -143,7 +143,7 @@ async fn dead_record_at_its_cached_ctid_stays_dead() {
         let ctid = "SELECT ctid::text FROM {}outbox";
         let read_at: String = schema.value(ctid).await;
         schema.execute("UPDATE {}outbox SET status = -1").await;
-        // Written to again and again, it comes back to where it lay.
+        // Repeated updates eventually return the row to its original ctid.
         for _ in 0..1_000 {
             schema.execute("VACUUM {}outbox").await;
             schema.execute("UPDATE {}outbox SET last_error = 'by hand'").await;
@@ -158,11 +158,11 @@ async fn dead_record_at_its_cached_ctid_stays_dead() {
     }
 }
 
-/// While a relay settles nobody takes its lanes, though its lease is over: what it writes is written under its own token.
+/// A running settle must keep its lanes even if the lease expires, so that it commits under a valid token.
 #[tokio::test]
 async fn lanes_are_not_taken_over_while_their_outcomes_are_written() {
     let retry = Outcome::Retry { after: Duration::from_secs(60), attempts: 1, error: "e".to_owned() };
-    // By place where the store has read the records itself.
+    // Only the store that read the records settles them by ctid.
     for (outcome, delete_processed, by_ctid) in [
         (Outcome::Processed, false, true),
         (Outcome::Processed, true, true),
@@ -186,7 +186,10 @@ async fn lanes_are_not_taken_over_while_their_outcomes_are_written() {
         let waits = format!(
             "SELECT count(*) > 0 FROM pg_stat_activity WHERE {blocker} = ANY (pg_blocking_pids(pid))"
         );
-        until("it waits for the rows", async || observer.query_one(&waits, &[]).await.unwrap().get(0)).await;
+        until("the settle waits for the rows", async || {
+            observer.query_one(&waits, &[]).await.unwrap().get(0)
+        })
+        .await;
         let expire = schema.expand("UPDATE {}outbox_relay SET leased_until = now() - interval '1 second'");
         observer.batch_execute(&expire).await.unwrap();
         let taken =

@@ -1,5 +1,5 @@
-//! The connection is cut after every single message of every operation. What was half done is undone or done, the next
-//! call works, and nothing is lost, doubled or left locked.
+//! Tests that cut the connection after each protocol message of each operation. The interrupted operation must be
+//! atomic, the next call must succeed, and nothing may be lost, duplicated or left locked.
 
 use std::time::Duration;
 
@@ -17,7 +17,7 @@ use crate::support::{self, Schema, all_lanes, enqueue};
 const DAY: Duration = Duration::from_hours(24);
 const TRANSIENT: &[ErrorKind] = &[ErrorKind::Unavailable];
 
-/// An outbox behind a cutter. One connection does everything, so that no other one is cut.
+/// An outbox reached through the proxy. The store has one connection, so a cut affects only the operation under test.
 struct Fixture {
     schema: Schema,
     proxy: CuttingProxy,
@@ -35,8 +35,8 @@ impl Fixture {
         Some(Self { schema, proxy, store })
     }
 
-    /// Does something with the connection cut after each message in turn, until it gets through, and calls `check`
-    /// after every try. It must fail if and only if it was cut. Returns how many messages it takes.
+    /// Runs `step` with the connection cut after 0, 1, 2… messages until it succeeds, and calls `check` after each
+    /// attempt. The step must fail exactly when it was cut. Returns the number of messages that it needs.
     async fn cut_after_each_message<T, P>(
         &self,
         prepare: impl AsyncFn() -> P,
@@ -45,7 +45,7 @@ impl Fixture {
     ) -> u64 {
         for messages in 0..1_000 {
             let prepared = prepare().await;
-            // So that there is a connection, which is not what is tested here.
+            // Connect first, because connecting is not under test.
             retry_on(TRANSIENT, async || self.store.stats(Some(1)).await).await;
             self.proxy.cut_after(messages);
             let result = step(&prepared).await.map(|_| ());
@@ -59,7 +59,7 @@ impl Fixture {
                 return messages;
             }
         }
-        panic!("it never got through");
+        panic!("the operation never succeeded");
     }
 
     async fn count(&self, what: &str) -> i64 {
@@ -70,7 +70,7 @@ impl Fixture {
         retry_on(TRANSIENT, async || self.store.lease(&lease(relay)).await).await.lanes
     }
 
-    /// What is ready, with the tokens under which a relay that holds every lane settles it.
+    /// Leases every lane, and returns references to the ready records.
     async fn read_leased(&self, relay: RelayId) -> Vec<RecordRef> {
         let lanes = self.lanes(relay).await;
         assert_eq!(lanes.len(), 64);
@@ -93,7 +93,7 @@ async fn interrupted_lease_is_completed_by_the_next_call() {
             async |relay| {
                 let lanes = fixture.lanes(relay).await;
                 assert_eq!(lanes.len(), 64);
-                assert!(lanes.iter().all(|lease| !lease.from_expired), "nobody's lease ran out");
+                assert!(lanes.iter().all(|lease| !lease.from_expired), "no lease expired");
                 retry_on(TRANSIENT, async || fixture.store.leave(relay).await).await;
             },
         )
@@ -140,7 +140,7 @@ async fn interrupted_reads_change_nothing() {
         .await;
 }
 
-/// Outcomes that were written before the cut are found gone when they are written again; none is lost.
+/// Checks that no outcome is lost. Those persisted before the cut are reported as gone when the settle is repeated.
 async fn check_settle(delete_processed: bool, outcome: impl Fn(usize) -> Outcome) {
     let Some(fixture) = Fixture::new(|options| options).await else { return };
     let relay = RelayId::random();
@@ -160,7 +160,7 @@ async fn check_settle(delete_processed: bool, outcome: impl Fn(usize) -> Outcome
             async |request| fixture.store.settle(request).await,
             async |request| {
                 let report = retry_on(TRANSIENT, async || fixture.store.settle(&request).await).await;
-                // A retry that was written may be written again: it is still pending.
+                // A retried record is still pending, so its outcome may be applied again.
                 assert_eq!((report.applied + report.gone, report.stale), (3, 0), "{report:?}");
                 let expected = |wanted: fn(&Outcome) -> bool| {
                     i64::try_from(request.settlements.iter().filter(|it| wanted(&it.outcome)).count())
@@ -301,8 +301,8 @@ async fn interrupted_redrive_discard_and_purge_can_be_retried() {
         .await;
 }
 
-/// A producer's transaction, with a key, one message and many: all of it or nothing is there. A producer that does not
-/// know looks, and enqueues the same messages again.
+/// The transaction has a single enqueue and a batch, all with idempotency keys. A producer that does not know whether
+/// it committed enqueues the same messages again.
 #[tokio::test]
 async fn an_interrupted_enqueue_is_atomic() {
     let Some(fixture) = Fixture::new(|options| options).await else { return };
@@ -324,10 +324,10 @@ async fn an_interrupted_enqueue_is_atomic() {
         let has_cut = fixture.proxy.has_cut();
         assert_eq!(result.is_none(), has_cut, "cut after {messages}");
         drop(client);
-        // The server may still be at it: whoever enqueues the same again waits for that.
+        // The server may still be running the first transaction. If so, the repeated enqueue waits for it.
         let mut client = support::client().await.unwrap();
         let again = enqueue(&mut client).await.is_some();
-        assert!(!again || has_cut, "what was enqueued is refused");
+        assert!(!again || has_cut, "a committed transaction cannot be repeated");
         expected += 3;
         assert_eq!(fixture.count("{}outbox").await, expected, "cut after {messages}");
         assert_eq!(fixture.count("{}outbox_key").await, expected, "cut after {messages}");
@@ -363,7 +363,7 @@ async fn interrupted_migration_is_atomic() {
                     .schema
                     .execute(&format!("INSERT INTO {{}}t{} (event_type) VALUES ('e')", number.get()))
                     .await;
-                // What is left behind in a session is a lock that nobody gives back.
+                // A lock leaked by a session would block the DROP.
                 let drop = format!("DROP TABLE {{}}t{0}, {{}}t{0}_lane CASCADE", number.get());
                 fixture.schema.execute(&format!("SET lock_timeout = '5s'; {drop}")).await;
             },
@@ -387,7 +387,7 @@ async fn interrupted_partition_maintenance_resumes() {
         async || {
             let bounds =
                 "FROM ('0193a000-0000-0000-0000-000000000000') TO ('0193a001-0000-0000-0000-000000000000')";
-            // One that is old, one that is to be made, and a row in the default partition that belongs there.
+            // Set up an expired partition, a missing partition, and a new row.
             fixture.schema
                 .execute(&format!(
                     "DROP TABLE IF EXISTS {newest}; DELETE FROM {{}}outbox;
@@ -398,7 +398,7 @@ async fn interrupted_partition_maintenance_resumes() {
         },
         async |()| fixture.store.maintain_partitions(&plan).await,
         async |()| {
-            until("nothing is left to do", async || {
+            until("maintenance has no more work", async || {
                 fixture.store
                     .maintain_partitions(&plan)
                     .await
@@ -406,18 +406,19 @@ async fn interrupted_partition_maintenance_resumes() {
             })
             .await;
             assert_eq!(fixture.count("{}outbox").await, 1, "no row is lost");
-            assert_eq!(fixture.count(partitions).await, created + 1, "one more day ahead, and none of old");
+            assert_eq!(fixture.count(partitions).await, created + 1, "one more future partition exists, and the expired one is dropped");
         },
     )
     .await;
 }
 
-/// The connection that listens is cut anywhere; after that a call is heard again.
+/// Notifications must arrive again wherever the listener's connection is cut.
 #[tokio::test]
 async fn interrupted_listener_reconnects() {
     let Some(schema) = Schema::new().await else { return };
     PostgresStore::new(schema.options()).unwrap().migrate().await.unwrap();
-    // As many messages as connecting, LISTEN and the trial take, and some. A dozen at a time: each has three connections.
+    // The limit exceeds the messages of connecting, LISTEN and the probe. Each case uses three connections, so twelve
+    // run at a time.
     let limit = if support::cutting_proxy::counts_every_message() { 36 } else { 12 };
     for first in (0..limit).step_by(12) {
         let attempts = (first..first + 12).map(|messages| listens_again(&schema, messages));
@@ -435,13 +436,13 @@ async fn listens_again(schema: &Schema, messages: u64) {
     store.set_idle(relay, true).await.unwrap();
     let is_idle =
         format!("SELECT count(*) FROM {}.outbox_relay WHERE id = '{}' AND idle", schema.name, relay.0);
-    until("it listens", async || schema.value::<i64>(&is_idle).await == 1).await;
+    until("the relay is listening", async || schema.value::<i64>(&is_idle).await == 1).await;
     let notified = tokio::spawn({
         let store = store.clone();
         async move { store.rung().await }
     });
     let notify = format!("SELECT pg_notify('{}.outbox', '')", schema.name);
-    until("a call is heard", async || {
+    until("a notification arrives", async || {
         schema.client.batch_execute(&notify).await.unwrap();
         notified.is_finished()
     })
@@ -449,14 +450,14 @@ async fn listens_again(schema: &Schema, messages: u64) {
     store.leave(relay).await.unwrap();
 }
 
-/// The fewer there are, the less there is to cut, and the less a slow network costs.
+/// Fewer round trips mean fewer points of failure and less cost on a slow network.
 #[tokio::test]
 async fn enqueueing_reading_and_settling_take_one_round_trip_each() {
     let Some(fixture) = Fixture::new(|options| options).await else { return };
     let (relay, outbox) = (RelayId::random(), fixture.store.outbox());
     let since = |before: u64| fixture.proxy.round_trips() - before;
     let mut producer = connect(&fixture.proxy.url()).await;
-    // In the first rounds the relay's statements are prepared.
+    // The first rounds prepare the relay's statements.
     for round in 0..4 {
         let tx = producer.transaction().await.unwrap();
         let message = || Message::new("e").aggregate("a", round).payload("x");
@@ -477,7 +478,7 @@ async fn enqueueing_reading_and_settling_take_one_round_trip_each() {
         assert_eq!(records.len(), 5);
         let settlements = records.iter().enumerate().map(|(n, record)| {
             let record = record_ref(record, lane_token(&lanes, record));
-            // Which takes another statement.
+            // A dead letter needs an additional statement.
             let outcome = if round % 2 == 0 && n == 0 {
                 Outcome::Dead { attempts: 1, error: "no".into(), park: false }
             } else {
@@ -494,7 +495,7 @@ async fn enqueueing_reading_and_settling_take_one_round_trip_each() {
     }
 }
 
-/// A relay renews its lease and looks for records for ever, also when it has nothing to do.
+/// Even an idle relay renews its lease and polls continuously.
 #[tokio::test]
 async fn unchanged_renewal_and_read_use_few_statements() {
     let Some(fixture) = Fixture::new(|options| options).await else { return };
@@ -516,6 +517,6 @@ async fn unchanged_renewal_and_read_use_few_statements() {
     outbox.enqueue(&tx, &Message::new("now").payload("x")).await.unwrap();
     outbox.enqueue(&tx, &Message::new("later").payload("x").delay(Duration::from_hours(1))).await.unwrap();
     tx.commit().await.unwrap();
-    assert_eq!(read().await.0, 1, "also where a row waits for its time");
+    assert_eq!(read().await.0, 1, "a scheduled row is not read");
     assert_eq!(read().await.0, 1);
 }

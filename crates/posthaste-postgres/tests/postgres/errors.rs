@@ -1,4 +1,4 @@
-//! Bad input, and trouble with the server.
+//! Invalid input and server errors.
 
 use std::time::Duration;
 
@@ -12,7 +12,7 @@ use crate::support::{self, PostgresFixture, Schema, all_lanes, server_url};
 
 const TRANSIENT: &[ErrorKind] = &[ErrorKind::Unavailable, ErrorKind::Database];
 
-/// Enqueues one message with a connection of the test's own.
+/// Enqueues one message on a new connection.
 async fn enqueue(fixture: &PostgresFixture, message: &Message) -> Result<(), Error> {
     let mut client = support::client().await.unwrap();
     let tx = client.transaction().await.unwrap();
@@ -84,7 +84,7 @@ async fn foreign_side_table_stops_the_migration_without_changes() {
     assert_error(fixture.store.migrate().await, ErrorKind::ForeignTable, "another name");
     let tables = format!("SELECT count(*) FROM pg_tables WHERE schemaname = '{}'", fixture.schema.name);
     assert_eq!(fixture.schema.value::<i64>(&tables).await, 1);
-    // Tables, indexes and types share their names.
+    // Tables, indexes and types share one namespace.
     fixture.schema.execute("DROP TABLE {}outbox_lane; CREATE TYPE {}outbox_lane AS ENUM ('x')").await;
     assert_error(fixture.store.migrate().await, ErrorKind::ForeignTable, "another name");
 }
@@ -170,13 +170,13 @@ async fn a_plain_insert_is_a_complete_message() {
     let records = fixture.store.read(&all_lanes()).await.unwrap().records;
     assert_eq!(records.len(), 2);
     for record in &records {
-        assert!(posthaste::MessageId::new(*record.id.as_uuid()).is_ok(), "{} is no UUID v7", record.id);
+        assert!(posthaste::MessageId::new(*record.id.as_uuid()).is_ok(), "{} is not a UUID v7", record.id);
     }
     let full = records.iter().find(|record| record.event_type == "full").unwrap();
     assert_eq!(full.headers["n"], "1");
 }
 
-/// By the name of the rule or the column, and so that the rest of the statement is undone.
+/// The error names the constraint or column, and the whole statement is rolled back.
 #[tokio::test]
 async fn plain_insert_that_violates_a_constraint_is_refused() {
     let Some(fixture) = PostgresFixture::migrated(|options| options).await else { return };
@@ -286,7 +286,7 @@ async fn read_only_server_is_reported_and_recovers() {
     let relay = RelayId::random();
     assert_error(standby.lease(&lease_request(relay)).await, ErrorKind::ReadOnly, "standby");
     schema.execute(&format!("ALTER ROLE {role} SET default_transaction_read_only = off")).await;
-    // The connection was discarded, so the next one is of the server that takes writes again.
+    // The connection was discarded, so the next one is writable again.
     standby.lease(&lease_request(relay)).await.unwrap();
     drop(standby);
     schema.execute(&format!("DROP OWNED BY {role}; DROP ROLE {role}")).await;
@@ -388,7 +388,7 @@ async fn one_connection_is_enough() {
     }
 }
 
-/// Debian's server comes with a certificate that nobody has signed.
+/// Debian's server has a self-signed certificate.
 #[tokio::test]
 async fn tls_follows_sslmode() {
     let Some(schema) = Schema::new().await else { return };

@@ -1,11 +1,11 @@
-//! A server that takes over may know less than the one before it.
+//! Failover to a server that lacks the latest rows.
 
 use posthaste::{Position, Store};
 use posthaste_testkit::helpers::until;
 
 use crate::support::{PostgresFixture, all_lanes};
 
-/// Up to where nothing new can appear, by the store's last read.
+/// Reads, and returns the reported visibility watermark.
 async fn watermark(fixture: &PostgresFixture) -> Option<Position> {
     fixture.store.read(&all_lanes()).await.ok()?.reached[0].firm
 }
@@ -15,10 +15,12 @@ async fn watermark_is_reset_after_failover() {
     let Some(fixture) = PostgresFixture::migrated(|options| options).await else { return };
     let schema = &fixture.schema;
     schema.execute("INSERT INTO {}outbox (event_type) SELECT 'e' FROM generate_series(1, 100)").await;
-    until("all of it is firm", async || watermark(&fixture).await == Some(Position::from_sequence(100)))
-        .await;
+    until("the watermark covers all rows", async || {
+        watermark(&fixture).await == Some(Position::from_sequence(100))
+    })
+    .await;
 
-    // The last rows had not come to the standby, nor the numbers they had.
+    // The standby received neither the last rows nor their sequence numbers.
     schema
         .execute("DELETE FROM {}outbox WHERE seq > 40; ALTER TABLE {}outbox ALTER seq RESTART WITH 41")
         .await;
@@ -28,6 +30,6 @@ async fn watermark_is_reset_after_failover() {
              WHERE pid <> pg_backend_pid() AND position('{}' IN query) > 0",
         )
         .await;
-    until("it reads again", async || watermark(&fixture).await.is_some()).await;
+    until("reads succeed again", async || watermark(&fixture).await.is_some()).await;
     assert_eq!(watermark(&fixture).await, Some(Position::from_sequence(40)));
 }

@@ -1,4 +1,4 @@
-//! Tidying up what only PostgreSQL has.
+//! Retention cleanup that is specific to PostgreSQL.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -68,7 +68,7 @@ async fn a_relay_purges_the_inbox() {
     task.await.unwrap().unwrap();
 }
 
-/// Of two rows of each kind, somebody has locked the first.
+/// Each kind of row exists twice, and another session locks the first.
 #[tokio::test]
 async fn every_purge_skips_locked_rows() {
     let Some(fixture) = PostgresFixture::migrated(|options| options).await else { return };
@@ -98,5 +98,9 @@ async fn every_purge_skips_locked_rows() {
     fixture.schema.execute("COMMIT").await;
     assert_eq!(fixture.store.purge(&purge).await.unwrap(), Purged { processed: 1, dead: 1 });
     let report = fixture.store.upkeep(&maintenance).await.unwrap();
-    assert_eq!((report.keys_purged, report.inbox_purged), (1, 1), "they were left for the next time");
+    assert_eq!(
+        (report.keys_purged, report.inbox_purged),
+        (1, 1),
+        "the skipped rows are purged by the next call"
+    );
 }

@@ -17,7 +17,7 @@ struct Fixture {
     proxy: FaultProxy,
     store: PostgresStore,
     limit: Duration,
-    /// A producer's connection that nothing happens to.
+    /// A producer's direct connection, which faults do not affect.
     producer: tokio::sync::Mutex<Client>,
 }
 
@@ -69,7 +69,7 @@ impl NetworkFixture for Fixture {
             tokio::spawn(connection);
             commit_message(&mut client, &self.store).await
         });
-        produced.await.unwrap_or_else(|_| Err(Error::new(ErrorKind::Unavailable, "the producer gave up")))
+        produced.await.unwrap_or_else(|_| Err(Error::new(ErrorKind::Unavailable, "the producer timed out")))
     }
 
     fn is_woken(&self) -> bool {

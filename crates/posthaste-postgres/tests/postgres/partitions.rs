@@ -1,4 +1,4 @@
-//! The partitioned layout and its upkeep.
+//! The partitioned layout and its maintenance.
 
 use std::ops::ControlFlow;
 use std::time::Duration;
@@ -35,19 +35,19 @@ async fn enqueue(fixture: &PostgresFixture, message: &Message) {
     tx.commit().await.unwrap();
 }
 
-/// The milliseconds at which a day began, as SQL.
+/// An SQL expression for the start of a day, in Unix milliseconds.
 fn day_start(days_ago: u32) -> String {
     format!(
         "(extract(epoch FROM date_trunc('day', now() AT TIME ZONE 'UTC') AT TIME ZONE 'UTC' - interval '{days_ago} days') * 1000)::bigint"
     )
 }
 
-/// An id with these milliseconds, as SQL.
+/// An SQL expression for an id with this timestamp.
 fn id(ms: &str, tail: &str) -> String {
     format!("encode(substring(int8send({ms}) FROM 3) || '\\x{tail}'::bytea, 'hex')::uuid")
 }
 
-/// Rows of long ago, a millisecond apart; `statuses` gives a status `s` for each `n`.
+/// Inserts old rows one millisecond apart. `statuses` is a relation with a status `s` for each `n`.
 async fn old_rows(fixture: &PostgresFixture, days_ago: u32, statuses: &str) {
     let id = id(&format!("{} + n", day_start(days_ago)), "70008000000000000000");
     let insert =
@@ -55,7 +55,7 @@ async fn old_rows(fixture: &PostgresFixture, days_ago: u32, statuses: &str) {
     fixture.schema.execute(&insert).await;
 }
 
-/// A partition of long ago with rows of these states.
+/// Creates an old partition with rows of these statuses.
 async fn old_partition(fixture: &PostgresFixture, days_ago: u32, statuses: &str) -> String {
     let (lower, upper) = (day_start(days_ago), day_start(days_ago - 1));
     let name = format!("old_{days_ago}");
@@ -158,9 +158,9 @@ async fn rows_with_the_same_ctid_in_other_partitions_are_not_settled() {
 async fn partitions_are_created_in_advance_and_receive_messages() {
     let Some(fixture) = partitioned().await else { return };
     enqueue(&fixture, &Message::new("e")).await;
-    assert_eq!(rows_in(&fixture, "outbox_default").await, 0, "it went into the partition of today");
+    assert_eq!(rows_in(&fixture, "outbox_default").await, 0, "the row is in today's partition");
     let report = fixture.store.maintain_partitions(&plan()).await.unwrap();
-    assert_eq!(report, PartitionReport::default(), "migrate has made them for 30 days");
+    assert_eq!(report, PartitionReport::default(), "migrate created partitions for 30 days");
     let report = fixture.store.maintain_partitions(&plan().lookahead(33 * DAY)).await.unwrap();
     assert_eq!(report.created.len(), 3, "{report:?}");
 }
@@ -203,7 +203,11 @@ async fn rows_in_the_default_partition_are_moved_to_a_new_partition() {
     let Some(fixture) = partitioned().await else { return };
     fixture.schema.execute("DO $$ DECLARE p text; BEGIN FOR p IN SELECT inhrelid::regclass FROM pg_inherits WHERE inhparent = '{}outbox'::regclass AND inhrelid <> '{}outbox_default'::regclass LOOP EXECUTE 'DROP TABLE ' || p; END LOOP; END $$").await;
     enqueue(&fixture, &Message::new("before").aggregate("a", 1)).await;
-    assert_eq!(rows_in(&fixture, "outbox_default").await, 1, "an INSERT never fails for want of a partition");
+    assert_eq!(
+        rows_in(&fixture, "outbox_default").await,
+        1,
+        "an INSERT succeeds without a matching partition"
+    );
     let lane: (i64, i16) = {
         let row = fixture
             .schema
@@ -228,7 +232,7 @@ async fn rows_in_the_default_partition_are_moved_to_a_new_partition() {
     assert_eq!(stats.ready.count, 2);
 }
 
-/// After weeks without a maintainer.
+/// Simulates weeks without partition maintenance.
 #[tokio::test]
 async fn old_rows_in_the_default_partition_are_moved_and_dropped_too() {
     let Some(fixture) = partitioned().await else { return };
@@ -322,7 +326,7 @@ async fn monthly_partitions_are_created() {
 
 type Rounds = tokio::sync::mpsc::UnboundedReceiver<Result<PartitionReport, ErrorKind>>;
 
-/// Runs the maintainer that goes on, and hands on what each round did.
+/// Spawns the maintainer loop, which sends the result of each round to a channel.
 fn spawn_maintainer(
     fixture: &PostgresFixture,
     plan: PartitionPlan,
@@ -348,7 +352,7 @@ async fn maintainer_runs_until_stopped() {
     let every = Duration::from_millis(20);
     let (stop, mut rounds, task) = spawn_maintainer(&fixture, plan().check_every(every));
     assert_eq!(rounds.recv().await.unwrap(), Ok(PartitionReport::default()));
-    // The maintainer must not meet the partition before its row is in it.
+    // The maintainer must not see the partition before its row is inserted.
     fixture.schema.execute("BEGIN").await;
     let finished = old_partition(&fixture, 20, "1").await;
     fixture.schema.execute("COMMIT").await;
@@ -389,7 +393,7 @@ async fn stopped_maintainer_finishes_its_change_and_starts_no_other() {
     until("the change waits", async || observer.query_one(&waiting, &[]).await.unwrap().get(0)).await;
     stop.send(()).unwrap();
     let report = rounds.recv().await.unwrap().unwrap();
-    assert_eq!((report.postponed, report.dropped), (vec![first], Vec::new()), "{second} was not begun");
+    assert_eq!((report.postponed, report.dropped), (vec![first], Vec::new()), "{second} was not started");
     task.await.unwrap().unwrap();
     fixture.schema.execute("COMMIT").await;
 }

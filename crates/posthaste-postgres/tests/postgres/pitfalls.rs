@@ -1,4 +1,4 @@
-//! What has gone wrong elsewhere, in outboxes and queues on PostgreSQL.
+//! Known pitfalls of other outboxes and queues on PostgreSQL.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -20,7 +20,7 @@ fn start(
     (handle, tokio::spawn(relay.run_until(std::future::pending())))
 }
 
-/// Whoever waits for "every transaction that began before" waits for sessions that have nothing to do with it.
+/// A design that waits for all earlier transactions is stalled by unrelated sessions.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_unrelated_open_transaction_delays_nothing() {
     let Some(fixture) = PostgresFixture::migrated(|options| options).await else { return };
@@ -33,15 +33,14 @@ async fn an_unrelated_open_transaction_delays_nothing() {
     for n in 0..5_u64 {
         let messages: Vec<_> = (0..20).map(|key| Message::new("e").aggregate("k", key)).collect();
         enqueue(&fixture.store, &messages).await;
-        until("all is published", async || handle.summary().published == (n + 1) * 20).await;
+        until("all messages are published", async || handle.summary().published == (n + 1) * 20).await;
     }
     handle.stop();
     task.await.unwrap().unwrap();
     unrelated.batch_execute("ROLLBACK").await.unwrap();
 }
 
-/// While a destination takes its time, no session of the relay is in a transaction: nothing is locked, and vacuum is not
-/// held back.
+/// While a destination is slow, the relay must have no open transaction, which would hold locks and delay vacuum.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn no_transaction_is_open_while_publishing() {
     let Some(schema) = Schema::new().await else { return };
@@ -55,7 +54,7 @@ async fn no_transaction_is_open_while_publishing() {
     publisher.otherwise(Step::publish_after(&gate));
     let (handle, task) = start(&store, publisher);
     gate.until_waiting(50).await;
-    // Between its statements; one that is running is over a moment later.
+    // Only idle sessions count, because a running statement ends quickly.
     let busy = format!(
         "SELECT count(*) FROM pg_stat_activity WHERE application_name = '{name}'
          AND (state LIKE 'idle in transaction%' OR (state = 'idle' AND (backend_xmin IS NOT NULL OR backend_xid IS NOT NULL)))"
@@ -65,13 +64,13 @@ async fn no_transaction_is_open_while_publishing() {
     let locks = "SELECT count(*) FROM pg_locks WHERE granted AND relation = '{}outbox'::regclass AND mode <> 'AccessShareLock'";
     until("no lock is held", async || schema.value::<i64>(locks).await == 0).await;
     gate.open();
-    until("all is published", async || handle.summary().published == 50).await;
+    until("all messages are published", async || handle.summary().published == 50).await;
     handle.stop();
     task.await.unwrap().unwrap();
 }
 
-/// Plain tables, and indexes that are small: nothing that needs rights, that runs in producers' transactions, or that
-/// grows with what messages carry.
+/// The schema must need no special privileges, run no code in producers' transactions, and have no index that grows
+/// with message content.
 #[tokio::test]
 async fn the_schema_has_no_trigger_or_type_and_indexes_no_content() {
     let Some(fixture) = PostgresFixture::migrated(|options| options).await else { return };
@@ -88,7 +87,8 @@ async fn the_schema_has_no_trigger_or_type_and_indexes_no_content() {
     }
 }
 
-/// Leases are renewed for ever, also while somebody holds an old snapshot: what that writes is one narrow row, in place.
+/// Renewals continue while another session holds an old snapshot, so each must update only one narrow row within its
+/// page.
 #[tokio::test]
 async fn renewing_a_lease_writes_one_row() {
     let Some(fixture) = PostgresFixture::migrated(|options| options).await else { return };
@@ -110,7 +110,7 @@ async fn renewing_a_lease_writes_one_row() {
     assert_eq!(page(&before.1), page(&after.1), "the row stays on its page");
 }
 
-/// Several outboxes in one process and one database have nothing to do with one another.
+/// Several outboxes in one process and one database must not affect each other.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn outboxes_in_one_database_are_independent() {
     let mut running = Vec::new();
@@ -126,7 +126,7 @@ async fn outboxes_in_one_database_are_independent() {
         running.push((fixture, handle, task, log, n));
     }
     for (fixture, handle, task, log, n) in running {
-        until("all is published", async || handle.summary().published == n + 1).await;
+        until("all messages are published", async || handle.summary().published == n + 1).await;
         handle.stop();
         task.await.unwrap().unwrap();
         let types: Vec<_> = log.calls().iter().map(|call| call.event_type.clone()).collect();
@@ -136,7 +136,7 @@ async fn outboxes_in_one_database_are_independent() {
     }
 }
 
-/// A server that hangs up at once: the relay, and what listens, try again ever more seldom.
+/// The relay and its listener must back off when the server closes each connection immediately.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn reconnects_back_off_when_the_server_closes_connections() {
     let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
@@ -160,7 +160,7 @@ async fn reconnects_back_off_when_the_server_closes_connections() {
     let _ = task.await.unwrap();
 }
 
-/// A number is passed on as it stands, and takes no other header with it.
+/// A numeric header keeps its stored text, and does not affect other headers.
 #[tokio::test]
 async fn headers_are_returned_as_stored() {
     let Some(fixture) = PostgresFixture::migrated(|options| options).await else { return };
@@ -173,7 +173,7 @@ async fn headers_are_returned_as_stored() {
     assert_eq!((headers["price"].as_str(), headers["large"].len()), ("1.10", 401));
 }
 
-/// Headers that are empty are not sent, which is told by their size.
+/// The query detects empty headers by their size, and omits them.
 #[tokio::test]
 async fn the_smallest_headers_are_read() {
     let Some(fixture) = PostgresFixture::migrated(|options| options).await else { return };

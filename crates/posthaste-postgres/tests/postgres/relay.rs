@@ -17,7 +17,7 @@ use tokio_postgres::{AsyncMessage, NoTls};
 
 use crate::support::{self, PostgresFixture, Schema, enqueue, server_url};
 
-/// A relay that passes on what it publishes.
+/// Starts a relay that sends the records it publishes to a channel.
 fn relay(
     store: &PostgresStore,
     idle_poll: Duration,
@@ -44,7 +44,7 @@ fn relay(
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_idle_relay_is_woken_by_an_enqueue() {
     let Some(fixture) = PostgresFixture::migrated(|options| options).await else { return };
-    // So long that a message that is published in time was not found by polling.
+    // With this poll interval, only a notification can cause a timely publish.
     let (task, handle, mut published) = relay(&fixture.store, Duration::from_mins(10));
     let idle = || async { fixture.schema.value::<bool>("SELECT idle FROM {}outbox_wake").await };
     until("the relay is idle", idle).await;
@@ -56,10 +56,10 @@ async fn an_idle_relay_is_woken_by_an_enqueue() {
     }
     handle.stop();
     task.await.unwrap();
-    assert!(!idle().await, "who left wants no calls");
+    assert!(!idle().await, "a stopped relay requests no notifications");
 }
 
-/// Heard without a relay: one that has just said that it is idle looks a few times more by itself.
+/// The test listens directly, because a relay that has just become idle polls a few more times by itself.
 #[tokio::test]
 async fn enqueue_redrive_discard_and_purge_notify_an_idle_relay() {
     let Some(fixture) = PostgresFixture::migrated(|options| options).await else { return };
@@ -78,7 +78,7 @@ async fn enqueue_redrive_discard_and_purge_notify_an_idle_relay() {
 
     let mut expect_notification = async |what: &str| {
         let notification = tokio::time::timeout(Duration::from_mins(1), notifications.recv()).await;
-        assert!(notification.is_ok(), "{what} calls nobody");
+        assert!(notification.is_ok(), "{what} sent no notification");
     };
 
     let (outbox, mut client) = (fixture.store.outbox(), support::client().await.unwrap());
@@ -95,7 +95,7 @@ async fn enqueue_redrive_discard_and_purge_notify_an_idle_relay() {
         expect_notification(&format!("alone: {single}, key: {key:?}")).await;
     }
 
-    // Dead messages may have held up others.
+    // Dead messages may have blocked others.
     fixture.schema.execute("UPDATE {}outbox SET status = -1, processed_at = now() - interval '1 day'").await;
     let store = &fixture.store;
     assert_eq!(store.redrive(&DeadSelection::All, Mode::UpTo(1)).await.unwrap(), 1);
@@ -123,11 +123,11 @@ async fn a_listener_that_is_killed_listens_again() {
         let kill = listeners.replace("count(*)", "count(pg_terminate_backend(pid))");
         // The session that was counted last may have been the dying one.
         until("the listener is killed", async || schema.value::<i64>(&kill).await > 0).await;
-        // Enqueued while nobody listens: found by the poll after the next LISTEN.
+        // No listener is connected, so the poll after the next LISTEN finds this message.
         enqueue(&store, &[Message::new(format!("e{n}"))]).await;
         let record = tokio::time::timeout(Duration::from_mins(1), published.recv()).await;
         assert_eq!(record.unwrap().unwrap().event_type, format!("e{n}"));
-        until("it listens again", || async { schema.value::<i64>(&listeners).await == 1 }).await;
+        until("the listener reconnects", || async { schema.value::<i64>(&listeners).await == 1 }).await;
         until("the relay is idle again", idle).await;
     }
     handle.stop();
@@ -186,11 +186,11 @@ async fn documented_inserts_are_published() {
     assert_eq!(records["payment.received"].message_id(), "payment 4711");
     handle.stop();
     task.await.unwrap();
-    assert!(published.try_recv().is_err(), "the key was taken the second time");
+    assert!(published.try_recv().is_err(), "the duplicate idempotency key enqueued nothing");
 }
 
-/// Behind a pooler in transaction mode nothing can be heard: the relay finds out and polls. `POSTHASTE_TEST_POSTGRES_POOLER`
-/// says where there is one.
+/// A pooler in transaction mode delivers no notifications, so the relay must detect it and poll.
+/// `POSTHASTE_TEST_POSTGRES_POOLER` is the pooler's URL.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn relay_polls_through_a_pooler() {
     let pooler = support::pooler_url().expect("POSTHASTE_TEST_POSTGRES_POOLER is not set");
@@ -202,9 +202,9 @@ async fn relay_polls_through_a_pooler() {
     let store = PostgresStore::new(options).unwrap();
     store.migrate().await.unwrap();
     let (task, handle, mut published) = relay(&store, Duration::from_millis(100));
-    // It listens when it is idle, and hangs up when its trial call has not arrived.
+    // The relay listens once it is idle, and disconnects when its probe notification does not arrive.
     proxy.until_open(|open| proxy.accepted() > open as u64).await;
-    assert!(!schema.value::<bool>("SELECT idle FROM {}outbox_wake").await, "producers need not call");
+    assert!(!schema.value::<bool>("SELECT idle FROM {}outbox_wake").await, "producers do not need to notify");
     enqueue(&store, &[Message::new("e")]).await;
     assert!(tokio::time::timeout(Duration::from_mins(1), published.recv()).await.unwrap().is_some());
     handle.stop();
@@ -215,8 +215,8 @@ async fn relay_polls_through_a_pooler() {
     assert_eq!(advisory, 0, "no lock is left in a session of the pooler");
 }
 
-/// Producers with transactions of random length and rollbacks, two relays, and sessions killed all the time: nothing is
-/// lost, nothing of a rollback is published, and each key keeps its order.
+/// Runs two relays and producers with rollbacks and random transaction lengths while sessions are repeatedly killed. No
+/// message may be lost, no rolled-back message published, and no key reordered.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn nothing_is_lost_and_order_is_kept_while_sessions_are_killed() {
     const KEYS: usize = 7;
@@ -248,7 +248,7 @@ async fn nothing_is_lost_and_order_is_kept_while_sessions_are_killed() {
         let handle = relay.handle();
         relays.push((handle, tokio::spawn(relay.run_until(std::future::pending()))));
     }
-    // Each producer has keys of its own, so that the order of a key is that of its transactions.
+    // Each producer has its own key, so that a key's order is the order of its transactions.
     let producers: Vec<_> = (0..KEYS)
         .map(|key| {
             let outbox = stores[0].outbox();

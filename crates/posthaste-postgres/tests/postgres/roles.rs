@@ -1,4 +1,4 @@
-//! What each role may do, with exactly the rights that docs/postgres.md grants.
+//! Tests of each role with exactly the privileges that docs/postgres.md grants.
 
 use std::time::Duration;
 
@@ -12,7 +12,7 @@ use tokio_postgres::{Client, NoTls};
 
 use crate::support::{self, Schema};
 
-/// A role of its own for a test, dropped with the schema's objects at the end.
+/// A role that belongs to one test.
 struct Role<'a> {
     name: String,
     schema: &'a Schema,
@@ -137,11 +137,7 @@ async fn relay_can_work_but_cannot_change_the_schema() {
     role.grant("relay").await;
     let store = role.store();
     let routed = LeaseRequest { destinations: vec!["audit".into(), "rabbit".into()], ..lease() };
-    assert_eq!(
-        store.lease(&routed).await.unwrap().lanes.len(),
-        2 * 64,
-        "it may bring destinations of its own"
-    );
+    assert_eq!(store.lease(&routed).await.unwrap().lanes.len(), 2 * 64, "a relay can register destinations");
     store.leave(routed.relay).await.unwrap();
     assert!(store.set_paused("audit", true).await.unwrap());
     assert_eq!(store.paused().await.unwrap(), ["audit"]);
@@ -149,7 +145,7 @@ async fn relay_can_work_but_cannot_change_the_schema() {
     let lanes = store.lease(&request).await.unwrap().lanes;
     let page = store.read(&support::all_lanes()).await.unwrap();
     assert_eq!(page.records.len(), 2);
-    assert!(page.reached[0].firm.is_some(), "the relay may look at the sequence");
+    assert!(page.reached[0].firm.is_some(), "the relay can read the sequence");
     let settlements = page.records.iter().map(|record| Settlement {
         record: record_ref(record, lane_token(&lanes, record)),
         outcome: if record.event_type == "a" {
@@ -184,7 +180,7 @@ async fn consumer_can_only_record_messages() {
     let Some(schema) = Schema::new().await else { return };
     let owner =
         PostgresStore::new(PostgresOptions::new(support::server_url()).table(schema.table())).unwrap();
-    assert_eq!(owner.migrate_inbox().await.unwrap().len(), 1, "the inbox alone");
+    assert_eq!(owner.migrate_inbox().await.unwrap().len(), 1, "only the inbox is created");
     assert_eq!(owner.migrate_inbox().await.unwrap().len(), 0);
     let role = Role::new(&schema, "consumer").await;
     role.grant("consumer").await;
@@ -194,7 +190,7 @@ async fn consumer_can_only_record_messages() {
     let tx = client.transaction().await.unwrap();
     assert!(inbox.first_time(&tx, "invoicing", id).await.unwrap());
     assert!(!inbox.first_time(&tx, "invoicing", id).await.unwrap());
-    assert!(inbox.first_time(&tx, "mailing", id).await.unwrap(), "each consumer has its own");
+    assert!(inbox.first_time(&tx, "mailing", id).await.unwrap(), "consumers are independent");
     tx.rollback().await.unwrap();
     for expected in [true, false] {
         let tx = client.transaction().await.unwrap();
@@ -205,11 +201,11 @@ async fn consumer_can_only_record_messages() {
     assert_denied(&client, &schema.expand("DELETE FROM {}outbox_inbox")).await;
     schema.execute("UPDATE {}outbox_inbox SET seen_at = now() - interval '2 days'").await;
     assert_eq!(owner.purge_inbox(Duration::from_secs(86_400), 10).await.unwrap(), 1);
-    assert_eq!(owner.migrate().await.unwrap().len(), 2, "the outbox can follow");
+    assert_eq!(owner.migrate().await.unwrap().len(), 2, "the outbox can be added later");
     role.drop().await;
 }
 
-/// Two deliveries of one message at once: the second waits for the first, and takes effect only if that is undone.
+/// The second of two concurrent deliveries waits for the first, and takes effect only if the first rolls back.
 #[tokio::test]
 async fn only_one_concurrent_consumer_sees_a_message_first() {
     let Some(schema) = migrated().await else { return };

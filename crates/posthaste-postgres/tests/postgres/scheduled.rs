@@ -1,10 +1,10 @@
-//! Rows behind one that is held back, whether few or many rows are.
+//! Rows that are blocked by a scheduled row, with few and with many scheduled rows.
 
 use posthaste::Store;
 
 use crate::support::{PostgresFixture, all_lanes};
 
-/// The event types of what can be read.
+/// The sorted event types of the readable records.
 async fn read(fixture: &PostgresFixture) -> Vec<String> {
     let page = fixture.store.read(&all_lanes()).await.unwrap();
     let mut types: Vec<_> = page.records.into_iter().map(|record| record.event_type).collect();
@@ -16,7 +16,7 @@ async fn index_size(fixture: &PostgresFixture) -> i64 {
     fixture.schema.value("SELECT pg_relation_size('{}outbox_held_back')").await
 }
 
-/// A row of a key, held back or not.
+/// Inserts a row for a key, optionally scheduled for tomorrow.
 async fn insert(fixture: &PostgresFixture, event_type: &str, key: &str, scheduled: bool) {
     let at = if scheduled { "now() + interval '1 day'" } else { "NULL" };
     let sql = format!(
@@ -29,7 +29,7 @@ async fn insert(fixture: &PostgresFixture, event_type: &str, key: &str, schedule
 async fn check_only_scheduled_key_is_blocked(fixture: &PostgresFixture) {
     insert(fixture, "a1", "a", false).await;
     insert(fixture, "b1", "b", false).await;
-    assert_eq!(read(fixture).await, ["a1", "b1"], "nothing is held back");
+    assert_eq!(read(fixture).await, ["a1", "b1"], "no row is scheduled");
     insert(fixture, "c1", "c", true).await;
     insert(fixture, "c2", "c", false).await;
     insert(fixture, "a2", "a", false).await;

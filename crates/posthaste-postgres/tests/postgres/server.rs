@@ -1,4 +1,4 @@
-//! Servers that are restarted, full, locked, or replaced under the relay: each on a server of the test's own.
+//! Tests with a dedicated server that restarts, fills up, refuses connections or fails over while the relay runs.
 
 use std::path::PathBuf;
 use std::process::{Command, Stdio};
@@ -22,14 +22,14 @@ use crate::support::{self};
 const KEYS: usize = 4;
 const MESSAGES_PER_KEY: usize = 150;
 
-/// A relay that notes what it publishes and what its store reports.
+/// A relay that records its publishes and its store's errors.
 struct RunningRelay {
     handle: RelayHandle,
     task: tokio::task::JoinHandle<Result<Summary, Error>>,
     errors: Errors,
 }
 
-/// What a store reported.
+/// The errors that a store reported.
 type Errors = Arc<Mutex<Vec<(ErrorKind, String)>>>;
 
 struct ErrorRecorder(Errors);
@@ -43,7 +43,7 @@ impl Observer for ErrorRecorder {
 }
 
 impl RunningRelay {
-    /// Its lease is so long that no restart outlasts it.
+    /// Starts a relay whose lease outlasts any restart.
     fn start(store: &PostgresStore, checker: &Checker) -> Self {
         let (checker, errors) = (checker.clone(), Errors::default());
         let relay = Relay::builder(Arc::new(store.clone()))
@@ -81,10 +81,10 @@ async fn migrated(url: &str) -> PostgresStore {
 
 async fn until_drained(url: &str) {
     let open = "SELECT count(*) FROM outbox WHERE status <> 1";
-    until("all is published and settled", async || count(url, open).await == 0).await;
+    until("all messages are published and settled", async || count(url, open).await == 0).await;
 }
 
-/// Whether the relay that took the lanes first has them still: nobody else had them in between.
+/// Asserts that the first relay has held all lanes without interruption.
 async fn assert_kept_lanes(url: &str) {
     let taken_once = "SELECT count(*) FROM outbox_lane l JOIN outbox_relay r ON r.id = l.owner
                       WHERE l.token = 1 AND l.lane >= 0";
@@ -92,7 +92,7 @@ async fn assert_kept_lanes(url: &str) {
     assert_eq!(count(url, "SELECT count(*) FROM outbox_relay").await, 1);
 }
 
-/// The server goes and comes back under load; the relay is not restarted and loses neither its place nor a message.
+/// Restarts the server under load. The relay keeps running, and must lose neither its lanes nor a message.
 async fn check_survives_restarts(mode: Halt) {
     let cluster = Cluster::start(&[]);
     let url = cluster.url("postgres");
@@ -104,8 +104,8 @@ async fn check_survives_restarts(mode: Halt) {
         .collect();
     let published = || relay.handle.summary().published;
     for restart in 1..=3_u64 {
-        // It happens while work is under way, whatever the machine's speed.
-        until("the relay is at it", async || published() > restart * 100).await;
+        // Wait for progress, so that the restart interrupts work on a machine of any speed.
+        until("the relay is publishing", async || published() > restart * 100).await;
         cluster.halt(mode);
         // A quick restart could fall between two polls.
         until("the relay has noticed", async || relay.has_seen(ErrorKind::Unavailable, "")).await;
@@ -136,7 +136,7 @@ async fn relay_survives_a_server_kill_under_load() {
     check_survives_restarts(Halt::Kill).await;
 }
 
-/// Two relays and eight producers have two sessions among them, which are killed, and so is the pooler itself.
+/// Two relays and eight producers share two sessions. The test kills the sessions and the pooler.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn relays_survive_session_and_pooler_kills_with_a_small_pool() {
     let cluster = Cluster::start(&[]);
@@ -156,7 +156,7 @@ async fn relays_survive_session_and_pooler_kills_with_a_small_pool() {
     let kill = "SELECT count(pg_terminate_backend(pid)) FROM pg_stat_activity
                 WHERE backend_type = 'client backend' AND pid <> pg_backend_pid()";
     for round in 1..=9_u64 {
-        until("the relays are at it", async || published() > round * 100).await;
+        until("the relays are publishing", async || published() > round * 100).await;
         if round % 3 == 0 {
             for relay in &relays {
                 relay.errors.lock().unwrap().clear();
@@ -182,7 +182,7 @@ async fn relays_survive_session_and_pooler_kills_with_a_small_pool() {
     }
 }
 
-/// What a message costs the server in all: a row with its payload once, and a settle that does not write it again.
+/// The payload is written to the WAL by the insert, and not again by the settle.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn payload_is_written_to_the_wal_once() {
     const MESSAGES: i64 = 2_000;
@@ -207,11 +207,11 @@ async fn payload_is_written_to_the_wal_once() {
     relay.stop().await;
     let written = count(&url, position).await - before;
     let per_message = written / MESSAGES;
-    eprintln!("{per_message} bytes of WAL a message, of which {PAYLOAD} are its payload");
-    assert!(per_message < i64::from(PAYLOAD) + 1_500, "{per_message} bytes of WAL a message");
+    eprintln!("{per_message} bytes of WAL per message, of which {PAYLOAD} are payload");
+    assert!(per_message < i64::from(PAYLOAD) + 1_500, "{per_message} bytes of WAL per message");
 }
 
-/// Numbers that were given out before a crash and never used are no gap that anything waits for.
+/// The relay must not wait for sequence numbers that were allocated before a crash and never used.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn sequence_numbers_lost_in_a_crash_block_nothing() {
     let cluster = Cluster::start(&[]);
@@ -235,7 +235,7 @@ async fn sequence_numbers_lost_in_a_crash_block_nothing() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn connection_limit_is_reported_and_the_relay_waits() {
-    // There must be room for the five connections of the relay beside those of the test.
+    // The limit must allow for the relay's five connections and those of the test.
     let cluster = Cluster::start(&["max_connections=12", "superuser_reserved_connections=3"]);
     let admin = cluster.url("postgres");
     migrated(&admin).await;
@@ -264,7 +264,7 @@ async fn connection_limit_is_reported_and_the_relay_waits() {
         taken.clear();
         until_drained(&admin).await;
         assert_eq!(relay.handle.summary().published, round);
-        // And the same once it has had connections.
+        // Repeat after the relay has been connected.
         relay.errors.lock().unwrap().clear();
         let kill = "SELECT count(pg_terminate_backend(pid)) FROM pg_stat_activity WHERE application_name = 'posthaste'";
         while round == 1 && !relay.has_seen(ErrorKind::Unavailable, "too many connections") {
@@ -300,7 +300,7 @@ async fn wrong_password_is_refused_and_not_revealed() {
     connect("locked:open%20sesame").await.unwrap();
 }
 
-/// A small file system of its own, which only root can make, and which is the user's as whom the server runs then.
+/// A small tmpfs. Only root can mount it, so its owner is the user that the server runs as when root starts it.
 struct SmallDisk(PathBuf);
 
 impl SmallDisk {
@@ -363,45 +363,44 @@ async fn relay_waits_while_the_disk_is_full() {
     owner.batch_execute("DROP TABLE filler; CHECKPOINT").await.unwrap();
     until_drained(&url).await;
     let published = relay.handle.summary().published;
-    assert_eq!(published, 600, "each once, however often the settle had to be tried");
+    assert_eq!(published, 600, "each message is published once, however often the settle is retried");
     relay.stop().await;
 }
 
-/// The server that everybody writes to is lost; for a time there is only a standby that takes no writes, and then it is
-/// promoted.
+/// The primary is lost. Only a read-only standby is available until it is promoted.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn relay_survives_a_failover() {
-    // A commit waits until the standby has it: what was confirmed is not lost with the first server.
+    // With synchronous replication, no confirmed commit is lost with the primary.
     let primary = Cluster::start(&["wal_level=replica", "hot_standby=on"]);
     let proxy = FaultProxy::start(primary.address());
     let url = format!("postgres://postgres@{}/postgres?sslmode=disable", proxy.address());
     let store = migrated(&url).await;
-    // What it shows is behind what it has: nothing may be believed that is read there.
+    // The standby applies WAL late, so reads from it are stale.
     let standby = primary.standby(&["recovery_min_apply_delay=300ms"]);
     let owner = connect(&primary.url("postgres")).await;
     owner.batch_execute("ALTER SYSTEM SET synchronous_standby_names = '*'").await.unwrap();
     owner.batch_execute("SELECT pg_reload_conf()").await.unwrap();
     let in_sync = "SELECT count(*) FROM pg_stat_replication WHERE sync_state = 'sync'";
     let primary_url = primary.url("postgres");
-    until("the standby follows", async || count(&primary_url, in_sync).await == 1).await;
+    until("the standby is synchronous", async || count(&primary_url, in_sync).await == 1).await;
 
     let checker = Checker::default();
     let relay = RunningRelay::start(&store, &checker);
     let producers: Vec<_> = (0..KEYS)
         .map(|key| produce(url.clone(), "outbox".to_owned(), key, MESSAGES_PER_KEY, checker.clone()))
         .collect();
-    until("the relay is at it", async || relay.handle.summary().published > 100).await;
+    until("the relay is publishing", async || relay.handle.summary().published > 100).await;
     // Backends briefly outlive a killed postmaster, and could show a commit that the standby never receives.
     proxy.set(Fault::Refuse);
     primary.halt(Halt::Kill);
     proxy.lead_to(standby.address());
     proxy.heal();
-    until("the relay has met the standby", async || relay.has_seen(ErrorKind::ReadOnly, "standby")).await;
+    until("the relay has reached the standby", async || relay.has_seen(ErrorKind::ReadOnly, "standby")).await;
     let at_standby = PostgresStore::new(PostgresOptions::new(standby.url("postgres"))).unwrap();
     let error = at_standby.read(&support::all_lanes()).await.unwrap_err();
-    assert_eq!(error.kind(), ErrorKind::ReadOnly, "a relay believes no standby: {error}");
+    assert_eq!(error.kind(), ErrorKind::ReadOnly, "a relay must not read from a standby: {error}");
     at_standby.stats(None).await.unwrap();
-    assert!(at_standby.pending_migrations().await.unwrap().is_empty(), "an operator may look there");
+    assert!(at_standby.pending_migrations().await.unwrap().is_empty(), "an operator can query a standby");
     standby.promote();
     for producer in producers {
         producer.await.unwrap();
@@ -424,5 +423,9 @@ async fn lease_survives_a_server_crash() {
     cluster.halt(Halt::Kill);
     cluster.again();
     let other = PostgresStore::new(PostgresOptions::new(&url)).unwrap();
-    assert_eq!(other.lease(&lease(second)).await.unwrap().lanes, [], "the first relay's lease goes on");
+    assert_eq!(
+        other.lease(&lease(second)).await.unwrap().lanes,
+        [],
+        "the first relay's lease is still valid"
+    );
 }

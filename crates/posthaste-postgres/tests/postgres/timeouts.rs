@@ -1,5 +1,5 @@
-//! A network that swallows everything, and a server that does not answer because everything is locked: each operation
-//! ends by itself, in its time, with an error that says so, and the next one works when the trouble is over.
+//! Tests with a network that drops all traffic, and with locked tables. Each operation must time out with a descriptive
+//! error, and succeed again after the fault ends.
 
 use std::time::Duration;
 
@@ -51,10 +51,10 @@ impl Fixture {
         Some(Self { schema, proxy, store, direct, relay, record })
     }
 
-    /// Does an operation, with a deadline of the test's own: far behind that of any operation.
+    /// Runs an operation with a test deadline that is far longer than the store's timeouts.
     async fn run(&self, name: &str) -> Result<(), Error> {
         let ended = tokio::time::timeout(Duration::from_mins(1), self.operation(name)).await;
-        ended.unwrap_or_else(|_| panic!("{name} goes on and on"))
+        ended.unwrap_or_else(|_| panic!("{name} hangs"))
     }
 
     async fn operation(&self, name: &str) -> Result<(), Error> {
@@ -106,13 +106,13 @@ fn lease(relay: RelayId) -> LeaseRequest {
 async fn every_operation_on_a_network_that_drops_all_traffic_times_out() {
     let Some(fixture) = Fixture::new().await else { return };
     for name in OPERATIONS {
-        // So that there is a connection that the trouble comes over.
-        until("there is a connection", async || fixture.store.stats(Some(1)).await.is_ok()).await;
+        // Connect first, so that the fault affects an existing connection.
+        until("the store is connected", async || fixture.store.stats(Some(1)).await.is_ok()).await;
         fixture.proxy.set(Fault::Blackhole);
         let error = fixture.run(name).await.unwrap_err();
         assert_eq!(error.kind(), ErrorKind::Unavailable, "{name}: {error:?}");
         assert!(error.to_string().contains("in time"), "{name}: {error}");
-        // Neither is a new connection made.
+        // A new connection fails too.
         let error = fixture.run(name).await.unwrap_err();
         assert_eq!(error.kind(), ErrorKind::Unavailable, "{name}: {error:?}");
         fixture.proxy.heal();
@@ -125,7 +125,7 @@ async fn every_operation_blocked_by_a_lock_times_out() {
     let Some(fixture) = Fixture::new().await else { return };
     let tables = ["outbox", "outbox_lane", "outbox_relay", "outbox_key", "outbox_inbox", "outbox_wake"];
     let lock: Vec<_> = tables.iter().map(|table| format!("{{}}{table}")).collect();
-    // Adding the trigger is what a migration of this outbox has to do; it is done once the lock is gone.
+    // The migration has to add the trigger, so it also waits for the lock.
     for name in OPERATIONS {
         fixture.schema.execute(&format!("BEGIN; LOCK TABLE {}", lock.join(", "))).await;
         let error = fixture.run(name).await.unwrap_err();
@@ -135,15 +135,15 @@ async fn every_operation_blocked_by_a_lock_times_out() {
         fixture.schema.execute("ROLLBACK").await;
         until(name, async || fixture.run(name).await.is_ok()).await;
     }
-    // Partitions put it off instead.
+    // Partition maintenance postpones its change instead of failing.
     fixture.schema.execute("BEGIN; LOCK TABLE {}outbox IN ACCESS SHARE MODE").await;
     let plan = PartitionPlan::new(Partition::Month).lookahead(90 * DAY);
     fixture.direct.maintain_partitions(&plan).await.unwrap();
     fixture.schema.execute("ROLLBACK").await;
 }
 
-/// The server reports at COMMIT that its disk is full, as a deferred check may: nothing is there afterwards, it is an
-/// outage and no message's fault, and it passes.
+/// A deferred trigger reports a full disk at COMMIT. The transaction must leave nothing behind, and the error must
+/// count as a temporary outage.
 #[tokio::test]
 async fn commit_that_fails_on_a_full_disk_is_rolled_back() {
     let Some(fixture) = Fixture::new().await else { return };
@@ -170,7 +170,7 @@ async fn commit_that_fails_on_a_full_disk_is_rolled_back() {
     assert_eq!(
         fixture.schema.value::<i64>("SELECT count(*) FROM {}outbox_key").await,
         0,
-        "the key goes with it"
+        "the key is rolled back too"
     );
     let error = fixture
         .direct

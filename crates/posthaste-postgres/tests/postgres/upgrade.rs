@@ -1,4 +1,4 @@
-//! Tables that the version before made are taken over while its relays still run.
+//! Migration of the previous version's tables while its relays still run.
 
 use posthaste::{Admin, RelayId, Store};
 use posthaste_testkit::helpers::upgrade::{
@@ -7,7 +7,7 @@ use posthaste_testkit::helpers::upgrade::{
 
 use crate::support::PostgresFixture;
 
-/// The tables as they were, with a relay that holds all lanes, in the words of its version.
+/// Creates the previous version's tables, and leases all lanes to a relay with that version's SQL.
 async fn with_previous_version() -> Option<(PostgresFixture, RelayId)> {
     let fixture = PostgresFixture::with(|options| options).await?;
     for migration in fixture.store.migration_sql().iter().filter(|migration| migration.version <= 2) {
@@ -36,7 +36,7 @@ async fn old_relay_keeps_its_lanes_until_its_lease_expires() {
     check_old_relay_keeps_its_lanes(&fixture, old).await;
 }
 
-/// A relay that is stopped in a rolling deployment gives its lanes back in the words of its version.
+/// In a rolling deployment, a stopping relay releases its lanes with its own version's SQL.
 #[tokio::test]
 async fn lanes_released_by_an_old_relay_are_free_immediately() {
     let Some((fixture, old)) = with_previous_version().await else { return };

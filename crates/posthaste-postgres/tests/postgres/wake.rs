@@ -1,4 +1,4 @@
-//! When producers call: what relays that are idle, busy, dead or out of hearing write down for them.
+//! The flag that tells producers to notify, with relays that are idle, busy, dead or unable to listen.
 
 use std::time::Duration;
 
@@ -18,7 +18,7 @@ async fn relay(store: &PostgresStore) -> RelayId {
     relay
 }
 
-/// Whether producers call.
+/// Whether the flag is set.
 async fn producers_notify(fixture: &PostgresFixture) -> bool {
     fixture.schema.value("SELECT idle FROM {}outbox_wake").await
 }
@@ -26,7 +26,7 @@ async fn producers_notify(fixture: &PostgresFixture) -> bool {
 async fn idle_relay(fixture: &PostgresFixture) -> RelayId {
     let relay = relay(&fixture.store).await;
     fixture.store.set_idle(relay, true).await.unwrap();
-    until("the relay is to be called", || producers_notify(fixture)).await;
+    until("the relay requests notifications", || producers_notify(fixture)).await;
     relay
 }
 
@@ -58,14 +58,14 @@ async fn relay_that_cannot_listen_requests_no_notifications() {
     let relay = idle_relay(&fixture).await;
     proxy.set(Fault::Refuse);
     proxy.until_open(|open| open == 0).await;
-    until("the relay knows that it cannot hear", || async { !fixture.store.is_listening() }).await;
+    until("the relay notices that it cannot listen", || async { !fixture.store.is_listening() }).await;
     for idle in [false, true] {
         fixture.store.set_idle(relay, idle).await.unwrap();
     }
     assert!(!producers_notify(&fixture).await);
 }
 
-/// Whether calls arrive is tried out with one call, which is not lost among those of producers.
+/// The listener sends one probe notification, which must not be lost among those of producers.
 #[tokio::test]
 async fn listener_probe_succeeds_among_many_notifications() {
     let proxy = FaultProxy::start(support::address());
@@ -84,12 +84,12 @@ async fn listener_probe_succeeds_among_many_notifications() {
     for attempt in 1..=20 {
         let store = PostgresStore::new(fixture.schema.options().listen_url(url_through(&proxy))).unwrap();
         store.set_idle(relay(&store).await, true).await.unwrap();
-        until("it listens", || async { store.is_listening() }).await;
+        until("the store is listening", || async { store.is_listening() }).await;
         assert_eq!(proxy.accepted(), attempt, "one connection was enough");
     }
 }
 
-/// What was enqueued between the trial call and the relay's wish to be called was announced to nobody.
+/// No notification is sent for a message enqueued between the probe and the setting of the flag.
 #[tokio::test]
 async fn relay_polls_again_after_requesting_notifications() {
     let Some(fixture) = PostgresFixture::migrated(|options| options).await else { return };
@@ -97,16 +97,16 @@ async fn relay_polls_again_after_requesting_notifications() {
     fixture.schema.execute("BEGIN; SELECT FROM {}outbox_wake FOR UPDATE").await;
     fixture.store.set_idle(relay, true).await.unwrap();
     fixture.store.rung().await;
-    // One call may ring twice.
+    // One notification may wake the relay twice.
     fixture.store.rung().now_or_never();
-    assert!(!producers_notify(&fixture).await, "the trial call comes first");
+    assert!(!producers_notify(&fixture).await, "the probe precedes the flag");
     fixture.schema.execute("COMMIT").await;
     let notified = tokio::time::timeout(Duration::from_mins(1), fixture.store.rung()).await;
     assert!(notified.is_ok());
     assert!(producers_notify(&fixture).await);
 }
 
-/// One relay falls idle while another starts to work: each would see the other as it was, did it not wait for it.
+/// One relay becomes idle while another becomes busy. Without a lock, each would see the other's old state.
 #[tokio::test]
 async fn busy_relay_does_not_clear_the_request_of_an_idle_relay() {
     let Some(fixture) = PostgresFixture::migrated(|options| options).await else { return };
@@ -115,7 +115,7 @@ async fn busy_relay_does_not_clear_the_request_of_an_idle_relay() {
     for store in &stores {
         let relay = relay(store).await;
         store.set_idle(relay, true).await.unwrap();
-        until("it listens", || async { store.is_listening() }).await;
+        until("the store is listening", || async { store.is_listening() }).await;
         relays.push(relay);
     }
     for n in 0..200 {

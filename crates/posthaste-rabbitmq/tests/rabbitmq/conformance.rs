@@ -1,4 +1,4 @@
-//! The conformance suite of publishers, on a real broker behind a proxy.
+//! The publisher conformance suite, on a real broker reached through a proxy.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -33,7 +33,7 @@ impl PublisherFixture for Fixture {
 
     async fn with_timeout(timeout: Duration) -> Option<Self> {
         let sandbox = Sandbox::new().await;
-        // Everything that the suite publishes, but not what is spoiled.
+        // Bind every event type that the suite publishes, except that of a spoiled record.
         let queue = sandbox.queue("thing.#", FieldTable::default()).await;
         for key in ["order.#", "grüße 🦀", "it's \"quoted\"", "semi;colon, comma", "new\r\nline", " spaces "]
         {
@@ -54,7 +54,7 @@ impl PublisherFixture for Fixture {
     }
 
     fn capabilities(&self) -> Capabilities {
-        // AMQP has no other word for a tombstone than an empty payload.
+        // AMQP can represent a tombstone only as an empty payload.
         Capabilities { tombstones: false, ..Capabilities::ALL }
     }
 

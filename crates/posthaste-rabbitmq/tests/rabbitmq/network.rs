@@ -1,8 +1,8 @@
-//! The network matrix of the publisher: each of its operations, while the network does something to its connection.
+//! The publisher's network matrix: each operation under each network fault.
 //!
-//! What is expected: every publish ends within its time limit and says that the destination is unavailable, never that the
-//! message has failed; the connection is made anew when the fault is over, and everything is published in the end; the broker
-//! keeps no connection that nobody uses; and as long as the broker is away, the publisher does little.
+//! Every publish must end within its timeout and report an unavailable destination, never a failed message. After the
+//! fault, the publisher must reconnect, deliver everything and leak no connection. During an outage it must use few
+//! resources.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -20,24 +20,24 @@ use crate::support::{
     with_address,
 };
 
-/// How long a publish may take that is expected to give up.
+/// The timeout of a publish that is expected to fail.
 const SHORT: Duration = Duration::from_millis(500);
-/// How long a publish may take that is expected to get through, on a machine that is busy.
+/// The timeout of a publish that is expected to succeed, even on a busy machine.
 const LONG: Duration = Duration::from_secs(20);
-/// What is over by then has ended by itself, and not because a connection was found to be dead.
+/// A publish that ends within this time has timed out by itself, before the dead connection was detected.
 const DEADLINE: Duration = Duration::from_secs(10);
-/// While the broker is away, the publisher may spend this share of the time computing. Measured is about a hundredth.
+/// The maximum share of CPU time during an outage. The measured share is about 1%.
 const MAX_CPU_SHARE: f64 = 0.3;
 
-/// What the publisher does while something happens to its connection.
+/// The operation during which the fault occurs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Operation {
-    /// It connects, logs in and declares.
+    /// Connecting, logging in and declaring the topology.
     Connect,
-    /// It declares what is gone, on the connection that it has.
+    /// Redeclaring a deleted exchange on an existing connection.
     Declare,
     Publish,
-    /// It has sent many, and none of them is confirmed.
+    /// Waiting for the confirms of many publishes.
     PublishMany,
 }
 
@@ -49,7 +49,7 @@ fn is_full_run() -> bool {
     std::env::var_os("POSTHASTE_TEST_FAULTS").is_some()
 }
 
-/// A broker behind a proxy, and what has to arrive there.
+/// A broker reached through a proxy, and the messages that must arrive.
 struct Fixture {
     sandbox: Sandbox,
     queue: String,
@@ -78,14 +78,14 @@ impl Fixture {
         RabbitPublisher::start(options).unwrap()
     }
 
-    /// Records that have to arrive.
+    /// Creates records that must arrive.
     fn records(&mut self, label: &str, count: usize) -> Vec<Record> {
         let labels: Vec<_> = (0..count).map(|n| format!("{label} {n}")).collect();
         self.published.extend(labels.iter().cloned());
         labels.iter().map(|label| record(label)).collect()
     }
 
-    /// What becomes of an operation under a fault, and after it.
+    /// Checks an operation during and after a fault.
     async fn check(&mut self, operation: Operation, fault: Fault) {
         let what = format!("{operation:?} under {fault:?}");
         let publisher = self.publisher(SHORT);
@@ -101,14 +101,14 @@ impl Fixture {
         for record in records {
             until_published(&publisher, record).await;
         }
-        // The proxy holds a connection until the broker has ended it, too.
+        // The proxy counts a connection until the broker has closed it too.
         self.proxy.until_open(|open| open == 1).await;
         publisher.close().await;
         self.proxy.until_open(|open| open == 0).await;
         eprintln!("{what}: {elapsed:?}");
     }
 
-    /// Publishes under a fault that comes in the middle of an operation. Also returns how long that took.
+    /// Injects a fault during an operation. Returns the publish results and the elapsed time.
     async fn publish_under_fault(
         &mut self,
         operation: Operation,
@@ -121,7 +121,7 @@ impl Fixture {
             self.sandbox.delete().await;
             publish_until(publisher, record("lost"), |outcome| *outcome == missing).await;
         }
-        // Of many, everything arrives, and nothing is confirmed.
+        // For `PublishMany`, every message arrives and none is confirmed.
         self.proxy.set(if operation == Operation::PublishMany { Fault::Mute } else { fault });
         let started = Instant::now();
         if operation == Operation::PublishMany {
@@ -132,7 +132,7 @@ impl Fixture {
         if operation == Operation::Declare {
             publish_until(publisher, record("lost"), |outcome| *outcome != missing).await;
         }
-        // One meets the connection that was there, the next one a new one or none.
+        // The first publish uses the existing connection, and the next needs a new one.
         let mut results = Vec::new();
         for record in records {
             results.push(publish(publisher, record.clone()).await);
@@ -140,7 +140,7 @@ impl Fixture {
         (results, started.elapsed())
     }
 
-    /// The fault comes once some of what is published has arrived.
+    /// Injects the fault once some messages have arrived.
     async fn inject_after_first_arrival(&mut self, fault: Fault) {
         let before = self.arrived.len();
         until("something arrives", async || {
@@ -154,7 +154,7 @@ impl Fixture {
     async fn assert_all_arrived(mut self) {
         self.arrived.extend(self.sandbox.payloads(&self.queue).await);
         let lost: Vec<_> = self.published.difference(&self.arrived).collect();
-        assert!(lost.is_empty(), "published, and not there: {lost:?}");
+        assert!(lost.is_empty(), "published messages are missing: {lost:?}");
         let queue = self.queue.as_str().into();
         self.sandbox.channel.queue_delete(queue, QueueDeleteOptions::default()).await.unwrap();
         self.sandbox.delete().await;
@@ -208,19 +208,19 @@ async fn publish_succeeds_on_a_slow_network() {
     fixture.assert_all_arrived().await;
 }
 
-/// The broker goes on confirming what gets through. That does not put the blame on what has not got there yet.
+/// The broker keeps confirming what it receives. Messages that have not reached it must not count as failed.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn timeout_on_a_throttled_network_is_an_outage() {
     let mut fixture = Fixture::new().await;
     let publisher = fixture.publisher(Duration::from_secs(1));
     until_published(&publisher, fixture.records("before", 1).remove(0)).await;
-    // Ten times what fits through.
+    // The test sends ten times what the link carries within the timeout.
     fixture.proxy.set(Fault::Throttle(100_000));
     let large = |n: usize| Record { payload: Some(Bytes::from(vec![b'x'; 5_000])), ..record(&n.to_string()) };
     let results = publish_all(&publisher, (0..200).map(large)).await;
     let unconfirmed: Vec<_> = results.iter().filter(|result| result.is_err()).collect();
     eprintln!("{} of {} were not confirmed in time", unconfirmed.len(), results.len());
-    unconfirmed.iter().for_each(|result| assert_unavailable(result, "a narrow network"));
+    unconfirmed.iter().for_each(|result| assert_unavailable(result, "a throttled network"));
     fixture.proxy.heal();
     until_published(&publisher, fixture.records("after", 1).remove(0)).await;
     fixture.assert_all_arrived().await;
@@ -236,10 +236,10 @@ async fn publisher_backs_off_during_an_outage() {
         fixture.proxy.set(fault);
         let (started, cpu_time, connections) = (Instant::now(), process_cpu_time(), fixture.proxy.accepted());
         while started.elapsed() < length {
-            // As a relay does that looks whether it is back.
+            // Probe the destination as a relay does.
             assert_unavailable(
                 &timeout(DEADLINE, publish(&publisher, record("lost"))).await.unwrap(),
-                "away",
+                "during the outage",
             );
             sleep(Duration::from_millis(50)).await;
         }
@@ -247,9 +247,9 @@ async fn publisher_backs_off_during_an_outage() {
         let connections = fixture.proxy.accepted() - connections;
         fixture.proxy.heal();
         let share = cpu_time.as_secs_f64() / elapsed.as_secs_f64();
-        eprintln!("{fault:?}: {:.1} % computing, {connections} connections in {elapsed:?}", share * 100.0);
-        assert!(share < MAX_CPU_SHARE, "{fault:?}: {cpu_time:?} of {elapsed:?} computing");
-        // The pauses between them are 150 ms at least, but for the first ones.
+        eprintln!("{fault:?}: {:.1}% CPU, {connections} connections in {elapsed:?}", share * 100.0);
+        assert!(share < MAX_CPU_SHARE, "{fault:?}: {cpu_time:?} of CPU time in {elapsed:?}");
+        // After the first few attempts, reconnects are at least 150 ms apart.
         let max_connections = elapsed.as_millis() / 150 + 3;
         assert!(
             u128::from(connections) <= max_connections,
@@ -261,10 +261,10 @@ async fn publisher_backs_off_during_an_outage() {
     fixture.assert_all_arrived().await;
 }
 
-/// The processor time that this process has taken.
+/// The CPU time that this process has used.
 fn process_cpu_time() -> Duration {
     let stat = std::fs::read_to_string("/proc/self/stat").unwrap();
-    // The name, in parentheses, may hold anything.
+    // The process name, in parentheses, may contain any character.
     let fields: Vec<_> = stat.rsplit(") ").next().unwrap().split(' ').collect();
     let ticks: u64 = fields[11..13].iter().map(|ticks| ticks.parse::<u64>().unwrap()).sum();
     Duration::from_millis(ticks * 10)

@@ -1,4 +1,4 @@
-//! A broker of the test's own: alarms, connections that are closed by hand, limits, rights.
+//! Tests with a dedicated broker: alarms, forced disconnects, size limits and permissions.
 
 use std::time::Duration;
 
@@ -25,7 +25,7 @@ async fn an_alarm_makes_the_destination_unavailable_and_loses_nothing() {
     let publisher = RabbitPublisher::start(options).unwrap();
     until_published(&publisher, record("before")).await;
     node.ctl(&["set_vm_memory_high_watermark", "0"]).await;
-    // The broker says so once something is published to it.
+    // The broker reports the alarm only after a publish.
     let in_flight = publish_all(&publisher, (0..20).map(|n| record(&n.to_string()))).await;
     for result in &in_flight {
         let class = result.as_ref().map_err(posthaste::PublishError::class).err();
@@ -43,7 +43,7 @@ async fn an_alarm_makes_the_destination_unavailable_and_loses_nothing() {
     // A publish that timed out is repeated.
     arrived.dedup();
     assert_eq!(arrived, ["before", "after"]);
-    // It can be closed while it is blocked.
+    // A blocked publisher can be closed.
     node.ctl(&["set_vm_memory_high_watermark", "0"]).await;
     publish_until(&publisher, record("lost"), |outcome| *outcome == unavailable("blocked by the broker"))
         .await;
@@ -75,8 +75,8 @@ fn is_large(record: &Record) -> bool {
     record.payload.as_ref().is_some_and(|payload| payload.len() == 70_000)
 }
 
-/// The broker closes the channel over it. Those that were under way with it may have to be published again, and are not
-/// to blame; those that come later are not touched, though the large ones come again with them.
+/// The broker closes the channel on an oversized message. Other publishes in flight may need a retry, but must not
+/// count as failed. Later ones must be unaffected, even when the oversized messages are retried among them.
 async fn check_oversized_message_is_rejected_alone(sandbox: &Sandbox) {
     let publisher = RabbitPublisher::start(sandbox.options().channels(1)).unwrap();
     let large = || Record { payload: Some(Bytes::from(vec![b'x'; 70_000])), ..record("large") };
@@ -118,7 +118,7 @@ async fn check_forced_disconnect(node: &Node, publisher: &RabbitPublisher) {
     until_published(publisher, record("third")).await;
 }
 
-/// Without the right to write, every publish would be refused: the destination is at fault, not the record.
+/// Without write permission every publish is refused, which is an outage and not the record's fault.
 async fn check_write_permission(node: &Node, sandbox: &Sandbox) {
     node.ctl(&["add_user", "reader", "secret"]).await;
     node.ctl(&["set_permissions", "reader", ".*", "^$", ".*"]).await;
@@ -130,7 +130,7 @@ async fn check_write_permission(node: &Node, sandbox: &Sandbox) {
         assert_eq!(outcome(&result), unavailable("access refused by the broker"));
     }
     node.ctl(&["set_permissions", "reader", ".*", ".*", ".*"]).await;
-    // The broker remembers what it refused on a connection for a while.
+    // The broker caches a refusal per connection for some time.
     node.ctl(&["close_all_connections", "rights have changed"]).await;
     let sandbox = Sandbox::on(&node.url()).await;
     sandbox.queue("#", FieldTable::default()).await;
@@ -139,7 +139,7 @@ async fn check_write_permission(node: &Node, sandbox: &Sandbox) {
     until_published(&publisher, record("r")).await;
 }
 
-/// Where others are let in, the record is at fault, and takes nobody with it.
+/// If other routing keys are allowed, only the refused record fails.
 async fn check_topic_permission(node: &Node) {
     let sandbox = Sandbox::on(&node.url()).await;
     sandbox.queue("#", FieldTable::default()).await;

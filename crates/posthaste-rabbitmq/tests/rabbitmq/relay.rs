@@ -1,5 +1,5 @@
-//! A relay on SQLite and a broker that is killed, stopped, alarmed and robbed of its exchange while messages come in:
-//! nothing is lost, every key is in order, nothing is given up, though five failed attempts in a row would do.
+//! A relay on SQLite under load, while the broker is killed, stopped, blocked by an alarm and loses its exchange. No
+//! message may be lost, reordered or dead-lettered, although five consecutive failures would dead-letter one.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
@@ -23,7 +23,7 @@ const KEYS: usize = 20;
 const EXCHANGE: &str = "posthaste_events";
 const QUEUE: &str = "posthaste_all";
 
-/// Enqueues one message of each key again and again, until it is told to stop. Returns how many of each.
+/// Repeatedly enqueues one message per key until it is stopped. Returns the number of rounds.
 async fn produce(path: PathBuf, outbox: posthaste::Outbox, mut stop: watch::Receiver<bool>) -> usize {
     let mut pace = interval(Duration::from_millis(20));
     let mut rounds = 0;
@@ -62,7 +62,7 @@ async fn consume(url: &str) -> BTreeMap<String, Vec<usize>> {
     arrived
 }
 
-/// Waits until so many more were published.
+/// Waits until 200 more messages are published.
 async fn wait_for_progress(handle: &RelayHandle) {
     let before = handle.summary().published;
     until("messages flow", async || handle.summary().published >= before + 200).await;
@@ -77,7 +77,7 @@ async fn inject_faults(node: &mut Node, handle: &RelayHandle, reasons: &Mutex<BT
     wait_for_progress(handle).await;
     node.ctl(&["set_vm_memory_high_watermark", "0"]).await;
     let blocked = || reasons.lock().unwrap().contains("blocked by the broker");
-    until("the alarm stops it", async || blocked()).await;
+    until("the alarm blocks publishing", async || blocked()).await;
     node.ctl(&["set_vm_memory_high_watermark", "0.4"]).await;
     wait_for_progress(handle).await;
     let connection = Connection::connect(&node.url(), ConnectionProperties::default()).await.unwrap();
@@ -110,9 +110,9 @@ fn check(arrived: &BTreeMap<String, Vec<usize>>, rounds: usize, summary: &Summar
                 duplicates += 1;
             }
         }
-        assert_eq!(next, rounds, "{key} has lost some");
+        assert_eq!(next, rounds, "{key} has lost messages");
     }
-    println!("{rounds} rounds of {KEYS} keys, {duplicates} repeats, {summary:?}");
+    println!("{rounds} rounds of {KEYS} keys, {duplicates} duplicates, {summary:?}");
     assert_eq!(summary.dead, 0, "an outage is not the message's fault");
 }
 

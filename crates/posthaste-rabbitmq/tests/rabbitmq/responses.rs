@@ -1,4 +1,4 @@
-//! What the broker answers, and what becomes of the records.
+//! Broker responses and the resulting publish outcomes.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -17,7 +17,7 @@ use crate::support::{
     unavailable, until_published, url, with_address,
 };
 
-/// Returned messages must not be mistaken for others': the broker confirms many at once, and not in order.
+/// The broker confirms in batches and out of order, so each return must be matched to the right record.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn only_unroutable_records_fail() {
     let sandbox = Sandbox::new().await;
@@ -48,7 +48,7 @@ async fn only_unroutable_records_fail() {
     assert_eq!(arrived, expected);
 }
 
-/// Passes everything on between a client and a broker, but of two messages the second one is confirmed first.
+/// Starts a proxy that confirms the second of two messages before the first.
 async fn reorder_confirms(broker: String) -> String {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap().to_string();
@@ -56,7 +56,7 @@ async fn reorder_confirms(broker: String) -> String {
         let (mut from_client, mut to_client) = listener.accept().await.unwrap().0.into_split();
         let (mut from_broker, mut to_broker) = TcpStream::connect(broker).await.unwrap().into_split();
         tokio::spawn(async move { io::copy(&mut from_client, &mut to_broker).await });
-        // A frame has its type, its channel and its length, and so many bytes and one more.
+        // A frame consists of a type, a channel, a payload length, the payload and an end byte.
         let mut frame = vec![0; 7];
         while from_broker.read_exact(&mut frame[..7]).await.is_ok() {
             let length = u32::from_be_bytes(frame[3..7].try_into().unwrap());
@@ -127,7 +127,7 @@ async fn full_queue_nacks_only_its_own_records() {
     }
     assert_eq!(sandbox.take(&small).await.len(), 3);
     assert_eq!(sandbox.take(&large).await.len(), 90);
-    assert_eq!(outcome(&publish(&publisher, to("small", 3)).await), Ok(()), "there is room again");
+    assert_eq!(outcome(&publish(&publisher, to("small", 3)).await), Ok(()), "the queue has capacity again");
 }
 
 #[tokio::test]
@@ -143,7 +143,7 @@ async fn record_exceeding_amqp_limits_is_rejected_without_side_effects() {
         Record { idempotency_key: Some("k".repeat(256)), ..record("c") },
         Record { headers: header(&"h".repeat(256), 1), ..record("d") },
         Record { headers: header("CC", 1), ..record("e") },
-        // A frame holds 128 KiB here, and headers have to fit into one.
+        // The headers must fit into one frame, which is 128 KiB here.
         Record { headers: header("large", 200_000), ..record("f") },
     ];
     for bad in bad {
@@ -153,7 +153,7 @@ async fn record_exceeding_amqp_limits_is_rejected_without_side_effects() {
         assert_eq!(
             outcome(&publish(&publisher, record("after")).await),
             Ok(()),
-            "the connection is as it was"
+            "the connection is still usable"
         );
     }
     let fits = Record {
@@ -164,7 +164,7 @@ async fn record_exceeding_amqp_limits_is_rejected_without_side_effects() {
     assert_eq!(outcome(&publish(&publisher, fits).await), Ok(()));
 }
 
-/// The 404 closes the channel once, with what is under way there; later ones do not come near it.
+/// The 404 closes the channel once and fails the publishes in flight. Later publishes fail without using a channel.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn exchange_deleted_under_load_is_an_outage_until_it_is_recreated() {
     let sandbox = Sandbox::new().await;
@@ -177,7 +177,7 @@ async fn exchange_deleted_under_load_is_an_outage_until_it_is_recreated() {
     for (n, result) in results.iter().enumerate() {
         match outcome(result) {
             Ok(()) => confirmed.push(n.to_string()),
-            // Deleting takes the bindings first.
+            // Deleting an exchange removes its bindings first.
             error => assert!(
                 [unavailable("exchange missing"), failed("unroutable"), unavailable("channel closed")]
                     .contains(&error),
@@ -198,7 +198,7 @@ async fn exchange_deleted_under_load_is_an_outage_until_it_is_recreated() {
     confirmed.sort_unstable();
     arrived.retain(|payload| confirmed.contains(payload));
     arrived.dedup();
-    assert_eq!(arrived, confirmed, "what was Ok is there");
+    assert_eq!(arrived, confirmed, "every confirmed message arrived");
 }
 
 #[tokio::test]

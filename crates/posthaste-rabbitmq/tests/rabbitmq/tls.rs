@@ -1,4 +1,4 @@
-//! TLS, ended by a proxy before the broker.
+//! TLS, terminated by a proxy in front of the broker.
 
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -16,7 +16,7 @@ use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer, PrivatePkcs
 
 use crate::support::{self, Sandbox, options, outcome, publish, unavailable, with_address};
 
-/// A proxy for `localhost`, and the file with the certificate to trust.
+/// Starts a TLS proxy for `localhost`. Returns its address and the CA certificate file.
 async fn proxy(upstream: String, dir: &tempfile::TempDir) -> (SocketAddr, PathBuf) {
     let mut ca_params = CertificateParams::new(Vec::new()).unwrap();
     ca_params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);

@@ -1,4 +1,4 @@
-//! Brokers that do not answer, and what must not be left behind.
+//! Unresponsive brokers, which must not cause leaked connections or threads.
 
 use std::time::Duration;
 
@@ -35,9 +35,9 @@ async fn unresponsive_broker_times_out_and_leaks_no_threads() {
         for result in publish_all(&publisher, (0..20).map(|n| record(&n.to_string()))).await {
             assert_eq!(outcome(&result), unavailable("no answer from the broker"));
         }
-        assert!(started.elapsed() < Duration::from_secs(5), "all at once, not one after another");
+        assert!(started.elapsed() < Duration::from_secs(5), "the publishes time out concurrently");
         let accept = tokio::time::timeout(Duration::from_secs(5), listener.accept()).await;
-        // Kept open: only we can end it.
+        // Keep the socket open, so that only the publisher can end the connection.
         connections.push(accept.unwrap().unwrap());
         assert!(connection_threads() <= 2, "{} threads", connection_threads());
     }
@@ -65,15 +65,15 @@ async fn connection_that_stops_responding_times_out_and_is_closed() {
         proxy.heal();
     }
     until_published(&publisher, record("after")).await;
-    until("one connection", async || connection_threads() == others + 1).await;
+    until("one connection remains", async || connection_threads() == others + 1).await;
     let mut arrived = sandbox.payloads(&queue).await;
     arrived.retain(|payload| !payload.starts_with("lost"));
     arrived.dedup();
     assert_eq!(arrived, ["before 0", "before 1", "before 2", "after"]);
-    // A connection that is silent when it is closed is closed as well.
+    // Closing must also work on an unresponsive connection.
     proxy.set(Fault::Blackhole);
     tokio::time::timeout(Duration::from_secs(5), publisher.close()).await.unwrap();
-    until("none", async || connection_threads() == others).await;
+    until("no connection remains", async || connection_threads() == others).await;
 }
 
 #[tokio::test]
@@ -88,11 +88,11 @@ async fn unresponsive_idle_connection_is_replaced() {
     let publisher = RabbitPublisher::start(options).unwrap();
     until_published(&publisher, record("r")).await;
     proxy.set(Fault::Blackhole);
-    until("it is noticed without a publish", async || !format!("{publisher:?}").contains("\"up\"")).await;
+    until("the heartbeat detects the fault", async || !format!("{publisher:?}").contains("\"up\"")).await;
     proxy.heal();
     let started = Instant::now();
     until_published(&publisher, record("r")).await;
-    assert!(started.elapsed() < Duration::from_secs(8), "it did not take a publish's time limit");
+    assert!(started.elapsed() < Duration::from_secs(8), "recovery did not wait for a publish timeout");
 }
 
 #[tokio::test]

@@ -1,4 +1,4 @@
-//! A gate that holds publishes up until a test opens it.
+//! A gate that blocks publishes until a test opens it.
 
 use std::sync::Arc;
 
@@ -27,7 +27,7 @@ pub struct Gate(Arc<watch::Sender<State>>);
 #[derive(Debug, Clone, Copy, Default)]
 struct State {
     open: bool,
-    /// How many may still pass a closed gate.
+    /// The number of tasks that may still pass the closed gate.
     tickets: usize,
     waiting: usize,
 }
@@ -88,7 +88,7 @@ impl Gate {
     }
 }
 
-/// Counts who waits, also when it is dropped while it does.
+/// Counts a waiter until it is dropped, including by cancellation.
 struct Waiting<'a>(&'a Gate);
 
 impl<'a> Waiting<'a> {

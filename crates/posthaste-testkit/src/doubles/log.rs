@@ -1,4 +1,4 @@
-//! What a publisher was asked to do, and what became of it.
+//! A log of publish calls and their results.
 
 use std::future::Future;
 use std::sync::Arc;
@@ -104,7 +104,7 @@ impl PublishLog {
         self.until(|calls| calls.iter().filter(is_published).count() >= count).await;
     }
 
-    /// Records a call, and returns how many there were with it.
+    /// Records the start of a call.
     pub(super) fn begin(&self, record: &Record) -> OpenCall {
         let call = Call {
             id: record.id,
@@ -134,15 +134,15 @@ impl PublishLog {
     }
 }
 
-/// A call under way. Dropped, it is noted as dropped or panicked.
+/// A call in flight. Dropping it records the call as dropped or panicked.
 pub(super) struct OpenCall {
     log: PublishLog,
-    /// Its number; the first is 1.
+    /// The call's number, counting from 1.
     pub(super) number: usize,
 }
 
 impl OpenCall {
-    /// Waits for the result and notes it.
+    /// Waits for the result and records it.
     pub(super) async fn follow<F>(self, publish: F) -> Result<(), PublishError>
     where
         F: Future<Output = Result<(), PublishError>>,

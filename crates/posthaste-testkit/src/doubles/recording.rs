@@ -1,4 +1,4 @@
-//! A publisher that keeps a record of what another one is asked.
+//! A wrapper that logs another publisher's calls.
 
 use std::sync::Arc;
 use std::time::Duration;

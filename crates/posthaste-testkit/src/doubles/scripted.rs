@@ -1,4 +1,4 @@
-//! A publisher that does what a script says.
+//! A publisher that follows a script.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};

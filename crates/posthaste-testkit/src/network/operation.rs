@@ -1,4 +1,4 @@
-//! The operations that the matrix goes through.
+//! The operations of the network matrix.
 
 use std::time::Duration;
 
@@ -58,16 +58,16 @@ impl Operation {
         Self::Produce,
     ];
 
-    /// Does it, with a deadline of the test's own, far behind that of any operation.
+    /// Runs the operation with a test deadline that is far longer than the store's timeouts.
     pub(super) async fn run(self, fixture: &impl NetworkFixture, relay: RelayId) -> Result<(), Error> {
         let result = tokio::time::timeout(Duration::from_secs(30), self.call(fixture, relay)).await;
-        result.unwrap_or_else(|_| panic!("{self:?} goes on and on"))
+        result.unwrap_or_else(|_| panic!("{self:?} hangs"))
     }
 
     async fn call(self, fixture: &impl NetworkFixture, relay: RelayId) -> Result<(), Error> {
         let (store, admin) = (fixture.store(), fixture.admin());
-        // Of a lane that this relay may not hold: what is asked for matters less than that the answer comes. A store whose
-        // positions name the id knows without asking that any other position is of no record.
+        // The relay need not hold this lane, because only the round trip matters. The position must contain the id, or
+        // a store whose positions encode ids would respond without a query.
         let id = MessageId::generate();
         let position = Position { major: 1, minor: id.as_uuid().as_u128() };
         let record = RecordRef { id, position, lane: Lane(0), token: 1 };

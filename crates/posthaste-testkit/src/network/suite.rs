@@ -1,4 +1,4 @@
-//! What is expected of every operation.
+//! The checks that every operation must pass.
 
 use std::time::Duration;
 
@@ -9,9 +9,9 @@ use super::{NetworkFixture, Operation};
 use crate::Fault;
 use crate::wait::{eventually, retry_on};
 
-/// How long a store waits that is expected to give up.
+/// The store's timeout when an operation is expected to fail.
 const SHORT: Duration = Duration::from_millis(150);
-/// How long a store waits that is expected to get its answer, on a machine that is busy.
+/// The store's timeout when an operation is expected to succeed, even on a busy machine.
 const LONG: Duration = Duration::from_secs(20);
 
 /// Checks that every operation finishes in time under a fault, and succeeds after the fault ends.
@@ -23,10 +23,10 @@ pub async fn ends_in_time<F: NetworkFixture>(fault: Fault) {
     let relay = RelayId::random();
     let mut worst = (Duration::ZERO, Operation::Lease);
     for operation in Operation::ALL {
-        // So that there is a connection to which it happens.
+        // Connect first, so that the fault affects an existing connection.
         run_until_ok(&fixture, relay, operation).await;
         fixture.proxy().set(fault);
-        for connection in ["one that was there", "a new one"] {
+        for connection in ["an existing connection", "a new connection"] {
             let started = Instant::now();
             let result = operation.run(&fixture, relay).await;
             let elapsed = started.elapsed();
@@ -42,7 +42,10 @@ pub async fn ends_in_time<F: NetworkFixture>(fault: Fault) {
         fixture.proxy().heal();
         run_until_ok(&fixture, relay, operation).await;
     }
-    eprintln!("{fault:?}: the longest was {:?} with {:?}, of a limit of {SHORT:?}", worst.1, worst.0);
+    eprintln!(
+        "{fault:?}: the slowest operation was {:?} at {:?}, with a timeout of {SHORT:?}",
+        worst.1, worst.0
+    );
     assert_no_leaked_sessions(&fixture).await;
 }
 
@@ -80,7 +83,7 @@ pub async fn is_woken_again<F: NetworkFixture>(fault: Fault) {
     }
     assert_notified(&fixture).await;
     fixture.proxy().set(fault);
-    // Whoever waits meanwhile is not told anything, or is told for nothing; it is not told less afterwards.
+    // A wait during the fault may time out or wake spuriously, but must not suppress later notifications.
     let _ = tokio::time::timeout(SHORT, fixture.store().rung()).await;
     fixture.proxy().heal();
     assert_notified(&fixture).await;
@@ -101,7 +104,7 @@ async fn assert_notified(fixture: &impl NetworkFixture) {
             () = produce => {}
         }
     };
-    assert!(tokio::time::timeout(Duration::from_mins(1), notified).await.is_ok(), "nobody is woken");
+    assert!(tokio::time::timeout(Duration::from_mins(1), notified).await.is_ok(), "no notification arrived");
 }
 
 async fn run_until_ok(fixture: &impl NetworkFixture, relay: RelayId, operation: Operation) {

@@ -10,11 +10,12 @@ use super::support::{
     deliver, deliver_at_once, labels, only_arrival, payloads, publish, record, records, sorted_payloads,
 };
 
-/// The relay settles a record as soon as its publish returns, and never publishes it again.
+/// A publish may return `Ok` only after the record has arrived, because the relay then settles it and never publishes
+/// it again.
 pub async fn ok_means_that_the_destination_has_it(f: &dyn PublisherFixture) {
     for n in 1..=5 {
         deliver(f, record(&format!("r{n}"))).await;
-        assert_eq!(f.arrived().await.len(), n, "it is there at once, not some time later");
+        assert_eq!(f.arrived().await.len(), n, "the record arrives before the publish returns");
     }
     assert_eq!(sorted_payloads(f).await, ["r1", "r2", "r3", "r4", "r5"]);
 }
@@ -39,7 +40,7 @@ pub async fn payloads_arrive_byte_for_byte(f: &dyn PublisherFixture) {
     let arrived: Vec<_> = f.arrived().await.into_iter().map(|arrival| arrival.payload).collect();
     assert_eq!(arrived.len(), payloads.len());
     for (n, (arrived, payload)) in arrived.iter().zip(&payloads).enumerate() {
-        assert!(arrived.as_deref() == Some(payload), "payload {n} arrived as something else");
+        assert!(arrived.as_deref() == Some(payload), "payload {n} was changed");
     }
 }
 
@@ -93,7 +94,7 @@ pub async fn an_idempotency_key_arrives_as_the_message_id(f: &dyn PublisherFixtu
 pub async fn every_attempt_has_the_same_message_id(f: &dyn PublisherFixture) {
     let first = record("r");
     for attempts in 0..3 {
-        // Destinations that remove repeats themselves may keep only the first.
+        // A destination that deduplicates may keep only the first.
         deliver(f, Record { attempts, ..first.clone() }).await;
     }
     let arrived = f.arrived().await;
@@ -158,10 +159,10 @@ pub async fn strange_text_arrives_or_is_refused(f: &dyn PublisherFixture) {
         let arrival = arrived.iter().find(|arrival| arrival.payload == record.payload);
         if let Err(error) = result {
             super::failure::assert_record_error(&error);
-            assert_eq!(arrival, None, "what is refused does not arrive");
+            assert_eq!(arrival, None, "a refused record does not arrive");
             continue;
         }
-        let arrival = arrival.unwrap_or_else(|| panic!("what is published arrives: {text:?}"));
+        let arrival = arrival.unwrap_or_else(|| panic!("a published record arrives: {text:?}"));
         let supports = f.capabilities();
         if supports.headers {
             assert_eq!(arrival.headers, record.headers, "the headers");
@@ -176,6 +177,7 @@ pub async fn strange_text_arrives_or_is_refused(f: &dyn PublisherFixture) {
     deliver(f, record("after")).await;
 }
 
+/// A record without a key, content type or headers arrives.
 pub async fn a_bare_record_arrives(f: &dyn PublisherFixture) {
     let bare = Record { aggregate: Key::new("", ""), content_type: None, ..record("bare") };
     deliver(f, bare).await;

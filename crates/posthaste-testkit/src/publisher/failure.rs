@@ -15,15 +15,15 @@ use super::support::{
     record, records, sorted_payloads,
 };
 
-/// The record itself is refused: not the destination is away.
+/// Asserts that the error reports a refused record, not an unavailable destination.
 #[track_caller]
 pub(super) fn assert_record_error(error: &PublishError) {
     let class = error.class();
     assert!(
         matches!(class, FailureClass::Rejected | FailureClass::Failed),
-        "the destination is there and refuses this record, so {class:?} is wrong: {error:?}"
+        "the destination is up and refuses this record, so {class:?} is wrong: {error:?}"
     );
-    assert!(!error.reason().is_empty(), "an operator wants to know why");
+    assert!(!error.reason().is_empty(), "the error must give a reason");
 }
 
 pub async fn while_the_destination_is_down_it_is_unavailable(f: &dyn PublisherFixture) {
@@ -48,6 +48,7 @@ pub async fn an_outage_is_noticed_by_many_at_once_in_time(f: &dyn PublisherFixtu
     }
 }
 
+/// Publishing succeeds again after an outage.
 pub async fn it_works_again_when_the_destination_is_back(f: &dyn PublisherFixture) {
     let mut expected = Vec::new();
     for (n, outage) in Outage::ALL.into_iter().cycle().take(4).enumerate() {
@@ -64,17 +65,16 @@ pub async fn it_works_again_when_the_destination_is_back(f: &dyn PublisherFixtur
     arrived.retain(|payload| payload != "lost");
     arrived.dedup();
     expected.sort_unstable();
-    assert_eq!(arrived, expected, "everything published since then has arrived");
+    assert_eq!(arrived, expected, "every record published after an outage arrived");
 }
 
-/// Connections may take a few attempts to come back. While they do, the destination is unavailable; the relay backs
-/// off and tries again.
+/// Retries a publish while the publisher reconnects. Until then, it must report the destination as unavailable.
 async fn until_delivered(f: &dyn PublisherFixture, record: Record) {
     let timeout = DEADLINE.max(f.time_limit() * 10);
     let started = Instant::now();
     while let Err(error) = publish(f, record.clone()).await {
         assert_eq!(error.class(), FailureClass::Unavailable, "while it reconnects: {error:?}");
-        assert!(started.elapsed() < timeout, "the destination is back, but nothing is delivered: {error:?}");
+        assert!(started.elapsed() < timeout, "the outage has ended, but nothing is delivered: {error:?}");
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
 }
@@ -95,7 +95,7 @@ pub async fn what_is_in_flight_when_the_destination_breaks_down_ends_in_time(f: 
                     let label = record.aggregate.aggregate_id();
                     assert!(
                         arrived.iter().any(|payload| payload == label),
-                        "{label} was Ok, but is not there"
+                        "{label} was confirmed but did not arrive"
                     );
                 }
                 Err(error) => assert_eq!(error.class(), FailureClass::Unavailable, "{error:?}"),
@@ -105,6 +105,7 @@ pub async fn what_is_in_flight_when_the_destination_breaks_down_ends_in_time(f: 
     }
 }
 
+/// A refused record fails as `Rejected` or `Failed`, with a reason that does not reveal its payload.
 pub async fn a_record_that_is_refused_is_to_blame_itself(f: &dyn PublisherFixture) {
     let spoiled = f.spoil(record("a secret payload")).await;
     for _ in 0..2 {
@@ -117,7 +118,7 @@ pub async fn a_record_that_is_refused_is_to_blame_itself(f: &dyn PublisherFixtur
             error.reason()
         );
     }
-    assert!(f.arrived().await.is_empty(), "nothing arrives of it");
+    assert!(f.arrived().await.is_empty(), "a refused record does not arrive");
 }
 
 /// Each record has its own result, even if it shares a connection, channel or batch with others.
@@ -130,7 +131,7 @@ pub async fn a_refused_record_takes_no_other_with_it(f: &dyn PublisherFixture) {
             match result {
                 Ok(()) => assert_ne!(n, 4, "the refused one must not be Ok"),
                 Err(error) if n == 4 => assert_record_error(&error),
-                // A channel that broke may cost its neighbours an attempt, but not more than that.
+                // A broken channel may fail other records in flight once, but not repeatedly.
                 Err(_) => until_delivered(f, records[n].clone()).await,
             }
         }

@@ -75,7 +75,7 @@ impl Outage {
 
 /// The features that a destination supports besides payloads. Its publisher documents the unsupported ones.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-#[expect(clippy::struct_excessive_bools, reason = "each stands for itself")]
+#[expect(clippy::struct_excessive_bools, reason = "the flags are independent")]
 pub struct Capabilities {
     /// The message id.
     pub message_id: bool,

@@ -1,4 +1,4 @@
-//! A destination in memory.
+//! An in-memory destination.
 
 use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -63,7 +63,7 @@ impl MemoryDestination {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Waits for silence to end, but not for ever.
+    /// Waits for a silent outage to end, up to the timeout.
     async fn respond(&self) -> Result<(), PublishError> {
         let mut outage = self.outage.subscribe();
         let responsive = outage.wait_for(|outage| *outage != Some(Outage::Silent));
@@ -78,7 +78,7 @@ impl MemoryDestination {
 #[async_trait]
 impl Publisher for MemoryDestination {
     async fn publish(&self, record: Arc<Record>) -> Result<(), PublishError> {
-        // As on a network, others come in between.
+        // Yield, so that concurrent publishes interleave as they do on a network.
         tokio::task::yield_now().await;
         self.respond().await?;
         let mut state = self.state();

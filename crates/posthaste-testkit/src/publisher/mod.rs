@@ -2,7 +2,7 @@
 //!
 //! [`publisher_conformance!`](crate::publisher_conformance) runs each test with a new fixture. The tests are public
 //! functions that take the fixture, so they can also be called individually.
-#![allow(missing_docs, clippy::missing_panics_doc, reason = "a behaviour is named after what it asserts")]
+#![allow(missing_docs, clippy::missing_panics_doc, reason = "each test is named after what it asserts")]
 
 pub mod delivery;
 pub mod failure;

@@ -1,4 +1,4 @@
-//! All behaviours of a publisher, by name.
+//! The list of publisher conformance tests.
 
 use std::time::Duration;
 
@@ -92,7 +92,7 @@ pub fn timeout_for(behaviour: &str) -> Duration {
     if OUTAGES.contains(&behaviour) { Duration::from_secs(1) } else { super::support::DEADLINE }
 }
 
-/// How long one behaviour may take.
+/// The timeout of one test.
 const TIME_LIMIT: Duration = Duration::from_mins(5);
 
 /// Runs one test with a new fixture.

@@ -1,4 +1,4 @@
-//! What the behaviours are written with.
+//! Helpers for the publisher conformance tests.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -36,7 +36,7 @@ pub(super) fn records(prefix: &str, count: usize) -> Vec<Record> {
     (0..count).map(|n| record(&format!("{prefix}{n}"))).collect()
 }
 
-/// Publishes, and panics if it takes longer than it may.
+/// Publishes, and panics if the publisher exceeds its time limit.
 pub(super) async fn publish(f: &dyn PublisherFixture, record: Record) -> Result<(), PublishError> {
     publish_to(f.publisher(), record, f.time_limit()).await
 }
@@ -58,7 +58,7 @@ pub(super) async fn deliver(f: &dyn PublisherFixture, record: Record) {
     }
 }
 
-/// Publishes records all at once; the results come in the order of the records.
+/// Publishes records concurrently, and returns the results in the same order.
 pub(super) async fn publish_at_once(
     f: &dyn PublisherFixture,
     records: Vec<Record>,
@@ -87,7 +87,7 @@ pub(super) async fn payloads(f: &dyn PublisherFixture) -> Vec<String> {
     arrived.iter().map(text).collect()
 }
 
-/// The payloads that arrived, each as often as it did, sorted.
+/// The payloads that arrived, sorted and including duplicates.
 pub(super) async fn sorted_payloads(f: &dyn PublisherFixture) -> Vec<String> {
     let mut payloads = payloads(f).await;
     payloads.sort_unstable();
@@ -114,7 +114,7 @@ pub(super) fn labels(records: &[Record]) -> Vec<String> {
     labels
 }
 
-/// An outage is not the record's fault.
+/// Asserts that a publish failed as an outage.
 #[track_caller]
 pub(super) fn assert_unavailable(result: &Result<(), PublishError>) {
     let class = result.as_ref().map_err(PublishError::class);

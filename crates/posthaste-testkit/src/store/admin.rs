@@ -19,7 +19,7 @@ fn types(infos: &[MessageInfo]) -> Vec<&str> {
     infos.iter().map(|info| info.event_type.as_str()).collect()
 }
 
-/// One message in every state, in the order: ready, waiting, blocked, dead, processed.
+/// Creates one message of each kind, in this order: ready, waiting, blocked, dead, processed.
 async fn one_of_each(f: &dyn StoreFixture) {
     for message in [
         unkeyed("ready"),
@@ -76,7 +76,7 @@ pub async fn a_list_can_be_of_some_event_types(f: &dyn StoreFixture) {
         assert_eq!(types(&list(f, &filter).await), expected, "listing {pattern:?}");
     }
     let both = ListFilter { state: Some(State::Dead), event_type: Some(Glob::new("order.*")), limit: 10 };
-    assert!(list(f, &both).await.is_empty(), "both conditions count");
+    assert!(list(f, &both).await.is_empty(), "both conditions apply");
 }
 
 pub async fn a_list_is_bounded_and_has_the_oldest_first(f: &dyn StoreFixture) {
@@ -100,6 +100,7 @@ pub async fn a_list_finds_a_match_behind_many_others(f: &dyn StoreFixture) {
     assert_eq!(types(&list(f, &by_state).await), ["needle"]);
 }
 
+/// A listed message has its state, attempts, times and last error.
 pub async fn a_listed_message_says_what_became_of_it(f: &dyn StoreFixture) {
     let id = enqueue(f, &[keyed("7", "order.created")]).await[0];
     let relay = Relay::join(f).await;
@@ -112,24 +113,26 @@ pub async fn a_listed_message_says_what_became_of_it(f: &dyn StoreFixture) {
     assert_eq!((info.enqueued_at, info.settled_at), (enqueued_at, None));
     assert_eq!(info.last_error.as_deref(), Some("broker said no"));
     let wait = info.next_attempt_at.map(|until| until.duration_since(enqueued_at).unwrap_or_default());
-    assert!(wait >= Some(LONG), "it says until when it waits: {info:?}");
-    assert_eq!(show(f, id).await.info, info, "one message shown is the same as listed");
+    assert!(wait >= Some(LONG), "the next attempt's time is listed: {info:?}");
+    assert_eq!(show(f, id).await.info, info, "show and list agree");
 }
 
+/// Showing an unknown id returns `None`.
 pub async fn a_message_that_is_not_there_is_not_shown(f: &dyn StoreFixture) {
     enqueue(f, &[unkeyed("l1")]).await;
     assert_eq!(ok(f.admin().show(posthaste::MessageId::generate()).await, "show"), None);
 }
 
+/// `blocked_by` identifies the earlier message that blocks a message.
 pub async fn a_message_says_whom_it_waits_for(f: &dyn StoreFixture) {
     let ids = enqueue(f, &[keyed("a", "a1"), keyed("a", "a2"), keyed("b", "b1"), unkeyed("l1")]).await;
     for id in &ids {
-        assert_eq!(show(f, *id).await.blocked_by, None, "nobody waits for anybody yet");
+        assert_eq!(show(f, *id).await.blocked_by, None, "no message is blocked yet");
     }
     let relay = Relay::join(f).await;
     relay.settle_now(f, "a1", retry(LONG)).await;
     assert_eq!(show(f, ids[1]).await.blocked_by, Some(ids[0]), "waiting");
-    assert_eq!(show(f, ids[0]).await.blocked_by, None, "a1 itself waits for the time");
+    assert_eq!(show(f, ids[0]).await.blocked_by, None, "a1 is scheduled, not blocked");
     f.advance(LONG).await;
     assert_eq!(show(f, ids[1]).await.blocked_by, Some(ids[0]), "due again, and not settled");
     relay.settle_now(f, "a1", dead(true)).await;

@@ -14,12 +14,12 @@ fn with_blocked(request: ReadRequest) -> ReadRequest {
     ReadRequest { name_blocked: true, ..request }
 }
 
-/// What a request names, by key and position.
+/// The blocked records that a read reports, by key and position.
 async fn blocked(f: &dyn StoreFixture, request: ReadRequest) -> BTreeSet<(String, Position)> {
     let page = read(&f.store(), &request).await;
     let reported = |blocked: &Blocked| (blocked.key.aggregate_id().to_owned(), blocked.position);
     let set: BTreeSet<_> = page.blocked.iter().map(reported).collect();
-    assert_eq!(set.len(), page.blocked.len(), "each is named once: {:?}", page.blocked);
+    assert_eq!(set.len(), page.blocked.len(), "each is reported once: {:?}", page.blocked);
     set
 }
 
@@ -28,27 +28,29 @@ fn positions(records: &[&Record]) -> BTreeSet<(String, Position)> {
     records.iter().map(position).collect()
 }
 
-/// Enqueues these, and reads them while nothing is held back.
+/// Enqueues `count` messages of a key, and reads them before any is scheduled.
 async fn enqueue_and_read(f: &dyn StoreFixture, key: &str, count: usize) -> Vec<Record> {
     let labels: Vec<_> = (1..=count).map(|number| format!("{key}{number}")).collect();
     enqueue(f, &labels.iter().map(|label| keyed(key, label)).collect::<Vec<_>>()).await;
     read_all(f).await.into_iter().filter(|record| record.aggregate.aggregate_id() == key).collect()
 }
 
+/// With `name_blocked`, a read reports the first blocked record of each key.
 pub async fn the_first_blocked_record_of_each_key_is_named_if_asked_for(f: &dyn StoreFixture) {
     let (a, b) = (enqueue_and_read(f, "a", 3).await, enqueue_and_read(f, "b", 2).await);
     enqueue(f, &[keyed("c", "c1"), unkeyed("l1").delay(LONG), unkeyed("l2")]).await;
-    assert!(blocked(f, with_blocked(everything(f))).await.is_empty(), "nothing holds back a key");
+    assert!(blocked(f, with_blocked(everything(f))).await.is_empty(), "no key is blocked");
     let relay = Relay::join(f).await;
     relay.settle(&a[0], retry(LONG)).await;
     relay.settle(&b[0], retry(LONG)).await;
-    assert!(blocked(f, everything(f)).await.is_empty(), "nobody asked");
+    assert!(blocked(f, everything(f)).await.is_empty(), "blocked records were not requested");
     assert_eq!(blocked(f, with_blocked(everything(f))).await, positions(&[&a[1], &b[1]]));
     let page = read(&f.store(), &with_blocked(in_lane(f, a[0].lane))).await;
     let found = page.blocked.iter().find(|blocked| blocked.key == key("a"));
     assert_eq!(found.map(|blocked| (blocked.lane, blocked.position)), Some((a[1].lane, a[1].position)));
 }
 
+/// A delayed or parked record blocks its key, and a skipped dead letter does not.
 pub async fn whatever_holds_a_key_back_blocks_it(f: &dyn StoreFixture) {
     let (a, b) = (enqueue_and_read(f, "a", 2).await, enqueue_and_read(f, "b", 2).await);
     enqueue(f, &[keyed("c", "c1").delay(LONG), keyed("c", "c2")]).await;
@@ -56,20 +58,17 @@ pub async fn whatever_holds_a_key_back_blocks_it(f: &dyn StoreFixture) {
     relay.settle(&a[0], dead(true)).await;
     relay.settle(&b[0], dead(false)).await;
     let reported = blocked(f, with_blocked(everything(f))).await;
-    assert_eq!(
-        reported.len(),
-        2,
-        "behind a delay and behind a dead one that parks, not behind one that is skipped"
-    );
+    assert_eq!(reported.len(), 2, "a delayed or parked record blocks its key, and a skipped one does not");
     assert!(reported.is_superset(&positions(&[&a[1]])), "{reported:?}");
     f.advance(LONG).await;
-    // A position may be a time, and those were shifted.
+    // Positions may be timestamps, which `advance` has shifted.
     let keys =
         |reported: BTreeSet<(String, Position)>| reported.into_iter().map(|(key, _)| key).collect::<Vec<_>>();
     let due = blocked(f, with_blocked(everything(f))).await;
-    assert_eq!(keys(due), keys(reported), "what is due is not settled yet");
+    assert_eq!(keys(due), keys(reported), "a due record blocks until it is settled");
 }
 
+/// Excluded positions and filtered keys are not reported as blocked.
 pub async fn what_is_in_hand_or_of_other_keys_is_not_named(f: &dyn StoreFixture) {
     let (a, b) = (enqueue_and_read(f, "a", 3).await, enqueue_and_read(f, "b", 2).await);
     let relay = Relay::join(f).await;
@@ -83,6 +82,7 @@ pub async fn what_is_in_hand_or_of_other_keys_is_not_named(f: &dyn StoreFixture)
     assert_eq!(blocked(f, with_blocked(only)).await, positions(&[&a[1]]));
 }
 
+/// Only records within the scanned range are reported as blocked.
 pub async fn what_was_not_looked_at_is_not_named(f: &dyn StoreFixture) {
     let keys = keys_in_one_lane(f, 3).await;
     let first = enqueue_and_read(f, &keys[0], 2).await;
@@ -107,6 +107,7 @@ pub async fn what_was_not_looked_at_is_not_named(f: &dyn StoreFixture) {
     assert_eq!(blocked(f, ReadRequest { scans: vec![scan], ..lane }).await, positions(&[&last[1]]));
 }
 
+/// A record is reported as blocked until its predecessor is settled.
 pub async fn a_record_is_named_until_the_one_before_it_is_settled(f: &dyn StoreFixture) {
     let a = enqueue_and_read(f, "a", 2).await;
     let relay = Relay::join(f).await;

@@ -8,7 +8,7 @@ use posthaste::{ErrorKind, Key, MAX_NAME_CHARS, Message, Record};
 use super::fixture::{Payloads, StoreFixture};
 use super::support::{enqueue, enqueue_all, find, find_now, keyed, ok, read_all, refused, show, unkeyed};
 
-/// Enqueues messages, singly and in a batch, and checks that each comes out as it went in.
+/// Enqueues messages singly and in a batch, and checks that each is returned unchanged.
 async fn check_round_trip(f: &dyn StoreFixture, messages: &[Message]) {
     let again: Vec<_> =
         messages.iter().map(|message| message.clone().with_id(posthaste::MessageId::generate())).collect();
@@ -23,7 +23,7 @@ async fn check_round_trip(f: &dyn StoreFixture, messages: &[Message]) {
     }
 }
 
-/// Checks that bytes come out as they went in, or are refused by an outbox that takes JSON only.
+/// Checks that arbitrary bytes are returned unchanged, or are refused by a JSON-only outbox.
 async fn check_bytes(f: &dyn StoreFixture, messages: &[Message]) {
     if f.payloads() == Payloads::AnyBytes {
         check_round_trip(f, messages).await;
@@ -33,7 +33,7 @@ async fn check_bytes(f: &dyn StoreFixture, messages: &[Message]) {
     ok(transaction.enqueue(&unkeyed("before")).await, "enqueue");
     for payload in [&b""[..], b"x", b"\0", b"\xff\xfe", b"{\"a\":1", b"\"\xff\""] {
         let message = Message::new("no JSON").payload(payload);
-        refused(transaction.enqueue(&message).await, ErrorKind::InvalidMessage, "a payload that is no JSON");
+        refused(transaction.enqueue(&message).await, ErrorKind::InvalidMessage, "a payload that is not JSON");
         let batch = [unkeyed("first"), message];
         refused(transaction.enqueue_all(&batch).await, ErrorKind::InvalidMessage, "the same in a batch");
     }
@@ -50,7 +50,7 @@ fn check_record(record: &Record, message: &Message) {
     assert_eq!(record.content_type.as_deref(), message.content_type_str(), "the content type of {name}");
     assert_eq!(&record.headers, message.headers(), "the headers of {name}");
     assert_eq!(record.idempotency_key.as_deref(), message.idempotency_key_str(), "the key of {name}");
-    assert_eq!((record.attempts, record.held_back), (0, false), "{name} was never tried");
+    assert_eq!((record.attempts, record.held_back), (0, false), "{name} has no attempts");
 }
 
 async fn check_details(f: &dyn StoreFixture, message: &Message) {
@@ -65,6 +65,7 @@ async fn check_details(f: &dyn StoreFixture, message: &Message) {
     assert_eq!(details.idempotency_key.as_deref(), message.idempotency_key_str(), "{name}");
 }
 
+/// Every byte value in a payload is stored unchanged.
 pub async fn every_byte_value_comes_out_as_it_went_in(f: &dyn StoreFixture) {
     let all: Vec<u8> = (0..=255).collect();
     let singly = all.iter().map(|byte| Message::new(format!("byte {byte}")).payload(vec![*byte]));
@@ -92,7 +93,7 @@ pub async fn nul_and_invalid_utf8_come_out_as_they_went_in(f: &dyn StoreFixture)
 }
 
 pub async fn an_empty_payload_is_not_a_tombstone(f: &dyn StoreFixture) {
-    // The shortest payload that the outbox takes; "null" stands for itself, too.
+    // The shortest payload that the outbox accepts. JSON `null` is not a tombstone either.
     let shortest = if f.payloads() == Payloads::Json { "null" } else { "" };
     check_round_trip(f, &[Message::new("tombstone"), Message::new("shortest").payload(shortest)]).await;
     let records = read_all(f).await;
@@ -116,7 +117,7 @@ pub async fn json_is_not_rewritten(f: &dyn StoreFixture) {
         enqueue(f, &[Message::new("json").payload(text).content_type(posthaste::JSON)]).await;
         let mut payload = find_now(f, "json").await.payload.unwrap_or_default().to_vec();
         payload.retain(|byte| *byte != b' ');
-        assert_eq!(payload, text.as_bytes(), "the same but for its spaces");
+        assert_eq!(payload, text.as_bytes(), "only whitespace may change");
         return;
     }
     let texts = [
@@ -161,6 +162,7 @@ const UNUSUAL: [&str; 9] = [
     " spaces around\t\r\n ",
 ];
 
+/// Non-ASCII text, quotes and SQL syntax are stored unchanged in every field.
 pub async fn strange_text_comes_out_as_it_went_in(f: &dyn StoreFixture) {
     let messages = UNUSUAL.map(|text| {
         Message::new(text).aggregate(text, text).content_type(text).header(text, text).content_type(text)
@@ -185,6 +187,7 @@ async fn check_round_trip_of_text(f: &dyn StoreFixture) {
     }
 }
 
+/// The length limit of names counts characters, not bytes.
 pub async fn names_may_have_128_characters_of_any_size(f: &dyn StoreFixture) {
     let messages = ["x", "ü", "語", "🦀"].map(|character| {
         let longest = character.repeat(MAX_NAME_CHARS);
@@ -218,6 +221,7 @@ pub async fn header_names_keep_their_case(f: &dyn StoreFixture) {
     check_round_trip(f, &[message]).await;
 }
 
+/// `enqueued_at` comes from the database's clock.
 pub async fn the_time_of_enqueueing_is_the_databases(f: &dyn StoreFixture) {
     let hour = Duration::from_hours(1);
     enqueue(f, &[unkeyed("before")]).await;

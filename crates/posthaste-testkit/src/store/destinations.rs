@@ -27,7 +27,7 @@ impl RoutedRelay {
         Self { id: RelayId::random(), store, destinations, unrouted: 0, leases: Leases::default() }
     }
 
-    /// A relay that has taken what it could get.
+    /// Creates a relay and leases the available lanes.
     pub(super) async fn join(f: &dyn StoreFixture, destinations: &[&str]) -> Self {
         let mut relay = Self::on(f.store(), destinations);
         relay.renew().await;
@@ -49,11 +49,11 @@ impl RoutedRelay {
         self.leases = ok(self.store.lease(&request).await, "lease");
         assert_eq!(self.leases.shares.len(), self.destinations.len(), "each destination has a share");
         let holds = self.holds();
-        assert_eq!(holds.len(), self.leases.lanes.len(), "a hold is listed once: {:?}", self.leases);
+        assert_eq!(holds.len(), self.leases.lanes.len(), "each assignment is listed once: {:?}", self.leases);
         assert!(holds.iter().all(|hold| hold.destination < self.destinations.len()), "{:?}", self.leases);
     }
 
-    /// Gives back what it holds beyond its shares, as relays do.
+    /// Releases the lanes that exceed its shares, as a real relay does.
     async fn shrink(&mut self) {
         let over_share = |index: usize| self.held(index).into_iter().skip(self.leases.shares[index]);
         let excess = |index| over_share(index).map(move |lane| Hold { lane, destination: index });
@@ -70,7 +70,7 @@ impl RoutedRelay {
         self.leases.lanes.iter().map(hold).collect()
     }
 
-    /// The lanes that it holds for a destination, by its place.
+    /// The lanes that it holds for the destination at this index.
     fn held(&self, destination: usize) -> BTreeSet<Lane> {
         let leases = self.leases.lanes.iter().filter(|lease| lease.destination == destination);
         leases.map(|lease| lease.lane).collect()
@@ -83,7 +83,7 @@ impl RoutedRelay {
         lease.unwrap_or_else(|| panic!("{lane:?} must be held: {:?}", self.leases)).token
     }
 
-    /// Settles records by these tokens, and returns which of them were stale, by their places.
+    /// Settles records with the given tokens, and returns the stale tokens.
     async fn settle(&self, records: &[(&Record, i64)]) -> Vec<(Lane, i64)> {
         let settlement = |(record, token): &(&Record, i64)| {
             let (id, position, lane, token) = (record.id, record.position, record.lane, *token);
@@ -119,8 +119,8 @@ pub async fn relays_of_different_destinations_hold_the_same_lanes(f: &dyn StoreF
     audit.renew().await;
     for relay in [&audit, &rabbit] {
         assert_eq!(relay.held(0), all_lanes(f));
-        assert_eq!(relay.leases.shares, [share(f, 1)], "who serves something else does not count");
-        assert!(relay.leases.lanes.iter().all(|lease| !lease.from_expired), "nobody had them before");
+        assert_eq!(relay.leases.shares, [share(f, 1)], "relays of other destinations do not count");
+        assert!(relay.leases.lanes.iter().all(|lease| !lease.from_expired), "the lanes had no owner");
     }
 }
 
@@ -129,8 +129,8 @@ pub async fn a_relay_takes_lanes_for_each_of_its_destinations(f: &dyn StoreFixtu
     assert_eq!((both.held(0), both.held(1)), (all_lanes(f), all_lanes(f)));
     assert_eq!((both.leases.shares.clone(), both.leases.total), (vec![share(f, 1); 2], share(f, 1)));
     let mail = RoutedRelay::join(f, &["mail", "rabbit"]).await;
-    assert_eq!(mail.held(0), all_lanes(f), "what the other one does not serve is free");
-    assert_eq!(mail.held(1), BTreeSet::new(), "what it serves is held");
+    assert_eq!(mail.held(0), all_lanes(f), "the other relay does not serve mail");
+    assert_eq!(mail.held(1), BTreeSet::new(), "the other relay holds the lanes for rabbit");
 }
 
 pub async fn no_two_destinations_of_a_lane_have_the_same_token(f: &dyn StoreFixture) {
@@ -139,19 +139,20 @@ pub async fn no_two_destinations_of_a_lane_have_the_same_token(f: &dyn StoreFixt
         for _ in 0..3 {
             let relay = RoutedRelay::join(f, destinations).await;
             for lease in &relay.leases.lanes {
-                assert!(seen.insert((lease.lane, lease.token)), "a token came twice: {lease:?}");
+                assert!(seen.insert((lease.lane, lease.token)), "a token was reused: {lease:?}");
             }
             relay.leave().await;
         }
     }
 }
 
+/// A renewal keeps the lanes and tokens of every destination.
 pub async fn a_renewal_keeps_what_is_held_for_each(f: &dyn StoreFixture) {
     let mut both = RoutedRelay::join(f, &["audit", "rabbit"]).await;
     let before = both.leases.clone();
     both.renew().await;
     assert_eq!(both.leases, before);
-    // Also if it comes late, as long as nobody took them.
+    // A late renewal also keeps lanes that no other relay has taken.
     f.advance(LONG * 2).await;
     both.renew().await;
     assert_eq!(both.leases, before);
@@ -162,29 +163,32 @@ pub async fn lanes_are_shared_by_the_relays_of_a_destination(f: &dyn StoreFixtur
     let mut audit = RoutedRelay::join(f, &["audit"]).await;
     assert_eq!(audit.held(0), BTreeSet::new());
     both.renew().await;
-    assert_eq!(both.leases.shares, [share(f, 2), share(f, 1)], "one of them has a second relay");
+    assert_eq!(both.leases.shares, [share(f, 2), share(f, 1)], "only audit has a second relay");
     both.shrink().await;
     audit.renew().await;
     assert_eq!(both.held(1), all_lanes(f));
     assert_eq!(both.held(0).len(), share(f, 2));
     let rest = all_lanes(f).difference(&both.held(0)).copied().collect();
-    assert_eq!(audit.held(0), rest, "each lane has one owner for it");
+    assert_eq!(audit.held(0), rest, "each lane has one owner per destination");
 }
 
 pub async fn the_default_destination_excludes_all_others(f: &dyn StoreFixture) {
     let default_relay = RoutedRelay::join(f, &[DEFAULT_DESTINATION]).await;
     let (mut audit, mut rabbit) =
         (RoutedRelay::join(f, &["audit"]).await, RoutedRelay::join(f, &["rabbit"]).await);
-    assert!(audit.leases.lanes.is_empty() && rabbit.leases.lanes.is_empty(), "all messages are taken");
+    assert!(
+        audit.leases.lanes.is_empty() && rabbit.leases.lanes.is_empty(),
+        "the default destination covers all messages"
+    );
     default_relay.leave().await;
     audit.renew().await;
     rabbit.renew().await;
     assert_eq!((audit.held(0), rabbit.held(0)), (all_lanes(f), all_lanes(f)));
     let mut default_relay = RoutedRelay::join(f, &[DEFAULT_DESTINATION]).await;
-    assert!(default_relay.leases.lanes.is_empty(), "some messages are taken");
+    assert!(default_relay.leases.lanes.is_empty(), "other destinations hold the lanes");
     audit.leave().await;
     default_relay.renew().await;
-    assert!(default_relay.leases.lanes.is_empty(), "some messages are taken still");
+    assert!(default_relay.leases.lanes.is_empty(), "one destination still holds the lanes");
     rabbit.leave().await;
     default_relay.renew().await;
     assert_eq!(default_relay.held(0), all_lanes(f));
@@ -197,11 +201,11 @@ pub async fn relays_of_the_default_destination_count_in_all_shares(f: &dyn Store
     default_relay.renew().await;
     audit.renew().await;
     assert_eq!(default_relay.leases.shares, [share(f, 3)], "it shares the lanes with all relays");
-    assert_eq!(audit.leases.shares, [share(f, 2)], "who serves something else does not count");
+    assert_eq!(audit.leases.shares, [share(f, 2)], "relays of other destinations do not count");
     assert_eq!(rabbit.leases.shares, [share(f, 2)]);
 }
 
-/// This happens during a rolling deployment.
+/// Lanes move from the default destination to named ones as they are released, as in a rolling deployment.
 pub async fn lanes_pass_from_the_default_destination_to_others_as_they_are_given_back(f: &dyn StoreFixture) {
     let mut default_relay = RoutedRelay::join(f, &[DEFAULT_DESTINATION]).await;
     let mut both = RoutedRelay::join(f, &["audit", "rabbit"]).await;
@@ -211,12 +215,16 @@ pub async fn lanes_pass_from_the_default_destination_to_others_as_they_are_given
     let released: BTreeSet<_> = all_lanes(f).difference(&default_relay.held(0)).copied().collect();
     assert_eq!(released.len(), share(f, 1) - share(f, 2));
     assert_eq!((both.held(0), both.held(1)), (released.clone(), released));
-    assert!(both.leases.lanes.iter().all(|lease| !lease.from_expired), "they were given back, not lost");
+    assert!(
+        both.leases.lanes.iter().all(|lease| !lease.from_expired),
+        "the lanes were released and did not expire"
+    );
     default_relay.leave().await;
     both.renew().await;
     assert_eq!((both.held(0), both.held(1)), (all_lanes(f), all_lanes(f)));
 }
 
+/// Taking over an expired lane revokes every conflicting assignment.
 pub async fn who_takes_a_lane_over_ends_every_hold_in_its_way(f: &dyn StoreFixture) {
     enqueue(f, &[keyed("a", "a1"), keyed("a", "a2")]).await;
     let records = read_all(f).await;
@@ -226,21 +234,18 @@ pub async fn who_takes_a_lane_over_ends_every_hold_in_its_way(f: &dyn StoreFixtu
     f.advance(LONG * 2).await;
     let audit = RoutedRelay::join(f, &["audit"]).await;
     assert_eq!(audit.held(0), all_lanes(f));
-    assert!(audit.leases.lanes.iter().all(|lease| lease.from_expired), "they were lost by their owner");
-    assert!(!default_relay.begin_attempt(first, old).await, "it is over with all of the lane");
+    assert!(audit.leases.lanes.iter().all(|lease| lease.from_expired), "the previous lease expired");
+    assert!(!default_relay.begin_attempt(first, old).await, "the old relay has lost the whole lane");
     assert_eq!(default_relay.settle(&[(first, old)]).await, [(lane, old)]);
     default_relay.renew().await;
-    assert!(default_relay.leases.lanes.is_empty(), "it does not get them back");
+    assert!(default_relay.leases.lanes.is_empty(), "the old relay does not regain the lanes");
     default_relay.leave().await;
-    // The other way round: one takes from two.
+    // In the opposite direction, the default destination takes over from two relays.
     let rabbit = RoutedRelay::join(f, &["rabbit"]).await;
     f.advance(LONG * 2).await;
     let default_relay = RoutedRelay::join(f, &[DEFAULT_DESTINATION]).await;
     assert_eq!(default_relay.held(0), all_lanes(f));
-    assert!(
-        default_relay.leases.lanes.iter().all(|lease| lease.from_expired),
-        "they were lost by their owners"
-    );
+    assert!(default_relay.leases.lanes.iter().all(|lease| lease.from_expired), "the previous leases expired");
     for relay in [audit, rabbit] {
         let token = relay.token(lane, 0);
         assert_eq!(relay.settle(&[(first, token)]).await, [(lane, token)]);
@@ -256,31 +261,41 @@ pub async fn lanes_of_an_expired_lease_are_taken_over_for_their_destination(f: &
     f.advance(LONG * 2).await;
     let audit = RoutedRelay::join(f, &["audit"]).await;
     assert_eq!(audit.held(0), all_lanes(f));
-    assert!(audit.leases.lanes.iter().all(|lease| lease.from_expired), "they were lost by their owner");
+    assert!(audit.leases.lanes.iter().all(|lease| lease.from_expired), "the previous lease expired");
     let (lost, kept) = (both.token(lane, 0), both.token(lane, 1));
     assert!(audit.token(lane, 0) > lost, "a new owner has a new token");
     assert_eq!(both.settle(&[(&records[0], lost)]).await, [(lane, lost)]);
-    assert_eq!(both.settle(&[(&records[0], kept)]).await, [], "nobody took the lane for the other one");
+    assert_eq!(
+        both.settle(&[(&records[0], kept)]).await,
+        [],
+        "the lane was not taken over for the other destination"
+    );
 }
 
+/// Leaving releases the lanes of all destinations.
 pub async fn leaving_gives_back_all_destinations(f: &dyn StoreFixture) {
     let both = RoutedRelay::join(f, &["audit", "rabbit"]).await;
     both.leave().await;
     let next = RoutedRelay::join(f, &["rabbit", "audit"]).await;
     assert_eq!((next.held(0), next.held(1)), (all_lanes(f), all_lanes(f)));
-    assert!(next.leases.lanes.iter().all(|lease| !lease.from_expired), "they were left in good order");
+    assert!(
+        next.leases.lanes.iter().all(|lease| !lease.from_expired),
+        "the lanes were released and did not expire"
+    );
 }
 
+/// A released lane is not leased again by the same call.
 pub async fn what_is_given_back_is_not_taken_again_in_the_same_call(f: &dyn StoreFixture) {
     let mut both = RoutedRelay::join(f, &["audit", "rabbit"]).await;
     let (before, lane) = (both.holds(), Lane(0));
     both.release(&[Hold { lane, destination: 1 }]).await;
     let removed: Vec<_> = before.difference(&both.holds()).copied().collect();
-    assert_eq!(removed, [Hold { lane, destination: 1 }], "the lane is held for the other one still");
+    assert_eq!(removed, [Hold { lane, destination: 1 }], "the lane is still held for the other destination");
     both.renew().await;
-    assert_eq!(both.holds(), before, "nobody else wants it, so the next call takes it");
+    assert_eq!(both.holds(), before, "the next call leases the free lane");
 }
 
+/// Releasing an unknown lane, or another relay's lane, has no effect.
 pub async fn giving_back_what_there_is_not_does_nothing(f: &dyn StoreFixture) {
     let mut audit = RoutedRelay::join(f, &["audit"]).await;
     let before = audit.leases.clone();
@@ -292,7 +307,7 @@ pub async fn giving_back_what_there_is_not_does_nothing(f: &dyn StoreFixture) {
         .await;
     assert_eq!(rabbit.held(0), all_lanes(f));
     audit.renew().await;
-    assert_eq!(audit.leases.lanes, before.lanes, "a relay gives back only what is its own");
+    assert_eq!(audit.leases.lanes, before.lanes, "a relay can release only its own lanes");
 }
 
 pub async fn settles_and_attempts_are_fenced_by_the_token_of_their_destination(f: &dyn StoreFixture) {
@@ -304,12 +319,12 @@ pub async fn settles_and_attempts_are_fenced_by_the_token_of_their_destination(f
     let (audit, rabbit) = (both.token(lane, 0), both.token(lane, 1));
     assert!(both.begin_attempt(&records[0], audit).await && both.begin_attempt(&records[1], rabbit).await);
     both.release(&[Hold { lane, destination: 0 }]).await;
-    assert!(!both.begin_attempt(&records[0], audit).await, "given back");
-    assert!(both.begin_attempt(&records[1], rabbit).await, "held still");
+    assert!(!both.begin_attempt(&records[0], audit).await, "the lane was released");
+    assert!(both.begin_attempt(&records[1], rabbit).await, "the lane is still held");
     let stale = both.settle(&[(&records[0], audit), (&records[1], rabbit)]).await;
-    assert_eq!(stale, [(lane, audit)], "the other one is written all the same");
+    assert_eq!(stale, [(lane, audit)], "the other record is still settled");
     let next = RoutedRelay::join(f, &["audit"]).await;
-    assert_eq!(next.held(0), BTreeSet::from([lane]), "the first one holds the others");
+    assert_eq!(next.held(0), BTreeSet::from([lane]), "the first relay holds the other lanes");
     assert_eq!(next.settle(&[(&records[0], next.token(lane, 0))]).await, []);
     assert!(read_all(f).await.is_empty());
 }
@@ -322,12 +337,13 @@ pub async fn names_are_compared_exactly(f: &dyn StoreFixture) {
     }
     for (mut relay, name) in relays.into_iter().zip(names) {
         relay.renew().await;
-        assert_eq!(relay.held(0), all_lanes(f), "{name} is a destination of its own");
+        assert_eq!(relay.held(0), all_lanes(f), "{name} is a separate destination");
         assert_eq!(relay.leases.shares, [share(f, 1)], "{name} is served by one relay");
         assert!(ok(f.admin().set_paused(name, true).await, "set_paused"), "{name} was not paused before");
     }
 }
 
+/// A relay can serve 50 destinations with names of the maximum length.
 pub async fn many_destinations_are_no_trouble(f: &dyn StoreFixture) {
     let names: Vec<_> = (0..50).map(|number| format!("{}-{number:02}", "x".repeat(61))).collect();
     let names: Vec<_> = names.iter().map(String::as_str).collect();
@@ -337,9 +353,10 @@ pub async fn many_destinations_are_no_trouble(f: &dyn StoreFixture) {
         many.renew().await;
     }
     let last = RoutedRelay::join(f, &names[49..]).await;
-    assert!(last.leases.lanes.is_empty(), "also the last one is held");
+    assert!(last.leases.lanes.is_empty(), "the last destination is held too");
 }
 
+/// Concurrent lease calls never assign a lane twice for one destination.
 pub async fn relays_of_any_destinations_that_lease_at_once_never_hold_the_same(f: &dyn StoreFixture) {
     let (store, second) = (f.store(), f.second().await);
     let kinds =
@@ -361,7 +378,7 @@ pub async fn relays_of_any_destinations_that_lease_at_once_never_hold_the_same(f
         for task in tasks {
             relays.push(task.await.unwrap_or_else(|error| panic!("a relay's task failed: {error}")));
         }
-        // What a relay was told first may have changed since, but only by its own doing.
+        // Renew to get the current assignments, which only the relay's own calls can have changed.
         for relay in &mut relays {
             relay.renew().await;
             for hold in relay.holds() {

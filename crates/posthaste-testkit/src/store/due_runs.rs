@@ -14,7 +14,7 @@ use super::support::{
     labels, retry, unkeyed,
 };
 
-/// Moves the cursors of the request on. Returns whether the scans and searches are complete.
+/// Advances the request's cursors. Returns whether the scans and searches are complete.
 fn resume(request: &mut FetchRequest, fetched: &Fetched) -> bool {
     request.due_after = fetched.due.iter().map(|due| due.cursor.clone()).collect();
     fetched.due.iter().all(|due| due.end) && fetched.page.reached.iter().all(|reached| reached.end)

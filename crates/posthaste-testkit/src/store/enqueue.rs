@@ -34,6 +34,7 @@ pub async fn a_message_is_ready_once_it_is_committed(f: &dyn StoreFixture) {
     assert_eq!((info.next_attempt_at, info.settled_at, info.last_error), (None, None, None));
 }
 
+/// An empty batch succeeds and enqueues nothing.
 pub async fn enqueueing_nothing_is_no_trouble(f: &dyn StoreFixture) {
     let ids: [MessageId; 0] = [];
     assert_eq!(enqueue_all(f, &[]).await, ids);
@@ -45,7 +46,11 @@ pub async fn a_batch_of_5000_is_enqueued(f: &dyn StoreFixture) {
     let messages: Vec<_> = (0..5_000).map(|n| keyed("a", &format!("m{n:04}"))).collect();
     let ids = enqueue_all(f, &messages).await;
     let records = read_all(f).await;
-    assert_eq!(records.iter().map(|record| record.id).collect::<Vec<_>>(), ids, "all, in their order");
+    assert_eq!(
+        records.iter().map(|record| record.id).collect::<Vec<_>>(),
+        ids,
+        "all messages are read in order"
+    );
 }
 
 /// A batch must be split by size as well as by message count.
@@ -139,7 +144,7 @@ pub async fn a_batch_with_a_duplicate_key_enqueues_nothing(f: &dyn StoreFixture)
     let with_key = |label: &str| unkeyed(label).idempotency_key(label.to_owned());
     let mut transaction = f.begin().await;
     let committed = [with_key("x"), once("second"), with_key("y")];
-    refused(transaction.enqueue_all(&committed).await, ErrorKind::DuplicateKey, "a key that is there");
+    refused(transaction.enqueue_all(&committed).await, ErrorKind::DuplicateKey, "an existing key");
     let within = [with_key("x"), with_key("y"), with_key("x")];
     refused(transaction.enqueue_all(&within).await, ErrorKind::DuplicateKey, "a key twice in a batch");
     ok(
@@ -185,7 +190,7 @@ pub async fn two_open_transactions_do_not_both_enqueue_a_key(f: &dyn StoreFixtur
         ok(first.enqueue(&unkeyed("first").idempotency_key(key.as_str())).await, "enqueue");
         let mut second = f.begin().await;
         let task = tokio::spawn(async move {
-            // It may wait for the first one here, or give up at once.
+            // The enqueue may wait for the first transaction or fail immediately.
             let result = second.enqueue(&unkeyed("second").idempotency_key(key)).await;
             if result.is_ok() {
                 second.commit().await;
@@ -204,10 +209,10 @@ pub async fn two_open_transactions_do_not_both_enqueue_a_key(f: &dyn StoreFixtur
         let kind = result.as_ref().map_err(Error::kind);
         if commits {
             let is_refused = matches!(kind, Err(ErrorKind::DuplicateKey | ErrorKind::Conflict));
-            assert!(is_refused, "the first one committed, so the second must be told: {result:?}");
+            assert!(is_refused, "the first transaction committed, so the second must fail: {result:?}");
         } else {
             let allowed = matches!(kind, Ok(_) | Err(ErrorKind::Conflict));
-            assert!(allowed, "the first one rolled back, so the key is no duplicate: {result:?}");
+            assert!(allowed, "the first transaction rolled back, so the key is not a duplicate: {result:?}");
         }
     }
 }
@@ -251,7 +256,7 @@ pub async fn a_retried_transaction_finds_out_that_it_was_committed(f: &dyn Store
     let error = transaction.enqueue(&message).await.err().map(|error| error.kind());
     assert!(
         matches!(error, Some(ErrorKind::DuplicateKey | ErrorKind::DuplicateId)),
-        "the same message again is a duplicate, but gave {error:?}"
+        "the repeated message must be a duplicate, but got {error:?}"
     );
     transaction.commit().await;
     assert_eq!(labels(&read_all(f).await), ["m"]);

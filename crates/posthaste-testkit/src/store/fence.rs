@@ -16,27 +16,28 @@ use super::support::{
 fn assert_stale(report: &SettleReport, lanes: &[Lane]) {
     let stale: BTreeSet<_> = report.stale_tokens.iter().map(|(lane, _)| *lane).collect();
     assert_eq!((report.applied, report.gone), (0, 0), "nothing may be written: {report:?}");
-    assert_eq!(stale, lanes.iter().copied().collect(), "the lanes that are lost: {report:?}");
-    assert_eq!(stale.len(), report.stale_tokens.len(), "each is named once: {report:?}");
+    assert_eq!(stale, lanes.iter().copied().collect(), "the lost lanes are reported: {report:?}");
+    assert_eq!(stale.len(), report.stale_tokens.len(), "each is reported once: {report:?}");
 }
 
 fn every_outcome() -> [Outcome; 5] {
     [Outcome::Processed, retry(LONG), dead(true), dead(false), Outcome::Released { attempts: 7 }]
 }
 
-/// Checks that no outcome of this relay is written any more.
+/// Checks that this relay can no longer persist any outcome.
 async fn check_fenced(f: &dyn StoreFixture, relay: &Relay, record: &Record) {
     let before = show(f, record.id).await;
     for outcome in every_outcome() {
         let report = relay.try_settle(&[(record, outcome)]).await;
         assert_stale(&report, &[record.lane]);
     }
-    assert!(!relay.begin_attempt(record, 9).await, "nor does an attempt begin");
+    assert!(!relay.begin_attempt(record, 9).await, "begin_attempt is fenced too");
     let deleting = SettleRequest { delete_processed: true, ..relay.request(&[(record, Outcome::Processed)]) };
     assert_stale(&ok(f.store().settle(&deleting).await, "settle"), &[record.lane]);
-    assert_eq!(show(f, record.id).await, before, "the record is as it was");
+    assert_eq!(show(f, record.id).await, before, "the record is unchanged");
 }
 
+/// A relay is fenced after another relay takes over its lane.
 pub async fn who_lost_its_lane_to_another_relay_writes_nothing(f: &dyn StoreFixture) {
     enqueue(f, &[keyed("a", "a1"), keyed("a", "a2")]).await;
     let record = find_now(f, "a1").await;
@@ -47,6 +48,7 @@ pub async fn who_lost_its_lane_to_another_relay_writes_nothing(f: &dyn StoreFixt
     second.settle(&record, Outcome::Processed).await;
 }
 
+/// A relay is fenced after it leaves.
 pub async fn who_left_writes_nothing(f: &dyn StoreFixture) {
     enqueue(f, &[unkeyed("l1")]).await;
     let record = find_now(f, "l1").await;
@@ -55,6 +57,7 @@ pub async fn who_left_writes_nothing(f: &dyn StoreFixture) {
     check_fenced(f, &relay, &record).await;
 }
 
+/// A relay is fenced after it releases the lane.
 pub async fn who_gave_its_lane_back_writes_nothing(f: &dyn StoreFixture) {
     enqueue(f, &[unkeyed("l1")]).await;
     let record = find_now(f, "l1").await;
@@ -65,7 +68,8 @@ pub async fn who_gave_its_lane_back_writes_nothing(f: &dyn StoreFixture) {
     check_fenced(f, &relay, &record).await;
 }
 
-/// While the lane had another owner, that relay may have published the same records.
+/// An old token stays invalid after the relay regains the lane, because another owner may have published the same
+/// records.
 pub async fn who_got_its_lane_back_writes_nothing_by_the_old_token(f: &dyn StoreFixture) {
     enqueue(f, &[unkeyed("l1")]).await;
     let record = find_now(f, "l1").await;
@@ -79,6 +83,7 @@ pub async fn who_got_its_lane_back_writes_nothing_by_the_old_token(f: &dyn Store
     relay.settle(&record, Outcome::Processed).await;
 }
 
+/// A valid token is refused when another relay presents it.
 pub async fn the_right_token_in_the_wrong_hands_writes_nothing(f: &dyn StoreFixture) {
     enqueue(f, &[unkeyed("l1")]).await;
     let record = find_now(f, "l1").await;
@@ -87,6 +92,7 @@ pub async fn the_right_token_in_the_wrong_hands_writes_nothing(f: &dyn StoreFixt
     check_fenced(f, &impostor, &record).await;
 }
 
+/// No token can settle a record in an unleased lane.
 pub async fn a_lane_that_nobody_holds_is_settled_by_nobody(f: &dyn StoreFixture) {
     enqueue(f, &[unkeyed("l1")]).await;
     let record = find_now(f, "l1").await;
@@ -131,7 +137,7 @@ pub async fn one_batch_can_be_stale_in_some_lanes_and_fresh_in_others(f: &dyn St
     assert_eq!(
         remaining,
         stale.iter().map(|record| record.id).collect(),
-        "those of the lost lanes are as they were"
+        "the records of the lost lanes are unchanged"
     );
 }
 
@@ -185,7 +191,7 @@ pub async fn a_discarded_record_is_gone(f: &dyn StoreFixture) {
     ok(f.admin().discard(&DeadSelection::All, Mode::UpTo(10)).await, "discard");
     let settled: Vec<_> = records.iter().map(|record| (record, Outcome::Processed)).collect();
     let report = relay.try_settle(&settled).await;
-    assert_eq!((report.applied, report.gone), (1, 1), "the other one is settled all the same: {report:?}");
+    assert_eq!((report.applied, report.gone), (1, 1), "the other record is still settled: {report:?}");
     assert!(!relay.begin_attempt(&l1, 1).await);
 }
 
@@ -213,22 +219,27 @@ pub async fn a_record_at_that_position_with_another_id_is_gone(f: &dyn StoreFixt
         let attempt = BeginAttempt { relay: relay.id, record, attempts: 1 };
         assert!(!ok(f.store().begin_attempt(&attempt).await, "begin_attempt"));
     }
-    assert_eq!(labels(&read_all(f).await), ["a1", "a2"], "nothing was touched");
+    assert_eq!(labels(&read_all(f).await), ["a1", "a2"], "no record changed");
 }
 
+/// `begin_attempt` persists the attempt count and changes nothing else.
 pub async fn an_attempt_is_written_before_it_is_made(f: &dyn StoreFixture) {
     enqueue(f, &[keyed("a", "a1"), keyed("a", "a2").delay(LONG)]).await;
     let relay = Relay::join(f).await;
     let record = find_now(f, "a1").await;
     assert!(relay.begin_attempt(&record, 2).await);
     let again = find_now(f, "a1").await;
-    assert_eq!(again.attempts, 2, "whoever reads it next knows of the attempt");
+    assert_eq!(again.attempts, 2, "the next read sees the attempt");
     assert_eq!(again, Record { attempts: 2, ..record }, "nothing else has changed");
     relay.settle(&again, Outcome::Processed).await;
     f.advance(LONG).await;
     let record = find_now(f, "a2").await;
     assert!(relay.begin_attempt(&record, 1).await);
-    assert_eq!(find_now(f, "a2").await, Record { attempts: 1, ..record }, "also of one that was held back");
+    assert_eq!(
+        find_now(f, "a2").await,
+        Record { attempts: 1, ..record },
+        "the same holds for a scheduled record"
+    );
 }
 
 pub async fn the_next_owner_sees_the_attempts_of_the_last(f: &dyn StoreFixture) {
@@ -240,7 +251,7 @@ pub async fn the_next_owner_sees_the_attempts_of_the_last(f: &dyn StoreFixture) 
         assert!(relay.begin_attempt(&record, attempt).await);
         f.advance(LONG * 2).await;
     }
-    assert_eq!(show(f, record.id).await.info.attempts, 3, "three relays died over it");
+    assert_eq!(show(f, record.id).await.info.attempts, 3, "three relays crashed while publishing it");
 }
 
 pub async fn another_store_on_the_database_is_fenced_the_same(f: &dyn StoreFixture) {

@@ -97,7 +97,7 @@ impl Model {
         request
     }
 
-    /// Checks that the page breaks no order and accounts for every ready row that its scans passed.
+    /// Checks that the page violates no order and accounts for every ready row in the scanned ranges.
     pub(super) fn check(&self, request: &FetchRequest, page: &Page) {
         let read = &request.read;
         let returned: BTreeSet<_> = page.records.iter().map(|record| record.position).collect();
@@ -125,7 +125,7 @@ impl Model {
                         DueRecords::UpTo(last) => at <= last || record.key().is_none(),
                         DueRecords::All => true,
                     };
-                assert!(is_requested && (is_scanned || is_due), "{at:?} ({state:?}) was not asked for");
+                assert!(is_requested && (is_scanned || is_due), "{at:?} ({state:?}) was not requested");
                 assert!(earlier < read.max_per_key, "{at:?} exceeds its key's limit");
                 assert!(
                     scheduled.all(|it| returned.contains(&it) || request.admitted.contains(&it)),

@@ -9,7 +9,7 @@ use posthaste::{Lane, MessageId, Page, Position, ReadRequest, Record};
 use super::fixture::{FixtureTransaction, StoreFixture};
 use super::support::{enqueue, everything, find, find_now, keyed, ok, read, read_all, unkeyed};
 
-/// What was said to be firm, and what was seen until then.
+/// The highest watermark reported for each lane, and the records seen so far.
 #[derive(Default)]
 struct Watermarks {
     positions: BTreeMap<Lane, Position>,
@@ -17,7 +17,7 @@ struct Watermarks {
 }
 
 impl Watermarks {
-    /// Reads everything, and checks that what is new stands behind all that was firm.
+    /// Reads everything, and checks that each new record is after its lane's watermark.
     async fn check(&mut self, f: &dyn StoreFixture) {
         let page = read(&f.store(), &everything(f)).await;
         for record in &page.records {
@@ -26,7 +26,7 @@ impl Watermarks {
             }
         }
         self.record_watermarks(&everything(f), &page);
-        // A read that stops early looks at the same lanes.
+        // A read that stops early must report valid watermarks too.
         let bounded = ReadRequest { max_rows: 1, max_scanned: 1, ..everything(f) };
         let page = read(&f.store(), &bounded).await;
         self.record_watermarks(&bounded, &page);
@@ -46,12 +46,13 @@ impl Watermarks {
 fn assert_after(record: &Record, watermark: Option<Position>) {
     assert!(
         watermark < Some(record.position),
-        "{} has appeared at {:?}, although an earlier read said that nothing new can appear up to {watermark:?}",
+        "{} appeared at {:?}, although an earlier read reported the watermark {watermark:?}",
         record.event_type,
         record.position
     );
 }
 
+/// The watermark stays before the records of an open transaction.
 pub async fn what_an_open_transaction_enqueued_is_not_firm(f: &dyn StoreFixture) {
     if !f.concurrent_transactions() {
         return;
@@ -74,6 +75,7 @@ pub async fn what_an_open_transaction_enqueued_is_not_firm(f: &dyn StoreFixture)
     assert!(find(&records, "after").position > find(&records, "slow").position);
 }
 
+/// The watermark stays before the records of a transaction that continues to enqueue.
 pub async fn a_transaction_that_goes_on_enqueueing_is_not_firm(f: &dyn StoreFixture) {
     let mut watermark = Watermarks::default();
     let mut slow = f.begin().await;
@@ -89,6 +91,7 @@ pub async fn a_transaction_that_goes_on_enqueueing_is_not_firm(f: &dyn StoreFixt
     watermark.check(f).await;
 }
 
+/// With random commits and rollbacks, no record appears at or before a reported watermark.
 pub async fn nothing_new_appears_up_to_a_firm_position(f: &dyn StoreFixture) {
     let max_open = if f.concurrent_transactions() { 6 } else { 1 };
     let mut watermark = Watermarks::default();

@@ -1,4 +1,4 @@
-//! What a store has to bring along to be put through the conformance suite.
+//! The fixture that a store provides to the conformance suite.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -12,7 +12,7 @@ use super::support::{
 
 const NOTHING: [&str; 0] = [];
 
-/// Everything that is ready, from the start of all lanes, and of what is due again what `due` says.
+/// A request for all ready records, and for the due records that `due` selects.
 fn with_due(f: &dyn StoreFixture, due: DueRecords) -> ReadRequest {
     let all = everything(f);
     ReadRequest { scans: all.scans.iter().map(|scan| Scan { due, ..*scan }).collect(), ..all }
@@ -26,11 +26,12 @@ pub async fn a_delayed_message_is_not_read_before_its_time(f: &dyn StoreFixture)
     enqueue(f, &[unkeyed("later").delay(LONG), keyed("a", "a1").delay(LONG), unkeyed("now")]).await;
     assert_eq!(labels(&read_all(f).await), ["now"]);
     f.advance(LONG / 2).await;
-    assert_eq!(labels(&read_all(f).await), ["now"], "half of the delay is over");
+    assert_eq!(labels(&read_all(f).await), ["now"], "half of the delay has elapsed");
     f.advance(LONG / 2).await;
-    assert_eq!(label_set(&read_all(f).await), ["a1", "later", "now"].into(), "all of the delay is over");
+    assert_eq!(label_set(&read_all(f).await), ["a1", "later", "now"].into(), "the whole delay has elapsed");
 }
 
+/// A due record has `held_back` set.
 pub async fn a_due_record_says_that_it_was_held_back(f: &dyn StoreFixture) {
     enqueue(f, &[unkeyed("later").delay(LONG), unkeyed("now")]).await;
     f.advance(LONG).await;
@@ -45,10 +46,10 @@ pub async fn later_records_of_a_delayed_ones_key_wait_for_it(f: &dyn StoreFixtur
     assert_eq!(
         label_set(&read_all(f).await),
         ["a1", "b1"].into(),
-        "a2 keeps its place, a3 and a4 wait for it"
+        "a2 keeps its position and blocks a3 and a4"
     );
     let page = read(&f.store(), &in_lane(f, find_now(f, "a1").await.lane)).await;
-    assert!(page.reached[0].end, "blocked records are passed over");
+    assert!(page.reached[0].end, "blocked records are skipped");
 }
 
 pub async fn later_records_wait_until_the_due_one_is_settled(f: &dyn StoreFixture) {
@@ -64,14 +65,14 @@ pub async fn later_records_wait_until_the_due_one_is_settled(f: &dyn StoreFixtur
         "also while a1 is being published"
     );
     relay.settle(&records[0], Outcome::Processed).await;
-    assert_eq!(labels(&read_all(f).await), ["a2", "a3"], "a1 is out of the way");
+    assert_eq!(labels(&read_all(f).await), ["a2", "a3"], "a1 no longer blocks its key");
 }
 
 pub async fn later_records_wait_for_a_retry(f: &dyn StoreFixture) {
     enqueue(f, &[keyed("a", "a1"), keyed("a", "a2"), keyed("b", "b1"), unkeyed("l1")]).await;
     let relay = Relay::join(f).await;
     relay.settle_now(f, "a1", retry(LONG)).await;
-    assert_eq!(label_set(&read_all(f).await), ["b1", "l1"].into(), "a1 waits, and a2 for it; others go on");
+    assert_eq!(label_set(&read_all(f).await), ["b1", "l1"].into(), "a1 is scheduled and blocks only a2");
     f.advance(LONG).await;
     let records = read_all(f).await;
     assert_eq!(labels_of(&records, "a"), ["a1"]);
@@ -101,10 +102,11 @@ pub async fn earlier_records_do_not_wait_for_a_later_delayed_one(f: &dyn StoreFi
     assert_eq!(labels(&read_all(f).await), ["a1", "a2"]);
     f.advance(LONG).await;
     let records = read_all(f).await;
-    assert_eq!(labels(&records), ["a1", "a2", "a3"], "the due one stands in its place");
+    assert_eq!(labels(&records), ["a1", "a2", "a3"], "the due record keeps its position");
     assert!(find(&records, "a3").held_back);
 }
 
+/// Unkeyed records never block each other.
 pub async fn records_without_a_key_wait_for_nobody(f: &dyn StoreFixture) {
     enqueue(f, &[unkeyed("l1").delay(LONG), unkeyed("l2")]).await;
     let type_only = |label: &str| unkeyed(label).aggregate("thing", "");
@@ -112,7 +114,7 @@ pub async fn records_without_a_key_wait_for_nobody(f: &dyn StoreFixture) {
     let relay = Relay::join(f).await;
     assert_eq!(label_set(&read_all(f).await), ["l2", "t2", "t3"].into());
     relay.settle_now(f, "t2", dead(true)).await;
-    assert_eq!(label_set(&read_all(f).await), ["l2", "t3"].into(), "a dead one parks nothing without a key");
+    assert_eq!(label_set(&read_all(f).await), ["l2", "t3"].into(), "an unkeyed dead letter parks nothing");
 }
 
 pub async fn a_dead_record_can_park_its_key(f: &dyn StoreFixture) {
@@ -121,11 +123,12 @@ pub async fn a_dead_record_can_park_its_key(f: &dyn StoreFixture) {
     relay.settle_now(f, "a1", dead(true)).await;
     assert_eq!(labels(&read_all(f).await), ["b1"], "a2 waits for a1 to be redriven or discarded");
     f.advance(VERY_LONG).await;
-    assert_eq!(labels(&read_all(f).await), ["b1"], "time does not bring it back");
+    assert_eq!(labels(&read_all(f).await), ["b1"], "a dead letter never becomes due");
     enqueue(f, &[keyed("a", "a3")]).await;
-    assert_eq!(labels(&read_all(f).await), ["b1"], "nor do later messages of the key come through");
+    assert_eq!(labels(&read_all(f).await), ["b1"], "later messages of the key are blocked too");
 }
 
+/// A dead letter that does not park its key blocks nothing.
 pub async fn a_dead_record_can_let_its_key_go_on(f: &dyn StoreFixture) {
     enqueue(f, &[keyed("a", "a1"), keyed("a", "a2"), keyed("a", "a3")]).await;
     let relay = Relay::join(f).await;
@@ -133,6 +136,7 @@ pub async fn a_dead_record_can_let_its_key_go_on(f: &dyn StoreFixture) {
     assert_eq!(labels(&read_all(f).await), ["a2", "a3"]);
 }
 
+/// A scheduled record that is dead-lettered without parking unblocks its key.
 pub async fn a_record_that_was_held_back_can_die_and_let_its_key_go_on(f: &dyn StoreFixture) {
     enqueue(f, &[keyed("a", "a1").delay(LONG), keyed("a", "a2")]).await;
     let relay = Relay::join(f).await;
@@ -141,6 +145,7 @@ pub async fn a_record_that_was_held_back_can_die_and_let_its_key_go_on(f: &dyn S
     assert_eq!(labels(&read_all(f).await), ["a2"], "the delay ended with the record");
 }
 
+/// A scheduled record that is dead-lettered with parking keeps its key blocked.
 pub async fn a_record_that_was_held_back_can_die_and_park_its_key(f: &dyn StoreFixture) {
     enqueue(f, &[keyed("a", "a1").delay(LONG), keyed("a", "a2")]).await;
     let relay = Relay::join(f).await;
@@ -149,6 +154,7 @@ pub async fn a_record_that_was_held_back_can_die_and_park_its_key(f: &dyn StoreF
     assert_eq!(labels(&read_all(f).await), NOTHING);
 }
 
+/// Blocked records do not count towards the limits of a page.
 pub async fn blocked_records_can_fill_no_page(f: &dyn StoreFixture) {
     let keys = keys_in_one_lane(f, 2).await;
     enqueue(f, &[keyed(&keys[0], "head").delay(LONG)]).await;
@@ -163,7 +169,7 @@ pub async fn due_records_are_read_only_if_asked_for(f: &dyn StoreFixture) {
     enqueue(f, &[keyed("a", "a1").delay(LONG), keyed("a", "a2"), unkeyed("l1").delay(LONG), unkeyed("l2")])
         .await;
     f.advance(LONG).await;
-    assert_eq!(labels(&read_with(f, DueRecords::Skip).await), ["l2"], "what is due keeps its key waiting");
+    assert_eq!(labels(&read_with(f, DueRecords::Skip).await), ["l2"], "a due record still blocks its key");
     assert_eq!(label_set(&read_with(f, DueRecords::All).await), ["a1", "l1", "l2"].into());
 }
 
@@ -182,6 +188,7 @@ pub async fn due_records_with_a_key_can_be_asked_for_up_to_a_position(f: &dyn St
     assert_eq!(labels(&up_to(records[2].position).await), ["k0", "k1", "k2"]);
 }
 
+/// `DueRecords::UpTo` does not limit unkeyed records.
 pub async fn due_records_without_a_key_are_read_wherever_they_stand(f: &dyn StoreFixture) {
     let type_only = unkeyed("t1").aggregate("thing", "").delay(LONG);
     enqueue(f, &[unkeyed("l1").delay(LONG), type_only, keyed("a", "a1").delay(LONG)]).await;
@@ -190,6 +197,7 @@ pub async fn due_records_without_a_key_are_read_wherever_they_stand(f: &dyn Stor
     assert_eq!(label_set(&records), ["l1", "t1"].into());
 }
 
+/// Due records are returned even if they are outside the scanned range.
 pub async fn due_records_are_read_outside_of_the_stretch(f: &dyn StoreFixture) {
     let keys = keys_in_one_lane(f, 2).await;
     enqueue(f, &[keyed(&keys[0], "due").delay(LONG), keyed(&keys[1], "x1"), keyed(&keys[1], "x2")]).await;
@@ -201,7 +209,7 @@ pub async fn due_records_are_read_outside_of_the_stretch(f: &dyn StoreFixture) {
     {
         let page = read(&f.store(), &ReadRequest { scans: vec![scan(due)], ..everything(f) }).await;
         assert_eq!(labels(&page.records), expected, "{due:?}");
-        assert!(page.reached[0].position > Some(x1.position), "a scan is not set back by what is due");
+        assert!(page.reached[0].position > Some(x1.position), "a due record does not move the cursor back");
     }
 }
 
@@ -221,6 +229,7 @@ pub async fn due_records_are_read_of_the_scanned_lanes_only(f: &dyn StoreFixture
     assert_eq!(label_set(&read(&f.store(), &in_lane(f, lane)).await.records), expected.collect());
 }
 
+/// Due records at excluded positions are skipped.
 pub async fn due_records_in_hand_are_passed_over(f: &dyn StoreFixture) {
     enqueue(f, &[unkeyed("l1").delay(LONG), unkeyed("l2").delay(LONG)]).await;
     f.advance(LONG).await;
@@ -229,6 +238,7 @@ pub async fn due_records_in_hand_are_passed_over(f: &dyn StoreFixture) {
     assert_eq!(labels(&read(&f.store(), &request).await.records), ["l2"]);
 }
 
+/// The key filter applies to due records.
 pub async fn the_choice_of_keys_holds_for_due_records(f: &dyn StoreFixture) {
     use posthaste::Keys;
     enqueue(f, &[keyed("a", "a1").delay(LONG), keyed("b", "b1").delay(LONG), unkeyed("l1").delay(LONG)])
@@ -269,9 +279,10 @@ pub async fn a_due_record_that_fills_a_page_does_not_end_its_scan(f: &dyn StoreF
     f.advance(LONG).await;
     let page = read(&f.store(), &ReadRequest { max_bytes: 100, ..everything(f) }).await;
     assert_eq!(labels(&page.records), ["a1"]);
-    assert!(page.reached.iter().all(|reached| reached.end), "what it blocks is passed over");
+    assert!(page.reached.iter().all(|reached| reached.end), "the blocked records are skipped");
 }
 
+/// Due records are read in order of due time.
 pub async fn what_has_been_due_for_longest_is_read_first(f: &dyn StoreFixture) {
     enqueue(
         f,
@@ -294,15 +305,16 @@ pub async fn a_due_record_is_read_once_in_a_page(f: &dyn StoreFixture) {
     let scan = |after, until| Scan { lane, after, until, due: DueRecords::All };
     let scans = vec![scan(None, Some(all[0].position)), scan(Some(all[0].position), None)];
     let page = read(&f.store(), &ReadRequest { scans, ..everything(f) }).await;
-    assert_eq!(labels(&page.records), ["a1", "a2"], "although two scans of the lane ask for it");
+    assert_eq!(labels(&page.records), ["a1", "a2"], "the record is returned once for two scans of its lane");
 }
 
+/// `available_at` delays a message until that time.
 pub async fn available_at_holds_a_message_back(f: &dyn StoreFixture) {
     enqueue(f, &[unkeyed("now")]).await;
     let now = find_now(f, "now").await.enqueued_at;
     enqueue(f, &[keyed("a", "past").available_at(now - LONG)]).await;
     enqueue(f, &[keyed("b", "future").available_at(now + VERY_LONG), keyed("b", "b2")]).await;
-    assert_eq!(label_set(&read_all(f).await), ["now", "past"].into(), "a time gone by delays nothing");
+    assert_eq!(label_set(&read_all(f).await), ["now", "past"].into(), "a time in the past causes no delay");
     f.advance(VERY_LONG + LONG).await;
     assert_eq!(label_set(&read_all(f).await), ["future", "now", "past"].into());
 }
@@ -313,13 +325,14 @@ pub async fn a_delay_is_kept_to_the_millisecond(f: &dyn StoreFixture) {
         let id = enqueue(f, &[unkeyed("delayed").delay(delay)]).await[0];
         let info = super::support::show(f, id).await.info;
         let until =
-            info.next_attempt_at.unwrap_or_else(|| panic!("a delayed message says until when it waits"));
+            info.next_attempt_at.unwrap_or_else(|| panic!("a delayed message has a next attempt time"));
         let kept = until.duration_since(info.enqueued_at).unwrap_or_default();
         assert!(kept >= delay, "{delay:?} became {kept:?}: never shorter");
         assert!(kept < delay + Duration::from_millis(5), "{delay:?} became {kept:?}: not rounded to seconds");
     }
 }
 
+/// The maximum delay is accepted.
 pub async fn the_longest_delay_is_no_trouble(f: &dyn StoreFixture) {
     enqueue(f, &[unkeyed("far").delay(posthaste::MAX_DELAY), unkeyed("now")]).await;
     assert_eq!(labels(&read_all(f).await), ["now"]);

@@ -23,7 +23,7 @@ fn assert_disjoint(relays: &[&Relay]) {
     }
 }
 
-/// A relay gives back what it holds beyond its share, as relays do when they see that there are others.
+/// Releases the lanes that exceed the relay's share, as a real relay does when others join.
 async fn shrink(relay: &mut Relay, share: usize) {
     let excess: Vec<_> = relay.held().into_iter().skip(share).collect();
     relay.release(&excess).await;
@@ -34,7 +34,7 @@ pub async fn the_first_relay_takes_all_lanes(f: &dyn StoreFixture) {
     let leases = relay.renew().await;
     assert_eq!(relay.held(), all_lanes(f));
     assert_eq!((leases.shares, leases.total), (vec![usize::from(f.lanes())], usize::from(f.lanes())));
-    assert!(leases.lanes.iter().all(|lease| !lease.from_expired), "nobody had them before");
+    assert!(leases.lanes.iter().all(|lease| !lease.from_expired), "the lanes had no owner");
 }
 
 pub async fn a_renewal_keeps_lanes_and_tokens(f: &dyn StoreFixture) {
@@ -49,16 +49,13 @@ pub async fn a_second_relay_gets_nothing_that_is_held(f: &dyn StoreFixture) {
     let mut second = Relay::on(f.store());
     let leases = second.renew().await;
     assert!(leases.lanes.is_empty(), "the first one holds all of them");
-    assert_eq!(leases.shares, [ceil_share(f, 2)], "two relays are there");
+    assert_eq!(leases.shares, [ceil_share(f, 2)], "two relays are registered");
     let leases = first.renew().await;
-    assert_eq!(
-        leases.lanes.len(),
-        usize::from(f.lanes()),
-        "a renewal takes nothing away, also beyond the share"
-    );
+    assert_eq!(leases.lanes.len(), usize::from(f.lanes()), "a renewal keeps lanes that exceed the share");
     assert_eq!(leases.shares, [ceil_share(f, 2)], "the first one learns that there are two");
 }
 
+/// A second relay gets its share once the first releases lanes.
 pub async fn a_second_relay_gets_its_share_when_the_first_gives_back(f: &dyn StoreFixture) {
     let mut first = Relay::join(f).await;
     let mut second = Relay::join(f).await;
@@ -67,7 +64,10 @@ pub async fn a_second_relay_gets_its_share_when_the_first_gives_back(f: &dyn Sto
     assert_eq!(first.held().len(), share);
     let leases = second.renew().await;
     assert_eq!(second.held().len(), usize::from(f.lanes()) - share);
-    assert!(leases.lanes.iter().all(|lease| !lease.from_expired), "they were given back, not lost");
+    assert!(
+        leases.lanes.iter().all(|lease| !lease.from_expired),
+        "the lanes were released and did not expire"
+    );
     assert_disjoint(&[&first, &second]);
 }
 
@@ -77,7 +77,7 @@ pub async fn nobody_takes_more_than_its_share(f: &dyn StoreFixture) {
     let all: Vec<_> = first.held().into_iter().collect();
     first.release(&all).await;
     second.renew().await;
-    assert_eq!(second.held().len(), ceil_share(f, 2), "all lanes are free, but another relay is there");
+    assert_eq!(second.held().len(), ceil_share(f, 2), "all lanes are free, but another relay is registered");
     first.renew().await;
     assert_disjoint(&[&first, &second]);
     assert_eq!(first.held().len() + second.held().len(), usize::from(f.lanes()));
@@ -94,7 +94,7 @@ pub async fn three_relays_share_all_lanes(f: &dyn StoreFixture) {
     }
     let held: Vec<_> = relays.iter().map(|relay| relay.held().len()).collect();
     assert_eq!(held.iter().sum::<usize>(), usize::from(f.lanes()), "every lane has an owner: {held:?}");
-    assert!(held.iter().all(|held| *held <= ceil_share(f, 3)), "nobody holds more than its share: {held:?}");
+    assert!(held.iter().all(|held| *held <= ceil_share(f, 3)), "no relay exceeds its share: {held:?}");
     assert_disjoint(&relays.iter().collect::<Vec<_>>());
 }
 
@@ -114,7 +114,7 @@ pub async fn more_relays_than_lanes_stand_by(f: &dyn StoreFixture) {
     assert_eq!(
         relays.iter().map(|relay| relay.held().len()).sum::<usize>(),
         lanes,
-        "none is without an owner"
+        "every lane has an owner"
     );
 }
 
@@ -124,9 +124,9 @@ pub async fn lanes_are_free_at_once_when_their_relay_leaves(f: &dyn StoreFixture
     first.leave().await;
     let leases = second.renew().await;
     assert_eq!(second.held(), all_lanes(f));
-    assert_eq!(leases.shares, [usize::from(f.lanes())], "it is alone now");
+    assert_eq!(leases.shares, [usize::from(f.lanes())], "only one relay remains");
     for lease in leases.lanes {
-        assert!(!lease.from_expired, "{:?} was left in good order", lease.lane);
+        assert!(!lease.from_expired, "{:?} was released and did not expire", lease.lane);
         assert!(lease.token > first.lanes[&lease.lane].token, "a new owner has a new token");
     }
 }
@@ -148,13 +148,14 @@ pub async fn lanes_of_an_expired_lease_are_taken_over(f: &dyn StoreFixture) {
     let mut second = Relay::on(f.store());
     let leases = second.renew().await;
     assert_eq!(second.held(), all_lanes(f));
-    assert_eq!(leases.shares, [usize::from(f.lanes())], "who expired is not counted");
+    assert_eq!(leases.shares, [usize::from(f.lanes())], "an expired relay is not counted");
     for lease in leases.lanes {
-        assert!(lease.from_expired, "{:?} was lost by its owner", lease.lane);
+        assert!(lease.from_expired, "the lease on {:?} expired", lease.lane);
         assert!(lease.token > first.lanes[&lease.lane].token, "a new owner has a new token");
     }
 }
 
+/// `from_expired` is set only by the call that takes over the lane.
 pub async fn a_lane_is_from_expired_only_in_the_call_that_took_it(f: &dyn StoreFixture) {
     Relay::join(f).await;
     f.advance(LONG * 2).await;
@@ -163,7 +164,11 @@ pub async fn a_lane_is_from_expired_only_in_the_call_that_took_it(f: &dyn StoreF
     let taken = second.lanes.clone();
     second.renew().await;
     for lease in second.lanes.values() {
-        assert_eq!(*lease, LaneLease { from_expired: false, ..taken[&lease.lane] }, "held by us since then");
+        assert_eq!(
+            *lease,
+            LaneLease { from_expired: false, ..taken[&lease.lane] },
+            "a renewal clears from_expired"
+        );
     }
 }
 
@@ -171,12 +176,13 @@ pub async fn a_lease_lasts_until_its_end(f: &dyn StoreFixture) {
     let first = Relay::join(f).await;
     f.advance(LONG * 3 / 4).await;
     let mut second = Relay::join(f).await;
-    assert!(second.held().is_empty(), "three quarters of the first one's lease are over, not all of it");
+    assert!(second.held().is_empty(), "only three quarters of the first lease have elapsed");
     f.advance(LONG / 2).await;
     second.renew().await;
-    assert_eq!(second.held(), first.held(), "now it is over");
+    assert_eq!(second.held(), first.held(), "the first lease has expired");
 }
 
+/// A renewal extends the lease.
 pub async fn a_renewal_moves_the_end(f: &dyn StoreFixture) {
     let mut first = Relay::join(f).await;
     for _ in 0..3 {
@@ -194,7 +200,7 @@ pub async fn a_renewal_can_shorten_a_lease(f: &dyn StoreFixture) {
     first.renew().await;
     f.advance(LONG / 4).await;
     let second = Relay::join(f).await;
-    assert_eq!(second.held(), first.held(), "a lease lasts from the last renewal, whatever was before");
+    assert_eq!(second.held(), first.held(), "only the last renewal determines the expiry");
 }
 
 /// The lanes did not change owner, so the relay can still settle what it published.
@@ -203,7 +209,7 @@ pub async fn a_late_renewal_keeps_lanes_that_nobody_took(f: &dyn StoreFixture) {
     let before = relay.lanes.clone();
     f.advance(VERY_LONG).await;
     relay.renew().await;
-    assert_eq!(relay.lanes, before, "the same lanes by the same tokens, not from somebody who expired");
+    assert_eq!(relay.lanes, before, "the lanes and tokens are unchanged, and from_expired is not set");
 }
 
 pub async fn a_late_renewal_does_not_get_back_lanes_that_were_taken(f: &dyn StoreFixture) {
@@ -216,18 +222,20 @@ pub async fn a_late_renewal_does_not_get_back_lanes_that_were_taken(f: &dyn Stor
     assert_eq!(second.held(), all_lanes(f));
 }
 
+/// A released lane is not leased again by the same call.
 pub async fn lanes_given_back_are_not_taken_again_in_the_same_call(f: &dyn StoreFixture) {
     let mut relay = Relay::join(f).await;
     let before = relay.lanes.clone();
     let last = *before.keys().last().unwrap_or_else(|| panic!("it holds all lanes"));
     relay.release(&[last]).await;
-    assert!(!relay.held().contains(&last), "given back");
+    assert!(!relay.held().contains(&last), "the lane was released");
     relay.renew().await;
-    assert_eq!(relay.held(), all_lanes(f), "nobody else wants it, so the next call takes it");
+    assert_eq!(relay.held(), all_lanes(f), "the next call leases the free lane");
     assert!(relay.lanes[&last].token > before[&last].token, "it changed owners twice");
     assert!(!relay.lanes[&last].from_expired);
 }
 
+/// A relay cannot release another relay's lanes.
 pub async fn lanes_of_others_cannot_be_given_back(f: &dyn StoreFixture) {
     let mut first = Relay::join(f).await;
     let before = first.lanes.clone();
@@ -235,7 +243,7 @@ pub async fn lanes_of_others_cannot_be_given_back(f: &dyn StoreFixture) {
     second.release(&all_lanes(f).into_iter().collect::<Vec<_>>()).await;
     assert!(second.held().is_empty());
     first.renew().await;
-    assert_eq!(first.lanes, before, "a relay gives back only what is its own");
+    assert_eq!(first.lanes, before, "a relay can release only its own lanes");
 }
 
 pub async fn live_relays_are_counted_by_the_databases_clock(f: &dyn StoreFixture) {
@@ -246,7 +254,7 @@ pub async fn live_relays_are_counted_by_the_databases_clock(f: &dyn StoreFixture
     assert_eq!(steady.renew().await.shares, [ceil_share(f, 2)]);
     f.advance(LONG / 4).await;
     let leases = steady.renew().await;
-    assert_eq!(leases.shares, [usize::from(f.lanes())], "the other one's lease is over");
+    assert_eq!(leases.shares, [usize::from(f.lanes())], "the other relay's lease has expired");
     assert_eq!(steady.held(), all_lanes(f));
 }
 
@@ -271,11 +279,11 @@ pub async fn two_relays_that_lease_at_once_never_hold_the_same_lane(f: &dyn Stor
         for relay in relays {
             let (relay, lanes) = relay.await.unwrap_or_else(|error| panic!("a relay's task failed: {error}"));
             for lease in lanes {
-                assert!(taken.insert(lease.lane), "in round {round} two were given {:?}", lease.lane);
+                assert!(taken.insert(lease.lane), "in round {round}, two relays leased {:?}", lease.lane);
             }
             joined.push(relay);
         }
-        // What a relay was told first may have changed since, but only by its own doing.
+        // Renew to get the current assignments, which only the relay's own calls can have changed.
         for relay in &mut joined {
             relay.renew().await;
         }
@@ -300,7 +308,7 @@ pub async fn another_store_on_the_database_sees_the_same_leases(f: &dyn StoreFix
     assert_eq!(first.held().len() + other.held().len(), usize::from(f.lanes()));
 }
 
-/// The name is only for display, and host names can be long.
+/// Any relay name is accepted, because it is only for display and host names can be long.
 pub async fn any_name_of_a_relay_will_do(f: &dyn StoreFixture) {
     for name in ["", "grüße 🦀 'quoted' \\", &"x".repeat(300)] {
         let request = LeaseRequest { name: name.to_owned(), ..LeaseRequest::new(RelayId::random(), LONG) };
@@ -309,12 +317,13 @@ pub async fn any_name_of_a_relay_will_do(f: &dyn StoreFixture) {
     }
 }
 
+/// A lane never reuses a fencing token.
 pub async fn tokens_never_come_back(f: &dyn StoreFixture) {
     let lane = Lane(0);
     let mut tokens = BTreeSet::new();
     for round in 0..4 {
         let mut relay = Relay::join(f).await;
-        assert!(tokens.insert(relay.lanes[&lane].token), "a token came twice");
+        assert!(tokens.insert(relay.lanes[&lane].token), "a token was reused");
         match round {
             0 => relay.leave().await,
             1 => f.advance(LONG * 2).await,
@@ -335,7 +344,7 @@ pub async fn a_relay_that_left_can_join_again(f: &dyn StoreFixture) {
     relay.renew().await;
     assert_eq!(relay.held(), all_lanes(f));
     for (lane, lease) in &relay.lanes {
-        assert!(lease.token > before[lane].token, "what it held before is void");
+        assert!(lease.token > before[lane].token, "the earlier tokens are invalid");
     }
 }
 
@@ -354,9 +363,10 @@ pub async fn being_idle_changes_nothing_else(f: &dyn StoreFixture) {
     relay.leave().await;
     ok(f.store().set_idle(relay.id, false).await, "set_idle of a relay that left");
     let stats = ok(f.admin().stats(None).await, "stats");
-    assert!(stats.relays.is_empty(), "it does not bring a relay back: {stats:?}");
+    assert!(stats.relays.is_empty(), "set_idle does not register a relay: {stats:?}");
 }
 
+/// The maximum lease duration is accepted.
 pub async fn the_longest_lease_is_no_trouble(f: &dyn StoreFixture) {
     let mut relay = Relay::on(f.store());
     relay.duration = posthaste::MAX_DELAY;

@@ -1,4 +1,4 @@
-//! The fixture of the store in memory.
+//! The fixture of the in-memory store.
 
 use std::sync::Arc;
 use std::time::Duration;

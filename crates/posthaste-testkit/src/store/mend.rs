@@ -11,7 +11,7 @@ use super::support::{
 };
 
 const ALL: Mode = Mode::UpTo(1_000);
-/// The shortest age that a purge is given; everything settled before the last advance is older.
+/// The smallest age used in purges. Everything settled before the last `advance` is older.
 const MIN_AGE: Duration = Duration::from_millis(1);
 
 async fn redrive(f: &dyn StoreFixture, selection: &DeadSelection, mode: Mode) -> u64 {
@@ -22,7 +22,7 @@ async fn discard(f: &dyn StoreFixture, selection: &DeadSelection, mode: Mode) ->
     ok(f.admin().discard(selection, mode).await, "discard")
 }
 
-/// Enqueues messages without a key and makes them dead.
+/// Enqueues unkeyed messages and dead-letters them.
 async fn dead_messages(f: &dyn StoreFixture, labels: &[&str]) -> Vec<MessageId> {
     let mut ids = Vec::new();
     for label in labels {
@@ -40,6 +40,7 @@ async fn states(f: &dyn StoreFixture, ids: &[MessageId]) -> Vec<State> {
     states
 }
 
+/// A redrive makes a message ready and resets its attempts.
 pub async fn a_redriven_message_starts_anew(f: &dyn StoreFixture) {
     let id = dead_messages(f, &["l1"]).await[0];
     assert_eq!(redrive(f, &DeadSelection::Ids(vec![id]), ALL).await, 1);
@@ -47,7 +48,11 @@ pub async fn a_redriven_message_starts_anew(f: &dyn StoreFixture) {
     assert_eq!((info.state, info.attempts), (State::Ready, 0));
     assert_eq!((info.settled_at, info.next_attempt_at), (None, None));
     let record = find_now(f, "l1").await;
-    assert_eq!((record.id, record.attempts, record.held_back), (id, 0, false), "the same message, at once");
+    assert_eq!(
+        (record.id, record.attempts, record.held_back),
+        (id, 0, false),
+        "the same message is ready immediately"
+    );
     let relay = Relay::join(f).await;
     relay.settle(&record, Outcome::Processed).await;
 }
@@ -57,7 +62,7 @@ pub async fn dead_messages_are_selected_by_id(f: &dyn StoreFixture) {
     let some = DeadSelection::Ids(vec![ids[0], ids[2], MessageId::generate()]);
     assert_eq!(redrive(f, &some, ALL).await, 2);
     assert_eq!(states(f, &ids).await, [State::Ready, State::Dead, State::Ready, State::Dead]);
-    assert_eq!(discard(f, &DeadSelection::Ids(vec![ids[1], ids[0]]), ALL).await, 1, "l1 is dead no more");
+    assert_eq!(discard(f, &DeadSelection::Ids(vec![ids[1], ids[0]]), ALL).await, 1, "l1 is no longer dead");
     assert!(exists(f, ids[0]).await && !exists(f, ids[1]).await);
     for no_match in [DeadSelection::Ids(Vec::new()), DeadSelection::Ids(vec![MessageId::generate()])] {
         assert_eq!(redrive(f, &no_match, ALL).await, 0);
@@ -73,7 +78,7 @@ pub async fn dead_messages_are_selected_by_event_type(f: &dyn StoreFixture) {
     assert_eq!(states(f, &ids).await, [State::Ready, State::Ready, State::Dead, State::Dead]);
     assert_eq!(discard(f, &DeadSelection::EventType(Glob::new("*.created")), ALL).await, 1);
     assert!(!exists(f, ids[2]).await);
-    assert!(exists(f, ids[0]).await, "it is dead no more");
+    assert!(exists(f, ids[0]).await, "the message is no longer dead");
 }
 
 pub async fn all_dead_messages_can_be_selected(f: &dyn StoreFixture) {
@@ -85,7 +90,7 @@ pub async fn all_dead_messages_can_be_selected(f: &dyn StoreFixture) {
     assert!(!exists(f, ids[0]).await && !exists(f, ids[1]).await);
 }
 
-/// One message in each state but dead.
+/// Creates one message in each state except dead.
 async fn live_messages(f: &dyn StoreFixture) -> Vec<MessageId> {
     let messages = [
         unkeyed("ready"),
@@ -118,7 +123,7 @@ pub async fn only_the_dead_are_redriven_or_discarded(f: &dyn StoreFixture) {
         assert_eq!(discard(f, &selection, ALL).await, 0, "discard {selection:?}");
     }
     for (id, before) in ids.iter().zip(before) {
-        assert_eq!(show(f, *id).await, before, "it is as it was");
+        assert_eq!(show(f, *id).await, before, "the message is unchanged");
     }
 }
 
@@ -146,6 +151,7 @@ pub async fn a_limit_takes_the_oldest_first(f: &dyn StoreFixture) {
     assert_eq!(redrive(f, &DeadSelection::All, Mode::UpTo(0)).await, 0);
 }
 
+/// Redrive, discard and purge accept the largest limits and long lists of ids.
 pub async fn the_largest_bounds_of_mending_are_no_trouble(f: &dyn StoreFixture) {
     let ids = dead_messages(f, &["l1", "l2", "l3"]).await;
     let unlimited = Mode::UpTo(u64::MAX);
@@ -155,7 +161,7 @@ pub async fn the_largest_bounds_of_mending_are_no_trouble(f: &dyn StoreFixture) 
     assert_eq!(
         discard(f, &DeadSelection::Ids(vec![ids[1], ids[1]]), unlimited).await,
         1,
-        "named twice, counted once"
+        "a repeated id counts once"
     );
     let purge = |older_than| Purge { older_than, include_dead: true, limit: usize::MAX };
     let purged = ok(f.admin().purge(&purge(Duration::MAX)).await, "purge");
@@ -183,10 +189,11 @@ pub async fn two_redrives_at_once_redrive_each_message_once(f: &dyn StoreFixture
         sum += ok(count, "redrive");
     }
     sum += redrive(f, &DeadSelection::All, ALL).await;
-    assert_eq!(sum, 60, "each is counted by the one redrive that redrove it");
+    assert_eq!(sum, 60, "each message is counted by exactly one redrive");
     assert_eq!(read_all(f).await.len(), 60);
 }
 
+/// Redriving the dead letter that parks a key preserves the key's order.
 pub async fn a_redrive_under_park_keeps_the_order(f: &dyn StoreFixture) {
     enqueue(f, &[keyed("a", "a1"), keyed("a", "a2"), keyed("b", "b1")]).await;
     dead_letter(f, "a1", true).await;
@@ -194,11 +201,11 @@ pub async fn a_redrive_under_park_keeps_the_order(f: &dyn StoreFixture) {
     assert_eq!(labels(&read_all(f).await), ["b1"]);
     assert_eq!(redrive(f, &DeadSelection::All, ALL).await, 1);
     let records = read_all(f).await;
-    assert_eq!(labels_of(&records, "a"), ["a1", "a2", "a3"], "a1 holds back nothing any more");
-    assert!(records.iter().all(|record| !record.held_back), "nor is it held back itself");
+    assert_eq!(labels_of(&records, "a"), ["a1", "a2", "a3"], "a1 no longer blocks its key");
+    assert!(records.iter().all(|record| !record.held_back), "a1 is not scheduled");
     let relay = Relay::join(f).await;
     let mut published = Vec::new();
-    // A relay publishes the first of a key, settles it, and looks again.
+    // Publish and settle the key's first record, then read again, as a relay does.
     while let Some(record) = read_all(f).await.iter().find(|it| it.aggregate.aggregate_id() == "a") {
         published.push(record.event_type.clone());
         relay.settle(record, Outcome::Processed).await;
@@ -206,6 +213,7 @@ pub async fn a_redrive_under_park_keeps_the_order(f: &dyn StoreFixture) {
     assert_eq!(published, ["a1", "a2", "a3"]);
 }
 
+/// Discarding the dead letter that parks a key unblocks the key.
 pub async fn a_discard_under_park_lets_the_key_go_on(f: &dyn StoreFixture) {
     let ids = enqueue(f, &[keyed("a", "a1"), keyed("a", "a2"), keyed("a", "a3")]).await;
     dead_letter(f, "a1", true).await;
@@ -221,7 +229,7 @@ pub async fn a_redrive_after_a_skip_touches_no_other_message(f: &dyn StoreFixtur
     relay.settle_now(f, "a2", Outcome::Processed).await;
     enqueue(f, &[keyed("a", "a3")]).await;
     assert_eq!(redrive(f, &DeadSelection::All, ALL).await, 1);
-    assert_eq!(labels_of(&read_all(f).await, "a"), ["a1", "a3"], "it stands in its old place");
+    assert_eq!(labels_of(&read_all(f).await, "a"), ["a1", "a3"], "the message keeps its position");
 }
 
 async fn revisions(f: &dyn StoreFixture) -> Vec<i64> {
@@ -229,14 +237,14 @@ async fn revisions(f: &dyn StoreFixture) -> Vec<i64> {
     page.reached.iter().map(|reached| reached.revision).collect()
 }
 
-/// Checks that exactly this lane has another revision than before.
+/// Checks that only this lane's revision has changed.
 #[track_caller]
 fn assert_only_changed(before: &[i64], after: &[i64], lane: Lane, action: &str) {
     for (n, (before, after)) in before.iter().zip(after).enumerate() {
         if n == usize::from(lane.0) {
             assert_ne!(
                 before, after,
-                "{action} frees records of {lane:?} or brings them back: its revision must change"
+                "{action} unblocks or restores records of {lane:?}, so its revision must change"
             );
         } else {
             assert_eq!(before, after, "{action} touched only {lane:?}, not lane {n}");
@@ -244,7 +252,8 @@ fn assert_only_changed(before: &[i64], after: &[i64], lane: Lane, action: &str) 
     }
 }
 
-/// The revision tells a relay that skipped records are unblocked, before it reads a later record of their key.
+/// Redriving, discarding or purging a parked record changes the revision. This tells a relay that skipped records are
+/// unblocked, before it reads a later record of their key.
 pub async fn mending_a_parked_key_changes_its_lanes_revision(f: &dyn StoreFixture) {
     enqueue(f, &[keyed("a", "a1"), keyed("a", "a2")]).await;
     let lane = find_now(f, "a1").await.lane;
@@ -288,12 +297,12 @@ pub async fn nothing_else_changes_a_revision(f: &dyn StoreFixture) {
     enqueue(f, &[keyed("a", "a1"), keyed("a", "a2"), keyed("a", "a3"), unkeyed("l1")]).await;
     dead_letter(f, "a1", false).await;
     dead_letter(f, "l1", false).await;
-    assert_eq!(discard(f, &DeadSelection::All, ALL).await, 2, "a1, whose key went on without it, and l1");
+    assert_eq!(discard(f, &DeadSelection::All, ALL).await, 2, "neither a1 nor l1 parks a key");
     dead_letter(f, "a2", true).await;
     f.advance(LONG).await;
     let purge = Purge { older_than: MIN_AGE, include_dead: false, limit: 10 };
     assert_eq!(ok(f.admin().purge(&purge).await, "purge").processed, 1);
-    assert_eq!(revisions(f).await, before, "no record has come free or come back");
+    assert_eq!(revisions(f).await, before, "no record was unblocked or restored");
 }
 
 pub async fn a_purge_deletes_what_was_settled_long_ago(f: &dyn StoreFixture) {
@@ -307,7 +316,10 @@ pub async fn a_purge_deletes_what_was_settled_long_ago(f: &dyn StoreFixture) {
     let only_processed = Purge { include_dead: false, ..purge.clone() };
     let purged = ok(f.admin().purge(&only_processed).await, "purge");
     assert_eq!(purged, Purged { processed: 1, dead: 0 });
-    assert!(!exists(f, processed).await && exists(f, dead).await, "the dead are kept unless asked for");
+    assert!(
+        !exists(f, processed).await && exists(f, dead).await,
+        "dead letters are kept unless they are included"
+    );
     let purged = ok(f.admin().purge(&purge).await, "purge");
     assert_eq!(purged, Purged { processed: 0, dead: 1 });
     assert!(!exists(f, dead).await);
@@ -316,6 +328,7 @@ pub async fn a_purge_deletes_what_was_settled_long_ago(f: &dyn StoreFixture) {
     }
 }
 
+/// A purge with an age of zero is refused.
 pub async fn a_purge_of_no_age_is_refused(f: &dyn StoreFixture) {
     let live = live_messages(f).await;
     let dead = dead_messages(f, &["dead"]).await[0];
@@ -343,9 +356,10 @@ pub async fn a_purge_is_bounded(f: &dyn StoreFixture) {
         let purged = ok(f.admin().purge(&purge).await, "purge");
         steps.push(purged.processed + purged.dead);
     }
-    assert_eq!(steps, [4, 4, 1, 0, 0], "at most four at a time, both kinds together");
+    assert_eq!(steps, [4, 4, 1, 0, 0], "the limit applies to both kinds together");
 }
 
+/// Purging the dead letter that parks a key unblocks the key.
 pub async fn a_purge_of_a_parking_message_lets_its_key_go_on(f: &dyn StoreFixture) {
     enqueue(f, &[keyed("a", "a1"), keyed("a", "a2"), unkeyed("l1")]).await;
     dead_letter(f, "a1", true).await;

@@ -65,7 +65,7 @@ pub async fn order_is_that_of_enqueueing_not_of_ids(f: &dyn StoreFixture) {
     let (mut expected, mut messages) = numbered("a", 20);
     expected.reverse();
     messages.reverse();
-    assert!(messages[0].id() > messages[1].id(), "the ids fall");
+    assert!(messages[0].id() > messages[1].id(), "the ids descend");
     enqueue_all(f, &messages[..10]).await;
     enqueue(f, &messages[10..]).await;
     assert_eq!(labels(&read_all(f).await), expected);
@@ -73,11 +73,11 @@ pub async fn order_is_that_of_enqueueing_not_of_ids(f: &dyn StoreFixture) {
 
 pub async fn positions_are_unique_and_rise_within_a_key(f: &dyn StoreFixture) {
     for n in 0..10 {
-        enqueue(f, &[unkeyed("loose"), keyed("a", "a"), keyed("b", "b")]).await;
+        enqueue(f, &[unkeyed("unkeyed"), keyed("a", "a"), keyed("b", "b")]).await;
         let records = read_all(f).await;
         let positions: BTreeSet<_> = records.iter().map(|record| record.position).collect();
         assert_eq!(positions.len(), 3 * (n + 1), "every position is unique in the table");
-        assert!(positions.first() > Some(&Position::START), "every record stands behind Position::START");
+        assert!(positions.first() > Some(&Position::START), "every record is after Position::START");
     }
     for key in ["a", "b"] {
         let records = read_all(f).await;
@@ -87,6 +87,7 @@ pub async fn positions_are_unique_and_rise_within_a_key(f: &dyn StoreFixture) {
     }
 }
 
+/// All messages of a key are in one lane.
 pub async fn each_key_lies_in_one_lane(f: &dyn StoreFixture) {
     let round = |round: usize| -> Vec<_> {
         (0..200).map(|n| keyed(&format!("k{n}"), &format!("k{n}-{round}"))).collect()
@@ -100,7 +101,7 @@ pub async fn each_key_lies_in_one_lane(f: &dyn StoreFixture) {
     }
     assert_eq!(lanes.len(), 200);
     for (key, lanes) in lanes {
-        assert_eq!(lanes.len(), 1, "key {key} lies in {lanes:?}");
+        assert_eq!(lanes.len(), 1, "key {key} is in {lanes:?}");
     }
 }
 
@@ -124,15 +125,15 @@ pub async fn every_message_lies_in_a_lane_that_there_is(f: &dyn StoreFixture) {
 pub async fn keys_and_keyless_messages_spread_over_the_lanes(f: &dyn StoreFixture) {
     let many = usize::from(f.lanes()) * 8;
     let messages: Vec<_> =
-        (0..many).flat_map(|n| [unkeyed("loose"), keyed(&format!("key {n}"), "keyed")]).collect();
+        (0..many).flat_map(|n| [unkeyed("unkeyed"), keyed(&format!("key {n}"), "keyed")]).collect();
     enqueue_all(f, &messages).await;
-    for label in ["loose", "keyed"] {
+    for label in ["unkeyed", "keyed"] {
         let records = read_all(f).await;
         let lanes: BTreeSet<_> =
             records.iter().filter(|record| record.event_type == label).map(|record| record.lane).collect();
         assert!(
             lanes.len() * 2 >= usize::from(f.lanes()),
-            "{many} {label} messages lie in only {} of {} lanes",
+            "{many} {label} messages are in only {} of {} lanes",
             lanes.len(),
             f.lanes()
         );
@@ -145,7 +146,7 @@ pub async fn the_type_of_an_aggregate_is_part_of_its_key(f: &dyn StoreFixture) {
     assert_eq!(labels(&read_all(f).await), ["user"], "order 7 waits, user 7 does not");
 }
 
-/// Collations of some databases make these equal.
+/// Keys that are equal under some collations are distinct.
 pub async fn keys_that_look_alike_are_different_keys(f: &dyn StoreFixture) {
     let alike = ["a", "A", "a ", "ä", "A\u{308}", "á", "ａ", "а"];
     for (n, aggregate_id) in alike.iter().enumerate() {
@@ -181,7 +182,7 @@ pub async fn a_rollback_leaves_nothing(f: &dyn StoreFixture) {
     ok(transaction.enqueue_all(&[unkeyed("l1"), unkeyed("l2")]).await, "enqueue_all");
     transaction.rollback().await;
     assert_eq!(labels(&read_all(f).await), Vec::<&str>::new());
-    assert!(!super::support::exists(f, id).await, "a rolled back message is nowhere");
+    assert!(!super::support::exists(f, id).await, "a rolled-back message does not exist");
 }
 
 pub async fn a_dropped_transaction_is_rolled_back(f: &dyn StoreFixture) {
@@ -201,7 +202,7 @@ pub async fn a_late_commit_with_a_lower_position_is_read(f: &dyn StoreFixture) {
     ok(slow.enqueue(&keyed("a", "slow")).await, "enqueue");
     ok(fast.enqueue(&keyed("a", "fast")).await, "enqueue");
     fast.commit().await;
-    assert_eq!(labels(&read_all(f).await), ["fast"], "the slow one must not hold up the fast one");
+    assert_eq!(labels(&read_all(f).await), ["fast"], "the open transaction must not block the committed one");
     slow.commit().await;
     assert_eq!(label_set(&read_all(f).await), ["fast", "slow"].into(), "the slow one must not be skipped");
 }
@@ -232,6 +233,7 @@ pub async fn many_transactions_that_commit_in_any_order_are_all_read(f: &dyn Sto
     }
 }
 
+/// An open transaction blocks neither other producers nor the relay.
 pub async fn an_open_transaction_holds_up_nobody(f: &dyn StoreFixture) {
     if !f.concurrent_transactions() {
         return;

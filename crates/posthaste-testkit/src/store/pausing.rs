@@ -10,7 +10,7 @@ async fn set_paused(f: &dyn StoreFixture, destination: &str, paused: bool) -> bo
     ok(f.admin().set_paused(destination, paused).await, "set_paused")
 }
 
-/// What is paused, in order of the names.
+/// The names of the paused destinations, sorted.
 async fn paused(f: &dyn StoreFixture) -> Vec<String> {
     let mut paused = ok(f.store().paused().await, "paused");
     paused.sort_unstable();
@@ -38,7 +38,7 @@ pub async fn a_destination_is_paused_until_it_is_resumed(f: &dyn StoreFixture) {
     }
     assert!(set_paused(f, "audit", false).await);
     assert!(paused(f).await.is_empty());
-    assert!(!set_paused(f, "audit", false).await, "it goes on already");
+    assert!(!set_paused(f, "audit", false).await, "it is already resumed");
 }
 
 pub async fn several_destinations_can_be_paused_at_once(f: &dyn StoreFixture) {
@@ -65,12 +65,13 @@ pub async fn a_pause_outlives_relays_and_takes_no_lanes(f: &dyn StoreFixture) {
     first.renew().await;
     assert_eq!(first.leases, before, "it keeps its lanes");
     first.leave().await;
-    assert_eq!(paused(f).await, ["audit"], "also while nobody serves it");
+    assert_eq!(paused(f).await, ["audit"], "the pause persists without relays");
     let second = RoutedRelay::join(f, &["audit"]).await;
     assert_eq!(second.leases.lanes.len(), usize::from(f.lanes()), "lanes can be taken for it");
     assert_eq!(paused(f).await, ["audit"]);
 }
 
+/// Pausing a paused destination keeps the original pause time.
 pub async fn what_is_paused_is_paused_since_the_first_time(f: &dyn StoreFixture) {
     RoutedRelay::join(f, &["audit"]).await;
     assert_eq!(find(&destinations(f).await, "audit").paused_for, None);
@@ -98,7 +99,10 @@ pub async fn a_destination_that_no_relay_served_is_refused(f: &dyn StoreFixture)
         };
         assert_eq!(error.kind(), ErrorKind::InvalidInput, "{error:?}");
         let text = error.to_string();
-        assert!(text.contains("mail") && text.contains("rabbit"), "it names those that there are: {text}");
+        assert!(
+            text.contains("mail") && text.contains("rabbit"),
+            "the error lists the known destinations: {text}"
+        );
     }
     assert!(paused(f).await.is_empty());
 }
@@ -124,6 +128,7 @@ pub async fn destinations_are_shown_with_their_relays_and_lanes(f: &dyn StoreFix
     assert_eq!(destinations(f).await, [info("audit", 0, 0), info("rabbit", 0, 0)], "only live relays count");
 }
 
+/// The statistics list each relay's destinations and its number of unrouted messages.
 pub async fn relays_are_shown_with_their_destinations_and_what_has_no_route(f: &dyn StoreFixture) {
     let mut routed = RoutedRelay::join(f, &["rabbit", "audit"]).await;
     routed.unrouted = 7;
@@ -136,11 +141,11 @@ pub async fn relays_are_shown_with_their_destinations_and_what_has_no_route(f: &
         found.unwrap_or_else(|| panic!("relay {id} must be shown: {stats:?}"))
     };
     let lanes = usize::from(f.lanes());
-    assert_eq!(shown(&routed).destinations, ["rabbit", "audit"], "in its own order");
+    assert_eq!(shown(&routed).destinations, ["rabbit", "audit"], "the relay's order is kept");
     assert_eq!(
         (shown(&routed).unrouted, shown(&routed).lanes),
         (7, lanes),
-        "a lane that is held twice is one"
+        "a lane held for two destinations counts once"
     );
     assert_eq!(shown(&default_relay).destinations, [DEFAULT_DESTINATION]);
     assert_eq!((shown(&default_relay).unrouted, stats.lanes_leased), (0, lanes));

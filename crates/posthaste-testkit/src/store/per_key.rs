@@ -18,16 +18,17 @@ pub async fn max_per_key_keeps_a_key_from_filling_the_page(f: &dyn StoreFixture)
     assert_eq!(labels_of(&page.records, &keys[1]), ["b1", "b2"]);
 }
 
+/// Records that exceed `max_per_key` are skipped, and count as scanned.
 pub async fn records_beyond_max_per_key_were_looked_at(f: &dyn StoreFixture) {
     enqueue_all(f, &(1..=5).map(|n| keyed("a", &format!("a{n}"))).collect::<Vec<_>>()).await;
     let all = read_all(f).await;
     let request = ReadRequest { max_per_key: 2, ..in_lane(f, all[0].lane) };
     let page = read(&f.store(), &request).await;
     assert_eq!(labels(&page.records), ["a1", "a2"]);
-    assert_eq!(page.reached[0].position, Some(all[4].position), "the rest was passed over");
+    assert_eq!(page.reached[0].position, Some(all[4].position), "the remaining records were skipped");
     assert!(page.reached[0].end);
     let page = read(&f.store(), &ReadRequest { max_scanned: 3, ..request }).await;
-    assert_eq!(page.reached[0].position, Some(all[2].position), "what is passed over counts as looked at");
+    assert_eq!(page.reached[0].position, Some(all[2].position), "skipped records count as scanned");
     assert!(!page.reached[0].end);
 }
 
@@ -58,10 +59,11 @@ pub async fn a_due_record_counts_towards_its_keys_limit(f: &dyn StoreFixture) {
     f.advance(LONG).await;
     for (max_per_key, expected) in [(1, &["a1"][..]), (2, &["a1", "a2"]), (3, &["a1", "a2", "a3"])] {
         let page = read(&f.store(), &ReadRequest { max_per_key, ..everything(f) }).await;
-        assert_eq!(labels(&page.records), expected, "of {max_per_key} records a key");
+        assert_eq!(labels(&page.records), expected, "with {max_per_key} records per key");
     }
 }
 
+/// Excluded records do not count towards `max_per_key`.
 pub async fn a_record_in_hand_does_not_count_towards_its_keys_limit(f: &dyn StoreFixture) {
     enqueue_all(f, &(1..=4).map(|n| keyed("a", &format!("a{n}"))).collect::<Vec<_>>()).await;
     let in_hand: Vec<_> = read_all(f).await.iter().take(2).map(|record| record.position).collect();

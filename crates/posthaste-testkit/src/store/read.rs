@@ -10,7 +10,7 @@ use super::support::{
     labels, labels_of, read, read_all, scan, unkeyed,
 };
 
-/// Enqueues `count` messages of key "a", which all lie in one lane, and reads them.
+/// Enqueues `count` messages of key "a", which are all in one lane, and reads them.
 async fn sequence(f: &dyn StoreFixture, count: usize) -> Vec<Record> {
     let messages: Vec<_> = (1..=count).map(|n| keyed("a", &format!("a{n}"))).collect();
     enqueue_all(f, &messages).await;
@@ -27,15 +27,16 @@ pub async fn an_empty_lane_is_read_to_its_end(f: &dyn StoreFixture) {
     let page = read(&f.store(), &everything(f)).await;
     assert!(page.records.is_empty());
     for reached in page.reached {
-        assert_eq!(reached.position, None, "there is nothing to look at");
+        assert_eq!(reached.position, None, "no record was scanned");
         assert!(reached.end, "there is nothing more");
     }
 }
 
+/// A complete scan reports its last position and the end of the lane.
 pub async fn a_read_to_the_end_says_how_far_it_came(f: &dyn StoreFixture) {
     let records = sequence(f, 3).await;
     let page = read(&f.store(), &in_lane(f, records[0].lane)).await;
-    assert_eq!(page.reached[0].position, Some(records[2].position), "the last position looked at");
+    assert_eq!(page.reached[0].position, Some(records[2].position), "the last scanned position");
     assert!(page.reached[0].end);
 }
 
@@ -55,11 +56,12 @@ pub async fn after_is_exclusive_and_until_is_inclusive(f: &dyn StoreFixture) {
         let request = ReadRequest { scans: vec![range(records[0].lane, after, until)], ..everything(f) };
         let page = read(&f.store(), &request).await;
         assert_eq!(labels(&page.records), expected, "after {after:?} until {until:?}");
-        assert!(page.reached[0].end, "the stretch was read to its end, after {after:?} until {until:?}");
+        assert!(page.reached[0].end, "the range was read to its end, after {after:?} until {until:?}");
         assert_eq!(page.reached[0].position, page.records.last().map(|record| record.position));
     }
 }
 
+/// The bounds of a range need not be positions of ready records.
 pub async fn a_stretch_may_begin_and_end_where_no_record_stands(f: &dyn StoreFixture) {
     let records = sequence(f, 3).await;
     let relay = Relay::join(f).await;
@@ -95,10 +97,11 @@ pub async fn two_stretches_of_one_lane_are_read_in_one_request(f: &dyn StoreFixt
     let scans = vec![range(lane, at(4), None), range(lane, None, at(2))];
     let page = read(&f.store(), &ReadRequest { scans, ..everything(f) }).await;
     assert_eq!(labels(&page.records), ["a1", "a2", "a5", "a6"]);
-    assert_eq!(page.reached[0].position, at(6), "the answers stand in the order of the scans");
+    assert_eq!(page.reached[0].position, at(6), "progress is reported in the order of the scans");
     assert_eq!(page.reached[1].position, at(2));
 }
 
+/// Excluded positions are skipped, and count as scanned.
 pub async fn what_is_in_hand_is_passed_over(f: &dyn StoreFixture) {
     let records = sequence(f, 5).await;
     let in_hand = [1, 3, 4].map(|n: usize| records[n].position).to_vec();
@@ -107,11 +110,12 @@ pub async fn what_is_in_hand_is_passed_over(f: &dyn StoreFixture) {
     let in_hand: Vec<_> = records.iter().map(|record| record.position).collect();
     let request = ReadRequest { in_hand, ..in_lane(f, records[0].lane) };
     let page = read(&f.store(), &request).await;
-    assert!(page.records.is_empty(), "all of it is in hand");
-    assert_eq!(page.reached[0].position, Some(records[4].position), "what was passed over was looked at");
+    assert!(page.records.is_empty(), "every position is excluded");
+    assert_eq!(page.reached[0].position, Some(records[4].position), "skipped records count as scanned");
     assert!(page.reached[0].end);
 }
 
+/// `Keys::Except` excludes keys.
 pub async fn keys_can_be_left_out(f: &dyn StoreFixture) {
     enqueue(f, &[keyed("a", "a1"), keyed("b", "b1"), unkeyed("l"), keyed("c", "c1"), keyed("a", "a2")]).await;
     enqueue(f, &[keyed("", "type alone")]).await;
@@ -120,19 +124,20 @@ pub async fn keys_can_be_left_out(f: &dyn StoreFixture) {
     assert_eq!(
         label_set(&page.records),
         ["b1", "l", "type alone"].into(),
-        "what has no key is never left out"
+        "unkeyed records are never excluded"
     );
 }
 
+/// `Keys::Only` selects keys.
 pub async fn keys_can_be_singled_out(f: &dyn StoreFixture) {
     enqueue(f, &[keyed("a", "a1"), keyed("b", "b1"), unkeyed("l"), keyed("c", "c1"), keyed("a", "a2")]).await;
     enqueue(f, &[keyed("", "type alone")]).await;
     let keys = Keys::Only(vec![key("a"), key("c"), key("unheard of"), key("")]);
     let page = read(&f.store(), &ReadRequest { keys, ..everything(f) }).await;
-    assert_eq!(label_set(&page.records), ["a1", "a2", "c1"].into(), "what has no key is not singled out");
+    assert_eq!(label_set(&page.records), ["a1", "a2", "c1"].into(), "unkeyed records are never selected");
     assert_eq!(labels_of(&page.records, "a"), ["a1", "a2"]);
     let none = ReadRequest { keys: Keys::Only(Vec::new()), ..everything(f) };
-    assert!(read(&f.store(), &none).await.records.is_empty(), "no key singled out, nothing read");
+    assert!(read(&f.store(), &none).await.records.is_empty(), "an empty selection reads nothing");
 }
 
 pub async fn a_key_of_another_type_is_another_key(f: &dyn StoreFixture) {
@@ -152,6 +157,7 @@ pub async fn max_rows_ends_a_page(f: &dyn StoreFixture) {
     assert!(!page.reached[0].end, "there is more");
 }
 
+/// Skipped records do not count towards `max_rows`.
 pub async fn max_rows_counts_what_is_returned_not_what_is_passed_over(f: &dyn StoreFixture) {
     let records = sequence(f, 6).await;
     let in_hand = [0, 1, 3].map(|n: usize| records[n].position).to_vec();
@@ -190,12 +196,13 @@ pub async fn a_large_record_waits_for_the_next_page(f: &dyn StoreFixture) {
     enqueue(f, &[keyed("a", "a1"), keyed("a", "a2").payload(large()), keyed("a", "a3")]).await;
     let request = ReadRequest { max_bytes: 1_000, ..everything(f) };
     let first = read(&f.store(), &request).await;
-    assert_eq!(labels(&first.records), ["a1"], "the small one behind it must not overtake it");
+    assert_eq!(labels(&first.records), ["a1"], "the later small record must not overtake it");
     let lane = first.records[0].lane;
     let scans = vec![range(lane, Some(first.records[0].position), None)];
     assert_eq!(labels(&read(&f.store(), &ReadRequest { scans, ..request }).await.records), ["a2"]);
 }
 
+/// Skipped records do not count towards `max_bytes`.
 pub async fn records_that_are_passed_over_take_no_bytes(f: &dyn StoreFixture) {
     let messages: Vec<_> = (1..=4).map(|n| keyed("a", &format!("a{n}")).payload(bytes(100))).collect();
     enqueue_all(f, &messages).await;
@@ -216,12 +223,12 @@ pub async fn max_scanned_ends_a_scan(f: &dyn StoreFixture) {
     let in_hand: Vec<_> = records[..4].iter().map(|record| record.position).collect();
     let request = ReadRequest { max_scanned: 3, in_hand, ..in_lane(f, records[0].lane) };
     let page = read(&f.store(), &request).await;
-    assert!(page.records.is_empty(), "the first three are in hand");
-    assert_eq!(page.reached[0].position, Some(records[2].position), "it looked at three");
+    assert!(page.records.is_empty(), "the first three are excluded");
+    assert_eq!(page.reached[0].position, Some(records[2].position), "three records were scanned");
     assert!(!page.reached[0].end, "there is more");
     let scans = vec![range(records[0].lane, page.reached[0].position, None)];
     let next = read(&f.store(), &ReadRequest { scans, ..request }).await;
-    assert_eq!(labels(&next.records), ["a5", "a6"], "the scan goes on behind where it came to");
+    assert_eq!(labels(&next.records), ["a5", "a6"], "the scan resumes after its cursor");
     assert_eq!(next.reached[0].position, Some(records[5].position));
 }
 
@@ -253,7 +260,7 @@ pub async fn records_that_are_not_ready_are_not_looked_at(f: &dyn StoreFixture) 
     assert_eq!(page.reached[0].position, Some(page.records[0].position));
 }
 
-/// Walks all lanes by pages with these bounds, as a relay would, and returns what was read.
+/// Reads all lanes page by page with these limits, as a relay does.
 async fn read_in_pages(f: &dyn StoreFixture, bounds: &ReadRequest) -> Vec<Record> {
     let mut scans: Vec<_> = (0..f.lanes()).map(|lane| range(Lane(lane), None, None)).collect();
     let mut records = Vec::new();
@@ -261,7 +268,7 @@ async fn read_in_pages(f: &dyn StoreFixture, bounds: &ReadRequest) -> Vec<Record
         let page = read(&f.store(), &ReadRequest { scans: scans.clone(), ..bounds.clone() }).await;
         records.extend(page.records);
         for (scan, reached) in scans.iter_mut().zip(&page.reached) {
-            assert!(reached.position.is_none_or(|at| Some(at) > scan.after), "a scan goes forward");
+            assert!(reached.position.is_none_or(|at| Some(at) > scan.after), "a scan advances");
             scan.after = reached.position.or(scan.after);
         }
         let mut ends = page.reached.iter().map(|reached| reached.end);
@@ -271,9 +278,10 @@ async fn read_in_pages(f: &dyn StoreFixture, bounds: &ReadRequest) -> Vec<Record
         }
         scans.rotate_left(1);
     }
-    panic!("the walk did not come to its end");
+    panic!("the scans did not finish");
 }
 
+/// Paging through all lanes returns each record once, for any limits.
 pub async fn a_walk_by_pages_sees_each_record_once(f: &dyn StoreFixture) {
     let messages: Vec<_> = (0..120)
         .map(|n| {
@@ -312,7 +320,7 @@ pub async fn a_read_changes_nothing(f: &dyn StoreFixture) {
     enqueue(f, &[unkeyed("l1"), keyed("b", "b1").delay(LONG)]).await;
     let first = read(&f.store(), &everything(f)).await;
     let second = read(&f.store(), &everything(f)).await;
-    assert_eq!(without_watermarks(first), without_watermarks(second), "reading takes nothing away");
+    assert_eq!(without_watermarks(first), without_watermarks(second), "a read removes nothing");
 }
 
 /// Another process reads the same table.
@@ -324,13 +332,13 @@ pub async fn another_store_on_the_database_reads_the_same(f: &dyn StoreFixture) 
     assert_eq!(without_watermarks(remote), without_watermarks(local));
 }
 
-/// A page without what may be known in one read and not yet in the next: which positions are firm.
+/// Removes the watermarks, which may differ between two reads.
 fn without_watermarks(mut page: Page) -> Page {
     page.reached.iter_mut().for_each(|reached| reached.firm = None);
     page
 }
 
-/// Databases limit how many parameters a statement may have.
+/// Long lists of positions and keys are accepted, although databases limit the parameters of a statement.
 pub async fn long_lists_of_positions_and_keys_are_no_trouble(f: &dyn StoreFixture) {
     let records = sequence(f, 4).await;
     enqueue(f, &[keyed("b", "b1"), unkeyed("l1")]).await;
@@ -344,6 +352,7 @@ pub async fn long_lists_of_positions_and_keys_are_no_trouble(f: &dyn StoreFixtur
     assert_eq!(labels(&read(&f.store(), &only).await.records), ["b1"]);
 }
 
+/// The largest limits are accepted.
 pub async fn the_largest_bounds_are_no_trouble(f: &dyn StoreFixture) {
     sequence(f, 3).await;
     let max = usize::MAX;

@@ -82,7 +82,7 @@ pub async fn renewal_accepts_any_report_text(f: &dyn StoreFixture) {
     assert_eq!(
         (stored.reach, stored.failing_targets),
         (Reach::Unreachable, 11),
-        "only texts and lists may be cut"
+        "only strings and lists may be truncated"
     );
 }
 

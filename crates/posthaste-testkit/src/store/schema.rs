@@ -19,12 +19,13 @@ pub async fn migrating_again_does_nothing(f: &dyn StoreFixture) {
     enqueue(f, &[unkeyed("l1")]).await;
     let relay = Relay::join(f).await;
     assert_eq!(ok(admin.migrate().await, "migrate again"), []);
-    assert_eq!(labels(&read_all(f).await), ["l1"], "what is there stays");
+    assert_eq!(labels(&read_all(f).await), ["l1"], "existing messages are kept");
     let mut again = Relay { id: relay.id, ..Relay::on(f.store()) };
     again.renew().await;
-    assert_eq!(again.lanes, relay.lanes, "and so do the leases");
+    assert_eq!(again.lanes, relay.lanes, "existing leases are kept");
 }
 
+/// Concurrent calls of `migrate` apply each migration once.
 pub async fn migrating_at_once_from_many_places_applies_each_migration_once(f: &dyn StoreFixture) {
     let tasks: Vec<_> = (0..6)
         .map(|_| {
@@ -46,7 +47,7 @@ pub async fn migrating_at_once_from_many_places_applies_each_migration_once(f: &
 pub async fn migrations_have_rising_versions_names_and_statements(f: &dyn StoreFixture) {
     let all = f.admin().migration_sql();
     let applied = ok(f.admin().migrate().await, "migrate");
-    assert_eq!(applied, all, "what was applied is what is shown");
+    assert_eq!(applied, all, "the applied migrations match the listed ones");
     assert!(all.is_sorted_by(|a, b| a.version < b.version), "versions rise: {all:?}");
     for migration in all {
         assert!(!migration.name.is_empty(), "{migration:?}");
@@ -54,6 +55,7 @@ pub async fn migrations_have_rising_versions_names_and_statements(f: &dyn StoreF
     }
 }
 
+/// Operations on an unmigrated outbox fail with `NotMigrated`.
 pub async fn an_outbox_that_was_never_migrated_says_so(f: &dyn StoreFixture) {
     if f.admin().migration_sql().is_empty() {
         return;

@@ -8,7 +8,7 @@ use posthaste::{Addition, Glob, MessageId, Outcome};
 use super::fixture::StoreFixture;
 use super::support::{LONG, Relay, VERY_LONG, dead, enqueue, key, keyed, ok, retry, show, unkeyed};
 
-/// Steps of a few rows, so that small tables need several.
+/// Operations that scan a few rows per step, so that small tables need several steps.
 pub(super) fn operations(f: &dyn StoreFixture) -> Operations {
     Operations::new(f.admin()).with_time_limit(Duration::MAX).with_scan_rows(3)
 }

@@ -40,11 +40,11 @@ pub async fn every_outcome_leads_to_its_state(f: &dyn StoreFixture) {
             renewed.renew().await;
             renewed.settle(record, outcome).await;
             let info = show(f, id).await.info;
-            assert_eq!(info.state, state, "{name}, held back: {was_scheduled}");
+            assert_eq!(info.state, state, "{name}, scheduled: {was_scheduled}");
             let is_settled = matches!(state, State::Processed | State::Dead);
             assert_eq!(info.settled_at.is_some(), is_settled, "{name}: settled_at");
             if is_settled {
-                assert_eq!(info.next_attempt_at, None, "{name}: it waits for nothing");
+                assert_eq!(info.next_attempt_at, None, "{name}: no attempt is scheduled");
             }
         }
     }
@@ -80,9 +80,9 @@ pub async fn a_retry_waits_from_when_it_is_settled(f: &dyn StoreFixture) {
     f.advance(LONG * 2).await;
     relay.renew().await;
     relay.settle(&record, retry(LONG)).await;
-    assert_eq!(labels(&read_all(f).await), NOTHING, "it begins to wait now, not when it was read");
+    assert_eq!(labels(&read_all(f).await), NOTHING, "the delay starts at the settle, not at the read");
     f.advance(LONG / 2).await;
-    assert_eq!(labels(&read_all(f).await), NOTHING, "half of the time is over");
+    assert_eq!(labels(&read_all(f).await), NOTHING, "half of the delay has elapsed");
     f.advance(LONG / 2).await;
     assert_eq!(labels(&read_all(f).await), ["l1"]);
 }
@@ -92,7 +92,7 @@ pub async fn a_retry_without_delay_is_due_at_once(f: &dyn StoreFixture) {
     let relay = Relay::join(f).await;
     relay.settle_now(f, "a1", retry(Duration::ZERO)).await;
     let records = read_all(f).await;
-    assert_eq!(labels(&records), ["a1"], "it comes again, and a2 still waits for it");
+    assert_eq!(labels(&records), ["a1"], "a1 is due again and still blocks a2");
     assert!(records[0].held_back);
 }
 
@@ -121,7 +121,7 @@ pub async fn a_retry_is_never_too_early_by_rounding(f: &dyn StoreFixture) {
     let ids = enqueue_all(f, &messages).await;
     let records = read_all(f).await;
     let relay = Relay::join(f).await;
-    // What is settled together has the same time for now.
+    // Outcomes in one batch share the same current time.
     let at_once = (find(&records, "l0"), retry(Duration::ZERO));
     let later = delays.iter().zip(&messages[1..]);
     let later = later.map(|(delay, message)| (find(&records, message.event_type()), retry(*delay)));
@@ -129,13 +129,14 @@ pub async fn a_retry_is_never_too_early_by_rounding(f: &dyn StoreFixture) {
     let now = show(f, ids[0]).await.info.next_attempt_at;
     for (delay, id) in delays.iter().zip(&ids[1..]) {
         let until = show(f, *id).await.info.next_attempt_at;
-        let (Some(now), Some(until)) = (now, until) else { panic!("a retry says until when it waits") };
+        let (Some(now), Some(until)) = (now, until) else { panic!("a retry has a next attempt time") };
         let waits = until.duration_since(now).unwrap_or_default();
         assert!(waits >= *delay, "{delay:?} became {waits:?}");
         assert!(waits < *delay + Duration::from_millis(5), "{delay:?} became {waits:?}");
     }
 }
 
+/// The largest retry delays are accepted.
 pub async fn the_longest_retry_is_no_trouble(f: &dyn StoreFixture) {
     let ids = enqueue(f, &[unkeyed("l1"), unkeyed("l2")]).await;
     let relay = Relay::join(f).await;
@@ -159,7 +160,7 @@ pub async fn a_dead_record_keeps_its_attempts_and_its_error(f: &dyn StoreFixture
         );
     }
     f.advance(LONG).await;
-    assert_eq!(labels(&read_all(f).await), NOTHING, "it is not tried again by itself");
+    assert_eq!(labels(&read_all(f).await), NOTHING, "a dead letter is not retried automatically");
 }
 
 pub async fn an_error_text_is_cut_to_1024_characters(f: &dyn StoreFixture) {
@@ -208,16 +209,17 @@ pub async fn a_released_record_is_ready_as_before(f: &dyn StoreFixture) {
     relay.settle(&record, Outcome::Released { attempts: 0 }).await;
     let records = read_all(f).await;
     assert_eq!(labels(&records), ["a1", "a2"]);
-    assert_eq!((records[0].attempts, records[0].held_back), (0, false), "its attempt was taken back");
+    assert_eq!((records[0].attempts, records[0].held_back), (0, false), "the attempt was undone");
 }
 
+/// Releasing a scheduled record leaves it scheduled.
 pub async fn a_released_record_that_was_held_back_stays_so(f: &dyn StoreFixture) {
     enqueue(f, &[keyed("a", "a1").delay(LONG), keyed("a", "a2")]).await;
     let relay = Relay::join(f).await;
     f.advance(LONG).await;
     relay.settle_now(f, "a1", Outcome::Released { attempts: 0 }).await;
     let records = read_all(f).await;
-    assert_eq!(labels(&records), ["a1"], "a2 goes on waiting for it");
+    assert_eq!(labels(&records), ["a1"], "a2 is still blocked");
     assert!(records[0].held_back);
 }
 
@@ -237,7 +239,7 @@ pub async fn processed_records_can_be_deleted_at_once(f: &dyn StoreFixture) {
     assert_eq!(report.applied, 4, "{report:?}");
     assert!(!exists(f, ids[0]).await, "the processed one is deleted");
     for id in &ids[1..] {
-        assert!(exists(f, *id).await, "nothing else is");
+        assert!(exists(f, *id).await, "no other record is deleted");
     }
     let report = ok(f.store().settle(&request).await, "settle again");
     assert!(report.gone >= 1, "the deleted one is gone: {report:?}");
@@ -245,6 +247,7 @@ pub async fn processed_records_can_be_deleted_at_once(f: &dyn StoreFixture) {
     check_sum(&report, 4);
 }
 
+/// Deleting a processed record unblocks its key.
 pub async fn deleting_a_processed_record_lets_its_key_go_on(f: &dyn StoreFixture) {
     enqueue(f, &[keyed("a", "a1").delay(LONG), keyed("a", "a2")]).await;
     let relay = Relay::join(f).await;
@@ -255,12 +258,13 @@ pub async fn deleting_a_processed_record_lets_its_key_go_on(f: &dyn StoreFixture
     assert_eq!(labels(&read_all(f).await), ["a2"]);
 }
 
+/// An empty settle succeeds and changes nothing.
 pub async fn settling_nothing_is_no_trouble(f: &dyn StoreFixture) {
     let id = enqueue(f, &[unkeyed("l1")]).await[0];
     let relay = Relay::join(f).await;
     let report = relay.try_settle(&[]).await;
     assert_eq!(report, posthaste::SettleReport::default());
-    assert_eq!(show(f, id).await.info.state, State::Ready, "and touches nothing");
+    assert_eq!(show(f, id).await.info.state, State::Ready, "the record is unchanged");
 }
 
 pub async fn settling_touches_no_other_record(f: &dyn StoreFixture) {

@@ -49,8 +49,8 @@ pub async fn each_state_is_counted(f: &dyn StoreFixture) {
     relay.settle(find(&records, "processed"), Outcome::Processed).await;
     let stats = stats(f).await;
     assert_eq!(stats.ready, exactly(2));
-    assert_eq!(stats.waiting, exactly(5), "delayed, failing, the delayed head, and two behind it");
-    assert_eq!(stats.blocked, exactly(2), "those behind the delayed head");
+    assert_eq!(stats.waiting, exactly(5), "delayed, failing, the delayed head, and the two that it blocks");
+    assert_eq!(stats.blocked, exactly(2), "the two after the delayed head");
     assert_eq!(stats.dead, exactly(1));
 }
 
@@ -61,6 +61,7 @@ pub async fn what_is_due_counts_as_ready(f: &dyn StoreFixture) {
     assert_eq!(counts(&stats(f).await), [2, 1, 1, 0], "a2 still waits until a1 is settled");
 }
 
+/// The later messages of a parked key count as blocked.
 pub async fn what_waits_behind_a_parked_key_counts_as_blocked(f: &dyn StoreFixture) {
     enqueue(f, &[keyed("a", "a1"), keyed("a", "a2"), keyed("a", "a3").delay(LONG), keyed("b", "b1")]).await;
     let relay = Relay::join(f).await;
@@ -68,7 +69,7 @@ pub async fn what_waits_behind_a_parked_key_counts_as_blocked(f: &dyn StoreFixtu
     assert_eq!(counts(&stats(f).await), [1, 2, 2, 1]);
     relay.settle_now(f, "b1", dead(false)).await;
     enqueue(f, &[keyed("b", "b2")]).await;
-    assert_eq!(counts(&stats(f).await), [1, 2, 2, 2], "nothing waits behind a dead one that was skipped");
+    assert_eq!(counts(&stats(f).await), [1, 2, 2, 2], "a skipped dead letter blocks nothing");
 }
 
 pub async fn counts_stop_at_the_cap(f: &dyn StoreFixture) {
@@ -102,7 +103,7 @@ pub async fn counts_stop_at_the_cap(f: &dyn StoreFixture) {
 
 #[track_caller]
 fn assert_age(stats: &Stats, age: Duration) {
-    let found = stats.oldest_ready_age.unwrap_or_else(|| panic!("something is ready: {stats:?}"));
+    let found = stats.oldest_ready_age.unwrap_or_else(|| panic!("a message is ready: {stats:?}"));
     let slack = Duration::from_mins(1);
     assert!(
         found + slack >= age && found <= age + slack,
@@ -141,7 +142,7 @@ pub async fn lanes_and_relays_are_shown(f: &dyn StoreFixture) {
     let excess: Vec<_> = first.held().into_iter().skip(share).collect();
     first.release(&excess).await;
     let stats = stats(f).await;
-    assert_eq!(stats.lanes_leased, share, "what was given back is held by nobody");
+    assert_eq!(stats.lanes_leased, share, "released lanes have no owner");
     assert_eq!(stats.relays.len(), 2);
     for (relay, lanes) in [(&first, share), (&second, 0)] {
         let id = relay.id.to_string();

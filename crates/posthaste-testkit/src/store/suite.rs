@@ -1,4 +1,4 @@
-//! All behaviours of a store, by name.
+//! The list of store conformance tests.
 
 use std::time::Duration;
 
@@ -419,7 +419,7 @@ macro_rules! operations_conformance {
     };
 }
 
-/// How long one behaviour may take.
+/// The timeout of one test.
 const TIME_LIMIT: Duration = Duration::from_mins(2);
 
 /// Runs one test with a new fixture.

@@ -1,4 +1,4 @@
-//! What the behaviours are written with.
+//! Helpers for the store conformance tests.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -13,17 +13,17 @@ use posthaste::{
 use super::fixture::StoreFixture;
 use crate::helpers::{read_request, record_ref};
 
-/// Long enough that nothing timed by it ends because a test is slow.
+/// A duration that does not expire during a slow test.
 pub(super) const LONG: Duration = Duration::from_mins(30);
 /// Much longer than [`LONG`].
 pub(super) const VERY_LONG: Duration = Duration::from_hours(6);
 
-/// A message without a key. The event type serves as a label by which the behaviours tell messages apart.
+/// An unkeyed message. Its event type is a label that identifies it in tests.
 pub(super) fn unkeyed(label: &str) -> Message {
     Message::new(label).payload(format!("\"{label}\""))
 }
 
-/// A payload of so many bytes that every outbox takes as it is: a JSON text.
+/// A payload of `count` bytes that every outbox stores unchanged: a JSON string.
 pub(super) fn bytes(count: usize) -> String {
     format!("\"{}\"", "x".repeat(count - 2))
 }
@@ -57,44 +57,44 @@ pub(super) async fn enqueue_all(f: &dyn StoreFixture, messages: &[Message]) -> V
     ids
 }
 
-/// Takes a result that must be a success.
+/// Unwraps a result that must be a success.
 #[track_caller]
 pub(super) fn ok<T>(result: Result<T, Error>, what: &str) -> T {
     result.unwrap_or_else(|error| panic!("{what} failed: {error:?}"))
 }
 
-/// Takes a result that must be an error of a kind.
+/// Asserts that a result is an error of this kind.
 #[track_caller]
 pub(super) fn refused<T: std::fmt::Debug>(result: Result<T, Error>, kind: ErrorKind, what: &str) {
     match result {
-        Ok(value) => panic!("{what} must be refused with {kind:?}, but gave {value:?}"),
+        Ok(value) => panic!("{what} must be refused with {kind:?}, but returned {value:?}"),
         Err(error) => assert_eq!(error.kind(), kind, "{what} was refused with another error: {error:?}"),
     }
 }
 
-/// A request for all lanes from their start, with whatever is due, and no bound that matters.
+/// A request for all ready and due records, with limits that no test reaches.
 pub(super) fn everything(f: &dyn StoreFixture) -> ReadRequest {
     read_request(f.lanes(), 100_000, 1 << 30)
 }
 
-/// The same for one lane.
+/// Like [`everything`], for one lane.
 pub(super) fn in_lane(f: &dyn StoreFixture, lane: Lane) -> ReadRequest {
     ReadRequest { scans: vec![scan(lane)], ..everything(f) }
 }
 
-/// A lane from its start to its end, with whatever is due.
+/// A scan of a whole lane, including due records.
 pub(super) fn scan(lane: Lane) -> Scan {
     Scan { lane, after: None, until: None, due: posthaste::DueRecords::All }
 }
 
-/// Reads, and checks what holds for every page.
+/// Reads, and checks the invariants of the page.
 pub(super) async fn read(store: &Arc<dyn Store>, request: &ReadRequest) -> Page {
     let page = ok(store.read(request).await, "read");
     check_page(request, &page);
     page
 }
 
-/// Fetches, and checks what holds for every result.
+/// Fetches, and checks the invariants of the result.
 pub(super) async fn fetch(f: &dyn StoreFixture, request: &FetchRequest) -> Fetched {
     let fetched = ok(f.store().fetch(request).await, "fetch");
     check_page(&request.read, &fetched.page);
@@ -109,27 +109,22 @@ pub(super) async fn read_all(f: &dyn StoreFixture) -> Vec<Record> {
 
 #[track_caller]
 fn check_page(request: &ReadRequest, page: &Page) {
-    assert_eq!(page.reached.len(), request.scans.len(), "every scan must say how far it came");
+    assert_eq!(page.reached.len(), request.scans.len(), "every scan must report its progress");
     assert!(page.records.len() <= request.max_rows.max(1), "a page holds at most max_rows records");
     let mut last: BTreeMap<Lane, Position> = BTreeMap::new();
     for record in &page.records {
         let scans: Vec<_> = request.scans.iter().filter(|scan| scan.lane == record.lane).collect();
-        assert!(
-            !scans.is_empty(),
-            "{} lies in {:?}, which was not asked for",
-            record.event_type,
-            record.lane
-        );
-        assert!(!request.in_hand.contains(&record.position), "{} is in hand", record.event_type);
+        assert!(!scans.is_empty(), "{} is in {:?}, which was not requested", record.event_type, record.lane);
+        assert!(!request.in_hand.contains(&record.position), "{} was excluded", record.event_type);
         assert!(
             record.held_back || scans.iter().any(|scan| contains(scan, record.position)),
-            "{} lies outside of the stretch that was asked for",
+            "{} is outside the requested range",
             record.event_type
         );
         let before = last.insert(record.lane, record.position);
         assert!(
             before < Some(record.position),
-            "within a lane, records must stand in order of position, each once: {:?}",
+            "within a lane, records must be unique and in position order: {:?}",
             labels(&page.records)
         );
     }
@@ -155,31 +150,31 @@ pub(super) fn labels_of<'a>(records: &'a [Record], key: &str) -> Vec<&'a str> {
     of_key.map(|record| record.event_type.as_str()).collect()
 }
 
-/// The record with a label, which must be there.
+/// Finds the record with this label, which must exist.
 #[track_caller]
 pub(super) fn find<'a>(records: &'a [Record], label: &str) -> &'a Record {
     let found = records.iter().find(|record| record.event_type == label);
-    found.unwrap_or_else(|| panic!("{label} must be readable, but read was {:?}", labels(records)))
+    found.unwrap_or_else(|| panic!("{label} must be readable, but the read returned {:?}", labels(records)))
 }
 
-/// Reads everything and takes the record with a label, which must be there.
+/// Reads everything, and returns the record with this label, which must exist.
 pub(super) async fn find_now(f: &dyn StoreFixture, label: &str) -> Record {
     find(&read_all(f).await, label).clone()
 }
 
-/// Shows a message, which must be there.
+/// Shows a message, which must exist.
 pub(super) async fn show(f: &dyn StoreFixture, id: MessageId) -> MessageDetails {
-    ok(f.admin().show(id).await, "show").unwrap_or_else(|| panic!("message {id} must be there"))
+    ok(f.admin().show(id).await, "show").unwrap_or_else(|| panic!("message {id} must exist"))
 }
 
-/// Whether a message is there.
+/// Whether a message exists.
 pub(super) async fn exists(f: &dyn StoreFixture, id: MessageId) -> bool {
     ok(f.admin().show(id).await, "show").is_some()
 }
 
-/// So many keys that fall into the same lane.
+/// Finds `count` keys that map to the same lane.
 pub(super) async fn keys_in_one_lane(f: &dyn StoreFixture, count: usize) -> Vec<String> {
-    // With one more than `count - 1` a lane, some lane must have `count`.
+    // By the pigeonhole principle, some lane gets `count` of these keys.
     let probes = usize::from(f.lanes()) * (count - 1) + 1;
     let messages: Vec<_> = (0..probes).map(|n| keyed(&format!("k{n}"), "probe")).collect();
     enqueue_all(f, &messages).await;
@@ -202,7 +197,7 @@ pub(super) async fn keys_in_one_lane(f: &dyn StoreFixture, count: usize) -> Vec<
 pub(super) struct Relay {
     pub(super) id: RelayId,
     pub(super) store: Arc<dyn Store>,
-    /// What it holds since its last call of [`renew`](Self::renew).
+    /// The lanes returned by the last [`renew`](Self::renew).
     pub(super) lanes: BTreeMap<Lane, LaneLease>,
     pub(super) duration: Duration,
 }
@@ -213,7 +208,7 @@ impl Relay {
         Self { id: RelayId::random(), store, lanes: BTreeMap::new(), duration: LONG }
     }
 
-    /// A relay that has taken what it could get.
+    /// Creates a relay and leases the available lanes.
     pub(super) async fn join(f: &dyn StoreFixture) -> Self {
         let mut relay = Self::on(f.store());
         relay.renew().await;
@@ -224,7 +219,7 @@ impl Relay {
         self.release(&[]).await
     }
 
-    /// Renews and gives lanes back.
+    /// Renews the lease, and releases these lanes.
     pub(super) async fn release(&mut self, lanes: &[Lane]) -> Leases {
         let request = LeaseRequest {
             name: "conformance".into(),
@@ -234,7 +229,7 @@ impl Relay {
         let leases = ok(self.store.lease(&request).await, "lease");
         let held: BTreeMap<_, _> = leases.lanes.iter().map(|lease| (lease.lane, *lease)).collect();
         assert_eq!(held.len(), leases.lanes.len(), "a lane is listed once: {:?}", leases.lanes);
-        assert!(held.len() <= leases.total, "no more lanes than there are");
+        assert!(held.len() <= leases.total, "a relay holds at most all lanes");
         self.lanes = held;
         leases
     }
@@ -247,7 +242,7 @@ impl Relay {
         self.lanes.keys().copied().collect()
     }
 
-    /// How this relay names a record. It must hold, or have held, its lane.
+    /// References a record with this relay's token. The relay must hold, or have held, the lane.
     pub(super) fn reference(&self, record: &Record) -> RecordRef {
         let lease = self.lanes.get(&record.lane);
         let token = lease.unwrap_or_else(|| panic!("the relay must hold {:?}", record.lane)).token;
@@ -301,7 +296,7 @@ pub(super) fn dead(park: bool) -> Outcome {
     Outcome::Dead { attempts: 5, error: "given up".into(), park }
 }
 
-/// Makes the message with this label dead, whose key is parked or goes on. It must be readable.
+/// Dead-letters the readable message with this label, and optionally parks its key.
 pub(super) async fn dead_letter(f: &dyn StoreFixture, label: &str, park: bool) {
     let relay = Relay::join(f).await;
     relay.settle_now(f, label, dead(park)).await;

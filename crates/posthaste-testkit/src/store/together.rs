@@ -46,7 +46,7 @@ pub async fn the_same_outcomes_settled_at_once_are_written_once(f: &dyn StoreFix
     );
 }
 
-/// Works on its lanes until all messages are processed, and says how many outcomes of its own were written.
+/// Settles its lanes until all messages are processed. Returns the number of outcomes that it persisted.
 async fn work(store: Arc<dyn Store>, bounds: ReadRequest, remaining: Arc<AtomicUsize>) -> usize {
     let mut relay = Relay::on(store);
     let mut applied = 0;

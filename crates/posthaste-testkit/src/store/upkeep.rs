@@ -74,6 +74,7 @@ pub async fn a_record_processed_late_is_kept_as_long_as_any(f: &dyn StoreFixture
     assert_eq!(maintain(f, &request(relay.id)).await.purged, 1);
 }
 
+/// Maintenance purges only processed records.
 pub async fn what_is_not_processed_is_never_purged_by_upkeep(f: &dyn StoreFixture) {
     let messages = [
         unkeyed("ready"),
@@ -93,7 +94,7 @@ pub async fn what_is_not_processed_is_never_purged_by_upkeep(f: &dyn StoreFixtur
     f.advance(DAY * 100).await;
     let request = UpkeepRequest { keep_processed: Some(Duration::ZERO), ..request(relay.id) };
     assert_eq!(maintain(f, &request).await.purged, 0);
-    assert_eq!(count_of(f, &ids).await, ids.len(), "all of them are still there");
+    assert_eq!(count_of(f, &ids).await, ids.len(), "every message is kept");
 }
 
 pub async fn processed_records_can_be_kept_for_ever(f: &dyn StoreFixture) {
@@ -111,9 +112,14 @@ pub async fn processed_records_can_be_kept_for_ever(f: &dyn StoreFixture) {
     let max = Some(Duration::MAX);
     let longer =
         UpkeepRequest { keep_processed: max, keep_keys: max, keep_inbox: max, limit: usize::MAX, ..keep };
-    assert_eq!(maintain(f, &longer).await.purged, 0, "the longest time and the largest limit are no trouble");
+    assert_eq!(
+        maintain(f, &longer).await.purged,
+        0,
+        "the longest retention and the largest limit are accepted"
+    );
 }
 
+/// Cleanup respects its limit, and reports whether more rows remain.
 pub async fn a_purge_is_bounded_and_says_that_there_is_more(f: &dyn StoreFixture) {
     let ids = processed(f, 25).await;
     f.advance(DAY + LONG).await;
@@ -142,18 +148,20 @@ pub async fn many_records_that_stay_hide_none_that_may_go(f: &dyn StoreFixture) 
     assert_eq!(purged, 3);
 }
 
+/// Only one relay at a time runs maintenance.
 pub async fn one_relay_at_a_time_does_the_upkeep(f: &dyn StoreFixture) {
     let (first, second) = (RelayId::random(), RelayId::random());
     assert!(maintain(f, &request(first)).await.ours);
     let ids = processed(f, 2).await;
     f.advance(DAY * 2).await;
-    assert!(maintain(f, &request(first)).await.ours, "the same one may go on");
+    assert!(maintain(f, &request(first)).await.ours, "the same relay can continue");
     processed(f, 1).await;
     let report = maintain(f, &request(second)).await;
-    assert_eq!(report, UpkeepReport::default(), "another one does nothing meanwhile");
+    assert_eq!(report, UpkeepReport::default(), "another relay does nothing meanwhile");
     assert_eq!(count_of(f, &ids).await, 0);
 }
 
+/// Another relay takes over maintenance when the maintenance lease expires.
 pub async fn the_upkeep_passes_on_when_its_lease_is_over(f: &dyn StoreFixture) {
     let (first, second) = (RelayId::random(), RelayId::random());
     assert!(maintain(f, &request(first)).await.ours);
@@ -162,10 +170,11 @@ pub async fn the_upkeep_passes_on_when_its_lease_is_over(f: &dyn StoreFixture) {
     f.advance(LONG * 3 / 4).await;
     assert!(!maintain(f, &request(second)).await.ours, "it was renewed");
     f.advance(LONG / 2).await;
-    assert!(maintain(f, &request(second)).await.ours, "now it is over");
-    assert!(!maintain(f, &request(first)).await.ours, "and the first one has to wait in turn");
+    assert!(maintain(f, &request(second)).await.ours, "the lease has expired");
+    assert!(!maintain(f, &request(first)).await.ours, "the first relay must now wait");
 }
 
+/// Leaving releases the maintenance lease immediately.
 pub async fn the_upkeep_is_free_at_once_when_its_relay_leaves(f: &dyn StoreFixture) {
     let first = Relay::join(f).await;
     assert!(maintain(f, &request(first.id)).await.ours);
@@ -173,6 +182,7 @@ pub async fn the_upkeep_is_free_at_once_when_its_relay_leaves(f: &dyn StoreFixtu
     assert!(maintain(f, &request(RelayId::random())).await.ours);
 }
 
+/// Exactly one of two concurrent relays gets the maintenance lease.
 pub async fn the_upkeep_of_two_relays_at_once_is_one_relays(f: &dyn StoreFixture) {
     for _ in 0..5 {
         let tasks: Vec<_> = [f.store(), f.second().await]
@@ -184,11 +194,12 @@ pub async fn the_upkeep_of_two_relays_at_once_is_one_relays(f: &dyn StoreFixture
             let report = task.await.unwrap_or_else(|error| panic!("the task failed: {error}"));
             owners += usize::from(ok(report, "upkeep").ours);
         }
-        assert_eq!(owners, 1, "exactly one of two does it");
+        assert_eq!(owners, 1, "exactly one relay runs maintenance");
         f.advance(LONG * 2).await;
     }
 }
 
+/// The maintenance lease does not occupy a lane.
 pub async fn the_upkeep_holds_no_lane(f: &dyn StoreFixture) {
     assert!(maintain(f, &request(RelayId::random())).await.ours);
     let relay = Relay::join(f).await;
@@ -207,7 +218,7 @@ pub async fn old_idempotency_keys_are_purged(f: &dyn StoreFixture) {
     enqueue(f, &[with_key("old1")]).await;
     let mut transaction = f.begin().await;
     let again = transaction.enqueue(&with_key("young")).await;
-    refused(again, ErrorKind::DuplicateKey, "a key that is remembered");
+    refused(again, ErrorKind::DuplicateKey, "a key that is still retained");
     transaction.rollback().await;
     assert_eq!(read_all(f).await.len(), 4, "the messages of the purged keys stay");
 }
@@ -232,25 +243,29 @@ pub async fn idempotency_keys_can_be_kept_for_ever(f: &dyn StoreFixture) {
     assert_eq!(maintain(f, &request).await.keys_purged, 0);
     let mut transaction = f.begin().await;
     let again = transaction.enqueue(&unkeyed("l2").idempotency_key("key")).await;
-    refused(again, ErrorKind::DuplicateKey, "a key that is kept for ever");
+    refused(again, ErrorKind::DuplicateKey, "a key that is retained forever");
 }
 
-/// Their lanes are free whether or not the relays are still registered.
+/// Maintenance deregisters relays that expired long ago. Their lanes are free whether or not they are still registered.
 pub async fn relays_that_died_long_ago_are_forgotten_and_their_lanes_free(f: &dyn StoreFixture) {
     let dead = Relay::join(f).await;
     f.advance(DAY * 30).await;
     assert!(maintain(f, &request(RelayId::random())).await.ours);
     let stats = ok(f.admin().stats(None).await, "stats");
     let dead_id = dead.id.to_string();
-    assert!(stats.relays.iter().all(|relay| relay.id != dead_id), "the dead one is forgotten: {stats:?}");
+    assert!(
+        stats.relays.iter().all(|relay| relay.id != dead_id),
+        "the expired relay is deregistered: {stats:?}"
+    );
     let next = Relay::join(f).await;
     assert_eq!(next.held().len(), usize::from(f.lanes()));
     for lease in next.lanes.values() {
-        assert!(lease.from_expired, "{:?} was lost by its owner, however long ago", lease.lane);
+        assert!(lease.from_expired, "the lease on {:?} expired, however long ago", lease.lane);
         assert!(lease.token > dead.lanes[&lease.lane].token);
     }
 }
 
+/// A recently expired relay stays in the statistics.
 pub async fn a_relay_that_died_just_now_is_still_shown(f: &dyn StoreFixture) {
     let relay = Relay::join(f).await;
     f.advance(LONG * 2).await;
@@ -258,9 +273,10 @@ pub async fn a_relay_that_died_just_now_is_still_shown(f: &dyn StoreFixture) {
     let stats = ok(f.admin().stats(None).await, "stats");
     let id = relay.id.to_string();
     let shown = stats.relays.iter().find(|relay| relay.id == id);
-    assert_eq!(shown.map(|relay| relay.lease_left), Some(None), "an operator wants to see that it died");
+    assert_eq!(shown.map(|relay| relay.lease_left), Some(None), "an operator can see that the lease expired");
 }
 
+/// Maintenance does not deregister a relay whose lease is valid.
 pub async fn live_relays_are_not_forgotten(f: &dyn StoreFixture) {
     let mut relay = Relay::on(f.store());
     relay.duration = DAY * 60;
@@ -268,6 +284,6 @@ pub async fn live_relays_are_not_forgotten(f: &dyn StoreFixture) {
     f.advance(DAY * 30).await;
     assert!(maintain(f, &request(RelayId::random())).await.ours);
     let other = Relay::join(f).await;
-    assert!(other.held().is_empty(), "its lease goes on");
+    assert!(other.held().is_empty(), "its lease is still valid");
     f.advance(VERY_LONG).await;
 }

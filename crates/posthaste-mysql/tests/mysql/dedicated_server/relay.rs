@@ -109,7 +109,7 @@ async fn a_switchover_moves_every_connection_to_the_new_primary() {
         let mut published = Published::by_relay_on(&store);
         let before = insert(&mut conn, "1", "{}").await;
         assert_eq!(published.next().await.id, before);
-        until("it is settled", async || store.stats(None).await.unwrap().ready.count == 0).await;
+        until("the message is settled", async || store.stats(None).await.unwrap().ready.count == 0).await;
 
         proxy.lead_to(Server::MySql.address());
         conn.query_drop(format!("SET GLOBAL {setting} = 1")).await.unwrap();
@@ -129,7 +129,8 @@ async fn a_switchover_moves_every_connection_to_the_new_primary() {
             }
         }
         assert_eq!(seen, after.iter().map(Message::id).collect::<Vec<_>>(), "{setting}");
-        until("they are settled", async || new.store.stats(None).await.unwrap().ready.count == 0).await;
+        until("the messages are settled", async || new.store.stats(None).await.unwrap().ready.count == 0)
+            .await;
         conn.query_drop("SET GLOBAL read_only = 0").await.unwrap();
     }
 }

@@ -4,7 +4,7 @@
     clippy::unwrap_used,
     missing_docs,
     unreachable_pub,
-    reason = "each test binary uses its own part; a test may panic"
+    reason = "each test uses only some of the helpers, and may panic"
 )]
 
 mod recording;
@@ -45,7 +45,7 @@ impl Server {
         }
     }
 
-    /// Where it is; `ci/mysql-server` and `ci/mariadb-server` start them.
+    /// The server's URL. `ci/mysql-server` and `ci/mariadb-server` start the servers.
     pub fn url(self) -> String {
         let (variable, default) = match self {
             Self::MySql => ("POSTHASTE_TEST_MYSQL", "mysql://root@127.0.0.1:33069/mysql"),
@@ -59,7 +59,7 @@ impl Server {
         OptsBuilder::from_opts(opts).prefer_socket(false).into()
     }
 
-    /// The same server with another database, and perhaps as somebody else.
+    /// The URL of another database on this server, optionally for another user.
     pub fn url_for(self, database: &str, user: Option<&str>) -> String {
         let opts = self.opts();
         let default_user = match opts.pass() {
@@ -76,13 +76,13 @@ impl Server {
     }
 }
 
-/// A connection of the test's own. A missing server is a failure.
+/// Opens a new connection. A missing server fails the test.
 pub async fn connect(opts: Opts) -> Conn {
     let mut tries = 0;
     loop {
         match Conn::new(opts.clone()).await {
             Ok(conn) => return conn,
-            // Many tests at once: the server takes only so many connections.
+            // Concurrent tests can exhaust the server's connection limit.
             Err(mysql_async::Error::Server(error)) if error.code == 1040 && tries < 500 => {
                 tries += 1;
                 tokio::time::sleep(Duration::from_millis(20)).await;
@@ -146,12 +146,12 @@ impl Database {
 impl Drop for Database {
     fn drop(&mut self) {
         let (opts, name) = (self.server.opts(), self.name.clone());
-        // A thread of its own: the test's runtime may be at its end.
+        // A separate thread is needed because the test's runtime may be shutting down.
         let dropped = std::thread::spawn(move || {
             let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
             runtime.block_on(async {
                 let mut conn = connect(opts).await;
-                // Whoever still holds a lock here belongs to a test that failed.
+                // Only a failed test can still hold a lock here.
                 conn.query_drop("SET lock_wait_timeout = 10").await?;
                 conn.query_drop(format!("DROP DATABASE {name}")).await
             })
@@ -225,13 +225,13 @@ impl<const MARIADB: bool, const BINARY: bool, const PARTITIONED: bool> Variant<M
         if PARTITIONED { options.partition(Partition::Month) } else { options }
     }
 
-    /// Where little is pending a store does not look into the lanes, but for relays with routes. Both ways are to pass.
+    /// With few pending rows, the store scans by lane only for relays with routes. The variants cover both read paths.
     fn wrap(store: MySqlStore) -> Arc<dyn Store> {
         if BINARY { Arc::new(store) } else { Arc::new(LaneScanning(store)) }
     }
 }
 
-/// A store whose `read` always looks into the lanes.
+/// A store whose `read` always scans by lane.
 struct LaneScanning(MySqlStore);
 
 #[async_trait]
@@ -353,7 +353,7 @@ async fn serve(outbox: Outbox, mut conn: Conn, mut requests: mpsc::Receiver<Tran
     let _ = tx.rollback().await;
 }
 
-/// Enqueues messages in one call and one transaction of their own.
+/// Enqueues a batch in a transaction on a new connection.
 pub async fn enqueue(database: &Database, outbox: &Outbox, messages: &[Message]) {
     let mut conn = database.client().await;
     let mut tx = conn.start_transaction(TxOpts::default()).await.unwrap();
@@ -372,7 +372,7 @@ pub fn numbers(count: usize) -> String {
     format!("(SELECT {} AS n FROM {} HAVING n < {count}) numbers", sum.join(" + "), tables.join(", "))
 }
 
-/// A request for everything that can be read.
+/// A request for all ready and due records.
 pub fn everything() -> ReadRequest {
     read_request(64, 100_000, 1 << 30)
 }

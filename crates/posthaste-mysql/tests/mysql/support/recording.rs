@@ -45,7 +45,7 @@ impl Published {
 
     /// Waits for this many records, and removes them. Returns their event types in order.
     pub async fn take(&self, count: usize) -> Vec<String> {
-        until("published", async || self.0.lock().unwrap().len() >= count).await;
+        until("the records are published", async || self.0.lock().unwrap().len() >= count).await;
         self.0.lock().unwrap().drain(..count).map(|record| record.event_type.clone()).collect()
     }
 }

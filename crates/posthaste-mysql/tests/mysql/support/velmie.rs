@@ -1,10 +1,10 @@
-//! What velmie/outbox has in a database.
+//! The schema of velmie/outbox.
 
 use super::Server;
 
-/// A table as its documentation says.
+/// The `CREATE TABLE` statement from its documentation.
 pub fn table(payload: &str, is_scheduled: bool, is_partitioned: bool, server: Server) -> String {
-    // On MariaDB, which takes no generated column in a primary key, the nearest thing to it.
+    // MariaDB allows no generated column in a primary key, so it uses a default instead.
     let (created_ts, key) = match server {
         Server::MySql => (
             "created_ts BIGINT GENERATED ALWAYS AS (CONV(SUBSTR(HEX(id), 1, 12), 16, 10) DIV 1000) STORED",

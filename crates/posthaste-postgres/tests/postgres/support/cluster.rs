@@ -1,41 +1,41 @@
-//! A server for one test alone, that may be killed, filled or locked.
+//! A dedicated server for one test, which may kill it, fill its disk or lock it.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-/// Stopped, and deleted, when it is dropped.
+/// A PostgreSQL cluster. Dropping it stops the server and deletes its files.
 pub struct Cluster {
     directory: PathBuf,
     port: u16,
 }
 
-/// How a server is brought down.
+/// A shutdown mode.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Halt {
-    /// Sessions are ended, and what there is is written.
+    /// Ends all sessions and writes a checkpoint.
     Fast,
-    /// As if it had crashed; the next start recovers.
+    /// Stops without a checkpoint, so the next start runs crash recovery.
     Immediate,
-    /// SIGKILL of its first process.
+    /// Sends SIGKILL to the postmaster.
     Kill,
 }
 
 impl Cluster {
-    /// A new one, with settings as `name=value`. The role `postgres` needs no password.
+    /// Creates and starts a cluster with `name=value` settings. The role `postgres` needs no password.
     pub fn start(settings: &[&str]) -> Self {
         let cluster = Self::allocate();
         cluster.create("make", settings);
         cluster
     }
 
-    /// A standby of this one, with settings of its own.
+    /// Starts a standby of this cluster, with its own settings.
     pub fn standby(&self, settings: &[&str]) -> Self {
         let standby = Self::allocate();
         standby.create("follow", &[&[self.port.to_string().as_str()], settings].concat());
         standby
     }
 
-    /// A port that was free a moment ago, and a directory that is not there yet.
+    /// Reserves a port and picks a directory that does not exist yet.
     fn allocate() -> Self {
         let port = posthaste_testkit::reserve_port();
         let name = format!("posthaste-cluster-{}-{port}", std::process::id());
@@ -54,7 +54,7 @@ impl Cluster {
         format!("127.0.0.1:{}", self.port)
     }
 
-    /// Where it is for a user: a role, or `role:password`.
+    /// The URL for a user, given as `role` or `role:password`.
     pub fn url(&self, user: &str) -> String {
         format!("postgres://{user}@{}/postgres?sslmode=disable", self.address())
     }
@@ -63,7 +63,7 @@ impl Cluster {
         self.directory.to_str().unwrap()
     }
 
-    /// Brings it down, and waits until it is.
+    /// Stops the server and waits until it is down.
     pub fn halt(&self, how: Halt) {
         match how {
             Halt::Fast => run(&["halt", self.directory(), "fast"]),
@@ -72,12 +72,12 @@ impl Cluster {
         }
     }
 
-    /// Brings it up again, however it ended.
+    /// Restarts the server after any kind of shutdown.
     pub fn again(&self) {
         run(&["again", self.directory()]);
     }
 
-    /// Makes a primary of a standby.
+    /// Promotes a standby to primary.
     pub fn promote(&self) {
         run(&["promote", self.directory()]);
     }

@@ -1,7 +1,7 @@
-//! A proxy before the server that counts the messages of the protocol, and cuts every connection after the n-th.
+//! A proxy that counts protocol messages and closes every connection after a given number of them.
 //!
-//! Counted are those between which something can differ: what a client asks for, and the end of each answer. With
-//! `POSTHASTE_TEST_CUT_EVERY_MESSAGE` it is every single one, which takes three times as long.
+//! By default it counts only messages that can change the outcome: client requests and the end of each response. With
+//! `POSTHASTE_TEST_CUT_EVERY_MESSAGE` it counts all of them, which takes three times as long.
 
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -18,14 +18,14 @@ pub struct CuttingProxy {
 }
 
 struct State {
-    /// How many more messages, in either direction, pass until the cut; `None`: all.
+    /// The number of messages, in either direction, to forward before the cut. `None` disables the cut.
     remaining: Mutex<Option<u64>>,
     /// Counts the cuts.
     cuts: watch::Sender<u64>,
     every_message: bool,
-    /// How many statements clients have asked for.
+    /// The number of statements that clients have sent.
     statements: AtomicU64,
-    /// How often clients have asked for something after an answer.
+    /// The number of client requests that followed a response.
     round_trips: AtomicU64,
 }
 
@@ -53,29 +53,29 @@ impl CuttingProxy {
         super::url_as("postgres").replace(&super::address(), &self.address.to_string()) + "?sslmode=disable"
     }
 
-    /// Cuts when so many more messages have passed, once.
+    /// Schedules one cut after this many more messages.
     pub fn cut_after(&self, messages: u64) {
         *self.state.remaining.lock().unwrap() = Some(messages);
     }
 
-    /// How many statements have passed.
+    /// The number of statements forwarded.
     pub fn statements(&self) -> u64 {
         self.state.statements.load(Ordering::Relaxed)
     }
 
-    /// How many round trips clients have made. What is sent without waiting for the answer before is one.
+    /// The number of round trips. Pipelined requests count as one.
     pub fn round_trips(&self) -> u64 {
         self.state.round_trips.load(Ordering::SeqCst)
     }
 
-    /// Cuts no more. Says whether it had cut since it was told to.
+    /// Cancels the scheduled cut, and returns whether it had already happened.
     pub fn has_cut(&self) -> bool {
         self.state.remaining.lock().unwrap().take().is_none()
     }
 }
 
 impl State {
-    /// Whether the next message may pass.
+    /// Counts a message, and returns whether to forward it.
     fn admit(&self) -> bool {
         let mut remaining = self.remaining.lock().unwrap();
         match remaining.as_mut() {
@@ -96,7 +96,7 @@ impl State {
 async fn serve(client: TcpStream, state: Arc<State>) {
     let mut cuts = state.cuts.subscribe();
     let Ok(server) = TcpStream::connect(super::address()).await else { return };
-    // Message by message: without this, each would wait for the one before to be acknowledged.
+    // Messages are written one at a time, so Nagle's algorithm would delay each until the previous one is acknowledged.
     client.set_nodelay(true).unwrap();
     server.set_nodelay(true).unwrap();
     let (mut client_read, mut client_write) = client.into_split();
@@ -113,7 +113,7 @@ async fn serve(client: TcpStream, state: Arc<State>) {
     let _ = tokio::io::copy(&mut server_read, &mut tokio::io::sink()).await;
 }
 
-/// Passes messages on one by one. The first one of a client has no type.
+/// Forwards messages one at a time. A client's startup message has no type byte.
 async fn pump(
     from: &mut OwnedReadHalf,
     to: &mut OwnedWriteHalf,
@@ -124,7 +124,7 @@ async fn pump(
     let mut from = BufReader::new(from);
     let mut has_type = !is_client;
     loop {
-        // What came together with the message before did not wait for its answer.
+        // A message that arrived together with the previous one was pipelined.
         let is_first = from.buffer().is_empty();
         let Some(message) = message(&mut from, has_type).await else { return };
         has_type = true;
@@ -148,7 +148,7 @@ pub fn counts_every_message() -> bool {
     std::env::var_os("POSTHASTE_TEST_CUT_EVERY_MESSAGE").is_some()
 }
 
-/// Query, Parse, Execute, Sync and what begins a connection; of the answers, that the server is ready, and a call.
+/// Matches a client's startup, Query, Parse, Execute and Sync, and the server's `ReadyForQuery` and notifications.
 fn is_counted(message: &[u8], is_client: bool) -> bool {
     match message[0] {
         0 | b'Q' | b'P' | b'E' | b'S' if is_client => true,

@@ -4,7 +4,7 @@
     clippy::unwrap_used,
     missing_docs,
     unreachable_pub,
-    reason = "each test binary uses its own part; a test may panic"
+    reason = "each test uses only some of the helpers, and may panic"
 )]
 
 pub mod cluster;
@@ -23,13 +23,13 @@ use posthaste_testkit::{FaultProxy, FixtureTransaction, Payloads, StoreFixture};
 use tokio::sync::mpsc;
 use tokio_postgres::{Client, NoTls};
 
-/// Where the server is; override with `POSTHASTE_TEST_POSTGRES`.
+/// The server's URL. `POSTHASTE_TEST_POSTGRES` overrides it.
 pub fn server_url() -> String {
     std::env::var("POSTHASTE_TEST_POSTGRES")
         .unwrap_or_else(|_| "postgres://postgres@127.0.0.1:5432/test".to_owned())
 }
 
-/// The server as seen by a role that needs no password.
+/// The server's URL for a role that needs no password.
 pub fn url_as(role: &str) -> String {
     format!("postgres://{role}@{}/{}", address(), server().get_dbname().unwrap_or("postgres"))
 }
@@ -49,7 +49,7 @@ pub fn address_of(url: &str) -> String {
     format!("{host}:{}", server.get_ports().first().copied().unwrap_or(5432))
 }
 
-/// The server by way of a proxy before it.
+/// The URL that reaches the server through a proxy.
 pub fn url_through(proxy: &FaultProxy) -> String {
     url_as("postgres").replace(&address(), &proxy.address().to_string()) + "?sslmode=disable"
 }
@@ -58,12 +58,12 @@ fn server() -> tokio_postgres::Config {
     server_url().parse().unwrap()
 }
 
-/// Where the pooler is, if there is one.
+/// The pooler's URL, if one is configured.
 pub fn pooler_url() -> Option<String> {
     std::env::var("POSTHASTE_TEST_POSTGRES_POOLER").ok().filter(|url| !url.is_empty())
 }
 
-/// A connection of the test's own. A missing server fails the test.
+/// Opens a new connection. A missing server fails the test.
 pub async fn client() -> Option<Client> {
     match tokio_postgres::connect(&server_url(), NoTls).await {
         Ok((client, connection)) => {
@@ -97,7 +97,7 @@ impl Schema {
         options.connect_timeout(Duration::from_mins(1)).statement_timeout(Duration::from_mins(1))
     }
 
-    /// A value from the first row of a statement, in which `outbox` stands for the table.
+    /// Returns the first value of a query's first row. The query is expanded by [`expand`](Self::expand).
     pub async fn value<T: for<'a> tokio_postgres::types::FromSql<'a>>(&self, sql: &str) -> T {
         self.client.query_one(&self.expand(sql), &[]).await.unwrap().get(0)
     }
@@ -106,7 +106,7 @@ impl Schema {
         self.client.batch_execute(&self.expand(sql)).await.unwrap();
     }
 
-    /// `{}` in a statement stands for the schema's name and a dot.
+    /// Replaces `{}` in a statement with the schema's name and a dot.
     pub fn expand(&self, sql: &str) -> String {
         sql.replace("{}", &format!("\"{}\".", self.name))
     }
@@ -116,13 +116,13 @@ impl Drop for Schema {
     fn drop(&mut self) {
         let drop = format!("DROP SCHEMA IF EXISTS \"{}\" CASCADE", self.name);
         let url = server_url();
-        // A thread of its own: the test's runtime may be at its end.
+        // A separate thread is needed because the test's runtime may be shutting down.
         let dropped = std::thread::spawn(move || {
             let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
             runtime.block_on(async {
                 let (client, connection) = tokio_postgres::connect(&url, NoTls).await.unwrap();
                 tokio::spawn(connection);
-                // Whoever still holds a lock here belongs to a test that failed.
+                // Only a failed test can still hold a lock here.
                 client.batch_execute("SET lock_timeout = '10s'").await.unwrap();
                 client.batch_execute(&drop).await
             })
@@ -137,7 +137,7 @@ impl Drop for Schema {
 pub struct PostgresFixture {
     pub schema: Schema,
     pub store: PostgresStore,
-    /// Where the store connects: the server itself, or a pooler before it.
+    /// The store's URL, which points to the server or to a pooler.
     url: String,
 }
 

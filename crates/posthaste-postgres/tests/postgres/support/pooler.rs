@@ -1,16 +1,16 @@
-//! A pooler for one test alone, in transaction mode, that may be killed.
+//! A dedicated pooler in transaction mode for one test, which may kill it.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-/// Stopped, and deleted, when it is dropped.
+/// A `PgBouncer` process. Dropping it stops the process and deletes its files.
 pub struct Pooler {
     directory: PathBuf,
     port: u16,
 }
 
 impl Pooler {
-    /// One before the server at a URL, with settings as `name=value`.
+    /// Starts a pooler for the server at this URL, with `name=value` settings.
     pub fn start(server: &str, settings: &[&str]) -> Self {
         let port = posthaste_testkit::reserve_port();
         let name = format!("posthaste-pooler-{}-{port}", std::process::id());
@@ -23,12 +23,12 @@ impl Pooler {
         format!("postgres://postgres@127.0.0.1:{}/postgres?sslmode=disable", self.port)
     }
 
-    /// Kills it under whoever uses it.
+    /// Kills the pooler, which breaks its clients' connections.
     pub fn halt(&self) {
         self.run("halt", &[]);
     }
 
-    /// Starts it again.
+    /// Restarts the pooler.
     pub fn again(&self) {
         self.run("again", &[]);
     }

@@ -1,4 +1,4 @@
-//! Producers that go on while their server comes and goes.
+//! Producers that keep running across server restarts.
 
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -8,11 +8,11 @@ use posthaste_testkit::InvariantChecker;
 use tokio::task::JoinHandle;
 use tokio_postgres::{Client, NoTls, SimpleQueryMessage};
 
-/// What was committed, rolled back and published.
+/// The shared record of committed, rolled-back and published messages.
 pub type Checker = Arc<Mutex<InvariantChecker>>;
 
-/// Commits `count` messages of a key of its own, one transaction each, every fourth of them after one that is rolled
-/// back. When the connection breaks it connects again, and looks whether its last COMMIT took effect.
+/// Commits `count` messages of one key, each in its own transaction, and rolls back a transaction before every fourth.
+/// After a connection failure it reconnects and checks whether its last COMMIT took effect.
 pub fn produce(url: String, table: String, key: usize, count: usize, checker: Checker) -> JoinHandle<()> {
     tokio::spawn(async move {
         let mut producer =
@@ -70,7 +70,7 @@ impl Producer {
     }
 
     async fn exists(&mut self, id: MessageId) -> bool {
-        // Without a prepared statement, which a pooler would leave to others.
+        // A prepared statement would remain in the pooler's session.
         let sql = format!("SELECT 1 FROM {} WHERE id = '{}'", self.table, id.as_uuid());
         loop {
             match self.client().await.simple_query(&sql).await {
@@ -90,7 +90,7 @@ impl Producer {
     }
 }
 
-/// Connects, as soon as it is possible.
+/// Connects, retrying for up to 30 seconds.
 pub async fn connect(url: &str) -> Client {
     let deadline = tokio::time::Instant::now() + Duration::from_secs(30);
     loop {

@@ -1,11 +1,11 @@
-//! What the tests share: the broker they are given, an exchange and queues of their own on it, records.
+//! Shared helpers: the test broker, an exchange and queues for each test, and publishing.
 #![allow(
     dead_code,
     unreachable_pub,
     missing_docs,
     clippy::unwrap_used,
     clippy::missing_panics_doc,
-    reason = "shared by test binaries that each use a part of it"
+    reason = "each test uses only some of the helpers"
 )]
 
 pub mod node;
@@ -23,7 +23,7 @@ use posthaste::{FailureClass, MessageId, PublishError, Publisher, Record};
 use posthaste_rabbitmq::{RabbitOptions, RabbitPublisher};
 use posthaste_testkit::helpers::eventually;
 
-/// The broker that the tests are given. Without one they fail.
+/// The test broker's URL. The tests fail without a broker.
 pub fn url() -> String {
     std::env::var("POSTHASTE_TEST_RABBITMQ").unwrap_or_else(|_| {
         let script = concat!(env!("CARGO_MANIFEST_DIR"), "/../../ci/rabbitmq-server");
@@ -44,7 +44,7 @@ pub fn with_address(url: &str, other: impl std::fmt::Display) -> String {
     url.replace(&address(url), &format!("{other}"))
 }
 
-/// A topic exchange for one test, and a way to look at what comes out of it. It is gone with its connection.
+/// A topic exchange for one test, with queues to inspect its output. Both are deleted when the connection closes.
 pub struct Sandbox {
     pub url: String,
     pub exchange: String,
@@ -77,7 +77,7 @@ impl Sandbox {
         self.channel.exchange_delete(self.exchange.as_str().into(), options).await.unwrap();
     }
 
-    /// A queue of this test for routing keys that match.
+    /// Declares an exclusive queue that is bound to this pattern.
     pub async fn queue(&self, pattern: &str, arguments: FieldTable) -> String {
         let options = QueueDeclareOptions { exclusive: true, ..QueueDeclareOptions::default() };
         let queue = self.channel.queue_declare("".into(), options, arguments).await.unwrap();
@@ -92,7 +92,7 @@ impl Sandbox {
         self.channel.queue_bind(queue, exchange, key, options, FieldTable::default()).await.unwrap();
     }
 
-    /// Everything in a queue, taken out of it.
+    /// Consumes every message in a queue.
     pub async fn take(&self, queue: &str) -> Vec<BasicGetMessage> {
         let mut all = Vec::new();
         let options = BasicGetOptions { no_ack: true };
@@ -116,7 +116,7 @@ impl Sandbox {
     }
 }
 
-/// Options with times that suit tests.
+/// Options with timeouts for tests.
 pub fn options(url: &str) -> RabbitOptions {
     let long = Duration::from_secs(30);
     RabbitOptions::new(url)
@@ -133,7 +133,7 @@ pub async fn publish(publisher: &RabbitPublisher, record: Record) -> Result<(), 
     publisher.publish(Arc::new(record)).await
 }
 
-/// All at once; the results in the order of the records.
+/// Publishes records concurrently, and returns the results in the same order.
 pub async fn publish_all(
     publisher: &RabbitPublisher,
     records: impl IntoIterator<Item = Record>,
@@ -152,7 +152,7 @@ pub async fn publish_all(
     results
 }
 
-/// What a publish came to: its class and reason.
+/// Reduces a publish result to its failure class and reason.
 pub fn outcome(result: &Result<(), PublishError>) -> Result<(), (FailureClass, String)> {
     match result {
         Ok(()) => Ok(()),
@@ -168,12 +168,12 @@ pub fn failed(reason: &str) -> Result<(), (FailureClass, String)> {
     Err((FailureClass::Failed, reason.to_owned()))
 }
 
-/// Publishes again and again, as a relay would while the destination is unavailable.
+/// Retries a publish until it succeeds, as a relay does while the destination is unavailable.
 pub async fn until_published(publisher: &RabbitPublisher, record: Record) {
     publish_until(publisher, record, Result::is_ok).await;
 }
 
-/// The same until it comes to something.
+/// Repeats a publish until its outcome matches.
 pub async fn publish_until(
     publisher: &RabbitPublisher,
     record: Record,

@@ -1,4 +1,4 @@
-//! A broker of the test's own, to be stopped, restarted and alarmed.
+//! A dedicated broker for one test, which may stop it, restart it or raise alarms.
 
 use std::path::PathBuf;
 use std::process::{Child, Command, Stdio};
@@ -8,7 +8,7 @@ use lapin::{Connection, ConnectionProperties};
 use tokio::time::Instant;
 
 const SCRIPT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../ci/rabbitmq-server");
-/// Starting Erlang takes its time on a busy machine.
+/// Erlang starts slowly on a busy machine.
 const START_TIMEOUT: Duration = Duration::from_secs(300);
 
 pub struct Node {
@@ -18,7 +18,7 @@ pub struct Node {
 }
 
 impl Node {
-    /// A node with lines of `rabbitmq.conf`.
+    /// Starts a node with this content in `rabbitmq.conf`.
     pub async fn start(config: &str) -> Self {
         let port = posthaste_testkit::reserve_port();
         let dir = std::env::temp_dir().join(format!("posthaste_rabbitmq_{}_{port}", std::process::id()));
@@ -33,7 +33,7 @@ impl Node {
         format!("amqp://guest:guest@127.0.0.1:{}", self.port)
     }
 
-    /// Runs it, and waits until it lets somebody in.
+    /// Starts the broker, and waits until it accepts a connection.
     pub async fn run(&mut self) {
         let log = std::fs::File::create(self.dir.join("out")).unwrap();
         let child = Command::new(SCRIPT)
@@ -56,7 +56,7 @@ impl Node {
         }
     }
 
-    /// Ends it as a power cut would. What it had written to disk is there when it runs again.
+    /// Kills the broker with SIGKILL. Data that it wrote to disk survives a restart.
     pub fn kill(&mut self) {
         let pid = std::fs::read_to_string(self.dir.join("pid")).unwrap_or_default();
         let _ = Command::new("kill").args(["-9", pid.trim()]).stderr(Stdio::null()).status();
@@ -65,7 +65,7 @@ impl Node {
         }
     }
 
-    /// Ends it in order.
+    /// Stops the broker gracefully.
     pub async fn stop(&mut self) {
         self.ctl(&["stop"]).await;
         if let Some(mut child) = self.child.take() {
@@ -73,7 +73,7 @@ impl Node {
         }
     }
 
-    /// `rabbitmqctl`; returns what it prints.
+    /// Runs `rabbitmqctl`, and returns its output.
     pub async fn ctl(&self, args: &[&str]) -> String {
         let mut command = tokio::process::Command::new(SCRIPT);
         command.args(["ctl", self.dir.to_str().unwrap(), &self.port.to_string()]).args(args);
