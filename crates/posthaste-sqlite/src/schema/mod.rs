@@ -14,9 +14,9 @@ pub(crate) const VERSION: i64 = posthaste::dialect::SQLITE_SCHEMA;
 const FIRST: i64 = 1;
 
 const MIGRATIONS: &[(i64, &str, &str)] = &[
-    (FIRST, "create outbox", include_str!("../migrations/0001_create_outbox.sql")),
-    (2, "inbox", include_str!("../migrations/0002_inbox.sql")),
-    (VERSION, "destinations", include_str!("../migrations/0003_destinations.sql")),
+    (FIRST, "create outbox", include_str!("../../migrations/0001_create_outbox.sql")),
+    (2, "inbox", include_str!("../../migrations/0002_inbox.sql")),
+    (VERSION, "destinations", include_str!("../../migrations/0003_destinations.sql")),
 ];
 
 /// The names beside the outbox itself that the migrations take.
