@@ -5,7 +5,7 @@
 //! messages are matched here, by message id and routing key; `returns.rs` says when that is certain.
 //!
 //! It rests on seeing confirmations in the order in which lapin completes them. lapin's one thread completes a confirmation,
-//! rings its bell, and only then goes on to the next. So when all bells that rang have been answered (`bells.rs`), what was
+//! rings its bell, and only then goes on to the next. So when all bells that rang have been answered (`wakers.rs`), what was
 //! seen was completed before what was not.
 
 use std::pin::Pin;
@@ -22,9 +22,9 @@ use posthaste::{MessageId, PublishError};
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 
-use crate::bells::Bells;
 use crate::content::Content;
 use crate::returns::{Mark, Returns};
+use crate::wakers::Bells;
 
 /// A record to be published.
 #[derive(Debug)]

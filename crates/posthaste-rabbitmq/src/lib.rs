@@ -1,7 +1,6 @@
 //! The RabbitMQ destination for [Posthaste](posthaste). [`RabbitPublisher`] publishes to an exchange with publisher
 //! confirms.
 
-mod bells;
 mod channel;
 mod content;
 mod failure;
@@ -14,9 +13,10 @@ mod returns;
 mod settings;
 mod stream;
 mod supervisor;
-mod target;
 mod topology;
 mod transport;
+mod uri;
+mod wakers;
 
 pub use options::RabbitOptions;
 pub use publisher::RabbitPublisher;

@@ -106,7 +106,7 @@ impl RabbitOptions {
     /// assert!(RabbitOptions::from_url("amqp://rabbit/shop?exchnage=events").is_err());
     /// ```
     pub fn from_url(url: &str) -> Result<Self, Error> {
-        crate::target::options(url)
+        crate::uri::options(url)
     }
 
     /// Validates the options as [`RabbitPublisher::start`](crate::RabbitPublisher::start) does, without connecting.

@@ -18,7 +18,7 @@ use crate::options::RabbitOptions;
 use crate::refusals::Refusals;
 use crate::settings::Settings;
 use crate::supervisor::{State, Supervisor};
-use crate::target::invalid;
+use crate::uri::invalid;
 
 /// A channel tells what became of a publish when its time is over. If it does not, something is wrong with us.
 const GRACE: Duration = Duration::from_millis(500);

@@ -8,8 +8,8 @@ use posthaste::Error;
 use posthaste_connect::{DefaultContentType, Template, Tls};
 
 use crate::options::RabbitOptions;
-use crate::target::{self, check_name, invalid};
 use crate::topology::Topology;
+use crate::uri::{self, check_name, invalid};
 
 const MAX_CHANNELS: u16 = 64;
 
@@ -31,7 +31,7 @@ pub(crate) struct Settings {
 
 impl Settings {
     pub(crate) fn check(options: RabbitOptions) -> Result<Self, Error> {
-        let uri = target::uri(&options)?;
+        let uri = uri::uri(&options)?;
         check_name("the exchange's name", &options.exchange)?;
         if !(1..=MAX_CHANNELS).contains(&options.channels) {
             return Err(invalid(format!("channels must be 1 to {MAX_CHANNELS}")));

@@ -6,7 +6,7 @@ use lapin::uri::{AMQPQueryString, AMQPScheme, SASLMechanism};
 use posthaste::Error;
 use posthaste_connect::{Tls, TlsOptions, Verification, choose};
 
-use crate::target::{invalid, number};
+use crate::uri::{invalid, number};
 
 /// The parameters that [`Transport::set`] takes, for error messages.
 pub(crate) const KNOWN: &str =
