@@ -14,12 +14,12 @@ use posthaste::{FailureClass, PublishError};
 use tokio::sync::mpsc::UnboundedReceiver;
 use tokio::time::{Instant, sleep_until};
 
-use crate::failure::{CHANNEL_CLOSED, NACKED, NOT_CONFIRMED, Trouble, UNROUTABLE, blamed, code};
-use crate::in_flight::{Answer, InFlight, Job, Sent};
+use crate::failure::{CHANNEL_CLOSED, Fault, NACKED, NOT_CONFIRMED, UNROUTABLE, classify_close, reply_code};
+use crate::in_flight::{InFlight, Outcome, Publish, Request};
 use crate::link::Link;
 
 /// When so many publishes that nobody waits for any more are still not confirmed, the channel is opened anew.
-const MAX_FORGOTTEN: usize = 1_000;
+const MAX_ABANDONED: usize = 1_000;
 
 /// How an open channel ended.
 enum End {
@@ -30,53 +30,53 @@ enum End {
 }
 
 /// What a channel has to do.
-enum Work {
-    Settled(Vec<Sent>),
+enum Event {
+    Settled(Vec<Publish>),
     Expired,
-    NoMoreJobs,
+    QueueClosed,
 }
 
-struct Courier {
+struct ChannelTask {
     link: Arc<Link>,
-    jobs: UnboundedReceiver<Job>,
+    requests: UnboundedReceiver<Request>,
     in_flight: InFlight,
     /// Whether it has let others go first since jobs came.
     has_yielded: bool,
 }
 
 /// Works until the link has ended. Nobody is left waiting.
-pub(crate) async fn run(link: Arc<Link>, jobs: UnboundedReceiver<Job>) {
-    let mut courier =
-        Courier { link: link.clone(), jobs, in_flight: InFlight::default(), has_yielded: false };
-    let trouble = tokio::select! {
+pub(crate) async fn run(link: Arc<Link>, requests: UnboundedReceiver<Request>) {
+    let mut task =
+        ChannelTask { link: link.clone(), requests, in_flight: InFlight::default(), has_yielded: false };
+    let fault = tokio::select! {
         biased;
-        trouble = link.ended() => trouble,
-        () = courier.work() => link.ended().await,
+        fault = link.ended() => fault,
+        () = task.work() => link.ended().await,
     };
-    for mut sent in courier.in_flight.take_all() {
-        if trouble.blames() {
-            link.suspects.add(sent.id);
+    for mut publish in task.in_flight.take_all() {
+        if fault.caused_by_message() {
+            link.suspects.add(publish.id);
         }
-        sent.tell(Err(trouble.unavailable()));
+        publish.complete(Err(fault.unavailable()));
     }
-    courier.jobs.close();
-    while let Ok(job) = courier.jobs.try_recv() {
-        refuse(job, &trouble);
+    task.requests.close();
+    while let Ok(request) = task.requests.try_recv() {
+        refuse(request, &fault);
     }
 }
 
 /// An error: nobody waits any more.
-fn refuse(job: Job, trouble: &Trouble) {
-    let _ = job.reply.send(Err(trouble.unavailable()));
+fn refuse(request: Request, fault: &Fault) {
+    let _ = request.reply.send(Err(fault.unavailable()));
 }
 
-impl Courier {
+impl ChannelTask {
     async fn work(&mut self) {
         loop {
             self.wait_for_exchange().await;
             let channel = match self.link.open_channel().await {
                 Ok(channel) => Arc::new(channel),
-                Err(trouble) => return self.link.end(trouble),
+                Err(fault) => return self.link.end(fault),
             };
             match self.serve(&channel).await {
                 End::Channel => tracing::debug!("reopening a channel"),
@@ -87,41 +87,41 @@ impl Courier {
 
     /// As long as the exchange is missing, publishing to it would only close the channel.
     async fn wait_for_exchange(&mut self) {
-        let mut exchange = self.link.exchange();
-        let mut there = pin!(exchange.wait_for(|missing| !missing));
+        let mut exchange = self.link.watch_exchange_missing();
+        let mut exists = pin!(exchange.wait_for(|missing| !missing));
         loop {
             tokio::select! {
                 biased;
-                _ = &mut there => return,
-                Some(job) = self.jobs.recv() => refuse(job, &Trouble::EXCHANGE_MISSING),
+                _ = &mut exists => return,
+                Some(request) = self.requests.recv() => refuse(request, &Fault::EXCHANGE_MISSING),
             }
         }
     }
 
     async fn serve(&mut self, channel: &Arc<Channel>) -> End {
-        let far = Duration::from_hours(1);
-        let mut expiry = pin!(sleep_until(Instant::now() + far));
+        let idle_timeout = Duration::from_hours(1);
+        let mut expiry = pin!(sleep_until(Instant::now() + idle_timeout));
         loop {
-            let work = poll_fn(|cx| {
-                if let Poll::Ready(work) = self.poll(cx, channel) {
-                    return Poll::Ready(work);
+            let event = poll_fn(|cx| {
+                if let Poll::Ready(event) = self.poll(cx, channel) {
+                    return Poll::Ready(event);
                 }
                 // Deadlines come in the order of sending, so that only the first one matters.
-                let next = self.in_flight.awaited().next().map(|sent| sent.deadline);
+                let next = self.in_flight.awaited().next().map(|publish| publish.deadline);
                 if let Some(next) = next
                     && expiry.deadline() != next
                 {
                     expiry.as_mut().reset(next);
                 }
                 expiry.as_mut().poll(cx).map(|()| {
-                    expiry.as_mut().reset(Instant::now() + far);
-                    Work::Expired
+                    expiry.as_mut().reset(Instant::now() + idle_timeout);
+                    Event::Expired
                 })
             });
-            let end = match work.await {
-                Work::Settled(settled) => self.settle(settled),
-                Work::Expired => self.expire(),
-                Work::NoMoreJobs => Some(End::Link),
+            let end = match event.await {
+                Event::Settled(settled) => self.settle(settled),
+                Event::Expired => self.expire(),
+                Event::QueueClosed => Some(End::Link),
             };
             if let Some(end) = end {
                 return end;
@@ -129,146 +129,148 @@ impl Courier {
         }
     }
 
-    fn poll(&mut self, cx: &mut Context<'_>, channel: &Arc<Channel>) -> Poll<Work> {
+    fn poll(&mut self, cx: &mut Context<'_>, channel: &Arc<Channel>) -> Poll<Event> {
         // Whoever brings a job wakes this task, which then runs before others that are about to bring theirs. What is sent
         // together goes out in one write, and is confirmed together.
-        if !std::mem::replace(&mut self.has_yielded, true) && !self.jobs.is_empty() {
+        if !std::mem::replace(&mut self.has_yielded, true) && !self.requests.is_empty() {
             cx.waker().wake_by_ref();
             return Poll::Pending;
         }
         self.has_yielded = false;
-        while let Poll::Ready(job) = self.jobs.poll_recv(cx) {
-            let Some(job) = job else { return Poll::Ready(Work::NoMoreJobs) };
-            if job.reply.is_closed() {
+        while let Poll::Ready(request) = self.requests.poll_recv(cx) {
+            let Some(request) = request else { return Poll::Ready(Event::QueueClosed) };
+            if request.reply.is_closed() {
                 continue;
             }
-            self.link.sent();
+            self.link.record_sent();
             let settings = &self.link.settings;
-            self.in_flight.send(channel.clone(), settings.exchange.clone(), settings.mandatory, job);
+            self.in_flight.send(channel.clone(), settings.exchange.clone(), settings.mandatory, request);
         }
-        self.in_flight.poll_settled(cx).map(Work::Settled)
+        self.in_flight.poll_settled(cx).map(Event::Settled)
     }
 
-    fn settle(&mut self, settled: Vec<Sent>) -> Option<End> {
+    fn settle(&mut self, settled: Vec<Publish>) -> Option<End> {
         let mut lost = Vec::new();
         let mut cause = None;
-        for mut sent in settled {
-            let result = match sent.answer() {
-                Answer::Acked => Ok(()),
-                Answer::Nacked => Err(PublishError::failed(NACKED)),
-                Answer::Returned => Err(PublishError::failed(UNROUTABLE)),
-                Answer::Lost(error) => {
+        for mut publish in settled {
+            let result = match publish.outcome() {
+                Outcome::Acked => Ok(()),
+                Outcome::Nacked => Err(PublishError::failed(NACKED)),
+                Outcome::Returned => Err(PublishError::failed(UNROUTABLE)),
+                Outcome::Lost(error) => {
                     // One says why; the others only that the channel is closed.
-                    if cause.is_none() || code(&error).is_some() {
+                    if cause.is_none() || reply_code(&error).is_some() {
                         cause = Some(error);
                     }
-                    lost.push(sent);
+                    lost.push(publish);
                     continue;
                 }
             };
-            self.link.settled(1);
-            self.link.confirmed(sent.since);
-            self.link.suspects.clear(sent.id);
-            sent.tell(result);
+            self.link.record_settled(1);
+            self.link.record_confirm(publish.sent_at);
+            self.link.suspects.remove(publish.id);
+            publish.complete(result);
         }
         let cause = cause?;
         lost.extend(self.in_flight.take_all());
-        let (count, alone) = (lost.len(), lost.len() == 1 && self.link.in_flight() == 1);
-        let end = self.lose(lost, alone, cause);
+        let (count, is_only_publish) = (lost.len(), lost.len() == 1 && self.link.in_flight() == 1);
+        let end = self.handle_close(lost, is_only_publish, cause);
         // What went down with the connection stays counted, or the last of its channels would seem to have been alone.
         if matches!(end, End::Channel) {
-            self.link.settled(count);
+            self.link.record_settled(count);
         }
         Some(end)
     }
 
     /// The channel was closed with these under way. `alone`: nothing else was, on any channel.
-    fn lose(&self, mut lost: Vec<Sent>, alone: bool, cause: lapin::Error) -> End {
-        let closed = code(&cause);
+    fn handle_close(&self, mut lost: Vec<Publish>, is_only_publish: bool, cause: lapin::Error) -> End {
+        let close_code = reply_code(&cause);
         let connected = self.link.is_connected();
         // The broker says 404 of an exchange and of nothing else that is published to.
-        if closed == Some(404) {
-            self.link.exchange_is_missing();
-            tell_all(&mut lost, &Trouble::EXCHANGE_MISSING.because(cause));
+        if close_code == Some(404) {
+            self.link.set_exchange_missing();
+            fail_all(&mut lost, &Fault::EXCHANGE_MISSING.with_source(cause));
             return End::Channel;
         }
-        let of_channel = matches!(closed, Some(311 | 313 | 403 | 405 | 406)) && connected;
-        if of_channel {
-            match (closed, lost.as_mut_slice()) {
-                (Some(403), _) if !self.link.lets_others_in() => {
-                    tell_all(&mut lost, &Trouble::ACCESS_REFUSED.because(cause));
+        let is_channel_error = matches!(close_code, Some(311 | 313 | 403 | 405 | 406)) && connected;
+        if is_channel_error {
+            match (close_code, lost.as_mut_slice()) {
+                (Some(403), _) if !self.link.take_confirmed_since_refusal() => {
+                    fail_all(&mut lost, &Fault::ACCESS_REFUSED.with_source(cause));
                 }
-                (Some(code), [guilty]) => self.blame(guilty, code, cause),
-                _ => self.suspect(lost, &Trouble::CHANNEL_CLOSED.because(cause)),
+                (Some(code), [culprit]) => self.fail_culprit(culprit, code, cause),
+                _ => self.fail_suspects(lost, &Fault::CHANNEL_CLOSED.with_source(cause)),
             }
             return End::Channel;
         }
-        if closed.is_none() && connected {
-            tell_all(&mut lost, &Trouble::CHANNEL_CLOSED.because(cause));
+        if close_code.is_none() && connected {
+            fail_all(&mut lost, &Fault::CHANNEL_CLOSED.with_source(cause));
             return End::Channel;
         }
-        let trouble = Trouble::of_connection(cause.clone());
-        match (closed, lost.as_mut_slice()) {
-            (Some(code), [guilty]) if alone && trouble.blames() => self.blame(guilty, code, cause),
-            _ if trouble.blames() => self.suspect(lost, &trouble),
-            _ => tell_all(&mut lost, &trouble),
+        let fault = Fault::from_connection(cause.clone());
+        match (close_code, lost.as_mut_slice()) {
+            (Some(code), [culprit]) if is_only_publish && fault.caused_by_message() => {
+                self.fail_culprit(culprit, code, cause)
+            }
+            _ if fault.caused_by_message() => self.fail_suspects(lost, &fault),
+            _ => fail_all(&mut lost, &fault),
         }
-        self.link.end(trouble);
+        self.link.end(fault);
         End::Link
     }
 
-    fn blame(&self, guilty: &mut Sent, code: u16, cause: lapin::Error) {
-        self.link.suspects.clear(guilty.id);
-        let (class, reason) = blamed(code);
+    fn fail_culprit(&self, culprit: &mut Publish, code: u16, cause: lapin::Error) {
+        self.link.suspects.remove(culprit.id);
+        let (class, reason) = classify_close(code);
         if class == FailureClass::Failed {
             // It would take others with it again.
-            self.link.suspects.add(guilty.id);
+            self.link.suspects.add(culprit.id);
         }
-        guilty.tell(Err(PublishError::new(class, reason).with_source(cause)));
+        culprit.complete(Err(PublishError::new(class, reason).with_source(cause)));
     }
 
-    fn suspect(&self, lost: Vec<Sent>, trouble: &Trouble) {
-        for mut sent in lost {
-            self.link.suspects.add(sent.id);
-            sent.tell(Err(trouble.unavailable()));
+    fn fail_suspects(&self, lost: Vec<Publish>, fault: &Fault) {
+        for mut publish in lost {
+            self.link.suspects.add(publish.id);
+            publish.complete(Err(fault.unavailable()));
         }
     }
 
     /// The time of some is over.
     fn expire(&mut self) -> Option<End> {
-        let (now, patience) = (Instant::now(), self.link.settings.publish_timeout / 2);
-        let (blocked, answers) = (self.link.is_blocked(), self.link.answers());
-        for sent in self.in_flight.awaited().filter(|sent| sent.deadline <= now) {
+        let (now, min_wait) = (Instant::now(), self.link.settings.publish_timeout / 2);
+        let (blocked, is_responsive) = (self.link.is_blocked(), self.link.is_responsive());
+        for publish in self.in_flight.awaited().filter(|publish| publish.deadline <= now) {
             // One that waited long for a connection has not given it much time.
-            let in_vain = now.duration_since(sent.since) >= patience;
-            if !blocked && !answers && in_vain {
-                self.link.end(Trouble::NO_ANSWER);
+            let waited_long_enough = now.duration_since(publish.sent_at) >= min_wait;
+            if !blocked && !is_responsive && waited_long_enough {
+                self.link.end(Fault::TIMEOUT);
                 return Some(End::Link);
             }
-            sent.tell(Err(if blocked {
-                Trouble::BLOCKED.unavailable()
-            } else if in_vain && self.link.has_overtaken(sent.since) {
+            publish.complete(Err(if blocked {
+                Fault::BLOCKED.unavailable()
+            } else if waited_long_enough && self.link.has_confirmed_later_publish(publish.sent_at) {
                 // The broker answers for others, but not for this one: its queue is in trouble.
                 PublishError::failed(NOT_CONFIRMED)
             } else {
-                Trouble::NO_ANSWER.unavailable()
+                Fault::TIMEOUT.unavailable()
             }));
         }
-        let forgotten = self.in_flight.len() - self.in_flight.awaited().count();
-        if blocked || forgotten < MAX_FORGOTTEN {
+        let abandoned = self.in_flight.len() - self.in_flight.awaited().count();
+        if blocked || abandoned < MAX_ABANDONED {
             return None;
         }
         let mut lost = self.in_flight.take_all();
-        self.link.settled(lost.len());
-        for sent in &mut lost {
-            sent.tell(Err(PublishError::unavailable(CHANNEL_CLOSED)));
+        self.link.record_settled(lost.len());
+        for publish in &mut lost {
+            publish.complete(Err(PublishError::unavailable(CHANNEL_CLOSED)));
         }
         Some(End::Channel)
     }
 }
 
-fn tell_all(lost: &mut [Sent], trouble: &Trouble) {
-    for sent in lost {
-        sent.tell(Err(trouble.unavailable()));
+fn fail_all(lost: &mut [Publish], fault: &Fault) {
+    for publish in lost {
+        publish.complete(Err(fault.unavailable()));
     }
 }

@@ -26,7 +26,7 @@ pub(crate) struct Content {
 
 impl Content {
     /// Refuses what AMQP has no room for, before it comes near the connection.
-    pub(crate) fn of(
+    pub(crate) fn new(
         record: &Record,
         routing_key: &Template,
         persistent: bool,
@@ -41,8 +41,8 @@ impl Content {
         if let Some(content_type) = &record.content_type {
             properties = properties.with_content_type(short("content type", content_type.clone())?);
         }
-        if let Ok(since_1970) = record.enqueued_at.duration_since(UNIX_EPOCH) {
-            properties = properties.with_timestamp(since_1970.as_secs());
+        if let Ok(since_epoch) = record.enqueued_at.duration_since(UNIX_EPOCH) {
+            properties = properties.with_timestamp(since_epoch.as_secs());
         }
         Ok(Self {
             id: record.id,
@@ -83,10 +83,10 @@ fn long(text: &str) -> AMQPValue {
 }
 
 /// AMQP counts the length of a name in one byte.
-fn short(what: &str, text: String) -> Result<ShortString, PublishError> {
+fn short(field: &str, text: String) -> Result<ShortString, PublishError> {
     let bytes = text.len();
     ShortString::try_new(text).map_err(|_| {
-        PublishError::rejected(format!("{what} has {bytes} bytes, more than the 255 that AMQP allows"))
+        PublishError::rejected(format!("{field} has {bytes} bytes, more than the 255 that AMQP allows"))
     })
 }
 
@@ -123,7 +123,7 @@ mod tests {
     }
 
     fn content(record: &Record) -> Result<Content, PublishError> {
-        Content::of(record, &Template::parse("routing_key", "{event_type}").unwrap(), true)
+        Content::new(record, &Template::parse("routing_key", "{event_type}").unwrap(), true)
     }
 
     fn refusal(record: &Record) -> String {
@@ -133,7 +133,7 @@ mod tests {
     }
 
     #[test]
-    fn a_record_has_its_place_in_amqp() {
+    fn record_fields_map_to_amqp_properties() {
         let record = record();
         let content = content(&record).unwrap();
         let properties = &content.properties;
@@ -175,7 +175,7 @@ mod tests {
         assert!(refusal(&Record { headers, ..record() }).starts_with("header name"));
         let by_id = Template::parse("routing_key", "{aggregate_type}.{aggregate_id}").unwrap();
         let wide = Record { aggregate: Key::new(&"x".repeat(128), &"y".repeat(128)), ..record() };
-        let error = Content::of(&wide, &by_id, true).unwrap_err();
+        let error = Content::new(&wide, &by_id, true).unwrap_err();
         assert!(error.reason().starts_with("routing key has 257 bytes"), "{error}");
     }
 

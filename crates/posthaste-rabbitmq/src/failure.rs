@@ -12,29 +12,29 @@ pub(crate) const CHANNEL_CLOSED: &str = "channel closed";
 
 /// Why the destination is unavailable.
 #[derive(Debug, Clone)]
-pub(crate) struct Trouble {
+pub(crate) struct Fault {
     reason: &'static str,
     source: Option<lapin::Error>,
     /// Whether a message that was under way may have caused it.
-    blames: bool,
+    caused_by_message: bool,
 }
 
-impl Trouble {
+impl Fault {
     pub(crate) const BLOCKED: Self = Self::new("blocked by the broker");
     pub(crate) const CLOSED: Self = Self::new("publisher is closed");
     pub(crate) const EXCHANGE_MISSING: Self = Self::new("exchange missing");
     pub(crate) const LOST: Self = Self::new("connection lost");
-    pub(crate) const NO_ANSWER: Self = Self::new("no answer from the broker");
+    pub(crate) const TIMEOUT: Self = Self::new("no answer from the broker");
     pub(crate) const NOT_CONNECTED: Self = Self::new("not connected");
     pub(crate) const ACCESS_REFUSED: Self = Self::new("access refused by the broker");
     pub(crate) const CHANNEL_CLOSED: Self = Self::new(CHANNEL_CLOSED);
     pub(crate) const DECLARATION_REFUSED: Self = Self::new("declaration refused");
 
     const fn new(reason: &'static str) -> Self {
-        Self { reason, source: None, blames: false }
+        Self { reason, source: None, caused_by_message: false }
     }
 
-    pub(crate) fn because(mut self, source: lapin::Error) -> Self {
+    pub(crate) fn with_source(mut self, source: lapin::Error) -> Self {
         self.source = Some(source);
         self
     }
@@ -47,8 +47,8 @@ impl Trouble {
         self.source.as_ref()
     }
 
-    pub(crate) fn blames(&self) -> bool {
-        self.blames
+    pub(crate) fn caused_by_message(&self) -> bool {
+        self.caused_by_message
     }
 
     /// For a record that is not to blame.
@@ -61,43 +61,43 @@ impl Trouble {
     }
 
     /// What went wrong between here and the broker's door.
-    pub(crate) fn of_socket(error: io::Error) -> Self {
+    pub(crate) fn from_socket(error: io::Error) -> Self {
         let reason = match error.kind() {
             io::ErrorKind::ConnectionRefused => "connection refused",
-            io::ErrorKind::TimedOut => return Self::NO_ANSWER.because(error.into()),
+            io::ErrorKind::TimedOut => return Self::TIMEOUT.with_source(error.into()),
             io::ErrorKind::InvalidData | io::ErrorKind::InvalidInput => "TLS handshake failed",
             _ => "cannot connect",
         };
-        Self::new(reason).because(error.into())
+        Self::new(reason).with_source(error.into())
     }
 
     /// What the broker said at the door.
-    pub(crate) fn of_login(error: lapin::Error) -> Self {
-        let reason = match code(&error) {
+    pub(crate) fn from_login(error: lapin::Error) -> Self {
+        let reason = match reply_code(&error) {
             Some(403) => "login refused: user or password",
             Some(402 | 530) => "vhost missing or not allowed",
             Some(_) => "connection closed by the broker",
             None => "cannot connect",
         };
-        Self::new(reason).because(error)
+        Self::new(reason).with_source(error)
     }
 
     /// Why a connection ended.
-    pub(crate) fn of_connection(error: lapin::Error) -> Self {
-        let trouble = match code(&error) {
+    pub(crate) fn from_connection(error: lapin::Error) -> Self {
+        let fault = match reply_code(&error) {
             // What the broker answers to a frame that it cannot make sense of.
             Some(501 | 502 | 541) => {
-                Self { blames: true, ..Self::new("connection closed because of a message") }
+                Self { caused_by_message: true, ..Self::new("connection closed because of a message") }
             }
             Some(_) => Self::new("connection closed by the broker"),
             None => Self::LOST,
         };
-        trouble.because(error)
+        fault.with_source(error)
     }
 }
 
 /// The class and the reason for the message over which a channel or connection was closed.
-pub(crate) fn blamed(code: u16) -> (FailureClass, &'static str) {
+pub(crate) fn classify_close(code: u16) -> (FailureClass, &'static str) {
     match code {
         406 => (FailureClass::Rejected, "refused by the broker: precondition failed (406)"),
         403 => (FailureClass::Failed, "refused by the broker: access refused (403)"),
@@ -108,7 +108,7 @@ pub(crate) fn blamed(code: u16) -> (FailureClass, &'static str) {
 }
 
 /// The reply code with which the broker closed a channel or connection.
-pub(crate) fn code(error: &lapin::Error) -> Option<u16> {
+pub(crate) fn reply_code(error: &lapin::Error) -> Option<u16> {
     match error.kind() {
         ErrorKind::ProtocolError(error) => Some(error.get_id()),
         _ => None,

@@ -23,12 +23,12 @@ use tokio::sync::oneshot;
 use tokio::time::Instant;
 
 use crate::content::Content;
-use crate::returns::{Mark, Returns};
-use crate::wakers::Bells;
+use crate::returns::{ReturnState, Returns};
+use crate::wakers::WakerSet;
 
 /// A record to be published.
 #[derive(Debug)]
-pub(crate) struct Job {
+pub(crate) struct Request {
     pub(crate) content: Content,
     pub(crate) deadline: Instant,
     pub(crate) reply: oneshot::Sender<Result<(), PublishError>>,
@@ -36,7 +36,7 @@ pub(crate) struct Job {
 
 /// What became of a publish.
 #[derive(Debug)]
-pub(crate) enum Answer {
+pub(crate) enum Outcome {
     Acked,
     Nacked,
     /// The broker sent it back: no queue takes it.
@@ -45,36 +45,36 @@ pub(crate) enum Answer {
 }
 
 /// A record that was sent.
-pub(crate) struct Sent {
+pub(crate) struct Publish {
     pub(crate) id: MessageId,
-    pub(crate) since: Instant,
+    pub(crate) sent_at: Instant,
     pub(crate) deadline: Instant,
     /// `None` once nobody waits any more.
     pub(crate) reply: Option<oneshot::Sender<Result<(), PublishError>>>,
     message_id: ShortString,
     routing_key: ShortString,
-    step: Step,
-    mark: Mark,
-    bell: Waker,
+    stage: Stage,
+    state: ReturnState,
+    waker: Waker,
 }
 
-enum Step {
+enum Stage {
     Sending(BoxFuture<'static, lapin::Result<PublisherConfirm>>),
     Waiting(PublisherConfirm),
-    Done(Result<Verdict, lapin::Error>),
+    Done(Result<Confirm, lapin::Error>),
 }
 
 #[derive(Debug, Clone, Copy)]
-enum Verdict {
+enum Confirm {
     Ack,
     Nack,
     /// There are no confirms on this channel. It must not count as one.
-    None,
+    NotRequested,
 }
 
-impl Sent {
+impl Publish {
     /// Tells who waits for it.
-    pub(crate) fn tell(&mut self, result: Result<(), PublishError>) {
+    pub(crate) fn complete(&mut self, result: Result<(), PublishError>) {
         if let Some(reply) = self.reply.take() {
             // An error: nobody waits any more.
             let _ = reply.send(result);
@@ -82,59 +82,59 @@ impl Sent {
     }
 
     /// What became of it, once it is settled.
-    pub(crate) fn answer(&self) -> Answer {
-        match &self.step {
-            Step::Done(Ok(Verdict::Ack)) if self.mark.returned => Answer::Returned,
-            Step::Done(Ok(Verdict::Ack)) => Answer::Acked,
-            Step::Done(Ok(Verdict::Nack)) => Answer::Nacked,
-            Step::Done(Err(error)) => Answer::Lost(error.clone()),
-            Step::Done(Ok(Verdict::None)) | Step::Sending(_) | Step::Waiting(_) => {
-                Answer::Lost(lapin::ErrorKind::FutureCompleted.into())
+    pub(crate) fn outcome(&self) -> Outcome {
+        match &self.stage {
+            Stage::Done(Ok(Confirm::Ack)) if self.state.returned => Outcome::Returned,
+            Stage::Done(Ok(Confirm::Ack)) => Outcome::Acked,
+            Stage::Done(Ok(Confirm::Nack)) => Outcome::Nacked,
+            Stage::Done(Err(error)) => Outcome::Lost(error.clone()),
+            Stage::Done(Ok(Confirm::NotRequested)) | Stage::Sending(_) | Stage::Waiting(_) => {
+                Outcome::Lost(lapin::ErrorKind::FutureCompleted.into())
             }
         }
     }
 
     /// Whether this look has settled it. A returned message that came along, its own or not, goes to `messages`.
-    fn look(&mut self, messages: &mut Vec<BasicReturnMessage>) -> bool {
-        let cx = &mut Context::from_waker(&self.bell);
-        if let Step::Sending(sending) = &mut self.step {
+    fn poll_confirm(&mut self, messages: &mut Vec<BasicReturnMessage>) -> bool {
+        let cx = &mut Context::from_waker(&self.waker);
+        if let Stage::Sending(sending) = &mut self.stage {
             match sending.as_mut().poll(cx) {
                 Poll::Pending => return false,
-                Poll::Ready(Ok(confirm)) => self.step = Step::Waiting(confirm),
+                Poll::Ready(Ok(confirm)) => self.stage = Stage::Waiting(confirm),
                 Poll::Ready(Err(error)) => {
-                    self.step = Step::Done(Err(error));
+                    self.stage = Stage::Done(Err(error));
                     return true;
                 }
             }
         }
-        let Step::Waiting(confirm) = &mut self.step else { return false };
+        let Stage::Waiting(confirm) = &mut self.stage else { return false };
         let Poll::Ready(result) = Pin::new(confirm).poll(cx) else { return false };
-        self.step = Step::Done(result.map(|confirmation| {
-            let verdict = match &confirmation {
-                Confirmation::Ack(_) => Verdict::Ack,
-                Confirmation::Nack(_) => Verdict::Nack,
-                Confirmation::NotRequested => Verdict::None,
+        self.stage = Stage::Done(result.map(|confirmation| {
+            let confirm = match &confirmation {
+                Confirmation::Ack(_) => Confirm::Ack,
+                Confirmation::Nack(_) => Confirm::Nack,
+                Confirmation::NotRequested => Confirm::NotRequested,
             };
             let message = confirmation.take_message();
-            self.mark.carried = message.is_some();
+            self.state.carried_return = message.is_some();
             messages.extend(message);
-            verdict
+            confirm
         }));
         true
     }
 
     fn error(&self) -> Option<&lapin::Error> {
-        match &self.step {
-            Step::Done(Err(error)) => Some(error),
+        match &self.stage {
+            Stage::Done(Err(error)) => Some(error),
             _ => None,
         }
     }
 
     fn is_settled(&self) -> bool {
-        matches!(self.step, Step::Done(_))
+        matches!(self.stage, Stage::Done(_))
     }
 
-    fn is(&self, message: &BasicReturnMessage) -> bool {
+    fn matches(&self, message: &BasicReturnMessage) -> bool {
         message.delivery.routing_key == self.routing_key
             && message.delivery.properties.message_id().as_ref() == Some(&self.message_id)
     }
@@ -143,89 +143,102 @@ impl Sent {
 /// Everything under way on one channel, in the order in which it was sent.
 #[derive(Default)]
 pub(crate) struct InFlight {
-    sent: Vec<Sent>,
+    publishes: Vec<Publish>,
     returns: Returns,
-    bells: Bells,
+    wakers: WakerSet,
 }
 
 impl InFlight {
     /// Sends a record, once it is looked at.
-    pub(crate) fn send(&mut self, channel: Arc<Channel>, exchange: ShortString, mandatory: bool, job: Job) {
-        let Content { id, message_id, routing_key, properties, payload, .. } = job.content;
+    pub(crate) fn send(
+        &mut self,
+        channel: Arc<Channel>,
+        exchange: ShortString,
+        mandatory: bool,
+        request: Request,
+    ) {
+        let Content { id, message_id, routing_key, properties, payload, .. } = request.content;
         let options = BasicPublishOptions { mandatory, ..BasicPublishOptions::default() };
         let key = routing_key.clone();
         let sending =
             async move { channel.basic_publish(exchange, key, options, &payload, properties).await }.boxed();
-        let mark = self.returns.publish();
-        let bell = self.bells.hang(mark.number());
-        self.bells.note(mark.number());
-        self.sent.push(Sent {
+        let state = self.returns.publish();
+        let waker = self.wakers.waker(state.number());
+        self.wakers.mark_woken(state.number());
+        self.publishes.push(Publish {
             id,
-            since: Instant::now(),
-            deadline: job.deadline,
-            reply: Some(job.reply),
+            sent_at: Instant::now(),
+            deadline: request.deadline,
+            reply: Some(request.reply),
             message_id,
             routing_key,
-            step: Step::Sending(sending),
-            mark,
-            bell,
+            stage: Stage::Sending(sending),
+            state,
+            waker,
         });
     }
 
     /// What is settled now, in the order in which it was sent.
-    pub(crate) fn poll_settled(&mut self, cx: &mut Context<'_>) -> Poll<Vec<Sent>> {
-        let (mut any, mut messages) = (false, Vec::new());
-        self.bells.listen(cx);
-        while let Some(rung) = self.bells.rung() {
-            for number in rung {
+    pub(crate) fn poll_settled(&mut self, cx: &mut Context<'_>) -> Poll<Vec<Publish>> {
+        let (mut progressed, mut messages) = (false, Vec::new());
+        self.wakers.register(cx);
+        while let Some(woken) = self.wakers.take_woken() {
+            for number in woken {
                 // It may be settled already.
-                if let Ok(place) = self.sent.binary_search_by_key(&number, |sent| sent.mark.number()) {
-                    any |= self.sent[place].look(&mut messages);
+                if let Ok(index) =
+                    self.publishes.binary_search_by_key(&number, |publish| publish.state.number())
+                {
+                    progressed |= self.publishes[index].poll_confirm(&mut messages);
                 }
             }
         }
-        if !any {
+        if !progressed {
             return Poll::Pending;
         }
         for message in messages {
             self.match_return(&message);
         }
-        let owed = self.sent.iter().any(|sent| sent.mark.returned && !sent.is_settled());
-        let lost = self.sent.iter().find_map(Sent::error).cloned();
+        let has_unconfirmed_return =
+            self.publishes.iter().any(|publish| publish.state.returned && !publish.is_settled());
+        let lost = self.publishes.iter().find_map(Publish::error).cloned();
         let returns = &self.returns;
-        let certain = |sent: &mut Sent| {
-            if !sent.is_settled() || returns.certain(&sent.mark, owed || lost.is_some()) {
-                return sent.is_settled();
+        let is_final = |publish: &mut Publish| {
+            if !publish.is_settled()
+                || returns.is_certain(&publish.state, has_unconfirmed_return || lost.is_some())
+            {
+                return publish.is_settled();
             }
             // No further confirmation comes that could tell.
             if let Some(error) = &lost {
-                sent.step = Step::Done(Err(error.clone()));
+                publish.stage = Stage::Done(Err(error.clone()));
             }
             lost.is_some()
         };
-        let settled: Vec<_> = self.sent.extract_if(.., certain).collect();
+        let settled: Vec<_> = self.publishes.extract_if(.., is_final).collect();
         if settled.is_empty() { Poll::Pending } else { Poll::Ready(settled) }
     }
 
     fn match_return(&mut self, message: &BasicReturnMessage) {
         // The same message may be under way twice; returns come in the order of sending.
-        if let Some(sent) = self.sent.iter_mut().find(|sent| !sent.mark.returned && sent.is(message)) {
-            self.returns.returned(&mut sent.mark);
+        if let Some(publish) =
+            self.publishes.iter_mut().find(|publish| !publish.state.returned && publish.matches(message))
+        {
+            self.returns.set_returned(&mut publish.state);
         } else {
             tracing::debug!("the broker returned a message that is no longer in flight");
         }
     }
 
     /// Those for whom somebody waits.
-    pub(crate) fn awaited(&mut self) -> impl Iterator<Item = &mut Sent> {
-        self.sent.iter_mut().filter(|sent| sent.reply.is_some())
+    pub(crate) fn awaited(&mut self) -> impl Iterator<Item = &mut Publish> {
+        self.publishes.iter_mut().filter(|publish| publish.reply.is_some())
     }
 
     pub(crate) fn len(&self) -> usize {
-        self.sent.len()
+        self.publishes.len()
     }
 
-    pub(crate) fn take_all(&mut self) -> Vec<Sent> {
-        std::mem::take(&mut self.sent)
+    pub(crate) fn take_all(&mut self) -> Vec<Publish> {
+        std::mem::take(&mut self.publishes)
     }
 }

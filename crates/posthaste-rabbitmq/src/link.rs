@@ -13,14 +13,14 @@ use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 use tokio::sync::{Mutex as AsyncMutex, watch};
 use tokio::time::{Instant, timeout};
 
-use crate::failure::{Trouble, code};
-use crate::in_flight::Job;
+use crate::failure::{Fault, reply_code};
+use crate::in_flight::Request;
 use crate::settings::Settings;
 use crate::stream::{self, Socket};
 use crate::topology;
 
 /// How long a broker may take to say goodbye.
-const GOODBYE: Duration = Duration::from_secs(1);
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
 /// The most suspects that are remembered.
 const MAX_SUSPECTS: usize = 10_000;
 
@@ -30,20 +30,20 @@ pub(crate) struct Link {
     connection: Connection,
     socket: Socket,
     /// One for each channel.
-    channels: Vec<UnboundedSender<Job>>,
-    next: AtomicUsize,
+    channels: Vec<UnboundedSender<Request>>,
+    next_channel: AtomicUsize,
     /// A channel for suspects, for one at a time.
-    pub(crate) alone: AsyncMutex<UnboundedSender<Job>>,
+    pub(crate) isolation_channel: AsyncMutex<UnboundedSender<Request>>,
     /// Why it ended.
-    ended: watch::Sender<Option<Trouble>>,
+    ended: watch::Sender<Option<Fault>>,
     exchange_missing: watch::Sender<bool>,
     /// Sent and not settled, on all channels.
     in_flight: AtomicUsize,
-    opened: Instant,
+    opened_at: Instant,
     /// When the broker last confirmed something, in milliseconds since it was opened, plus one; 0: never.
     last_confirm: AtomicU64,
     /// When the latest of those that the broker has confirmed was sent, in the same way.
-    latest_sent: AtomicU64,
+    latest_confirmed_send: AtomicU64,
     confirmed_since_refusal: AtomicBool,
     pub(crate) suspects: Arc<Suspects>,
 }
@@ -63,7 +63,7 @@ impl Suspects {
         ids.insert(id);
     }
 
-    pub(crate) fn clear(&self, id: MessageId) {
+    pub(crate) fn remove(&self, id: MessageId) {
         let mut ids = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         if !ids.is_empty() {
             ids.remove(&id);
@@ -85,38 +85,38 @@ impl Link {
     pub(crate) async fn open(
         settings: Arc<Settings>,
         suspects: Arc<Suspects>,
-    ) -> Result<(Arc<Self>, Vec<UnboundedReceiver<Job>>), Trouble> {
+    ) -> Result<(Arc<Self>, Vec<UnboundedReceiver<Request>>), Fault> {
         let (connection, socket) = connect(&settings).await?;
-        let missing = !prepare(&connection, &settings).await?;
-        let (mut channels, mut jobs) = (Vec::new(), Vec::new());
+        let missing = !prepare_exchange(&connection, &settings).await?;
+        let (mut channels, mut requests) = (Vec::new(), Vec::new());
         for _ in 0..settings.channels {
             let (sender, receiver) = unbounded_channel();
             channels.push(sender);
-            jobs.push(receiver);
+            requests.push(receiver);
         }
-        let (alone, receiver) = unbounded_channel();
-        jobs.push(receiver);
+        let (isolation_channel, receiver) = unbounded_channel();
+        requests.push(receiver);
         let link = Self {
             settings,
             connection,
             socket,
             channels,
-            next: AtomicUsize::new(0),
-            alone: AsyncMutex::new(alone),
+            next_channel: AtomicUsize::new(0),
+            isolation_channel: AsyncMutex::new(isolation_channel),
             ended: watch::Sender::new(None),
             exchange_missing: watch::Sender::new(missing),
             in_flight: AtomicUsize::new(0),
-            opened: Instant::now(),
+            opened_at: Instant::now(),
             last_confirm: AtomicU64::new(0),
-            latest_sent: AtomicU64::new(0),
+            latest_confirmed_send: AtomicU64::new(0),
             confirmed_since_refusal: AtomicBool::new(false),
             suspects,
         };
-        Ok((Arc::new(link), jobs))
+        Ok((Arc::new(link), requests))
     }
 
     /// A channel in confirm mode.
-    pub(crate) async fn open_channel(&self) -> Result<Channel, Trouble> {
+    pub(crate) async fn open_channel(&self) -> Result<Channel, Fault> {
         let open = async {
             let channel = self.connection.create_channel().await?;
             channel.confirm_select(ConfirmSelectOptions::default()).await?;
@@ -124,37 +124,39 @@ impl Link {
         };
         match timeout(self.settings.connect_timeout, open).await {
             Ok(Ok(channel)) => Ok(channel),
-            Ok(Err(error)) => Err(Trouble::of_connection(error)),
-            Err(_elapsed) => Err(Trouble::NO_ANSWER),
+            Ok(Err(error)) => Err(Fault::from_connection(error)),
+            Err(_elapsed) => Err(Fault::TIMEOUT),
         }
     }
 
     /// Looks whether the exchange is there again, and declares it where that is wanted.
-    pub(crate) async fn look_for_exchange(&self) {
-        match timeout(self.settings.connect_timeout, prepare(&self.connection, &self.settings)).await {
-            Ok(Ok(there)) => {
-                self.exchange_missing.send_if_modified(|missing| std::mem::replace(missing, !there) == there);
+    pub(crate) async fn recheck_exchange(&self) {
+        match timeout(self.settings.connect_timeout, prepare_exchange(&self.connection, &self.settings)).await
+        {
+            Ok(Ok(exists)) => {
+                self.exchange_missing
+                    .send_if_modified(|missing| std::mem::replace(missing, !exists) == exists);
             }
-            Ok(Err(trouble)) => self.end(trouble),
-            Err(_elapsed) => self.end(Trouble::NO_ANSWER),
+            Ok(Err(fault)) => self.end(fault),
+            Err(_elapsed) => self.end(Fault::TIMEOUT),
         }
     }
 
     /// The next channel in turn.
-    pub(crate) fn channel(&self) -> &UnboundedSender<Job> {
-        let next = self.next.fetch_add(1, Ordering::Relaxed);
-        &self.channels[next % self.channels.len()]
+    pub(crate) fn next_channel(&self) -> &UnboundedSender<Request> {
+        let index = self.next_channel.fetch_add(1, Ordering::Relaxed);
+        &self.channels[index % self.channels.len()]
     }
 
     /// Whether the broker takes messages now, as far as is known.
-    pub(crate) fn check(&self) -> Result<(), Trouble> {
-        if let Some(trouble) = &*self.ended.borrow() {
-            return Err(trouble.clone());
+    pub(crate) fn check(&self) -> Result<(), Fault> {
+        if let Some(fault) = &*self.ended.borrow() {
+            return Err(fault.clone());
         }
         if *self.exchange_missing.borrow() {
-            return Err(Trouble::EXCHANGE_MISSING);
+            return Err(Fault::EXCHANGE_MISSING);
         }
-        if self.is_blocked() { Err(Trouble::BLOCKED) } else { Ok(()) }
+        if self.is_blocked() { Err(Fault::BLOCKED) } else { Ok(()) }
     }
 
     pub(crate) fn is_blocked(&self) -> bool {
@@ -171,29 +173,29 @@ impl Link {
     }
 
     /// Ends it, if it has not ended before.
-    pub(crate) fn end(&self, trouble: Trouble) {
+    pub(crate) fn end(&self, fault: Fault) {
         self.ended.send_if_modified(|ended| {
             let first = ended.is_none();
-            ended.get_or_insert(trouble);
+            ended.get_or_insert(fault);
             first
         });
     }
 
-    pub(crate) async fn ended(&self) -> Trouble {
+    pub(crate) async fn ended(&self) -> Fault {
         let mut ended = self.ended.subscribe();
-        let trouble = ended.wait_for(Option::is_some).await;
-        trouble.ok().and_then(|trouble| trouble.clone()).unwrap_or(Trouble::LOST)
+        let fault = ended.wait_for(Option::is_some).await;
+        fault.ok().and_then(|fault| fault.clone()).unwrap_or(Fault::LOST)
     }
 
-    pub(crate) fn exchange_is_missing(&self) {
+    pub(crate) fn set_exchange_missing(&self) {
         self.exchange_missing.send_if_modified(|missing| !std::mem::replace(missing, true));
     }
 
-    pub(crate) fn exchange(&self) -> watch::Receiver<bool> {
+    pub(crate) fn watch_exchange_missing(&self) -> watch::Receiver<bool> {
         self.exchange_missing.subscribe()
     }
 
-    pub(crate) fn sent(&self) {
+    pub(crate) fn record_sent(&self) {
         self.in_flight.fetch_add(1, Ordering::Relaxed);
     }
 
@@ -203,20 +205,20 @@ impl Link {
     }
 
     /// So many are under way no longer.
-    pub(crate) fn settled(&self, count: usize) {
+    pub(crate) fn record_settled(&self, count: usize) {
         self.in_flight.fetch_sub(count, Ordering::Relaxed);
     }
 
     /// The broker has confirmed something that was sent then.
-    pub(crate) fn confirmed(&self, sent: Instant) {
+    pub(crate) fn record_confirm(&self, sent_at: Instant) {
         self.last_confirm.store(self.since_opened(Instant::now()), Ordering::Relaxed);
-        self.latest_sent.fetch_max(self.since_opened(sent), Ordering::Relaxed);
+        self.latest_confirmed_send.fetch_max(self.since_opened(sent_at), Ordering::Relaxed);
         self.confirmed_since_refusal.store(true, Ordering::Relaxed);
     }
 
     /// In milliseconds, plus one.
     fn since_opened(&self, time: Instant) -> u64 {
-        let since = time.saturating_duration_since(self.opened);
+        let since = time.saturating_duration_since(self.opened_at);
         u64::try_from(since.as_millis()).unwrap_or(u64::MAX).saturating_add(1)
     }
 
@@ -225,22 +227,22 @@ impl Link {
     }
 
     /// Whether the broker has confirmed anything within half the time that a publish may take.
-    pub(crate) fn answers(&self) -> bool {
+    pub(crate) fn is_responsive(&self) -> bool {
         let Some(last) = self.last_confirm.load(Ordering::Relaxed).checked_sub(1) else { return false };
-        let silence = self.opened.elapsed().saturating_sub(Duration::from_millis(last));
+        let silence = self.opened_at.elapsed().saturating_sub(Duration::from_millis(last));
         silence < self.settings.publish_timeout / 2
     }
 
     /// Whether the broker has confirmed what was sent clearly later. Where it has not, what was sent then may still be on its
     /// way over a narrow network.
-    pub(crate) fn has_overtaken(&self, sent: Instant) -> bool {
+    pub(crate) fn has_confirmed_later_publish(&self, sent_at: Instant) -> bool {
         // Channels take turns at the socket, so that not every order means something.
-        let later = sent + self.settings.publish_timeout / 8;
-        self.latest_sent.load(Ordering::Relaxed) > self.since_opened(later)
+        let later = sent_at + self.settings.publish_timeout / 8;
+        self.latest_confirmed_send.load(Ordering::Relaxed) > self.since_opened(later)
     }
 
     /// Whether other messages were let in since the last one that was not.
-    pub(crate) fn lets_others_in(&self) -> bool {
+    pub(crate) fn take_confirmed_since_refusal(&self) -> bool {
         self.confirmed_since_refusal.swap(false, Ordering::Relaxed)
     }
 
@@ -248,22 +250,22 @@ impl Link {
     pub(crate) async fn close(&self) {
         if self.is_connected() && !self.is_blocked() {
             // An error, or no answer in time: the socket is shut anyway.
-            let _ = timeout(GOODBYE, self.connection.close(200, "OK".into())).await;
+            let _ = timeout(CLOSE_TIMEOUT, self.connection.close(200, "OK".into())).await;
         }
-        self.socket.shut();
+        self.socket.shutdown();
     }
 }
 
 /// Connects and logs in. Dropping the socket ends the connection.
-pub(crate) async fn connect(settings: &Settings) -> Result<(Connection, Socket), Trouble> {
+pub(crate) async fn connect(settings: &Settings) -> Result<(Connection, Socket), Fault> {
     let authority = &settings.uri.authority;
     let (stream, socket) = stream::connect(&authority.host, authority.port, settings.tls.as_ref())
         .await
-        .map_err(Trouble::of_socket)?;
+        .map_err(Fault::from_socket)?;
     Ok((login(settings, stream).await?, socket))
 }
 
-async fn login(settings: &Settings, stream: stream::Stream) -> Result<Connection, Trouble> {
+async fn login(settings: &Settings, stream: stream::Stream) -> Result<Connection, Fault> {
     let name = settings.connection_name.as_str();
     let properties = ConnectionProperties::default()
         .with_connection_name(name.into())
@@ -271,20 +273,20 @@ async fn login(settings: &Settings, stream: stream::Stream) -> Result<Connection
         .with_client_property("version".into(), env!("CARGO_PKG_VERSION").into());
     // lapin may ask again, for a second try. There is none: the next connection is made from scratch.
     let stream = Mutex::new(Some(stream));
-    let hand_over = async move |_uri, _runtime| {
+    let take_stream = async move |_uri, _runtime| {
         let stream = stream.lock().unwrap_or_else(PoisonError::into_inner).take();
-        let gone = || lapin::Error::from(std::io::Error::from(std::io::ErrorKind::NotConnected));
-        stream.map(AsyncTcpStream::Plain).ok_or_else(gone)
+        let not_connected = || lapin::Error::from(std::io::Error::from(std::io::ErrorKind::NotConnected));
+        stream.map(AsyncTcpStream::Plain).ok_or_else(not_connected)
     };
-    Connection::connector(settings.uri.clone(), stream::runtime(), hand_over, properties)
+    Connection::connector(settings.uri.clone(), stream::runtime(), take_stream, properties)
         .await
-        .map_err(Trouble::of_login)
+        .map_err(Fault::from_login)
 }
 
 /// Declares what is to be declared, or asks for the exchange; on a channel of its own, as the broker closes it over
 /// what it does not like. `false`: there is no such exchange.
-async fn prepare(connection: &Connection, settings: &Settings) -> Result<bool, Trouble> {
-    let lost = |error| Trouble::of_connection(error);
+async fn prepare_exchange(connection: &Connection, settings: &Settings) -> Result<bool, Fault> {
+    let lost = |error| Fault::from_connection(error);
     let exchange = &settings.exchange;
     if exchange.as_str().is_empty() && settings.declare.is_none() {
         return Ok(true);
@@ -292,18 +294,18 @@ async fn prepare(connection: &Connection, settings: &Settings) -> Result<bool, T
     let channel = connection.create_channel().await.map_err(lost)?;
     let result = match &settings.declare {
         Some(topology) => topology.declare(&channel, exchange).await,
-        None => topology::look_for(&channel, exchange).await,
+        None => topology::check_exchange(&channel, exchange).await,
     };
     match result {
         Ok(()) => {
             channel.close(200, "OK".into()).await.map_err(lost)?;
             Ok(true)
         }
-        Err(error) => match (code(&error), &settings.declare) {
+        Err(error) => match (reply_code(&error), &settings.declare) {
             (Some(404), None) => Ok(false),
             // Who may not ask may still be allowed to publish.
             (Some(403), None) => Ok(true),
-            (Some(_), Some(_)) => Err(Trouble::DECLARATION_REFUSED.because(error)),
+            (Some(_), Some(_)) => Err(Fault::DECLARATION_REFUSED.with_source(error)),
             _ => Err(lost(error)),
         },
     }

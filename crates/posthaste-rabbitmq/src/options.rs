@@ -7,7 +7,7 @@ use std::time::Duration;
 use posthaste::{Error, ErrorKind};
 use posthaste_connect::DefaultContentType;
 
-use crate::failure::Trouble;
+use crate::failure::Fault;
 use crate::settings::Settings;
 use crate::topology::Topology;
 use crate::transport::Transport;
@@ -123,9 +123,9 @@ impl RabbitOptions {
     pub async fn connect_bare(&self) -> Result<(lapin::Connection, Box<dyn Send + Sync>), Error> {
         let settings = Settings::check(self.clone())?;
         let connected = tokio::time::timeout(settings.connect_timeout, crate::link::connect(&settings)).await;
-        let (connection, socket) = connected.unwrap_or(Err(Trouble::NO_ANSWER)).map_err(|trouble| {
+        let (connection, socket) = connected.unwrap_or(Err(Fault::TIMEOUT)).map_err(|fault| {
             Error::new(ErrorKind::Unavailable, "cannot connect to the broker")
-                .with_source(trouble.unavailable())
+                .with_source(fault.unavailable())
         })?;
         Ok((connection, Box::new(socket)))
     }
@@ -194,8 +194,8 @@ impl RabbitOptions {
     }
 
     /// Sets the maximum reconnect delay.
-    pub fn reconnect_max(mut self, pause: Duration) -> Self {
-        self.reconnect_max = pause;
+    pub fn reconnect_max(mut self, delay: Duration) -> Self {
+        self.reconnect_max = delay;
         self
     }
 

@@ -11,8 +11,8 @@ use tokio::sync::{oneshot, watch};
 use tokio::time::{Instant, timeout_at};
 
 use crate::content::Content;
-use crate::failure::Trouble;
-use crate::in_flight::Job;
+use crate::failure::Fault;
+use crate::in_flight::Request;
 use crate::link::Link;
 use crate::options::RabbitOptions;
 use crate::refusals::Refusals;
@@ -21,7 +21,7 @@ use crate::supervisor::{State, Supervisor};
 use crate::uri::invalid;
 
 /// A channel tells what became of a publish when its time is over. If it does not, something is wrong with us.
-const GRACE: Duration = Duration::from_millis(500);
+const TIMEOUT_MARGIN: Duration = Duration::from_millis(500);
 
 /// Publishes records to a RabbitMQ exchange and waits for publisher confirms.
 ///
@@ -77,7 +77,7 @@ impl RabbitPublisher {
         let settings = Arc::new(Settings::check(options)?);
         let (state, states) = watch::channel(State::Connecting);
         let (stop, stops) = watch::channel(false);
-        let supervisor = Supervisor { settings: settings.clone(), state, stop: stops, reported: None };
+        let supervisor = Supervisor { settings: settings.clone(), state, stop: stops, last_logged: None };
         runtime.spawn(supervisor.run());
         Ok(Self(Arc::new(Inner { settings, refusals, state: states, stop })))
     }
@@ -90,8 +90,8 @@ impl RabbitPublisher {
     /// # Cancel safety
     /// This method is cancel safe.
     pub async fn connected(&self) -> Result<(), PublishError> {
-        let link = self.link().await.map_err(|trouble| trouble.unavailable())?;
-        link.check().map_err(|trouble| trouble.unavailable())
+        let link = self.link().await.map_err(|fault| fault.unavailable())?;
+        link.check().map_err(|fault| fault.unavailable())
     }
 
     /// The known condition that currently prevents publishing, if any: for example, a lost connection, a broker alarm
@@ -99,8 +99,8 @@ impl RabbitPublisher {
     pub fn trouble(&self) -> Option<&'static str> {
         match &*self.0.state.borrow() {
             State::Connecting => Some("connecting"),
-            State::Up(link) => link.check().err().map(|trouble| trouble.reason()),
-            State::Down(trouble) => Some(trouble.reason()),
+            State::Up(link) => link.check().err().map(|fault| fault.reason()),
+            State::Down(fault) => Some(fault.reason()),
             State::Closed => Some("closed"),
         }
     }
@@ -118,39 +118,42 @@ impl RabbitPublisher {
     }
 
     /// Waits until the connection is there, or known not to be.
-    async fn link(&self) -> Result<Arc<Link>, Trouble> {
+    async fn link(&self) -> Result<Arc<Link>, Fault> {
         let mut state = self.0.state.clone();
         let state = state.wait_for(|state| !matches!(state, State::Connecting)).await;
         match state.as_deref() {
             Ok(State::Up(link)) => Ok(link.clone()),
-            Ok(State::Down(trouble)) => Err(trouble.clone()),
-            Ok(State::Connecting) => Err(Trouble::NOT_CONNECTED),
-            Ok(State::Closed) | Err(_) => Err(Trouble::CLOSED),
+            Ok(State::Down(fault)) => Err(fault.clone()),
+            Ok(State::Connecting) => Err(Fault::NOT_CONNECTED),
+            Ok(State::Closed) | Err(_) => Err(Fault::CLOSED),
         }
     }
 
     async fn send(&self, content: Content, deadline: Instant) -> Result<(), PublishError> {
-        let link = self.link().await.map_err(|trouble| trouble.unavailable())?;
-        link.check().map_err(|trouble| trouble.unavailable())?;
+        let link = self.link().await.map_err(|fault| fault.unavailable())?;
+        link.check().map_err(|fault| fault.unavailable())?;
         if content.properties_size > link.frame_max() {
             return Err(PublishError::rejected(format!(
                 "headers exceed the broker's frame size ({})",
                 link.frame_max()
             )));
         }
-        let suspect = link.suspects.contains(content.id);
-        let (reply, answer) = oneshot::channel();
-        let job = Job { content, deadline, reply };
+        let is_suspect = link.suspects.contains(content.id);
+        let (reply, result) = oneshot::channel();
+        let request = Request { content, deadline, reply };
         // Held until there is an answer, so that one at a time is under way there.
-        let mut alone = None;
-        let sent =
-            if suspect { alone.insert(link.alone.lock().await).send(job) } else { link.channel().send(job) };
-        let answer = match sent {
-            Ok(()) => answer.await.unwrap_or_else(|_| Err(Trouble::LOST.unavailable())),
-            Err(_) => Err(link.check().err().unwrap_or(Trouble::LOST).unavailable()),
+        let mut isolation_guard = None;
+        let sent = if is_suspect {
+            isolation_guard.insert(link.isolation_channel.lock().await).send(request)
+        } else {
+            link.next_channel().send(request)
         };
-        drop(alone);
-        answer
+        let result = match sent {
+            Ok(()) => result.await.unwrap_or_else(|_| Err(Fault::LOST.unavailable())),
+            Err(_) => Err(link.check().err().unwrap_or(Fault::LOST).unavailable()),
+        };
+        drop(isolation_guard);
+        result
     }
 }
 
@@ -159,11 +162,11 @@ impl Publisher for RabbitPublisher {
     async fn publish(&self, record: Arc<Record>) -> Result<(), PublishError> {
         let settings = &self.0.settings;
         let record = settings.default_content_type.apply(record);
-        let content = Content::of(&record, &settings.routing_key, settings.persistent)?;
+        let content = Content::new(&record, &settings.routing_key, settings.persistent)?;
         let deadline = Instant::now() + settings.publish_timeout;
         let routing_key = content.routing_key.clone();
-        match timeout_at(deadline + GRACE, self.send(content, deadline)).await {
-            Ok(answer) => self.0.refusals.classify(&record, routing_key.as_str(), answer),
+        match timeout_at(deadline + TIMEOUT_MARGIN, self.send(content, deadline)).await {
+            Ok(result) => self.0.refusals.classify(&record, routing_key.as_str(), result),
             Err(_elapsed) => Err(self.timeout_error()),
         }
     }
@@ -182,7 +185,7 @@ impl Publisher for RabbitPublisher {
     }
 
     fn timeout_error(&self) -> PublishError {
-        Trouble::NO_ANSWER.unavailable()
+        Fault::TIMEOUT.unavailable()
     }
 }
 

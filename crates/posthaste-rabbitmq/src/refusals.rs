@@ -30,10 +30,10 @@ impl Refusals {
         &self,
         record: &Record,
         routing_key: &str,
-        answer: Result<(), PublishError>,
+        result: Result<(), PublishError>,
     ) -> Result<(), PublishError> {
         let key = self.hasher.hash_one(routing_key);
-        let Err(error) = answer else {
+        let Err(error) = result else {
             self.unroutable().routed(key, record.id);
             return Ok(());
         };
@@ -83,10 +83,10 @@ mod tests {
     impl Publisher for Queue {
         async fn publish(&self, record: Arc<Record>) -> Result<(), PublishError> {
             sleep(Duration::from_millis(2)).await;
-            let has_room = self.acks.load(Relaxed) < (self.capacity)(self.start.elapsed().as_secs());
-            if has_room { &self.acks } else { &self.nacks }.fetch_add(1, Relaxed);
-            let answer = if has_room { Ok(()) } else { Err(PublishError::failed(NACKED)) };
-            self.refusals.classify(&record, &record.event_type, answer)
+            let has_capacity = self.acks.load(Relaxed) < (self.capacity)(self.start.elapsed().as_secs());
+            if has_capacity { &self.acks } else { &self.nacks }.fetch_add(1, Relaxed);
+            let result = if has_capacity { Ok(()) } else { Err(PublishError::failed(NACKED)) };
+            self.refusals.classify(&record, &record.event_type, result)
         }
 
         fn target(&self, record: &Record) -> Option<String> {

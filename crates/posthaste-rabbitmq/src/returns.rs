@@ -9,15 +9,15 @@
 
 /// What is known of one publish.
 #[derive(Debug)]
-pub(crate) struct Mark {
+pub(crate) struct ReturnState {
     number: u64,
     /// Its confirmation came with a returned message, its own or another's.
-    pub(crate) carried: bool,
+    pub(crate) carried_return: bool,
     /// It was returned.
     pub(crate) returned: bool,
 }
 
-impl Mark {
+impl ReturnState {
     /// Rises in the order of publishing.
     pub(crate) fn number(&self) -> u64 {
         self.number
@@ -34,21 +34,21 @@ pub(crate) struct Returns {
 
 impl Returns {
     /// A publish begins, after all others.
-    pub(crate) fn publish(&mut self) -> Mark {
+    pub(crate) fn publish(&mut self) -> ReturnState {
         self.next += 1;
-        Mark { number: self.next, carried: false, returned: false }
+        ReturnState { number: self.next, carried_return: false, returned: false }
     }
 
     /// A publish was returned.
-    pub(crate) fn returned(&mut self, mark: &mut Mark) {
-        mark.returned = true;
-        self.latest = self.latest.max(Some(mark.number));
+    pub(crate) fn set_returned(&mut self, state: &mut ReturnState) {
+        state.returned = true;
+        self.latest = self.latest.max(Some(state.number));
     }
 
     /// Whether it is certain that a confirmed publish was returned, or not. `owed`: some publish that was returned is
     /// not confirmed yet.
-    pub(crate) fn certain(&self, mark: &Mark, owed: bool) -> bool {
-        !owed || mark.returned || !mark.carried || Some(mark.number) < self.latest
+    pub(crate) fn is_certain(&self, state: &ReturnState, has_unconfirmed_return: bool) -> bool {
+        !has_unconfirmed_return || state.returned || !state.carried_return || Some(state.number) < self.latest
     }
 }
 
@@ -61,31 +61,33 @@ mod tests {
     use super::*;
 
     struct Publish {
-        mark: Mark,
+        state: ReturnState,
         unroutable: bool,
         confirmed: bool,
-        told: Option<bool>,
+        reported: Option<bool>,
     }
 
     /// lapin's part: messages are queued as they are returned, and a confirmation takes the first one along.
-    fn confirm(publishes: &[Publish], queue: &mut VecDeque<usize>, at: usize) -> (usize, Option<usize>) {
-        assert!(!publishes[at].confirmed);
-        (at, queue.pop_front())
+    fn confirm(publishes: &[Publish], queue: &mut VecDeque<usize>, index: usize) -> (usize, Option<usize>) {
+        assert!(!publishes[index].confirmed);
+        (index, queue.pop_front())
     }
 
     /// Our part, after a look that has brought these confirmations.
-    fn look(publishes: &mut [Publish], returns: &mut Returns, news: &mut Vec<(usize, Option<usize>)>) {
-        for (at, message) in news.drain(..) {
-            publishes[at].confirmed = true;
-            publishes[at].mark.carried = message.is_some();
+    fn poll(publishes: &mut [Publish], returns: &mut Returns, confirms: &mut Vec<(usize, Option<usize>)>) {
+        for (index, message) in confirms.drain(..) {
+            publishes[index].confirmed = true;
+            publishes[index].state.carried_return = message.is_some();
             if let Some(message) = message {
-                returns.returned(&mut publishes[message].mark);
+                returns.set_returned(&mut publishes[message].state);
             }
         }
-        let owed = publishes.iter().any(|publish| publish.mark.returned && !publish.confirmed);
-        for publish in publishes.iter_mut().filter(|publish| publish.confirmed && publish.told.is_none()) {
-            if returns.certain(&publish.mark, owed) {
-                publish.told = Some(publish.mark.returned);
+        let has_unconfirmed_return =
+            publishes.iter().any(|publish| publish.state.returned && !publish.confirmed);
+        for publish in publishes.iter_mut().filter(|publish| publish.confirmed && publish.reported.is_none())
+        {
+            if returns.is_certain(&publish.state, has_unconfirmed_return) {
+                publish.reported = Some(publish.state.returned);
             }
         }
     }
@@ -95,35 +97,35 @@ mod tests {
 
         /// Confirmations in any order, looks at any time: everybody is told the truth, and nobody is left waiting.
         #[test]
-        fn everybody_is_told_the_truth(
+        fn every_publish_gets_its_own_outcome(
             unroutable in prop::collection::vec(any::<bool>(), 1..12),
             choices in prop::collection::vec((any::<prop::sample::Index>(), any::<bool>(), 0..4_usize), 60),
         ) {
-            let (mut returns, mut queue, mut news) = (Returns::default(), VecDeque::new(), Vec::new());
+            let (mut returns, mut queue, mut confirms) = (Returns::default(), VecDeque::new(), Vec::new());
             let mut publishes: Vec<Publish> = Vec::new();
-            let (mut left, mut open) = (unroutable.into_iter(), Vec::new());
-            for (pick, looks, more) in choices {
-                for unroutable in left.by_ref().take(more) {
+            let (mut remaining, mut unconfirmed) = (unroutable.into_iter(), Vec::new());
+            for (pick, polls, more) in choices {
+                for unroutable in remaining.by_ref().take(more) {
                     if unroutable {
                         queue.push_back(publishes.len());
                     }
-                    open.push(publishes.len());
-                    publishes.push(Publish { mark: returns.publish(), unroutable, confirmed: false, told: None });
+                    unconfirmed.push(publishes.len());
+                    publishes.push(Publish { state: returns.publish(), unroutable, confirmed: false, reported: None });
                 }
-                if !open.is_empty() {
-                    let at = open.remove(pick.index(open.len()));
-                    news.push(confirm(&publishes, &mut queue, at));
+                if !unconfirmed.is_empty() {
+                    let index = unconfirmed.remove(pick.index(unconfirmed.len()));
+                    confirms.push(confirm(&publishes, &mut queue, index));
                 }
-                if looks {
-                    look(&mut publishes, &mut returns, &mut news);
+                if polls {
+                    poll(&mut publishes, &mut returns, &mut confirms);
                 }
             }
-            for at in open {
-                news.push(confirm(&publishes, &mut queue, at));
+            for index in unconfirmed {
+                confirms.push(confirm(&publishes, &mut queue, index));
             }
-            look(&mut publishes, &mut returns, &mut news);
+            poll(&mut publishes, &mut returns, &mut confirms);
             for publish in &publishes {
-                prop_assert_eq!(publish.told, Some(publish.unroutable));
+                prop_assert_eq!(publish.reported, Some(publish.unroutable));
             }
         }
     }

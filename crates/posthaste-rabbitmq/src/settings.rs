@@ -1,6 +1,6 @@
 //! Options that were checked.
 
-use std::time::Duration;
+use std::duration::Duration;
 
 use lapin::types::ShortString;
 use lapin::uri::AMQPUri;
@@ -36,12 +36,12 @@ impl Settings {
         if !(1..=MAX_CHANNELS).contains(&options.channels) {
             return Err(invalid(format!("channels must be 1 to {MAX_CHANNELS}")));
         }
-        let times = [
+        let durations = [
             ("connect_timeout", options.connect_timeout),
             ("publish_timeout", options.publish_timeout),
             ("reconnect_max", options.reconnect_max),
         ];
-        if let Some((name, _)) = times.iter().find(|(_, time)| time.is_zero()) {
+        if let Some((name, _)) = durations.iter().find(|(_, duration)| duration.is_zero()) {
             return Err(invalid(format!("{name} must be greater than zero")));
         }
         if let Some(topology) = &options.declare {
@@ -72,8 +72,8 @@ fn check_topology(topology: &Topology, exchange: &str) -> Result<(), Error> {
             "the exchange {exchange:?} is reserved by RabbitMQ and cannot be declared; choose another name"
         )));
     }
-    for (what, name) in topology.names() {
-        check_name(what, name)?;
+    for (field, name) in topology.names() {
+        check_name(field, name)?;
     }
     if topology.queues.iter().any(|queue| queue.name.is_empty()) {
         return Err(invalid("a queue to declare has no name"));
@@ -89,7 +89,7 @@ mod tests {
     use crate::topology::{ExchangeType, QueueSpec};
 
     #[test]
-    fn options_that_make_no_sense_are_refused() {
+    fn invalid_options_are_refused() {
         let base = || RabbitOptions::new("amqp://ann:secret@host/v").exchange("events");
         let topic = || Topology::new(ExchangeType::Topic);
         let cases = [
@@ -109,10 +109,10 @@ mod tests {
             (RabbitOptions::new("amqps://ann:secret@host/").ca_file("/nowhere.pem"), "/nowhere.pem"),
         ];
         assert!(Settings::check(base()).is_ok());
-        for (options, said) in cases {
-            let Err(error) = Settings::check(options) else { panic!("{said} was accepted") };
+        for (options, expected) in cases {
+            let Err(error) = Settings::check(options) else { panic!("{expected} was accepted") };
             assert_eq!(error.kind(), ErrorKind::InvalidInput, "{error}");
-            assert!(error.to_string().contains(said), "{error}");
+            assert!(error.to_string().contains(expected), "{error}");
             assert!(!format!("{error:?}").contains("secret"), "{error:?}");
         }
     }

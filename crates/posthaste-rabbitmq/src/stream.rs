@@ -14,7 +14,7 @@ use std::time::{Duration, Instant};
 use async_rs::traits::Reactor;
 use async_rs::util::RuntimeParts;
 use async_rs::{Runtime, Tokio};
-use futures_core::Stream as Items;
+use futures_core::Stream as AsyncStream;
 use futures_io::{AsyncRead, AsyncWrite};
 use posthaste_connect::Tls;
 use tokio::io::{AsyncRead as _, AsyncWrite as _, ReadBuf};
@@ -32,7 +32,7 @@ pub(crate) enum Stream {
 pub(crate) struct Socket(std::net::TcpStream);
 
 impl Socket {
-    pub(crate) fn shut(&self) {
+    pub(crate) fn shutdown(&self) {
         // An error: it is shut already.
         let _ = self.0.shutdown(Shutdown::Both);
     }
@@ -40,7 +40,7 @@ impl Socket {
 
 impl Drop for Socket {
     fn drop(&mut self) {
-        self.shut();
+        self.shutdown();
     }
 }
 
@@ -59,17 +59,17 @@ pub(crate) async fn connect(host: &str, port: u16, tls: Option<&Tls>) -> io::Res
 }
 
 /// What lapin runs on: the current tokio runtime, with our streams.
-pub(crate) type Kit = RuntimeParts<Tokio, Streams>;
+pub(crate) type LapinRuntime = RuntimeParts<Tokio, StreamReactor>;
 
-pub(crate) fn runtime() -> Runtime<Kit> {
-    Runtime::new(RuntimeParts::new(Tokio::current(), Streams(Tokio::current())))
+pub(crate) fn runtime() -> Runtime<LapinRuntime> {
+    Runtime::new(RuntimeParts::new(Tokio::current(), StreamReactor(Tokio::current())))
 }
 
 /// A reactor of whose streams lapin gets only those that we hand to it.
 #[derive(Debug, Clone)]
-pub(crate) struct Streams(Tokio);
+pub(crate) struct StreamReactor(Tokio);
 
-impl Reactor for Streams {
+impl Reactor for StreamReactor {
     type TcpStream = Stream;
     type Sleep = <Tokio as Reactor>::Sleep;
 
@@ -84,7 +84,7 @@ impl Reactor for Streams {
         self.0.sleep(duration)
     }
 
-    fn interval(&self, duration: Duration) -> impl Items<Item = Instant> + Send + 'static {
+    fn interval(&self, duration: Duration) -> impl AsyncStream<Item = Instant> + Send + 'static {
         self.0.interval(duration)
     }
 

@@ -8,15 +8,15 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, MissedTickBehavior, interval, sleep, timeout};
 
 use crate::channel;
-use crate::failure::Trouble;
+use crate::failure::Fault;
 use crate::link::{Link, Suspects};
 use crate::settings::Settings;
 
-const FIRST_PAUSE: Duration = Duration::from_millis(100);
+const MIN_RECONNECT_DELAY: Duration = Duration::from_millis(100);
 /// How often the connection is looked at. Publishes notice by themselves; this is for the time in between.
-const LOOK: Duration = Duration::from_millis(250);
+const CHECK_INTERVAL: Duration = Duration::from_millis(250);
 /// A connection that lasted so long was a good one.
-const GOOD: Duration = Duration::from_secs(5);
+const STABLE_AFTER: Duration = Duration::from_secs(5);
 
 /// What publishes can know of the connection.
 #[derive(Clone)]
@@ -25,7 +25,7 @@ pub(crate) enum State {
     Connecting,
     Up(Arc<Link>),
     /// There is none, and the last attempt failed.
-    Down(Trouble),
+    Down(Fault),
     /// There will be none.
     Closed,
 }
@@ -35,7 +35,7 @@ pub(crate) struct Supervisor {
     pub(crate) state: watch::Sender<State>,
     pub(crate) stop: watch::Receiver<bool>,
     /// The reason that was logged last, so that an outage does not fill the log.
-    pub(crate) reported: Option<&'static str>,
+    pub(crate) last_logged: Option<&'static str>,
 }
 
 impl Supervisor {
@@ -44,93 +44,93 @@ impl Supervisor {
         let suspects = Arc::new(Suspects::default());
         let mut failures: u32 = 0;
         loop {
-            let good = self.connection(&suspects).await;
-            failures = if good { 0 } else { failures.saturating_add(1) };
+            let was_stable = self.run_connection(&suspects).await;
+            failures = if was_stable { 0 } else { failures.saturating_add(1) };
             let mut stop = self.stop.clone();
             tokio::select! {
                 biased;
                 _ = stop.wait_for(|stop| *stop) => break,
-                () = sleep(pause(failures, self.settings.reconnect_max)) => {}
+                () = sleep(reconnect_delay(failures, self.settings.reconnect_max)) => {}
             }
         }
         self.state.send_replace(State::Closed);
     }
 
     /// The life of one connection. Returns whether it was a good one.
-    async fn connection(&mut self, suspects: &Arc<Suspects>) -> bool {
+    async fn run_connection(&mut self, suspects: &Arc<Suspects>) -> bool {
         let limit = self.settings.connect_timeout;
         let open = timeout(limit, Link::open(self.settings.clone(), suspects.clone()));
         let mut stop = self.stop.clone();
         let opened = tokio::select! {
             biased;
             _ = stop.wait_for(|stop| *stop) => return true,
-            opened = open => opened.unwrap_or(Err(Trouble::NO_ANSWER)),
+            opened = open => opened.unwrap_or(Err(Fault::TIMEOUT)),
         };
-        let (link, jobs) = match opened {
+        let (link, requests) = match opened {
             Ok(opened) => opened,
-            Err(trouble) => {
-                self.report("RabbitMQ cannot be reached", &trouble);
-                self.state.send_replace(State::Down(trouble));
+            Err(fault) => {
+                self.log_fault("RabbitMQ cannot be reached", &fault);
+                self.state.send_replace(State::Down(fault));
                 return false;
             }
         };
         tracing::info!(host = %self.settings.uri.authority.host, "connected to RabbitMQ");
         let opened = Instant::now();
         let mut channels = JoinSet::new();
-        for jobs in jobs {
-            channels.spawn(channel::run(link.clone(), jobs));
+        for requests in requests {
+            channels.spawn(channel::run(link.clone(), requests));
         }
         self.state.send_replace(State::Up(link.clone()));
-        let trouble = tokio::select! {
+        let fault = tokio::select! {
             biased;
-            _ = stop.wait_for(|stop| *stop) => Trouble::CLOSED,
-            trouble = watch_over(&link) => trouble,
+            _ = stop.wait_for(|stop| *stop) => Fault::CLOSED,
+            fault = monitor(&link) => fault,
         };
-        let good = link.has_confirmed() || opened.elapsed() >= GOOD;
-        link.end(trouble);
-        let trouble = link.ended().await;
-        let state = match (*stop.borrow(), good) {
+        let was_stable = link.has_confirmed() || opened.elapsed() >= STABLE_AFTER;
+        link.end(fault);
+        let fault = link.ended().await;
+        let state = match (*stop.borrow(), was_stable) {
             (true, _) => State::Closed,
             (false, true) => State::Connecting,
-            (false, false) => State::Down(trouble.clone()),
+            (false, false) => State::Down(fault.clone()),
         };
         self.state.send_replace(state);
         while channels.join_next().await.is_some() {}
         link.close().await;
         let stopping = *self.stop.borrow();
         if !stopping {
-            self.reported = None;
-            self.report("the connection to RabbitMQ was lost", &trouble);
+            self.last_logged = None;
+            self.log_fault("the connection to RabbitMQ was lost", &fault);
         }
-        good
+        was_stable
     }
 
-    fn report(&mut self, what: &str, trouble: &Trouble) {
-        let (host, reason) = (&self.settings.uri.authority.host, trouble.reason());
-        let source = trouble.source().map(ToString::to_string).unwrap_or_default();
-        if self.reported.replace(reason) == Some(reason) {
-            tracing::debug!(%host, reason, source, "{what}");
+    fn log_fault(&mut self, message: &str, fault: &Fault) {
+        let (host, reason) = (&self.settings.uri.authority.host, fault.reason());
+        let source = fault.source().map(ToString::to_string).unwrap_or_default();
+        if self.last_logged.replace(reason) == Some(reason) {
+            tracing::debug!(%host, reason, source, "{message}");
         } else {
-            tracing::warn!(%host, reason, source, "{what}");
+            tracing::warn!(%host, reason, source, "{message}");
         }
     }
 }
 
 /// Returns when the connection is gone.
-async fn watch_over(link: &Link) -> Trouble {
-    let mut looks = interval(LOOK);
-    looks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    let (mut blocked, mut missing, mut looked) = (false, false, 0_u32);
-    let mut exchange = link.exchange();
+async fn monitor(link: &Link) -> Fault {
+    let mut ticks = interval(CHECK_INTERVAL);
+    ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    let (mut blocked, mut missing, mut checks) = (false, false, 0_u32);
+    let mut exchange = link.watch_exchange_missing();
     loop {
         tokio::select! {
             biased;
-            trouble = link.ended() => return trouble,
-            _ = looks.tick() => {}
+            fault = link.ended() => return fault,
+            _ = ticks.tick() => {}
             _ = exchange.changed() => {}
         }
         if !link.is_connected() {
-            return Trouble::LOST;
+            return Fault::LOST;
         }
         if std::mem::replace(&mut blocked, link.is_blocked()) != blocked {
             tracing::warn!(blocked, "RabbitMQ's resource alarm state changed");
@@ -138,20 +138,20 @@ async fn watch_over(link: &Link) -> Trouble {
         let now_missing = *exchange.borrow_and_update();
         if std::mem::replace(&mut missing, now_missing) != missing {
             tracing::warn!(missing, exchange = %link.settings.exchange, "the exchange's state has changed");
-            looked = 0;
+            checks = 0;
         } else if missing && !blocked {
             // Each look that finds nothing is an error in the broker's log.
-            looked = looked.saturating_add(1);
-            if looked.is_power_of_two() || looked.is_multiple_of(8) {
-                link.look_for_exchange().await;
+            checks = checks.saturating_add(1);
+            if checks.is_power_of_two() || checks.is_multiple_of(8) {
+                link.recheck_exchange().await;
             }
         }
     }
 }
 
 /// Doubles with each failure, with jitter, so that many relays do not come at once.
-fn pause(failures: u32, longest: Duration) -> Duration {
-    let whole = FIRST_PAUSE.saturating_mul(1 << failures.min(16)).min(longest);
+fn reconnect_delay(failures: u32, max: Duration) -> Duration {
+    let whole = MIN_RECONNECT_DELAY.saturating_mul(1 << failures.min(16)).min(max);
     whole / 2 + (whole / 2).mul_f64(fastrand::f64())
 }
 
@@ -160,12 +160,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn pauses_grow_to_their_limit() {
-        let longest = Duration::from_secs(5);
+    fn reconnect_delay_grows_to_its_limit() {
+        let max = Duration::from_secs(5);
         for failures in 0..40 {
-            let pause = pause(failures, longest);
-            let whole = FIRST_PAUSE.saturating_mul(1 << failures.min(16)).min(longest);
-            assert!(pause >= whole / 2 && pause <= whole, "{failures}: {pause:?}");
+            let reconnect_delay = reconnect_delay(failures, max);
+            let whole = MIN_RECONNECT_DELAY.saturating_mul(1 << failures.min(16)).min(max);
+            assert!(reconnect_delay >= whole / 2 && reconnect_delay <= whole, "{failures}: {pause:?}");
         }
     }
 }

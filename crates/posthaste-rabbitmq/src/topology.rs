@@ -136,7 +136,7 @@ impl Topology {
 }
 
 /// Asks whether an exchange is there. The channel is closed by the broker where it is not.
-pub(crate) async fn look_for(channel: &Channel, exchange: &ShortString) -> lapin::Result<()> {
+pub(crate) async fn check_exchange(channel: &Channel, exchange: &ShortString) -> lapin::Result<()> {
     let passive = ExchangeDeclareOptions { passive: true, ..ExchangeDeclareOptions::default() };
     channel.exchange_declare(exchange.clone(), ExchangeKind::Direct, passive, FieldTable::default()).await
 }

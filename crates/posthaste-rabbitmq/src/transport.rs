@@ -9,7 +9,7 @@ use posthaste_connect::{Tls, TlsOptions, Verification, choose};
 use crate::uri::{invalid, number};
 
 /// The parameters that [`Transport::set`] takes, for error messages.
-pub(crate) const KNOWN: &str =
+pub(crate) const PARAMETERS: &str =
     "certfile, keyfile, verify, server_name_indication, auth_mechanism, channel_max, frame_max";
 /// Channels besides those for publishing: one to isolate suspect messages, and one for declarations.
 const EXTRA_CHANNELS: u16 = 2;

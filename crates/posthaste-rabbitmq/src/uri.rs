@@ -12,7 +12,7 @@ use crate::options::RabbitOptions;
 use crate::topology::{ExchangeType, Topology};
 
 /// The options that a URL may carry.
-const KNOWN: &[&str] = &[
+const PARAMETERS: &[&str] = &[
     "exchange",
     "routing_key",
     "mandatory",
@@ -39,9 +39,9 @@ pub(crate) fn options(text: &str) -> Result<RabbitOptions, Error> {
         match name.as_str() {
             "exchange" => options.exchange = value,
             "routing_key" => options.routing_key = value,
-            "mandatory" => options.mandatory = switch(&name, &value)?,
+            "mandatory" => options.mandatory = boolean(&name, &value)?,
             "unroutable_grace" => options.unroutable_grace = Duration::from_secs(number(&name, &value)?),
-            "persistent" => options.persistent = switch(&name, &value)?,
+            "persistent" => options.persistent = boolean(&name, &value)?,
             // The query is form-decoded, which turns the + of application/ld+json into a space.
             "default_content_type" => {
                 let (essence, parameters) = value.split_at(value.find(';').unwrap_or(value.len()));
@@ -68,7 +68,7 @@ pub(crate) fn options(text: &str) -> Result<RabbitOptions, Error> {
                 ));
             }
             _ => {
-                let known = format!("{}, {}", KNOWN.join(", "), crate::transport::KNOWN);
+                let known = format!("{}, {}", PARAMETERS.join(", "), crate::transport::PARAMETERS);
                 return Err(invalid(format!(
                     "the RabbitMQ URL has an unknown option {name:?}; supported options: {known}"
                 )));
@@ -117,9 +117,9 @@ fn heartbeat(options: &RabbitOptions) -> Result<u16, Error> {
 }
 
 /// AMQP counts the length of a name in one byte.
-pub(crate) fn check_name(what: &str, name: &str) -> Result<(), Error> {
+pub(crate) fn check_name(field: &str, name: &str) -> Result<(), Error> {
     if name.len() > 255 {
-        return Err(invalid(format!("{what} has {} bytes, more than the 255 that AMQP allows", name.len())));
+        return Err(invalid(format!("{field} has {} bytes, more than the 255 that AMQP allows", name.len())));
     }
     Ok(())
 }
@@ -137,14 +137,14 @@ fn parse(text: &str) -> Result<Url, Error> {
     Ok(url)
 }
 
-fn decode(what: &str, text: &str) -> Result<String, Error> {
+fn decode(field: &str, text: &str) -> Result<String, Error> {
     let bytes = percent_encoding::percent_decode_str(text);
     let decoded =
-        bytes.decode_utf8().map_err(|_| invalid(format!("the {what} in the RabbitMQ URL is not UTF-8")))?;
+        bytes.decode_utf8().map_err(|_| invalid(format!("the {field} in the RabbitMQ URL is not UTF-8")))?;
     Ok(decoded.into_owned())
 }
 
-fn switch(name: &str, value: &str) -> Result<bool, Error> {
+fn boolean(name: &str, value: &str) -> Result<bool, Error> {
     value.parse().map_err(|_| invalid(format!("{name} in the RabbitMQ URL must be true or false")))
 }
 
@@ -158,29 +158,29 @@ mod tests {
 
     use super::*;
 
-    fn of(url: &str) -> AMQPUri {
+    fn uri_of(url: &str) -> AMQPUri {
         uri(&RabbitOptions::new(url)).unwrap()
     }
 
     #[test]
-    fn urls_mean_what_they_say() {
-        let all = of("amqps://an%40n:se%2Fcr%3Aet@rabbit.internal:7000/%2Fshop");
+    fn url_components_are_decoded_and_defaulted() {
+        let all = uri_of("amqps://an%40n:se%2Fcr%3Aet@rabbit.internal:7000/%2Fshop");
         assert_eq!((all.scheme, all.authority.port), (AMQPScheme::AMQPS, 7000));
         assert_eq!((all.authority.userinfo.username.as_str(), all.vhost.as_str()), ("an@n", "/shop"));
         assert_eq!(all.authority.userinfo.password, "se/cr:et");
         assert_eq!(all.authority.host, "rabbit.internal");
         for url in ["amqp://host", "amqp://host/", "amqp://host/%2F"] {
-            let short = of(url);
+            let short = uri_of(url);
             assert_eq!((short.vhost.as_str(), short.authority.port), ("/", 5672), "{url}");
             assert_eq!(short.authority.userinfo.password, "guest");
         }
-        assert_eq!(of("amqps://host").authority.port, 5671);
-        assert_eq!(of("amqp://[::1]:5673/").authority.host, "::1");
-        assert_eq!(of("amqp://127.0.0.1").authority.host, "127.0.0.1");
+        assert_eq!(uri_of("amqps://host").authority.port, 5671);
+        assert_eq!(uri_of("amqp://[::1]:5673/").authority.host, "::1");
+        assert_eq!(uri_of("amqp://127.0.0.1").authority.host, "127.0.0.1");
     }
 
     #[test]
-    fn what_is_no_url_of_a_broker_is_refused_without_being_quoted() {
+    fn invalid_url_is_refused_without_being_quoted() {
         let bad = [
             "",
             "rabbit:5672",
@@ -202,7 +202,7 @@ mod tests {
     }
 
     #[test]
-    fn a_url_carries_options() {
+    fn query_parameters_set_options() {
         let url = "amqp://ann:secret@host/v?exchange=ev%20ents&routing_key=%7Bevent_type%7D&mandatory=false\
                    &persistent=false&channels=2&heartbeat=5&connect_timeout=7&cacertfile=/ca.pem&declare=topic";
         let options = options(url).unwrap();
@@ -224,9 +224,9 @@ mod tests {
             ("heartbeat=-1", "heartbeat"),
             ("declare=queue", "declare"),
         ];
-        for (query, said) in cases {
+        for (query, expected) in cases {
             let error = options(&format!("amqp://ann:secret@host/?{query}")).unwrap_err();
-            assert!(error.to_string().contains(said), "{error}");
+            assert!(error.to_string().contains(expected), "{error}");
             assert!(!error.to_string().contains("secret"), "{error}");
         }
     }
@@ -238,19 +238,19 @@ mod tests {
             "amqp://ann:Geh3im@[::1]/v?mandatory=false&channels=2&heartbeat=5&declare=topic&cacertfile=/ca.pem",
         ];
         // Damage may have put it where the name of an option stands, which may be quoted.
-        let in_its_place = |url: &str| {
+        let is_password = |url: &str| {
             // As the parser of URLs does.
             let url = &url.replace(['\t', '\r', '\n'], "");
             url.matches("Geh3im").count() == 1
-                && url.split('?').next().is_some_and(|place| place.contains(":Geh3im@"))
+                && url.split('?').next().is_some_and(|before_query| before_query.contains(":Geh3im@"))
         };
         posthaste_testkit::damaged_text(&valid, |url| {
             let parsed = options(url).and_then(|options| uri(&options).map(|_| options));
-            let said = match parsed {
+            let expected = match parsed {
                 Ok(options) => format!("{options:?}"),
                 Err(error) => format!("{error:?} {error}"),
             };
-            assert!(!in_its_place(url) || !said.contains("Geh3im"), "{said}");
+            assert!(!is_password(url) || !expected.contains("Geh3im"), "{expected}");
         });
     }
 }

@@ -7,61 +7,61 @@ use futures_util::task::AtomicWaker;
 
 /// The bells that one task answers.
 #[derive(Default)]
-pub(crate) struct Bells(Arc<Board>);
+pub(crate) struct WakerSet(Arc<Shared>);
 
 #[derive(Default)]
-struct Board {
+struct Shared {
     /// The numbers of those that rang, in the order in which they did.
-    rung: Mutex<Vec<u64>>,
+    woken: Mutex<Vec<u64>>,
     task: AtomicWaker,
 }
 
-struct Bell {
+struct NumberedWaker {
     number: u64,
-    board: Arc<Board>,
+    shared: Arc<Shared>,
 }
 
-impl Bells {
+impl WakerSet {
     /// A bell of this number. It rings when it is woken.
-    pub(crate) fn hang(&self, number: u64) -> Waker {
-        Arc::new(Bell { number, board: self.0.clone() }).into()
+    pub(crate) fn waker(&self, number: u64) -> Waker {
+        Arc::new(NumberedWaker { number, shared: self.0.clone() }).into()
     }
 
     /// As if the bell of this number had rung, but the task is awake already.
-    pub(crate) fn note(&self, number: u64) {
+    pub(crate) fn mark_woken(&self, number: u64) {
         self.0.add(number);
     }
 
     /// The task is woken from now on when a bell rings. It has to see to those that rang until there are none.
-    pub(crate) fn listen(&self, cx: &Context<'_>) {
+    pub(crate) fn register(&self, cx: &Context<'_>) {
         self.0.task.register(cx.waker());
     }
 
     /// Those that rang since the last time, if any.
-    pub(crate) fn rung(&self) -> Option<Vec<u64>> {
-        let rung = std::mem::take(&mut *self.0.rung.lock().unwrap_or_else(PoisonError::into_inner));
-        (!rung.is_empty()).then_some(rung)
+    pub(crate) fn take_woken(&self) -> Option<Vec<u64>> {
+        let woken = std::mem::take(&mut *self.0.woken.lock().unwrap_or_else(PoisonError::into_inner));
+        (!woken.is_empty()).then_some(woken)
     }
 }
 
-impl Board {
+impl Shared {
     /// Gives how many have rung.
     fn add(&self, number: u64) -> usize {
-        let mut rung = self.rung.lock().unwrap_or_else(PoisonError::into_inner);
-        rung.push(number);
-        rung.len()
+        let mut woken = self.woken.lock().unwrap_or_else(PoisonError::into_inner);
+        woken.push(number);
+        woken.len()
     }
 }
 
-impl Wake for Bell {
+impl Wake for NumberedWaker {
     fn wake(self: Arc<Self>) {
         self.wake_by_ref();
     }
 
     fn wake_by_ref(self: &Arc<Self>) {
         // When the others rang, the task was woken already.
-        if self.board.add(self.number) == 1 {
-            self.board.task.wake();
+        if self.shared.add(self.number) == 1 {
+            self.shared.task.wake();
         }
     }
 }
@@ -82,17 +82,17 @@ mod tests {
     }
 
     #[test]
-    fn the_task_is_woken_once_and_finds_all_that_rang_in_their_order() {
-        let (bells, task) = (Bells::default(), Arc::new(Task::default()));
+    fn task_is_woken_once_and_sees_wakeups_in_order() {
+        let (wakers, task) = (WakerSet::default(), Arc::new(Task::default()));
         let waker = task.clone().into();
-        let (one, two) = (bells.hang(1), bells.hang(2));
+        let (one, two) = (wakers.waker(1), wakers.waker(2));
         for times in 1..=2 {
-            bells.listen(&Context::from_waker(&waker));
-            assert_eq!(bells.rung(), None);
+            wakers.register(&Context::from_waker(&waker));
+            assert_eq!(wakers.take_woken(), None);
             two.wake_by_ref();
             one.wake_by_ref();
             assert_eq!(task.0.load(Ordering::Relaxed), times);
-            assert_eq!(bells.rung(), Some(vec![2, 1]));
+            assert_eq!(wakers.take_woken(), Some(vec![2, 1]));
         }
     }
 }
