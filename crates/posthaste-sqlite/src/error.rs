@@ -1,4 +1,4 @@
-//! What the driver reports, as [`Error`]: by result code, never by text.
+//! Mapping of driver errors to [`Error`], by result code and never by message.
 
 use std::path::Path;
 
@@ -7,18 +7,18 @@ use posthaste::driver::{DriverError, ErrorCode};
 use posthaste::{Error, ErrorKind};
 use rusqlite::ffi;
 
-/// Maps an error of the driver. `doing` says what failed, as in "settling".
-pub(crate) fn map(doing: &str, source: rusqlite::Error) -> Error {
+/// Maps a driver error. `operation` names what failed, for example "settling".
+pub(crate) fn map(operation: &str, source: rusqlite::Error) -> Error {
     let Some(code) = extended_code(&source) else {
-        let text = format!("{doing}: SQLite reported an error: {source}");
-        return Error::new(ErrorKind::Database, text).with_source(source);
+        let message = format!("{operation}: SQLite reported an error: {source}");
+        return Error::new(ErrorKind::Database, message).with_source(source);
     };
-    // SQLite's text can quote a row, and errors are logged with their sources, so the source keeps only the code.
+    // SQLite's message can quote a row, and errors are logged with their sources, so the source keeps only the code.
     let code_only = rusqlite::Error::SqliteFailure(ffi::Error::new(code), None);
-    sqlite_error(doing, DriverError::new(ErrorCode::Sqlite(code), source.to_string(), code_only))
+    sqlite_error(operation, DriverError::new(ErrorCode::Sqlite(code), source.to_string(), code_only))
 }
 
-/// The extended result code, where there is one.
+/// The extended result code, if there is one.
 pub(crate) fn extended_code(error: &rusqlite::Error) -> Option<i32> {
     match error {
         rusqlite::Error::SqliteFailure(error, _) | rusqlite::Error::SqlInputError { error, .. } => {
@@ -28,17 +28,17 @@ pub(crate) fn extended_code(error: &rusqlite::Error) -> Option<i32> {
     }
 }
 
-/// The driver's error behind an error, if there is one.
-pub(crate) fn driver_error(error: &Error) -> Option<&rusqlite::Error> {
+/// The underlying driver error, if there is one.
+fn driver_error(error: &Error) -> Option<&rusqlite::Error> {
     std::error::Error::source(error)?.downcast_ref()
 }
 
-/// Whether the error says that a statement does not fit the schema (a missing table or column, say).
-pub(crate) fn is_about_the_schema(error: &Error) -> bool {
+/// Whether a statement does not match the schema, for example because a table or column is missing.
+pub(crate) fn is_schema_mismatch(error: &Error) -> bool {
     driver_error(error).and_then(extended_code).is_some_and(|code| code & 0xff == ffi::SQLITE_ERROR)
 }
 
-/// Whether a connection that reported the error should not be used any more.
+/// Whether the connection that reported the error must be closed.
 pub(crate) fn is_fatal(error: &Error) -> bool {
     if error.kind() == ErrorKind::ReadOnly {
         return true;
@@ -57,44 +57,41 @@ pub(crate) fn is_fatal(error: &Error) -> bool {
     )
 }
 
-/// Says why a database file could not be opened.
-pub(crate) fn opening(path: &Path, source: rusqlite::Error) -> Error {
-    let shown = path.display();
-    let Err(io) = may_read(path) else {
-        let (kind, text) =
+/// Maps a failure to open the database file, with the cause from the file system if there is one.
+pub(crate) fn map_open(path: &Path, source: rusqlite::Error) -> Error {
+    let name = path.display();
+    let Err(io) = check_readable(path) else {
+        let (kind, reason) =
             extended_code(&source).map_or((ErrorKind::Database, "SQLite reported an error"), sqlite_code);
-        return Error::new(kind, format!("opening {shown}: {text}")).with_source(source);
+        return Error::new(kind, format!("opening {name}: {reason}")).with_source(source);
     };
     match io.kind() {
         std::io::ErrorKind::NotFound if path.parent().is_some_and(|parent| !parent.is_dir()) => {
-            let text = format!("opening {shown}: its directory does not exist");
-            Error::new(ErrorKind::InvalidInput, text).with_source(source)
+            let message = format!("opening {name}: its directory does not exist");
+            Error::new(ErrorKind::InvalidInput, message).with_source(source)
         }
-        std::io::ErrorKind::NotFound => missing(path),
+        std::io::ErrorKind::NotFound => Error::new(
+            ErrorKind::NotMigrated,
+            format!("no database at {name}; run `posthaste migrate` to create it"),
+        ),
         std::io::ErrorKind::PermissionDenied => {
-            let text = format!("opening {shown}: this user may not read the file");
-            Error::new(ErrorKind::PermissionDenied, text).with_source(io)
+            let message = format!("opening {name}: this user may not read the file");
+            Error::new(ErrorKind::PermissionDenied, message).with_source(io)
         }
-        _ => Error::new(ErrorKind::Unavailable, format!("opening {shown} failed")).with_source(io),
+        _ => Error::new(ErrorKind::Unavailable, format!("opening {name} failed")).with_source(io),
     }
 }
 
-/// Whether this user may read a file. It is not opened: to close it again would end all locks that this process has on it, those
-/// of other connections too.
+/// Checks read permission without opening the file. Closing it again would release all of this process's locks on it,
+/// including those of other connections.
 #[cfg(unix)]
-pub(crate) fn may_read(path: &Path) -> std::io::Result<()> {
+pub(crate) fn check_readable(path: &Path) -> std::io::Result<()> {
     Ok(rustix::fs::access(path, rustix::fs::Access::READ_OK)?)
 }
 
 #[cfg(not(unix))]
-pub(crate) fn may_read(path: &Path) -> std::io::Result<()> {
+pub(crate) fn check_readable(path: &Path) -> std::io::Result<()> {
     std::fs::File::open(path).map(drop)
-}
-
-/// There is no database file.
-pub(crate) fn missing(path: &Path) -> Error {
-    let text = format!("no database at {}; run `posthaste migrate` to create it", path.display());
-    Error::new(ErrorKind::NotMigrated, text)
 }
 
 #[cfg(test)]
@@ -106,7 +103,7 @@ mod tests {
     }
 
     #[test]
-    fn errors_are_told_apart_by_their_codes() {
+    fn errors_are_classified_by_result_code() {
         for (code, expected) in [
             (ffi::SQLITE_BUSY, ErrorKind::Unavailable),
             (ffi::SQLITE_BUSY_RECOVERY, ErrorKind::Unavailable),
@@ -132,11 +129,11 @@ mod tests {
     }
 
     #[test]
-    fn the_drivers_error_is_the_source() {
+    fn driver_error_is_the_source() {
         let error = map("testing", rusqlite::Error::SqliteFailure(ffi::Error::new(ffi::SQLITE_FULL), None));
         assert_eq!(error.to_string(), "testing: the disk is full");
         assert!(driver_error(&error).is_some());
         assert!(is_fatal(&error));
-        assert!(!is_about_the_schema(&error));
+        assert!(!is_schema_mismatch(&error));
     }
 }

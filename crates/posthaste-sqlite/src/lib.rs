@@ -40,71 +40,26 @@
 //! Use `BEGIN IMMEDIATE` for a transaction that reads before it writes, and [`fair_busy_timeout`] if there are many writers.
 //! `docs/sqlite.md` in the repository covers durability, the write-ahead log, and linking with sqlx or Diesel.
 
-#[path = "ops/repair/mod.rs"]
-mod actions;
-#[path = "schema/additions.rs"]
-mod additions;
-#[path = "store/admin.rs"]
-mod admin;
-#[path = "connection/thread.rs"]
 mod connection;
-#[path = "connection/session.rs"]
-mod database;
-#[path = "ops/diagnostics.rs"]
-mod diagnostics;
 mod error;
-#[path = "schema/relay_health.rs"]
-mod health;
-mod inbox;
-#[path = "lease/mod.rs"]
 mod lease;
-#[path = "ops/inspect/mod.rs"]
-mod list;
-#[path = "ops/dead_letters/mod.rs"]
-mod mend;
+mod maintenance;
+mod ops;
 mod options;
-#[path = "ops/destinations/mod.rs"]
-mod pause;
 #[cfg(test)]
-#[path = "plans/mod.rs"]
 mod plans;
-#[path = "maintenance/retention.rs"]
-mod purge;
-#[path = "read/reader.rs"]
 mod read;
-#[path = "read/rewind.rs"]
-mod rewind;
-#[path = "ops/search/mod.rs"]
-mod scan;
-#[path = "read/schedule.rs"]
-mod schedule;
-#[path = "schema/mod.rs"]
 mod schema;
-#[path = "schema/script.rs"]
-mod script;
-#[path = "settle/mod.rs"]
 mod settle;
-#[path = "table/sql.rs"]
-mod sql;
-#[path = "ops/stats/mod.rs"]
-mod stats;
-#[path = "store/handle.rs"]
 mod store;
-#[path = "table/time.rs"]
-mod time;
-#[path = "maintenance/mod.rs"]
-mod upkeep;
-#[path = "table/value.rs"]
-mod value;
-#[path = "connection/limits.rs"]
-mod watch;
+mod table;
 
+pub use connection::fair_busy_timeout;
 pub use options::{SqliteOptions, Synchronous};
 pub use rusqlite;
 pub use store::SqliteStore;
-pub use watch::fair_busy_timeout;
 
-/// The example of the project's front page.
+/// Runs the README's example as a doctest.
 #[cfg(doctest)]
 #[doc = include_str!("../../../README.md")]
 mod front_page {}

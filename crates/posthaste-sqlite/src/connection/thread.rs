@@ -1,4 +1,4 @@
-//! A connection of the store, on a thread of its own: SQLite's calls block, so they must not run on a runtime's threads.
+//! The dedicated thread of one connection.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::{Arc, mpsc};
@@ -8,95 +8,93 @@ use std::time::Instant;
 use posthaste::{Error, ErrorKind};
 use tokio::sync::oneshot;
 
-use crate::database::{Database, Settings};
+use super::busy::real_now;
+use super::file::Settings;
+use super::session::Session;
 use crate::error;
-use crate::watch::real_now;
 
-/// A handle to the thread. The thread ends when the last handle is gone, and closes the connection.
-#[derive(Debug, Clone)]
-pub(crate) struct Connection {
-    jobs: mpsc::Sender<Job>,
-    settings: Arc<Settings>,
+/// The handle of a connection's thread. After it is dropped, the thread closes the connection and exits.
+#[derive(Debug)]
+pub(super) struct ConnectionThread {
+    tasks: mpsc::Sender<Task>,
 }
 
-type Job = Box<dyn FnOnce(&mut Worker) + Send>;
+type Task = Box<dyn FnOnce(&mut Worker) + Send>;
 
-impl Connection {
-    /// Starts the thread. The database is opened at the first job, and again after it was lost.
-    pub(crate) fn start(settings: Arc<Settings>) -> Result<Self, Error> {
-        let (jobs, queue) = mpsc::channel();
-        let worker = Worker { settings: Arc::clone(&settings), database: None };
-        thread::Builder::new().name("posthaste-sqlite".to_owned()).spawn(|| worker.work(queue)).map_err(
+impl ConnectionThread {
+    /// Starts the thread. It opens the database for the first task, and reopens it when necessary.
+    pub(super) fn start(settings: Arc<Settings>) -> Result<Self, Error> {
+        let (tasks, queue) = mpsc::channel();
+        let worker = Worker { settings, session: None };
+        thread::Builder::new().name("posthaste-sqlite".to_owned()).spawn(|| worker.serve(queue)).map_err(
             |source| {
                 Error::new(ErrorKind::Unavailable, "cannot start the database connection thread")
                     .with_source(source)
             },
         )?;
-        Ok(Self { jobs, settings })
+        Ok(Self { tasks })
     }
 
-    pub(crate) fn settings(&self) -> &Settings {
-        &self.settings
-    }
-
-    /// Runs a job on the thread. The job is run to its end also where the future is dropped.
-    pub(crate) async fn run<T, F>(&self, job: F) -> Result<T, Error>
-    where
-        T: Send + 'static,
-        F: FnOnce(&mut Database) -> Result<T, Error> + Send + 'static,
-    {
-        let (answer, answered) = oneshot::channel();
-        let asked = real_now();
-        let job: Job = Box::new(move |worker| {
-            // Nobody waits for an answer that comes too late.
-            let _ = answer.send(worker.run(asked, job));
+    /// Runs `work` on the thread. Once queued, it runs even if the future is dropped.
+    pub(super) async fn run<T: Send + 'static>(
+        &self,
+        work: impl FnOnce(&mut Session) -> Result<T, Error> + Send + 'static,
+    ) -> Result<T, Error> {
+        let (sender, result) = oneshot::channel();
+        let queued_at = real_now();
+        let task: Task = Box::new(move |worker| {
+            // The caller may have stopped waiting.
+            let _ = sender.send(worker.run(queued_at, work));
         });
-        let lost =
+        let panicked =
             || Error::new(ErrorKind::Database, "the operation panicked on the database connection thread");
-        self.jobs.send(job).map_err(|_| lost())?;
-        answered.await.unwrap_or_else(|_| Err(lost()))
+        self.tasks.send(task).map_err(|_| panicked())?;
+        result.await.unwrap_or_else(|_| Err(panicked()))
     }
 }
 
-/// What lives on the thread.
+/// The state of the thread.
 struct Worker {
     settings: Arc<Settings>,
-    database: Option<Database>,
+    session: Option<Session>,
 }
 
 impl Worker {
-    #[expect(clippy::needless_pass_by_value, reason = "the queue ends with the thread")]
-    fn work(mut self, queue: mpsc::Receiver<Job>) {
-        while let Ok(job) = queue.recv() {
-            if catch_unwind(AssertUnwindSafe(|| job(&mut self))).is_err() {
-                // The panic's own text was printed by the panic hook. What it left behind is not trusted.
-                self.database = None;
+    fn serve(mut self, queue: mpsc::Receiver<Task>) {
+        for task in queue {
+            if catch_unwind(AssertUnwindSafe(|| task(&mut self))).is_err() {
+                // The panic hook has printed the message. The connection's state is unknown.
+                self.session = None;
             }
         }
     }
 
     fn run<T>(
         &mut self,
-        asked: Instant,
-        job: impl FnOnce(&mut Database) -> Result<T, Error>,
+        queued_at: Instant,
+        work: impl FnOnce(&mut Session) -> Result<T, Error>,
     ) -> Result<T, Error> {
-        if asked.elapsed() > self.settings.options.time_limit {
-            let text = "the database connection was busy with other operations until the time limit";
-            return Err(Error::new(ErrorKind::Unavailable, text));
-        }
-        if self.database.as_ref().is_some_and(Database::is_stale) {
-            self.database = None;
-        }
-        let database = match &mut self.database {
-            Some(database) => database,
-            none => none.insert(Database::open(Arc::clone(&self.settings), asked)?),
-        };
-        database.watch().start(asked);
-        let result = job(database);
+        let result = work(self.start_operation(queued_at)?);
         if result.as_ref().is_err_and(error::is_fatal) {
-            self.database = None;
+            self.session = None;
         }
         result
+    }
+
+    fn start_operation(&mut self, queued_at: Instant) -> Result<&mut Session, Error> {
+        if queued_at.elapsed() > self.settings.time_limit {
+            let message = "the database connection was busy with other operations until the time limit";
+            return Err(Error::new(ErrorKind::Unavailable, message));
+        }
+        if self.session.as_ref().is_some_and(Session::is_stale) {
+            self.session = None;
+        }
+        let session = match &mut self.session {
+            Some(session) => session,
+            none => none.insert(Session::open(Arc::clone(&self.settings), queued_at)?),
+        };
+        session.limits().start(queued_at);
+        Ok(session)
     }
 }
 
@@ -105,109 +103,120 @@ mod tests {
     use std::cell::RefCell;
     use std::time::Duration;
 
+    use rusqlite::Connection;
     use tempfile::TempDir;
 
     use super::*;
+    use crate::connection::SessionLocal;
     use crate::options::SqliteOptions;
-    use crate::schema;
-    use crate::sql::Sql;
-    use posthaste::dialect::SqliteTable as TableName;
 
-    async fn start(directory: &TempDir, options: SqliteOptions) -> Connection {
-        let sql = Arc::new(Sql::new(TableName::new("outbox").unwrap()));
-        let path = directory.path().join("outbox.db");
-        let settings = Settings { path, options: options.create(true), sql };
-        let connection = Connection::start(Arc::new(settings)).unwrap();
-        connection.run(schema::migrate).await.unwrap();
-        connection
+    fn settings(directory: &TempDir, options: SqliteOptions) -> Arc<Settings> {
+        Arc::new(Settings::new(&directory.path().join("test.db"), &options.create(true)).unwrap())
     }
 
-    async fn ask(connection: &Connection, sql: &'static str) -> Result<i64, Error> {
-        let number = connection
-            .run(|database| database.read("asking", |step| step.first(sql, [], |row| row.get::<_, i64>(0))));
-        Ok(number.await?.unwrap_or(-1))
+    async fn start(directory: &TempDir, options: SqliteOptions) -> ConnectionThread {
+        let thread = ConnectionThread::start(settings(directory, options)).unwrap();
+        thread.run(|session| execute(session.connection(), "CREATE TABLE items (n)")).await.unwrap();
+        thread
+    }
+
+    fn execute(connection: &Connection, sql: &str) -> Result<(), Error> {
+        connection.execute_batch(sql).map_err(|source| error::map("testing", source))
+    }
+
+    async fn query(thread: &ConnectionThread, sql: &'static str) -> Result<i64, Error> {
+        let query = move |connection: &Connection| {
+            connection.query_row(sql, [], |row| row.get(0)).map_err(|source| error::map("testing", source))
+        };
+        thread.run(move |session| session.read("testing", query)).await
     }
 
     #[tokio::test]
-    async fn a_panic_ends_the_operation_and_not_the_thread() {
+    async fn panic_fails_the_operation_but_not_the_thread() {
         let directory = tempfile::tempdir().unwrap();
-        let connection = start(&directory, SqliteOptions::default()).await;
-        let panicking = connection.run(|database| {
-            database.write("failing", |step| {
-                step.execute("INSERT INTO outbox (event_type) VALUES ('e')", [])?;
-                assert!(step.sql.version.is_empty(), "on purpose");
-                Ok(())
+        let thread = start(&directory, SqliteOptions::default()).await;
+        let panicking = thread.run(|session| {
+            session.write::<()>("testing", |connection| {
+                execute(connection, "INSERT INTO items VALUES (1)")?;
+                panic!("deliberate panic")
             })
         });
         assert_eq!(panicking.await.unwrap_err().kind(), ErrorKind::Database);
-        let rows = ask(&connection, "SELECT count(*) FROM outbox").await;
-        assert_eq!(rows.unwrap(), 0, "what the panic interrupted was rolled back");
+        let rows = query(&thread, "SELECT count(*) FROM items").await;
+        assert_eq!(rows.unwrap(), 0, "the interrupted transaction was rolled back");
     }
 
     #[tokio::test]
-    async fn an_operation_without_end_ends_at_the_time_limit() {
+    async fn endless_query_is_interrupted_at_the_time_limit() {
         let directory = tempfile::tempdir().unwrap();
-        let options = SqliteOptions::default().time_limit(Duration::from_secs(3));
-        let connection = start(&directory, options).await;
+        let thread = start(&directory, SqliteOptions::default().time_limit(Duration::from_secs(3))).await;
         let endless =
             "WITH RECURSIVE n AS (SELECT 1 AS x UNION ALL SELECT x + 1 FROM n) SELECT count(*) FROM n";
-        let error = ask(&connection, endless).await.unwrap_err();
+        let error = query(&thread, endless).await.unwrap_err();
         assert_eq!(error.kind(), ErrorKind::Unavailable);
         assert!(error.to_string().contains("timed out"), "{error}");
-        assert_eq!(ask(&connection, "SELECT 7").await.unwrap(), 7);
+        assert_eq!(query(&thread, "SELECT 7").await.unwrap(), 7);
     }
 
-    #[tokio::test]
-    async fn an_operation_that_waited_too_long_for_its_turn_is_not_begun() {
+    #[test]
+    fn operation_that_expired_in_the_queue_is_not_started() {
         let directory = tempfile::tempdir().unwrap();
-        let connection = start(&directory, SqliteOptions::default()).await;
-        let mut worker = Worker { settings: Arc::clone(&connection.settings), database: None };
-        let asked = real_now().checked_sub(Duration::from_mins(1)).unwrap();
-        let error = worker.run(asked, |_| Ok(())).unwrap_err();
+        let mut worker = Worker { settings: settings(&directory, SqliteOptions::default()), session: None };
+        let queued_at = real_now().checked_sub(Duration::from_mins(1)).unwrap();
+        let error = worker.run(queued_at, |_| Ok(())).unwrap_err();
         assert_eq!(error.kind(), ErrorKind::Unavailable);
-        assert!(worker.database.is_none());
+        assert!(worker.session.is_none());
+    }
+
+    #[test]
+    fn session_local_value_is_reset_when_the_file_is_reopened() {
+        let directory = tempfile::tempdir().unwrap();
+        let mut worker = Worker { settings: settings(&directory, SqliteOptions::default()), session: None };
+        let value = SessionLocal::new();
+        value.set(worker.start_operation(real_now()).unwrap(), Some(7));
+        assert_eq!(value.get(worker.start_operation(real_now()).unwrap()), Some(7));
+        worker.session = None;
+        assert_eq!(value.get(worker.start_operation(real_now()).unwrap()), None);
     }
 
     #[tokio::test]
-    async fn an_abandoned_operation_is_run_to_its_end() {
+    async fn abandoned_operation_runs_to_completion() {
         let directory = tempfile::tempdir().unwrap();
-        let connection = start(&directory, SqliteOptions::default()).await;
+        let thread = start(&directory, SqliteOptions::default()).await;
         {
-            let abandoned = connection.run(|database| {
-                database
-                    .write("writing", |step| step.execute("INSERT INTO outbox (event_type) VALUES ('e')", []))
-            });
-            let mut abandoned = Box::pin(abandoned);
-            // Polled once, so that it is asked for.
+            let mut abandoned = Box::pin(thread.run(|session| {
+                session.write("testing", |connection| execute(connection, "INSERT INTO items VALUES (1)"))
+            }));
+            // The first poll queues the operation.
             std::future::poll_fn(|context| {
                 let _ = abandoned.as_mut().poll(context);
                 std::task::Poll::Ready(())
             })
             .await;
         }
-        assert_eq!(ask(&connection, "SELECT count(*) FROM outbox").await.unwrap(), 1);
+        assert_eq!(query(&thread, "SELECT count(*) FROM items").await.unwrap(), 1);
     }
 
     #[tokio::test]
-    async fn the_thread_ends_with_the_last_handle() {
-        thread_local!(static ON_END: RefCell<Option<mpsc::Sender<()>>> = const { RefCell::new(None) });
+    async fn thread_exits_when_the_last_handle_is_dropped() {
+        thread_local!(static ON_EXIT: RefCell<Option<mpsc::Sender<()>>> = const { RefCell::new(None) });
 
         let directory = tempfile::tempdir().unwrap();
-        let connection = start(&directory, SqliteOptions::default()).await;
-        let other = connection.clone();
-        // The sender is dropped when the thread is over.
-        let (alive, over) = mpsc::channel();
-        connection
+        let thread = Arc::new(start(&directory, SqliteOptions::default()).await);
+        let other = Arc::clone(&thread);
+        // The sender is dropped when the thread exits.
+        let (alive, exited) = mpsc::channel();
+        thread
             .run(|_| {
-                ON_END.set(Some(alive));
+                ON_EXIT.set(Some(alive));
                 Ok(())
             })
             .await
             .unwrap();
-        drop(connection);
-        assert_eq!(ask(&other, "SELECT 7").await.unwrap(), 7);
-        assert_eq!(over.try_recv(), Err(mpsc::TryRecvError::Empty));
+        drop(thread);
+        assert_eq!(query(&other, "SELECT 7").await.unwrap(), 7);
+        assert_eq!(exited.try_recv(), Err(mpsc::TryRecvError::Empty));
         drop(other);
-        assert_eq!(over.recv(), Err(mpsc::RecvError));
+        assert_eq!(exited.recv(), Err(mpsc::RecvError));
     }
 }

@@ -1,134 +1,169 @@
-//! The leases on the lane: renew, take, give back, leave.
+//! Relay leases and lane ownership.
+//!
+//! A relay has one lease, and owns the lane separately for each destination. Every change of owner increments the
+//! lane's token, which fences the previous owner's settles. The write lock serializes competing relays.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
 
-use posthaste::dialect::{encode_report, shares};
+use posthaste::dialect::{LiveRelay, encode_report, shares};
 use posthaste::{
-    DEFAULT_DESTINATION, Error, Hold, Lane, LaneLease, LeaseRequest, Leases, RelayId, RelayReport,
+    DEFAULT_DESTINATION, Error, Hold, LaneLease, LeaseRequest, Leases, RelayId, RelayReport, StoredReport,
 };
 use rusqlite::params;
 
-use crate::database::{Database, Step};
-use crate::health;
+use crate::connection::Session;
+use crate::table::{LANE, Table, Transaction, statements};
 
-/// The only lane there is.
-pub(crate) const LANE: Lane = Lane(0);
-/// The lane that stands for the upkeep.
-pub(crate) const UPKEEP: i64 = -1;
+statements! {
+    renew_lease, store_report, live_relays, register_destination, lane_owners, set_owner, release_lanes, delete_relay,
+    paused_destinations,
+}
 
-/// The lane as it is held for a destination.
-struct Held {
+/// Acquires, renews and releases leases.
+pub(crate) struct Leaser {
+    table: Arc<Table>,
+    sql: Sql,
+}
+
+impl Leaser {
+    pub(crate) fn new(table: Arc<Table>) -> Self {
+        Self { sql: Sql::new(table.name()), table }
+    }
+
+    /// Renews the relay's lease, and acquires the lane for each destination for which it is free.
+    pub(crate) fn lease(
+        &self,
+        session: &mut Session,
+        request: &LeaseRequest,
+        report: Option<&RelayReport>,
+    ) -> Result<Leases, Error> {
+        self.table.write(session, "renewing the lease", |tx| {
+            let relay = request.relay.to_string();
+            let until = tx.now.plus(request.duration);
+            let destinations = format!(",{},", request.destinations.join(","));
+            let unrouted = i64::try_from(request.unrouted).unwrap_or(i64::MAX);
+            let values = params![relay, request.name, until, tx.now.millis, destinations, unrouted];
+            tx.execute(&self.sql.renew_lease, values)?;
+            let has_reports = self.table.catalog().has_report_column(tx.connection())?;
+            if has_reports {
+                let json = report.and_then(|report| encode_report(report, request.duration));
+                tx.execute(&self.sql.store_report, params![relay, json])?;
+            }
+            let shares = shares(request, report.filter(|_| has_reports), 1, &self.live_relays(tx)?);
+            // The default destination's row holds the revision, whichever destinations are served.
+            tx.create_lane(LANE.0.into(), DEFAULT_DESTINATION)?;
+            for name in &request.destinations {
+                tx.execute(&self.sql.register_destination, [name])?;
+                tx.create_lane(LANE.0.into(), name)?;
+            }
+            let mut owners = Owners::load(tx, &self.sql)?;
+            let mut lanes = Vec::new();
+            for (destination, name) in request.destinations.iter().enumerate() {
+                let is_owner = owners.rows.get(name).is_some_and(|row| row.owner.as_ref() == Some(&relay));
+                let releases = request.give_back.contains(&Hold { lane: LANE, destination });
+                let from_expired = match (is_owner, releases) {
+                    (true, true) => {
+                        owners.set(name, None)?;
+                        None
+                    }
+                    (true, false) => Some(false),
+                    (false, false) if shares[destination] > 0 => owners.acquire(name, &relay)?,
+                    (false, _) => None,
+                };
+                if let (Some(from_expired), Some(row)) = (from_expired, owners.rows.get(name)) {
+                    lanes.push(LaneLease { lane: LANE, destination, token: row.token, from_expired });
+                }
+            }
+            Ok(Leases { lanes, shares, total: 1 })
+        })
+    }
+
+    /// Releases everything that the relay owns, and deletes its row.
+    pub(crate) fn leave(&self, session: &mut Session, relay: RelayId) -> Result<(), Error> {
+        let relay = relay.to_string();
+        self.table.write(session, "releasing lanes", |tx| {
+            tx.execute(&self.sql.release_lanes, [&relay])?;
+            tx.execute(&self.sql.delete_relay, [&relay]).map(drop)
+        })
+    }
+
+    /// The names of the paused destinations.
+    pub(crate) fn paused(&self, session: &mut Session) -> Result<Vec<String>, Error> {
+        self.table.read(session, "reading paused destinations", |tx| {
+            tx.all(&self.sql.paused_destinations, [], |row| row.get(0))
+        })
+    }
+
+    /// The reports of the relays whose lease has not expired.
+    pub(crate) fn reports(&self, session: &mut Session) -> Result<Vec<StoredReport>, Error> {
+        let relays = self.table.read(session, "reading the relays' reports", |tx| self.live_relays(tx))?;
+        Ok(relays.iter().filter_map(LiveRelay::stored_report).collect())
+    }
+
+    fn live_relays(&self, tx: &Transaction<'_>) -> rusqlite::Result<Vec<LiveRelay>> {
+        tx.all(&self.sql.live_relays, [tx.now.millis], |row| {
+            let names: String = row.get("destinations")?;
+            let remaining = row.get::<_, i64>("leased_until")?.saturating_sub(tx.now.millis);
+            Ok(LiveRelay {
+                id: row.get("id")?,
+                name: row.get("name")?,
+                destinations: names.split(',').filter(|name| !name.is_empty()).map(str::to_owned).collect(),
+                lease_left: Duration::from_millis(remaining.unsigned_abs()),
+                report: row.get_ref("report").ok().and_then(|value| Some(value.as_bytes().ok()?.to_vec())),
+            })
+        })
+    }
+}
+
+/// The lane's row for one destination.
+struct LaneRow {
     owner: Option<String>,
     token: i64,
+    /// Whether the owner's lease has not expired.
     is_live: bool,
 }
 
-/// Renews the relay's lease, and takes the lane for each destination for which it is free.
-pub(crate) fn lease(
-    database: &mut Database,
-    request: &LeaseRequest,
-    report: Option<&RelayReport>,
-) -> Result<Leases, Error> {
-    database.write("renewing the lease", |step| {
-        let relay = request.relay.to_string();
-        let until = step.now.plus(request.duration);
-        let destinations = format!(",{},", request.destinations.join(","));
-        let unrouted = i64::try_from(request.unrouted).unwrap_or(i64::MAX);
-        let values = params![relay, request.name, until, step.now.millis, destinations, unrouted];
-        step.execute(&step.sql.lease_renew, values)?;
-        let has_reports = health::has_column(step.connection(), step.sql)?;
-        if has_reports {
-            let json = report.and_then(|report| encode_report(report, request.duration));
-            step.execute(&step.sql.lease_report, params![relay, json])?;
-        }
-        let shares = shares(request, report.filter(|_| has_reports), 1, &health::live_relays(step)?);
-        // This row holds the revision, whichever destinations are served.
-        step.execute(&step.sql.lane_restore, params![LANE.0, DEFAULT_DESTINATION, step.now.millis])?;
-        for name in &request.destinations {
-            step.execute(&step.sql.destination_note, [name])?;
-            step.execute(&step.sql.lane_restore, params![LANE.0, name, step.now.millis])?;
-        }
-        let mut holds = holds(step)?;
-        let mut lanes = Vec::new();
-        for (destination, name) in request.destinations.iter().enumerate() {
-            let is_mine = holds.get(name).is_some_and(|held| held.owner.as_ref() == Some(&relay));
-            let gives_back = request.give_back.contains(&Hold { lane: LANE, destination });
-            let from_expired = match (is_mine, gives_back) {
-                (true, true) => {
-                    change_owner(step, &mut holds, name, None)?;
-                    None
-                }
-                (true, false) => Some(false),
-                (false, false) if shares[destination] > 0 => take(step, &mut holds, name, &relay)?,
-                (false, _) => None,
-            };
-            let lease = |held: &Held| {
-                let from_expired = from_expired?;
-                Some(LaneLease { lane: LANE, destination, token: held.token, from_expired })
-            };
-            lanes.extend(holds.get(name).and_then(lease));
-        }
-        Ok(Leases { lanes, shares, total: 1 })
-    })
+/// The lane's rows by destination, kept in step with the changes of one transaction.
+struct Owners<'a> {
+    tx: &'a Transaction<'a>,
+    sql: &'a Sql,
+    rows: BTreeMap<String, LaneRow>,
 }
 
-/// Gives everything back, and forgets the relay.
-pub(crate) fn leave(database: &mut Database, relay: RelayId) -> Result<(), Error> {
-    let relay = relay.to_string();
-    database.write("releasing lanes", |step| {
-        step.execute(&step.sql.leave_lanes, [&relay])?;
-        step.execute(&step.sql.leave_relay, [&relay]).map(drop)
-    })
-}
-
-/// Whether the relay still holds a lane under a token.
-pub(crate) fn is_held(step: &Step<'_>, relay: &str, lane: Lane, token: i64) -> rusqlite::Result<bool> {
-    step.prepare(&step.sql.fence)?.exists(params![lane.0, relay, token])
-}
-
-/// Who holds the lane, by destination.
-fn holds(step: &Step<'_>) -> rusqlite::Result<BTreeMap<String, Held>> {
-    let mut statement = step.prepare(&step.sql.lane_holds)?;
-    let holds = statement.query_map([], |row| {
-        let leased_until: Option<i64> = row.get(3)?;
-        let is_live = leased_until.is_some_and(|until| until > step.now.millis);
-        Ok((row.get(0)?, Held { owner: row.get(1)?, token: row.get(2)?, is_live }))
-    })?;
-    holds.collect()
-}
-
-/// Takes the lane for a destination if nobody has it, or whoever has it let its lease run out. Returns whether somebody
-/// did; `None`: it is not free.
-fn take(
-    step: &Step<'_>,
-    holds: &mut BTreeMap<String, Held>,
-    destination: &str,
-    relay: &str,
-) -> rusqlite::Result<Option<bool>> {
-    let is_in_the_way =
-        |held: &str| held == destination || [held, destination].contains(&DEFAULT_DESTINATION);
-    let in_the_way = holds.iter().filter(|(name, held)| is_in_the_way(name) && held.owner.is_some());
-    if in_the_way.clone().any(|(_, held)| held.is_live) {
-        return Ok(None);
+impl<'a> Owners<'a> {
+    fn load(tx: &'a Transaction<'a>, sql: &'a Sql) -> rusqlite::Result<Self> {
+        let rows = tx.all(&sql.lane_owners, [], |row| {
+            let is_live = row.get::<_, Option<i64>>(3)?.is_some_and(|until| until > tx.now.millis);
+            Ok((row.get(0)?, LaneRow { owner: row.get(1)?, token: row.get(2)?, is_live }))
+        })?;
+        Ok(Self { tx, sql, rows: rows.into_iter().collect() })
     }
-    let expired: Vec<_> = in_the_way.map(|(name, _)| name.clone()).collect();
-    for name in &expired {
-        change_owner(step, holds, name, None)?;
-    }
-    change_owner(step, holds, destination, Some(relay))?;
-    Ok(Some(!expired.is_empty()))
-}
 
-fn change_owner(
-    step: &Step<'_>,
-    holds: &mut BTreeMap<String, Held>,
-    destination: &str,
-    owner: Option<&str>,
-) -> rusqlite::Result<()> {
-    step.execute(&step.sql.lane_take, params![destination, owner])?;
-    if let Some(held) = holds.get_mut(destination) {
-        held.token += 1;
-        (held.owner, held.is_live) = (owner.map(str::to_owned), owner.is_some());
+    /// Acquires the lane for a destination, and returns whether it was taken over from an expired lease. Returns `None`
+    /// if a live owner conflicts. The default destination conflicts with every other one.
+    fn acquire(&mut self, destination: &str, relay: &str) -> rusqlite::Result<Option<bool>> {
+        let conflicts =
+            |other: &str| other == destination || [other, destination].contains(&DEFAULT_DESTINATION);
+        let conflicting = self.rows.iter().filter(|(name, row)| conflicts(name) && row.owner.is_some());
+        if conflicting.clone().any(|(_, row)| row.is_live) {
+            return Ok(None);
+        }
+        let expired: Vec<_> = conflicting.map(|(name, _)| name.clone()).collect();
+        for name in &expired {
+            self.set(name, None)?;
+        }
+        self.set(destination, Some(relay))?;
+        Ok(Some(!expired.is_empty()))
     }
-    Ok(())
+
+    fn set(&mut self, destination: &str, owner: Option<&str>) -> rusqlite::Result<()> {
+        self.tx.execute(&self.sql.set_owner, params![destination, owner])?;
+        if let Some(row) = self.rows.get_mut(destination) {
+            row.token += 1;
+            (row.owner, row.is_live) = (owner.map(str::to_owned), owner.is_some());
+        }
+        Ok(())
+    }
 }

@@ -1,132 +1,103 @@
-//! Deleting settled records, along the primary key and in small steps.
+//! Finding and deleting expired messages, in bounded ranges of the primary key.
 
 use std::time::Duration;
 
-use posthaste::{Error, Purge, Purged};
-use rusqlite::params;
+use posthaste::dialect::SqliteTable;
+use posthaste::{Purge, Purged};
 
-use crate::connection::Connection;
-use crate::database::Step;
-use crate::value::integer;
+use crate::table::value::integer;
+use crate::table::{DEAD, PROCESSED, Transaction, statements};
 
-const PROCESSED: i64 = 1;
-const DEAD: i64 = -1;
-/// How many rows one step looks at. A thousand take less than a millisecond.
-const SCANNED: usize = 10_000;
-/// The walk ends at so many rows in succession that are too young to be purged, since those behind them are younger
-/// still. It takes more than one, in case a clock was wrong for a while.
-const YOUNG_ROWS: usize = 1_000;
+/// The rows that one search examines. A thousand take less than a millisecond.
+const MAX_SCANNED_ROWS: usize = 10_000;
+/// A search ends after this many consecutive rows that are too recent to purge, because later rows are more recent
+/// still. One row is not enough evidence: a clock may have been wrong for a while.
+const MAX_RECENT_ROWS: usize = 1_000;
 
-/// Which records to purge.
-#[derive(Debug, Clone, Copy)]
-pub(crate) struct Wanted {
-    /// Those that were settled longer ago than this.
-    pub(crate) older_than: Duration,
-    /// Dead ones too.
-    pub(crate) dead: bool,
-    /// The most to delete.
-    pub(crate) limit: usize,
-}
+statements! { scan_range, delete_dead }
 
-/// A settled row: its position, and the status it was found in.
-type Settled = (i64, i64);
-
+/// The result of a search.
 #[derive(Default)]
-pub(crate) struct Found {
-    pub(crate) rows: Vec<Settled>,
-    /// Behind which position to look on; `None`: there is nothing more.
-    pub(crate) next: Option<i64>,
+pub(super) struct Expired {
+    /// The position and status of each expired row.
+    pub(super) rows: Vec<(i64, i64)>,
+    /// The position after which to continue, or `None` if the search is complete.
+    pub(super) next: Option<i64>,
 }
 
-/// Purges up to a limit. It looks for the rows in reads, which are in nobody's way, and then deletes them in one
-/// transaction.
-///
-/// It begins where the last purge ended, and comes around to there, so that what cannot be purged is not looked at
-/// again and again.
-pub(crate) async fn purge(connection: &Connection, request: &Purge) -> Result<Purged, Error> {
-    let Purge { older_than, include_dead: dead, limit } = *request;
-    let start = connection.run(|database| Ok(database.purge_from)).await?;
-    let mut rows = Vec::new();
-    let mut next = None;
-    for (mut from, until) in [(start, i64::MAX), (i64::MIN, start)] {
-        while rows.len() < limit {
-            let wanted = Wanted { older_than, dead, limit: limit - rows.len() };
-            let found = connection
-                .run(move |database| {
-                    database.read("looking for messages to purge", |step| find(step, from, until, &wanted))
-                })
-                .await?;
-            rows.extend(found.rows);
-            next = found.next;
-            match next {
-                Some(reached) => from = reached,
-                None => break,
-            }
-        }
-    }
-    connection
-        .run(move |database| {
-            database.purge_from = next.unwrap_or(i64::MIN);
-            if rows.is_empty() {
-                return Ok(Purged::default());
-            }
-            database.write("purging messages", |step| delete(step, &rows, older_than))
-        })
-        .await
+/// The statements that purge messages.
+pub(super) struct Retention {
+    sql: Sql,
 }
 
-/// Looks at a bounded stretch of the table.
-pub(crate) fn find(step: &Step<'_>, after: i64, until: i64, wanted: &Wanted) -> rusqlite::Result<Found> {
-    let mut found = Found { rows: Vec::new(), next: Some(after) };
-    if wanted.limit == 0 || after >= until {
-        return Ok(Found::default());
+impl Retention {
+    pub(super) fn new(table: &SqliteTable) -> Self {
+        Self { sql: Sql::new(table) }
     }
-    let settled_before = step.now.minus(wanted.older_than);
-    let mut statement = step.prepare(&step.sql.purge_scan)?;
-    let mut rows = statement.query(params![after, i64::try_from(SCANNED).unwrap_or(i64::MAX)])?;
-    let (mut looked_at, mut young) = (0, 0);
-    while let Some(row) = rows.next()? {
-        let (seq, status): (i64, i64) = (row.get(0)?, integer(row.get_ref(1)?));
-        let (status_at, created_at) = (integer(row.get_ref(2)?), integer(row.get_ref(3)?));
-        looked_at += 1;
-        young = if created_at >= settled_before { young + 1 } else { 0 };
-        if seq > until || young >= YOUNG_ROWS {
-            return Ok(Found { next: None, ..found });
+
+    /// Searches a bounded number of rows after the position `after`, up to and including `until`.
+    pub(super) fn find(
+        &self,
+        tx: &Transaction<'_>,
+        after: i64,
+        until: i64,
+        purge: &Purge,
+    ) -> rusqlite::Result<Expired> {
+        if purge.limit == 0 || after >= until {
+            return Ok(Expired::default());
         }
-        found.next = Some(seq);
-        let is_wanted = status == PROCESSED || status == DEAD && wanted.dead;
-        if is_wanted && status_at < settled_before {
-            found.rows.push((seq, status));
-            if found.rows.len() >= wanted.limit {
-                return Ok(found);
+        let mut expired = Expired { rows: Vec::new(), next: Some(after) };
+        let cutoff = tx.now.minus(purge.older_than);
+        let mut statement = tx.prepare(&self.sql.scan_range)?;
+        let mut rows = statement.query([after, i64::try_from(MAX_SCANNED_ROWS).unwrap_or(i64::MAX)])?;
+        let (mut scanned, mut recent) = (0, 0);
+        while let Some(row) = rows.next()? {
+            let (seq, status): (i64, i64) = (row.get(0)?, integer(row.get_ref(1)?));
+            let (status_at, created_at) = (integer(row.get_ref(2)?), integer(row.get_ref(3)?));
+            scanned += 1;
+            recent = if created_at >= cutoff { recent + 1 } else { 0 };
+            if seq > until || recent >= MAX_RECENT_ROWS {
+                return Ok(Expired { next: None, ..expired });
+            }
+            expired.next = Some(seq);
+            let is_purgeable = status == PROCESSED || status == DEAD && purge.include_dead;
+            if is_purgeable && status_at < cutoff {
+                expired.rows.push((seq, status));
+                if expired.rows.len() >= purge.limit {
+                    return Ok(expired);
+                }
             }
         }
-    }
-    if looked_at < SCANNED {
-        found.next = None;
-    }
-    Ok(found)
-}
-
-/// Deletes rows that are still as they were when they were looked at.
-pub(crate) fn delete(step: &Step<'_>, rows: &[Settled], older_than: Duration) -> rusqlite::Result<Purged> {
-    let mut purged = Purged::default();
-    let mut lets_go = false;
-    let mut processed = step.prepare(&step.sql.purge_processed)?;
-    for (seq, status) in rows {
-        let row = params![seq, step.now.minus(older_than)];
-        if *status == DEAD {
-            let parked = step.first(&step.sql.purge_dead, row, |row| row.get::<_, bool>(0))?;
-            purged.dead += u64::from(parked.is_some());
-            lets_go |= parked.unwrap_or(false);
-        } else {
-            purged.processed += processed.execute(row)? as u64;
+        if scanned < MAX_SCANNED_ROWS {
+            expired.next = None;
         }
+        Ok(expired)
     }
-    if lets_go {
-        step.execute(&step.sql.revise, [])?;
+
+    /// Deletes the rows that still have the status that the search found, and are still expired.
+    pub(super) fn delete(
+        &self,
+        tx: &Transaction<'_>,
+        rows: &[(i64, i64)],
+        older_than: Duration,
+    ) -> rusqlite::Result<Purged> {
+        let (mut purged, mut unparks) = (Purged::default(), false);
+        let cutoff = tx.now.minus(older_than);
+        let mut delete_processed = tx.prepare_delete_processed()?;
+        for &(seq, status) in rows {
+            if status == DEAD {
+                let parked = tx.first(&self.sql.delete_dead, [seq, cutoff], |row| row.get::<_, bool>(0))?;
+                purged.dead += u64::from(parked.is_some());
+                unparks |= parked.unwrap_or(false);
+            } else {
+                purged.processed += delete_processed.execute([seq, cutoff])? as u64;
+            }
+        }
+        if unparks {
+            tx.bump_revision()?;
+        }
+        Ok(purged)
     }
-    Ok(purged)
 }
 
 #[cfg(test)]
@@ -134,30 +105,29 @@ mod tests {
     use std::sync::Arc;
 
     use super::*;
-    use crate::database::{Database, Settings};
+    use crate::connection::{Connections, Purpose, Settings};
     use crate::options::SqliteOptions;
-    use crate::schema;
-    use crate::sql::Sql;
-    use crate::watch::real_now;
-    use posthaste::dialect::SqliteTable as TableName;
+    use crate::schema::Schema;
+    use crate::table::Table;
 
-    #[test]
-    fn rows_that_changed_since_they_were_looked_at_stay() {
+    #[tokio::test]
+    async fn rows_that_changed_after_the_search_are_kept() {
         let directory = tempfile::tempdir().unwrap();
-        let settings = Settings {
-            path: directory.path().join("outbox.db"),
-            options: SqliteOptions::default().create(true),
-            sql: Arc::new(Sql::new(TableName::new("outbox").unwrap())),
-        };
-        let mut database = Database::open(Arc::new(settings), real_now()).unwrap();
-        schema::migrate(&mut database).unwrap();
-        let purged = database.write("testing", |step| {
-            let insert = "INSERT INTO outbox (event_type, status, status_at)
-                VALUES ('e', 0, 1), ('e', 0, 1), ('e', 1, 1), ('e', -1, 1)";
-            step.execute(insert, [])?;
-            let found_otherwise = [(1, PROCESSED), (2, DEAD), (3, DEAD), (4, PROCESSED)];
-            delete(step, &found_otherwise, Duration::from_secs(1))
+        let options = SqliteOptions::default().create(true);
+        let settings = Settings::new(&directory.path().join("outbox.db"), &options).unwrap();
+        let connections = Arc::new(Connections::start(settings).unwrap());
+        let table = Arc::new(Table::new(connections, SqliteTable::new("outbox").unwrap(), options.clock));
+        let schema = Schema::new(Arc::clone(&table));
+        let purged = table.connections().run(Purpose::General, &table, move |table, session| {
+            schema.migrate(session)?;
+            table.write(session, "testing", |tx| {
+                let insert = "INSERT INTO outbox (event_type, status, status_at)
+                    VALUES ('e', 0, 1), ('e', 0, 1), ('e', 1, 1), ('e', -1, 1)";
+                tx.execute(insert, [])?;
+                let outdated = [(1, PROCESSED), (2, DEAD), (3, DEAD), (4, PROCESSED)];
+                Retention::new(table.name()).delete(tx, &outdated, Duration::from_secs(1))
+            })
         });
-        assert_eq!(purged.unwrap(), Purged::default());
+        assert_eq!(purged.await.unwrap(), Purged::default());
     }
 }

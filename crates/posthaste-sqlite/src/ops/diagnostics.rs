@@ -1,28 +1,41 @@
 //! Health checks for SQLite.
 
-use async_trait::async_trait;
+use std::sync::Arc;
+
 use posthaste::dialect::checks::{self, Schema};
-use posthaste::{Diagnose, DiagnoseOptions, Error, ErrorKind, Finding};
+use posthaste::{Admin, Error, ErrorKind, Finding};
+use rusqlite::Connection;
 use rusqlite::types::FromSql;
 
-use crate::database::{Database, beside, file_size};
-use crate::store::SqliteStore;
-use crate::{error, schema};
+use crate::connection::Purpose;
+use crate::error;
+use crate::table::Table;
 
-const DOING: &str = "checking the database";
+const OPERATION: &str = "checking the database";
 const TABLES: [&str; 7] = ["", "migrations", "key", "relay", "lane", "inbox", "destination"];
 const INDEXES: [&str; 5] = ["id", "ready", "waiting", "held", "dead"];
 const MAX_FREE_MIB: i64 = 64;
 
-#[async_trait]
-impl Diagnose for SqliteStore {
-    async fn diagnose(&self, _: &DiagnoseOptions) -> Vec<Finding> {
-        let file = match self.connection.run(|database| File::inspect(database)).await {
+pub(crate) struct Diagnostics {
+    table: Arc<Table>,
+}
+
+impl Diagnostics {
+    pub(crate) fn new(table: Arc<Table>) -> Self {
+        Self { table }
+    }
+
+    /// Checks the file, and runs the checks that all stores share through `store`.
+    pub(crate) async fn run(&self, store: &dyn Admin) -> Vec<Finding> {
+        let connections = self.table.connections();
+        let inspect = connections
+            .run(Purpose::General, &self.table, |table, session| File::inspect(table, session.connection()));
+        let file = match inspect.await {
             Ok(file) => file,
             Err(error) => return vec![checks::failed("connection", &error)],
         };
-        let path = self.connection.settings().path.display();
-        let schema = Schema::load(self).await;
+        let path = connections.settings().path.display();
+        let schema = Schema::load(store).await;
         let mut findings = vec![
             Finding::ok("connection", format!("SQLite {}, {path}", rusqlite::version())),
             schema.version(),
@@ -30,48 +43,53 @@ impl Diagnose for SqliteStore {
         if schema.may_be_current() {
             findings
                 .extend([schema.side_tables(&file.missing_tables), checks::indexes(&file.missing_indexes)]);
-            findings.extend(write_access(self).await);
+            findings.extend(self.write_access().await);
             findings.extend([file.journal(), file.vacuum()]);
-            findings.push(checks::relay_health(self).await);
-            findings.extend(checks::delivery(self).await);
+            findings.push(checks::relay_health(store).await);
+            findings.extend(checks::delivery(store).await);
         }
         findings
     }
-}
 
-/// SQLite lists no transactions. A long writer shows as a busy lock, and a long reader as a growing log.
-async fn write_access(store: &SqliteStore) -> Vec<Finding> {
-    let settings = store.connection.settings();
-    let end_it = "end the open transaction in the program that uses the file";
-    match store.connection.run(|database| database.exclusively(DOING, |_, _| Ok(()))).await {
-        Ok(()) => {}
-        Err(error) if error.kind() == ErrorKind::Unavailable => {
-            return vec![Finding::warning(
+    /// SQLite lists no transactions. A long writer shows as a busy lock, and a long reader as a growing log.
+    async fn write_access(&self) -> Vec<Finding> {
+        let connections = self.table.connections();
+        let settings = connections.settings();
+        let end_transaction = "end the open transaction in the program that uses the file";
+        let lock = connections
+            .run(Purpose::General, &self.table, |_, session| session.write_schema(OPERATION, |_| Ok(())));
+        match lock.await {
+            Ok(()) => {}
+            Err(error) if error.kind() == ErrorKind::Unavailable => {
+                return vec![Finding::warning(
+                    "transactions",
+                    format!("cannot take the write lock: {error}"),
+                    end_transaction,
+                )];
+            }
+            Err(error) => {
+                let fix =
+                    "give this user write access to the file, its -wal and -shm files, and their directory";
+                return vec![Finding::error("privileges", error.to_string(), fix)];
+            }
+        }
+        let log_bytes = settings.wal_size();
+        let transactions = if log_bytes > settings.wal_limit.saturating_mul(2) {
+            let message =
+                format!("the write-ahead log has {} MiB; a reader may block checkpoints", log_bytes >> 20);
+            Finding::warning(
                 "transactions",
-                format!("cannot take the write lock: {error}"),
-                end_it,
-            )];
-        }
-        Err(error) => {
-            let fix = "give this user write access to the file, its -wal and -shm files, and their directory";
-            return vec![Finding::error("privileges", error.to_string(), fix)];
-        }
+                message,
+                format!("{end_transaction}, then run `PRAGMA wal_checkpoint(TRUNCATE)`"),
+            )
+        } else {
+            Finding::ok("transactions", "the write lock is available")
+        };
+        vec![Finding::ok("privileges", "the file is writable"), transactions]
     }
-    let log_bytes = file_size(&beside(&settings.path, "-wal"));
-    let transactions = if log_bytes > settings.options.wal_limit.saturating_mul(2) {
-        let message =
-            format!("the write-ahead log has {} MiB; a reader may block checkpoints", log_bytes >> 20);
-        Finding::warning(
-            "transactions",
-            message,
-            format!("{end_it}, then run `PRAGMA wal_checkpoint(TRUNCATE)`"),
-        )
-    } else {
-        Finding::ok("transactions", "the write lock is available")
-    };
-    vec![Finding::ok("privileges", "the file is writable"), transactions]
 }
 
+/// The state of the database file.
 struct File {
     missing_tables: Vec<String>,
     missing_indexes: Vec<String>,
@@ -81,13 +99,13 @@ struct File {
 }
 
 impl File {
-    fn inspect(database: &Database) -> Result<Self, Error> {
-        let page_size: i64 = pragma(database, "page_size")?;
-        let mib = |name| pragma(database, name).map(|pages: i64| (pages * page_size) >> 20);
+    fn inspect(table: &Table, connection: &Connection) -> Result<Self, Error> {
+        let page_size: i64 = pragma(connection, "page_size")?;
+        let mib = |name| pragma(connection, name).map(|pages: i64| (pages * page_size) >> 20);
         Ok(Self {
-            missing_tables: missing(database, &TABLES)?,
-            missing_indexes: missing(database, &INDEXES)?,
-            journal_mode: pragma(database, "journal_mode")?,
+            missing_tables: missing(table, connection, &TABLES)?,
+            missing_indexes: missing(table, connection, &INDEXES)?,
+            journal_mode: pragma(connection, "journal_mode")?,
             total_mib: mib("page_count")?,
             free_mib: mib("freelist_count")?,
         })
@@ -111,17 +129,17 @@ impl File {
     }
 }
 
-fn pragma<T: FromSql>(database: &Database, name: &str) -> Result<T, Error> {
-    let value = database.connection().pragma_query_value(None, name, |row| row.get(0));
-    value.map_err(|source| error::map(DOING, source))
+fn pragma<T: FromSql>(connection: &Connection, name: &str) -> Result<T, Error> {
+    let value = connection.pragma_query_value(None, name, |row| row.get(0));
+    value.map_err(|source| error::map(OPERATION, source))
 }
 
-fn missing(database: &Database, suffixes: &[&str]) -> Result<Vec<String>, Error> {
-    let sql = database.sql();
+fn missing(table: &Table, connection: &Connection, suffixes: &[&str]) -> Result<Vec<String>, Error> {
     let mut missing = Vec::new();
     for suffix in suffixes {
-        let name = if suffix.is_empty() { sql.table.as_str().to_owned() } else { sql.table.derived(suffix) };
-        if schema::find(database.connection(), sql, &name)?.is_none() {
+        let name =
+            if suffix.is_empty() { table.name().as_str().to_owned() } else { table.name().derived(suffix) };
+        if !table.catalog().exists(connection, &name)? {
             missing.push(name);
         }
     }

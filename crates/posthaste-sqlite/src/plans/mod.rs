@@ -1,19 +1,23 @@
-//! Every hot statement uses the index it was written for, whatever SQLite believes about the table.
+//! Query plan tests: every frequent statement uses its intended index, whatever the table's statistics are.
 
+use posthaste::dialect::SqliteTable;
+use posthaste::ops::store::Source;
 use rusqlite::Connection;
 
+use crate::ops::search;
 use crate::schema;
-use crate::sql::Sql;
-use posthaste::dialect::SqliteTable as TableName;
 
-/// Statements, and how SQLite has to look for their rows.
-fn expected(sql: &Sql) -> Vec<(&str, &[&str])> {
+/// Statement templates and their expected plans.
+fn expected() -> Vec<(&'static str, &'static [&'static str])> {
     const BY_SEQ: &[&str] = &["SEARCH outbox USING INTEGER PRIMARY KEY (rowid=?)"];
     vec![
-        (&sql.version, &["SEARCH outbox_migrations"]),
-        (&sql.fetch, &["SEARCH outbox USING INDEX outbox_ready (status=? AND rowid>? AND rowid<?)"]),
+        (include_str!("../table/schema_version.sql"), &["SEARCH outbox_migrations"]),
         (
-            &sql.due_by_time,
+            include_str!("../read/scan_unscheduled.sql"),
+            &["SEARCH outbox USING INDEX outbox_ready (status=? AND rowid>? AND rowid<?)"],
+        ),
+        (
+            include_str!("../read/due_by_time.sql"),
             &[
                 "MERGE (UNION ALL)",
                 "LEFT",
@@ -23,7 +27,7 @@ fn expected(sql: &Sql) -> Vec<(&str, &[&str])> {
             ],
         ),
         (
-            &sql.scheduled_by_key,
+            include_str!("../read/scheduled_by_key.sql"),
             &[
                 "SEARCH outbox USING INDEX outbox_held (aggregate_type=? AND aggregate_id=? AND rowid>?)",
                 "SCALAR SUBQUERY 1",
@@ -32,37 +36,59 @@ fn expected(sql: &Sql) -> Vec<(&str, &[&str])> {
                 "SEARCH outbox USING INTEGER PRIMARY KEY (rowid=?)",
             ],
         ),
-        (&sql.fetch_row, BY_SEQ),
-        (&sql.held_any, &["SCAN CONSTANT ROW", "SCALAR SUBQUERY 1", "SCAN outbox USING INDEX outbox_held"]),
+        (include_str!("../read/load_row.sql"), BY_SEQ),
         (
-            &sql.held_before,
+            include_str!("../table/has_blockers.sql"),
+            &["SCAN CONSTANT ROW", "SCALAR SUBQUERY 1", "SCAN outbox USING INDEX outbox_held"],
+        ),
+        (
+            include_str!("../ops/inspect/first_blocker.sql"),
             &["SEARCH outbox USING INDEX outbox_held (aggregate_type=? AND aggregate_id=? AND rowid<?)"],
         ),
-        (&sql.settle_processed, BY_SEQ),
-        (&sql.settle_processed_held, BY_SEQ),
-        (&sql.settle_delete, BY_SEQ),
-        (&sql.settle_retry, BY_SEQ),
-        (&sql.settle_dead, BY_SEQ),
-        (&sql.settle_attempts, BY_SEQ),
-        (&sql.purge_scan, &["SEARCH outbox USING INTEGER PRIMARY KEY (rowid>?)"]),
-        (&sql.purge_processed, BY_SEQ),
-        (&sql.purge_dead, BY_SEQ),
-        (&sql.redrive, BY_SEQ),
-        (&sql.discard, BY_SEQ),
-        (&sql.first_ready, &["SEARCH outbox USING INDEX outbox_ready (status=?)"]),
-        (&sql.walk_ready, &["SEARCH outbox USING INDEX outbox_ready (status=?)"]),
-        (&sql.walk_waiting, &["SEARCH outbox USING INDEX outbox_waiting (next_attempt_at>?)"]),
-        (&sql.cancel, BY_SEQ),
-        (&sql.retry, BY_SEQ),
-        (&sql.replay, BY_SEQ),
-        (&sql.scan_all, &["SEARCH outbox USING INTEGER PRIMARY KEY (rowid>? AND rowid<?)"]),
-        (&sql.list_dead, &["SEARCH outbox USING INDEX outbox_dead (status=? AND rowid>?)"]),
-        (&sql.by_id, &["SEARCH outbox USING INDEX outbox_id (id=?)"]),
+        (include_str!("../settle/mark_processed.sql"), BY_SEQ),
+        (include_str!("../settle/mark_scheduled_processed.sql"), BY_SEQ),
+        (include_str!("../settle/delete_pending.sql"), BY_SEQ),
+        (include_str!("../settle/schedule_retry.sql"), BY_SEQ),
+        (include_str!("../settle/mark_dead.sql"), BY_SEQ),
+        (include_str!("../settle/set_attempts.sql"), BY_SEQ),
+        (
+            include_str!("../maintenance/scan_range.sql"),
+            &["SEARCH outbox USING INTEGER PRIMARY KEY (rowid>?)"],
+        ),
+        (include_str!("../table/delete_processed.sql"), BY_SEQ),
+        (include_str!("../maintenance/delete_dead.sql"), BY_SEQ),
+        (include_str!("../ops/dead_letters/redrive.sql"), BY_SEQ),
+        (include_str!("../ops/dead_letters/discard.sql"), BY_SEQ),
+        (
+            include_str!("../ops/stats/oldest_unscheduled.sql"),
+            &["SEARCH outbox USING INDEX outbox_ready (status=?)"],
+        ),
+        (
+            include_str!("../ops/stats/unscheduled_rows.sql"),
+            &["SEARCH outbox USING INDEX outbox_ready (status=?)"],
+        ),
+        (
+            include_str!("../ops/stats/scheduled_rows.sql"),
+            &["SEARCH outbox USING INDEX outbox_waiting (next_attempt_at>?)"],
+        ),
+        (include_str!("../ops/repair/cancel.sql"), BY_SEQ),
+        (include_str!("../ops/repair/retry.sql"), BY_SEQ),
+        (include_str!("../ops/repair/replay.sql"), BY_SEQ),
+        (
+            include_str!("../ops/search/scan_all.sql"),
+            &["SEARCH outbox USING INTEGER PRIMARY KEY (rowid>? AND rowid<?)"],
+        ),
+        (
+            include_str!("../ops/dead_letters/list_dead.sql"),
+            &["SEARCH outbox USING INDEX outbox_dead (status=? AND rowid>?)"],
+        ),
+        (include_str!("../ops/inspect/find_by_id.sql"), &["SEARCH outbox USING INDEX outbox_id (id=?)"]),
     ]
 }
 
-fn assert_plans(connection: &Connection, sql: &Sql, state: &str) {
-    for (statement, expected) in expected(sql) {
+fn assert_plans(connection: &Connection, state: &str) {
+    for (template, expected) in expected() {
+        let statement = table().fill(template);
         let mut explained = connection.prepare(&format!("EXPLAIN QUERY PLAN {statement}")).unwrap();
         let plan: Vec<String> = explained
             .raw_query()
@@ -73,13 +99,16 @@ fn assert_plans(connection: &Connection, sql: &Sql, state: &str) {
     }
 }
 
-fn migrated() -> (Connection, Sql) {
-    let sql = Sql::new(TableName::new("outbox").unwrap());
+fn table() -> SqliteTable {
+    SqliteTable::new("outbox").unwrap()
+}
+
+fn migrated() -> Connection {
     let connection = Connection::open_in_memory().unwrap();
-    for migration in schema::migrations(&sql.table) {
+    for migration in schema::migrations(&table()) {
         connection.execute_batch(&migration.sql).unwrap();
     }
-    (connection, sql)
+    connection
 }
 
 /// 20,000 rows: mostly processed, then ready, some waiting, some dead.
@@ -93,33 +122,33 @@ const FILL: &str = "
 
 #[test]
 fn an_empty_table_is_searched_by_index() {
-    let (connection, sql) = migrated();
-    assert_plans(&connection, &sql, "empty");
+    let connection = migrated();
+    assert_plans(&connection, "empty");
 }
 
 #[test]
 fn a_table_that_was_analysed_while_it_was_empty_is_searched_by_index() {
-    let (connection, sql) = migrated();
+    let connection = migrated();
     connection
         .execute_batch("INSERT INTO outbox (event_type) VALUES ('e'); DELETE FROM outbox; ANALYZE")
         .unwrap();
-    assert_plans(&connection, &sql, "analysed while empty");
+    assert_plans(&connection, "analysed while empty");
     connection.execute_batch(FILL).unwrap();
-    assert_plans(&connection, &sql, "filled behind the statistics' back");
+    assert_plans(&connection, "filled after the analysis");
 }
 
 #[test]
 fn a_full_table_is_searched_by_index() {
-    let (connection, sql) = migrated();
+    let connection = migrated();
     connection.execute_batch(FILL).unwrap();
-    assert_plans(&connection, &sql, "filled");
+    assert_plans(&connection, "filled");
     connection.execute_batch("ANALYZE").unwrap();
-    assert_plans(&connection, &sql, "filled and analysed");
+    assert_plans(&connection, "filled and analysed");
 }
 
 #[test]
-fn statistics_that_lie_change_nothing() {
-    let (connection, sql) = migrated();
+fn misleading_statistics_do_not_change_plans() {
+    let connection = migrated();
     connection.execute_batch(FILL).unwrap();
     connection.execute_batch("ANALYZE").unwrap();
     connection
@@ -130,14 +159,14 @@ fn statistics_that_lie_change_nothing() {
              ANALYZE sqlite_schema",
         )
         .unwrap();
-    assert_plans(&connection, &sql, "statistics that lie");
+    assert_plans(&connection, "misleading statistics");
 }
 
 #[test]
 fn pending_rows_are_listed_from_both_their_indexes() {
-    let (connection, sql) = migrated();
+    let connection = migrated();
     connection.execute_batch(FILL).unwrap();
-    let [edge, _] = crate::scan::statements(&sql, &posthaste::ops::store::Source::Pending, true);
+    let [edge, _] = search::queries(&search::Sql::new(&table()), &Source::Pending, true);
     let explained = format!("EXPLAIN QUERY PLAN {edge}");
     let mut explained = connection.prepare(&explained).unwrap();
     let plan: Vec<String> = explained.raw_query().mapped(|row| row.get(3)).map(Result::unwrap).collect();

@@ -3,73 +3,95 @@
 use std::collections::HashSet;
 use std::pin::pin;
 use std::slice;
+use std::sync::{Arc, Mutex, PoisonError};
 use std::task::{Context, Poll, Waker};
 
 use bytes::Bytes;
 use posthaste::dialect::{DueSearch, LoadedRow, PageBuilder, Selection, revision_in_epoch};
-use posthaste::{DueRecords, Error, Fetched, Key, Page, Position, ReadRequest, Record, Scan};
+use posthaste::{DueCursor, DueRecords, Error, Fetched, Key, Page, Position, ReadRequest, Record, Scan};
 use rusqlite::Row;
 
-use crate::database::{Database, Statement, Step};
-use crate::lease::LANE;
-use crate::rewind::Rewinds;
-use crate::schedule::{Cursor, Schedule};
-use crate::time;
-use crate::value::{attempts, headers, idempotency_key, integer, message_id, optional_text, payload, text};
+use super::rewind::Rewinds;
+use super::schedule::{self, Cursor, Schedule};
+use crate::connection::{Session, SessionLocal, Statement};
+use crate::table::value::{
+    attempts, headers, idempotency_key, integer, message_id, optional_text, payload, text,
+};
+use crate::table::{LANE, Table, Transaction, statements, time};
 
-/// A read has no cursor, so the connection keeps that of a search that has found only blocked rows so far.
-pub(crate) fn read(
-    database: &mut Database,
-    request: &ReadRequest,
-    rewinds: &mut Rewinds,
-) -> Result<Page, Error> {
-    let due_after = vec![database.due_after.clone(); request.scans.len()];
-    let mut selection = Selection::read(request);
-    selection.due_after = &due_after;
-    let Fetched { page, due, .. } = fetch(database, &selection, rewinds)?;
-    if request.scans.iter().any(|scan| scan.due != DueRecords::Skip) {
-        let found_any = page.records.iter().any(|record| record.held_back);
-        database.due_after = due.into_iter().find(|due| !due.end && !found_any).and_then(|due| due.cursor);
+statements! { scan_unscheduled, load_row, revision }
+
+/// Reads pages of pending messages.
+pub(crate) struct Reader {
+    table: Arc<Table>,
+    sql: Sql,
+    schedule_sql: schedule::Sql,
+    rewinds: Mutex<Rewinds>,
+    /// Where [`read`](Self::read) resumes a search for due rows that has found only blocked rows so far. Unlike a fetch,
+    /// a read request carries no cursor.
+    due_after: SessionLocal<DueCursor>,
+}
+
+impl Reader {
+    pub(crate) fn new(table: Arc<Table>) -> Self {
+        Self {
+            sql: Sql::new(table.name()),
+            schedule_sql: schedule::Sql::new(table.name()),
+            rewinds: Mutex::new(Rewinds::new(table.name())),
+            due_after: SessionLocal::new(),
+            table,
+        }
     }
-    Ok(page)
+
+    pub(crate) fn read(&self, session: &mut Session, request: &ReadRequest) -> Result<Page, Error> {
+        let due_after = vec![self.due_after.get(session); request.scans.len()];
+        let mut selection = Selection::read(request);
+        selection.due_after = &due_after;
+        let Fetched { page, due, .. } = self.fetch(session, &selection)?;
+        if request.scans.iter().any(|scan| scan.due != DueRecords::Skip) {
+            let found_any = page.records.iter().any(|record| record.held_back);
+            let unfinished = due.into_iter().find(|due| !due.end && !found_any);
+            self.due_after.set(session, unfinished.and_then(|due| due.cursor));
+        }
+        Ok(page)
+    }
+
+    pub(crate) fn fetch(&self, session: &mut Session, selection: &Selection<'_>) -> Result<Fetched, Error> {
+        let mut rewinds = self.rewinds.lock().unwrap_or_else(PoisonError::into_inner);
+        let fetched = self.table.read(session, "reading messages", |tx| {
+            rewinds.detect(tx)?;
+            let fetch = Fetch {
+                tx,
+                sql: &self.sql,
+                selection,
+                rewinds: &rewinds,
+                schedule: Schedule::new(tx, &self.schedule_sql),
+                search: DueSearch::new(selection),
+                checked_keys: tx.has_blockers()?.then(HashSet::new),
+                row: tx.prepare(&self.sql.load_row)?,
+            };
+            fetch.run()
+        })?;
+        rewinds.record_returned(&fetched.page.records);
+        Ok(fetched)
+    }
 }
 
-pub(crate) fn fetch(
-    database: &mut Database,
-    selection: &Selection<'_>,
-    rewinds: &mut Rewinds,
-) -> Result<Fetched, Error> {
-    let fetched = database.read("reading messages", |step| {
-        rewinds.detect(step)?;
-        let has_blockers: bool = step.prepare(&step.sql.held_any)?.query_row([], |row| row.get(0))?;
-        let reader = Reader {
-            step,
-            selection,
-            rewinds,
-            schedule: Schedule::new(step),
-            search: DueSearch::new(selection),
-            checked_keys: has_blockers.then(HashSet::new),
-            row: step.prepare(&step.sql.fetch_row)?,
-        };
-        reader.fetch()
-    })?;
-    rewinds.note_returned(&fetched.page.records);
-    Ok(fetched)
-}
-
-struct Reader<'s, 'r> {
-    step: &'s Step<'s>,
+/// The state of one fetch.
+struct Fetch<'s, 'r> {
+    tx: &'s Transaction<'s>,
+    sql: &'s Sql,
     selection: &'r Selection<'r>,
     rewinds: &'r Rewinds,
     schedule: Schedule<'s>,
     search: DueSearch<'r, Cursor, ()>,
-    /// The keys whose blockers the page knows. `None` if no key has one.
+    /// The keys whose blockers have been looked up. `None` if no key is blocked.
     checked_keys: Option<HashSet<Key>>,
     row: Statement<'s>,
 }
 
-impl Reader<'_, '_> {
-    fn fetch(mut self) -> rusqlite::Result<Fetched> {
+impl Fetch<'_, '_> {
+    fn run(mut self) -> rusqlite::Result<Fetched> {
         complete(self.search.run(&mut self.schedule))?;
         let mut page = self.search.page();
         for ((), position, key) in self.search.chosen() {
@@ -77,35 +99,35 @@ impl Reader<'_, '_> {
                 break;
             }
         }
-        for (number, scan) in self.selection.read.scans.iter().enumerate() {
+        for (index, scan) in self.selection.read.scans.iter().enumerate() {
             if scan.lane == LANE {
-                self.scan(&mut page, number, scan)?;
+                self.scan(&mut page, index, scan)?;
             }
-            page.end(number);
+            page.end(index);
         }
-        let revision = self.step.first(&self.step.sql.revision, [], |row| row.get(0))?.unwrap_or(0);
+        let revision = self.tx.first(&self.sql.revision, [], |row| row.get(0))?.unwrap_or(0);
         let (mut fetched, _) = self.search.finish(page);
         let last = fetched.page.records.last().map(|record| record.position);
         for reached in &mut fetched.page.reached {
             reached.revision = revision_in_epoch(revision, self.rewinds.epoch());
-            // SQLite has one writer at a time, so nothing can come before what this snapshot shows.
+            // SQLite has one writer at a time, so no row can commit before a position in this snapshot.
             reached.firm = reached.position.max(last);
         }
         Ok(fetched)
     }
 
-    fn scan(&mut self, page: &mut PageBuilder<'_>, number: usize, scan: &Scan) -> rusqlite::Result<()> {
+    fn scan(&mut self, page: &mut PageBuilder<'_>, index: usize, scan: &Scan) -> rusqlite::Result<()> {
         let after = scan.after.map_or(i64::MIN, |position| position.major);
         let until = scan.until.map_or(i64::MAX, |position| position.major);
-        let mut statement = self.step.prepare(&self.step.sql.fetch)?;
+        let mut statement = self.tx.prepare(&self.sql.scan_unscheduled)?;
         let mut rows = statement.query([after, until])?;
-        while page.is_open(number)
+        while page.is_open(index)
             && let Some(row) = rows.next()?
         {
-            let (position, key) = self.schedule.identify(row)?;
+            let (position, key) = self.schedule.position_and_key(row)?;
             if self.selection.is_in_hand(position) {
-                if page.skip(number, position) && self.rewinds.is_shadowed(self.step, position.major)? {
-                    page.stop(number);
+                if page.skip(index, position) && self.rewinds.is_shadowed(self.tx, position.major)? {
+                    page.stop(index);
                 }
                 continue;
             }
@@ -115,15 +137,15 @@ impl Reader<'_, '_> {
             {
                 complete(self.search.find_blockers(&mut self.schedule, slice::from_ref(&key), page))?;
             }
-            if page.visit(number, position, &key) {
-                page.push(number, load(&mut self.row, position, key)?);
+            if page.visit(index, position, &key) {
+                page.push(index, load(&mut self.row, position, key)?);
             }
         }
         Ok(())
     }
 }
 
-/// Runs a step of the search, which never waits because [`Schedule`] answers synchronously.
+/// Runs a step of the search, which never waits because [`Schedule`] is synchronous.
 fn complete<T>(step: impl Future<Output = T>) -> T {
     match pin!(step).poll(&mut Context::from_waker(Waker::noop())) {
         Poll::Ready(value) => value,

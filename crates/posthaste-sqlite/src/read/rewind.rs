@@ -1,58 +1,66 @@
-//! Detection of positions that go back: after a reset of `sqlite_sequence`, a recreated table or a restored backup.
+//! Detection of reused positions: after a reset of `sqlite_sequence`, a recreated table or a restored backup.
 //!
-//! Each read remembers the highest position and the message there. Positions were reused if the next read finds a lower
-//! highest position, or another message in that place.
+//! Each read remembers the highest position and its message id. Positions were reused if the next read finds a lower
+//! highest position, or another message at that position.
 
-use posthaste::dialect::ReturnedIds;
+use posthaste::dialect::{ReturnedIds, SqliteTable};
 use posthaste::{MessageId, Record};
 use rusqlite::params;
 use rusqlite::types::ValueRef;
 
-use crate::database::Step;
-use crate::value::message_id;
+use crate::table::value::message_id;
+use crate::table::{Transaction, statements};
 
-/// What earlier reads saw. It outlives the connection, since the file may be replaced.
-#[derive(Debug, Default)]
-pub(crate) struct Rewinds {
+statements! { highest_position }
+
+/// The positions and ids seen by earlier reads. They outlive the session, because the file may be replaced.
+pub(super) struct Rewinds {
+    table: SqliteTable,
+    sql: Sql,
     epoch: u32,
     highest: i64,
-    id: Option<MessageId>,
+    highest_id: Option<MessageId>,
     returned: ReturnedIds,
 }
 
 impl Rewinds {
+    pub(super) fn new(table: &SqliteTable) -> Self {
+        let (sql, returned) = (Sql::new(table), ReturnedIds::default());
+        Self { table: table.clone(), sql, epoch: 0, highest: 0, highest_id: None, returned }
+    }
+
     /// The number of rewinds so far.
-    pub(crate) fn epoch(&self) -> u32 {
+    pub(super) fn epoch(&self) -> u32 {
         self.epoch
     }
 
     /// Compares the snapshot of a read with that of the previous one.
-    pub(crate) fn detect(&mut self, step: &Step<'_>) -> rusqlite::Result<()> {
+    pub(super) fn detect(&mut self, tx: &Transaction<'_>) -> rusqlite::Result<()> {
         let id = |value: ValueRef<'_>| (value != ValueRef::Null).then(|| message_id(value));
-        let (there, highest, last): (_, i64, _) = step
-            .prepare(&step.sql.anchor)?
-            .query_row(params![self.highest, step.sql.table.as_str()], |row| {
+        let (id_at_previous, highest, highest_id): (_, i64, _) = tx
+            .prepare(&self.sql.highest_position)?
+            .query_row(params![self.highest, self.table.as_str()], |row| {
                 Ok((id(row.get_ref(0)?), row.get(1)?, id(row.get_ref(2)?)))
             })?;
-        if highest < self.highest || (there.is_some() && there != self.id) {
+        if highest < self.highest || (id_at_previous.is_some() && id_at_previous != self.highest_id) {
             self.epoch = self.epoch.wrapping_add(1);
         }
-        (self.highest, self.id) = (highest, last);
+        (self.highest, self.highest_id) = (highest, highest_id);
         Ok(())
     }
 
-    pub(crate) fn note_returned(&mut self, records: &[Record]) {
+    pub(super) fn record_returned(&mut self, records: &[Record]) {
         for record in records {
             self.returned.insert(record.position.major, record.id);
         }
     }
 
-    /// Whether the row at a position that the relay excludes is another message than the one that the relay holds.
-    pub(crate) fn is_shadowed(&self, step: &Step<'_>, seq: i64) -> rusqlite::Result<bool> {
+    /// Whether the row at a position that the relay excludes is not the message that the relay has buffered.
+    pub(super) fn is_shadowed(&self, tx: &Transaction<'_>, seq: i64) -> rusqlite::Result<bool> {
         if self.epoch == 0 {
             return Ok(false);
         }
-        let id = step.first(&step.sql.pending_id, [seq], |row| row.get_ref(0).map(message_id))?;
+        let id = tx.with_pending_id(seq, |stored| Ok(message_id(stored)))?;
         Ok(id.is_some_and(|id| self.returned.conflicts(seq, id)))
     }
 }

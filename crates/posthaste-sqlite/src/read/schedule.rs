@@ -7,35 +7,37 @@ use posthaste::dialect::{
     DueBatch, DueEntry, DueRange, KeyRange, ScheduleIndex, ScheduledRow, key_from_bytes,
 };
 use posthaste::{Key, Position};
-use rusqlite::types::{ToSqlOutput, Value, ValueRef};
+use rusqlite::types::{Value, ValueRef};
 use rusqlite::{Row, params};
 
-use crate::database::{Statement, Step};
-use crate::lease::LANE;
-use crate::value::integer;
+use crate::table::value::integer;
+use crate::table::{LANE, Transaction, statements};
+
+statements! { due_by_time, scheduled_by_key }
 
 /// The `next_attempt_at` and `seq` of a row.
-pub(crate) type Cursor = (Value, i64);
+pub(super) type Cursor = (Value, i64);
 
 /// The scheduled rows in the snapshot of a read.
-pub(crate) struct Schedule<'s> {
-    step: &'s Step<'s>,
+pub(super) struct Schedule<'s> {
+    tx: &'s Transaction<'s>,
+    sql: &'s Sql,
     /// For each key that is not valid text, a row from which to take its stored value.
     undecodable: HashMap<Key, i64>,
 }
 
 impl<'s> Schedule<'s> {
-    pub(crate) fn new(step: &'s Step<'s>) -> Self {
-        Self { step, undecodable: HashMap::new() }
+    pub(super) fn new(tx: &'s Transaction<'s>, sql: &'s Sql) -> Self {
+        Self { tx, sql, undecodable: HashMap::new() }
     }
 
     /// Decodes a row that begins with its position and its key.
-    pub(crate) fn identify(&mut self, row: &Row<'_>) -> rusqlite::Result<(Position, Key)> {
+    pub(super) fn position_and_key(&mut self, row: &Row<'_>) -> rusqlite::Result<(Position, Key)> {
         let (seq, parts) = (row.get(0)?, [row.get_ref(1)?, row.get_ref(2)?]);
         let key = if let [Ok(aggregate_type), Ok(id)] = parts.each_ref().map(ValueRef::as_str) {
             Key::new(aggregate_type, id)
         } else {
-            let key = Key::new(&identifier(parts[0]), &identifier(parts[1]));
+            let key = Key::new(&key_part(parts[0]), &key_part(parts[1]));
             self.undecodable.insert(key.clone(), seq);
             key
         };
@@ -48,13 +50,13 @@ impl<'s> Schedule<'s> {
             return Ok(DueBatch::new(entries, true));
         }
         let (at, seq) = range.after.clone().unwrap_or((Value::Real(f64::NEG_INFINITY), i64::MIN));
-        let mut statement = self.step.prepare(&self.step.sql.due_by_time)?;
-        let mut rows = statement.query(params![at, seq, self.step.now.millis])?;
+        let mut statement = self.tx.prepare(&self.sql.due_by_time)?;
+        let mut rows = statement.query(params![at, seq, self.tx.now.millis])?;
         while let Some(row) = rows.next()? {
             if entries.len() == range.limit {
                 return Ok(DueBatch::new(entries, false));
             }
-            let (position, key) = self.identify(row)?;
+            let (position, key) = self.position_and_key(row)?;
             let (due_at, cursor) = (integer(row.get_ref(3)?), (row.get(3)?, position.major));
             entries.push(DueEntry::new(ScheduledRow::new((), LANE, position, true), key, due_at, cursor));
         }
@@ -62,13 +64,13 @@ impl<'s> Schedule<'s> {
     }
 
     fn scheduled(&self, ranges: &[KeyRange]) -> rusqlite::Result<Vec<Vec<ScheduledRow<()>>>> {
-        let mut statement = self.step.prepare(&self.step.sql.scheduled_by_key)?;
+        let mut statement = self.tx.prepare(&self.sql.scheduled_by_key)?;
         let decode = |row: &Row<'_>| {
             Ok(ScheduledRow::new((), LANE, Position::from_sequence(row.get(0)?), row.get(1)?))
         };
         let mut found = Vec::with_capacity(ranges.len());
         for KeyRange { key, after, limit, .. } in ranges {
-            let (after, now) = (after.map_or(i64::MIN, |it| it.major), self.step.now.millis);
+            let (after, now) = (after.map_or(i64::MIN, |after| after.major), self.tx.now.millis);
             let values =
                 params![key.aggregate_type(), key.aggregate_id(), after, now, self.undecodable.get(key)];
             found.push(statement.query_map(values, decode)?.take(*limit).collect::<Result<_, _>>()?);
@@ -78,7 +80,7 @@ impl<'s> Schedule<'s> {
 }
 
 /// Decodes part of a key so that different byte strings stay different.
-fn identifier(value: ValueRef<'_>) -> String {
+fn key_part(value: ValueRef<'_>) -> String {
     key_from_bytes(value.as_bytes().unwrap_or_default().to_vec())
 }
 
@@ -99,35 +101,5 @@ impl ScheduleIndex for Schedule<'_> {
         ranges: &[KeyRange],
     ) -> impl Future<Output = rusqlite::Result<Vec<Vec<ScheduledRow<()>>>>> {
         ready(self.scheduled(ranges))
-    }
-}
-
-/// Tells whether a row waits behind an earlier one of its key.
-pub(crate) struct Blocks<'s> {
-    /// `None`: nothing holds anything up.
-    earlier: Option<Statement<'s>>,
-}
-
-impl<'s> Blocks<'s> {
-    pub(crate) fn new(step: &Step<'s>) -> rusqlite::Result<Self> {
-        let any = step.prepare(&step.sql.held_any)?.query_row([], |row| row.get::<_, bool>(0))?;
-        let earlier = if any { Some(step.prepare(&step.sql.held_before)?) } else { None };
-        Ok(Self { earlier })
-    }
-
-    /// Whether nothing is held back at all.
-    pub(crate) fn is_empty(&self) -> bool {
-        self.earlier.is_none()
-    }
-
-    /// Whether the row, which begins with its position and its key, waits behind another one.
-    pub(crate) fn holds_up(&mut self, row: &Row<'_>) -> rusqlite::Result<bool> {
-        let Some(earlier) = &mut self.earlier else { return Ok(false) };
-        let (seq, aggregate_type, aggregate_id) = (row.get_ref(0)?, row.get_ref(1)?, row.get_ref(2)?);
-        if aggregate_id.as_bytes().is_ok_and(<[u8]>::is_empty) {
-            return Ok(false);
-        }
-        let bind = ToSqlOutput::Borrowed;
-        earlier.exists(params![bind(aggregate_type), bind(aggregate_id), bind(seq)])
     }
 }

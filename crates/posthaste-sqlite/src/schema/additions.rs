@@ -1,11 +1,21 @@
-//! Optional indexes (ADR 0040). SQLite has one writer, so other writers wait during a build.
+//! Optional parts of the schema: two indexes, and `relay-health`, the column in which relays store their reports.
+//!
+//! SQLite has one writer, so other writers wait while an index is built.
+
+use std::sync::Arc;
 
 use posthaste::{Addition, Error};
 use rusqlite::Connection;
 
-use crate::database::Database;
-use crate::sql::Sql;
-use crate::{error, health, schema};
+use crate::connection::Session;
+use crate::error;
+use crate::table::Table;
+
+pub(super) const ADD_REPORT_COLUMN: &str = "ALTER TABLE main.{outbox_relay} ADD COLUMN report TEXT";
+
+const LISTING: &str = "listing schema additions";
+const ADDING_INDEX: &str = "adding an index";
+const ADDING_RELAY_HEALTH: &str = "adding relay-health";
 
 struct Index {
     addition: &'static str,
@@ -27,39 +37,56 @@ const INDEXES: [Index; 2] = [
     },
 ];
 
-pub(crate) fn list(database: &mut Database) -> Result<Vec<Addition>, Error> {
-    let describe = |index: &Index| {
-        Ok(Addition::new(index.addition, exists(database.connection(), database.sql(), index)?))
-    };
-    let has_reports = health::has_column(database.connection(), database.sql());
-    let has_reports = has_reports.map_err(|source| error::map("listing schema additions", source))?;
+pub(super) fn list(table: &Table, connection: &Connection) -> Result<Vec<Addition>, Error> {
+    let describe = |index: &Index| Ok(Addition::new(index.addition, has_index(table, connection, index)?));
+    let has_reports =
+        table.catalog().has_report_column(connection).map_err(|source| error::map(LISTING, source))?;
     INDEXES.iter().map(describe).chain([Ok(Addition::new(Addition::RELAY_HEALTH, has_reports))]).collect()
 }
 
-pub(crate) fn apply(database: &mut Database, name: &str) -> Result<bool, Error> {
-    const DOING: &str = "adding an index";
+pub(super) fn apply(table: &Table, session: &mut Session, name: &str) -> Result<bool, Error> {
     let index = INDEXES.iter().find(|index| index.addition == name);
     if index.is_none() && name != Addition::RELAY_HEALTH {
-        let offered = [&INDEXES.map(|index| index.addition)[..], &[Addition::RELAY_HEALTH]].concat();
-        return Err(Addition::unknown(name, &offered));
+        let supported = [&INDEXES.map(|index| index.addition)[..], &[Addition::RELAY_HEALTH]].concat();
+        return Err(Addition::unknown(name, &supported));
     }
-    schema::check(database.connection(), database.sql())?;
-    let Some(index) = index else { return health::add(database) };
-    database.watch().no_time_limit();
-    database.exclusively(DOING, |transaction, sql| {
-        if exists(transaction, sql, index)? {
+    table.catalog().check(session.connection())?;
+    let Some(index) = index else { return apply_relay_health(table, session) };
+    session.limits().clear_deadline();
+    session.write_schema(ADDING_INDEX, |transaction| {
+        if has_index(table, transaction, index)? {
             return Ok(false);
         }
         let create =
             format!("CREATE INDEX main.{{outbox_{}}} ON {{outbox}} {}", index.suffix, index.definition);
-        transaction.execute_batch(&sql.table.fill(&create)).map_err(|source| error::map(DOING, source))?;
-        Ok(true)
+        let created = transaction.execute_batch(&table.name().fill(&create));
+        created.map(|()| true).map_err(|source| error::map(ADDING_INDEX, source))
     })
 }
 
-fn exists(connection: &Connection, sql: &Sql, index: &Index) -> Result<bool, Error> {
+fn has_index(table: &Table, connection: &Connection, index: &Index) -> Result<bool, Error> {
     let query = "SELECT count(*) > 0 FROM pragma_index_list(?1) WHERE name = ?2 COLLATE NOCASE";
     connection
-        .query_row(query, [sql.table.as_str(), &sql.table.derived(index.suffix)], |row| row.get(0))
-        .map_err(|source| error::map("listing schema additions", source))
+        .query_row(query, [table.name().as_str(), &table.name().derived(index.suffix)], |row| row.get(0))
+        .map_err(|source| error::map(LISTING, source))
+}
+
+/// Returns `false`, without taking the write lock, if the column exists.
+pub(super) fn apply_relay_health(table: &Table, session: &mut Session) -> Result<bool, Error> {
+    let exists = table.catalog().has_report_column(session.connection());
+    if exists.map_err(|source| error::map(ADDING_RELAY_HEALTH, source))? {
+        return Ok(false);
+    }
+    Arc::clone(session.limits()).with_short_lock_timeout(|| {
+        session.write_schema(ADDING_RELAY_HEALTH, |transaction| add_report_column(table, transaction))
+    })
+}
+
+/// Adds the column in an open transaction. Returns `false` if it exists.
+pub(super) fn add_report_column(table: &Table, transaction: &Connection) -> Result<bool, Error> {
+    let map_error = |source| error::map(ADDING_RELAY_HEALTH, source);
+    if table.catalog().has_report_column(transaction).map_err(map_error)? {
+        return Ok(false);
+    }
+    transaction.execute_batch(&table.name().fill(ADD_REPORT_COLUMN)).map(|()| true).map_err(map_error)
 }

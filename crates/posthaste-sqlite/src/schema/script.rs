@@ -1,27 +1,17 @@
-//! The schema as a script that can be run again.
+//! The schema as an idempotent script.
 //!
-//! SQLite cannot make a migration's `ALTER TABLE` conditional, so the script creates what the migrations lead to.
+//! SQLite cannot make a migration's `ALTER TABLE` conditional, so the script creates the final schema directly.
 
-use posthaste::Error;
 use posthaste::dialect::SqliteTable;
 use rusqlite::Connection;
 
-use crate::store::SqliteStore;
-use crate::{error, health, schema};
+use super::additions::ADD_REPORT_COLUMN;
+use super::migrations::migrations;
 
-impl SqliteStore {
-    /// A script that creates the current schema, and changes nothing if it exists.
-    #[doc(hidden)]
-    pub fn schema_script(&self) -> Result<String, Error> {
-        script(&self.connection.settings().sql.table)
-            .map_err(|source| error::map("printing the schema", source))
-    }
-}
-
-fn script(table: &SqliteTable) -> rusqlite::Result<String> {
-    let (scratch, migrations) = (Connection::open_in_memory()?, schema::migrations(table));
+pub(crate) fn script(table: &SqliteTable) -> rusqlite::Result<String> {
+    let (scratch, migrations) = (Connection::open_in_memory()?, migrations(table));
     migrations.iter().try_for_each(|migration| scratch.execute_batch(&migration.sql))?;
-    scratch.execute_batch(&health::add_column_sql(table))?;
+    scratch.execute_batch(&table.fill(ADD_REPORT_COLUMN))?;
     let mut definitions = scratch.prepare(
         "SELECT sql FROM sqlite_master WHERE sql IS NOT NULL AND name <> 'sqlite_sequence' ORDER BY rowid",
     )?;

@@ -1,124 +1,127 @@
-//! Writing down what became of records.
+//! Recording the outcomes of publishes.
+//!
+//! Each write first checks the lane's token, in the same transaction, so a relay that lost the lane changes nothing.
+//! Rows are matched by position and id, because positions can be reused.
 
-use std::collections::HashMap;
+use std::collections::hash_map::{Entry, HashMap};
+use std::sync::Arc;
 
-use posthaste::{
-    BeginAttempt, Error, Lane, Outcome, RecordRef, RelayId, SettleReport, SettleRequest, Settlement,
-};
+use posthaste::internal::truncate::truncate_error;
+use posthaste::{BeginAttempt, Error, Outcome, RecordRef, SettleReport, SettleRequest, Settlement};
 use rusqlite::types::ToSqlOutput;
 use rusqlite::{ToSql, params};
 use uuid::fmt::Hyphenated;
 
-use crate::database::{Database, Statement, Step};
-use crate::lease;
-use crate::value::message_id;
+use crate::connection::{Session, Statement};
+use crate::table::value::message_id;
+use crate::table::{Table, Transaction, statements};
 
-const MAX_ERROR_CHARS: usize = 1024;
+statements! {
+    check_token, mark_processed, mark_scheduled_processed, delete_pending, schedule_retry, mark_dead, set_attempts,
+}
 
-/// Settles records in one transaction, each lane under its token.
-pub(crate) fn settle(database: &mut Database, request: &SettleRequest) -> Result<SettleReport, Error> {
-    let mut in_order: Vec<_> = request.settlements.iter().collect();
-    in_order.sort_unstable_by_key(|settlement| settlement.record.position);
-    database.write("settling messages", |step| {
-        let mut settler = Settler::new(step, request)?;
-        let mut report = SettleReport::default();
-        for settlement in &in_order {
-            let record = &settlement.record;
-            if !settler.fence.is_held(step, record)? {
-                report.stale += 1;
-                report.stale_tokens.push((record.lane, record.token));
-            } else if write_row(step, record, |id| settler.settle(settlement, id))? {
-                report.applied += 1;
-            } else {
-                report.gone += 1;
+/// Records attempts and outcomes.
+pub(crate) struct Settler {
+    table: Arc<Table>,
+    sql: Sql,
+}
+
+impl Settler {
+    pub(crate) fn new(table: Arc<Table>) -> Self {
+        Self { sql: Sql::new(table.name()), table }
+    }
+
+    /// Settles records in one transaction.
+    pub(crate) fn settle(
+        &self,
+        session: &mut Session,
+        request: &SettleRequest,
+    ) -> Result<SettleReport, Error> {
+        let mut settlements: Vec<_> = request.settlements.iter().collect();
+        settlements.sort_unstable_by_key(|settlement| settlement.record.position);
+        let (relay, deletes) = (request.relay.to_string(), request.delete_processed);
+        self.table.write(session, "settling messages", |tx| {
+            let processed =
+                tx.prepare(if deletes { &self.sql.delete_pending } else { &self.sql.mark_processed })?;
+            let mut writer = OutcomeWriter { tx, sql: &self.sql, processed, deletes };
+            let (mut report, mut checked_tokens) = (SettleReport::default(), HashMap::new());
+            for settlement in settlements {
+                let record = &settlement.record;
+                let token = (record.lane, record.token);
+                let owns_lane = match checked_tokens.entry(token) {
+                    Entry::Occupied(entry) => *entry.get(),
+                    Entry::Vacant(entry) => *entry.insert(self.owns_lane(tx, &relay, record)?),
+                };
+                if !owns_lane {
+                    report.stale += 1;
+                    report.stale_tokens.push(token);
+                } else if write_row(tx, record, |id| writer.write(settlement, id))? {
+                    report.applied += 1;
+                } else {
+                    report.gone += 1;
+                }
             }
-        }
-        report.stale_tokens.sort_unstable();
-        report.stale_tokens.dedup();
-        Ok(report)
-    })
-}
-
-/// Writes down that an attempt begins.
-pub(crate) fn begin_attempt(database: &mut Database, attempt: &BeginAttempt) -> Result<bool, Error> {
-    database.write("beginning an attempt", |step| {
-        if !Fence::new(attempt.relay).is_held(step, &attempt.record)? {
-            return Ok(false);
-        }
-        let seq = attempt.record.position.major;
-        write_row(step, &attempt.record, |id| {
-            step.execute(&step.sql.settle_attempts, params![seq, id, attempt.attempts])
+            report.stale_tokens.sort_unstable();
+            report.stale_tokens.dedup();
+            Ok(report)
         })
-    })
-}
-
-/// Asks once for each lane and token.
-struct Fence {
-    relay: String,
-    known: HashMap<(Lane, i64), bool>,
-}
-
-impl Fence {
-    fn new(relay: RelayId) -> Self {
-        Self { relay: relay.to_string(), known: HashMap::new() }
     }
 
-    fn is_held(&mut self, step: &Step<'_>, record: &RecordRef) -> rusqlite::Result<bool> {
-        let lease = (record.lane, record.token);
-        if let Some(is_held) = self.known.get(&lease) {
-            return Ok(*is_held);
-        }
-        let is_held = lease::is_held(step, &self.relay, record.lane, record.token)?;
-        self.known.insert(lease, is_held);
-        Ok(is_held)
+    /// Records the start of an attempt. Returns `false` if the token is stale or the record is not pending.
+    pub(crate) fn begin_attempt(&self, session: &mut Session, attempt: &BeginAttempt) -> Result<bool, Error> {
+        let record = &attempt.record;
+        self.table.write(session, "beginning an attempt", |tx| {
+            if !self.owns_lane(tx, &attempt.relay.to_string(), record)? {
+                return Ok(false);
+            }
+            write_row(tx, record, |id| {
+                tx.execute(&self.sql.set_attempts, params![record.position.major, id, attempt.attempts])
+            })
+        })
+    }
+
+    /// Whether the relay still owns the record's lane under the record's token.
+    fn owns_lane(&self, tx: &Transaction<'_>, relay: &str, record: &RecordRef) -> rusqlite::Result<bool> {
+        tx.prepare(&self.sql.check_token)?.exists(params![record.lane.0, relay, record.token])
     }
 }
 
-struct Settler<'s> {
-    step: &'s Step<'s>,
-    fence: Fence,
-    /// For most records: processed, and never held back.
-    processed: Statement<'s>,
+/// Writes the outcomes of one request.
+struct OutcomeWriter<'a> {
+    tx: &'a Transaction<'a>,
+    sql: &'a Sql,
+    /// The statement for the common case: a processed row that is not scheduled.
+    processed: Statement<'a>,
     deletes: bool,
 }
 
-impl<'s> Settler<'s> {
-    fn new(step: &'s Step<'s>, request: &SettleRequest) -> rusqlite::Result<Self> {
-        let deletes = request.delete_processed;
-        let sql = if deletes { &step.sql.settle_delete } else { &step.sql.settle_processed };
-        Ok(Self { step, fence: Fence::new(request.relay), processed: step.prepare(sql)?, deletes })
-    }
-
+impl OutcomeWriter<'_> {
     /// Writes one outcome. Returns the number of rows changed.
-    fn settle(&mut self, settlement: &Settlement, id: &dyn ToSql) -> rusqlite::Result<usize> {
-        let Step { sql, now, .. } = self.step;
-        let seq = settlement.record.position.major;
-        let changed = match &settlement.outcome {
-            Outcome::Processed if self.deletes => self.processed.execute(params![seq, id])?,
-            Outcome::Processed => match self.processed.execute(params![seq, id, now.millis])? {
-                0 => self.step.execute(&sql.settle_processed_held, params![seq, id, now.millis])?,
-                changed => changed,
+    fn write(&mut self, settlement: &Settlement, id: &dyn ToSql) -> rusqlite::Result<usize> {
+        let Self { tx, sql, processed, deletes } = self;
+        let (seq, now) = (settlement.record.position.major, tx.now.millis);
+        match &settlement.outcome {
+            Outcome::Processed if *deletes => processed.execute(params![seq, id]),
+            Outcome::Processed => match processed.execute(params![seq, id, now])? {
+                0 => tx.execute(&sql.mark_scheduled_processed, params![seq, id, now]),
+                changed => Ok(changed),
             },
             Outcome::Retry { after, attempts, error } => {
-                let values = params![seq, id, attempts, cut(error), now.plus(*after)];
-                self.step.execute(&sql.settle_retry, values)?
+                let values = params![seq, id, attempts, truncate_error(error), tx.now.plus(*after)];
+                tx.execute(&sql.schedule_retry, values)
             }
             Outcome::Dead { attempts, error, park } => {
-                let parked = park.then_some(now.millis);
-                let values = params![seq, id, now.millis, attempts, cut(error), parked];
-                self.step.execute(&sql.settle_dead, values)?
+                let values = params![seq, id, now, attempts, truncate_error(error), park.then_some(now)];
+                tx.execute(&sql.mark_dead, values)
             }
-            Outcome::Released { attempts } => {
-                self.step.execute(&sql.settle_attempts, params![seq, id, attempts])?
-            }
-        };
-        Ok(changed)
+            Outcome::Released { attempts } => tx.execute(&sql.set_attempts, params![seq, id, attempts]),
+        }
     }
 }
 
-/// Runs `write` with a record's id as the table stores it. `false`: there is no such pending record.
+/// Calls `write` with a record's id in the form that the table stores. Returns `false` if the record is not pending.
 fn write_row(
-    step: &Step<'_>,
+    tx: &Transaction<'_>,
     record: &RecordRef,
     mut write: impl FnMut(&dyn ToSql) -> rusqlite::Result<usize>,
 ) -> rusqlite::Result<bool> {
@@ -127,9 +130,8 @@ fn write_row(
     if write(&canonical)? > 0 {
         return Ok(true);
     }
-    // A row that is still pending must not count as gone: it would be published again and again.
-    let found = step.first(&step.sql.pending_id, [record.position.major], |row| {
-        let stored = row.get_ref(0)?;
+    // A row that is still pending must not be reported as gone, or it would be published repeatedly.
+    let found = tx.with_pending_id(record.position.major, |stored| {
         let is_same = message_id(stored) == record.id;
         if is_same && write(&ToSqlOutput::Borrowed(stored))? == 0 {
             let reason =
@@ -139,21 +141,4 @@ fn write_row(
         Ok(is_same)
     })?;
     Ok(found.unwrap_or(false))
-}
-
-/// The first characters of an error.
-fn cut(error: &str) -> &str {
-    error.char_indices().nth(MAX_ERROR_CHARS).map_or(error, |(end, _)| &error[..end])
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn errors_are_cut_between_characters() {
-        assert_eq!(cut("short"), "short");
-        assert_eq!(cut(&"ü".repeat(1024)).chars().count(), 1024);
-        assert_eq!(cut(&"ü".repeat(1025)), "ü".repeat(1024));
-    }
 }

@@ -4,45 +4,43 @@ use async_trait::async_trait;
 use posthaste::ops::store::{Enqueued, ScanPage, ScanRequest, Target};
 use posthaste::ops::{self, Action};
 use posthaste::{
-    Admin, DeadSelection, Error, ErrorKind, ListFilter, MessageDetails, MessageId, MessageInfo, Migration,
-    Mode, Purge, Purged, Stats,
+    Addition, Admin, Count, DeadSelection, Error, ErrorKind, ListFilter, MessageDetails, MessageId,
+    MessageInfo, Migration, Mode, Purge, Purged, Stats, StoredReport,
 };
 
-use crate::mend::{self, Mending};
-use crate::store::SqliteStore;
-use crate::{actions, list, pause, purge, scan, schema, stats};
+use super::handle::SqliteStore;
+use crate::ops::DeadLetterAction::{Discard, Redrive};
+use crate::schema;
 
 #[async_trait]
 impl Admin for SqliteStore {
     async fn migrate(&self) -> Result<Vec<Migration>, Error> {
-        self.checkpointed(self.connection.run(schema::migrate)).await
+        self.run_checkpointed(|jobs, session| jobs.schema.migrate(session)).await
     }
 
     async fn pending_migrations(&self) -> Result<Vec<Migration>, Error> {
-        let pending =
-            self.connection.run(|database| schema::pending(database.connection(), database.sql())).await;
-        match pending {
-            // Opening says so where there is no file yet.
+        match self.run(|jobs, session| jobs.schema.pending(session.connection())).await {
+            // The file does not exist yet.
             Err(error) if error.kind() == ErrorKind::NotMigrated => Ok(self.migration_sql()),
             pending => pending,
         }
     }
 
-    async fn additions(&self) -> Result<Vec<posthaste::Addition>, Error> {
-        self.connection.run(crate::additions::list).await
+    async fn additions(&self) -> Result<Vec<Addition>, Error> {
+        self.run(|jobs, session| jobs.schema.additions(session.connection())).await
     }
 
     async fn apply_addition(&self, name: &str) -> Result<bool, Error> {
         let name = name.to_owned();
-        self.checkpointed(self.connection.run(move |database| crate::additions::apply(database, &name))).await
+        self.run_checkpointed(move |jobs, session| jobs.schema.apply_addition(session, &name)).await
     }
 
     fn migration_sql(&self) -> Vec<Migration> {
-        schema::migrations(&self.connection.settings().sql.table)
+        schema::migrations(self.jobs.table.name())
     }
 
     async fn stats(&self, cap: Option<u64>) -> Result<Stats, Error> {
-        self.connection.run(move |database| stats::stats(database, cap)).await
+        self.run(move |jobs, session| jobs.statistics.stats(session, cap)).await
     }
 
     async fn list(&self, filter: &ListFilter) -> Result<Vec<MessageInfo>, Error> {
@@ -50,59 +48,52 @@ impl Admin for SqliteStore {
     }
 
     async fn show(&self, id: MessageId) -> Result<Option<MessageDetails>, Error> {
-        self.connection.run(move |database| list::show(database, id)).await
+        self.run(move |jobs, session| jobs.inspector.show(session, id)).await
     }
 
     async fn redrive(&self, selection: &DeadSelection, mode: Mode) -> Result<u64, Error> {
-        self.checkpointed(mend::mend(&self.connection, Mending::Redrive, selection, mode)).await
+        self.connections().checkpointed(self.jobs.dead_letters.apply(Redrive, selection, mode)).await
     }
 
     async fn discard(&self, selection: &DeadSelection, mode: Mode) -> Result<u64, Error> {
-        self.checkpointed(mend::mend(&self.connection, Mending::Discard, selection, mode)).await
+        self.connections().checkpointed(self.jobs.dead_letters.apply(Discard, selection, mode)).await
     }
 
     async fn purge(&self, request: &Purge) -> Result<Purged, Error> {
         request.check()?;
-        self.checkpointed(purge::purge(&self.connection, request)).await
+        self.connections().checkpointed(self.jobs.maintenance.purge(request)).await
     }
 
     async fn scan_messages(&self, request: &ScanRequest) -> Result<ScanPage, Error> {
         let request = request.clone();
-        self.connection.run(move |database| scan::scan(database, &request)).await
+        self.run(move |jobs, session| jobs.search.scan(session, &request)).await
     }
 
     async fn repair_messages(&self, action: Action, targets: &[Target]) -> Result<u64, Error> {
         let targets = targets.to_vec();
-        self.checkpointed(self.connection.run(move |database| actions::apply(database, action, &targets)))
-            .await
+        self.run_checkpointed(move |jobs, session| jobs.repair.apply(session, action, &targets)).await
     }
 
     async fn count_enqueued(&self, mark: Option<i64>) -> Result<Enqueued, Error> {
-        self.connection.run(move |database| scan::count_enqueued(database, mark)).await
+        self.run(move |jobs, session| jobs.statistics.count_enqueued(session, mark)).await
     }
 
     async fn end_backoff(&self) -> Result<(), Error> {
-        let revise = self
-            .connection
-            .run(|database| database.write("ending backoffs", |step| step.execute(&step.sql.revise, [])));
-        self.checkpointed(revise).await?;
-        self.waker().wake();
+        self.run_checkpointed(|jobs, session| jobs.repair.end_backoff(session)).await?;
+        self.waker.wake();
         Ok(())
     }
 
-    async fn relay_reports(&self) -> Result<Vec<posthaste::StoredReport>, Error> {
-        self.connection.run(crate::health::reports).await
+    async fn relay_reports(&self) -> Result<Vec<StoredReport>, Error> {
+        self.run(|jobs, session| jobs.leaser.reports(session)).await
     }
 
-    async fn count_processed(&self, cap: Option<u64>) -> Result<Option<posthaste::Count>, Error> {
-        self.connection.run(move |database| stats::count_processed(database, cap)).await
+    async fn count_processed(&self, cap: Option<u64>) -> Result<Option<Count>, Error> {
+        self.run(move |jobs, session| jobs.statistics.count_processed(session, cap)).await
     }
 
     async fn set_paused(&self, destination: &str, paused: bool) -> Result<bool, Error> {
-        let destination = destination.to_owned();
-        self.checkpointed(
-            self.connection.run(move |database| pause::set_paused(database, &destination, paused)),
-        )
-        .await
+        let name = destination.to_owned();
+        self.run_checkpointed(move |jobs, session| jobs.destinations.set_paused(session, &name, paused)).await
     }
 }

@@ -1,8 +1,8 @@
-//! Times as the table holds them: milliseconds since 1970.
+//! Stored times, which are milliseconds since the Unix epoch.
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-/// The time at which an operation is judged.
+/// The current time of a transaction.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Now {
     exact: SystemTime,
@@ -15,35 +15,35 @@ impl Now {
         Self { exact, millis: whole_millis(exact) }
     }
 
-    /// So long from now, rounded up: nothing happens earlier than asked for.
+    /// The time `duration` from now, rounded up so that nothing happens early.
     pub(crate) fn plus(self, duration: Duration) -> i64 {
         self.exact.checked_add(duration).map_or(i64::MAX, deadline)
     }
 
-    /// So long ago, rounded down.
+    /// The time `duration` ago, rounded down.
     pub(crate) fn minus(self, duration: Duration) -> i64 {
         self.exact.checked_sub(duration).map_or(i64::MIN, whole_millis)
     }
 
-    /// How long ago a time was.
+    /// The time elapsed since `millis`, or zero if it is in the future.
     pub(crate) fn since(self, millis: i64) -> Duration {
         Duration::from_millis(u64::try_from(self.millis.saturating_sub(millis)).unwrap_or(0))
     }
 
-    /// How long it is until a time; `None` if it is over.
+    /// The time remaining until `millis`, or `None` if it has passed.
     pub(crate) fn until(self, millis: i64) -> Option<Duration> {
-        let left = u64::try_from(millis.saturating_sub(self.millis)).ok()?;
-        (left > 0).then(|| Duration::from_millis(left))
+        let remaining = u64::try_from(millis.saturating_sub(self.millis)).ok()?;
+        (remaining > 0).then(|| Duration::from_millis(remaining))
     }
 }
 
-/// A time not to be reached too early, rounded up.
-pub(crate) fn deadline(at: SystemTime) -> i64 {
+/// A time in milliseconds, rounded up.
+fn deadline(at: SystemTime) -> i64 {
     let whole = whole_millis(at);
     if from_millis(whole) < at { whole.saturating_add(1) } else { whole }
 }
 
-/// A time, rounded down. Times before 1970 count as 1970.
+/// A time in milliseconds, rounded down. Times before 1970 count as 1970.
 pub(crate) fn whole_millis(at: SystemTime) -> i64 {
     let age = at.duration_since(UNIX_EPOCH).unwrap_or_default();
     i64::try_from(age.as_millis()).unwrap_or(i64::MAX)
@@ -73,7 +73,7 @@ mod tests {
     }
 
     #[test]
-    fn times_out_of_range_do_no_harm() {
+    fn times_out_of_range_are_clamped() {
         assert_eq!(from_millis(-5), UNIX_EPOCH);
         assert_eq!(whole_millis(UNIX_EPOCH - Duration::from_secs(1)), 0);
         let _ = from_millis(i64::MAX);

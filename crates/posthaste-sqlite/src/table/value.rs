@@ -9,7 +9,7 @@ use posthaste::dialect::{headers_from_json, key_from_bytes};
 use rusqlite::types::ValueRef;
 use uuid::Uuid;
 
-/// The stored bytes of a text or blob, or the digits of a number.
+/// The stored bytes of a string or blob, or the digits of a number.
 fn bytes(value: ValueRef<'_>) -> Option<Cow<'_, [u8]>> {
     match value {
         ValueRef::Null => None,
@@ -19,7 +19,7 @@ fn bytes(value: ValueRef<'_>) -> Option<Cow<'_, [u8]>> {
     }
 }
 
-/// A UUID in any spelling or as 16 bytes. Any other value gets a stable id: its 128-bit FNV-1a hash.
+/// A UUID in any text format or as 16 bytes. Any other value gets a stable id: its 128-bit FNV-1a hash.
 pub(crate) fn message_id(value: ValueRef<'_>) -> MessageId {
     const OFFSET: u128 = 0x6c62_272e_07bb_0142_62b8_2175_6295_c58d;
     const PRIME: u128 = (1 << 88) + 0x13b;
@@ -29,7 +29,7 @@ pub(crate) fn message_id(value: ValueRef<'_>) -> MessageId {
     MessageId::from_stored(parsed.unwrap_or_else(|_| Uuid::from_u128(hash())))
 }
 
-/// A text; SQLite does not promise that it is UTF-8.
+/// A string, decoded lossily because SQLite does not guarantee UTF-8.
 pub(crate) fn text(value: ValueRef<'_>) -> Cow<'_, str> {
     String::from_utf8_lossy(value.as_bytes().unwrap_or_default())
 }
@@ -55,7 +55,7 @@ pub(crate) fn attempts(value: ValueRef<'_>) -> u32 {
     u32::try_from(value.as_i64().unwrap_or(0).max(0)).unwrap_or(u32::MAX)
 }
 
-/// A time or a status. Texts and blobs sort after all numbers, as they do in SQL.
+/// A time or a status. Strings and blobs sort after all numbers, as they do in SQL.
 #[allow(
     clippy::cast_possible_truncation,
     reason = "the cast saturates, and fractions of a millisecond do not matter"

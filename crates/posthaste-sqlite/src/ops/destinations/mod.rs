@@ -1,30 +1,35 @@
-//! Destinations that operators pause.
+//! Pausing and resuming destinations.
+
+use std::sync::Arc;
 
 use posthaste::{Error, unknown_destination};
 use rusqlite::params;
 
-use crate::database::{Database, Step};
+use crate::connection::Session;
+use crate::table::{Table, statements};
 
-/// What is paused.
-pub(crate) fn paused(database: &mut Database) -> Result<Vec<String>, Error> {
-    database.read("reading paused destinations", |step| names(step, &step.sql.paused))
+statements! { names, set_paused }
+
+pub(crate) struct Destinations {
+    table: Arc<Table>,
+    sql: Sql,
 }
 
-/// Pauses a destination, or lets it go on. `false`: it was so already.
-pub(crate) fn set_paused(database: &mut Database, destination: &str, paused: bool) -> Result<bool, Error> {
-    let (changed, known) = database.write("pausing", |step| {
-        let at = paused.then_some(step.now.millis);
-        let changed = step.execute(&step.sql.destination_pause, params![destination, at])? > 0;
-        Ok((changed, names(step, &step.sql.destination_names)?))
-    })?;
-    if known.iter().any(|name| name == destination) {
-        Ok(changed)
-    } else {
-        Err(unknown_destination(destination, &known))
+impl Destinations {
+    pub(crate) fn new(table: Arc<Table>) -> Self {
+        Self { sql: Sql::new(table.name()), table }
     }
-}
 
-fn names(step: &Step<'_>, sql: &str) -> rusqlite::Result<Vec<String>> {
-    let mut statement = step.prepare(sql)?;
-    statement.query_map([], |row| row.get(0))?.collect()
+    /// Pauses or resumes a destination. Returns `false` if it was already in that state.
+    pub(crate) fn set_paused(&self, session: &mut Session, name: &str, paused: bool) -> Result<bool, Error> {
+        let (changed, known): (_, Vec<String>) = self.table.write(session, "pausing", |tx| {
+            let changed = tx.execute(&self.sql.set_paused, params![name, paused.then_some(tx.now.millis)])?;
+            Ok((changed > 0, tx.all(&self.sql.names, [], |row| row.get(0))?))
+        })?;
+        if known.iter().any(|known| known == name) {
+            Ok(changed)
+        } else {
+            Err(unknown_destination(name, &known))
+        }
+    }
 }

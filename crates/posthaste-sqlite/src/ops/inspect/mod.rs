@@ -1,124 +1,145 @@
-//! Showing messages to operators.
+//! Finding and decoding single messages.
 
 use std::collections::HashSet;
+use std::sync::Arc;
 
 use posthaste::ops::Entry;
 use posthaste::{Error, MessageDetails, MessageId, MessageInfo, State};
 use rusqlite::Row;
 use rusqlite::types::ValueRef;
 
-use crate::database::{Database, Statement, Step};
-use crate::lease::LANE;
-use crate::time;
-use crate::value::{attempts, headers, idempotency_key, integer, message_id, optional_text, payload, text};
+use crate::connection::{Session, Statement};
+use crate::table::value::{
+    attempts, headers, idempotency_key, integer, message_id, optional_text, payload, text,
+};
+use crate::table::{LANE, PENDING, PROCESSED, Table, Transaction, statements, time};
 
-/// Shows one message whole.
-pub(crate) fn show(database: &mut Database, id: MessageId) -> Result<Option<MessageDetails>, Error> {
-    database.read("showing a message", |step| {
-        let Some(seq) = locate(step, &[id])?.pop() else { return Ok(None) };
-        let Some(Entry { info, blocked_by, .. }) = Viewer::new(step)?.entry(seq)? else { return Ok(None) };
-        step.first(&step.sql.details, [seq], |row| {
-            Ok(MessageDetails {
-                info,
-                lane: LANE,
-                content_type: optional_text(row.get_ref(0)?),
-                headers: headers(row.get_ref(1)?),
-                idempotency_key: idempotency_key(row.get_ref(2)?),
-                payload: payload(row.get_ref(3)?),
-                blocked_by,
+statements! { find_by_id, pending_and_dead_ids, summary, details, first_blocker }
+
+pub(crate) struct Inspector {
+    table: Arc<Table>,
+    sql: Sql,
+}
+
+impl Inspector {
+    pub(crate) fn new(table: Arc<Table>) -> Self {
+        Self { sql: Sql::new(table.name()), table }
+    }
+
+    /// Loads a message with its payload.
+    pub(crate) fn show(&self, session: &mut Session, id: MessageId) -> Result<Option<MessageDetails>, Error> {
+        self.table.read(session, "showing a message", |tx| {
+            let Some(seq) = self.locate(tx, &[id])?.pop() else { return Ok(None) };
+            let Some(Entry { info, blocked_by, .. }) = self.loader(tx)?.entry(seq)? else { return Ok(None) };
+            tx.first(&self.sql.details, [seq], |row| {
+                Ok(MessageDetails {
+                    info,
+                    lane: LANE,
+                    content_type: optional_text(row.get_ref(0)?),
+                    headers: headers(row.get_ref(1)?),
+                    idempotency_key: idempotency_key(row.get_ref(2)?),
+                    payload: payload(row.get_ref(3)?),
+                    blocked_by,
+                })
             })
         })
-    })
-}
-
-/// The positions of the messages with these ids.
-pub(crate) fn locate(step: &Step<'_>, ids: &[MessageId]) -> rusqlite::Result<Vec<i64>> {
-    let (mut found, mut unknown) = (Vec::new(), HashSet::new());
-    for id in ids {
-        let seq = step.first(&step.sql.by_id, [id.to_string()], |row| row.get::<_, i64>(0))?;
-        found.extend(seq);
-        unknown.extend(seq.is_none().then_some(*id));
     }
-    found.extend(find_irregular(step, &unknown, true)?);
-    Ok(found)
-}
 
-/// The positions of dead, and optionally pending, messages whose ids are stored in a form that the index does not find.
-pub(crate) fn find_irregular(
-    step: &Step<'_>,
-    ids: &HashSet<MessageId>,
-    pending: bool,
-) -> rusqlite::Result<Vec<i64>> {
-    let mut statement = step.prepare(&step.sql.unsettled_ids)?;
-    let mut rows = statement.query([pending])?;
-    let mut found = Vec::new();
-    while found.len() < ids.len()
-        && let Some(row) = rows.next()?
-    {
-        if ids.contains(&message_id(row.get_ref(1)?)) {
-            found.push(row.get(0)?);
+    /// The positions of the messages with these ids.
+    pub(super) fn locate(&self, tx: &Transaction<'_>, ids: &[MessageId]) -> rusqlite::Result<Vec<i64>> {
+        let (mut found, mut unknown) = (Vec::new(), HashSet::new());
+        for id in ids {
+            let row = self.find_canonical(tx, *id)?;
+            found.extend(row.map(|(seq, _)| seq));
+            unknown.extend(row.is_none().then_some(*id));
         }
+        found.extend(self.find_non_canonical(tx, &unknown, true)?);
+        Ok(found)
     }
-    Ok(found)
+
+    /// The position and status of a message whose id is stored in canonical form.
+    pub(super) fn find_canonical(
+        &self,
+        tx: &Transaction<'_>,
+        id: MessageId,
+    ) -> rusqlite::Result<Option<(i64, i64)>> {
+        tx.first(&self.sql.find_by_id, [id.to_string()], |row| Ok((row.get(0)?, integer(row.get_ref(1)?))))
+    }
+
+    /// The positions of dead, and optionally pending, messages whose ids are stored in a form that the index misses.
+    pub(super) fn find_non_canonical(
+        &self,
+        tx: &Transaction<'_>,
+        ids: &HashSet<MessageId>,
+        include_pending: bool,
+    ) -> rusqlite::Result<Vec<i64>> {
+        let mut statement = tx.prepare(&self.sql.pending_and_dead_ids)?;
+        let mut rows = statement.query([include_pending])?;
+        let mut found = Vec::new();
+        while found.len() < ids.len()
+            && let Some(row) = rows.next()?
+        {
+            if ids.contains(&message_id(row.get_ref(1)?)) {
+                found.push(row.get(0)?);
+            }
+        }
+        Ok(found)
+    }
+
+    pub(super) fn loader<'a>(&self, tx: &Transaction<'a>) -> rusqlite::Result<EntryLoader<'a>> {
+        let (summary, first_blocker) = (tx.prepare(&self.sql.summary)?, self.prepare_first_blocker(tx)?);
+        Ok(EntryLoader { now: tx.now.millis, summary, first_blocker })
+    }
+
+    /// Prepares the query for the first row that blocks the key (`?1`, `?2`) before position `?3`.
+    pub(super) fn prepare_first_blocker<'a>(&self, tx: &Transaction<'a>) -> rusqlite::Result<Statement<'a>> {
+        tx.prepare(&self.sql.first_blocker)
+    }
 }
 
-/// Looks at rows one by one.
-pub(crate) struct Viewer<'s> {
+/// Loads messages by position, without their payloads.
+pub(super) struct EntryLoader<'a> {
     now: i64,
-    info: Statement<'s>,
-    earlier: Statement<'s>,
+    summary: Statement<'a>,
+    first_blocker: Statement<'a>,
 }
 
-impl<'s> Viewer<'s> {
-    pub(crate) fn new(step: &Step<'s>) -> rusqlite::Result<Self> {
-        Ok(Self {
-            now: step.now.millis,
-            info: step.prepare(&step.sql.info)?,
-            earlier: step.prepare(&step.sql.held_before)?,
-        })
-    }
-
-    /// The row at a position.
-    pub(crate) fn entry(&mut self, seq: i64) -> rusqlite::Result<Option<Entry>> {
-        let mut rows = self.info.query([seq])?;
+impl EntryLoader<'_> {
+    pub(super) fn entry(&mut self, seq: i64) -> rusqlite::Result<Option<Entry>> {
+        let mut rows = self.summary.query([seq])?;
         let Some(row) = rows.next()? else { return Ok(None) };
-        let mut entry = Entry::new(info(row)?, LANE, seq);
+        let mut entry = Entry::new(decode_info(row)?, LANE, seq);
         entry.idempotency_key = idempotency_key(row.get_ref(11)?);
         let (status, status_at) = (integer(row.get_ref(2)?), integer(row.get_ref(9)?));
         drop(rows);
         let info = &mut entry.info;
-        if status == 0 {
+        if status == PENDING {
             entry.is_delayed = info.next_attempt_at > Some(time::from_millis(self.now));
-            entry.blocked_by = self.earlier(seq, &info.aggregate_type, &info.aggregate_id)?;
+            entry.blocked_by = self.blocker(seq, info)?;
             info.state =
                 if entry.is_delayed || entry.blocked_by.is_some() { State::Waiting } else { State::Ready };
         } else {
-            info.state = if status == 1 { State::Processed } else { State::Dead };
+            info.state = if status == PROCESSED { State::Processed } else { State::Dead };
             info.settled_at = Some(time::from_millis(status_at));
             entry.parks_key =
-                info.next_attempt_at.take().is_some() && status != 1 && !info.aggregate_id.is_empty();
+                info.next_attempt_at.take().is_some() && status != PROCESSED && !info.aggregate_id.is_empty();
         }
         Ok(Some(entry))
     }
 
-    /// The first message of a key that holds up those behind it, if it stands before a position.
-    fn earlier(
-        &mut self,
-        seq: i64,
-        aggregate_type: &str,
-        aggregate_id: &str,
-    ) -> rusqlite::Result<Option<MessageId>> {
-        if aggregate_id.is_empty() {
+    /// The first earlier message that blocks this message's key.
+    fn blocker(&mut self, seq: i64, info: &MessageInfo) -> rusqlite::Result<Option<MessageId>> {
+        if info.aggregate_id.is_empty() {
             return Ok(None);
         }
-        let mut rows = self.earlier.query((aggregate_type, aggregate_id, seq))?;
+        let mut rows = self.first_blocker.query((&info.aggregate_type, &info.aggregate_id, seq))?;
         rows.next()?.map(|row| row.get_ref(1).map(message_id)).transpose()
     }
 }
 
-/// A row as it is stored. The state is to be judged by the caller.
-fn info(row: &Row<'_>) -> rusqlite::Result<MessageInfo> {
-    let waits_until = row.get_ref(8)?;
+/// Decodes the stored columns. The caller derives the state.
+fn decode_info(row: &Row<'_>) -> rusqlite::Result<MessageInfo> {
+    let due_at = row.get_ref(8)?;
     Ok(MessageInfo {
         id: message_id(row.get_ref(1)?),
         state: State::Ready,
@@ -127,7 +148,7 @@ fn info(row: &Row<'_>) -> rusqlite::Result<MessageInfo> {
         aggregate_id: text(row.get_ref(5)?).into_owned(),
         attempts: attempts(row.get_ref(6)?),
         enqueued_at: time::from_millis(integer(row.get_ref(7)?)),
-        next_attempt_at: (waits_until != ValueRef::Null).then(|| time::from_millis(integer(waits_until))),
+        next_attempt_at: (due_at != ValueRef::Null).then(|| time::from_millis(integer(due_at))),
         settled_at: None,
         last_error: optional_text(row.get_ref(10)?),
     })

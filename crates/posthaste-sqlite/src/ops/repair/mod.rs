@@ -1,40 +1,74 @@
-//! Applies one batch of a repair.
+//! Repairs of individual messages: cancel, retry, replay, redrive, discard and purge.
+
+use std::sync::Arc;
 
 use posthaste::Error;
 use posthaste::ops::store::{Target, unsupported};
 use posthaste::ops::{Action, CANCELLED};
 
-use crate::database::Database;
-use crate::list::Viewer;
+use super::dead_letters::DeadLetters;
+use super::inspect::Inspector;
+use crate::connection::Session;
+use crate::table::{Table, statements};
 
-pub(crate) fn apply(database: &mut Database, action: Action, targets: &[Target]) -> Result<u64, Error> {
-    database.write("changing messages", |step| {
-        let (sql, now, mut viewer) = (step.sql, step.now.millis, Viewer::new(step)?);
-        let (mut changed, mut revises, mut fences) = (0, false, false);
-        for &Target { sequence: seq, id, .. } in targets {
-            // Positions are reused after a restore.
-            let Some(entry) = viewer.entry(seq)?.filter(|entry| entry.info.id == id) else { continue };
-            let rows = match action {
-                Action::Cancel => step.execute(&sql.cancel, (seq, now, CANCELLED))?,
-                Action::Retry => step.execute(&sql.retry, [seq, now])?,
-                Action::Replay => step.execute(&sql.replay, [seq, now])?,
-                Action::Redrive => step.execute(&sql.redrive, [seq, now])?,
-                Action::Discard => step.first(&sql.discard, [seq], |_| Ok(1))?.unwrap_or(0),
-                Action::Purge => step.execute(&sql.purge_processed, [seq, i64::MAX])?,
-                _ => return Ok(Err(unsupported(action.as_str()))),
-            };
-            if rows > 0 {
-                changed += 1;
-                revises |= entry.parks_key || !matches!(action, Action::Discard | Action::Purge);
-                fences |= action == Action::Cancel && !entry.is_delayed;
+statements! { cancel, retry, replay, fence_old_relays }
+
+pub(crate) struct Repair {
+    table: Arc<Table>,
+    sql: Sql,
+    inspector: Arc<Inspector>,
+    dead_letters: Arc<DeadLetters>,
+}
+
+impl Repair {
+    pub(crate) fn new(table: Arc<Table>, inspector: Arc<Inspector>, dead_letters: Arc<DeadLetters>) -> Self {
+        Self { sql: Sql::new(table.name()), table, inspector, dead_letters }
+    }
+
+    /// Applies an action to one batch in one transaction. Returns the number of changed messages.
+    pub(crate) fn apply(
+        &self,
+        session: &mut Session,
+        action: Action,
+        targets: &[Target],
+    ) -> Result<u64, Error> {
+        self.table.write(session, "changing messages", |tx| {
+            let (sql, now, mut loader) = (&self.sql, tx.now.millis, self.inspector.loader(tx)?);
+            let (mut changed, mut needs_rescan, mut needs_fence) = (0, false, false);
+            for &Target { sequence: seq, id, .. } in targets {
+                // Positions are reused after a restore.
+                let Some(entry) = loader.entry(seq)?.filter(|entry| entry.info.id == id) else { continue };
+                let is_changed = match action {
+                    Action::Cancel => tx.execute(&sql.cancel, (seq, now, CANCELLED))? > 0,
+                    Action::Retry => tx.execute(&sql.retry, [seq, now])? > 0,
+                    Action::Replay => tx.execute(&sql.replay, [seq, now])? > 0,
+                    Action::Redrive => self.dead_letters.redrive(tx, seq)?,
+                    Action::Discard => self.dead_letters.discard(tx, seq)?.is_some(),
+                    Action::Purge => tx.prepare_delete_processed()?.execute([seq, i64::MAX])? > 0,
+                    _ => return Ok(Err(unsupported(action.as_str()))),
+                };
+                if is_changed {
+                    changed += 1;
+                    needs_rescan |= entry.parks_key || !matches!(action, Action::Discard | Action::Purge);
+                    needs_fence |= action == Action::Cancel && !entry.is_delayed;
+                }
             }
-        }
-        if revises {
-            step.execute(&sql.revise, [])?;
-        }
-        if fences {
-            step.execute(&sql.fence_old_relays, [])?;
-        }
-        Ok(Ok(changed))
-    })?
+            if needs_rescan {
+                tx.bump_revision()?;
+            }
+            if needs_fence {
+                tx.execute(&sql.fence_old_relays, [])?;
+            }
+            Ok(Ok(changed))
+        })?
+    }
+
+    /// Signals relays to end their backoffs, by changing the revision.
+    pub(crate) fn end_backoff(&self, session: &mut Session) -> Result<(), Error> {
+        #[expect(
+            clippy::redundant_closure_for_method_calls,
+            reason = "the path is not generic over lifetimes"
+        )]
+        self.table.write(session, "ending backoffs", |tx| tx.bump_revision())
+    }
 }

@@ -1,34 +1,71 @@
-//! Bounded scans for operators, in the order of positions.
+//! Bounded scans for operators, in position order.
 
-use posthaste::ops::store::{Enqueued, ScanPage, ScanRequest, Source};
+use std::sync::Arc;
+
+use posthaste::ops::store::{ScanPage, ScanRequest, Source};
 use posthaste::{Error, Key};
 use rusqlite::params;
 
-use crate::database::{Database, Step};
-use crate::list::{Viewer, locate};
-use crate::sql::Sql;
-use crate::time::{from_millis, whole_millis};
+use super::inspect::Inspector;
+use crate::connection::Session;
+use crate::table::time::{from_millis, whole_millis};
+use crate::table::{Table, Transaction, statements};
 
-pub(crate) fn scan(database: &mut Database, request: &ScanRequest) -> Result<ScanPage, Error> {
-    database.read("listing messages", |step| {
-        let cutoff = request.older_than.map(|age| step.now.minus(age));
-        let (positions, edge) = match &request.source {
-            Source::Ids(ids) => (locate(step, ids)?, None),
-            _ => matches(step, request, cutoff)?,
-        };
-        let (mut viewer, mut entries) = (Viewer::new(step)?, Vec::new());
-        for seq in positions {
-            entries.extend(viewer.entry(seq)?);
-        }
-        if let Some(cutoff) = cutoff.map(from_millis) {
-            entries.retain(|entry| entry.info.settled_at.is_some_and(|at| at < cutoff));
-        }
-        Ok(ScanPage::by_sequence(request, entries, edge))
-    })
+statements! { scan_all, scan_pending, scan_dead, scan_aggregate, scan_idempotency_key, filter }
+
+pub(crate) struct Search {
+    table: Arc<Table>,
+    sql: Sql,
+    inspector: Arc<Inspector>,
 }
 
-/// The statements that find the edge and the matches. SQLite flattens their subqueries.
-pub(crate) fn statements(sql: &Sql, source: &Source, descending: bool) -> [String; 2] {
+impl Search {
+    pub(crate) fn new(table: Arc<Table>, inspector: Arc<Inspector>) -> Self {
+        Self { sql: Sql::new(table.name()), table, inspector }
+    }
+
+    pub(crate) fn scan(&self, session: &mut Session, request: &ScanRequest) -> Result<ScanPage, Error> {
+        self.table.read(session, "listing messages", |tx| {
+            let cutoff = request.older_than.map(|age| tx.now.minus(age));
+            let (positions, edge) = match &request.source {
+                Source::Ids(ids) => (self.inspector.locate(tx, ids)?, None),
+                _ => self.find_matches(tx, request, cutoff)?,
+            };
+            let (mut loader, mut entries) = (self.inspector.loader(tx)?, Vec::new());
+            for seq in positions {
+                entries.extend(loader.entry(seq)?);
+            }
+            if let Some(cutoff) = cutoff.map(from_millis) {
+                entries.retain(|entry| entry.info.settled_at.is_some_and(|at| at < cutoff));
+            }
+            Ok(ScanPage::by_sequence(request, entries, edge))
+        })
+    }
+
+    /// The positions of the matches, and the edge: the first position beyond the rows that one scan may examine.
+    fn find_matches(
+        &self,
+        tx: &Transaction<'_>,
+        request: &ScanRequest,
+        cutoff: Option<i64>,
+    ) -> rusqlite::Result<(Vec<i64>, Option<i64>)> {
+        let [find_edge, find_matches] = queries(&self.sql, &request.source, request.descending);
+        let (aggregate, key) = (request.aggregate.as_ref(), &request.idempotency_key);
+        let (kind, id) = (aggregate.map(Key::aggregate_type), aggregate.map(Key::aggregate_id));
+        let (low, high) = request.sequence_range(None);
+        let rows = i64::try_from(request.rows).unwrap_or(i64::MAX);
+        let edge = tx.first(&find_edge, params![low, high, kind, id, key, rows], |row| row.get(0))?;
+        let (low, high) = request.sequence_range(edge);
+        let (since, until) = (request.since.map(whole_millis), request.until.map(whole_millis));
+        let ScanRequest { event_type_part: part, only_processed, only_failed, .. } = request;
+        let values =
+            params![low, high, kind, id, key, part, since, until, only_processed, only_failed, cutoff];
+        Ok((tx.all(&find_matches, values, |row| row.get(0))?, edge))
+    }
+}
+
+/// The queries that find the edge and the matches. SQLite flattens their subqueries.
+pub(crate) fn queries(sql: &Sql, source: &Source, descending: bool) -> [String; 2] {
     let rows = match source {
         Source::Pending => &sql.scan_pending,
         Source::Dead => &sql.scan_dead,
@@ -39,33 +76,6 @@ pub(crate) fn statements(sql: &Sql, source: &Source, descending: bool) -> [Strin
     let direction = if descending { "DESC" } else { "ASC" };
     [
         format!("SELECT seq FROM ({rows}) ORDER BY seq {direction} LIMIT 1 OFFSET ?6"),
-        format!("SELECT seq FROM ({rows}) WHERE {}", sql.scan_matches),
+        format!("SELECT seq FROM ({rows}) WHERE {}", sql.filter),
     ]
-}
-
-fn matches(
-    step: &Step<'_>,
-    request: &ScanRequest,
-    cutoff: Option<i64>,
-) -> rusqlite::Result<(Vec<i64>, Option<i64>)> {
-    let [find_edge, find_matches] = statements(step.sql, &request.source, request.descending);
-    let (aggregate, key) = (request.aggregate.as_ref(), &request.idempotency_key);
-    let (kind, id) = (aggregate.map(Key::aggregate_type), aggregate.map(Key::aggregate_id));
-    let (low, high) = request.sequence_range(None);
-    let rows = i64::try_from(request.rows).unwrap_or(i64::MAX);
-    let edge = step.first(&find_edge, params![low, high, kind, id, key, rows], |row| row.get(0))?;
-    let (low, high) = request.sequence_range(edge);
-    let (since, until) = (request.since.map(whole_millis), request.until.map(whole_millis));
-    let ScanRequest { event_type_part: part, only_processed, only_failed, .. } = request;
-    let params = params![low, high, kind, id, key, part, since, until, only_processed, only_failed, cutoff];
-    let positions =
-        step.prepare(&find_matches)?.query_map(params, |row| row.get(0))?.collect::<Result<_, _>>()?;
-    Ok((positions, edge))
-}
-
-pub(crate) fn count_enqueued(database: &mut Database, mark: Option<i64>) -> Result<Enqueued, Error> {
-    database.read("counting messages", |step| {
-        let last = step.first(&step.sql.last_sequence, [step.sql.table.as_str()], |row| row.get(0))?;
-        Ok(Enqueued::from_sequence(mark, last.unwrap_or(0)))
-    })
 }

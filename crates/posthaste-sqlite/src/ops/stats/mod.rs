@@ -1,152 +1,190 @@
-//! Figures about the outbox.
+//! Counts of messages, and the state of relays and destinations.
+
+use std::sync::Arc;
 
 use posthaste::dialect::{processed_count, rows_to_examine};
+use posthaste::ops::store::Enqueued;
 use posthaste::{Count, DestinationInfo, Error, RelayInfo, Stats};
-use rusqlite::{Rows, params};
+use rusqlite::Row;
+use rusqlite::types::ToSqlOutput::Borrowed;
 
-use crate::database::{Database, Step};
-use crate::schedule::Blocks;
-use crate::value::integer;
+use super::inspect::Inspector;
+use crate::connection::{Session, Statement};
+use crate::table::value::integer;
+use crate::table::{Table, Transaction, statements};
 
-/// Counts in one snapshot, at most `cap` rows of each kind.
-pub(crate) fn stats(database: &mut Database, cap: Option<u64>) -> Result<Stats, Error> {
-    let cap = cap.unwrap_or(u64::MAX);
-    database.read("counting messages", |step| {
-        let mut blocks = Blocks::new(step)?;
-        let fresh =
-            if blocks.is_empty() { fresh_unblocked(step, cap)? } else { fresh(step, cap, &mut blocks)? };
-        let held = held_back(step, cap, &mut blocks)?;
-        let relays = relays(step)?;
-        // Rows that were not looked at may be blocked, and so may be waiting.
-        let unseen = held.capped || (fresh.capped && !blocks.is_empty());
-        let oldest = [fresh.oldest, held.oldest].into_iter().flatten().min();
-        Ok(Stats {
-            ready: count(fresh.ready + held.ready, fresh.capped || held.capped, cap),
-            waiting: count(fresh.blocked + held.blocked + held.not_due, unseen, cap),
-            blocked: count(fresh.blocked + held.blocked_all(), unseen, cap),
-            dead: dead(step, cap)?,
-            oldest_ready_age: oldest.map(|since| step.now.since(since)),
-            lanes_total: 1,
-            lanes_leased: usize::from(
-                relays.iter().any(|relay| relay.lease_left.is_some() && relay.lanes > 0),
-            ),
-            relays,
-            destinations: destinations(step)?,
+const OPERATION: &str = "counting messages";
+
+statements! {
+    count_unscheduled, oldest_unscheduled, unscheduled_rows, scheduled_rows, count_dead, count_processed, last_sequence,
+    relays, destinations,
+}
+
+pub(crate) struct Statistics {
+    table: Arc<Table>,
+    sql: Sql,
+    inspector: Arc<Inspector>,
+}
+
+impl Statistics {
+    pub(crate) fn new(table: Arc<Table>, inspector: Arc<Inspector>) -> Self {
+        Self { sql: Sql::new(table.name()), table, inspector }
+    }
+
+    /// Counts at most `cap` rows of each kind, in one snapshot.
+    pub(crate) fn stats(&self, session: &mut Session, cap: Option<u64>) -> Result<Stats, Error> {
+        let cap = cap.unwrap_or(u64::MAX);
+        self.table.read(session, OPERATION, |tx| {
+            let has_blockers = tx.has_blockers()?;
+            let mut blockers = has_blockers.then(|| self.inspector.prepare_first_blocker(tx)).transpose()?;
+            let unscheduled = if has_blockers {
+                tally(tx.prepare(&self.sql.unscheduled_rows)?, cap, blockers.as_mut(), i64::MAX)?
+            } else {
+                self.count_unscheduled(tx, cap)?
+            };
+            let scheduled =
+                tally(tx.prepare(&self.sql.scheduled_rows)?, cap, blockers.as_mut(), tx.now.millis)?;
+            let relays = self.relays(tx)?;
+            // Rows beyond the cap may be blocked, and therefore waiting.
+            let waiting_capped = scheduled.capped || (unscheduled.capped && has_blockers);
+            let blocked = unscheduled.blocked + scheduled.blocked;
+            let oldest = [unscheduled.oldest, scheduled.oldest].into_iter().flatten().min();
+            Ok(Stats {
+                ready: count(
+                    unscheduled.ready + scheduled.ready,
+                    unscheduled.capped || scheduled.capped,
+                    cap,
+                ),
+                waiting: count(blocked + scheduled.not_due, waiting_capped, cap),
+                blocked: count(blocked + scheduled.not_due_and_blocked, waiting_capped, cap),
+                dead: capped_count(tx, &self.sql.count_dead, cap)?,
+                oldest_ready_age: oldest.map(|since| tx.now.since(since)),
+                lanes_total: 1,
+                lanes_leased: usize::from(
+                    relays.iter().any(|relay| relay.lease_left.is_some() && relay.lanes > 0),
+                ),
+                relays,
+                destinations: self.destinations(tx)?,
+            })
         })
-    })
+    }
+
+    pub(crate) fn count_processed(
+        &self,
+        session: &mut Session,
+        cap: Option<u64>,
+    ) -> Result<Option<Count>, Error> {
+        self.table.read(session, OPERATION, |tx| {
+            let decode = |row: &Row<'_>| Ok(processed_count(cap, row.get(0)?, row.get(1)?));
+            tx.first(&self.sql.count_processed, [rows_to_examine(cap)], decode)
+        })
+    }
+
+    pub(crate) fn count_enqueued(&self, session: &mut Session, mark: Option<i64>) -> Result<Enqueued, Error> {
+        self.table.read(session, OPERATION, |tx| {
+            let last = tx.first(&self.sql.last_sequence, [self.table.name().as_str()], |row| row.get(0))?;
+            Ok(Enqueued::from_sequence(mark, last.unwrap_or(0)))
+        })
+    }
+
+    /// Counts the unscheduled rows with the index alone. Valid only if no key is blocked.
+    fn count_unscheduled(&self, tx: &Transaction<'_>, cap: u64) -> rusqlite::Result<Tally> {
+        let Count { count: ready, capped } = capped_count(tx, &self.sql.count_unscheduled, cap)?;
+        let oldest = tx.first(&self.sql.oldest_unscheduled, [], |row| row.get_ref(0).map(integer))?;
+        Ok(Tally { ready, oldest, capped, ..Tally::default() })
+    }
+
+    fn relays(&self, tx: &Transaction<'_>) -> rusqlite::Result<Vec<RelayInfo>> {
+        tx.all(&self.sql.relays, [], |row| {
+            Ok(RelayInfo {
+                id: row.get(0)?,
+                name: row.get(1)?,
+                lanes: row.get::<_, i64>(3)?.try_into().unwrap_or(0),
+                lease_left: tx.now.until(row.get(2)?),
+                destinations: row
+                    .get::<_, String>(4)?
+                    .trim_matches(',')
+                    .split(',')
+                    .map(str::to_owned)
+                    .collect(),
+                unrouted: row.get::<_, i64>(5)?.try_into().unwrap_or(0),
+            })
+        })
+    }
+
+    fn destinations(&self, tx: &Transaction<'_>) -> rusqlite::Result<Vec<DestinationInfo>> {
+        tx.all(&self.sql.destinations, [tx.now.millis], |row| {
+            Ok(DestinationInfo {
+                name: row.get(0)?,
+                paused_for: row.get::<_, Option<i64>>(1)?.map(|at| tx.now.since(at)),
+                relays: row.get::<_, i64>(2)?.try_into().unwrap_or(0),
+                lanes: row.get::<_, i64>(3)?.try_into().unwrap_or(0),
+            })
+        })
+    }
 }
 
-pub(crate) fn count_processed(database: &mut Database, cap: Option<u64>) -> Result<Option<Count>, Error> {
-    database.read("counting messages", |step| {
-        let count = |row: &rusqlite::Row<'_>| Ok(processed_count(cap, row.get(0)?, row.get(1)?));
-        step.first(&step.sql.count_processed, [rows_to_examine(cap)], count)
-    })
-}
-
-/// What a walk through pending rows found.
+/// Pending rows, counted by state.
 #[derive(Default)]
-struct Walk {
+struct Tally {
     ready: u64,
-    /// Due, but behind an earlier row of the key.
+    /// Due, but blocked by an earlier row of the key.
     blocked: u64,
     not_due: u64,
-    /// Not due, and behind an earlier row of the key as well.
+    /// The part of `not_due` that is also blocked.
     not_due_and_blocked: u64,
-    /// Since when the row that was ready first is ready.
+    /// The earliest due time of a ready row.
     oldest: Option<i64>,
     capped: bool,
 }
 
-impl Walk {
-    fn blocked_all(&self) -> u64 {
-        self.blocked + self.not_due_and_blocked
-    }
-}
-
-/// The rows that were never held back, where nothing can be blocked: counted in the index alone.
-fn fresh_unblocked(step: &Step<'_>, cap: u64) -> rusqlite::Result<Walk> {
-    let counted = capped_count(step, &step.sql.count_ready, cap)?;
-    let oldest = step.first(&step.sql.first_ready, [], |row| row.get_ref(0).map(integer))?;
-    Ok(Walk { ready: counted.count, capped: counted.capped, oldest, ..Walk::default() })
-}
-
-fn fresh(step: &Step<'_>, cap: u64, blocks: &mut Blocks<'_>) -> rusqlite::Result<Walk> {
-    let mut statement = step.prepare(&step.sql.walk_ready)?;
-    walk(statement.query([])?, cap, blocks, i64::MAX)
-}
-
-fn held_back(step: &Step<'_>, cap: u64, blocks: &mut Blocks<'_>) -> rusqlite::Result<Walk> {
-    let mut statement = step.prepare(&step.sql.walk_waiting)?;
-    walk(statement.query([])?, cap, blocks, step.now.millis)
-}
-
-/// Walks rows of position, key, and the time since which they are ready.
-fn walk(mut rows: Rows<'_>, cap: u64, blocks: &mut Blocks<'_>, now: i64) -> rusqlite::Result<Walk> {
-    let mut walk = Walk::default();
-    let mut looked_at = 0;
+/// Counts the rows of a query for position, key and due time. `blockers` is `None` if no key is blocked.
+fn tally(
+    mut query: Statement<'_>,
+    cap: u64,
+    mut blockers: Option<&mut Statement<'_>>,
+    now: i64,
+) -> rusqlite::Result<Tally> {
+    let (mut tally, mut scanned) = (Tally::default(), 0);
+    let mut rows = query.query([])?;
     while let Some(row) = rows.next()? {
-        if looked_at == cap {
-            walk.capped = true;
+        if scanned == cap {
+            tally.capped = true;
             break;
         }
-        looked_at += 1;
-        let since = integer(row.get_ref(3)?);
-        match (since <= now, blocks.holds_up(row)?) {
+        scanned += 1;
+        let due_at = integer(row.get_ref(3)?);
+        let blocked = blockers.as_mut().map_or(Ok(false), |blockers| is_blocked(blockers, row))?;
+        match (due_at <= now, blocked) {
             (true, false) => {
-                walk.ready += 1;
-                walk.oldest = Some(walk.oldest.map_or(since, |oldest| oldest.min(since)));
+                tally.ready += 1;
+                tally.oldest = Some(tally.oldest.map_or(due_at, |oldest| oldest.min(due_at)));
             }
-            (true, true) => walk.blocked += 1,
-            (false, is_blocked) => {
-                walk.not_due += 1;
-                walk.not_due_and_blocked += u64::from(is_blocked);
+            (true, true) => tally.blocked += 1,
+            (false, _) => {
+                tally.not_due += 1;
+                tally.not_due_and_blocked += u64::from(blocked);
             }
         }
     }
-    Ok(walk)
+    Ok(tally)
 }
 
-fn dead(step: &Step<'_>, cap: u64) -> rusqlite::Result<Count> {
-    capped_count(step, &step.sql.count_dead, cap)
+fn is_blocked(first_blocker: &mut Statement<'_>, row: &Row<'_>) -> rusqlite::Result<bool> {
+    let (seq, aggregate_type, aggregate_id) = (row.get_ref(0)?, row.get_ref(1)?, row.get_ref(2)?);
+    if aggregate_id.as_bytes().is_ok_and(<[u8]>::is_empty) {
+        return Ok(false);
+    }
+    first_blocker.exists([aggregate_type, aggregate_id, seq].map(Borrowed))
 }
 
-/// Runs a statement that counts up to a limit, with a limit of one more than the cap.
-fn capped_count(step: &Step<'_>, sql: &str, cap: u64) -> rusqlite::Result<Count> {
+/// Runs a counting query with a limit of `cap + 1`, which shows whether the cap is exceeded.
+fn capped_count(tx: &Transaction<'_>, sql: &str, cap: u64) -> rusqlite::Result<Count> {
     let limit = i64::try_from(cap.saturating_add(1)).unwrap_or(i64::MAX);
-    let counted = step.prepare(sql)?.query_row(params![limit], |row| row.get::<_, i64>(0))?;
-    let counted = u64::try_from(counted).unwrap_or(0);
-    Ok(count(counted, false, cap))
+    let counted = tx.prepare(sql)?.query_row([limit], |row| row.get::<_, i64>(0))?;
+    Ok(count(u64::try_from(counted).unwrap_or(0), false, cap))
 }
 
 fn count(counted: u64, capped: bool, cap: u64) -> Count {
     Count { count: counted.min(cap), capped: capped || counted > cap }
-}
-
-fn relays(step: &Step<'_>) -> rusqlite::Result<Vec<RelayInfo>> {
-    let mut statement = step.prepare(&step.sql.relays)?;
-    let relays = statement.query_map([], |row| {
-        Ok(RelayInfo {
-            id: row.get(0)?,
-            name: row.get(1)?,
-            lanes: row.get::<_, i64>(3)?.try_into().unwrap_or(0),
-            lease_left: step.now.until(row.get(2)?),
-            destinations: row.get::<_, String>(4)?.trim_matches(',').split(',').map(str::to_owned).collect(),
-            unrouted: row.get::<_, i64>(5)?.try_into().unwrap_or(0),
-        })
-    })?;
-    relays.collect()
-}
-
-fn destinations(step: &Step<'_>) -> rusqlite::Result<Vec<DestinationInfo>> {
-    let mut statement = step.prepare(&step.sql.destinations)?;
-    let destinations = statement.query_map([step.now.millis], |row| {
-        let paused_at: Option<i64> = row.get(1)?;
-        Ok(DestinationInfo {
-            name: row.get(0)?,
-            paused_for: paused_at.map(|at| step.now.since(at)),
-            relays: row.get::<_, i64>(2)?.try_into().unwrap_or(0),
-            lanes: row.get::<_, i64>(3)?.try_into().unwrap_or(0),
-        })
-    })?;
-    destinations.collect()
 }

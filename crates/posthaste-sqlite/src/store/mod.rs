@@ -1,0 +1,9 @@
+//! The public store type. It builds the jobs, and runs each call on a connection's thread.
+
+mod admin;
+mod handle;
+mod jobs;
+mod ops;
+mod relay;
+
+pub use handle::SqliteStore;

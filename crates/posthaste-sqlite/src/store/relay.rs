@@ -1,0 +1,74 @@
+//! [`Store`] for SQLite.
+
+use async_trait::async_trait;
+use posthaste::dialect::{Selection, refused_outcome};
+use posthaste::{
+    BeginAttempt, Error, FetchRequest, Fetched, LeaseRequest, Leases, Page, ReadRequest, RelayId,
+    RelayReport, SettleReport, SettleRequest, Store, UpkeepReport, UpkeepRequest,
+};
+
+use super::handle::SqliteStore;
+use crate::connection::Purpose;
+
+#[async_trait]
+impl Store for SqliteStore {
+    async fn lease(&self, request: &LeaseRequest) -> Result<Leases, Error> {
+        let request = request.clone();
+        self.run(move |jobs, session| jobs.leaser.lease(session, &request, None)).await
+    }
+
+    async fn renew(&self, request: &LeaseRequest, report: &RelayReport) -> Result<Leases, Error> {
+        let (request, report) = (request.clone(), report.clone());
+        self.run(move |jobs, session| jobs.leaser.lease(session, &request, Some(&report))).await
+    }
+
+    async fn leave(&self, relay: RelayId) -> Result<(), Error> {
+        self.run_checkpointed(move |jobs, session| jobs.leaser.leave(session, relay)).await
+    }
+
+    async fn read(&self, request: &ReadRequest) -> Result<Page, Error> {
+        let request = request.clone();
+        self.connections()
+            .run(Purpose::Read, &self.jobs, move |jobs, session| jobs.reader.read(session, &request))
+            .await
+    }
+
+    async fn fetch(&self, request: &FetchRequest) -> Result<Fetched, Error> {
+        let request = request.clone();
+        self.connections()
+            .run(Purpose::Read, &self.jobs, move |jobs, session| {
+                jobs.reader.fetch(session, &Selection::fetch(&request))
+            })
+            .await
+    }
+
+    async fn begin_attempt(&self, attempt: &BeginAttempt) -> Result<bool, Error> {
+        let attempt = *attempt;
+        self.run(move |jobs, session| jobs.settler.begin_attempt(session, &attempt))
+            .await
+            .map_err(refused_outcome)
+    }
+
+    async fn settle(&self, request: &SettleRequest) -> Result<SettleReport, Error> {
+        let request = request.clone();
+        self.run(move |jobs, session| jobs.settler.settle(session, &request)).await.map_err(refused_outcome)
+    }
+
+    async fn upkeep(&self, request: &UpkeepRequest) -> Result<UpkeepReport, Error> {
+        let request = request.clone();
+        self.run(move |jobs, session| jobs.maintenance.run(session, &request)).await
+    }
+
+    async fn paused(&self) -> Result<Vec<String>, Error> {
+        self.run(|jobs, session| jobs.leaser.paused(session)).await
+    }
+
+    /// Does nothing: SQLite has no way to wake another process, so relays there find new messages by polling.
+    async fn set_idle(&self, _relay: RelayId, _idle: bool) -> Result<(), Error> {
+        Ok(())
+    }
+
+    async fn rung(&self) {
+        self.waker.woken().await;
+    }
+}
