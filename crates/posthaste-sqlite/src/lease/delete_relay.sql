@@ -1,2 +1,2 @@
--- Forgets a relay.
+-- Deletes the row of a relay that stops.
 DELETE FROM main.{outbox_relay} WHERE id = ?1

@@ -1,3 +1,3 @@
--- Changes the owner of the lane for a destination, and with it the token. The write lock keeps others out between looking
--- and taking.
+-- Changes the lane's owner for a destination, and increments its token. The write lock prevents changes between reading
+-- the owners and this update.
 UPDATE main.{outbox_lane} SET owner = ?2, token = token + 1 WHERE lane = 0 AND destination = ?1

@@ -1,4 +1,3 @@
--- Deletes old idempotency keys. Keys lie in the order in which they were written, so only the first few are
--- looked at.
+-- Deletes expired idempotency keys. They are stored in insertion order, so only the first ?1 are examined.
 DELETE FROM main.{outbox_key}
 WHERE seq IN (SELECT seq FROM main.{outbox_key} NOT INDEXED ORDER BY seq LIMIT ?1) AND created_at < ?2

@@ -1,2 +1,2 @@
--- Forgets relays that died long ago. A lane whose owner is unknown counts as one whose owner's lease is over.
+-- Deletes relays whose lease expired long ago. A lane whose owner has no row counts as expired.
 DELETE FROM main.{outbox_relay} WHERE leased_until < ?1

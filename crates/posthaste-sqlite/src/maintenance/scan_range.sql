@@ -1,5 +1,5 @@
--- Looks at a bounded stretch of the table for rows to purge, along the primary key: an index over settled rows
--- would cost every settle. Rows lie in order of `created_at`, as long as no clock goes back.
+-- A bounded range of the primary key, to search for expired rows: an index on settled rows would slow every settle.
+-- Rows are in `created_at` order unless a clock went backwards.
 SELECT seq, status, status_at, created_at
 FROM main.{outbox} NOT INDEXED
 WHERE seq > ?1

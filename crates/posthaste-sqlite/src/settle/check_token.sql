@@ -1,3 +1,3 @@
--- Whether the lane is still the relay's, under this token. Whether its time is over does not matter: as long as
--- nobody took the lane, nobody else published from it.
+-- Whether the relay still owns the lane under this token. Expiry does not matter: unless another relay has acquired the
+-- lane, no other relay has published from it.
 SELECT 1 FROM main.{outbox_lane} WHERE lane = ?1 AND owner = ?2 AND token = ?3

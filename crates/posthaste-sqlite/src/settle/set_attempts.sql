@@ -1,2 +1,2 @@
--- Writes down the number of attempts, before one is made or after it was not.
+-- Records the attempt count, before an attempt or when a row is released.
 UPDATE main.{outbox} SET attempts = ?3 WHERE seq = ?1 AND id = ?2 AND status = 0

@@ -1,2 +1,2 @@
--- Deletes one processed row, if it is still as it was when it was looked at.
+-- Deletes one processed row. It repeats the conditions, because the row may have changed since it was found.
 DELETE FROM main.{outbox} WHERE seq = ?1 AND status = 1 AND status_at < ?2

@@ -1,3 +1,2 @@
--- The version of the schema. Runs first in every transaction, so it has to be cheap: the last key of a table of a
--- few rows.
+-- The schema version. It runs first in every transaction, so it must be cheap: it reads the last key of a tiny table.
 SELECT max(version) FROM main.{outbox_migrations}

@@ -1,2 +1,2 @@
--- The destinations that relays served at any time.
+-- Every destination that a relay has ever served.
 SELECT name FROM main.{outbox_destination} ORDER BY name

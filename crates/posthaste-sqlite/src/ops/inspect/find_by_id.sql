@@ -1,2 +1,2 @@
--- Where a message stands.
+-- The position and status of a message.
 SELECT seq, status FROM main.{outbox} INDEXED BY {outbox_id} WHERE id = ?1

@@ -1,5 +1,4 @@
--- The first row of a key that holds up the rows behind it, if it stands before a position: waiting, due again, or
--- dead and parking its key.
+-- The first row that blocks a key before position ?3. It is delayed, due, or dead and parking its key.
 SELECT seq, id
 FROM main.{outbox} INDEXED BY {outbox_held}
 WHERE aggregate_type = ?1 AND aggregate_id = ?2 AND aggregate_id <> '' AND next_attempt_at IS NOT NULL

@@ -1,4 +1,4 @@
--- The destinations, with how many relays serve each, and how many lanes these hold, as of a time.
+-- Each destination, with the number of relays that serve it at time ?1 and the number of lanes that they own.
 SELECT d.name, d.paused_at,
     (SELECT count(*) FROM main.{outbox_relay} r
      WHERE r.leased_until > ?1 AND instr(r.destinations, ',' || d.name || ',') > 0),

@@ -1,4 +1,4 @@
--- Walks the rows that were held back, in order of the time they wait for.
+-- The position, key and due time of the scheduled pending rows, in due order.
 SELECT seq, aggregate_type, aggregate_id, next_attempt_at
 FROM main.{outbox} INDEXED BY {outbox_waiting}
 WHERE status = 0 AND next_attempt_at IS NOT NULL
