@@ -33,7 +33,7 @@ impl<const REAL_TIME: bool> SqliteFixture<REAL_TIME> {
     }
 }
 
-/// The table's times are milliseconds: so that what is asked for after five is due after five, and not after six.
+/// Rounds down to the table's precision, so that a delay of 5 ms is due after 5 ms and not after 6.
 fn whole_millisecond(time: SystemTime) -> SystemTime {
     let age = time.duration_since(UNIX_EPOCH).unwrap().as_millis();
     UNIX_EPOCH + Duration::from_millis(u64::try_from(age).unwrap())
@@ -102,7 +102,7 @@ impl FixtureTransaction for Transaction {
     async fn enqueue(&mut self, message: &Message) -> Result<MessageId, Error> {
         let savepoint = self.connection.savepoint().unwrap();
         let receipt = self.outbox.enqueue(&savepoint, message);
-        // The error alone has to see to it that nothing stays behind.
+        // Commit even after an error: a failed enqueue must undo its own changes.
         savepoint.commit().unwrap();
         receipt.map(|receipt| receipt.id())
     }

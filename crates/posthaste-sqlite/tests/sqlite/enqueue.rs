@@ -13,7 +13,7 @@ fn count(connection: &Connection, table: &str) -> i64 {
 }
 
 #[tokio::test]
-async fn a_message_shares_the_fate_of_its_transaction() {
+async fn message_commits_and_rolls_back_with_its_transaction() {
     let database = Database::migrated().await;
     let outbox = database.store.outbox();
     let mut connection = database.connect();
@@ -28,7 +28,7 @@ async fn a_message_shares_the_fate_of_its_transaction() {
 }
 
 #[tokio::test]
-async fn a_message_shares_the_fate_of_its_savepoint() {
+async fn message_commits_and_rolls_back_with_its_savepoint() {
     let database = Database::migrated().await;
     let outbox = database.store.outbox();
     let mut connection = database.connect();
@@ -66,7 +66,7 @@ async fn a_connection_that_breaks_between_two_statements_rolls_back() {
 }
 
 #[tokio::test]
-async fn a_failed_enqueue_leaves_nothing_behind() {
+async fn failed_enqueue_writes_no_rows() {
     let database = Database::migrated().await;
     let outbox = database.store.outbox();
     let mut connection = database.connect();
@@ -117,7 +117,7 @@ async fn a_hundred_thousand_messages_are_enqueued_in_one_call() {
 }
 
 #[tokio::test]
-async fn the_rules_can_be_set() {
+async fn custom_payload_limit_is_enforced() {
     let database = Database::migrated().await;
     let outbox = database.store.outbox().with_rules(Rules::default().max_payload_bytes(3));
     let mut connection = database.connect();
@@ -152,7 +152,7 @@ async fn a_deferred_transaction_may_enqueue_first() {
     let outbox = database.store.outbox();
     let (mut one, mut other) = (database.connect(), database.connect());
     let tx = one.transaction().unwrap();
-    // A check of the schema before the insert would make a reader of it, which the next commit locks out.
+    // A schema check before the insert would start a read snapshot, which any concurrent commit would invalidate.
     outbox.enqueue(&tx, &Message::new("e").idempotency_key("k")).unwrap();
     tx.commit().unwrap();
 
@@ -167,7 +167,7 @@ async fn a_deferred_transaction_may_enqueue_first() {
 }
 
 #[tokio::test]
-async fn positions_are_never_used_again() {
+async fn positions_are_never_reused() {
     let database = Database::migrated().await;
     let outbox = database.store.outbox();
     let mut seen = HashSet::new();
@@ -185,7 +185,7 @@ async fn positions_are_never_used_again() {
 }
 
 #[tokio::test]
-async fn a_small_statement_cache_is_no_trouble() {
+async fn enqueue_works_without_a_statement_cache() {
     let database = Database::migrated().await;
     let mut connection = database.connect();
     connection.set_prepared_statement_cache_capacity(0);
@@ -198,7 +198,7 @@ async fn a_small_statement_cache_is_no_trouble() {
 }
 
 #[tokio::test]
-async fn a_full_disk_is_no_fault_of_the_message() {
+async fn full_disk_is_reported_as_unavailable() {
     let database = Database::migrated().await;
     let outbox = database.store.outbox();
     let mut connection = database.connect();
@@ -221,7 +221,7 @@ async fn a_full_disk_is_no_fault_of_the_message() {
 }
 
 #[tokio::test]
-async fn what_a_trigger_refuses_is_not_taken_for_a_message_that_is_there() {
+async fn unique_violation_in_a_trigger_is_not_reported_as_a_duplicate() {
     let database = Database::migrated().await;
     let mut connection = database.connect();
     let audit = "CREATE TABLE audit (event_type TEXT UNIQUE); CREATE TRIGGER noted AFTER INSERT ON outbox BEGIN INSERT INTO audit \

@@ -1,4 +1,4 @@
-//! The database as files.
+//! The database file and its write-ahead log.
 
 use std::fs;
 use std::path::Path;
@@ -13,13 +13,13 @@ use posthaste::{
 use posthaste_sqlite::rusqlite::Connection;
 use posthaste_sqlite::{SqliteOptions, SqliteStore, Synchronous, fair_busy_timeout};
 
-use crate::support::{Database, Holder, begin, read_from};
+use crate::support::{Database, LaneOwner, begin, read_from};
 
-fn log_size(database: &Database) -> u64 {
-    fs::metadata(database.beside("outbox.db-wal")).map_or(0, |file| file.len())
+fn wal_size(database: &Database) -> u64 {
+    fs::metadata(database.sibling("outbox.db-wal")).map_or(0, |file| file.len())
 }
 
-fn upkeep_request() -> UpkeepRequest {
+fn maintenance_request() -> UpkeepRequest {
     UpkeepRequest {
         relay: RelayId::random(),
         lease: Duration::from_secs(1),
@@ -30,7 +30,7 @@ fn upkeep_request() -> UpkeepRequest {
     }
 }
 
-/// Commits so many messages of 10 kB, each in a transaction of its own.
+/// Commits messages of 10 kB, one per transaction.
 fn enqueue(database: &Database, connection: &mut Connection, messages: usize) {
     let outbox = database.store.outbox();
     for _ in 0..messages {
@@ -41,28 +41,28 @@ fn enqueue(database: &Database, connection: &mut Connection, messages: usize) {
 }
 
 #[tokio::test]
-async fn a_log_that_nobody_checkpoints_is_truncated() {
+async fn oversized_wal_is_truncated_without_autocheckpoints() {
     const LIMIT: u64 = 1024 * 1024;
     let database = Database::migrated_with(SqliteOptions::default().wal_limit(LIMIT)).await;
     let mut connection = database.connect();
     connection.execute_batch("PRAGMA wal_autocheckpoint = 0").unwrap();
     enqueue(&database, &mut connection, 10);
-    let before = log_size(&database);
-    database.store.upkeep(&upkeep_request()).await.unwrap();
-    assert!(log_size(&database) >= before, "a log below the limit is left alone");
+    let before = wal_size(&database);
+    database.store.upkeep(&maintenance_request()).await.unwrap();
+    assert!(wal_size(&database) >= before, "a log below the limit is not truncated");
     for _ in 0..2 {
         enqueue(&database, &mut connection, 90);
-        assert!(log_size(&database) > LIMIT);
+        assert!(wal_size(&database) > LIMIT);
         database.clock.advance(Duration::from_secs(2));
-        // Any write of the store does.
+        // Any write by the store triggers the truncation.
         database.store.leave(RelayId::random()).await.unwrap();
-        assert_eq!(log_size(&database), 0);
+        assert_eq!(wal_size(&database), 0);
     }
     assert_eq!(database.read().await.len(), 190);
 }
 
 #[tokio::test]
-async fn upkeep_puts_up_with_a_reader_that_holds_the_log() {
+async fn maintenance_tolerates_a_reader_that_pins_the_wal() {
     let database = Database::migrated_with(SqliteOptions::default().wal_limit(0)).await;
     let mut reader = database.connect();
     let snapshot = reader.transaction().unwrap();
@@ -70,13 +70,13 @@ async fn upkeep_puts_up_with_a_reader_that_holds_the_log() {
     assert_eq!(seen, 0);
     let mut writer = database.connect();
     enqueue(&database, &mut writer, 5);
-    assert!(database.store.upkeep(&upkeep_request()).await.unwrap().ours);
-    // Others can write again.
+    assert!(database.store.upkeep(&maintenance_request()).await.unwrap().ours);
+    // The failed checkpoint does not block writers.
     enqueue(&database, &mut writer, 1);
     drop(snapshot);
     database.clock.advance(Duration::from_secs(2));
-    database.store.upkeep(&upkeep_request()).await.unwrap();
-    assert_eq!(log_size(&database), 0);
+    database.store.upkeep(&maintenance_request()).await.unwrap();
+    assert_eq!(wal_size(&database), 0);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
@@ -84,7 +84,7 @@ async fn the_log_stays_small_under_load() {
     const PRODUCERS: usize = 4;
     const LIMIT: u64 = 2 * 1024 * 1024;
     let database = Database::migrated_with(SqliteOptions::default().wal_limit(LIMIT)).await;
-    let holder = Holder::new(&database.store).await;
+    let owner = LaneOwner::new(&database.store).await;
     let running = AtomicUsize::new(PRODUCERS);
     thread::scope(|scope| {
         for _ in 0..PRODUCERS {
@@ -100,47 +100,47 @@ async fn the_log_stays_small_under_load() {
             let mut after = None;
             while running.load(Ordering::Relaxed) > 0 {
                 let records = read_from(&database.store, after).await;
-                holder.settle(&records, &Outcome::Processed).await;
+                owner.settle(&records, &Outcome::Processed).await;
                 after = records.last().map(|record| record.position).or(after);
             }
         };
         tokio::task::block_in_place(|| tokio::runtime::Handle::current().block_on(relay));
     });
-    // The messages are 60 MB, and each is written twice. How large the log was in between is the scheduler's affair.
-    // A new store, because one that met a busy checkpoint leaves the log alone for a while.
-    database.second().leave(holder.relay).await.unwrap();
-    assert!(log_size(&database) <= LIMIT, "{} bytes", log_size(&database));
+    // The messages are 60 MB, and each is written twice. The log's peak size depends on scheduling.
+    // Use a new store, because one whose checkpoint was blocked delays the next attempt.
+    database.second_store().leave(owner.relay).await.unwrap();
+    assert!(wal_size(&database) <= LIMIT, "{} bytes", wal_size(&database));
 }
 
 #[tokio::test]
-async fn a_store_for_reading_reads_and_nothing_else() {
+async fn read_only_store_refuses_writes() {
     let database = Database::migrated().await;
     enqueue(&database, &mut database.connect(), 1);
     let store = SqliteStore::open(database.path(), database.options.clone().read_only(true)).unwrap();
     assert_eq!(store.stats(None).await.unwrap().ready.count, 1);
     assert_eq!(read_from(&store, None).await.len(), 1);
     assert_eq!(store.redrive(&DeadSelection::All, Mode::DryRun).await.unwrap(), 0);
-    assert_eq!(store.migrate().await.unwrap(), [], "there is nothing to do");
+    assert_eq!(store.migrate().await.unwrap(), [], "no migration is pending");
     let error = store.leave(RelayId::random()).await.unwrap_err();
     assert_eq!(error.kind(), ErrorKind::ReadOnly);
     let error = store.discard(&DeadSelection::All, Mode::UpTo(1)).await.unwrap_err();
     assert_eq!(error.kind(), ErrorKind::ReadOnly);
-    assert_eq!(store.stats(None).await.unwrap().ready.count, 1, "and it goes on reading");
+    assert_eq!(store.stats(None).await.unwrap().ready.count, 1, "reads still work");
 }
 
 #[tokio::test]
-async fn looking_at_an_outbox_writes_nothing() {
+async fn inspecting_an_outbox_writes_nothing() {
     let database = Database::migrated().await;
     enqueue(&database, &mut database.connect(), 3);
-    let holder = Holder::new(&database.store).await;
+    let owner = LaneOwner::new(&database.store).await;
     let records = database.read().await;
-    holder.give_up(&records[..1], true).await;
+    owner.dead_letter(&records[..1], true).await;
     let files = || {
-        let read = |name: &str| fs::read(database.beside(name)).unwrap();
+        let read = |name: &str| fs::read(database.sibling(name)).unwrap();
         (read("outbox.db"), read("outbox.db-wal"))
     };
     let before = files();
-    let other = database.second();
+    let other = database.second_store();
     other.stats(Some(100)).await.unwrap();
     other.list(&ListFilter { state: None, event_type: None, limit: 10 }).await.unwrap();
     other.show(records[0].id).await.unwrap().unwrap();
@@ -149,45 +149,45 @@ async fn looking_at_an_outbox_writes_nothing() {
     other.migrate().await.unwrap();
     read_from(&other, None).await;
     assert!(files() == before);
-    // The relay was not disturbed.
-    assert_eq!(holder.settle(&records[1..], &Outcome::Processed).await.applied, 2);
+    // The relay's token is still valid.
+    assert_eq!(owner.settle(&records[1..], &Outcome::Processed).await.applied, 2);
 }
 
 fn remove(database: &Database) {
     for name in ["outbox.db", "outbox.db-wal", "outbox.db-shm"] {
-        let _ = fs::remove_file(database.beside(name));
+        let _ = fs::remove_file(database.sibling(name));
     }
 }
 
 #[tokio::test]
-async fn a_file_that_is_replaced_is_opened_again() {
+async fn replaced_file_is_reopened() {
     let database = Database::migrated().await;
     enqueue(&database, &mut database.connect(), 1);
     assert_eq!(database.read().await.len(), 1);
 
     remove(&database);
-    let cautious = SqliteStore::open(database.path(), SqliteOptions::default()).unwrap();
-    assert_eq!(cautious.stats(None).await.unwrap_err().kind(), ErrorKind::NotMigrated);
+    let without_create = SqliteStore::open(database.path(), SqliteOptions::default()).unwrap();
+    assert_eq!(without_create.stats(None).await.unwrap_err().kind(), ErrorKind::NotMigrated);
     assert!(!database.path().exists());
 
     let restored = Database::migrated().await;
     enqueue(&restored, &mut restored.connect(), 3);
-    let path = restored.beside("copy.db");
+    let path = restored.sibling("copy.db");
     restored.connect().execute("VACUUM INTO ?1", [path.to_str().unwrap()]).unwrap();
     fs::rename(path, database.path()).unwrap();
     assert_eq!(database.read().await.len(), 3);
-    assert_eq!(cautious.stats(None).await.unwrap().ready.count, 3);
+    assert_eq!(without_create.stats(None).await.unwrap().ready.count, 3);
 }
 
 #[tokio::test]
-async fn a_damaged_file_is_an_error_and_no_panic() {
+async fn corrupt_file_returns_an_error() {
     let database = Database::migrated().await;
     let path = database.path();
     enqueue(&database, &mut database.connect(), 50);
-    let copy = database.beside("copy.db");
+    let copy = database.sibling("copy.db");
     database.connect().execute("VACUUM INTO ?1", [copy.to_str().unwrap()]).unwrap();
     let mut bytes = fs::read(&copy).unwrap();
-    // All but the page of the schema.
+    // Corrupt every page except the schema's.
     bytes[4096..].fill(0xa5);
     remove(&database);
     fs::write(&path, bytes).unwrap();
@@ -197,11 +197,11 @@ async fn a_damaged_file_is_an_error_and_no_panic() {
 }
 
 #[tokio::test]
-async fn a_commit_can_wait_for_the_disk() {
+async fn settle_works_with_synchronous_full() {
     let database = Database::migrated_with(SqliteOptions::default().synchronous(Synchronous::Full)).await;
     enqueue(&database, &mut database.connect(), 1);
-    let holder = Holder::new(&database.store).await;
-    assert_eq!(holder.settle(&database.read().await, &Outcome::Processed).await.applied, 1);
+    let owner = LaneOwner::new(&database.store).await;
+    assert_eq!(owner.settle(&database.read().await, &Outcome::Processed).await.applied, 1);
 }
 
 /// Runs a test of this binary as an unprivileged user, because root ignores file permissions.
@@ -224,17 +224,17 @@ fn run_unprivileged(test: &str, directory: &Path) {
 
 #[cfg(unix)]
 #[tokio::test]
-async fn a_file_that_may_only_be_read_can_be_looked_at() {
+async fn write_protected_file_can_be_inspected() {
     use std::os::unix::fs::PermissionsExt;
 
     let database = Database::missing(SqliteOptions::default());
-    let directory = database.beside("protected");
+    let directory = database.sibling("protected");
     fs::create_dir(&directory).unwrap();
     let path = directory.join("outbox.db");
     {
         let store = SqliteStore::open(&path, database.options.clone().create(true)).unwrap();
         store.migrate().await.unwrap();
-        let copy = database.beside("copy.db");
+        let copy = database.sibling("copy.db");
         let connection = Connection::open(&path).unwrap();
         connection.execute("INSERT INTO outbox (event_type) VALUES ('e')", []).unwrap();
         connection.execute("VACUUM INTO ?1", [copy.to_str().unwrap()]).unwrap();
@@ -253,7 +253,7 @@ async fn a_file_that_may_only_be_read_can_be_looked_at() {
     };
     protect(0o555);
     if fs::File::create(directory.join("probe")).is_ok() {
-        run_unprivileged("files::a_file_that_may_only_be_read_can_be_looked_at", &database.beside(""));
+        run_unprivileged("files::write_protected_file_can_be_inspected", &database.sibling(""));
     } else {
         let store = SqliteStore::open(&path, database.options.clone()).unwrap();
         for _ in 0..2 {

@@ -10,7 +10,7 @@ use posthaste::{ErrorKind, LeaseRequest, Message, Outbox, Outcome, RelayId, Stor
 use posthaste_sqlite::rusqlite::{Connection, ErrorCode, TransactionBehavior};
 use posthaste_sqlite::{SqliteOptions, fair_busy_timeout};
 
-use crate::support::{Database, Holder, begin};
+use crate::support::{Database, LaneOwner, begin};
 
 fn lease_request() -> LeaseRequest {
     LeaseRequest::new(RelayId::random(), Duration::from_mins(1))
@@ -28,7 +28,7 @@ async fn a_read_does_not_wait_for_a_writer() {
 }
 
 #[tokio::test]
-async fn a_lock_is_waited_for_as_long_as_the_busy_timeout_says() {
+async fn lock_wait_ends_at_the_busy_timeout() {
     let options = SqliteOptions::default().busy_timeout(Duration::from_millis(50));
     let database = Database::migrated_with(options).await;
     let mut connection = database.connect();
@@ -41,7 +41,7 @@ async fn a_lock_is_waited_for_as_long_as_the_busy_timeout_says() {
 }
 
 #[tokio::test]
-async fn a_lock_that_is_released_in_time_is_no_trouble() {
+async fn write_succeeds_if_the_lock_is_released_in_time() {
     let database = Database::migrated().await;
     let mut connection = database.connect();
     let tx = begin(&mut connection);
@@ -53,7 +53,7 @@ async fn a_lock_that_is_released_in_time_is_no_trouble() {
 }
 
 #[tokio::test]
-async fn a_fair_busy_timeout_ends() {
+async fn fair_busy_timeout_expires() {
     let database = Database::migrated().await;
     let (mut holder, mut waiter) = (database.connect(), database.connect());
     fair_busy_timeout(&mut waiter, Duration::from_millis(20)).unwrap();
@@ -68,23 +68,23 @@ async fn a_fair_busy_timeout_ends() {
 async fn no_read_transaction_survives_a_call() {
     let database = Database::migrated().await;
     let mut connection = database.connect();
-    let holder = Holder::new(&database.store).await;
+    let owner = LaneOwner::new(&database.store).await;
     for _ in 0..3 {
         let tx = begin(&mut connection);
         database.store.outbox().enqueue(&tx, &Message::new("e")).unwrap();
         tx.commit().unwrap();
         let records = database.read().await;
-        holder.settle(&records, &Outcome::Processed).await;
-        // Fails where a snapshot is held, even after all its data is in the database file.
+        owner.settle(&records, &Outcome::Processed).await;
+        // Fails if a snapshot is open, even after all its data is in the database file.
         let busy: bool =
             connection.query_row("PRAGMA wal_checkpoint(TRUNCATE)", [], |row| row.get(0)).unwrap();
         assert!(!busy);
     }
 }
 
-const PATH: &str = "POSTHASTE_TEST_ENQUEUE_TO";
-const DIE: &str = "POSTHASTE_TEST_DIE_AT";
-const EACH: usize = 200;
+const ENQUEUE_PATH_VAR: &str = "POSTHASTE_TEST_ENQUEUE_TO";
+const CRASH_PATH_VAR: &str = "POSTHASTE_TEST_CRASH_AT";
+const MESSAGES_PER_PRODUCER: usize = 200;
 const THREADS: usize = 4;
 const PROCESSES: usize = 4;
 
@@ -92,7 +92,7 @@ fn enqueue_many(path: &std::path::Path) {
     let outbox = Outbox::new("outbox").unwrap();
     let mut connection = Connection::open(path).unwrap();
     fair_busy_timeout(&mut connection, Duration::from_secs(30)).unwrap();
-    for number in 0..EACH {
+    for number in 0..MESSAGES_PER_PRODUCER {
         let tx = connection.transaction_with_behavior(TransactionBehavior::Immediate).unwrap();
         let message = Message::new("e").aggregate("order", number % 10).payload(vec![b'x'; 200]);
         outbox.enqueue(&tx, &message).unwrap();
@@ -100,20 +100,20 @@ fn enqueue_many(path: &std::path::Path) {
     }
 }
 
-/// Not a test by itself: what the next test runs as other processes.
+/// The body of a child process that enqueues messages.
 #[test]
 #[ignore = "run as a child process by another test"]
 fn a_producer_in_another_process() {
-    if let Some(path) = std::env::var_os(PATH) {
+    if let Some(path) = std::env::var_os(ENQUEUE_PATH_VAR) {
         enqueue_many(path.as_ref());
     }
 }
 
-/// Not a test by itself, either: a process that dies with a transaction open.
+/// The body of a child process that aborts with a transaction open.
 #[test]
 #[ignore = "run as a child process by another test"]
-fn a_producer_that_dies() {
-    if let Some(path) = std::env::var_os(DIE) {
+fn a_producer_that_crashes() {
+    if let Some(path) = std::env::var_os(CRASH_PATH_VAR) {
         enqueue_many(path.as_ref());
         let mut connection = Connection::open(path).unwrap();
         let tx = begin(&mut connection);
@@ -130,14 +130,14 @@ fn start(test: &str, variable: &str, database: &Database) -> Child {
 }
 
 #[tokio::test]
-async fn a_process_that_dies_takes_its_open_transaction_with_it() {
+async fn crashed_producers_transaction_is_rolled_back() {
     let database = Database::migrated().await;
-    let status = start("locks::a_producer_that_dies", DIE, &database).wait().unwrap();
+    let status = start("locks::a_producer_that_crashes", CRASH_PATH_VAR, &database).wait().unwrap();
     assert!(!status.success());
     let records = database.read().await;
-    assert_eq!(records.len(), EACH);
+    assert_eq!(records.len(), MESSAGES_PER_PRODUCER);
     assert!(records.iter().all(|record| record.event_type == "e"));
-    // Its lock is gone, and its idempotency key is free.
+    // The lock is released, and the idempotency key is unused.
     let mut connection = database.connect();
     let tx = begin(&mut connection);
     database.store.outbox().enqueue(&tx, &Message::new("e").idempotency_key("k")).unwrap();
@@ -145,13 +145,14 @@ async fn a_process_that_dies_takes_its_open_transaction_with_it() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn nothing_is_locked_while_many_enqueue_and_a_relay_settles() {
+async fn concurrent_producers_and_a_relay_get_no_lock_errors() {
     let database = Database::migrated().await;
     let running = AtomicUsize::new(THREADS);
-    let standby = database.second();
-    let holder = Holder::new(&database.store).await;
-    let mut producers: Vec<_> =
-        (0..PROCESSES).map(|_| start("locks::a_producer_in_another_process", PATH, &database)).collect();
+    let standby = database.second_store();
+    let owner = LaneOwner::new(&database.store).await;
+    let mut producers: Vec<_> = (0..PROCESSES)
+        .map(|_| start("locks::a_producer_in_another_process", ENQUEUE_PATH_VAR, &database))
+        .collect();
     let mut settled = HashSet::new();
     thread::scope(|scope| {
         for _ in 0..THREADS {
@@ -162,16 +163,16 @@ async fn nothing_is_locked_while_many_enqueue_and_a_relay_settles() {
         }
         let relay = async {
             loop {
-                let threads_run = running.load(Ordering::Relaxed) > 0;
-                let processes_run = producers.iter_mut().any(|child| child.try_wait().unwrap().is_none());
+                let threads_running = running.load(Ordering::Relaxed) > 0;
+                let processes_running = producers.iter_mut().any(|child| child.try_wait().unwrap().is_none());
                 let records = database.read().await;
                 standby.lease(&lease_request()).await.unwrap();
-                let report = holder.settle(&records, &Outcome::Processed).await;
+                let report = owner.settle(&records, &Outcome::Processed).await;
                 assert_eq!(report.applied, records.len());
                 for record in &records {
                     assert!(settled.insert(record.id));
                 }
-                if records.is_empty() && !threads_run && !processes_run {
+                if records.is_empty() && !threads_running && !processes_running {
                     break;
                 }
             }
@@ -179,7 +180,7 @@ async fn nothing_is_locked_while_many_enqueue_and_a_relay_settles() {
         tokio::task::block_in_place(|| tokio::runtime::Handle::current().block_on(relay));
     });
     for producer in &mut producers {
-        assert!(producer.wait().unwrap().success(), "a producer failed, and said why above");
+        assert!(producer.wait().unwrap().success(), "a producer failed; see its output above");
     }
-    assert_eq!(settled.len(), (THREADS + PROCESSES) * EACH);
+    assert_eq!(settled.len(), (THREADS + PROCESSES) * MESSAGES_PER_PRODUCER);
 }

@@ -1,5 +1,5 @@
-//! What SQLite brings with it, beside what every store promises.
-#![expect(clippy::unwrap_used, reason = "helpers of tests may panic")]
+//! The conformance suite, and the behaviour that is specific to SQLite.
+#![expect(clippy::unwrap_used, reason = "test helpers may panic")]
 
 mod conformance;
 mod enqueue;

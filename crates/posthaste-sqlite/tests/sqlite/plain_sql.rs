@@ -1,4 +1,4 @@
-//! Messages that programs without this crate insert.
+//! Messages inserted with plain SQL, without this crate.
 
 use std::process::Command;
 use std::time::Duration;
@@ -8,12 +8,12 @@ use posthaste_sqlite::rusqlite::{Connection, ErrorCode, ToSql, params};
 
 use crate::support::Database;
 
-/// Whether the id and the time that SQL made are those of a message enqueued just now.
-fn assert_made_now(record: &Record) {
+/// Asserts that the default id and enqueue time both show the current time.
+fn assert_created_now(record: &Record) {
     let id = MessageId::new(*record.id.as_uuid()).unwrap();
     let (seconds, nanos) = id.as_uuid().get_timestamp().unwrap().to_unix();
-    let made = std::time::UNIX_EPOCH + Duration::new(seconds, nanos);
-    assert_eq!(made, record.enqueued_at, "both to the millisecond");
+    let id_time = std::time::UNIX_EPOCH + Duration::new(seconds, nanos);
+    assert_eq!(id_time, record.enqueued_at, "the id and the enqueue time agree to the millisecond");
     let age = SystemClock.now().duration_since(record.enqueued_at).unwrap();
     assert!(age < Duration::from_mins(1), "{age:?}");
 }
@@ -27,7 +27,7 @@ async fn a_plain_insert_is_a_complete_message() {
         .unwrap();
     let records = database.read().await;
     let [record] = &records[..] else { panic!("{records:?}") };
-    assert_made_now(record);
+    assert_created_now(record);
     assert_eq!(record.event_type, "order.created");
     assert_eq!(record.payload.as_deref(), Some(&br#"{"id": 7}"#[..]));
     assert_eq!(record.aggregate, Key::new("", ""));
@@ -37,7 +37,7 @@ async fn a_plain_insert_is_a_complete_message() {
 }
 
 #[tokio::test]
-async fn a_plain_insert_may_set_everything() {
+async fn plain_insert_can_set_every_field() {
     let database = Database::migrated().await;
     let connection = database.connect();
     let id = MessageId::generate();
@@ -60,7 +60,7 @@ async fn a_plain_insert_may_set_everything() {
 }
 
 #[tokio::test]
-async fn payloads_come_out_as_they_are_stored() {
+async fn payload_bytes_are_read_unchanged() {
     let database = Database::migrated().await;
     let connection = database.connect();
     let every_byte: Vec<u8> = (0..=255).collect();
@@ -91,7 +91,7 @@ async fn payloads_come_out_as_they_are_stored() {
 }
 
 #[tokio::test]
-async fn text_that_is_not_utf8_stalls_nobody() {
+async fn invalid_utf8_does_not_block_other_keys() {
     let database = Database::migrated().await;
     database
         .connect()
@@ -107,9 +107,9 @@ async fn text_that_is_not_utf8_stalls_nobody() {
     assert_eq!(types, ["a\u{fffd}", "other"]);
 }
 
-/// Neither may two keys become one, nor a number another.
+/// Decoding must keep distinct keys distinct, and numbers unchanged.
 #[tokio::test]
-async fn keys_and_headers_of_other_types_come_as_they_stand() {
+async fn binary_keys_and_non_string_headers_are_preserved() {
     let database = Database::migrated().await;
     database
         .connect()
@@ -126,7 +126,7 @@ async fn keys_and_headers_of_other_types_come_as_they_stand() {
 }
 
 #[tokio::test]
-async fn rules_hold_for_plain_inserts_too() {
+async fn check_constraints_validate_plain_inserts() {
     let database = Database::migrated().await;
     let connection = database.connect();
     let long = "x".repeat(129);
@@ -153,7 +153,7 @@ async fn rules_hold_for_plain_inserts_too() {
         ("created_at", &"today", "created_at must be"),
         ("payload", &1.5, "payload must be"),
     ];
-    for (column, value, complaint) in cases {
+    for (column, value, expected) in cases {
         let sql = if *column == "event_type" {
             "INSERT INTO outbox (event_type) VALUES (?1)".to_owned()
         } else {
@@ -161,7 +161,7 @@ async fn rules_hold_for_plain_inserts_too() {
         };
         let error = connection.execute(&sql, [value]).unwrap_err();
         assert_eq!(error.sqlite_error_code(), Some(ErrorCode::ConstraintViolation), "{column}: {error}");
-        assert!(error.to_string().contains(complaint), "{column}: {error}");
+        assert!(error.to_string().contains(expected), "{column}: {error}");
     }
     assert_eq!(database.read().await, []);
     let limits = ["x".repeat(128), "ü".repeat(128)];
@@ -177,7 +177,7 @@ async fn rules_hold_for_plain_inserts_too() {
 }
 
 #[tokio::test]
-async fn an_idempotency_key_can_be_taken_in_plain_sql() {
+async fn idempotency_key_can_be_claimed_in_plain_sql() {
     let database = Database::migrated().await;
     let connection = database.connect();
     let enqueue = "BEGIN IMMEDIATE;
@@ -190,7 +190,7 @@ async fn an_idempotency_key_can_be_taken_in_plain_sql() {
     assert_eq!(database.read().await.len(), 1);
 }
 
-/// Runs another program's SQLite on the file. `false`: there is no such program here.
+/// Runs another program's SQLite on the file. Returns `false` if the program is not installed.
 fn run(program: &str, arguments: &[&str]) -> bool {
     match Command::new(program).args(arguments).output() {
         Ok(output) => {
@@ -204,7 +204,7 @@ fn run(program: &str, arguments: &[&str]) -> bool {
     }
 }
 
-/// What both programs below insert.
+/// The statements that both external programs run.
 const INSERTS: &str = "
     INSERT INTO outbox (event_type, payload) VALUES ('text', 'ü');
     INSERT INTO outbox (event_type, payload, headers) VALUES ('blob', x'00ff', '{\"a\": true}');
@@ -215,7 +215,7 @@ async fn assert_inserted(database: &Database) {
     let payloads: Vec<_> = records.iter().map(|record| record.payload.as_deref()).collect();
     assert_eq!(payloads, [Some("ü".as_bytes()), Some(&[0, 255][..]), None]);
     assert_eq!(records[1].headers["a"], "true");
-    records.iter().for_each(assert_made_now);
+    records.iter().for_each(assert_created_now);
 }
 
 #[tokio::test]
@@ -240,7 +240,7 @@ async fn the_sqlite_shell_can_enqueue() {
 }
 
 #[test]
-fn many_ids_made_by_sql_are_all_different() {
+fn default_ids_are_unique() {
     let connection = Connection::open_in_memory().unwrap();
     let database = Database::missing(posthaste_sqlite::SqliteOptions::default());
     let migrations = posthaste::Admin::migration_sql(&database.store);

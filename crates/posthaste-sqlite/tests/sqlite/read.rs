@@ -1,4 +1,4 @@
-//! Reading past what is blocked.
+//! Reads that skip blocked and processed rows.
 
 use posthaste::{DueRecords, Keys, Lane, ReadRequest, Scan, Store};
 
@@ -17,7 +17,7 @@ fn request(max_scanned: usize) -> ReadRequest {
     }
 }
 
-/// A dead row parks its key, and holds up many of the same key that are due for longer than the last one.
+/// A dead row parks its key, and blocks many rows that became due before the last row, which has another key.
 const PARKED: &str = "
     INSERT INTO outbox (event_type, aggregate_type, aggregate_id, status, next_attempt_at)
     VALUES ('dead', 'order', '1', -1, 1);
@@ -28,7 +28,7 @@ const PARKED: &str = "
     VALUES ('due', 'order', '2', 1000)";
 
 #[tokio::test]
-async fn many_blocked_due_rows_do_not_hide_those_behind_them() {
+async fn blocked_due_rows_do_not_hide_later_due_rows() {
     let database = Database::migrated().await;
     database.connect().execute_batch(PARKED).unwrap();
     let mut reads = 0;
@@ -38,16 +38,16 @@ async fn many_blocked_due_rows_do_not_hide_those_behind_them() {
         if let Some(record) = page.records.first() {
             break record.event_type.clone();
         }
-        assert!(reads < 10, "each read looks at ten more");
+        assert!(reads < 10, "each read scans ten more rows");
     };
     assert_eq!(found, "due");
-    // And around again.
+    // The search restarts from the beginning.
     let page = database.store.read(&request(1_000)).await.unwrap();
     assert_eq!(page.records.len(), 1);
 }
 
 #[tokio::test]
-async fn processed_rows_are_not_looked_at() {
+async fn processed_rows_are_not_scanned() {
     let database = Database::migrated().await;
     database
         .connect()
@@ -58,6 +58,6 @@ async fn processed_rows_are_not_looked_at() {
         )
         .unwrap();
     let page = database.store.read(&request(1)).await.unwrap();
-    assert_eq!(page.records[0].event_type, "ready", "it is the first row that is looked at");
+    assert_eq!(page.records[0].event_type, "ready", "it is the first row scanned");
     assert!(page.reached[0].end);
 }

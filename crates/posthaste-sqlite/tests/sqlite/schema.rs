@@ -1,4 +1,4 @@
-//! Migrating, and databases that are not what they should be.
+//! Migrations, and missing, foreign or newer schemas.
 
 use std::thread;
 use std::time::Duration;
@@ -16,7 +16,7 @@ async fn a_migration_is_applied_once() {
     let applied = database.store.migrate().await.unwrap();
     assert_eq!(applied, database.store.migration_sql());
     assert_eq!(database.store.migrate().await.unwrap(), []);
-    assert_eq!(database.second().migrate().await.unwrap(), []);
+    assert_eq!(database.second_store().migrate().await.unwrap(), []);
     assert_eq!(database.store.pending_migrations().await.unwrap(), []);
     let recorded: (i64, String, bool) = database
         .connect()
@@ -30,18 +30,18 @@ async fn a_migration_is_applied_once() {
 }
 
 #[test]
-fn many_may_migrate_at_the_same_time() {
+fn concurrent_migrations_apply_once() {
     let database = Database::missing(crate::support::long_timeouts().create(true));
     let applied: usize = thread::scope(|scope| {
         let migrate = || {
-            let store = database.second();
+            let store = database.second_store();
             let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();
             runtime.block_on(store.migrate()).unwrap().len()
         };
         let threads: Vec<_> = (0..16).map(|_| scope.spawn(migrate)).collect();
         threads.into_iter().map(|thread| thread.join().unwrap()).sum()
     });
-    assert_eq!(applied, 3, "one of them did it, and the others saw it");
+    assert_eq!(applied, 3, "exactly one thread applied the migrations");
 }
 
 #[tokio::test]
@@ -57,7 +57,7 @@ async fn the_sql_can_be_run_by_other_tools() {
 }
 
 #[tokio::test]
-async fn a_database_comes_into_a_write_ahead_log() {
+async fn database_is_switched_to_wal_mode() {
     let mode = |database: &Database| {
         database.connect().query_row("PRAGMA journal_mode", [], |row| row.get::<_, String>(0)).unwrap()
     };
@@ -88,7 +88,7 @@ async fn a_missing_file_is_not_created() {
 }
 
 #[tokio::test]
-async fn a_database_without_an_outbox_says_what_to_do() {
+async fn missing_outbox_error_suggests_migrate() {
     let database = Database::missing(SqliteOptions::default());
     let mut connection = database.connect();
     connection.execute_batch("CREATE TABLE orders (id INTEGER PRIMARY KEY)").unwrap();
@@ -106,12 +106,16 @@ async fn a_database_without_an_outbox_says_what_to_do() {
     tx.execute("INSERT INTO orders DEFAULT VALUES", []).unwrap();
     tx.commit().unwrap();
 
-    assert_eq!(database.store.migrate().await.unwrap().len(), 3, "beside the tables that are there");
+    assert_eq!(
+        database.store.migrate().await.unwrap().len(),
+        3,
+        "existing tables do not prevent the migration"
+    );
 }
 
 #[tokio::test]
 async fn a_table_that_is_not_an_outbox_is_left_unchanged() {
-    for taken in [
+    for conflict in [
         "CREATE TABLE Outbox (id INTEGER PRIMARY KEY)",
         "CREATE VIEW outbox AS SELECT 1",
         "CREATE TABLE outbox_migrations (id TEXT)",
@@ -121,16 +125,16 @@ async fn a_table_that_is_not_an_outbox_is_left_unchanged() {
     ] {
         let database = Database::missing(SqliteOptions::default());
         let mut connection = database.connect();
-        connection.execute_batch(taken).unwrap();
+        connection.execute_batch(conflict).unwrap();
         let error = database.store.migrate().await.unwrap_err();
-        assert_eq!(error.kind(), ErrorKind::ForeignTable, "{taken}");
+        assert_eq!(error.kind(), ErrorKind::ForeignTable, "{conflict}");
         assert!(error.to_string().contains("choose another table name"), "{error}");
-        if !taken.contains("LANE") && !taken.contains("INDEX") {
+        if !conflict.contains("LANE") && !conflict.contains("INDEX") {
             let error = database.store.stats(None).await.unwrap_err();
-            assert_eq!(error.kind(), ErrorKind::ForeignTable, "{taken}");
+            assert_eq!(error.kind(), ErrorKind::ForeignTable, "{conflict}");
             let tx = begin(&mut connection);
             let error = database.store.outbox().enqueue(&tx, &Message::new("e")).unwrap_err();
-            assert_eq!(error.kind(), ErrorKind::ForeignTable, "{taken}");
+            assert_eq!(error.kind(), ErrorKind::ForeignTable, "{conflict}");
         }
     }
 }
@@ -163,20 +167,20 @@ async fn a_newer_schema_is_refused() {
     assert_eq!(database.read().await.len(), 1);
 }
 
-/// What a relay holds, it holds for every message.
+/// A lane that was owned before the migration belongs to the default destination, which excludes all others.
 #[tokio::test]
-async fn tables_from_before_there_were_destinations_are_taken_over() {
+async fn destinations_migration_preserves_messages_and_leases() {
     let database = Database::missing(SqliteOptions::default());
     let (connection, relay) = (database.connect(), RelayId::random());
     for migration in &database.store.migration_sql()[..2] {
         connection.execute_batch(&migration.sql).unwrap();
     }
-    let work = format!(
+    let setup = format!(
         "INSERT INTO outbox (event_type) VALUES ('before');
          INSERT INTO outbox_relay (id, name, leased_until, started_at) VALUES ('{relay}', 'old', 1 << 60, 0);
          UPDATE outbox_lane SET owner = '{relay}', token = 7 WHERE lane = 0"
     );
-    connection.execute_batch(&work).unwrap();
+    connection.execute_batch(&setup).unwrap();
     assert_eq!(database.store.migrate().await.unwrap().len(), 1);
     let stats = database.store.stats(None).await.unwrap();
     assert_eq!((stats.ready.count, stats.lanes_leased), (1, 1));
@@ -189,7 +193,7 @@ async fn tables_from_before_there_were_destinations_are_taken_over() {
 }
 
 #[tokio::test]
-async fn a_dropped_table_is_noticed() {
+async fn dropped_table_is_reported_as_not_migrated() {
     let database = Database::migrated().await;
     assert_eq!(database.read().await, []);
     database.connect().execute_batch("DROP TABLE outbox").unwrap();
@@ -197,11 +201,11 @@ async fn a_dropped_table_is_noticed() {
 }
 
 #[tokio::test]
-async fn a_failed_migration_leaves_nothing_behind() {
+async fn interrupted_migration_is_rolled_back() {
     let database = Database::missing(SqliteOptions::default());
     let connection = database.connect();
     let sql = &database.store.migration_sql()[0].sql;
-    // Each part of it alone, as if the process had been killed behind it: nothing is committed.
+    // Simulate a crash after each statement: nothing is committed.
     for (end, _) in sql.match_indices(";\n") {
         let other = database.connect();
         other.execute_batch("BEGIN IMMEDIATE").unwrap();
@@ -215,25 +219,25 @@ async fn a_failed_migration_leaves_nothing_behind() {
 }
 
 #[tokio::test]
-async fn files_that_are_no_database_are_refused() {
+async fn paths_that_are_not_databases_are_refused() {
     let database = Database::missing(SqliteOptions::default());
     let open =
         |path: std::path::PathBuf| SqliteStore::open(path, SqliteOptions::default().create(true)).unwrap();
 
     std::fs::write(
-        database.beside("text"),
-        "This is a text and no database, and long enough to be sure.".repeat(9),
+        database.sibling("text"),
+        "This is plain text, long enough to fill a database header.".repeat(9),
     )
     .unwrap();
-    let error = open(database.beside("text")).migrate().await.unwrap_err();
+    let error = open(database.sibling("text")).migrate().await.unwrap_err();
     assert_eq!(error.kind(), ErrorKind::InvalidInput);
     assert!(error.to_string().contains("not an SQLite database"), "{error}");
 
-    let error = open(database.beside("")).migrate().await.unwrap_err();
+    let error = open(database.sibling("")).migrate().await.unwrap_err();
     assert_eq!(error.kind(), ErrorKind::InvalidInput);
     assert!(error.to_string().contains("directory"), "{error}");
 
-    let error = open(database.beside("nowhere/outbox.db")).migrate().await.unwrap_err();
+    let error = open(database.sibling("nowhere/outbox.db")).migrate().await.unwrap_err();
     assert_eq!(error.kind(), ErrorKind::InvalidInput);
     assert!(error.to_string().contains("its directory does not exist"), "{error}");
 
@@ -246,10 +250,10 @@ async fn files_that_are_no_database_are_refused() {
 }
 
 #[tokio::test]
-async fn strange_file_names_are_no_trouble() {
+async fn file_names_with_special_characters_work() {
     let database = Database::missing(SqliteOptions::default());
     for name in ["file:a?mode=memory", "%41", "a#b", "ü \"quoted\""] {
-        let path = database.beside(name);
+        let path = database.sibling(name);
         let store = SqliteStore::open(&path, SqliteOptions::default().create(true)).unwrap();
         store.migrate().await.unwrap();
         assert!(path.exists(), "{name}");

@@ -44,21 +44,21 @@ impl Database {
         self.directory.path().join("outbox.db")
     }
 
-    pub(crate) fn beside(&self, name: &str) -> PathBuf {
+    pub(crate) fn sibling(&self, name: &str) -> PathBuf {
         self.directory.path().join(name)
     }
 
     /// Another store on the same file.
-    pub(crate) fn second(&self) -> SqliteStore {
+    pub(crate) fn second_store(&self) -> SqliteStore {
         SqliteStore::open(self.path(), self.options.clone()).unwrap()
     }
 
-    /// A connection as a producer has one.
+    /// Opens a producer's connection.
     pub(crate) fn connect(&self) -> Connection {
         Connection::open(self.path()).unwrap()
     }
 
-    /// All that may be published now.
+    /// Reads all publishable records.
     pub(crate) async fn read(&self) -> Vec<Record> {
         read_from(&self.store, None).await
     }
@@ -69,7 +69,7 @@ pub(crate) fn long_timeouts() -> SqliteOptions {
     SqliteOptions::default().busy_timeout(Duration::from_mins(1)).time_limit(Duration::from_mins(2))
 }
 
-/// Begins a transaction as the documentation says.
+/// Begins a transaction in the documented way.
 pub(crate) fn begin(connection: &mut Connection) -> Transaction<'_> {
     connection.transaction_with_behavior(TransactionBehavior::Immediate).unwrap()
 }
@@ -88,14 +88,14 @@ pub(crate) async fn read_from(store: &SqliteStore, after: Option<Position>) -> V
     store.read(&request).await.unwrap().records
 }
 
-/// A relay that holds the lane.
-pub(crate) struct Holder<'s> {
+/// A relay that owns the lane.
+pub(crate) struct LaneOwner<'s> {
     store: &'s SqliteStore,
     pub(crate) relay: RelayId,
     token: i64,
 }
 
-impl<'s> Holder<'s> {
+impl<'s> LaneOwner<'s> {
     pub(crate) async fn new(store: &'s SqliteStore) -> Self {
         let relay = RelayId::random();
         let duration = Duration::from_hours(1);
@@ -122,7 +122,7 @@ impl<'s> Holder<'s> {
         self.store.settle(&request).await.unwrap()
     }
 
-    pub(crate) async fn give_up(&self, records: &[Record], park: bool) {
+    pub(crate) async fn dead_letter(&self, records: &[Record], park: bool) {
         let outcome = Outcome::Dead { attempts: 1, error: "refused".to_owned(), park };
         assert_eq!(self.settle(records, &outcome).await.applied, records.len());
     }
