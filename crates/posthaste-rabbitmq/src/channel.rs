@@ -1,7 +1,7 @@
-//! One channel: it sends what comes, and tells what became of it. It is opened anew when the broker closes it.
+//! The task of one channel. It publishes requests, reports their outcomes, and reopens the channel if the broker closes it.
 //!
-//! Only this task publishes on its channel. lapin counts a publish and queues its frames in two steps, so two tasks on
-//! one channel could get each other's confirmations.
+//! Only this task publishes on its channel. lapin numbers a publish and queues its frames in two steps, so two tasks on
+//! one channel could receive each other's confirmations.
 
 use std::future::poll_fn;
 use std::pin::pin;
@@ -18,18 +18,18 @@ use crate::failure::{CHANNEL_CLOSED, Fault, NACKED, NOT_CONFIRMED, UNROUTABLE, c
 use crate::in_flight::{InFlight, Outcome, Publish, Request};
 use crate::link::Link;
 
-/// When so many publishes that nobody waits for any more are still not confirmed, the channel is opened anew.
+/// The channel is reopened once this many timed-out publishes are still unconfirmed.
 const MAX_ABANDONED: usize = 1_000;
 
 /// How an open channel ended.
 enum End {
-    /// The link is still good.
+    /// The connection is still usable.
     Channel,
-    /// So has the link.
+    /// The connection has ended too.
     Link,
 }
 
-/// What a channel has to do.
+/// An event that the task must handle.
 enum Event {
     Settled(Vec<Publish>),
     Expired,
@@ -40,11 +40,11 @@ struct ChannelTask {
     link: Arc<Link>,
     requests: UnboundedReceiver<Request>,
     in_flight: InFlight,
-    /// Whether it has let others go first since jobs came.
+    /// Whether the task has yielded since requests arrived.
     has_yielded: bool,
 }
 
-/// Works until the link has ended. Nobody is left waiting.
+/// Runs until the connection ends, and then fails every remaining request.
 pub(crate) async fn run(link: Arc<Link>, requests: UnboundedReceiver<Request>) {
     let mut task =
         ChannelTask { link: link.clone(), requests, in_flight: InFlight::default(), has_yielded: false };
@@ -65,8 +65,8 @@ pub(crate) async fn run(link: Arc<Link>, requests: UnboundedReceiver<Request>) {
     }
 }
 
-/// An error: nobody waits any more.
 fn refuse(request: Request, fault: &Fault) {
+    // The caller may have stopped waiting.
     let _ = request.reply.send(Err(fault.unavailable()));
 }
 
@@ -85,7 +85,7 @@ impl ChannelTask {
         }
     }
 
-    /// As long as the exchange is missing, publishing to it would only close the channel.
+    /// Refuses requests while the exchange is missing, because publishing to it would close the channel.
     async fn wait_for_exchange(&mut self) {
         let mut exchange = self.link.watch_exchange_missing();
         let mut exists = pin!(exchange.wait_for(|missing| !missing));
@@ -106,7 +106,7 @@ impl ChannelTask {
                 if let Poll::Ready(event) = self.poll(cx, channel) {
                     return Poll::Ready(event);
                 }
-                // Deadlines come in the order of sending, so that only the first one matters.
+                // Deadlines are in sending order, so only the first one matters.
                 let next = self.in_flight.awaited().next().map(|publish| publish.deadline);
                 if let Some(next) = next
                     && expiry.deadline() != next
@@ -130,8 +130,8 @@ impl ChannelTask {
     }
 
     fn poll(&mut self, cx: &mut Context<'_>, channel: &Arc<Channel>) -> Poll<Event> {
-        // Whoever brings a job wakes this task, which then runs before others that are about to bring theirs. What is sent
-        // together goes out in one write, and is confirmed together.
+        // The first request wakes this task before other callers have queued theirs. Yielding once batches them: they are
+        // sent in one write, and confirmed together.
         if !std::mem::replace(&mut self.has_yielded, true) && !self.requests.is_empty() {
             cx.waker().wake_by_ref();
             return Poll::Pending;
@@ -158,7 +158,7 @@ impl ChannelTask {
                 Outcome::Nacked => Err(PublishError::failed(NACKED)),
                 Outcome::Returned => Err(PublishError::failed(UNROUTABLE)),
                 Outcome::Lost(error) => {
-                    // One says why; the others only that the channel is closed.
+                    // Only one of the errors has the reply code. The others just report a closed channel.
                     if cause.is_none() || reply_code(&error).is_some() {
                         cause = Some(error);
                     }
@@ -175,18 +175,19 @@ impl ChannelTask {
         lost.extend(self.in_flight.take_all());
         let (count, is_only_publish) = (lost.len(), lost.len() == 1 && self.link.in_flight() == 1);
         let end = self.handle_close(lost, is_only_publish, cause);
-        // What went down with the connection stays counted, or the last of its channels would seem to have been alone.
+        // Publishes lost with the connection stay counted. Otherwise the last channel's would appear to be the only one.
         if matches!(end, End::Channel) {
             self.link.record_settled(count);
         }
         Some(end)
     }
 
-    /// The channel was closed with these under way. `alone`: nothing else was, on any channel.
+    /// Fails the publishes that were in flight when the channel closed. `is_only_publish` is true if there was exactly
+    /// one on the whole connection.
     fn handle_close(&self, mut lost: Vec<Publish>, is_only_publish: bool, cause: lapin::Error) -> End {
         let close_code = reply_code(&cause);
         let connected = self.link.is_connected();
-        // The broker says 404 of an exchange and of nothing else that is published to.
+        // For a publish, 404 can only mean a missing exchange.
         if close_code == Some(404) {
             self.link.set_exchange_missing();
             fail_all(&mut lost, &Fault::EXCHANGE_MISSING.with_source(cause));
@@ -210,7 +211,7 @@ impl ChannelTask {
         let fault = Fault::from_connection(cause.clone());
         match (close_code, lost.as_mut_slice()) {
             (Some(code), [culprit]) if is_only_publish && fault.caused_by_message() => {
-                self.fail_culprit(culprit, code, cause)
+                self.fail_culprit(culprit, code, cause);
             }
             _ if fault.caused_by_message() => self.fail_suspects(lost, &fault),
             _ => fail_all(&mut lost, &fault),
@@ -223,7 +224,7 @@ impl ChannelTask {
         self.link.suspects.remove(culprit.id);
         let (class, reason) = classify_close(code);
         if class == FailureClass::Failed {
-            // It would take others with it again.
+            // Its retry could close the channel again, and fail other publishes.
             self.link.suspects.add(culprit.id);
         }
         culprit.complete(Err(PublishError::new(class, reason).with_source(cause)));
@@ -236,12 +237,12 @@ impl ChannelTask {
         }
     }
 
-    /// The time of some is over.
+    /// Fails the publishes whose deadline has passed.
     fn expire(&mut self) -> Option<End> {
         let (now, min_wait) = (Instant::now(), self.link.settings.publish_timeout / 2);
         let (blocked, is_responsive) = (self.link.is_blocked(), self.link.is_responsive());
         for publish in self.in_flight.awaited().filter(|publish| publish.deadline <= now) {
-            // One that waited long for a connection has not given it much time.
+            // A publish that spent most of its timeout waiting for a connection gave the broker little time.
             let waited_long_enough = now.duration_since(publish.sent_at) >= min_wait;
             if !blocked && !is_responsive && waited_long_enough {
                 self.link.end(Fault::TIMEOUT);
@@ -250,7 +251,7 @@ impl ChannelTask {
             publish.complete(Err(if blocked {
                 Fault::BLOCKED.unavailable()
             } else if waited_long_enough && self.link.has_confirmed_later_publish(publish.sent_at) {
-                // The broker answers for others, but not for this one: its queue is in trouble.
+                // The broker confirms later publishes, so the problem is this one's queue.
                 PublishError::failed(NOT_CONFIRMED)
             } else {
                 Fault::TIMEOUT.unavailable()

@@ -1,4 +1,4 @@
-//! A record as AMQP has it.
+//! Conversion of a record to an AMQP message.
 
 use std::time::UNIX_EPOCH;
 
@@ -12,7 +12,7 @@ use posthaste_connect::metadata::{AGGREGATE_KEY, AGGREGATE_TYPE, ATTEMPT, key_he
 const TRANSIENT: u8 = 1;
 const PERSISTENT: u8 = 2;
 
-/// What is published of a record.
+/// The AMQP message for a record.
 #[derive(Debug)]
 pub(crate) struct Content {
     pub(crate) id: MessageId,
@@ -20,12 +20,12 @@ pub(crate) struct Content {
     pub(crate) routing_key: ShortString,
     pub(crate) properties: BasicProperties,
     pub(crate) payload: Bytes,
-    /// About how many bytes the frame takes that holds the properties, never too few.
+    /// An upper bound on the size of the properties frame, in bytes.
     pub(crate) properties_size: usize,
 }
 
 impl Content {
-    /// Refuses what AMQP has no room for, before it comes near the connection.
+    /// Rejects a record that exceeds AMQP's limits, before it can affect the connection.
     pub(crate) fn new(
         record: &Record,
         routing_key: &Template,
@@ -62,7 +62,7 @@ fn headers(record: &Record) -> Result<FieldTable, PublishError> {
             ATTEMPT | AGGREGATE_KEY | AGGREGATE_TYPE => {
                 return Err(PublishError::rejected(format!("header {name} is reserved")));
             }
-            // RabbitMQ takes these for lists of further routing keys, and closes the channel where they are not.
+            // RabbitMQ reads these as lists of additional routing keys, and closes the channel if they are not lists.
             "CC" | "BCC" => {
                 return Err(PublishError::rejected(format!("header {name} must be a list for RabbitMQ")));
             }
@@ -82,7 +82,7 @@ fn long(text: &str) -> AMQPValue {
     AMQPValue::LongString(text.into())
 }
 
-/// AMQP counts the length of a name in one byte.
+/// A short string, whose length AMQP stores in one byte.
 fn short(field: &str, text: String) -> Result<ShortString, PublishError> {
     let bytes = text.len();
     ShortString::try_new(text).map_err(|_| {
@@ -92,7 +92,7 @@ fn short(field: &str, text: String) -> Result<ShortString, PublishError> {
 
 fn properties_size(record: &Record) -> usize {
     let headers: usize = record.headers.iter().map(|(name, value)| name.len() + value.len() + 8).sum();
-    // Names have at most 255 bytes each, and there are a few.
+    // The few short strings have at most 255 bytes each.
     headers + 4 * 256 + 2 * (record.aggregate.aggregate_type().len() + record.aggregate.aggregate_id().len())
 }
 

@@ -1,4 +1,4 @@
-//! Why something did not work: reasons chosen by us, which may be stored and shown.
+//! Failure reasons. They are fixed strings, so they are safe to store and display.
 
 use std::io;
 
@@ -10,12 +10,12 @@ pub(crate) const NACKED: &str = "nacked";
 pub(crate) const NOT_CONFIRMED: &str = "not confirmed in time";
 pub(crate) const CHANNEL_CLOSED: &str = "channel closed";
 
-/// Why the destination is unavailable.
+/// A reason why the destination is unavailable.
 #[derive(Debug, Clone)]
 pub(crate) struct Fault {
     reason: &'static str,
     source: Option<lapin::Error>,
-    /// Whether a message that was under way may have caused it.
+    /// Whether a message in flight may have caused it.
     caused_by_message: bool,
 }
 
@@ -51,7 +51,7 @@ impl Fault {
         self.caused_by_message
     }
 
-    /// For a record that is not to blame.
+    /// The error for a record that did not cause the fault.
     pub(crate) fn unavailable(&self) -> PublishError {
         let error = PublishError::unavailable(self.reason);
         match &self.source {
@@ -60,7 +60,7 @@ impl Fault {
         }
     }
 
-    /// What went wrong between here and the broker's door.
+    /// Classifies a failure of the TCP connection or the TLS handshake.
     pub(crate) fn from_socket(error: io::Error) -> Self {
         let reason = match error.kind() {
             io::ErrorKind::ConnectionRefused => "connection refused",
@@ -71,7 +71,7 @@ impl Fault {
         Self::new(reason).with_source(error.into())
     }
 
-    /// What the broker said at the door.
+    /// Classifies a failure of the AMQP handshake.
     pub(crate) fn from_login(error: lapin::Error) -> Self {
         let reason = match reply_code(&error) {
             Some(403) => "login refused: user or password",
@@ -82,10 +82,10 @@ impl Fault {
         Self::new(reason).with_source(error)
     }
 
-    /// Why a connection ended.
+    /// Classifies the end of an open connection.
     pub(crate) fn from_connection(error: lapin::Error) -> Self {
         let fault = match reply_code(&error) {
-            // What the broker answers to a frame that it cannot make sense of.
+            // The broker's reply codes for a frame that it cannot process.
             Some(501 | 502 | 541) => {
                 Self { caused_by_message: true, ..Self::new("connection closed because of a message") }
             }
@@ -96,7 +96,7 @@ impl Fault {
     }
 }
 
-/// The class and the reason for the message over which a channel or connection was closed.
+/// The failure class and reason for a message that made the broker close a channel or connection.
 pub(crate) fn classify_close(code: u16) -> (FailureClass, &'static str) {
     match code {
         406 => (FailureClass::Rejected, "refused by the broker: precondition failed (406)"),

@@ -1,12 +1,12 @@
-//! What was sent on one channel and is not confirmed yet.
+//! The unconfirmed publishes of one channel.
 //!
-//! lapin hands a returned message to whichever confirmation it completes next. Where the broker confirms several at
-//! once, or not in order, that is another message's, and the unroutable one would count as published. So returned
-//! messages are matched here, by message id and routing key; `returns.rs` says when that is certain.
+//! lapin attaches a returned message to whichever confirmation it completes next. If the broker confirms several at once
+//! or out of order, that confirmation belongs to another message, and the unroutable one would count as published.
+//! Returned messages are therefore matched here, by message id and routing key. `returns.rs` decides when that is certain.
 //!
-//! It rests on seeing confirmations in the order in which lapin completes them. lapin's one thread completes a confirmation,
-//! rings its bell, and only then goes on to the next. So when all bells that rang have been answered (`wakers.rs`), what was
-//! seen was completed before what was not.
+//! This requires seeing confirmations in the order in which lapin completes them. lapin's single thread completes a
+//! confirmation and calls its waker before it continues with the next. Once all wakeups are handled (`wakers.rs`), every
+//! confirmation seen was therefore completed before any unseen one.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -26,7 +26,7 @@ use crate::content::Content;
 use crate::returns::{ReturnState, Returns};
 use crate::wakers::WakerSet;
 
-/// A record to be published.
+/// A request to publish one record.
 #[derive(Debug)]
 pub(crate) struct Request {
     pub(crate) content: Content,
@@ -34,22 +34,22 @@ pub(crate) struct Request {
     pub(crate) reply: oneshot::Sender<Result<(), PublishError>>,
 }
 
-/// What became of a publish.
+/// The outcome of a publish.
 #[derive(Debug)]
 pub(crate) enum Outcome {
     Acked,
     Nacked,
-    /// The broker sent it back: no queue takes it.
+    /// The broker returned it as unroutable.
     Returned,
     Lost(lapin::Error),
 }
 
-/// A record that was sent.
+/// A publish in flight.
 pub(crate) struct Publish {
     pub(crate) id: MessageId,
     pub(crate) sent_at: Instant,
     pub(crate) deadline: Instant,
-    /// `None` once nobody waits any more.
+    /// `None` once the caller has a result.
     pub(crate) reply: Option<oneshot::Sender<Result<(), PublishError>>>,
     message_id: ShortString,
     routing_key: ShortString,
@@ -68,20 +68,20 @@ enum Stage {
 enum Confirm {
     Ack,
     Nack,
-    /// There are no confirms on this channel. It must not count as one.
+    /// The channel is not in confirm mode. This must not count as an ack.
     NotRequested,
 }
 
 impl Publish {
-    /// Tells who waits for it.
+    /// Sends the result to the caller, unless it already has one.
     pub(crate) fn complete(&mut self, result: Result<(), PublishError>) {
         if let Some(reply) = self.reply.take() {
-            // An error: nobody waits any more.
+            // The caller may have stopped waiting.
             let _ = reply.send(result);
         }
     }
 
-    /// What became of it, once it is settled.
+    /// The outcome of a settled publish.
     pub(crate) fn outcome(&self) -> Outcome {
         match &self.stage {
             Stage::Done(Ok(Confirm::Ack)) if self.state.returned => Outcome::Returned,
@@ -94,7 +94,8 @@ impl Publish {
         }
     }
 
-    /// Whether this look has settled it. A returned message that came along, its own or not, goes to `messages`.
+    /// Returns whether this poll settled the publish. An attached returned message, which may belong to another publish,
+    /// is added to `messages`.
     fn poll_confirm(&mut self, messages: &mut Vec<BasicReturnMessage>) -> bool {
         let cx = &mut Context::from_waker(&self.waker);
         if let Stage::Sending(sending) = &mut self.stage {
@@ -140,7 +141,7 @@ impl Publish {
     }
 }
 
-/// Everything under way on one channel, in the order in which it was sent.
+/// The publishes in flight on one channel, in sending order.
 #[derive(Default)]
 pub(crate) struct InFlight {
     publishes: Vec<Publish>,
@@ -149,7 +150,7 @@ pub(crate) struct InFlight {
 }
 
 impl InFlight {
-    /// Sends a record, once it is looked at.
+    /// Adds a publish, which the next poll sends.
     pub(crate) fn send(
         &mut self,
         channel: Arc<Channel>,
@@ -178,7 +179,7 @@ impl InFlight {
         });
     }
 
-    /// What is settled now, in the order in which it was sent.
+    /// Removes the publishes whose outcome is final, in sending order.
     pub(crate) fn poll_settled(&mut self, cx: &mut Context<'_>) -> Poll<Vec<Publish>> {
         let (mut progressed, mut messages) = (false, Vec::new());
         self.wakers.register(cx);
@@ -208,7 +209,7 @@ impl InFlight {
             {
                 return publish.is_settled();
             }
-            // No further confirmation comes that could tell.
+            // The channel is lost, so no later confirmation can resolve the uncertainty.
             if let Some(error) = &lost {
                 publish.stage = Stage::Done(Err(error.clone()));
             }
@@ -219,7 +220,7 @@ impl InFlight {
     }
 
     fn match_return(&mut self, message: &BasicReturnMessage) {
-        // The same message may be under way twice; returns come in the order of sending.
+        // The same message may be in flight twice. Returns arrive in sending order.
         if let Some(publish) =
             self.publishes.iter_mut().find(|publish| !publish.state.returned && publish.matches(message))
         {
@@ -229,7 +230,7 @@ impl InFlight {
         }
     }
 
-    /// Those for whom somebody waits.
+    /// The publishes whose callers have no result yet.
     pub(crate) fn awaited(&mut self) -> impl Iterator<Item = &mut Publish> {
         self.publishes.iter_mut().filter(|publish| publish.reply.is_some())
     }

@@ -2,6 +2,7 @@
 //! confirms.
 
 mod channel;
+mod connect;
 mod content;
 mod failure;
 mod in_flight;
@@ -13,6 +14,7 @@ mod returns;
 mod settings;
 mod stream;
 mod supervisor;
+mod suspects;
 mod topology;
 mod transport;
 mod uri;

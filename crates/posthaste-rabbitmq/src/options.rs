@@ -4,13 +4,23 @@ use std::fmt;
 use std::path::PathBuf;
 use std::time::Duration;
 
+use lapin::types::ShortString;
+use lapin::uri::AMQPUri;
 use posthaste::{Error, ErrorKind};
-use posthaste_connect::DefaultContentType;
+use posthaste_connect::{DefaultContentType, Template, invalid};
 
+use crate::connect::connect;
 use crate::failure::Fault;
 use crate::settings::Settings;
-use crate::topology::Topology;
-use crate::transport::Transport;
+use crate::topology::{ExchangeType, Topology};
+use crate::transport::{self, Transport};
+use crate::uri::{self, boolean, check_name, number};
+
+const MAX_CHANNELS: u16 = 64;
+/// The query parameters that [`RabbitOptions::from_url`] handles itself, for error messages.
+const PARAMETERS: &str = "exchange, routing_key, mandatory, unroutable_grace, persistent, default_content_type, \
+                          channels, heartbeat, connect_timeout, connection_timeout, connection_name, \
+                          cacertfile, declare";
 
 /// Connection and publishing settings for a [`RabbitPublisher`](crate::RabbitPublisher).
 ///
@@ -61,8 +71,8 @@ pub struct RabbitOptions {
     pub ca_file: Option<PathBuf>,
     /// The topology to declare on each new connection. Default: none, so the exchange must exist.
     pub declare: Option<Topology>,
-    pub(crate) default_content_type: DefaultContentType,
-    pub(crate) transport: Transport,
+    default_content_type: DefaultContentType,
+    transport: Transport,
 }
 
 impl RabbitOptions {
@@ -106,7 +116,54 @@ impl RabbitOptions {
     /// assert!(RabbitOptions::from_url("amqp://rabbit/shop?exchnage=events").is_err());
     /// ```
     pub fn from_url(url: &str) -> Result<Self, Error> {
-        crate::uri::options(url)
+        let mut url = uri::parse(url)?;
+        let pairs: Vec<_> = url.query_pairs().into_owned().collect();
+        url.set_query(None);
+        let mut options = Self::new(url);
+        for (name, value) in pairs {
+            match name.as_str() {
+                "exchange" => options.exchange = value,
+                "routing_key" => options.routing_key = value,
+                "mandatory" => options.mandatory = boolean(&name, &value)?,
+                "unroutable_grace" => options.unroutable_grace = Duration::from_secs(number(&name, &value)?),
+                "persistent" => options.persistent = boolean(&name, &value)?,
+                // The query is form-decoded, which turns the + of application/ld+json into a space.
+                "default_content_type" => {
+                    let (essence, parameters) = value.split_at(value.find(';').unwrap_or(value.len()));
+                    options =
+                        options.default_content_type(&(essence.trim().replace(' ', "+") + parameters))?;
+                }
+                "channels" => options.channels = number(&name, &value)?,
+                // Other clients turn heartbeats off this way. The publisher needs them to detect a dead connection.
+                "heartbeat" if value == "0" => {}
+                "heartbeat" => options.heartbeat = Duration::from_secs(number(&name, &value)?),
+                "connect_timeout" => options.connect_timeout = Duration::from_secs(number(&name, &value)?),
+                "connection_timeout" => {
+                    options.connect_timeout = Duration::from_millis(number(&name, &value)?);
+                }
+                "connection_name" => options.connection_name = value,
+                "cacertfile" => options.ca_file = Some(value.into()),
+                "declare" => {
+                    let kind = ExchangeType::parse(&value)
+                        .ok_or_else(|| invalid("declare must be direct, fanout, topic or headers"))?;
+                    options.declare = Some(Topology::new(kind));
+                }
+                _ if options.transport.set(&name, &value)? => {}
+                // The name may be part of the password.
+                _ if value.contains('@') && value.contains('/') => {
+                    return Err(invalid(
+                        "the RabbitMQ URL is ambiguous; percent-encode special characters in the password",
+                    ));
+                }
+                _ => {
+                    let known = format!("{PARAMETERS}, {}", transport::PARAMETERS);
+                    return Err(invalid(format!(
+                        "the RabbitMQ URL has an unknown option {name:?}; supported options: {known}"
+                    )));
+                }
+            }
+        }
+        Ok(options)
     }
 
     /// Validates the options as [`RabbitPublisher::start`](crate::RabbitPublisher::start) does, without connecting.
@@ -115,14 +172,14 @@ impl RabbitOptions {
     /// [`ErrorKind::InvalidInput`] if an option is invalid or a certificate file cannot be read. The error never quotes
     /// the URL.
     pub fn check(&self) -> Result<(), Error> {
-        Settings::check(self.clone()).map(|_| ())
+        self.clone().into_settings().map(|_| ())
     }
 
     /// Opens a bare lapin connection for `posthaste bench`. Dropping the second value ends it. Not a stable API.
     #[doc(hidden)]
     pub async fn connect_bare(&self) -> Result<(lapin::Connection, Box<dyn Send + Sync>), Error> {
-        let settings = Settings::check(self.clone())?;
-        let connected = tokio::time::timeout(settings.connect_timeout, crate::link::connect(&settings)).await;
+        let settings = self.clone().into_settings()?;
+        let connected = tokio::time::timeout(settings.connect_timeout, connect(&settings)).await;
         let (connection, socket) = connected.unwrap_or(Err(Fault::TIMEOUT)).map_err(|fault| {
             Error::new(ErrorKind::Unavailable, "cannot connect to the broker")
                 .with_source(fault.unavailable())
@@ -223,10 +280,50 @@ impl RabbitOptions {
         self.declare = Some(topology);
         self
     }
+
+    /// Validates the options, and loads the TLS files.
+    pub(crate) fn into_settings(self) -> Result<Settings, Error> {
+        let uri = self.amqp_uri()?;
+        check_name("the exchange's name", &self.exchange)?;
+        if !(1..=MAX_CHANNELS).contains(&self.channels) {
+            return Err(invalid(format!("channels must be 1 to {MAX_CHANNELS}")));
+        }
+        let durations = [
+            ("connect_timeout", self.connect_timeout),
+            ("publish_timeout", self.publish_timeout),
+            ("reconnect_max", self.reconnect_max),
+        ];
+        if let Some((name, _)) = durations.iter().find(|(_, duration)| duration.is_zero()) {
+            return Err(invalid(format!("{name} must be greater than zero")));
+        }
+        if let Some(topology) = &self.declare {
+            topology.check(&self.exchange)?;
+        }
+        let tls = self.transport.load_tls(&uri.scheme, self.ca_file)?;
+        Ok(Settings {
+            uri,
+            tls,
+            exchange: ShortString::try_new(self.exchange).unwrap_or_default(),
+            routing_key: Template::parse("routing_key", &self.routing_key)?,
+            mandatory: self.mandatory,
+            persistent: self.persistent,
+            default_content_type: self.default_content_type,
+            channels: self.channels.min(self.transport.max_channels()),
+            connect_timeout: self.connect_timeout,
+            publish_timeout: self.publish_timeout,
+            reconnect_max: self.reconnect_max,
+            connection_name: self.connection_name,
+            declare: self.declare,
+        })
+    }
+
+    fn amqp_uri(&self) -> Result<AMQPUri, Error> {
+        uri::amqp_uri(&self.url, self.heartbeat, &self.transport.query)
+    }
 }
 
 impl fmt::Debug for RabbitOptions {
-    /// Leaves the URL out, which may hold a password.
+    /// Omits the URL, which may contain a password.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("RabbitOptions")
             .field("exchange", &self.exchange)
@@ -244,5 +341,93 @@ impl fmt::Debug for RabbitOptions {
             .field("ca_file", &self.ca_file)
             .field("declare", &self.declare)
             .finish_non_exhaustive()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::topology::QueueSpec;
+
+    #[test]
+    fn invalid_options_are_refused() {
+        let base = || RabbitOptions::new("amqp://ann:secret@host/v").exchange("events");
+        let topic = || Topology::new(ExchangeType::Topic);
+        let cases = [
+            (base().exchange("€".repeat(86)), "exchange"),
+            (base().routing_key("{x}"), "routing_key"),
+            (base().channels(0), "channels"),
+            (base().channels(65), "channels"),
+            (base().connect_timeout(Duration::ZERO), "connect_timeout"),
+            (base().publish_timeout(Duration::ZERO), "publish_timeout"),
+            (base().reconnect_max(Duration::ZERO), "reconnect_max"),
+            (base().heartbeat(Duration::from_millis(900)), "heartbeat"),
+            (base().exchange("").declare(topic()), "declared"),
+            (base().exchange("amq.topic").declare(topic()), "declared"),
+            (base().declare(topic().queue(QueueSpec::new(""))), "no name"),
+            (base().declare(topic().queue(QueueSpec::new("q").bind("k".repeat(256)))), "binding"),
+            (base().ca_file("/nowhere.pem"), "requires TLS"),
+            (RabbitOptions::new("amqps://ann:secret@host/").ca_file("/nowhere.pem"), "/nowhere.pem"),
+        ];
+        assert!(base().check().is_ok());
+        for (options, expected) in cases {
+            let Err(error) = options.check() else { panic!("{expected} was accepted") };
+            assert_eq!(error.kind(), ErrorKind::InvalidInput, "{error}");
+            assert!(error.to_string().contains(expected), "{error}");
+            assert!(!format!("{error:?}").contains("secret"), "{error:?}");
+        }
+    }
+
+    #[test]
+    fn query_parameters_set_options() {
+        let url = "amqp://ann:secret@host/v?exchange=ev%20ents&routing_key=%7Bevent_type%7D&mandatory=false\
+                   &persistent=false&channels=2&heartbeat=5&connect_timeout=7&cacertfile=/ca.pem&declare=topic";
+        let options = RabbitOptions::from_url(url).unwrap();
+        assert_eq!((options.exchange.as_str(), options.routing_key.as_str()), ("ev ents", "{event_type}"));
+        assert_eq!((options.mandatory, options.persistent, options.channels), (false, false, 2));
+        assert_eq!(options.heartbeat, Duration::from_secs(5));
+        assert_eq!(options.connect_timeout, Duration::from_secs(7));
+        assert_eq!(options.declare, Some(Topology::new(ExchangeType::Topic)));
+        assert_eq!(options.amqp_uri().unwrap().vhost, "v");
+        assert!(!format!("{options:?}").contains("secret"), "{options:?}");
+    }
+
+    #[test]
+    fn unknown_options_and_values_are_named() {
+        let cases = [
+            ("exchnage=x", "\"exchnage\""),
+            ("mandatory=maybe", "mandatory"),
+            ("channels=many", "channels"),
+            ("heartbeat=-1", "heartbeat"),
+            ("declare=queue", "declare"),
+        ];
+        for (query, expected) in cases {
+            let error = RabbitOptions::from_url(&format!("amqp://ann:secret@host/?{query}")).unwrap_err();
+            assert!(error.to_string().contains(expected), "{error}");
+            assert!(!error.to_string().contains("secret"), "{error}");
+        }
+    }
+
+    #[test]
+    fn no_damaged_url_panics_or_shows_its_password() {
+        let valid = [
+            "amqps://an%40n:Geh3im@rabbit.internal:7000/%2Fshop?exchange=ev%20ents&routing_key=%7Bevent_type%7D",
+            "amqp://ann:Geh3im@[::1]/v?mandatory=false&channels=2&heartbeat=5&declare=topic&cacertfile=/ca.pem",
+        ];
+        // Damage may move the password into a parameter name, which errors may quote.
+        let is_password = |url: &str| {
+            // The URL parser strips these too.
+            let url = &url.replace(['\t', '\r', '\n'], "");
+            url.matches("Geh3im").count() == 1
+                && url.split('?').next().is_some_and(|before_query| before_query.contains(":Geh3im@"))
+        };
+        posthaste_testkit::damaged_text(&valid, |url| {
+            let parsed = RabbitOptions::from_url(url).and_then(|options| options.amqp_uri().map(|_| options));
+            let output = match parsed {
+                Ok(options) => format!("{options:?}"),
+                Err(error) => format!("{error:?} {error}"),
+            };
+            assert!(!is_password(url) || !output.contains("Geh3im"), "{output}");
+        });
     }
 }

@@ -18,9 +18,9 @@ use crate::options::RabbitOptions;
 use crate::refusals::Refusals;
 use crate::settings::Settings;
 use crate::supervisor::{State, Supervisor};
-use crate::uri::invalid;
+use posthaste_connect::invalid;
 
-/// A channel tells what became of a publish when its time is over. If it does not, something is wrong with us.
+/// Added to the publish timeout as a safety net. The channel's task normally reports a timeout first.
 const TIMEOUT_MARGIN: Duration = Duration::from_millis(500);
 
 /// Publishes records to a RabbitMQ exchange and waits for publisher confirms.
@@ -74,12 +74,11 @@ impl RabbitPublisher {
             invalid("a RabbitMQ publisher must be started inside a Tokio runtime").with_source(source)
         })?;
         let refusals = Refusals::new(options.unroutable_grace);
-        let settings = Arc::new(Settings::check(options)?);
-        let (state, states) = watch::channel(State::Connecting);
-        let (stop, stops) = watch::channel(false);
-        let supervisor = Supervisor { settings: settings.clone(), state, stop: stops, last_logged: None };
-        runtime.spawn(supervisor.run());
-        Ok(Self(Arc::new(Inner { settings, refusals, state: states, stop })))
+        let settings = Arc::new(options.into_settings()?);
+        let (state_sender, state) = watch::channel(State::Connecting);
+        let (stop, stop_receiver) = watch::channel(false);
+        runtime.spawn(Supervisor::new(settings.clone(), state_sender, stop_receiver).run());
+        Ok(Self(Arc::new(Inner { settings, refusals, state, stop })))
     }
 
     /// Waits until the publisher is connected or a connection attempt has failed.
@@ -113,11 +112,11 @@ impl RabbitPublisher {
     pub async fn close(&self) {
         self.0.stop.send_replace(true);
         let mut state = self.0.state.clone();
-        // `changed` fails when the supervisor is gone, with the connection.
+        // `changed` fails once the supervisor has closed the connection and exited.
         while state.changed().await.is_ok() {}
     }
 
-    /// Waits until the connection is there, or known not to be.
+    /// Waits until the connection is open or the attempt has failed.
     async fn link(&self) -> Result<Arc<Link>, Fault> {
         let mut state = self.0.state.clone();
         let state = state.wait_for(|state| !matches!(state, State::Connecting)).await;
@@ -141,7 +140,7 @@ impl RabbitPublisher {
         let is_suspect = link.suspects.contains(content.id);
         let (reply, result) = oneshot::channel();
         let request = Request { content, deadline, reply };
-        // Held until there is an answer, so that one at a time is under way there.
+        // Held until the result arrives, so that one suspect is in flight at a time.
         let mut isolation_guard = None;
         let sent = if is_suspect {
             isolation_guard.insert(link.isolation_channel.lock().await).send(request)
@@ -196,7 +195,7 @@ impl Drop for Inner {
 }
 
 impl fmt::Debug for RabbitPublisher {
-    /// Says nothing about the URL, which may hold a password.
+    /// Omits the URL, which may contain a password.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let state = self.trouble().unwrap_or("up");
         f.debug_struct("RabbitPublisher")

@@ -1,4 +1,4 @@
-//! Tells the relay what the broker's refusal of a message affects.
+//! Classifies the broker's refusals for the relay: their scope, and whether they count as attempts.
 
 use std::hash::{BuildHasher, RandomState};
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -25,7 +25,7 @@ impl Refusals {
         }
     }
 
-    /// Turns the broker's answer into the result for the relay.
+    /// Converts the result of a publish into the result for the relay.
     pub(crate) fn classify(
         &self,
         record: &Record,
@@ -38,7 +38,7 @@ impl Refusals {
             return Ok(());
         };
         Err(match error.reason() {
-            // The other queues of the routing key get a copy at every try, so the relay must probe sparingly.
+            // The routing key's other queues get a copy at every attempt, so the relay must probe sparingly.
             reason @ (NACKED | NOT_CONFIRMED) => {
                 PublishError::backpressure(MIN_RETRY_DELAY, reason.to_owned())
                     .with_scope(FailureScope::Target)
@@ -70,7 +70,7 @@ mod tests {
 
     use super::*;
 
-    /// A queue that has taken at most `capacity(seconds)` messages.
+    /// A queue that accepts at most `capacity(seconds)` messages in total.
     struct Queue {
         refusals: Refusals,
         capacity: fn(u64) -> u64,

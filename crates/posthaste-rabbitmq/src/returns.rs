@@ -1,24 +1,24 @@
-//! Which publish a returned message belongs to, and from when on that is certain.
+//! Decides when it is certain whether a confirmed publish was returned.
 //!
-//! The broker returns messages in the order in which they were published, each before its own confirmation. lapin keeps
-//! them in a queue, and hands the first one to whichever confirmation it completes next. So the returns seen so far are
-//! always the first ones in the order of publishing: of a publish before the latest of them it is certain whether it was
-//! returned. One after it, whose confirmation came with another's message, may have its own still in lapin's queue. If
-//! it has, more returned messages are without a confirmation than are in the queue, so one of them has been seen
-//! already. As long as there is one of those, such a publish waits for the next confirmation.
+//! The broker returns messages in publishing order, each before its own confirmation. lapin queues them, and attaches the
+//! first to whichever confirmation it completes next. The returns seen so far are therefore always the earliest ones, and
+//! the outcome of any publish before the latest of them is certain.
+//!
+//! A later publish whose confirmation carried another publish's return may still have its own in lapin's queue. In that
+//! case the unconfirmed returned publishes outnumber the other queued returns, so the return of one of them has been seen
+//! already. While such an unconfirmed return exists, the later publish waits for the next confirmation.
 
-/// What is known of one publish.
+/// The return status of one publish.
 #[derive(Debug)]
 pub(crate) struct ReturnState {
     number: u64,
-    /// Its confirmation came with a returned message, its own or another's.
+    /// Whether its confirmation carried a returned message, which may belong to another publish.
     pub(crate) carried_return: bool,
-    /// It was returned.
     pub(crate) returned: bool,
 }
 
 impl ReturnState {
-    /// Rises in the order of publishing.
+    /// Increases in publishing order.
     pub(crate) fn number(&self) -> u64 {
         self.number
     }
@@ -33,20 +33,19 @@ pub(crate) struct Returns {
 }
 
 impl Returns {
-    /// A publish begins, after all others.
+    /// Registers the next publish.
     pub(crate) fn publish(&mut self) -> ReturnState {
         self.next += 1;
         ReturnState { number: self.next, carried_return: false, returned: false }
     }
 
-    /// A publish was returned.
     pub(crate) fn set_returned(&mut self, state: &mut ReturnState) {
         state.returned = true;
         self.latest = self.latest.max(Some(state.number));
     }
 
-    /// Whether it is certain that a confirmed publish was returned, or not. `owed`: some publish that was returned is
-    /// not confirmed yet.
+    /// Whether `state.returned` is final for a confirmed publish. `has_unconfirmed_return` is true if any publish is known
+    /// to be returned but is not confirmed yet.
     pub(crate) fn is_certain(&self, state: &ReturnState, has_unconfirmed_return: bool) -> bool {
         !has_unconfirmed_return || state.returned || !state.carried_return || Some(state.number) < self.latest
     }
@@ -67,13 +66,13 @@ mod tests {
         reported: Option<bool>,
     }
 
-    /// lapin's part: messages are queued as they are returned, and a confirmation takes the first one along.
+    /// Models lapin: returned messages are queued, and a confirmation carries the first one.
     fn confirm(publishes: &[Publish], queue: &mut VecDeque<usize>, index: usize) -> (usize, Option<usize>) {
         assert!(!publishes[index].confirmed);
         (index, queue.pop_front())
     }
 
-    /// Our part, after a look that has brought these confirmations.
+    /// Models `InFlight::poll_settled` for a batch of confirmations.
     fn poll(publishes: &mut [Publish], returns: &mut Returns, confirms: &mut Vec<(usize, Option<usize>)>) {
         for (index, message) in confirms.drain(..) {
             publishes[index].confirmed = true;
@@ -95,7 +94,7 @@ mod tests {
     proptest! {
         #![proptest_config(ProptestConfig::with_cases(2_000))]
 
-        /// Confirmations in any order, looks at any time: everybody is told the truth, and nobody is left waiting.
+        /// For any order of confirmations and any timing of polls, every publish completes with the correct outcome.
         #[test]
         fn every_publish_gets_its_own_outcome(
             unroutable in prop::collection::vec(any::<bool>(), 1..12),

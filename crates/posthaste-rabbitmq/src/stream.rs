@@ -1,8 +1,8 @@
-//! The socket under a connection: plain or TLS, and one that can be shut from outside.
+//! The plain or TLS socket of a connection.
 //!
-//! lapin closes a connection by asking the broker, and waits for an answer for ever. A broker that does not answer (a
-//! broken network, a blocked connection) would cost a thread with every new connection, so we keep a handle on the
-//! socket and shut it.
+//! lapin closes a connection by sending a request, and waits indefinitely for the reply. An unresponsive broker (a broken
+//! network, a blocked connection) would leak a thread at every reconnect, so the publisher keeps a handle to the socket
+//! and shuts it down itself.
 
 use std::future::Future;
 use std::io::{self, Read, Write};
@@ -27,13 +27,13 @@ pub(crate) enum Stream {
     Tls(Box<TlsStream<TcpStream>>),
 }
 
-/// Shuts the socket when it is dropped, whoever else holds it.
+/// A handle that shuts the socket down when dropped, even if lapin still holds the stream.
 #[derive(Debug)]
 pub(crate) struct Socket(std::net::TcpStream);
 
 impl Socket {
     pub(crate) fn shutdown(&self) {
-        // An error: it is shut already.
+        // This fails only if the socket is already disconnected.
         let _ = self.0.shutdown(Shutdown::Both);
     }
 }
@@ -44,7 +44,7 @@ impl Drop for Socket {
     }
 }
 
-/// Connects, and shakes hands where there is TLS.
+/// Connects, and performs the TLS handshake if `tls` is set.
 pub(crate) async fn connect(host: &str, port: u16, tls: Option<&Tls>) -> io::Result<(Stream, Socket)> {
     let stream = TcpStream::connect((host, port)).await?;
     stream.set_nodelay(true)?;
@@ -58,14 +58,14 @@ pub(crate) async fn connect(host: &str, port: u16, tls: Option<&Tls>) -> io::Res
     Ok((stream, socket))
 }
 
-/// What lapin runs on: the current tokio runtime, with our streams.
+/// The runtime for lapin: the current Tokio runtime, with [`Stream`] as its stream type.
 pub(crate) type LapinRuntime = RuntimeParts<Tokio, StreamReactor>;
 
 pub(crate) fn runtime() -> Runtime<LapinRuntime> {
     Runtime::new(RuntimeParts::new(Tokio::current(), StreamReactor(Tokio::current())))
 }
 
-/// A reactor of whose streams lapin gets only those that we hand to it.
+/// A reactor that opens no sockets, so that lapin uses only the stream passed to it.
 #[derive(Debug, Clone)]
 pub(crate) struct StreamReactor(Tokio);
 

@@ -1,45 +1,56 @@
-//! Keeps a connection: makes it, watches it, and makes another one when it is gone.
+//! The background task that opens the connection, monitors it and reconnects.
 
 use std::sync::Arc;
 use std::time::Duration;
 
+use posthaste::internal::backoff::{equal_jitter, exponential};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, MissedTickBehavior, interval, sleep, timeout};
 
 use crate::channel;
 use crate::failure::Fault;
-use crate::link::{Link, Suspects};
+use crate::link::Link;
 use crate::settings::Settings;
+use crate::suspects::Suspects;
 
 const MIN_RECONNECT_DELAY: Duration = Duration::from_millis(100);
-/// How often the connection is looked at. Publishes notice by themselves; this is for the time in between.
+const MAX_DOUBLINGS: u32 = 16;
+/// The interval between connection checks. Publishes detect faults themselves, so this matters only while idle.
 const CHECK_INTERVAL: Duration = Duration::from_millis(250);
-/// A connection that lasted so long was a good one.
+/// A connection that lasts this long, or confirms a publish, is stable and resets the backoff.
 const STABLE_AFTER: Duration = Duration::from_secs(5);
 
-/// What publishes can know of the connection.
+/// The state of the connection, as seen by publishes.
 #[derive(Clone)]
 pub(crate) enum State {
-    /// The first one, or one after a good one, is being made.
+    /// The first attempt, or the first after a stable connection, is in progress.
     Connecting,
     Up(Arc<Link>),
-    /// There is none, and the last attempt failed.
+    /// The last attempt failed.
     Down(Fault),
-    /// There will be none.
+    /// The publisher is closed.
     Closed,
 }
 
 pub(crate) struct Supervisor {
-    pub(crate) settings: Arc<Settings>,
-    pub(crate) state: watch::Sender<State>,
-    pub(crate) stop: watch::Receiver<bool>,
+    settings: Arc<Settings>,
+    state: watch::Sender<State>,
+    stop: watch::Receiver<bool>,
     /// The reason that was logged last, so that an outage does not fill the log.
-    pub(crate) last_logged: Option<&'static str>,
+    last_logged: Option<&'static str>,
 }
 
 impl Supervisor {
-    /// Works until it is asked to stop, or nobody is left who could.
+    pub(crate) fn new(
+        settings: Arc<Settings>,
+        state: watch::Sender<State>,
+        stop: watch::Receiver<bool>,
+    ) -> Self {
+        Self { settings, state, stop, last_logged: None }
+    }
+
+    /// Runs until the publisher is closed or dropped.
     pub(crate) async fn run(mut self) {
         let suspects = Arc::new(Suspects::default());
         let mut failures: u32 = 0;
@@ -56,7 +67,7 @@ impl Supervisor {
         self.state.send_replace(State::Closed);
     }
 
-    /// The life of one connection. Returns whether it was a good one.
+    /// Opens one connection and monitors it until it ends. Returns whether it was stable.
     async fn run_connection(&mut self, suspects: &Arc<Suspects>) -> bool {
         let limit = self.settings.connect_timeout;
         let open = timeout(limit, Link::open(self.settings.clone(), suspects.clone()));
@@ -116,7 +127,7 @@ impl Supervisor {
     }
 }
 
-/// Returns when the connection is gone.
+/// Monitors alarms and the exchange until the connection ends.
 async fn monitor(link: &Link) -> Fault {
     let mut ticks = interval(CHECK_INTERVAL);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
@@ -140,7 +151,7 @@ async fn monitor(link: &Link) -> Fault {
             tracing::warn!(missing, exchange = %link.settings.exchange, "the exchange's state has changed");
             checks = 0;
         } else if missing && !blocked {
-            // Each look that finds nothing is an error in the broker's log.
+            // Each failed check logs an error on the broker, so checks back off.
             checks = checks.saturating_add(1);
             if checks.is_power_of_two() || checks.is_multiple_of(8) {
                 link.recheck_exchange().await;
@@ -149,10 +160,9 @@ async fn monitor(link: &Link) -> Fault {
     }
 }
 
-/// Doubles with each failure, with jitter, so that many relays do not come at once.
+/// Exponential backoff, with jitter so that many relays do not reconnect at once.
 fn reconnect_delay(failures: u32, max: Duration) -> Duration {
-    let whole = MIN_RECONNECT_DELAY.saturating_mul(1 << failures.min(16)).min(max);
-    whole / 2 + (whole / 2).mul_f64(fastrand::f64())
+    equal_jitter(exponential(MIN_RECONNECT_DELAY, failures.min(MAX_DOUBLINGS), max))
 }
 
 #[cfg(test)]
@@ -163,9 +173,9 @@ mod tests {
     fn reconnect_delay_grows_to_its_limit() {
         let max = Duration::from_secs(5);
         for failures in 0..40 {
-            let reconnect_delay = reconnect_delay(failures, max);
-            let whole = MIN_RECONNECT_DELAY.saturating_mul(1 << failures.min(16)).min(max);
-            assert!(reconnect_delay >= whole / 2 && reconnect_delay <= whole, "{failures}: {pause:?}");
+            let delay = reconnect_delay(failures, max);
+            let bound = MIN_RECONNECT_DELAY.saturating_mul(1 << failures.min(16)).min(max);
+            assert!(delay >= bound / 2 && delay <= bound, "{failures}: {delay:?}");
         }
     }
 }

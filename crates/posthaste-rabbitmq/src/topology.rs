@@ -1,8 +1,12 @@
-//! What is declared with every new connection.
+//! The exchange and queues that are declared on each new connection.
 
 use lapin::options::{ExchangeDeclareOptions, QueueBindOptions, QueueDeclareOptions};
 use lapin::types::{AMQPValue, FieldTable, ShortString};
 use lapin::{Channel, ExchangeKind};
+use posthaste::Error;
+use posthaste_connect::invalid;
+
+use crate::uri::check_name;
 
 /// The durable exchange and queues that a publisher declares. If they exist with different settings, the destination is
 /// unavailable (`declaration refused`).
@@ -60,56 +64,22 @@ impl Topology {
         self.queues.push(queue);
         self
     }
-}
 
-impl QueueSpec {
-    /// Creates a queue without bindings.
-    pub fn new(name: impl Into<String>) -> Self {
-        Self { name: name.into(), bindings: Vec::new(), quorum: false }
-    }
-
-    /// Binds it to the exchange.
-    pub fn bind(mut self, routing_key: impl Into<String>) -> Self {
-        self.bindings.push(routing_key.into());
-        self
-    }
-
-    /// Makes it a quorum queue.
-    pub fn quorum(mut self) -> Self {
-        self.quorum = true;
-        self
-    }
-}
-
-impl ExchangeType {
-    /// By the name that RabbitMQ has for it.
-    pub(crate) fn parse(name: &str) -> Option<Self> {
-        match name {
-            "direct" => Some(Self::Direct),
-            "fanout" => Some(Self::Fanout),
-            "topic" => Some(Self::Topic),
-            "headers" => Some(Self::Headers),
-            _ => None,
+    /// Validates the names.
+    pub(crate) fn check(&self, exchange: &str) -> Result<(), Error> {
+        if exchange.is_empty() || exchange.starts_with("amq.") {
+            return Err(invalid(format!(
+                "the exchange {exchange:?} is reserved by RabbitMQ and cannot be declared; choose another name"
+            )));
         }
-    }
-
-    fn kind(self) -> ExchangeKind {
-        match self {
-            Self::Direct => ExchangeKind::Direct,
-            Self::Fanout => ExchangeKind::Fanout,
-            Self::Topic => ExchangeKind::Topic,
-            Self::Headers => ExchangeKind::Headers,
+        for queue in &self.queues {
+            check_name("a queue's name", &queue.name)?;
+            queue.bindings.iter().try_for_each(|key| check_name("a binding", key))?;
         }
-    }
-}
-
-impl Topology {
-    /// The names in it, each with what it is, for checking them.
-    pub(crate) fn names(&self) -> impl Iterator<Item = (&'static str, &str)> {
-        self.queues.iter().flat_map(|queue| {
-            let bindings = queue.bindings.iter().map(|key| ("a binding", key.as_str()));
-            std::iter::once(("a queue's name", queue.name.as_str())).chain(bindings)
-        })
+        if self.queues.iter().any(|queue| queue.name.is_empty()) {
+            return Err(invalid("a queue to declare has no name"));
+        }
+        Ok(())
     }
 
     pub(crate) async fn declare(&self, channel: &Channel, exchange: &ShortString) -> lapin::Result<()> {
@@ -135,13 +105,54 @@ impl Topology {
     }
 }
 
-/// Asks whether an exchange is there. The channel is closed by the broker where it is not.
+impl QueueSpec {
+    /// Creates a queue without bindings.
+    pub fn new(name: impl Into<String>) -> Self {
+        Self { name: name.into(), bindings: Vec::new(), quorum: false }
+    }
+
+    /// Binds it to the exchange.
+    pub fn bind(mut self, routing_key: impl Into<String>) -> Self {
+        self.bindings.push(routing_key.into());
+        self
+    }
+
+    /// Makes it a quorum queue.
+    pub fn quorum(mut self) -> Self {
+        self.quorum = true;
+        self
+    }
+}
+
+impl ExchangeType {
+    /// Parses RabbitMQ's name for the type.
+    pub(crate) fn parse(name: &str) -> Option<Self> {
+        match name {
+            "direct" => Some(Self::Direct),
+            "fanout" => Some(Self::Fanout),
+            "topic" => Some(Self::Topic),
+            "headers" => Some(Self::Headers),
+            _ => None,
+        }
+    }
+
+    fn kind(self) -> ExchangeKind {
+        match self {
+            Self::Direct => ExchangeKind::Direct,
+            Self::Fanout => ExchangeKind::Fanout,
+            Self::Topic => ExchangeKind::Topic,
+            Self::Headers => ExchangeKind::Headers,
+        }
+    }
+}
+
+/// Checks that an exchange exists. If it does not, the broker closes the channel.
 pub(crate) async fn check_exchange(channel: &Channel, exchange: &ShortString) -> lapin::Result<()> {
     let passive = ExchangeDeclareOptions { passive: true, ..ExchangeDeclareOptions::default() };
     channel.exchange_declare(exchange.clone(), ExchangeKind::Direct, passive, FieldTable::default()).await
 }
 
-/// Names were checked when the publisher was made.
+/// Converts a name that [`Topology::check`] has validated.
 fn short(name: &str) -> ShortString {
     ShortString::try_new(name).unwrap_or_default()
 }

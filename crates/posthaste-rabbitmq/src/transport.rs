@@ -4,11 +4,11 @@ use std::path::PathBuf;
 
 use lapin::uri::{AMQPQueryString, AMQPScheme, SASLMechanism};
 use posthaste::Error;
-use posthaste_connect::{Tls, TlsOptions, Verification, choose};
+use posthaste_connect::{Tls, TlsOptions, Verification, choose, invalid};
 
-use crate::uri::{invalid, number};
+use crate::uri::number;
 
-/// The parameters that [`Transport::set`] takes, for error messages.
+/// The parameters that [`Transport::set`] accepts, for error messages.
 pub(crate) const PARAMETERS: &str =
     "certfile, keyfile, verify, server_name_indication, auth_mechanism, channel_max, frame_max";
 /// Channels besides those for publishing: one to isolate suspect messages, and one for declarations.

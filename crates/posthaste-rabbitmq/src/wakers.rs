@@ -1,17 +1,18 @@
-//! Who of many that wait for something has news. Looking at all of them each time would cost more than the rest of a publish.
+//! Numbered wakers that tell a task which of its futures to poll. Polling all of them each time would cost more than the
+//! rest of a publish.
 
 use std::sync::{Arc, Mutex, PoisonError};
 use std::task::{Context, Wake, Waker};
 
 use futures_util::task::AtomicWaker;
 
-/// The bells that one task answers.
+/// The wakers of one task.
 #[derive(Default)]
 pub(crate) struct WakerSet(Arc<Shared>);
 
 #[derive(Default)]
 struct Shared {
-    /// The numbers of those that rang, in the order in which they did.
+    /// The numbers of the woken wakers, in wakeup order.
     woken: Mutex<Vec<u64>>,
     task: AtomicWaker,
 }
@@ -22,22 +23,22 @@ struct NumberedWaker {
 }
 
 impl WakerSet {
-    /// A bell of this number. It rings when it is woken.
+    /// Creates a waker that records `number` when it is woken.
     pub(crate) fn waker(&self, number: u64) -> Waker {
         Arc::new(NumberedWaker { number, shared: self.0.clone() }).into()
     }
 
-    /// As if the bell of this number had rung, but the task is awake already.
+    /// Records a wakeup without waking the task, which must already be running.
     pub(crate) fn mark_woken(&self, number: u64) {
         self.0.add(number);
     }
 
-    /// The task is woken from now on when a bell rings. It has to see to those that rang until there are none.
+    /// Registers the task for the next wakeup. It must then call [`take_woken`](Self::take_woken) until that returns `None`.
     pub(crate) fn register(&self, cx: &Context<'_>) {
         self.0.task.register(cx.waker());
     }
 
-    /// Those that rang since the last time, if any.
+    /// Takes the numbers woken since the last call, if any.
     pub(crate) fn take_woken(&self) -> Option<Vec<u64>> {
         let woken = std::mem::take(&mut *self.0.woken.lock().unwrap_or_else(PoisonError::into_inner));
         (!woken.is_empty()).then_some(woken)
@@ -45,7 +46,7 @@ impl WakerSet {
 }
 
 impl Shared {
-    /// Gives how many have rung.
+    /// Records a wakeup, and returns the number of unhandled ones.
     fn add(&self, number: u64) -> usize {
         let mut woken = self.woken.lock().unwrap_or_else(PoisonError::into_inner);
         woken.push(number);
@@ -59,7 +60,7 @@ impl Wake for NumberedWaker {
     }
 
     fn wake_by_ref(self: &Arc<Self>) {
-        // When the others rang, the task was woken already.
+        // Only the first unhandled wakeup needs to wake the task.
         if self.shared.add(self.number) == 1 {
             self.shared.task.wake();
         }

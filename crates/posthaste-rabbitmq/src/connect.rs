@@ -1,0 +1,66 @@
+//! The steps of opening a connection: the socket, the AMQP handshake and the declarations.
+
+use std::sync::{Mutex, PoisonError};
+
+use lapin::tcp::AsyncTcpStream;
+use lapin::{Connection, ConnectionProperties};
+
+use crate::failure::{Fault, reply_code};
+use crate::settings::Settings;
+use crate::stream::{self, Socket};
+use crate::topology;
+
+/// Connects and authenticates. Dropping the socket ends the connection.
+pub(crate) async fn connect(settings: &Settings) -> Result<(Connection, Socket), Fault> {
+    let authority = &settings.uri.authority;
+    let (stream, socket) = stream::connect(&authority.host, authority.port, settings.tls.as_ref())
+        .await
+        .map_err(Fault::from_socket)?;
+    Ok((login(settings, stream).await?, socket))
+}
+
+async fn login(settings: &Settings, stream: stream::Stream) -> Result<Connection, Fault> {
+    let name = settings.connection_name.as_str();
+    let properties = ConnectionProperties::default()
+        .with_connection_name(name.into())
+        .with_client_property("product".into(), "Posthaste".into())
+        .with_client_property("version".into(), env!("CARGO_PKG_VERSION").into());
+    // lapin may ask for a second stream to retry. It gets none, because the supervisor reconnects from scratch.
+    let stream = Mutex::new(Some(stream));
+    let take_stream = async move |_uri, _runtime| {
+        let stream = stream.lock().unwrap_or_else(PoisonError::into_inner).take();
+        let not_connected = || lapin::Error::from(std::io::Error::from(std::io::ErrorKind::NotConnected));
+        stream.map(AsyncTcpStream::Plain).ok_or_else(not_connected)
+    };
+    Connection::connector(settings.uri.clone(), stream::runtime(), take_stream, properties)
+        .await
+        .map_err(Fault::from_login)
+}
+
+/// Declares the topology, or checks the exchange if there is none. Returns `false` if the exchange is missing. It uses a
+/// separate channel, because the broker closes the channel on a refusal.
+pub(crate) async fn prepare_exchange(connection: &Connection, settings: &Settings) -> Result<bool, Fault> {
+    let lost = |error| Fault::from_connection(error);
+    let exchange = &settings.exchange;
+    if exchange.as_str().is_empty() && settings.declare.is_none() {
+        return Ok(true);
+    }
+    let channel = connection.create_channel().await.map_err(lost)?;
+    let result = match &settings.declare {
+        Some(topology) => topology.declare(&channel, exchange).await,
+        None => topology::check_exchange(&channel, exchange).await,
+    };
+    match result {
+        Ok(()) => {
+            channel.close(200, "OK".into()).await.map_err(lost)?;
+            Ok(true)
+        }
+        Err(error) => match (reply_code(&error), &settings.declare) {
+            (Some(404), None) => Ok(false),
+            // A user who may not check the exchange may still be allowed to publish.
+            (Some(403), None) => Ok(true),
+            (Some(_), Some(_)) => Err(Fault::DECLARATION_REFUSED.with_source(error)),
+            _ => Err(lost(error)),
+        },
+    }
+}
