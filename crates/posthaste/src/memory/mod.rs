@@ -4,12 +4,12 @@ mod admin;
 mod enqueue;
 mod fetch;
 mod lease;
+mod maintenance;
 mod ops;
 mod read;
 mod settle;
 mod store;
 mod table;
-mod upkeep;
 
 use std::fmt;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};

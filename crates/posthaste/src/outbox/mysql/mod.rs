@@ -58,7 +58,7 @@ impl Sql {
             enqueue_key: rows(&insert_key, KEY_ROW, 1),
             forget_key: table.fill(include_str!("forget_key.sql")).into(),
             first_time: table.fill(include_str!("first_time.sql")).into(),
-            room: table.fill(include_str!("room.sql")).into(),
+            room: table.fill(include_str!("max_packet.sql")).into(),
             table,
             insert,
             row,

@@ -1,7 +1,7 @@
 //! What the tests are written with.
 
 mod clock;
-mod crowd;
+mod counting_publisher;
 mod messages;
 mod receiver;
 mod routes;
@@ -19,7 +19,7 @@ use tokio::task::JoinHandle;
 use tokio::time::Instant;
 
 pub(crate) use self::clock::{JumpingClock, outbox_on_jumping_clock};
-pub(crate) use self::crowd::Crowd;
+pub(crate) use self::counting_publisher::Crowd;
 pub(crate) use self::messages::*;
 pub(crate) use self::receiver::{OK, Receiver, Reply};
 pub(crate) use self::routes::*;
