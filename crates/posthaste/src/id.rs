@@ -160,7 +160,7 @@ mod tests {
     use crate::clock::ManualClock;
 
     #[test]
-    fn ids_rise_while_the_clock_stands_moves_and_goes_back() {
+    fn ids_increase_when_the_clock_stops_advances_or_goes_back() {
         let clock = ManualClock::default();
         let ids = IdGenerator::new(clock.clone(), 7);
         let mut last = ids.generate();
@@ -178,7 +178,7 @@ mod tests {
     }
 
     #[test]
-    fn the_timestamp_is_the_clocks() {
+    fn the_timestamp_comes_from_the_clock() {
         let clock = ManualClock::default();
         let id = IdGenerator::new(clock.clone(), 1).generate();
         let (seconds, _) = id.as_uuid().get_timestamp().unwrap().to_unix();
@@ -186,7 +186,7 @@ mod tests {
     }
 
     #[test]
-    fn a_full_tail_moves_on_to_the_next_millisecond() {
+    fn tail_overflow_advances_the_timestamp() {
         let mut state = State { random: fastrand::Rng::with_seed(3), millis: 5, tail: (1 << TAIL_BITS) - 1 };
         let before = state.to_uuid();
         state.advance(5);
@@ -195,7 +195,7 @@ mod tests {
     }
 
     #[test]
-    fn two_generators_do_not_meet() {
+    fn two_generators_do_not_collide() {
         let clock = ManualClock::default();
         let (a, b) = (IdGenerator::new(clock.clone(), 1), IdGenerator::new(clock, 2));
         let made: BTreeSet<_> = (0..10_000).flat_map(|_| [a.generate(), b.generate()]).collect();
@@ -214,7 +214,7 @@ mod tests {
     }
 
     #[test]
-    fn no_damaged_id_panics_and_what_is_read_is_written_the_same() {
+    fn no_damaged_id_panics_and_parsed_ids_round_trip() {
         let valid = ["0198c7b2-7d3e-7000-8000-000000000000", "0198c7b27d3e70008000000000000000"];
         posthaste_testkit::damaged_text(&valid, |text| {
             if let Ok(id) = text.parse::<MessageId>() {

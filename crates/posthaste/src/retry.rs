@@ -83,7 +83,7 @@ impl RetryPolicy {
 
     /// Whether this many failed attempts reach the limit.
     pub fn is_exhausted(&self, attempts: u32) -> bool {
-        self.max_attempts.is_some_and(|most| attempts >= most)
+        self.max_attempts.is_some_and(|max| attempts >= max)
     }
 
     /// The delay after `attempts` failed attempts (at least 1).
@@ -174,7 +174,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn a_wait_never_passes_its_ceiling(attempts in 1_u32.., base in 1_u64..100_000, cap in 1_u64..1_000_000, seed: u64) {
+        fn delay_never_exceeds_its_bound(attempts in 1_u32.., base in 1_u64..100_000, cap in 1_u64..1_000_000, seed: u64) {
             let (base, cap) = (Duration::from_millis(base), Duration::from_millis(cap.max(base)));
             let policy = RetryPolicy::exponential(base, cap);
             let mut random = fastrand::Rng::with_seed(seed);
@@ -196,7 +196,7 @@ mod tests {
     }
 
     #[test]
-    fn attempts_are_given_up_at_the_limit() {
+    fn attempts_are_exhausted_at_the_limit() {
         let policy = RetryPolicy::fixed(Duration::from_secs(1)).max_attempts(3);
         assert!(!policy.is_exhausted(2));
         assert!(policy.is_exhausted(3));
@@ -204,14 +204,14 @@ mod tests {
     }
 
     #[test]
-    fn policies_that_make_no_sense_are_refused() {
+    fn invalid_policies_are_rejected() {
         let second = Duration::from_secs(1);
         assert!(RetryPolicy::exponential(second * 2, second).check().is_err());
         assert!(RetryPolicy::default().max_attempts(0).check().is_err());
     }
 
     #[test]
-    fn a_wait_of_zero_is_none() {
+    fn zero_delays_are_valid() {
         let cap = Duration::from_secs(1);
         let zero = Duration::ZERO;
         for policy in
@@ -224,7 +224,7 @@ mod tests {
     }
 
     #[test]
-    fn the_first_matching_policy_counts() {
+    fn the_first_matching_policy_applies() {
         let policies = RetryPolicies {
             default: RetryPolicy::default(),
             by_event_type: vec![

@@ -194,7 +194,7 @@ mod tests {
     }
 
     #[test]
-    fn json_is_checked_where_the_content_type_says_so() {
+    fn payloads_with_a_json_content_type_are_validated() {
         let with = |content_type: &str| Message::new("e").payload("{\"a\":").content_type(content_type);
         for content_type in ["application/json", "Application/JSON; charset=utf-8", "application/ld+json"] {
             assert_eq!(kind(&with(content_type)), Some(ErrorKind::InvalidMessage), "{content_type}");

@@ -9,7 +9,7 @@ use posthaste::ops::{
 use posthaste::{Admin, ErrorKind, Glob, Key, LeaseRequest, MemoryStore, Message, RelayId, Route, Store};
 
 #[test]
-fn a_filter_is_spelled_as_a_command() {
+fn a_filter_is_formatted_as_a_command() {
     let mut filter = Filter::default();
     assert_eq!(
         [filter.command("list"), filter.command("cancel")],

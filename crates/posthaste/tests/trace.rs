@@ -29,7 +29,7 @@ async fn publish(store: &MemoryStore, exporter: &InMemorySpanExporter) -> (Vec<A
 }
 
 #[tokio::test]
-async fn the_trace_goes_along_and_the_publish_is_linked_to_it() {
+async fn the_trace_is_propagated_and_linked_to_the_publish() {
     let exporter = InMemorySpanExporter::default();
     let provider = SdkTracerProvider::builder().with_simple_exporter(exporter.clone()).build();
     let layer = tracing_opentelemetry::layer().with_tracer(provider.tracer("test"));

@@ -38,18 +38,18 @@ fn validation(criterion: &mut Criterion) {
         group.bench_function(BenchmarkId::new("of JSON", bytes), |bencher| {
             bencher.iter(|| rules.check(black_box(&message)).unwrap());
         });
-        let unseen = Rules::default().validate_payload(false);
+        let unchecked = Rules::default().validate_payload(false);
         group.bench_function(BenchmarkId::new("payload unseen", bytes), |bencher| {
-            bencher.iter(|| unseen.check(black_box(&message)).unwrap());
+            bencher.iter(|| unchecked.check(black_box(&message)).unwrap());
         });
     }
     group.finish();
 }
 
 /// A transaction in a database that does nothing and answers that all went well.
-struct Nowhere(Dialect);
+struct NullTransaction(Dialect);
 
-impl OutboxTransaction for Nowhere {
+impl OutboxTransaction for NullTransaction {
     type Outcome<'a, R: Send + 'a> = Result<R, posthaste::Error>;
 
     fn perform<'a, R: Send + 'a>(self, work: Work<'a, R>) -> Self::Outcome<'a, R>
@@ -78,7 +78,7 @@ fn encoding(criterion: &mut Criterion) {
     for dialect in [Dialect::Postgres, Dialect::Sqlite, Dialect::MySql] {
         group.bench_function(format!("enqueue, {dialect:?}"), |bencher| {
             // What the database would have answered does not matter: it was encoded.
-            bencher.iter(|| outbox.enqueue(Nowhere(dialect), black_box(&message)).is_ok());
+            bencher.iter(|| outbox.enqueue(NullTransaction(dialect), black_box(&message)).is_ok());
         });
     }
     group.finish();

@@ -20,12 +20,12 @@ const LANES: u16 = 64;
 const MESSAGES: u64 = 100_000;
 
 /// Records that are there already, lane by lane, and whether they are settled.
-struct Ready {
+struct FixedStore {
     lanes: Vec<Vec<Record>>,
     settled: Vec<AtomicBool>,
 }
 
-impl Ready {
+impl FixedStore {
     fn new(keys: u64) -> Self {
         let mut lanes = vec![Vec::new(); usize::from(LANES)];
         let payload = Bytes::from(vec![b'x'; 512]);
@@ -58,21 +58,21 @@ impl Ready {
     fn scan(&self, scan: &Scan, request: &ReadRequest, records: &mut Vec<Record>) -> Reached {
         let lane = &self.lanes[usize::from(scan.lane.0)];
         let start = lane.partition_point(|record| Some(record.position) <= scan.after);
-        let room = request.max_scanned.min(request.max_rows - records.len());
-        let seen = lane[start..].iter().take(room);
+        let capacity = request.max_scanned.min(request.max_rows - records.len());
+        let seen = lane[start..].iter().take(capacity);
         let position = seen.clone().last().map(|record| record.position);
         let is_wanted = |record: &&Record| {
             !self.is_settled(record.position).load(Ordering::Relaxed)
                 && request.in_hand.binary_search(&record.position).is_err()
         };
         records.extend(seen.filter(is_wanted).cloned());
-        let firm = Some(Position::from_sequence(i64::MAX));
-        Reached { position, end: start + room >= lane.len(), revision: 0, firm }
+        let watermark = Some(Position::from_sequence(i64::MAX));
+        Reached { position, end: start + capacity >= lane.len(), revision: 0, firm: watermark }
     }
 }
 
 #[async_trait]
-impl Store for Ready {
+impl Store for FixedStore {
     async fn lease(&self, _: &LeaseRequest) -> Result<Leases, Error> {
         let lanes = (0..LANES).map(|lane| LaneLease {
             lane: Lane(lane),
@@ -124,12 +124,12 @@ impl Store for Ready {
 /// How the publisher answers.
 #[derive(Debug, Clone, Copy)]
 enum Answer {
-    AtOnce,
-    Later,
+    Immediate,
+    Deferred,
 }
 
 async fn publish_all(keys: u64, answer: Answer) -> Duration {
-    let (store, done) = (Arc::new(Ready::new(keys)), Arc::new(Notify::new()));
+    let (store, done) = (Arc::new(FixedStore::new(keys)), Arc::new(Notify::new()));
     let publisher = publish_fn({
         let (done, published) = (done.clone(), Arc::new(AtomicU64::new(0)));
         move |_| {
@@ -137,7 +137,7 @@ async fn publish_all(keys: u64, answer: Answer) -> Duration {
                 done.notify_one();
             }
             async move {
-                if matches!(answer, Answer::Later) {
+                if matches!(answer, Answer::Deferred) {
                     tokio::task::yield_now().await;
                 }
                 Ok::<_, BoxError>(())
@@ -168,10 +168,10 @@ pub(crate) fn relay_alone(criterion: &mut Criterion) {
         tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_time().build().unwrap();
     let mut group = criterion.benchmark_group("relay alone, CPU time");
     group.throughput(Throughput::Elements(MESSAGES)).sample_size(10);
-    for (keys, answer) in [(5_000, Answer::AtOnce), (1, Answer::AtOnce), (5_000, Answer::Later)] {
+    for (keys, answer) in [(5_000, Answer::Immediate), (1, Answer::Immediate), (5_000, Answer::Deferred)] {
         let name = match answer {
-            Answer::AtOnce => "answered at once, keys",
-            Answer::Later => "answered later, keys",
+            Answer::Immediate => "answered at once, keys",
+            Answer::Deferred => "answered later, keys",
         };
         group.bench_function(BenchmarkId::new(name, keys), |bencher| {
             bencher

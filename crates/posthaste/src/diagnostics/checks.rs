@@ -253,12 +253,12 @@ pub fn partitions(ahead: Option<Duration>) -> Finding {
 /// Checks that relays are running, and reports their outages, and the messages and destinations that wait for an operator.
 pub async fn delivery(admin: &dyn Admin) -> Vec<Finding> {
     match admin.stats(Some(MAX_COUNTED)).await {
-        Ok(stats) => [judge_delivery(&stats), Health::load(admin, &stats).await.diagnose()].concat(),
+        Ok(stats) => [delivery_findings(&stats), Health::load(admin, &stats).await.diagnose()].concat(),
         Err(error) => vec![incomplete("relays", &error)],
     }
 }
 
-fn judge_delivery(stats: &Stats) -> Vec<Finding> {
+fn delivery_findings(stats: &Stats) -> Vec<Finding> {
     let live: Vec<_> = stats.relays.iter().filter(|relay| relay.lease_left.is_some()).collect();
     let mut findings = vec![match live.len() {
         0 => {

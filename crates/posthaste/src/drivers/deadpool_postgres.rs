@@ -52,7 +52,7 @@ macro_rules! deadpool_postgres_adapter {
             }
             let values = params(step);
             let statement = tx.prepare_typed_cached(&step.sql, &values.types()).await?;
-            let rows = tx.query(&statement, &values.each()).await?;
+            let rows = tx.query(&statement, &values.values()).await?;
             Ok(answer(step, &rows))
         }
     };

@@ -34,12 +34,12 @@ enum Owned {
 
 impl StepQuery {
     pub(super) fn new(step: &Step<'_>) -> Self {
-        let (mut parts, mut rest, mut place) = (Vec::new(), &*step.sql, 0);
-        while let Some((text, number, behind)) = next_placeholder(rest) {
-            place = number.unwrap_or(place + 1);
-            let value = step.values.get(place - 1).map_or(Owned::Integer(None), Owned::new);
+        let (mut parts, mut rest, mut position) = (Vec::new(), &*step.sql, 0);
+        while let Some((text, number, after)) = next_placeholder(rest) {
+            position = number.unwrap_or(position + 1);
+            let value = step.values.get(position - 1).map_or(Owned::Integer(None), Owned::new);
             parts.push(Part { text: text.to_owned(), value });
-            rest = behind;
+            rest = after;
         }
         Self { parts, end: rest.to_owned() }
     }
@@ -52,10 +52,10 @@ fn next_placeholder(sql: &str) -> Option<(&str, Option<usize>, &str)> {
     for (at, character) in sql.char_indices() {
         match (quote, character) {
             (None, '$' | '?') => {
-                let behind = &sql[at + 1..];
-                let digits = behind.bytes().take_while(u8::is_ascii_digit).count();
-                let number = behind[..digits].parse().ok().filter(|number| *number > 0);
-                return Some((&sql[..at], number, &behind[digits..]));
+                let after = &sql[at + 1..];
+                let digits = after.bytes().take_while(u8::is_ascii_digit).count();
+                let number = after[..digits].parse().ok().filter(|number| *number > 0);
+                return Some((&sql[..at], number, &after[digits..]));
             }
             (None, '"' | '\'' | '`') => quote = Some(character),
             (Some(open), _) if open == character => quote = None,
@@ -143,6 +143,6 @@ pub(super) fn dialect_of<DB: Backend>() -> Result<Dialect, Error> {
         Some("Pg") => Ok(Dialect::Postgres),
         Some("Mysql") => Ok(Dialect::MySql),
         Some("Sqlite") => Ok(Dialect::Sqlite),
-        _ => Err(super::run::other_database(name)),
+        _ => Err(super::run::unsupported_database(name)),
     }
 }

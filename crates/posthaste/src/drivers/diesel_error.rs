@@ -18,22 +18,22 @@ pub(super) fn driver_error(dialect: Dialect, error: DieselError) -> DriverError 
         };
         return DriverError::new(code, error.to_string(), error);
     };
-    let (said, constraint) =
+    let (message, constraint) =
         (information.message().to_owned(), information.constraint_name().map(str::to_owned));
     let state = || information.sqlstate().map(|state| ErrorCode::SqlState(state.to_string().into()));
-    let code = code_of_kind(dialect, *kind).or_else(|| code_of_text(dialect, &said)).or_else(state);
-    DriverError::new(code.unwrap_or(ErrorCode::Unknown), said, error).with_constraint(constraint)
+    let code = code_of_kind(dialect, *kind).or_else(|| code_of_message(dialect, &message)).or_else(state);
+    DriverError::new(code.unwrap_or(ErrorCode::Unknown), message, error).with_constraint(constraint)
 }
 
 /// Before diesel 2.4 there is no SQLSTATE. From then on diesel's own method of this name goes before this one.
-trait NoState {
+trait SqlStateFallback {
     #[allow(dead_code, reason = "it depends on diesel's version")]
     fn sqlstate(&self) -> Option<&'static str> {
         None
     }
 }
 
-impl NoState for dyn DatabaseErrorInformation + Send + Sync {}
+impl SqlStateFallback for dyn DatabaseErrorInformation + Send + Sync {}
 
 fn code_of_kind(dialect: Dialect, kind: DatabaseErrorKind) -> Option<ErrorCode> {
     use DatabaseErrorKind as Kind;
@@ -90,7 +90,7 @@ const MYSQL: [(&str, &str, u16); 15] = [
 ];
 
 /// The client's words for a connection that is gone: libmysqlclient's, and `mysql_async`'s.
-const MYSQL_GONE: [&str; 4] =
+const MYSQL_DISCONNECTED: [&str; 4] =
     ["MySQL server has gone away", "Server has gone away", "Lost connection to ", "Input/output error"];
 
 /// The beginning of a text, and the result code.
@@ -106,23 +106,24 @@ const SQLITE: [(&str, i32); 7] = [
     ("database or disk is full", 13),
 ];
 
-fn code_of_text(dialect: Dialect, said: &str) -> Option<ErrorCode> {
-    let begins_and_ends = |begin: &str, end: &str| said.starts_with(begin) && said.ends_with(end);
+fn code_of_message(dialect: Dialect, message: &str) -> Option<ErrorCode> {
+    let has_affixes = |prefix: &str, suffix: &str| message.starts_with(prefix) && message.ends_with(suffix);
     match dialect {
         Dialect::Postgres => POSTGRES
             .iter()
-            .find(|(begin, end, _)| begins_and_ends(begin, end))
+            .find(|(prefix, suffix, _)| has_affixes(prefix, suffix))
             .map(|(.., state)| ErrorCode::SqlState((*state).into())),
-        Dialect::MySql if MYSQL_GONE.iter().any(|begin| said.starts_with(begin)) => {
+        Dialect::MySql if MYSQL_DISCONNECTED.iter().any(|prefix| message.starts_with(prefix)) => {
             Some(ErrorCode::Connection)
         }
         Dialect::MySql => MYSQL
             .iter()
-            .find(|(begin, end, _)| begins_and_ends(begin, end))
+            .find(|(prefix, suffix, _)| has_affixes(prefix, suffix))
             .map(|(.., number)| ErrorCode::MySql(*number)),
-        Dialect::Sqlite => {
-            SQLITE.iter().find(|(begin, _)| said.starts_with(begin)).map(|(_, code)| ErrorCode::Sqlite(*code))
-        }
+        Dialect::Sqlite => SQLITE
+            .iter()
+            .find(|(prefix, _)| message.starts_with(prefix))
+            .map(|(_, code)| ErrorCode::Sqlite(*code)),
         Dialect::Memory => None,
     }
 }
@@ -137,7 +138,7 @@ mod tests {
     }
 
     #[test]
-    fn texts_stand_for_codes_where_there_is_no_kind() {
+    fn errors_without_a_kind_are_classified_by_message() {
         use DatabaseErrorKind::Unknown;
         let state = |state: &'static str| ErrorCode::SqlState(state.into());
         for (dialect, text, expected) in [
@@ -163,7 +164,7 @@ mod tests {
     }
 
     #[test]
-    fn a_kind_says_more_than_a_text() {
+    fn the_kind_takes_precedence_over_the_message() {
         use DatabaseErrorKind::{ClosedConnection, SerializationFailure, UniqueViolation};
         let text = "relation \"x\" does not exist";
         let state = |state: &'static str| ErrorCode::SqlState(state.into());

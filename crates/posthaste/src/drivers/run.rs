@@ -16,11 +16,11 @@ pub(super) fn dialect_of(name: &str) -> Result<Dialect, Error> {
         "PostgreSQL" => Ok(Dialect::Postgres),
         "MySQL" => Ok(Dialect::MySql),
         "SQLite" => Ok(Dialect::Sqlite),
-        other => Err(other_database(other)),
+        other => Err(unsupported_database(other)),
     }
 }
 
-pub(super) fn other_database(name: &str) -> Error {
+pub(super) fn unsupported_database(name: &str) -> Error {
     let text = format!("enqueueing is not supported on {name}");
     Error::new(ErrorKind::InvalidInput, text)
 }

@@ -8,7 +8,7 @@ macro_rules! sea_orm_adapter {
             ConnectionTrait, DatabaseTransaction, DbBackend, DbErr, QueryResult, RuntimeErr, Statement,
         };
 
-        use super::run::other_database;
+        use super::run::unsupported_database;
         use crate::outbox::{
             Answer, Dialect, DriverError, ErrorCode, OutboxTransaction, Pending, Progress, Step, Value, Work,
         };
@@ -25,7 +25,8 @@ macro_rules! sea_orm_adapter {
             {
                 Box::pin(async move {
                     let backend = self.get_database_backend();
-                    let dialect = dialect(backend).ok_or_else(|| other_database(&format!("{backend:?}")))?;
+                    let dialect =
+                        dialect(backend).ok_or_else(|| unsupported_database(&format!("{backend:?}")))?;
                     let mut script = work.begin(dialect);
                     loop {
                         match script.next() {
@@ -90,14 +91,14 @@ macro_rules! sea_orm_adapter {
         }
 
         fn driver_error(dialect: Dialect, error: DbErr) -> DriverError {
-            let (code, said, constraint) = match &error {
+            let (code, message, constraint) = match &error {
                 DbErr::Exec(RuntimeErr::SqlxError(sqlx))
                 | DbErr::Query(RuntimeErr::SqlxError(sqlx))
                 | DbErr::Conn(RuntimeErr::SqlxError(sqlx)) => describe(dialect, sqlx),
                 DbErr::ConnectionAcquire(_) => (ErrorCode::Connection, error.to_string(), None),
                 other => (ErrorCode::Unknown, other.to_string(), None),
             };
-            DriverError::new(code, said, error).with_constraint(constraint)
+            DriverError::new(code, message, error).with_constraint(constraint)
         }
     };
 }

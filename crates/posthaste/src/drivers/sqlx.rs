@@ -122,8 +122,8 @@ macro_rules! sqlx_adapter {
         }
 
         pub(super) fn driver_error(dialect: Dialect, error: sqlx::Error) -> DriverError {
-            let (code, said, constraint) = describe(dialect, &error);
-            DriverError::new(code, said, error).with_constraint(constraint)
+            let (code, message, constraint) = describe(dialect, &error);
+            DriverError::new(code, message, error).with_constraint(constraint)
         }
 
         /// The code, what the database said, and the constraint that was violated.

@@ -186,7 +186,7 @@ async fn run(
     let values = params(step);
     let query = async {
         match prepared.and_then(|prepared| prepared.find(&step.sql)) {
-            Some(statement) => client.query(statement, &values.each()).await,
+            Some(statement) => client.query(statement, &values.values()).await,
             None => client.query_typed(&step.sql, &values.typed()).await,
         }
     };
@@ -236,7 +236,7 @@ impl<'a> Params<'a> {
         self.0.iter().map(Self::get).collect()
     }
 
-    pub(super) fn each(&'a self) -> Vec<&'a (dyn ToSql + Sync)> {
+    pub(super) fn values(&'a self) -> Vec<&'a (dyn ToSql + Sync)> {
         self.0.iter().map(|param| Self::get(param).0).collect()
     }
 
@@ -251,12 +251,14 @@ impl From<tokio_postgres::Error> for DriverError {
         let source = std::error::Error::source(&error);
         if let Some(server) = error.as_db_error() {
             let code = ErrorCode::SqlState(server.code().code().to_owned().into());
-            let (said, (origin, location)) = (server.message().to_owned(), origin(server));
+            let (message, (origin, location)) = (server.message().to_owned(), origin(server));
             // A trigger chooses the name too. Those of the outbox's own rules have this prefix.
             let constraint =
                 server.constraint().filter(|name| origin != Origin::Raised || name.starts_with("outbox_"));
             let constraint = constraint.map(str::to_owned);
-            return Self::new(code, said, error).with_constraint(constraint).with_origin(origin, &location);
+            return Self::new(code, message, error)
+                .with_constraint(constraint)
+                .with_origin(origin, &location);
         }
         if error.is_closed() {
             return Self::new(ErrorCode::Connection, "the connection is closed", error);
@@ -264,8 +266,8 @@ impl From<tokio_postgres::Error> for DriverError {
         if let Some(io) = source.and_then(|source| source.downcast_ref::<std::io::Error>()) {
             return Self::new(ErrorCode::Connection, format!("the server cannot be reached ({io})"), error);
         }
-        let said = source.map_or_else(|| error.to_string(), |source| format!("{error} ({source})"));
-        Self::new(ErrorCode::Unknown, said, error)
+        let message = source.map_or_else(|| error.to_string(), |source| format!("{error} ({source})"));
+        Self::new(ErrorCode::Unknown, message, error)
     }
 }
 

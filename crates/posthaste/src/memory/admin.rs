@@ -5,7 +5,7 @@ use std::time::SystemTime;
 use async_trait::async_trait;
 
 use super::MemoryStore;
-use super::table::{Destination, HeldBackKeys, Place, Relay, Row, Status, Table};
+use super::table::{Blockers, Destination, Relay, Row, RowKey, Status, Table};
 use crate::admin::{
     Admin, Count, DeadSelection, DestinationInfo, ListFilter, MessageDetails, MessageInfo, Migration, Mode,
     Purge, Purged, RelayInfo, State, Stats, unknown_destination,
@@ -53,32 +53,32 @@ impl Admin for MemoryStore {
     async fn show(&self, id: MessageId) -> Result<Option<MessageDetails>, Error> {
         let now = self.clock.now();
         let table = self.table();
-        let row = table.ids.get(&id).map(|place| &table.rows[place]);
-        Ok(row.map(|row| table.details(row, &table.held_back_keys(), now)))
+        let row = table.ids.get(&id).map(|row_key| &table.rows[row_key]);
+        Ok(row.map(|row| table.details(row, &table.blockers(), now)))
     }
 
     async fn redrive(&self, selection: &DeadSelection, mode: Mode) -> Result<u64, Error> {
         let mut table = self.table();
-        let places = table.dead(selection, mode);
+        let row_keys = table.dead(selection, mode);
         if mode != Mode::DryRun {
-            for place in &places {
-                table.redrive(*place);
+            for row_key in &row_keys {
+                table.redrive(*row_key);
             }
             self.waker.wake();
         }
-        Ok(places.len() as u64)
+        Ok(row_keys.len() as u64)
     }
 
     async fn discard(&self, selection: &DeadSelection, mode: Mode) -> Result<u64, Error> {
         let mut table = self.table();
-        let places = table.dead(selection, mode);
+        let row_keys = table.dead(selection, mode);
         if mode != Mode::DryRun {
-            for place in &places {
-                table.remove(*place);
+            for row_key in &row_keys {
+                table.remove(*row_key);
             }
             self.waker.wake();
         }
-        Ok(places.len() as u64)
+        Ok(row_keys.len() as u64)
     }
 
     async fn purge(&self, purge: &Purge) -> Result<Purged, Error> {
@@ -117,10 +117,10 @@ impl Admin for MemoryStore {
 
 impl Table {
     fn stats(&self, cap: Option<u64>, now: SystemTime) -> Stats {
-        let held_back = self.held_back_keys();
+        let blockers = self.blockers();
         let mut stats = Stats { lanes_total: self.lanes.len(), ..Stats::default() };
         for row in self.rows.values() {
-            match row.state(&held_back, now) {
+            match row.state(&blockers, now) {
                 State::Ready => {
                     add(&mut stats.ready, cap);
                     let since = row.next_attempt_at.unwrap_or(row.record.enqueued_at);
@@ -129,7 +129,7 @@ impl Table {
                 }
                 State::Waiting => {
                     add(&mut stats.waiting, cap);
-                    if row.blocked_at(&held_back).is_some() {
+                    if row.blocked_at(&blockers).is_some() {
                         add(&mut stats.blocked, cap);
                     }
                 }
@@ -178,11 +178,11 @@ impl Table {
         Ok(changes)
     }
 
-    pub(super) fn details(&self, row: &Row, held_back: &HeldBackKeys, now: SystemTime) -> MessageDetails {
+    pub(super) fn details(&self, row: &Row, blockers: &Blockers, now: SystemTime) -> MessageDetails {
         let record = &row.record;
-        let blocked_at = row.blocked_at(held_back).filter(|_| row.status == Status::Pending);
+        let blocked_at = row.blocked_at(blockers).filter(|_| row.status == Status::Pending);
         MessageDetails {
-            info: row.info(held_back, now),
+            info: row.info(blockers, now),
             lane: record.lane,
             content_type: record.content_type.clone(),
             headers: record.headers.clone(),
@@ -193,10 +193,10 @@ impl Table {
     }
 
     /// The dead rows of a selection, oldest first: all for a dry run, or else up to the limit.
-    fn dead(&self, selection: &DeadSelection, mode: Mode) -> Vec<Place> {
-        let mut places = self.places_by_age();
-        places.retain(|place| {
-            let row = &self.rows[place];
+    fn dead(&self, selection: &DeadSelection, mode: Mode) -> Vec<RowKey> {
+        let mut row_keys = self.row_keys_by_age();
+        row_keys.retain(|row_key| {
+            let row = &self.rows[row_key];
             row.status == Status::Dead
                 && match selection {
                     DeadSelection::Ids(ids) => ids.contains(&row.record.id),
@@ -205,15 +205,15 @@ impl Table {
                 }
         });
         if let Mode::UpTo(limit) = mode {
-            places.truncate(usize::try_from(limit).unwrap_or(usize::MAX));
+            row_keys.truncate(usize::try_from(limit).unwrap_or(usize::MAX));
         }
-        places
+        row_keys
     }
 
-    pub(super) fn redrive(&mut self, place: Place) {
-        self.unpark(place);
-        self.revise(place.0);
-        if let Some(row) = self.rows.get_mut(&place) {
+    pub(super) fn redrive(&mut self, row_key: RowKey) {
+        self.unpark(row_key);
+        self.increment_revision(row_key.0);
+        if let Some(row) = self.rows.get_mut(&row_key) {
             row.status = Status::Pending;
             row.record.attempts = 0;
             row.settled_at = None;
@@ -224,30 +224,30 @@ impl Table {
         let processed = self.settled_before(Status::Processed, purge.older_than, purge.limit, now);
         let left = if purge.include_dead { purge.limit - processed.len() } else { 0 };
         let dead = self.settled_before(Status::Dead, purge.older_than, left, now);
-        for place in processed.iter().chain(&dead) {
-            self.remove(*place);
+        for row_key in processed.iter().chain(&dead) {
+            self.remove(*row_key);
         }
         Purged { processed: processed.len() as u64, dead: dead.len() as u64 }
     }
 }
 
 impl Row {
-    fn state(&self, held_back: &HeldBackKeys, now: SystemTime) -> State {
+    fn state(&self, blockers: &Blockers, now: SystemTime) -> State {
         match self.status {
             Status::Processed => State::Processed,
             Status::Dead => State::Dead,
             Status::Pending => {
                 let waits = self.next_attempt_at.is_some_and(|at| at > now);
-                if waits || self.blocked_at(held_back).is_some() { State::Waiting } else { State::Ready }
+                if waits || self.blocked_at(blockers).is_some() { State::Waiting } else { State::Ready }
             }
         }
     }
 
-    fn info(&self, held_back: &HeldBackKeys, now: SystemTime) -> MessageInfo {
+    fn info(&self, blockers: &Blockers, now: SystemTime) -> MessageInfo {
         let record = &self.record;
         MessageInfo {
             id: record.id,
-            state: self.state(held_back, now),
+            state: self.state(blockers, now),
             event_type: record.event_type.clone(),
             aggregate_type: record.aggregate.aggregate_type().to_owned(),
             aggregate_id: record.aggregate.aggregate_id().to_owned(),

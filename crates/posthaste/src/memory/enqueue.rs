@@ -68,7 +68,7 @@ impl MemoryTransaction {
     pub fn commit(mut self) {
         let mut table = self.store.table();
         for row in self.rows.drain(..) {
-            table.close(&row);
+            table.release(&row);
             if let Some(key) = &row.record.idempotency_key {
                 table.keys.insert(key.clone(), row.record.enqueued_at);
             }
@@ -90,7 +90,7 @@ impl MemoryTransaction {
     fn add(&mut self, message: &Message) -> Result<(), Error> {
         let now = self.store.clock.now();
         let mut table = self.store.table();
-        table.open(message, self.number)?;
+        table.reserve(message, self.number)?;
         let row = table.new_row(message, now);
         drop(table);
         self.rows.push(row);
@@ -100,7 +100,7 @@ impl MemoryTransaction {
     fn undo(&mut self, to: usize) {
         let mut table = self.store.table();
         for row in self.rows.drain(to..) {
-            table.close(&row);
+            table.release(&row);
         }
     }
 }
@@ -165,8 +165,8 @@ impl MemoryTransaction {
         }
     }
 
-    fn take(&mut self, asked: Option<Memory<'_>>) -> Result<Answer, DriverError> {
-        match asked {
+    fn take(&mut self, request: Option<Memory<'_>>) -> Result<Answer, DriverError> {
+        match request {
             Some(Memory::Enqueue(messages)) => {
                 self.enqueue_all(&messages)?;
                 Ok(Answer::default())
@@ -205,7 +205,7 @@ impl fmt::Debug for MemoryTransaction {
 
 impl Table {
     /// Notes the id and the idempotency key as those of an open transaction.
-    fn open(&mut self, message: &Message, transaction: u64) -> Result<(), Error> {
+    fn reserve(&mut self, message: &Message, transaction: u64) -> Result<(), Error> {
         let id = message.id();
         if self.ids.contains_key(&id) || self.open_ids.get(&id) == Some(&transaction) {
             return Err(Error::new(ErrorKind::DuplicateId, "a message with this id was enqueued before"));
@@ -229,7 +229,7 @@ impl Table {
     }
 
     /// Forgets what [`open`](Self::open) noted.
-    fn close(&mut self, row: &Row) {
+    fn release(&mut self, row: &Row) {
         self.open_ids.remove(&row.record.id);
         self.open_positions.remove(&row.record.position);
         if let Some(key) = &row.record.idempotency_key {
@@ -266,44 +266,44 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_another_open_transaction_enqueues_is_a_conflict() {
+    fn a_key_or_id_of_another_open_transaction_conflicts() {
         let store = MemoryStore::new(4);
-        let (message, twin) =
+        let (message, duplicate) =
             (Message::new("a").idempotency_key("key"), Message::new("b").idempotency_key("key"));
         let (mut first, mut second) = (store.begin(), store.begin());
         first.enqueue(&message).unwrap();
-        for other in [&message, &twin] {
+        for other in [&message, &duplicate] {
             assert_eq!(second.enqueue(other).unwrap_err().kind(), ErrorKind::Conflict);
         }
         first.rollback();
-        second.enqueue(&twin).unwrap();
+        second.enqueue(&duplicate).unwrap();
         second.commit();
         let mut third = store.begin();
-        assert_eq!(third.enqueue(&twin).unwrap_err().kind(), ErrorKind::DuplicateId);
+        assert_eq!(third.enqueue(&duplicate).unwrap_err().kind(), ErrorKind::DuplicateId);
         assert_eq!(third.enqueue(&message).unwrap_err().kind(), ErrorKind::DuplicateKey);
         let keys: Vec<_> = store.messages().into_iter().map(|message| message.idempotency_key).collect();
         assert_eq!(keys, [Some("key".to_owned())]);
     }
 
     #[test]
-    fn nothing_is_firm_from_the_first_position_of_an_open_transaction() {
+    fn the_watermark_stays_before_the_first_open_transaction() {
         let store = MemoryStore::new(4);
-        let firm = || store.table().firm().major;
-        assert_eq!(firm(), 0);
+        let watermark = || store.table().watermark().major;
+        assert_eq!(watermark(), 0);
         let (mut slow, mut fast) = (store.begin(), store.begin());
         slow.enqueue(&Message::new("slow")).unwrap();
         fast.enqueue_all(&[Message::new("fast"), Message::new("fast")]).unwrap();
         fast.commit();
-        assert_eq!(firm(), 0, "the slow one took position 1");
+        assert_eq!(watermark(), 0, "the slow one took position 1");
         slow.enqueue(&Message::new("slow")).unwrap();
         slow.commit();
-        assert_eq!(firm(), 4, "all positions were given out by transactions that are over");
+        assert_eq!(watermark(), 4, "all positions were given out by transactions that are over");
         let types: Vec<_> = store.messages().into_iter().map(|message| message.info.event_type).collect();
         assert_eq!(types, ["slow", "fast", "fast", "slow"], "each stands where it was enqueued");
     }
 
     #[tokio::test]
-    async fn a_service_can_be_handed_its_transactions() {
+    async fn outbox_and_inbox_accept_a_memory_transaction() {
         let store = MemoryStore::new(4);
         let (outbox, inbox) = (store.outbox("outbox").unwrap(), crate::Inbox::new("outbox").unwrap());
         let keyed = || Message::new("keyed").idempotency_key("key");
@@ -329,7 +329,7 @@ mod tests {
     }
 
     #[test]
-    fn a_blocking_service_can_be_handed_its_transactions() {
+    fn outbox_and_inbox_accept_a_blocking_memory_transaction() {
         let store = MemoryStore::new(4);
         let (outbox, inbox) = (store.outbox("outbox").unwrap(), crate::Inbox::new("outbox").unwrap());
         let mut tx = store.begin();
@@ -355,7 +355,7 @@ mod tests {
     }
 
     #[test]
-    fn messages_are_listed_as_they_were_enqueued() {
+    fn messages_are_listed_in_enqueue_order() {
         let store = MemoryStore::new(16);
         let mut transaction = store.begin();
         for n in 0..20 {

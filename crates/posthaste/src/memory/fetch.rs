@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::ops::Bound;
 use std::time::SystemTime;
 
-use super::read::{asks_for_due, behind, is_asked_for, payload_bytes};
+use super::read::{is_requested, payload_bytes, requests_due, scan_range};
 use super::table::{Row, Table};
 use crate::fetch::{DueCursor, DueProgress, FetchRequest, Fetched};
 use crate::record::{Key, Position, Record};
@@ -75,7 +75,7 @@ impl<'a> PageBuilder<'a> {
             let is_handled = examined < read.max_scanned
                 && match row.record.key() {
                     Some(key) => self.take_run(scan, key),
-                    None => !is_asked_for(read, row) || self.take_due(row),
+                    None => !is_requested(read, row) || self.take_due(row),
                 };
             if !is_handled {
                 return DueProgress::new(cursor.map(DueCursor::new), false);
@@ -89,8 +89,8 @@ impl<'a> PageBuilder<'a> {
     fn take_run(&mut self, scan: &Scan, key: &Key) -> bool {
         while let Some(row) = self.blocker(key)
             && row.is_due(self.now)
-            && asks_for_due(scan, row)
-            && is_asked_for(&self.request.read, row)
+            && requests_due(scan, row)
+            && is_requested(&self.request.read, row)
             && self.is_within_key_limit(row)
         {
             if !self.take_due(row) {
@@ -107,15 +107,16 @@ impl<'a> PageBuilder<'a> {
 
     fn scan_ready(&mut self, scan: &Scan) -> Reached {
         let (read, revision) = (&self.request.read, self.table.revision(scan.lane));
-        let mut reached = Reached { position: None, end: false, revision, firm: Some(self.table.firm()) };
-        let rows = self.table.rows.range(behind(scan)).map(|(_, row)| row);
+        let mut reached =
+            Reached { position: None, end: false, revision, firm: Some(self.table.watermark()) };
+        let rows = self.table.rows.range(scan_range(scan)).map(|(_, row)| row);
         let rows = rows.take_while(|row| scan.until.is_none_or(|until| row.record.position <= until));
         for (examined, row) in rows.filter(|row| row.is_ready()).enumerate() {
             if examined == read.max_scanned || self.rows.len() >= read.max_rows {
                 return reached;
             }
-            let (lane, position) = row.place();
-            if is_asked_for(read, row) {
+            let (lane, position) = row.row_key();
+            if is_requested(read, row) {
                 let is_blocked =
                     |key: &&Key| self.blocker(key).is_some_and(|by| by.record.position < position);
                 if let Some(key) = row.record.key().filter(is_blocked) {
@@ -154,7 +155,7 @@ impl<'a> PageBuilder<'a> {
     }
 
     fn finish(mut self, reached: Vec<Reached>) -> Page {
-        self.rows.sort_unstable_by_key(|row| row.place());
+        self.rows.sort_unstable_by_key(|row| row.row_key());
         // Ready rows may have pushed later due rows of their key past the limit.
         let rows = self.rows.iter().filter(|row| self.is_within_key_limit(row));
         let records = rows

@@ -3,13 +3,13 @@
 use std::collections::BTreeSet;
 use std::time::SystemTime;
 
-use super::table::{Destination, Held, Relay, Table, deadline};
+use super::table::{Assignment, Destination, Relay, Table, deadline};
 use crate::health::{RelayReport, StoredReport};
 use crate::record::Lane;
 use crate::store::{DEFAULT_DESTINATION, Hold, LaneLease, LeaseRequest, Leases, RelayId};
 
 /// So many changes of owner may a lane have for each destination.
-const TOKENS: i64 = 1 << 48;
+const TOKENS_PER_DESTINATION: i64 = 1 << 48;
 
 impl Table {
     pub(super) fn lease(
@@ -28,15 +28,15 @@ impl Table {
         self.relays.insert(request.relay, renewed);
         for hold in &request.give_back {
             if let Some(name) = request.destinations.get(hold.destination) {
-                self.give_back(hold.lane, name, request.relay);
+                self.release(hold.lane, name, request.relay);
             }
         }
         let (mut lanes, mut shares) = (Vec::new(), Vec::new());
         for (destination, name) in request.destinations.iter().enumerate() {
-            self.know(name);
+            self.register_destination(name);
             let share = self.share(request.relay, report.unwrap_or(&RelayReport::default()), name, now);
             let is_free = |lane| !request.give_back.contains(&Hold { lane, destination });
-            let from_expired = self.take_free_lanes(request.relay, name, share, is_free, now);
+            let from_expired = self.acquire_free_lanes(request.relay, name, share, is_free, now);
             let held = (0..).map(Lane).zip(&self.lanes).filter_map(|(lane, row)| {
                 let held = row.holds.get(name).filter(|held| held.owner == Some(request.relay))?;
                 let from_expired = from_expired.contains(&lane);
@@ -48,7 +48,7 @@ impl Table {
         Leases { lanes, shares, total: self.lanes.len() }
     }
 
-    fn give_back(&mut self, lane: Lane, destination: &str, relay: RelayId) {
+    fn release(&mut self, lane: Lane, destination: &str, relay: RelayId) {
         let row = self.lanes.get_mut(usize::from(lane.0));
         if let Some(held) = row.and_then(|row| row.holds.get_mut(destination))
             && held.owner == Some(relay)
@@ -58,10 +58,11 @@ impl Table {
     }
 
     /// Notes a destination that no relay served before.
-    fn know(&mut self, destination: &str) {
+    fn register_destination(&mut self, destination: &str) {
         if !self.destinations.contains_key(destination) {
-            let first_token =
-                i64::try_from(self.destinations.len()).unwrap_or(i64::MAX).saturating_mul(TOKENS);
+            let first_token = i64::try_from(self.destinations.len())
+                .unwrap_or(i64::MAX)
+                .saturating_mul(TOKENS_PER_DESTINATION);
             self.destinations.insert(destination.to_owned(), Destination { first_token, paused_at: None });
         }
     }
@@ -83,7 +84,7 @@ impl Table {
     }
 
     /// Takes free lanes until the relay has its share. Returns those that a relay had whose lease ran out.
-    fn take_free_lanes(
+    fn acquire_free_lanes(
         &mut self,
         me: RelayId,
         destination: &str,
@@ -95,19 +96,20 @@ impl Table {
         let (mut from_expired, live) = (BTreeSet::new(), self.live_ids(now));
         let mut held = self.count_held(|owner| owner == me, Some(destination));
         for (lane, row) in (0..).map(Lane).zip(&mut self.lanes) {
-            let holds = row.holds.iter_mut().filter(|(name, _)| is_in_the_way(name, destination));
-            let mut in_the_way: Vec<_> =
+            let holds = row.holds.iter_mut().filter(|(name, _)| conflicts(name, destination));
+            let mut conflicting: Vec<_> =
                 holds.map(|(_, held)| held).filter(|held| held.owner.is_some()).collect();
-            let is_held = in_the_way.iter().any(|held| held.owner.is_some_and(|owner| live.contains(&owner)));
+            let is_held =
+                conflicting.iter().any(|held| held.owner.is_some_and(|owner| live.contains(&owner)));
             if held >= share || is_held || !is_free(lane) {
                 continue;
             }
-            if !in_the_way.is_empty() {
+            if !conflicting.is_empty() {
                 from_expired.insert(lane);
             }
-            in_the_way.iter_mut().for_each(|held| held.change_owner(None));
+            conflicting.iter_mut().for_each(|held| held.change_owner(None));
             let entry = row.holds.entry(destination.to_owned());
-            entry.or_insert(Held { owner: None, token: first_token }).change_owner(Some(me));
+            entry.or_insert(Assignment { owner: None, token: first_token }).change_owner(Some(me));
             held += 1;
         }
         from_expired
@@ -120,14 +122,14 @@ impl Table {
     pub(super) fn leave(&mut self, relay: RelayId) {
         let holds = self.lanes.iter_mut().flat_map(|row| row.holds.values_mut());
         holds.filter(|held| held.owner == Some(relay)).for_each(|held| held.change_owner(None));
-        if self.upkeep.is_some_and(|(keeper, _)| keeper == relay) {
-            self.upkeep = None;
+        if self.maintenance_lease.is_some_and(|(holder, _)| holder == relay) {
+            self.maintenance_lease = None;
         }
         self.relays.remove(&relay);
     }
 }
 
 /// Whether a lane that is held for one destination is not free for another.
-fn is_in_the_way(held: &str, wanted: &str) -> bool {
+fn conflicts(held: &str, wanted: &str) -> bool {
     held == wanted || [held, wanted].contains(&DEFAULT_DESTINATION)
 }

@@ -2,25 +2,25 @@
 
 use std::time::{Duration, SystemTime};
 
-use super::table::{Place, Status, Table, deadline, is_older};
+use super::table::{RowKey, Status, Table, deadline, is_older};
 use crate::store::{UpkeepReport, UpkeepRequest};
 
 /// How long after the end of its lease a relay is forgotten.
-const FORGET_RELAYS_AFTER: Duration = Duration::from_hours(24);
+const RELAY_RETENTION: Duration = Duration::from_hours(24);
 
 impl Table {
-    pub(super) fn tidy_up(&mut self, request: &UpkeepRequest, now: SystemTime) -> UpkeepReport {
-        if self.upkeep.is_some_and(|(keeper, until)| keeper != request.relay && until > now) {
+    pub(super) fn maintain(&mut self, request: &UpkeepRequest, now: SystemTime) -> UpkeepReport {
+        if self.maintenance_lease.is_some_and(|(holder, until)| holder != request.relay && until > now) {
             return UpkeepReport::default();
         }
-        self.upkeep = Some((request.relay, deadline(now, request.lease)));
-        self.relays.retain(|_, relay| !is_older(relay.leased_until, FORGET_RELAYS_AFTER, now));
+        self.maintenance_lease = Some((request.relay, deadline(now, request.lease)));
+        self.relays.retain(|_, relay| !is_older(relay.leased_until, RELAY_RETENTION, now));
         let purged = request.keep_processed.map_or(0, |keep| {
-            let places = self.settled_before(Status::Processed, keep, request.limit, now);
-            for place in &places {
-                self.remove(*place);
+            let row_keys = self.settled_before(Status::Processed, keep, request.limit, now);
+            for row_key in &row_keys {
+                self.remove(*row_key);
             }
-            places.len()
+            row_keys.len()
         });
         let keys_purged = request.keep_keys.map_or(0, |keep| self.purge_keys(keep, request.limit, now));
         let more = purged.max(keys_purged) >= request.limit;
@@ -34,14 +34,14 @@ impl Table {
         age: Duration,
         limit: usize,
         now: SystemTime,
-    ) -> Vec<Place> {
-        let mut places = self.places_by_age();
-        places.retain(|place| {
-            let row = &self.rows[place];
+    ) -> Vec<RowKey> {
+        let mut row_keys = self.row_keys_by_age();
+        row_keys.retain(|row_key| {
+            let row = &self.rows[row_key];
             row.status == status && row.settled_before(age, now)
         });
-        places.truncate(limit);
-        places
+        row_keys.truncate(limit);
+        row_keys
     }
 
     fn purge_keys(&mut self, keep: Duration, limit: usize, now: SystemTime) -> usize {

@@ -112,9 +112,9 @@ impl MemoryStore {
     pub fn messages(&self) -> Vec<MessageDetails> {
         let now = self.clock.now();
         let table = self.table();
-        let places = table.places_by_age();
-        let held_back = table.held_back_keys();
-        places.iter().map(|place| table.details(&table.rows[place], &held_back, now)).collect()
+        let row_keys = table.row_keys_by_age();
+        let blockers = table.blockers();
+        row_keys.iter().map(|row_key| table.details(&table.rows[row_key], &blockers, now)).collect()
     }
 
     fn table(&self) -> MutexGuard<'_, Table> {

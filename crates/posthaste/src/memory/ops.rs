@@ -22,7 +22,7 @@ impl Table {
         let edge = rows.get(request.rows.saturating_sub(1)).map(sequence);
         rows.truncate(request.rows);
         rows.retain(|row| request.older_than.is_none_or(|age| row.settled_before(age, now)));
-        let scheduled = self.held_back_keys();
+        let scheduled = self.blockers();
         let entry = |row: &&Row| {
             let details = self.details(row, &scheduled, now);
             Entry {
@@ -40,30 +40,32 @@ impl Table {
 
     /// Returns whether the action applied.
     pub(super) fn repair(&mut self, action: Action, id: MessageId, now: SystemTime) -> bool {
-        let Some(row) = self.ids.get(&id).and_then(|place| self.rows.get_mut(place)) else { return false };
-        let (place, is_delayed) = (row.place(), row.next_attempt_at > Some(now));
+        let Some(row) = self.ids.get(&id).and_then(|row_key| self.rows.get_mut(row_key)) else {
+            return false;
+        };
+        let (row_key, is_delayed) = (row.row_key(), row.next_attempt_at > Some(now));
         match (action, row.status) {
             (Action::Cancel, Status::Pending) => {
                 (row.status, row.next_attempt_at, row.settled_at) = (Status::Dead, None, Some(now));
                 row.last_error = Some(CANCELLED.to_owned());
-                for hold in self.lanes[usize::from(place.0.0)].holds.values_mut() {
+                for hold in self.lanes[usize::from(row_key.0.0)].holds.values_mut() {
                     hold.token += i64::from(
                         !is_delayed && hold.owner.is_some_and(|owner| owner.0.get_version_num() == 4),
                     );
                 }
-                self.revise(place.0);
+                self.increment_revision(row_key.0);
             }
             (Action::Retry, Status::Pending) if is_delayed => {
                 row.next_attempt_at = Some(now);
-                self.revise(place.0);
+                self.increment_revision(row_key.0);
             }
             (Action::Replay, Status::Processed) => {
                 (row.status, row.next_attempt_at, row.settled_at) = (Status::Pending, Some(now), None);
                 (row.record.attempts, row.last_error) = (0, None);
-                self.revise(place.0);
+                self.increment_revision(row_key.0);
             }
-            (Action::Redrive, Status::Dead) => self.redrive(place),
-            (Action::Discard, Status::Dead) | (Action::Purge, Status::Processed) => self.remove(place),
+            (Action::Redrive, Status::Dead) => self.redrive(row_key),
+            (Action::Discard, Status::Dead) | (Action::Purge, Status::Processed) => self.remove(row_key),
             _ => return false,
         }
         true

@@ -6,7 +6,7 @@ use std::time::SystemTime;
 
 use bytes::Bytes;
 
-use super::table::{HeldBackKeys, Place, Row, Table};
+use super::table::{Blockers, Row, RowKey, Table};
 use crate::record::{Key, Lane, Position, Record};
 use crate::store::{Blocked, DueRecords, Keys, Page, Reached, ReadRequest, Scan};
 
@@ -30,7 +30,7 @@ impl Table {
 struct Reader<'a> {
     table: &'a Table,
     request: &'a ReadRequest,
-    held_back: HeldBackKeys,
+    blockers: Blockers,
     records: Vec<Record>,
     /// What the page takes up, with the due records it will end with.
     rows: usize,
@@ -42,24 +42,24 @@ struct Reader<'a> {
 
 impl<'a> Reader<'a> {
     fn new(table: &'a Table, request: &'a ReadRequest) -> Self {
-        let held_back = table.held_back_keys();
+        let blockers = table.blockers();
         let (per_key, blocked) = (BTreeMap::new(), BTreeMap::new());
-        Self { table, request, held_back, records: Vec::new(), rows: 0, bytes: 0, per_key, blocked }
+        Self { table, request, blockers, records: Vec::new(), rows: 0, bytes: 0, per_key, blocked }
     }
 
     /// Chooses the records that were held back and are due, those first that have been due for longest, and keeps
     /// room for them.
     fn due_rows(&mut self, now: SystemTime) -> Vec<&'a Row> {
-        let is_asked_for = |row: &Row| self.request.scans.iter().any(|scan| asks_for_due(scan, row));
+        let is_in_scan = |row: &Row| self.request.scans.iter().any(|scan| requests_due(scan, row));
         let mut rows: Vec<_> = self.table.rows.values().filter(|row| row.is_due(now)).collect();
-        rows.retain(|row| is_asked_for(row) && self.wants(row));
+        rows.retain(|row| is_in_scan(row) && self.wants(row));
         rows.sort_by_key(|row| (row.next_attempt_at, row.record.position));
         rows.truncate((self.request.max_rows / 2).max(1));
         let fitting = rows
             .iter()
             .take_while(|row| {
-                self.has_room(row) && {
-                    self.make_room(row);
+                self.fits(row) && {
+                    self.reserve(row);
                     true
                 }
             })
@@ -71,20 +71,21 @@ impl<'a> Reader<'a> {
     /// Reads the ready records of a stretch.
     fn scan(&mut self, scan: &Scan) -> Reached {
         let revision = self.table.revision(scan.lane);
-        let mut reached = Reached { position: None, end: false, revision, firm: Some(self.table.firm()) };
-        let ready = self.table.rows.range(behind(scan)).filter(|(_, row)| row.is_ready());
-        for (looked_at, (place, row)) in ready.enumerate() {
-            if scan.until.is_some_and(|until| place.1 > until) {
+        let mut reached =
+            Reached { position: None, end: false, revision, firm: Some(self.table.watermark()) };
+        let ready = self.table.rows.range(scan_range(scan)).filter(|(_, row)| row.is_ready());
+        for (examined, (row_key, row)) in ready.enumerate() {
+            if scan.until.is_some_and(|until| row_key.1 > until) {
                 break;
             }
-            let taken = self.wants(row) && self.is_within_key(row);
-            if looked_at == self.request.max_scanned || self.is_full() || taken && !self.has_room(row) {
+            let taken = self.wants(row) && self.is_within_key_limit(row);
+            if examined == self.request.max_scanned || self.is_full() || taken && !self.fits(row) {
                 return reached;
             }
-            reached.position = Some(place.1);
-            self.note_blocked(row);
+            reached.position = Some(row_key.1);
+            self.report_blocked(row);
             if taken {
-                self.make_room(row);
+                self.reserve(row);
                 self.take(row, false);
             }
         }
@@ -96,29 +97,29 @@ impl<'a> Reader<'a> {
     /// out where the key has as many as it may before it, and perhaps others that were passed over.
     fn take_due(&mut self, rows: &[&'a Row]) {
         for row in rows {
-            if self.is_within_key(row) {
+            if self.is_within_key_limit(row) {
                 self.take(row, true);
             }
         }
     }
 
-    fn note_blocked(&mut self, row: &'a Row) {
+    fn report_blocked(&mut self, row: &'a Row) {
         if let Some(key) = row.record.key()
             && self.request.name_blocked
-            && is_asked_for(self.request, row)
-            && row.blocked_at(&self.held_back).is_some()
+            && is_requested(self.request, row)
+            && row.blocked_at(&self.blockers).is_some()
         {
-            let (lane, position) = row.place();
+            let (lane, position) = row.row_key();
             self.blocked.entry(key).or_insert_with(|| Blocked { lane, position, key: key.clone() });
         }
     }
 
     /// Whether the record is one to read: asked for, and not blocked.
     fn wants(&self, row: &Row) -> bool {
-        is_asked_for(self.request, row) && row.blocked_at(&self.held_back).is_none()
+        is_requested(self.request, row) && row.blocked_at(&self.blockers).is_none()
     }
 
-    fn is_within_key(&self, row: &Row) -> bool {
+    fn is_within_key_limit(&self, row: &Row) -> bool {
         let taken = row.record.key().and_then(|key| self.per_key.get(key));
         taken.is_none_or(|taken| *taken < self.request.max_per_key)
     }
@@ -127,11 +128,11 @@ impl<'a> Reader<'a> {
         self.rows >= self.request.max_rows
     }
 
-    fn has_room(&self, row: &Row) -> bool {
+    fn fits(&self, row: &Row) -> bool {
         !self.is_full() && (self.rows == 0 || self.bytes + payload_bytes(row) <= self.request.max_bytes)
     }
 
-    fn make_room(&mut self, row: &Row) {
+    fn reserve(&mut self, row: &Row) {
         self.rows += 1;
         self.bytes += payload_bytes(row);
     }
@@ -145,18 +146,18 @@ impl<'a> Reader<'a> {
 }
 
 /// Whether the request excludes neither the position nor the key of a row.
-pub(super) fn is_asked_for(request: &ReadRequest, row: &Row) -> bool {
-    let in_hand = request.in_hand.binary_search(&row.record.position).is_ok();
-    let is_key_asked_for = match (&request.keys, row.record.key()) {
+pub(super) fn is_requested(request: &ReadRequest, row: &Row) -> bool {
+    let is_excluded = request.in_hand.binary_search(&row.record.position).is_ok();
+    let is_key_requested = match (&request.keys, row.record.key()) {
         (Keys::Except(keys), Some(key)) => !keys.contains(key),
         (Keys::Only(keys), Some(key)) => keys.contains(key),
         (Keys::Except(_), None) => true,
         (Keys::Only(_), None) => false,
     };
-    !in_hand && is_key_asked_for
+    !is_excluded && is_key_requested
 }
 
-pub(super) fn asks_for_due(scan: &Scan, row: &Row) -> bool {
+pub(super) fn requests_due(scan: &Scan, row: &Row) -> bool {
     let is_passed = match scan.due {
         DueRecords::Skip => false,
         DueRecords::UpTo(position) => row.record.position <= position || row.record.key().is_none(),
@@ -166,7 +167,7 @@ pub(super) fn asks_for_due(scan: &Scan, row: &Row) -> bool {
 }
 
 /// The rest of a lane behind a scan's start.
-pub(super) fn behind(scan: &Scan) -> (Bound<Place>, Bound<Place>) {
+pub(super) fn scan_range(scan: &Scan) -> (Bound<RowKey>, Bound<RowKey>) {
     const LAST: Position = Position { major: i64::MAX, minor: u128::MAX };
     let start = scan.after.unwrap_or(Position::START);
     (Bound::Excluded((scan.lane, start)), Bound::Included((scan.lane, LAST)))

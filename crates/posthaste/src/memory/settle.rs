@@ -23,7 +23,7 @@ impl Table {
         let mut report = SettleReport::default();
         for settlement in &request.settlements {
             let record = &settlement.record;
-            let place = (record.lane, record.position);
+            let row_key = (record.lane, record.position);
             if !self.holds(request.relay, record.lane, record.token) {
                 report.stale += 1;
                 let stale = (record.lane, record.token);
@@ -32,14 +32,14 @@ impl Table {
                 }
                 continue;
             }
-            let Some(row) = self.pending(place, record.id) else {
+            let Some(row) = self.pending(row_key, record.id) else {
                 report.gone += 1;
                 continue;
             };
             row.settle(&settlement.outcome, now);
             report.applied += 1;
             if request.delete_processed && settlement.outcome == Outcome::Processed {
-                self.remove(place);
+                self.remove(row_key);
             }
         }
         report

@@ -43,7 +43,7 @@ impl Store for MemoryStore {
     }
 
     async fn upkeep(&self, request: &UpkeepRequest) -> Result<UpkeepReport, Error> {
-        Ok(self.table().tidy_up(request, self.clock.now()))
+        Ok(self.table().maintain(request, self.clock.now()))
     }
 
     async fn paused(&self) -> Result<Vec<String>, Error> {

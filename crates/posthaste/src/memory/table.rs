@@ -11,17 +11,17 @@ use crate::store::RelayId;
 use crate::validate::MAX_DELAY;
 
 /// Where a row lies.
-pub(super) type Place = (Lane, Position);
+pub(super) type RowKey = (Lane, Position);
 
 /// The earliest position of each key at which a row is held back: later rows of that key are blocked.
-pub(super) type HeldBackKeys = BTreeMap<Key, Position>;
+pub(super) type Blockers = BTreeMap<Key, Position>;
 
 /// The outbox: its messages, its lanes, and its relays.
 pub(super) struct Table {
     /// The committed messages.
-    pub(super) rows: BTreeMap<Place, Row>,
+    pub(super) rows: BTreeMap<RowKey, Row>,
     /// Where each committed message lies.
-    pub(super) ids: BTreeMap<MessageId, Place>,
+    pub(super) ids: BTreeMap<MessageId, RowKey>,
     /// The idempotency keys of committed messages, and when they were enqueued. They outlive their message.
     pub(super) keys: BTreeMap<String, SystemTime>,
     /// The ids and idempotency keys that open transactions enqueued, and in which transaction.
@@ -35,7 +35,7 @@ pub(super) struct Table {
     /// The lanes; the index is the lane's number.
     pub(super) lanes: Vec<LaneRow>,
     /// Who does the upkeep, and until when.
-    pub(super) upkeep: Option<(RelayId, SystemTime)>,
+    pub(super) maintenance_lease: Option<(RelayId, SystemTime)>,
     /// The relays that took part.
     pub(super) relays: BTreeMap<RelayId, Relay>,
     /// What relays served at any time, by name.
@@ -66,13 +66,13 @@ pub(super) enum Status {
 #[derive(Default)]
 pub(super) struct LaneRow {
     /// For each destination for which it was ever held.
-    pub(super) holds: BTreeMap<String, Held>,
+    pub(super) holds: BTreeMap<String, Assignment>,
     /// Incremented whenever records go on that were blocked by a dead one.
     pub(super) revision: i64,
 }
 
 /// A hold on a lane.
-pub(super) struct Held {
+pub(super) struct Assignment {
     pub(super) owner: Option<RelayId>,
     /// Incremented by every change of owner.
     pub(super) token: i64,
@@ -105,7 +105,7 @@ impl Table {
             open_inbox: BTreeSet::new(),
             open_positions: BTreeSet::new(),
             lanes: (0..lanes).map(|_| LaneRow::default()).collect(),
-            upkeep: None,
+            maintenance_lease: None,
             relays: BTreeMap::new(),
             destinations: BTreeMap::new(),
             last_position: 0,
@@ -138,7 +138,7 @@ impl Table {
 
     /// The last position behind which alone new rows can appear: the one before the first that an open transaction
     /// took.
-    pub(super) fn firm(&self) -> Position {
+    pub(super) fn watermark(&self) -> Position {
         let first_open = self.open_positions.first().map(|open| open.major);
         Position::from_sequence(first_open.map_or(self.last_position, |open| open - 1))
     }
@@ -154,46 +154,46 @@ impl Table {
     }
 
     pub(super) fn insert(&mut self, row: Row) {
-        let place = row.place();
-        self.ids.insert(row.record.id, place);
-        self.rows.insert(place, row);
+        let row_key = row.row_key();
+        self.ids.insert(row.record.id, row_key);
+        self.rows.insert(row_key, row);
     }
 
     /// Deletes a row.
-    pub(super) fn remove(&mut self, place: Place) {
-        self.unpark(place);
-        if let Some(row) = self.rows.remove(&place) {
+    pub(super) fn remove(&mut self, row_key: RowKey) {
+        self.unpark(row_key);
+        if let Some(row) = self.rows.remove(&row_key) {
             self.ids.remove(&row.record.id);
         }
     }
 
     /// Lets a key go on if the row is dead and parks it. A relay may have passed over the key's later rows: the
     /// lane's new revision tells it to read them before any that come now.
-    pub(super) fn unpark(&mut self, place: Place) {
-        if let Some(row) = self.rows.get_mut(&place)
+    pub(super) fn unpark(&mut self, row_key: RowKey) {
+        if let Some(row) = self.rows.get_mut(&row_key)
             && row.status == Status::Dead
             && row.next_attempt_at.take().is_some()
         {
-            self.revise(place.0);
+            self.increment_revision(row_key.0);
         }
     }
 
     /// Tells the relay to read the lane from its start.
-    pub(super) fn revise(&mut self, lane: Lane) {
+    pub(super) fn increment_revision(&mut self, lane: Lane) {
         if let Some(lane) = self.lanes.get_mut(usize::from(lane.0)) {
             lane.revision += 1;
         }
     }
 
     /// All rows, oldest first.
-    pub(super) fn places_by_age(&self) -> Vec<Place> {
-        let mut places: Vec<_> = self.rows.keys().copied().collect();
-        places.sort_unstable_by_key(|(_, position)| *position);
-        places
+    pub(super) fn row_keys_by_age(&self) -> Vec<RowKey> {
+        let mut row_keys: Vec<_> = self.rows.keys().copied().collect();
+        row_keys.sort_unstable_by_key(|(_, position)| *position);
+        row_keys
     }
 
-    pub(super) fn held_back_keys(&self) -> HeldBackKeys {
-        let mut earliest = HeldBackKeys::new();
+    pub(super) fn blockers(&self) -> Blockers {
+        let mut earliest = Blockers::new();
         for row in self.rows.values().filter(|row| row.next_attempt_at.is_some()) {
             if let Some(key) = row.record.key() {
                 // Rows of one key lie in one lane, so they come in order here.
@@ -217,13 +217,13 @@ impl Table {
     }
 
     /// The pending row at a place, if it is that message.
-    pub(super) fn pending(&mut self, place: Place, id: MessageId) -> Option<&mut Row> {
-        self.rows.get_mut(&place).filter(|row| row.record.id == id && row.status == Status::Pending)
+    pub(super) fn pending(&mut self, row_key: RowKey, id: MessageId) -> Option<&mut Row> {
+        self.rows.get_mut(&row_key).filter(|row| row.record.id == id && row.status == Status::Pending)
     }
 
     /// How many lanes some relays hold, for one destination or for any.
     pub(super) fn count_held(&self, by: impl Fn(RelayId) -> bool, destination: Option<&str>) -> usize {
-        let is_held = |(name, held): (&String, &Held)| {
+        let is_held = |(name, held): (&String, &Assignment)| {
             held.owner.is_some_and(&by) && destination.is_none_or(|one| one == name)
         };
         self.lanes.iter().filter(|row| row.holds.iter().any(is_held)).count()
@@ -231,7 +231,7 @@ impl Table {
 }
 
 impl Row {
-    pub(super) fn place(&self) -> Place {
+    pub(super) fn row_key(&self) -> RowKey {
         (self.record.lane, self.record.position)
     }
 
@@ -246,8 +246,8 @@ impl Row {
     }
 
     /// Where the earliest held-back row of its key stands before it, if there is one.
-    pub(super) fn blocked_at(&self, held_back: &HeldBackKeys) -> Option<Position> {
-        let earliest = *held_back.get(self.record.key()?)?;
+    pub(super) fn blocked_at(&self, blockers: &Blockers) -> Option<Position> {
+        let earliest = *blockers.get(self.record.key()?)?;
         (earliest < self.record.position).then_some(earliest)
     }
 
@@ -257,7 +257,7 @@ impl Row {
     }
 }
 
-impl Held {
+impl Assignment {
     pub(super) fn change_owner(&mut self, owner: Option<RelayId>) {
         self.owner = owner;
         self.token += 1;

@@ -97,7 +97,7 @@ mod tests {
     }
 
     #[test]
-    fn twins_in_a_batch_are_found() {
+    fn duplicates_in_a_batch_are_rejected() {
         let message = Message::new("e");
         let error = check_duplicates(&[message.clone(), message]).unwrap_err();
         assert_eq!(error.kind(), ErrorKind::DuplicateId);

@@ -11,7 +11,7 @@ pub(super) const WITHHELD: &str = "the server's message is omitted, because it c
 #[derive(Debug)]
 pub struct DriverError {
     pub(super) code: ErrorCode,
-    pub(super) said: String,
+    pub(super) message: String,
     pub(super) constraint: Option<String>,
     /// The table, column and function that the server named, each after a comma.
     pub(super) location: Box<str>,
@@ -35,7 +35,7 @@ pub(crate) enum Origin {
 pub(super) enum Cause {
     Driver(BoxError),
     Withheld,
-    Ours(Error),
+    Internal(Error),
 }
 
 /// The error code of a database or driver.
@@ -56,12 +56,12 @@ pub enum ErrorCode {
 
 impl DriverError {
     /// Wraps a driver error. `said` is the database's message.
-    pub fn new(code: ErrorCode, said: impl Into<String>, source: impl Into<BoxError>) -> Self {
-        Self::with_cause(code, said.into(), Cause::Driver(source.into()))
+    pub fn new(code: ErrorCode, message: impl Into<String>, source: impl Into<BoxError>) -> Self {
+        Self::with_cause(code, message.into(), Cause::Driver(source.into()))
     }
 
-    fn with_cause(code: ErrorCode, said: String, cause: Cause) -> Self {
-        Self { code, said, constraint: None, location: Box::default(), origin: Origin::Server, cause }
+    fn with_cause(code: ErrorCode, message: String, cause: Cause) -> Self {
+        Self { code, message, constraint: None, location: Box::default(), origin: Origin::Server, cause }
     }
 
     #[cfg(any(feature = "tokio-postgres-0_7", feature = "mysql_async-0_37"))]
@@ -110,7 +110,7 @@ impl DriverError {
         match self.cause {
             Cause::Driver(source) => error.with_source(source),
             Cause::Withheld => error,
-            Cause::Ours(error) => error,
+            Cause::Internal(error) => error,
         }
     }
 }
@@ -118,6 +118,6 @@ impl DriverError {
 /// Passes an error of this crate through unchanged.
 impl From<Error> for DriverError {
     fn from(error: Error) -> Self {
-        Self::with_cause(ErrorCode::Unknown, String::new(), Cause::Ours(error))
+        Self::with_cause(ErrorCode::Unknown, String::new(), Cause::Internal(error))
     }
 }

@@ -44,7 +44,7 @@ mod tests {
     }
 
     #[test]
-    fn values_that_are_no_text_come_as_they_stand() {
+    fn non_string_values_keep_their_json_text() {
         check(r#"{"a":"x","b":"ü\n"}"#, &[("a", "x"), ("b", "ü\n")]);
         check(
             r#"{"tenant":"acme","long":12345678901234567890123,"large":1e400,"price":1.10}"#,
@@ -65,7 +65,7 @@ mod tests {
     }
 
     #[test]
-    fn nothing_vanishes_that_is_no_object() {
+    fn json_that_is_not_an_object_becomes_one_header() {
         check("{}", &[]);
         check("null", &[]);
         for json in ["[1]", "{", r#""text""#, r#"{"\ud800":"x","tenant":"acme"}"#, ""] {
@@ -75,14 +75,14 @@ mod tests {
     }
 
     #[test]
-    fn keys_that_are_no_text_stay_different() {
+    fn non_utf8_keys_stay_distinct() {
         assert_eq!(key_from_bytes("ü 4711".into()), "ü 4711");
         assert_eq!(key_from_bytes(vec![0x4f, 0xc0, 0x0a]), "0x4fc00a");
     }
 
     proptest::proptest! {
         #[test]
-        fn headers_come_back(headers: BTreeMap<String, String>) {
+        fn headers_round_trip(headers: BTreeMap<String, String>) {
             proptest::prop_assert_eq!(headers_from_json(&serde_json::to_vec(&headers)?), headers);
         }
     }

@@ -99,7 +99,7 @@ impl Inbox {
 }
 
 fn check(consumer: &str, id: &str) -> Result<(), Error> {
-    let complaint = if consumer.is_empty() || consumer.chars().count() > MAX_CONSUMER_CHARS {
+    let problem = if consumer.is_empty() || consumer.chars().count() > MAX_CONSUMER_CHARS {
         format!("the consumer's name {consumer:?} must have 1 to {MAX_CONSUMER_CHARS} characters")
     } else if id.is_empty() || id.len() > MAX_ID_BYTES {
         format!("the message's id must have 1 to {MAX_ID_BYTES} bytes, not {}", id.len())
@@ -108,7 +108,7 @@ fn check(consumer: &str, id: &str) -> Result<(), Error> {
     } else {
         return Ok(());
     };
-    Err(Error::new(ErrorKind::InvalidInput, complaint))
+    Err(Error::new(ErrorKind::InvalidInput, problem))
 }
 
 impl fmt::Debug for Inbox {

@@ -310,21 +310,21 @@ impl Statements {
 
     fn postgres(&self) -> Result<&postgres::Sql, Error> {
         let this = self.redirected.get().map_or(self, Arc::as_ref);
-        get_or_make(&this.postgres, || postgres::Sql::new(&this.table))
+        get_or_try_init(&this.postgres, || postgres::Sql::new(&this.table))
     }
 
     fn mysql(&self) -> Result<&mysql::Sql, Error> {
-        get_or_make(&self.mysql, || mysql::Sql::new(&self.table))
+        get_or_try_init(&self.mysql, || mysql::Sql::new(&self.table))
     }
 
     fn sqlite(&self) -> Result<&sqlite::Sql, Error> {
-        get_or_make(&self.sqlite, || sqlite::Sql::new(&self.table))
+        get_or_try_init(&self.sqlite, || sqlite::Sql::new(&self.table))
     }
 }
 
-fn get_or_make<S>(cell: &OnceLock<S>, make: impl FnOnce() -> Result<S, Error>) -> Result<&S, Error> {
+fn get_or_try_init<S>(cell: &OnceLock<S>, init: impl FnOnce() -> Result<S, Error>) -> Result<&S, Error> {
     match cell.get() {
         Some(statements) => Ok(statements),
-        None => make().map(|statements| cell.get_or_init(|| statements)),
+        None => init().map(|statements| cell.get_or_init(|| statements)),
     }
 }

@@ -77,7 +77,7 @@ impl<'a, R> Script<'a, R> {
             return Progress::Done(result);
         }
         match std::mem::take(&mut *self.io.exchange()) {
-            Exchange::Asked(step) => Progress::Run(step),
+            Exchange::Requested(step) => Progress::Run(step),
             Exchange::Idle | Exchange::Answered(_) => {
                 let text = "the driver did not answer the last step";
                 Progress::Done(Err(Error::new(ErrorKind::Database, text)))
@@ -198,13 +198,13 @@ pub(super) struct Io<'a>(Arc<Mutex<Exchange<'a>>>);
 enum Exchange<'a> {
     #[default]
     Idle,
-    Asked(Step<'a>),
+    Requested(Step<'a>),
     Answered(Result<Answer, DriverError>),
 }
 
 impl<'a> Io<'a> {
     pub(super) async fn run(&self, step: Step<'a>) -> Result<Answer, DriverError> {
-        *self.exchange() = Exchange::Asked(step);
+        *self.exchange() = Exchange::Requested(step);
         poll_fn(|_| {
             let mut exchange = self.exchange();
             match std::mem::take(&mut *exchange) {

@@ -56,7 +56,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_the_message_says_itself_stands() {
+    fn an_explicit_traceparent_takes_precedence() {
         let trace =
             TraceContext { headers: vec![(TRACEPARENT, "00-1".to_owned()), (TRACESTATE, "a=b".to_owned())] };
         let message = Message::new("e").header("tenant", "acme");

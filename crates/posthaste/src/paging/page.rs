@@ -52,13 +52,13 @@ struct ScanState {
 
 /// The chosen due rows that did not fit into the page.
 #[derive(Default)]
-pub(super) struct LeftOut {
+pub(super) struct Omitted {
     lanes: HashSet<Lane>,
     positions: HashSet<Position>,
     first_of_key: HashMap<Key, Position>,
 }
 
-impl LeftOut {
+impl Omitted {
     pub(super) fn has_lane(&self, lane: Lane) -> bool {
         self.lanes.contains(&lane)
     }
@@ -134,7 +134,7 @@ impl<'a> PageBuilder<'a> {
         if std::mem::replace(&mut self.has_reserved, true) {
             return;
         }
-        let mut has_room = true;
+        let mut has_capacity = true;
         for number in 0..self.expected.len() {
             let (key, _, position) = self.expected[number].clone();
             if self.due_bytes > self.selection.read.max_bytes {
@@ -149,8 +149,9 @@ impl<'a> PageBuilder<'a> {
             if is_ordered(&key) {
                 self.keys.entry(key.clone()).or_default().due.push(position);
             }
-            has_room =
-                has_room && self.page.records.len() < self.selection.due_share() && self.take_due(position);
+            has_capacity = has_capacity
+                && self.page.records.len() < self.selection.due_share()
+                && self.take_due(position);
             if !self.selection.takes_runs {
                 self.block(key, position);
             }
@@ -268,26 +269,26 @@ impl<'a> PageBuilder<'a> {
     }
 
     /// Fills the rest of the page with due rows.
-    fn take_remaining(&mut self) -> LeftOut {
-        let mut left_out = LeftOut::default();
+    fn take_remaining(&mut self) -> Omitted {
+        let mut omitted = Omitted::default();
         for (key, lane, position) in std::mem::take(&mut self.expected) {
             let taken = self.keys.get(&key).map_or(0, |state| state.taken_before(position));
             let is_wanted = self.waiting.contains_key(&position) && taken < self.selection.read.max_per_key;
-            if is_wanted && !(left_out.lanes.is_empty() && self.take_due(position)) {
-                left_out.lanes.insert(lane);
-                left_out.positions.insert(position);
+            if is_wanted && !(omitted.lanes.is_empty() && self.take_due(position)) {
+                omitted.lanes.insert(lane);
+                omitted.positions.insert(position);
                 if is_ordered(&key) {
-                    left_out.first_of_key.entry(key).or_insert(position);
+                    omitted.first_of_key.entry(key).or_insert(position);
                 }
             }
         }
-        left_out
+        omitted
     }
 
-    pub(super) fn finish(mut self) -> (Page, LeftOut, Vec<MessageId>) {
+    pub(super) fn finish(mut self) -> (Page, Omitted, Vec<MessageId>) {
         self.reserve();
         let has_due = !self.expected.is_empty();
-        let left_out = self.take_remaining();
+        let omitted = self.take_remaining();
         self.page.records.sort_unstable_by_key(|record| (record.lane, record.position, record.id));
         if has_due {
             // Ready rows may have pushed later due rows of their key past the limit.
@@ -300,7 +301,7 @@ impl<'a> PageBuilder<'a> {
                 })
             });
         }
-        (self.page, left_out, self.deferred)
+        (self.page, omitted, self.deferred)
     }
 }
 

@@ -3,7 +3,7 @@
 use hashbrown::HashSet;
 
 use super::index::{DueBatch, DueRange, ScheduleIndex};
-use super::page::{LeftOut, PageBuilder};
+use super::page::{Omitted, PageBuilder};
 use super::runs::{Goal, Runs};
 use super::selection::{Selection, is_ordered};
 use crate::fetch::{DueCursor, DueProgress, Fetched};
@@ -211,8 +211,8 @@ impl<'a, C: Clone + Send + Sync + 'static, R: Copy> DueSearch<'a, C, R> {
 
     /// Completes the page. Also returns the records whose payloads the store still has to load.
     pub fn finish(&self, page: PageBuilder<'_>) -> (Fetched, Vec<MessageId>) {
-        let (page, left_out, deferred) = page.finish();
-        let due = self.lanes.iter().map(|lane| lane.progress(&left_out)).collect();
+        let (page, omitted, deferred) = page.finish();
+        let due = self.lanes.iter().map(|lane| lane.progress(&omitted)).collect();
         (Fetched { due, ..Fetched::new(page) }, deferred)
     }
 }
@@ -239,11 +239,11 @@ impl<C: Clone + Send + Sync + 'static> LaneSearch<C> {
         }
     }
 
-    fn progress(&self, left_out: &LeftOut) -> DueProgress {
+    fn progress(&self, omitted: &Omitted) -> DueProgress {
         let fits =
-            |row: &Option<(Key, Position)>| row.as_ref().is_none_or(|it| !left_out.has_row(&it.0, it.1));
+            |row: &Option<(Key, Position)>| row.as_ref().is_none_or(|it| !omitted.has_row(&it.0, it.1));
         let after = self.cursor(self.trail.iter().take_while(|(_, row)| fits(row)).count());
-        let end = self.end && !left_out.has_lane(self.scan.lane);
+        let end = self.end && !omitted.has_lane(self.scan.lane);
         let skipped = if end { 0 } else { self.skipped };
         DueProgress::new(after.is_some().then(|| DueCursor::new(Bookmark { after, skipped })), end)
     }

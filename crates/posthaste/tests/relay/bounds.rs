@@ -19,9 +19,9 @@ struct Alive(Arc<AliveCounts>);
 #[derive(Default)]
 struct AliveCounts {
     records: AtomicUsize,
-    most_records: AtomicUsize,
+    max_records: AtomicUsize,
     bytes: AtomicUsize,
-    most_bytes: AtomicUsize,
+    max_bytes: AtomicUsize,
 }
 
 /// A payload that counts itself.
@@ -31,18 +31,18 @@ impl Alive {
     fn count(&self, payload: &Bytes) -> Bytes {
         let counts = &self.0;
         let records = counts.records.fetch_add(1, Ordering::SeqCst) + 1;
-        counts.most_records.fetch_max(records, Ordering::SeqCst);
+        counts.max_records.fetch_max(records, Ordering::SeqCst);
         let bytes = counts.bytes.fetch_add(payload.len(), Ordering::SeqCst) + payload.len();
-        counts.most_bytes.fetch_max(bytes, Ordering::SeqCst);
+        counts.max_bytes.fetch_max(bytes, Ordering::SeqCst);
         Bytes::from_owner(Counted(payload.clone(), self.clone()))
     }
 
-    fn most_records(&self) -> usize {
-        self.0.most_records.load(Ordering::SeqCst)
+    fn max_records(&self) -> usize {
+        self.0.max_records.load(Ordering::SeqCst)
     }
 
-    fn most_bytes(&self) -> usize {
-        self.0.most_bytes.load(Ordering::SeqCst)
+    fn max_bytes(&self) -> usize {
+        self.0.max_bytes.load(Ordering::SeqCst)
     }
 }
 
@@ -62,7 +62,7 @@ impl Drop for Counted {
 
 /// A store whose records are counted while they are alive.
 struct CountingStore {
-    store: TappedStore,
+    store: TestStore,
     alive: Alive,
 }
 
@@ -110,7 +110,7 @@ impl Store for CountingStore {
 }
 
 /// A relay whose records are counted, with a publisher that takes its time.
-fn counted(store: &TappedStore) -> (RelayBuilder, Alive) {
+fn counted(store: &TestStore) -> (RelayBuilder, Alive) {
     let alive = Alive::default();
     let counting = CountingStore { store: store.clone(), alive: alive.clone() };
     let slow = publish_fn(|_record: Arc<Record>| async {
@@ -127,8 +127,8 @@ async fn the_window_is_never_exceeded_in_records() {
     let (relay, alive) = counted(&store);
     let _relay = start(relay.window_rows(40).max_in_flight(16));
     within(secs(60), store.until_settled()).await;
-    assert!(alive.most_records() <= 40, "{} records were in hand", alive.most_records());
-    assert!(alive.most_records() >= 30, "the window is used: {} records", alive.most_records());
+    assert!(alive.max_records() <= 40, "{} records were in hand", alive.max_records());
+    assert!(alive.max_records() >= 30, "the window is used: {} records", alive.max_records());
 }
 
 #[tokio::test(start_paused = true)]
@@ -138,23 +138,23 @@ async fn the_window_is_never_exceeded_in_bytes() {
     let (relay, alive) = counted(&store);
     let _relay = start(relay.window_bytes(200_000).max_in_flight(16));
     within(secs(60), store.until_settled()).await;
-    assert!(alive.most_bytes() <= 200_000, "{} bytes were in hand", alive.most_bytes());
-    assert!(alive.most_bytes() >= 100_000, "the window is used: {} bytes", alive.most_bytes());
+    assert!(alive.max_bytes() <= 200_000, "{} bytes were in hand", alive.max_bytes());
+    assert!(alive.max_bytes() >= 100_000, "the window is used: {} bytes", alive.max_bytes());
 }
 
 #[tokio::test(start_paused = true)]
 async fn the_window_is_not_exceeded_while_outcomes_cannot_be_written() {
     let store = outbox(4);
     enqueue(&store, &many(300, |n| keyed(n % 37).payload(vec![0; 10_000])));
-    store.break_down(&[Op::Settle], Fault::Error(posthaste::ErrorKind::ReadOnly));
+    store.fail_always(&[Op::Settle], Fault::Error(posthaste::ErrorKind::ReadOnly));
     let (relay, alive) = counted(&store);
     let _relay = start(relay.window_bytes(200_000).window_rows(100).max_in_flight(16));
     pass(secs(60)).await;
-    assert!(alive.most_bytes() <= 200_000, "{} bytes were in hand", alive.most_bytes());
-    assert!(alive.most_records() <= 100, "{} records were in hand", alive.most_records());
+    assert!(alive.max_bytes() <= 200_000, "{} bytes were in hand", alive.max_bytes());
+    assert!(alive.max_records() <= 100, "{} records were in hand", alive.max_records());
     store.heal();
     within(secs(60), store.until_settled()).await;
-    assert!(alive.most_bytes() <= 200_000, "{} bytes were in hand", alive.most_bytes());
+    assert!(alive.max_bytes() <= 200_000, "{} bytes were in hand", alive.max_bytes());
 }
 
 #[tokio::test(start_paused = true)]
@@ -165,27 +165,27 @@ async fn the_window_is_not_exceeded_by_large_records() {
         let (relay, alive) = counted(&store);
         let running = start(relay.window_bytes(200_000).max_in_flight(16));
         within(secs(60), store.until_settled()).await;
-        assert!(alive.most_bytes() <= 200_000, "{} bytes of {size} each were in hand", alive.most_bytes());
-        assert!(alive.most_bytes() + size > 150_000, "only {} bytes were in hand", alive.most_bytes());
+        assert!(alive.max_bytes() <= 200_000, "{} bytes of {size} each were in hand", alive.max_bytes());
+        assert!(alive.max_bytes() + size > 150_000, "only {} bytes were in hand", alive.max_bytes());
         running.stop().await;
     }
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_record_larger_than_the_window_is_taken_alone() {
+async fn a_record_larger_than_the_window_is_buffered_alone() {
     let store = outbox(1);
     let sizes = [10, 300_000, 10, 500_000, 20];
     enqueue(&store, &sizes.map(|size| keyed(size).payload(vec![0; size])));
     let (relay, alive) = counted(&store);
     let _relay = start(relay.window_bytes(100_000));
     within(secs(10), store.until_settled()).await;
-    assert!(alive.most_bytes() < 600_000, "{} bytes were in hand", alive.most_bytes());
+    assert!(alive.max_bytes() < 600_000, "{} bytes were in hand", alive.max_bytes());
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_window_of_one_record_works() {
     let (store, publisher) = (outbox(4), ScriptedPublisher::default());
-    let messages = many(60, |n| if n % 5 == 0 { loose() } else { keyed(n % 7) });
+    let messages = many(60, |n| if n % 5 == 0 { keyless() } else { keyed(n % 7) });
     enqueue(&store, &messages);
     let _relay = start(relay(&store, &publisher).window_rows(1).settle_batch(1));
     within(secs(60), store.until_settled()).await;
@@ -193,11 +193,11 @@ async fn a_window_of_one_record_works() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn never_more_publishes_than_allowed_are_under_way() {
+async fn max_in_flight_is_never_exceeded() {
     let (store, publisher) = (outbox(8), ScriptedPublisher::default());
     let gate = Gate::closed();
     publisher.otherwise(Step::publish_after(&gate));
-    enqueue_loose(&store, 100);
+    enqueue_keyless(&store, 100);
     let relay = start(relay(&store, &publisher).max_in_flight(7));
     gate.until_waiting(7).await;
     pass(secs(3)).await;
@@ -213,19 +213,19 @@ async fn never_more_publishes_than_allowed_are_under_way() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn never_two_publishes_of_a_key_are_under_way() {
-    let (store, publisher) = (outbox(4), Crowd::new(millis(3)));
+async fn a_key_has_at_most_one_publish_in_flight() {
+    let (store, publisher) = (outbox(4), CountingPublisher::new(millis(3)));
     enqueue(&store, &many(500, |n| keyed(n % 5)));
     let _relay = start(relay(&store, &publisher).window_rows(50));
     within(secs(10), publisher.until_published("tested", 500)).await;
-    assert_eq!(publisher.counts().most_of_a_key, 1);
-    assert_eq!(publisher.counts().most_in_flight, 5, "but all keys at the same time");
+    assert_eq!(publisher.counts().max_per_key, 1);
+    assert_eq!(publisher.counts().max_in_flight, 5, "but all keys at the same time");
 }
 
 #[tokio::test(start_paused = true)]
 async fn outcomes_are_written_in_batches_of_the_set_size() {
     let (store, publisher) = (outbox(4), ScriptedPublisher::default());
-    enqueue_loose(&store, 500);
+    enqueue_keyless(&store, 500);
     let _relay = start(relay(&store, &publisher).settle_batch(30));
     within(secs(5), store.until_settled()).await;
     let sizes: Vec<_> = store.settles().iter().map(|(request, _)| request.settlements.len()).collect();
@@ -234,7 +234,7 @@ async fn outcomes_are_written_in_batches_of_the_set_size() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_lonely_outcome_is_written_without_delay() {
+async fn a_single_outcome_is_written_without_delay() {
     let (store, publisher) = (outbox(1), ScriptedPublisher::default());
     enqueue_one(&store, keyed(1));
     let _relay = start(relay(&store, &publisher).settle_linger(secs(60)));
@@ -242,7 +242,7 @@ async fn a_lonely_outcome_is_written_without_delay() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_outcome_does_not_wait_for_others_longer_than_it_may() {
+async fn an_outcome_waits_no_longer_than_the_linger() {
     let (store, publisher) = (outbox(2), ScriptedPublisher::default());
     let gate = Gate::closed();
     let (slow, quick) = (enqueue_one(&store, keyed(1)), enqueue_one(&store, keyed(2)));

@@ -9,9 +9,9 @@ const MANY: usize = 1_000;
 const LATE: usize = 700;
 
 #[tokio::test(start_paused = true)]
-async fn one_that_has_to_wait_holds_up_none_of_those_that_do_not() {
+async fn a_slow_publish_does_not_delay_the_rest_of_its_burst() {
     let (store, publisher, gate) = (outbox(4), ScriptedPublisher::default(), Gate::closed());
-    let slow = enqueue_loose(&store, MANY)[LATE];
+    let slow = enqueue_keyless(&store, MANY)[LATE];
     publisher.on(slow, [Step::publish_after(&gate)]);
     let relay = start(relay(&store, &publisher));
     within(secs(5), gate.until_waiting(1)).await;
@@ -23,10 +23,10 @@ async fn one_that_has_to_wait_holds_up_none_of_those_that_do_not() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn one_that_panics_or_hangs_fails_alone() {
+async fn a_panic_or_hang_in_a_burst_fails_only_that_message() {
     for step in [Step::Panic, Step::Hang] {
         let (store, publisher) = (outbox(4), ScriptedPublisher::default());
-        let bad = enqueue_loose(&store, MANY)[LATE];
+        let bad = enqueue_keyless(&store, MANY)[LATE];
         publisher.on(bad, [step]);
         let relay = start(relay(&store, &publisher).publish_timeout(secs(3)));
         within(secs(10), store.until_settled()).await;
@@ -37,13 +37,13 @@ async fn one_that_panics_or_hangs_fails_alone() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn one_that_waits_is_dropped_when_the_lease_is_lost() {
+async fn a_slow_publish_in_a_burst_is_dropped_when_the_lease_is_lost() {
     let (store, publisher, gate) = (outbox(4), ScriptedPublisher::default(), Gate::closed());
-    let slow = enqueue_loose(&store, MANY)[LATE];
+    let slow = enqueue_keyless(&store, MANY)[LATE];
     publisher.on(slow, [Step::publish_after(&gate)]);
     let _relay = start(relay(&store, &publisher).lease(secs(6)));
     within(secs(5), gate.until_waiting(1)).await;
-    store.break_down(&[Op::Lease], Fault::Hang);
+    store.fail_always(&[Op::Lease], Fault::Hang);
     within(secs(7), publisher.log().until_ended(MANY)).await;
     assert_eq!(ends(publisher.log(), slow), [Some(End::Dropped)]);
 }

@@ -17,18 +17,18 @@ const LEASE: u64 = 3;
 
 /// Kills the relay when it is to publish the poison: from then on nothing reaches the store.
 #[derive(Clone)]
-struct Deadly {
+struct CrashingPublisher {
     inner: ScriptedPublisher,
     poison: MessageId,
-    store: TappedStore,
+    store: TestStore,
     killed: Arc<Notify>,
 }
 
 #[async_trait]
-impl Publisher for Deadly {
+impl Publisher for CrashingPublisher {
     async fn publish(&self, record: Arc<Record>) -> Result<(), PublishError> {
         if record.id == self.poison {
-            self.store.break_down(&Op::ALL, Fault::Hang);
+            self.store.fail_always(&Op::ALL, Fault::Hang);
             self.killed.notify_one();
             return std::future::pending().await;
         }
@@ -38,16 +38,16 @@ impl Publisher for Deadly {
 }
 
 /// An outbox with a message that kills whoever publishes it.
-struct Plague {
-    store: TappedStore,
+struct PoisonedOutbox {
+    store: TestStore,
     publisher: ScriptedPublisher,
     poison: MessageId,
     window: usize,
     killed: u32,
 }
 
-impl Plague {
-    fn new(store: TappedStore, poison: MessageId) -> Self {
+impl PoisonedOutbox {
+    fn new(store: TestStore, poison: MessageId) -> Self {
         Self { store, publisher: ScriptedPublisher::default(), poison, window: 1_000, killed: 0 }
     }
 
@@ -56,19 +56,19 @@ impl Plague {
     }
 
     /// Starts relays, one after the other died, until all messages are settled.
-    async fn run(&mut self, slow: impl Fn(&TappedStore)) {
+    async fn run(&mut self, slow: impl Fn(&TestStore)) {
         loop {
             let view = self.store.other_view();
             slow(&view);
             let killed = Arc::new(Notify::new());
-            let deadly = Deadly {
+            let publisher = CrashingPublisher {
                 inner: self.publisher.clone(),
                 poison: self.poison,
                 store: view.clone(),
                 killed: killed.clone(),
             };
             let retry = RetryPolicy::fixed(secs(1)).max_attempts(MAX_ATTEMPTS);
-            let relay = relay(&view, &deadly).lease(secs(LEASE)).retry(retry).max_in_flight(16);
+            let relay = relay(&view, &publisher).lease(secs(LEASE)).retry(retry).max_in_flight(16);
             let relay = relay.window_rows(self.window).idle_poll(secs(1));
             let running = start(relay.seed(u64::from(self.killed)));
             let is_killed = tokio::select! {
@@ -82,12 +82,12 @@ impl Plague {
             }
             self.killed += 1;
             assert!(self.killed <= MAX_ATTEMPTS + 1, "the poison is given up at last");
-            self.assert_no_one_else_pays();
+            self.assert_others_unaffected();
         }
     }
 
     /// No other message that is still to be published pays for the poison.
-    fn assert_no_one_else_pays(&self) {
+    fn assert_others_unaffected(&self) {
         for message in self.store.memory().messages() {
             let info = message.info;
             if info.id != self.poison && info.state != State::Processed {
@@ -101,7 +101,7 @@ impl Plague {
         }
     }
 
-    fn assert_over(&self) {
+    fn assert_finished(&self) {
         assert!(self.killed >= MAX_ATTEMPTS, "it was tried as often as allowed: {}", self.killed);
         assert_eq!(count(&self.store, State::Dead), 1, "only the poison is given up");
         assert_eq!(
@@ -115,89 +115,89 @@ impl Plague {
 }
 
 /// So many messages of different keys, of which one is poison.
-fn plague(lanes: u16, count: usize, place: usize) -> Plague {
+fn poisoned(lanes: u16, count: usize, index: usize) -> PoisonedOutbox {
     let store = outbox(lanes);
-    let ids = enqueue(&store, &many(count, |n| if n % 3 == 0 { loose() } else { keyed(n) }));
-    Plague::new(store, ids[place].id())
+    let ids = enqueue(&store, &many(count, |n| if n % 3 == 0 { keyless() } else { keyed(n) }));
+    PoisonedOutbox::new(store, ids[index].id())
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_poison_message_is_dead_lettered_without_affecting_others() {
-    for (lanes, place) in [(1, 0), (1, 20), (1, 59), (4, 0), (4, 31), (4, 59)] {
-        let mut plague = plague(lanes, 60, place);
-        plague.run(|_| {}).await;
-        plague.assert_over();
+    for (lanes, index) in [(1, 0), (1, 20), (1, 59), (4, 0), (4, 31), (4, 59)] {
+        let mut poisoned = poisoned(lanes, 60, index);
+        poisoned.run(|_| {}).await;
+        poisoned.assert_finished();
     }
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_poison_is_given_up_however_long_the_backlog_of_the_lanes_is() {
-    for poisoned in 0..12 {
+async fn the_poison_is_dead_lettered_with_a_long_backlog() {
+    for lane in 0..12 {
         let store = outbox(12);
-        enqueue(&store, &many(1_200, |n| if n % 3 == 0 { loose() } else { keyed(n) }));
-        let of_lane = |message: &&posthaste::MessageDetails| message.lane.0 == poisoned;
+        enqueue(&store, &many(1_200, |n| if n % 3 == 0 { keyless() } else { keyed(n) }));
+        let of_lane = |message: &&posthaste::MessageDetails| message.lane.0 == lane;
         let poison = store.memory().messages().iter().filter(of_lane).nth(2).expect("it has more").info.id;
-        let mut plague = Plague { window: 100, ..Plague::new(store, poison) };
-        plague.run(|_| {}).await;
-        plague.assert_over();
+        let mut poisoned = PoisonedOutbox { window: 100, ..PoisonedOutbox::new(store, poison) };
+        poisoned.run(|_| {}).await;
+        poisoned.assert_finished();
     }
 }
 
 #[tokio::test(start_paused = true)]
-async fn no_other_message_pays_however_long_the_store_takes() {
+async fn poison_costs_others_no_attempt_with_a_slow_store() {
     for latency in [1, 5, 50, 300] {
         for op in [Op::Settle, Op::BeginAttempt, Op::Read] {
-            let mut plague = plague(1, 40, 10);
-            plague.run(|view| view.slow_down(op, millis(latency))).await;
-            plague.assert_over();
+            let mut poisoned = poisoned(1, 40, 10);
+            poisoned.run(|view| view.slow_down(op, millis(latency))).await;
+            poisoned.assert_finished();
         }
     }
 }
 
 #[tokio::test(start_paused = true)]
-async fn no_other_message_pays_if_the_first_read_after_a_death_fails() {
-    let mut plague = plague(2, 40, 10);
-    plague.run(|view| view.fail_once(Op::Read, Fault::Error(ErrorKind::Unavailable))).await;
-    plague.assert_over();
+async fn poison_costs_others_no_attempt_if_the_first_read_fails() {
+    let mut poisoned = poisoned(2, 40, 10);
+    poisoned.run(|view| view.fail_once(Op::Read, Fault::Error(ErrorKind::Unavailable))).await;
+    poisoned.assert_finished();
 }
 
 #[tokio::test(start_paused = true)]
-async fn no_other_message_pays_if_an_attempt_cannot_be_written_down_at_first() {
-    let mut plague = plague(2, 40, 10);
-    plague.run(|view| view.fail_once(Op::BeginAttempt, Fault::Error(ErrorKind::Unavailable))).await;
-    plague.assert_over();
+async fn poison_costs_others_no_attempt_if_begin_attempt_fails_once() {
+    let mut poisoned = poisoned(2, 40, 10);
+    poisoned.run(|view| view.fail_once(Op::BeginAttempt, Fault::Error(ErrorKind::Unavailable))).await;
+    poisoned.assert_finished();
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_key_goes_on_when_its_first_message_killed_its_relays() {
+async fn a_key_continues_after_its_poison_message() {
     let store = outbox(2);
     let ids = enqueue_key(&store, "poisoned", 5);
-    let mut plague = Plague::new(store, ids[0]);
-    plague.run(|_| {}).await;
-    plague.assert_over();
-    assert_eq!(plague.log().published(), ids[1..], "the rest follows in order");
+    let mut poisoned = PoisonedOutbox::new(store, ids[0]);
+    poisoned.run(|_| {}).await;
+    poisoned.assert_finished();
+    assert_eq!(poisoned.log().published(), ids[1..], "the rest follows in order");
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_hot_key_beside_the_poison_pays_nothing() {
+async fn poison_costs_a_hot_key_in_its_lane_no_attempt() {
     let store = outbox(1);
     enqueue_key(&store, "hot", 100);
     let poison = enqueue_one(&store, keyed("poison"));
     enqueue_key(&store, "hot", 100);
-    let mut plague = Plague::new(store, poison);
-    plague.run(|_| {}).await;
-    plague.assert_over();
+    let mut poisoned = PoisonedOutbox::new(store, poison);
+    poisoned.run(|_| {}).await;
+    poisoned.assert_finished();
 }
 
 /// Lets a relay die with what it has in flight, and returns the outbox when its lease is over.
-pub(crate) async fn after_a_death(store: &TappedStore, in_flight: usize) -> ScriptedPublisher {
+pub(crate) async fn after_a_crash(store: &TestStore, in_flight: usize) -> ScriptedPublisher {
     let (publisher, gate) = (ScriptedPublisher::default(), Gate::closed());
     publisher.otherwise(Step::publish_after(&gate));
     let view = store.other_view();
-    let dying = start(relay(&view, &publisher).lease(secs(LEASE)).max_in_flight(in_flight));
+    let crashing = start(relay(&view, &publisher).lease(secs(LEASE)).max_in_flight(in_flight));
     gate.until_waiting(in_flight).await;
-    view.break_down(&Op::ALL, Fault::Hang);
-    dying.task.abort();
+    view.fail_always(&Op::ALL, Fault::Hang);
+    crashing.task.abort();
     publisher.log().until_ended(in_flight).await;
     pass(secs(LEASE)).await;
     let next = ScriptedPublisher::default();
@@ -206,10 +206,10 @@ pub(crate) async fn after_a_death(store: &TappedStore, in_flight: usize) -> Scri
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_care_after_a_death_ends_when_nothing_is_left_to_be_careful_with() {
+async fn crash_recovery_ends_after_the_suspect_messages() {
     let store = outbox(2);
-    enqueue_loose(&store, 2_000);
-    let publisher = after_a_death(&store, 16).await;
+    enqueue_keyless(&store, 2_000);
+    let publisher = after_a_crash(&store, 16).await;
     let gate = Gate::closed();
     let _next = start(relay(&store, &publisher).max_in_flight(16));
     within(secs(2), publisher.log().until_published(100)).await;
@@ -222,10 +222,10 @@ async fn the_care_after_a_death_ends_when_nothing_is_left_to_be_careful_with() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn care_is_taken_if_the_answer_about_the_lanes_of_the_dead_is_lost() {
+async fn crash_recovery_starts_if_the_takeover_response_is_lost() {
     let store = outbox(2);
-    enqueue_loose(&store, 100);
-    let publisher = after_a_death(&store, 16).await;
+    enqueue_keyless(&store, 100);
+    let publisher = after_a_crash(&store, 16).await;
     store.fail_once(Op::Lease, Fault::ErrorAfter);
     let _next = start(relay(&store, &publisher).max_in_flight(16));
     within(secs(60), store.until_settled()).await;
@@ -233,21 +233,21 @@ async fn care_is_taken_if_the_answer_about_the_lanes_of_the_dead_is_lost() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_slow_message_does_not_hold_up_the_others_for_long_after_a_death() {
+async fn a_slow_message_does_not_stall_crash_recovery() {
     let store = outbox(1);
-    let ids = enqueue_loose(&store, 40);
-    let publisher = after_a_death(&store, 4).await;
+    let ids = enqueue_keyless(&store, 40);
+    let publisher = after_a_crash(&store, 4).await;
     publisher.on(ids[0], [Step::Hang]);
     let _next = start(relay(&store, &publisher).max_in_flight(4).publish_timeout(secs(60)));
     within(secs(3), publisher.log().until_published(39)).await;
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_store_is_left_alone_when_attempts_cannot_be_written_down() {
+async fn failing_begin_attempt_calls_back_off() {
     let store = outbox(1);
     let ids = enqueue_key(&store, 1, 40);
-    let publisher = after_a_death(&store, 1).await;
-    store.break_down(&[Op::BeginAttempt], Fault::Error(ErrorKind::Unavailable));
+    let publisher = after_a_crash(&store, 1).await;
+    store.fail_always(&[Op::BeginAttempt], Fault::Error(ErrorKind::Unavailable));
     let _next = start(relay(&store, &publisher).lease(secs(LEASE)));
     pass(secs(9)).await;
     let (begun, leases) = (store.calls(Op::BeginAttempt), store.calls(Op::Lease));
@@ -259,10 +259,10 @@ async fn the_store_is_left_alone_when_attempts_cannot_be_written_down() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_outage_after_a_death_counts_no_attempt() {
+async fn an_outage_after_a_crash_counts_no_attempt() {
     let store = outbox(1);
     let ids = enqueue_key(&store, 1, 5);
-    let publisher = after_a_death(&store, 1).await;
+    let publisher = after_a_crash(&store, 1).await;
     publisher.otherwise(Step::Fail(FailureClass::Unavailable));
     let running = start(relay(&store, &publisher).lease(secs(LEASE)).idle_poll(secs(1)));
     pass(secs(600)).await;
@@ -273,10 +273,10 @@ async fn an_outage_after_a_death_counts_no_attempt() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_round_during_an_outage_after_a_death_counts_no_attempt() {
+async fn run_once_during_an_outage_after_a_crash_counts_no_attempt() {
     let store = outbox(1);
     let ids = enqueue_key(&store, 1, 5);
-    let publisher = after_a_death(&store, 1).await;
+    let publisher = after_a_crash(&store, 1).await;
     publisher.otherwise(Step::Fail(FailureClass::Unavailable));
     within(secs(60), run_once(relay(&store, &publisher))).await;
     for id in ids {
@@ -285,15 +285,15 @@ async fn a_round_during_an_outage_after_a_death_counts_no_attempt() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_lease_lost_after_a_death_counts_no_attempt_of_what_was_not_under_way() {
+async fn losing_the_lease_after_a_crash_counts_no_attempt_for_waiting_messages() {
     let store = outbox(1);
     let ids = enqueue_key(&store, 1, 5);
-    let publisher = after_a_death(&store, 1).await;
+    let publisher = after_a_crash(&store, 1).await;
     publisher.otherwise(Step::Fail(FailureClass::Throttled { retry_after: Some(secs(600)) }));
     let events = Events::new();
     let running = start(relay(&store, &publisher).lease(secs(LEASE)).observer(events.clone()));
     within(secs(5), events.until("paused")).await;
-    store.break_down(&[Op::Lease], Fault::Error(ErrorKind::Unavailable));
+    store.fail_always(&[Op::Lease], Fault::Error(ErrorKind::Unavailable));
     within(secs(5), events.until("lapsed")).await;
     within(secs(1), store.until(|store| attempts(store, ids[0]) == 0)).await;
     store.heal();
@@ -302,16 +302,16 @@ async fn a_lease_lost_after_a_death_counts_no_attempt_of_what_was_not_under_way(
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_message_deleted_by_hand_after_a_death_holds_nothing_up() {
+async fn a_message_deleted_during_crash_recovery_blocks_nothing() {
     let store = outbox(1);
-    let gone = enqueue_one(&store, loose());
-    let others = enqueue_loose(&store, 20);
-    let publisher = after_a_death(&store, 1).await;
+    let gone = enqueue_one(&store, keyless());
+    let others = enqueue_keyless(&store, 20);
+    let publisher = after_a_crash(&store, 1).await;
     // Its row is deleted between the read and the attempt.
     store.slow_down(Op::BeginAttempt, secs(1));
     let _next = start(relay(&store, &publisher));
     store.until_calls(Op::BeginAttempt, 1).await;
-    delete_by_hand(&store, gone).await;
+    delete_row(&store, gone).await;
     store.slow_down(Op::BeginAttempt, millis(0));
     within(secs(10), publisher.log().until_published(others.len())).await;
     within(secs(3), store.until_settled()).await;
@@ -319,29 +319,29 @@ async fn a_message_deleted_by_hand_after_a_death_holds_nothing_up() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_message_deleted_by_hand_while_it_tries_a_destination_that_was_away_holds_nothing_up() {
+async fn a_probe_message_deleted_during_crash_recovery_blocks_nothing() {
     let store = outbox(1);
     let first = enqueue_one(&store, keyed("first"));
     let gone = enqueue_one(&store, keyed("gone"));
     let others = enqueue_key(&store, "others", 20);
-    let publisher = after_a_death(&store, 1).await;
+    let publisher = after_a_crash(&store, 1).await;
     publisher.on(first, [Step::Fail(FailureClass::Unavailable)]);
     let _next = start(relay(&store, &publisher).max_in_flight(1));
     within(secs(1), publisher.log().until_ended(1)).await;
     // The next one to try the destination is deleted between the read and its attempt.
     store.slow_down(Op::BeginAttempt, secs(1));
     store.until_calls(Op::BeginAttempt, 2).await;
-    delete_by_hand(&store, gone).await;
+    delete_row(&store, gone).await;
     store.slow_down(Op::BeginAttempt, millis(0));
     within(secs(10), publisher.log().until_published(1 + others.len())).await;
-    assert!(came_out(publisher.log(), &[gone]).is_empty());
+    assert!(publish_order(publisher.log(), &[gone]).is_empty());
 }
 
 #[tokio::test(start_paused = true)]
-async fn parked_keys_stay_parked_when_the_poison_killed_its_relays() {
+async fn a_key_parked_during_crash_recovery_stays_parked() {
     let store = outbox(1);
     let ids = enqueue_key(&store, "poisoned", 3);
-    let publisher = after_a_death(&store, 1).await;
+    let publisher = after_a_crash(&store, 1).await;
     publisher.always(ids[0], Step::Fail(FailureClass::Rejected));
     let _next = start(relay(&store, &publisher).on_dead(DeadPolicy::Park));
     within(secs(5), store.until(|store| state(store, ids[0]) == State::Dead)).await;
@@ -350,7 +350,7 @@ async fn parked_keys_stay_parked_when_the_poison_killed_its_relays() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_attempt_that_was_written_down_and_not_made_costs_nothing_while_that_is_being_taken_back() {
+async fn a_persisted_attempt_does_not_count_while_it_is_being_released() {
     let (store, publisher) = (outbox(1), ScriptedPublisher::default());
     let redriven = enqueue_one(&store, keyed("redriven"));
     let record = enqueue_one(&store, keyed("last attempt"));
@@ -361,11 +361,11 @@ async fn an_attempt_that_was_written_down_and_not_made_costs_nothing_while_that_
         relay(store, &publisher).lease(secs(LEASE)).retry(RetryPolicy::fixed(secs(1)).max_attempts(1))
     };
     let first = store.other_view();
-    let dying = start(settings(&first));
+    let crashing = start(settings(&first));
     within(secs(1), first.until(|store| state(store, redriven) == State::Dead)).await;
     publisher.log().until_begun(2).await;
-    first.break_down(&Op::ALL, Fault::Hang);
-    dying.task.abort();
+    first.fail_always(&Op::ALL, Fault::Hang);
+    crashing.task.abort();
 
     // The next one is careful: it writes the last attempt down, and then the destination does not take the record.
     let second = store.other_view();
@@ -381,7 +381,7 @@ async fn an_attempt_that_was_written_down_and_not_made_costs_nothing_while_that_
 }
 
 #[tokio::test(start_paused = true)]
-async fn no_later_message_of_its_key_goes_first_while_an_attempt_that_was_not_made_is_taken_back() {
+async fn a_message_is_not_overtaken_while_its_attempt_is_being_released() {
     let (store, two) = (outbox(1), Two::default());
     let redriven = enqueue_one(&store, to_b().aggregate("key", "redriven"));
     two.b.on(redriven, [Step::Fail(FailureClass::Rejected)]);
@@ -389,11 +389,11 @@ async fn no_later_message_of_its_key_goes_first_while_an_attempt_that_was_not_ma
     two.a.on(earlier, [Step::Hang]);
     two.a.otherwise(Step::Fail(FailureClass::Throttled { retry_after: Some(secs(60)) }));
     let first = store.other_view();
-    let dying = start(two.relay(&first).lease(secs(LEASE)));
+    let crashing = start(two.relay(&first).lease(secs(LEASE)));
     within(secs(1), first.until(|store| state(store, redriven) == State::Dead)).await;
     two.a.log().until_begun(1).await;
-    first.break_down(&Op::ALL, Fault::Hang);
-    dying.task.abort();
+    first.fail_always(&Op::ALL, Fault::Hang);
+    crashing.task.abort();
 
     // The next relay writes the attempt down, and its destination does not take the message.
     let second = store.other_view();

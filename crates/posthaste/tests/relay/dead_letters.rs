@@ -8,20 +8,20 @@ use crate::support::*;
 const REJECTED: Step = Step::Fail(FailureClass::Rejected);
 
 /// An outbox with a key whose first message of so many is refused, until it is mended.
-fn with_poison(count: usize) -> (TappedStore, ScriptedPublisher, Vec<MessageId>) {
+fn with_poison(count: usize) -> (TestStore, ScriptedPublisher, Vec<MessageId>) {
     let (store, publisher) = (outbox(2), ScriptedPublisher::default());
     let ids = enqueue_key(&store, "poisoned", count);
     publisher.on(ids[0], [REJECTED]);
     (store, publisher, ids)
 }
 
-async fn redrive_all(store: &TappedStore) {
+async fn redrive_all(store: &TestStore) {
     let count = store.memory().redrive(&DeadSelection::All, Mode::UpTo(100)).await;
     assert_eq!(count.expect("the store works"), 1, "there is one dead message");
 }
 
 #[tokio::test(start_paused = true)]
-async fn with_skip_the_key_goes_on_without_the_dead_message() {
+async fn with_skip_the_key_continues_without_the_dead_message() {
     let (store, publisher, ids) = with_poison(5);
     let _relay = start(relay(&store, &publisher).on_dead(DeadPolicy::Skip));
     within(secs(1), store.until_settled()).await;
@@ -30,7 +30,7 @@ async fn with_skip_the_key_goes_on_without_the_dead_message() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn with_skip_a_redriven_message_is_published_after_those_that_went_on() {
+async fn with_skip_a_redriven_message_is_published_after_its_successors() {
     let (store, publisher, ids) = with_poison(3);
     let _relay = start(relay(&store, &publisher).on_dead(DeadPolicy::Skip));
     within(secs(1), store.until_settled()).await;
@@ -41,7 +41,7 @@ async fn with_skip_a_redriven_message_is_published_after_those_that_went_on() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn with_park_the_key_waits_and_other_keys_go_on() {
+async fn with_park_the_key_waits_and_other_keys_continue() {
     let (store, publisher, ids) = with_poison(5);
     let others: Vec<_> = (0..20).flat_map(|key| enqueue_key(&store, key, 3)).collect();
     let _relay = start(relay(&store, &publisher).on_dead(DeadPolicy::Park));
@@ -66,7 +66,7 @@ async fn a_redrive_resumes_a_parked_key_in_order() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_discard_puts_a_parked_key_on_again_in_order() {
+async fn a_discard_resumes_a_parked_key_in_order() {
     let (store, publisher, ids) = with_poison(5);
     let _relay = start(relay(&store, &publisher).on_dead(DeadPolicy::Park));
     within(secs(1), store.until(|store| state(store, ids[0]) == State::Dead)).await;
@@ -77,8 +77,8 @@ async fn a_discard_puts_a_parked_key_on_again_in_order() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_parked_key_goes_on_in_order_after_thousands_of_later_messages_were_passed_over() {
-    for mend_by_redrive in [true, false] {
+async fn a_parked_key_resumes_in_order_after_thousands_of_messages_were_skipped() {
+    for by_redrive in [true, false] {
         let (store, publisher, mut ids) = with_poison(50);
         let builder = relay(&store, &publisher).on_dead(DeadPolicy::Park).window_rows(64).max_in_flight(8);
         let _relay = start(builder);
@@ -88,7 +88,7 @@ async fn a_parked_key_goes_on_in_order_after_thousands_of_later_messages_were_pa
             ids.extend(enqueue_key(&store, "poisoned", 50));
             within(secs(20), store.until(|store| state(store, others[199]) == State::Processed)).await;
         }
-        if mend_by_redrive {
+        if by_redrive {
             redrive_all(&store).await;
         } else {
             store.memory().discard(&only(ids[0]), Mode::UpTo(1)).await.expect("the store works");
@@ -97,7 +97,7 @@ async fn a_parked_key_goes_on_in_order_after_thousands_of_later_messages_were_pa
         // What comes now must not overtake what was passed over.
         ids.extend(enqueue_key(&store, "poisoned", 20));
         within(secs(20), store.until_settled()).await;
-        assert_eq!(came_out(publisher.log(), &ids), ids, "by redrive: {mend_by_redrive}");
+        assert_eq!(publish_order(publisher.log(), &ids), ids, "by redrive: {by_redrive}");
     }
 }
 
@@ -119,7 +119,7 @@ async fn a_redrive_touches_nothing_that_is_in_flight() {
     let (store, publisher) = (outbox(4), ScriptedPublisher::default());
     let gate = posthaste_testkit::Gate::closed();
     publisher.otherwise(Step::publish_after(&gate));
-    let ids = enqueue_loose(&store, 100);
+    let ids = enqueue_keyless(&store, 100);
     let relay = start(relay(&store, &publisher));
     gate.until_waiting(100).await;
     let redriven = store.memory().redrive(&DeadSelection::All, Mode::UpTo(1_000)).await;
@@ -157,14 +157,14 @@ async fn a_new_message_of_a_key_does_not_inherit_the_backoff_of_an_old_one() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_message_that_is_deleted_by_hand_while_it_is_published_holds_nothing_up() {
+async fn a_message_deleted_while_in_flight_blocks_nothing() {
     let (store, publisher) = (outbox(1), ScriptedPublisher::default());
     let ids = enqueue_key(&store, 1, 3);
     let gate = posthaste_testkit::Gate::closed();
     publisher.on(ids[0], [Step::Await(gate.clone(), Box::new(Step::Fail(FailureClass::Failed)))]);
     let relay = start(relay(&store, &publisher));
     gate.until_waiting(1).await;
-    delete_by_hand(&store, ids[0]).await;
+    delete_row(&store, ids[0]).await;
     gate.open();
     within(secs(5), store.until_settled()).await;
     assert_eq!(publisher.log().published(), ids[1..]);

@@ -12,8 +12,8 @@ use crate::support::*;
 #[tokio::test(start_paused = true)]
 async fn failing_settles_make_the_relay_unready_until_they_succeed() {
     let (store, publisher) = (outbox(2), ScriptedPublisher::default());
-    enqueue_loose(&store, 5);
-    store.break_down(&[Op::Settle], Fault::Error(ErrorKind::Database));
+    enqueue_keyless(&store, 5);
+    store.fail_always(&[Op::Settle], Fault::Error(ErrorKind::Database));
     let running = start(relay(&store, &publisher));
     pass(secs(60)).await;
     let snapshot = running.handle.snapshot();
@@ -28,8 +28,8 @@ async fn failing_settles_make_the_relay_unready_until_they_succeed() {
 #[tokio::test(start_paused = true)]
 async fn every_kind_of_run_reports_what_it_could_not_settle() {
     let (store, publisher) = (outbox(2), ScriptedPublisher::default());
-    enqueue_loose(&store, 5);
-    store.break_down(&[Op::Settle], Fault::Error(ErrorKind::Database));
+    enqueue_keyless(&store, 5);
+    store.fail_always(&[Op::Settle], Fault::Error(ErrorKind::Database));
     let running = start(relay(&store, &publisher));
     pass(secs(1)).await;
     assert_eq!(running.stop().await.unsettled, 5);
@@ -62,7 +62,7 @@ async fn backpressure_costs_no_attempt_and_a_grace_period_yields_to_an_explicit_
 }
 
 #[tokio::test(start_paused = true)]
-async fn one_round_gets_past_blocked_rows() {
+async fn run_once_skips_blocked_rows() {
     let (store, publisher) = (outbox(1), ScriptedPublisher::default());
     enqueue_one(&store, keyed("blocked").delay(secs(3_600)));
     enqueue(&store, &many(5_000, |_| keyed("blocked").delay(secs(1))));
@@ -76,12 +76,12 @@ async fn one_round_gets_past_blocked_rows() {
 
 #[tokio::test(start_paused = true)]
 async fn beyond_the_limit_of_deferred_keys_unkeyed_messages_flow_and_order_holds() {
-    for store in [outbox(1), outbox(1).without_firm()] {
+    for store in [outbox(1), outbox(1).without_watermark()] {
         let publisher = ScriptedPublisher::default();
         // The divisor leaves room for 73 deferred keys.
         let mut messages = many(150, |n| keyed(n).delay(secs(10)));
         messages.extend(many(150, keyed));
-        messages.extend(many(5, |_| loose()));
+        messages.extend(many(5, |_| keyless()));
         enqueue(&store, &messages);
         let running = start(relay(&store, &publisher).simulated(81_920));
         within(secs(5), publisher.log().until_published(5)).await;

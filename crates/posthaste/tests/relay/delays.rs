@@ -8,7 +8,7 @@ use posthaste_testkit::ScriptedPublisher;
 use crate::support::*;
 
 #[tokio::test(start_paused = true)]
-async fn a_delayed_message_is_published_when_its_time_has_come() {
+async fn a_delayed_message_is_published_when_it_is_due() {
     let (store, publisher) = (outbox(4), ScriptedPublisher::default());
     let began = tokio::time::Instant::now();
     enqueue_one(&store, keyed(1).delay(secs(90)));
@@ -19,7 +19,7 @@ async fn a_delayed_message_is_published_when_its_time_has_come() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_delayed_message_keeps_its_place_in_its_key() {
+async fn a_delayed_message_keeps_its_order_within_its_key() {
     let (store, publisher) = (outbox(4), ScriptedPublisher::default());
     let messages = [keyed("a"), keyed("a").delay(secs(5)), keyed("a"), keyed("a").delay(secs(1)), keyed("a")];
     let ids: Vec<_> = enqueue(&store, &messages).iter().map(Receipt::id).collect();
@@ -28,16 +28,16 @@ async fn a_delayed_message_keeps_its_place_in_its_key() {
     within(secs(1), publisher.log().until_published(2)).await;
     pass(millis(900)).await;
     assert_eq!(publisher.log().calls().len(), 2, "only its own key waits");
-    assert_eq!(came_out(publisher.log(), &[ids[0], other]).len(), 2);
+    assert_eq!(publish_order(publisher.log(), &[ids[0], other]).len(), 2);
     within(secs(6), store.until_settled()).await;
-    assert_eq!(came_out(publisher.log(), &ids), ids);
+    assert_eq!(publish_order(publisher.log(), &ids), ids);
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_delayed_message_without_a_key_holds_nobody_up() {
+async fn a_delayed_message_without_a_key_blocks_nothing() {
     let (store, publisher) = (outbox(1), ScriptedPublisher::default());
-    let delayed = enqueue_one(&store, loose().delay(secs(60)));
-    let others = enqueue_loose(&store, 20);
+    let delayed = enqueue_one(&store, keyless().delay(secs(60)));
+    let others = enqueue_keyless(&store, 20);
     let _relay = start(relay(&store, &publisher));
     within(secs(1), publisher.log().until_published(others.len())).await;
     within(secs(61), store.until_settled()).await;
@@ -45,7 +45,7 @@ async fn a_delayed_message_without_a_key_holds_nobody_up() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn ten_thousand_delayed_messages_do_not_hold_up_those_that_are_due() {
+async fn ten_thousand_delayed_messages_do_not_block_due_ones() {
     let (store, publisher) = (outbox(4), ScriptedPublisher::default());
     enqueue(&store, &many(10_000, |n| keyed(n).delay(secs(7 * 24 * 3_600))));
     let due: Vec<_> = (0..10).map(|n| enqueue_one(&store, keyed(format!("due {n}")))).collect();
@@ -58,7 +58,7 @@ async fn ten_thousand_delayed_messages_do_not_hold_up_those_that_are_due() {
 async fn thousands_of_messages_due_at_the_same_instant_are_published_once_each() {
     let (store, publisher) = (outbox(4), ScriptedPublisher::default());
     let at = posthaste::Clock::now(&posthaste_testkit::VirtualClock::start()) + secs(30);
-    let key = |n: usize| if n.is_multiple_of(4) { loose() } else { keyed(n % 100) };
+    let key = |n: usize| if n.is_multiple_of(4) { keyless() } else { keyed(n % 100) };
     let messages = many(2_000, |n| key(n).available_at(at));
     enqueue(&store, &messages);
     let _relay = start(relay(&store, &publisher).window_rows(300).max_in_flight(50));
@@ -71,11 +71,11 @@ async fn thousands_of_messages_due_at_the_same_instant_are_published_once_each()
 async fn a_delay_of_microseconds_is_kept() {
     let (store, publisher) = (outbox(1), ScriptedPublisher::default());
     let short = |message: Message| message.delay(Duration::from_micros(1));
-    let ids = enqueue(&store, &[short(keyed(1)), keyed(1), short(keyed(1)), short(loose())]);
+    let ids = enqueue(&store, &[short(keyed(1)), keyed(1), short(keyed(1)), short(keyless())]);
     let _relay = start(relay(&store, &publisher));
     within(millis(200), store.until_settled()).await;
     let ids: Vec<_> = ids.iter().map(Receipt::id).collect();
-    assert_eq!(came_out(publisher.log(), &ids[..3]), ids[..3]);
+    assert_eq!(publish_order(publisher.log(), &ids[..3]), ids[..3]);
     assert_eq!(count(&store, State::Processed), 4);
 }
 
@@ -95,8 +95,8 @@ async fn a_delay_survives_a_restart_of_the_relay() {
 /// A lane is looked at a little at a time, from its start where the store never says what is firm: what has come due is found
 /// also behind many messages that wait.
 #[tokio::test(start_paused = true)]
-async fn what_has_come_due_is_found_behind_many_that_wait() {
-    for store in [outbox(64), outbox(64).without_firm()] {
+async fn due_messages_are_found_after_many_blocked_ones() {
+    for store in [outbox(64), outbox(64).without_watermark()] {
         let publisher = ScriptedPublisher::default();
         let waiting = enqueue_one(&store, keyed("long").delay(secs(3_600)));
         enqueue_key(&store, "long", 100);
@@ -110,8 +110,8 @@ async fn what_has_come_due_is_found_behind_many_that_wait() {
 
 /// The same while a message that nobody serves here is passed over by every read.
 #[tokio::test(start_paused = true)]
-async fn what_has_come_due_is_found_behind_many_that_wait_beside_one_without_a_route() {
-    let (store, publisher) = (outbox(64).without_firm(), ScriptedPublisher::default());
+async fn due_messages_are_found_after_many_blocked_ones_and_an_unrouted_one() {
+    let (store, publisher) = (outbox(64).without_watermark(), ScriptedPublisher::default());
     enqueue_one(&store, Message::new("unknown"));
     enqueue_one(&store, keyed("long").delay(secs(3_600)));
     enqueue_key(&store, "long", 100);

@@ -8,7 +8,7 @@ use posthaste_testkit::{Gate, ScriptedPublisher, Step};
 use crate::support::*;
 
 #[tokio::test(start_paused = true)]
-async fn records_go_where_the_first_matching_route_leads() {
+async fn the_first_matching_route_selects_the_destination() {
     let (store, two) = (outbox(4), Two::default());
     let relay = builder(&store)
         .destination(Destination::new("a", two.a.clone()))
@@ -31,17 +31,17 @@ async fn records_go_where_the_first_matching_route_leads() {
     assert_eq!(summary.published, 5);
     let ids =
         |receipts: &[posthaste::Receipt]| receipts.iter().map(posthaste::Receipt::id).collect::<Vec<_>>();
-    assert_eq!(came_out(two.a.log(), &ids(&to_a)).len(), 3);
-    assert_eq!(came_out(two.b.log(), &ids(&to_b)).len(), 2);
+    assert_eq!(publish_order(two.a.log(), &ids(&to_a)).len(), 3);
+    assert_eq!(publish_order(two.b.log(), &ids(&to_b)).len(), 2);
 }
 
 #[tokio::test(start_paused = true)]
 async fn messages_of_a_key_keep_their_order_across_destinations() {
     let (store, two) = (outbox(4), Two::default());
     let slow = publish_slowly(&two.a);
-    let messages = many(600, |place| {
-        let message = if (place / 3) % 2 == 0 { to_a() } else { to_b() };
-        message.aggregate("key", place % 7)
+    let messages = many(600, |index| {
+        let message = if (index / 3) % 2 == 0 { to_a() } else { to_b() };
+        message.aggregate("key", index % 7)
     });
     enqueue(&store, &messages);
     let running = start(two.relay(&store).window_rows(64));
@@ -75,50 +75,50 @@ fn publish_slowly(publisher: &ScriptedPublisher) -> tokio::task::JoinHandle<()> 
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_message_without_a_route_stays_and_goes_out_once_a_relay_knows_one() {
+async fn an_unrouted_message_waits_until_a_relay_has_a_route() {
     let (store, two) = (outbox(4), Two::default());
     let first = enqueue_one(&store, posthaste::Message::new("c.created").aggregate("key", 1));
-    let behind = enqueue_one(&store, to_a().aggregate("key", 1));
-    let others = enqueue_many(&store, 50, |place| to_a().aggregate("other", place));
+    let successor = enqueue_one(&store, to_a().aggregate("key", 1));
+    let others = enqueue_many(&store, 50, |index| to_a().aggregate("other", index));
     let running = start(two.relay(&store));
     within(secs(5), two.a.log().until_published(50)).await;
     pass(secs(20)).await;
-    assert_eq!(came_out(two.a.log(), &others).len(), 50, "it stops no others");
+    assert_eq!(publish_order(two.a.log(), &others).len(), 50, "it stops no others");
     assert_eq!((state(&store, first), attempts(&store, first)), (State::Ready, 0));
-    assert_eq!(state(&store, behind), State::Ready, "its key waits");
+    assert_eq!(state(&store, successor), State::Ready, "its key waits");
     assert_eq!(running.handle.snapshot().unrouted, 1);
     let more = enqueue_one(&store, to_b().aggregate("key", 1));
     pass(secs(5)).await;
     assert_eq!(state(&store, more), State::Ready, "its key waits, also what comes later");
     running.stop().await;
     let c = ScriptedPublisher::default();
-    let knows = two.relay(&store).destination(Destination::new("c", c.clone())).route("c.*", "c");
-    assert_eq!(drain(knows).await.published, 3);
-    let (c, a, b) = (c.log().calls_of(first), two.a.log().calls_of(behind), two.b.log().calls_of(more));
+    let with_route = two.relay(&store).destination(Destination::new("c", c.clone())).route("c.*", "c");
+    assert_eq!(drain(with_route).await.published, 3);
+    let (c, a, b) = (c.log().calls_of(first), two.a.log().calls_of(successor), two.b.log().calls_of(more));
     assert!(c[0].began <= a[0].began && a[0].began <= b[0].began, "in order");
     assert_eq!((c[0].attempt, a[0].attempt), (1, 1));
 }
 
 #[tokio::test(start_paused = true)]
-async fn messages_behind_one_without_a_route_go_on_when_somebody_discards_it() {
+async fn a_key_continues_when_its_unrouted_message_is_deleted() {
     let (store, two) = (outbox(1), Two::default());
     let first = enqueue_one(&store, posthaste::Message::new("c.created").aggregate("key", 1));
-    let behind = enqueue_one(&store, to_a().aggregate("key", 1));
+    let successor = enqueue_one(&store, to_a().aggregate("key", 1));
     let running = start(two.relay(&store));
     pass(secs(5)).await;
-    assert_eq!(state(&store, behind), State::Ready);
-    delete_by_hand(&store, first).await;
+    assert_eq!(state(&store, successor), State::Ready);
+    delete_row(&store, first).await;
     within(secs(10), two.a.log().until_published(1)).await;
     pass(secs(5)).await;
     assert_eq!(running.handle.snapshot().unrouted, 0, "there is none any more");
 }
 
 #[tokio::test(start_paused = true)]
-async fn messages_of_a_destination_elsewhere_are_left_alone_and_not_counted_as_unrouted() {
+async fn messages_served_elsewhere_are_skipped_and_not_counted_as_unrouted() {
     let (store, two) = (outbox(4), Two::default());
-    let theirs = enqueue_many(&store, 10, |place| to_b().aggregate("key", place));
-    let ours = enqueue_many(&store, 10, |place| to_a().aggregate("other", place));
-    let behind = enqueue_one(&store, to_a().aggregate("key", 3));
+    let remote = enqueue_many(&store, 10, |index| to_b().aggregate("key", index));
+    let served = enqueue_many(&store, 10, |index| to_a().aggregate("other", index));
+    let successor = enqueue_one(&store, to_a().aggregate("key", 3));
     let relay = builder(&store)
         .destination(Destination::new("a", two.a.clone()))
         .destination(Destination::elsewhere("b"))
@@ -127,25 +127,25 @@ async fn messages_of_a_destination_elsewhere_are_left_alone_and_not_counted_as_u
     let running = start(relay);
     within(secs(5), two.a.log().until_published(10)).await;
     pass(secs(10)).await;
-    assert_eq!(came_out(two.a.log(), &ours).len(), 10);
+    assert_eq!(publish_order(two.a.log(), &served).len(), 10);
     assert_eq!(running.handle.snapshot().unrouted, 0);
     assert_eq!(running.handle.snapshot().destinations.len(), 1, "those that it serves");
-    assert!(theirs.iter().chain([&behind]).all(|id| state(&store, *id) == State::Ready));
+    assert!(remote.iter().chain([&successor]).all(|id| state(&store, *id) == State::Ready));
     running.stop().await;
 }
 
 #[tokio::test(start_paused = true)]
-async fn draining_ends_when_nothing_is_left_that_the_relay_knows_a_route_for() {
+async fn drain_ends_when_only_unrouted_messages_and_their_keys_are_left() {
     let (store, two) = (outbox(4), Two::default());
-    enqueue_many(&store, 700, |place| posthaste::Message::new("c.created").aggregate("key", place));
-    enqueue_many(&store, 700, |place| to_a().aggregate("key", place));
+    enqueue_many(&store, 700, |index| posthaste::Message::new("c.created").aggregate("key", index));
+    enqueue_many(&store, 700, |index| to_a().aggregate("key", index));
     enqueue_many(&store, 300, |_| posthaste::Message::new("c.late").delay(secs(1)));
-    let ours = enqueue_many(&store, 300, |_| to_b());
+    let served = enqueue_many(&store, 300, |_| to_b());
     let late = enqueue_one(&store, to_b().delay(secs(2)));
     pass(secs(3)).await;
     let summary = within(secs(60), drain(two.relay(&store))).await;
     assert_eq!(summary.published, 301);
-    assert_eq!(came_out(two.b.log(), &ours).len(), 300);
+    assert_eq!(publish_order(two.b.log(), &served).len(), 300);
     assert_eq!(state(&store, late), State::Processed);
     assert_eq!(count(&store, State::Ready), 1_700);
     assert_eq!(within(secs(60), run_once(two.relay(&store))).await.published, 0);
@@ -155,7 +155,7 @@ async fn draining_ends_when_nothing_is_left_that_the_relay_knows_a_route_for() {
 async fn each_destination_has_its_own_limit_of_records_in_flight() {
     let (store, two, gate) = (outbox(4), Two::default(), Gate::closed());
     two.a.otherwise(Step::publish_after(&gate));
-    enqueue_many(&store, 500, |place| if place % 2 == 0 { to_a() } else { to_b() });
+    enqueue_many(&store, 500, |index| if index % 2 == 0 { to_a() } else { to_b() });
     let running = start(two.relay_with(&store, |a| a.max_in_flight(3), |b| b));
     within(secs(5), two.b.log().until_published(250)).await;
     pass(secs(2)).await;
@@ -168,9 +168,9 @@ async fn each_destination_has_its_own_limit_of_records_in_flight() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_rate_limit_holds_for_its_destination_alone() {
+async fn a_rate_limit_applies_only_to_its_destination() {
     let (store, two) = (outbox(4), Two::default());
-    enqueue_many(&store, 200, |place| if place % 2 == 0 { to_a() } else { to_b() });
+    enqueue_many(&store, 200, |index| if index % 2 == 0 { to_a() } else { to_b() });
     let running = start(two.relay_with(&store, |a| a.rate_limit(20, secs(1)), |b| b));
     within(secs(1), two.b.log().until_published(100)).await;
     within(secs(20), two.a.log().until_published(100)).await;
@@ -248,7 +248,7 @@ async fn a_snapshot_and_events_name_the_destination() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn destinations_and_routes_that_make_no_sense_are_refused() {
+async fn invalid_destinations_and_routes_are_rejected() {
     let store = outbox(1);
     let destination = |name: &str| Destination::new(name, ScriptedPublisher::default());
     let one = |name: &str| builder(&store).destination(destination(name)).route("*", name);

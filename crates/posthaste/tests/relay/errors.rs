@@ -11,7 +11,7 @@ use posthaste_testkit::{ScriptedPublisher, Step};
 use crate::support::*;
 
 /// A relay with a handler that fails once in this way and then works.
-fn failing_once<E, F>(store: &TappedStore, fail: F) -> RelayBuilder
+fn failing_once<E, F>(store: &TestStore, fail: F) -> RelayBuilder
 where
     E: Into<BoxError> + Send + 'static,
     F: Fn() -> E + Send + Sync + 'static,
@@ -26,7 +26,7 @@ where
 }
 
 /// The error that is stored of a message's first attempt.
-async fn first_error(store: &TappedStore, relay: RelayBuilder) -> String {
+async fn first_error(store: &TestStore, relay: RelayBuilder) -> String {
     let id = enqueue_one(store, keyed(1));
     let _relay = start(relay);
     within(secs(30), store.until(|store| last_error(store, id).is_some())).await;
@@ -48,7 +48,7 @@ async fn the_text_of_a_panic_is_not_stored() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_timeout_is_stored_as_such() {
+async fn a_timeout_is_stored_as_the_error() {
     let (store, publisher) = (outbox(1), ScriptedPublisher::default());
     publisher.on_call(1, Step::Hang);
     assert_eq!(first_error(&store, relay(&store, &publisher)).await, "handler timed out");
@@ -87,7 +87,7 @@ async fn the_error_callback_gets_the_original_error() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_error_callback_is_told_of_every_kind_of_failure() {
+async fn the_error_callback_receives_every_kind_of_failure() {
     let (store, publisher) = (outbox(1), ScriptedPublisher::default());
     let id = enqueue_one(&store, keyed(1));
     let steps = [Step::Fail(FailureClass::Unavailable), Step::Panic, Step::Hang];
@@ -140,7 +140,7 @@ async fn panicking_hooks_do_no_harm() {
     }
     let (store, publisher) = (outbox(4), ScriptedPublisher::default());
     let (flaky, poison) = (enqueue_one(&store, keyed(1)), enqueue_one(&store, keyed(2)));
-    let others = enqueue_loose(&store, 20);
+    let others = enqueue_keyless(&store, 20);
     publisher.on(flaky, [Step::Fail(FailureClass::Failed), Step::Fail(FailureClass::Unavailable)]);
     publisher.always(poison, Step::Fail(FailureClass::Rejected));
     let relay = start(

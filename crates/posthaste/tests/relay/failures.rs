@@ -89,16 +89,16 @@ async fn a_long_outage_uses_no_attempts_and_dead_letters_nothing() {
     within(secs(15), store.until_settled()).await;
     assert_eq!(count(&store, State::Processed), 200, "everything is published after the outage");
     for key in keys {
-        assert_eq!(came_out(publisher.log(), &key), key, "each key in order");
+        assert_eq!(publish_order(publisher.log(), &key), key, "each key in order");
     }
     let summary = relay.stop().await;
     assert_eq!((summary.published, summary.retried, summary.dead), (200, 0, 0));
 }
 
 #[tokio::test(start_paused = true)]
-async fn after_a_pause_one_message_tries_at_a_time() {
+async fn an_outage_is_probed_with_one_message_at_a_time() {
     let (store, publisher, events) = (outbox(8), ScriptedPublisher::default(), Events::new());
-    enqueue_loose(&store, 100);
+    enqueue_keyless(&store, 100);
     publisher.otherwise(UNAVAILABLE);
     let _relay = start(relay(&store, &publisher).max_in_flight(10).observer(events.clone()));
     events.until_count("paused", 6).await;
@@ -107,9 +107,9 @@ async fn after_a_pause_one_message_tries_at_a_time() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_rest_follows_when_the_first_message_got_through() {
+async fn publishing_resumes_when_a_probe_succeeds() {
     let (store, publisher, events) = (outbox(8), ScriptedPublisher::default(), Events::new());
-    enqueue_loose(&store, 100);
+    enqueue_keyless(&store, 100);
     publisher.otherwise(UNAVAILABLE);
     let _relay = start(relay(&store, &publisher).observer(events.clone()));
     events.until_count("paused", 3).await;
@@ -120,7 +120,7 @@ async fn the_rest_follows_when_the_first_message_got_through() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_throttling_destination_is_left_alone_for_as_long_as_it_asks() {
+async fn retry_after_pauses_the_destination() {
     let (store, publisher) = (outbox(4), ScriptedPublisher::default());
     let first = enqueue_one(&store, keyed("throttled"));
     let others: Vec<_> = (0..5).map(|key| enqueue_one(&store, keyed(key))).collect();
@@ -135,9 +135,9 @@ async fn a_throttling_destination_is_left_alone_for_as_long_as_it_asks() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_longer_wish_of_a_throttling_destination_counts() {
+async fn the_longest_retry_after_applies() {
     let (store, publisher) = (outbox(1), ScriptedPublisher::default());
-    let (short, long) = (enqueue_one(&store, loose()), enqueue_one(&store, loose()));
+    let (short, long) = (enqueue_one(&store, keyless()), enqueue_one(&store, keyless()));
     publisher.on(short, [throttled(5)]);
     publisher.on(long, [throttled(60)]);
     let _relay = start(relay(&store, &publisher));
@@ -147,7 +147,7 @@ async fn a_longer_wish_of_a_throttling_destination_counts() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn throttling_without_a_time_pauses_with_backoff() {
+async fn throttling_without_retry_after_pauses_with_backoff() {
     let (store, publisher) = (outbox(1), ScriptedPublisher::default());
     let id = enqueue_one(&store, keyed(1));
     let throttled = Step::Fail(FailureClass::Throttled { retry_after: None });
@@ -162,11 +162,11 @@ async fn throttling_without_a_time_pauses_with_backoff() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_destination_that_throttles_without_a_pause_is_left_alone_all_the_same() {
-    for wish in [0, 1] {
+async fn a_tiny_retry_after_still_backs_off() {
+    for delay in [0, 1] {
         let (store, publisher) = (outbox(1), ScriptedPublisher::default());
-        enqueue_loose(&store, 10);
-        let retry_after = Some(std::time::Duration::from_micros(wish));
+        enqueue_keyless(&store, 10);
+        let retry_after = Some(std::time::Duration::from_micros(delay));
         publisher.otherwise(Step::Fail(FailureClass::Throttled { retry_after }));
         let running = start(relay(&store, &publisher));
         pass(secs(60)).await;
@@ -177,7 +177,7 @@ async fn a_destination_that_throttles_without_a_pause_is_left_alone_all_the_same
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_absurd_wish_of_a_throttling_destination_does_not_break_the_relay() {
+async fn a_huge_retry_after_does_not_break_the_relay() {
     let (store, publisher, events) = (outbox(1), ScriptedPublisher::default(), Events::new());
     let id = enqueue_one(&store, keyed(1));
     publisher.on(id, [Step::Fail(FailureClass::Throttled { retry_after: Some(std::time::Duration::MAX) })]);
@@ -190,10 +190,10 @@ async fn an_absurd_wish_of_a_throttling_destination_does_not_break_the_relay() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_destination_that_answers_is_back_whatever_it_says() {
+async fn any_response_to_a_probe_ends_the_outage() {
     for answer in [REJECTED, FAILED, Step::Publish] {
         let (store, publisher) = (outbox(1), ScriptedPublisher::default());
-        let ids = enqueue_loose(&store, 20);
+        let ids = enqueue_keyless(&store, 20);
         // One of these two tries whether it is back.
         publisher.on(ids[0], [UNAVAILABLE, answer.clone()]);
         publisher.on(ids[1], [answer]);
@@ -204,16 +204,16 @@ async fn a_destination_that_answers_is_back_whatever_it_says() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_destination_that_was_away_is_tried_again_when_its_trial_ended_with_the_lease() {
+async fn a_probe_dropped_with_the_lease_is_repeated() {
     let (store, publisher, events) = (outbox(1), ScriptedPublisher::default(), Events::new());
-    enqueue_loose(&store, 20);
+    enqueue_keyless(&store, 20);
     publisher.otherwise(UNAVAILABLE);
     let relay = relay(&store, &publisher).max_in_flight(1).publish_timeout(secs(600));
     let _relay = start(relay.observer(events.clone()));
     within(secs(1), publisher.log().until_ended(1)).await;
     publisher.otherwise(Step::Hang);
     within(secs(1), publisher.log().until_begun(2)).await;
-    store.break_down(&[Op::Lease], Fault::Error(ErrorKind::Unavailable));
+    store.fail_always(&[Op::Lease], Fault::Error(ErrorKind::Unavailable));
     within(secs(12), events.until("lapsed")).await;
     publisher.otherwise(Step::Publish);
     store.heal();
@@ -233,7 +233,7 @@ async fn an_outage_keeps_the_order_of_a_key_whatever_fails_in_between() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_publish_that_takes_too_long_is_dropped_and_frees_its_place() {
+async fn a_publish_that_times_out_is_dropped_and_frees_its_slot() {
     let (store, publisher) = (outbox(1), ScriptedPublisher::default());
     let (hanging, other) = (enqueue_one(&store, keyed(1)), enqueue_one(&store, keyed(2)));
     publisher.on(hanging, [Step::Hang]);
@@ -262,11 +262,11 @@ async fn a_hanging_key_does_not_block_other_keys() {
     within(secs(1), publisher.log().until_published(others.len())).await;
     assert_eq!(publisher.log().in_flight(), 1);
     within(secs(65), store.until_settled()).await;
-    assert_eq!(came_out(publisher.log(), &hanging), hanging, "its own messages follow in order");
+    assert_eq!(publish_order(publisher.log(), &hanging), hanging, "its own messages follow in order");
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_key_goes_on_at_once_after_a_slow_message() {
+async fn a_key_continues_immediately_after_a_slow_message() {
     let (store, publisher) = (outbox(1), ScriptedPublisher::default());
     let ids = enqueue_key(&store, 1, 2);
     let gate = posthaste_testkit::Gate::closed();
@@ -279,7 +279,7 @@ async fn a_key_goes_on_at_once_after_a_slow_message() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn panicking_publishes_are_caught_counted_and_given_up_at_last() {
+async fn panicking_publishes_are_caught_counted_and_dead_lettered() {
     let (store, publisher) = (outbox(4), ScriptedPublisher::default());
     let (poison, other) = (enqueue_one(&store, keyed(1)), enqueue_one(&store, keyed(2)));
     publisher.always(poison, Step::Panic);
@@ -318,7 +318,7 @@ async fn a_future_that_panics_when_it_is_dropped_counts_as_failed() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_retry_policy_for_an_event_type_counts_for_that_type_only() {
+async fn a_retry_policy_for_an_event_type_applies_only_to_that_type() {
     let (store, publisher) = (outbox(4), ScriptedPublisher::default());
     publisher.otherwise(FAILED);
     let mail = enqueue_one(&store, posthaste::Message::new("mail.sent"));

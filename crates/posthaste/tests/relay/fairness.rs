@@ -11,7 +11,7 @@ fn of_type(event_type: &str, key: impl ToString) -> Message {
 
 /// Publishes a hot key beside others, and returns how many of the hot key came out before the last other one.
 async fn hot_before_the_last_other(lanes: u16, others_first: bool) -> usize {
-    let (store, publisher) = (outbox(lanes), Crowd::new(millis(5)));
+    let (store, publisher) = (outbox(lanes), CountingPublisher::new(millis(5)));
     let hot = many(50_000, |_| of_type("hot", "hot"));
     let others = many(1_000, |n| of_type("other", n / 10));
     let order = if others_first { [&others, &hot] } else { [&hot, &others] };
@@ -20,33 +20,33 @@ async fn hot_before_the_last_other(lanes: u16, others_first: bool) -> usize {
     });
     let _relay = start(relay(&store, &publisher).max_in_flight(16).window_rows(1_000));
     within(secs(600), publisher.until_published("other", 1_000)).await;
-    assert!(publisher.counts().disorders.is_empty(), "each key in order");
-    assert_eq!(publisher.counts().most_of_a_key, 1, "one publish per key at a time");
+    assert!(publisher.counts().out_of_order.is_empty(), "each key in order");
+    assert_eq!(publisher.counts().max_per_key, 1, "one publish per key at a time");
     publisher.published("hot")
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_hot_key_before_all_others_does_not_hold_them_up() {
+async fn a_hot_key_enqueued_first_does_not_delay_others() {
     // 100 keys of 10 take 10 turns each; were the hot key served first, 50,000 of it would come out before.
     let hot = hot_before_the_last_other(1, false).await;
     assert!(hot < 1_000, "{hot} hot messages were published before the last other one");
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_hot_key_in_one_of_many_lanes_does_not_hold_the_others_up() {
+async fn a_hot_key_in_one_of_many_lanes_does_not_delay_others() {
     let hot = hot_before_the_last_other(8, false).await;
     assert!(hot < 1_000, "{hot} hot messages were published before the last other one");
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_hot_key_behind_the_others_changes_nothing() {
+async fn a_hot_key_enqueued_last_does_not_delay_others() {
     let hot = hot_before_the_last_other(1, true).await;
     assert!(hot < 500, "{hot} hot messages were published before the last other one");
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_hot_key_that_grows_all_the_time_does_not_hold_the_others_up() {
-    let (store, publisher) = (outbox(2), Crowd::new(millis(1)));
+async fn a_growing_hot_key_does_not_delay_others() {
+    let (store, publisher) = (outbox(2), CountingPublisher::new(millis(1)));
     enqueue(&store, &many(2_000, |_| of_type("hot", "hot")));
     let _relay = start(relay(&store, &publisher).max_in_flight(4).window_rows(100));
     for round in 1..=20 {
@@ -57,18 +57,18 @@ async fn a_hot_key_that_grows_all_the_time_does_not_hold_the_others_up() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn lanes_take_turns() {
-    let (store, publisher) = (outbox(8), Crowd::new(millis(10)));
+async fn lanes_are_served_round_robin() {
+    let (store, publisher) = (outbox(8), CountingPublisher::new(millis(10)));
     enqueue(&store, &many(8_000, |n| of_type("each", n)));
     let _relay = start(relay(&store, &publisher).max_in_flight(4).window_rows(64));
     within(secs(60), publisher.until_published("each", 1_600)).await;
-    let of_lanes = publisher.counts().of_lanes.clone();
-    assert_eq!(of_lanes.len(), 8, "all lanes are served: {of_lanes:?}");
-    assert!(of_lanes.values().all(|count| *count < 400), "and none before all others: {of_lanes:?}");
+    let per_lane = publisher.counts().per_lane.clone();
+    assert_eq!(per_lane.len(), 8, "all lanes are served: {per_lane:?}");
+    assert!(per_lane.values().all(|count| *count < 400), "and none before all others: {per_lane:?}");
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_new_key_gets_a_place_although_slow_keys_fill_the_window() {
+async fn a_new_key_is_admitted_when_slow_keys_fill_the_window() {
     let (store, publisher, gate) = (outbox(1), ScriptedPublisher::default(), Gate::closed());
     publisher.otherwise(Step::publish_after(&gate));
     let builder = relay(&store, &publisher).window_rows(400).max_in_flight(16);
@@ -84,7 +84,7 @@ async fn a_new_key_gets_a_place_although_slow_keys_fill_the_window() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_new_key_gets_a_place_although_large_messages_of_a_slow_one_fill_the_window() {
+async fn a_new_key_is_admitted_when_large_messages_of_a_slow_key_fill_the_window() {
     let (store, publisher, gate) = (outbox(1), ScriptedPublisher::default(), Gate::closed());
     publisher.otherwise(Step::publish_after(&gate));
     let builder = relay(&store, &publisher).window_bytes(1_000_000);
@@ -96,11 +96,11 @@ async fn a_new_key_gets_a_place_although_large_messages_of_a_slow_one_fill_the_w
 }
 
 #[tokio::test(start_paused = true)]
-async fn keys_that_take_all_places_do_not_hold_up_a_new_one() {
-    for (keys, places) in [(16, 16), (40, 40), (17, 16), (60, 40)] {
-        let (store, publisher) = (outbox(1), Crowd::new(millis(20)));
+async fn keys_that_use_every_slot_do_not_delay_a_new_key() {
+    for (keys, slots) in [(16, 16), (40, 40), (17, 16), (60, 40)] {
+        let (store, publisher) = (outbox(1), CountingPublisher::new(millis(20)));
         enqueue(&store, &many(40_000, |n| of_type("hot", n % keys)));
-        let _relay = start(relay(&store, &publisher).max_in_flight(places).window_rows(1_000));
+        let _relay = start(relay(&store, &publisher).max_in_flight(slots).window_rows(1_000));
         within(secs(60), publisher.until_published("hot", 100)).await;
         enqueue_one(&store, of_type("new", "new"));
         within(secs(1), publisher.until_published("new", 1)).await;
@@ -108,10 +108,10 @@ async fn keys_that_take_all_places_do_not_hold_up_a_new_one() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_new_key_gets_a_place_where_few_messages_are_let_through() {
+async fn a_new_key_is_admitted_under_a_low_rate_limit() {
     // As many as the window has room for, and more.
     for backlog in [4_096, 20_000] {
-        let (store, publisher) = (outbox(1), Crowd::new(millis(5)));
+        let (store, publisher) = (outbox(1), CountingPublisher::new(millis(5)));
         enqueue(&store, &many(backlog, |n| of_type("hot", n % 2)));
         let limited = Destination::new("limited", publisher.clone()).rate_limit(10, secs(1));
         let _relay = start(builder(&store).destination(limited).route("*", "limited"));
@@ -122,11 +122,11 @@ async fn a_new_key_gets_a_place_where_few_messages_are_let_through() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_new_key_gets_a_place_in_a_window_that_is_too_small_for_all() {
-    for (rows, places) in [(2, 1), (20, 256)] {
-        let (store, publisher) = (outbox(1), Crowd::new(millis(20)));
+async fn a_new_key_is_admitted_to_a_window_too_small_for_all_keys() {
+    for (rows, slots) in [(2, 1), (20, 256)] {
+        let (store, publisher) = (outbox(1), CountingPublisher::new(millis(20)));
         enqueue(&store, &many(20_000, |n| of_type("hot", n % 10)));
-        let _relay = start(relay(&store, &publisher).max_in_flight(places).window_rows(rows));
+        let _relay = start(relay(&store, &publisher).max_in_flight(slots).window_rows(rows));
         within(secs(60), publisher.until_published("hot", 100)).await;
         enqueue_one(&store, of_type("new", "new"));
         within(secs(5), publisher.until_published("new", 1)).await;
@@ -134,7 +134,7 @@ async fn a_new_key_gets_a_place_in_a_window_that_is_too_small_for_all() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_blocked_key_with_thousands_of_successors_starves_nobody() {
+async fn a_blocked_key_with_thousands_of_successors_starves_no_other() {
     let (store, publisher) = (outbox(1), ScriptedPublisher::default());
     let blocked = enqueue_key(&store, "blocked", 5_000);
     let others: Vec<_> = (0..50).flat_map(|key| enqueue_key(&store, key, 2)).collect();
@@ -146,7 +146,7 @@ async fn a_blocked_key_with_thousands_of_successors_starves_nobody() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn many_blocked_keys_starve_nobody() {
+async fn many_blocked_keys_starve_no_other() {
     let (store, publisher) = (outbox(2), ScriptedPublisher::default());
     for key in 0..100 {
         let blocked = enqueue_key(&store, format!("blocked {key}"), 30);
@@ -162,7 +162,7 @@ async fn many_blocked_keys_starve_nobody() {
 #[tokio::test(start_paused = true)]
 async fn a_backlog_of_failing_messages_does_not_block_a_healthy_one() {
     let (store, publisher) = (outbox(1), ScriptedPublisher::default());
-    enqueue_loose(&store, 500);
+    enqueue_keyless(&store, 500);
     enqueue(&store, &many(500, keyed));
     publisher.otherwise(Step::Fail(FailureClass::Failed));
     let good = enqueue_one(&store, keyed("good"));
@@ -177,9 +177,9 @@ async fn a_backlog_of_failing_messages_does_not_block_a_healthy_one() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn failing_messages_that_are_due_all_the_time_do_not_hold_up_good_ones() {
+async fn failing_messages_that_are_always_due_do_not_block_healthy_ones() {
     let (store, publisher) = (outbox(1), ScriptedPublisher::default());
-    enqueue_loose(&store, 1_000);
+    enqueue_keyless(&store, 1_000);
     publisher.otherwise(Step::Fail(FailureClass::Failed));
     let policy = RetryPolicy::immediate().unlimited_attempts();
     let _relay = start(relay(&store, &publisher).retry(policy).window_rows(100).max_in_flight(10));
@@ -191,22 +191,22 @@ async fn failing_messages_that_are_due_all_the_time_do_not_hold_up_good_ones() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn keys_that_lie_one_after_the_other_in_the_table_are_published_in_parallel() {
-    let (store, publisher) = (outbox(1), Crowd::new(millis(10)));
+async fn keys_stored_consecutively_are_published_in_parallel() {
+    let (store, publisher) = (outbox(1), CountingPublisher::new(millis(10)));
     for key in 0..64 {
         enqueue(&store, &many(100, |_| of_type("each", key)));
     }
     let _relay = start(relay(&store, &publisher).max_in_flight(32).window_rows(800));
     within(secs(60), publisher.until_published("each", 6_400)).await;
-    assert_eq!(publisher.counts().most_in_flight, 32, "all places are used");
-    assert!(publisher.counts().disorders.is_empty(), "each key in order");
+    assert_eq!(publisher.counts().max_in_flight, 32, "all places are used");
+    assert!(publisher.counts().out_of_order.is_empty(), "each key in order");
     let took = publisher.counts().last_at["each"] - store.times(Op::Read)[0];
     assert!(took < secs(4), "6,400 × 10 ms in 32 places take 2 s at best: {took:?}");
 }
 
 #[tokio::test(start_paused = true)]
-async fn keys_that_lie_mixed_are_published_in_parallel_without_reading_again() {
-    let (store, publisher) = (outbox(4), Crowd::new(millis(10)));
+async fn interleaved_keys_are_published_in_parallel_without_rereading() {
+    let (store, publisher) = (outbox(4), CountingPublisher::new(millis(10)));
     enqueue(&store, &many(6_400, |n| of_type("each", n % 64)));
     let _relay = start(relay(&store, &publisher).max_in_flight(64).window_rows(2_000));
     within(secs(60), publisher.until_published("each", 6_400)).await;

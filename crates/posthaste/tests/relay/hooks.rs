@@ -8,7 +8,7 @@ use posthaste::{
 };
 
 use crate::support::{
-    TappedStore, attempts, enqueue_loose, enqueue_one, loose, outbox, pass, secs, start, state,
+    TestStore, attempts, enqueue_keyless, enqueue_one, keyless, outbox, pass, secs, start, state,
 };
 
 #[derive(Clone, Default)]
@@ -30,7 +30,7 @@ impl Observer for Seen {
 }
 
 /// A relay whose publisher returns the errors in order, and then never answers.
-fn relay(store: &TappedStore, seen: &Seen, errors: Vec<PublishError>) -> RelayBuilder {
+fn relay(store: &TestStore, seen: &Seen, errors: Vec<PublishError>) -> RelayBuilder {
     let errors = Mutex::new(errors.into_iter());
     let publisher = publish_fn(move |_| {
         let error = errors.lock().expect("not poisoned").next();
@@ -54,10 +54,10 @@ async fn pending_messages_are_sampled_at_the_interval() {
         relay(&store, &seen, Vec::new()).sample_pending(Arc::new(store.memory().clone()), interval)
     };
     assert_eq!(sampling(secs(0)).build().unwrap_err().kind(), ErrorKind::InvalidInput);
-    enqueue_loose(&store, 2);
+    enqueue_keyless(&store, 2);
     let _running = start(sampling(secs(10)));
     pass(secs(15)).await;
-    enqueue_one(&store, loose().delay(secs(3_600)));
+    enqueue_one(&store, keyless().delay(secs(3_600)));
     pass(secs(10)).await;
     assert_eq!(*seen.pending.lock().expect("not poisoned"), [2, 2, 3]);
 }
@@ -65,7 +65,7 @@ async fn pending_messages_are_sampled_at_the_interval() {
 #[tokio::test(start_paused = true)]
 async fn attempts_without_an_outcome_are_reported_as_released() {
     let (store, seen) = (outbox(4), Seen::default());
-    let id = enqueue_one(&store, loose());
+    let id = enqueue_one(&store, keyless());
     let errors = vec![
         PublishError::unavailable("down"),
         PublishError::failed("counted"),

@@ -11,7 +11,7 @@ use crate::support::*;
 const FAILED: Step = Step::Fail(FailureClass::Failed);
 
 /// How many calls a second the store gets from an idle relay.
-async fn calls_per_second(store: &TappedStore) -> f64 {
+async fn calls_per_second(store: &TestStore) -> f64 {
     pass(secs(10)).await;
     let before = store.all_calls();
     pass(secs(60)).await;
@@ -21,7 +21,7 @@ async fn calls_per_second(store: &TappedStore) -> f64 {
 #[tokio::test(start_paused = true)]
 async fn an_idle_relay_costs_less_than_five_calls_a_second() {
     let (store, publisher) = (outbox(16), ScriptedPublisher::default());
-    enqueue_loose(&store, 100);
+    enqueue_keyless(&store, 100);
     let _relay = start(relay(&store, &publisher));
     let calls = calls_per_second(&store).await;
     assert!(calls < 5.0, "{calls} calls a second");
@@ -30,7 +30,7 @@ async fn an_idle_relay_costs_less_than_five_calls_a_second() {
 #[tokio::test(start_paused = true)]
 async fn a_longer_idle_interval_costs_less() {
     let (store, publisher) = (outbox(16), ScriptedPublisher::default());
-    enqueue_loose(&store, 100);
+    enqueue_keyless(&store, 100);
     let _relay = start(relay(&store, &publisher).idle_poll(secs(5)));
     let calls = calls_per_second(&store).await;
     // Most of them ask what is paused.
@@ -38,7 +38,7 @@ async fn a_longer_idle_interval_costs_less() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_relay_that_stands_by_costs_next_to_nothing() {
+async fn a_standby_relay_makes_few_calls() {
     let (store, publisher) = (outbox(1), ScriptedPublisher::default());
     let _first = start(relay(&store, &publisher));
     within(secs(1), store.until(|store| store.held().len() == 1)).await;
@@ -59,28 +59,28 @@ async fn a_relay_with_only_waiting_and_blocked_messages_is_idle() {
 }
 
 /// A relay that polls every ten minutes and hears a bell of its own.
-fn deaf(lanes: u16) -> (TappedStore, ScriptedPublisher, Waker, Running) {
-    let bell = Waker::default();
-    let (store, publisher) = (outbox(lanes).with_bell(&bell), ScriptedPublisher::default());
+fn slow_poller(lanes: u16) -> (TestStore, ScriptedPublisher, Waker, Running) {
+    let waker = Waker::default();
+    let (store, publisher) = (outbox(lanes).with_waker(&waker), ScriptedPublisher::default());
     let policy = RetryPolicy::fixed(secs(40));
     let running = start(relay(&store, &publisher).idle_poll(secs(600)).retry(policy));
-    (store, publisher, bell, running)
+    (store, publisher, waker, running)
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_receipt_wakes_an_idle_relay() {
-    let (store, publisher, bell, _relay) = deaf(4);
+    let (store, publisher, waker, _relay) = slow_poller(4);
     pass(secs(60)).await;
     let id = enqueue_one(&store, keyed(1));
     pass(secs(60)).await;
     assert!(publisher.log().calls().is_empty(), "nobody told it");
-    Receipt::new(id, bell).wake();
+    Receipt::new(id, waker).wake();
     within(millis(5), publisher.log().until_published(1)).await;
 }
 
 #[tokio::test(start_paused = true)]
 async fn without_a_wake_up_the_next_poll_finds_the_message() {
-    let (store, publisher, _bell, _relay) = deaf(4);
+    let (store, publisher, _waker, _relay) = slow_poller(4);
     pass(secs(60)).await;
     enqueue_one(&store, keyed(1));
     within(secs(601), publisher.log().until_published(1)).await;
@@ -88,20 +88,20 @@ async fn without_a_wake_up_the_next_poll_finds_the_message() {
 
 #[tokio::test(start_paused = true)]
 async fn a_wake_up_that_comes_while_the_relay_is_busy_is_not_lost() {
-    let (store, publisher, bell, _relay) = deaf(1);
+    let (store, publisher, waker, _relay) = slow_poller(1);
     store.slow_down(Op::Read, secs(2));
     pass(secs(100)).await;
-    bell.wake();
+    waker.wake();
     pass(secs(1)).await;
     // The read that the first call caused is under way and does not see this.
     let id = enqueue_one(&store, keyed(1));
-    Receipt::new(id, bell).wake();
+    Receipt::new(id, waker).wake();
     within(secs(5), publisher.log().until_published(1)).await;
 }
 
 #[tokio::test(start_paused = true)]
-async fn what_is_enqueued_before_producers_know_that_they_have_to_call_is_found_at_once() {
-    let (store, publisher, _bell, _relay) = deaf(1);
+async fn a_message_enqueued_before_the_idle_flag_is_set_is_found_immediately() {
+    let (store, publisher, _waker, _relay) = slow_poller(1);
     store.slow_down(Op::SetIdle, secs(10));
     within(secs(5), store.until_calls(Op::SetIdle, 1)).await;
     enqueue_one(&store, keyed(1));
@@ -110,11 +110,11 @@ async fn what_is_enqueued_before_producers_know_that_they_have_to_call_is_found_
 
 #[tokio::test(start_paused = true)]
 async fn wake_ups_without_work_do_not_make_the_relay_spin() {
-    let (store, _publisher, bell, _relay) = deaf(1);
+    let (store, _publisher, waker, _relay) = slow_poller(1);
     pass(secs(60)).await;
     let before = store.calls(Op::Read);
     for _ in 0..100 {
-        bell.wake();
+        waker.wake();
         pass(millis(10)).await;
     }
     let reads = store.calls(Op::Read) - before;
@@ -122,20 +122,20 @@ async fn wake_ups_without_work_do_not_make_the_relay_spin() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_retry_is_not_overslept() {
-    let (store, publisher, bell, _relay) = deaf(1);
+async fn an_idle_relay_retries_on_time() {
+    let (store, publisher, waker, _relay) = slow_poller(1);
     let id = enqueue_one(&store, keyed(1));
     publisher.on(id, [FAILED, FAILED]);
-    bell.wake();
+    waker.wake();
     within(secs(90), store.until_settled()).await;
     let waits = waits(publisher.log(), id);
     assert!(waits.iter().all(|wait| *wait >= secs(40) && *wait < millis(40_050)), "{waits:?}");
 }
 
 #[tokio::test(start_paused = true)]
-async fn none_of_many_retries_is_overslept() {
-    let bell = Waker::default();
-    let (store, publisher) = (outbox(4).with_bell(&bell), ScriptedPublisher::default());
+async fn an_idle_relay_runs_many_retries_on_time() {
+    let waker = Waker::default();
+    let (store, publisher) = (outbox(4).with_waker(&waker), ScriptedPublisher::default());
     let mut builder = relay(&store, &publisher).idle_poll(secs(6_000));
     let waits: BTreeMap<String, u64> = (1..=30).map(|n| (format!("after.{n}"), n * 20)).collect();
     for (event_type, wait) in &waits {
@@ -154,9 +154,9 @@ async fn none_of_many_retries_is_overslept() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_message_that_comes_to_an_idle_relay_is_published_within_the_idle_interval() {
-    let bell = Waker::default();
-    let (store, publisher) = (outbox(4).with_bell(&bell), ScriptedPublisher::default());
+async fn an_idle_relay_publishes_within_the_idle_interval() {
+    let waker = Waker::default();
+    let (store, publisher) = (outbox(4).with_waker(&waker), ScriptedPublisher::default());
     let _relay = start(relay(&store, &publisher));
     for round in 1..=10 {
         pass(secs(20)).await;
@@ -168,9 +168,9 @@ async fn a_message_that_comes_to_an_idle_relay_is_published_within_the_idle_inte
 }
 
 #[tokio::test(start_paused = true)]
-async fn messages_that_follow_one_another_are_found_within_the_poll_interval() {
-    let bell = Waker::default();
-    let (store, publisher) = (outbox(4).with_bell(&bell), ScriptedPublisher::default());
+async fn consecutive_messages_are_found_within_the_poll_interval() {
+    let waker = Waker::default();
+    let (store, publisher) = (outbox(4).with_waker(&waker), ScriptedPublisher::default());
     let _relay = start(relay(&store, &publisher));
     enqueue_one(&store, keyed("first"));
     within(millis(300), publisher.log().until_published(1)).await;
@@ -182,20 +182,20 @@ async fn messages_that_follow_one_another_are_found_within_the_poll_interval() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn producers_are_told_when_the_relay_is_idle_and_when_it_is_busy_for_long() {
-    let bell = Waker::default();
-    let (store, publisher) = (outbox(4).with_bell(&bell), ScriptedPublisher::default());
+async fn the_idle_flag_is_cleared_only_under_sustained_load() {
+    let waker = Waker::default();
+    let (store, publisher) = (outbox(4).with_waker(&waker), ScriptedPublisher::default());
     let _relay = start(relay(&store, &publisher));
     within(secs(3), store.until_calls(Op::SetIdle, 1)).await;
     for _ in 0..30 {
         pass(secs(2)).await;
-        enqueue_loose(&store, 3);
-        bell.wake();
+        enqueue_keyless(&store, 3);
+        waker.wake();
     }
     assert_eq!(store.calls(Op::SetIdle), 1, "a message now and then changes nothing");
     for _ in 0..300 {
         pass(millis(10)).await;
-        enqueue_loose(&store, 3);
+        enqueue_keyless(&store, 3);
     }
     assert_eq!(store.calls(Op::SetIdle), 2, "steady work does");
     pass(secs(10)).await;
@@ -205,7 +205,7 @@ async fn producers_are_told_when_the_relay_is_idle_and_when_it_is_busy_for_long(
 #[tokio::test(start_paused = true)]
 async fn a_commit_wakes_every_relay_of_the_process() {
     let (store, publisher) = (outbox(8), ScriptedPublisher::default());
-    let start_one = |view: &TappedStore| start(relay(view, &publisher).idle_poll(secs(600)));
+    let start_one = |view: &TestStore| start(relay(view, &publisher).idle_poll(secs(600)));
     let views = [store.other_view(), store.other_view(), store.other_view()];
     let _relays: Vec<_> = views.iter().map(start_one).collect();
     for view in &views {
@@ -213,7 +213,7 @@ async fn a_commit_wakes_every_relay_of_the_process() {
     }
     for round in 1..=10 {
         pass(secs(30)).await;
-        enqueue_loose(&store, 24);
+        enqueue_keyless(&store, 24);
         within(millis(10), publisher.log().until_published(round * 24)).await;
     }
 }
@@ -227,9 +227,9 @@ async fn a_relay_that_is_reading_misses_no_wake_up_that_another_relay_takes() {
     views.iter().for_each(|view| view.slow_down(Op::Read, millis(100)));
     for round in 1..=10 {
         pass(secs(30)).await;
-        enqueue_loose(&store, 10);
+        enqueue_keyless(&store, 10);
         pass(millis(50)).await;
-        enqueue_loose(&store, 10);
+        enqueue_keyless(&store, 10);
         within(millis(200), publisher.log().until_published(round * 20)).await;
     }
 }

@@ -8,7 +8,7 @@ fn message(event_type: &str, key: impl ToString) -> Message {
     Message::new(event_type).aggregate("key", key)
 }
 
-fn routed(store: &TappedStore, a: Destination, b: &Receiver) -> RelayBuilder {
+fn routed(store: &TestStore, a: Destination, b: &Receiver) -> RelayBuilder {
     builder(store)
         .destination(a)
         .destination(Destination::new("b", b.clone()))
@@ -17,7 +17,7 @@ fn routed(store: &TappedStore, a: Destination, b: &Receiver) -> RelayBuilder {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_relay_that_cannot_deliver_leaves_its_lanes_to_one_that_can() {
+async fn a_relay_that_cannot_deliver_releases_its_lanes_to_one_that_can() {
     for reply in [Reply::Refused, Reply::Status(401), Reply::Status(502), Reply::Slow(60)] {
         for broken in Receiver::layouts(|| Receiver::new(|_| OK)) {
             let (first, healthy) = (database(8), Receiver::new(|_| OK));
@@ -48,7 +48,7 @@ async fn a_relay_that_cannot_deliver_leaves_its_lanes_to_one_that_can() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn lanes_stay_where_they_are_while_no_relay_can_deliver() {
+async fn lanes_do_not_move_while_no_relay_can_deliver() {
     for reply in [Reply::Refused, Reply::Status(503), Reply::Status(401)] {
         let (store, receiver, events) = (database(8), Receiver::new(|_| OK), Events::new());
         let _relays =
@@ -70,7 +70,7 @@ async fn keys_in_the_lane_of_a_long_queue_keep_pace() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn they_also_do_if_the_long_queue_begins_within_a_backlog() {
+async fn keys_keep_pace_if_the_long_queue_begins_within_a_backlog() {
     keep_pace(1_500).await;
 }
 
@@ -116,13 +116,13 @@ async fn a_row_that_cannot_be_updated_stops_only_its_key() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_row_that_cannot_be_updated_keeps_no_lane_from_moving_and_no_relay_from_stopping() {
+async fn a_row_that_cannot_be_updated_blocks_neither_rebalancing_nor_shutdown() {
     let (store, receiver) = (database(2), Receiver::new(|_| OK));
     let stuck: Vec<_> = enqueue(&store, &many(8, keyed)).iter().map(Receipt::id).collect();
     store.refuse_updates(&stuck);
     let running = start(relay(&store, &receiver));
     pass(secs(5)).await;
-    enqueue_loose(&store, 10);
+    enqueue_keyless(&store, 10);
     let second = store.other_view();
     let _second = start(relay(&second, &receiver));
     within(secs(10), second.until(|store| store.held().len() == 1)).await;
@@ -133,7 +133,7 @@ mod slow {
     use super::*;
 
     #[tokio::test(start_paused = true)]
-    async fn a_healthy_destination_is_served_beside_300_000_waiting_keys() {
+    async fn a_healthy_destination_is_served_despite_300_000_waiting_keys() {
         let (store, down, healthy) = (database(4), Receiver::new(|_| Reply::Refused), Receiver::new(|_| OK));
         enqueue(&store, &many(300_000, |key| message("a", key)));
         enqueue(&store, &many(20, |key| message("b", format!("other {key}"))));

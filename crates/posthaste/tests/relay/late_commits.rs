@@ -6,20 +6,20 @@ use posthaste_testkit::{Gate, ScriptedPublisher, Step};
 use crate::support::*;
 
 /// A transaction that has enqueued these, and stays open.
-fn open(store: &TappedStore, messages: &[Message]) -> MemoryTransaction {
+fn open(store: &TestStore, messages: &[Message]) -> MemoryTransaction {
     let mut transaction = store.memory().begin();
     transaction.enqueue_all(messages).expect("the messages are valid");
     transaction
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_open_transaction_holds_nobody_up() {
+async fn an_open_transaction_blocks_no_other_messages() {
     let (store, publisher) = (outbox(2), ScriptedPublisher::default());
-    let _open = open(&store, &[keyed(1), loose()]);
+    let _open = open(&store, &[keyed(1), keyless()]);
     let _relay = start(relay(&store, &publisher));
     for round in 1..=20 {
         pass(secs(60)).await;
-        enqueue_loose(&store, 5);
+        enqueue_keyless(&store, 5);
         within(millis(100), publisher.log().until_published(round * 5)).await;
     }
 }
@@ -30,7 +30,7 @@ async fn a_message_that_commits_late_is_published_at_once() {
     let slow = open(&store, &[keyed(1)]);
     let _relay = start(relay(&store, &publisher));
     for _ in 0..100 {
-        enqueue_loose(&store, 20);
+        enqueue_keyless(&store, 20);
         pass(secs(1)).await;
     }
     slow.commit();
@@ -39,10 +39,10 @@ async fn a_message_that_commits_late_is_published_at_once() {
 
 #[tokio::test(start_paused = true)]
 async fn a_message_that_commits_late_without_a_wake_up_is_found_by_the_next_poll() {
-    let bell = posthaste::Waker::default();
-    let (store, publisher) = (outbox(1).with_bell(&bell), ScriptedPublisher::default());
+    let waker = posthaste::Waker::default();
+    let (store, publisher) = (outbox(1).with_waker(&waker), ScriptedPublisher::default());
     let slow = open(&store, &[keyed(1)]);
-    enqueue_loose(&store, 20);
+    enqueue_keyless(&store, 20);
     let _relay = start(relay(&store, &publisher));
     pass(secs(600)).await;
     slow.commit();
@@ -55,7 +55,7 @@ async fn a_late_commit_is_not_overtaken_by_later_messages_of_its_key() {
     let (early, late) = (keyed("slow"), keyed("slow"));
     let slow = open(&store, std::slice::from_ref(&early));
     let _relay = start(relay(&store, &publisher).window_rows(40).max_in_flight(4));
-    enqueue_loose(&store, 300);
+    enqueue_keyless(&store, 300);
     within(secs(5), publisher.log().until_published(300)).await;
     store.slow_down(Op::Read, millis(20));
     pass(secs(3)).await;
@@ -67,7 +67,7 @@ async fn a_late_commit_is_not_overtaken_by_later_messages_of_its_key() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_message_that_commits_late_takes_its_place_before_those_that_have_not_started() {
+async fn a_late_commit_precedes_buffered_messages_that_have_not_started() {
     let (store, publisher, gate) = (outbox(1), ScriptedPublisher::default(), Gate::closed());
     let (first, late, last) = (keyed(1), keyed(1), keyed(1));
     publisher.on(first.id(), [Step::publish_after(&gate)]);
@@ -86,15 +86,10 @@ async fn a_message_that_commits_late_takes_its_place_before_those_that_have_not_
 
 /// Publishes `late` before `after`, which was enqueued when `late` had committed, although another of the key failed or
 /// was in hand meanwhile; and soon.
-async fn is_not_overtaken(
-    store: &TappedStore,
-    publisher: &ScriptedPublisher,
-    late: &Message,
-    after: &Message,
-) {
+async fn is_not_overtaken(store: &TestStore, publisher: &ScriptedPublisher, late: &Message, after: &Message) {
     within(millis(1_500), store.until_settled()).await;
     let ids = [late.id(), after.id()];
-    assert_eq!(came_out(publisher.log(), &ids), ids, "a late commit is not overtaken");
+    assert_eq!(publish_order(publisher.log(), &ids), ids, "a late commit is not overtaken");
 }
 
 #[tokio::test(start_paused = true)]
@@ -151,7 +146,7 @@ async fn a_message_of_a_hot_key_that_commits_late_is_not_overtaken() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn what_is_rolled_back_is_never_published() {
+async fn rolled_back_messages_are_never_published() {
     let (store, publisher) = (outbox(2), ScriptedPublisher::default());
     let _relay = start(relay(&store, &publisher));
     let rolled_back = open(&store, &many(50, |n| keyed(n % 5)));

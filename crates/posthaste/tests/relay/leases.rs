@@ -12,7 +12,7 @@ use crate::support::*;
 const DOWN: Fault = Fault::Error(ErrorKind::Unavailable);
 
 /// Waits until each of these relays holds so many lanes.
-async fn until_held(views: &[(&TappedStore, usize)], limit: Duration) {
+async fn until_held(views: &[(&TestStore, usize)], limit: Duration) {
     for (view, count) in views {
         within(limit, view.until(|view| view.held().len() == *count)).await;
     }
@@ -47,21 +47,21 @@ async fn a_relay_without_a_lane_stands_by_and_takes_over() {
     until_held(&[(&first, 1)], secs(1)).await;
     let two = start(relay(&second, &standby));
     second.until_calls(Op::Lease, 3).await;
-    enqueue_loose(&first, 5);
+    enqueue_keyless(&first, 5);
     within(secs(1), publisher.log().until_published(5)).await;
     assert!(two.handle.is_ready(), "a relay that stands by is ready");
     one.stop().await;
-    enqueue_loose(&first, 5);
+    enqueue_keyless(&first, 5);
     within(secs(2), standby.log().until_published(5)).await;
     two.stop().await;
 }
 
 #[tokio::test(start_paused = true)]
-async fn every_message_is_published_once_while_relays_come_and_go() {
-    let (store, publisher) = (outbox(8), Crowd::new(millis(20)));
+async fn every_message_is_published_once_while_relays_join_and_leave() {
+    let (store, publisher) = (outbox(8), CountingPublisher::new(millis(20)));
     let mut relays = Vec::new();
     for round in 0..40_u64 {
-        enqueue(&store, &many(50, |n| if n % 5 == 0 { loose() } else { keyed(n) }));
+        enqueue(&store, &many(50, |n| if n % 5 == 0 { keyless() } else { keyed(n) }));
         if round % 3 < 2 {
             let relay = relay(&store.other_view(), &publisher).seed(round).window_rows(64).max_in_flight(8);
             relays.push(start(relay));
@@ -73,8 +73,8 @@ async fn every_message_is_published_once_while_relays_come_and_go() {
     within(secs(120), publisher.until_published("tested", 2_000)).await;
     pass(secs(5)).await;
     assert_eq!(publisher.published("tested"), 2_000, "each once");
-    assert_eq!(publisher.counts().disorders, [], "each key in order");
-    assert_eq!(publisher.counts().most_of_a_key, 1, "no two relays publish one key at a time");
+    assert_eq!(publisher.counts().out_of_order, [], "each key in order");
+    assert_eq!(publisher.counts().max_per_key, 1, "no two relays publish one key at a time");
     for relay in relays {
         let summary = relay.stop().await;
         assert_eq!((summary.stale, summary.abandoned), (0, 0));
@@ -96,12 +96,12 @@ async fn retries_keep_their_backoff_however_many_relays_there_are() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_confirm_that_takes_longer_than_three_leases_is_waited_for() {
+async fn a_publish_may_take_longer_than_three_leases() {
     let (store, publisher) = (outbox(2), ScriptedPublisher::default());
     let gate = Gate::closed();
     publisher.otherwise(Step::publish_after(&gate));
     let id = enqueue_one(&store, keyed(1));
-    let build = |view: &TappedStore| relay(view, &publisher).lease(secs(2)).publish_timeout(secs(60));
+    let build = |view: &TestStore| relay(view, &publisher).lease(secs(2)).publish_timeout(secs(60));
     let other = store.other_view();
     let (one, two) = (start(build(&store)), start(build(&other)));
     gate.until_waiting(1).await;
@@ -114,8 +114,8 @@ async fn a_confirm_that_takes_longer_than_three_leases_is_waited_for() {
 }
 
 /// When this relay's last renewal that worked was sent.
-fn last_renewal(store: &TappedStore, worked: usize) -> Instant {
-    store.times(Op::Lease)[worked - 1]
+fn last_renewal(store: &TestStore, renewals: usize) -> Instant {
+    store.times(Op::Lease)[renewals - 1]
 }
 
 #[tokio::test(start_paused = true)]
@@ -123,7 +123,7 @@ async fn a_relay_that_cannot_renew_stops_publishing_before_its_lease_expires() {
     let (store, publisher, events) = (outbox(4), ScriptedPublisher::default(), Events::new());
     // A renewal takes a second; the database counts the lease from its end, the relay from its beginning.
     store.slow_down(Op::Lease, secs(1));
-    enqueue_loose(&store, 40);
+    enqueue_keyless(&store, 40);
     let gate = Gate::closed();
     publisher.otherwise(Step::publish_after(&gate));
     let relay = start(
@@ -134,11 +134,11 @@ async fn a_relay_that_cannot_renew_stops_publishing_before_its_lease_expires() {
             .publish_timeout(secs(60)),
     );
     gate.until_waiting(4).await;
-    let worked = store.calls(Op::Lease);
-    store.break_down(&[Op::Lease], DOWN);
+    let renewals = store.calls(Op::Lease);
+    store.fail_always(&[Op::Lease], DOWN);
     within(secs(10), events.until("lapsed")).await;
-    let lapsed = Instant::now();
-    assert!(lapsed <= last_renewal(&store, worked) + secs(6), "a second before the database thinks so");
+    let expired = Instant::now();
+    assert!(expired <= last_renewal(&store, renewals) + secs(6), "a second before the database thinks so");
     within(millis(1), publisher.log().until_ended(4)).await;
     let ends: Vec<_> = publisher.log().calls().iter().map(|call| call.end.map(|(end, _)| end)).collect();
     assert_eq!(ends, [Some(End::Dropped); 4], "what was under way is dropped");
@@ -152,21 +152,21 @@ async fn a_relay_that_cannot_renew_stops_publishing_before_its_lease_expires() {
 }
 
 /// Lets the first message of a key fail once and brings its second attempt to a gate.
-async fn retried_at_the_gate(ids: &[MessageId], publisher: &ScriptedPublisher, gate: &Gate, then: Step) {
+async fn block_retry(ids: &[MessageId], publisher: &ScriptedPublisher, gate: &Gate, then: Step) {
     let second = Step::Await(gate.clone(), Box::new(then));
     publisher.on(ids[0], [Step::Fail(FailureClass::Failed), second]);
     within(secs(5), gate.until_waiting(1)).await;
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_key_goes_on_after_its_retried_message_was_under_way_when_the_lease_was_lost() {
+async fn a_key_continues_after_the_lease_is_lost_during_its_retry() {
     let (store, publisher, gate) = (outbox(1), ScriptedPublisher::default(), Gate::closed());
     let events = Events::new();
     let ids = enqueue_key(&store, 1, 5);
     let builder = relay(&store, &publisher).publish_timeout(secs(60)).observer(events.clone());
     let _relay = start(builder.retry(RetryPolicy::fixed(secs(1))));
-    retried_at_the_gate(&ids, &publisher, &gate, Step::Publish).await;
-    store.break_down(&[Op::Lease], DOWN);
+    block_retry(&ids, &publisher, &gate, Step::Publish).await;
+    store.fail_always(&[Op::Lease], DOWN);
     within(secs(12), events.until("lapsed")).await;
     store.heal();
     within(secs(10), store.until_settled()).await;
@@ -175,7 +175,7 @@ async fn a_key_goes_on_after_its_retried_message_was_under_way_when_the_lease_wa
 
 /// Lets a retried message come to this end while its lane is to be given back, and cannot be because of another
 /// message of it, and then stays after all.
-async fn a_lane_that_stayed(then: Step) {
+async fn retry_during_cancelled_release(then: Step) {
     let (store, publisher) = (outbox(2), ScriptedPublisher::default());
     let (gate, other_gate) = (Gate::closed(), Gate::closed());
     let is_of_lane_1 = |key: &String| {
@@ -189,40 +189,40 @@ async fn a_lane_that_stayed(then: Step) {
     let busy = enqueue_one(&store, keyed(&keys[0]));
     publisher.on(busy, [Step::publish_after(&other_gate)]);
     let ids = enqueue_key(&store, &keys[1], 4);
-    retried_at_the_gate(&ids, &publisher, &gate, then).await;
+    block_retry(&ids, &publisher, &gate, then).await;
     let second = store.other_view();
-    let guest = start(relay(&second, &publisher));
+    let newcomer = start(relay(&second, &publisher));
     pass(secs(10)).await;
     assert!(second.held().is_empty(), "the lane cannot be given back yet");
     gate.open();
     pass(secs(5)).await;
-    guest.stop().await;
-    let are_over = |store: &TappedStore| ids.iter().all(|id| state(store, *id) == State::Processed);
-    within(secs(10), store.until(are_over)).await;
-    assert_eq!(came_out(publisher.log(), &ids), ids);
+    newcomer.stop().await;
+    let are_processed = |store: &TestStore| ids.iter().all(|id| state(store, *id) == State::Processed);
+    within(secs(10), store.until(are_processed)).await;
+    assert_eq!(publish_order(publisher.log(), &ids), ids);
     other_gate.open();
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_key_goes_on_after_its_retried_message_was_published_from_a_lane_that_stayed() {
-    a_lane_that_stayed(Step::Publish).await;
+async fn a_key_continues_after_its_retry_succeeds_during_a_cancelled_release() {
+    retry_during_cancelled_release(Step::Publish).await;
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_key_goes_on_after_its_retried_message_failed_in_a_lane_that_stayed() {
-    a_lane_that_stayed(Step::Fail(FailureClass::Failed)).await;
+async fn a_key_continues_after_its_retry_fails_during_a_cancelled_release() {
+    retry_during_cancelled_release(Step::Fail(FailureClass::Failed)).await;
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_key_goes_on_after_its_retried_message_was_given_up_with_a_lane_that_stayed() {
-    a_lane_that_stayed(Step::Fail(FailureClass::Unavailable)).await;
+async fn a_key_continues_after_its_retry_meets_an_outage_during_a_cancelled_release() {
+    retry_during_cancelled_release(Step::Fail(FailureClass::Unavailable)).await;
 }
 
 #[tokio::test(start_paused = true)]
-async fn renewals_that_take_too_long_cost_no_attempt_and_kill_no_message() {
-    let (first, publisher, events) = (outbox(2), Crowd::new(millis(20)), Events::new());
+async fn slow_renewals_cost_no_attempt_and_dead_letter_nothing() {
+    let (first, publisher, events) = (outbox(2), CountingPublisher::new(millis(20)), Events::new());
     let second = first.other_view();
-    let build = |view: &TappedStore| relay(view, &publisher).lease(secs(3)).observer(events.clone());
+    let build = |view: &TestStore| relay(view, &publisher).lease(secs(3)).observer(events.clone());
     let relays = [start(build(&first)), start(build(&second))];
     enqueue(&first, &many(3_000, |n| keyed(n % 6)));
     for _ in 0..3 {
@@ -242,9 +242,9 @@ async fn renewals_that_take_too_long_cost_no_attempt_and_kill_no_message() {
 
 #[tokio::test(start_paused = true)]
 async fn thousands_of_messages_due_at_once_are_published_once_by_several_relays() {
-    let (store, publisher) = (outbox(6), Crowd::new(millis(30)));
+    let (store, publisher) = (outbox(6), CountingPublisher::new(millis(30)));
     let at = VirtualClock::start().now() + secs(60);
-    enqueue(&store, &many(2_000, |n| if n % 2 == 0 { loose() } else { keyed(n) }.available_at(at)));
+    enqueue(&store, &many(2_000, |n| if n % 2 == 0 { keyless() } else { keyed(n) }.available_at(at)));
     let start_one = |seed| start(relay(&store.other_view(), &publisher).max_in_flight(10).seed(seed));
     let relays: Vec<_> = (0..3).map(start_one).collect();
     within(secs(90), publisher.until_published("tested", 2_000)).await;
@@ -261,9 +261,9 @@ async fn a_relay_that_lost_its_lease_cannot_overwrite_newer_outcomes() {
     let id = enqueue_one(&zombie, keyed(1));
     publisher.on(id, [Step::Publish, Step::Fail(FailureClass::Failed)]);
     let one = start(relay(&zombie, &publisher).lease(secs(3)));
-    zombie.break_down(&[Op::Settle], DOWN);
+    zombie.fail_always(&[Op::Settle], DOWN);
     within(secs(1), publisher.log().until_published(1)).await;
-    zombie.break_down(&[Op::Lease], DOWN);
+    zombie.fail_always(&[Op::Lease], DOWN);
     // The next relay takes the lane over, and its attempt fails.
     let successor = zombie.other_view();
     let policy = RetryPolicy::fixed(secs(100));
@@ -278,14 +278,14 @@ async fn a_relay_that_lost_its_lease_cannot_overwrite_newer_outcomes() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_relay_that_lost_a_lane_and_has_it_again_publishes_its_messages() {
+async fn a_relay_that_regains_a_lane_publishes_its_messages() {
     let (first, publisher, events) = (outbox(1), ScriptedPublisher::default(), Events::new());
     let ids = enqueue_key(&first, 1, 2);
     publisher.on(ids[0], [Step::Publish, Step::Fail(FailureClass::Rejected)]);
     let one = start(relay(&first, &publisher).lease(secs(3)).observer(events.clone()));
-    first.break_down(&[Op::Settle], DOWN);
+    first.fail_always(&[Op::Settle], DOWN);
     within(secs(1), publisher.log().until_published(2)).await;
-    first.break_down(&[Op::Lease], DOWN);
+    first.fail_always(&[Op::Lease], DOWN);
     // Another relay takes the lane, gives the first message up, and leaves.
     let second = first.other_view();
     let two = start(relay(&second, &publisher).lease(secs(3)));
@@ -306,15 +306,15 @@ async fn a_relay_that_lost_a_lane_and_has_it_again_publishes_its_messages() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_lane_of_which_outcomes_were_refused_can_still_be_shared() {
+async fn a_lane_with_stale_outcomes_can_still_be_rebalanced() {
     let (first, publisher) = (outbox(2), ScriptedPublisher::default());
     for key in 0..10 {
         enqueue_one(&first, keyed(key));
     }
     let one = start(relay(&first, &publisher).lease(secs(3)));
-    first.break_down(&[Op::Settle], DOWN);
+    first.fail_always(&[Op::Settle], DOWN);
     within(secs(1), publisher.log().until_published(10)).await;
-    first.break_down(&[Op::Lease], DOWN);
+    first.fail_always(&[Op::Lease], DOWN);
     let second = first.other_view();
     let two = start(relay(&second, &publisher).lease(secs(3)));
     within(secs(10), second.until_settled()).await;
@@ -330,49 +330,49 @@ async fn a_lane_of_which_outcomes_were_refused_can_still_be_shared() {
 
 /// Lets this relay's lease lapse, and another one take its lanes and leave again, while no outcome of the first one
 /// can be written down.
-async fn lapses_and_has_its_lane_again(first: &TappedStore, other_publisher: &ScriptedPublisher) {
-    first.break_down(&[Op::Lease, Op::Settle], DOWN);
+async fn lose_and_reacquire_lanes(first: &TestStore, other_publisher: &ScriptedPublisher) {
+    first.fail_always(&[Op::Lease, Op::Settle], DOWN);
     let second = first.other_view();
-    let guest = start(relay(&second, other_publisher).lease(secs(3)));
+    let newcomer = start(relay(&second, other_publisher).lease(secs(3)));
     within(secs(10), second.until(|store| !store.held().is_empty())).await;
     pass(millis(100)).await;
-    guest.handle.abandon();
-    guest.ended().await;
-    first.mend(Op::Lease);
+    newcomer.handle.abandon();
+    newcomer.ended().await;
+    first.clear_fault(Op::Lease);
     within(secs(5), first.until(|store| !store.held().is_empty())).await;
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_failure_from_before_the_lane_was_lost_does_not_let_its_key_overtake_it() {
+async fn a_message_that_failed_before_the_lane_was_lost_is_not_overtaken() {
     let (store, publisher, hanging) = (outbox(1), ScriptedPublisher::default(), ScriptedPublisher::default());
     hanging.otherwise(Step::Hang);
     let mut ids = enqueue_key(&store, 1, 3);
     publisher.on(ids[0], [Step::Fail(FailureClass::Failed)]);
-    store.break_down(&[Op::Settle], DOWN);
+    store.fail_always(&[Op::Settle], DOWN);
     let _relay = start(relay(&store, &publisher).lease(secs(3)));
     within(secs(1), publisher.log().until_ended(1)).await;
-    lapses_and_has_its_lane_again(&store, &hanging).await;
-    enqueue_loose(&store, 20);
+    lose_and_reacquire_lanes(&store, &hanging).await;
+    enqueue_keyless(&store, 20);
     pass(secs(1)).await;
     store.heal();
     within(secs(5), store.until(|store| !store.settles().is_empty())).await;
     ids.extend(enqueue_key(&store, 1, 3));
     within(secs(10), store.until_settled()).await;
-    assert_eq!(came_out(publisher.log(), &ids), ids);
+    assert_eq!(publish_order(publisher.log(), &ids), ids);
 }
 
 #[tokio::test(start_paused = true)]
-async fn what_was_published_and_not_written_down_before_a_lane_was_lost_is_published_again() {
+async fn messages_unsettled_when_the_lane_was_lost_are_published_again() {
     let (store, publisher, hanging) = (outbox(1), ScriptedPublisher::default(), ScriptedPublisher::default());
     hanging.otherwise(Step::Hang);
-    store.break_down(&[Op::Settle], DOWN);
+    store.fail_always(&[Op::Settle], DOWN);
     let running = start(relay(&store, &publisher).lease(secs(3)));
     // The store is asked again and again about the first one; the second one waits behind it.
     for published in 1..=2 {
         enqueue_one(&store, keyed(published));
         within(secs(1), publisher.log().until_published(published)).await;
     }
-    lapses_and_has_its_lane_again(&store, &hanging).await;
+    lose_and_reacquire_lanes(&store, &hanging).await;
     store.heal();
     within(secs(5), store.until_settled()).await;
     assert_eq!(publisher.log().published().len(), 4);
@@ -380,15 +380,15 @@ async fn what_was_published_and_not_written_down_before_a_lane_was_lost_is_publi
 }
 
 #[tokio::test(start_paused = true)]
-async fn outcomes_from_before_a_lane_was_lost_do_not_cost_the_lane_again() {
+async fn stale_outcomes_do_not_revoke_a_reacquired_lane() {
     let (store, publisher, gate) = (outbox(1), ScriptedPublisher::default(), Gate::closed());
-    store.break_down(&[Op::Settle], DOWN);
+    store.fail_always(&[Op::Settle], DOWN);
     let running = start(relay(&store, &publisher).lease(secs(3)).publish_timeout(secs(60)));
     for key in ["a", "b"] {
         enqueue_one(&store, keyed(key));
         pass(millis(500)).await;
     }
-    lapses_and_has_its_lane_again(&store, &publisher).await;
+    lose_and_reacquire_lanes(&store, &publisher).await;
     let (slow, quick) = (enqueue_one(&store, keyed("slow")), enqueue_one(&store, keyed("quick")));
     publisher.on(slow, [Step::publish_after(&gate)]);
     within(secs(5), publisher.log().until(|calls| calls.iter().any(|call| call.id == quick))).await;
@@ -403,14 +403,14 @@ async fn outcomes_from_before_a_lane_was_lost_do_not_cost_the_lane_again() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_lanes_of_a_relay_that_died_are_taken_over_when_its_lease_is_over() {
+async fn the_lanes_of_a_crashed_relay_are_taken_over_when_its_lease_expires() {
     let (first, publisher) = (outbox(4), ScriptedPublisher::default());
     let messages = many(500, |n| keyed(n % 20));
     enqueue(&first, &messages);
     publisher.otherwise(Step::Hang);
-    let dying = start(relay(&first, &publisher).max_in_flight(8));
+    let crashing = start(relay(&first, &publisher).max_in_flight(8));
     publisher.log().until_begun(8).await;
-    dying.task.abort();
+    crashing.task.abort();
     publisher.log().until_ended(8).await;
     publisher.otherwise(Step::Publish);
     let second = first.other_view();
@@ -424,11 +424,11 @@ async fn the_lanes_of_a_relay_that_died_are_taken_over_when_its_lease_is_over() 
 }
 
 #[tokio::test(start_paused = true)]
-async fn lanes_are_given_back_at_once_when_a_relay_stops() {
+async fn a_stopping_relay_releases_its_lanes_immediately() {
     let (first, publisher) = (outbox(4), ScriptedPublisher::default());
     let gate = Gate::closed();
     publisher.otherwise(Step::publish_after(&gate));
-    let ids = enqueue_loose(&first, 50);
+    let ids = enqueue_keyless(&first, 50);
     let stopping = start(relay(&first, &publisher).max_in_flight(5).lease(secs(600)));
     gate.until_waiting(5).await;
     stopping.handle.stop();
@@ -442,17 +442,17 @@ async fn lanes_are_given_back_at_once_when_a_relay_stops() {
 }
 
 /// Lets a relay publish under a gate, and another one take its lanes meanwhile because the database's clock jumped.
-async fn jumped_over(
+async fn take_over_after_clock_jump(
     lanes: u16,
     keys: usize,
-) -> (TappedStore, TappedStore, ScriptedPublisher, Gate, [Running; 2]) {
+) -> (TestStore, TestStore, ScriptedPublisher, Gate, [Running; 2]) {
     let (first, clock) = outbox_on_jumping_clock(lanes);
     let (publisher, gate) = (ScriptedPublisher::default(), Gate::closed());
     publisher.otherwise(Step::publish_after(&gate));
     for key in 0..keys {
         enqueue_key(&first, key, 3);
     }
-    let build = |view: &TappedStore| {
+    let build = |view: &TestStore| {
         relay(view, &publisher).publish_timeout(secs(100)).max_in_flight(4).window_rows(20)
     };
     let one = start(build(&first));
@@ -465,8 +465,8 @@ async fn jumped_over(
 }
 
 #[tokio::test(start_paused = true)]
-async fn publishes_of_lanes_that_were_taken_away_are_dropped() {
-    let (first, second, publisher, gate, [one, two]) = jumped_over(2, 8).await;
+async fn publishes_in_lost_lanes_are_dropped() {
+    let (first, second, publisher, gate, [one, two]) = take_over_after_clock_jump(2, 8).await;
     within(secs(10), first.until(|store| store.held().is_empty() || store.held().len() == 1)).await;
     pass(secs(1)).await;
     let calls = publisher.log().calls();
@@ -481,8 +481,8 @@ async fn publishes_of_lanes_that_were_taken_away_are_dropped() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_outcome_that_comes_after_the_lane_was_taken_away_is_refused_and_counted() {
-    let (first, second, publisher, gate, [one, two]) = jumped_over(1, 4).await;
+async fn an_outcome_for_a_lost_lane_is_rejected_and_counted() {
+    let (first, second, publisher, gate, [one, two]) = take_over_after_clock_jump(1, 4).await;
     gate.open();
     within(secs(10), second.until_settled()).await;
     within(secs(10), first.until(|store| !store.settles().is_empty())).await;
@@ -494,7 +494,7 @@ async fn an_outcome_that_comes_after_the_lane_was_taken_away_is_refused_and_coun
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_relay_whose_row_was_deleted_by_hand_takes_its_lanes_again() {
+async fn a_relay_whose_row_was_deleted_reacquires_its_lanes() {
     let (store, publisher) = (outbox(4), ScriptedPublisher::default());
     let before: Vec<MessageId> = enqueue_key(&store, 1, 3);
     let running = start(relay(&store, &publisher));
@@ -509,7 +509,7 @@ async fn a_relay_whose_row_was_deleted_by_hand_takes_its_lanes_again() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn lanes_are_given_back_although_the_call_that_does_it_fails() {
+async fn lanes_are_released_even_if_a_lease_call_fails() {
     for nth in 0..5 {
         let publisher = ScriptedPublisher::default();
         let first = outbox(8);
@@ -529,7 +529,7 @@ async fn lanes_are_given_back_although_the_call_that_does_it_fails() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_renewal_that_is_late_takes_no_lanes_for_a_relay_that_has_left() {
+async fn a_late_renewal_acquires_no_lanes_after_the_relay_has_left() {
     let (store, publisher) = (outbox(8), ScriptedPublisher::default());
     let running = start(relay(&store, &publisher));
     until_held(&[(&store, 8)], secs(1)).await;

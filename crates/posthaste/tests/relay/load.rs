@@ -32,8 +32,8 @@ struct Load {
 /// Enqueues at random times with the given mean rate.
 async fn load(rate: u32, wake: Wake, relays: usize, configure: fn(RelayBuilder) -> RelayBuilder) -> Load {
     let (publisher, table) = (ScriptedPublisher::default(), outbox(16));
-    let bells: Vec<_> = (0..relays).map(|_| Waker::default()).collect();
-    let views: Vec<_> = bells.iter().map(|bell| table.other_view().with_bell(bell)).collect();
+    let wakers: Vec<_> = (0..relays).map(|_| Waker::default()).collect();
+    let views: Vec<_> = wakers.iter().map(|waker| table.other_view().with_waker(waker)).collect();
     let _relays: Vec<_> = views.iter().map(|view| start(configure(relay(view, &publisher)))).collect();
     pass(secs(20)).await;
 
@@ -49,15 +49,15 @@ async fn load(rate: u32, wake: Wake, relays: usize, configure: fn(RelayBuilder) 
             // Every second call sets the flag.
             let is_wanted = views.iter().any(|view| view.calls(Op::SetIdle) % 2 == 1);
             if wake == Wake::Always || wake == Wake::WhileIdle && is_wanted {
-                bells.iter().for_each(Waker::wake);
+                wakers.iter().for_each(Waker::wake);
             }
         }
         tokio::time::sleep_until(began + secs(seconds.into())).await;
         sent
     };
     let count = || {
-        let sum = |of: fn(&TappedStore) -> usize| views.iter().map(of).sum::<usize>();
-        [sum(TappedStore::all_calls), sum(|view| view.calls(Op::Read)), sum(|view| view.calls(Op::Settle))]
+        let sum = |of: fn(&TestStore) -> usize| views.iter().map(of).sum::<usize>();
+        [sum(TestStore::all_calls), sum(|view| view.calls(Op::Read)), sum(|view| view.calls(Op::Settle))]
     };
     produce(3).await;
     let before = count();

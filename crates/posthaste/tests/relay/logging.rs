@@ -12,7 +12,7 @@ use tracing::span::{Attributes, Id, Record};
 use tracing::{Level, Subscriber};
 use tracing_subscriber::layer::{Context, Layer, SubscriberExt};
 
-use crate::crash_recovery::after_a_death;
+use crate::crash_recovery::after_a_crash;
 use crate::support::*;
 
 /// What was logged, each text with its level.
@@ -41,10 +41,10 @@ impl<S: Subscriber> Layer<S> for Logged {
 }
 
 #[tokio::test(start_paused = true)]
-async fn everything_is_logged_at_the_level_that_its_meaning_asks_for() {
+async fn each_event_is_logged_at_its_expected_level() {
     let store = outbox(1);
-    let ids = enqueue_loose(&store, 4);
-    let publisher = after_a_death(&store, 1).await;
+    let ids = enqueue_keyless(&store, 4);
+    let publisher = after_a_crash(&store, 1).await;
     for (id, class) in
         ids.iter().zip([FailureClass::Failed, FailureClass::Rejected, FailureClass::Unavailable])
     {
@@ -57,10 +57,10 @@ async fn everything_is_logged_at_the_level_that_its_meaning_asks_for() {
     let settings = relay(&store, &publisher).lease(secs(3)).retry(RetryPolicy::fixed(secs(1)));
     let running = start(settings.upkeep_every(secs(1)));
     within(secs(20), store.until_settled()).await;
-    for op in [Op::Upkeep, Op::Paused, Op::SetIdle] {
+    for op in [Op::Maintenance, Op::Paused, Op::SetIdle] {
         within(secs(20), store.until_calls(op, 2)).await;
     }
-    store.fail_once(Op::Rung, Fault::Panic);
+    store.fail_once(Op::Notified, Fault::Panic);
     pass(secs(3)).await;
     store.slow_down(Op::Lease, secs(5));
     pass(secs(10)).await;
@@ -95,16 +95,16 @@ async fn everything_is_logged_at_the_level_that_its_meaning_asks_for() {
 
 /// All that was logged, with every field of events and spans.
 #[derive(Clone, Default)]
-struct Whole(Arc<Mutex<String>>);
+struct FullLog(Arc<Mutex<String>>);
 
-impl Visit for &Whole {
+impl Visit for &FullLog {
     fn record_debug(&mut self, field: &Field, value: &dyn std::fmt::Debug) {
         let mut log = self.0.lock().expect("nothing panics here");
         let _ = writeln!(log, "{}: {value:?}", field.name());
     }
 }
 
-impl<S: Subscriber> Layer<S> for Whole {
+impl<S: Subscriber> Layer<S> for FullLog {
     fn on_event(&self, event: &tracing::Event<'_>, _context: Context<'_, S>) {
         event.record(&mut &*self);
     }
@@ -119,20 +119,20 @@ impl<S: Subscriber> Layer<S> for Whole {
 }
 
 #[tokio::test(start_paused = true)]
-async fn no_payload_is_logged_whatever_becomes_of_its_message() {
+async fn no_payload_is_logged_for_any_outcome() {
     const PAYLOAD: &str = "m4rk3d";
     let (store, publisher) = (outbox(1), ScriptedPublisher::default());
-    let receipts = enqueue(&store, &many(4, |_| loose().payload(PAYLOAD)));
+    let receipts = enqueue(&store, &many(4, |_| keyless().payload(PAYLOAD)));
     let classes = [FailureClass::Failed, FailureClass::Rejected, FailureClass::Unavailable];
     for (receipt, class) in receipts.iter().zip(classes) {
         publisher.on(receipt.id(), [Step::Fail(class)]);
     }
-    let whole = Whole::default();
-    let collecting = tracing::subscriber::set_default(tracing_subscriber::registry().with(whole.clone()));
+    let full_log = FullLog::default();
+    let collecting = tracing::subscriber::set_default(tracing_subscriber::registry().with(full_log.clone()));
     drain(relay(&store, &publisher)).await;
     drop(collecting);
 
-    let log = whole.0.lock().expect("nothing panics here");
+    let log = full_log.0.lock().expect("nothing panics here");
     for text in ["published", "publishing failed", "message dead-lettered", "the destination is unavailable"]
     {
         assert!(log.contains(text), "{text}: {log}");

@@ -10,7 +10,7 @@ async fn processed_messages_are_kept_for_a_time_and_then_purged() {
     let (store, publisher, events) = (outbox(4), ScriptedPublisher::default(), Events::new());
     let dead = enqueue_one(&store, keyed(1));
     publisher.always(dead, Step::Fail(FailureClass::Rejected));
-    enqueue_loose(&store, 30);
+    enqueue_keyless(&store, 30);
     enqueue_one(&store, keyed(2).delay(secs(3_600)));
     let _relay = start(
         relay(&store, &publisher)
@@ -27,7 +27,7 @@ async fn processed_messages_are_kept_for_a_time_and_then_purged() {
 
 /// The memory store has no inbox; what a store is asked for is what counts.
 #[tokio::test(start_paused = true)]
-async fn the_inbox_is_kept_as_long_as_the_relay_says() {
+async fn the_inbox_retention_is_passed_to_the_store() {
     for (keep, expected) in
         [(None, Some(secs(30 * 86_400))), (Some(Some(secs(5))), Some(secs(5))), (Some(None), None)]
     {
@@ -38,14 +38,14 @@ async fn the_inbox_is_kept_as_long_as_the_relay_says() {
         }
         let _relay = start(builder);
         pass(secs(11)).await;
-        assert_eq!(store.last_upkeep().unwrap().keep_inbox, expected);
+        assert_eq!(store.last_maintenance().unwrap().keep_inbox, expected);
     }
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_large_purge_is_done_in_small_steps_without_waiting_for_the_next_turn() {
+async fn a_large_purge_runs_in_batches_without_waiting_for_the_interval() {
     let (store, publisher, events) = (outbox(4), ScriptedPublisher::default(), Events::new());
-    enqueue_loose(&store, 2_500);
+    enqueue_keyless(&store, 2_500);
     let retain = Retain::For(secs(100));
     let builder = relay(&store, &publisher).retain(retain).upkeep_every(secs(300));
     let _relay = start(builder.observer(events.clone()));
@@ -54,8 +54,8 @@ async fn a_large_purge_is_done_in_small_steps_without_waiting_for_the_next_turn(
 }
 
 #[tokio::test(start_paused = true)]
-async fn upkeep_goes_on_while_the_outbox_is_never_empty() {
-    let (store, publisher) = (outbox(2), Crowd::new(millis(50)));
+async fn maintenance_runs_while_the_outbox_is_never_empty() {
+    let (store, publisher) = (outbox(2), CountingPublisher::new(millis(50)));
     let retain = Retain::For(secs(20));
     let _relay = start(relay(&store, &publisher).retain(retain).upkeep_every(secs(5)).max_in_flight(2));
     for _ in 0..120 {
@@ -69,12 +69,12 @@ async fn upkeep_goes_on_while_the_outbox_is_never_empty() {
 #[tokio::test(start_paused = true)]
 async fn with_retain_forever_nothing_is_purged() {
     let (store, publisher) = (outbox(4), ScriptedPublisher::default());
-    enqueue_loose(&store, 30);
+    enqueue_keyless(&store, 30);
     let builder = relay(&store, &publisher).retain(Retain::Forever).upkeep_every(secs(60));
     let _relay = start(builder.idle_poll(secs(60)));
     pass(secs(4 * 3_600)).await;
     assert_eq!(count(&store, State::Processed), 30);
-    assert!(store.calls(Op::Upkeep) > 100, "although upkeep is done");
+    assert!(store.calls(Op::Maintenance) > 100, "although upkeep is done");
 }
 
 #[tokio::test(start_paused = true)]
@@ -93,7 +93,7 @@ async fn with_delete_on_settle_only_processed_messages_are_deleted() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn idempotency_keys_are_kept_for_their_own_time() {
+async fn idempotency_keys_have_their_own_retention() {
     let (store, publisher) = (outbox(1), ScriptedPublisher::default());
     let message = || Message::new("paid").idempotency_key("payment 7");
     enqueue_one(&store, message());
@@ -107,17 +107,17 @@ async fn idempotency_keys_are_kept_for_their_own_time() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn one_of_several_relays_tidies_up() {
+async fn only_one_of_several_relays_runs_maintenance() {
     let (store, publisher) = (outbox(4), ScriptedPublisher::default());
     let events = [Events::new(), Events::new(), Events::new()];
     let views = [store.other_view(), store.other_view(), store.other_view()];
-    let start_one = |(seed, (view, events)): (u64, (&TappedStore, &Events))| {
+    let start_one = |(seed, (view, events)): (u64, (&TestStore, &Events))| {
         let builder = relay(view, &publisher).upkeep_every(secs(10)).observer(events.clone());
         start(builder.seed(seed).idle_poll(secs(5)))
     };
     let _relays: Vec<_> = (0..).zip(views.iter().zip(&events)).map(start_one).collect();
     pass(secs(600)).await;
-    let turns: Vec<_> = events.iter().map(|events| events.count("purged 0")).collect();
-    assert_eq!(turns.iter().filter(|turns| **turns > 0).count(), 1, "one relay did it all: {turns:?}");
-    assert!(turns.iter().sum::<usize>() >= 50, "{turns:?}");
+    let runs: Vec<_> = events.iter().map(|events| events.count("purged 0")).collect();
+    assert_eq!(runs.iter().filter(|runs| **runs > 0).count(), 1, "one relay did it all: {runs:?}");
+    assert!(runs.iter().sum::<usize>() >= 50, "{runs:?}");
 }

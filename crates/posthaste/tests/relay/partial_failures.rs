@@ -16,17 +16,12 @@ fn message(event_type: &str, key: usize) -> Message {
     Message::new(event_type).aggregate("key", format!("{event_type}-{key}"))
 }
 
-fn enqueue_keys(store: &TappedStore, event_type: &str, keys: usize) -> Vec<MessageId> {
+fn enqueue_keys(store: &TestStore, event_type: &str, keys: usize) -> Vec<MessageId> {
     enqueue(store, &many(keys, |key| message(event_type, key))).iter().map(Receipt::id).collect()
 }
 
 /// Enqueues a healthy message at each interval. Returns the longest time that one of them waited.
-async fn live_traffic(
-    store: &TappedStore,
-    receiver: &Receiver,
-    count: usize,
-    interval: Duration,
-) -> Duration {
+async fn live_traffic(store: &TestStore, receiver: &Receiver, count: usize, interval: Duration) -> Duration {
     let mut sent = Vec::new();
     for key in 0..count {
         sent.push((enqueue_one(store, message("live", key)), Instant::now()));
@@ -231,7 +226,7 @@ async fn an_explicit_limit_ends_a_slow_message_but_not_a_hanging_receiver() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn nothing_dies_while_every_request_fails() {
+async fn nothing_is_dead_lettered_while_every_request_fails() {
     for (keys, total, warm) in [(1, 3, 0), (3, 30, 10), (50, 200, 0), (50, 200, 80)] {
         for receiver in Receiver::layouts(|| Receiver::new(|_| OK)) {
             let (store, messages) = (database(4), many(total, |n| message("good", n % keys)));
@@ -257,7 +252,7 @@ async fn nothing_dies_while_every_request_fails() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_message_that_fails_while_others_succeed_dies_after_five_attempts() {
+async fn a_message_that_fails_while_others_succeed_is_dead_lettered_after_five_attempts() {
     for receiver in Receiver::layouts(|| Receiver::failing(Reply::Status(500))) {
         let store = database(4);
         let poison = enqueue_keys(&store, "bad", 1)[0];
@@ -270,7 +265,7 @@ async fn a_message_that_fails_while_others_succeed_dies_after_five_attempts() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn many_messages_that_fail_at_one_url_delay_no_others_and_die() {
+async fn many_messages_that_fail_at_one_url_delay_no_others_and_are_dead_lettered() {
     let (store, receiver) = (database(4), Receiver::failing(Reply::Status(500)));
     enqueue_keys(&store, "bad", 300);
     let running = start(relay(&store, &receiver).window_rows(SMALL_WINDOW));
@@ -371,9 +366,9 @@ async fn a_full_queue_is_probed_rarely_and_refilled_gradually() {
     for (by_key, capacity, max_nacks, seconds) in cases {
         let (store, began, taken) = (database(4), Instant::now(), std::cell::Cell::new(0));
         let receiver = Receiver::new(move |_| {
-            let has_room = taken.get() < capacity(began.elapsed().as_secs());
-            taken.set(taken.get() + u64::from(has_room));
-            if has_room { OK } else { Reply::Nack }
+            let has_capacity = taken.get() < capacity(began.elapsed().as_secs());
+            taken.set(taken.get() + u64::from(has_capacity));
+            if has_capacity { OK } else { Reply::Nack }
         });
         let receiver = if by_key { receiver.by_key() } else { receiver.by_event_type() };
         enqueue_keys(&store, "good", 200);

@@ -5,21 +5,21 @@ use posthaste_testkit::{Gate, ScriptedPublisher, Step};
 
 use crate::support::*;
 
-async fn set_paused(store: &TappedStore, destination: &str, paused: bool) {
+async fn set_paused(store: &TestStore, destination: &str, paused: bool) {
     let changed = store.memory().set_paused(destination, paused).await.expect("it was served before");
     assert!(changed, "it was not so before");
 }
 
 /// Waits until a relay has served these, so that they are known.
-async fn until_served(store: &TappedStore) {
+async fn until_served(store: &TestStore) {
     within(secs(1), store.until_calls(Op::Read, 1)).await;
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_pause_holds_within_a_second_and_what_is_under_way_is_finished() {
+async fn a_pause_takes_effect_within_a_second_and_finishes_publishes_in_flight() {
     let (store, publisher, gate) = (outbox(4), ScriptedPublisher::default(), Gate::closed());
     publisher.otherwise(Step::publish_after(&gate));
-    enqueue_loose(&store, 300);
+    enqueue_keyless(&store, 300);
     let running = start(relay(&store, &publisher).max_in_flight(10));
     within(secs(1), publisher.log().until_begun(10)).await;
     set_paused(&store, DEFAULT_DESTINATION, true).await;
@@ -40,14 +40,14 @@ async fn a_pause_holds_within_a_second_and_what_is_under_way_is_finished() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_paused_destination_holds_up_no_other() {
+async fn a_paused_destination_blocks_no_other() {
     let (store, two) = (outbox(4), Two::default());
     let running = start(two.relay(&store).window_rows(100));
     until_served(&store).await;
     set_paused(&store, "a", true).await;
     pass(secs(1)).await;
-    enqueue_many(&store, 2_000, |place| {
-        if place % 2 == 0 { to_a() } else { to_b() }.aggregate("key", place % 500)
+    enqueue_many(&store, 2_000, |index| {
+        if index % 2 == 0 { to_a() } else { to_b() }.aggregate("key", index % 500)
     });
     within(secs(10), two.b.log().until_published(1_000)).await;
     assert!(two.a.log().calls().is_empty());
@@ -57,11 +57,11 @@ async fn a_paused_destination_holds_up_no_other() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_relay_that_starts_obeys_from_its_first_message_on() {
+async fn a_pause_applies_from_the_start_of_a_relay() {
     let (store, two) = (outbox(4), Two::default());
     drain(two.relay(&store)).await;
     set_paused(&store, "a", true).await;
-    enqueue(&store, &many(100, |place| if place % 2 == 0 { to_a() } else { to_b() }));
+    enqueue(&store, &many(100, |index| if index % 2 == 0 { to_a() } else { to_b() }));
     let running = start(two.relay(&store));
     within(secs(1), two.b.log().until_published(50)).await;
     pass(secs(30)).await;
@@ -70,27 +70,27 @@ async fn a_relay_that_starts_obeys_from_its_first_message_on() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn nothing_is_published_until_it_is_known_what_is_paused() {
+async fn nothing_is_published_until_the_pause_state_is_known() {
     let (store, publisher) = (outbox(4), ScriptedPublisher::default());
-    enqueue_loose(&store, 10);
-    store.break_down(&[Op::Paused], Fault::Error(ErrorKind::Unavailable));
+    enqueue_keyless(&store, 10);
+    store.fail_always(&[Op::Paused], Fault::Error(ErrorKind::Unavailable));
     let running = start(relay(&store, &publisher));
     pass(secs(10)).await;
     assert!(publisher.log().calls().is_empty());
     store.heal();
     within(secs(1), publisher.log().until_published(10)).await;
     // From then on what was known holds.
-    store.break_down(&[Op::Paused], Fault::Error(ErrorKind::Unavailable));
+    store.fail_always(&[Op::Paused], Fault::Error(ErrorKind::Unavailable));
     pass(secs(10)).await;
-    enqueue_loose(&store, 10);
+    enqueue_keyless(&store, 10);
     within(secs(1), publisher.log().until_published(20)).await;
     running.stop().await;
 }
 
 #[tokio::test(start_paused = true)]
-async fn who_may_not_ask_what_is_paused_does_not_start() {
+async fn a_relay_that_may_not_read_the_pause_state_does_not_start() {
     let (store, publisher) = (outbox(4), ScriptedPublisher::default());
-    store.break_down(&[Op::Paused], Fault::Error(ErrorKind::PermissionDenied));
+    store.fail_always(&[Op::Paused], Fault::Error(ErrorKind::PermissionDenied));
     let relay = relay(&store, &publisher).build().expect("the settings are valid");
     let error = within(secs(1), relay.drain()).await.expect_err("it cannot obey");
     assert_eq!(error.kind(), ErrorKind::PermissionDenied);
@@ -99,11 +99,11 @@ async fn who_may_not_ask_what_is_paused_does_not_start() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn draining_and_a_single_round_end_all_the_same() {
+async fn drain_and_run_once_end_despite_a_paused_destination() {
     let (store, two) = (outbox(4), Two::default());
     drain(two.relay(&store)).await;
     set_paused(&store, "a", true).await;
-    let messages = |place| if place % 2 == 0 { to_a() } else { to_b() }.aggregate("key", place / 2);
+    let messages = |index| if index % 2 == 0 { to_a() } else { to_b() }.aggregate("key", index / 2);
     enqueue_many(&store, 600, messages);
     let summary = within(secs(60), drain(two.relay(&store).window_rows(64))).await;
     assert_eq!(summary.published, 0, "every key waits for one that is paused");
@@ -117,11 +117,11 @@ async fn draining_and_a_single_round_end_all_the_same() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn draining_ends_where_the_only_destination_is_paused() {
+async fn drain_ends_if_the_only_destination_is_paused() {
     let (store, publisher) = (outbox(4), ScriptedPublisher::default());
     drain(relay(&store, &publisher)).await;
     set_paused(&store, DEFAULT_DESTINATION, true).await;
-    enqueue_loose(&store, 10);
+    enqueue_keyless(&store, 10);
     assert_eq!(within(secs(60), drain(relay(&store, &publisher))).await.published, 0);
     assert_eq!(within(secs(60), run_once(relay(&store, &publisher))).await.published, 0);
     assert_eq!(count(&store, State::Ready), 10);

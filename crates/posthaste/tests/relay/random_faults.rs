@@ -17,51 +17,51 @@ use crate::support::*;
 
 /// A destination in a bad mood until it is healed.
 #[derive(Clone)]
-struct Moody {
+struct FlakyPublisher {
     random: Arc<Mutex<fastrand::Rng>>,
     healed: Arc<AtomicBool>,
     rejects: bool,
-    taken: Arc<Mutex<Vec<MessageId>>>,
+    accepted: Arc<Mutex<Vec<MessageId>>>,
 }
 
-impl Moody {
+impl FlakyPublisher {
     fn new(seed: u64, rejects: bool) -> Self {
         let random = Arc::new(Mutex::new(fastrand::Rng::with_seed(seed)));
-        Self { random, healed: Arc::default(), rejects, taken: Arc::default() }
+        Self { random, healed: Arc::default(), rejects, accepted: Arc::default() }
     }
 
-    fn dice(&self, most: u64) -> u64 {
-        self.random.lock().unwrap_or_else(PoisonError::into_inner).u64(0..most)
+    fn random_below(&self, bound: u64) -> u64 {
+        self.random.lock().unwrap_or_else(PoisonError::into_inner).u64(0..bound)
     }
 
-    fn take(&self, record: &Record) {
-        self.taken.lock().unwrap_or_else(PoisonError::into_inner).push(record.id);
+    fn accept(&self, record: &Record) {
+        self.accepted.lock().unwrap_or_else(PoisonError::into_inner).push(record.id);
     }
 }
 
 #[async_trait]
-impl Publisher for Moody {
+impl Publisher for FlakyPublisher {
     async fn publish(&self, record: Arc<Record>) -> Result<(), PublishError> {
-        pass(millis(self.dice(20))).await;
-        let mood = if self.healed.load(Ordering::SeqCst) { 99 } else { self.dice(60) };
-        match mood {
+        pass(millis(self.random_below(20))).await;
+        let roll = if self.healed.load(Ordering::SeqCst) { 99 } else { self.random_below(60) };
+        match roll {
             0..4 => Err(PublishError::failed("failed")),
             4 if self.rejects => Err(PublishError::rejected("rejected")),
             5 => Err(PublishError::unavailable("away")),
-            6 => Err(PublishError::throttled(Some(millis(self.dice(300))), "slow down")),
+            6 => Err(PublishError::throttled(Some(millis(self.random_below(300))), "slow down")),
             7 => panic!("the handler panics"),
             8 => std::future::pending().await,
             9 => {
-                self.take(&record);
+                self.accept(&record);
                 Err(PublishError::failed("took it, but said no"))
             }
             10 => {
-                self.take(&record);
-                pass(millis(self.dice(3_000))).await;
+                self.accept(&record);
+                pass(millis(self.random_below(3_000))).await;
                 Ok(())
             }
             _ => {
-                self.take(&record);
+                self.accept(&record);
                 Ok(())
             }
         }
@@ -69,29 +69,29 @@ impl Publisher for Moody {
 }
 
 /// One run.
-struct Trouble {
+struct Scenario {
     random: fastrand::Rng,
-    store: TappedStore,
+    store: TestStore,
     clock: JumpingClock,
-    publisher: Moody,
+    publisher: FlakyPublisher,
     policy: DeadPolicy,
     messages: Vec<Message>,
-    views: Vec<TappedStore>,
+    views: Vec<TestStore>,
     relays: Vec<Running>,
 }
 
-impl Trouble {
+impl Scenario {
     fn new(seed: u64) -> Self {
         let mut random = fastrand::Rng::with_seed(seed);
         let (store, clock) = outbox_on_jumping_clock(random.u16(1..7));
         let policy = if random.bool() { DeadPolicy::Park } else { DeadPolicy::Skip };
         // Given up and skipped messages lose their place; that order is checked where none is given up.
-        let publisher = Moody::new(random.u64(..), policy == DeadPolicy::Park);
+        let publisher = FlakyPublisher::new(random.u64(..), policy == DeadPolicy::Park);
         let (messages, views, relays) = (Vec::new(), Vec::new(), Vec::new());
         Self { random, store, clock, publisher, policy, messages, views, relays }
     }
 
-    fn join(&mut self) -> TappedStore {
+    fn join(&mut self) -> TestStore {
         let view = self.store.other_view();
         let retry = RetryPolicy::exponential(millis(50), secs(1)).unlimited_attempts();
         let builder = relay(&view, &self.publisher)
@@ -114,7 +114,7 @@ impl Trouble {
         let batch: Vec<_> = (0..random.usize(1..30))
             .map(|_| {
                 let key = random.usize(0..=keys);
-                let message = if key == keys { loose() } else { keyed(key) };
+                let message = if key == keys { keyless() } else { keyed(key) };
                 if random.u32(0..10) == 0 { message.delay(millis(random.u64(1..2_000))) } else { message }
             })
             .collect();
@@ -122,18 +122,18 @@ impl Trouble {
         self.messages.extend(batch);
     }
 
-    async fn trouble(&mut self) {
+    async fn inject_fault(&mut self) {
         let faults = [Fault::Error(ErrorKind::Unavailable), Fault::ErrorAfter, Fault::Panic];
         let fault = faults[self.random.usize(0..3)];
         let op = Op::ALL[self.random.usize(0..Op::ALL.len())];
-        let place = self.random.usize(0..self.views.len());
-        let view = &self.views[place];
+        let index = self.random.usize(0..self.views.len());
+        let view = &self.views[index];
         match self.random.u32(0..12) {
             0..3 => view.fail_once(op, fault),
-            3 => view.break_down(&[op], fault),
-            4 => view.break_down(&Op::ALL, fault),
+            3 => view.fail_always(&[op], fault),
+            4 => view.fail_always(&Op::ALL, fault),
             5 => view.slow_down(op, millis(self.random.u64(0..5_000))),
-            6 => view.fail_once(Op::Rung, Fault::Panic),
+            6 => view.fail_once(Op::Notified, Fault::Panic),
             7 => self.clock.jump(secs(self.random.u64(0..6))),
             8 => {
                 let some = Mode::UpTo(self.random.u64(1..5));
@@ -145,7 +145,7 @@ impl Trouble {
 
     fn heal(&self) {
         self.publisher.healed.store(true, Ordering::SeqCst);
-        self.views.iter().for_each(TappedStore::heal);
+        self.views.iter().for_each(TestStore::heal);
     }
 
     /// Waits until everything is published, redriving what was given up.
@@ -170,37 +170,37 @@ impl Trouble {
     fn check_order(&self) {
         let mut checker = InvariantChecker::default();
         self.messages.iter().for_each(|message| checker.committed(message));
-        let taken = self.publisher.taken.lock().unwrap_or_else(PoisonError::into_inner);
-        taken.iter().for_each(|id| checker.published(*id));
+        let accepted = self.publisher.accepted.lock().unwrap_or_else(PoisonError::into_inner);
+        accepted.iter().for_each(|id| checker.published(*id));
         let found = checker.check();
         assert!(found.is_at_least_once(), "{found}");
     }
 }
 
-async fn live_through(seed: u64) {
-    let mut trouble = Trouble::new(seed);
-    for _ in 0..trouble.random.usize(1..4) {
-        trouble.join();
+async fn run_scenario(seed: u64) {
+    let mut scenario = Scenario::new(seed);
+    for _ in 0..scenario.random.usize(1..4) {
+        scenario.join();
     }
-    for _ in 0..trouble.random.usize(5..40) {
-        trouble.enqueue();
-        pass(millis(trouble.random.u64(0..1_500))).await;
-        trouble.trouble().await;
+    for _ in 0..scenario.random.usize(5..40) {
+        scenario.enqueue();
+        pass(millis(scenario.random.u64(0..1_500))).await;
+        scenario.inject_fault().await;
     }
-    trouble.heal();
-    trouble.finish().await;
-    trouble.check_order();
+    scenario.heal();
+    scenario.finish().await;
+    scenario.check_order();
     pass(secs(10)).await;
-    assert!(trouble.relays.iter().all(|relay| RelayHandle::is_ready(&relay.handle)), "all are well again");
+    assert!(scenario.relays.iter().all(|relay| RelayHandle::is_ready(&relay.handle)), "all are well again");
     // One more relay gets what is above the share of the others: no lane is stuck.
-    let (lanes, others) = (usize::from(trouble.store.memory().lanes()), trouble.relays.len());
+    let (lanes, others) = (usize::from(scenario.store.memory().lanes()), scenario.relays.len());
     let share = lanes.saturating_sub(others * lanes.div_ceil(others + 1));
-    let view = trouble.join();
+    let view = scenario.join();
     within(secs(12), view.until(|view| view.held().len() >= share)).await;
-    trouble.enqueue();
-    trouble.finish().await;
-    trouble.check_order();
-    for relay in trouble.relays {
+    scenario.enqueue();
+    scenario.finish().await;
+    scenario.check_order();
+    for relay in scenario.relays {
         within(secs(1), relay.stop()).await;
     }
 }
@@ -209,7 +209,7 @@ async fn live_through(seed: u64) {
 const QUICK_SEEDS: u64 = 12;
 
 #[test]
-fn relays_that_lived_through_trouble_do_all_the_work_afterwards() {
+fn relays_finish_all_work_after_random_faults() {
     let seeds =
         std::env::var("POSTHASTE_SEEDS").map_or(QUICK_SEEDS, |text| text.parse().expect("it is a number"));
     let only = std::env::var("POSTHASTE_SEED").ok().map(|text| text.parse().expect("it is a number"));
@@ -227,7 +227,7 @@ fn run_seeds(seeds: std::ops::Range<u64>) {
     for seed in seeds {
         let mut runtime = tokio::runtime::Builder::new_current_thread();
         let runtime = runtime.enable_time().start_paused(true).build().expect("a runtime can be made");
-        let run = std::panic::AssertUnwindSafe(|| runtime.block_on(live_through(seed)));
+        let run = std::panic::AssertUnwindSafe(|| runtime.block_on(run_scenario(seed)));
         if let Err(panic) = std::panic::catch_unwind(run) {
             eprintln!("it was seed {seed}");
             std::panic::resume_unwind(panic);

@@ -8,10 +8,10 @@ use crate::support::*;
 const DOWN: Fault = Fault::Error(ErrorKind::Unavailable);
 
 #[tokio::test(start_paused = true)]
-async fn a_relay_that_never_learned_what_is_paused_is_not_ready() {
+async fn a_relay_that_never_read_the_pause_state_is_not_ready() {
     let (store, publisher) = (outbox(4), ScriptedPublisher::default());
-    store.break_down(&[Op::Paused], Fault::Error(ErrorKind::Database));
-    enqueue_loose(&store, 1);
+    store.fail_always(&[Op::Paused], Fault::Error(ErrorKind::Database));
+    enqueue_keyless(&store, 1);
     let running = start(relay(&store, &publisher));
     pass(secs(5)).await;
     let snapshot = running.handle.snapshot();
@@ -23,7 +23,7 @@ async fn a_relay_that_never_learned_what_is_paused_is_not_ready() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_relay_is_ready_from_its_first_lease_on() {
+async fn a_relay_is_ready_after_its_first_lease() {
     let (store, publisher) = (outbox(4), ScriptedPublisher::default());
     let relay = relay(&store, &publisher).build().expect("the settings are valid");
     let handle = relay.handle();
@@ -40,7 +40,7 @@ async fn a_relay_is_ready_from_its_first_lease_on() {
 #[tokio::test(start_paused = true)]
 async fn a_relay_that_waits_for_its_destination_is_ready() {
     let (store, publisher) = (outbox(4), ScriptedPublisher::default());
-    enqueue_loose(&store, 10);
+    enqueue_keyless(&store, 10);
     publisher.otherwise(Step::Fail(FailureClass::Throttled { retry_after: Some(secs(3_600)) }));
     let running = start(relay(&store, &publisher).idle_poll(secs(600)));
     for _ in 0..20 {
@@ -52,7 +52,7 @@ async fn a_relay_that_waits_for_its_destination_is_ready() {
 #[tokio::test(start_paused = true)]
 async fn a_relay_with_slow_publishes_is_ready() {
     let (store, publisher, gate) = (outbox(4), ScriptedPublisher::default(), Gate::closed());
-    enqueue_loose(&store, 10);
+    enqueue_keyless(&store, 10);
     publisher.otherwise(Step::publish_after(&gate));
     let builder = relay(&store, &publisher).max_in_flight(1).idle_poll(secs(600));
     let running = start(builder.publish_timeout(secs(300)));
@@ -63,11 +63,11 @@ async fn a_relay_with_slow_publishes_is_ready() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_relay_whose_reads_fail_is_not_ready_until_one_works() {
+async fn a_relay_whose_reads_fail_is_not_ready_until_one_succeeds() {
     let (store, publisher) = (outbox(4), ScriptedPublisher::default());
     let running = start(relay(&store, &publisher));
     pass(secs(5)).await;
-    store.break_down(&[Op::Read], DOWN);
+    store.fail_always(&[Op::Read], DOWN);
     pass(secs(1)).await;
     assert!(!running.handle.is_ready(), "the database does not answer");
     pass(secs(60)).await;
@@ -82,7 +82,7 @@ async fn a_relay_that_lost_its_lanes_while_its_reads_failed_is_ready_again() {
     let (first, publisher) = (outbox(1), ScriptedPublisher::default());
     let running = start(relay(&first, &publisher).lease(secs(3)));
     pass(secs(5)).await;
-    first.break_down(&[Op::Read, Op::Lease], DOWN);
+    first.fail_always(&[Op::Read, Op::Lease], DOWN);
     let second = first.other_view();
     let _next = start(relay(&second, &publisher).lease(secs(3)));
     within(secs(10), second.until(|store| store.held().len() == 1)).await;
@@ -97,7 +97,7 @@ async fn a_relay_is_not_ready_while_its_lease_is_expired() {
     let (store, publisher) = (outbox(4), ScriptedPublisher::default());
     let running = start(relay(&store, &publisher));
     pass(secs(5)).await;
-    store.break_down(&[Op::Lease], DOWN);
+    store.fail_always(&[Op::Lease], DOWN);
     pass(secs(5)).await;
     assert!(running.handle.is_ready(), "its lease goes on");
     pass(secs(8)).await;
@@ -108,7 +108,7 @@ async fn a_relay_is_not_ready_while_its_lease_is_expired() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_relay_whose_loop_does_not_turn_is_not_ready() {
+async fn a_relay_whose_loop_has_stalled_is_not_ready() {
     let (store, publisher) = (outbox(4), ScriptedPublisher::default());
     let running = start(relay(&store, &publisher).lease(secs(600)));
     pass(secs(5)).await;
@@ -128,11 +128,11 @@ async fn a_relay_that_ended_is_not_ready() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_handle_tells_what_the_relay_has_done_so_far() {
+async fn the_handle_reports_a_running_summary() {
     let (store, publisher) = (outbox(4), ScriptedPublisher::default());
     let rejected = enqueue_one(&store, keyed(1));
     publisher.always(rejected, Step::Fail(FailureClass::Rejected));
-    enqueue_loose(&store, 10);
+    enqueue_keyless(&store, 10);
     let running = start(relay(&store, &publisher));
     within(secs(1), store.until_settled()).await;
     let summary = running.handle.summary();

@@ -7,13 +7,13 @@ use tokio::time::Instant;
 
 use crate::support::*;
 
-async fn assert_left(store: &TappedStore) {
+async fn assert_left(store: &TestStore) {
     let stats = store.memory().stats(None).await.expect("the store works");
     assert_eq!((stats.lanes_leased, stats.relays.len()), (0, 0), "the lanes are given back");
 }
 
 /// A relay whose publishes wait at a gate, with so many under way.
-async fn at_the_gate(store: &TappedStore, in_flight: usize) -> (Running, ScriptedPublisher, Gate) {
+async fn start_blocked(store: &TestStore, in_flight: usize) -> (Running, ScriptedPublisher, Gate) {
     let (publisher, gate) = (ScriptedPublisher::default(), Gate::closed());
     publisher.otherwise(Step::publish_after(&gate));
     let builder = relay(store, &publisher).max_in_flight(in_flight).publish_timeout(secs(600));
@@ -25,7 +25,7 @@ async fn at_the_gate(store: &TappedStore, in_flight: usize) -> (Running, Scripte
 #[tokio::test(start_paused = true)]
 async fn drain_publishes_everything_and_ends() {
     let (store, publisher) = (outbox(8), ScriptedPublisher::default());
-    let messages = many(700, |n| if n % 5 == 0 { loose() } else { keyed(n % 23) });
+    let messages = many(700, |n| if n % 5 == 0 { keyless() } else { keyed(n % 23) });
     enqueue(&store, &messages);
     let summary = within(secs(10), drain(relay(&store, &publisher).window_rows(100))).await;
     assert_eq!(summary.published, 700);
@@ -41,7 +41,7 @@ async fn drain_of_an_empty_outbox_ends_at_once() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn drain_leaves_what_waits_and_what_stands_behind_it() {
+async fn drain_leaves_scheduled_and_blocked_messages() {
     let (store, publisher) = (outbox(2), ScriptedPublisher::default());
     let failing = enqueue_key(&store, "failing", 3);
     enqueue(&store, &[keyed("delayed").delay(secs(60)), keyed("delayed"), keyed("free")]);
@@ -53,10 +53,10 @@ async fn drain_leaves_what_waits_and_what_stands_behind_it() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn drain_waits_for_what_another_relay_has_in_hand() {
+async fn drain_waits_for_messages_that_another_relay_has_buffered() {
     let store = outbox(1);
     enqueue_key(&store, 1, 3);
-    let (other, _, gate) = at_the_gate(&store, 1).await;
+    let (other, _, gate) = start_blocked(&store, 1).await;
     let (view, publisher) = (store.other_view(), ScriptedPublisher::default());
     let draining = tokio::spawn(drain(relay(&view, &publisher)));
     pass(secs(30)).await;
@@ -71,7 +71,7 @@ async fn drain_waits_for_what_another_relay_has_in_hand() {
 #[tokio::test(start_paused = true)]
 async fn drain_shares_the_work_with_other_relays() {
     let store = outbox(8);
-    let publisher = Crowd::new(millis(10));
+    let publisher = CountingPublisher::new(millis(10));
     let running = start(relay(&store, &publisher).max_in_flight(4));
     within(secs(5), store.until(|store| store.held().len() == 8)).await;
     enqueue(&store, &many(4_000, keyed));
@@ -83,15 +83,15 @@ async fn drain_shares_the_work_with_other_relays() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn drain_takes_over_what_a_relay_that_died_left() {
+async fn drain_takes_over_from_a_crashed_relay() {
     let store = outbox(4);
-    enqueue_loose(&store, 50);
+    enqueue_keyless(&store, 50);
     let (publisher, hanging) = (ScriptedPublisher::default(), ScriptedPublisher::default());
     hanging.otherwise(Step::Hang);
     let view = store.other_view();
-    let dying = start(relay(&view, &hanging).max_in_flight(5));
+    let crashing = start(relay(&view, &hanging).max_in_flight(5));
     within(secs(1), hanging.log().until_begun(5)).await;
-    dying.task.abort();
+    crashing.task.abort();
     let summary = within(secs(13), drain(relay(&store, &publisher))).await;
     assert_eq!(summary.published, 50);
 }
@@ -99,7 +99,7 @@ async fn drain_takes_over_what_a_relay_that_died_left() {
 #[tokio::test(start_paused = true)]
 async fn drain_waits_for_a_destination_that_is_down() {
     let (store, publisher) = (outbox(4), ScriptedPublisher::default());
-    enqueue_loose(&store, 50);
+    enqueue_keyless(&store, 50);
     publisher.otherwise(Step::Fail(FailureClass::Unavailable));
     let draining = tokio::spawn(drain(relay(&store, &publisher)));
     pass(secs(120)).await;
@@ -109,10 +109,10 @@ async fn drain_waits_for_a_destination_that_is_down() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn drain_rides_out_a_store_that_is_down() {
+async fn drain_survives_a_store_outage() {
     let (store, publisher) = (outbox(4), ScriptedPublisher::default());
-    enqueue_loose(&store, 50);
-    store.break_down(&Op::ALL, Fault::Error(ErrorKind::Unavailable));
+    enqueue_keyless(&store, 50);
+    store.fail_always(&Op::ALL, Fault::Error(ErrorKind::Unavailable));
     let draining = tokio::spawn(drain(relay(&store, &publisher)));
     pass(secs(120)).await;
     assert!(!draining.is_finished());
@@ -121,8 +121,8 @@ async fn drain_rides_out_a_store_that_is_down() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn drain_sees_what_is_enqueued_while_it_runs() {
-    let (store, publisher) = (outbox(4), Crowd::new(millis(50)));
+async fn drain_includes_messages_enqueued_while_it_runs() {
+    let (store, publisher) = (outbox(4), CountingPublisher::new(millis(50)));
     enqueue(&store, &many(100, |n| keyed(n % 5)));
     let draining = tokio::spawn(drain(relay(&store, &publisher)));
     pass(millis(500)).await;
@@ -132,12 +132,12 @@ async fn drain_sees_what_is_enqueued_while_it_runs() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn drain_sees_what_is_redriven_until_it_ends() {
+async fn drain_includes_messages_redriven_before_it_ends() {
     let mut redriven = 0;
     for wait in (0..1_000).step_by(10) {
         let (store, publisher) = (outbox(2), ScriptedPublisher::default());
         let dead = enqueue_one(&store, keyed("dead"));
-        enqueue_loose(&store, 5);
+        enqueue_keyless(&store, 5);
         publisher.on(dead, [Step::Fail(FailureClass::Rejected)]);
         store.slow_down(Op::Read, millis(100));
         let draining = tokio::spawn(drain(relay(&store, &publisher)));
@@ -156,7 +156,7 @@ async fn drain_sees_what_is_redriven_until_it_ends() {
 
 #[tokio::test(start_paused = true)]
 async fn drain_can_be_stopped() {
-    let (store, publisher) = (outbox(1), Crowd::new(millis(100)));
+    let (store, publisher) = (outbox(1), CountingPublisher::new(millis(100)));
     enqueue_key(&store, 1, 100);
     let relay = relay(&store, &publisher).build().expect("the settings are valid");
     let handle = relay.handle();
@@ -171,7 +171,7 @@ async fn drain_can_be_stopped() {
 #[tokio::test(start_paused = true)]
 async fn run_once_takes_one_page() {
     let (store, publisher) = (outbox(1), ScriptedPublisher::default());
-    let ids = enqueue_loose(&store, 25);
+    let ids = enqueue_keyless(&store, 25);
     for (round, expected) in [10, 10, 5, 0].into_iter().enumerate() {
         let summary = within(secs(1), run_once(relay(&store, &publisher).window_rows(10))).await;
         assert_eq!(summary.published, expected, "in round {round}");
@@ -196,7 +196,7 @@ async fn run_once_settles_failures_too() {
 async fn run_once_without_a_free_lane_ends_at_once() {
     let store = outbox(1);
     enqueue_key(&store, 1, 3);
-    let (other, _, gate) = at_the_gate(&store, 1).await;
+    let (other, _, gate) = start_blocked(&store, 1).await;
     let (view, publisher) = (store.other_view(), ScriptedPublisher::default());
     let summary = within(millis(100), run_once(relay(&view, &publisher))).await;
     assert_eq!(summary.published, 0);
@@ -219,7 +219,7 @@ async fn run_once_ends_when_the_destination_is_down() {
 async fn run_once_waits_for_a_store_that_is_down() {
     let (store, publisher) = (outbox(1), ScriptedPublisher::default());
     enqueue_key(&store, 1, 3);
-    store.break_down(&Op::ALL, Fault::Error(ErrorKind::Unavailable));
+    store.fail_always(&Op::ALL, Fault::Error(ErrorKind::Unavailable));
     let once = tokio::spawn(run_once(relay(&store, &publisher)));
     pass(secs(60)).await;
     store.heal();
@@ -227,10 +227,10 @@ async fn run_once_waits_for_a_store_that_is_down() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_stop_waits_for_what_is_under_way_and_settles_it() {
+async fn a_stop_waits_for_publishes_in_flight_and_settles_them() {
     let store = outbox(2);
-    let ids = enqueue_loose(&store, 30);
-    let (running, publisher, gate) = at_the_gate(&store, 5).await;
+    let ids = enqueue_keyless(&store, 30);
+    let (running, publisher, gate) = start_blocked(&store, 5).await;
     running.handle.stop();
     pass(secs(20)).await;
     assert!(!running.task.is_finished(), "it waits for what is under way");
@@ -247,18 +247,22 @@ async fn a_stop_waits_for_what_is_under_way_and_settles_it() {
 #[tokio::test(start_paused = true)]
 async fn a_failure_after_the_stop_is_settled_as_well() {
     let (store, gate) = (outbox(1), Gate::closed());
-    let (failing, away) = (enqueue_one(&store, keyed(1)), enqueue_one(&store, keyed(2)));
+    let (failing, unavailable) = (enqueue_one(&store, keyed(1)), enqueue_one(&store, keyed(2)));
     let publisher = ScriptedPublisher::default();
     let after = |class| Step::Await(gate.clone(), Box::new(Step::Fail(class)));
     publisher.on(failing, [after(FailureClass::Failed)]);
-    publisher.on(away, [after(FailureClass::Unavailable)]);
+    publisher.on(unavailable, [after(FailureClass::Unavailable)]);
     let running = start(relay(&store, &publisher));
     gate.until_waiting(2).await;
     running.handle.stop();
     gate.open();
     within(millis(100), running.ended()).await;
     assert_eq!((state(&store, failing), attempts(&store, failing)), (State::Waiting, 1));
-    assert_eq!((state(&store, away), attempts(&store, away)), (State::Ready, 0), "an outage counts nothing");
+    assert_eq!(
+        (state(&store, unavailable), attempts(&store, unavailable)),
+        (State::Ready, 0),
+        "an outage counts nothing"
+    );
 }
 
 #[tokio::test(start_paused = true)]
@@ -273,7 +277,7 @@ async fn a_stop_of_an_idle_relay_ends_at_once() {
 #[tokio::test(start_paused = true)]
 async fn a_relay_that_was_stopped_before_it_ran_publishes_nothing() {
     let (store, publisher) = (outbox(1), ScriptedPublisher::default());
-    enqueue_loose(&store, 3);
+    enqueue_keyless(&store, 3);
     let relay = relay(&store, &publisher).build().expect("the settings are valid");
     relay.handle().stop();
     let summary = within(secs(1), relay.run_until(std::future::pending())).await;
@@ -303,9 +307,9 @@ async fn the_shutdown_future_stops_as_the_handle_does() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn what_is_under_way_longer_than_the_drain_timeout_is_abandoned() {
+async fn publishes_that_outlast_the_drain_timeout_are_abandoned() {
     let (store, publisher) = (outbox(2), ScriptedPublisher::default());
-    let ids = enqueue_loose(&store, 4);
+    let ids = enqueue_keyless(&store, 4);
     publisher.always(ids[0], Step::Hang);
     let builder = relay(&store, &publisher).publish_timeout(secs(600)).drain_timeout(secs(7));
     let running = start(builder);
@@ -323,8 +327,8 @@ async fn what_is_under_way_longer_than_the_drain_timeout_is_abandoned() {
 #[tokio::test(start_paused = true)]
 async fn an_abandoned_relay_ends_at_once() {
     let store = outbox(2);
-    enqueue_loose(&store, 20);
-    let (running, publisher, _gate) = at_the_gate(&store, 5).await;
+    enqueue_keyless(&store, 20);
+    let (running, publisher, _gate) = start_blocked(&store, 5).await;
     running.handle.abandon();
     let summary = within(millis(10), running.ended()).await;
     assert_eq!((summary.published, summary.abandoned), (0, 5));
@@ -336,8 +340,8 @@ async fn an_abandoned_relay_ends_at_once() {
 #[tokio::test(start_paused = true)]
 async fn a_stopping_relay_can_be_abandoned() {
     let store = outbox(2);
-    enqueue_loose(&store, 20);
-    let (running, _publisher, _gate) = at_the_gate(&store, 5).await;
+    enqueue_keyless(&store, 20);
+    let (running, _publisher, _gate) = start_blocked(&store, 5).await;
     running.handle.stop();
     pass(secs(3)).await;
     running.handle.stop();
@@ -349,10 +353,10 @@ async fn a_stopping_relay_can_be_abandoned() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn outcomes_that_cannot_be_written_hold_up_the_end_for_the_drain_timeout_only() {
+async fn failing_settles_delay_shutdown_only_until_the_drain_timeout() {
     let (store, publisher) = (outbox(2), ScriptedPublisher::default());
-    enqueue_loose(&store, 5);
-    store.break_down(&[Op::Settle], Fault::Error(ErrorKind::Unavailable));
+    enqueue_keyless(&store, 5);
+    store.fail_always(&[Op::Settle], Fault::Error(ErrorKind::Unavailable));
     let running = start(relay(&store, &publisher).drain_timeout(secs(9)));
     within(secs(1), publisher.log().until_published(5)).await;
     running.handle.stop();
@@ -363,10 +367,10 @@ async fn outcomes_that_cannot_be_written_hold_up_the_end_for_the_drain_timeout_o
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_stop_writes_outcomes_down_as_soon_as_the_store_is_back() {
+async fn a_stopping_relay_settles_as_soon_as_the_store_recovers() {
     let (store, publisher) = (outbox(2), ScriptedPublisher::default());
-    enqueue_loose(&store, 5);
-    store.break_down(&[Op::Settle], Fault::Error(ErrorKind::Unavailable));
+    enqueue_keyless(&store, 5);
+    store.fail_always(&[Op::Settle], Fault::Error(ErrorKind::Unavailable));
     let running = start(relay(&store, &publisher));
     within(secs(1), publisher.log().until_published(5)).await;
     running.handle.stop();
@@ -381,7 +385,7 @@ async fn a_relay_ends_at_once_although_the_store_is_down() {
     let (store, publisher) = (outbox(2), ScriptedPublisher::default());
     let running = start(relay(&store, &publisher));
     pass(secs(2)).await;
-    store.break_down(&Op::ALL, Fault::Error(ErrorKind::Unavailable));
+    store.fail_always(&Op::ALL, Fault::Error(ErrorKind::Unavailable));
     pass(secs(60)).await;
     within(secs(1), running.stop()).await;
 }

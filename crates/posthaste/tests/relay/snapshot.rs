@@ -6,13 +6,13 @@ use posthaste_testkit::{Gate, ScriptedPublisher, Step};
 use crate::support::*;
 
 #[tokio::test(start_paused = true)]
-async fn a_snapshot_tells_of_lanes_the_lease_and_the_destination() {
+async fn a_snapshot_reports_lanes_the_lease_and_the_destination() {
     let (store, publisher, gate) = (outbox(4), ScriptedPublisher::default(), Gate::closed());
     let relay = relay(&store, &publisher).max_in_flight(3).build().expect("the settings are valid");
     let handle = relay.handle();
     let before = handle.snapshot();
     assert_eq!((before.ready, before.last_turn, before.last_read), (false, None, None));
-    enqueue_loose(&store, 5);
+    enqueue_keyless(&store, 5);
     publisher.otherwise(Step::publish_after(&gate));
     let task = tokio::spawn(relay.run_until(std::future::pending()));
     within(secs(1), publisher.log().until_begun(3)).await;
@@ -37,9 +37,9 @@ async fn a_snapshot_tells_of_lanes_the_lease_and_the_destination() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_snapshot_tells_of_an_outage_and_of_failures_to_be_tried_again() {
+async fn a_snapshot_reports_outages_and_pending_retries() {
     let (store, publisher) = (outbox(4), ScriptedPublisher::default());
-    let failed = enqueue_one(&store, loose());
+    let failed = enqueue_one(&store, keyless());
     publisher.always(failed, Step::Fail(FailureClass::Failed));
     let running = start(relay(&store, &publisher).retry(posthaste::RetryPolicy::fixed(secs(50))));
     within(secs(1), publisher.log().until_ended(1)).await;
@@ -47,7 +47,7 @@ async fn a_snapshot_tells_of_an_outage_and_of_failures_to_be_tried_again() {
     let snapshot = running.handle.snapshot();
     assert_eq!((snapshot.retries_known, snapshot.destinations[0].state), (1, DestinationState::Running));
     publisher.otherwise(Step::Fail(FailureClass::Throttled { retry_after: Some(secs(30)) }));
-    enqueue_loose(&store, 1);
+    enqueue_keyless(&store, 1);
     within(secs(1), publisher.log().until_ended(2)).await;
     pass(secs(10)).await;
     let state = running.handle.snapshot().destinations[0].state;
@@ -57,14 +57,14 @@ async fn a_snapshot_tells_of_an_outage_and_of_failures_to_be_tried_again() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_snapshot_counts_leases_that_lapsed_and_lanes_lost() {
+async fn a_snapshot_counts_expired_leases_and_lost_lanes() {
     let (first, publisher) = (outbox(1), ScriptedPublisher::default());
     let running = start(relay(&first, &publisher).lease(secs(3)));
     pass(secs(5)).await;
-    first.break_down(&[Op::Lease], Fault::Error(ErrorKind::Unavailable));
+    first.fail_always(&[Op::Lease], Fault::Error(ErrorKind::Unavailable));
     pass(secs(10)).await;
-    let lapsed = running.handle.snapshot();
-    assert_eq!((lapsed.ready, lapsed.leases_lapsed, lapsed.lease_left), (false, 1, None), "{lapsed:?}");
+    let expired = running.handle.snapshot();
+    assert_eq!((expired.ready, expired.leases_lapsed, expired.lease_left), (false, 1, None), "{expired:?}");
     first.heal();
     pass(secs(4)).await;
     let healed = running.handle.snapshot();
@@ -72,7 +72,7 @@ async fn a_snapshot_counts_leases_that_lapsed_and_lanes_lost() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_snapshot_tells_to_which_destination_messages_may_go_twice() {
+async fn a_snapshot_reports_possible_duplicates_per_destination() {
     let (store, two) = (outbox(4), Two::default());
     two.b.otherwise(Step::Hang);
     enqueue(&store, &many(3, |_| to_a()));

@@ -8,7 +8,7 @@ use posthaste_testkit::ScriptedPublisher;
 use crate::support::*;
 
 /// What a builder says to a setting.
-fn refusal(set: impl FnOnce(RelayBuilder) -> RelayBuilder) -> String {
+fn build_error(set: impl FnOnce(RelayBuilder) -> RelayBuilder) -> String {
     let (store, publisher) = (outbox(1), ScriptedPublisher::default());
     let error = set(relay(&store, &publisher)).build().expect_err("the setting makes no sense");
     assert_eq!(error.kind(), ErrorKind::InvalidInput);
@@ -17,15 +17,15 @@ fn refusal(set: impl FnOnce(RelayBuilder) -> RelayBuilder) -> String {
 
 #[tokio::test(start_paused = true)]
 async fn counts_of_zero_are_refused() {
-    assert_eq!(refusal(|relay| relay.max_in_flight(0)), "max_in_flight is 0; it must be at least 1");
-    assert_eq!(refusal(|relay| relay.window_rows(0)), "window_rows is 0; it must be at least 1");
-    assert_eq!(refusal(|relay| relay.window_bytes(0)), "window_bytes is 0; it must be at least 1");
-    assert_eq!(refusal(|relay| relay.settle_batch(0)), "settle_batch is 0; it must be at least 1");
+    assert_eq!(build_error(|relay| relay.max_in_flight(0)), "max_in_flight is 0; it must be at least 1");
+    assert_eq!(build_error(|relay| relay.window_rows(0)), "window_rows is 0; it must be at least 1");
+    assert_eq!(build_error(|relay| relay.window_bytes(0)), "window_bytes is 0; it must be at least 1");
+    assert_eq!(build_error(|relay| relay.settle_batch(0)), "settle_batch is 0; it must be at least 1");
 }
 
 /// The settings that are times, except those that may be zero.
 #[expect(clippy::type_complexity, reason = "a table of names and setters")]
-const TIMES: [(&str, fn(RelayBuilder, Duration) -> RelayBuilder); 6] = [
+const DURATIONS: [(&str, fn(RelayBuilder, Duration) -> RelayBuilder); 6] = [
     ("lease", RelayBuilder::lease),
     ("publish_timeout", RelayBuilder::publish_timeout),
     ("drain_timeout", RelayBuilder::drain_timeout),
@@ -35,28 +35,28 @@ const TIMES: [(&str, fn(RelayBuilder, Duration) -> RelayBuilder); 6] = [
 ];
 
 #[tokio::test(start_paused = true)]
-async fn times_of_zero_are_refused() {
-    for (name, set) in TIMES {
-        let text = refusal(|relay| set(relay, Duration::ZERO));
+async fn zero_durations_are_rejected() {
+    for (name, set) in DURATIONS {
+        let text = build_error(|relay| set(relay, Duration::ZERO));
         assert_eq!(text, format!("{name} is 0; it must be greater than zero"));
     }
-    let text = refusal(|relay| relay.retain(Retain::For(Duration::ZERO)));
+    let text = build_error(|relay| relay.retain(Retain::For(Duration::ZERO)));
     assert_eq!(text, "retain is 0; use `delete` to keep no processed records");
-    let text = refusal(|relay| relay.keep_inbox(Some(Duration::ZERO)));
+    let text = build_error(|relay| relay.keep_inbox(Some(Duration::ZERO)));
     assert_eq!(text, "keep_inbox is 0; it must be greater than zero");
 }
 
 #[tokio::test(start_paused = true)]
-async fn times_that_never_end_are_refused() {
-    for (name, set) in TIMES {
-        let text = refusal(|relay| set(relay, Duration::MAX));
+async fn durations_over_ten_years_are_rejected() {
+    for (name, set) in DURATIONS {
+        let text = build_error(|relay| set(relay, Duration::MAX));
         assert_eq!(text, format!("{name} is longer than ten years"));
     }
-    let text = refusal(|relay| relay.settle_linger(Duration::MAX));
+    let text = build_error(|relay| relay.settle_linger(Duration::MAX));
     assert_eq!(text, "settle_linger is longer than ten years");
-    let text = refusal(|relay| relay.retain(Retain::For(Duration::MAX)));
+    let text = build_error(|relay| relay.retain(Retain::For(Duration::MAX)));
     assert_eq!(text, "retain is longer than ten years; use `forever` for unlimited retention");
-    let text = refusal(|relay| relay.keep_inbox(Some(Duration::MAX)));
+    let text = build_error(|relay| relay.keep_inbox(Some(Duration::MAX)));
     assert_eq!(
         text,
         "keep_inbox is longer than ten years; use `forever` (`None` in Rust) for unlimited retention"
@@ -64,15 +64,16 @@ async fn times_that_never_end_are_refused() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn retry_policies_that_make_no_sense_are_refused() {
-    let text = refusal(|relay| relay.retry(RetryPolicy::default().max_attempts(0)));
+async fn invalid_retry_policies_are_rejected() {
+    let text = build_error(|relay| relay.retry(RetryPolicy::default().max_attempts(0)));
     assert_eq!(text, "max attempts is 0; it must be at least 1");
-    let text = refusal(|relay| relay.retry_for(Glob::new("a"), RetryPolicy::exponential(secs(2), secs(1))));
+    let text =
+        build_error(|relay| relay.retry_for(Glob::new("a"), RetryPolicy::exponential(secs(2), secs(1))));
     assert_eq!(text, "the backoff cap is below the base delay");
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_retry_delay_without_end_does_not_break_the_relay() {
+async fn a_huge_retry_delay_does_not_break_the_relay() {
     let (store, publisher, events) = (outbox(1), ScriptedPublisher::default(), Events::new());
     let id = enqueue_one(&store, keyed(1));
     publisher.always(id, posthaste_testkit::Step::Fail(posthaste::FailureClass::Failed));
@@ -93,7 +94,7 @@ async fn a_relay_without_a_publisher_is_refused() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn every_sensible_setting_is_taken() {
+async fn extreme_valid_settings_are_accepted() {
     let (store, publisher) = (outbox(1), ScriptedPublisher::default());
     let id = enqueue_one(&store, keyed(1));
     let builder = relay(&store, &publisher)
@@ -109,7 +110,7 @@ async fn every_sensible_setting_is_taken() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn what_waiting_cannot_mend_is_returned_at_the_start() {
+async fn permanent_errors_are_returned_at_startup() {
     let fatal = [
         ErrorKind::NotMigrated,
         ErrorKind::SchemaTooNew,
@@ -119,7 +120,7 @@ async fn what_waiting_cannot_mend_is_returned_at_the_start() {
     ];
     for kind in fatal {
         let (store, publisher) = (outbox(1), ScriptedPublisher::default());
-        store.break_down(&[Op::Lease], Fault::Error(kind));
+        store.fail_always(&[Op::Lease], Fault::Error(kind));
         let build = || relay(&store, &publisher).build().expect("the settings are valid");
         let results = [
             within(secs(1), build().run_until(std::future::pending())).await,
@@ -133,13 +134,13 @@ async fn what_waiting_cannot_mend_is_returned_at_the_start() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn what_may_pass_is_ridden_out_at_the_start() {
-    let passing = [ErrorKind::Unavailable, ErrorKind::Conflict, ErrorKind::ReadOnly, ErrorKind::Database];
-    let faults = passing.map(Fault::Error).into_iter().chain([Fault::Panic]);
+async fn transient_errors_are_retried_at_startup() {
+    let transient = [ErrorKind::Unavailable, ErrorKind::Conflict, ErrorKind::ReadOnly, ErrorKind::Database];
+    let faults = transient.map(Fault::Error).into_iter().chain([Fault::Panic]);
     for fault in faults {
         let (store, publisher) = (outbox(1), ScriptedPublisher::default());
-        enqueue_loose(&store, 3);
-        store.break_down(&Op::ALL, fault);
+        enqueue_keyless(&store, 3);
+        store.fail_always(&Op::ALL, fault);
         let running = start(relay(&store, &publisher));
         pass(secs(100)).await;
         assert!(!running.handle.is_ready(), "it has no lease yet");
@@ -150,7 +151,7 @@ async fn what_may_pass_is_ridden_out_at_the_start() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_relay_is_known_by_its_name() {
+async fn a_relay_registers_under_its_name() {
     let (store, publisher) = (outbox(2), ScriptedPublisher::default());
     let _relay = start(relay(&store, &publisher).name("node-7"));
     within(secs(1), store.until(|store| store.held().len() == 2)).await;

@@ -10,7 +10,7 @@ const DOWN: Fault = Fault::Error(ErrorKind::Unavailable);
 /// Lets one call fail, before work comes and once more while there is work, and checks that everything goes on.
 async fn survives(op: Op, fault: Fault) {
     let (store, publisher) = (outbox(4), ScriptedPublisher::default());
-    let messages = many(60, |n| if n % 5 == 0 { loose() } else { keyed(n % 7) });
+    let messages = many(60, |n| if n % 5 == 0 { keyless() } else { keyed(n % 7) });
     publisher.on(messages[7].id(), [Step::Fail(FailureClass::Failed)]);
     store.fail_once(op, fault);
     enqueue(&store, &messages[..30]);
@@ -18,11 +18,11 @@ async fn survives(op: Op, fault: Fault) {
         relay(&store, &publisher).retry(RetryPolicy::fixed(secs(1))).upkeep_every(secs(1)).window_rows(10),
     );
     within(secs(20), store.until_settled()).await;
-    within(secs(20), store.until(TappedStore::has_failed)).await;
+    within(secs(20), store.until(TestStore::has_failed)).await;
     store.fail_once(op, fault);
     enqueue(&store, &messages[30..]);
     within(secs(20), store.until_settled()).await;
-    within(secs(20), store.until(TappedStore::has_failed)).await;
+    within(secs(20), store.until(TestStore::has_failed)).await;
     assert_exactly_once(&messages, publisher.log());
     assert!(running.handle.is_ready(), "after {fault:?} in {op:?} the relay is well again");
     let summary = within(secs(10), running.stop()).await;
@@ -31,9 +31,9 @@ async fn survives(op: Op, fault: Fault) {
 
 /// Somebody deleted it, for example.
 #[tokio::test(start_paused = true)]
-async fn a_message_that_is_gone_before_all_of_it_was_read_leaves_its_key_in_order() {
+async fn a_message_that_disappears_during_a_read_leaves_its_key_in_order() {
     let (store, publisher) = (outbox(1), ScriptedPublisher::default());
-    store.lose_one();
+    store.lose_next_record();
     let messages = enqueue_key(&store, "key", 100);
     let _relay = start(relay(&store, &publisher).window_rows(40).max_in_flight(4));
     within(secs(1), publisher.log().until_published(99)).await;
@@ -41,38 +41,38 @@ async fn a_message_that_is_gone_before_all_of_it_was_read_leaves_its_key_in_orde
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_renewal_that_fails_once_is_made_again() {
+async fn a_failed_renewal_is_retried() {
     for fault in [DOWN, Fault::ErrorAfter, Fault::Panic] {
         survives(Op::Lease, fault).await;
     }
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_read_that_fails_once_is_made_again() {
+async fn a_failed_read_is_retried() {
     for fault in [DOWN, Fault::ErrorAfter, Fault::Panic] {
         survives(Op::Read, fault).await;
     }
 }
 
 #[tokio::test(start_paused = true)]
-async fn outcomes_that_were_not_written_once_are_written_again() {
+async fn a_failed_settle_is_retried() {
     for fault in [DOWN, Fault::ErrorAfter, Fault::Panic] {
         survives(Op::Settle, fault).await;
     }
 }
 
 #[tokio::test(start_paused = true)]
-async fn upkeep_that_fails_once_is_done_again() {
+async fn failed_maintenance_is_retried() {
     for fault in [DOWN, Fault::ErrorAfter, Fault::Panic] {
-        survives(Op::Upkeep, fault).await;
+        survives(Op::Maintenance, fault).await;
     }
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_relay_that_could_not_say_that_it_is_idle_says_it_again() {
+async fn a_failed_set_idle_is_retried() {
     for fault in [DOWN, Fault::ErrorAfter, Fault::Panic] {
         let (store, publisher) = (outbox(4), ScriptedPublisher::default());
-        store.break_down(&[Op::SetIdle], fault);
+        store.fail_always(&[Op::SetIdle], fault);
         let running = start(relay(&store, &publisher));
         pass(secs(60)).await;
         let calls = store.calls(Op::SetIdle);
@@ -86,10 +86,10 @@ async fn a_relay_that_could_not_say_that_it_is_idle_says_it_again() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_relay_ends_although_its_lanes_cannot_be_given_back() {
+async fn a_relay_stops_even_if_its_lanes_cannot_be_released() {
     for fault in [DOWN, Fault::Panic, Fault::Hang] {
         let (store, publisher) = (outbox(4), ScriptedPublisher::default());
-        enqueue_loose(&store, 5);
+        enqueue_keyless(&store, 5);
         store.fail_once(Op::Leave, fault);
         let running = start(relay(&store, &publisher));
         within(secs(1), store.until_settled()).await;
@@ -102,14 +102,14 @@ async fn a_relay_ends_although_its_lanes_cannot_be_given_back() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_loop_that_dies_is_started_again() {
+async fn a_panicked_loop_is_restarted() {
     let (store, publisher, events) = (outbox(4), ScriptedPublisher::default(), Events::new());
     let running = start(relay(&store, &publisher).observer(events.clone()));
     for _ in 0..3 {
         pass(secs(3)).await;
-        store.fail_once(Op::Rung, Fault::Panic);
-        within(secs(3), store.until(TappedStore::has_failed)).await;
-        let ids = enqueue_loose(&store, 10);
+        store.fail_once(Op::Notified, Fault::Panic);
+        within(secs(3), store.until(TestStore::has_failed)).await;
+        let ids = enqueue_keyless(&store, 10);
         within(secs(3), store.until(|store| state(store, ids[9]) == State::Processed)).await;
         assert!(running.handle.is_ready());
     }
@@ -119,24 +119,24 @@ async fn a_loop_that_dies_is_started_again() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_loop_that_dies_does_not_forget_that_it_was_told_to_stop() {
+async fn a_restarted_loop_remembers_a_stop_request() {
     let (store, publisher) = (outbox(4), ScriptedPublisher::default());
     let running = start(relay(&store, &publisher));
     pass(secs(3)).await;
-    store.fail_once(Op::Rung, Fault::Panic);
-    within(secs(3), store.until(TappedStore::has_failed)).await;
+    store.fail_once(Op::Notified, Fault::Panic);
+    within(secs(3), store.until(TestStore::has_failed)).await;
     within(secs(1), running.stop()).await;
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_loop_that_is_started_again_waits_for_outcomes_that_are_being_written() {
+async fn a_restarted_loop_waits_for_settles_in_progress() {
     let (store, publisher, events) = (outbox(4), ScriptedPublisher::default(), Events::new());
     let messages = many(20, keyed);
     enqueue(&store, &messages);
     store.slow_down(Op::Settle, secs(5));
     let running = start(relay(&store, &publisher).observer(events.clone()));
     within(secs(3), store.until_calls(Op::Settle, 1)).await;
-    store.fail_once(Op::Rung, Fault::Panic);
+    store.fail_once(Op::Notified, Fault::Panic);
     within(secs(3), events.until_count("loop restarted", 1)).await;
     within(secs(20), store.until_settled()).await;
     assert_exactly_once(&messages, publisher.log());
@@ -146,9 +146,9 @@ async fn a_loop_that_is_started_again_waits_for_outcomes_that_are_being_written(
 #[tokio::test(start_paused = true)]
 async fn nothing_is_published_twice_while_outcomes_cannot_be_written() {
     let (store, publisher) = (outbox(4), ScriptedPublisher::default());
-    let messages = many(300, |n| if n % 5 == 0 { loose() } else { keyed(n % 23) });
+    let messages = many(300, |n| if n % 5 == 0 { keyless() } else { keyed(n % 23) });
     enqueue(&store, &messages);
-    store.break_down(&[Op::Settle], DOWN);
+    store.fail_always(&[Op::Settle], DOWN);
     let running = start(relay(&store, &publisher).window_rows(100).settle_batch(20));
     pass(secs(300)).await;
     let calls = publisher.log().calls().len();
@@ -162,11 +162,11 @@ async fn nothing_is_published_twice_while_outcomes_cannot_be_written() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn failures_that_cannot_be_written_down_hold_their_keys_up_until_they_are() {
+async fn an_unsettled_failure_blocks_its_key_until_it_is_settled() {
     let (store, publisher) = (outbox(2), ScriptedPublisher::default());
     let ids = enqueue_key(&store, 1, 4);
     publisher.on(ids[1], [Step::Fail(FailureClass::Failed)]);
-    store.break_down(&[Op::Settle], DOWN);
+    store.fail_always(&[Op::Settle], DOWN);
     let _relay = start(relay(&store, &publisher).retry(RetryPolicy::fixed(secs(5))));
     pass(secs(60)).await;
     assert_eq!(begun(publisher.log()), ids[..2], "no later message overtakes the failed one");
@@ -176,39 +176,39 @@ async fn failures_that_cannot_be_written_down_hold_their_keys_up_until_they_are(
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_relay_does_not_spin_while_failures_cannot_be_written_down() {
+async fn the_relay_does_not_spin_while_failures_cannot_be_settled() {
     for (window, in_flight) in [(4, 1), (40, 4), (40, 16), (1_000, 10)] {
         let (store, publisher) = (outbox(2), ScriptedPublisher::default());
         // Nothing becomes firm behind an open transaction, so the relay looks at everything again and again.
         let mut open = store.memory().begin();
-        open.enqueue(&loose()).expect("the message is valid");
+        open.enqueue(&keyless()).expect("the message is valid");
         let keys: Vec<_> = (0..50).map(|key| enqueue_key(&store, key, 10)).collect();
         keys.iter().for_each(|ids| publisher.on(ids[0], [Step::Fail(FailureClass::Failed)]));
-        store.break_down(&[Op::Settle], DOWN);
+        store.fail_always(&[Op::Settle], DOWN);
         let builder = relay(&store, &publisher).window_rows(window).max_in_flight(in_flight);
         let running = start(builder.retry(RetryPolicy::fixed(secs(1))));
-        let others = enqueue_loose(&store, 3);
+        let others = enqueue_keyless(&store, 3);
         pass(secs(60)).await;
         assert!(store.all_calls() < 3_000, "{} calls in a minute, window {window}", store.all_calls());
         store.heal();
         within(secs(60), store.until_settled()).await;
         assert!(others.iter().all(|id| state(&store, *id) == State::Processed));
         for ids in keys {
-            assert_eq!(came_out(publisher.log(), &ids), ids);
+            assert_eq!(publish_order(publisher.log(), &ids), ids);
         }
         running.stop().await;
     }
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_store_that_is_away_for_minutes_is_left_alone_and_found_again() {
+async fn a_long_store_outage_is_retried_with_backoff() {
     for fault in [DOWN, Fault::Panic] {
         let (store, publisher) = (outbox(4), ScriptedPublisher::default());
         let messages = many(200, |n| keyed(n % 23));
         enqueue(&store, &messages[..100]);
         let running = start(relay(&store, &publisher).lease(secs(6)));
         within(secs(1), store.until_settled()).await;
-        store.break_down(&Op::ALL, fault);
+        store.fail_always(&Op::ALL, fault);
         enqueue(&store, &messages[100..]);
         let before = store.all_calls();
         pass(secs(300)).await;
@@ -224,25 +224,25 @@ async fn a_store_that_is_away_for_minutes_is_left_alone_and_found_again() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_store_that_goes_away_in_the_middle_of_the_work_loses_nothing() {
-    let (store, publisher) = (outbox(4), Crowd::new(millis(30)));
+async fn store_outages_during_publishing_lose_nothing() {
+    let (store, publisher) = (outbox(4), CountingPublisher::new(millis(30)));
     enqueue(&store, &many(2_000, |n| keyed(n % 40)));
     let running = start(relay(&store, &publisher).window_rows(200).max_in_flight(20));
     for _ in 0..4 {
         pass(millis(330)).await;
-        store.break_down(&Op::ALL, DOWN);
+        store.fail_always(&Op::ALL, DOWN);
         pass(secs(4)).await;
         store.heal();
     }
     within(secs(60), store.until_settled()).await;
     assert_eq!(publisher.published("tested"), 2_000, "the lease held, so each was published once");
-    assert_eq!(publisher.counts().disorders, []);
+    assert_eq!(publisher.counts().out_of_order, []);
     running.stop().await;
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_slow_read_holds_up_neither_renewals_nor_publishing() {
-    let (store, publisher) = (outbox(4), Crowd::new(millis(100)));
+async fn a_slow_read_delays_neither_renewals_nor_publishing() {
+    let (store, publisher) = (outbox(4), CountingPublisher::new(millis(100)));
     enqueue(&store, &many(600, |n| keyed(n % 10)));
     let running = start(relay(&store, &publisher).max_in_flight(10).window_rows(300).lease(secs(3)));
     within(secs(1), publisher.until_published("tested", 50)).await;
@@ -255,8 +255,8 @@ async fn a_slow_read_holds_up_neither_renewals_nor_publishing() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_slow_settle_holds_up_neither_renewals_nor_publishing() {
-    let (store, publisher) = (outbox(4), Crowd::new(millis(100)));
+async fn a_slow_settle_delays_neither_renewals_nor_publishing() {
+    let (store, publisher) = (outbox(4), CountingPublisher::new(millis(100)));
     enqueue(&store, &many(300, |n| keyed(n % 10)));
     store.slow_down(Op::Settle, secs(20));
     let running = start(relay(&store, &publisher).max_in_flight(10).lease(secs(3)));
@@ -269,10 +269,10 @@ async fn a_slow_settle_holds_up_neither_renewals_nor_publishing() {
 
 /// A backlog of large messages, far away: a whole page of them does not come through in the time that a read may take.
 #[tokio::test(start_paused = true)]
-async fn pages_that_are_too_large_for_a_narrow_network_become_smaller() {
+async fn pages_shrink_when_reads_time_out_on_a_slow_network() {
     let (store, publisher) = (outbox(4), ScriptedPublisher::default());
     enqueue(&store, &many(200, |n| keyed(n).payload(vec![7; 100_000])));
-    store.make_narrow(1_000_000, secs(5));
+    store.limit_bandwidth(1_000_000, secs(5));
     let running = start(relay(&store, &publisher));
     within(secs(60), store.until_settled()).await;
     assert_eq!(running.stop().await.published, 200);

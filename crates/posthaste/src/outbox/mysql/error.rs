@@ -4,24 +4,24 @@ use crate::error::{Error, ErrorKind};
 use crate::outbox::failure::{DriverError, ErrorCode, Origin, WITHHELD};
 
 /// Classifies a driver error. `doing` names the operation, such as "settling", and `grants` the privileges it needs.
-pub fn mysql_error(doing: &str, grants: &str, error: DriverError) -> Error {
+pub fn mysql_error(operation: &str, grants: &str, error: DriverError) -> Error {
     error.into_error(|error| {
         let (kind, text) = describe(error, grants);
-        Error::new(kind, format!("{doing}: {text}"))
+        Error::new(kind, format!("{operation}: {text}"))
     })
 }
 
 fn describe(error: &DriverError, grants: &str) -> (ErrorKind, String) {
-    let said = &error.said;
+    let message = &error.message;
     match &error.code {
-        ErrorCode::Connection => (ErrorKind::Unavailable, said.clone()),
+        ErrorCode::Connection => (ErrorKind::Unavailable, message.clone()),
         ErrorCode::MySql(number) if error.origin == Origin::Raised || (1642..=1644).contains(number) => (
             describe_number(*number, "", "").0,
             format!("a trigger refused the change (error {number}; {WITHHELD})"),
         ),
-        ErrorCode::MySql(number) => describe_number(*number, &without_values(*number, said), grants),
-        ErrorCode::SqlState(state) => describe_state(state, said),
-        _ => (ErrorKind::Database, said.clone()),
+        ErrorCode::MySql(number) => describe_number(*number, &without_values(*number, message), grants),
+        ErrorCode::SqlState(state) => describe_state(state, message),
+        _ => (ErrorKind::Database, message.clone()),
     }
 }
 
@@ -42,11 +42,11 @@ const SAFE_TO_SHOW: &[u16] = &[
 ];
 
 /// The server's text if it cannot quote a row. Otherwise the key or column that follows the value, if there is one.
-fn without_values(number: u16, said: &str) -> String {
+fn without_values(number: u16, message: &str) -> String {
     if SAFE_TO_SHOW.contains(&number) || mysql_breaks_connection(number) {
-        return said.to_owned();
+        return message.to_owned();
     }
-    let after = |marker| said.rsplit_once(marker).map(|(_, rest)| rest);
+    let after = |marker| message.rsplit_once(marker).map(|(_, rest)| rest);
     let column = |name| format!("invalid value for column {name}");
     let cause = match number {
         1062 | 1586 => after("' for key ").map(|key| format!("duplicate entry for key {key}")),
@@ -84,7 +84,7 @@ pub fn mysql_breaks_connection(number: u16) -> bool {
     )
 }
 
-fn describe_number(number: u16, said: &str, grants: &str) -> (ErrorKind, String) {
+fn describe_number(number: u16, message: &str, grants: &str) -> (ErrorKind, String) {
     use ErrorKind as Kind;
     let text = |text: &str| text.to_owned();
     match number {
@@ -94,27 +94,27 @@ fn describe_number(number: u16, said: &str, grants: &str) -> (ErrorKind, String)
         1205 => (Kind::Unavailable, text("a lock was not granted in time")),
         1290 | 1792 | 1836 => (Kind::ReadOnly, text("the server is read-only; it may have become a replica")),
         1044 | 1142 | 1143 | 1227 | 1370 => {
-            (Kind::PermissionDenied, format!("{said}; this requires {grants}, see docs/mysql.md"))
+            (Kind::PermissionDenied, format!("{message}; this requires {grants}, see docs/mysql.md"))
         }
         1045 | 1130 | 1131 | 1132 | 1133 | 1251 | 1396 | 1698 | 1820 | 1862 | 2054 | 2061 | 3118 | 3955
-        | 4151 => (Kind::PermissionDenied, format!("the server refused the user ({said})")),
-        1049 => (Kind::InvalidInput, format!("{said}; create it, or name another one in the URL")),
-        1046 => (Kind::InvalidInput, format!("{said}; name one in the URL")),
-        1146 => (Kind::NotMigrated, format!("a table is missing ({said}); run `posthaste migrate`")),
+        | 4151 => (Kind::PermissionDenied, format!("the server refused the user ({message})")),
+        1049 => (Kind::InvalidInput, format!("{message}; create it, or name another one in the URL")),
+        1046 => (Kind::InvalidInput, format!("{message}; name one in the URL")),
+        1146 => (Kind::NotMigrated, format!("a table is missing ({message}); run `posthaste migrate`")),
         1054 | 1072 | 1176 => (
             Kind::NotMigrated,
-            format!("the tables have a different schema version ({said}); run `posthaste migrate`"),
+            format!("the tables have a different schema version ({message}); run `posthaste migrate`"),
         ),
         1153 | 1301 => {
-            (Kind::PayloadTooLarge, format!("it is larger than the server's max_allowed_packet ({said})"))
+            (Kind::PayloadTooLarge, format!("it is larger than the server's max_allowed_packet ({message})"))
         }
         3140 | 3141 | 3143 | 3144 | 4025 => {
             let text = "a value violates a table constraint, or a new payload is not JSON and this outbox requires that \
                         (see `posthaste migrate --payload binary`)";
-            (Kind::InvalidMessage, format!("{text} ({number}: {said})"))
+            (Kind::InvalidMessage, format!("{text} ({number}: {message})"))
         }
         1264 | 1292 | 1300 | 1366 | 1406 | 3819 => {
-            (Kind::InvalidMessage, format!("a value does not fit into its column ({number}: {said})"))
+            (Kind::InvalidMessage, format!("a value does not fit into its column ({number}: {message})"))
         }
         1665 => (
             Kind::Database,
@@ -126,34 +126,37 @@ fn describe_number(number: u16, said: &str, grants: &str) -> (ErrorKind, String)
         1526 => (Kind::Database, text("no partition covers the message; run `posthaste partitions`")),
         1317 | 1927 => (Kind::Unavailable, text("the statement or its connection was killed")),
         1969 | 3024 => (Kind::Unavailable, text("the statement exceeded the server's time limit")),
-        1040 | 1203 | 1226 => (Kind::Unavailable, format!("the server has too many connections ({said})")),
+        1040 | 1203 | 1226 => (Kind::Unavailable, format!("the server has too many connections ({message})")),
         1021 | 1037 | 1038 | 1041 | 1114 | 1135 => {
-            (Kind::Unavailable, format!("the server is out of memory or disk space ({said})"))
+            (Kind::Unavailable, format!("the server is out of memory or disk space ({message})"))
         }
         number if mysql_breaks_connection(number) => {
-            (Kind::Unavailable, format!("the server is unavailable ({said})"))
+            (Kind::Unavailable, format!("the server is unavailable ({message})"))
         }
-        number => (Kind::Database, format!("the server reported an error ({number}: {said})")),
+        number => (Kind::Database, format!("the server reported an error ({number}: {message})")),
     }
 }
 
 /// What is left to tell where the driver does not give the number.
-fn describe_state(state: &str, said: &str) -> (ErrorKind, String) {
+fn describe_state(state: &str, message: &str) -> (ErrorKind, String) {
     use ErrorKind as Kind;
     match state {
-        "40001" => describe_number(1213, said, ""),
-        "42S02" => describe_number(1146, said, ""),
-        "42S22" => describe_number(1054, said, ""),
-        "25006" => describe_number(1792, said, ""),
-        "70100" => describe_number(1317, said, ""),
-        "28000" => describe_number(1045, said, ""),
+        "40001" => describe_number(1213, message, ""),
+        "42S02" => describe_number(1146, message, ""),
+        "42S22" => describe_number(1054, message, ""),
+        "25006" => describe_number(1792, message, ""),
+        "70100" => describe_number(1317, message, ""),
+        "28000" => describe_number(1045, message, ""),
         state if state.starts_with("08") => {
-            (Kind::Unavailable, format!("the server is unavailable ({said})"))
+            (Kind::Unavailable, format!("the server is unavailable ({message})"))
         }
         state => {
-            let said =
-                if state == "42000" && said.contains(" command denied to user ") { said } else { WITHHELD };
-            (Kind::Database, format!("the server reported an error (SQLSTATE {state}: {said})"))
+            let message = if state == "42000" && message.contains(" command denied to user ") {
+                message
+            } else {
+                WITHHELD
+            };
+            (Kind::Database, format!("the server reported an error (SQLSTATE {state}: {message})"))
         }
     }
 }
@@ -164,7 +167,7 @@ mod tests {
 
     #[test]
     fn values_are_removed_and_names_are_kept() {
-        for (number, said, kept) in [
+        for (number, message, kept) in [
             (1062, "Duplicate entry 'secret' for key 'secret' for key 'audit.once'", "key 'audit.once'"),
             (1366, "Incorrect integer value: 'secret' for column `a`.`b`.`n` at row 1", "column `a`.`b`.`n`"),
             (1292, "Truncated incorrect DOUBLE value: 'x' for column secret at row 1'", "1292"),
@@ -177,7 +180,7 @@ mod tests {
             (1644, "secret", "a trigger refused"),
             (3819, "Check constraint 'frozen' is violated.", "frozen"),
         ] {
-            let error = DriverError::new(ErrorCode::MySql(number), said, said).without_server_text();
+            let error = DriverError::new(ErrorCode::MySql(number), message, message).without_server_text();
             let shown = format!("{:?}", mysql_error("settling", "", error));
             assert!(shown.contains(kept) && !shown.contains("secret"), "{shown}");
         }

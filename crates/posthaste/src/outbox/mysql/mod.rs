@@ -20,9 +20,9 @@ use crate::validate::MAX_DELAY;
 
 const CHUNK: ChunkLimits = ChunkLimits { messages: 500, bytes: 1024 * 1024 };
 /// What is shorter is sent without asking the server how much it takes: nobody sets its limit so low.
-const SMALL: usize = 64 * 1024;
+const UNCHECKED_BYTES: usize = 64 * 1024;
 /// What a statement takes besides its rows.
-const AROUND: usize = 2 * 1024;
+const STATEMENT_OVERHEAD: usize = 2 * 1024;
 const SAVEPOINT: &str = "SAVEPOINT posthaste_enqueue_all";
 const ROLL_BACK: &str = "ROLLBACK TO SAVEPOINT posthaste_enqueue_all";
 const RELEASE: &str = "RELEASE SAVEPOINT posthaste_enqueue_all";
@@ -35,14 +35,14 @@ pub(super) struct Sql {
     row: String,
     /// `row` for payloads that are no UTF-8: the server is told that they are bytes. Drivers send both in the same way, and a
     /// JSON column would take some of them for text.
-    row_of_bytes: String,
+    binary_row: String,
     insert_key: String,
     enqueue: Arc<str>,
     enqueue_bytes: Arc<str>,
     enqueue_key: Arc<str>,
     forget_key: Arc<str>,
     first_time: Arc<str>,
-    room: Arc<str>,
+    max_packet: Arc<str>,
 }
 
 impl Sql {
@@ -51,18 +51,18 @@ impl Sql {
         let insert = table.fill(include_str!("enqueue.sql"));
         let row = table.fill(include_str!("row.sql"));
         let insert_key = table.fill(include_str!("enqueue_key.sql"));
-        let row_of_bytes = row.replacen(PAYLOAD_PLACE, "(?, ?, ?, ?, CAST(? AS BINARY), ", 1);
+        let binary_row = row.replacen(ROW_PREFIX, "(?, ?, ?, ?, CAST(? AS BINARY), ", 1);
         Ok(Self {
             enqueue: rows(&insert, &row, 1),
-            enqueue_bytes: rows(&insert, &row_of_bytes, 1),
+            enqueue_bytes: rows(&insert, &binary_row, 1),
             enqueue_key: rows(&insert_key, KEY_ROW, 1),
             forget_key: table.fill(include_str!("forget_key.sql")).into(),
             first_time: table.fill(include_str!("first_time.sql")).into(),
-            room: table.fill(include_str!("max_packet.sql")).into(),
+            max_packet: table.fill(include_str!("max_packet.sql")).into(),
             table,
             insert,
             row,
-            row_of_bytes,
+            binary_row,
             insert_key,
         })
     }
@@ -73,11 +73,12 @@ impl Sql {
         message: &'a Message,
         trace: &TraceContext,
     ) -> Result<(), Error> {
-        self.room(io, std::slice::from_ref(message)).await?;
+        self.max_chunk_bytes(io, std::slice::from_ref(message)).await?;
         let key = message.idempotency_key_str();
         if let Some(key) = key {
-            let taken = io.run(Step::new(&self.enqueue_key, vec![Value::bytes(key.as_bytes())], &[])).await;
-            taken.map_err(|error| self.refused(error, || duplicate_key(Some(key))))?;
+            let inserted =
+                io.run(Step::new(&self.enqueue_key, vec![Value::bytes(key.as_bytes())], &[])).await;
+            inserted.map_err(|error| self.insert_error(error, || duplicate_key(Some(key))))?;
         }
         let mut values = Vec::with_capacity(VALUES);
         push(&mut values, message, trace)?;
@@ -86,9 +87,9 @@ impl Sql {
         if let Some(key) = key.filter(|_| error.is_duplicate()) {
             // The key was new, but the id was not: the key is free again.
             let forget = Step::new(&self.forget_key, vec![Value::bytes(key.as_bytes())], &[]);
-            io.run(forget).await.map_err(|error| self.key_stays(error))?;
+            io.run(forget).await.map_err(|error| self.key_not_deleted(error))?;
         }
-        Err(self.refused(error, || duplicate_id(Some(message))))
+        Err(self.insert_error(error, || duplicate_id(Some(message))))
     }
 
     pub(super) async fn enqueue_all<'a>(
@@ -98,7 +99,7 @@ impl Sql {
         trace: &TraceContext,
     ) -> Result<(), Error> {
         check_duplicates(messages)?;
-        let limits = ChunkLimits { bytes: self.room(io, messages).await?, ..CHUNK };
+        let limits = ChunkLimits { bytes: self.max_chunk_bytes(io, messages).await?, ..CHUNK };
         self.plain(io, SAVEPOINT).await?;
         for chunk in chunks(messages, limits) {
             if let Err(error) = self.enqueue_chunk(io, chunk, trace).await {
@@ -123,8 +124,8 @@ impl Sql {
         if !keys.is_empty() {
             let sql = rows(&self.insert_key, KEY_ROW, keys.len());
             let keys = keys.into_iter().map(|key| Value::bytes(key.as_bytes())).collect();
-            let taken = io.run(Step::new(&sql, keys, &[])).await;
-            taken.map_err(|error| self.refused(error, || duplicate_key(None)))?;
+            let inserted = io.run(Step::new(&sql, keys, &[])).await;
+            inserted.map_err(|error| self.insert_error(error, || duplicate_key(None)))?;
         }
         // An outbox without a sequence orders the rows of one statement by id, so a new one begins where the ids fall.
         for run in messages.chunk_by(|message, next| message.id() < next.id()) {
@@ -132,9 +133,9 @@ impl Sql {
             for message in run {
                 push(&mut values, message, trace)?;
             }
-            let row = if run.iter().all(is_text) { &self.row } else { &self.row_of_bytes };
+            let row = if run.iter().all(is_text) { &self.row } else { &self.binary_row };
             let step = Step::new(&rows(&self.insert, row, run.len()), values, &[]);
-            io.run(step).await.map_err(|error| self.refused(error, || duplicate_id(None)))?;
+            io.run(step).await.map_err(|error| self.insert_error(error, || duplicate_id(None)))?;
         }
         Ok(())
     }
@@ -157,27 +158,27 @@ impl Sql {
     }
 
     /// How many bytes a statement may take. Refuses a message that the server would not take.
-    async fn room(&self, io: &Io<'_>, messages: &[Message]) -> Result<usize, Error> {
-        if messages.iter().map(size).sum::<usize>() <= SMALL {
+    async fn max_chunk_bytes(&self, io: &Io<'_>, messages: &[Message]) -> Result<usize, Error> {
+        if messages.iter().map(size).sum::<usize>() <= UNCHECKED_BYTES {
             return Ok(CHUNK.bytes);
         }
-        let answer = io.run(Step::new(&self.room, Vec::new(), &["most"])).await;
-        let most = answer.map_err(|error| self.error(error))?.count(0);
-        let longest = messages.iter().map(size).max().unwrap_or_default() + AROUND;
-        if longest > most {
+        let answer = io.run(Step::new(&self.max_packet, Vec::new(), &["most"])).await;
+        let max_packet = answer.map_err(|error| self.error(error))?.count(0);
+        let longest = messages.iter().map(size).max().unwrap_or_default() + STATEMENT_OVERHEAD;
+        if longest > max_packet {
             let text = format!(
-                "a message takes {longest} bytes as a statement, more than the server's max_allowed_packet of {most}"
+                "a message takes {longest} bytes as a statement, more than the server's max_allowed_packet of {max_packet}"
             );
             return Err(Error::new(ErrorKind::PayloadTooLarge, text));
         }
-        Ok(CHUNK.bytes.min(most - AROUND))
+        Ok(CHUNK.bytes.min(max_packet - STATEMENT_OVERHEAD))
     }
 
     async fn plain(&self, io: &Io<'_>, sql: &str) -> Result<(), Error> {
         io.run(Step::plain(sql)).await.map(drop).map_err(|error| self.error(error))
     }
 
-    fn refused(&self, error: DriverError, duplicate: impl FnOnce() -> Error) -> Error {
+    fn insert_error(&self, error: DriverError, duplicate: impl FnOnce() -> Error) -> Error {
         if error.is_duplicate() { duplicate() } else { self.error(error) }
     }
 
@@ -188,16 +189,16 @@ impl Sql {
 
     /// A key that was written could not be taken back. To ask for the right beforehand would give every producer the right to
     /// delete keys, for a case that hardly ever comes; the caller rolls back, and that takes the key back as well.
-    fn key_stays(&self, error: DriverError) -> Error {
+    fn key_not_deleted(&self, error: DriverError) -> Error {
         let key = self.table.qualified("key");
-        let doing = "enqueueing: the message's id was already used, and its idempotency key cannot be deleted; roll back";
-        mysql_error(doing, &format!("SELECT and DELETE on {key}"), error)
+        let operation = "enqueueing: the message's id was already used, and its idempotency key cannot be deleted; roll back";
+        mysql_error(operation, &format!("SELECT and DELETE on {key}"), error)
     }
 }
 
 const KEY_ROW: &str = "(?)";
 /// How `row.sql` begins, up to the payload.
-const PAYLOAD_PLACE: &str = "(?, ?, ?, ?, ?, ";
+const ROW_PREFIX: &str = "(?, ?, ?, ?, ?, ";
 /// How many values `row.sql` has.
 const VALUES: usize = 11;
 

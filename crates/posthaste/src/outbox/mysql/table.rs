@@ -73,11 +73,11 @@ impl MySqlTable {
         let template = template.lines().filter(is_code).collect::<Vec<_>>().join("\n");
         let mut sql = String::with_capacity(template.len() + 64);
         let mut rest = template.as_str();
-        while let Some((before, behind)) = rest.split_once("{outbox") {
-            let (suffix, behind) = behind.split_once('}').unwrap_or((behind, ""));
+        while let Some((before, after)) = rest.split_once("{outbox") {
+            let (suffix, after) = after.split_once('}').unwrap_or((after, ""));
             sql.push_str(before);
             sql.push_str(&self.qualified(suffix.trim_start_matches('_')));
-            rest = behind;
+            rest = after;
         }
         sql.push_str(rest);
         sql
@@ -165,8 +165,8 @@ fn fnv1a(text: &str) -> u32 {
     text.bytes().fold(0x811c_9dc5, |hash, byte| (hash ^ u32::from(byte)).wrapping_mul(0x0100_0193))
 }
 
-fn invalid(name: &str, complaint: &str) -> Error {
-    let text = format!("table name {name:?} {complaint}; give `table` or `database.table`");
+fn invalid(name: &str, problem: &str) -> Error {
+    let text = format!("table name {name:?} {problem}; give `table` or `database.table`");
     Error::new(ErrorKind::InvalidInput, text)
 }
 
@@ -175,7 +175,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn names_are_filled_in_once() {
+    fn placeholders_are_replaced_in_one_pass() {
         let fill =
             |name: &str| MySqlTable::parse(name).unwrap().fill("-- why\nSELECT {outbox}, {outbox_key}");
         assert_eq!(fill("outbox"), "SELECT `outbox`, `outbox_key`");
@@ -183,7 +183,7 @@ mod tests {
     }
 
     #[test]
-    fn names_are_taken_as_they_are() {
+    fn table_names_are_parsed_verbatim() {
         let cases = [
             ("outbox", (None, "outbox")),
             ("app.outbox", (Some("app"), "outbox")),
@@ -203,7 +203,7 @@ mod tests {
     }
 
     #[test]
-    fn derived_names_stay_within_64_characters_and_apart() {
+    fn derived_names_are_distinct_and_within_64_characters() {
         let long = [format!("{}a", "x".repeat(63)), format!("{}b", "x".repeat(63)), "ü".repeat(64)];
         let mut all = Vec::new();
         for table in &long {

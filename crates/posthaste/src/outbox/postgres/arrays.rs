@@ -34,10 +34,10 @@ pub(super) fn values<'a>(
     }
     let mut values = vec![ids.finish(), Value::bytes(payloads)];
     values.extend([starts, lengths, delays, at].map(Array::finish));
-    values.extend(texts(messages, |message| Some(message.event_type())));
-    values.extend(texts(messages, |message| Some(message.aggregate_type())));
-    values.extend(texts(messages, |message| Some(message.aggregate_id())));
-    values.extend(texts(messages, Message::content_type_str));
+    values.extend(string_column(messages, |message| Some(message.event_type())));
+    values.extend(string_column(messages, |message| Some(message.aggregate_type())));
+    values.extend(string_column(messages, |message| Some(message.aggregate_id())));
+    values.extend(string_column(messages, Message::content_type_str));
     values.extend(headers(messages, trace)?);
     if with_keys {
         values.push(array(messages, Message::idempotency_key_str));
@@ -46,7 +46,10 @@ pub(super) fn values<'a>(
 }
 
 /// A text of each message: the one that all have in common, or else an array.
-fn texts<'a>(messages: &'a [Message], text: impl Fn(&'a Message) -> Option<&'a str>) -> [Value<'a>; 2] {
+fn string_column<'a>(
+    messages: &'a [Message],
+    text: impl Fn(&'a Message) -> Option<&'a str>,
+) -> [Value<'a>; 2] {
     let first = messages.first().and_then(&text);
     if messages.iter().all(|message| text(message) == first) {
         return [Value::Text(first.map(Cow::Borrowed)), Value::Text(None)];
@@ -152,7 +155,7 @@ mod tests {
     }
 
     #[test]
-    fn payloads_lie_behind_one_another() {
+    fn payloads_are_concatenated() {
         let messages = [Message::new("a").payload("xyz"), Message::new("b"), Message::new("c").payload("é")];
         let values = values(&messages, &TraceContext::default(), false).unwrap();
         assert_eq!(values[1], Value::bytes("xyzé".as_bytes()));
@@ -160,7 +163,7 @@ mod tests {
     }
 
     #[test]
-    fn what_all_have_in_common_goes_once() {
+    fn values_common_to_all_messages_are_sent_once() {
         let message = |id: &str| Message::new("e").aggregate("order", id).header("tenant", "acme");
         let values = |messages: &[Message]| {
             values(messages, &TraceContext::default(), false).unwrap()[6..]

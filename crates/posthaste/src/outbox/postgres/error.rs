@@ -4,28 +4,30 @@ use crate::error::{Error, ErrorKind};
 use crate::outbox::failure::{DriverError, ErrorCode, Origin, WITHHELD};
 
 /// Classifies a driver error. `doing` names the operation, such as "settling", and `grants` the privileges it needs.
-pub fn postgres_error(doing: &str, grants: &str, error: DriverError) -> Error {
+pub fn postgres_error(operation: &str, grants: &str, error: DriverError) -> Error {
     error.into_error(|error| {
         let (kind, text) = describe(error, grants);
-        Error::new(kind, format!("{doing}: {text}"))
+        Error::new(kind, format!("{operation}: {text}"))
     })
 }
 
 /// The error for a write that a trigger refused, whatever SQLSTATE it chose.
-pub fn postgres_trigger_error(doing: &str, error: DriverError) -> Error {
+pub fn postgres_trigger_error(operation: &str, error: DriverError) -> Error {
     error.into_error(|error| {
         let code = if let ErrorCode::SqlState(code) = &error.code { code } else { "unknown" };
-        let text =
-            format!("{doing}: a trigger refused the change (SQLSTATE {code}{}; {WITHHELD})", names(error));
+        let text = format!(
+            "{operation}: a trigger refused the change (SQLSTATE {code}{}; {WITHHELD})",
+            names(error)
+        );
         Error::new(ErrorKind::Database, text)
     })
 }
 
 fn describe(error: &DriverError, grants: &str) -> (ErrorKind, String) {
     match &error.code {
-        ErrorCode::Connection => (ErrorKind::Unavailable, error.said.clone()),
+        ErrorCode::Connection => (ErrorKind::Unavailable, error.message.clone()),
         ErrorCode::SqlState(code) => describe_state(code, error, grants),
-        _ => (ErrorKind::Database, error.said.clone()),
+        _ => (ErrorKind::Database, error.message.clone()),
     }
 }
 
@@ -50,23 +52,25 @@ fn describe_state(code: &str, error: &DriverError, grants: &str) -> (ErrorKind, 
     let text = |text: &str| text.to_owned();
     let cause = format!("SQLSTATE {code}{}", names(error));
     let is_safe = is_safe_to_show(code, error.origin);
-    let said = if is_safe { error.said.clone() } else { format!("{cause}; {WITHHELD}") };
+    let message = if is_safe { error.message.clone() } else { format!("{cause}; {WITHHELD}") };
     match code {
         "42P01" | "3F000" => {
-            (Kind::NotMigrated, format!("a table is missing ({said}); run `posthaste migrate`"))
+            (Kind::NotMigrated, format!("a table is missing ({message}); run `posthaste migrate`"))
         }
         "42703" | "42883" | "42704" => (
             Kind::NotMigrated,
-            format!("the tables have a different schema version ({said}); run `posthaste migrate`"),
+            format!("the tables have a different schema version ({message}); run `posthaste migrate`"),
         ),
-        "42501" => (Kind::PermissionDenied, format!("{said}; this requires {grants}, see docs/postgres.md")),
-        "28P01" | "28000" => (Kind::PermissionDenied, format!("the server refused the user ({said})")),
-        "3D000" => (Kind::InvalidInput, format!("{said}; create it, or name another one in the URL")),
+        "42501" => {
+            (Kind::PermissionDenied, format!("{message}; this requires {grants}, see docs/postgres.md"))
+        }
+        "28P01" | "28000" => (Kind::PermissionDenied, format!("the server refused the user ({message})")),
+        "3D000" => (Kind::InvalidInput, format!("{message}; create it, or name another one in the URL")),
         "25006" => (Kind::ReadOnly, text("the server is read-only; it may have become a standby")),
         // A standby does not begin a transaction that is to write.
         "0A000" => (
             Kind::ReadOnly,
-            format!("the server refused the statement ({said}); it may have become a standby"),
+            format!("the server refused the statement ({message}); it may have become a standby"),
         ),
         "40001" | "40P01" => {
             (Kind::Conflict, text("the transaction conflicted with another one; retry it from the start"))
@@ -83,21 +87,21 @@ fn describe_state(code: &str, error: &DriverError, grants: &str) -> (ErrorKind, 
         "53300" => (Kind::Unavailable, text("the server has too many connections")),
         "53100" => (Kind::Unavailable, text("the server's disk is full")),
         "54000" | "53200" => {
-            (Kind::Unavailable, format!("the server is out of memory or disk space ({said})"))
+            (Kind::Unavailable, format!("the server is out of memory or disk space ({message})"))
         }
         // It was too long between two statements: the network or the machine is slow.
         "25P03" => (Kind::Unavailable, text("the server ended an idle transaction")),
         code if ["08", "57P", "53", "58"].iter().any(|class| code.starts_with(class)) => {
-            (Kind::Unavailable, format!("the server is unavailable ({said})"))
+            (Kind::Unavailable, format!("the server is unavailable ({message})"))
         }
         _ if error.origin == Origin::Raised => {
-            (Kind::Database, format!("a trigger refused the change ({said})"))
+            (Kind::Database, format!("a trigger refused the change ({message})"))
         }
         "23502" => (Kind::Database, format!("a value violates a not-null constraint ({cause})")),
         "23503" => (Kind::Database, format!("the change violates a foreign key ({cause})")),
         "23505" => (Kind::Database, format!("a value violates a unique constraint ({cause})")),
-        code if code.starts_with("22") => (Kind::Database, format!("a value is invalid ({said})")),
-        code if is_safe => (Kind::Database, format!("the server reported an error ({code}: {said})")),
-        _ => (Kind::Database, format!("the server reported an error ({said})")),
+        code if code.starts_with("22") => (Kind::Database, format!("a value is invalid ({message})")),
+        code if is_safe => (Kind::Database, format!("the server reported an error ({code}: {message})")),
+        _ => (Kind::Database, format!("the server reported an error ({message})")),
     }
 }

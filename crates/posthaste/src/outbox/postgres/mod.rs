@@ -115,11 +115,11 @@ impl Sql {
         // The savepoint goes along with the first statement.
         let mut savepoint = Some(SAVEPOINT.into());
         for chunk in chunks(messages, CHUNK) {
-            let refused = self.enqueue_chunk(io, chunk, trace, savepoint.take()).await?;
-            if let Some(refused) = refused {
+            let duplicate = self.enqueue_chunk(io, chunk, trace, savepoint.take()).await?;
+            if let Some(duplicate) = duplicate {
                 self.plain(io, ROLL_BACK).await?;
                 self.plain(io, RELEASE).await?;
-                return Err(refused);
+                return Err(duplicate);
             }
         }
         self.plain(io, RELEASE).await
@@ -213,7 +213,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_statement_is_filled_in() {
+    fn no_statement_has_placeholders_or_comments_left() {
         let sql = Sql::new("app.events").unwrap();
         for (_, sql) in sql.all() {
             assert!(!sql.contains(['{', '}']), "a placeholder is left: {sql}");

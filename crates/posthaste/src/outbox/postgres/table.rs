@@ -112,11 +112,11 @@ impl PostgresTable {
     pub fn fill_names(&self, template: &str, lanes: u16) -> String {
         let mut sql = String::with_capacity(template.len() + 256);
         let mut rest = template;
-        while let Some((before, behind)) = rest.split_once('{') {
-            let (placeholder, behind) = behind.split_once('}').unwrap_or((behind, ""));
+        while let Some((before, after)) = rest.split_once('{') {
+            let (placeholder, after) = after.split_once('}').unwrap_or((after, ""));
             sql.push_str(before);
             sql.push_str(&self.placeholder(placeholder, lanes));
-            rest = behind;
+            rest = after;
         }
         sql.push_str(rest);
         sql
@@ -202,8 +202,8 @@ fn fnv1a(text: &str) -> u32 {
     text.bytes().fold(0x811c_9dc5, |hash, byte| (hash ^ u32::from(byte)).wrapping_mul(0x0100_0193))
 }
 
-fn invalid(name: &str, complaint: &str) -> Error {
-    let text = format!("table name {name:?} {complaint}; give `table` or `schema.table`");
+fn invalid(name: &str, problem: &str) -> Error {
+    let text = format!("table name {name:?} {problem}; give `table` or `schema.table`");
     Error::new(ErrorKind::InvalidInput, text)
 }
 
@@ -217,7 +217,7 @@ mod tests {
     }
 
     #[test]
-    fn names_are_taken_as_they_are() {
+    fn table_names_are_parsed_verbatim() {
         let cases = [
             ("outbox", ("public", "outbox")),
             ("app.outbox", ("app", "outbox")),
@@ -240,7 +240,7 @@ mod tests {
     }
 
     #[test]
-    fn derived_names_stay_within_63_bytes_and_apart() {
+    fn derived_names_are_distinct_and_within_63_bytes() {
         let long = [format!("{}a", "x".repeat(62)), format!("{}b", "x".repeat(62)), "ü".repeat(31)];
         let mut all = Vec::new();
         for table in &long {
@@ -257,7 +257,7 @@ mod tests {
     }
 
     #[test]
-    fn templates_are_filled_in_one_pass() {
+    fn template_placeholders_are_replaced_in_one_pass() {
         let name = PostgresTable::new("s", "a\"b{lanes}").unwrap();
         let sql = name
             .fill("-- why {x}\nSELECT {lanes}\nFROM {outbox}, {outbox_lane} -- {name:outbox_x} {channel}", 8);

@@ -10,19 +10,19 @@ const CONSTRAINT_NOTNULL: i32 = 1299;
 const CONSTRAINT_TRIGGER: i32 = 1811;
 
 /// Classifies a driver error. `doing` names the operation, such as "settling".
-pub fn sqlite_error(doing: &str, error: DriverError) -> Error {
+pub fn sqlite_error(operation: &str, error: DriverError) -> Error {
     error.into_error(|error| {
         let (kind, text) = match error.code {
-            ErrorCode::Sqlite(code) => describe(code, &error.said),
+            ErrorCode::Sqlite(code) => describe(code, &error.message),
             _ => (ErrorKind::Database, "SQLite reported an error".to_owned()),
         };
-        Error::new(kind, format!("{doing}: {text}"))
+        Error::new(kind, format!("{operation}: {text}"))
     })
 }
 
-fn describe(code: i32, said: &str) -> (ErrorKind, String) {
+fn describe(code: i32, message: &str) -> (ErrorKind, String) {
     // SQL functions share their code with schema errors, and quote their arguments.
-    let about_the_schema = [
+    let schema_prefixes = [
         "no such ",
         "table ",
         "index ",
@@ -31,13 +31,15 @@ fn describe(code: i32, said: &str) -> (ErrorKind, String) {
         "cannot ",
         "unknown function",
     ];
-    let is_safe = code & 0xff != ERROR || about_the_schema.iter().any(|start| said.starts_with(start));
+    let is_safe = code & 0xff != ERROR || schema_prefixes.iter().any(|start| message.starts_with(start));
     match sqlite_code(code) {
         (kind, _) if code == CONSTRAINT_TRIGGER => {
             (kind, format!("a trigger refused the change (code {code}; {WITHHELD})"))
         }
         (kind, text) if !is_safe => (kind, format!("{text} (code {code}; {WITHHELD})")),
-        (kind @ (ErrorKind::Database | ErrorKind::InvalidMessage), text) => (kind, format!("{text}: {said}")),
+        (kind @ (ErrorKind::Database | ErrorKind::InvalidMessage), text) => {
+            (kind, format!("{text}: {message}"))
+        }
         (kind, text) => (kind, text.to_owned()),
     }
 }
@@ -83,7 +85,7 @@ pub fn sqlite_code(code: i32) -> (ErrorKind, &'static str) {
 impl DriverError {
     /// Whether a statement may not fit the schema (a missing table or column, say). A driver that does not pass on
     /// result codes leaves it open.
-    pub(super) fn may_be_about_the_schema(&self) -> bool {
+    pub(super) fn may_be_schema_error(&self) -> bool {
         match self.code {
             ErrorCode::Sqlite(code) => code & 0xff == ERROR,
             ErrorCode::Unknown => matches!(self.cause, crate::outbox::failure::Cause::Driver(_)),
@@ -92,7 +94,7 @@ impl DriverError {
     }
 
     /// How `enqueue.sql` reports that the schema has another version.
-    pub(super) fn refuses_the_version(&self) -> bool {
+    pub(super) fn is_version_mismatch(&self) -> bool {
         self.code == ErrorCode::Sqlite(CONSTRAINT_NOTNULL)
     }
 }

@@ -141,8 +141,8 @@ impl Sql {
     ) -> Result<(), Error> {
         if let Some(key) = message.idempotency_key_str() {
             let values = vec![Value::text(key), Value::Integer(Some(millis(now)))];
-            let taken = io.run(Step::new(&self.enqueue_key, values, &["keys"])).await;
-            match taken {
+            let inserted = io.run(Step::new(&self.enqueue_key, values, &["keys"])).await;
+            match inserted {
                 Ok(answer) if answer.row.is_none() => return Err(duplicate_key(Some(key))),
                 Ok(_) => {}
                 Err(error) => return Err(self.explain(io, "enqueueing", error).await),
@@ -151,7 +151,7 @@ impl Sql {
         match io.run(Step::new(&self.enqueue, values(message, trace, now)?, &[])).await {
             Ok(_) => Ok(()),
             // A trigger of somebody's may have a unique index too.
-            Err(error) if error.is_duplicate() && self.has(io, message).await => {
+            Err(error) if error.is_duplicate() && self.id_exists(io, message).await => {
                 Err(duplicate_id(Some(message)))
             }
             Err(error) => Err(self.explain(io, "enqueueing", error).await),
@@ -173,9 +173,9 @@ impl Sql {
     }
 
     /// Replaces an error that comes from the schema by one that says so.
-    async fn explain(&self, io: &Io<'_>, doing: &str, error: DriverError) -> Error {
-        if !error.refuses_the_version() && !error.may_be_about_the_schema() {
-            return sqlite_error(doing, error);
+    async fn explain(&self, io: &Io<'_>, operation: &str, error: DriverError) -> Error {
+        if !error.is_version_mismatch() && !error.may_be_schema_error() {
+            return sqlite_error(operation, error);
         }
         match self.version(io).await {
             Ok(Some(SQLITE_SCHEMA)) => {}
@@ -183,42 +183,42 @@ impl Sql {
             Ok(None) => return self.not_migrated("does not exist"),
             Err(reason) => return reason,
         }
-        match self.is_taken(io, self.table.as_str()).await {
+        match self.name_exists(io, self.table.as_str()).await {
             Ok(false) => self.not_migrated("does not exist any more, although its side tables do"),
-            _ => sqlite_error(doing, error),
+            _ => sqlite_error(operation, error),
         }
     }
 
     /// The version of the schema, or `None` where there is none.
     async fn version(&self, io: &Io<'_>) -> Result<Option<i64>, Error> {
-        const DOING: &str = "inspecting the schema";
+        const OPERATION: &str = "inspecting the schema";
         match io.run(Step::new(&self.version, Vec::new(), &["version"])).await {
             Ok(answer) => match answer.row.and_then(|row| *row.first()?) {
                 Some(version) if version > SQLITE_SCHEMA => Err(self.too_new(version)),
                 Some(version) => Ok(Some(version)),
-                None if self.is_taken(io, &self.table.derived("lane")).await.unwrap_or(false) => {
+                None if self.name_exists(io, &self.table.derived("lane")).await.unwrap_or(false) => {
                     Err(crate::recovery::missing_rows(self.table.as_str()))
                 }
                 None => Err(foreign(&self.table.derived("migrations"))),
             },
-            Err(error) if error.may_be_about_the_schema() => {
+            Err(error) if error.may_be_schema_error() => {
                 for name in [self.table.derived("migrations"), self.table.as_str().to_owned()] {
-                    if self.is_taken(io, &name).await.map_err(|error| sqlite_error(DOING, error))? {
+                    if self.name_exists(io, &name).await.map_err(|error| sqlite_error(OPERATION, error))? {
                         return Err(foreign(&name));
                     }
                 }
                 Ok(None)
             }
-            Err(error) => Err(sqlite_error(DOING, error)),
+            Err(error) => Err(sqlite_error(OPERATION, error)),
         }
     }
 
-    async fn has(&self, io: &Io<'_>, message: &Message) -> bool {
+    async fn id_exists(&self, io: &Io<'_>, message: &Message) -> bool {
         let step = Step::new(&self.has_id, vec![Value::text(message.id().to_string())], &["found"]);
         io.run(step).await.is_ok_and(|answer| answer.row.is_some())
     }
 
-    async fn is_taken(&self, io: &Io<'_>, name: &str) -> Result<bool, DriverError> {
+    async fn name_exists(&self, io: &Io<'_>, name: &str) -> Result<bool, DriverError> {
         let answer = io.run(Step::new(&self.find, vec![Value::text(name.to_owned())], &["found"])).await?;
         Ok(answer.row.is_some())
     }
@@ -250,7 +250,7 @@ fn values<'a>(message: &'a Message, trace: &TraceContext, now: SystemTime) -> Re
         Value::text(message.event_type()),
         Value::text(message.aggregate_type()),
         Value::text(message.aggregate_id()),
-        Value::Integer(held_back_until(message.due(), now)),
+        Value::Integer(due_at(message.due(), now)),
         Value::Integer(Some(millis(now))),
         Value::Text(message.content_type_str().map(Cow::Borrowed)),
         Value::Text(Some(headers).filter(|headers| headers != "{}").map(Cow::Owned)),
@@ -278,7 +278,7 @@ fn rows<'a>(messages: &'a [Message], trace: &TraceContext, now: SystemTime) -> R
 const CREATED_AT: usize = 5;
 
 /// Until when a message is held back, in milliseconds; `None` if it is not, as one whose time has come.
-fn held_back_until(due: Due, now: SystemTime) -> Option<i64> {
+fn due_at(due: Due, now: SystemTime) -> Option<i64> {
     match due {
         Due::Now => None,
         Due::After(delay) => Some(now.checked_add(delay).map_or(i64::MAX, deadline)),
@@ -311,8 +311,8 @@ mod tests {
     fn delays_are_rounded_up() {
         let at = |micros| UNIX_EPOCH + Duration::from_micros(micros);
         assert_eq!((millis(at(1_999)), deadline(at(1_001)), deadline(at(2_000))), (1, 2, 2));
-        assert_eq!(held_back_until(Due::After(Duration::from_micros(500)), at(5_500)), Some(6));
-        assert_eq!(held_back_until(Due::After(Duration::MAX), at(1)), Some(i64::MAX));
-        assert_eq!(held_back_until(Due::At(at(4_000)), at(5_000)), None);
+        assert_eq!(due_at(Due::After(Duration::from_micros(500)), at(5_500)), Some(6));
+        assert_eq!(due_at(Due::After(Duration::MAX), at(1)), Some(i64::MAX));
+        assert_eq!(due_at(Due::At(at(4_000)), at(5_000)), None);
     }
 }

@@ -15,7 +15,7 @@ impl SqliteTable {
     /// [`ErrorKind::InvalidInput`] if it is empty, longer than 63 bytes, reserved by SQLite, or contains a control
     /// character.
     pub fn new(name: &str) -> Result<Self, Error> {
-        let complaint = if name.is_empty() {
+        let problem = if name.is_empty() {
             "is empty"
         } else if name.len() > MAX_TABLE_BYTES {
             "is longer than 63 bytes"
@@ -26,10 +26,7 @@ impl SqliteTable {
         } else {
             return Ok(Self(name.to_owned()));
         };
-        Err(Error::new(
-            ErrorKind::InvalidInput,
-            format!("table name {name:?} {complaint}; choose another one"),
-        ))
+        Err(Error::new(ErrorKind::InvalidInput, format!("table name {name:?} {problem}; choose another one")))
     }
 
     /// The name.
@@ -56,15 +53,15 @@ impl SqliteTable {
     pub fn fill_names(&self, template: &str) -> String {
         let mut sql = String::with_capacity(template.len() + 64);
         let mut rest = template;
-        while let Some((before, behind)) = rest.split_once('{') {
+        while let Some((before, after)) = rest.split_once('{') {
             sql.push_str(before);
-            let (placeholder, behind) = behind.split_once('}').unwrap_or((behind, ""));
+            let (placeholder, after) = after.split_once('}').unwrap_or((after, ""));
             let suffix = placeholder.strip_prefix("outbox").unwrap_or(placeholder);
             sql.push('"');
             sql.push_str(&self.0.replace('"', "\"\""));
             sql.push_str(suffix);
             sql.push('"');
-            rest = behind;
+            rest = after;
         }
         sql.push_str(rest);
         sql
@@ -89,7 +86,7 @@ mod tests {
     }
 
     #[test]
-    fn names_are_quoted_and_filled_in_once() {
+    fn names_are_quoted_and_substituted_in_one_pass() {
         let table = SqliteTable::new("a\"b{outbox_x}").unwrap();
         let sql = table.fill("-- why\nSELECT 1\n  -- because\nFROM {outbox}, {outbox_lane}");
         assert_eq!(sql, "SELECT 1\nFROM \"a\"\"b{outbox_x}\", \"a\"\"b{outbox_x}_lane\"");

@@ -7,7 +7,7 @@ use std::time::{Duration, SystemTime};
 use posthaste::{Clock, MemoryStore};
 use posthaste_testkit::VirtualClock;
 
-use super::{TappedStore, secs};
+use super::{TestStore, secs};
 
 /// A clock that a test can move forward, as when a database fails over to a server whose clock is ahead.
 #[derive(Clone)]
@@ -26,7 +26,7 @@ impl Clock for JumpingClock {
 }
 
 /// An outbox in memory on such a clock.
-pub(crate) fn outbox_on_jumping_clock(lanes: u16) -> (TappedStore, JumpingClock) {
+pub(crate) fn outbox_on_jumping_clock(lanes: u16) -> (TestStore, JumpingClock) {
     let clock = JumpingClock(VirtualClock::start(), Arc::default());
-    (TappedStore::new(MemoryStore::new(lanes).with_clock(clock.clone())), clock)
+    (TestStore::new(MemoryStore::new(lanes).with_clock(clock.clone())), clock)
 }

@@ -10,7 +10,7 @@ use posthaste::{
 };
 use posthaste_testkit::{End, InvariantChecker, PublishLog, Violations};
 
-use super::{TappedStore, gaps};
+use super::{TestStore, gaps};
 
 /// A message of a key.
 pub(crate) fn keyed(key: impl ToString) -> Message {
@@ -18,7 +18,7 @@ pub(crate) fn keyed(key: impl ToString) -> Message {
 }
 
 /// A message without a key.
-pub(crate) fn loose() -> Message {
+pub(crate) fn keyless() -> Message {
     unkeyed("tested")
 }
 
@@ -33,27 +33,27 @@ pub(crate) fn many(count: usize, message: impl Fn(usize) -> Message) -> Vec<Mess
 }
 
 /// Enqueues messages in one transaction.
-pub(crate) fn enqueue(store: &TappedStore, messages: &[Message]) -> Vec<Receipt> {
+pub(crate) fn enqueue(store: &TestStore, messages: &[Message]) -> Vec<Receipt> {
     let mut transaction = store.memory().begin();
     let receipts = transaction.enqueue_all(messages).expect("the messages are valid");
     transaction.commit();
     receipts
 }
 
-pub(crate) fn enqueue_one(store: &TappedStore, message: Message) -> MessageId {
+pub(crate) fn enqueue_one(store: &TestStore, message: Message) -> MessageId {
     enqueue(store, &[message])[0].id()
 }
 
 /// Enqueues so many messages of a key.
 #[expect(clippy::needless_pass_by_value, reason = "so that keys of any type can be given as they are")]
-pub(crate) fn enqueue_key(store: &TappedStore, key: impl ToString, count: usize) -> Vec<MessageId> {
+pub(crate) fn enqueue_key(store: &TestStore, key: impl ToString, count: usize) -> Vec<MessageId> {
     let key = key.to_string();
     enqueue(store, &many(count, |_| keyed(&key))).iter().map(Receipt::id).collect()
 }
 
 /// Enqueues so many messages without a key.
-pub(crate) fn enqueue_loose(store: &TappedStore, count: usize) -> Vec<MessageId> {
-    enqueue(store, &many(count, |_| loose())).iter().map(Receipt::id).collect()
+pub(crate) fn enqueue_keyless(store: &TestStore, count: usize) -> Vec<MessageId> {
+    enqueue(store, &many(count, |_| keyless())).iter().map(Receipt::id).collect()
 }
 
 /// What is stored of a message.
@@ -62,20 +62,20 @@ pub(crate) fn stored(store: &MemoryStore, id: MessageId) -> MessageDetails {
     all.into_iter().find(|message| message.info.id == id).expect("the message is in the table")
 }
 
-pub(crate) fn state(store: &TappedStore, id: MessageId) -> State {
+pub(crate) fn state(store: &TestStore, id: MessageId) -> State {
     stored(store.memory(), id).info.state
 }
 
-pub(crate) fn attempts(store: &TappedStore, id: MessageId) -> u32 {
+pub(crate) fn attempts(store: &TestStore, id: MessageId) -> u32 {
     stored(store.memory(), id).info.attempts
 }
 
-pub(crate) fn last_error(store: &TappedStore, id: MessageId) -> Option<String> {
+pub(crate) fn last_error(store: &TestStore, id: MessageId) -> Option<String> {
     stored(store.memory(), id).info.last_error
 }
 
 /// How many messages are in this state.
-pub(crate) fn count(store: &TappedStore, state: State) -> usize {
+pub(crate) fn count(store: &TestStore, state: State) -> usize {
     store.memory().messages().iter().filter(|message| message.info.state == state).count()
 }
 
@@ -86,7 +86,7 @@ pub(crate) fn waits(log: &PublishLog, id: MessageId) -> Vec<Duration> {
 }
 
 /// In which order these were published.
-pub(crate) fn came_out(log: &PublishLog, ids: &[MessageId]) -> Vec<MessageId> {
+pub(crate) fn publish_order(log: &PublishLog, ids: &[MessageId]) -> Vec<MessageId> {
     let wanted: HashSet<_> = ids.iter().collect();
     log.published().into_iter().filter(|id| wanted.contains(id)).collect()
 }
@@ -117,7 +117,7 @@ pub(crate) fn assert_exactly_once(messages: &[Message], log: &PublishLog) {
 }
 
 /// Deletes a pending message of lane 0, as somebody might with SQL: there is no row left to settle.
-pub(crate) async fn delete_by_hand(store: &TappedStore, id: MessageId) {
+pub(crate) async fn delete_row(store: &TestStore, id: MessageId) {
     let memory = store.memory();
     let from_start = Scan { lane: Lane(0), after: None, until: None, due: DueRecords::All };
     let read = ReadRequest {

@@ -19,24 +19,24 @@ use tokio::task::JoinHandle;
 use tokio::time::Instant;
 
 pub(crate) use self::clock::{JumpingClock, outbox_on_jumping_clock};
-pub(crate) use self::counting_publisher::Crowd;
+pub(crate) use self::counting_publisher::CountingPublisher;
 pub(crate) use self::messages::*;
 pub(crate) use self::receiver::{OK, Receiver, Reply};
 pub(crate) use self::routes::*;
-pub(crate) use self::store::{Fault, Op, TappedStore};
+pub(crate) use self::store::{Fault, Op, TestStore};
 
 /// An outbox in memory on virtual time, and the store through which a relay sees it.
-pub(crate) fn outbox(lanes: u16) -> TappedStore {
-    TappedStore::new(MemoryStore::new(lanes).with_clock(VirtualClock::start()))
+pub(crate) fn outbox(lanes: u16) -> TestStore {
+    TestStore::new(MemoryStore::new(lanes).with_clock(VirtualClock::start()))
 }
 
 /// An outbox that behaves like a database server: it implements `fetch`, and calls take time.
-pub(crate) fn database(lanes: u16) -> TappedStore {
+pub(crate) fn database(lanes: u16) -> TestStore {
     outbox(lanes).like_a_server()
 }
 
 /// A relay that is always the same.
-pub(crate) fn relay(store: &TappedStore, publisher: &(impl Publisher + Clone)) -> RelayBuilder {
+pub(crate) fn relay(store: &TestStore, publisher: &(impl Publisher + Clone)) -> RelayBuilder {
     Relay::builder(Arc::new(store.clone())).publisher(publisher.clone()).name("tested").seed(7)
 }
 

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use posthaste::{Destination, Message, MessageId, Relay, RelayBuilder};
 use posthaste_testkit::ScriptedPublisher;
 
-use super::{TappedStore, enqueue, many};
+use super::{TestStore, enqueue, many};
 
 /// Two destinations, each of which keeps a log of its own.
 #[derive(Clone, Default)]
@@ -16,14 +16,14 @@ pub(crate) struct Two {
 
 impl Two {
     /// A relay that sends `a.*` to `a` and `b.*` to `b`.
-    pub(crate) fn relay(&self, store: &TappedStore) -> RelayBuilder {
+    pub(crate) fn relay(&self, store: &TestStore) -> RelayBuilder {
         self.relay_with(store, |a| a, |b| b)
     }
 
     /// The same with settings for each.
     pub(crate) fn relay_with(
         &self,
-        store: &TappedStore,
+        store: &TestStore,
         a: impl FnOnce(Destination) -> Destination,
         b: impl FnOnce(Destination) -> Destination,
     ) -> RelayBuilder {
@@ -36,7 +36,7 @@ impl Two {
 }
 
 /// A relay that is always the same, without destinations.
-pub(crate) fn builder(store: &TappedStore) -> RelayBuilder {
+pub(crate) fn builder(store: &TestStore) -> RelayBuilder {
     Relay::builder(Arc::new(store.clone())).name("tested").seed(7)
 }
 
@@ -52,7 +52,7 @@ pub(crate) fn to_b() -> Message {
 
 /// Enqueues so many messages, in one transaction.
 pub(crate) fn enqueue_many(
-    store: &TappedStore,
+    store: &TestStore,
     count: usize,
     message: impl Fn(usize) -> Message,
 ) -> Vec<MessageId> {

@@ -22,10 +22,10 @@ pub(crate) enum Op {
     Read,
     BeginAttempt,
     Settle,
-    Upkeep,
+    Maintenance,
     Paused,
     SetIdle,
-    Rung,
+    Notified,
 }
 
 impl Op {
@@ -35,7 +35,7 @@ impl Op {
         Self::Read,
         Self::BeginAttempt,
         Self::Settle,
-        Self::Upkeep,
+        Self::Maintenance,
         Self::Paused,
         Self::SetIdle,
     ];
@@ -55,46 +55,46 @@ pub(crate) enum Fault {
 
 /// The view that one relay has of an outbox. Clones are the same view.
 #[derive(Clone)]
-pub(crate) struct TappedStore {
+pub(crate) struct TestStore {
     memory: MemoryStore,
-    tap: Arc<watch::Sender<Tap>>,
+    shared: Arc<watch::Sender<Shared>>,
     /// What the relay listens to instead of commits.
-    bell: Option<Waker>,
+    waker: Option<Waker>,
     /// In these reads it does not say what is firm.
-    unfirm_reads: Range<usize>,
+    reads_without_watermark: Range<usize>,
     /// Whether it implements `fetch` and `renew`, rather than leaving them to their defaults.
     is_server: bool,
 }
 
 #[derive(Default)]
-struct Tap {
+struct Shared {
     /// The calls that began, and when.
     began: Vec<(Op, Instant)>,
     /// How many calls are over.
-    over: usize,
+    completed: usize,
     /// How many records were read.
     records: usize,
     once: Vec<(Op, Fault)>,
     always: BTreeMap<Op, Fault>,
     latency: BTreeMap<Op, Duration>,
     /// How many bytes of payloads come through in a second, and how long a read may take.
-    narrow: Option<(usize, Duration)>,
+    bandwidth: Option<(usize, Duration)>,
     /// The first record of the next page is gone before all of it is loaded.
-    loses_one: bool,
+    loses_next_record: bool,
     settles: Vec<(SettleRequest, SettleReport)>,
     /// A batch that names one of these fails.
     refused: Vec<MessageId>,
     held: BTreeSet<u16>,
-    upkeep: Option<UpkeepRequest>,
+    maintenance: Option<UpkeepRequest>,
 }
 
-impl TappedStore {
+impl TestStore {
     pub(crate) fn new(memory: MemoryStore) -> Self {
         Self {
             memory,
-            tap: Arc::new(watch::Sender::new(Tap::default())),
-            bell: None,
-            unfirm_reads: 0..0,
+            shared: Arc::new(watch::Sender::new(Shared::default())),
+            waker: None,
+            reads_without_watermark: 0..0,
             is_server: false,
         }
     }
@@ -106,26 +106,27 @@ impl TappedStore {
 
     /// Refuses to update these rows, as a constraint would.
     pub(crate) fn refuse_updates(&self, ids: &[MessageId]) {
-        self.tap.send_modify(|tap| tap.refused = ids.to_vec());
+        self.shared.send_modify(|shared| shared.refused = ids.to_vec());
     }
 
-    fn note_held(&self, leases: &Leases) {
-        self.tap.send_modify(|tap| tap.held = leases.lanes.iter().map(|lease| lease.lane.0).collect());
+    fn record_held(&self, leases: &Leases) {
+        self.shared
+            .send_modify(|shared| shared.held = leases.lanes.iter().map(|lease| lease.lane.0).collect());
     }
 
     /// A view that does not hear commits, but only this bell.
-    pub(crate) fn with_bell(self, bell: &Waker) -> Self {
-        Self { bell: Some(bell.clone()), ..self }
+    pub(crate) fn with_waker(self, waker: &Waker) -> Self {
+        Self { waker: Some(waker.clone()), ..self }
     }
 
     /// A view that never tells what is firm.
-    pub(crate) fn without_firm(self) -> Self {
-        self.without_firm_in(0..usize::MAX)
+    pub(crate) fn without_watermark(self) -> Self {
+        self.without_watermark_in(0..usize::MAX)
     }
 
     /// A view that does not tell what is firm in some reads, as a database while others write to it.
-    pub(crate) fn without_firm_in(self, reads: Range<usize>) -> Self {
-        Self { unfirm_reads: reads, ..self }
+    pub(crate) fn without_watermark_in(self, reads: Range<usize>) -> Self {
+        Self { reads_without_watermark: reads, ..self }
     }
 
     /// Another view of the same outbox: that of another relay.
@@ -140,53 +141,53 @@ impl TappedStore {
 
     /// Lets the next call of this kind fail.
     pub(crate) fn fail_once(&self, op: Op, fault: Fault) {
-        self.tap.send_modify(|tap| tap.once.push((op, fault)));
+        self.shared.send_modify(|shared| shared.once.push((op, fault)));
     }
 
     /// Whether every call that was to fail once has done so.
     pub(crate) fn has_failed(&self) -> bool {
-        self.tap.borrow().once.is_empty()
+        self.shared.borrow().once.is_empty()
     }
 
     /// Lets every call of these kinds fail until [`heal`](Self::heal).
-    pub(crate) fn break_down(&self, ops: &[Op], fault: Fault) {
-        self.tap.send_modify(|tap| tap.always.extend(ops.iter().map(|op| (*op, fault))));
+    pub(crate) fn fail_always(&self, ops: &[Op], fault: Fault) {
+        self.shared.send_modify(|shared| shared.always.extend(ops.iter().map(|op| (*op, fault))));
     }
 
     pub(crate) fn heal(&self) {
-        self.tap.send_modify(|tap| {
-            tap.always.clear();
-            tap.latency.clear();
+        self.shared.send_modify(|shared| {
+            shared.always.clear();
+            shared.latency.clear();
         });
     }
 
     /// Lets calls of this kind work again.
-    pub(crate) fn mend(&self, op: Op) {
-        self.tap.send_modify(|tap| {
-            tap.always.remove(&op);
+    pub(crate) fn clear_fault(&self, op: Op) {
+        self.shared.send_modify(|shared| {
+            shared.always.remove(&op);
         });
     }
 
     /// Lets every call of this kind take so long.
     pub(crate) fn slow_down(&self, op: Op, latency: Duration) {
-        self.tap.send_modify(|tap| {
-            tap.latency.insert(op, latency);
+        self.shared.send_modify(|shared| {
+            shared.latency.insert(op, latency);
         });
     }
 
     /// Lets so many bytes of payloads through in a second. A read that takes longer than the limit fails.
-    pub(crate) fn make_narrow(&self, bytes_per_second: usize, limit: Duration) {
-        self.tap.send_modify(|tap| tap.narrow = Some((bytes_per_second, limit)));
+    pub(crate) fn limit_bandwidth(&self, bytes_per_second: usize, limit: Duration) {
+        self.shared.send_modify(|shared| shared.bandwidth = Some((bytes_per_second, limit)));
     }
 
     /// Lets the first record of the next page be gone before all of it is loaded.
-    pub(crate) fn lose_one(&self) {
-        self.tap.send_modify(|tap| tap.loses_one = true);
+    pub(crate) fn lose_next_record(&self) {
+        self.shared.send_modify(|shared| shared.loses_next_record = true);
     }
 
     /// When the calls of a kind began.
     pub(crate) fn times(&self, op: Op) -> Vec<Instant> {
-        self.tap.borrow().began.iter().filter(|(kind, _)| *kind == op).map(|(_, at)| *at).collect()
+        self.shared.borrow().began.iter().filter(|(kind, _)| *kind == op).map(|(_, at)| *at).collect()
     }
 
     pub(crate) fn calls(&self, op: Op) -> usize {
@@ -195,33 +196,33 @@ impl TappedStore {
 
     /// How many records all reads brought so far.
     pub(crate) fn records_read(&self) -> usize {
-        self.tap.borrow().records
+        self.shared.borrow().records
     }
 
     /// How many calls of any kind began.
     pub(crate) fn all_calls(&self) -> usize {
-        self.tap.borrow().began.len()
+        self.shared.borrow().began.len()
     }
 
     /// What was written down so far.
     pub(crate) fn settles(&self) -> Vec<(SettleRequest, SettleReport)> {
-        self.tap.borrow().settles.clone()
+        self.shared.borrow().settles.clone()
     }
 
     /// What upkeep was last asked for.
-    pub(crate) fn last_upkeep(&self) -> Option<UpkeepRequest> {
-        self.tap.borrow().upkeep.clone()
+    pub(crate) fn last_maintenance(&self) -> Option<UpkeepRequest> {
+        self.shared.borrow().maintenance.clone()
     }
 
     /// The lanes that the relay held after its last renewal.
     pub(crate) fn held(&self) -> BTreeSet<u16> {
-        self.tap.borrow().held.clone()
+        self.shared.borrow().held.clone()
     }
 
     /// Waits until something holds; looks whenever a call has begun or is over.
-    pub(crate) async fn until(&self, mut holds: impl FnMut(&Self) -> bool) {
-        let mut changes = self.tap.subscribe();
-        while !holds(self) {
+    pub(crate) async fn until(&self, mut condition: impl FnMut(&Self) -> bool) {
+        let mut changes = self.shared.subscribe();
+        while !condition(self) {
             changes.changed().await.expect("the sender lives");
         }
     }
@@ -238,13 +239,13 @@ impl TappedStore {
 
     fn begin(&self, op: Op) -> (Option<Fault>, Option<Duration>) {
         let mut fault = None;
-        self.tap.send_modify(|tap| {
-            tap.began.push((op, Instant::now()));
+        self.shared.send_modify(|shared| {
+            shared.began.push((op, Instant::now()));
             let once =
-                tap.once.iter().position(|(kind, _)| *kind == op).map(|place| tap.once.remove(place).1);
-            fault = once.or_else(|| tap.always.get(&op).copied());
+                shared.once.iter().position(|(kind, _)| *kind == op).map(|index| shared.once.remove(index).1);
+            fault = once.or_else(|| shared.always.get(&op).copied());
         });
-        (fault, self.tap.borrow().latency.get(&op).copied())
+        (fault, self.shared.borrow().latency.get(&op).copied())
     }
 
     async fn call<T>(&self, op: Op, call: impl Future<Output = Result<T, Error>> + Send) -> Result<T, Error> {
@@ -262,15 +263,15 @@ impl TappedStore {
             Some(Fault::Panic) => panic!("injected into {op:?}"),
             Some(Fault::Hang) => std::future::pending().await,
         };
-        self.tap.send_modify(|tap| tap.over += 1);
+        self.shared.send_modify(|shared| shared.completed += 1);
         result
     }
 }
 
 #[async_trait]
-impl Store for TappedStore {
+impl Store for TestStore {
     async fn lease(&self, request: &LeaseRequest) -> Result<Leases, Error> {
-        self.call(Op::Lease, self.memory.lease(request)).await.inspect(|leases| self.note_held(leases))
+        self.call(Op::Lease, self.memory.lease(request)).await.inspect(|leases| self.record_held(leases))
     }
 
     async fn renew(&self, request: &LeaseRequest, report: &RelayReport) -> Result<Leases, Error> {
@@ -279,7 +280,7 @@ impl Store for TappedStore {
         }
         self.call(Op::Lease, self.memory.renew(request, report))
             .await
-            .inspect(|leases| self.note_held(leases))
+            .inspect(|leases| self.record_held(leases))
     }
 
     async fn fetch(&self, request: &FetchRequest) -> Result<Fetched, Error> {
@@ -287,7 +288,7 @@ impl Store for TappedStore {
             return self.read(&request.read).await.map(Fetched::new);
         }
         let fetched = self.call(Op::Read, self.memory.fetch(request)).await?;
-        self.tap.send_modify(|tap| tap.records += fetched.page.records.len());
+        self.shared.send_modify(|shared| shared.records += fetched.page.records.len());
         Ok(fetched)
     }
 
@@ -299,25 +300,24 @@ impl Store for TappedStore {
         let mut page = self
             .call(Op::Read, async {
                 let page = self.memory.read(request).await?;
-                self.tap.send_modify(|tap| tap.records += page.records.len());
-                let narrow = self.tap.borrow().narrow;
-                if let Some((rate, limit)) = narrow {
+                self.shared.send_modify(|shared| shared.records += page.records.len());
+                let bandwidth = self.shared.borrow().bandwidth;
+                if let Some((rate, limit)) = bandwidth {
                     let payloads = page.records.iter().filter_map(|record| record.payload.as_deref());
                     let bytes: usize = payloads.map(<[u8]>::len).sum();
-                    let comes_through =
-                        tokio::time::sleep(Duration::from_secs_f64(bytes as f64 / rate as f64));
-                    let in_time = tokio::time::timeout(limit, comes_through).await;
+                    let transfer = tokio::time::sleep(Duration::from_secs_f64(bytes as f64 / rate as f64));
+                    let in_time = tokio::time::timeout(limit, transfer).await;
                     in_time.map_err(|_| Error::new(ErrorKind::Unavailable, "not in time"))?;
                 }
                 Ok(page)
             })
             .await?;
-        if self.unfirm_reads.contains(&(self.calls(Op::Read) - 1)) {
+        if self.reads_without_watermark.contains(&(self.calls(Op::Read) - 1)) {
             page.reached.iter_mut().for_each(|reached| reached.firm = None);
         }
-        self.tap.send_modify(|tap| {
-            if tap.loses_one && !page.records.is_empty() {
-                tap.loses_one = false;
+        self.shared.send_modify(|shared| {
+            if shared.loses_next_record && !page.records.is_empty() {
+                shared.loses_next_record = false;
                 page.gone.push(page.records.remove(0));
             }
         });
@@ -330,19 +330,19 @@ impl Store for TappedStore {
 
     async fn settle(&self, request: &SettleRequest) -> Result<SettleReport, Error> {
         self.call(Op::Settle, async {
-            if request.settlements.iter().any(|one| self.tap.borrow().refused.contains(&one.record.id)) {
+            if request.settlements.iter().any(|one| self.shared.borrow().refused.contains(&one.record.id)) {
                 return Err(Error::new(ErrorKind::Database, "a constraint refuses the row"));
             }
             let report = self.memory.settle(request).await?;
-            self.tap.send_modify(|tap| tap.settles.push((request.clone(), report.clone())));
+            self.shared.send_modify(|shared| shared.settles.push((request.clone(), report.clone())));
             Ok(report)
         })
         .await
     }
 
     async fn upkeep(&self, request: &UpkeepRequest) -> Result<UpkeepReport, Error> {
-        self.tap.send_modify(|tap| tap.upkeep = Some(request.clone()));
-        self.call(Op::Upkeep, self.memory.upkeep(request)).await
+        self.shared.send_modify(|shared| shared.maintenance = Some(request.clone()));
+        self.call(Op::Maintenance, self.memory.upkeep(request)).await
     }
 
     async fn paused(&self) -> Result<Vec<String>, Error> {
@@ -354,20 +354,20 @@ impl Store for TappedStore {
     }
 
     async fn rung(&self) {
-        let mut tap = self.tap.subscribe();
+        let mut shared = self.shared.subscribe();
         let notified = async {
-            match &self.bell {
-                Some(bell) => bell.woken().await,
+            match &self.waker {
+                Some(waker) => waker.woken().await,
                 None => self.memory.rung().await,
             }
         };
         let is_asked_to_fail = tokio::select! {
             biased;
-            _ = tap.wait_for(|tap| tap.once.iter().any(|(op, _)| *op == Op::Rung)) => true,
+            _ = shared.wait_for(|shared| shared.once.iter().any(|(op, _)| *op == Op::Notified)) => true,
             () = notified => false,
         };
         if is_asked_to_fail {
-            self.begin(Op::Rung);
+            self.begin(Op::Notified);
             panic!("injected into rung");
         }
     }
