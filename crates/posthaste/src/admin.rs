@@ -69,9 +69,15 @@ pub trait Admin: Send + Sync + 'static {
     async fn show(&self, id: MessageId) -> Result<Option<MessageDetails>, Error>;
 
     /// Makes dead messages pending again, oldest first, and resets their attempts. Other messages are unaffected.
+    ///
+    /// Applications should prefer [`Operations::plan`](crate::ops::Operations::plan) with [`Action::Redrive`], which
+    /// accepts any [`Filter`](crate::ops::Filter), previews the change and applies it in batches.
     async fn redrive(&self, selection: &DeadSelection, mode: Mode) -> Result<u64, Error>;
 
     /// Deletes dead messages, oldest first. Other messages are unaffected.
+    ///
+    /// Applications should prefer [`Operations::plan`](crate::ops::Operations::plan) with [`Action::Discard`], which
+    /// accepts any [`Filter`](crate::ops::Filter), previews the change and applies it in batches.
     async fn discard(&self, selection: &DeadSelection, mode: Mode) -> Result<u64, Error>;
 
     /// Deletes one batch of old processed messages, and optionally dead ones. It never deletes pending messages. It

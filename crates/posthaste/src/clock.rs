@@ -1,4 +1,4 @@
-//! Wall-clock time, injected.
+//! Injectable wall-clock time.
 
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
@@ -19,7 +19,7 @@ pub struct SystemClock;
 
 impl Clock for SystemClock {
     fn now(&self) -> SystemTime {
-        #[expect(clippy::disallowed_methods, reason = "the one place that reads the wall clock")]
+        #[expect(clippy::disallowed_methods, reason = "the only place that reads the wall clock")]
         let now = SystemTime::now();
         crate::failpoint::skewed(now)
     }
@@ -61,7 +61,7 @@ impl ManualClock {
 }
 
 impl Default for ManualClock {
-    /// A clock that stands at 2026-01-01T00:00:00Z.
+    /// Creates a clock set to 2026-01-01T00:00:00Z.
     fn default() -> Self {
         Self::new(UNIX_EPOCH + Duration::from_secs(1_767_225_600))
     }

@@ -1,4 +1,4 @@
-//! The one error type of the public interface.
+//! The error type of the public API.
 
 use std::error::Error as StdError;
 use std::fmt;

@@ -1,4 +1,4 @@
-//! What a relay reports about its destinations, for operators and for the other relays.
+//! A relay's report on its destinations, for operators and other relays.
 
 use std::time::Duration;
 
@@ -70,12 +70,12 @@ pub struct Outage {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 #[non_exhaustive]
 pub enum Reach {
-    /// It can, as far as it knows.
+    /// It can deliver, as far as it knows.
     #[default]
     Reachable,
     /// Nothing has been accepted since its publishes began to fail.
     Failing,
-    /// That has lasted, so it leaves its lanes to any relay that can deliver.
+    /// The failures have persisted, so it releases its lanes to any relay that can deliver.
     Unreachable,
 }
 
@@ -173,7 +173,7 @@ mod tests {
         for (own, others, share) in cases {
             let reports: Vec<_> = others.iter().map(|reach| reach.map(report)).collect();
             let relays = reports.iter().map(|report| (&a[..], report.as_ref())).chain([(&b[..], None)]);
-            assert_eq!(report(own).share("a", 64, relays), share, "{own:?} beside {others:?}");
+            assert_eq!(report(own).share("a", 64, relays), share, "{own:?} with {others:?}");
         }
     }
 }

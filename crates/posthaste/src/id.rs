@@ -1,4 +1,4 @@
-//! Message ids: UUID version 7, in rising order within a process.
+//! Message ids: UUID version 7, increasing within a process.
 
 use std::fmt;
 use std::str::FromStr;
@@ -87,7 +87,7 @@ pub struct IdGenerator {
 struct State {
     random: fastrand::Rng,
     millis: u64,
-    /// The 74 bits behind the timestamp, without version and variant.
+    /// The 74 bits after the timestamp, excluding version and variant.
     tail: u128,
 }
 
@@ -137,13 +137,13 @@ impl State {
 
     fn start(&mut self, millis: u64) {
         self.millis = millis;
-        // One bit less than there is room for, so that a fresh millisecond never starts at its end.
+        // Clear the top bit, so that the counter has space to grow within the millisecond.
         self.tail = self.random.u128(..) >> (128 - TAIL_BITS + 1);
     }
 
     fn to_uuid(&self) -> Uuid {
-        // The builder puts the version over the upper four bits of the first byte and the variant over the upper
-        // two of the third, so the tail is spread around them.
+        // The builder overwrites the upper four bits of the first byte with the version and the upper two of the third
+        // with the variant, so the tail skips those bits.
         let tail = ((self.tail >> 62) << 64) | (self.tail & u128::from(u64::MAX >> 2));
         let mut random = [0; 10];
         random.copy_from_slice(&tail.to_be_bytes()[6..]);

@@ -1,4 +1,4 @@
-//! What a producer enqueues.
+//! The message that a producer enqueues.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, SystemTime};
@@ -96,7 +96,7 @@ impl Message {
     }
 
     /// Sets the aggregate, which is the ordering key. With an empty id, the message is unordered.
-    #[expect(clippy::needless_pass_by_value, reason = "so that ids of any type can be given as they are")]
+    #[expect(clippy::needless_pass_by_value, reason = "callers can pass an id of any type by value")]
     pub fn aggregate(mut self, aggregate_type: impl Into<String>, aggregate_id: impl ToString) -> Self {
         self.aggregate_type = aggregate_type.into();
         self.aggregate_id = aggregate_id.to_string();

@@ -114,15 +114,15 @@ pub enum FailureClass {
     Rejected,
 }
 
-/// What a failure affects, where its class alone does not say. See [`PublishError::with_scope`].
+/// The extent of a failure, where its class does not imply it. See [`PublishError::with_scope`].
 ///
 /// Without a scope, `Unavailable` and `Throttled` pause the whole destination, and `Failed` counts an attempt. A scope
 /// has no effect on `Rejected`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 #[non_exhaustive]
 pub enum FailureScope {
-    /// The record's [target](Publisher::target) takes nothing now, for example because its queue is full or it has a
-    /// rate limit. Its records wait while the relay probes it with one at a time. Other targets continue.
+    /// The record's [target](Publisher::target) currently accepts nothing, for example because its queue is full or it
+    /// has a rate limit. Its records wait while the relay probes it with one at a time. Other targets continue.
     ///
     /// With [`PublishError::failed`], attempts count once the grace period is over, or if `max_attempts` is explicit.
     Target,
@@ -222,7 +222,7 @@ impl PublishError {
         self
     }
 
-    /// Says what the failure affects.
+    /// Sets the extent of the failure.
     ///
     /// ```
     /// use posthaste::{FailureScope, PublishError};
@@ -242,7 +242,7 @@ impl PublishError {
         self
     }
 
-    /// What the failure affects, if the publisher said so.
+    /// The extent of the failure, if the publisher set one.
     pub fn scope(&self) -> Option<FailureScope> {
         self.scope
     }

@@ -67,10 +67,10 @@ impl Record {
 /// An ordering key: the aggregate type and id. Cheap to clone, compare and hash.
 #[derive(Clone)]
 pub struct Key {
-    /// The type, and behind it the id.
+    /// The type followed by the id.
     text: Arc<str>,
     id_at: usize,
-    /// Reckoned once: the relay looks for a record's key a dozen times.
+    /// Precomputed, because the relay looks up each record's key about a dozen times.
     hash: u64,
 }
 

@@ -132,7 +132,7 @@ pub(crate) fn full_jitter(
     Duration::from_micros(random.u64(0..=micros))
 }
 
-/// The retry policies of a relay: one for all, and others for some event types.
+/// A relay's retry policies: a default, and overrides by event type.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct RetryPolicies {
     pub(crate) default: RetryPolicy,
@@ -148,7 +148,7 @@ impl RetryPolicies {
             .unwrap_or(&self.default)
     }
 
-    /// The policies of a destination that has some of its own.
+    /// Applies a destination's overrides. A destination with its own default inherits no policy from the relay.
     pub(crate) fn with(&self, default: Option<RetryPolicy>, by_event_type: Vec<(Glob, RetryPolicy)>) -> Self {
         let mut policies = Self { default: default.unwrap_or(self.default), by_event_type };
         if default.is_none() {

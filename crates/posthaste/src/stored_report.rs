@@ -27,7 +27,7 @@ pub struct LiveRelay {
     pub destinations: Vec<String>,
     /// Time until its lease expires.
     pub lease_left: Duration,
-    /// What [`encode_report`] returned at its last renewal.
+    /// The result of [`encode_report`] at its last renewal.
     pub report: Option<Vec<u8>>,
 }
 
@@ -65,8 +65,8 @@ pub fn shares(
     request.destinations.iter().map(share).collect()
 }
 
-/// Encodes a report in ASCII, which every database encoding accepts. Lists and texts are shortened until it has at most
-/// 64 KiB; `None` if it does not fit without them.
+/// Encodes a report in ASCII, which every database encoding accepts. Lists and strings are shortened until it has at
+/// most 64 KiB; `None` if it does not fit without them.
 pub fn encode_report(report: &RelayReport, lease: Duration) -> Option<String> {
     let levels = [(RelayReport::MAX_LISTED, MAX_TEXT_CHARS), (3, 100), (0, 100), (0, 0)];
     let encode = |(listed, chars)| ascii(&Encoder { listed, chars }.report(report, lease).to_string());
@@ -127,7 +127,7 @@ fn to_millis(duration: Duration) -> u64 {
     u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
 }
 
-/// Escapes what is not ASCII, which in JSON occurs only within strings.
+/// Escapes non-ASCII characters, which in JSON occur only within strings.
 fn ascii(json: &str) -> String {
     json.encode_utf16().fold(String::with_capacity(json.len()), |mut escaped, unit| {
         match u8::try_from(unit) {

@@ -1,4 +1,4 @@
-//! Traces: the current one goes along with messages, and a publish is linked to it.
+//! Propagates the current trace through message headers, and links each publish to it.
 
 use std::collections::BTreeMap;
 
@@ -11,7 +11,7 @@ use tracing_opentelemetry::OpenTelemetrySpanExt;
 use crate::outbox::{TRACEPARENT, TRACESTATE};
 use crate::record::Record;
 
-/// `traceparent` and `tracestate` of the current span, of `tracing` or else of OpenTelemetry itself.
+/// The `traceparent` and `tracestate` of the current `tracing` span, or else of the current OpenTelemetry span.
 pub(crate) fn current_headers() -> Vec<(&'static str, String)> {
     let of_tracing = Span::current().context().span().span_context().clone();
     let context =
@@ -22,15 +22,15 @@ pub(crate) fn current_headers() -> Vec<(&'static str, String)> {
     let (trace, span, flags) = (context.trace_id(), context.span_id(), context.trace_flags().to_u8());
     let mut headers = vec![(TRACEPARENT, format!("00-{trace}-{span}-{flags:02x}"))];
     let state = context.trace_state().header();
-    // A state that nothing could carry is left out: a trace must not make an enqueue fail.
+    // Omit a state that is not a valid header value, because tracing must not make an enqueue fail.
     if !state.is_empty() && !state.contains(char::is_control) {
         headers.push((TRACESTATE, state));
     }
     headers
 }
 
-/// The span in which a record is published. It is linked to the one in which it was enqueued, not its child: that one
-/// may be long over.
+/// The span in which a record is published. It links to the enqueue span instead of being its child, because that span
+/// may have ended long ago.
 pub(crate) fn publish_span(record: &Record) -> Span {
     let span = tracing::info_span!(
         "publish",
@@ -46,7 +46,7 @@ pub(crate) fn publish_span(record: &Record) -> Span {
     span
 }
 
-/// The span that the headers of a record name. What is no valid `traceparent` is none.
+/// Parses the span context in a record's headers. Returns `None` without a valid `traceparent`.
 fn context_of(headers: &BTreeMap<String, String>) -> Option<SpanContext> {
     let mut parts = headers.get(TRACEPARENT)?.trim().split('-');
     let (version, trace, span, flags) = (parts.next()?, parts.next()?, parts.next()?, parts.next()?);

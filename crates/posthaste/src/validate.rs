@@ -1,4 +1,4 @@
-//! The rules that a message is held to before any SQL is sent.
+//! Validation of messages before any SQL is sent.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -158,7 +158,7 @@ fn check_idempotency_key(key: &str) -> Result<(), Error> {
     Ok(())
 }
 
-/// `application/json`, `application/cloudevents+json; charset=utf-8` and their like.
+/// Whether a content type is JSON, such as `application/json` or `application/cloudevents+json; charset=utf-8`.
 fn is_json(content_type: &str) -> bool {
     let essence = content_type.split(';').next().unwrap_or_default().trim();
     let subtype = essence.rsplit('/').next().unwrap_or_default();
@@ -189,7 +189,7 @@ mod tests {
         assert_eq!(kind(&base().aggregate("x".repeat(129), 1)), Some(ErrorKind::InvalidMessage));
         assert_eq!(kind(&base().aggregate("x", "y".repeat(129))), Some(ErrorKind::InvalidMessage));
         assert_eq!(kind(&base().aggregate("", 1)), Some(ErrorKind::InvalidMessage));
-        assert_eq!(kind(&base().aggregate("order", "")), None, "a type alone is no key, and allowed");
+        assert_eq!(kind(&base().aggregate("order", "")), None, "a type without an id is allowed");
         assert_eq!(kind(&Message::new("a\0b")), Some(ErrorKind::InvalidMessage));
     }
 
@@ -204,7 +204,7 @@ mod tests {
         }
         let lenient = Rules::default().validate_payload(false);
         assert!(lenient.check(&with(crate::message::JSON)).is_ok());
-        // Valid JSON that parsers of other languages stumble over stays as it is.
+        // Valid JSON is accepted even if some other parsers reject it.
         assert_eq!(
             kind(&Message::new("e").payload(r#"{"a":"\ud800","a":1.0}"#).content_type("application/json")),
             None

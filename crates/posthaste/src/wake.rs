@@ -13,7 +13,7 @@ pub struct Waker(Arc<Notify>);
 impl Waker {
     /// Tells the relays that there may be work. Call it after the transaction has committed.
     pub fn wake(&self) {
-        // Whoever waits, and else the next who does.
+        // Wake all current waiters, and store a permit for the next one.
         self.0.notify_waiters();
         self.0.notify_one();
     }

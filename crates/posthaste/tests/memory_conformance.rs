@@ -1,4 +1,4 @@
-//! `MemoryStore` keeps the contract of a store, whatever the number of its lanes.
+//! `MemoryStore` passes the store conformance suites with any number of lanes.
 
 mod with_one_lane {
     type Fixture = posthaste_testkit::MemoryFixture<1>;

@@ -1,5 +1,5 @@
 //! The relay's spans: one for each read, publish and settle, without payloads.
-#![allow(clippy::unwrap_used, reason = "all of it is tests")]
+#![allow(clippy::unwrap_used, reason = "tests may panic")]
 
 use std::fmt::Write as _;
 use std::sync::{Arc, Mutex};
@@ -9,7 +9,7 @@ use tracing::field::{Field, Visit};
 use tracing::span::{Attributes, Id};
 use tracing_subscriber::layer::{Context, Layer, SubscriberExt};
 
-/// What the spans and the events are called, with their fields.
+/// The names and fields of all spans and events.
 #[derive(Clone, Default)]
 struct Seen(Arc<Mutex<String>>);
 

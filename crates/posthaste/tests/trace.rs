@@ -1,4 +1,4 @@
-//! The trace in which a message was enqueued goes along with it, and the publish is linked to it.
+//! A message carries the trace in which it was enqueued, and its publish span links to that trace.
 
 use std::sync::{Arc, Mutex};
 
@@ -10,7 +10,7 @@ use tracing::Instrument;
 use tracing_opentelemetry::OpenTelemetrySpanExt;
 use tracing_subscriber::layer::SubscriberExt;
 
-/// Publishes what is in a store; returns the records and the spans.
+/// Drains a store, and returns the published records and the publish spans.
 #[expect(clippy::unwrap_used, reason = "it is part of a test")]
 async fn publish(store: &MemoryStore, exporter: &InMemorySpanExporter) -> (Vec<Arc<Record>>, Vec<SpanData>) {
     let records = Arc::new(Mutex::new(Vec::new()));
@@ -36,7 +36,7 @@ async fn the_trace_is_propagated_and_linked_to_the_publish() {
     let _guard = tracing::subscriber::set_default(tracing_subscriber::registry().with(layer));
 
     let (store, outbox) = (MemoryStore::new(4), Outbox::new("outbox").unwrap());
-    // The caller of the service has begun the trace, and added what vendors say of it.
+    // The service's caller started the trace and added vendor state.
     let state = "vendor=value,other=7";
     let caller =
         SpanContext::new(7_u128.into(), 7_u64.into(), TraceFlags::SAMPLED, true, state.parse().unwrap());

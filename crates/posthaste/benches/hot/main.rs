@@ -1,4 +1,4 @@
-//! The parts of which every message pays, without a database: `cargo bench -p posthaste --bench hot`.
+//! Per-message costs without a database: `cargo bench -p posthaste --bench hot`.
 #![allow(clippy::unwrap_used, reason = "a benchmark may panic")]
 
 mod relay_alone;
@@ -46,7 +46,7 @@ fn validation(criterion: &mut Criterion) {
     group.finish();
 }
 
-/// A transaction in a database that does nothing and answers that all went well.
+/// A transaction that sends nothing and reports success for every step.
 struct NullTransaction(Dialect);
 
 impl OutboxTransaction for NullTransaction {
@@ -77,14 +77,14 @@ fn encoding(criterion: &mut Criterion) {
     group.throughput(Throughput::Elements(1));
     for dialect in [Dialect::Postgres, Dialect::Sqlite, Dialect::MySql] {
         group.bench_function(format!("enqueue, {dialect:?}"), |bencher| {
-            // What the database would have answered does not matter: it was encoded.
+            // The result is irrelevant, because only the encoding is measured.
             bencher.iter(|| outbox.enqueue(NullTransaction(dialect), black_box(&message)).is_ok());
         });
     }
     group.finish();
 }
 
-/// The window and its key queues: a relay on a store in memory, whose own part is the smaller one.
+/// Measures the buffer and its key queues with a relay on a memory store, which adds little cost of its own.
 fn key_queues(criterion: &mut Criterion) {
     const MESSAGES: u64 = 1_000;
     let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build().unwrap();

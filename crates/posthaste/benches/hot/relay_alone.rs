@@ -1,4 +1,4 @@
-//! The relay's own work for a message: a store and a publisher that do next to nothing, and CPU time in place of time.
+//! The relay's CPU time per message, with a store and a publisher that do almost nothing.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -19,7 +19,7 @@ use tokio::sync::Notify;
 const LANES: u16 = 64;
 const MESSAGES: u64 = 100_000;
 
-/// Records that are there already, lane by lane, and whether they are settled.
+/// A store with a fixed set of records in each lane, and a settled flag for each record.
 struct FixedStore {
     lanes: Vec<Vec<Record>>,
     settled: Vec<AtomicBool>,
@@ -54,7 +54,7 @@ impl FixedStore {
         &self.settled[usize::try_from(position.major).unwrap()]
     }
 
-    /// Takes what there is of a lane onto the page.
+    /// Appends the unsettled records of a scan to the page.
     fn scan(&self, scan: &Scan, request: &ReadRequest, records: &mut Vec<Record>) -> Reached {
         let lane = &self.lanes[usize::from(scan.lane.0)];
         let start = lane.partition_point(|record| Some(record.position) <= scan.after);
@@ -153,7 +153,7 @@ async fn publish_all(keys: u64, answer: Answer) -> Duration {
     cpu_time().saturating_sub(before)
 }
 
-/// The CPU time so far of this process.
+/// The CPU time that this process has used.
 fn cpu_time() -> Duration {
     let of_task = |path: &Path| -> u64 {
         let text = std::fs::read_to_string(path.join("schedstat")).unwrap_or_default();

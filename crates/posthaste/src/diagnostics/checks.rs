@@ -1,4 +1,4 @@
-//! Checks that the SQL stores share. A store collects the facts, and these functions judge them.
+//! Checks that the SQL stores share. A store collects the facts, and these functions turn them into findings.
 
 use std::error::Error as _;
 use std::time::Duration;
@@ -70,7 +70,7 @@ pub fn is_loopback(host: &str) -> bool {
         || host.trim_matches(['[', ']']).parse().is_ok_and(|address: std::net::IpAddr| address.is_loopback())
 }
 
-/// Judges a connection's encryption. `parameters` are the URL parameters that enable verification.
+/// Checks a connection's encryption. `parameters` are the URL parameters that enable verification.
 pub fn tls(encryption: Encryption, is_local: bool, parameters: &str) -> Finding {
     let message = match encryption {
         Encryption::Verified => return Finding::ok("tls", "encrypted, with a verified server certificate"),
@@ -102,7 +102,7 @@ impl Schema {
         }
     }
 
-    /// Judges the schema version.
+    /// Checks the schema version.
     pub fn version(&self) -> Finding {
         match &self.0 {
             Err(error) => failed("schema", error),
@@ -114,7 +114,7 @@ impl Schema {
         }
     }
 
-    /// Judges the side tables, given the names of those that do not exist.
+    /// Checks the side tables, given the names of those that do not exist.
     pub fn side_tables(&self, missing: &[String]) -> Finding {
         let check = "side_tables";
         match &self.0 {
@@ -130,7 +130,7 @@ impl Schema {
     }
 }
 
-/// Judges the relay's indexes, given the names of those that are missing or invalid.
+/// Checks the relay's indexes, given the names of those that are missing or invalid.
 pub fn indexes(missing: &[String]) -> Finding {
     if missing.is_empty() {
         return Finding::ok("indexes", "complete");
@@ -138,7 +138,7 @@ pub fn indexes(missing: &[String]) -> Finding {
     Finding::error("indexes", format!("missing or invalid indexes: {}", missing.join(", ")), RECREATE)
 }
 
-/// Judges a user's privileges, given the missing ones in the form `UPDATE, DELETE ON outbox`.
+/// Checks a user's privileges, given the missing ones in the form `UPDATE, DELETE ON outbox`.
 pub fn privileges(user: &str, missing: &[String]) -> Finding {
     if missing.is_empty() {
         return Finding::ok("privileges", format!("{user} can run a relay"));
@@ -157,7 +157,7 @@ pub fn multi_primary_warning(sign: &str) -> String {
     )
 }
 
-/// Judges the number of primaries, given a [`multi_primary_warning`] or none.
+/// Checks the number of primaries, given a [`multi_primary_warning`] or none.
 #[doc(hidden)]
 pub fn single_writer(warning: Option<&str>) -> Finding {
     let check = "single_writer";
@@ -202,7 +202,7 @@ pub enum Routine {
     Foreign,
 }
 
-/// Judges a routine, which `name` describes.
+/// Checks the routine that `name` describes.
 #[doc(hidden)]
 pub fn routine(check: &'static str, name: &str, state: Routine) -> Finding {
     match state {
@@ -233,7 +233,7 @@ pub fn old_transaction(owner: &str, age: Duration, statement: &str) -> Finding {
     Finding::warning("transactions", message, format!("commit it, or roll it back with `{statement}`"))
 }
 
-/// Judges how far into the future partitions exist without a gap. `None`: the outbox is not partitioned.
+/// Checks how far into the future partitions exist without a gap. `None`: the outbox is not partitioned.
 pub fn partitions(ahead: Option<Duration>) -> Finding {
     let check = "partitions";
     let Some(ahead) = ahead else { return Finding::ok(check, "the outbox is not partitioned") };

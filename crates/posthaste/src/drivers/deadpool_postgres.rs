@@ -1,6 +1,6 @@
-//! deadpool-postgres, in any version: its transactions keep statements prepared.
+//! The adapter for all versions of deadpool-postgres, whose transactions cache prepared statements.
 
-/// An adapter, in a module where `Transaction` is that of one version.
+/// Defines the adapter. The calling module must import one version's `Transaction`.
 macro_rules! deadpool_postgres_adapter {
     () => {
         use super::tokio_postgres_0_7::{answer, params};

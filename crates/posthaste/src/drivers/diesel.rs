@@ -1,4 +1,4 @@
-//! What diesel and diesel-async have in common: a step as a query of diesel's.
+//! Converts a step into a Diesel query, for both diesel and diesel-async.
 
 use diesel::backend::Backend;
 use diesel::deserialize::{self, FromSql, QueryableByName};
@@ -12,14 +12,14 @@ use diesel_2 as diesel;
 use crate::error::Error;
 use crate::outbox::{Answer, Dialect, Step, Value};
 
-/// A statement with its values. Diesel numbers the placeholders itself, so the text is cut at ours. Unlike diesel's own
-/// `sql_query`, it is kept prepared.
+/// A statement with its parameters. Diesel numbers placeholders itself, so the SQL is split at each of them. Unlike
+/// Diesel's `sql_query`, this query is cached as a prepared statement.
 pub struct StepQuery {
     parts: Vec<Part>,
     end: String,
 }
 
-/// Some text, and the value that follows.
+/// A piece of SQL and the parameter that follows it.
 struct Part {
     text: String,
     value: Owned,
@@ -45,8 +45,8 @@ impl StepQuery {
     }
 }
 
-/// The text before the next placeholder (`$1`, `?1` or `?`), its number, and the text behind it. What is in quotes, as
-/// names and literals are, is text.
+/// Returns the SQL before the next placeholder (`$1`, `?1` or `?`), its number, and the SQL after it. Skips quoted
+/// identifiers and literals.
 fn next_placeholder(sql: &str) -> Option<(&str, Option<usize>, &str)> {
     let mut quote = None;
     for (at, character) in sql.char_indices() {
@@ -99,7 +99,7 @@ where
 impl QueryId for StepQuery {
     type QueryId = ();
 
-    // Told apart by its text.
+    // The statement cache identifies the query by its SQL.
     const HAS_STATIC_QUERY_ID: bool = false;
 }
 
@@ -109,7 +109,7 @@ impl Query for StepQuery {
 
 impl<Conn> RunQueryDsl<Conn> for StepQuery {}
 
-/// The integers that any of our statements returns.
+/// The integer columns of a result row.
 pub struct Columns(Vec<(&'static str, Option<i64>)>);
 
 const COLUMNS: [&str; 6] = ["messages", "keys", "first_time", "version", "found", "most"];
@@ -136,7 +136,8 @@ pub(super) fn answer(step: &Step<'_>, rows: &[Columns]) -> Answer {
     Answer { row: rows.first().map(read) }
 }
 
-/// The dialect, by the type of the backend: their names are part of diesel's interface, and do not need their libraries.
+/// Finds the dialect from the backend's type name. The names are part of Diesel's API, and comparing them avoids a
+/// dependency on the backends' libraries.
 pub(super) fn dialect_of<DB: Backend>() -> Result<Dialect, Error> {
     let name = std::any::type_name::<DB>();
     match name.rsplit("::").next() {

@@ -51,7 +51,7 @@ where
 fn is_in_transaction<C: Connection>(connection: &mut C) -> bool {
     match C::TransactionManager::transaction_manager_status_mut(connection) {
         TransactionManagerStatus::Valid(status) => status.transaction_depth().is_some(),
-        // The next statement says what is wrong.
+        // The next statement reports the error.
         TransactionManagerStatus::InError => true,
     }
 }

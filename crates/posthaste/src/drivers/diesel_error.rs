@@ -1,9 +1,9 @@
-//! What diesel and diesel-async report.
+//! Error codes for diesel and diesel-async.
 //!
-//! Before diesel 2.4, and for SQLite and the numbers of MySQL still, they pass on no codes: of some errors what kind they
-//! were, of the others nothing but the text of the server. So here, and nowhere else, a text is looked at (ADR 0015): as the
-//! code that says the same, where it is one that a caller would act upon. Where there is no other code either, a server that
-//! speaks another language than English is not understood; its errors are `ErrorKind::Database`.
+//! Diesel exposes no SQLSTATE before 2.4, and no version exposes SQLite's result codes or MySQL's error numbers. Some
+//! errors have a kind, and the others only the server's message. This module is therefore the only one that classifies
+//! errors by message: it maps those that a caller would act on to the equivalent code. Without another code, an error
+//! from a server whose language is not English becomes `ErrorKind::Database`.
 
 use diesel::result::{DatabaseErrorInformation, DatabaseErrorKind, Error as DieselError};
 use diesel_2 as diesel;
@@ -25,7 +25,7 @@ pub(super) fn driver_error(dialect: Dialect, error: DieselError) -> DriverError 
     DriverError::new(code.unwrap_or(ErrorCode::Unknown), message, error).with_constraint(constraint)
 }
 
-/// Before diesel 2.4 there is no SQLSTATE. From then on diesel's own method of this name goes before this one.
+/// A fallback for Diesel before 2.4, which has no SQLSTATE. In later versions Diesel's own method takes precedence.
 trait SqlStateFallback {
     #[allow(dead_code, reason = "it depends on diesel's version")]
     fn sqlstate(&self) -> Option<&'static str> {
@@ -57,7 +57,7 @@ fn code_of_kind(dialect: Dialect, kind: DatabaseErrorKind) -> Option<ErrorCode> 
     Some(ErrorCode::SqlState(state.into()))
 }
 
-/// The first and the last words of a text, and its SQLSTATE.
+/// The prefix and suffix of a message, and its SQLSTATE.
 const POSTGRES: [(&str, &str, &str); 8] = [
     ("deadlock detected", "", "40P01"),
     ("relation \"", "does not exist", "42P01"),
@@ -69,10 +69,10 @@ const POSTGRES: [(&str, &str, &str); 8] = [
     ("terminating connection due to ", "", "57P01"),
 ];
 
-/// The first and the last words of a text, and the error number. Most are the same on MySQL and MariaDB.
+/// The prefix and suffix of a message, and its error number. Most are the same on MySQL and MariaDB.
 const MYSQL: [(&str, &str, u16); 15] = [
     ("Deadlock found when trying to get lock", "", 1213),
-    // MariaDB, whose snapshots are strict by default from 11.6 on.
+    // MariaDB, which enforces snapshot isolation by default from 11.6.
     ("Record has changed since last read in table", "", 1213),
     ("Lock wait timeout exceeded", "", 1205),
     ("Table '", "' doesn't exist", 1146),
@@ -89,14 +89,14 @@ const MYSQL: [(&str, &str, u16); 15] = [
     ("The MySQL server is running with the --", "", 1290),
 ];
 
-/// The client's words for a connection that is gone: libmysqlclient's, and `mysql_async`'s.
+/// The messages of libmysqlclient and `mysql_async` for a lost connection.
 const MYSQL_DISCONNECTED: [&str; 4] =
     ["MySQL server has gone away", "Server has gone away", "Lost connection to ", "Input/output error"];
 
-/// The beginning of a text, and the result code.
+/// The prefix of a message, and its result code.
 const SQLITE: [(&str, i32); 7] = [
-    // Both when the lock was not to be had in time and when another transaction wrote since this one began to read. To
-    // run the transaction again is right for both, and for the second nothing else is.
+    // This message covers both a busy timeout and a write by another transaction since this one began to read. Retrying
+    // the transaction is correct for both, and is the only remedy for the second.
     ("database is locked", 517),
     ("database table is locked", 6),
     ("attempt to write a readonly database", 8),

@@ -1,6 +1,6 @@
-//! The adapters: one small file for each driver, behind the feature of its name and version.
+//! Driver adapters, each enabled by the feature with the driver's name and version.
 //!
-//! Those of sqlx, diesel and diesel-async are generic over the database, so that they need no backend's library.
+//! The adapters for sqlx, diesel and diesel-async are generic over the database, so they need no backend library.
 
 #[cfg(any(feature = "deadpool-postgres-0_14", feature = "deadpool-postgres-0_15"))]
 #[macro_use]

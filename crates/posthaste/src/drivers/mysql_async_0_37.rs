@@ -52,7 +52,7 @@ impl OutboxTransaction for InTransaction<'_> {
 fn is_in_transaction(connection: &Conn) -> bool {
     connection.last_ok_packet().is_none_or(|answer| {
         let flags = answer.status_flags();
-        // Without autocommit every statement begins one.
+        // Without autocommit, any statement starts a transaction.
         flags.contains(StatusFlags::SERVER_STATUS_IN_TRANS)
             || !flags.contains(StatusFlags::SERVER_STATUS_AUTOCOMMIT)
     })

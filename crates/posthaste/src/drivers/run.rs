@@ -1,16 +1,16 @@
-//! What the adapters have in common.
-#![allow(dead_code, reason = "which of it is used depends on the features")]
+//! Helpers that the adapters share.
+#![allow(dead_code, reason = "usage depends on the enabled features")]
 
 use crate::error::{Error, ErrorKind};
 use crate::outbox::{Dialect, ErrorCode};
 
-/// What `InTransaction` says of a connection that is in none.
+/// The error of an `InTransaction` whose connection has no open transaction.
 pub(super) fn no_transaction() -> Error {
     let text = "the connection has no transaction open; begin one before enqueueing";
     Error::new(ErrorKind::InvalidInput, text)
 }
 
-/// The dialect, by the name that sqlx gives a database.
+/// Finds the dialect from sqlx's name for the database.
 pub(super) fn dialect_of(name: &str) -> Result<Dialect, Error> {
     match name {
         "PostgreSQL" => Ok(Dialect::Postgres),
@@ -25,11 +25,11 @@ pub(super) fn unsupported_database(name: &str) -> Error {
     Error::new(ErrorKind::InvalidInput, text)
 }
 
-/// The code as sqlx gives it: an SQLSTATE, or on SQLite a result code in decimal.
+/// Converts a code from sqlx: an SQLSTATE, or on SQLite a decimal result code.
 pub(super) fn code_of(dialect: Dialect, code: Option<&str>, is_duplicate: bool) -> ErrorCode {
     match (dialect, code) {
         (Dialect::Sqlite, Some(code)) => code.parse().map_or(ErrorCode::Unknown, ErrorCode::Sqlite),
-        // MySQL has one SQLSTATE for all constraints; PostgreSQL's says which.
+        // MySQL uses one SQLSTATE for all constraint violations, so use PostgreSQL's code for a unique violation.
         (Dialect::MySql, _) if is_duplicate => ErrorCode::SqlState("23505".into()),
         (_, Some(code)) => ErrorCode::SqlState(code.to_owned().into()),
         (_, None) => ErrorCode::Unknown,

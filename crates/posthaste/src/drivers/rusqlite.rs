@@ -78,7 +78,7 @@ fn run(connection: &Connection, step: &Step<'_>) -> rusqlite::Result<Answer> {
     let mut rows = statement.query(values)?;
     let Some(row) = rows.next()? else { return Ok(Answer { row: None }) };
     let columns = step.columns.iter().map(|name| row.get::<_, Option<i64>>(*name).ok().flatten()).collect();
-    // To its end, so that nothing of it is left undone.
+    // Run the statement to completion.
     while rows.next()?.is_some() {}
     Ok(Answer { row: Some(columns) })
 }

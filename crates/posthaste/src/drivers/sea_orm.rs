@@ -1,7 +1,7 @@
-//! sea-orm, in any version: the adapters differ in little but the name of the crate.
+//! The adapter for all versions of sea-orm.
 
-/// An adapter, in a module where `sea_orm` is the crate, and `describe` that of the sqlx below it. It is given the methods
-/// that run a statement without a result, and with one.
+/// Defines the adapter. The calling module must import the crate as `sea_orm`, and `describe` from the matching sqlx
+/// adapter. The arguments name the methods that run a statement without and with a result.
 macro_rules! sea_orm_adapter {
     ($execute:ident, $query_one:ident) => {
         use sea_orm::{
@@ -55,7 +55,7 @@ macro_rules! sea_orm_adapter {
             }
         }
 
-        #[allow(unreachable_patterns, reason = "there may be more of them, or not")]
+        #[allow(unreachable_patterns, reason = "whether there are more backends depends on the version")]
         fn dialect(backend: DbBackend) -> Option<Dialect> {
             match backend {
                 DbBackend::Postgres => Some(Dialect::Postgres),

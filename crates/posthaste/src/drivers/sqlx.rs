@@ -1,9 +1,10 @@
-//! sqlx, in any version: the adapters differ in little but the name of the crate.
+//! The adapter for all versions of sqlx.
 //!
-//! They are generic over the database, and the dialect is found by its name: so this crate needs none of sqlx's backends,
-//! and what they need (SQLite's C code, say) comes only with the program that uses it.
+//! It is generic over the database and finds the dialect by name. This crate therefore needs no sqlx backend, and a
+//! backend's dependencies, such as SQLite's C code, are built only for programs that use it.
 
-/// An adapter, in a module where `sqlx` is the crate, and `text` makes of a statement what that takes as one.
+/// Defines the adapter. The calling module must import the crate as `sqlx`, and define `text`, which converts a
+/// statement to the SQL type of that version.
 macro_rules! sqlx_adapter {
     (where $($arguments:tt)*) => {
         use sqlx::database::HasStatementCache;
@@ -126,7 +127,7 @@ macro_rules! sqlx_adapter {
             DriverError::new(code, message, error).with_constraint(constraint)
         }
 
-        /// The code, what the database said, and the constraint that was violated.
+        /// Returns the code, the database's message and the violated constraint.
         pub(super) fn describe(dialect: Dialect, error: &sqlx::Error) -> (ErrorCode, String, Option<String>) {
             match error {
                 sqlx::Error::Database(database) => {

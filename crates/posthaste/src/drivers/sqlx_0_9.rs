@@ -5,7 +5,7 @@ use std::sync::Arc;
 use sqlx::AssertSqlSafe;
 use sqlx_0_9 as sqlx;
 
-/// Our own statements; what is not ours in them are values, and they are bound.
+/// Marks a statement as safe: this crate wrote its SQL, and all values are bound.
 fn text(sql: &Arc<str>) -> AssertSqlSafe<Arc<str>> {
     AssertSqlSafe(sql.clone())
 }

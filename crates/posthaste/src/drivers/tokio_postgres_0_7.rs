@@ -190,7 +190,7 @@ async fn run(
             None => client.query_typed(&step.sql, &values.typed()).await,
         }
     };
-    // Both are sent at once, in this order.
+    // The two statements are pipelined in this order.
     let (saved, rows) = join(before, query).await;
     saved?;
     Ok(answer(step, &rows?))
@@ -204,7 +204,7 @@ pub(super) fn answer(step: &Step<'_>, rows: &[Row]) -> Answer {
     Answer { row: rows.first().map(read) }
 }
 
-/// The values as the driver takes them.
+/// A step's parameters in the driver's types.
 pub(super) struct Params<'a>(Vec<Param<'a>>);
 
 #[derive(Debug)]
@@ -252,7 +252,7 @@ impl From<tokio_postgres::Error> for DriverError {
         if let Some(server) = error.as_db_error() {
             let code = ErrorCode::SqlState(server.code().code().to_owned().into());
             let (message, (origin, location)) = (server.message().to_owned(), origin(server));
-            // A trigger chooses the name too. Those of the outbox's own rules have this prefix.
+            // A trigger can choose the constraint name too. The outbox's own constraints have this prefix.
             let constraint =
                 server.constraint().filter(|name| origin != Origin::Raised || name.starts_with("outbox_"));
             let constraint = constraint.map(str::to_owned);
@@ -271,7 +271,7 @@ impl From<tokio_postgres::Error> for DriverError {
     }
 }
 
-/// Who wrote the error's text, and the table, column and function that it is about.
+/// Returns the origin of the error's message, and the table, column and function that it refers to.
 fn origin(server: &tokio_postgres::error::DbError) -> (Origin, String) {
     let origin = match (server.routine(), server.where_()) {
         (Some("exec_stmt_raise" | "exec_stmt_assert" | "PLy_output" | "PLy_elog_impl"), _) => Origin::Raised,

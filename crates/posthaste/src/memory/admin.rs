@@ -1,4 +1,4 @@
-//! The operator's side.
+//! The [`Admin`] implementation.
 
 use std::time::SystemTime;
 
@@ -19,7 +19,7 @@ use crate::store::RelayId;
 
 #[async_trait]
 impl Admin for MemoryStore {
-    /// There is no schema, and so no migration.
+    /// Does nothing, because there is no schema.
     async fn migrate(&self) -> Result<Vec<Migration>, Error> {
         Ok(Vec::new())
     }
@@ -192,7 +192,7 @@ impl Table {
         }
     }
 
-    /// The dead rows of a selection, oldest first: all for a dry run, or else up to the limit.
+    /// The selected dead rows, oldest first. A dry run has no limit.
     fn dead(&self, selection: &DeadSelection, mode: Mode) -> Vec<RowKey> {
         let mut row_keys = self.row_keys_by_age();
         row_keys.retain(|row_key| {

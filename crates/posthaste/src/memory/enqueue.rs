@@ -1,4 +1,4 @@
-//! Enqueueing, in a transaction that others do not see until it commits.
+//! Producer transactions, whose messages are invisible until they commit.
 
 use std::fmt;
 use std::slice;
@@ -22,7 +22,7 @@ pub struct MemoryTransaction {
     store: MemoryStore,
     number: u64,
     rows: Vec<Row>,
-    /// What its consumers have seen.
+    /// The inbox entries that it has added: consumer and message id.
     seen: Vec<(String, String)>,
 }
 
@@ -115,8 +115,8 @@ impl Drop for MemoryTransaction {
     }
 }
 
-/// As with an asynchronous driver: a service that is written for one can be handed this in its tests. For one that is
-/// written for a blocking driver there is [`MemoryTransaction::blocking`].
+/// Behaves like an asynchronous driver, so tests can pass it to code written for one. For a blocking driver, use
+/// [`MemoryTransaction::blocking`].
 impl OutboxTransaction for &mut MemoryTransaction {
     type Outcome<'a, R: Send + 'a>
         = Pending<'a, R>
@@ -204,7 +204,7 @@ impl fmt::Debug for MemoryTransaction {
 }
 
 impl Table {
-    /// Notes the id and the idempotency key as those of an open transaction.
+    /// Reserves the message's id and idempotency key for an open transaction.
     fn reserve(&mut self, message: &Message, transaction: u64) -> Result<(), Error> {
         let id = message.id();
         if self.ids.contains_key(&id) || self.open_ids.get(&id) == Some(&transaction) {
@@ -228,7 +228,7 @@ impl Table {
         Ok(())
     }
 
-    /// Forgets what [`open`](Self::open) noted.
+    /// Releases a row's id, position and idempotency key.
     fn release(&mut self, row: &Row) {
         self.open_ids.remove(&row.record.id);
         self.open_positions.remove(&row.record.position);
@@ -294,12 +294,12 @@ mod tests {
         slow.enqueue(&Message::new("slow")).unwrap();
         fast.enqueue_all(&[Message::new("fast"), Message::new("fast")]).unwrap();
         fast.commit();
-        assert_eq!(watermark(), 0, "the slow one took position 1");
+        assert_eq!(watermark(), 0, "the slow transaction has position 1");
         slow.enqueue(&Message::new("slow")).unwrap();
         slow.commit();
-        assert_eq!(watermark(), 4, "all positions were given out by transactions that are over");
+        assert_eq!(watermark(), 4, "all transactions have ended");
         let types: Vec<_> = store.messages().into_iter().map(|message| message.info.event_type).collect();
-        assert_eq!(types, ["slow", "fast", "fast", "slow"], "each stands where it was enqueued");
+        assert_eq!(types, ["slow", "fast", "fast", "slow"], "messages are in enqueue order");
     }
 
     #[tokio::test]

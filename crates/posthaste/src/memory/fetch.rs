@@ -85,7 +85,7 @@ impl<'a> PageBuilder<'a> {
         DueProgress::new(cursor.map(DueCursor::new), true)
     }
 
-    /// Takes the consecutive due rows of a key. Returns `false` if the page had no room for one of them.
+    /// Adds the consecutive due rows of a key. Returns `false` if one of them did not fit into the page.
     fn take_run(&mut self, scan: &Scan, key: &Key) -> bool {
         while let Some(row) = self.blocker(key)
             && row.is_due(self.now)

@@ -1,4 +1,4 @@
-//! Who holds which lane, for which destination.
+//! Relays, destinations and lane assignments.
 
 use std::collections::BTreeSet;
 use std::time::SystemTime;
@@ -8,7 +8,7 @@ use crate::health::{RelayReport, StoredReport};
 use crate::record::Lane;
 use crate::store::{DEFAULT_DESTINATION, Hold, LaneLease, LeaseRequest, Leases, RelayId};
 
-/// So many changes of owner may a lane have for each destination.
+/// The size of each destination's range of fencing tokens.
 const TOKENS_PER_DESTINATION: i64 = 1 << 48;
 
 impl Table {
@@ -57,7 +57,7 @@ impl Table {
         }
     }
 
-    /// Notes a destination that no relay served before.
+    /// Registers a destination unless it is known.
     fn register_destination(&mut self, destination: &str) {
         if !self.destinations.contains_key(destination) {
             let first_token = i64::try_from(self.destinations.len())
@@ -83,7 +83,7 @@ impl Table {
         self.relays.iter().filter_map(stored).collect()
     }
 
-    /// Takes free lanes until the relay has its share. Returns those that a relay had whose lease ran out.
+    /// Acquires free lanes up to the relay's share. Returns those taken from a relay whose lease expired.
     fn acquire_free_lanes(
         &mut self,
         me: RelayId,
@@ -129,7 +129,7 @@ impl Table {
     }
 }
 
-/// Whether a lane that is held for one destination is not free for another.
+/// Whether an assignment for one destination excludes one for another on the same lane.
 fn conflicts(held: &str, wanted: &str) -> bool {
     held == wanted || [held, wanted].contains(&DEFAULT_DESTINATION)
 }

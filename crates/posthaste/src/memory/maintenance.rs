@@ -1,11 +1,11 @@
-//! Tidying up, one relay at a time.
+//! Retention cleanup, which one relay runs at a time.
 
 use std::time::{Duration, SystemTime};
 
 use super::table::{RowKey, Status, Table, deadline, is_older};
 use crate::store::{UpkeepReport, UpkeepRequest};
 
-/// How long after the end of its lease a relay is forgotten.
+/// How long a relay stays registered after its lease has expired.
 const RELAY_RETENTION: Duration = Duration::from_hours(24);
 
 impl Table {
@@ -27,7 +27,7 @@ impl Table {
         UpkeepReport { ours: true, purged, keys_purged, inbox_purged: 0, more }
     }
 
-    /// Rows in this state that were settled longer ago than an age, oldest first.
+    /// The rows with this status that were settled more than `age` ago, oldest first.
     pub(super) fn settled_before(
         &self,
         status: Status,

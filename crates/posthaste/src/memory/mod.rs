@@ -1,4 +1,4 @@
-//! A store in memory: what the traits mean, in the plainest code that says it.
+//! The in-memory store: the simplest implementation of the store traits.
 
 mod admin;
 mod enqueue;

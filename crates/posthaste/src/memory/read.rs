@@ -1,4 +1,4 @@
-//! Reading records, in order and within bounds.
+//! The reference implementation of [`Store::read`](crate::Store::read).
 
 use std::collections::BTreeMap;
 use std::ops::Bound;
@@ -26,13 +26,13 @@ impl Table {
     }
 }
 
-/// A page on its way.
+/// A page under construction.
 struct Reader<'a> {
     table: &'a Table,
     request: &'a ReadRequest,
     blockers: Blockers,
     records: Vec<Record>,
-    /// What the page takes up, with the due records it will end with.
+    /// The size of the page, including the capacity reserved for due records.
     rows: usize,
     bytes: usize,
     per_key: BTreeMap<&'a Key, usize>,
@@ -47,8 +47,7 @@ impl<'a> Reader<'a> {
         Self { table, request, blockers, records: Vec::new(), rows: 0, bytes: 0, per_key, blocked }
     }
 
-    /// Chooses the records that were held back and are due, those first that have been due for longest, and keeps
-    /// room for them.
+    /// Chooses due records, longest due first, and reserves capacity for them.
     fn due_rows(&mut self, now: SystemTime) -> Vec<&'a Row> {
         let is_in_scan = |row: &Row| self.request.scans.iter().any(|scan| requests_due(scan, row));
         let mut rows: Vec<_> = self.table.rows.values().filter(|row| row.is_due(now)).collect();
@@ -68,7 +67,7 @@ impl<'a> Reader<'a> {
         rows
     }
 
-    /// Reads the ready records of a stretch.
+    /// Reads the ready records in a scan's range.
     fn scan(&mut self, scan: &Scan) -> Reached {
         let revision = self.table.revision(scan.lane);
         let mut reached =
@@ -93,8 +92,8 @@ impl<'a> Reader<'a> {
         reached
     }
 
-    /// Adds the due records. Each is the last of its key in the page: later ones are blocked by it. It is left
-    /// out where the key has as many as it may before it, and perhaps others that were passed over.
+    /// Adds the due records. Each is the last of its key in the page, because it blocks later ones. It is omitted if
+    /// its key has reached the limit, since earlier records of the key may then have been skipped.
     fn take_due(&mut self, rows: &[&'a Row]) {
         for row in rows {
             if self.is_within_key_limit(row) {
@@ -114,7 +113,7 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// Whether the record is one to read: asked for, and not blocked.
+    /// Whether the row is requested and not blocked.
     fn wants(&self, row: &Row) -> bool {
         is_requested(self.request, row) && row.blocked_at(&self.blockers).is_none()
     }
@@ -166,7 +165,7 @@ pub(super) fn requests_due(scan: &Scan, row: &Row) -> bool {
     scan.lane == row.record.lane && is_passed
 }
 
-/// The rest of a lane behind a scan's start.
+/// The range of a lane after a scan's start.
 pub(super) fn scan_range(scan: &Scan) -> (Bound<RowKey>, Bound<RowKey>) {
     const LAST: Position = Position { major: i64::MAX, minor: u128::MAX };
     let start = scan.after.unwrap_or(Position::START);

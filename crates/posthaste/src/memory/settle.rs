@@ -1,4 +1,4 @@
-//! Writing down what became of records.
+//! Persists attempts and outcomes.
 
 use std::time::SystemTime;
 

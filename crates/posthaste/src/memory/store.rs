@@ -1,4 +1,4 @@
-//! The relay's side.
+//! The [`Store`] implementation.
 
 use async_trait::async_trait;
 
@@ -52,7 +52,7 @@ impl Store for MemoryStore {
         Ok(paused.map(|(name, _)| name.clone()).collect())
     }
 
-    /// Does nothing: a commit always wakes.
+    /// Does nothing, because every commit wakes the relays.
     async fn set_idle(&self, _relay: RelayId, _idle: bool) -> Result<(), Error> {
         Ok(())
     }

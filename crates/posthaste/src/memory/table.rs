@@ -1,4 +1,4 @@
-//! What the store holds.
+//! The contents of the store.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, SystemTime};
@@ -10,35 +10,35 @@ use crate::record::{Key, Lane, Position, Record};
 use crate::store::RelayId;
 use crate::validate::MAX_DELAY;
 
-/// Where a row lies.
+/// The primary key of a row.
 pub(super) type RowKey = (Lane, Position);
 
-/// The earliest position of each key at which a row is held back: later rows of that key are blocked.
+/// The position of each key's first scheduled row, which blocks the key's later rows.
 pub(super) type Blockers = BTreeMap<Key, Position>;
 
 /// The outbox: its messages, its lanes, and its relays.
 pub(super) struct Table {
     /// The committed messages.
     pub(super) rows: BTreeMap<RowKey, Row>,
-    /// Where each committed message lies.
+    /// An index of the committed messages by id.
     pub(super) ids: BTreeMap<MessageId, RowKey>,
     /// The idempotency keys of committed messages, and when they were enqueued. They outlive their message.
     pub(super) keys: BTreeMap<String, SystemTime>,
-    /// The ids and idempotency keys that open transactions enqueued, and in which transaction.
+    /// The ids and idempotency keys that open transactions have reserved, with the transaction's number.
     pub(super) open_ids: BTreeMap<MessageId, u64>,
     pub(super) open_keys: BTreeMap<String, u64>,
-    /// What consumers have seen, and what they note in open transactions: consumer and message id.
+    /// The committed and the uncommitted inbox entries: consumer and message id.
     pub(super) inbox: BTreeSet<(String, String)>,
     pub(super) open_inbox: BTreeSet<(String, String)>,
-    /// The positions that open transactions took.
+    /// The positions assigned to open transactions.
     pub(super) open_positions: BTreeSet<Position>,
     /// The lanes; the index is the lane's number.
     pub(super) lanes: Vec<LaneRow>,
-    /// Who does the upkeep, and until when.
+    /// The holder and expiry time of the maintenance lease.
     pub(super) maintenance_lease: Option<(RelayId, SystemTime)>,
-    /// The relays that took part.
+    /// The registered relays.
     pub(super) relays: BTreeMap<RelayId, Relay>,
-    /// What relays served at any time, by name.
+    /// Every destination that a relay has served, by name.
     pub(super) destinations: BTreeMap<String, Destination>,
     last_position: i64,
     last_transaction: u64,
@@ -48,9 +48,9 @@ pub(super) struct Table {
 pub(super) struct Row {
     pub(super) record: Record,
     pub(super) status: Status,
-    /// On a pending row: held back until then. On a dead row: parks its key, since then.
+    /// For a pending row, when it is due. For a dead row, since when it has parked its key.
     pub(super) next_attempt_at: Option<SystemTime>,
-    /// When it was processed or given up.
+    /// When it was processed or dead-lettered.
     pub(super) settled_at: Option<SystemTime>,
     pub(super) last_error: Option<String>,
 }
@@ -71,7 +71,7 @@ pub(super) struct LaneRow {
     pub(super) revision: i64,
 }
 
-/// A hold on a lane.
+/// A lane's owner for one destination.
 pub(super) struct Assignment {
     pub(super) owner: Option<RelayId>,
     /// Incremented by every change of owner.
@@ -88,7 +88,7 @@ pub(super) struct Relay {
 }
 
 pub(super) struct Destination {
-    /// From where the tokens of its lanes count, so that those of two destinations never meet.
+    /// The start of its range of tokens, so that two destinations never share a token.
     pub(super) first_token: i64,
     pub(super) paused_at: Option<SystemTime>,
 }
@@ -117,12 +117,12 @@ impl Table {
         u16::try_from(self.lanes.len()).unwrap_or(u16::MAX)
     }
 
-    /// The lane of a message: by its key, or by its id where it has none. The same in every process and version.
+    /// The lane of a message, by its key or else by its id. The result is the same in every process and version.
     pub(super) fn lane_of(&self, message: &Message) -> Lane {
         let hash = if message.aggregate_id().is_empty() {
             fnv1a(message.id().as_uuid().as_bytes())
         } else {
-            // No name holds a NUL, so different keys are different texts.
+            // Names cannot contain NUL, so different keys give different strings.
             fnv1a(format!("{}\0{}", message.aggregate_type(), message.aggregate_id()).as_bytes())
         };
         let lane = hash % u64::from(self.lane_count());
@@ -136,8 +136,7 @@ impl Table {
         position
     }
 
-    /// The last position behind which alone new rows can appear: the one before the first that an open transaction
-    /// took.
+    /// The visibility watermark: the position before the first one that belongs to an open transaction.
     pub(super) fn watermark(&self) -> Position {
         let first_open = self.open_positions.first().map(|open| open.major);
         Position::from_sequence(first_open.map_or(self.last_position, |open| open - 1))
@@ -167,8 +166,8 @@ impl Table {
         }
     }
 
-    /// Lets a key go on if the row is dead and parks it. A relay may have passed over the key's later rows: the
-    /// lane's new revision tells it to read them before any that come now.
+    /// Unparks the row's key if the row is dead and parks it. A relay may have skipped the key's later rows, so the
+    /// lane's revision changes to make it read them before any new ones.
     pub(super) fn unpark(&mut self, row_key: RowKey) {
         if let Some(row) = self.rows.get_mut(&row_key)
             && row.status == Status::Dead
@@ -178,7 +177,7 @@ impl Table {
         }
     }
 
-    /// Tells the relay to read the lane from its start.
+    /// Increments a lane's revision, which makes the relay read the lane from its start.
     pub(super) fn increment_revision(&mut self, lane: Lane) {
         if let Some(lane) = self.lanes.get_mut(usize::from(lane.0)) {
             lane.revision += 1;
@@ -196,32 +195,32 @@ impl Table {
         let mut earliest = Blockers::new();
         for row in self.rows.values().filter(|row| row.next_attempt_at.is_some()) {
             if let Some(key) = row.record.key() {
-                // Rows of one key lie in one lane, so they come in order here.
+                // A key's rows are all in one lane, so they are visited in order.
                 earliest.entry(key.clone()).or_insert(row.record.position);
             }
         }
         earliest
     }
 
-    /// Whether a relay's lease goes on.
+    /// Whether a relay's lease is valid.
     pub(super) fn is_live(&self, relay: RelayId, now: SystemTime) -> bool {
         self.relays.get(&relay).is_some_and(|relay| relay.leased_until > now)
     }
 
-    /// Whether the relay holds the lane by this very token. It may go on writing after its lease is over, as long
-    /// as nobody took the lane.
+    /// Whether the relay owns the lane with this token. It may still write after its lease has expired, until another
+    /// relay acquires the lane.
     pub(super) fn holds(&self, relay: RelayId, lane: Lane, token: i64) -> bool {
         let row = self.lanes.get(usize::from(lane.0));
         let mut holds = row.into_iter().flat_map(|row| row.holds.values());
         holds.any(|held| held.owner == Some(relay) && held.token == token)
     }
 
-    /// The pending row at a place, if it is that message.
+    /// The row with this primary key, if it is pending and has this id.
     pub(super) fn pending(&mut self, row_key: RowKey, id: MessageId) -> Option<&mut Row> {
         self.rows.get_mut(&row_key).filter(|row| row.record.id == id && row.status == Status::Pending)
     }
 
-    /// How many lanes some relays hold, for one destination or for any.
+    /// Counts the lanes whose owner matches, for one destination or for any.
     pub(super) fn count_held(&self, by: impl Fn(RelayId) -> bool, destination: Option<&str>) -> usize {
         let is_held = |(name, held): (&String, &Assignment)| {
             held.owner.is_some_and(&by) && destination.is_none_or(|one| one == name)
@@ -235,23 +234,23 @@ impl Row {
         (self.record.lane, self.record.position)
     }
 
-    /// Pending and not held back. It may still be blocked by an earlier row.
+    /// Pending and not scheduled. It may still be blocked by an earlier row.
     pub(super) fn is_ready(&self) -> bool {
         self.status == Status::Pending && self.next_attempt_at.is_none()
     }
 
-    /// Pending, held back, and its time has come. It may still be blocked by an earlier row.
+    /// Pending, scheduled and due. It may still be blocked by an earlier row.
     pub(super) fn is_due(&self, now: SystemTime) -> bool {
         self.status == Status::Pending && self.next_attempt_at.is_some_and(|at| at <= now)
     }
 
-    /// Where the earliest held-back row of its key stands before it, if there is one.
+    /// The position of its key's first scheduled row, if that precedes it.
     pub(super) fn blocked_at(&self, blockers: &Blockers) -> Option<Position> {
         let earliest = *blockers.get(self.record.key()?)?;
         (earliest < self.record.position).then_some(earliest)
     }
 
-    /// Whether it was settled longer ago than an age.
+    /// Whether it was settled more than `age` ago.
     pub(super) fn settled_before(&self, age: Duration, now: SystemTime) -> bool {
         self.settled_at.is_some_and(|at| is_older(at, age, now))
     }
@@ -268,7 +267,7 @@ pub(super) fn is_older(time: SystemTime, age: Duration, now: SystemTime) -> bool
     now.duration_since(time).is_ok_and(|passed| passed > age)
 }
 
-/// The time so long from now, or in ten years if that is sooner.
+/// The time after a delay, which is limited to ten years.
 pub(super) fn deadline(now: SystemTime, after: Duration) -> SystemTime {
     now + after.min(MAX_DELAY)
 }

@@ -68,7 +68,7 @@ impl Filter {
         Ok(())
     }
 
-    /// The message id that the idempotency key may stand for.
+    /// The idempotency key parsed as a message id, if it is a UUID.
     pub(super) fn key_as_id(&self) -> Option<MessageId> {
         Uuid::parse_str(self.idempotency_key.as_ref()?).ok().map(MessageId::from_stored)
     }

@@ -10,7 +10,7 @@ use crate::{
     SystemClock, UnsettledMessage,
 };
 
-/// What the live relays report. Names and reasons are untrusted text.
+/// The combined reports of the live relays. Names and reasons are untrusted text.
 #[derive(Debug, Clone, Default)]
 #[non_exhaustive]
 pub struct Health {
@@ -32,7 +32,7 @@ pub struct Health {
 pub struct DestinationHealth {
     /// The destination's name.
     pub name: String,
-    /// The most important thing to say about it.
+    /// Its overall state.
     pub state: DeliveryState,
     /// The longest outage, if no relay is known to deliver.
     pub outage: Option<Incident>,
@@ -160,7 +160,7 @@ impl Health {
         failures.chain(self.unsettled.iter().map(unsettled)).chain(self.unreported()).collect()
     }
 
-    /// The same as findings of `doctor`.
+    /// The [`findings`](Self::findings) in the format of `doctor`.
     pub fn diagnose(&self) -> Vec<crate::Finding> {
         use crate::Finding as Check;
         let diagnose = |Finding { cause, summary, commands }| {
@@ -237,7 +237,7 @@ impl DestinationHealth {
         let outage =
             if is_delivered || is_taken_over { None } else { failing_relays.drain(..).next().map(|it| it.1) };
 
-        // The targets of a relay that delivers nothing say nothing about those targets.
+        // If a relay delivers nothing while another does, its failing targets are not evidence against those targets.
         let with_targets =
             || reports.iter().filter(|(.., report)| outage.is_some() || report.outage.is_none());
         let mut targets: Vec<_> = with_targets()

@@ -1,4 +1,4 @@
-//! Search, explain and repair messages, on any store and beside running relays.
+//! Search, explain and repair messages, on any store and while relays are running.
 //!
 //! ```
 //! use std::{sync::Arc, time::Duration};

@@ -174,7 +174,7 @@ impl Plan {
         self.in_flight
     }
 
-    /// What the operator should know before confirming.
+    /// Warnings to show the operator before confirming.
     pub fn warnings(&self) -> Vec<String> {
         let messages = |count: u64| format!("{count} message{}", if count == 1 { "" } else { "s" });
         let mut warnings = Vec::new();

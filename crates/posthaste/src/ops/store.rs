@@ -1,4 +1,5 @@
-//! What a store needs to implement [`Admin::scan_messages`], [`Admin::repair_messages`] and [`Admin::count_enqueued`].
+//! Types and helpers for implementing [`Admin::scan_messages`], [`Admin::repair_messages`] and
+//! [`Admin::count_enqueued`].
 //!
 //! `operations_conformance!` in `posthaste-testkit` tests an implementation.
 
@@ -65,7 +66,7 @@ pub struct ScanRequest {
 
 impl ScanRequest {
     pub(super) fn new(filter: &Filter, rows: usize) -> Self {
-        // It may stand for invalid UTF-8, which the database cannot find by this text.
+        // This character may have replaced invalid UTF-8, in which case the database cannot match the string.
         const LOSSY: char = char::REPLACEMENT_CHARACTER;
         let is_exact =
             |key: &Key| !key.aggregate_type().contains(LOSSY) && !key.aggregate_id().contains(LOSSY);

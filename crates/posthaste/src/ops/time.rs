@@ -1,4 +1,4 @@
-//! Points in time as operators write them.
+//! Parsing of the times that operators enter.
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 

@@ -1,4 +1,4 @@
-//! What enqueueing has in common on all databases.
+//! Batching, duplicate detection and header encoding for all databases.
 
 use std::collections::BTreeSet;
 
@@ -6,14 +6,14 @@ use super::trace::TraceContext;
 use crate::error::{Error, ErrorKind};
 use crate::message::Message;
 
-/// How many messages and how many bytes one statement takes.
+/// The maximum number of messages and bytes in one statement.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct ChunkLimits {
     pub(super) messages: usize,
     pub(super) bytes: usize,
 }
 
-/// Splits messages so that no statement becomes too large. A message that is larger than the limit goes alone.
+/// Splits messages into chunks within the limits. A message that exceeds the byte limit gets its own chunk.
 pub(super) fn chunks(messages: &[Message], limits: ChunkLimits) -> Vec<&[Message]> {
     let mut chunks = Vec::new();
     let (mut start, mut bytes) = (0, 0);
@@ -29,13 +29,13 @@ pub(super) fn chunks(messages: &[Message], limits: ChunkLimits) -> Vec<&[Message
     chunks
 }
 
-/// About how many bytes a message takes in a statement.
+/// The approximate size of a message in a statement, in bytes.
 pub(super) fn size(message: &Message) -> usize {
     let headers: usize = message.headers().iter().map(|(name, value)| name.len() + value.len()).sum();
     message.payload_bytes().map_or(0, bytes::Bytes::len) + headers + 512
 }
 
-/// Finds ids and keys that occur twice in a batch, as the table would.
+/// Rejects a batch that contains an id or an idempotency key twice, as the table would.
 pub(super) fn check_duplicates(messages: &[Message]) -> Result<(), Error> {
     let mut keys = BTreeSet::new();
     for (n, key) in
@@ -52,7 +52,7 @@ pub(super) fn check_duplicates(messages: &[Message]) -> Result<(), Error> {
     }
 }
 
-/// Says which of many messages an error is about.
+/// Adds the index of the offending message to an error.
 pub(super) fn at(index: usize, error: Error) -> Error {
     Error::new(error.kind(), format!("message {index} (counting from 0): {error}")).with_source(error)
 }
@@ -73,7 +73,7 @@ pub(super) fn duplicate_id(message: Option<&Message>) -> Error {
     Error::new(ErrorKind::DuplicateId, text)
 }
 
-/// Headers as JSON text, with those of the trace.
+/// Encodes the message's headers and the trace headers as JSON.
 pub(super) fn headers_json(message: &Message, trace: &TraceContext) -> Result<String, Error> {
     serde_json::to_string(trace.add_to(message).as_ref()).map_err(|source| {
         let text = "the headers cannot be written as JSON";

@@ -1,10 +1,10 @@
-//! What a driver reports.
+//! Errors that a driver reports.
 
 use std::borrow::Cow;
 
 use crate::error::{BoxError, Error};
 
-/// Stands in for a server's text that is not shown.
+/// The replacement for a server message that must not be shown.
 pub(super) const WITHHELD: &str = "the server's message is omitted, because it can quote a row";
 
 /// A driver error with the code by which it is classified.
@@ -19,7 +19,7 @@ pub struct DriverError {
     pub(super) cause: Cause,
 }
 
-/// Who wrote an error's text, as far as the driver tells.
+/// The author of an error's message, as far as the driver reveals it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[cfg_attr(not(feature = "tokio-postgres-0_7"), allow(dead_code, reason = "it depends on the drivers"))]
 pub(crate) enum Origin {
@@ -42,7 +42,7 @@ pub(super) enum Cause {
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum ErrorCode {
-    /// An SQLSTATE: PostgreSQL, and MySQL where the driver does not give its number.
+    /// An SQLSTATE, from PostgreSQL or from a MySQL driver that does not expose the error number.
     SqlState(Cow<'static, str>),
     /// An error number of MySQL or MariaDB.
     MySql(u16),
@@ -55,7 +55,7 @@ pub enum ErrorCode {
 }
 
 impl DriverError {
-    /// Wraps a driver error. `said` is the database's message.
+    /// Wraps a driver error. `message` is the database's message.
     pub fn new(code: ErrorCode, message: impl Into<String>, source: impl Into<BoxError>) -> Self {
         Self::with_cause(code, message.into(), Cause::Driver(source.into()))
     }
@@ -92,11 +92,11 @@ impl DriverError {
         &self.code
     }
 
-    /// Whether a row was refused by a unique index.
+    /// Whether a unique index rejected a row.
     pub(super) fn is_duplicate(&self) -> bool {
         match &self.code {
             ErrorCode::MySql(number) => *number == 1062,
-            // Also what adapters of drivers that know no more say of a duplicate.
+            // Adapters also report a duplicate with this code if the driver has no more specific one.
             ErrorCode::SqlState(state) => state == "23505",
             // PRIMARYKEY, UNIQUE
             ErrorCode::Sqlite(code) => matches!(code, 1555 | 2067),
@@ -104,7 +104,7 @@ impl DriverError {
         }
     }
 
-    /// As an error of the public interface, of a kind and with a text; one that was ours stays as it is.
+    /// Converts to the public error type. An error that came from this crate is returned unchanged.
     pub(super) fn into_error(self, describe: impl FnOnce(&Self) -> Error) -> Error {
         let error = describe(&self);
         match self.cause {

@@ -1,4 +1,4 @@
-//! Headers and idempotency keys as the tables hold them: anybody may have written them.
+//! Decoding of stored headers and idempotency keys, which any SQL client may have written.
 
 use std::collections::BTreeMap;
 
@@ -10,7 +10,7 @@ pub fn headers_from_json(json: &[u8]) -> BTreeMap<String, String> {
     if matches!(json, b"{}" | b"null") {
         return BTreeMap::new();
     }
-    // Nearly always all of them are texts.
+    // Fast path: all values are strings.
     if let Ok(headers) = serde_json::from_slice(json) {
         return headers;
     }

@@ -1,4 +1,4 @@
-//! The consumer's side: has this consumer seen this message before?
+//! Deduplication of messages for consumers.
 
 use std::fmt;
 use std::sync::Arc;

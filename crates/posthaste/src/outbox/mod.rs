@@ -1,7 +1,7 @@
-//! The producer's side: messages are written in the caller's own transaction, whatever its driver.
+//! The producer API, which writes messages in the caller's transaction with any driver.
 //!
-//! `mod.rs` is what users call; `postgres/`, `mysql/` and `sqlite/` know the statements and their values, and what
-//! follows from the answers; `script.rs` hands them step by step to a driver, of which `drivers/` has one small file each.
+//! `postgres`, `mysql` and `sqlite` build the statements and interpret their results. `script` passes the statements
+//! one at a time to an adapter in `drivers`.
 
 mod batch;
 mod failure;
@@ -91,7 +91,7 @@ impl Outbox {
         })
     }
 
-    /// Makes this handle and its clones write to another table, once a store has found out where the outbox is.
+    /// Makes this handle and its clones write to another table, once a store has resolved the outbox's schema.
     #[doc(hidden)]
     pub fn redirect_to(&self, other: &Self) {
         self.statements.redirect_to(&other.statements);
@@ -254,7 +254,7 @@ impl Outbox {
         Receipt::new(message.id(), self.waker.clone())
     }
 
-    /// The statements that are worth preparing on a connection to PostgreSQL that is kept.
+    /// The statements worth preparing on a long-lived PostgreSQL connection.
     #[cfg(feature = "tokio-postgres-0_7")]
     pub(crate) fn hot_statements(&self) -> Result<[Arc<str>; 3], Error> {
         Ok(self.statements.postgres()?.hot())
@@ -280,13 +280,13 @@ async fn in_memory<'a>(io: &Io<'a>, memory: Memory<'a>) -> Result<Answer, Error>
     answer.map_err(|error| postgres_error("enqueueing", "", error))
 }
 
-/// The statements of each database, made when they are first used.
+/// The statements for each database, built on first use.
 struct Statements {
     table: String,
     postgres: OnceLock<postgres::Sql>,
     mysql: OnceLock<mysql::Sql>,
     sqlite: OnceLock<sqlite::Sql>,
-    /// Replaces `postgres` once the search path has led to another schema.
+    /// Replaces `postgres` once the search path has resolved to another schema.
     redirected: OnceLock<Arc<Self>>,
 }
 

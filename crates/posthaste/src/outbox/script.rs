@@ -1,7 +1,7 @@
-//! What is to be done in a transaction, as steps that any driver can run, blocking or not.
+//! Operations in a transaction, as steps that any blocking or asynchronous driver can run.
 //!
-//! The order of the steps, and what follows from their answers, is written once, as an `async` block that waits for
-//! nothing but answers. A driver polls it through [`Script::next`], and runs what it asks for in its own way.
+//! Each operation is written once, as an `async` block that awaits only the results of its steps. An adapter polls it
+//! through [`Script::next`] and runs each step with its driver.
 
 use std::borrow::Cow;
 use std::future::{Future, poll_fn};
@@ -71,7 +71,10 @@ pub enum Progress<'a, R> {
 
 impl<'a, R> Script<'a, R> {
     /// Returns the next step or the final result. Answer each step before calling it again.
-    #[expect(clippy::should_implement_trait, reason = "it is no iterator: each step needs an answer")]
+    #[expect(
+        clippy::should_implement_trait,
+        reason = "it is not an iterator, because each step needs an answer"
+    )]
     pub fn next(&mut self) -> Progress<'a, R> {
         if let Poll::Ready(result) = self.running.as_mut().poll(&mut Context::from_waker(Waker::noop())) {
             return Progress::Done(result);
@@ -106,11 +109,11 @@ pub struct Step<'a> {
     pub is_plain: bool,
     /// An unprepared statement to run first. A driver may pipeline the two.
     pub before: Option<Arc<str>>,
-    /// What [`Dialect::Memory`] takes instead of SQL.
+    /// The request that replaces the SQL for [`Dialect::Memory`].
     pub(crate) memory: Option<Memory<'a>>,
 }
 
-/// What is asked of a transaction in memory.
+/// A request to an in-memory transaction.
 #[derive(Debug, Clone)]
 pub(crate) enum Memory<'a> {
     Enqueue(Cow<'a, [Message]>),
@@ -136,7 +139,7 @@ pub struct Answer {
 }
 
 impl Answer {
-    /// An integer, 0 where there is none.
+    /// The value of a column, or 0 if it is NULL or there is no row.
     pub(super) fn integer(&self, column: usize) -> i64 {
         self.row.as_ref().and_then(|row| *row.get(column)?).unwrap_or_default()
     }
@@ -151,7 +154,7 @@ impl<'a> Step<'a> {
         Self { sql: sql.clone(), values, columns, is_plain: false, before: None, memory: None }
     }
 
-    /// A statement that is sent as it is.
+    /// A statement that is sent without being prepared.
     pub(super) fn plain(sql: &str) -> Self {
         Self { is_plain: true, ..Self::new(&sql.into(), Vec::new(), &[]) }
     }
@@ -190,7 +193,7 @@ impl<'a> Value<'a> {
     }
 }
 
-/// How a script asks for its steps.
+/// The channel through which a script issues steps and receives their results.
 #[derive(Clone, Default)]
 pub(super) struct Io<'a>(Arc<Mutex<Exchange<'a>>>);
 

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use crate::message::Message;
 
-/// The headers that the current span adds to messages that are enqueued. Without the feature there are none.
+/// The headers that the current span adds to enqueued messages. Empty without the OpenTelemetry feature.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct TraceContext {
     headers: Vec<(&'static str, String)>,
@@ -16,7 +16,7 @@ pub(crate) const TRACEPARENT: &str = "traceparent";
 pub(crate) const TRACESTATE: &str = "tracestate";
 
 impl TraceContext {
-    /// That of the current span.
+    /// The context of the current span.
     pub(crate) fn current() -> Self {
         #[cfg(feature = "opentelemetry-0_33")]
         let headers = crate::telemetry::current_headers();
@@ -25,7 +25,7 @@ impl TraceContext {
         Self { headers }
     }
 
-    /// The headers of a message with those of the trace. What the message says itself stands.
+    /// Returns the message's headers with the trace headers added, unless the message has its own `traceparent`.
     pub(crate) fn add_to<'a>(&self, message: &'a Message) -> Cow<'a, BTreeMap<String, String>> {
         let mut headers = Cow::Borrowed(message.headers());
         if !message.headers().contains_key(TRACEPARENT) {
@@ -36,7 +36,7 @@ impl TraceContext {
         headers
     }
 
-    /// The message with the headers of the trace.
+    /// Returns the message with the trace headers added.
     pub(crate) fn added_to<'a>(&self, message: &'a Message) -> Cow<'a, Message> {
         match self.add_to(message) {
             Cow::Borrowed(_) => Cow::Borrowed(message),

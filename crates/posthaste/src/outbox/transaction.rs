@@ -1,4 +1,4 @@
-//! What a transaction has to offer so that messages can be enqueued in it.
+//! The trait that driver adapters implement.
 
 use std::future::Future;
 use std::pin::Pin;
@@ -61,8 +61,8 @@ pub enum Dialect {
     Memory,
 }
 
-/// So that `&mut tx` works where `tx` is a `&mut Transaction` already.
-#[expect(clippy::mut_mut, reason = "that is what it is for")]
+/// Allows `&mut tx` where `tx` is already a `&mut Transaction`.
+#[expect(clippy::mut_mut, reason = "the double reference is the purpose of this impl")]
 impl<'t, T> OutboxTransaction for &'t mut &mut T
 where
     T: ?Sized,

@@ -83,7 +83,7 @@ impl<C, R> DueEntry<C, R> {
         Self { last: row.position, row, key, due_at, cursor }
     }
 
-    /// Makes the entry stand for the rows of its key up to and including `last`.
+    /// Makes the entry represent the rows of its key up to and including `last`.
     pub fn through(self, last: Position) -> Self {
         Self { last, ..self }
     }

@@ -21,7 +21,7 @@ pub(super) enum Goal<R> {
     Length(usize),
 }
 
-/// What is known of one key's scheduled rows.
+/// The known scheduled rows of one key.
 struct Run<R> {
     /// Rows that are neither admitted nor chosen. The first blocks the key.
     rest: VecDeque<ScheduledRow<R>>,

@@ -72,7 +72,7 @@ impl<'a> Selection<'a> {
     }
 }
 
-/// An aggregate without an id orders nothing.
+/// Whether a key orders its records, which requires an aggregate id.
 pub(super) fn is_ordered(key: &Key) -> bool {
     !key.aggregate_id().is_empty()
 }

@@ -1,4 +1,4 @@
-//! What is in hand is bounded: in number, in bytes, in publishes under way.
+//! Limits on buffered records, buffered bytes and publishes in flight.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -12,7 +12,7 @@ use posthaste_testkit::{Gate, ScriptedPublisher, Step};
 
 use crate::support::*;
 
-/// Counts the records that are alive, by their payloads.
+/// Counts the records in memory by tracking their payloads.
 #[derive(Clone, Default)]
 struct Alive(Arc<AliveCounts>);
 
@@ -24,7 +24,7 @@ struct AliveCounts {
     max_bytes: AtomicUsize,
 }
 
-/// A payload that counts itself.
+/// A payload that decrements the counts when it is dropped.
 struct Counted(Bytes, Alive);
 
 impl Alive {
@@ -60,7 +60,7 @@ impl Drop for Counted {
     }
 }
 
-/// A store whose records are counted while they are alive.
+/// A store that counts its records until they are dropped.
 struct CountingStore {
     store: TestStore,
     alive: Alive,
@@ -109,7 +109,7 @@ impl Store for CountingStore {
     }
 }
 
-/// A relay whose records are counted, with a publisher that takes its time.
+/// A relay with a counting store and a slow publisher.
 fn counted(store: &TestStore) -> (RelayBuilder, Alive) {
     let alive = Alive::default();
     let counting = CountingStore { store: store.clone(), alive: alive.clone() };
@@ -127,7 +127,7 @@ async fn the_window_is_never_exceeded_in_records() {
     let (relay, alive) = counted(&store);
     let _relay = start(relay.window_rows(40).max_in_flight(16));
     within(secs(60), store.until_settled()).await;
-    assert!(alive.max_records() <= 40, "{} records were in hand", alive.max_records());
+    assert!(alive.max_records() <= 40, "{} records were buffered", alive.max_records());
     assert!(alive.max_records() >= 30, "the window is used: {} records", alive.max_records());
 }
 
@@ -138,7 +138,7 @@ async fn the_window_is_never_exceeded_in_bytes() {
     let (relay, alive) = counted(&store);
     let _relay = start(relay.window_bytes(200_000).max_in_flight(16));
     within(secs(60), store.until_settled()).await;
-    assert!(alive.max_bytes() <= 200_000, "{} bytes were in hand", alive.max_bytes());
+    assert!(alive.max_bytes() <= 200_000, "{} bytes were buffered", alive.max_bytes());
     assert!(alive.max_bytes() >= 100_000, "the window is used: {} bytes", alive.max_bytes());
 }
 
@@ -150,11 +150,11 @@ async fn the_window_is_not_exceeded_while_outcomes_cannot_be_written() {
     let (relay, alive) = counted(&store);
     let _relay = start(relay.window_bytes(200_000).window_rows(100).max_in_flight(16));
     pass(secs(60)).await;
-    assert!(alive.max_bytes() <= 200_000, "{} bytes were in hand", alive.max_bytes());
-    assert!(alive.max_records() <= 100, "{} records were in hand", alive.max_records());
+    assert!(alive.max_bytes() <= 200_000, "{} bytes were buffered", alive.max_bytes());
+    assert!(alive.max_records() <= 100, "{} records were buffered", alive.max_records());
     store.heal();
     within(secs(60), store.until_settled()).await;
-    assert!(alive.max_bytes() <= 200_000, "{} bytes were in hand", alive.max_bytes());
+    assert!(alive.max_bytes() <= 200_000, "{} bytes were buffered", alive.max_bytes());
 }
 
 #[tokio::test(start_paused = true)]
@@ -165,8 +165,8 @@ async fn the_window_is_not_exceeded_by_large_records() {
         let (relay, alive) = counted(&store);
         let running = start(relay.window_bytes(200_000).max_in_flight(16));
         within(secs(60), store.until_settled()).await;
-        assert!(alive.max_bytes() <= 200_000, "{} bytes of {size} each were in hand", alive.max_bytes());
-        assert!(alive.max_bytes() + size > 150_000, "only {} bytes were in hand", alive.max_bytes());
+        assert!(alive.max_bytes() <= 200_000, "{} bytes were buffered, {size} per record", alive.max_bytes());
+        assert!(alive.max_bytes() + size > 150_000, "only {} bytes were buffered", alive.max_bytes());
         running.stop().await;
     }
 }
@@ -179,7 +179,7 @@ async fn a_record_larger_than_the_window_is_buffered_alone() {
     let (relay, alive) = counted(&store);
     let _relay = start(relay.window_bytes(100_000));
     within(secs(10), store.until_settled()).await;
-    assert!(alive.max_bytes() < 600_000, "{} bytes were in hand", alive.max_bytes());
+    assert!(alive.max_bytes() < 600_000, "{} bytes were buffered", alive.max_bytes());
 }
 
 #[tokio::test(start_paused = true)]
@@ -219,7 +219,7 @@ async fn a_key_has_at_most_one_publish_in_flight() {
     let _relay = start(relay(&store, &publisher).window_rows(50));
     within(secs(10), publisher.until_published("tested", 500)).await;
     assert_eq!(publisher.counts().max_per_key, 1);
-    assert_eq!(publisher.counts().max_in_flight, 5, "but all keys at the same time");
+    assert_eq!(publisher.counts().max_in_flight, 5, "different keys are published concurrently");
 }
 
 #[tokio::test(start_paused = true)]
@@ -230,7 +230,7 @@ async fn outcomes_are_written_in_batches_of_the_set_size() {
     within(secs(5), store.until_settled()).await;
     let sizes: Vec<_> = store.settles().iter().map(|(request, _)| request.settlements.len()).collect();
     assert!(sizes.iter().all(|size| *size <= 30), "{sizes:?}");
-    assert!(sizes.len() < 60, "they are written together: {sizes:?}");
+    assert!(sizes.len() < 60, "outcomes are batched: {sizes:?}");
 }
 
 #[tokio::test(start_paused = true)]

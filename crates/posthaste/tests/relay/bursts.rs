@@ -1,10 +1,10 @@
-//! Messages to a destination that answers at once: one task tries several of them.
+//! Bursts: one task publishes several messages to a destination that answers immediately.
 
 use posthaste_testkit::{End, Gate, ScriptedPublisher, Step};
 
 use crate::support::*;
 
-/// So many that the relay has come to trust the destination long before the last.
+/// Enough messages that the relay is publishing in bursts well before the one at `LATE`.
 const MANY: usize = 1_000;
 const LATE: usize = 700;
 

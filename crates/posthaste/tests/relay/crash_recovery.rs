@@ -1,4 +1,4 @@
-//! Messages that kill the process that publishes them.
+//! Poison messages, which crash the process that publishes them.
 
 use std::sync::Arc;
 
@@ -15,7 +15,7 @@ use crate::support::*;
 const MAX_ATTEMPTS: u32 = 4;
 const LEASE: u64 = 3;
 
-/// Kills the relay when it is to publish the poison: from then on nothing reaches the store.
+/// Simulates a crash when it receives the poison message: from then on, no call reaches the store.
 #[derive(Clone)]
 struct CrashingPublisher {
     inner: ScriptedPublisher,
@@ -37,7 +37,7 @@ impl Publisher for CrashingPublisher {
     }
 }
 
-/// An outbox with a message that kills whoever publishes it.
+/// An outbox with a message that crashes every relay that publishes it.
 struct PoisonedOutbox {
     store: TestStore,
     publisher: ScriptedPublisher,
@@ -55,7 +55,7 @@ impl PoisonedOutbox {
         self.publisher.log()
     }
 
-    /// Starts relays, one after the other died, until all messages are settled.
+    /// Starts a new relay after each crash, until all messages are settled.
     async fn run(&mut self, slow: impl Fn(&TestStore)) {
         loop {
             let view = self.store.other_view();
@@ -81,12 +81,12 @@ impl PoisonedOutbox {
                 return;
             }
             self.killed += 1;
-            assert!(self.killed <= MAX_ATTEMPTS + 1, "the poison is given up at last");
+            assert!(self.killed <= MAX_ATTEMPTS + 1, "the poison message is eventually dead-lettered");
             self.assert_others_unaffected();
         }
     }
 
-    /// No other message that is still to be published pays for the poison.
+    /// Asserts that the crashes cost no other pending message an attempt.
     fn assert_others_unaffected(&self) {
         for message in self.store.memory().messages() {
             let info = message.info;
@@ -94,7 +94,7 @@ impl PoisonedOutbox {
                 assert_eq!(
                     (info.state, info.attempts),
                     (State::Ready, 0),
-                    "after {} deaths: {info:?}",
+                    "after {} crashes: {info:?}",
                     self.killed
                 );
             }
@@ -103,18 +103,18 @@ impl PoisonedOutbox {
 
     fn assert_finished(&self) {
         assert!(self.killed >= MAX_ATTEMPTS, "it was tried as often as allowed: {}", self.killed);
-        assert_eq!(count(&self.store, State::Dead), 1, "only the poison is given up");
+        assert_eq!(count(&self.store, State::Dead), 1, "only the poison message is dead-lettered");
         assert_eq!(
             (state(&self.store, self.poison), attempts(&self.store, self.poison)),
             (State::Dead, MAX_ATTEMPTS)
         );
-        let error = last_error(&self.store, self.poison).expect("it says why");
+        let error = last_error(&self.store, self.poison).expect("the error is stored");
         assert!(error.contains("a relay crashed while publishing this message"), "{error}");
         assert_eq!(count(&self.store, State::Ready) + count(&self.store, State::Waiting), 0);
     }
 }
 
-/// So many messages of different keys, of which one is poison.
+/// An outbox with `count` independent messages, of which the one at `index` is poison.
 fn poisoned(lanes: u16, count: usize, index: usize) -> PoisonedOutbox {
     let store = outbox(lanes);
     let ids = enqueue(&store, &many(count, |n| if n % 3 == 0 { keyless() } else { keyed(n) }));
@@ -136,7 +136,15 @@ async fn the_poison_is_dead_lettered_with_a_long_backlog() {
         let store = outbox(12);
         enqueue(&store, &many(1_200, |n| if n % 3 == 0 { keyless() } else { keyed(n) }));
         let of_lane = |message: &&posthaste::MessageDetails| message.lane.0 == lane;
-        let poison = store.memory().messages().iter().filter(of_lane).nth(2).expect("it has more").info.id;
+        let poison = store
+            .memory()
+            .messages()
+            .iter()
+            .filter(of_lane)
+            .nth(2)
+            .expect("the lane has three messages")
+            .info
+            .id;
         let mut poisoned = PoisonedOutbox { window: 100, ..PoisonedOutbox::new(store, poison) };
         poisoned.run(|_| {}).await;
         poisoned.assert_finished();
@@ -189,7 +197,7 @@ async fn poison_costs_a_hot_key_in_its_lane_no_attempt() {
     poisoned.assert_finished();
 }
 
-/// Lets a relay die with what it has in flight, and returns the outbox when its lease is over.
+/// Crashes a relay with publishes in flight and waits for its lease to expire. Returns a publisher for the next relay.
 pub(crate) async fn after_a_crash(store: &TestStore, in_flight: usize) -> ScriptedPublisher {
     let (publisher, gate) = (ScriptedPublisher::default(), Gate::closed());
     publisher.otherwise(Step::publish_after(&gate));
@@ -217,8 +225,12 @@ async fn crash_recovery_ends_after_the_suspect_messages() {
     within(secs(2), gate.until_waiting(16)).await;
     gate.open();
     within(secs(5), store.until_settled()).await;
-    assert!(store.calls(Op::BeginAttempt) <= 100, "{} attempts written down", store.calls(Op::BeginAttempt));
-    assert!(store.calls(Op::BeginAttempt) >= 16, "those that were in flight are tried with care");
+    assert!(
+        store.calls(Op::BeginAttempt) <= 100,
+        "{} attempts were persisted",
+        store.calls(Op::BeginAttempt)
+    );
+    assert!(store.calls(Op::BeginAttempt) >= 16, "messages that were in flight are isolated");
 }
 
 #[tokio::test(start_paused = true)]
@@ -229,7 +241,7 @@ async fn crash_recovery_starts_if_the_takeover_response_is_lost() {
     store.fail_once(Op::Lease, Fault::ErrorAfter);
     let _next = start(relay(&store, &publisher).max_in_flight(16));
     within(secs(60), store.until_settled()).await;
-    assert!(store.calls(Op::BeginAttempt) >= 16, "those that were in flight are tried with care");
+    assert!(store.calls(Op::BeginAttempt) >= 16, "messages that were in flight are isolated");
 }
 
 #[tokio::test(start_paused = true)]
@@ -251,11 +263,11 @@ async fn failing_begin_attempt_calls_back_off() {
     let _next = start(relay(&store, &publisher).lease(secs(LEASE)));
     pass(secs(9)).await;
     let (begun, leases) = (store.calls(Op::BeginAttempt), store.calls(Op::Lease));
-    assert!((3..100).contains(&begun), "{begun} attempts to write an attempt down in 9 s");
+    assert!((3..100).contains(&begun), "{begun} begin_attempt calls in 9 s");
     assert!(leases < 50, "{leases} renewals in 9 s");
-    assert!(publisher.log().calls().is_empty(), "nothing is published without that at first");
+    assert!(publisher.log().calls().is_empty(), "nothing is published before its attempt is persisted");
     within(secs(5), store.until_settled()).await;
-    assert_eq!(publisher.log().published(), ids, "but the care does not last for ever");
+    assert_eq!(publisher.log().published(), ids, "crash recovery eventually ends");
 }
 
 #[tokio::test(start_paused = true)]
@@ -328,7 +340,7 @@ async fn a_probe_message_deleted_during_crash_recovery_blocks_nothing() {
     publisher.on(first, [Step::Fail(FailureClass::Unavailable)]);
     let _next = start(relay(&store, &publisher).max_in_flight(1));
     within(secs(1), publisher.log().until_ended(1)).await;
-    // The next one to try the destination is deleted between the read and its attempt.
+    // The next probe message is deleted between the read and its attempt.
     store.slow_down(Op::BeginAttempt, secs(1));
     store.until_calls(Op::BeginAttempt, 2).await;
     delete_row(&store, gone).await;
@@ -367,14 +379,14 @@ async fn a_persisted_attempt_does_not_count_while_it_is_being_released() {
     first.fail_always(&Op::ALL, Fault::Hang);
     crashing.task.abort();
 
-    // The next one is careful: it writes the last attempt down, and then the destination does not take the record.
+    // The next relay is in crash recovery: it persists the last attempt, and then the destination throttles the record.
     let second = store.other_view();
     second.slow_down(Op::Settle, secs(5));
     let _relay = start(settings(&second));
     let third_ended = |calls: &Vec<Call>| calls.get(2).is_some_and(|call| call.end.is_some());
     within(secs(10), publisher.log().until(third_ended)).await;
-    assert_eq!(attempts(&store, record), 1, "the attempt was written down");
-    // Now the lane is read from its start, and the attempt taken back, which takes longer than the pause.
+    assert_eq!(attempts(&store, record), 1, "the attempt was persisted");
+    // The redrive restarts the lane's scan and releases the attempt, which takes longer than the throttling.
     store.memory().redrive(&DeadSelection::All, Mode::UpTo(1)).await.expect("it is redriven");
     within(secs(20), second.until_settled()).await;
     assert_eq!((state(&store, redriven), state(&store, record)), (State::Processed, State::Processed));
@@ -395,13 +407,14 @@ async fn a_message_is_not_overtaken_while_its_attempt_is_being_released() {
     first.fail_always(&Op::ALL, Fault::Hang);
     crashing.task.abort();
 
-    // The next relay writes the attempt down, and its destination does not take the message.
+    // The next relay persists the attempt, and the destination throttles the message.
     let second = store.other_view();
     second.slow_down(Op::Settle, secs(1));
     let _relay = start(two.relay(&second).lease(secs(LEASE)));
     within(secs(10), second.until(|store| attempts(store, earlier) == 1)).await;
     let later = enqueue_one(&store, to_b().aggregate("key", 1));
-    // Its lane is read from the start, and the attempt taken back, while another destination would take the later one.
+    // The redrive restarts the lane's scan and releases the attempt, while the other destination would accept the later
+    // message.
     store.memory().redrive(&DeadSelection::All, Mode::UpTo(1)).await.expect("it is redriven");
     within(secs(20), second.until(|store| state(store, redriven) == State::Processed)).await;
     pass(secs(10)).await;

@@ -1,4 +1,4 @@
-//! What becomes of a key when one of its messages is given up, and when that is mended.
+//! The effect of dead letters, redrives and discards on their keys.
 
 use posthaste::{Admin, DeadPolicy, DeadSelection, FailureClass, MessageId, Mode, RetryPolicy, State};
 use posthaste_testkit::{ScriptedPublisher, Step};
@@ -7,7 +7,7 @@ use crate::support::*;
 
 const REJECTED: Step = Step::Fail(FailureClass::Rejected);
 
-/// An outbox with a key whose first message of so many is refused, until it is mended.
+/// An outbox with `count` messages of one key, the first of which is rejected once.
 fn with_poison(count: usize) -> (TestStore, ScriptedPublisher, Vec<MessageId>) {
     let (store, publisher) = (outbox(2), ScriptedPublisher::default());
     let ids = enqueue_key(&store, "poisoned", count);
@@ -50,7 +50,7 @@ async fn with_park_the_key_waits_and_other_keys_continue() {
     assert_eq!(publisher.log().calls_of(ids[0]).len(), 1);
     for id in &ids[1..] {
         assert!(publisher.log().calls_of(*id).is_empty(), "the rest of the key waits");
-        assert_eq!(stored(store.memory(), *id).blocked_by, Some(ids[0]), "and it can be seen for what");
+        assert_eq!(stored(store.memory(), *id).blocked_by, Some(ids[0]), "the blocker is reported");
     }
 }
 
@@ -94,7 +94,7 @@ async fn a_parked_key_resumes_in_order_after_thousands_of_messages_were_skipped(
             store.memory().discard(&only(ids[0]), Mode::UpTo(1)).await.expect("the store works");
             ids.remove(0);
         }
-        // What comes now must not overtake what was passed over.
+        // New messages must not overtake the skipped ones.
         ids.extend(enqueue_key(&store, "poisoned", 20));
         within(secs(20), store.until_settled()).await;
         assert_eq!(publish_order(publisher.log(), &ids), ids, "by redrive: {by_redrive}");
@@ -141,7 +141,7 @@ async fn a_redriven_message_is_published_at_once_whatever_its_backoff_was() {
     within(secs(1_300), store.until(|store| state(store, id) == State::Dead)).await;
     redrive_all(&store).await;
     within(millis(300), publisher.log().until_published(1)).await;
-    assert_eq!(publisher.log().calls_of(id)[3].attempt, 1, "the attempts begin anew");
+    assert_eq!(publisher.log().calls_of(id)[3].attempt, 1, "the attempt count is reset");
 }
 
 #[tokio::test(start_paused = true)]

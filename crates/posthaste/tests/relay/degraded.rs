@@ -78,7 +78,7 @@ async fn run_once_skips_blocked_rows() {
 async fn beyond_the_limit_of_deferred_keys_unkeyed_messages_flow_and_order_holds() {
     for store in [outbox(1), outbox(1).without_watermark()] {
         let publisher = ScriptedPublisher::default();
-        // The divisor leaves room for 73 deferred keys.
+        // This divisor limits the relay to 73 deferred keys.
         let mut messages = many(150, |n| keyed(n).delay(secs(10)));
         messages.extend(many(150, keyed));
         messages.extend(many(5, |_| keyless()));

@@ -1,4 +1,4 @@
-//! Messages that are not to be published before a time.
+//! Delayed messages.
 
 use std::time::Duration;
 
@@ -92,15 +92,14 @@ async fn a_delay_survives_a_restart_of_the_relay() {
     within(secs(1), publisher.log().until_published(1)).await;
 }
 
-/// A lane is looked at a little at a time, from its start where the store never says what is firm: what has come due is found
-/// also behind many messages that wait.
+/// Each read examines only part of a lane, and without a watermark it starts at the beginning.
 #[tokio::test(start_paused = true)]
 async fn due_messages_are_found_after_many_blocked_ones() {
     for store in [outbox(64), outbox(64).without_watermark()] {
         let publisher = ScriptedPublisher::default();
         let waiting = enqueue_one(&store, keyed("long").delay(secs(3_600)));
         enqueue_key(&store, "long", 100);
-        // Some of them lie in the lane of that key.
+        // Some of these share a lane with the blocked key.
         let due = enqueue(&store, &many(500, |n| keyed(n).delay(secs(2))));
         let _relay = start(relay(&store, &publisher));
         within(secs(4), publisher.log().until_published(due.len())).await;
@@ -108,7 +107,7 @@ async fn due_messages_are_found_after_many_blocked_ones() {
     }
 }
 
-/// The same while a message that nobody serves here is passed over by every read.
+/// Like the previous test, but every read also skips an unrouted message.
 #[tokio::test(start_paused = true)]
 async fn due_messages_are_found_after_many_blocked_ones_and_an_unrouted_one() {
     let (store, publisher) = (outbox(64).without_watermark(), ScriptedPublisher::default());

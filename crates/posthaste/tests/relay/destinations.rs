@@ -1,4 +1,4 @@
-//! Several destinations in one relay: what goes where, and limits of their own.
+//! Several destinations in one relay: routing and per-destination limits.
 
 use posthaste::{
     Destination, DestinationState, ErrorKind, FailureClass, Glob, RelayBuilder, RetryPolicy, Route, State,
@@ -62,7 +62,7 @@ async fn messages_of_a_key_keep_their_order_across_destinations() {
     assert_eq!(calls.len(), 600, "each once");
 }
 
-/// Lets every publish take 5 ms.
+/// Makes every publish take 5 ms.
 fn publish_slowly(publisher: &ScriptedPublisher) -> tokio::task::JoinHandle<()> {
     let gate = Gate::closed();
     publisher.otherwise(Step::publish_after(&gate));
@@ -83,13 +83,13 @@ async fn an_unrouted_message_waits_until_a_relay_has_a_route() {
     let running = start(two.relay(&store));
     within(secs(5), two.a.log().until_published(50)).await;
     pass(secs(20)).await;
-    assert_eq!(publish_order(two.a.log(), &others).len(), 50, "it stops no others");
+    assert_eq!(publish_order(two.a.log(), &others).len(), 50, "other keys continue");
     assert_eq!((state(&store, first), attempts(&store, first)), (State::Ready, 0));
     assert_eq!(state(&store, successor), State::Ready, "its key waits");
     assert_eq!(running.handle.snapshot().unrouted, 1);
     let more = enqueue_one(&store, to_b().aggregate("key", 1));
     pass(secs(5)).await;
-    assert_eq!(state(&store, more), State::Ready, "its key waits, also what comes later");
+    assert_eq!(state(&store, more), State::Ready, "new messages of its key wait too");
     running.stop().await;
     let c = ScriptedPublisher::default();
     let with_route = two.relay(&store).destination(Destination::new("c", c.clone())).route("c.*", "c");
@@ -110,7 +110,7 @@ async fn a_key_continues_when_its_unrouted_message_is_deleted() {
     delete_row(&store, first).await;
     within(secs(10), two.a.log().until_published(1)).await;
     pass(secs(5)).await;
-    assert_eq!(running.handle.snapshot().unrouted, 0, "there is none any more");
+    assert_eq!(running.handle.snapshot().unrouted, 0, "no unrouted message is left");
 }
 
 #[tokio::test(start_paused = true)]
@@ -129,7 +129,7 @@ async fn messages_served_elsewhere_are_skipped_and_not_counted_as_unrouted() {
     pass(secs(10)).await;
     assert_eq!(publish_order(two.a.log(), &served).len(), 10);
     assert_eq!(running.handle.snapshot().unrouted, 0);
-    assert_eq!(running.handle.snapshot().destinations.len(), 1, "those that it serves");
+    assert_eq!(running.handle.snapshot().destinations.len(), 1, "only served destinations are listed");
     assert!(remote.iter().chain([&successor]).all(|id| state(&store, *id) == State::Ready));
     running.stop().await;
 }
@@ -180,7 +180,7 @@ async fn a_rate_limit_applies_only_to_its_destination() {
         assert!(in_a_second <= 21, "{in_a_second}");
     }
     let took = *began.last().unwrap() - began[0];
-    assert!(took >= millis(4_900) && took <= millis(5_500), "it uses what it may: {took:?}");
+    assert!(took >= millis(4_900) && took <= millis(5_500), "the full rate is used: {took:?}");
     running.stop().await;
 }
 
@@ -208,7 +208,7 @@ async fn each_destination_has_its_own_retry_policies() {
     pass(secs(5)).await;
     assert_eq!((state(&store, a), attempts(&store, a)), (State::Dead, 2));
     assert_eq!((state(&store, special), attempts(&store, special)), (State::Dead, 4));
-    assert_eq!((state(&store, b), attempts(&store, b)), (State::Waiting, 1), "as the relay says");
+    assert_eq!((state(&store, b), attempts(&store, b)), (State::Waiting, 1), "the relay's policy applies");
     pass(secs(20)).await;
     assert_eq!((state(&store, b), attempts(&store, b)), (State::Dead, 3));
     running.stop().await;
@@ -255,7 +255,7 @@ async fn invalid_destinations_and_routes_are_rejected() {
     let refused = |builder: RelayBuilder, why: &str| {
         let error = builder.build().expect_err(why);
         assert_eq!(error.kind(), ErrorKind::InvalidInput);
-        assert!(error.to_string().contains(why), "{error} does not say: {why}");
+        assert!(error.to_string().contains(why), "{error} does not contain: {why}");
     };
     assert!(one("rabbit-1.eu_west").build().is_ok());
     refused(one(""), "cannot be the name");

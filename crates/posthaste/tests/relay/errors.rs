@@ -1,4 +1,4 @@
-//! What is stored and told about failures, and what the user's hooks may do.
+//! Stored error messages, error callbacks and classifiers.
 
 use std::sync::{Arc, Mutex};
 
@@ -10,7 +10,7 @@ use posthaste_testkit::{ScriptedPublisher, Step};
 
 use crate::support::*;
 
-/// A relay with a handler that fails once in this way and then works.
+/// A relay whose handler fails on the first attempt and then succeeds.
 fn failing_once<E, F>(store: &TestStore, fail: F) -> RelayBuilder
 where
     E: Into<BoxError> + Send + 'static,
@@ -25,12 +25,12 @@ where
     builder.retry(RetryPolicy::fixed(secs(60)))
 }
 
-/// The error that is stored of a message's first attempt.
+/// Returns the error stored after a message's first attempt.
 async fn first_error(store: &TestStore, relay: RelayBuilder) -> String {
     let id = enqueue_one(store, keyed(1));
     let _relay = start(relay);
     within(secs(30), store.until(|store| last_error(store, id).is_some())).await;
-    last_error(store, id).expect("there is one")
+    last_error(store, id).expect("an error is stored")
 }
 
 #[tokio::test(start_paused = true)]
@@ -76,7 +76,7 @@ async fn the_error_callback_gets_the_original_error() {
     let relay = failing_once(&store, || "the card number is 4711").on_error({
         let seen = seen.clone();
         move |record, error| {
-            let source = std::error::Error::source(error).expect("the original error is there").to_string();
+            let source = std::error::Error::source(error).expect("the error has a source").to_string();
             seen.lock().unwrap().push((record.id, error.class(), source));
         }
     });
@@ -127,7 +127,7 @@ async fn a_classifier_sees_the_record_and_the_original_error() {
         if is_known { FailureClass::Rejected } else { error.class() }
     });
     assert_eq!(first_error(&store, relay).await, "handler failed");
-    assert_eq!(count(&store, State::Dead), 1, "the classifier's word counts");
+    assert_eq!(count(&store, State::Dead), 1, "the classifier's result applies");
 }
 
 #[tokio::test(start_paused = true)]
@@ -151,11 +151,7 @@ async fn panicking_hooks_do_no_harm() {
     );
     within(secs(30), store.until_settled()).await;
     assert_eq!((attempts(&store, flaky), state(&store, flaky)), (1, State::Processed));
-    assert_eq!(
-        state(&store, poison),
-        State::Dead,
-        "without a classifier's word, the error's own class counts"
-    );
+    assert_eq!(state(&store, poison), State::Dead, "the error's own class applies if the classifier panics");
     assert_eq!(publisher.log().calls().len(), others.len() + 4, "nothing is published twice");
     assert_eq!(relay.stop().await.published, 21);
 }

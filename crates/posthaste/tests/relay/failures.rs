@@ -1,4 +1,4 @@
-//! What becomes of messages whose publish fails, in each of the four ways.
+//! The handling of each of the four failure classes.
 
 use posthaste::{ErrorKind, FailureClass, Glob, PublishError, RetryPolicy, State, publish_fn};
 use posthaste_testkit::{End, ScriptedPublisher, Step};
@@ -40,7 +40,7 @@ async fn a_message_is_dead_after_its_last_attempt() {
     within(secs(10), store.until_settled()).await;
     assert_eq!((state(&store, id), attempts(&store, id)), (State::Dead, 3));
     pass(secs(60)).await;
-    assert_eq!(publisher.log().calls().len(), 3, "a dead message is left alone");
+    assert_eq!(publisher.log().calls().len(), 3, "a dead message is not retried");
     let summary = relay.stop().await;
     assert_eq!((summary.retried, summary.dead), (2, 1));
 }
@@ -55,7 +55,7 @@ async fn the_default_backoff_grows_and_has_a_ceiling() {
     within(secs(400), store.until_settled()).await;
     let waits = waits(publisher.log(), id);
     assert!(waits[0] < millis(1_050), "the first wait is at most the base: {waits:?}");
-    assert!(waits.iter().all(|wait| *wait < millis(8_050)), "no wait passes the ceiling: {waits:?}");
+    assert!(waits.iter().all(|wait| *wait < millis(8_050)), "no wait exceeds the cap: {waits:?}");
     assert!(waits.iter().any(|wait| *wait > secs(4)), "the waits grow: {waits:?}");
 }
 
@@ -84,7 +84,7 @@ async fn a_long_outage_uses_no_attempts_and_dead_letters_nothing() {
     for info in store.memory().messages().iter().map(|message| &message.info) {
         assert_eq!((info.state, info.attempts), (State::Ready, 0), "an outage is not the message's fault");
     }
-    assert!(calls_while_down < 1_500, "the destination is left alone: {calls_while_down} calls in an hour");
+    assert!(calls_while_down < 1_500, "the relay backs off: {calls_while_down} calls in an hour");
     publisher.otherwise(Step::Publish);
     within(secs(15), store.until_settled()).await;
     assert_eq!(count(&store, State::Processed), 200, "everything is published after the outage");
@@ -103,7 +103,7 @@ async fn an_outage_is_probed_with_one_message_at_a_time() {
     let _relay = start(relay(&store, &publisher).max_in_flight(10).observer(events.clone()));
     events.until_count("paused", 6).await;
     let calls = publisher.log().calls().len();
-    assert_eq!(calls, 10 + 5, "all places at first, then one message for each pause that ended");
+    assert_eq!(calls, 10 + 5, "max_in_flight at first, then one probe after each backoff");
 }
 
 #[tokio::test(start_paused = true)]
@@ -116,7 +116,7 @@ async fn publishing_resumes_when_a_probe_succeeds() {
     publisher.otherwise(Step::Publish);
     events.until("resumed").await;
     within(millis(100), publisher.log().until_published(100)).await;
-    assert_eq!(events.count("resumed"), 1, "the observer is told once");
+    assert_eq!(events.count("resumed"), 1, "the observer is notified once");
 }
 
 #[tokio::test(start_paused = true)]
@@ -128,7 +128,7 @@ async fn retry_after_pauses_the_destination() {
     let _relay = start(relay(&store, &publisher).max_in_flight(1));
     publisher.log().until_ended(1).await;
     pass(secs(89)).await;
-    assert_eq!(publisher.log().calls().len(), 1, "other keys wait as well: it is one destination");
+    assert_eq!(publisher.log().calls().len(), 1, "other keys of the destination wait too");
     within(secs(3), store.until_settled()).await;
     assert_eq!(publisher.log().published().len(), 1 + others.len(), "nothing is lost");
     assert_eq!((attempts(&store, first), state(&store, first)), (0, State::Processed));
@@ -185,7 +185,7 @@ async fn a_huge_retry_after_does_not_break_the_relay() {
     within(secs(1), events.until("paused")).await;
     pass(secs(60)).await;
     assert_eq!(events.count("loop restarted"), 0, "{:?}", events.all());
-    assert_eq!(publisher.log().calls().len(), 1, "it is left alone");
+    assert_eq!(publisher.log().calls().len(), 1, "the destination is not called again");
     assert!(relay.handle.is_ready());
 }
 
@@ -194,7 +194,7 @@ async fn any_response_to_a_probe_ends_the_outage() {
     for answer in [REJECTED, FAILED, Step::Publish] {
         let (store, publisher) = (outbox(1), ScriptedPublisher::default());
         let ids = enqueue_keyless(&store, 20);
-        // One of these two tries whether it is back.
+        // One of these two messages is the probe.
         publisher.on(ids[0], [UNAVAILABLE, answer.clone()]);
         publisher.on(ids[1], [answer]);
         let relay = relay(&store, &publisher).max_in_flight(1).retry(RetryPolicy::fixed(secs(60)));
@@ -244,9 +244,9 @@ async fn a_publish_that_times_out_is_dropped_and_frees_its_slot() {
             .retry(RetryPolicy::fixed(secs(60))),
     );
     within(secs(8), publisher.log().until_published(1)).await;
-    assert_eq!(publisher.log().published(), [other], "the place is free again");
+    assert_eq!(publisher.log().published(), [other], "the slot is free again");
     let call = publisher.log().calls_of(hanging).remove(0);
-    let (end, at) = call.end.expect("the call is over");
+    let (end, at) = call.end.expect("the call has ended");
     assert_eq!((end, at - call.began), (End::Dropped, secs(7)), "the future is dropped at the timeout");
     within(secs(61), store.until_settled()).await;
     assert_eq!(attempts(&store, hanging), 1, "a timeout counts as a failed attempt");
@@ -330,9 +330,9 @@ async fn a_retry_policy_for_an_event_type_applies_only_to_that_type() {
             .retry_for(Glob::new("*.sent"), RetryPolicy::immediate().max_attempts(9)),
     );
     within(secs(40), store.until_settled()).await;
-    assert_eq!((attempts(&store, mail), attempts(&store, order)), (4, 2), "the first pattern counts");
+    assert_eq!((attempts(&store, mail), attempts(&store, order)), (4, 2), "the first pattern applies");
     let waits = waits(publisher.log(), mail);
-    assert!(waits[0] >= secs(10) && waits[0] < secs(11), "and its backoff is kept: {waits:?}");
+    assert!(waits[0] >= secs(10) && waits[0] < secs(11), "its backoff applies too: {waits:?}");
 }
 
 #[tokio::test(start_paused = true)]
@@ -345,5 +345,5 @@ async fn a_message_that_always_fails_does_not_spin() {
     pass(secs(6_010)).await;
     let calls = publisher.log().calls().len();
     assert!((98..=101).contains(&calls), "once a minute for 100 minutes: {calls}");
-    assert!(store.all_calls() < 6 * 6_010, "the store is left alone: {} calls", store.all_calls());
+    assert!(store.all_calls() < 6 * 6_010, "few store calls are made: {}", store.all_calls());
 }

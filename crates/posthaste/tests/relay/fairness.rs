@@ -1,4 +1,4 @@
-//! No key waits for another one: hot keys, blocked keys, failing messages, and how keys lie in the table.
+//! No key waits for another, with hot keys, blocked keys, failing messages and any order of rows in the table.
 
 use posthaste::{DeadPolicy, Destination, FailureClass, Message, RetryPolicy, State};
 use posthaste_testkit::{Gate, ScriptedPublisher, Step};
@@ -9,7 +9,7 @@ fn of_type(event_type: &str, key: impl ToString) -> Message {
     Message::new(event_type).aggregate("key", key)
 }
 
-/// Publishes a hot key beside others, and returns how many of the hot key came out before the last other one.
+/// Publishes a hot key and other keys. Returns how many hot messages were published before the last other message.
 async fn hot_before_the_last_other(lanes: u16, others_first: bool) -> usize {
     let (store, publisher) = (outbox(lanes), CountingPublisher::new(millis(5)));
     let hot = many(50_000, |_| of_type("hot", "hot"));
@@ -27,7 +27,7 @@ async fn hot_before_the_last_other(lanes: u16, others_first: bool) -> usize {
 
 #[tokio::test(start_paused = true)]
 async fn a_hot_key_enqueued_first_does_not_delay_others() {
-    // 100 keys of 10 take 10 turns each; were the hot key served first, 50,000 of it would come out before.
+    // The other 100 keys need 10 rounds each. If the hot key were served first, its 50,000 messages would precede them.
     let hot = hot_before_the_last_other(1, false).await;
     assert!(hot < 1_000, "{hot} hot messages were published before the last other one");
 }
@@ -64,7 +64,7 @@ async fn lanes_are_served_round_robin() {
     within(secs(60), publisher.until_published("each", 1_600)).await;
     let per_lane = publisher.counts().per_lane.clone();
     assert_eq!(per_lane.len(), 8, "all lanes are served: {per_lane:?}");
-    assert!(per_lane.values().all(|count| *count < 400), "and none before all others: {per_lane:?}");
+    assert!(per_lane.values().all(|count| *count < 400), "no lane is favoured: {per_lane:?}");
 }
 
 #[tokio::test(start_paused = true)]
@@ -109,7 +109,7 @@ async fn keys_that_use_every_slot_do_not_delay_a_new_key() {
 
 #[tokio::test(start_paused = true)]
 async fn a_new_key_is_admitted_under_a_low_rate_limit() {
-    // As many as the window has room for, and more.
+    // Backlogs that fill the window and exceed it.
     for backlog in [4_096, 20_000] {
         let (store, publisher) = (outbox(1), CountingPublisher::new(millis(5)));
         enqueue(&store, &many(backlog, |n| of_type("hot", n % 2)));
@@ -198,10 +198,10 @@ async fn keys_stored_consecutively_are_published_in_parallel() {
     }
     let _relay = start(relay(&store, &publisher).max_in_flight(32).window_rows(800));
     within(secs(60), publisher.until_published("each", 6_400)).await;
-    assert_eq!(publisher.counts().max_in_flight, 32, "all places are used");
+    assert_eq!(publisher.counts().max_in_flight, 32, "all slots are used");
     assert!(publisher.counts().out_of_order.is_empty(), "each key in order");
     let took = publisher.counts().last_at["each"] - store.times(Op::Read)[0];
-    assert!(took < secs(4), "6,400 × 10 ms in 32 places take 2 s at best: {took:?}");
+    assert!(took < secs(4), "6,400 × 10 ms in 32 slots take 2 s at best: {took:?}");
 }
 
 #[tokio::test(start_paused = true)]
@@ -211,6 +211,6 @@ async fn interleaved_keys_are_published_in_parallel_without_rereading() {
     let _relay = start(relay(&store, &publisher).max_in_flight(64).window_rows(2_000));
     within(secs(60), publisher.until_published("each", 6_400)).await;
     let took = publisher.counts().last_at["each"] - store.times(Op::Read)[0];
-    assert!(took < millis(1_400), "6,400 × 10 ms in 64 places take 1 s at best: {took:?}");
+    assert!(took < millis(1_400), "6,400 × 10 ms in 64 slots take 1 s at best: {took:?}");
     assert!(store.calls(Op::Read) < 400, "{} reads for 6,400 records", store.calls(Op::Read));
 }

@@ -1,4 +1,4 @@
-//! What an idle relay costs, and how it wakes up.
+//! The cost of an idle relay, and wake-ups.
 
 use std::collections::BTreeMap;
 
@@ -10,7 +10,7 @@ use crate::support::*;
 
 const FAILED: Step = Step::Fail(FailureClass::Failed);
 
-/// How many calls a second the store gets from an idle relay.
+/// Measures an idle relay's store calls per second.
 async fn calls_per_second(store: &TestStore) -> f64 {
     pass(secs(10)).await;
     let before = store.all_calls();
@@ -33,7 +33,7 @@ async fn a_longer_idle_interval_costs_less() {
     enqueue_keyless(&store, 100);
     let _relay = start(relay(&store, &publisher).idle_poll(secs(5)));
     let calls = calls_per_second(&store).await;
-    // Most of them ask what is paused.
+    // Most of these calls check for paused destinations.
     assert!(calls < 2.5, "{calls} calls a second");
 }
 
@@ -58,7 +58,7 @@ async fn a_relay_with_only_waiting_and_blocked_messages_is_idle() {
     assert!(calls < 5.0, "{calls} calls a second");
 }
 
-/// A relay that polls every ten minutes and hears a bell of its own.
+/// Starts a relay that polls every ten minutes and is woken only by the returned waker.
 fn slow_poller(lanes: u16) -> (TestStore, ScriptedPublisher, Waker, Running) {
     let waker = Waker::default();
     let (store, publisher) = (outbox(lanes).with_waker(&waker), ScriptedPublisher::default());
@@ -73,7 +73,7 @@ async fn a_receipt_wakes_an_idle_relay() {
     pass(secs(60)).await;
     let id = enqueue_one(&store, keyed(1));
     pass(secs(60)).await;
-    assert!(publisher.log().calls().is_empty(), "nobody told it");
+    assert!(publisher.log().calls().is_empty(), "the relay was not woken");
     Receipt::new(id, waker).wake();
     within(millis(5), publisher.log().until_published(1)).await;
 }
@@ -93,7 +93,7 @@ async fn a_wake_up_that_comes_while_the_relay_is_busy_is_not_lost() {
     pass(secs(100)).await;
     waker.wake();
     pass(secs(1)).await;
-    // The read that the first call caused is under way and does not see this.
+    // The read that the first wake-up started is still in progress, and does not see this message.
     let id = enqueue_one(&store, keyed(1));
     Receipt::new(id, waker).wake();
     within(secs(5), publisher.log().until_published(1)).await;
@@ -192,14 +192,14 @@ async fn the_idle_flag_is_cleared_only_under_sustained_load() {
         enqueue_keyless(&store, 3);
         waker.wake();
     }
-    assert_eq!(store.calls(Op::SetIdle), 1, "a message now and then changes nothing");
+    assert_eq!(store.calls(Op::SetIdle), 1, "occasional messages leave the flag set");
     for _ in 0..300 {
         pass(millis(10)).await;
         enqueue_keyless(&store, 3);
     }
-    assert_eq!(store.calls(Op::SetIdle), 2, "steady work does");
+    assert_eq!(store.calls(Op::SetIdle), 2, "sustained load clears the flag");
     pass(secs(10)).await;
-    assert_eq!(store.calls(Op::SetIdle), 3, "and so does its end");
+    assert_eq!(store.calls(Op::SetIdle), 3, "the flag is set again afterwards");
 }
 
 #[tokio::test(start_paused = true)]

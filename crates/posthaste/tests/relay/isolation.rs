@@ -1,4 +1,4 @@
-//! A broken relay, a long queue, a refused row or very many waiting keys delay only what must wait.
+//! A broken relay, a long queue, a rejected update or very many waiting keys delay only the affected messages.
 
 use posthaste::{Admin, Destination, Message, MessageId, Reach, Receipt, RelayBuilder, State};
 
@@ -88,7 +88,12 @@ async fn keep_pace(keys_before: usize) {
             messages.iter().filter(|it| it.info.aggregate_id != "hot" && (it.lane == lane) == is_neighbour);
         others.clone().filter(|it| it.info.state == State::Processed).count() * 100 / others.count()
     };
-    assert!(progress(true) + 15 >= progress(false), "{} % beside {} %", progress(true), progress(false));
+    assert!(
+        progress(true) + 15 >= progress(false),
+        "{} % compared with {} %",
+        progress(true),
+        progress(false)
+    );
 }
 
 #[tokio::test(start_paused = true)]

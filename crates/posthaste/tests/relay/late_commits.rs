@@ -1,11 +1,11 @@
-//! Transactions that commit late are neither skipped nor overtaken, and hold nobody up.
+//! Transactions that commit late are neither skipped nor overtaken, and block no other messages.
 
 use posthaste::{FailureClass, MemoryTransaction, Message, RetryPolicy};
 use posthaste_testkit::{Gate, ScriptedPublisher, Step};
 
 use crate::support::*;
 
-/// A transaction that has enqueued these, and stays open.
+/// Enqueues messages in a transaction that stays open.
 fn open(store: &TestStore, messages: &[Message]) -> MemoryTransaction {
     let mut transaction = store.memory().begin();
     transaction.enqueue_all(messages).expect("the messages are valid");
@@ -59,7 +59,7 @@ async fn a_late_commit_is_not_overtaken_by_later_messages_of_its_key() {
     within(secs(5), publisher.log().until_published(300)).await;
     store.slow_down(Op::Read, millis(20));
     pass(secs(3)).await;
-    // The later message of the key begins when the earlier one has committed, so their order is defined.
+    // The later message is enqueued after the earlier one has committed, so their order is defined.
     slow.commit();
     enqueue(&store, std::slice::from_ref(&late));
     within(secs(2), publisher.log().until_published(302)).await;
@@ -84,8 +84,7 @@ async fn a_late_commit_precedes_buffered_messages_that_have_not_started() {
     assert_eq!(publisher.log().published(), [first.id(), late.id(), last.id()]);
 }
 
-/// Publishes `late` before `after`, which was enqueued when `late` had committed, although another of the key failed or
-/// was in hand meanwhile; and soon.
+/// Asserts that `late` is published promptly and before `after`, which was enqueued after `late` had committed.
 async fn is_not_overtaken(store: &TestStore, publisher: &ScriptedPublisher, late: &Message, after: &Message) {
     within(millis(1_500), store.until_settled()).await;
     let ids = [late.id(), after.id()];
@@ -102,7 +101,7 @@ async fn a_message_that_commits_while_a_later_one_of_its_key_has_failed_is_not_o
     store.slow_down(Op::Settle, millis(200));
     let _relay = start(relay(&store, &publisher).retry(RetryPolicy::fixed(millis(300))));
     publisher.log().until_ended(1).await;
-    // The failure is being written down; what is read meanwhile is not for this key.
+    // The failure is being settled, so reads exclude this key.
     slow.commit();
     pass(millis(50)).await;
     enqueue(&store, std::slice::from_ref(&after));
@@ -134,7 +133,7 @@ async fn a_message_of_a_hot_key_that_commits_late_is_not_overtaken() {
     let backlog = many(10, |_| keyed("hot"));
     publisher.on(backlog[0].id(), [Step::publish_after(&gate)]);
     enqueue(&store, &backlog);
-    // Of the ten, four are in hand.
+    // Four of the ten are buffered.
     let _relay = start(relay(&store, &publisher).window_rows(8).max_in_flight(1));
     gate.until_waiting(1).await;
     slow.commit();

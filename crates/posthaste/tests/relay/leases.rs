@@ -1,4 +1,4 @@
-//! Several relays on one outbox: who holds which lane, and what happens when a lease is lost.
+//! Several relays on one outbox: lane ownership and lost leases.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -11,7 +11,7 @@ use crate::support::*;
 
 const DOWN: Fault = Fault::Error(ErrorKind::Unavailable);
 
-/// Waits until each of these relays holds so many lanes.
+/// Waits until each relay holds the given number of lanes.
 async fn until_held(views: &[(&TestStore, usize)], limit: Duration) {
     for (view, count) in views {
         within(limit, view.until(|view| view.held().len() == *count)).await;
@@ -108,12 +108,12 @@ async fn a_publish_may_take_longer_than_three_leases() {
     pass(secs(7)).await;
     gate.open();
     within(secs(1), store.until(|store| state(store, id) == State::Processed)).await;
-    assert_eq!(publisher.log().calls().len(), 1, "the lease was renewed all the time");
+    assert_eq!(publisher.log().calls().len(), 1, "the lease was renewed throughout");
     let (one, two) = (one.stop().await, two.stop().await);
     assert_eq!((one.published + two.published, one.stale + two.stale), (1, 0));
 }
 
-/// When this relay's last renewal that worked was sent.
+/// The start time of the relay's last successful renewal.
 fn last_renewal(store: &TestStore, renewals: usize) -> Instant {
     store.times(Op::Lease)[renewals - 1]
 }
@@ -138,10 +138,13 @@ async fn a_relay_that_cannot_renew_stops_publishing_before_its_lease_expires() {
     store.fail_always(&[Op::Lease], DOWN);
     within(secs(10), events.until("lapsed")).await;
     let expired = Instant::now();
-    assert!(expired <= last_renewal(&store, renewals) + secs(6), "a second before the database thinks so");
+    assert!(
+        expired <= last_renewal(&store, renewals) + secs(6),
+        "the relay's deadline is a second before the database's"
+    );
     within(millis(1), publisher.log().until_ended(4)).await;
     let ends: Vec<_> = publisher.log().calls().iter().map(|call| call.end.map(|(end, _)| end)).collect();
-    assert_eq!(ends, [Some(End::Dropped); 4], "what was under way is dropped");
+    assert_eq!(ends, [Some(End::Dropped); 4], "publishes in flight are dropped");
     pass(secs(60)).await;
     assert_eq!(publisher.log().calls().len(), 4, "nothing is published without a lease");
     assert!(!relay.handle.is_ready());
@@ -151,7 +154,7 @@ async fn a_relay_that_cannot_renew_stops_publishing_before_its_lease_expires() {
     assert_eq!(relay.stop().await.abandoned, 4);
 }
 
-/// Lets the first message of a key fail once and brings its second attempt to a gate.
+/// Fails the first message of a key once, and waits until its second attempt is blocked at the gate.
 async fn block_retry(ids: &[MessageId], publisher: &ScriptedPublisher, gate: &Gate, then: Step) {
     let second = Step::Await(gate.clone(), Box::new(then));
     publisher.on(ids[0], [Step::Fail(FailureClass::Failed), second]);
@@ -173,8 +176,8 @@ async fn a_key_continues_after_the_lease_is_lost_during_its_retry() {
     assert_eq!(publisher.log().published(), ids);
 }
 
-/// Lets a retried message come to this end while its lane is to be given back, and cannot be because of another
-/// message of it, and then stays after all.
+/// Completes a retry with `then` while the lane is being released. Another publish in flight prevents the release until
+/// the second relay has left, so the first relay keeps the lane.
 async fn retry_during_cancelled_release(then: Step) {
     let (store, publisher) = (outbox(2), ScriptedPublisher::default());
     let (gate, other_gate) = (Gate::closed(), Gate::closed());
@@ -193,7 +196,7 @@ async fn retry_during_cancelled_release(then: Step) {
     let second = store.other_view();
     let newcomer = start(relay(&second, &publisher));
     pass(secs(10)).await;
-    assert!(second.held().is_empty(), "the lane cannot be given back yet");
+    assert!(second.held().is_empty(), "the lane cannot be released yet");
     gate.open();
     pass(secs(5)).await;
     newcomer.stop().await;
@@ -272,7 +275,7 @@ async fn a_relay_that_lost_its_lease_cannot_overwrite_newer_outcomes() {
     zombie.heal();
     within(secs(10), zombie.until(|store| !store.settles().is_empty())).await;
     assert_eq!(zombie.settles()[0].1.stale, 1, "the late outcome is refused");
-    assert_eq!((state(&zombie, id), attempts(&zombie, id)), (State::Waiting, 1), "and changed nothing");
+    assert_eq!((state(&zombie, id), attempts(&zombie, id)), (State::Waiting, 1), "the row is unchanged");
     assert_eq!(one.stop().await.stale, 1, "it is counted");
     assert_eq!(two.stop().await.stale, 0);
 }
@@ -286,7 +289,7 @@ async fn a_relay_that_regains_a_lane_publishes_its_messages() {
     first.fail_always(&[Op::Settle], DOWN);
     within(secs(1), publisher.log().until_published(2)).await;
     first.fail_always(&[Op::Lease], DOWN);
-    // Another relay takes the lane, gives the first message up, and leaves.
+    // Another relay acquires the lane, dead-letters the first message, and leaves.
     let second = first.other_view();
     let two = start(relay(&second, &publisher).lease(secs(3)));
     within(secs(10), second.until_settled()).await;
@@ -294,7 +297,7 @@ async fn a_relay_that_regains_a_lane_publishes_its_messages() {
     first.heal();
     within(secs(10), first.until(|store| !store.settles().is_empty())).await;
     within(secs(10), first.until(|store| store.held().len() == 1)).await;
-    // Redriven, it is as good as new for the relay that once had it in hand.
+    // After the redrive, the relay that once buffered the message treats it as new.
     posthaste::Admin::redrive(first.memory(), &only(ids[0]), posthaste::Mode::UpTo(1)).await.unwrap();
     within(secs(5), first.until(|store| state(store, ids[0]) == State::Processed)).await;
     let third = first.other_view();
@@ -328,8 +331,8 @@ async fn a_lane_with_stale_outcomes_can_still_be_rebalanced() {
     one.stop().await;
 }
 
-/// Lets this relay's lease lapse, and another one take its lanes and leave again, while no outcome of the first one
-/// can be written down.
+/// Expires this relay's lease, lets another relay acquire its lanes and leave, and waits until it has reacquired them.
+/// Its settles fail throughout.
 async fn lose_and_reacquire_lanes(first: &TestStore, other_publisher: &ScriptedPublisher) {
     first.fail_always(&[Op::Lease, Op::Settle], DOWN);
     let second = first.other_view();
@@ -367,7 +370,7 @@ async fn messages_unsettled_when_the_lane_was_lost_are_published_again() {
     hanging.otherwise(Step::Hang);
     store.fail_always(&[Op::Settle], DOWN);
     let running = start(relay(&store, &publisher).lease(secs(3)));
-    // The store is asked again and again about the first one; the second one waits behind it.
+    // The first settle is retried repeatedly, and the second outcome waits for it.
     for published in 1..=2 {
         enqueue_one(&store, keyed(published));
         within(secs(1), publisher.log().until_published(published)).await;
@@ -376,7 +379,7 @@ async fn messages_unsettled_when_the_lane_was_lost_are_published_again() {
     store.heal();
     within(secs(5), store.until_settled()).await;
     assert_eq!(publisher.log().published().len(), 4);
-    assert_eq!(running.stop().await.stale, 2, "the first time is known as a risk");
+    assert_eq!(running.stop().await.stale, 2, "both outcomes of the first publishes are stale");
 }
 
 #[tokio::test(start_paused = true)]
@@ -399,7 +402,7 @@ async fn stale_outcomes_do_not_revoke_a_reacquired_lane() {
     within(secs(5), store.until_settled()).await;
     assert_eq!(ends(publisher.log(), slow), [Some(End::Published)], "it was not dropped");
     let summary = running.stop().await;
-    assert_eq!((summary.stale, summary.abandoned), (2, 0), "only the two from before are refused");
+    assert_eq!((summary.stale, summary.abandoned), (2, 0), "only the two earlier outcomes are stale");
 }
 
 #[tokio::test(start_paused = true)]
@@ -417,9 +420,13 @@ async fn the_lanes_of_a_crashed_relay_are_taken_over_when_its_lease_expires() {
     let began = Instant::now();
     let _next = start(relay(&second, &publisher));
     pass(secs(9)).await;
-    assert_eq!(publisher.log().calls().len(), 8, "until then nobody else publishes");
+    assert_eq!(publisher.log().calls().len(), 8, "no other relay publishes before the lease expires");
     within(secs(3), second.until_settled()).await;
-    assert!(began.elapsed() < secs(12), "a lease and a moment later: {:?}", began.elapsed());
+    assert!(
+        began.elapsed() < secs(12),
+        "the takeover follows shortly after the lease expires: {:?}",
+        began.elapsed()
+    );
     assert_exactly_once(&messages, publisher.log());
 }
 
@@ -438,10 +445,10 @@ async fn a_stopping_relay_releases_its_lanes_immediately() {
     let second = first.other_view();
     let _next = start(relay(&second, &publisher).lease(secs(600)));
     within(millis(200), second.until_settled()).await;
-    assert_eq!(publisher.log().calls().len(), ids.len(), "what had not started was left to the next relay");
+    assert_eq!(publisher.log().calls().len(), ids.len(), "unstarted messages were left to the next relay");
 }
 
-/// Lets a relay publish under a gate, and another one take its lanes meanwhile because the database's clock jumped.
+/// Blocks one relay's publishes at a gate, then advances the database's clock so that another relay acquires its lanes.
 async fn take_over_after_clock_jump(
     lanes: u16,
     keys: usize,
@@ -471,13 +478,13 @@ async fn publishes_in_lost_lanes_are_dropped() {
     pass(secs(1)).await;
     let calls = publisher.log().calls();
     let dropped = calls.iter().filter(|call| matches!(call.end, Some((End::Dropped, _))));
-    assert_eq!(dropped.count(), 4, "the first relay learned that its lanes are gone");
-    assert!(gate.waiting() <= 8, "no relay has more under way than it may: {}", gate.waiting());
+    assert_eq!(dropped.count(), 4, "the first relay noticed that it lost its lanes");
+    assert!(gate.waiting() <= 8, "no relay exceeds max_in_flight: {}", gate.waiting());
     gate.open();
     within(secs(10), second.until_settled()).await;
     let (one, two) = (one.stop().await, two.stop().await);
     assert_eq!((one.abandoned, one.stale, two.stale), (4, 0, 0));
-    assert_eq!(one.published + two.published, 24, "in all, everything was published once by the table");
+    assert_eq!(one.published + two.published, 24, "each message was settled once");
 }
 
 #[tokio::test(start_paused = true)]

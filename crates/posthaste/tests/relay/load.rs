@@ -1,4 +1,4 @@
-//! The calls that a relay makes at everyday rates, and the latency that it gets for them.
+//! A relay's store calls and latency at moderate message rates.
 
 use std::time::Duration;
 

@@ -1,5 +1,4 @@
-//! At which level the relay logs what: who watches errors only must hear of everything that asks for somebody. And what it
-//! never logs.
+//! The relay's log levels. Everything that needs an operator must be logged as an error, and payloads are never logged.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -15,11 +14,11 @@ use tracing_subscriber::layer::{Context, Layer, SubscriberExt};
 use crate::crash_recovery::after_a_crash;
 use crate::support::*;
 
-/// What was logged, each text with its level.
+/// Each logged message with its level.
 #[derive(Clone, Default)]
 struct Logged(Arc<Mutex<BTreeMap<String, Level>>>);
 
-/// The message, and which operation it is about.
+/// An event's message and operation.
 struct Text(String);
 
 impl Visit for Text {
@@ -93,7 +92,7 @@ async fn each_event_is_logged_at_its_expected_level() {
     assert_eq!(*logged.0.lock().expect("nothing panics here"), BTreeMap::from(expected));
 }
 
-/// All that was logged, with every field of events and spans.
+/// The complete log, with every field of events and spans.
 #[derive(Clone, Default)]
 struct FullLog(Arc<Mutex<String>>);
 

@@ -1,4 +1,4 @@
-//! How the relay behaves, one named test for every behaviour, on a store in memory and virtual time.
+//! Behavioural tests of the relay, with a memory store and virtual time.
 
 mod bounds;
 mod bursts;

@@ -1,4 +1,4 @@
-//! What is kept, for how long, and who tidies up.
+//! Retention periods and the maintenance lease.
 
 use posthaste::{DeadPolicy, FailureClass, Message, Retain, State};
 use posthaste_testkit::{ScriptedPublisher, Step};
@@ -22,10 +22,10 @@ async fn processed_messages_are_kept_for_a_time_and_then_purged() {
     assert_eq!(count(&store, State::Processed), 30);
     within(secs(20), events.until("purged 30")).await;
     assert_eq!(count(&store, State::Processed), 0);
-    assert_eq!(store.memory().messages().len(), 2, "what waits and what is dead stays");
+    assert_eq!(store.memory().messages().len(), 2, "waiting and dead messages are kept");
 }
 
-/// The memory store has no inbox; what a store is asked for is what counts.
+/// The memory store does not purge its inbox, so this checks the request.
 #[tokio::test(start_paused = true)]
 async fn the_inbox_retention_is_passed_to_the_store() {
     for (keep, expected) in
@@ -74,7 +74,7 @@ async fn with_retain_forever_nothing_is_purged() {
     let _relay = start(builder.idle_poll(secs(60)));
     pass(secs(4 * 3_600)).await;
     assert_eq!(count(&store, State::Processed), 30);
-    assert!(store.calls(Op::Maintenance) > 100, "although upkeep is done");
+    assert!(store.calls(Op::Maintenance) > 100, "maintenance still runs");
 }
 
 #[tokio::test(start_paused = true)]
@@ -118,6 +118,6 @@ async fn only_one_of_several_relays_runs_maintenance() {
     let _relays: Vec<_> = (0..).zip(views.iter().zip(&events)).map(start_one).collect();
     pass(secs(600)).await;
     let runs: Vec<_> = events.iter().map(|events| events.count("purged 0")).collect();
-    assert_eq!(runs.iter().filter(|runs| **runs > 0).count(), 1, "one relay did it all: {runs:?}");
+    assert_eq!(runs.iter().filter(|runs| **runs > 0).count(), 1, "one relay ran every cleanup: {runs:?}");
     assert!(runs.iter().sum::<usize>() >= 50, "{runs:?}");
 }

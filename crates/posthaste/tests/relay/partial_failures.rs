@@ -1,4 +1,5 @@
-//! Destinations that fail in part, misreport an outage or are overloaded. Relays have default settings, but for the window.
+//! Destinations that fail in part, misreport an outage or are overloaded. Relays use default settings except for the
+//! window.
 
 use std::time::Duration;
 
@@ -292,7 +293,7 @@ async fn failures_count_after_the_grace_period_or_with_an_explicit_limit() {
     }
 }
 
-/// At least 80 % of the requests count, and the workers are kept busy.
+/// Asserts that at least 80 % of the requests succeed and that the workers are kept busy.
 async fn small_receiver(workers: usize, each: u64, total: usize) {
     for receiver in Receiver::layouts(|| Receiver::new(|_| OK)) {
         let (store, receiver) = (database(1), receiver.with_workers(workers, millis(each)));

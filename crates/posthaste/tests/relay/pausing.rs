@@ -6,11 +6,11 @@ use posthaste_testkit::{Gate, ScriptedPublisher, Step};
 use crate::support::*;
 
 async fn set_paused(store: &TestStore, destination: &str, paused: bool) {
-    let changed = store.memory().set_paused(destination, paused).await.expect("it was served before");
-    assert!(changed, "it was not so before");
+    let changed = store.memory().set_paused(destination, paused).await.expect("the destination is known");
+    assert!(changed, "the setting changed");
 }
 
-/// Waits until a relay has served these, so that they are known.
+/// Waits until a relay has registered its destinations.
 async fn until_served(store: &TestStore) {
     within(secs(1), store.until_calls(Op::Read, 1)).await;
 }
@@ -27,11 +27,14 @@ async fn a_pause_takes_effect_within_a_second_and_finishes_publishes_in_flight()
     gate.open();
     pass(secs(60)).await;
     assert_eq!((publisher.log().calls().len(), publisher.log().published().len()), (10, 10));
-    assert_eq!(count(&store, State::Processed), 10, "and written down");
+    assert_eq!(count(&store, State::Processed), 10, "finished publishes are settled");
     let snapshot = running.handle.snapshot();
     assert_eq!((snapshot.destinations[0].state, snapshot.lanes_held), (DestinationState::Paused, 4));
-    assert!(snapshot.ready, "it does what it is told");
-    assert!(store.memory().messages().iter().all(|message| message.info.attempts == 0), "nothing is counted");
+    assert!(snapshot.ready, "a paused relay is ready");
+    assert!(
+        store.memory().messages().iter().all(|message| message.info.attempts == 0),
+        "no attempt is counted"
+    );
     set_paused(&store, DEFAULT_DESTINATION, false).await;
     within(secs(1), publisher.log().until_published(11)).await;
     within(secs(1), store.until_settled()).await;
@@ -79,7 +82,7 @@ async fn nothing_is_published_until_the_pause_state_is_known() {
     assert!(publisher.log().calls().is_empty());
     store.heal();
     within(secs(1), publisher.log().until_published(10)).await;
-    // From then on what was known holds.
+    // After one successful call, the last known state applies.
     store.fail_always(&[Op::Paused], Fault::Error(ErrorKind::Unavailable));
     pass(secs(10)).await;
     enqueue_keyless(&store, 10);
@@ -92,10 +95,10 @@ async fn a_relay_that_may_not_read_the_pause_state_does_not_start() {
     let (store, publisher) = (outbox(4), ScriptedPublisher::default());
     store.fail_always(&[Op::Paused], Fault::Error(ErrorKind::PermissionDenied));
     let relay = relay(&store, &publisher).build().expect("the settings are valid");
-    let error = within(secs(1), relay.drain()).await.expect_err("it cannot obey");
+    let error = within(secs(1), relay.drain()).await.expect_err("the relay cannot read the pause state");
     assert_eq!(error.kind(), ErrorKind::PermissionDenied);
     let stats = store.memory().stats(None).await.expect("the store works");
-    assert_eq!((stats.lanes_leased, stats.relays.len()), (0, 0), "it leaves nothing behind");
+    assert_eq!((stats.lanes_leased, stats.relays.len()), (0, 0), "the relay deregistered");
 }
 
 #[tokio::test(start_paused = true)]

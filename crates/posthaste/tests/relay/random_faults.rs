@@ -1,7 +1,7 @@
-//! Relays that live through every kind of trouble do all the work afterwards, with nothing left behind in them.
+//! Relays that survive random faults finish all work afterwards, and keep no stale state.
 //!
-//! The simulation lets fresh relays finish the work; here it is those that saw the trouble. `POSTHASTE_SEEDS` sets
-//! how many seeds are gone through.
+//! The simulation lets new relays finish the work, whereas this test uses the relays that saw the faults.
+//! `POSTHASTE_SEEDS` sets the number of seeds.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
@@ -15,7 +15,7 @@ use posthaste_testkit::InvariantChecker;
 
 use crate::support::*;
 
-/// A destination in a bad mood until it is healed.
+/// A destination that fails at random until it is healed.
 #[derive(Clone)]
 struct FlakyPublisher {
     random: Arc<Mutex<fastrand::Rng>>,
@@ -47,13 +47,13 @@ impl Publisher for FlakyPublisher {
         match roll {
             0..4 => Err(PublishError::failed("failed")),
             4 if self.rejects => Err(PublishError::rejected("rejected")),
-            5 => Err(PublishError::unavailable("away")),
+            5 => Err(PublishError::unavailable("unavailable")),
             6 => Err(PublishError::throttled(Some(millis(self.random_below(300))), "slow down")),
             7 => panic!("the handler panics"),
             8 => std::future::pending().await,
             9 => {
                 self.accept(&record);
-                Err(PublishError::failed("took it, but said no"))
+                Err(PublishError::failed("accepted, but reported a failure"))
             }
             10 => {
                 self.accept(&record);
@@ -68,7 +68,7 @@ impl Publisher for FlakyPublisher {
     }
 }
 
-/// One run.
+/// The state of one run.
 struct Scenario {
     random: fastrand::Rng,
     store: TestStore,
@@ -85,7 +85,7 @@ impl Scenario {
         let mut random = fastrand::Rng::with_seed(seed);
         let (store, clock) = outbox_on_jumping_clock(random.u16(1..7));
         let policy = if random.bool() { DeadPolicy::Park } else { DeadPolicy::Skip };
-        // Given up and skipped messages lose their place; that order is checked where none is given up.
+        // With `Skip`, a redriven message is out of order by design, so messages are rejected only with `Park`.
         let publisher = FlakyPublisher::new(random.u64(..), policy == DeadPolicy::Park);
         let (messages, views, relays) = (Vec::new(), Vec::new(), Vec::new());
         Self { random, store, clock, publisher, policy, messages, views, relays }
@@ -148,7 +148,7 @@ impl Scenario {
         self.views.iter().for_each(TestStore::heal);
     }
 
-    /// Waits until everything is published, redriving what was given up.
+    /// Redrives dead messages until everything is published.
     async fn finish(&self) {
         for _ in 0..60 {
             self.store
@@ -191,8 +191,11 @@ async fn run_scenario(seed: u64) {
     scenario.finish().await;
     scenario.check_order();
     pass(secs(10)).await;
-    assert!(scenario.relays.iter().all(|relay| RelayHandle::is_ready(&relay.handle)), "all are well again");
-    // One more relay gets what is above the share of the others: no lane is stuck.
+    assert!(
+        scenario.relays.iter().all(|relay| RelayHandle::is_ready(&relay.handle)),
+        "all relays have recovered"
+    );
+    // A new relay acquires the lanes beyond the others' shares, which shows that no lane is stuck.
     let (lanes, others) = (usize::from(scenario.store.memory().lanes()), scenario.relays.len());
     let share = lanes.saturating_sub(others * lanes.div_ceil(others + 1));
     let view = scenario.join();
@@ -229,7 +232,7 @@ fn run_seeds(seeds: std::ops::Range<u64>) {
         let runtime = runtime.enable_time().start_paused(true).build().expect("a runtime can be made");
         let run = std::panic::AssertUnwindSafe(|| runtime.block_on(run_scenario(seed)));
         if let Err(panic) = std::panic::catch_unwind(run) {
-            eprintln!("it was seed {seed}");
+            eprintln!("failed with seed {seed}");
             std::panic::resume_unwind(panic);
         }
     }

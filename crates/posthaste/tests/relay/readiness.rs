@@ -1,4 +1,4 @@
-//! Whether a relay says that it works.
+//! The relay's readiness.
 
 use posthaste::{ErrorKind, FailureClass};
 use posthaste_testkit::{Gate, ScriptedPublisher, Step};
@@ -33,7 +33,7 @@ async fn a_relay_is_ready_after_its_first_lease() {
     assert!(handle.is_ready());
     for _ in 0..100 {
         pass(secs(1)).await;
-        assert!(handle.is_ready(), "idle or not");
+        assert!(handle.is_ready(), "an idle relay is ready");
     }
 }
 
@@ -89,7 +89,7 @@ async fn a_relay_that_lost_its_lanes_while_its_reads_failed_is_ready_again() {
     assert!(!running.handle.is_ready());
     first.heal();
     pass(secs(4)).await;
-    assert!(running.handle.is_ready(), "it stands by");
+    assert!(running.handle.is_ready(), "a standby relay is ready");
 }
 
 #[tokio::test(start_paused = true)]
@@ -99,9 +99,9 @@ async fn a_relay_is_not_ready_while_its_lease_is_expired() {
     pass(secs(5)).await;
     store.fail_always(&[Op::Lease], DOWN);
     pass(secs(5)).await;
-    assert!(running.handle.is_ready(), "its lease goes on");
+    assert!(running.handle.is_ready(), "its lease is still valid");
     pass(secs(8)).await;
-    assert!(!running.handle.is_ready(), "its lease is over");
+    assert!(!running.handle.is_ready(), "its lease has expired");
     store.heal();
     pass(secs(3)).await;
     assert!(running.handle.is_ready());

@@ -5,7 +5,7 @@ use posthaste_testkit::{Gate, Step};
 
 use crate::support::*;
 
-/// A relay that serves `a` and leaves `b` to others.
+/// A relay that serves only `a`.
 fn only_a(two: &Two, store: &TestStore) -> RelayBuilder {
     builder(store)
         .destination(Destination::new("a", two.a.clone()))
@@ -14,7 +14,7 @@ fn only_a(two: &Two, store: &TestStore) -> RelayBuilder {
         .route("b.*", "b")
 }
 
-/// The other way round.
+/// A relay that serves only `b`.
 fn only_b(two: &Two, store: &TestStore) -> RelayBuilder {
     builder(store)
         .destination(Destination::elsewhere("a"))
@@ -23,7 +23,7 @@ fn only_b(two: &Two, store: &TestStore) -> RelayBuilder {
         .route("b.*", "b")
 }
 
-/// In which order these were published, whoever did.
+/// Sorts ids by the time of their publish to either destination.
 fn combined_publish_order(two: &Two, ids: &[MessageId]) -> Vec<MessageId> {
     let calls = |id: &MessageId| [two.a.log().calls_of(*id), two.b.log().calls_of(*id)].concat();
     let ended = |id: &MessageId| calls(id).last().and_then(|call| call.end).expect("it was published").1;
@@ -83,7 +83,8 @@ async fn a_key_continues_across_relays_without_a_watermark() {
     }
 }
 
-/// What waits behind a message of another relay appears when that is settled, in the middle of what was read already.
+/// Messages blocked by another relay's message become readable when it is settled, within a range that was already
+/// read.
 #[tokio::test(start_paused = true)]
 async fn messages_blocked_by_another_relays_message_are_not_overtaken() {
     for first in [to_a().delay(secs(10)), to_a()] {
@@ -108,7 +109,7 @@ async fn messages_blocked_by_another_relays_message_are_not_overtaken() {
     }
 }
 
-/// A relay's own failures cost its keys no more than their backoff.
+/// A relay's own failures delay a key by no more than the backoff.
 #[tokio::test(start_paused = true)]
 async fn messages_blocked_by_the_relays_own_retry_follow_immediately() {
     let (store, two) = (outbox(1), Two::default());
@@ -145,10 +146,10 @@ async fn relays_share_the_lanes_of_a_destination_that_both_serve() {
     enqueue(&store, &[to_a(), to_b()]);
     within(secs(2), two.a.log().until_published(501)).await;
     some.stop().await;
-    assert_eq!(count(&store, State::Ready), 1, "nobody serves the other one now");
+    assert_eq!(count(&store, State::Ready), 1, "no relay serves the other destination");
 }
 
-/// While a lane changes hands for one destination, what is in flight to another goes on.
+/// While a lane changes owner for one destination, publishes to another continue.
 #[tokio::test(start_paused = true)]
 async fn releasing_a_lane_for_one_destination_does_not_affect_another() {
     let (store, two, gate) = (outbox(2), Two::default(), Gate::closed());
@@ -167,7 +168,7 @@ async fn releasing_a_lane_for_one_destination_does_not_affect_another() {
     assert_eq!((both.stop().await.abandoned, some.stop().await.abandoned), (0, 0));
 }
 
-/// Messages come back to a relay that is to give their lane to another one, for this destination alone; but not all of them do.
+/// Some but not all publishes to one destination complete while the relay is releasing their lane for that destination.
 #[tokio::test(start_paused = true)]
 async fn one_destination_continues_while_the_lane_is_being_released_for_another() {
     let (store, two) = (outbox(2), Two::default());
@@ -183,7 +184,7 @@ async fn one_destination_continues_while_the_lane_is_being_released_for_another(
     within(secs(1), gates[1].until_waiting(1)).await;
     let _some = start(only_a(&two, &other));
     pass(secs(8)).await;
-    assert!(other.held().is_empty(), "what is in flight of the lane comes first");
+    assert!(other.held().is_empty(), "the release waits for the lane's publishes in flight");
     gates[0].open();
     pass(millis(1)).await;
     gates[1].open();

@@ -1,4 +1,4 @@
-//! How a run ends: drained, after one round, told to stop, or in a hurry.
+//! The ways a run ends: drain, a single round, graceful stop and abandonment.
 
 use posthaste::{Admin, DeadSelection, ErrorKind, FailureClass, Mode, RetryPolicy, State};
 use posthaste_testkit::{End, Gate, ScriptedPublisher, Step};
@@ -9,10 +9,10 @@ use crate::support::*;
 
 async fn assert_left(store: &TestStore) {
     let stats = store.memory().stats(None).await.expect("the store works");
-    assert_eq!((stats.lanes_leased, stats.relays.len()), (0, 0), "the lanes are given back");
+    assert_eq!((stats.lanes_leased, stats.relays.len()), (0, 0), "the lanes are released");
 }
 
-/// A relay whose publishes wait at a gate, with so many under way.
+/// Starts a relay and waits until `in_flight` publishes are blocked at a gate.
 async fn start_blocked(store: &TestStore, in_flight: usize) -> (Running, ScriptedPublisher, Gate) {
     let (publisher, gate) = (ScriptedPublisher::default(), Gate::closed());
     publisher.otherwise(Step::publish_after(&gate));
@@ -61,7 +61,7 @@ async fn drain_waits_for_messages_that_another_relay_has_buffered() {
     let draining = tokio::spawn(drain(relay(&view, &publisher)));
     pass(secs(30)).await;
     assert!(!draining.is_finished(), "the other relay has not published them yet");
-    assert!(view.calls(Op::Read) < 150, "it asks now and then: {} reads in 30 s", view.calls(Op::Read));
+    assert!(view.calls(Op::Read) < 150, "it polls infrequently: {} reads in 30 s", view.calls(Op::Read));
     gate.open();
     let summary = within(secs(2), draining).await.expect("it does not panic");
     assert_eq!(summary.published, 0, "the other relay did the work");
@@ -151,7 +151,7 @@ async fn drain_includes_messages_redriven_before_it_ends() {
         assert_eq!(state(&store, dead), State::Processed, "redriven after {wait} ms");
         redriven += 1;
     }
-    assert!(redriven > 5, "it took a while to end");
+    assert!(redriven > 5, "the drain lasted long enough to test");
 }
 
 #[tokio::test(start_paused = true)]
@@ -233,14 +233,14 @@ async fn a_stop_waits_for_publishes_in_flight_and_settles_them() {
     let (running, publisher, gate) = start_blocked(&store, 5).await;
     running.handle.stop();
     pass(secs(20)).await;
-    assert!(!running.task.is_finished(), "it waits for what is under way");
-    assert_eq!(publisher.log().calls().len(), 5, "and starts nothing new");
+    assert!(!running.task.is_finished(), "it waits for publishes in flight");
+    assert_eq!(publisher.log().calls().len(), 5, "no new publish starts");
     gate.open();
     let summary = within(millis(100), running.ended()).await;
     assert_eq!((summary.published, summary.abandoned), (5, 0));
     assert_eq!(count(&store, State::Processed), 5, "it is settled");
     let left = ids.iter().filter(|id| state(&store, **id) == State::Ready && attempts(&store, **id) == 0);
-    assert_eq!(left.count(), 25, "what had not started is left as it was");
+    assert_eq!(left.count(), 25, "unstarted messages are unchanged");
     assert_left(&store).await;
 }
 
@@ -261,7 +261,7 @@ async fn a_failure_after_the_stop_is_settled_as_well() {
     assert_eq!(
         (state(&store, unavailable), attempts(&store, unavailable)),
         (State::Ready, 0),
-        "an outage counts nothing"
+        "an outage counts no attempt"
     );
 }
 
@@ -299,7 +299,7 @@ async fn the_shutdown_future_stops_as_the_handle_does() {
     gate.until_waiting(1).await;
     drop(signal);
     pass(secs(5)).await;
-    assert!(!task.is_finished(), "it waits for what is under way");
+    assert!(!task.is_finished(), "it waits for publishes in flight");
     gate.open();
     let summary = within(millis(100), task).await.unwrap().expect("the relay started");
     assert_eq!(summary.published, 1);
@@ -361,7 +361,7 @@ async fn failing_settles_delay_shutdown_only_until_the_drain_timeout() {
     within(secs(1), publisher.log().until_published(5)).await;
     running.handle.stop();
     pass(secs(8)).await;
-    assert!(!running.task.is_finished(), "it tries to write them down");
+    assert!(!running.task.is_finished(), "it retries the settle");
     within(secs(2), running.ended()).await;
     assert_eq!(count(&store, State::Ready), 5);
 }

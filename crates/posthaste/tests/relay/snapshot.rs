@@ -1,4 +1,4 @@
-//! What a relay says about itself.
+//! The relay's status snapshot.
 
 use posthaste::{DestinationState, ErrorKind, FailureClass};
 use posthaste_testkit::{Gate, ScriptedPublisher, Step};
@@ -33,7 +33,7 @@ async fn a_snapshot_reports_lanes_the_lease_and_the_destination() {
     );
     handle.stop();
     task.await.expect("the relay does not panic").expect("the relay started");
-    assert_eq!(handle.snapshot().last_turn, None, "it does not turn any more");
+    assert_eq!(handle.snapshot().last_turn, None, "the loop has stopped");
 }
 
 #[tokio::test(start_paused = true)]

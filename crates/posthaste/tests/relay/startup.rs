@@ -1,4 +1,4 @@
-//! How a relay is put together, and what it finds when it starts.
+//! Validation of relay settings, and errors at startup.
 
 use std::time::Duration;
 
@@ -7,10 +7,10 @@ use posthaste_testkit::ScriptedPublisher;
 
 use crate::support::*;
 
-/// What a builder says to a setting.
+/// Returns the builder's error message for an invalid setting.
 fn build_error(set: impl FnOnce(RelayBuilder) -> RelayBuilder) -> String {
     let (store, publisher) = (outbox(1), ScriptedPublisher::default());
-    let error = set(relay(&store, &publisher)).build().expect_err("the setting makes no sense");
+    let error = set(relay(&store, &publisher)).build().expect_err("the setting is invalid");
     assert_eq!(error.kind(), ErrorKind::InvalidInput);
     error.to_string()
 }
@@ -23,7 +23,7 @@ async fn counts_of_zero_are_refused() {
     assert_eq!(build_error(|relay| relay.settle_batch(0)), "settle_batch is 0; it must be at least 1");
 }
 
-/// The settings that are times, except those that may be zero.
+/// The duration settings that must not be zero.
 #[expect(clippy::type_complexity, reason = "a table of names and setters")]
 const DURATIONS: [(&str, fn(RelayBuilder, Duration) -> RelayBuilder); 6] = [
     ("lease", RelayBuilder::lease),
@@ -128,7 +128,7 @@ async fn permanent_errors_are_returned_at_startup() {
             within(secs(1), build().run_once()).await,
         ];
         for result in results {
-            assert_eq!(result.expect_err("it cannot work").kind(), kind);
+            assert_eq!(result.expect_err("the error is permanent").kind(), kind);
         }
     }
 }

@@ -1,4 +1,4 @@
-//! The store fails, panics, is slow, or is away for minutes.
+//! A store that fails, panics, is slow, or is unavailable for minutes.
 
 use posthaste::{ErrorKind, FailureClass, RetryPolicy, State};
 use posthaste_testkit::{ScriptedPublisher, Step};
@@ -7,7 +7,7 @@ use crate::support::*;
 
 const DOWN: Fault = Fault::Error(ErrorKind::Unavailable);
 
-/// Lets one call fail, before work comes and once more while there is work, and checks that everything goes on.
+/// Fails one call at startup and another during publishing, and checks that the relay recovers.
 async fn survives(op: Op, fault: Fault) {
     let (store, publisher) = (outbox(4), ScriptedPublisher::default());
     let messages = many(60, |n| if n % 5 == 0 { keyless() } else { keyed(n % 7) });
@@ -24,12 +24,12 @@ async fn survives(op: Op, fault: Fault) {
     within(secs(20), store.until_settled()).await;
     within(secs(20), store.until(TestStore::has_failed)).await;
     assert_exactly_once(&messages, publisher.log());
-    assert!(running.handle.is_ready(), "after {fault:?} in {op:?} the relay is well again");
+    assert!(running.handle.is_ready(), "the relay recovered from {fault:?} in {op:?}");
     let summary = within(secs(10), running.stop()).await;
     assert_eq!((summary.published, summary.retried, summary.stale), (60, 1, 0));
 }
 
-/// Somebody deleted it, for example.
+/// This happens if the row is deleted concurrently, for example.
 #[tokio::test(start_paused = true)]
 async fn a_message_that_disappears_during_a_read_leaves_its_key_in_order() {
     let (store, publisher) = (outbox(1), ScriptedPublisher::default());
@@ -76,11 +76,11 @@ async fn a_failed_set_idle_is_retried() {
         let running = start(relay(&store, &publisher));
         pass(secs(60)).await;
         let calls = store.calls(Op::SetIdle);
-        assert!((2..=70).contains(&calls), "it is tried again now and then: {calls} calls in a minute");
+        assert!((2..=70).contains(&calls), "the call is retried with backoff: {calls} calls in a minute");
         store.heal();
         within(secs(10), store.until_calls(Op::SetIdle, calls + 1)).await;
         pass(secs(10)).await;
-        assert_eq!(store.calls(Op::SetIdle), calls + 1, "once it is said, it is left at that");
+        assert_eq!(store.calls(Op::SetIdle), calls + 1, "a successful call is not repeated");
         running.stop().await;
     }
 }
@@ -114,7 +114,7 @@ async fn a_panicked_loop_is_restarted() {
         assert!(running.handle.is_ready());
     }
     within(secs(1), events.until_count("loop restarted", 3)).await;
-    assert_eq!(publisher.log().calls().len(), 30, "nothing was under way, so nothing is published twice");
+    assert_eq!(publisher.log().calls().len(), 30, "nothing was in flight, so nothing is published twice");
     assert_eq!(running.stop().await.published, 30);
 }
 
@@ -154,7 +154,7 @@ async fn nothing_is_published_twice_while_outcomes_cannot_be_written() {
     let calls = publisher.log().calls().len();
     assert!((75..=100).contains(&calls), "about a window is published, and no more: {calls}");
     let calls = store.calls(Op::Settle);
-    assert!(calls < 900, "the store is left alone: {calls} calls in 5 minutes");
+    assert!(calls < 900, "the relay backs off: {calls} calls in 5 minutes");
     store.heal();
     within(secs(10), store.until_settled()).await;
     assert_exactly_once(&messages, publisher.log());
@@ -179,7 +179,7 @@ async fn an_unsettled_failure_blocks_its_key_until_it_is_settled() {
 async fn the_relay_does_not_spin_while_failures_cannot_be_settled() {
     for (window, in_flight) in [(4, 1), (40, 4), (40, 16), (1_000, 10)] {
         let (store, publisher) = (outbox(2), ScriptedPublisher::default());
-        // Nothing becomes firm behind an open transaction, so the relay looks at everything again and again.
+        // An open transaction stops the watermark, so every poll rescans all rows.
         let mut open = store.memory().begin();
         open.enqueue(&keyless()).expect("the message is valid");
         let keys: Vec<_> = (0..50).map(|key| enqueue_key(&store, key, 10)).collect();
@@ -235,7 +235,7 @@ async fn store_outages_during_publishing_lose_nothing() {
         store.heal();
     }
     within(secs(60), store.until_settled()).await;
-    assert_eq!(publisher.published("tested"), 2_000, "the lease held, so each was published once");
+    assert_eq!(publisher.published("tested"), 2_000, "the lease stayed valid, so each was published once");
     assert_eq!(publisher.counts().out_of_order, []);
     running.stop().await;
 }
@@ -267,7 +267,7 @@ async fn a_slow_settle_delays_neither_renewals_nor_publishing() {
     assert_eq!(publisher.published("tested"), 300);
 }
 
-/// A backlog of large messages, far away: a whole page of them does not come through in the time that a read may take.
+/// With large messages and low bandwidth, a full page cannot be read within the timeout.
 #[tokio::test(start_paused = true)]
 async fn pages_shrink_when_reads_time_out_on_a_slow_network() {
     let (store, publisher) = (outbox(4), ScriptedPublisher::default());

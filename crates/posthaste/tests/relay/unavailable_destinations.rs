@@ -1,4 +1,4 @@
-//! A destination that is away or slow holds up nobody else, beyond what order per key demands.
+//! An unavailable or slow destination delays other destinations only as far as key order requires.
 
 use posthaste::{Destination, FailureClass, Message, State};
 use posthaste_testkit::{Call, End, Gate, PublishLog, ScriptedPublisher, Step};
@@ -16,7 +16,7 @@ fn assert_in_order(log: &PublishLog) {
     }
 }
 
-/// An outbox that says what is firm, and one that never does.
+/// An outbox with a visibility watermark, and one without.
 fn both_stores(lanes: u16) -> [TestStore; 2] {
     [outbox(lanes), outbox(lanes).without_watermark()]
 }
@@ -35,7 +35,7 @@ async fn a_large_backlog_for_an_unavailable_destination_blocks_no_other() {
         assert!(snapshot.queued + snapshot.unsettled <= 4_096, "{snapshot:?}");
         let late = enqueue_one(&store, to_b().aggregate("ours", 1));
         within(secs(2), store.until(|store| state(store, late) == State::Processed)).await;
-        assert!(backlog.iter().step_by(500).all(|id| attempts(&store, *id) == 0), "nothing is counted");
+        assert!(backlog.iter().step_by(500).all(|id| attempts(&store, *id) == 0), "no attempt is counted");
         two.a.otherwise(Step::Publish);
         within(secs(120), store.until_settled()).await;
         running.stop().await;
@@ -44,7 +44,7 @@ async fn a_large_backlog_for_an_unavailable_destination_blocks_no_other() {
     }
 }
 
-/// Records that wait behind one for another destination are on its account until it is published.
+/// Records queued after one for another destination count against that destination's quota until it is published.
 #[tokio::test(start_paused = true)]
 async fn keys_that_switch_to_an_unavailable_destination_leave_capacity_for_the_other() {
     let (store, two, gate) = (outbox(4), Two::default(), Gate::closed());
@@ -84,7 +84,7 @@ async fn four_unavailable_destinations_do_not_block_a_fifth() {
     }
 }
 
-/// A store that never says what is firm is read from its start each time, where the messages for the other one stand.
+/// Without a watermark, every poll starts at the beginning of the lane, where the waiting messages are.
 #[tokio::test(start_paused = true)]
 async fn the_backlog_of_an_unavailable_destination_is_not_read_repeatedly() {
     let (store, two) = (outbox(4).without_watermark(), Two::default());
@@ -106,7 +106,7 @@ async fn a_key_waits_for_its_message_to_an_unavailable_destination() {
     for store in both_stores(4) {
         let two = Two::default();
         two.a.otherwise(UNAVAILABLE);
-        // More than its share of the window, so that most of it is passed over.
+        // The backlog exceeds the destination's share of the window, so most of it is deferred.
         let backlog = enqueue_many(&store, 300, |index| to_a().aggregate("key", index));
         let successor = enqueue_many(&store, 300, |index| to_b().aggregate("key", index));
         let free = enqueue_many(&store, 300, |index| to_b().aggregate("free", index));
@@ -114,7 +114,7 @@ async fn a_key_waits_for_its_message_to_an_unavailable_destination() {
         within(secs(10), two.b.log().until_published(300)).await;
         pass(secs(30)).await;
         assert_eq!(publish_order(two.b.log(), &free).len(), 300);
-        assert_eq!(two.b.log().calls().len(), 300, "the others wait for theirs");
+        assert_eq!(two.b.log().calls().len(), 300, "the blocked keys still wait");
         two.a.otherwise(Step::Publish);
         within(secs(60), store.until_settled()).await;
         running.stop().await;
@@ -130,7 +130,7 @@ async fn a_key_waits_for_its_message_to_an_unavailable_destination() {
 async fn a_key_is_free_as_soon_as_its_message_to_a_slow_destination_is_published() {
     for store in [both_stores(1), both_stores(4)].into_iter().flatten() {
         let two = Two::default();
-        // One after another, a second each.
+        // The slow destination publishes one message a second.
         let gate = Gate::closed();
         two.a.otherwise(Step::publish_after(&gate));
         let backlog = enqueue_many(&store, 200, |index| to_a().aggregate("key", index));
@@ -143,10 +143,13 @@ async fn a_key_is_free_as_soon_as_its_message_to_a_slow_destination_is_published
             }
         });
         within(secs(100), two.a.log().until_published(50)).await;
-        // These keys are done with, and wait for nobody; most of the slow backlog is still there.
+        // These keys have no pending messages, although most of the slow backlog remains.
         for id in &two.a.log().published()[..40] {
             let index = backlog.iter().position(|other| other == id);
-            enqueue_one(&store, to_b().aggregate("key", index.expect("it is one of them")));
+            enqueue_one(
+                &store,
+                to_b().aggregate("key", index.expect("it was enqueued for the slow destination")),
+            );
         }
         within(secs(8), two.b.log().until_published(40)).await;
         assert!(two.a.log().published().len() < 70);
@@ -186,7 +189,7 @@ async fn a_throttled_destination_is_not_called_while_others_continue() {
         let running = start(two.relay_with(&store, |a| a.max_in_flight(5), |b| b));
         within(secs(5), two.b.log().until_published(50)).await;
         pass(secs(50)).await;
-        assert_eq!(two.a.log().calls().len(), 5, "those that were in flight");
+        assert_eq!(two.a.log().calls().len(), 5, "only the first publishes were started");
         two.a.otherwise(Step::Publish);
         within(secs(30), two.a.log().until_published(50)).await;
         running.stop().await;
@@ -229,7 +232,7 @@ async fn records_larger_than_their_destinations_share_are_buffered_alone() {
     }
 }
 
-/// A database may not know what is firm before some transactions are over, and then does.
+/// A database may have no watermark until some transactions have ended.
 #[tokio::test(start_paused = true)]
 async fn messages_deferred_before_the_first_watermark_are_not_overtaken() {
     for reads in [1, 2, 3, 5] {
@@ -265,7 +268,7 @@ async fn an_unrouted_message_is_not_overtaken_after_an_earlier_one_is_retried() 
     }
 }
 
-/// A database may lose sight of what is firm, for instance with a new session.
+/// A database may lose its watermark, for example in a new session.
 #[tokio::test(start_paused = true)]
 async fn a_destination_recovers_in_order_after_the_watermark_is_lost() {
     for begins in [3, 10, 40] {

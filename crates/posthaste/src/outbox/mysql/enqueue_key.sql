@@ -1,3 +1,3 @@
--- Takes idempotency keys: `VALUES` is followed by one `(?)` for each. One that was taken before is told by the error
--- number of a duplicate.
+-- Inserts idempotency keys: `VALUES` is followed by one `(?)` for each. A key that was already used causes a
+-- duplicate-entry error.
 INSERT INTO {outbox_key} (idempotency_key) VALUES

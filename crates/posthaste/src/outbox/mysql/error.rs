@@ -1,9 +1,9 @@
-//! What MySQL and MariaDB report, as [`Error`]: by error number, or else by SQLSTATE; never by text.
+//! Classifies MySQL and MariaDB errors by error number, or else by SQLSTATE, but never by message.
 
 use crate::error::{Error, ErrorKind};
 use crate::outbox::failure::{DriverError, ErrorCode, Origin, WITHHELD};
 
-/// Classifies a driver error. `doing` names the operation, such as "settling", and `grants` the privileges it needs.
+/// Classifies a driver error. `operation` is a phrase such as "settling", and `grants` names the privileges it needs.
 pub fn mysql_error(operation: &str, grants: &str, error: DriverError) -> Error {
     error.into_error(|error| {
         let (kind, text) = describe(error, grants);
@@ -62,8 +62,8 @@ fn without_values(number: u16, message: &str) -> String {
 
 /// Whether a connection must be discarded after an error with this number.
 pub fn mysql_breaks_connection(number: u16) -> bool {
-    // 1053: shutting down; 1152, 1153, 1156–1161, 1184: the line; 1290, 1792, 1836: became read-only; 1317, 1927: killed;
-    // 1880, 1969, 3024: a time limit of the server's; 2006, 2013: gone; 3169, 4031: killed, idle for too long.
+    // 1053: shutting down; 1152, 1153, 1156–1161, 1184: network; 1290, 1792, 1836: became read-only; 1317, 1927:
+    // killed; 1880, 1969, 3024: server time limit; 2006, 2013: connection lost; 3169, 4031: killed, idle for too long.
     matches!(
         number,
         1053 | 1152
@@ -137,7 +137,7 @@ fn describe_number(number: u16, message: &str, grants: &str) -> (ErrorKind, Stri
     }
 }
 
-/// What is left to tell where the driver does not give the number.
+/// Classifies by SQLSTATE, for drivers that do not expose the error number.
 fn describe_state(state: &str, message: &str) -> (ErrorKind, String) {
     use ErrorKind as Kind;
     match state {

@@ -1,2 +1,2 @@
--- Notes that a consumer has seen a message; that it was noted before is told by the error number of a duplicate.
+-- Records that a consumer has seen a message. A repeated message causes a duplicate-entry error.
 INSERT INTO {outbox_inbox} (consumer, message_id) VALUES (?, ?)

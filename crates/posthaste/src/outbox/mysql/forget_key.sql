@@ -1,2 +1,2 @@
--- Takes back an idempotency key that this transaction wrote for a message that was refused for its id.
+-- Deletes the idempotency key that this transaction inserted for a message whose id was a duplicate.
 DELETE FROM {outbox_key} WHERE idempotency_key = ?

@@ -1,2 +1,2 @@
--- How many bytes the server takes at once. A statement that is larger would cost the connection.
+-- The maximum packet size. The server closes the connection if a statement exceeds it.
 SELECT CAST(@@max_allowed_packet AS SIGNED) AS most

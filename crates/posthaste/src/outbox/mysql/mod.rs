@@ -1,4 +1,4 @@
-//! MySQL and MariaDB: the statements, their values, and what follows from their answers.
+//! Enqueue and inbox statements for MySQL and MariaDB.
 
 mod error;
 mod table;
@@ -19,22 +19,22 @@ use crate::message::{Due, Message};
 use crate::validate::MAX_DELAY;
 
 const CHUNK: ChunkLimits = ChunkLimits { messages: 500, bytes: 1024 * 1024 };
-/// What is shorter is sent without asking the server how much it takes: nobody sets its limit so low.
+/// Batches up to this size are sent without querying `max_allowed_packet`, which is not set this low in practice.
 const UNCHECKED_BYTES: usize = 64 * 1024;
-/// What a statement takes besides its rows.
+/// The size of a statement excluding its rows.
 const STATEMENT_OVERHEAD: usize = 2 * 1024;
 const SAVEPOINT: &str = "SAVEPOINT posthaste_enqueue_all";
 const ROLL_BACK: &str = "ROLLBACK TO SAVEPOINT posthaste_enqueue_all";
 const RELEASE: &str = "RELEASE SAVEPOINT posthaste_enqueue_all";
 
-/// The statements, for one table.
+/// The statements for one table.
 #[derive(Debug)]
 pub(super) struct Sql {
     table: MySqlTable,
     insert: String,
     row: String,
-    /// `row` for payloads that are no UTF-8: the server is told that they are bytes. Drivers send both in the same way, and a
-    /// JSON column would take some of them for text.
+    /// `row` with the payload cast to binary, for payloads that are not UTF-8. Drivers send strings and bytes in the
+    /// same way, so a JSON column would interpret some of these payloads as text.
     binary_row: String,
     insert_key: String,
     enqueue: Arc<str>,
@@ -85,7 +85,7 @@ impl Sql {
         let sql = if is_text(message) { &self.enqueue } else { &self.enqueue_bytes };
         let Err(error) = io.run(Step::new(sql, values, &[])).await else { return Ok(()) };
         if let Some(key) = key.filter(|_| error.is_duplicate()) {
-            // The key was new, but the id was not: the key is free again.
+            // The key was new but the id was not, so release the key.
             let forget = Step::new(&self.forget_key, vec![Value::bytes(key.as_bytes())], &[]);
             io.run(forget).await.map_err(|error| self.key_not_deleted(error))?;
         }
@@ -103,7 +103,7 @@ impl Sql {
         self.plain(io, SAVEPOINT).await?;
         for chunk in chunks(messages, limits) {
             if let Err(error) = self.enqueue_chunk(io, chunk, trace).await {
-                // After a deadlock the whole transaction is gone, and the savepoint with it.
+                // Errors are ignored, because a deadlock rolls back the whole transaction, including the savepoint.
                 let _ = self.plain(io, ROLL_BACK).await;
                 let _ = self.plain(io, RELEASE).await;
                 return Err(error);
@@ -118,7 +118,7 @@ impl Sql {
         messages: &'a [Message],
         trace: &TraceContext,
     ) -> Result<(), Error> {
-        // In order, so that two that take the same keys wait for each other instead of deadlocking.
+        // Sort the keys, so that transactions with the same keys wait for each other instead of deadlocking.
         let mut keys: Vec<_> = messages.iter().filter_map(Message::idempotency_key_str).collect();
         keys.sort_unstable();
         if !keys.is_empty() {
@@ -127,7 +127,8 @@ impl Sql {
             let inserted = io.run(Step::new(&sql, keys, &[])).await;
             inserted.map_err(|error| self.insert_error(error, || duplicate_key(None)))?;
         }
-        // An outbox without a sequence orders the rows of one statement by id, so a new one begins where the ids fall.
+        // An outbox without a sequence orders the rows of one statement by id, so start a new statement when the id
+        // decreases.
         for run in messages.chunk_by(|message, next| message.id() < next.id()) {
             let mut values = Vec::with_capacity(run.len() * VALUES);
             for message in run {
@@ -157,7 +158,7 @@ impl Sql {
         }
     }
 
-    /// How many bytes a statement may take. Refuses a message that the server would not take.
+    /// Returns the maximum size of a statement's rows. Rejects a message that exceeds `max_allowed_packet`.
     async fn max_chunk_bytes(&self, io: &Io<'_>, messages: &[Message]) -> Result<usize, Error> {
         if messages.iter().map(size).sum::<usize>() <= UNCHECKED_BYTES {
             return Ok(CHUNK.bytes);
@@ -187,8 +188,8 @@ impl Sql {
         mysql_error("enqueueing", &format!("INSERT on {table} and {key}"), error)
     }
 
-    /// A key that was written could not be taken back. To ask for the right beforehand would give every producer the right to
-    /// delete keys, for a case that hardly ever comes; the caller rolls back, and that takes the key back as well.
+    /// The error for an idempotency key that could not be deleted. The case is too rare to require the DELETE privilege
+    /// of every producer, and the caller's rollback removes the key too.
     fn key_not_deleted(&self, error: DriverError) -> Error {
         let key = self.table.qualified("key");
         let operation = "enqueueing: the message's id was already used, and its idempotency key cannot be deleted; roll back";
@@ -197,9 +198,9 @@ impl Sql {
 }
 
 const KEY_ROW: &str = "(?)";
-/// How `row.sql` begins, up to the payload.
+/// The start of `row.sql`, up to and including the payload.
 const ROW_PREFIX: &str = "(?, ?, ?, ?, ?, ";
-/// How many values `row.sql` has.
+/// The number of parameters in `row.sql`.
 const VALUES: usize = 11;
 
 fn rows(insert: &str, row: &str, count: usize) -> Arc<str> {
@@ -239,8 +240,8 @@ fn is_text(message: &Message) -> bool {
     message.payload_bytes().is_none_or(|payload| std::str::from_utf8(payload).is_ok())
 }
 
-/// The payload, as a value that a column of type JSON takes as well as one of bytes: text where it is one. What stands for
-/// that of a tombstone must be JSON, too.
+/// The payload as a value that both a JSON and a binary column accept: a string if it is UTF-8. A tombstone's
+/// placeholder must be valid JSON too.
 fn payload(message: &Message) -> Value<'_> {
     match message.payload_bytes() {
         None => Value::text("null"),

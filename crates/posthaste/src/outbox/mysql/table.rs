@@ -1,8 +1,8 @@
-//! The name of the outbox table, the names that are made from it, and SQL with them filled in.
+//! The name of a MySQL outbox table, the names derived from it, and their substitution into SQL.
 
 use crate::error::{Error, ErrorKind};
 
-/// The longest name that MySQL takes, in characters.
+/// The maximum length of a MySQL identifier, in characters.
 const MAX_NAME_CHARS: usize = 64;
 
 /// A validated table name, optionally qualified with a database.
@@ -215,7 +215,7 @@ mod tests {
         all.sort_unstable();
         let count = all.len();
         all.dedup();
-        assert_eq!(all.len(), count, "two names became the same");
+        assert_eq!(all.len(), count, "two names collide");
         let name = MySqlTable::parse("s.a`b").unwrap();
         assert_eq!(name.qualified("lane"), "`s`.`a``b_lane`");
         assert_eq!(name.lock_name("outbox:cleanup:"), "outbox:cleanup:s.a`b");

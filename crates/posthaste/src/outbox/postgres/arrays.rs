@@ -1,8 +1,8 @@
-//! Many messages as the values of one statement.
+//! Encodes a batch of messages as the parameters of one statement.
 //!
-//! Not every driver can bind arrays. So they are written as the texts that PostgreSQL reads arrays from, and the
-//! payloads, which must not be blown up by that, lie one behind the other in one value of bytes. For the server reading the
-//! arrays is a quarter of the work, so a text that all messages have in common goes once, and its array is NULL.
+//! Not every driver can bind arrays, so they are sent as array literals. Payloads would grow in that format, so they
+//! are concatenated into one `bytea` instead. Parsing the arrays is a quarter of the server's work, so a string that is
+//! the same in all messages is sent once, and its array is NULL.
 
 use std::borrow::Cow;
 
@@ -13,7 +13,7 @@ use crate::outbox::batch::headers_json;
 use crate::outbox::script::Value;
 use crate::outbox::trace::TraceContext;
 
-/// The values of `enqueue_all.sql`; with idempotency keys, which come last, those of `enqueue_all_keys.sql`.
+/// The parameters of `enqueue_all.sql`, or of `enqueue_all_keys.sql`, which adds the idempotency keys at the end.
 pub(super) fn values<'a>(
     messages: &'a [Message],
     trace: &TraceContext,
@@ -45,7 +45,7 @@ pub(super) fn values<'a>(
     Ok(values)
 }
 
-/// A text of each message: the one that all have in common, or else an array.
+/// Encodes a string column as two parameters, one of which is NULL: the value common to all messages, and an array.
 fn string_column<'a>(
     messages: &'a [Message],
     text: impl Fn(&'a Message) -> Option<&'a str>,
@@ -57,7 +57,7 @@ fn string_column<'a>(
     [Value::Text(None), array(messages, text)]
 }
 
-/// The headers of each message, likewise.
+/// Encodes the headers in the same way as [`string_column`].
 fn headers<'a>(messages: &[Message], trace: &TraceContext) -> Result<[Value<'a>; 2], Error> {
     if let [first, others @ ..] = messages
         && others.iter().all(|message| message.headers() == first.headers())
@@ -77,10 +77,10 @@ fn array<'a>(messages: &'a [Message], text: impl Fn(&'a Message) -> Option<&'a s
     array.finish()
 }
 
-/// An array as text.
+/// An array literal under construction.
 struct Array {
     text: String,
-    /// Whether any element is something else than NULL.
+    /// Whether any element is not NULL.
     any: bool,
 }
 
@@ -89,7 +89,7 @@ impl Array {
         Self { text: String::new(), any: false }
     }
 
-    /// An element that needs no quotes.
+    /// Appends an element that needs no quotes.
     fn number(&mut self, number: impl std::fmt::Display) {
         use std::fmt::Write;
         self.separate();
@@ -130,7 +130,7 @@ impl Array {
         self.text.push(if self.text.is_empty() { '{' } else { ',' });
     }
 
-    /// NULL where there is nothing in it but NULL.
+    /// Returns the literal, or NULL if all elements are NULL.
     fn finish(mut self) -> Value<'static> {
         self.text.push('}');
         Value::Text(self.any.then_some(Cow::Owned(self.text)))
@@ -187,7 +187,7 @@ mod tests {
     fn shown(value: &Value<'_>) -> String {
         match value {
             Value::Text(text) => text.as_deref().unwrap_or("-").to_owned(),
-            other => panic!("{other:?} is no text"),
+            other => panic!("{other:?} is not a string"),
         }
     }
 }

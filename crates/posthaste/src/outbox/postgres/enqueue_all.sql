@@ -1,12 +1,13 @@
--- Enqueues many messages without idempotency keys in one statement. Sets in a SELECT list advance together, row by row, and an INSERT
--- takes rows as they come: so the sequence follows the order of the arrays. (In FROM each array would be stored first.)
+-- Enqueues a batch without idempotency keys in one statement. Set-returning functions in a SELECT list advance in
+-- lockstep, and INSERT consumes rows in that order, so the sequence follows the order of the arrays. (In FROM, each
+-- array would be materialized first.)
 --
--- An id that is there already fails the statement, and the caller rolls back to a savepoint: ON CONFLICT would look for
--- every id before it is inserted, which costs a sixth of the whole.
+-- A duplicate id fails the statement, and the caller rolls back to a savepoint. ON CONFLICT would look up every id
+-- before inserting it, which costs a sixth of the total time.
 --
--- The arrays are bound as their text, since not every driver can bind arrays; one without any value is NULL, and so are then
--- all of its values. A text that all messages have in common comes once, in place of its array. The payloads come one behind
--- the other in $2, and are cut out of it by their starts and lengths; a length of NULL is a tombstone.
+-- Arrays are bound as literals, because not every driver can bind arrays. An array of only NULLs is itself NULL, which
+-- has the same effect. A string common to all messages is sent once instead of its array. The payloads are concatenated
+-- in $2 and extracted by start and length; a NULL length is a tombstone.
 WITH message AS (
     INSERT INTO {outbox} (id, event_type, aggregate_type, aggregate_id, payload, content_type, headers, next_attempt_at)
     SELECT id, coalesce(event_type, $7::text), coalesce(aggregate_type, $9::text), coalesce(aggregate_id, $11::text),

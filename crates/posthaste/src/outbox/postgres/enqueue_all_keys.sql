@@ -1,5 +1,5 @@
--- Enqueues many messages of which some have an idempotency key, as enqueue_all.sql does without. Nothing is inserted unless
--- all keys are new; the counts tell a duplicate key from a duplicate id, and the caller rolls back to a savepoint.
+-- Like enqueue_all.sql, for a batch in which some messages have an idempotency key. No message is inserted unless all
+-- keys are new. The counts distinguish a duplicate key from a duplicate id, and the caller rolls back to a savepoint.
 WITH input AS MATERIALIZED (
     SELECT * FROM unnest($1::text::uuid[], $3::text::integer[], $4::text::integer[], $5::text::bigint[],
                          $6::text::bigint[], $8::text::text[], $10::text::text[], $12::text::text[], $14::text::text[],

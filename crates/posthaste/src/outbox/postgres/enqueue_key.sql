@@ -1,5 +1,5 @@
--- Enqueues one message with an idempotency key, as enqueue.sql does without: the message is inserted only if its key
--- is new. If another open transaction has inserted the same key, this one waits to see what becomes of it.
+-- Like enqueue.sql, for a message with an idempotency key. The message is inserted only if its key is new. If another
+-- open transaction has inserted the same key, the statement waits for that transaction to end.
 WITH key AS (
     INSERT INTO {outbox_key} (key) VALUES ($10::text) ON CONFLICT DO NOTHING RETURNING 1
 ), message AS (

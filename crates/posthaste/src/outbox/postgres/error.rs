@@ -1,9 +1,9 @@
-//! What PostgreSQL reports, as [`Error`]: by SQLSTATE, never by text.
+//! Classifies PostgreSQL errors by SQLSTATE, never by message.
 
 use crate::error::{Error, ErrorKind};
 use crate::outbox::failure::{DriverError, ErrorCode, Origin, WITHHELD};
 
-/// Classifies a driver error. `doing` names the operation, such as "settling", and `grants` the privileges it needs.
+/// Classifies a driver error. `operation` is a phrase such as "settling", and `grants` names the privileges it needs.
 pub fn postgres_error(operation: &str, grants: &str, error: DriverError) -> Error {
     error.into_error(|error| {
         let (kind, text) = describe(error, grants);
@@ -67,7 +67,7 @@ fn describe_state(code: &str, error: &DriverError, grants: &str) -> (ErrorKind, 
         "28P01" | "28000" => (Kind::PermissionDenied, format!("the server refused the user ({message})")),
         "3D000" => (Kind::InvalidInput, format!("{message}; create it, or name another one in the URL")),
         "25006" => (Kind::ReadOnly, text("the server is read-only; it may have become a standby")),
-        // A standby does not begin a transaction that is to write.
+        // A standby refuses to start a read-write transaction.
         "0A000" => (
             Kind::ReadOnly,
             format!("the server refused the statement ({message}); it may have become a standby"),
@@ -89,7 +89,7 @@ fn describe_state(code: &str, error: &DriverError, grants: &str) -> (ErrorKind, 
         "54000" | "53200" => {
             (Kind::Unavailable, format!("the server is out of memory or disk space ({message})"))
         }
-        // It was too long between two statements: the network or the machine is slow.
+        // The time between two statements exceeded the limit, because the network or the client is slow.
         "25P03" => (Kind::Unavailable, text("the server ended an idle transaction")),
         code if ["08", "57P", "53", "58"].iter().any(|class| code.starts_with(class)) => {
             (Kind::Unavailable, format!("the server is unavailable ({message})"))

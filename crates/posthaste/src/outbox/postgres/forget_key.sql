@@ -1,3 +1,3 @@
--- Takes back an idempotency key that this transaction wrote for a message that was refused for its id. Only the row
--- of this very transaction can be meant: the key had just been inserted.
+-- Deletes the idempotency key that this transaction inserted for a message whose id was a duplicate. The key was just
+-- inserted, so the statement cannot match another transaction's row.
 DELETE FROM {outbox_key} WHERE key = $1::text

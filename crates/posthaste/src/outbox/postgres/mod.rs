@@ -1,4 +1,4 @@
-//! PostgreSQL: the statements, their values, and what follows from their answers.
+//! Enqueue and inbox statements for PostgreSQL.
 
 mod arrays;
 mod error;
@@ -25,7 +25,7 @@ const SAVEPOINT: &str = "SAVEPOINT posthaste_enqueue_all";
 const ROLL_BACK: &str = "ROLLBACK TO SAVEPOINT posthaste_enqueue_all";
 const RELEASE: &str = "RELEASE SAVEPOINT posthaste_enqueue_all";
 
-/// The statements, for one table.
+/// The statements for one table.
 #[derive(Debug)]
 pub(super) struct Sql {
     table: PostgresTable,
@@ -71,7 +71,7 @@ impl Sql {
         ]
     }
 
-    /// The statements that are worth preparing on a connection that is kept.
+    /// The statements worth preparing on a long-lived connection.
     #[cfg(feature = "tokio-postgres-0_7")]
     pub(crate) fn hot(&self) -> [Arc<str>; 3] {
         [&self.enqueue, &self.enqueue_key, &self.first_time].map(Arc::clone)
@@ -96,7 +96,7 @@ impl Sql {
             (_, 0) => return Err(duplicate_key(Some(key))),
             _ => {}
         }
-        // The key was new, but the id was not: the key is free again.
+        // The key was new but the id was not, so release the key.
         let forget = Step::new(&self.forget_key, vec![Value::text(key)], &[]);
         let grants = || format!("SELECT and DELETE on {}", self.table.qualified("key"));
         io.run(forget)
@@ -112,7 +112,7 @@ impl Sql {
         trace: &TraceContext,
     ) -> Result<(), Error> {
         check_duplicates(messages)?;
-        // The savepoint goes along with the first statement.
+        // The savepoint is sent together with the first statement.
         let mut savepoint = Some(SAVEPOINT.into());
         for chunk in chunks(messages, CHUNK) {
             let duplicate = self.enqueue_chunk(io, chunk, trace, savepoint.take()).await?;
@@ -125,7 +125,8 @@ impl Sql {
         self.plain(io, RELEASE).await
     }
 
-    /// Says why nothing of the chunk may stay, if an id or a key of it was there already.
+    /// Inserts a chunk. Returns `Ok(Some(error))` if it has a duplicate id or key, in which case it must be rolled
+    /// back.
     async fn enqueue_chunk<'a>(
         &'a self,
         io: &Io<'a>,
@@ -170,7 +171,7 @@ impl Sql {
     }
 }
 
-/// A message as the values of a statement.
+/// The parameters of `enqueue.sql` or `enqueue_key.sql`.
 fn values<'a>(message: &'a Message, trace: &TraceContext) -> Result<Vec<Value<'a>>, Error> {
     let (delay, at) = due(message.due());
     let mut values = vec![

@@ -1,8 +1,8 @@
-//! The name of the outbox table, and SQL with it filled in.
+//! The name of a PostgreSQL outbox table, the names derived from it, and their substitution into SQL.
 
 use crate::error::{Error, ErrorKind};
 
-/// The longest name PostgreSQL keeps; it cuts off the rest of a longer one without saying so.
+/// The maximum length of a PostgreSQL identifier. The server silently truncates longer ones.
 const MAX_NAME_BYTES: usize = 63;
 
 /// A validated table name and its schema.
@@ -91,7 +91,7 @@ impl PostgresTable {
 
     /// The key of the advisory lock that serializes schema changes.
     pub fn lock_key(&self) -> i64 {
-        // "post" in the upper half keeps clear of other users of advisory locks.
+        // "post" in the upper half avoids collisions with other users of advisory locks. in the upper half keeps clear of other users of advisory locks.
         (0x706f_7374 << 32) | i64::from(fnv1a(&format!("{}.{}", self.schema, self.table)))
     }
 
@@ -252,7 +252,7 @@ mod tests {
         all.sort_unstable();
         let count = all.len();
         all.dedup();
-        assert_eq!(all.len(), count, "two names became the same");
+        assert_eq!(all.len(), count, "two names collide");
         assert_eq!(PostgresTable::new("s", "outbox").unwrap().derived("lane"), "outbox_lane");
     }
 

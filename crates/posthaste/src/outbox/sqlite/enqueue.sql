@@ -1,9 +1,9 @@
--- Inserts one message. An id that is there already fails the statement, and nothing else with it.
+-- Inserts one message. A duplicate id fails only this statement.
 --
--- A schema of another version makes the id NULL, which the table refuses: the check has to be part of the insert,
--- since a SELECT before it would make a deferred transaction a reader, whose first write then fails at once where
--- another connection wrote in between. (INSERT … SELECT … WHERE was measured at half the speed, and RETURNING makes a
--- temporary table.)
+-- A different schema version makes the id NULL, which the table rejects. The check must be part of the insert: an
+-- earlier SELECT would make a deferred transaction a reader, whose first write fails immediately if another connection
+-- has written in between. (INSERT … SELECT … WHERE was measured at half the speed, and RETURNING creates a temporary
+-- table.)
 INSERT INTO main.{outbox} (
     id, event_type, aggregate_type, aggregate_id, next_attempt_at, created_at, status_at, content_type, headers,
     idempotency_key, payload)

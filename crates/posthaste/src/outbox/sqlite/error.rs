@@ -1,4 +1,4 @@
-//! What SQLite reports, as [`Error`]: by result code, never by text.
+//! Classifies SQLite errors by result code, never by message.
 
 use crate::error::{Error, ErrorKind};
 use crate::outbox::failure::{DriverError, ErrorCode, WITHHELD};
@@ -9,7 +9,7 @@ const CONSTRAINT_CHECK: i32 = 275;
 const CONSTRAINT_NOTNULL: i32 = 1299;
 const CONSTRAINT_TRIGGER: i32 = 1811;
 
-/// Classifies a driver error. `doing` names the operation, such as "settling".
+/// Classifies a driver error. `operation` is a phrase such as "settling".
 pub fn sqlite_error(operation: &str, error: DriverError) -> Error {
     error.into_error(|error| {
         let (kind, text) = match error.code {
@@ -83,8 +83,8 @@ pub fn sqlite_code(code: i32) -> (ErrorKind, &'static str) {
 }
 
 impl DriverError {
-    /// Whether a statement may not fit the schema (a missing table or column, say). A driver that does not pass on
-    /// result codes leaves it open.
+    /// Whether the error may be a schema mismatch, such as a missing table or column. That is always possible with a
+    /// driver that does not expose result codes.
     pub(super) fn may_be_schema_error(&self) -> bool {
         match self.code {
             ErrorCode::Sqlite(code) => code & 0xff == ERROR,
@@ -93,7 +93,7 @@ impl DriverError {
         }
     }
 
-    /// How `enqueue.sql` reports that the schema has another version.
+    /// Whether this is the error with which `enqueue.sql` reports a different schema version.
     pub(super) fn is_version_mismatch(&self) -> bool {
         self.code == ErrorCode::Sqlite(CONSTRAINT_NOTNULL)
     }

@@ -1,2 +1,2 @@
--- Whether a name is taken. SQLite's names do not tell ASCII capitals from small letters.
+-- Whether a schema object has this name. SQLite ignores ASCII case in names.
 SELECT 1 AS found FROM main.sqlite_master WHERE name = ?1 COLLATE NOCASE

@@ -1,2 +1,2 @@
--- Whether a message is there, for saying what is wrong after a unique index refused one.
+-- Whether a message exists. Used to diagnose a unique violation.
 SELECT 1 AS found FROM main.{outbox} WHERE id = ?1

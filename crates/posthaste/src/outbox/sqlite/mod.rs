@@ -1,4 +1,4 @@
-//! SQLite: the statements, their values, and what follows from their answers.
+//! Enqueue and inbox statements for SQLite.
 
 mod error;
 mod table;
@@ -24,12 +24,12 @@ const SAVEPOINT: &str = "SAVEPOINT posthaste_enqueue";
 const ROLL_BACK: &str = "ROLLBACK TO SAVEPOINT posthaste_enqueue";
 const RELEASE: &str = "RELEASE SAVEPOINT posthaste_enqueue";
 
-/// How many messages go in one statement: few enough to stay far from the limit of 32,766 values, and enough that what
-/// a statement costs by itself (with sqlx, going to another thread and back) does not count.
+/// The number of messages per statement. It stays far below the limit of 32,766 parameters, and amortizes the cost of a
+/// statement (with sqlx, a round trip to another thread).
 const ROWS: usize = 50;
 const ROW: &str = ", (?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?)";
 
-/// The statements, for one table.
+/// The statements for one table.
 #[derive(Debug)]
 pub(super) struct Sql {
     table: SqliteTable,
@@ -91,8 +91,8 @@ impl Sql {
         self.end(io, Ok(())).await
     }
 
-    /// Inserts messages in one statement, if there are enough and none has an idempotency key; or else, and where one is
-    /// refused, one by one.
+    /// Inserts a full chunk without idempotency keys in one statement. Otherwise, or after a duplicate, inserts the
+    /// messages one at a time.
     async fn insert_chunk<'a>(
         &'a self,
         io: &Io<'a>,
@@ -105,7 +105,7 @@ impl Sql {
             let step = Step::new(&self.enqueue_all, rows(messages, trace, now)?, &[]);
             match io.run(step).await {
                 Ok(_) => return Ok(()),
-                // Nothing of them is there; one by one it is seen which it was.
+                // Nothing was inserted. Inserting one at a time identifies the duplicate.
                 Err(error) if error.is_duplicate() => {}
                 Err(error) => return Err(self.explain(io, "enqueueing", error).await),
             }
@@ -131,7 +131,7 @@ impl Sql {
         }
     }
 
-    /// Takes the idempotency key, if there is one, and inserts the message.
+    /// Inserts the idempotency key, if there is one, and the message.
     async fn insert<'a>(
         &'a self,
         io: &Io<'a>,
@@ -150,7 +150,7 @@ impl Sql {
         }
         match io.run(Step::new(&self.enqueue, values(message, trace, now)?, &[])).await {
             Ok(_) => Ok(()),
-            // A trigger of somebody's may have a unique index too.
+            // The violated index could also belong to a table that a user's trigger writes to.
             Err(error) if error.is_duplicate() && self.id_exists(io, message).await => {
                 Err(duplicate_id(Some(message)))
             }
@@ -158,10 +158,10 @@ impl Sql {
         }
     }
 
-    /// Ends the savepoint, so that an error leaves nothing behind.
+    /// Releases the savepoint, after rolling back to it if the insert failed.
     async fn end(&self, io: &Io<'_>, inserted: Result<(), Error>) -> Result<(), Error> {
         if inserted.is_err() {
-            // Where this fails, SQLite has rolled back the whole transaction before.
+            // If this fails, SQLite has already rolled back the whole transaction.
             let _ = self.plain(io, ROLL_BACK).await;
         }
         let released = self.plain(io, RELEASE).await;
@@ -172,7 +172,7 @@ impl Sql {
         io.run(Step::plain(sql)).await.map(drop).map_err(|error| sqlite_error("enqueueing", error))
     }
 
-    /// Replaces an error that comes from the schema by one that says so.
+    /// Classifies an error, and checks whether a schema mismatch caused it.
     async fn explain(&self, io: &Io<'_>, operation: &str, error: DriverError) -> Error {
         if !error.is_version_mismatch() && !error.may_be_schema_error() {
             return sqlite_error(operation, error);
@@ -189,7 +189,7 @@ impl Sql {
         }
     }
 
-    /// The version of the schema, or `None` where there is none.
+    /// The schema version, or `None` if the schema does not exist.
     async fn version(&self, io: &Io<'_>) -> Result<Option<i64>, Error> {
         const OPERATION: &str = "inspecting the schema";
         match io.run(Step::new(&self.version, Vec::new(), &["version"])).await {
@@ -260,13 +260,13 @@ fn values<'a>(message: &'a Message, trace: &TraceContext, now: SystemTime) -> Re
     ])
 }
 
-/// The values of `enqueue_all.sql` and its rows.
+/// The parameters of `enqueue_all.sql` and its appended rows.
 fn rows<'a>(messages: &'a [Message], trace: &TraceContext, now: SystemTime) -> Result<Vec<Value<'a>>, Error> {
     let mut rows = Vec::with_capacity(messages.len() * 11 + 1);
     rows.push(Value::Integer(Some(SQLITE_SCHEMA)));
     for message in messages {
         let mut row = values(message, trace, now)?;
-        // The version stands in the first row alone, and the time in every row twice.
+        // Only the first row has the version, and every row has the time twice.
         row.pop();
         row.insert(CREATED_AT, Value::Integer(Some(millis(now))));
         rows.append(&mut row);
@@ -274,10 +274,10 @@ fn rows<'a>(messages: &'a [Message], trace: &TraceContext, now: SystemTime) -> R
     Ok(rows)
 }
 
-/// Where `created_at` stands among the values.
+/// The index of `created_at` in the parameters.
 const CREATED_AT: usize = 5;
 
-/// Until when a message is held back, in milliseconds; `None` if it is not, as one whose time has come.
+/// The due time in milliseconds since 1970, or `None` if the message is due immediately.
 fn due_at(due: Due, now: SystemTime) -> Option<i64> {
     match due {
         Due::Now => None,
@@ -291,7 +291,7 @@ fn millis(at: SystemTime) -> i64 {
     i64::try_from(at.duration_since(UNIX_EPOCH).unwrap_or_default().as_millis()).unwrap_or(i64::MAX)
 }
 
-/// A time not to be reached too early, rounded up.
+/// A time in milliseconds since 1970, rounded up so that a message is never due early.
 fn deadline(at: SystemTime) -> i64 {
     millis(at.checked_add(Duration::from_nanos(999_999)).unwrap_or(at))
 }

@@ -1,4 +1,4 @@
-//! The name of the outbox table, and SQL with it filled in.
+//! The name of an SQLite outbox table, the names derived from it, and their substitution into SQL.
 
 use crate::error::{Error, ErrorKind};
 

@@ -1,2 +1,2 @@
--- The version of the schema, for saying what is wrong with it after a statement failed.
+-- The schema version. Used to diagnose a failed statement.
 SELECT max(version) AS version FROM main.{outbox_migrations}

@@ -25,7 +25,7 @@ impl Clock for JumpingClock {
     }
 }
 
-/// An outbox in memory on such a clock.
+/// A memory outbox on a [`JumpingClock`].
 pub(crate) fn outbox_on_jumping_clock(lanes: u16) -> (TestStore, JumpingClock) {
     let clock = JumpingClock(VirtualClock::start(), Arc::default());
     (TestStore::new(MemoryStore::new(lanes).with_clock(clock.clone())), clock)

@@ -1,4 +1,4 @@
-//! A slow publisher that counts instead of keeping a record of every call.
+//! A slow publisher that keeps counts instead of a log of every call.
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -9,7 +9,7 @@ use posthaste::{Key, MessageId, PublishError, Publisher, Record};
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
-/// Takes its time for each record, and counts. Clones count together.
+/// A publisher with a fixed latency. Clones share the counts.
 #[derive(Clone)]
 pub(crate) struct CountingPublisher {
     latency: Duration,
@@ -23,14 +23,14 @@ pub(crate) struct Counts {
     pub(crate) published: BTreeMap<String, usize>,
     pub(crate) in_flight: usize,
     pub(crate) max_in_flight: usize,
-    /// The most publishes of one key at once.
+    /// The maximum number of concurrent publishes of one key.
     pub(crate) max_per_key: usize,
     pub(crate) last_at: BTreeMap<String, Instant>,
     /// How many records of each lane were published.
     pub(crate) per_lane: BTreeMap<u16, usize>,
     in_flight_per_key: HashMap<Key, usize>,
     last_positions: HashMap<Key, i64>,
-    /// Records that came before an earlier one of their key.
+    /// Records that were published after a later record of their key, or twice.
     pub(crate) out_of_order: Vec<MessageId>,
 }
 
@@ -48,7 +48,7 @@ impl CountingPublisher {
         self.counts().published.get(event_type).copied().unwrap_or(0)
     }
 
-    /// Waits until so many records of this event type were published.
+    /// Waits until `count` records of this event type have been published.
     pub(crate) async fn until_published(&self, event_type: &str, count: usize) {
         while self.published(event_type) < count {
             self.changed.notified().await;

@@ -1,4 +1,4 @@
-//! Messages, and what became of them.
+//! Helpers that create messages and inspect their outcomes.
 
 use std::collections::HashSet;
 use std::time::Duration;
@@ -12,7 +12,7 @@ use posthaste_testkit::{End, InvariantChecker, PublishLog, Violations};
 
 use super::{TestStore, gaps};
 
-/// A message of a key.
+/// A message with a key.
 pub(crate) fn keyed(key: impl ToString) -> Message {
     Message::new("tested").aggregate("key", key)
 }
@@ -22,7 +22,7 @@ pub(crate) fn keyless() -> Message {
     unkeyed("tested")
 }
 
-/// The same with an event type. The id selects the lane, so the ids are the same in every run.
+/// A message without a key and with this event type. The id selects the lane, so the ids are the same in every run.
 pub(crate) fn unkeyed(event_type: &str) -> Message {
     thread_local!(static IDS: IdGenerator = IdGenerator::new(ManualClock::default(), 7));
     Message::new(event_type).with_id(IDS.with(IdGenerator::generate))
@@ -44,19 +44,19 @@ pub(crate) fn enqueue_one(store: &TestStore, message: Message) -> MessageId {
     enqueue(store, &[message])[0].id()
 }
 
-/// Enqueues so many messages of a key.
-#[expect(clippy::needless_pass_by_value, reason = "so that keys of any type can be given as they are")]
+/// Enqueues `count` messages of one key.
+#[expect(clippy::needless_pass_by_value, reason = "callers can pass a key of any type by value")]
 pub(crate) fn enqueue_key(store: &TestStore, key: impl ToString, count: usize) -> Vec<MessageId> {
     let key = key.to_string();
     enqueue(store, &many(count, |_| keyed(&key))).iter().map(Receipt::id).collect()
 }
 
-/// Enqueues so many messages without a key.
+/// Enqueues `count` messages without a key.
 pub(crate) fn enqueue_keyless(store: &TestStore, count: usize) -> Vec<MessageId> {
     enqueue(store, &many(count, |_| keyless())).iter().map(Receipt::id).collect()
 }
 
-/// What is stored of a message.
+/// The stored details of a message.
 pub(crate) fn stored(store: &MemoryStore, id: MessageId) -> MessageDetails {
     let all = store.messages();
     all.into_iter().find(|message| message.info.id == id).expect("the message is in the table")
@@ -79,29 +79,29 @@ pub(crate) fn count(store: &TestStore, state: State) -> usize {
     store.memory().messages().iter().filter(|message| message.info.state == state).count()
 }
 
-/// The times between the beginnings of the calls for a record.
+/// The intervals between the starts of a record's publishes.
 pub(crate) fn waits(log: &PublishLog, id: MessageId) -> Vec<Duration> {
     let began: Vec<_> = log.calls_of(id).iter().map(|call| call.began).collect();
     gaps(&began)
 }
 
-/// In which order these were published.
+/// Those of `ids` that were published, in publish order.
 pub(crate) fn publish_order(log: &PublishLog, ids: &[MessageId]) -> Vec<MessageId> {
     let wanted: HashSet<_> = ids.iter().collect();
     log.published().into_iter().filter(|id| wanted.contains(id)).collect()
 }
 
-/// The records in the order in which their calls began, also those of calls that failed.
+/// The ids of all publishes, including failed ones, in start order.
 pub(crate) fn begun(log: &PublishLog) -> Vec<MessageId> {
     log.calls().iter().map(|call| call.id).collect()
 }
 
-/// How the calls for a record ended.
+/// The result of each publish of a record.
 pub(crate) fn ends(log: &PublishLog, id: MessageId) -> Vec<Option<End>> {
     log.calls_of(id).iter().map(|call| call.end.map(|(end, _)| end)).collect()
 }
 
-/// What is wrong with the order and number of what was published.
+/// The lost, duplicated and reordered messages.
 pub(crate) fn violations(messages: &[Message], log: &PublishLog) -> Violations {
     let mut checker = InvariantChecker::default();
     messages.iter().for_each(|message| checker.committed(message));
@@ -109,14 +109,14 @@ pub(crate) fn violations(messages: &[Message], log: &PublishLog) -> Violations {
     checker.check()
 }
 
-/// Every message was published once, each key in order.
+/// Asserts that every message was published once, and each key in order.
 #[track_caller]
 pub(crate) fn assert_exactly_once(messages: &[Message], log: &PublishLog) {
     let found = violations(messages, log);
     assert!(found.is_exactly_once(), "each once, in order: {found}");
 }
 
-/// Deletes a pending message of lane 0, as somebody might with SQL: there is no row left to settle.
+/// Deletes a pending message of lane 0, as a manual `DELETE` would, so that no row is left to settle.
 pub(crate) async fn delete_row(store: &TestStore, id: MessageId) {
     let memory = store.memory();
     let from_start = Scan { lane: Lane(0), after: None, until: None, due: DueRecords::All };
@@ -132,7 +132,7 @@ pub(crate) async fn delete_row(store: &TestStore, id: MessageId) {
     };
     let page = memory.read(&read).await.expect("the store works");
     let record = page.records.into_iter().find(|record| record.id == id).expect("it can be read");
-    // The store lets only the owner of the lane write, so this does it in the owner's name.
+    // Only the lane's owner may write, so use the owner's id and token.
     let relays = memory.stats(None).await.expect("the store works").relays;
     let owner = relays.iter().find(|relay| relay.lanes > 0).expect("a relay holds the lane");
     let relay = RelayId(owner.id.parse().expect("it is a UUID"));

@@ -1,4 +1,4 @@
-//! What the tests are written with.
+//! Fixtures and helpers for the relay tests.
 
 mod clock;
 mod counting_publisher;
@@ -25,7 +25,7 @@ pub(crate) use self::receiver::{OK, Receiver, Reply};
 pub(crate) use self::routes::*;
 pub(crate) use self::store::{Fault, Op, TestStore};
 
-/// An outbox in memory on virtual time, and the store through which a relay sees it.
+/// A memory outbox on virtual time.
 pub(crate) fn outbox(lanes: u16) -> TestStore {
     TestStore::new(MemoryStore::new(lanes).with_clock(VirtualClock::start()))
 }
@@ -35,12 +35,12 @@ pub(crate) fn database(lanes: u16) -> TestStore {
     outbox(lanes).like_a_server()
 }
 
-/// A relay that is always the same.
+/// A relay with a fixed name and seed.
 pub(crate) fn relay(store: &TestStore, publisher: &(impl Publisher + Clone)) -> RelayBuilder {
     Relay::builder(Arc::new(store.clone())).publisher(publisher.clone()).name("tested").seed(7)
 }
 
-/// A relay that runs until it is told to stop.
+/// A relay that runs until it is stopped.
 pub(crate) struct Running {
     pub(crate) handle: RelayHandle,
     pub(crate) task: JoinHandle<Result<Summary, Error>>,
@@ -71,13 +71,13 @@ pub(crate) async fn run_once(relay: RelayBuilder) -> Summary {
     relay.build().expect("the settings are valid").run_once().await.expect("the relay started")
 }
 
-/// Waits at most so long, in virtual time.
+/// Awaits a future, and panics if it takes longer than `limit` in virtual time.
 #[track_caller]
 pub(crate) fn within<T>(limit: Duration, event: impl Future<Output = T>) -> impl Future<Output = T> {
     let caller = std::panic::Location::caller();
     async move {
         let result = tokio::time::timeout(limit, event).await;
-        result.unwrap_or_else(|_| panic!("it did not happen within {limit:?} (awaited at {caller})"))
+        result.unwrap_or_else(|_| panic!("timed out after {limit:?} (awaited at {caller})"))
     }
 }
 
@@ -103,7 +103,7 @@ pub(crate) fn only(id: posthaste::MessageId) -> DeadSelection {
     DeadSelection::Ids(vec![id])
 }
 
-/// An observer that keeps the names of what happened, with details where tests need them.
+/// An observer that records event names, with details where tests need them.
 #[derive(Clone)]
 pub(crate) struct Events(Arc<watch::Sender<Vec<String>>>);
 
@@ -127,7 +127,7 @@ impl Events {
     pub(crate) async fn until_count(&self, name: &str, count: usize) {
         let mut events = self.0.subscribe();
         let enough = |events: &Vec<String>| events.iter().filter(|event| *event == name).count() >= count;
-        events.wait_for(enough).await.expect("the sender lives");
+        events.wait_for(enough).await.expect("the sender is not dropped");
     }
 }
 

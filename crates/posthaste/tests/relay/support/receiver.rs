@@ -41,7 +41,7 @@ struct State {
     is_refusing: bool,
 }
 
-/// Clones are the same receiver.
+/// A scripted receiver. Clones share its state.
 #[derive(Clone)]
 pub(crate) struct Receiver {
     state: Arc<Mutex<State>>,
@@ -86,7 +86,7 @@ impl Receiver {
         [make(), make().by_event_type(), make().by_key()]
     }
 
-    /// Requests queue for a worker, and are handled even if the relay has given up on them.
+    /// Requests queue for a worker, and are handled even if the relay has timed out.
     pub(crate) fn with_workers(self, workers: usize, each: Duration) -> Self {
         self.state().workers = Some((vec![Instant::now(); workers], each));
         self

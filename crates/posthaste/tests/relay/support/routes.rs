@@ -7,7 +7,7 @@ use posthaste_testkit::ScriptedPublisher;
 
 use super::{TestStore, enqueue, many};
 
-/// Two destinations, each of which keeps a log of its own.
+/// Two destinations, each with its own log.
 #[derive(Clone, Default)]
 pub(crate) struct Two {
     pub(crate) a: ScriptedPublisher,
@@ -20,7 +20,7 @@ impl Two {
         self.relay_with(store, |a| a, |b| b)
     }
 
-    /// The same with settings for each.
+    /// Like [`relay`](Self::relay), with settings for each destination.
     pub(crate) fn relay_with(
         &self,
         store: &TestStore,
@@ -35,7 +35,7 @@ impl Two {
     }
 }
 
-/// A relay that is always the same, without destinations.
+/// A relay with a fixed name and seed, and no destinations.
 pub(crate) fn builder(store: &TestStore) -> RelayBuilder {
     Relay::builder(Arc::new(store.clone())).name("tested").seed(7)
 }
@@ -50,7 +50,7 @@ pub(crate) fn to_b() -> Message {
     super::unkeyed("b.created")
 }
 
-/// Enqueues so many messages, in one transaction.
+/// Enqueues `count` messages in one transaction.
 pub(crate) fn enqueue_many(
     store: &TestStore,
     count: usize,

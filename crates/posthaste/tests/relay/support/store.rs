@@ -1,4 +1,4 @@
-//! A store that is tapped: its calls are noted, and fail when a test says so.
+//! A store wrapper that records calls and injects faults.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -41,26 +41,26 @@ impl Op {
     ];
 }
 
-/// What happens to a call instead of what it is for.
+/// A fault to inject into a call.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Fault {
-    /// It fails, and nothing was done.
+    /// The call fails without taking effect.
     Error(ErrorKind),
-    /// It is done, but fails all the same.
+    /// The call takes effect, but returns an error.
     ErrorAfter,
     Panic,
-    /// It never returns.
+    /// The call never returns.
     Hang,
 }
 
-/// The view that one relay has of an outbox. Clones are the same view.
+/// One relay's view of an outbox. Clones share the recorded calls and the faults.
 #[derive(Clone)]
 pub(crate) struct TestStore {
     memory: MemoryStore,
     shared: Arc<watch::Sender<Shared>>,
-    /// What the relay listens to instead of commits.
+    /// The source of notifications, if not the store's commits.
     waker: Option<Waker>,
-    /// In these reads it does not say what is firm.
+    /// The numbers of the reads that return no watermark.
     reads_without_watermark: Range<usize>,
     /// Whether it implements `fetch` and `renew`, rather than leaving them to their defaults.
     is_server: bool,
@@ -68,21 +68,21 @@ pub(crate) struct TestStore {
 
 #[derive(Default)]
 struct Shared {
-    /// The calls that began, and when.
+    /// Each call and its start time.
     began: Vec<(Op, Instant)>,
-    /// How many calls are over.
+    /// The number of completed calls.
     completed: usize,
     /// How many records were read.
     records: usize,
     once: Vec<(Op, Fault)>,
     always: BTreeMap<Op, Fault>,
     latency: BTreeMap<Op, Duration>,
-    /// How many bytes of payloads come through in a second, and how long a read may take.
+    /// The payload bytes per second, and the read timeout.
     bandwidth: Option<(usize, Duration)>,
-    /// The first record of the next page is gone before all of it is loaded.
+    /// Whether to report the first record of the next page as gone.
     loses_next_record: bool,
     settles: Vec<(SettleRequest, SettleReport)>,
-    /// A batch that names one of these fails.
+    /// A settle that includes one of these ids fails.
     refused: Vec<MessageId>,
     held: BTreeSet<u16>,
     maintenance: Option<UpkeepRequest>,
@@ -114,22 +114,22 @@ impl TestStore {
             .send_modify(|shared| shared.held = leases.lanes.iter().map(|lease| lease.lane.0).collect());
     }
 
-    /// A view that does not hear commits, but only this bell.
+    /// Makes this waker the only source of notifications.
     pub(crate) fn with_waker(self, waker: &Waker) -> Self {
         Self { waker: Some(waker.clone()), ..self }
     }
 
-    /// A view that never tells what is firm.
+    /// Never returns a watermark.
     pub(crate) fn without_watermark(self) -> Self {
         self.without_watermark_in(0..usize::MAX)
     }
 
-    /// A view that does not tell what is firm in some reads, as a database while others write to it.
+    /// Returns no watermark for a range of reads, like a database with concurrent writers.
     pub(crate) fn without_watermark_in(self, reads: Range<usize>) -> Self {
         Self { reads_without_watermark: reads, ..self }
     }
 
-    /// Another view of the same outbox: that of another relay.
+    /// Creates a view of the same outbox for another relay.
     pub(crate) fn other_view(&self) -> Self {
         let view = Self::new(self.memory.clone());
         if self.is_server { view.like_a_server() } else { view }
@@ -139,17 +139,17 @@ impl TestStore {
         &self.memory
     }
 
-    /// Lets the next call of this kind fail.
+    /// Makes the next call of this kind fail.
     pub(crate) fn fail_once(&self, op: Op, fault: Fault) {
         self.shared.send_modify(|shared| shared.once.push((op, fault)));
     }
 
-    /// Whether every call that was to fail once has done so.
+    /// Whether every fault from [`fail_once`](Self::fail_once) has been injected.
     pub(crate) fn has_failed(&self) -> bool {
         self.shared.borrow().once.is_empty()
     }
 
-    /// Lets every call of these kinds fail until [`heal`](Self::heal).
+    /// Makes every call of these kinds fail until [`heal`](Self::heal).
     pub(crate) fn fail_always(&self, ops: &[Op], fault: Fault) {
         self.shared.send_modify(|shared| shared.always.extend(ops.iter().map(|op| (*op, fault))));
     }
@@ -161,26 +161,26 @@ impl TestStore {
         });
     }
 
-    /// Lets calls of this kind work again.
+    /// Removes the persistent fault from calls of this kind.
     pub(crate) fn clear_fault(&self, op: Op) {
         self.shared.send_modify(|shared| {
             shared.always.remove(&op);
         });
     }
 
-    /// Lets every call of this kind take so long.
+    /// Adds latency to every call of this kind.
     pub(crate) fn slow_down(&self, op: Op, latency: Duration) {
         self.shared.send_modify(|shared| {
             shared.latency.insert(op, latency);
         });
     }
 
-    /// Lets so many bytes of payloads through in a second. A read that takes longer than the limit fails.
+    /// Limits the payload throughput. A read that takes longer than `limit` fails.
     pub(crate) fn limit_bandwidth(&self, bytes_per_second: usize, limit: Duration) {
         self.shared.send_modify(|shared| shared.bandwidth = Some((bytes_per_second, limit)));
     }
 
-    /// Lets the first record of the next page be gone before all of it is loaded.
+    /// Reports the first record of the next page as gone, as if it were deleted before it was fully loaded.
     pub(crate) fn lose_next_record(&self) {
         self.shared.send_modify(|shared| shared.loses_next_record = true);
     }
@@ -194,7 +194,7 @@ impl TestStore {
         self.times(op).len()
     }
 
-    /// How many records all reads brought so far.
+    /// The total number of records that reads have returned.
     pub(crate) fn records_read(&self) -> usize {
         self.shared.borrow().records
     }
@@ -204,12 +204,12 @@ impl TestStore {
         self.shared.borrow().began.len()
     }
 
-    /// What was written down so far.
+    /// The successful settles so far.
     pub(crate) fn settles(&self) -> Vec<(SettleRequest, SettleReport)> {
         self.shared.borrow().settles.clone()
     }
 
-    /// What upkeep was last asked for.
+    /// The last maintenance request.
     pub(crate) fn last_maintenance(&self) -> Option<UpkeepRequest> {
         self.shared.borrow().maintenance.clone()
     }
@@ -219,11 +219,11 @@ impl TestStore {
         self.shared.borrow().held.clone()
     }
 
-    /// Waits until something holds; looks whenever a call has begun or is over.
+    /// Waits for a condition, which is checked whenever a call starts or ends.
     pub(crate) async fn until(&self, mut condition: impl FnMut(&Self) -> bool) {
         let mut changes = self.shared.subscribe();
         while !condition(self) {
-            changes.changed().await.expect("the sender lives");
+            changes.changed().await.expect("the sender is not dropped");
         }
     }
 
@@ -231,7 +231,7 @@ impl TestStore {
         self.until(|store| store.calls(op) >= count).await;
     }
 
-    /// Waits until every message was published or given up, and that is written down.
+    /// Waits until every message is stored as processed or dead.
     pub(crate) async fn until_settled(&self) {
         self.until(|store| store.memory.messages().iter().all(|message| message.info.settled_at.is_some()))
             .await;
