@@ -11,6 +11,7 @@ use crate::health::{
     DestinationReport, Outage, Reach, RelayReport, StoredReport, TargetReport, UnsettledMessage,
 };
 use crate::id::MessageId;
+use crate::internal::truncate::truncate_chars;
 use crate::store::LeaseRequest;
 
 const MAX_BYTES: usize = 64 * 1024;
@@ -118,8 +119,8 @@ impl Encoder {
         })
     }
 
-    fn text(&self, text: &str) -> String {
-        text.chars().take(self.chars).collect()
+    fn text<'t>(&self, text: &'t str) -> &'t str {
+        truncate_chars(text, self.chars)
     }
 }
 

@@ -6,6 +6,11 @@ use super::trace::TraceContext;
 use crate::error::{Error, ErrorKind};
 use crate::message::Message;
 
+// The savepoint around a batch on PostgreSQL and MySQL.
+pub(super) const SAVEPOINT: &str = "SAVEPOINT posthaste_enqueue_all";
+pub(super) const ROLL_BACK: &str = "ROLLBACK TO SAVEPOINT posthaste_enqueue_all";
+pub(super) const RELEASE: &str = "RELEASE SAVEPOINT posthaste_enqueue_all";
+
 /// The maximum number of messages and bytes in one statement.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct ChunkLimits {

@@ -2,7 +2,7 @@
 
 use std::borrow::Cow;
 
-use crate::error::{BoxError, Error};
+use crate::error::{BoxError, Error, ErrorKind};
 
 /// The replacement for a server message that must not be shown.
 pub(super) const WITHHELD: &str = "the server's message is omitted, because it can quote a row";
@@ -105,8 +105,13 @@ impl DriverError {
     }
 
     /// Converts to the public error type. An error that came from this crate is returned unchanged.
-    pub(super) fn into_error(self, describe: impl FnOnce(&Self) -> Error) -> Error {
-        let error = describe(&self);
+    pub(super) fn into_error(
+        self,
+        operation: &str,
+        describe: impl FnOnce(&Self) -> (ErrorKind, String),
+    ) -> Error {
+        let (kind, text) = describe(&self);
+        let error = Error::new(kind, format!("{operation}: {text}"));
         match self.cause {
             Cause::Driver(source) => error.with_source(source),
             Cause::Withheld => error,

@@ -3,8 +3,8 @@
 use std::fmt;
 use std::sync::Arc;
 
-use super::script::{Memory, Work};
-use super::transaction::{Dialect, OutboxTransaction};
+use super::script::{Dialect, Memory, Work};
+use super::transaction::OutboxTransaction;
 use super::{Statements, in_memory};
 use crate::clock::{Clock, SystemClock};
 use crate::error::{Error, ErrorKind};

@@ -4,10 +4,12 @@
 //! one at a time to an adapter in `drivers`.
 
 mod batch;
+mod due;
 mod failure;
 mod headers;
 mod inbox;
 mod mysql;
+mod name;
 mod postgres;
 mod script;
 mod sqlite;
@@ -27,11 +29,11 @@ pub use postgres::{
     PostgresTable, literal, postgres_error, postgres_statements, postgres_trigger_error, quote,
 };
 pub(crate) use script::Memory;
-pub use script::{Answer, Progress, Script, Step, Value, Work};
+pub use script::{Answer, Dialect, Progress, Script, Step, Value, Work};
 pub use sqlite::{SQLITE_SCHEMA, SqliteTable, sqlite_code, sqlite_error};
 #[cfg(feature = "opentelemetry-0_33")]
 pub(crate) use trace::{TRACEPARENT, TRACESTATE};
-pub use transaction::{Dialect, OutboxTransaction, Pending};
+pub use transaction::{OutboxTransaction, Pending};
 
 use self::script::Io;
 use self::trace::TraceContext;

@@ -10,12 +10,25 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::{Context, Poll, Waker};
 
 use super::failure::DriverError;
-use super::transaction::Dialect;
 use crate::error::{Error, ErrorKind};
 use crate::message::Message;
 
 type Running<'a, R> = Pin<Box<dyn Future<Output = Result<R, Error>> + Send + 'a>>;
 type Begin<'a, R> = Box<dyn FnOnce(Dialect, Io<'a>) -> Running<'a, R> + Send + 'a>;
+
+/// The SQL dialect of a transaction.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+#[non_exhaustive]
+pub enum Dialect {
+    /// PostgreSQL.
+    Postgres,
+    /// MySQL and MariaDB.
+    MySql,
+    /// SQLite.
+    Sqlite,
+    /// No SQL: a [`MemoryTransaction`](crate::MemoryTransaction).
+    Memory,
+}
 
 /// An operation in a transaction, independent of the SQL dialect.
 #[must_use = "work does nothing until it is performed"]

@@ -47,20 +47,6 @@ pub trait OutboxTransaction: Sized {
 /// The future that an asynchronous driver returns.
 pub type Pending<'a, R> = Pin<Box<dyn Future<Output = Result<R, Error>> + Send + 'a>>;
 
-/// The SQL dialect of a transaction.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
-#[non_exhaustive]
-pub enum Dialect {
-    /// PostgreSQL.
-    Postgres,
-    /// MySQL and MariaDB.
-    MySql,
-    /// SQLite.
-    Sqlite,
-    /// No SQL: a [`MemoryTransaction`](crate::MemoryTransaction).
-    Memory,
-}
-
 /// Allows `&mut tx` where `tx` is already a `&mut Transaction`.
 #[expect(clippy::mut_mut, reason = "the double reference is the purpose of this impl")]
 impl<'t, T> OutboxTransaction for &'t mut &mut T

@@ -5,10 +5,7 @@ use crate::outbox::failure::{DriverError, ErrorCode, Origin, WITHHELD};
 
 /// Classifies a driver error. `operation` is a phrase such as "settling", and `grants` names the privileges it needs.
 pub fn mysql_error(operation: &str, grants: &str, error: DriverError) -> Error {
-    error.into_error(|error| {
-        let (kind, text) = describe(error, grants);
-        Error::new(kind, format!("{operation}: {text}"))
-    })
+    error.into_error(operation, |error| describe(error, grants))
 }
 
 fn describe(error: &DriverError, grants: &str) -> (ErrorKind, String) {

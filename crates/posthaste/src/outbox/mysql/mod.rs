@@ -5,27 +5,26 @@ mod table;
 
 use std::borrow::Cow;
 use std::sync::Arc;
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 pub use error::{mysql_breaks_connection, mysql_error};
 pub use table::MySqlTable;
 
-use super::batch::{ChunkLimits, check_duplicates, chunks, duplicate_id, duplicate_key, headers_json, size};
+use super::batch::{
+    ChunkLimits, RELEASE, ROLL_BACK, SAVEPOINT, check_duplicates, chunks, duplicate_id, duplicate_key,
+    headers_json, size,
+};
+use super::due::{MYSQL_LATEST, due_micros};
 use super::failure::DriverError;
 use super::script::{Io, Step, Value};
 use super::trace::TraceContext;
 use crate::error::{Error, ErrorKind};
-use crate::message::{Due, Message};
-use crate::validate::MAX_DELAY;
+use crate::message::Message;
 
 const CHUNK: ChunkLimits = ChunkLimits { messages: 500, bytes: 1024 * 1024 };
 /// Batches up to this size are sent without querying `max_allowed_packet`, which is not set this low in practice.
 const UNCHECKED_BYTES: usize = 64 * 1024;
 /// The size of a statement excluding its rows.
 const STATEMENT_OVERHEAD: usize = 2 * 1024;
-const SAVEPOINT: &str = "SAVEPOINT posthaste_enqueue_all";
-const ROLL_BACK: &str = "ROLLBACK TO SAVEPOINT posthaste_enqueue_all";
-const RELEASE: &str = "RELEASE SAVEPOINT posthaste_enqueue_all";
 
 /// The statements for one table.
 #[derive(Debug)]
@@ -215,11 +214,7 @@ fn rows(insert: &str, row: &str, count: usize) -> Arc<str> {
 
 /// Appends a message as the values of `row.sql`.
 fn push<'a>(values: &mut Vec<Value<'a>>, message: &'a Message, trace: &TraceContext) -> Result<(), Error> {
-    let (delay, at) = match message.due() {
-        Due::Now => (0, 0),
-        Due::After(delay) => (micros(delay.min(MAX_DELAY)), 0),
-        Due::At(at) => (0, timestamp(at)),
-    };
+    let (delay, at) = due_micros(message.due(), MYSQL_LATEST);
     values.extend([
         Value::bytes(&message.id_ref().as_uuid().as_bytes()[..]),
         Value::text(message.event_type()),
@@ -230,7 +225,7 @@ fn push<'a>(values: &mut Vec<Value<'a>>, message: &'a Message, trace: &TraceCont
         Value::Text(message.content_type_str().map(Cow::Borrowed)),
         Value::Text(Some(headers_json(message, trace)?).filter(|headers| headers != "{}").map(Cow::Owned)),
         Value::Integer(Some(delay)),
-        Value::Integer(Some(at)),
+        Value::Integer(Some(at.unwrap_or(0))),
         Value::Bytes(message.idempotency_key_str().map(|key| Cow::Borrowed(key.as_bytes()))),
     ]);
     Ok(())
@@ -250,17 +245,6 @@ fn payload(message: &Message) -> Value<'_> {
             Err(_) => Value::bytes(&payload[..]),
         },
     }
-}
-
-/// Microseconds, rounded up.
-fn micros(duration: Duration) -> i64 {
-    i64::try_from(duration.as_nanos().div_ceil(1_000)).unwrap_or(i64::MAX)
-}
-
-/// Microseconds since 1970, no later than the year 9000, so that nothing overflows.
-fn timestamp(at: SystemTime) -> i64 {
-    const LATEST: Duration = Duration::from_secs(221_845_392_000);
-    micros(at.duration_since(UNIX_EPOCH).unwrap_or_default().min(LATEST))
 }
 
 #[cfg(test)]

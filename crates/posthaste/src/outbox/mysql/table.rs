@@ -1,9 +1,18 @@
 //! The name of a MySQL outbox table, the names derived from it, and their substitution into SQL.
 
-use crate::error::{Error, ErrorKind};
+use crate::error::Error;
+use crate::internal::sql::without_comments;
+use crate::internal::truncate::truncate_chars;
+use crate::outbox::name::{NameRules, fnv1a, substitute};
 
-/// The maximum length of a MySQL identifier, in characters.
-const MAX_NAME_CHARS: usize = 64;
+/// MySQL limits identifiers to 64 characters.
+const RULES: NameRules = NameRules {
+    quote: '`',
+    quote_name: "backtick",
+    qualifier: "database",
+    max_length: 64,
+    truncate: truncate_chars,
+};
 
 /// A validated table name, optionally qualified with a database.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -17,15 +26,10 @@ impl MySqlTable {
     /// backticks.
     ///
     /// # Errors
-    /// [`ErrorKind::InvalidInput`] if a name is empty, exceeds 64 characters, contains an invalid character or has more
+    /// [`InvalidInput`](crate::ErrorKind::InvalidInput) if a name is empty, exceeds 64 characters, contains an invalid character or has more
     /// than two parts.
     pub fn parse(name: &str) -> Result<Self, Error> {
-        let mut parts = split(name)?;
-        let table = parts.pop().unwrap_or_default();
-        let database = parts.pop();
-        if !parts.is_empty() {
-            return Err(invalid(name, "has more than two parts"));
-        }
+        let (database, table) = RULES.split(name)?;
         for part in database.iter().chain([&table]) {
             check(part)?;
         }
@@ -46,16 +50,7 @@ impl MySqlTable {
 
     /// The name `<table>_<suffix>` of a related object. If that is too long, the table name is shortened and a hash is added.
     pub fn derived(&self, suffix: &str) -> String {
-        if suffix.is_empty() {
-            return self.table.clone();
-        }
-        let whole = format!("{}_{suffix}", self.table);
-        if whole.chars().count() <= MAX_NAME_CHARS {
-            return whole;
-        }
-        let room = MAX_NAME_CHARS - suffix.len() - "_12345678_".len();
-        let kept: String = self.table.chars().take(room).collect();
-        format!("{kept}_{:08x}_{suffix}", fnv1a(&self.table))
+        RULES.derive(&self.table, suffix)
     }
 
     /// The quoted, qualified name of the related object with this suffix, or of the table itself for an empty suffix.
@@ -69,23 +64,14 @@ impl MySqlTable {
 
     /// Replaces `{outbox}` and `{outbox_<suffix>}` with quoted names and removes comment lines, in one pass.
     pub fn fill(&self, template: &str) -> String {
-        let is_code = |line: &&str| !line.trim_start().starts_with("--") && !line.is_empty();
-        let template = template.lines().filter(is_code).collect::<Vec<_>>().join("\n");
-        let mut sql = String::with_capacity(template.len() + 64);
-        let mut rest = template.as_str();
-        while let Some((before, after)) = rest.split_once("{outbox") {
-            let (suffix, after) = after.split_once('}').unwrap_or((after, ""));
-            sql.push_str(before);
-            sql.push_str(&self.qualified(suffix.trim_start_matches('_')));
-            rest = after;
-        }
-        sql.push_str(rest);
-        sql
+        substitute(&without_comments(template), "{outbox", |suffix| {
+            self.qualified(suffix.trim_start_matches('_'))
+        })
     }
 
     /// Quotes an identifier with backticks.
     pub fn quote(name: &str) -> String {
-        format!("`{}`", name.replace('`', "``"))
+        RULES.quote(name)
     }
 
     /// A hash of the database and table names.
@@ -99,12 +85,7 @@ impl MySqlTable {
             Some(database) => format!("{database}.{}", self.table),
             None => self.table.clone(),
         };
-        let whole = format!("{prefix}{table}");
-        if whole.chars().count() <= MAX_NAME_CHARS {
-            return whole;
-        }
-        let kept: String = whole.chars().take(MAX_NAME_CHARS - 9).collect();
-        format!("{kept}_{:08x}", fnv1a(&whole))
+        RULES.derive(&format!("{prefix}{table}"), "")
     }
 }
 
@@ -116,63 +97,24 @@ impl std::fmt::Display for MySqlTable {
 
 fn check(name: &str) -> Result<(), Error> {
     if name.is_empty() {
-        return Err(invalid(name, "is empty"));
+        return Err(RULES.invalid(name, "is empty"));
     }
-    if name.chars().count() > MAX_NAME_CHARS {
-        return Err(invalid(name, "is longer than 64 characters"));
+    if !RULES.fits(name) {
+        return Err(RULES.invalid(name, "is longer than 64 characters"));
     }
     if name.chars().any(|character| character.is_control() || character > '\u{FFFF}') {
-        return Err(invalid(name, "contains a character that MySQL does not allow in names"));
+        return Err(RULES.invalid(name, "contains a character that MySQL does not allow in names"));
     }
     if name.ends_with(' ') {
-        return Err(invalid(name, "ends with a space"));
+        return Err(RULES.invalid(name, "ends with a space"));
     }
     Ok(())
-}
-
-/// The parts between dots; within backticks a dot belongs to the name.
-fn split(name: &str) -> Result<Vec<String>, Error> {
-    let mut parts = vec![String::new()];
-    let (mut quoted, mut chars) = (false, name.chars().peekable());
-    while let Some(character) = chars.next() {
-        let part_is_empty = parts.last().is_some_and(String::is_empty);
-        match character {
-            '`' if quoted && chars.peek() == Some(&'`') => {
-                chars.next();
-                push(&mut parts, '`');
-            }
-            '`' if quoted => {
-                quoted = false;
-                if chars.peek().is_some_and(|next| *next != '.') {
-                    return Err(invalid(name, "has text after a closing backtick"));
-                }
-            }
-            '`' if part_is_empty => quoted = true,
-            '.' if !quoted => parts.push(String::new()),
-            other => push(&mut parts, other),
-        }
-    }
-    if quoted { Err(invalid(name, "has no closing backtick")) } else { Ok(parts) }
-}
-
-fn push(parts: &mut [String], character: char) {
-    if let Some(part) = parts.last_mut() {
-        part.push(character);
-    }
-}
-
-fn fnv1a(text: &str) -> u32 {
-    text.bytes().fold(0x811c_9dc5, |hash, byte| (hash ^ u32::from(byte)).wrapping_mul(0x0100_0193))
-}
-
-fn invalid(name: &str, problem: &str) -> Error {
-    let text = format!("table name {name:?} {problem}; give `table` or `database.table`");
-    Error::new(ErrorKind::InvalidInput, text)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::error::ErrorKind;
 
     #[test]
     fn placeholders_are_replaced_in_one_pass() {
@@ -219,5 +161,12 @@ mod tests {
         let name = MySqlTable::parse("s.a`b").unwrap();
         assert_eq!(name.qualified("lane"), "`s`.`a``b_lane`");
         assert_eq!(name.lock_name("outbox:cleanup:"), "outbox:cleanup:s.a`b");
+    }
+
+    #[test]
+    fn shortened_names_are_stable() {
+        let name = MySqlTable::parse(&"ü".repeat(64)).unwrap();
+        assert_eq!(name.derived("lane"), "ü".repeat(50) + "_c6cf13c5_lane");
+        assert_eq!(name.lock_name("outbox:cleanup:"), format!("outbox:cleanup:{}_0c50a05c", "ü".repeat(40)));
     }
 }

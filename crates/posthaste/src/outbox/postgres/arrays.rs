@@ -6,10 +6,10 @@
 
 use std::borrow::Cow;
 
-use super::due;
 use crate::error::Error;
 use crate::message::Message;
 use crate::outbox::batch::headers_json;
+use crate::outbox::due::{POSTGRES_LATEST, due_micros};
 use crate::outbox::script::Value;
 use crate::outbox::trace::TraceContext;
 
@@ -24,7 +24,7 @@ pub(super) fn values<'a>(
         messages.iter().map(|message| message.payload_bytes().map_or(0, bytes::Bytes::len)).sum(),
     );
     for message in messages {
-        let (delay, due_at) = due(message.due());
+        let (delay, due_at) = due_micros(message.due(), POSTGRES_LATEST);
         ids.number(message.id());
         delays.optional((delay > 0).then_some(delay));
         at.optional(due_at);

@@ -5,21 +5,15 @@ use crate::outbox::failure::{DriverError, ErrorCode, Origin, WITHHELD};
 
 /// Classifies a driver error. `operation` is a phrase such as "settling", and `grants` names the privileges it needs.
 pub fn postgres_error(operation: &str, grants: &str, error: DriverError) -> Error {
-    error.into_error(|error| {
-        let (kind, text) = describe(error, grants);
-        Error::new(kind, format!("{operation}: {text}"))
-    })
+    error.into_error(operation, |error| describe(error, grants))
 }
 
 /// The error for a write that a trigger refused, whatever SQLSTATE it chose.
 pub fn postgres_trigger_error(operation: &str, error: DriverError) -> Error {
-    error.into_error(|error| {
+    error.into_error(operation, |error| {
         let code = if let ErrorCode::SqlState(code) = &error.code { code } else { "unknown" };
-        let text = format!(
-            "{operation}: a trigger refused the change (SQLSTATE {code}{}; {WITHHELD})",
-            names(error)
-        );
-        Error::new(ErrorKind::Database, text)
+        let text = format!("a trigger refused the change (SQLSTATE {code}{}; {WITHHELD})", names(error));
+        (ErrorKind::Database, text)
     })
 }
 

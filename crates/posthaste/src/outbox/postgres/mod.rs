@@ -6,24 +6,23 @@ mod table;
 
 use std::borrow::Cow;
 use std::sync::Arc;
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 pub use error::{postgres_error, postgres_trigger_error};
 
 pub use table::{PostgresTable, literal, quote};
 
-use super::batch::{ChunkLimits, check_duplicates, chunks, duplicate_id, duplicate_key, headers_json};
+use super::batch::{
+    ChunkLimits, RELEASE, ROLL_BACK, SAVEPOINT, check_duplicates, chunks, duplicate_id, duplicate_key,
+    headers_json,
+};
+use super::due::{POSTGRES_LATEST, due_micros};
 use super::failure::DriverError;
 use super::script::{Io, Step, Value};
 use super::trace::TraceContext;
 use crate::error::Error;
-use crate::message::{Due, Message};
-use crate::validate::MAX_DELAY;
+use crate::message::Message;
 
 const CHUNK: ChunkLimits = ChunkLimits { messages: 5_000, bytes: 8 * 1024 * 1024 };
-const SAVEPOINT: &str = "SAVEPOINT posthaste_enqueue_all";
-const ROLL_BACK: &str = "ROLLBACK TO SAVEPOINT posthaste_enqueue_all";
-const RELEASE: &str = "RELEASE SAVEPOINT posthaste_enqueue_all";
 
 /// The statements for one table.
 #[derive(Debug)]
@@ -173,7 +172,7 @@ impl Sql {
 
 /// The parameters of `enqueue.sql` or `enqueue_key.sql`.
 fn values<'a>(message: &'a Message, trace: &TraceContext) -> Result<Vec<Value<'a>>, Error> {
-    let (delay, at) = due(message.due());
+    let (delay, at) = due_micros(message.due(), POSTGRES_LATEST);
     let mut values = vec![
         Value::text(message.id().to_string()),
         Value::text(message.event_type()),
@@ -189,26 +188,6 @@ fn values<'a>(message: &'a Message, trace: &TraceContext) -> Result<Vec<Value<'a
     Ok(values)
 }
 
-/// A delay, and a time (since 1970), in microseconds.
-fn due(due: Due) -> (i64, Option<i64>) {
-    match due {
-        Due::Now => (0, None),
-        Due::After(delay) => (micros(delay.min(MAX_DELAY)), None),
-        Due::At(at) => (0, Some(timestamp(at))),
-    }
-}
-
-/// Microseconds, rounded up.
-fn micros(duration: Duration) -> i64 {
-    i64::try_from(duration.as_nanos().div_ceil(1_000)).unwrap_or(i64::MAX)
-}
-
-/// The time, rounded up to what the database can hold, and no later than the year 9999.
-fn timestamp(time: SystemTime) -> i64 {
-    const LATEST: Duration = Duration::from_secs(253_402_300_799);
-    micros(time.duration_since(UNIX_EPOCH).unwrap_or_default().min(LATEST))
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -220,12 +199,5 @@ mod tests {
             assert!(!sql.contains(['{', '}']), "a placeholder is left: {sql}");
             assert!(!sql.contains("--") && sql.contains("\"app\".\"events"), "{sql}");
         }
-    }
-
-    #[test]
-    fn times_are_rounded_up() {
-        assert_eq!(due(Due::After(Duration::from_nanos(1))), (1, None));
-        assert_eq!(due(Due::At(UNIX_EPOCH + Duration::from_nanos(1_000_000_001))), (0, Some(1_000_001)));
-        assert_eq!(due(Due::At(UNIX_EPOCH - Duration::from_secs(1))), (0, Some(0)));
     }
 }

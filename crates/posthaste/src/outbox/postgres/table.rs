@@ -1,9 +1,17 @@
 //! The name of a PostgreSQL outbox table, the names derived from it, and their substitution into SQL.
 
-use crate::error::{Error, ErrorKind};
+use crate::error::Error;
+use crate::internal::sql::without_comments;
+use crate::outbox::name::{NameRules, fnv1a, substitute};
 
-/// The maximum length of a PostgreSQL identifier. The server silently truncates longer ones.
-const MAX_NAME_BYTES: usize = 63;
+/// PostgreSQL silently truncates identifiers to 63 bytes.
+const RULES: NameRules = NameRules {
+    quote: '"',
+    quote_name: "quote",
+    qualifier: "schema",
+    max_length: 63,
+    truncate: |name, bytes| &name[..name.floor_char_boundary(bytes)],
+};
 
 /// A validated table name and its schema.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -26,33 +34,28 @@ impl PostgresTable {
     /// # Errors
     /// As [`parse`](Self::parse).
     pub fn parse_in(name: &str, schema: &str) -> Result<Self, Error> {
-        let mut parts = split(name)?;
-        let table = parts.pop().unwrap_or_default();
-        let schema = parts.pop().unwrap_or_else(|| schema.to_owned());
-        if !parts.is_empty() {
-            return Err(invalid(name, "has more than two parts"));
-        }
-        Self::new(&schema, &table)
+        let (qualifier, table) = RULES.split(name)?;
+        Self::new(qualifier.as_deref().unwrap_or(schema), &table)
     }
 
     /// Validates a schema name and a table name.
     ///
     /// # Errors
-    /// [`ErrorKind::InvalidInput`] if a name is empty, longer than 63 bytes, or reserved by PostgreSQL.
+    /// [`InvalidInput`](crate::ErrorKind::InvalidInput) if a name is empty, longer than 63 bytes, or reserved by PostgreSQL.
     pub fn new(schema: &str, table: &str) -> Result<Self, Error> {
         for name in [schema, table] {
             if name.is_empty() {
-                return Err(invalid(name, "is empty"));
+                return Err(RULES.invalid(name, "is empty"));
             }
-            if name.len() > MAX_NAME_BYTES {
-                return Err(invalid(name, "is longer than 63 bytes"));
+            if !RULES.fits(name) {
+                return Err(RULES.invalid(name, "is longer than 63 bytes"));
             }
             if name.chars().any(char::is_control) {
-                return Err(invalid(name, "contains a control character"));
+                return Err(RULES.invalid(name, "contains a control character"));
             }
         }
         if schema.starts_with("pg_") || schema == "information_schema" {
-            return Err(invalid(schema, "is a schema that PostgreSQL reserves"));
+            return Err(RULES.invalid(schema, "is a schema that PostgreSQL reserves"));
         }
         Ok(Self { schema: schema.to_owned(), table: table.to_owned() })
     }
@@ -64,15 +67,7 @@ impl PostgresTable {
 
     /// The name `<table>_<suffix>` of a related object. If that is too long, the table name is shortened and a hash is added.
     pub fn derived(&self, suffix: &str) -> String {
-        if suffix.is_empty() {
-            return self.table.clone();
-        }
-        let whole = format!("{}_{suffix}", self.table);
-        if whole.len() <= MAX_NAME_BYTES {
-            return whole;
-        }
-        let room = MAX_NAME_BYTES - suffix.len() - "_12345678_".len();
-        format!("{}_{:08x}_{suffix}", cut(&self.table, room), fnv1a(&self.table))
+        RULES.derive(&self.table, suffix)
     }
 
     /// The quoted, schema-qualified name of a related table.
@@ -82,11 +77,7 @@ impl PostgresTable {
 
     /// The channel that producers notify.
     pub fn channel(&self) -> String {
-        let whole = format!("{}.{}", self.schema, self.table);
-        if whole.len() <= MAX_NAME_BYTES {
-            return whole;
-        }
-        format!("{}_{:08x}", cut(&whole, MAX_NAME_BYTES - 9), fnv1a(&whole))
+        RULES.derive(&format!("{}.{}", self.schema, self.table), "")
     }
 
     /// The key of the advisory lock that serializes schema changes.
@@ -104,22 +95,12 @@ impl PostgresTable {
     ///
     /// Replacement happens in one pass, so a name that looks like a placeholder is preserved.
     pub fn fill(&self, template: &str, lanes: u16) -> String {
-        let is_code = |line: &&str| !line.trim_start().starts_with("--") && !line.is_empty();
-        self.fill_names(&template.lines().filter(is_code).collect::<Vec<_>>().join("\n"), lanes)
+        self.fill_names(&without_comments(template), lanes)
     }
 
     /// As [`fill`](Self::fill), but keeps the comments.
     pub fn fill_names(&self, template: &str, lanes: u16) -> String {
-        let mut sql = String::with_capacity(template.len() + 256);
-        let mut rest = template;
-        while let Some((before, after)) = rest.split_once('{') {
-            let (placeholder, after) = after.split_once('}').unwrap_or((after, ""));
-            sql.push_str(before);
-            sql.push_str(&self.placeholder(placeholder, lanes));
-            rest = after;
-        }
-        sql.push_str(rest);
-        sql
+        substitute(template, "{", |placeholder| self.placeholder(placeholder, lanes))
     }
 
     fn placeholder(&self, placeholder: &str, lanes: u16) -> String {
@@ -150,7 +131,7 @@ impl std::fmt::Display for PostgresTable {
 
 /// Quotes an identifier with double quotes.
 pub fn quote(name: &str) -> String {
-    format!("\"{}\"", name.replace('"', "\"\""))
+    RULES.quote(name)
 }
 
 /// Quotes a string literal, for any setting of `standard_conforming_strings`.
@@ -161,55 +142,10 @@ pub fn literal(text: &str) -> String {
     format!("'{}'", text.replace('\'', "''"))
 }
 
-/// The parts between dots; within double quotes a dot belongs to the name.
-fn split(name: &str) -> Result<Vec<String>, Error> {
-    let mut parts = vec![String::new()];
-    let (mut quoted, mut chars) = (false, name.chars().peekable());
-    while let Some(character) = chars.next() {
-        let part_is_empty = parts.last().is_some_and(String::is_empty);
-        match character {
-            '"' if quoted && chars.peek() == Some(&'"') => {
-                chars.next();
-                push(&mut parts, '"');
-            }
-            '"' if quoted => {
-                quoted = false;
-                if chars.peek().is_some_and(|next| *next != '.') {
-                    return Err(invalid(name, "has text after a closing quote"));
-                }
-            }
-            '"' if part_is_empty => quoted = true,
-            '.' if !quoted => parts.push(String::new()),
-            other => push(&mut parts, other),
-        }
-    }
-    if quoted { Err(invalid(name, "has no closing quote")) } else { Ok(parts) }
-}
-
-fn push(parts: &mut [String], character: char) {
-    if let Some(part) = parts.last_mut() {
-        part.push(character);
-    }
-}
-
-/// The longest beginning of so many bytes at most.
-fn cut(text: &str, bytes: usize) -> &str {
-    let end = (0..=bytes.min(text.len())).rev().find(|end| text.is_char_boundary(*end));
-    &text[..end.unwrap_or_default()]
-}
-
-fn fnv1a(text: &str) -> u32 {
-    text.bytes().fold(0x811c_9dc5, |hash, byte| (hash ^ u32::from(byte)).wrapping_mul(0x0100_0193))
-}
-
-fn invalid(name: &str, problem: &str) -> Error {
-    let text = format!("table name {name:?} {problem}; give `table` or `schema.table`");
-    Error::new(ErrorKind::InvalidInput, text)
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::error::ErrorKind;
 
     fn parsed(name: &str) -> (String, String) {
         let name = PostgresTable::parse(name).unwrap();
@@ -270,5 +206,12 @@ mod tests {
     fn literals_are_escaped() {
         assert_eq!(literal("it's"), "'it''s'");
         assert_eq!(literal("a\\'b"), "E'a\\\\''b'");
+    }
+
+    #[test]
+    fn shortened_names_are_stable() {
+        let name = PostgresTable::new("public", &"ü".repeat(31)).unwrap();
+        assert_eq!(name.derived("lane"), "ü".repeat(24) + "_869cc43a_lane");
+        assert_eq!(name.channel(), format!("public.{}_c9cc6e25", "ü".repeat(23)));
     }
 }

@@ -1,7 +1,7 @@
 //! Classifies SQLite errors by result code, never by message.
 
 use crate::error::{Error, ErrorKind};
-use crate::outbox::failure::{DriverError, ErrorCode, WITHHELD};
+use crate::outbox::failure::{Cause, DriverError, ErrorCode, WITHHELD};
 
 const ERROR: i32 = 1;
 const BUSY_SNAPSHOT: i32 = 517;
@@ -11,12 +11,9 @@ const CONSTRAINT_TRIGGER: i32 = 1811;
 
 /// Classifies a driver error. `operation` is a phrase such as "settling".
 pub fn sqlite_error(operation: &str, error: DriverError) -> Error {
-    error.into_error(|error| {
-        let (kind, text) = match error.code {
-            ErrorCode::Sqlite(code) => describe(code, &error.message),
-            _ => (ErrorKind::Database, "SQLite reported an error".to_owned()),
-        };
-        Error::new(kind, format!("{operation}: {text}"))
+    error.into_error(operation, |error| match error.code {
+        ErrorCode::Sqlite(code) => describe(code, &error.message),
+        _ => (ErrorKind::Database, "SQLite reported an error".to_owned()),
     })
 }
 
@@ -82,19 +79,17 @@ pub fn sqlite_code(code: i32) -> (ErrorKind, &'static str) {
     }
 }
 
-impl DriverError {
-    /// Whether the error may be a schema mismatch, such as a missing table or column. That is always possible with a
-    /// driver that does not expose result codes.
-    pub(super) fn may_be_schema_error(&self) -> bool {
-        match self.code {
-            ErrorCode::Sqlite(code) => code & 0xff == ERROR,
-            ErrorCode::Unknown => matches!(self.cause, crate::outbox::failure::Cause::Driver(_)),
-            _ => false,
-        }
+/// Whether the error may be a schema mismatch, such as a missing table or column. That is always possible with a
+/// driver that does not expose result codes.
+pub(super) fn may_be_schema_error(error: &DriverError) -> bool {
+    match error.code {
+        ErrorCode::Sqlite(code) => code & 0xff == ERROR,
+        ErrorCode::Unknown => matches!(error.cause, Cause::Driver(_)),
+        _ => false,
     }
+}
 
-    /// Whether this is the error with which `enqueue.sql` reports a different schema version.
-    pub(super) fn is_version_mismatch(&self) -> bool {
-        self.code == ErrorCode::Sqlite(CONSTRAINT_NOTNULL)
-    }
+/// Whether this is the error with which `enqueue.sql` reports a different schema version.
+pub(super) fn is_version_mismatch(error: &DriverError) -> bool {
+    error.code == ErrorCode::Sqlite(CONSTRAINT_NOTNULL)
 }

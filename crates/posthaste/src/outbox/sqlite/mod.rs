@@ -10,6 +10,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 pub use error::{sqlite_code, sqlite_error};
 pub use table::SqliteTable;
 
+use self::error::{is_version_mismatch, may_be_schema_error};
 use super::batch::{at, check_duplicates, duplicate_id, duplicate_key, headers_json};
 use super::failure::DriverError;
 use super::script::{Io, Step, Value};
@@ -174,7 +175,7 @@ impl Sql {
 
     /// Classifies an error, and checks whether a schema mismatch caused it.
     async fn explain(&self, io: &Io<'_>, operation: &str, error: DriverError) -> Error {
-        if !error.is_version_mismatch() && !error.may_be_schema_error() {
+        if !is_version_mismatch(&error) && !may_be_schema_error(&error) {
             return sqlite_error(operation, error);
         }
         match self.version(io).await {
@@ -201,7 +202,7 @@ impl Sql {
                 }
                 None => Err(foreign(&self.table.derived("migrations"))),
             },
-            Err(error) if error.may_be_schema_error() => {
+            Err(error) if may_be_schema_error(&error) => {
                 for name in [self.table.derived("migrations"), self.table.as_str().to_owned()] {
                     if self.name_exists(io, &name).await.map_err(|error| sqlite_error(OPERATION, error))? {
                         return Err(foreign(&name));

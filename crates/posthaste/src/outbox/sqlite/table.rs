@@ -1,6 +1,8 @@
 //! The name of an SQLite outbox table, the names derived from it, and their substitution into SQL.
 
 use crate::error::{Error, ErrorKind};
+use crate::internal::sql::without_comments;
+use crate::outbox::name::substitute;
 
 const MAX_TABLE_BYTES: usize = 63;
 
@@ -42,29 +44,15 @@ impl SqliteTable {
     /// Replaces `{outbox}` and `{outbox_<suffix>}` with quoted names and removes comment lines. Replacement happens in
     /// one pass, so a name that looks like a placeholder is preserved.
     pub fn fill(&self, template: &str) -> String {
-        let code: Vec<_> = template
-            .lines()
-            .filter(|line| !line.trim_start().starts_with("--") && !line.is_empty())
-            .collect();
-        self.fill_names(&code.join("\n"))
+        self.fill_names(&without_comments(template))
     }
 
     /// As [`fill`](Self::fill), but keeps the comments.
     pub fn fill_names(&self, template: &str) -> String {
-        let mut sql = String::with_capacity(template.len() + 64);
-        let mut rest = template;
-        while let Some((before, after)) = rest.split_once('{') {
-            sql.push_str(before);
-            let (placeholder, after) = after.split_once('}').unwrap_or((after, ""));
-            let suffix = placeholder.strip_prefix("outbox").unwrap_or(placeholder);
-            sql.push('"');
-            sql.push_str(&self.0.replace('"', "\"\""));
-            sql.push_str(suffix);
-            sql.push('"');
-            rest = after;
-        }
-        sql.push_str(rest);
-        sql
+        let table = self.0.replace('"', "\"\"");
+        substitute(template, "{", |name| {
+            format!("\"{table}{}\"", name.strip_prefix("outbox").unwrap_or(name))
+        })
     }
 }
 
