@@ -2,7 +2,8 @@
 
 use std::time::Duration;
 
-use super::{Entry, Filter, StateFilter};
+use super::entry::Entry;
+use super::filter::{Filter, StateFilter};
 use crate::{Error, State};
 
 /// A change that an operator makes to messages.

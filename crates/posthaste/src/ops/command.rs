@@ -1,8 +1,5 @@
-//! The command-line spelling of a filter.
+//! The command-line syntax of keys and arguments.
 
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
-
-use super::Filter;
 use crate::text::is_invisible;
 use crate::{Error, Key};
 
@@ -37,39 +34,4 @@ pub fn shell_quote(text: &str) -> String {
     } else {
         format!("'{}'", text.replace('\'', r"'\''"))
     }
-}
-
-pub(super) fn format(subcommand: &str, filter: &Filter) -> String {
-    let mut words = vec![format!("posthaste {subcommand}")];
-    words.extend(arguments(filter));
-    if words.len() == 1 && matches!(subcommand, "cancel" | "retry" | "replay" | "redrive" | "discard") {
-        words.push("--all".to_owned());
-    }
-    words.join(" ")
-}
-
-pub(super) fn arguments(filter: &Filter) -> Vec<String> {
-    let Filter { ids, state, aggregate, event_type, idempotency_key, since, until, error, exact_error } =
-        filter;
-    let time = |at| humantime::format_rfc3339(clamp_time(at)).to_string();
-    let options = [
-        ("state", state.map(|state| state.to_string())),
-        ("aggregate", aggregate.as_ref().map(format_aggregate)),
-        ("event-type", event_type.as_ref().map(|glob| glob.as_str().to_owned())),
-        ("idempotency-key", idempotency_key.clone()),
-        ("since", since.map(time)),
-        ("until", until.map(time)),
-        ("error", error.clone()),
-        ("exact-error", exact_error.clone()),
-    ];
-    let options = options.into_iter().filter_map(|(name, value)| {
-        let value = value?;
-        Some(format!("--{name}{}{}", if value.starts_with('-') { '=' } else { ' ' }, shell_quote(&value)))
-    });
-    ids.iter().map(ToString::to_string).chain(options).collect()
-}
-
-/// Limits a time to the years 1970 to 9999, which every store and RFC 3339 can represent.
-pub(super) fn clamp_time(time: SystemTime) -> SystemTime {
-    time.clamp(UNIX_EPOCH, UNIX_EPOCH + Duration::from_secs(253_402_300_799))
 }

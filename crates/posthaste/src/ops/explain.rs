@@ -1,8 +1,11 @@
 //! Finds the message that another message or a key is waiting for.
 
-use super::finding::{self, Context};
+use super::command::format_aggregate;
+use super::context::{self, Context};
+use super::entry::Entry;
+use super::filter::{Filter, StateFilter};
+use super::finding::{Cause, Finding};
 use super::scanner::Reader;
-use super::{Cause, Entry, Filter, Finding, StateFilter, format_aggregate};
 use crate::{Error, Key, MessageId, Route};
 
 /// Why a message or a key is in its state.
@@ -92,7 +95,7 @@ fn describe(context: &Context<'_>, entry: Entry, blocker: Option<Entry>, timed_o
     let blocker = blocker.filter(|blocker| blocker.is_pending() || blocker.parks_key);
     let mut findings = Vec::new();
     if let Some(blocker) = &blocker {
-        findings.push(finding::blocked(&entry, blocker));
+        findings.push(context::blocked(&entry, blocker));
         findings.extend(context.findings(blocker));
     }
     for own in context.findings(&entry) {

@@ -6,7 +6,9 @@ use std::time::SystemTime;
 
 use uuid::Uuid;
 
-use super::{Entry, command};
+use super::command::{format_aggregate, shell_quote};
+use super::entry::Entry;
+use super::time::clamp_time;
 use crate::{Error, Glob, Key, MessageId, State};
 
 /// Selects the messages that meet all conditions. The default selects every message.
@@ -42,12 +44,38 @@ impl Filter {
 
     /// Whether there is no condition.
     pub fn is_empty(&self) -> bool {
-        command::arguments(self).is_empty()
+        self.arguments().is_empty()
     }
 
     /// The shell command that runs a `posthaste` subcommand with this filter.
     pub fn command(&self, subcommand: &str) -> String {
-        command::format(subcommand, self)
+        let mut words = vec![format!("posthaste {subcommand}")];
+        words.extend(self.arguments());
+        if words.len() == 1 && matches!(subcommand, "cancel" | "retry" | "replay" | "redrive" | "discard") {
+            words.push("--all".to_owned());
+        }
+        words.join(" ")
+    }
+
+    fn arguments(&self) -> Vec<String> {
+        let Self { ids, state, aggregate, event_type, idempotency_key, since, until, error, exact_error } =
+            self;
+        let time = |at| humantime::format_rfc3339(clamp_time(at)).to_string();
+        let options = [
+            ("state", state.map(|state| state.to_string())),
+            ("aggregate", aggregate.as_ref().map(format_aggregate)),
+            ("event-type", event_type.as_ref().map(|glob| glob.as_str().to_owned())),
+            ("idempotency-key", idempotency_key.clone()),
+            ("since", since.map(time)),
+            ("until", until.map(time)),
+            ("error", error.clone()),
+            ("exact-error", exact_error.clone()),
+        ];
+        let options = options.into_iter().filter_map(|(name, value)| {
+            let value = value?;
+            Some(format!("--{name}{}{}", if value.starts_with('-') { '=' } else { ' ' }, shell_quote(&value)))
+        });
+        ids.iter().map(ToString::to_string).chain(options).collect()
     }
 
     pub(super) fn check(&self) -> Result<(), Error> {

@@ -3,8 +3,9 @@
 use std::fmt;
 use std::time::{Duration, SystemTime};
 
-use super::command::clamp_time;
-use super::{Cause, Finding, shell_quote};
+use super::command::shell_quote;
+use super::finding::{Cause, Finding};
+use super::time::clamp_time;
 use crate::{
     Admin, Clock, DestinationInfo, DestinationReport, Outage, RelayInfo, RelayReport, Stats, StoredReport,
     SystemClock, UnsettledMessage,

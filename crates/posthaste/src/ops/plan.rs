@@ -4,9 +4,11 @@ use std::collections::{HashMap, HashSet};
 use std::fmt;
 use std::sync::Arc;
 
+use super::action::{Action, Repair};
+use super::entry::Entry;
+use super::filter::Filter;
+use super::scan::Target;
 use super::scanner::{Limits, Reader};
-use super::store::Target;
-use super::{Action, Entry, Filter, Repair};
 use crate::{Admin, Error, MessageId, State};
 
 const MAX_BATCH: usize = 1_000;

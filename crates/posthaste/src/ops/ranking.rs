@@ -4,9 +4,11 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, HashMap};
 use std::time::SystemTime;
 
-use super::finding::Context;
+use super::context::Context;
+use super::entry::Entry;
+use super::filter::{Filter, StateFilter};
+use super::finding::Finding;
 use super::scanner::Reader;
-use super::{Entry, Filter, Finding, StateFilter};
 use crate::{Error, Key, MessageId, Route};
 
 /// The largest groups of messages.

@@ -5,8 +5,9 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-use super::store::{ScanPage, ScanRequest, Source};
-use super::{Entry, Filter};
+use super::entry::Entry;
+use super::filter::Filter;
+use super::scan::{ScanPage, ScanRequest, Source};
 use crate::{Addition, Admin, Error, MessageId, Position};
 
 const IDS_PER_QUERY: usize = 1_000;

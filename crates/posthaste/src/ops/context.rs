@@ -1,0 +1,207 @@
+//! Finds the causes that keep one message from being published, and the commands that resolve them.
+
+use super::action::Action;
+use super::command::format_aggregate;
+use super::entry::Entry;
+use super::filter::Filter;
+use super::finding::{Cause, Finding};
+use super::health::{Health, resume, unsettled};
+use super::time::clamp_time;
+use crate::{Admin, DEFAULT_DESTINATION, DestinationInfo, Error, Route, State, Stats};
+
+/// Without a destination, the relay would consume the backlog by printing it.
+const START_RELAY: &str = "relay --to DESTINATION";
+
+pub(super) fn blocked(entry: &Entry, blocker: &Entry) -> Finding {
+    let (id, earlier, key) = (entry.info.id, blocker.info.id, format_aggregate(&entry.aggregate()));
+    let summary = format!("Message {id} is blocked by {earlier}, an earlier message of {key}.");
+    Finding { cause: Cause::Blocked, summary, commands: Vec::new() }
+}
+
+/// The cause that is recorded in the message's own row.
+fn stored_cause(entry: &Entry) -> Option<Finding> {
+    let info = &entry.info;
+    let at = humantime::format_rfc3339_seconds(clamp_time(
+        info.settled_at.or(info.next_attempt_at).unwrap_or(info.enqueued_at),
+    ));
+    let error = info.last_error.as_ref().map(|error| format!(" Last error: {error}")).unwrap_or_default();
+    let (cause, text) = match info.state {
+        State::Processed => (Cause::Published, format!("was published at {at}.")),
+        State::Dead if entry.parks_key => {
+            (Cause::Parked, format!("is dead and has parked its key since {at}.{error}"))
+        }
+        State::Dead if entry.is_cancelled() => (Cause::Cancelled, format!("was cancelled at {at}.")),
+        State::Dead => (Cause::Dead, format!("was dead-lettered at {at} and does not block its key.{error}")),
+        _ if !entry.is_delayed => return None,
+        _ if info.attempts == 0 && error.is_empty() => (Cause::Delayed, format!("is delayed until {at}.")),
+        _ => (Cause::Backoff, format!("failed and is in backoff until {at}.{error}")),
+    };
+    let actions: &[Action] = match info.state {
+        State::Processed => &[Action::Replay],
+        State::Dead => &[Action::Redrive, Action::Discard],
+        State::Ready | State::Waiting => &[Action::Retry, Action::Cancel],
+    };
+    let commands = actions.iter().map(|action| Filter::by_ids([info.id]).command(action.as_str())).collect();
+    Some(Finding { cause, summary: format!("Message {} {text}", info.id), commands })
+}
+
+/// The relays, destinations and routes of the outbox.
+pub(super) struct Context<'a> {
+    stats: Stats,
+    health: Health,
+    routes: &'a [Route],
+}
+
+impl<'a> Context<'a> {
+    pub(super) async fn load(admin: &dyn Admin, routes: &'a [Route]) -> Result<Self, Error> {
+        let mut stats = admin.stats(Some(0)).await?;
+        stats.relays.retain(|relay| relay.lease_left.is_some());
+        // A relay for the default destination takes every message, whatever the routes say.
+        let is_default = |destination: &DestinationInfo| destination.name == DEFAULT_DESTINATION;
+        let takes_all =
+            stats.destinations.iter().any(|destination| is_default(destination) && destination.relays > 0);
+        if !stats.relays.is_empty() {
+            stats.destinations.retain(|destination| is_default(destination) == takes_all);
+        }
+        Ok(Self {
+            health: Health::load(admin, &stats).await,
+            stats,
+            routes: if takes_all { &[] } else { routes },
+        })
+    }
+
+    fn is_routed(&self) -> bool {
+        !self.routes.is_empty()
+    }
+
+    /// Whether a message can wait for an earlier one although the table does not show it.
+    pub(super) fn may_hide_blockers(&self) -> bool {
+        self.is_routed() || !self.health.unsettled.is_empty()
+    }
+
+    /// The causes that are not about one message.
+    pub(super) fn outbox_findings(&self) -> Vec<Finding> {
+        let Stats { destinations, relays, .. } = &self.stats;
+        let mut findings: Vec<_> =
+            destinations.iter().flat_map(|it| self.operator_causes(&it.name, "")).collect();
+        if let Some(count @ 1..) = relays.iter().map(|relay| relay.unrouted).max() {
+            let summary = format!(
+                "Messages that match no route: at least {count}. Add a route and restart the relays."
+            );
+            findings.push(Finding::new(Cause::NoRoute, summary, "list --state ready"));
+        }
+        if relays.is_empty() {
+            findings.push(Finding::new(Cause::NoRelay, "No relay is running.", START_RELAY));
+        }
+        findings.extend(self.health.findings());
+        findings
+    }
+
+    pub(super) fn is_stuck(&self, entry: &Entry) -> bool {
+        entry.info.state == State::Waiting || !self.delivery_causes(entry).is_empty()
+    }
+
+    /// Explains a message without regard to the others of its key. Never empty.
+    pub(super) fn findings(&self, entry: &Entry) -> Vec<Finding> {
+        let mut findings = Vec::from_iter(stored_cause(entry));
+        if entry.is_pending() {
+            findings.extend(self.delivery_causes(entry));
+        }
+        if findings.is_empty() {
+            let destination = if self.health.is_complete {
+                "No relay reports an outage, so if it stays ready, there is a backlog."
+            } else {
+                "The state of its destination is unknown, because a relay stores no report."
+            };
+            let summary = format!("Message {} is ready and may be in flight. {destination}", entry.info.id);
+            findings.push(Finding::new(Cause::Ready, summary, "doctor"));
+        }
+        findings
+    }
+
+    fn delivery_causes(&self, Entry { info, .. }: &Entry) -> Vec<Finding> {
+        let refused = self.health.unsettled.iter().find(|message| message.id == info.id);
+        let mut findings = Vec::from_iter(refused.map(unsettled));
+        match self
+            .routes
+            .iter()
+            .find_map(|route| route.destination_for(&info.event_type, &info.aggregate_type))
+        {
+            Some(name) => findings.extend(self.destination_causes(name, "")),
+            None if self.is_routed() => {
+                let summary = format!(
+                    "There is no route for event type {:?} and aggregate type {:?}. Add one and restart the relay, or cancel the message.",
+                    info.event_type, info.aggregate_type
+                );
+                findings.push(Finding::new(Cause::NoRoute, summary, &format!("cancel {}", info.id)));
+            }
+            None => findings.extend(self.possible_causes()),
+        }
+        if self.stats.relays.is_empty() {
+            findings.push(Finding::new(Cause::NoRelay, "No relay is running.", START_RELAY));
+        }
+        findings
+    }
+
+    /// Without the routes, any destination may be the message's.
+    fn possible_causes(&self) -> Vec<Finding> {
+        const CAVEAT: &str =
+            " Whether that affects this message depends on the routes in the relay's configuration file.";
+        let Stats { destinations, relays, .. } = &self.stats;
+        let caveat = if destinations.len() > 1 { CAVEAT } else { "" };
+        let mut findings: Vec<_> = destinations
+            .iter()
+            .flat_map(|destination| self.destination_causes(&destination.name, caveat))
+            .collect();
+        if relays.iter().any(|relay| relay.unrouted > 0) {
+            findings.push(Finding::new(
+                Cause::NoRoute,
+                format!("A relay reports messages with no route.{CAVEAT}"),
+                "status",
+            ));
+        }
+        findings
+    }
+
+    fn destination_causes(&self, name: &str, caveat: &str) -> Vec<Finding> {
+        let mut findings = self.operator_causes(name, caveat);
+        let Some(destination) = self.health.destination(name) else { return findings };
+        // The table records neither a message's target nor its relay.
+        for mut finding in destination.findings() {
+            let condition = match finding.cause {
+                Cause::FailingTarget if destination.outage.is_some() => continue,
+                Cause::FailingTarget => " This message waits if it has such a target.",
+                Cause::FailingRelay => " This message waits if that relay still holds its lane.",
+                _ => "",
+            };
+            finding.summary = if findings.iter().any(|earlier| earlier.cause == finding.cause) {
+                format!("Destination {}.", finding.summary)
+            } else {
+                format!("Destination {}.{condition}{caveat}", finding.summary)
+            };
+            findings.push(finding);
+        }
+        findings
+    }
+
+    /// Whether a destination is paused or has no relay.
+    fn operator_causes(&self, name: &str, caveat: &str) -> Vec<Finding> {
+        let destination = self.stats.destinations.iter().find(|destination| destination.name == name);
+        let mut findings = Vec::new();
+        if destination.is_some_and(|destination| destination.paused_for.is_some()) {
+            findings.push(Finding::new(
+                Cause::Paused,
+                format!("Destination {name} is paused.{caveat}"),
+                &resume(name),
+            ));
+        }
+        if !self.stats.relays.is_empty() && destination.is_none_or(|destination| destination.relays == 0) {
+            findings.push(Finding::new(
+                Cause::NoRelay,
+                format!("No relay is serving destination {name}.{caveat}"),
+                START_RELAY,
+            ));
+        }
+        findings
+    }
+}

@@ -1,0 +1,131 @@
+//! The entry point for search, explanation and repair.
+
+use std::fmt;
+use std::sync::Arc;
+use std::time::Duration;
+
+use super::action::Repair;
+use super::context::Context;
+use super::counter::EnqueueCounter;
+use super::explain::{self, Explanation};
+use super::filter::Filter;
+use super::finding::Finding;
+use super::plan::Plan;
+use super::ranking::{self, BlockingKey, ErrorGroup, Ranking};
+use super::scanner::{Limits, Reader};
+use super::search::{self, Search, SearchPage};
+use crate::{Admin, Error, Key, MessageId, Route};
+
+/// Search, explanation and repair for one outbox. Cheap to clone.
+///
+/// Tables are read in short queries, so a result is not a snapshot. All methods only read and are cancel safe.
+#[derive(Clone)]
+#[non_exhaustive]
+pub struct Operations {
+    admin: Arc<dyn Admin>,
+    routes: Arc<[Route]>,
+    limits: Limits,
+}
+
+impl Operations {
+    /// Operations on a store, with a time limit of 5 seconds.
+    pub fn new(admin: Arc<dyn Admin>) -> Self {
+        Self {
+            admin,
+            routes: Arc::default(),
+            limits: Limits { time: Duration::from_secs(5), ..Limits::UNTIMED },
+        }
+    }
+
+    /// Sets the relays' routes, so that an explanation can name a message's destination. The database does not store them.
+    pub fn with_routes(mut self, routes: Vec<Route>) -> Self {
+        self.routes = routes.into();
+        self
+    }
+
+    /// Sets the time after which a scan starts no further query and reports `timed_out`. Repairs ignore it.
+    pub fn with_time_limit(mut self, limit: Duration) -> Self {
+        self.limits.time = limit;
+        self
+    }
+
+    /// Sets how many rows one query examines, from 1 to the default of 32,000.
+    pub fn with_scan_rows(mut self, rows: usize) -> Self {
+        self.limits.rows = rows.clamp(1, Limits::UNTIMED.rows);
+        self
+    }
+
+    /// Returns one page of matching messages.
+    ///
+    /// # Errors
+    /// [`InvalidInput`](crate::ErrorKind::InvalidInput) for a zero limit, a NUL character in the filter or a reversed
+    /// time range. Otherwise the store's error.
+    pub async fn search(&self, search: &Search) -> Result<SearchPage, Error> {
+        search::run(self.reader(), search).await
+    }
+
+    /// Groups the matching dead letters by error and returns the `limit` largest groups.
+    ///
+    /// # Errors
+    /// As [`search`](Self::search). A state other than dead or cancelled is invalid.
+    pub async fn dead_letters(&self, filter: &Filter, limit: usize) -> Result<Ranking<ErrorGroup>, Error> {
+        ranking::dead_letters(self.reader(), filter, limit).await
+    }
+
+    /// Returns the `limit` keys that have the most blocked messages.
+    ///
+    /// # Errors
+    /// The store's error.
+    pub async fn blocking_keys(&self, limit: usize) -> Result<Ranking<BlockingKey>, Error> {
+        ranking::blocking_keys(self.reader(), &self.routes, limit).await
+    }
+
+    /// Explains the state of a message. Returns `None` if no message has this id.
+    ///
+    /// # Errors
+    /// The store's error.
+    pub async fn explain(&self, id: MessageId) -> Result<Option<Explanation>, Error> {
+        explain::message(self.reader(), &self.routes, id).await
+    }
+
+    /// Explains what the pending messages of a key wait for.
+    ///
+    /// # Errors
+    /// As [`search`](Self::search).
+    pub async fn explain_key(&self, key: &Key) -> Result<Explanation, Error> {
+        explain::key(self.reader(), &self.routes, key).await
+    }
+
+    /// Lists what delays messages regardless of their key: pauses, missing relays and routes, and the failures that relays
+    /// report.
+    ///
+    /// # Errors
+    /// The store's error.
+    pub async fn explain_outbox(&self) -> Result<Vec<Finding>, Error> {
+        Ok(Context::load(&*self.admin, &self.routes).await?.outbox_findings())
+    }
+
+    /// Finds the messages that a repair would change, without changing them. `progress` receives the number found so far.
+    ///
+    /// # Errors
+    /// As [`search`](Self::search). A state to which the action does not apply is invalid, and so is a filter that selects
+    /// more than [`Plan::MAX_MESSAGES`].
+    pub async fn plan(&self, repair: &Repair, progress: impl FnMut(u64) + Send) -> Result<Plan, Error> {
+        Plan::new(self.admin.clone(), self.limits, repair, progress).await
+    }
+
+    /// Creates a counter for estimating the enqueue rate.
+    pub fn enqueue_counter(&self) -> EnqueueCounter {
+        EnqueueCounter::new(self.admin.clone())
+    }
+
+    fn reader(&self) -> Reader<'_> {
+        Reader::new(&*self.admin, self.limits)
+    }
+}
+
+impl fmt::Debug for Operations {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Operations").field("limits", &self.limits).finish_non_exhaustive()
+    }
+}

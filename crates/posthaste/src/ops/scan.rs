@@ -1,0 +1,188 @@
+//! The requests and results of a store's scans, repairs and counts.
+
+use std::cmp::Ordering;
+use std::time::{Duration, SystemTime};
+
+use uuid::Uuid;
+
+use super::entry::Entry;
+use super::filter::{Filter, StateFilter};
+use super::time::clamp_time;
+use crate::{Key, Lane, MessageId, Position};
+
+/// The rows that a scan reads.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Source {
+    /// The whole table. Also the fallback for a source that a store does not know.
+    #[default]
+    All,
+    /// Pending rows.
+    Pending,
+    /// Dead rows.
+    Dead,
+    /// Exactly these rows, in one page. There are at most 1,000.
+    Ids(Vec<MessageId>),
+    /// The rows of [`ScanRequest::aggregate`], by its optional index, in the same order as `All`.
+    AggregateIndex,
+    /// The rows of [`ScanRequest::idempotency_key`], by its optional index, in the same order as `All`.
+    IdempotencyKeyIndex,
+}
+
+/// One step of a keyset scan, in the order of sequence numbers or of ids, whichever the store has an index for.
+///
+/// The store finds the *edge*, which is about [`rows`](Self::rows) rows after the start, and returns the rows from the start to
+/// the edge. The fields marked as hints only save work: the caller filters the result again.
+#[derive(Debug, Clone, Default)]
+#[non_exhaustive]
+pub struct ScanRequest {
+    /// The rows to read.
+    pub source: Source,
+    /// Whether to scan from the newest row to the oldest.
+    pub descending: bool,
+    /// How many rows to examine. At least 1.
+    pub rows: usize,
+    /// Return only rows that were settled longer ago than this, by the database's clock.
+    pub older_than: Option<Duration>,
+    /// Hint: only processed rows are wanted.
+    pub only_processed: bool,
+    /// Hint: only rows with an error are wanted.
+    pub only_failed: bool,
+    /// Hint: the key.
+    pub aggregate: Option<Key>,
+    /// Hint: the idempotency key.
+    pub idempotency_key: Option<String>,
+    /// Hint: a substring of the event type.
+    pub event_type_part: Option<String>,
+    /// Hint: the earliest enqueue time, inclusive.
+    pub since: Option<SystemTime>,
+    /// Hint: the latest enqueue time, inclusive.
+    pub until: Option<SystemTime>,
+    pub(super) after: Option<Position>,
+}
+
+impl ScanRequest {
+    pub(super) fn new(filter: &Filter, rows: usize) -> Self {
+        // This character may have replaced invalid UTF-8, in which case the database cannot match the string.
+        const LOSSY: char = char::REPLACEMENT_CHARACTER;
+        let is_exact =
+            |key: &Key| !key.aggregate_type().contains(LOSSY) && !key.aggregate_id().contains(LOSSY);
+        let parts = filter.event_type.iter().flat_map(|glob| glob.as_str().split(['*', '?', LOSSY]));
+        Self {
+            source: match filter.state.map(StateFilter::status) {
+                Some(StateFilter::Pending) => Source::Pending,
+                Some(StateFilter::Dead) => Source::Dead,
+                _ => Source::All,
+            },
+            rows,
+            only_processed: filter.state == Some(StateFilter::Processed),
+            only_failed: filter.error.is_some()
+                || filter.exact_error.as_ref().is_some_and(|text| !text.is_empty()),
+            aggregate: filter.aggregate.clone().filter(is_exact),
+            idempotency_key: filter.idempotency_key.clone(),
+            event_type_part: parts
+                .filter(|part| !part.is_empty())
+                .max_by_key(|part| part.len())
+                .map(str::to_owned),
+            since: filter.since.map(clamp_time),
+            until: filter.until.map(clamp_time),
+            ..Self::default()
+        }
+    }
+
+    /// The start of a scan by sequence number. The edge must be strictly beyond it.
+    pub fn start_sequence(&self) -> i64 {
+        self.after.map_or(if self.descending { i64::MAX } else { i64::MIN }, |after| after.major)
+    }
+
+    /// The start of a scan by id. The edge must be strictly beyond it.
+    pub fn start_id(&self) -> Uuid {
+        Uuid::from_u128(self.after.map_or(if self.descending { u128::MAX } else { 0 }, |after| after.minor))
+    }
+
+    /// The lowest and highest sequence number to return. Without an edge, the range extends to the end.
+    pub fn sequence_range(&self, edge: Option<i64>) -> (i64, i64) {
+        self.range(self.start_sequence(), edge, (i64::MIN, i64::MAX))
+    }
+
+    /// The lowest and highest id to return. Without an edge, the range extends to the end.
+    pub fn id_range(&self, edge: Option<Uuid>) -> (Uuid, Uuid) {
+        self.range(self.start_id(), edge, (Uuid::nil(), Uuid::max()))
+    }
+
+    fn range<T>(&self, start: T, edge: Option<T>, (min, max): (T, T)) -> (T, T) {
+        if self.descending { (edge.unwrap_or(min), start) } else { (start, edge.unwrap_or(max)) }
+    }
+
+    /// Compares in the direction of the scan.
+    pub(super) fn compare(&self, a: Position, b: Position) -> Ordering {
+        if self.descending { b.cmp(&a) } else { a.cmp(&b) }
+    }
+}
+
+/// The result of one step of a scan.
+#[derive(Debug, Clone)]
+#[non_exhaustive]
+pub struct ScanPage {
+    /// The rows in scan order, each with its scan key.
+    pub(super) rows: Vec<(Position, Entry)>,
+    pub(super) edge: Option<Position>,
+}
+
+impl ScanPage {
+    /// The rows of [`ScanRequest::sequence_range`], in any order.
+    pub fn by_sequence(request: &ScanRequest, entries: Vec<Entry>, edge: Option<i64>) -> Self {
+        let minor = if request.descending { 0 } else { u128::MAX };
+        Self::new(request, entries, Entry::order, edge.map(|major| Position { major, minor }))
+    }
+
+    /// The rows of [`ScanRequest::id_range`], in any order.
+    pub fn by_id(request: &ScanRequest, entries: Vec<Entry>, edge: Option<Uuid>) -> Self {
+        let key = |id: Uuid| Position { major: 0, minor: id.as_u128() };
+        Self::new(request, entries, |entry| key(*entry.info.id.as_uuid()), edge.map(key))
+    }
+
+    fn new(
+        request: &ScanRequest,
+        entries: Vec<Entry>,
+        key: impl Fn(&Entry) -> Position,
+        edge: Option<Position>,
+    ) -> Self {
+        let mut rows: Vec<_> = entries.into_iter().map(|entry| (key(&entry), entry)).collect();
+        rows.retain(|(key, _)| request.after.is_none_or(|after| request.compare(*key, after).is_gt()));
+        rows.sort_unstable_by(|a, b| request.compare(a.0, b.0));
+        Self { rows, edge }
+    }
+}
+
+/// A message to repair. Targets sort in publishing order.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+#[non_exhaustive]
+pub struct Target {
+    /// Its [`Entry::sequence`].
+    pub sequence: i64,
+    /// Its id.
+    pub id: MessageId,
+    /// Its lane.
+    pub lane: Lane,
+}
+
+/// The result of [`Admin::count_enqueued`](crate::Admin::count_enqueued).
+#[derive(Debug, Clone, Copy)]
+#[non_exhaustive]
+pub struct Enqueued {
+    pub(super) count: u64,
+    pub(super) mark: i64,
+}
+
+impl Enqueued {
+    /// A count, and the mark at which the next one starts.
+    pub fn new(count: u64, mark: i64) -> Self {
+        Self { count, mark }
+    }
+
+    /// The distance between two readings of a sequence.
+    pub fn from_sequence(previous: Option<i64>, current: i64) -> Self {
+        Self::new(current.saturating_sub(previous.unwrap_or(current)).try_into().unwrap_or(0), current)
+    }
+}
