@@ -5,7 +5,8 @@ use std::slice;
 use std::time::SystemTime;
 
 use super::MemoryStore;
-use super::table::{Row, Status, Table, deadline};
+use super::row::{Row, Status, deadline};
+use super::table::Table;
 use crate::error::{Error, ErrorKind};
 use crate::message::{Due, Message};
 use crate::outbox::{
@@ -68,7 +69,7 @@ impl MemoryTransaction {
     pub fn commit(mut self) {
         let mut table = self.store.table();
         for row in self.rows.drain(..) {
-            table.release(&row);
+            release(&mut table, &row);
             if let Some(key) = &row.record.idempotency_key {
                 table.keys.insert(key.clone(), row.record.enqueued_at);
             }
@@ -87,11 +88,56 @@ impl MemoryTransaction {
         drop(self);
     }
 
+    /// Borrows the transaction for code written for a blocking driver: `outbox.enqueue(tx.blocking(), &message)?`.
+    pub fn blocking(&mut self) -> BlockingMemoryTransaction<'_> {
+        BlockingMemoryTransaction(self)
+    }
+
+    fn run<R>(&mut self, mut script: Script<'_, R>) -> Result<R, Error> {
+        loop {
+            match script.next() {
+                Progress::Run(step) => script.answer(self.execute(step.memory)),
+                Progress::Done(result) => return result,
+            }
+        }
+    }
+
+    fn execute(&mut self, request: Option<Memory<'_>>) -> Result<Answer, DriverError> {
+        match request {
+            Some(Memory::Enqueue(messages)) => {
+                self.enqueue_all(&messages)?;
+                Ok(Answer::default())
+            }
+            Some(Memory::FirstTime(consumer, id)) => {
+                let is_new = self.first_time(consumer.into_owned(), id)?;
+                Ok(Answer { row: is_new.then(Vec::new) })
+            }
+            None => Ok(Answer::default()),
+        }
+    }
+
+    fn first_time(&mut self, consumer: String, id: String) -> Result<bool, Error> {
+        let seen = (consumer, id);
+        let mut table = self.store.table();
+        if table.inbox.contains(&seen) || self.seen.contains(&seen) {
+            return Ok(false);
+        }
+        if !table.open_inbox.insert(seen.clone()) {
+            return Err(Error::new(
+                ErrorKind::Conflict,
+                "another open transaction has recorded the same message in the inbox",
+            ));
+        }
+        drop(table);
+        self.seen.push(seen);
+        Ok(true)
+    }
+
     fn add(&mut self, message: &Message) -> Result<(), Error> {
         let now = self.store.clock.now();
         let mut table = self.store.table();
-        table.reserve(message, self.number)?;
-        let row = table.new_row(message, now);
+        reserve(&mut table, message, self.number)?;
+        let row = new_row(&mut table, message, now);
         drop(table);
         self.rows.push(row);
         Ok(())
@@ -100,7 +146,7 @@ impl MemoryTransaction {
     fn undo(&mut self, to: usize) {
         let mut table = self.store.table();
         for row in self.rows.drain(to..) {
-            table.release(&row);
+            release(&mut table, &row);
         }
     }
 }
@@ -150,115 +196,66 @@ impl OutboxTransaction for BlockingMemoryTransaction<'_> {
     }
 }
 
-impl MemoryTransaction {
-    /// Borrows the transaction for code written for a blocking driver: `outbox.enqueue(tx.blocking(), &message)?`.
-    pub fn blocking(&mut self) -> BlockingMemoryTransaction<'_> {
-        BlockingMemoryTransaction(self)
-    }
-
-    fn run<R>(&mut self, mut script: Script<'_, R>) -> Result<R, Error> {
-        loop {
-            match script.next() {
-                Progress::Run(step) => script.answer(self.take(step.memory)),
-                Progress::Done(result) => return result,
-            }
-        }
-    }
-
-    fn take(&mut self, request: Option<Memory<'_>>) -> Result<Answer, DriverError> {
-        match request {
-            Some(Memory::Enqueue(messages)) => {
-                self.enqueue_all(&messages)?;
-                Ok(Answer::default())
-            }
-            Some(Memory::FirstTime(consumer, id)) => {
-                let is_new = self.first_time(consumer.into_owned(), id)?;
-                Ok(Answer { row: is_new.then(Vec::new) })
-            }
-            None => Ok(Answer::default()),
-        }
-    }
-
-    fn first_time(&mut self, consumer: String, id: String) -> Result<bool, Error> {
-        let seen = (consumer, id);
-        let mut table = self.store.table();
-        if table.inbox.contains(&seen) || self.seen.contains(&seen) {
-            return Ok(false);
-        }
-        if !table.open_inbox.insert(seen.clone()) {
-            return Err(Error::new(
-                ErrorKind::Conflict,
-                "another open transaction has recorded the same message in the inbox",
-            ));
-        }
-        drop(table);
-        self.seen.push(seen);
-        Ok(true)
-    }
-}
-
 impl fmt::Debug for MemoryTransaction {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("MemoryTransaction").field("messages", &self.rows.len()).finish_non_exhaustive()
     }
 }
 
-impl Table {
-    /// Reserves the message's id and idempotency key for an open transaction.
-    fn reserve(&mut self, message: &Message, transaction: u64) -> Result<(), Error> {
-        let id = message.id();
-        if self.ids.contains_key(&id) || self.open_ids.get(&id) == Some(&transaction) {
-            return Err(Error::new(ErrorKind::DuplicateId, "a message with this id was enqueued before"));
-        }
-        if self.open_ids.contains_key(&id) {
-            return Err(Error::new(ErrorKind::Conflict, "another open transaction has enqueued this id"));
-        }
-        if let Some(key) = message.idempotency_key_str() {
-            if self.keys.contains_key(key) || self.open_keys.get(key) == Some(&transaction) {
-                let text = "a message with this idempotency key was enqueued before";
-                return Err(Error::new(ErrorKind::DuplicateKey, text));
-            }
-            if self.open_keys.contains_key(key) {
-                let text = "another open transaction has enqueued this idempotency key";
-                return Err(Error::new(ErrorKind::Conflict, text));
-            }
-            self.open_keys.insert(key.to_owned(), transaction);
-        }
-        self.open_ids.insert(id, transaction);
-        Ok(())
+/// Reserves the message's id and idempotency key for an open transaction.
+fn reserve(table: &mut Table, message: &Message, transaction: u64) -> Result<(), Error> {
+    let id = message.id();
+    if table.ids.contains_key(&id) || table.open_ids.get(&id) == Some(&transaction) {
+        return Err(Error::new(ErrorKind::DuplicateId, "a message with this id was enqueued before"));
     }
+    if table.open_ids.contains_key(&id) {
+        return Err(Error::new(ErrorKind::Conflict, "another open transaction has enqueued this id"));
+    }
+    if let Some(key) = message.idempotency_key_str() {
+        if table.keys.contains_key(key) || table.open_keys.get(key) == Some(&transaction) {
+            let text = "a message with this idempotency key was enqueued before";
+            return Err(Error::new(ErrorKind::DuplicateKey, text));
+        }
+        if table.open_keys.contains_key(key) {
+            let text = "another open transaction has enqueued this idempotency key";
+            return Err(Error::new(ErrorKind::Conflict, text));
+        }
+        table.open_keys.insert(key.to_owned(), transaction);
+    }
+    table.open_ids.insert(id, transaction);
+    Ok(())
+}
 
-    /// Releases a row's id, position and idempotency key.
-    fn release(&mut self, row: &Row) {
-        self.open_ids.remove(&row.record.id);
-        self.open_positions.remove(&row.record.position);
-        if let Some(key) = &row.record.idempotency_key {
-            self.open_keys.remove(key);
-        }
+/// Releases a row's id, position and idempotency key.
+fn release(table: &mut Table, row: &Row) {
+    table.open_ids.remove(&row.record.id);
+    table.open_positions.remove(&row.record.position);
+    if let Some(key) = &row.record.idempotency_key {
+        table.open_keys.remove(key);
     }
+}
 
-    fn new_row(&mut self, message: &Message, now: SystemTime) -> Row {
-        let record = Record {
-            id: message.id(),
-            lane: self.lane_of(message),
-            position: self.next_position(),
-            event_type: message.event_type().to_owned(),
-            aggregate: Key::new(message.aggregate_type(), message.aggregate_id()),
-            payload: message.payload_bytes().cloned(),
-            content_type: message.content_type_str().map(str::to_owned),
-            headers: message.headers().clone(),
-            idempotency_key: message.idempotency_key_str().map(str::to_owned),
-            attempts: 0,
-            enqueued_at: now,
-            held_back: false,
-        };
-        let next_attempt_at = match message.due() {
-            Due::Now => None,
-            Due::After(delay) => Some(deadline(now, delay)),
-            Due::At(at) => (at > now).then_some(at),
-        };
-        Row { record, status: Status::Pending, next_attempt_at, settled_at: None, last_error: None }
-    }
+fn new_row(table: &mut Table, message: &Message, now: SystemTime) -> Row {
+    let record = Record {
+        id: message.id(),
+        lane: table.lane_of(message),
+        position: table.next_position(),
+        event_type: message.event_type().to_owned(),
+        aggregate: Key::new(message.aggregate_type(), message.aggregate_id()),
+        payload: message.payload_bytes().cloned(),
+        content_type: message.content_type_str().map(str::to_owned),
+        headers: message.headers().clone(),
+        idempotency_key: message.idempotency_key_str().map(str::to_owned),
+        attempts: 0,
+        enqueued_at: now,
+        held_back: false,
+    };
+    let next_attempt_at = match message.due() {
+        Due::Now => None,
+        Due::After(delay) => Some(deadline(now, delay)),
+        Due::At(at) => (at > now).then_some(at),
+    };
+    Row { record, status: Status::Pending, next_attempt_at, settled_at: None, last_error: None }
 }
 
 #[cfg(test)]

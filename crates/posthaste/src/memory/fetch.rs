@@ -5,7 +5,8 @@ use std::ops::Bound;
 use std::time::SystemTime;
 
 use super::read::{is_requested, payload_bytes, requests_due, scan_range};
-use super::table::{Row, Table};
+use super::row::Row;
+use super::table::Table;
 use crate::fetch::{DueCursor, DueProgress, FetchRequest, Fetched};
 use crate::record::{Key, Position, Record};
 use crate::store::{Blocked, DueRecords, Keys, Page, Reached, Scan};
@@ -13,19 +14,16 @@ use crate::store::{Blocked, DueRecords, Keys, Page, Reached, Scan};
 /// The order in which due rows are searched.
 type DueOrder = (Option<SystemTime>, Position);
 
-impl Table {
-    pub(super) fn fetch(&self, request: &FetchRequest, now: SystemTime) -> Fetched {
-        let mut page = PageBuilder::new(self, request, now);
-        let scans = &request.read.scans;
-        let searches = scans.iter().zip(&request.due_after);
-        let due = searches.map(|(scan, after)| page.search_due(scan, after.as_ref())).collect();
-        let reached = scans.iter().map(|scan| page.scan_ready(scan)).collect();
-        let first_open =
-            |scan: &Scan| self.open_positions.iter().copied().find(|open| Some(*open) > scan.after);
-        let (horizon, uncommitted) =
-            (request.wants_horizon.then(|| self.horizon()), scans.iter().map(first_open).collect());
-        Fetched { page: page.finish(reached), due, horizon, uncommitted }
-    }
+pub(super) fn fetch(table: &Table, request: &FetchRequest, now: SystemTime) -> Fetched {
+    let mut page = PageBuilder::new(table, request, now);
+    let scans = &request.read.scans;
+    let searches = scans.iter().zip(&request.due_after);
+    let due = searches.map(|(scan, after)| page.search_due(scan, after.as_ref())).collect();
+    let reached = scans.iter().map(|scan| page.scan_ready(scan)).collect();
+    let first_open = |scan: &Scan| table.open_positions.iter().copied().find(|open| Some(*open) > scan.after);
+    let (horizon, uncommitted) =
+        (request.wants_horizon.then(|| table.horizon()), scans.iter().map(first_open).collect());
+    Fetched { page: page.finish(reached), due, horizon, uncommitted }
 }
 
 struct PageBuilder<'a> {

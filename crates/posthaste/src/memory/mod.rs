@@ -7,6 +7,7 @@ mod lease;
 mod maintenance;
 mod ops;
 mod read;
+mod row;
 mod settle;
 mod store;
 mod table;

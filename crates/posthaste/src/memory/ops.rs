@@ -2,72 +2,69 @@
 
 use std::time::SystemTime;
 
-use super::table::{Row, Status, Table};
-use crate::MessageId;
+use super::row::{Row, Status};
+use super::table::Table;
+use crate::id::MessageId;
 use crate::ops::store::{ScanPage, ScanRequest, Source};
 use crate::ops::{Action, CANCELLED, Entry};
 
-impl Table {
-    pub(super) fn scan(&self, request: &ScanRequest, now: SystemTime) -> ScanPage {
-        let sequence = |row: &&Row| row.record.position.major;
-        let mut rows: Vec<_> = match &request.source {
-            Source::Ids(ids) => ids.iter().filter_map(|id| self.rows.get(self.ids.get(id)?)).collect(),
-            Source::Pending => self.rows.values().filter(|row| row.status == Status::Pending).collect(),
-            Source::Dead => self.rows.values().filter(|row| row.status == Status::Dead).collect(),
-            _ => self.rows.values().collect(),
-        };
-        let (low, high) = request.sequence_range(None);
-        rows.retain(|row| low < sequence(row) && sequence(row) < high);
-        rows.sort_unstable_by_key(|row| if request.descending { -sequence(row) } else { sequence(row) });
-        let edge = rows.get(request.rows.saturating_sub(1)).map(sequence);
-        rows.truncate(request.rows);
-        rows.retain(|row| request.older_than.is_none_or(|age| row.settled_before(age, now)));
-        let scheduled = self.blockers();
-        let entry = |row: &&Row| {
-            let details = self.details(row, &scheduled, now);
-            Entry {
-                idempotency_key: details.idempotency_key,
-                blocked_by: details.blocked_by,
-                is_delayed: details.info.next_attempt_at > Some(now),
-                parks_key: row.status == Status::Dead
-                    && row.next_attempt_at.is_some()
-                    && row.record.key().is_some(),
-                ..Entry::new(details.info, details.lane, sequence(row))
-            }
-        };
-        ScanPage::by_sequence(request, rows.iter().map(entry).collect(), edge)
-    }
-
-    /// Returns whether the action applied.
-    pub(super) fn repair(&mut self, action: Action, id: MessageId, now: SystemTime) -> bool {
-        let Some(row) = self.ids.get(&id).and_then(|row_key| self.rows.get_mut(row_key)) else {
-            return false;
-        };
-        let (row_key, is_delayed) = (row.row_key(), row.next_attempt_at > Some(now));
-        match (action, row.status) {
-            (Action::Cancel, Status::Pending) => {
-                (row.status, row.next_attempt_at, row.settled_at) = (Status::Dead, None, Some(now));
-                row.last_error = Some(CANCELLED.to_owned());
-                for hold in self.lanes[usize::from(row_key.0.0)].holds.values_mut() {
-                    hold.token += i64::from(
-                        !is_delayed && hold.owner.is_some_and(|owner| owner.0.get_version_num() == 4),
-                    );
-                }
-                self.increment_revision(row_key.0);
-            }
-            (Action::Retry, Status::Pending) if is_delayed => {
-                row.next_attempt_at = Some(now);
-                self.increment_revision(row_key.0);
-            }
-            (Action::Replay, Status::Processed) => {
-                (row.status, row.next_attempt_at, row.settled_at) = (Status::Pending, Some(now), None);
-                (row.record.attempts, row.last_error) = (0, None);
-                self.increment_revision(row_key.0);
-            }
-            (Action::Redrive, Status::Dead) => self.redrive(row_key),
-            (Action::Discard, Status::Dead) | (Action::Purge, Status::Processed) => self.remove(row_key),
-            _ => return false,
+pub(super) fn scan(table: &Table, request: &ScanRequest, now: SystemTime) -> ScanPage {
+    let sequence = |row: &&Row| row.record.position.major;
+    let mut rows: Vec<_> = match &request.source {
+        Source::Ids(ids) => ids.iter().filter_map(|id| table.rows.get(table.ids.get(id)?)).collect(),
+        Source::Pending => table.rows.values().filter(|row| row.status == Status::Pending).collect(),
+        Source::Dead => table.rows.values().filter(|row| row.status == Status::Dead).collect(),
+        _ => table.rows.values().collect(),
+    };
+    let (low, high) = request.sequence_range(None);
+    rows.retain(|row| low < sequence(row) && sequence(row) < high);
+    rows.sort_unstable_by_key(|row| if request.descending { -sequence(row) } else { sequence(row) });
+    let edge = rows.get(request.rows.saturating_sub(1)).map(sequence);
+    rows.truncate(request.rows);
+    rows.retain(|row| request.older_than.is_none_or(|age| row.settled_before(age, now)));
+    let scheduled = table.blockers();
+    let entry = |row: &&Row| {
+        let details = table.details(row, &scheduled, now);
+        Entry {
+            idempotency_key: details.idempotency_key,
+            blocked_by: details.blocked_by,
+            is_delayed: details.info.next_attempt_at > Some(now),
+            parks_key: row.status == Status::Dead
+                && row.next_attempt_at.is_some()
+                && row.record.key().is_some(),
+            ..Entry::new(details.info, details.lane, sequence(row))
         }
-        true
+    };
+    ScanPage::by_sequence(request, rows.iter().map(entry).collect(), edge)
+}
+
+/// Returns whether the action applied.
+pub(super) fn repair(table: &mut Table, action: Action, id: MessageId, now: SystemTime) -> bool {
+    let Some(row) = table.ids.get(&id).and_then(|row_key| table.rows.get_mut(row_key)) else {
+        return false;
+    };
+    let (row_key, is_delayed) = (row.row_key(), row.next_attempt_at > Some(now));
+    match (action, row.status) {
+        (Action::Cancel, Status::Pending) => {
+            (row.status, row.next_attempt_at, row.settled_at) = (Status::Dead, None, Some(now));
+            row.last_error = Some(CANCELLED.to_owned());
+            if !is_delayed {
+                table.leases.fence_legacy_owners(row_key.0);
+            }
+            table.increment_revision(row_key.0);
+        }
+        (Action::Retry, Status::Pending) if is_delayed => {
+            row.next_attempt_at = Some(now);
+            table.increment_revision(row_key.0);
+        }
+        (Action::Replay, Status::Processed) => {
+            (row.status, row.next_attempt_at, row.settled_at) = (Status::Pending, Some(now), None);
+            (row.record.attempts, row.last_error) = (0, None);
+            table.increment_revision(row_key.0);
+        }
+        (Action::Redrive, Status::Dead) => table.redrive(row_key),
+        (Action::Discard, Status::Dead) | (Action::Purge, Status::Processed) => table.remove(row_key),
+        _ => return false,
     }
+    true
 }

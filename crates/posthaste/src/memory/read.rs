@@ -6,24 +6,19 @@ use std::time::SystemTime;
 
 use bytes::Bytes;
 
-use super::table::{Blockers, Row, RowKey, Table};
-use crate::record::{Key, Lane, Position, Record};
+use super::row::{Blockers, Row, RowKey};
+use super::table::Table;
+use crate::record::{Key, Position, Record};
 use crate::store::{Blocked, DueRecords, Keys, Page, Reached, ReadRequest, Scan};
 
-impl Table {
-    pub(super) fn read(&self, request: &ReadRequest, now: SystemTime) -> Page {
-        let mut reader = Reader::new(self, request);
-        let due = reader.due_rows(now);
-        let reached = request.scans.iter().map(|scan| reader.scan(scan)).collect();
-        reader.take_due(&due);
-        reader.records.sort_unstable_by_key(|record| (record.lane, record.position));
-        let blocked = reader.blocked.into_values().collect();
-        Page { records: reader.records, reached, gone: Vec::new(), blocked }
-    }
-
-    pub(super) fn revision(&self, lane: Lane) -> i64 {
-        self.lanes.get(usize::from(lane.0)).map_or(0, |lane| lane.revision)
-    }
+pub(super) fn read(table: &Table, request: &ReadRequest, now: SystemTime) -> Page {
+    let mut reader = Reader::new(table, request);
+    let due = reader.due_rows(now);
+    let reached = request.scans.iter().map(|scan| reader.scan(scan)).collect();
+    reader.take_due(&due);
+    reader.records.sort_unstable_by_key(|record| (record.lane, record.position));
+    let blocked = reader.blocked.into_values().collect();
+    Page { records: reader.records, reached, gone: Vec::new(), blocked }
 }
 
 /// A page under construction.

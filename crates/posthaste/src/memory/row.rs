@@ -1,0 +1,120 @@
+//! A stored message and its state transitions.
+
+use std::collections::BTreeMap;
+use std::time::{Duration, SystemTime};
+
+use crate::admin::{MessageInfo, State};
+use crate::internal::truncate::truncate_error;
+use crate::record::{Key, Lane, Position, Record};
+use crate::store::Outcome;
+use crate::validate::MAX_DELAY;
+
+/// The primary key of a row.
+pub(super) type RowKey = (Lane, Position);
+
+/// The position of each key's first scheduled row, which blocks the key's later rows.
+pub(super) type Blockers = BTreeMap<Key, Position>;
+
+/// A stored message.
+pub(super) struct Row {
+    pub(super) record: Record,
+    pub(super) status: Status,
+    /// For a pending row, when it is due. For a dead row, since when it has parked its key.
+    pub(super) next_attempt_at: Option<SystemTime>,
+    /// When it was processed or dead-lettered.
+    pub(super) settled_at: Option<SystemTime>,
+    pub(super) last_error: Option<String>,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Status {
+    Pending,
+    Processed,
+    Dead,
+}
+
+impl Row {
+    pub(super) fn row_key(&self) -> RowKey {
+        (self.record.lane, self.record.position)
+    }
+
+    /// Pending and not scheduled. It may still be blocked by an earlier row.
+    pub(super) fn is_ready(&self) -> bool {
+        self.status == Status::Pending && self.next_attempt_at.is_none()
+    }
+
+    /// Pending, scheduled and due. It may still be blocked by an earlier row.
+    pub(super) fn is_due(&self, now: SystemTime) -> bool {
+        self.status == Status::Pending && self.next_attempt_at.is_some_and(|at| at <= now)
+    }
+
+    /// The position of its key's first scheduled row, if that precedes it.
+    pub(super) fn blocked_at(&self, blockers: &Blockers) -> Option<Position> {
+        let earliest = *blockers.get(self.record.key()?)?;
+        (earliest < self.record.position).then_some(earliest)
+    }
+
+    /// Whether it was settled more than `age` ago.
+    pub(super) fn settled_before(&self, age: Duration, now: SystemTime) -> bool {
+        self.settled_at.is_some_and(|at| is_older(at, age, now))
+    }
+
+    pub(super) fn state(&self, blockers: &Blockers, now: SystemTime) -> State {
+        match self.status {
+            Status::Processed => State::Processed,
+            Status::Dead => State::Dead,
+            Status::Pending => {
+                let waits = self.next_attempt_at.is_some_and(|at| at > now);
+                if waits || self.blocked_at(blockers).is_some() { State::Waiting } else { State::Ready }
+            }
+        }
+    }
+
+    pub(super) fn info(&self, blockers: &Blockers, now: SystemTime) -> MessageInfo {
+        let record = &self.record;
+        MessageInfo {
+            id: record.id,
+            state: self.state(blockers, now),
+            event_type: record.event_type.clone(),
+            aggregate_type: record.aggregate.aggregate_type().to_owned(),
+            aggregate_id: record.aggregate.aggregate_id().to_owned(),
+            attempts: record.attempts,
+            enqueued_at: record.enqueued_at,
+            next_attempt_at: self.next_attempt_at.filter(|_| self.status == Status::Pending),
+            settled_at: self.settled_at,
+            last_error: self.last_error.clone(),
+        }
+    }
+
+    pub(super) fn settle(&mut self, outcome: &Outcome, now: SystemTime) {
+        match outcome {
+            Outcome::Processed => {
+                self.status = Status::Processed;
+                self.next_attempt_at = None;
+                self.settled_at = Some(now);
+            }
+            Outcome::Retry { after, attempts, error } => {
+                self.record.attempts = *attempts;
+                self.last_error = Some(truncate_error(error).to_owned());
+                self.next_attempt_at = Some(deadline(now, *after));
+            }
+            Outcome::Dead { attempts, error, park } => {
+                self.status = Status::Dead;
+                self.record.attempts = *attempts;
+                self.last_error = Some(truncate_error(error).to_owned());
+                self.next_attempt_at = park.then_some(now);
+                self.settled_at = Some(now);
+            }
+            Outcome::Released { attempts } => self.record.attempts = *attempts,
+        }
+    }
+}
+
+pub(super) fn is_older(time: SystemTime, age: Duration, now: SystemTime) -> bool {
+    now.duration_since(time).is_ok_and(|passed| passed > age)
+}
+
+/// The time after a delay, which is limited to ten years.
+pub(super) fn deadline(now: SystemTime, after: Duration) -> SystemTime {
+    now + after.min(MAX_DELAY)
+}
