@@ -17,6 +17,9 @@ use crate::record::Lane;
 
 /// The administrative interface of a store: migrations, statistics and repairs.
 ///
+/// **Audience:** applications call it, and store authors implement it. To search for and repair messages, use
+/// [`Operations`](crate::ops::Operations).
+///
 /// # Cancel safety
 /// Changes are made in bounded transactions. If a future is dropped, its current transaction commits or rolls back as a whole.
 #[async_trait]
@@ -140,6 +143,8 @@ pub trait Admin: Send + Sync + 'static {
 }
 
 /// The error for a destination that no relay has served. It lists the `known` ones.
+///
+/// **Audience:** store authors.
 pub fn unknown_destination(name: &str, known: &[String]) -> Error {
     Error::invalid_input(match known {
         [] => format!("unknown destination {name:?}; no relay has registered a destination yet"),

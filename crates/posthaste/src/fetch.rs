@@ -7,6 +7,8 @@ use crate::record::Position;
 use crate::store::{Page, ReadRequest};
 
 /// A [`ReadRequest`] that also asks for runs of due records and resumes the search for them.
+///
+/// **Audience:** store authors.
 #[derive(Debug, Clone)]
 #[non_exhaustive]
 pub struct FetchRequest {
@@ -29,6 +31,8 @@ impl FetchRequest {
 }
 
 /// The result of a fetch.
+///
+/// **Audience:** store authors.
 #[derive(Debug, Clone)]
 #[non_exhaustive]
 pub struct Fetched {
@@ -57,6 +61,8 @@ impl Fetched {
 }
 
 /// The progress of the search for due records in one lane.
+///
+/// **Audience:** store authors.
 #[derive(Debug, Clone)]
 #[non_exhaustive]
 pub struct DueProgress {
@@ -74,6 +80,8 @@ impl DueProgress {
 }
 
 /// A store's opaque position in its search for due records. The relay passes it back unchanged.
+///
+/// **Audience:** store authors.
 #[derive(Debug, Clone)]
 #[non_exhaustive]
 pub struct DueCursor(Arc<dyn Any + Send + Sync>);

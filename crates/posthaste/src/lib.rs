@@ -1,4 +1,53 @@
 #![doc = include_str!("../README.md")]
+//!
+//! # Interfaces by audience
+//!
+//! Most programs need only the first list. The traits, modules and protocol types repeat their audience in their own
+//! documentation.
+//!
+//! ## Applications
+//!
+//! - Enqueueing: [`Outbox`], [`Message`], [`MessageId`], [`Receipt`], [`Rules`], and the module named after your driver.
+//! - Publishing: [`Relay`], [`RelayBuilder`], [`RelayHandle`], [`Destination`], [`Route`], [`RetryPolicy`],
+//!   [`publish_fn`], [`Record`].
+//! - Deduplicating in a consumer: [`Inbox`].
+//! - Monitoring: [`Observer`], [`Event`], [`Snapshot`], [`RelayReport`], [`Diagnose`].
+//! - Administration: [`Admin`] for migrations, statistics and pausing; [`ops::Operations`] for searching, explaining and
+//!   repairing messages.
+//! - Testing: [`MemoryStore`], [`ManualClock`], [`IdGenerator`].
+//! - Errors: [`Error`], [`ErrorKind`].
+//!
+//! ## Publisher authors
+//!
+//! Implement [`Publisher`] to add a broker or another kind of destination. It receives a [`Record`], and describes a
+//! failure with [`PublishError`], [`FailureClass`] and [`FailureScope`]. Test it with `publisher_conformance!` from
+//! `posthaste-testkit`.
+//!
+//! ## Store authors
+//!
+//! Implement [`Store`] and [`Admin`], and optionally [`Diagnose`], to add a database. [`MemoryStore`] is the reference
+//! implementation. Test it with `store_conformance!`, `fetch_conformance!` and `operations_conformance!` from
+//! `posthaste-testkit`.
+//!
+//! - Leases: [`LeaseRequest`], [`Leases`], [`LaneLease`], [`Hold`], [`RelayId`], [`RelayReport::share`].
+//! - Reading: [`ReadRequest`], [`Scan`], [`Keys`], [`DueRecords`], [`Page`], [`Reached`], [`Blocked`], [`Lane`],
+//!   [`Position`].
+//! - Fetching scheduled records: [`FetchRequest`], [`Fetched`], [`DueProgress`], [`DueCursor`].
+//! - Settling: [`BeginAttempt`], [`SettleRequest`], [`Settlement`], [`RecordRef`], [`Outcome`], [`SettleReport`].
+//! - Maintenance: [`UpkeepRequest`], [`UpkeepReport`].
+//! - Notifications: [`Waker`].
+//! - Searches and repairs: [`ops::store`].
+//!
+//! ## Driver adapter authors
+//!
+//! Implement [`OutboxTransaction`] with the types in [`driver`] to enqueue through another PostgreSQL, MySQL or SQLite
+//! driver.
+//!
+//! ## Posthaste's own crates
+//!
+//! [`dialect`] supports the SQL stores, and [`failpoint`] supports the crash tests. Both remain compatible, but other
+//! crates should not need them. Items that this documentation does not show are not public API, and may change in any
+//! release.
 
 mod addition;
 mod admin;
@@ -81,11 +130,16 @@ pub use validate::{MAX_DELAY, MAX_IDEMPOTENCY_KEY_BYTES, MAX_NAME_CHARS, Rules};
 pub use wake::{Receipt, Waker};
 
 /// Building blocks for implementing [`OutboxTransaction`] for a database driver.
+///
+/// **Audience:** driver adapter authors. [`Script`](driver::Script) has an example.
 pub mod driver {
     pub use crate::outbox::{Answer, Dialect, DriverError, ErrorCode, Progress, Script, Step, Value, Work};
 }
 
 /// SQL dialect and paging support shared by the store crates.
+///
+/// **Audience:** Posthaste's own crates. These items remain compatible, but neither applications nor other stores need
+/// them.
 pub mod dialect {
     pub use crate::diagnostics::checks;
     #[doc(hidden)]

@@ -15,6 +15,8 @@ use crate::retry::RetryPolicy;
 
 /// A destination or handler that records are published to.
 ///
+/// **Audience:** publisher authors. Applications pass a publisher to the relay, or create one with [`publish_fn`].
+///
 /// Return `Ok` only after the destination has accepted the record, for example with a broker acknowledgement or a 2xx
 /// response. The relay then marks it processed. `publisher_conformance!` in `posthaste-testkit` tests this contract.
 ///
@@ -99,6 +101,8 @@ impl<P: Publisher + ?Sized> Publisher for Arc<P> {
 }
 
 /// Why a record was not published. The class decides how the relay retries.
+///
+/// **Audience:** publisher authors, and applications that write a handler or classify failures.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum FailureClass {
     /// The destination is down. It is paused with backoff; no attempt is counted.
@@ -115,6 +119,8 @@ pub enum FailureClass {
 }
 
 /// The extent of a failure, where its class does not imply it. See [`PublishError::with_scope`].
+///
+/// **Audience:** publisher authors, and applications that write a handler or classify failures.
 ///
 /// Without a scope, `Unavailable` and `Throttled` pause the whole destination, and `Failed` counts an attempt. A scope
 /// has no effect on `Rejected`.
@@ -138,6 +144,8 @@ pub enum FailureScope {
 }
 
 /// A failed publish.
+///
+/// **Audience:** publisher authors, and applications that write a handler or classify failures.
 ///
 /// Its reason is logged, stored with the message and shown to operators, so it must not contain a payload or a secret.
 /// The [source](Self::with_source) is passed only to callbacks and observers.

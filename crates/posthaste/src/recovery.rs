@@ -4,9 +4,13 @@ use crate::error::{Error, ErrorKind};
 use crate::id::MessageId;
 
 /// Name of the [`Migration`](crate::Migration) that restores rows deleted from the side tables.
+///
+/// **Audience:** Posthaste's own crates.
 pub const RESTORE_MIGRATION: &str = "restore side table rows";
 
 /// The error for an outbox whose side tables have lost rows.
+///
+/// **Audience:** Posthaste's own crates.
 pub fn missing_rows(table: &str) -> Error {
     let text = format!(
         "rows are missing from the side tables of {table} (its lanes or its migration history), as after a database \
@@ -26,11 +30,15 @@ pub fn refused_outcome(error: Error) -> Error {
 
 /// Combines a lane's stored revision with a store's count of failovers and rewinds, so that a change in either makes
 /// the relay discard its cursors.
+///
+/// **Audience:** Posthaste's own crates.
 pub fn revision_in_epoch(revision: i64, epoch: u32) -> i64 {
     revision.wrapping_add(i64::from(epoch) << 32)
 }
 
 /// Fixed-size cache of the message that a store last returned for each sequence number.
+///
+/// **Audience:** Posthaste's own crates.
 ///
 /// A relay excludes its buffered records from a read by position. If a number is reused, that would skip a different
 /// message and let later ones overtake it. Stores use this cache to stop the scan at such a message instead.

@@ -13,6 +13,8 @@ use crate::record::{Key, Lane, Position, Record};
 
 /// The relay's interface to a database.
 ///
+/// **Audience:** store authors. Applications only pass a store to [`Relay::builder`](crate::Relay::builder).
+///
 /// The `store_conformance!` macro of `posthaste-testkit` tests this contract. All times use the database's clock.
 ///
 /// # Cancel safety
@@ -71,6 +73,7 @@ pub trait Store: Send + Sync + 'static {
 
     /// Runs one bounded maintenance batch, unless another relay holds the maintenance lease. Deletes expired processed
     /// records, idempotency keys and inbox entries, and relays that have been inactive for 30 days.
+    #[doc(alias = "maintenance")]
     async fn upkeep(&self, request: &UpkeepRequest) -> Result<UpkeepReport, Error>;
 
     /// Returns the destinations paused with [`Admin::set_paused`](crate::Admin::set_paused). Must be cheap, because
@@ -84,10 +87,13 @@ pub trait Store: Send + Sync + 'static {
     ///
     /// # Cancel safety
     /// This method is cancel safe. A notification that arrives between calls is kept for the next call.
+    #[doc(alias = "notified")]
     async fn rung(&self);
 }
 
 /// A relay's identifier, generated randomly at each start.
+///
+/// **Audience:** store authors.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct RelayId(pub Uuid);
 
@@ -110,6 +116,8 @@ impl std::fmt::Display for RelayId {
 pub const DEFAULT_DESTINATION: &str = "default";
 
 /// A request to acquire or renew a lease.
+///
+/// **Audience:** store authors.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct LeaseRequest {
     /// The relay.
@@ -124,6 +132,7 @@ pub struct LeaseRequest {
     /// The number of unrouted messages that the relay has seen, for status reports.
     pub unrouted: u64,
     /// Lane assignments to release. The same call does not reacquire them.
+    #[doc(alias = "release")]
     pub give_back: Vec<Hold>,
 }
 
@@ -136,7 +145,10 @@ impl LeaseRequest {
 }
 
 /// A lane assignment: one lane for one destination.
+///
+/// **Audience:** store authors.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[doc(alias = "LaneAssignment")]
 pub struct Hold {
     /// The lane.
     pub lane: Lane,
@@ -145,6 +157,8 @@ pub struct Hold {
 }
 
 /// A relay's current lane assignments.
+///
+/// **Audience:** store authors.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Leases {
     /// One entry for each lane and destination that the relay owns.
@@ -157,6 +171,8 @@ pub struct Leases {
 }
 
 /// A lease on one lane for one destination.
+///
+/// **Audience:** store authors.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct LaneLease {
     /// The lane.
@@ -172,6 +188,8 @@ pub struct LaneLease {
 }
 
 /// Which records to read.
+///
+/// **Audience:** store authors.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ReadRequest {
     /// The ranges to read in position order, at most one per lane.
@@ -179,6 +197,7 @@ pub struct ReadRequest {
     /// Which keys to read. Records without a key match [`Keys::Except`] always and [`Keys::Only`] never.
     pub keys: Keys,
     /// Positions to exclude from the result, in ascending order.
+    #[doc(alias("excluded", "buffered"))]
     pub in_hand: Vec<Position>,
     /// Maximum number of records to return. Due scheduled records may use half of this limit (at least one record).
     pub max_rows: usize,
@@ -194,6 +213,8 @@ pub struct ReadRequest {
 }
 
 /// A range of positions in a lane.
+///
+/// **Audience:** store authors.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Scan {
     /// The lane.
@@ -207,6 +228,8 @@ pub struct Scan {
 }
 
 /// Selects scheduled records whose delay or retry backoff has elapsed.
+///
+/// **Audience:** store authors.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum DueRecords {
     /// None.
@@ -219,6 +242,8 @@ pub enum DueRecords {
 }
 
 /// A filter on keys.
+///
+/// **Audience:** store authors.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Keys {
     /// All keys except these.
@@ -228,6 +253,8 @@ pub enum Keys {
 }
 
 /// The result of a read.
+///
+/// **Audience:** store authors.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Page {
     /// The records, in position order within each lane. Omits records that are not yet due, that the request excludes,
@@ -247,6 +274,8 @@ pub struct Page {
 }
 
 /// A record that is blocked by an earlier scheduled record of its key.
+///
+/// **Audience:** store authors.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Blocked {
     /// Its lane.
@@ -258,7 +287,10 @@ pub struct Blocked {
 }
 
 /// The progress of a scan.
+///
+/// **Audience:** store authors.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[doc(alias = "ScanProgress")]
 pub struct Reached {
     /// The last position examined. `None` if the range was empty or the page was already full.
     pub position: Option<Position>,
@@ -270,10 +302,13 @@ pub struct Reached {
     /// The visibility watermark: no new record can appear at or before this position, because all transactions that
     /// inserted there have ended. If `None`, the relay resumes from the last known watermark, so that it cannot skip a
     /// slow transaction.
+    #[doc(alias("watermark", "visibility_watermark"))]
     pub firm: Option<Position>,
 }
 
 /// A request to persist an attempt before publishing.
+///
+/// **Audience:** store authors.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct BeginAttempt {
     /// The relay.
@@ -285,6 +320,8 @@ pub struct BeginAttempt {
 }
 
 /// Identifies a record and the lease under which it is settled.
+///
+/// **Audience:** store authors.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct RecordRef {
     /// The record's id.
@@ -298,6 +335,8 @@ pub struct RecordRef {
 }
 
 /// A batch of outcomes to persist.
+///
+/// **Audience:** store authors.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct SettleRequest {
     /// The relay.
@@ -309,6 +348,8 @@ pub struct SettleRequest {
 }
 
 /// A record and its outcome.
+///
+/// **Audience:** store authors.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Settlement {
     /// The record.
@@ -318,6 +359,8 @@ pub struct Settlement {
 }
 
 /// The outcome of a publish attempt. See `docs/lifecycle.md` for the state transitions.
+///
+/// **Audience:** store authors.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Outcome {
     /// The destination confirmed the record.
@@ -348,6 +391,8 @@ pub enum Outcome {
 }
 
 /// The result of a settle. The three counts add up to the number of settlements.
+///
+/// **Audience:** store authors.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct SettleReport {
     /// Outcomes written.
@@ -361,7 +406,10 @@ pub struct SettleReport {
 }
 
 /// The retention settings for one maintenance batch.
+///
+/// **Audience:** store authors.
 #[derive(Debug, Clone, PartialEq, Eq)]
+#[doc(alias = "MaintenanceRequest")]
 pub struct UpkeepRequest {
     /// The relay.
     pub relay: RelayId,
@@ -378,9 +426,13 @@ pub struct UpkeepRequest {
 }
 
 /// The result of a maintenance batch.
+///
+/// **Audience:** store authors. Applications receive it in [`Event::Upkeep`](crate::Event::Upkeep).
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+#[doc(alias = "MaintenanceReport")]
 pub struct UpkeepReport {
     /// Whether this relay holds the maintenance lease. If not, nothing was deleted.
+    #[doc(alias = "holds_lease")]
     pub ours: bool,
     /// Processed records deleted.
     pub purged: usize,

@@ -1,4 +1,6 @@
 //! Checks that the SQL stores share. A store collects the facts, and these functions turn them into findings.
+//!
+//! **Audience:** Posthaste's own crates.
 
 use std::error::Error as _;
 use std::time::Duration;

@@ -7,6 +7,8 @@ use std::time::Duration;
 use async_trait::async_trait;
 
 /// A store that can check whether its database is set up for a relay.
+///
+/// **Audience:** applications call it, and store authors may implement it.
 #[async_trait]
 pub trait Diagnose: Send + Sync + 'static {
     /// Runs every check that applies to the database, and changes no data. A check that cannot run is a finding too.

@@ -1,4 +1,6 @@
 //! diesel 2.3 and 2.4: PostgreSQL, MySQL and MariaDB, SQLite. Calls block and return a `Result`.
+//!
+//! **Audience:** applications.
 
 use diesel::connection::{LoadConnection, TransactionManager, TransactionManagerStatus};
 use diesel::{Connection, RunQueryDsl};

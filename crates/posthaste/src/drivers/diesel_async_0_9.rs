@@ -1,4 +1,6 @@
 //! diesel-async 0.9 and 0.10: PostgreSQL, MySQL and MariaDB, and SQLite through `SyncConnectionWrapper`.
+//!
+//! **Audience:** applications.
 
 use diesel::connection::TransactionManagerStatus;
 use diesel_2 as diesel;

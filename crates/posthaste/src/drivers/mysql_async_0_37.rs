@@ -1,4 +1,6 @@
 //! `mysql_async` 0.37.
+//!
+//! **Audience:** applications.
 
 use mysql_async::consts::StatusFlags;
 use mysql_async::prelude::Queryable;

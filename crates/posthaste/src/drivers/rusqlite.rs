@@ -1,4 +1,6 @@
 //! rusqlite 0.32 to 0.44. Calls block and return a `Result`.
+//!
+//! **Audience:** applications.
 
 use rusqlite::types::{ToSqlOutput, ValueRef};
 use rusqlite::{Connection, Savepoint, Transaction};

@@ -25,6 +25,8 @@ macro_rules! sqlx_adapter {
         pub struct InTransaction<'t, C>(pub &'t mut C);
 
         /// A supported sqlx database: `sqlx::Postgres`, `sqlx::MySql` or `sqlx::Sqlite`.
+        ///
+        /// **Audience:** applications, as a bound in code that is generic over the database. Do not implement it.
         pub trait Backend: Database {
             #[doc(hidden)]
             fn run<'a>(

@@ -1,4 +1,6 @@
 //! sqlx 0.9: PostgreSQL, MySQL and MariaDB, SQLite.
+//!
+//! **Audience:** applications.
 
 use std::sync::Arc;
 

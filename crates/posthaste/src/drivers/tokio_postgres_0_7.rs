@@ -1,4 +1,6 @@
 //! tokio-postgres 0.7.
+//!
+//! **Audience:** applications.
 
 use std::fmt;
 use std::sync::Arc;

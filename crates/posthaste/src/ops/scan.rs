@@ -11,6 +11,8 @@ use super::time::clamp_time;
 use crate::{Key, Lane, MessageId, Position};
 
 /// The rows that a scan reads.
+///
+/// **Audience:** store authors.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Source {
@@ -30,6 +32,8 @@ pub enum Source {
 }
 
 /// One step of a keyset scan, in the order of sequence numbers or of ids, whichever the store has an index for.
+///
+/// **Audience:** store authors.
 ///
 /// The store finds the *edge*, which is about [`rows`](Self::rows) rows after the start, and returns the rows from the start to
 /// the edge. The fields marked as hints only save work: the caller filters the result again.
@@ -121,6 +125,8 @@ impl ScanRequest {
 }
 
 /// The result of one step of a scan.
+///
+/// **Audience:** store authors.
 #[derive(Debug, Clone)]
 #[non_exhaustive]
 pub struct ScanPage {
@@ -156,6 +162,8 @@ impl ScanPage {
 }
 
 /// A message to repair. Targets sort in publishing order.
+///
+/// **Audience:** store authors.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 #[non_exhaustive]
 pub struct Target {
@@ -168,6 +176,8 @@ pub struct Target {
 }
 
 /// The result of [`Admin::count_enqueued`](crate::Admin::count_enqueued).
+///
+/// **Audience:** store authors.
 #[derive(Debug, Clone, Copy)]
 #[non_exhaustive]
 pub struct Enqueued {

@@ -1,6 +1,8 @@
 //! Types and helpers for implementing [`Admin::scan_messages`], [`Admin::repair_messages`] and
 //! [`Admin::count_enqueued`].
 //!
+//! **Audience:** store authors.
+//!
 //! `operations_conformance!` in `posthaste-testkit` tests an implementation.
 
 use super::filter::Filter;

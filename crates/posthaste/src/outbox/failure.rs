@@ -8,6 +8,8 @@ use crate::error::{BoxError, Error, ErrorKind};
 pub(super) const WITHHELD: &str = "the server's message is omitted, because it can quote a row";
 
 /// A driver error with the code by which it is classified.
+///
+/// **Audience:** driver adapter authors.
 #[derive(Debug)]
 pub struct DriverError {
     pub(super) code: ErrorCode,
@@ -39,6 +41,8 @@ pub(super) enum Cause {
 }
 
 /// The error code of a database or driver.
+///
+/// **Audience:** driver adapter authors.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum ErrorCode {

@@ -6,6 +6,8 @@ use serde_json::value::RawValue;
 
 /// Parses stored headers. A value that is not a string keeps its JSON text. Anything but an object becomes a single header
 /// named `headers`.
+///
+/// **Audience:** Posthaste's own crates.
 pub fn headers_from_json(json: &[u8]) -> BTreeMap<String, String> {
     if matches!(json, b"{}" | b"null") {
         return BTreeMap::new();
@@ -27,6 +29,8 @@ fn text(json: &str) -> String {
 }
 
 /// Decodes a stored idempotency key. Bytes that are not UTF-8 become `0x` and hexadecimal digits, so distinct keys stay distinct.
+///
+/// **Audience:** Posthaste's own crates.
 pub fn key_from_bytes(key: Vec<u8>) -> String {
     String::from_utf8(key).unwrap_or_else(|error| {
         let digits = error.as_bytes().iter().map(|byte| format!("{byte:02x}"));

@@ -17,6 +17,8 @@ type Running<'a, R> = Pin<Box<dyn Future<Output = Result<R, Error>> + Send + 'a>
 type Begin<'a, R> = Box<dyn FnOnce(Dialect, Io<'a>) -> Running<'a, R> + Send + 'a>;
 
 /// The SQL dialect of a transaction.
+///
+/// **Audience:** driver adapter authors.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 #[non_exhaustive]
 pub enum Dialect {
@@ -31,6 +33,8 @@ pub enum Dialect {
 }
 
 /// An operation in a transaction, independent of the SQL dialect.
+///
+/// **Audience:** driver adapter authors.
 #[must_use = "work does nothing until it is performed"]
 pub struct Work<'a, R>(Begin<'a, R>);
 
@@ -47,6 +51,8 @@ impl<'a, R> Work<'a, R> {
 }
 
 /// The steps of an operation in one dialect.
+///
+/// **Audience:** driver adapter authors.
 ///
 /// A blocking driver runs it as follows. An asynchronous driver awaits each step.
 ///
@@ -75,6 +81,8 @@ pub struct Script<'a, R> {
 }
 
 /// The state of a script.
+///
+/// **Audience:** driver adapter authors.
 pub enum Progress<'a, R> {
     /// Run this step and pass its result to [`Script::answer`].
     Run(Step<'a>),
@@ -108,6 +116,8 @@ impl<'a, R> Script<'a, R> {
 }
 
 /// A statement to send to the database.
+///
+/// **Audience:** driver adapter authors.
 #[derive(Debug, Clone)]
 #[non_exhaustive]
 pub struct Step<'a> {
@@ -134,6 +144,8 @@ pub(crate) enum Memory<'a> {
 }
 
 /// A parameter value. Statements cast it where the database needs another type.
+///
+/// **Audience:** driver adapter authors.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Value<'a> {
     /// Text, or NULL.
@@ -145,6 +157,8 @@ pub enum Value<'a> {
 }
 
 /// The result of a step.
+///
+/// **Audience:** driver adapter authors.
 #[derive(Debug, Clone, Default)]
 pub struct Answer {
     /// The requested columns of the first row, or `None` if there is no row. A NULL or missing column is `None`.

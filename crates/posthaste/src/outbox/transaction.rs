@@ -8,6 +8,9 @@ use crate::error::Error;
 
 /// An open transaction of a database driver, in which messages can be enqueued.
 ///
+/// **Audience:** driver adapter authors. Applications only pass one of the transactions below to an
+/// [`Outbox`](crate::Outbox) or [`Inbox`](crate::Inbox).
+///
 /// It is implemented for references to the supported drivers' transactions, for the `InTransaction` wrappers, and for
 /// [`MemoryTransaction`](crate::MemoryTransaction). To support another driver, see [`Script`](crate::driver::Script).
 ///

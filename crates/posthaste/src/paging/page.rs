@@ -9,6 +9,8 @@ use crate::record::{Key, Lane, Position, Record};
 use crate::store::{Blocked, Page, Reached};
 
 /// A record read from the database, possibly without its payload.
+///
+/// **Audience:** Posthaste's own crates.
 #[derive(Debug)]
 pub struct LoadedRow {
     record: Record,
@@ -71,6 +73,8 @@ impl Omitted {
 
 /// A page under construction. Add the due rows first, then visit the ready rows of each scan in order of position.
 /// Scans are identified by their index in the request.
+///
+/// **Audience:** Posthaste's own crates.
 #[derive(Debug)]
 pub struct PageBuilder<'a> {
     selection: &'a Selection<'a>,
@@ -307,6 +311,8 @@ impl<'a> PageBuilder<'a> {
 
 /// Completes the records whose payloads were deferred. Those for which `payload` returns `None` were settled or deleted
 /// in the meantime, and move to [`Page::gone`].
+///
+/// **Audience:** Posthaste's own crates.
 pub fn fill_payloads(
     page: &mut Page,
     deferred: &[MessageId],

@@ -7,6 +7,8 @@ use crate::record::{Key, Lane, Position};
 use crate::store::{DueRecords, Keys, ReadRequest};
 
 /// A read or fetch request, indexed for testing rows against it.
+///
+/// **Audience:** Posthaste's own crates.
 #[derive(Debug)]
 #[non_exhaustive]
 pub struct Selection<'a> {
@@ -38,6 +40,7 @@ impl<'a> Selection<'a> {
     }
 
     /// Whether the request excludes this position.
+    #[doc(alias = "is_excluded")]
     pub fn is_in_hand(&self, position: Position) -> bool {
         self.read.in_hand.binary_search(&position).is_ok()
     }
@@ -79,6 +82,8 @@ pub(super) fn is_ordered(key: &Key) -> bool {
 
 /// Whether part of a key may be invalid UTF-8 that [`key_from_bytes`](crate::dialect::key_from_bytes) has encoded. The
 /// database cannot find such a key by its text.
+///
+/// **Audience:** Posthaste's own crates.
 pub fn may_be_encoded(key: &Key) -> bool {
     key.aggregate_type().starts_with("0x") || key.aggregate_id().starts_with("0x")
 }

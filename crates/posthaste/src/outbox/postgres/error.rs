@@ -4,6 +4,8 @@ use crate::error::{Error, ErrorKind};
 use crate::outbox::failure::{DriverError, ErrorCode, Origin, WITHHELD};
 
 /// Classifies a driver error. `operation` is a phrase such as "settling", and `grants` names the privileges it needs.
+///
+/// **Audience:** Posthaste's own crates.
 pub fn postgres_error(operation: &str, grants: &str, error: DriverError) -> Error {
     error.into_error(operation, |error| describe(error, grants))
 }

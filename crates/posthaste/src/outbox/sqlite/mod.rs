@@ -19,6 +19,8 @@ use crate::error::{Error, ErrorKind};
 use crate::message::{Due, Message};
 
 /// The SQLite schema version that this crate supports.
+///
+/// **Audience:** Posthaste's own crates.
 pub const SQLITE_SCHEMA: i64 = 3;
 
 const SAVEPOINT: &str = "SAVEPOINT posthaste_enqueue";
