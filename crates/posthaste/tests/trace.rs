@@ -47,7 +47,7 @@ async fn the_trace_is_propagated_and_linked_to_the_publish() {
     async {
         outbox.enqueue(&mut tx, &Message::new("one").header("tenant", "acme")).await.unwrap();
         outbox.enqueue_all(&mut tx, &[Message::new("all")]).await.unwrap();
-        let own = Message::new("own").header("traceparent", "what the message says itself stands");
+        let own = Message::new("own").header("traceparent", "set by the producer");
         outbox.enqueue(&mut tx, &own).await.unwrap();
     }
     .instrument(request)
@@ -75,7 +75,7 @@ async fn the_trace_is_propagated_and_linked_to_the_publish() {
                 assert_ne!(span.span_context.trace_id(), context.trace_id(), "linked, not a child");
             }
             "own" => {
-                assert_eq!((traceparent, tracestate), (Some("what the message says itself stands"), None));
+                assert_eq!((traceparent, tracestate), (Some("set by the producer"), None));
             }
             _ => assert_eq!((traceparent, tracestate, linked.len()), (None, None, 0)),
         }

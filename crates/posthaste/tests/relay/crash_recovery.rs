@@ -306,7 +306,7 @@ async fn losing_the_lease_after_a_crash_counts_no_attempt_for_waiting_messages()
     let running = start(relay(&store, &publisher).lease(secs(LEASE)).observer(events.clone()));
     within(secs(5), events.until("paused")).await;
     store.fail_always(&[Op::Lease], Fault::Error(ErrorKind::Unavailable));
-    within(secs(5), events.until("lapsed")).await;
+    within(secs(5), events.until("lease expired")).await;
     within(secs(1), store.until(|store| attempts(store, ids[0]) == 0)).await;
     store.heal();
     let summary = running.stop().await;

@@ -214,7 +214,7 @@ async fn a_probe_dropped_with_the_lease_is_repeated() {
     publisher.otherwise(Step::Hang);
     within(secs(1), publisher.log().until_begun(2)).await;
     store.fail_always(&[Op::Lease], Fault::Error(ErrorKind::Unavailable));
-    within(secs(12), events.until("lapsed")).await;
+    within(secs(12), events.until("lease expired")).await;
     publisher.otherwise(Step::Publish);
     store.heal();
     within(secs(10), store.until_settled()).await;

@@ -55,10 +55,10 @@ async fn lanes_do_not_move_while_no_relay_can_deliver() {
             [&store, &store.other_view()].map(|view| start(relay(view, &receiver).observer(events.clone())));
         pass(secs(10)).await;
         receiver.answer(reply);
-        let released = events.count("lanes given back");
+        let released = events.count("lanes released");
         enqueue(&store, &many(200, keyed));
         pass(secs(150)).await;
-        assert_eq!(events.count("lanes given back"), released, "{reply:?}");
+        assert_eq!(events.count("lanes released"), released, "{reply:?}");
         receiver.answer(OK);
         within(secs(30), receiver.until_delivered(200)).await;
     }

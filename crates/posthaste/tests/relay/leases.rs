@@ -136,7 +136,7 @@ async fn a_relay_that_cannot_renew_stops_publishing_before_its_lease_expires() {
     gate.until_waiting(4).await;
     let renewals = store.calls(Op::Lease);
     store.fail_always(&[Op::Lease], DOWN);
-    within(secs(10), events.until("lapsed")).await;
+    within(secs(10), events.until("lease expired")).await;
     let expired = Instant::now();
     assert!(
         expired <= last_renewal(&store, renewals) + secs(6),
@@ -170,7 +170,7 @@ async fn a_key_continues_after_the_lease_is_lost_during_its_retry() {
     let _relay = start(builder.retry(RetryPolicy::fixed(secs(1))));
     block_retry(&ids, &publisher, &gate, Step::Publish).await;
     store.fail_always(&[Op::Lease], DOWN);
-    within(secs(12), events.until("lapsed")).await;
+    within(secs(12), events.until("lease expired")).await;
     store.heal();
     within(secs(10), store.until_settled()).await;
     assert_eq!(publisher.log().published(), ids);
@@ -235,8 +235,8 @@ async fn slow_renewals_cost_no_attempt_and_dead_letter_nothing() {
         first.slow_down(Op::Lease, millis(0));
     }
     within(secs(60), first.until_settled()).await;
-    assert!(events.count("lapsed") > 0, "{:?}", events.all());
-    assert_eq!(events.count("died") + events.count("retried"), 0, "it is not the messages' fault");
+    assert!(events.count("lease expired") > 0, "{:?}", events.all());
+    assert_eq!(events.count("dead-lettered") + events.count("retried"), 0, "it is not the messages' fault");
     assert_eq!(count(&first, State::Processed), 3_000);
     for relay in relays {
         relay.stop().await;

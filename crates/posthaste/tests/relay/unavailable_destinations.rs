@@ -26,14 +26,14 @@ async fn a_large_backlog_for_an_unavailable_destination_blocks_no_other() {
     for store in both_stores(4) {
         let two = Two::default();
         two.a.otherwise(UNAVAILABLE);
-        let backlog = enqueue_many(&store, 20_000, |index| to_a().aggregate("theirs", index % 5_000));
-        let healthy = enqueue_many(&store, 1_000, |index| to_b().aggregate("ours", index % 100));
+        let backlog = enqueue_many(&store, 20_000, |index| to_a().aggregate("backlog", index % 5_000));
+        let healthy = enqueue_many(&store, 1_000, |index| to_b().aggregate("healthy", index % 100));
         let running = start(two.relay(&store));
         within(secs(30), two.b.log().until_published(1_000)).await;
         assert_eq!(publish_order(two.b.log(), &healthy).len(), 1_000);
         let snapshot = running.handle.snapshot();
         assert!(snapshot.queued + snapshot.unsettled <= 4_096, "{snapshot:?}");
-        let late = enqueue_one(&store, to_b().aggregate("ours", 1));
+        let late = enqueue_one(&store, to_b().aggregate("healthy", 1));
         within(secs(2), store.until(|store| state(store, late) == State::Processed)).await;
         assert!(backlog.iter().step_by(500).all(|id| attempts(&store, *id) == 0), "no attempt is counted");
         two.a.otherwise(Step::Publish);
@@ -55,7 +55,7 @@ async fn keys_that_switch_to_an_unavailable_destination_leave_capacity_for_the_o
         let message = if index < 32 { to_b() } else { to_a() };
         message.aggregate("key", index % 64)
     });
-    enqueue_many(&store, 1_000, |index| to_b().aggregate("ours", index % 100));
+    enqueue_many(&store, 1_000, |index| to_b().aggregate("healthy", index % 100));
     let running = start(two.relay(&store));
     within(secs(1), gate.until_waiting(32)).await;
     pass(millis(50)).await;
@@ -77,7 +77,7 @@ async fn four_unavailable_destinations_do_not_block_a_fifth() {
         let running = start(relay);
         within(secs(30), store.until(|store| store.records_read() >= 4_000)).await;
         for count in 1..=20 {
-            enqueue_many(&store, 50, |index| Message::new("e").aggregate("ours", index % 10));
+            enqueue_many(&store, 50, |index| Message::new("e").aggregate("healthy", index % 10));
             within(secs(2), healthy.log().until_published(count * 50)).await;
         }
         running.stop().await;
@@ -89,11 +89,11 @@ async fn four_unavailable_destinations_do_not_block_a_fifth() {
 async fn the_backlog_of_an_unavailable_destination_is_not_read_repeatedly() {
     let (store, two) = (outbox(4).without_watermark(), Two::default());
     two.a.otherwise(UNAVAILABLE);
-    enqueue_many(&store, 2_000, |index| to_a().aggregate("theirs", index % 500));
+    enqueue_many(&store, 2_000, |index| to_a().aggregate("backlog", index % 500));
     let running = start(two.relay(&store).window_rows(256));
     within(secs(30), store.until(|store| store.records_read() >= 1_500)).await;
     for index in 0..100 {
-        enqueue_one(&store, to_b().aggregate("ours", index));
+        enqueue_one(&store, to_b().aggregate("healthy", index));
         within(secs(1), two.b.log().until_published(index + 1)).await;
     }
     assert!(store.records_read() < 4_500, "{} records for 2,100", store.records_read());
@@ -165,7 +165,7 @@ async fn due_messages_for_an_unavailable_destination_block_no_other_due_ones() {
         two.a.otherwise(UNAVAILABLE);
         enqueue_many(&store, 5_000, |_| to_a());
         enqueue_many(&store, 2_500, |_| to_a().delay(secs(5)));
-        let healthy = enqueue_many(&store, 50, |index| to_b().aggregate("ours", index).delay(secs(6)));
+        let healthy = enqueue_many(&store, 50, |index| to_b().aggregate("healthy", index).delay(secs(6)));
         let unknown = enqueue_many(&store, 50, |_| Message::new("c.created").delay(secs(5)));
         let running = start(two.relay(&store).window_rows(2_000));
         within(secs(30), two.b.log().until_published(50)).await;
@@ -201,7 +201,7 @@ async fn a_relay_with_an_undeliverable_backlog_does_not_spin() {
     for store in both_stores(4) {
         let two = Two::default();
         two.a.otherwise(UNAVAILABLE);
-        enqueue_many(&store, 2_500, |index| to_a().aggregate("theirs", index));
+        enqueue_many(&store, 2_500, |index| to_a().aggregate("backlog", index));
         enqueue_many(&store, 500, |index| Message::new("c.created").aggregate("unknown", index));
         let running = start(two.relay(&store));
         pass(secs(20)).await;

@@ -84,7 +84,7 @@ impl PostgresTable {
 
     /// The key of the advisory lock that serializes schema changes.
     pub fn lock_key(&self) -> i64 {
-        // "post" in the upper half avoids collisions with other users of advisory locks. in the upper half keeps clear of other users of advisory locks.
+        // "post" in the upper half avoids collisions with other users of advisory locks.
         (0x706f_7374 << 32) | i64::from(fnv1a(&format!("{}.{}", self.schema, self.table)))
     }
 
