@@ -1,16 +1,16 @@
 //! The configuration: a file, the environment and the command line, the later of which goes before the earlier.
 //!
 //! The options of the command line are what is known about settings: their names, values, defaults and variables. A
-//! file's values ([`file`]) are checked by the options that they stand for ([`layer`]), and become their defaults, so
+//! file's values ([`file`]) are checked by the options that they stand for ([`defaults`]), and become their defaults, so
 //! that nothing is said twice. [`keys`] says which key of the file is which option; [`effective`] prints what results.
 
+mod defaults;
 mod destination;
 mod effective;
 mod file;
 mod keys;
-mod layer;
 mod nearest;
-mod outlets;
+mod routing;
 mod sources;
 mod variables;
 
@@ -20,7 +20,7 @@ use std::path::PathBuf;
 use clap::{ArgMatches, Command};
 
 use self::file::{Entry, File};
-use self::outlets::Outlets;
+use self::routing::Outlets;
 use crate::destinations::missing_feature;
 use crate::failure::Failure;
 
@@ -42,8 +42,8 @@ pub(crate) fn parse(command: &Command, arguments: &[OsString]) -> Result<(ArgMat
     let file = File::read(path).map_err(Trouble::File)?;
     let entries = file.entries().map_err(Trouble::File)?;
     let invalid = |failure| explain(failure, arguments, &entries);
-    let given = layer::check(&file, &entries, command).map_err(invalid)?;
-    let matches = layer::with_defaults(command.clone(), &given)
+    let given = defaults::check(&file, &entries, command).map_err(invalid)?;
+    let matches = defaults::with_defaults(command.clone(), &given)
         .try_get_matches_from(arguments)
         .map_err(Trouble::Usage)?;
     let outlets = Outlets::of(&entries, &matches).map_err(invalid)?;

@@ -1,10 +1,10 @@
 //! The database that a command works on. A new kind of database is added here, and nowhere else: its scheme in
 //! `url.rs`, its file beside `sqlite.rs`, and an arm in [`Target::open`] and [`Target::migrations`].
 
-mod batch;
 mod extras;
 mod mysql;
 mod postgres;
+mod producer;
 mod settings;
 mod sqlite;
 mod url;
@@ -15,8 +15,8 @@ use async_trait::async_trait;
 use posthaste::dialect::{RESTORE_MIGRATION, missing_rows};
 use posthaste::{Admin, Diagnose, Error, ErrorKind, Migration, RelayId, Rules, Store};
 
-pub(crate) use self::batch::Tally;
 pub(crate) use self::extras::{CleanupDone, CleanupWork, Extras, Keep, PartitionsDone, PartitionsWork};
+pub(crate) use self::producer::Tally;
 use self::settings::Kind;
 pub(crate) use self::settings::{Every, Layout, ListenArgs, SchemaArgs, Settings};
 pub(crate) use self::url::{DatabaseUrl, has_password, redact};

@@ -3,12 +3,12 @@
 mod audit;
 mod destination;
 mod producers;
+mod scenario;
 mod shop;
-mod stage;
 
 pub(crate) use self::audit::Audit;
+pub(crate) use self::scenario::{Outcome, Script, Stage};
 pub(crate) use self::shop::Shop;
-pub(crate) use self::stage::{Outcome, Script, Stage};
 
 use std::hash::{DefaultHasher, Hash, Hasher};
 

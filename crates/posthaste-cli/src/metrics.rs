@@ -1,8 +1,8 @@
 //! Metrics for Prometheus: what the relay tells as it happens ([`Metrics`]), how it does ([`state`]), and what stands in
 //! the table ([`table`]).
 
-mod always;
-mod labels;
+mod messages;
+mod register;
 mod state;
 mod table;
 
@@ -18,8 +18,8 @@ use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::histogram::Histogram;
 use prometheus_client::registry::{Registry, Unit};
 
-use self::always::Always;
-use self::labels::Messages;
+use self::messages::Messages;
+use self::register::Always;
 pub(crate) use self::state::State;
 pub(crate) use self::table::TableFigures;
 

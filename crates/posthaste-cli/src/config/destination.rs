@@ -11,8 +11,8 @@ use clap::{Arg, Args, Command, FromArgMatches, ValueEnum};
 use posthaste::DEFAULT_DESTINATION;
 use posthaste_connect::Parameters;
 
+use super::defaults::{check_value, reason};
 use super::file::{Entry, File};
-use super::layer::{check_value, reason};
 use super::nearest::nearest;
 use super::sources::{Source, Sourced, Sources};
 use crate::destinations::{self, Config, Kind, Spec, setting};

@@ -9,7 +9,7 @@ use posthaste_connect::redact_url;
 
 use super::destination::{self, Destination};
 use super::keys::KEYS;
-use super::outlets::Outlets;
+use super::routing::Outlets;
 use super::sources::Sources;
 use crate::destinations::setting::{holds_secret, table_entry};
 use crate::output::Output;

@@ -6,9 +6,9 @@ use clap::ArgMatches;
 use clap::parser::ValueSource;
 use posthaste_connect::{Secret, redact_url};
 
+use super::defaults::Given;
 use super::keys::{KEYS, Key};
-use super::layer::Given;
-use super::outlets::Outlets;
+use super::routing::Outlets;
 use crate::destinations::setting;
 use crate::failure::Failure;
 

@@ -5,7 +5,7 @@ use clap::{ArgMatches, Command};
 
 use super::destination::DESTINATION_VARIABLE;
 use super::nearest::nearest;
-use super::outlets::Outlets;
+use super::routing::Outlets;
 use crate::failure::Failure;
 
 const OURS: &str = "POSTHASTE_";

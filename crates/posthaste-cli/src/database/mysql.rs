@@ -10,7 +10,7 @@ use posthaste::{Admin, Error, ErrorKind, Migration, Outbox, Rules, Store};
 use posthaste_mysql::{Cleanup, MySqlOptions, MySqlStore, Partition, PartitionPlan, Payload};
 use tokio::time::{Instant, sleep};
 
-use super::batch::{Chunk, Tally, is_message_error, refused};
+use super::producer::{Chunk, Tally, is_message_error, refused};
 use super::{
     CleanupDone, CleanupWork, Database, Every, Extras, Inputs, Keep, Layout, PartitionsDone, PartitionsWork,
     Producer, Settings,

@@ -9,7 +9,7 @@ use posthaste::{Admin, Error, ErrorKind, Migration, Outbox, Rules, Store};
 use posthaste_postgres::{Partition, PartitionPlan, PostgresOptions, PostgresStore};
 use tokio_postgres::{IsolationLevel, Transaction};
 
-use super::batch::{Chunk, Tally, is_message_error, refused};
+use super::producer::{Chunk, Tally, is_message_error, refused};
 use super::{
     CleanupDone, CleanupWork, Database, Every, Extras, Inputs, Keep, PartitionsDone, PartitionsWork,
     Producer, Settings,

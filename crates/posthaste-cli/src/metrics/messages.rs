@@ -10,7 +10,7 @@ use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::histogram::Histogram;
 use prometheus_client::registry::{Registry, Unit};
 
-use super::always::Always;
+use super::register::Always;
 use super::{By, ByDestination, LONG_SECONDS, SECONDS, counts};
 
 /// So many event types of a destination are told apart. All later ones are counted as [`OTHER`]: producers choose event

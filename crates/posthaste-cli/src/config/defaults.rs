@@ -6,7 +6,7 @@ use clap::{Arg, ArgAction, Command};
 
 use super::file::{Entry, File, Value};
 use super::keys::{KEYS, Key};
-use super::outlets;
+use super::routing;
 use crate::failure::Failure;
 
 /// A value of the file, and what it stands for.
@@ -24,7 +24,7 @@ pub(crate) fn check(file: &File, entries: &[Entry], command: &Command) -> Result
     let options = options(command);
     let mut given = Vec::new();
     for entry in entries {
-        if let Some(checked) = outlets::check(file, entry) {
+        if let Some(checked) = routing::check(file, entry) {
             checked?;
             continue;
         }
@@ -184,7 +184,7 @@ mod tests {
         let held: BTreeSet<_> = entries.iter().map(key).collect();
         let tables = setting::tables().map(|(name, _)| name.to_owned());
         let destination = destination::keys("named").into_iter().chain(tables);
-        let routes = outlets::ROUTE_KEYS.map(|key| format!("routes.0.{key}"));
+        let routes = routing::ROUTE_KEYS.map(|key| format!("routes.0.{key}"));
         let keys: BTreeSet<_> = KEYS.iter().map(Key::path).chain(destination).chain(routes).collect();
         assert_eq!(held, keys);
     }
