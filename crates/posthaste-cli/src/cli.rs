@@ -72,7 +72,7 @@ impl Cli {
         match &mut self.command {
             Command::Relay(args) => args.settings.resolve(sources),
             Command::Config(args) => {
-                let config::What::Check(check) = &mut args.command;
+                let config::ConfigCommand::Check(check) = &mut args.command;
                 check.settings.resolve(sources)
             }
             Command::Doctor(args) => args.settings.resolve(sources),
@@ -149,12 +149,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_command_line_is_consistent() {
+    fn command_line_definition_is_valid() {
         Cli::command().debug_assert();
     }
 
     #[test]
-    fn every_command_has_examples_and_every_option_a_help_text() {
+    fn every_command_has_examples_and_every_option_has_help() {
         for command in Cli::command().get_subcommands() {
             let name = command.get_name();
             assert!(command.get_after_help().is_some(), "{name} has no examples");

@@ -20,7 +20,7 @@ use std::path::PathBuf;
 use clap::{ArgMatches, Command};
 
 use self::file::{Entry, File};
-use self::routing::Outlets;
+use self::routing::Routing;
 use crate::destinations::missing_feature;
 use crate::failure::Failure;
 
@@ -30,43 +30,43 @@ pub(crate) use self::nearest::nearest;
 pub(crate) use self::sources::Sources;
 
 /// Parses the command line `arguments`, with the values of the file that it or the environment names, if any.
-pub(crate) fn parse(command: &Command, arguments: &[OsString]) -> Result<(ArgMatches, Sources), Trouble> {
-    let matches = command.clone().try_get_matches_from(arguments).map_err(Trouble::Usage)?;
+pub(crate) fn parse(command: &Command, arguments: &[OsString]) -> Result<(ArgMatches, Sources), ParseError> {
+    let matches = command.clone().try_get_matches_from(arguments).map_err(ParseError::Usage)?;
     let Some(path) = matches.get_one::<PathBuf>("config").filter(|path| !path.as_os_str().is_empty()) else {
         let invalid = |failure| explain(failure, arguments, &[]);
-        let outlets = Outlets::of(&[], &matches).map_err(invalid)?;
-        variables::check(command, &matches, &outlets).map_err(invalid)?;
-        let sources = Sources::of(&matches, &[], outlets);
+        let routing = Routing::load(&[], &matches).map_err(invalid)?;
+        variables::check(command, &matches, &routing).map_err(invalid)?;
+        let sources = Sources::new(&matches, &[], routing);
         return Ok((matches, sources));
     };
-    let file = File::read(path).map_err(Trouble::File)?;
-    let entries = file.entries().map_err(Trouble::File)?;
+    let file = File::read(path).map_err(ParseError::Config)?;
+    let entries = file.entries().map_err(ParseError::Config)?;
     let invalid = |failure| explain(failure, arguments, &entries);
-    let given = defaults::check(&file, &entries, command).map_err(invalid)?;
-    let matches = defaults::with_defaults(command.clone(), &given)
+    let file_values = defaults::check(&file, &entries, command).map_err(invalid)?;
+    let matches = defaults::with_defaults(command.clone(), &file_values)
         .try_get_matches_from(arguments)
-        .map_err(Trouble::Usage)?;
-    let outlets = Outlets::of(&entries, &matches).map_err(invalid)?;
-    variables::check(command, &matches, &outlets).map_err(invalid)?;
-    let sources = Sources::of(&matches, &given, outlets);
+        .map_err(ParseError::Usage)?;
+    let routing = Routing::load(&entries, &matches).map_err(invalid)?;
+    variables::check(command, &matches, &routing).map_err(invalid)?;
+    let sources = Sources::new(&matches, &file_values, routing);
     Ok((matches, sources))
 }
 
 /// A build does not know the keys of a destination that it lacks, so a missing feature is reported first.
-fn explain(failure: Failure, arguments: &[OsString], entries: &[Entry]) -> Trouble {
+fn explain(failure: Failure, arguments: &[OsString], entries: &[Entry]) -> ParseError {
     let variables = std::env::vars_os().filter(|(name, _)| name.to_string_lossy().starts_with("POSTHASTE_"));
-    let given = arguments.iter().cloned().chain(variables.map(|(_, value)| value));
-    let mut texts = given
+    let values = arguments.iter().cloned().chain(variables.map(|(_, value)| value));
+    let mut texts = values
         .filter_map(|text| text.into_string().ok())
         .chain(entries.iter().map(|entry| entry.value.text()));
     let missing = texts.find_map(|text| missing_feature(text.split_once("://")?.0.rsplit('=').next()?));
-    Trouble::File(missing.unwrap_or(failure))
+    ParseError::Config(missing.unwrap_or(failure))
 }
 
 /// What can be wrong.
-pub(crate) enum Trouble {
+pub(crate) enum ParseError {
     /// The command line, or the environment.
     Usage(clap::Error),
     /// The file, what stands in place of a part of it, or the name of a variable.
-    File(Failure),
+    Config(Failure),
 }

@@ -15,12 +15,14 @@ use async_trait::async_trait;
 use posthaste::dialect::{RESTORE_MIGRATION, missing_rows};
 use posthaste::{Admin, Diagnose, Error, ErrorKind, Migration, RelayId, Rules, Store};
 
-pub(crate) use self::extras::{CleanupDone, CleanupWork, Extras, Keep, PartitionsDone, PartitionsWork};
+pub(crate) use self::extras::{
+    CleanupOutcome, CleanupRequest, Extras, PartitionOutcome, PartitionRequest, Retention,
+};
 pub(crate) use self::producer::Tally;
 use self::settings::Kind;
-pub(crate) use self::settings::{Every, Layout, ListenArgs, SchemaArgs, Settings};
+pub(crate) use self::settings::{Layout, ListenArgs, Period, SchemaArgs, Settings};
 pub(crate) use self::url::{DatabaseUrl, has_password, redact};
-use crate::failure::{Failure, tell};
+use crate::failure::{Failure, diagnostic};
 use crate::ndjson::Input;
 
 /// Which outbox is meant.
@@ -65,7 +67,7 @@ impl Database {
     /// Prints the store's warnings to stderr. The checks are advisory: a user who cannot run them sees none.
     pub(crate) async fn print_warnings(&self) {
         for warning in self.admin.warnings().await.unwrap_or_default() {
-            tell("warning", &warning);
+            diagnostic("warning", &warning);
         }
     }
 
@@ -73,14 +75,14 @@ impl Database {
     pub(crate) async fn check_writable(&self) -> Result<(), Failure> {
         // A relay that does not exist has nothing to give back; but to find out, a write is begun.
         match self.store.leave(RelayId::random()).await {
-            Err(error) if may_go_away(error.kind()) => Ok(()),
+            Err(error) if is_transient(error.kind()) => Ok(()),
             result => Ok(result?),
         }
     }
 }
 
 /// Whether trouble may go away by itself, so that a relay waits for its end.
-fn may_go_away(kind: ErrorKind) -> bool {
+fn is_transient(kind: ErrorKind) -> bool {
     matches!(kind, ErrorKind::Unavailable | ErrorKind::Conflict | ErrorKind::Database)
 }
 
@@ -120,7 +122,7 @@ impl Target {
     }
 
     /// Opens a database in whatever state it is.
-    pub(crate) fn open_any(&self) -> Result<Database, Failure> {
+    pub(crate) fn open_unchecked(&self) -> Result<Database, Failure> {
         self.connect(false)
     }
 
@@ -131,7 +133,7 @@ impl Target {
 
     /// Whether its URL, its table and its settings make sense, without a look at the database.
     pub(crate) fn check(&self) -> Result<(), Failure> {
-        self.named()?;
+        self.require_url()?;
         self.migrations().map(|_| ())
     }
 
@@ -139,15 +141,15 @@ impl Target {
     pub(crate) fn migrations(&self) -> Result<Vec<Migration>, Failure> {
         match self.url.as_deref().map(DatabaseUrl::parse).transpose()? {
             None | Some(DatabaseUrl::Sqlite(_)) => {
-                self.settings.refuse(Kind::Sqlite)?;
+                self.settings.check_supported(Kind::Sqlite)?;
                 sqlite::migrations(&self.table)
             }
             Some(DatabaseUrl::Postgres(url)) => {
-                self.settings.refuse(Kind::Postgres)?;
+                self.settings.check_supported(Kind::Postgres)?;
                 postgres::migrations(&url, &self.table, &self.settings)
             }
             Some(DatabaseUrl::MySql(url)) => {
-                self.settings.refuse(Kind::MySql)?;
+                self.settings.check_supported(Kind::MySql)?;
                 mysql::migrations(&url, &self.table, &self.settings)
             }
         }
@@ -155,11 +157,11 @@ impl Target {
 
     /// The script that creates an SQLite outbox.
     pub(crate) fn sqlite_script(&self) -> Result<String, Failure> {
-        self.settings.refuse(Kind::Sqlite)?;
+        self.settings.check_supported(Kind::Sqlite)?;
         sqlite::script(&self.table)
     }
 
-    fn named(&self) -> Result<&str, Failure> {
+    fn require_url(&self) -> Result<&str, Failure> {
         self.url.as_deref().ok_or_else(|| {
             Failure::bad_input("no database is configured").hint(
                 "set POSTHASTE_DATABASE_URL or --database-url, for example to sqlite:outbox.db, \
@@ -169,17 +171,17 @@ impl Target {
     }
 
     fn connect(&self, create: bool) -> Result<Database, Failure> {
-        match DatabaseUrl::parse(self.named()?)? {
+        match DatabaseUrl::parse(self.require_url()?)? {
             DatabaseUrl::Sqlite(path) => {
-                self.settings.refuse(Kind::Sqlite)?;
+                self.settings.check_supported(Kind::Sqlite)?;
                 sqlite::open(&path, &self.table, create)
             }
             DatabaseUrl::Postgres(url) => {
-                self.settings.refuse(Kind::Postgres)?;
+                self.settings.check_supported(Kind::Postgres)?;
                 postgres::open(&url, &self.table, &self.settings)
             }
             DatabaseUrl::MySql(url) => {
-                self.settings.refuse(Kind::MySql)?;
+                self.settings.check_supported(Kind::MySql)?;
                 mysql::open(&url, &self.table, &self.settings)
             }
         }

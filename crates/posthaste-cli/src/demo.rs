@@ -7,16 +7,16 @@ mod scenario;
 mod shop;
 
 pub(crate) use self::audit::Audit;
-pub(crate) use self::scenario::{Outcome, Script, Stage};
+pub(crate) use self::scenario::{Outcome, Parameters, Scenario};
 pub(crate) use self::shop::Shop;
 
 use std::hash::{DefaultHasher, Hash, Hasher};
 
 /// A number from 0 to 1 that follows from its arguments alone, so that a run can be repeated with its seed
 /// whatever the threads do.
-fn chance(seed: u64, about: impl Hash) -> f64 {
+fn seeded_fraction(seed: u64, input: impl Hash) -> f64 {
     let mut hasher = DefaultHasher::new();
-    (seed, about).hash(&mut hasher);
+    (seed, input).hash(&mut hasher);
     (hasher.finish() >> 11) as f64 / (1_u64 << 53) as f64
 }
 
@@ -25,9 +25,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn chances_are_repeatable_and_even() {
-        assert!((chance(1, "a") - chance(1, "a")).abs() < f64::EPSILON);
-        let below = (0..10_000).filter(|number| chance(7, number) < 0.1).count();
+    fn seeded_fractions_are_repeatable_and_uniform() {
+        assert!((seeded_fraction(1, "a") - seeded_fraction(1, "a")).abs() < f64::EPSILON);
+        let below = (0..10_000).filter(|number| seeded_fraction(7, number) < 0.1).count();
         assert!((800..1_200).contains(&below), "{below}");
     }
 }

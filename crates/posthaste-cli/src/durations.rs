@@ -92,7 +92,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn units_are_read() {
+    fn units_are_parsed() {
         assert_eq!(parse("500ms"), Ok(Duration::from_millis(500)));
         assert_eq!(parse(" 30s "), Ok(Duration::from_secs(30)));
         assert_eq!(parse("1h 30m"), Ok(Duration::from_mins(90)));
@@ -100,7 +100,7 @@ mod tests {
     }
 
     #[test]
-    fn zero_and_negative_lengths_are_refused() {
+    fn zero_and_negative_durations_are_rejected() {
         for text in ["0", "0s", "0ms", "0.0", "0d"] {
             assert_eq!(parse(text), Err("must be greater than zero".to_owned()), "{text}");
             assert_eq!(parse_wait(text), Ok(Duration::ZERO), "{text}");
@@ -112,7 +112,7 @@ mod tests {
     }
 
     #[test]
-    fn a_number_needs_a_unit_and_words_are_refused() {
+    fn bare_numbers_and_words_are_rejected() {
         assert!(parse("30").unwrap_err().contains("30s"));
         for text in ["", "soon", "s", "1 parsec", "99999999999999999999s"] {
             assert!(parse(text).unwrap_err().contains("not a duration"), "{text}");
@@ -130,7 +130,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_kept_may_be_kept_forever() {
+    fn retention_accepts_forever() {
         assert_eq!(parse_or_forever("forever"), Ok(OrForever(None)));
         assert_eq!(parse_or_forever("7d"), Ok(OrForever(Some(Duration::from_hours(7 * 24)))));
         for text in ["0", "-1d", "never", "11y"] {
@@ -139,7 +139,7 @@ mod tests {
     }
 
     #[test]
-    fn people_read_two_units() {
+    fn formatting_uses_at_most_two_units() {
         let text = |seconds| human(Duration::from_secs(seconds));
         assert_eq!(human(Duration::from_millis(320)), "320ms");
         assert_eq!(human(Duration::from_millis(1_320)), "1.3s");

@@ -13,11 +13,11 @@ use crate::escape::{printable, printable_lines};
 #[derive(Debug)]
 pub(crate) struct Failure {
     code: u8,
-    place: Option<String>,
+    location: Option<String>,
     message: String,
     hint: Option<String>,
     /// Whether it may go away by itself.
-    may_pass: bool,
+    is_transient: bool,
 }
 
 const FAILED: u8 = 1;
@@ -28,22 +28,22 @@ pub(crate) const MAX_MESSAGE_BYTES: usize = 1_500;
 impl Failure {
     /// The command could not be carried out: exit code 1.
     pub(crate) fn failed(message: impl Into<String>) -> Self {
-        Self { code: FAILED, place: None, message: message.into(), hint: None, may_pass: false }
+        Self { code: FAILED, location: None, message: message.into(), hint: None, is_transient: false }
     }
 
     /// The command was asked for something that makes no sense: exit code 2.
     pub(crate) fn bad_input(message: impl Into<String>) -> Self {
-        Self { code: BAD_INPUT, place: None, message: message.into(), hint: None, may_pass: false }
+        Self { code: BAD_INPUT, location: None, message: message.into(), hint: None, is_transient: false }
     }
 
     /// Everything that is to be said has been said: exit code 1.
     pub(crate) fn silent() -> Self {
-        Self { code: FAILED, place: None, message: String::new(), hint: None, may_pass: false }
+        Self { code: FAILED, location: None, message: String::new(), hint: None, is_transient: false }
     }
 
     /// The reader of the output went away. There is nobody to tell, and nothing went wrong.
-    fn reader_gone() -> Self {
-        Self { code: 0, place: None, message: String::new(), hint: None, may_pass: false }
+    fn broken_pipe() -> Self {
+        Self { code: 0, location: None, message: String::new(), hint: None, is_transient: false }
     }
 
     /// Adds what to do about it.
@@ -53,8 +53,8 @@ impl Failure {
     }
 
     /// Says where it happened, as in `line 7: …`, if that was not said before.
-    pub(crate) fn at(mut self, place: impl std::fmt::Display) -> Self {
-        self.place.get_or_insert_with(|| place.to_string());
+    pub(crate) fn at(mut self, location: impl std::fmt::Display) -> Self {
+        self.location.get_or_insert_with(|| location.to_string());
         self
     }
 
@@ -67,8 +67,8 @@ impl Failure {
     }
 
     /// Whether it may go away by itself: a server that cannot be reached may be there later.
-    pub(crate) fn may_pass(&self) -> bool {
-        self.may_pass
+    pub(crate) fn is_transient(&self) -> bool {
+        self.is_transient
     }
 
     /// What went wrong, without passwords.
@@ -82,26 +82,26 @@ impl Failure {
     }
 
     /// Leaves only the exit code: the rest has been said, in the log.
-    pub(crate) fn said(self) -> Self {
-        Self { message: String::new(), place: None, hint: None, ..self }
+    pub(crate) fn into_silent(self) -> Self {
+        Self { message: String::new(), location: None, hint: None, ..self }
     }
 
     /// Tells the user, and gives the exit code.
     pub(crate) fn report(&self) -> ExitCode {
-        match &self.place {
-            Some(place) => tell("error", &format!("{place}: {}", self.message)),
+        match &self.location {
+            Some(location) => diagnostic("error", &format!("{location}: {}", self.message)),
             None if self.message.is_empty() => {}
-            None => tell("error", &self.message),
+            None => diagnostic("error", &self.message),
         }
         if let Some(hint) = &self.hint {
-            tell("hint", hint);
+            diagnostic("hint", hint);
         }
         ExitCode::from(self.code)
     }
 }
 
 /// Writes one line `label: text` to stderr, without passwords. Where stderr is closed, nobody wants to know.
-pub(crate) fn tell(label: &str, text: &str) {
+pub(crate) fn diagnostic(label: &str, text: &str) {
     let _ = writeln!(io::stderr(), "{label}: {}", sanitize(text));
 }
 
@@ -131,7 +131,7 @@ impl From<posthaste::Error> for Failure {
             }
             _ => Self::failed(message),
         };
-        failure.may_pass = matches!(error.kind(), ErrorKind::Unavailable | ErrorKind::Conflict);
+        failure.is_transient = matches!(error.kind(), ErrorKind::Unavailable | ErrorKind::Conflict);
         if error.kind() == ErrorKind::PayloadTooLarge && failure.message.contains("max_allowed_packet") {
             return failure
                 .hint("send a reference to the data instead, or raise max_allowed_packet on the server");
@@ -141,7 +141,7 @@ impl From<posthaste::Error> for Failure {
             Some(hint)
                 if !["posthaste migrate", "this takes", "this requires"]
                     .iter()
-                    .any(|said| failure.message.contains(said)) =>
+                    .any(|phrase| failure.message.contains(phrase)) =>
             {
                 failure.hint(hint)
             }
@@ -191,7 +191,7 @@ fn with_sources(error: &dyn StdError) -> String {
 impl From<io::Error> for Failure {
     fn from(error: io::Error) -> Self {
         if error.kind() == io::ErrorKind::BrokenPipe {
-            Self::reader_gone()
+            Self::broken_pipe()
         } else {
             Self::failed(format!("the output cannot be written: {error}"))
         }

@@ -12,18 +12,18 @@ use crate::database::redact;
 use crate::incidents::{IncidentJson, UnsettledJson};
 
 /// The relay's loop turns at least so often.
-const TURN: Duration = Duration::from_secs(1);
+const MAX_ITERATION_INTERVAL: Duration = Duration::from_secs(1);
 /// A loop that has not turned for so long does not come back; a start anew helps.
-const STUCK: Duration = Duration::from_secs(60);
+const STUCK_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// What a destination says about itself, without having been asked to publish; `None`: nothing is wrong.
-pub(crate) type Look = Box<dyn Fn() -> Option<String> + Send + Sync>;
+pub(crate) type FaultCheck = Box<dyn Fn() -> Option<String> + Send + Sync>;
 
 /// How the relay does.
 pub(crate) struct Health {
     phase: Mutex<Phase>,
     idle_poll: Duration,
-    looks: Mutex<Vec<(String, Look)>>,
+    fault_checks: Mutex<Vec<(String, FaultCheck)>>,
 }
 
 enum Phase {
@@ -48,9 +48,9 @@ pub(crate) struct Readiness {
 struct Details {
     lease: Lease,
     #[serde(rename = "loop")]
-    turns: Last,
-    read: Last,
-    settle: Last,
+    event_loop: LastSuccess,
+    read: LastSuccess,
+    settle: LastSuccess,
     lanes_held: usize,
     lanes_total: usize,
     unrouted: u64,
@@ -64,7 +64,7 @@ struct Lease {
 }
 
 #[derive(Debug, Serialize)]
-struct Last {
+struct LastSuccess {
     last_success_seconds_ago: Option<f64>,
 }
 
@@ -84,17 +84,17 @@ struct Destination {
 impl Health {
     pub(crate) fn new(idle_poll: Duration) -> Self {
         let phase = Phase::Starting("starting".to_owned());
-        Self { phase: Mutex::new(phase), idle_poll, looks: Mutex::default() }
+        Self { phase: Mutex::new(phase), idle_poll, fault_checks: Mutex::default() }
     }
 
     /// It still does not run.
-    pub(crate) fn starting(&self, why: &str) {
-        *self.phase() = Phase::Starting(redact(why));
+    pub(crate) fn starting(&self, reason: &str) {
+        *self.phase() = Phase::Starting(redact(reason));
     }
 
     /// It runs, with destinations that can be asked.
-    pub(crate) fn running(&self, relay: RelayHandle, looks: Vec<(String, Look)>) {
-        *self.looks.lock().unwrap_or_else(PoisonError::into_inner) = looks;
+    pub(crate) fn running(&self, relay: RelayHandle, fault_checks: Vec<(String, FaultCheck)>) {
+        *self.fault_checks.lock().unwrap_or_else(PoisonError::into_inner) = fault_checks;
         *self.phase() = Phase::Running(relay);
     }
 
@@ -112,7 +112,7 @@ impl Health {
             Phase::Starting(_) => true,
             // Before the first turn and after the last one, there is none.
             Phase::Running(relay) | Phase::Stopping(relay) => {
-                relay.snapshot().last_turn.is_none_or(|ago| ago < STUCK)
+                relay.snapshot().last_turn.is_none_or(|ago| ago < STUCK_TIMEOUT)
             }
         }
     }
@@ -120,8 +120,8 @@ impl Health {
     /// Whether it does what it is there for.
     pub(crate) fn readiness(&self) -> Readiness {
         let (snapshot, stopping) = match &*self.phase() {
-            Phase::Starting(why) => {
-                return Readiness { ready: false, reasons: vec![why.clone()], details: None };
+            Phase::Starting(reason) => {
+                return Readiness { ready: false, reasons: vec![reason.clone()], details: None };
             }
             Phase::Running(relay) => (relay.snapshot(), false),
             Phase::Stopping(relay) => (relay.snapshot(), true),
@@ -130,10 +130,10 @@ impl Health {
         if stopping {
             reasons.push("stopping".to_owned());
         }
-        for (name, look) in &*self.looks.lock().unwrap_or_else(PoisonError::into_inner) {
-            reasons.extend(look().map(|trouble| format!("destination {name}: {}", redact(&trouble))));
+        for (name, check) in &*self.fault_checks.lock().unwrap_or_else(PoisonError::into_inner) {
+            reasons.extend(check().map(|fault| format!("destination {name}: {}", redact(&fault))));
         }
-        Readiness { ready: reasons.is_empty(), reasons, details: Some(Details::of(&snapshot)) }
+        Readiness { ready: reasons.is_empty(), reasons, details: Some(Details::new(&snapshot)) }
     }
 
     fn phase(&self) -> MutexGuard<'_, Phase> {
@@ -148,31 +148,32 @@ impl fmt::Debug for Health {
 }
 
 /// What keeps a relay from being ready.
-fn reasons(now: &Snapshot, idle_poll: Duration) -> Vec<String> {
+fn reasons(snapshot: &Snapshot, idle_poll: Duration) -> Vec<String> {
     let mut reasons = Vec::new();
-    let mut say = |text: String| reasons.push(text);
-    if now.last_turn.is_none_or(|ago| ago > 2 * TURN) {
-        say("the relay's event loop is not running".to_owned());
+    let mut add = |text: String| reasons.push(text);
+    if snapshot.last_turn.is_none_or(|ago| ago > 2 * MAX_ITERATION_INTERVAL) {
+        add("the relay's event loop is not running".to_owned());
     }
-    if now.lease_left.is_none() {
-        say("no lease: the database did not respond in time".to_owned());
+    if snapshot.lease_left.is_none() {
+        add("no lease: the database did not respond in time".to_owned());
     }
     // A relay that has its hands full does not read.
-    let in_flight: usize = now.destinations.iter().map(|of| of.in_flight).sum();
-    let is_idle = now.queued + now.unsettled + in_flight == 0;
-    let longest = 2 * idle_poll.max(TURN);
-    if now.lanes_held > 0 && is_idle && now.last_read.is_none_or(|ago| ago > longest) {
-        say("no successful read for two poll intervals".to_owned());
+    let in_flight: usize = snapshot.destinations.iter().map(|destination| destination.in_flight).sum();
+    let is_idle = snapshot.queued + snapshot.unsettled + in_flight == 0;
+    let max_read_age = 2 * idle_poll.max(MAX_ITERATION_INTERVAL);
+    if snapshot.lanes_held > 0 && is_idle && snapshot.last_read.is_none_or(|ago| ago > max_read_age) {
+        add("no successful read for two poll intervals".to_owned());
     }
-    if !now.ready {
-        reasons.extend(now.store_error.as_deref().map(redact));
+    if !snapshot.ready {
+        reasons.extend(snapshot.store_error.as_deref().map(redact));
     }
-    for of in &now.destinations {
-        if matches!(of.state, DestinationState::Unavailable { .. }) {
-            let outage = now.report.destination(&of.name).and_then(|report| report.outage.as_ref());
+    for destination in &snapshot.destinations {
+        if matches!(destination.state, DestinationState::Unavailable { .. }) {
+            let outage =
+                snapshot.report.destination(&destination.name).and_then(|report| report.outage.as_ref());
             let state =
                 outage.map_or_else(|| "unavailable".to_owned(), |outage| incident(outage).to_string());
-            reasons.push(redact(&format!("destination {} is {state}", of.name)));
+            reasons.push(redact(&format!("destination {} is {state}", destination.name)));
         }
     }
     reasons
@@ -183,16 +184,16 @@ fn incident(outage: &Outage) -> Incident {
 }
 
 impl Details {
-    fn of(now: &Snapshot) -> Self {
+    fn new(snapshot: &Snapshot) -> Self {
         let seconds = |time: Option<Duration>| time.map(|time| time.as_millis() as f64 / 1_000.0);
-        let last = |ago| Last { last_success_seconds_ago: seconds(ago) };
-        let destinations = now.destinations.iter().map(|of| {
-            let report = now.report.destination(&of.name).cloned().unwrap_or_default();
+        let last = |ago| LastSuccess { last_success_seconds_ago: seconds(ago) };
+        let destinations = snapshot.destinations.iter().map(|destination| {
+            let report = snapshot.report.destination(&destination.name).cloned().unwrap_or_default();
             Destination {
-                name: of.name.clone(),
-                state: of.state.as_str(),
-                in_flight: of.in_flight,
-                last_success_seconds_ago: seconds(of.last_success),
+                name: destination.name.clone(),
+                state: destination.state.as_str(),
+                in_flight: destination.in_flight,
+                last_success_seconds_ago: seconds(destination.last_success),
                 outage: report.outage.map(|outage| IncidentJson::new(&incident(&outage))),
                 failing_targets: report.failing_targets,
                 targets: report
@@ -205,15 +206,15 @@ impl Details {
             }
         });
         Self {
-            lease: Lease { seconds_left: seconds(now.lease_left) },
-            turns: last(now.last_turn),
-            read: last(now.last_read),
-            settle: last(now.last_settle),
-            lanes_held: now.lanes_held,
-            lanes_total: now.lanes_total,
-            unrouted: now.unrouted,
+            lease: Lease { seconds_left: seconds(snapshot.lease_left) },
+            event_loop: last(snapshot.last_turn),
+            read: last(snapshot.last_read),
+            settle: last(snapshot.last_settle),
+            lanes_held: snapshot.lanes_held,
+            lanes_total: snapshot.lanes_total,
+            unrouted: snapshot.unrouted,
             destinations: destinations.collect(),
-            unsettled: now.report.unsettled.iter().map(UnsettledJson::new).collect(),
+            unsettled: snapshot.report.unsettled.iter().map(UnsettledJson::new).collect(),
         }
     }
 }
@@ -233,13 +234,13 @@ mod tests {
     use super::*;
 
     /// A store whose reads may hang.
-    struct Sick {
+    struct HangingStore {
         store: MemoryStore,
         reads_hang: AtomicBool,
     }
 
     #[async_trait]
-    impl Store for Sick {
+    impl Store for HangingStore {
         async fn lease(&self, request: &LeaseRequest) -> Result<Leases, Error> {
             self.store.lease(request).await
         }
@@ -281,45 +282,45 @@ mod tests {
     }
 
     /// How long it takes.
-    async fn until(health: &Health, ready: bool) -> Duration {
-        let began = Instant::now();
+    async fn wait_for_readiness(health: &Health, ready: bool) -> Duration {
+        let started = Instant::now();
         while health.readiness().ready != ready {
-            assert!(began.elapsed() < Duration::from_secs(100), "{:?}", health.readiness());
+            assert!(started.elapsed() < Duration::from_secs(100), "{:?}", health.readiness());
             tokio::time::sleep(Duration::from_millis(10)).await;
         }
-        began.elapsed()
+        started.elapsed()
     }
 
     /// On virtual time.
-    async fn fall_sick(reads: bool) -> Readiness {
-        let store = Arc::new(Sick { store: MemoryStore::new(4), reads_hang: AtomicBool::new(false) });
+    async fn readiness_after_fault(hang_reads: bool) -> Readiness {
+        let store = Arc::new(HangingStore { store: MemoryStore::new(4), reads_hang: AtomicBool::new(false) });
         let publisher = publish_fn(async |_| Ok::<_, PublishError>(()));
         let relay = Relay::builder(store.clone()).publisher(publisher).build().unwrap();
         let health = Health::new(Duration::from_millis(400));
         assert!(!health.readiness().ready, "it does not run yet");
         health.running(relay.handle(), Vec::new());
-        let work = tokio::spawn(relay.run_until(std::future::pending()));
-        until(&health, true).await;
-        if reads {
+        let task = tokio::spawn(relay.run_until(std::future::pending()));
+        wait_for_readiness(&health, true).await;
+        if hang_reads {
             store.reads_hang.store(true, Ordering::SeqCst);
         } else {
-            work.abort();
+            task.abort();
         }
-        let took = until(&health, false).await;
+        let elapsed = wait_for_readiness(&health, false).await;
         // Looked at every ten milliseconds.
-        assert!(took <= 2 * TURN + Duration::from_millis(20), "{took:?}");
+        assert!(elapsed <= 2 * MAX_ITERATION_INTERVAL + Duration::from_millis(20), "{elapsed:?}");
         // The last read may have been a moment before the last turn. Then it is missed first.
         tokio::time::sleep(Duration::from_millis(10)).await;
         health.readiness()
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_relay_that_reads_no_more_is_unready_within_two_intervals() {
-        assert_eq!(fall_sick(true).await.reasons, ["no successful read for two poll intervals"]);
+    async fn a_relay_whose_reads_hang_is_unready_within_two_intervals() {
+        assert_eq!(readiness_after_fault(true).await.reasons, ["no successful read for two poll intervals"]);
     }
 
     #[tokio::test(start_paused = true)]
     async fn a_relay_whose_loop_was_killed_is_unready_within_two_intervals() {
-        assert_eq!(fall_sick(false).await.reasons[0], "the relay's event loop is not running");
+        assert_eq!(readiness_after_fault(false).await.reasons[0], "the relay's event loop is not running");
     }
 }

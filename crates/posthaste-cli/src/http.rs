@@ -15,7 +15,7 @@ use hyper_util::service::TowerToHyperService;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::task::{AbortHandle, JoinHandle};
 
-pub(crate) use self::endpoints::{Page, serve};
+pub(crate) use self::endpoints::{Endpoints, serve};
 use crate::failure::Failure;
 
 /// Delay after an error of the listener itself, such as running out of file descriptors.

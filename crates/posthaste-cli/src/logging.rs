@@ -16,7 +16,7 @@ use tracing_subscriber::{EnvFilter, Layer};
 use crate::database::redact;
 use crate::escape::{printable, printable_json};
 use crate::failure::{Failure, note};
-use crate::output::wants_colours;
+use crate::output::use_colours;
 use crate::warnings;
 
 #[derive(Debug, clap::Args)]
@@ -78,7 +78,7 @@ impl LogArgs {
     }
 
     /// Says something to whoever reads stderr: a program reads JSON only.
-    pub(crate) fn say(&self, text: &str) {
+    pub(crate) fn status(&self, text: &str) {
         match self.log_format {
             _ if self.quiet => {}
             Format::Json => tracing::info!(target: "posthaste", "{}", redact(text)),
@@ -87,32 +87,32 @@ impl LogArgs {
     }
 
     /// Says why the relay failed, if whoever reads stderr is a program; otherwise it is said at the end.
-    pub(crate) fn say_failure(&self, failure: Failure) -> Failure {
+    pub(crate) fn log_failure(&self, failure: Failure) -> Failure {
         match self.log_format {
             Format::Text => failure,
             Format::Json => {
                 tracing::error!(target: "posthaste", "{}", failure.text());
-                failure.said()
+                failure.into_silent()
             }
         }
     }
 
-    /// Starts logging. `RUST_LOG` goes before the options, but not before [`may_be_logged`].
+    /// Starts logging. `RUST_LOG` goes before the options, but not before [`is_safe_to_log`].
     pub(crate) fn start(&self) {
         self.start_with("warn");
     }
 
     /// As [`start`](Self::start), with filter directives for the targets that do not follow the chosen level.
     pub(crate) fn start_with(&self, directives: &str) {
-        let chosen = EnvFilter::try_from_default_env()
+        let env_filter = EnvFilter::try_from_default_env()
             .unwrap_or_else(|_| EnvFilter::new(format!("{directives},posthaste={}", self.level())));
         let lines = tracing_subscriber::fmt::layer()
             .with_writer(io::stderr)
-            .with_ansi(wants_colours(io::stderr().is_terminal()))
+            .with_ansi(use_colours(io::stderr().is_terminal()))
             // A closed stderr is nothing to panic about.
             .log_internal_errors(false);
-        let limit = || filter_fn(may_be_logged);
-        let registry = tracing_subscriber::registry().with(chosen);
+        let limit = || filter_fn(is_safe_to_log);
+        let registry = tracing_subscriber::registry().with(env_filter);
         // An error: somebody has started logging before, which happens in tests only.
         let _ = match self.log_format {
             Format::Text => registry.with(lines.fmt_fields(PrintableFields).with_filter(limit())).try_init(),
@@ -151,7 +151,7 @@ impl Write for JsonStderr {
 
 /// Whether something may be logged at all. What other crates say below a warning may hold payloads, statements with
 /// values, or passwords; lapin logs messages that are returned to it as warnings, and what it reports, we do.
-fn may_be_logged(metadata: &Metadata<'_>) -> bool {
+fn is_safe_to_log(metadata: &Metadata<'_>) -> bool {
     let name = metadata.target().split("::").next().unwrap_or_default();
     match name {
         "lapin" | "async_nats" => false,

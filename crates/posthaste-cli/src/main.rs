@@ -35,10 +35,10 @@ use posthaste::ops::Action;
 use posthaste::text::is_invisible;
 
 use crate::cli::{Cli, Command};
-use crate::commands::config::What;
-use crate::config::{Sources, Trouble};
+use crate::commands::config::ConfigCommand;
+use crate::config::{ParseError, Sources};
 use crate::database::{Settings, Target, has_password, redact};
-use crate::failure::{Failure, MAX_MESSAGE_BYTES, note, sanitize, tell};
+use crate::failure::{Failure, MAX_MESSAGE_BYTES, diagnostic, note, sanitize};
 
 fn main() -> ExitCode {
     posthaste::text::redirect_warnings(warnings::add);
@@ -51,11 +51,11 @@ fn execute(Parsed { cli, sources, with_password }: Parsed) -> ExitCode {
     if sources.get("log_format").is_none_or(|format| format.text != "json") {
         warnings::print_as_text();
     }
-    for (_, option, variable) in URLS.iter().filter(|(id, ..)| with_password.contains(id)) {
+    for (_, option, variable) in URL_OPTIONS.iter().filter(|(id, ..)| with_password.contains(id)) {
         let text = format!(
             "the password in {option} can be seen by other users of this machine; set {variable} instead"
         );
-        tell("warning", &text);
+        diagnostic("warning", &text);
     }
     let target =
         Target { url: cli.global.database_url, table: cli.global.table, settings: Settings::default() };
@@ -83,7 +83,7 @@ async fn dispatch(target: &Target, command: Command, sources: &Sources) -> Resul
         Command::Enqueue(args) => commands::enqueue::run(target, args).await,
         Command::Relay(args) => commands::relay::run(target, *args, sources).await,
         Command::Config(args) => {
-            let What::Check(check) = args.command;
+            let ConfigCommand::Check(check) = args.command;
             commands::config::run(target, &check, sources)
         }
         Command::Status(args) => commands::status::run(target, args).await,
@@ -108,7 +108,7 @@ async fn dispatch(target: &Target, command: Command, sources: &Sources) -> Resul
 }
 
 /// Options that hold a URL, and the variables in which it is better placed.
-const URLS: [(&str, &str, &str); 4] = [
+const URL_OPTIONS: [(&str, &str, &str); 4] = [
     ("database_url", "--database-url", "POSTHASTE_DATABASE_URL"),
     ("listen_url", "--listen-url", "POSTHASTE_LISTEN_URL"),
     ("to", "--to", "POSTHASTE_TO"),
@@ -127,12 +127,12 @@ fn parse() -> Result<Parsed, ExitCode> {
     let arguments: Vec<_> = std::env::args_os().collect();
     let (matches, sources) = match config::parse(&Cli::command(), &arguments) {
         Ok(parsed) => parsed,
-        Err(Trouble::Usage(error)) => return Err(usage_error(&error)),
-        Err(Trouble::File(failure)) => return Err(failure.report()),
+        Err(ParseError::Usage(error)) => return Err(usage_error(&error)),
+        Err(ParseError::Config(failure)) => return Err(failure.report()),
     };
     let mut cli = Cli::from_arg_matches(&matches).map_err(|error| usage_error(&error))?;
     cli.resolve(&sources).map_err(|failure| failure.report())?;
-    let ids = URLS.iter().map(|(id, ..)| *id);
+    let ids = URL_OPTIONS.iter().map(|(id, ..)| *id);
     let with_password = ids.filter(|id| shows_password(&matches, id)).collect();
     Ok(Parsed { cli, sources, with_password })
 }

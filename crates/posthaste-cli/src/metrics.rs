@@ -19,22 +19,22 @@ use prometheus_client::metrics::histogram::Histogram;
 use prometheus_client::registry::{Registry, Unit};
 
 use self::messages::Messages;
-use self::register::Always;
+use self::register::AlwaysExported;
 pub(crate) use self::state::State;
-pub(crate) use self::table::TableFigures;
+pub(crate) use self::table::TableStats;
 
 /// What `/metrics` answers with.
 pub(crate) const CONTENT_TYPE: &str = prometheus_text::CONTENT_TYPE;
 
 /// From a fast broker on the same machine to one that hardly answers.
-const SECONDS: [f64; 15] =
+const DURATION_BUCKETS: [f64; 15] =
     [0.0005, 0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 5.0, 10.0, 30.0];
 /// A message may have waited for long.
-const LONG_SECONDS: [f64; 15] =
+const END_TO_END_BUCKETS: [f64; 15] =
     [0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 5.0, 10.0, 30.0, 60.0, 300.0, 1800.0];
 
 /// A count by one label.
-type By<L> = Family<L, Counter>;
+type Counters<L> = Family<L, Counter>;
 
 #[derive(Debug, Clone, PartialEq, Eq, Hash, EncodeLabelSet)]
 struct ByDestination {
@@ -64,13 +64,13 @@ struct ByTurn {
 /// What `/metrics` shows.
 pub(crate) struct Metrics {
     registry: Registry,
-    counts: Counts,
+    counts: EventMetrics,
 }
 
 /// What is counted as it happens.
-struct Counts {
+struct EventMetrics {
     messages: Messages,
-    pauses: By<ByDestination>,
+    pauses: Counters<ByDestination>,
     read_records: Counter,
     read_duration: Histogram,
     settled: Counter,
@@ -79,10 +79,10 @@ struct Counts {
     settle_duration: Histogram,
     lanes_taken: Counter,
     lanes_taken_expired: Counter,
-    store_failures: By<ByOperation>,
-    task_restarts: By<ByTask>,
-    upkeep_runs: By<ByTurn>,
-    upkeep_deleted: By<ByRows>,
+    store_failures: Counters<ByOperation>,
+    task_restarts: Counters<ByTask>,
+    upkeep_runs: Counters<ByTurn>,
+    upkeep_deleted: Counters<ByRows>,
     clock: SystemClock,
 }
 
@@ -90,7 +90,7 @@ impl Metrics {
     /// All families, for destinations of these names.
     pub(crate) fn new(destinations: &[String], state: State) -> Self {
         let mut registry = Registry::with_prefix("posthaste");
-        let counts = Counts::new(destinations, &mut registry);
+        let counts = EventMetrics::new(destinations, &mut registry);
         registry.register_collector(Box::new(state));
         Self { registry, counts }
     }
@@ -103,7 +103,7 @@ impl Metrics {
     }
 }
 
-impl Counts {
+impl EventMetrics {
     fn new(destinations: &[String], registry: &mut Registry) -> Self {
         let counted = Self {
             messages: Messages::new(destinations, registry),
@@ -173,7 +173,9 @@ impl Counts {
             Event::Retried { destination, record, .. } => {
                 self.messages.retried(destination, &record.event_type);
             }
-            Event::Died { destination, record, .. } => self.messages.died(destination, &record.event_type),
+            Event::Died { destination, record, .. } => {
+                self.messages.dead_lettered(destination, &record.event_type)
+            }
             Event::Paused { destination, .. } => {
                 self.pauses.get_or_create(&ByDestination { destination: (*destination).to_owned() }).inc();
             }
@@ -215,9 +217,9 @@ impl Counts {
 }
 
 /// Hands what happens in a relay to the metrics.
-pub(crate) struct Counting(pub(crate) Arc<Metrics>);
+pub(crate) struct MetricsObserver(pub(crate) Arc<Metrics>);
 
-impl Observer for Counting {
+impl Observer for MetricsObserver {
     fn event(&self, event: &Event<'_>) {
         self.0.counts.record(event);
     }
@@ -233,7 +235,7 @@ fn register<M: EncodeMetric + Clone + std::fmt::Debug + Send + Sync + 'static>(
     help: &str,
     metric: &M,
 ) {
-    registry.register(name, help, Always(metric.clone()));
+    registry.register(name, help, AlwaysExported(metric.clone()));
 }
 
 fn count(registry: &mut Registry, name: &str, help: &str) -> Counter {
@@ -242,23 +244,23 @@ fn count(registry: &mut Registry, name: &str, help: &str) -> Counter {
     counter
 }
 
-fn counts<L>(registry: &mut Registry, name: &str, help: &str) -> By<L>
+fn counts<L>(registry: &mut Registry, name: &str, help: &str) -> Counters<L>
 where
     L: EncodeLabelSet + Clone + std::fmt::Debug + Eq + std::hash::Hash + Send + Sync + 'static,
 {
-    let family = By::<L>::default();
+    let family = Counters::<L>::default();
     register(registry, name, help, &family);
     family
 }
 
 /// Shows a count from the start.
-fn begin<L: Clone + Eq + std::hash::Hash>(family: &By<L>, labels: &L) {
+fn begin<L: Clone + Eq + std::hash::Hash>(family: &Counters<L>, labels: &L) {
     drop(family.get_or_create(labels));
 }
 
 fn seconds(registry: &mut Registry, name: &str, help: &str) -> Histogram {
-    let histogram = Histogram::new(SECONDS);
-    registry.register_with_unit(name, help, Unit::Seconds, Always(histogram.clone()));
+    let histogram = Histogram::new(DURATION_BUCKETS);
+    registry.register_with_unit(name, help, Unit::Seconds, AlwaysExported(histogram.clone()));
     histogram
 }
 

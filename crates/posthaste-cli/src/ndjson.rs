@@ -252,7 +252,7 @@ mod tests {
     }
 
     #[test]
-    fn every_field_is_taken() {
+    fn every_field_is_parsed() {
         let message = parse(
             r#"{"event_type":"order.created","aggregate_type":"order","aggregate_id":"7","payload":"text",
                 "content_type":"text/plain","headers":{"tenant":"acme"},"idempotency_key":"k","delay":"30s",
@@ -280,7 +280,7 @@ mod tests {
     }
 
     #[test]
-    fn a_text_is_the_payload_itself_and_null_is_a_tombstone() {
+    fn a_string_is_the_payload_and_null_is_a_tombstone() {
         assert_eq!(payload(r#"{"event_type":"e","payload":"a\n\u00e9"}"#).unwrap(), "a\né".as_bytes());
         assert_eq!(parse(r#"{"event_type":"e","payload":"{}"}"#).content_type_str(), None);
         assert_eq!(payload(r#"{"event_type":"e","payload":""}"#).unwrap(), b"".as_slice());
@@ -299,7 +299,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_wrong_is_named() {
+    fn errors_describe_the_problem() {
         let cases = [
             ("{", "EOF"),
             ("[]", "not a JSON object"),
@@ -345,7 +345,7 @@ mod tests {
     }
 
     #[test]
-    fn a_line_without_an_end_does_not_fill_the_memory() {
+    fn an_unterminated_line_is_rejected_at_the_size_limit() {
         let endless = io::BufReader::new(io::repeat(b'x'));
         let mut reader = Reader::new(endless, Rules::default().max_payload_bytes(10));
         let failure = reader.next().unwrap().unwrap_err();
@@ -353,7 +353,7 @@ mod tests {
     }
 
     #[test]
-    fn no_damaged_line_panics_and_what_is_taken_can_be_checked() {
+    fn parsing_and_validating_damaged_lines_never_panics() {
         let valid = [
             r#"{"event_type":"order.created","aggregate_type":"order","aggregate_id":"7","payload":{"b":1,"a":1.0,"a":2}}"#,
             r#"{"event_type":"e","payload_base64":"AAECAw==","content_type":"application/octet-stream","delay":"30s"}"#,

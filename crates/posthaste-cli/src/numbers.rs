@@ -58,7 +58,7 @@ mod tests {
     }
 
     #[test]
-    fn probabilities_lie_between_never_and_always() {
+    fn probabilities_range_from_zero_to_one() {
         assert_eq!(probability("0"), Ok(0.0));
         assert_eq!(probability("1.0"), Ok(1.0));
         for text in ["-0.1", "1.1", "NaN", "inf", "", "x"] {

@@ -43,7 +43,7 @@ impl Style {
 impl Output {
     pub(crate) fn new() -> Self {
         let stdout = io::stdout();
-        let colours = wants_colours(stdout.is_terminal());
+        let colours = use_colours(stdout.is_terminal());
         Self { stdout: BufWriter::with_capacity(64 * 1024, stdout), colours }
     }
 
@@ -81,7 +81,7 @@ impl Output {
 }
 
 /// Whether to use colours on a stream: on a terminal, unless `NO_COLOR` is set or the terminal is dumb.
-pub(crate) fn wants_colours(is_terminal: bool) -> bool {
+pub(crate) fn use_colours(is_terminal: bool) -> bool {
     let unset_or_empty = |name| std::env::var_os(name).is_none_or(|value| value.is_empty());
     is_terminal && unset_or_empty("NO_COLOR") && std::env::var_os("TERM").is_none_or(|term| term != "dumb")
 }

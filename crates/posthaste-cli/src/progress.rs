@@ -11,7 +11,7 @@ use crate::failure::note;
 /// How far something has come.
 pub(crate) struct Progress {
     total: u64,
-    what: &'static str,
+    label: &'static str,
     display: Display,
 }
 
@@ -21,13 +21,13 @@ enum Display {
 }
 
 /// How often a plain line is written.
-const EVERY: Duration = Duration::from_secs(1);
+const LINE_INTERVAL: Duration = Duration::from_secs(1);
 
 impl Progress {
     /// Progress towards `total`; `what` is being done, as in "redriven".
-    pub(crate) fn new(total: u64, what: &'static str) -> Self {
+    pub(crate) fn new(total: u64, label: &'static str) -> Self {
         let display = if io::stderr().is_terminal() {
-            let bar = ProgressBar::new(total).with_message(what);
+            let bar = ProgressBar::new(total).with_message(label);
             if let Ok(style) =
                 ProgressStyle::with_template("{bar:30} {pos}/{len} {msg}  {elapsed}, about {eta} left")
             {
@@ -37,16 +37,16 @@ impl Progress {
         } else {
             Display::Lines { last: Instant::now() }
         };
-        Self { total, what, display }
+        Self { total, label, display }
     }
 
     /// So many are done.
     pub(crate) fn set(&mut self, done: u64) {
         match &mut self.display {
             Display::Bar(bar) => bar.set_position(done),
-            Display::Lines { last } if last.elapsed() >= EVERY => {
+            Display::Lines { last } if last.elapsed() >= LINE_INTERVAL => {
                 *last = Instant::now();
-                note(&format!("{done} of {} {}", self.total, self.what));
+                note(&format!("{done} of {} {}", self.total, self.label));
             }
             Display::Lines { .. } => {}
         }

@@ -19,7 +19,7 @@ impl Drop for Watchdog {
 }
 
 /// The relay is up, if only to wait for its database. From now on the watchdog hears of it, if there is one.
-pub(crate) fn up(health: Arc<Health>) -> Watchdog {
+pub(crate) fn ready(health: Arc<Health>) -> Watchdog {
     notify(&[NotifyState::Ready]);
     Watchdog(sd_notify::watchdog_enabled().map(|interval| {
         tokio::spawn(async move {

@@ -23,7 +23,7 @@ use crate::shutdown::StopRequests;
 #[command(after_help = EXAMPLES)]
 pub(crate) struct Args {
     #[command(subcommand)]
-    what: Kind,
+    benchmark: Kind,
 }
 
 /// What is measured.
@@ -125,7 +125,7 @@ Examples:
   posthaste bench suite --plan mini --out bench-today";
 
 pub(crate) async fn run(target: &Target, args: Args, sources: &Sources) -> Result<(), Failure> {
-    let (scenario, measure) = match args.what {
+    let (scenario, measure) = match args.benchmark {
         Kind::Enqueue(measure) => (Scenario::Enqueue, measure),
         Kind::Drain(measure) => (Scenario::Drain, measure),
         Kind::Mixed(measure) => (Scenario::Mixed, measure),
@@ -211,7 +211,7 @@ fn database(target: &Target) -> Result<Database, Failure> {
 /// Connects to a destination. Returns its name in reports and its publishers.
 async fn connect(to: &str, sources: &Sources) -> Result<(&'static str, BenchmarkClients), Failure> {
     let without_settings = Destination::default();
-    let destination = sources.outlets.unnamed.as_deref().unwrap_or(&without_settings);
+    let destination = sources.routing.unnamed.as_deref().unwrap_or(&without_settings);
     let name = destination.kind(to)?.schemes[0];
     let queue = format!("posthaste-bench-{}", uuid::Uuid::new_v4().simple());
     let clients = destination.configure(to, PUBLISH_TIMEOUT)?.start_benchmark(&queue).await?;

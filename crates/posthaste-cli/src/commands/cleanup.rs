@@ -3,9 +3,9 @@
 use std::time::Duration;
 
 use super::repair::report::skipped_as_locked;
-use crate::database::{CleanupDone, CleanupWork, Extras, Target};
+use crate::database::{CleanupOutcome, CleanupRequest, Extras, Target};
 use crate::durations;
-use crate::failure::{Failure, tell};
+use crate::failure::{Failure, diagnostic};
 use crate::logging::LogArgs;
 use crate::output::{Output, messages};
 use crate::shutdown::StopRequests;
@@ -56,23 +56,23 @@ pub(crate) async fn run(target: &Target, args: Args) -> Result<(), Failure> {
     args.logs.start();
     let mut requests = StopRequests::listen()?;
     // Its role cannot see how far the tables are.
-    let database = target.open_any()?;
+    let database = target.open_unchecked()?;
     let Some(extras) = database.extras else {
         return Err(Failure::bad_input("cleanup is for MySQL")
             .hint("`posthaste purge` and a relay's --retain delete old messages here"));
     };
-    let work = CleanupWork {
+    let request = CleanupRequest {
         retention: args.retention,
         limit: args.limit,
         include_dead: args.include_dead,
         lock_name: args.lock_name.clone(),
     };
     // What is wrong from the beginning ends the command; what goes wrong later on passes.
-    let mut done = extras.clean_up(&work).await?;
+    let mut outcome = extras.clean_up(&request).await?;
     loop {
-        print(&done, &args)?;
+        print(&outcome, &args)?;
         if args.once {
-            return if done.ours {
+            return if outcome.lock_acquired {
                 Ok(())
             } else {
                 Err(Failure::failed("another instance is running a cleanup").hint("run it again"))
@@ -83,30 +83,30 @@ pub(crate) async fn run(target: &Target, args: Args) -> Result<(), Failure> {
             () = requests.next() => return Ok(()),
             () = tokio::time::sleep(args.check_every) => {}
         }
-        done = tokio::select! {
+        outcome = tokio::select! {
             biased;
             // What was deleted stays deleted.
             () = requests.next() => return Ok(()),
-            done = clean_up(extras.as_ref(), &work, &args) => done,
+            outcome = clean_up(extras.as_ref(), &request, &args) => outcome,
         };
     }
 }
 
-async fn clean_up(extras: &dyn Extras, work: &CleanupWork, args: &Args) -> CleanupDone {
-    extras.clean_up(work).await.unwrap_or_else(|error| {
-        tell("warning", &format!("{error}; trying again in {}", durations::human(args.check_every)));
-        CleanupDone::default()
+async fn clean_up(extras: &dyn Extras, request: &CleanupRequest, args: &Args) -> CleanupOutcome {
+    extras.clean_up(request).await.unwrap_or_else(|error| {
+        diagnostic("warning", &format!("{error}; trying again in {}", durations::human(args.check_every)));
+        CleanupOutcome::default()
     })
 }
 
-fn print(done: &CleanupDone, args: &Args) -> Result<(), Failure> {
+fn print(outcome: &CleanupOutcome, args: &Args) -> Result<(), Failure> {
     let mut output = Output::new();
-    let total = done.processed + done.dead;
-    if done.ours && (args.once || total > 0) {
-        output.line(format_args!("deleted {} ({} dead)", messages(total), done.dead))?;
+    let total = outcome.processed + outcome.dead;
+    if outcome.lock_acquired && (args.once || total > 0) {
+        output.line(format_args!("deleted {} ({} dead)", messages(total), outcome.dead))?;
     }
-    if done.locked > 0 {
-        output.line(skipped_as_locked(done.locked))?;
+    if outcome.locked > 0 {
+        output.line(skipped_as_locked(outcome.locked))?;
     }
     Ok(output.finish()?)
 }

@@ -9,18 +9,18 @@ use super::relay::{Plan, RelayArgs};
 use crate::cli::Cli;
 use crate::config::{self, Sources};
 use crate::database::Target;
-use crate::failure::{Failure, tell};
+use crate::failure::{Failure, diagnostic};
 use crate::output::Output;
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = EXAMPLES)]
 pub(crate) struct Args {
     #[command(subcommand)]
-    pub(crate) command: What,
+    pub(crate) command: ConfigCommand,
 }
 
 #[derive(Debug, Subcommand)]
-pub(crate) enum What {
+pub(crate) enum ConfigCommand {
     /// Validate a relay's configuration, and print every setting with its source
     Check(Box<Check>),
 }
@@ -44,13 +44,13 @@ Examples:
 
 pub(crate) fn run(target: &Target, args: &Check, sources: &Sources) -> Result<(), Failure> {
     let settings = &args.settings;
-    let plan = Plan::of(settings, sources)?;
+    let plan = Plan::new(settings, sources)?;
     target.with(settings.database_settings()).check()?;
     // What only the relay itself can tell; it is not run.
     let builder = settings.configure(Relay::builder(Arc::new(MemoryStore::new(1))));
-    plan.try_on(builder, settings).build()?;
+    plan.attach_null_publishers(builder, settings).build()?;
     for warning in plan.warnings() {
-        tell("warning", &format!("{}; {}", warning.message, warning.fix.unwrap_or_default()));
+        diagnostic("warning", &format!("{}; {}", warning.message, warning.fix.unwrap_or_default()));
     }
     let mut output = Output::new();
     config::print(&mut output, &Cli::command(), sources)?;

@@ -9,7 +9,7 @@ use posthaste::MessageInfo;
 use posthaste_ui::Dashboard;
 
 use super::ui::ServerArgs;
-use crate::demo::{Audit, Outcome, Script, Shop, Stage};
+use crate::demo::{Audit, Outcome, Parameters, Scenario, Shop};
 use crate::failure::Failure;
 use crate::numbers::{at_least_one_u64, probability};
 use crate::output::{Output, Style, Table, messages};
@@ -72,32 +72,32 @@ pub(crate) async fn run(args: Args) -> Result<(), Failure> {
     if args.ui {
         return run_with_dashboard(&args, &path).await;
     }
-    let script = Script {
+    let parameters = Parameters {
         messages: args.messages.get(),
         keys: args.keys.get().min(args.messages.get()),
         fail: args.fail,
         seed: args.seed,
     };
-    let stage = Stage::set(path.clone(), script).await?;
+    let scenario = Scenario::create(path.clone(), parameters).await?;
     let mut output = Output::new();
     output.line(format_args!(
         "{} over {} keys from {} producers, while {}% of the deliveries fail (seed {})",
-        messages(script.messages),
-        script.keys,
-        stage.producers(),
-        script.fail * 100.0,
-        script.seed
+        messages(parameters.messages),
+        parameters.keys,
+        scenario.producers(),
+        parameters.fail * 100.0,
+        parameters.seed
     ))?;
     if args.keep {
         output.line(format_args!("database: {}", path.display()))?;
     }
     output.flush()?;
-    let outcome = stage.play().await?;
-    let audit = Audit::of(&outcome.evidence);
+    let outcome = scenario.run().await?;
+    let audit = Audit::new(&outcome.evidence);
     report(&mut output, &audit, &outcome)?;
     report_dead(&mut output, &outcome.dead, args.keep.then_some(path.as_path()))?;
     output.finish()?;
-    if audit.all_kept() { Ok(()) } else { Err(Failure::failed("a guarantee was violated")) }
+    if audit.passed() { Ok(()) } else { Err(Failure::failed("a guarantee was violated")) }
 }
 
 async fn run_with_dashboard(args: &Args, path: &Path) -> Result<(), Failure> {
@@ -118,9 +118,9 @@ async fn run_with_dashboard(args: &Args, path: &Path) -> Result<(), Failure> {
 
 fn report(output: &mut Output, audit: &Audit, outcome: &Outcome) -> io::Result<()> {
     let mut table = Table::new();
-    let mut row = |what: &str, count: usize, verdict: &str, style| {
+    let mut row = |label: &str, count: usize, verdict: &str, style| {
         table.row(vec![
-            (format!("  {what}"), Style::Plain),
+            (format!("  {label}"), Style::Plain),
             (format!("{count:>8}"), Style::Plain),
             (verdict.to_owned(), style),
         ]);
@@ -132,8 +132,8 @@ fn report(output: &mut Output, audit: &Audit, outcome: &Outcome) -> io::Result<(
     row("dead", audit.dead, "", Style::Plain);
     row("rolled back on purpose", audit.rolled_back, "", Style::Plain);
     for check in &audit.checks {
-        let (verdict, style) = if check.kept { ("ok", Style::Good) } else { ("BROKEN", Style::Bad) };
-        row(check.what, check.count, verdict, style);
+        let (verdict, style) = if check.passed { ("ok", Style::Good) } else { ("BROKEN", Style::Bad) };
+        row(check.label, check.count, verdict, style);
     }
     output.line("")?;
     output.table(&table)?;
@@ -149,13 +149,13 @@ fn attempts(count: u32) -> String {
 }
 
 /// Shows what was given up, and how to mend it.
-fn report_dead(output: &mut Output, dead: &[MessageInfo], kept: Option<&Path>) -> io::Result<()> {
-    const SHOWN: usize = 5;
+fn report_dead(output: &mut Output, dead: &[MessageInfo], database: Option<&Path>) -> io::Result<()> {
+    const MAX_SHOWN: usize = 5;
     if dead.is_empty() {
         return Ok(());
     }
     let mut table = Table::new();
-    for message in dead.iter().take(SHOWN) {
+    for message in dead.iter().take(MAX_SHOWN) {
         table.row(vec![
             (format!("  {}", message.id), Style::Plain),
             (format!("{}/{}", message.aggregate_type, message.aggregate_id), Style::Plain),
@@ -166,10 +166,10 @@ fn report_dead(output: &mut Output, dead: &[MessageInfo], kept: Option<&Path>) -
     output.line("")?;
     output.line("Dead letters (rejected or out of attempts):")?;
     output.table(&table)?;
-    if dead.len() > SHOWN {
-        output.line(format_args!("  … and {} more", dead.len() - SHOWN))?;
+    if dead.len() > MAX_SHOWN {
+        output.line(format_args!("  … and {} more", dead.len() - MAX_SHOWN))?;
     }
-    let Some(path) = kept else {
+    let Some(path) = database else {
         return output.line(
             "Run with --keep to inspect them with `posthaste list` and retry them with `posthaste redrive`.",
         );

@@ -67,7 +67,7 @@ pub(crate) async fn run(target: &Target, args: &Args, sources: &Sources) -> Resu
 async fn database(target: &Target, args: &Args) -> Vec<Finding> {
     let mut options = DiagnoseOptions::default();
     options.max_transaction_age = args.max_transaction_age;
-    match target.open_any() {
+    match target.open_unchecked() {
         Ok(database) => database.diagnostics.diagnose(&options).await,
         Err(failure) => {
             vec![Finding::error("connection", failure.text(), failure.hint_or("correct the database URL"))]
@@ -77,13 +77,13 @@ async fn database(target: &Target, args: &Args) -> Vec<Finding> {
 
 async fn destinations(settings: &RelayArgs, sources: &Sources) -> Vec<Finding> {
     let check = "destination";
-    let plan = match Plan::of(settings, sources) {
+    let plan = match Plan::new(settings, sources) {
         Ok(plan) => plan,
         Err(failure) => {
             return vec![Finding::error(check, failure.text(), failure.hint_or("correct the setting"))];
         }
     };
-    if sources.outlets.is_empty() && !sources.is_set("to") && !sources.is_set("to_file") {
+    if sources.routing.is_empty() && !sources.is_set("to") && !sources.is_set("to_file") {
         return vec![Finding::info(
             check,
             "none is configured",

@@ -128,8 +128,10 @@ pub(crate) async fn run(target: &Target, args: Args) -> Result<(), Failure> {
         .validate_headers(!args.no_validate_headers);
     let mut tally = Tally::new(args.skip_duplicates);
     match args.ndjson {
-        Some(source) => many(target, &source, &rules, &mut tally).await?,
-        None => one(target, args.event_type.unwrap_or_default(), args.single, &rules, &mut tally).await?,
+        Some(source) => enqueue_many(target, &source, &rules, &mut tally).await?,
+        None => {
+            enqueue_one(target, args.event_type.unwrap_or_default(), args.single, &rules, &mut tally).await?
+        }
     }
     match tally.skipped {
         0 => {}
@@ -139,7 +141,7 @@ pub(crate) async fn run(target: &Target, args: Args) -> Result<(), Failure> {
     Ok(())
 }
 
-async fn one(
+async fn enqueue_one(
     target: &Target,
     event_type: String,
     args: Single,
@@ -196,7 +198,12 @@ fn message(event_type: String, args: Single, max_payload_bytes: usize) -> Result
     Ok(message)
 }
 
-async fn many(target: &Target, source: &Path, rules: &Rules, tally: &mut Tally) -> Result<(), Failure> {
+async fn enqueue_many(
+    target: &Target,
+    source: &Path,
+    rules: &Rules,
+    tally: &mut Tally,
+) -> Result<(), Failure> {
     // Everything is checked before the transaction begins: what is wrong is found before any SQL, and a slow
     // source does not hold a lock.
     let mut file = validate(source, rules)?;
@@ -260,7 +267,7 @@ fn read_payload(path: &Path, max_bytes: usize) -> Result<Vec<u8>, Failure> {
 }
 
 fn read_headers(path: &Path) -> Result<BTreeMap<String, String>, Failure> {
-    let bytes = read_at_most(path, MAX_HEADERS_FILE)?.ok_or_else(|| {
+    let bytes = read_at_most(path, MAX_HEADERS_FILE_BYTES)?.ok_or_else(|| {
         Failure::bad_input("the headers file is too large: the limit is 16 MiB").at(path.display())
     })?;
     let text = decode_text(&bytes).map_err(|error| cannot_read(path, &error))?;
@@ -269,7 +276,7 @@ fn read_headers(path: &Path) -> Result<BTreeMap<String, String>, Failure> {
     Ok(headers.0)
 }
 
-const MAX_HEADERS_FILE: usize = 16 * 1024 * 1024;
+const MAX_HEADERS_FILE_BYTES: usize = 16 * 1024 * 1024;
 
 /// Reads a file or stdin; `None` where there is more than so many bytes.
 fn read_at_most(path: &Path, max_bytes: usize) -> Result<Option<Vec<u8>>, Failure> {

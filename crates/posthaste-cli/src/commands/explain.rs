@@ -14,7 +14,7 @@ use super::message::{InfoJson, key_text};
 use crate::config::Sources;
 use crate::database::Target;
 use crate::escape::printable;
-use crate::failure::{Failure, tell};
+use crate::failure::{Failure, diagnostic};
 use crate::numbers::at_least_one;
 use crate::output::{Output, Style, Table, messages};
 
@@ -57,7 +57,7 @@ Examples:
 
 pub(crate) async fn run(target: &Target, args: Args, sources: &Sources) -> Result<(), Failure> {
     let operations =
-        args.timeout.operations(&target.open().await?).with_routes(sources.outlets.relay_routes());
+        args.timeout.operations(&target.open().await?).with_routes(sources.routing.relay_routes());
     let filter = Filter::from(args.filter);
     let mut other_conditions = filter.clone();
     match other_conditions.aggregate.take() {
@@ -95,7 +95,7 @@ async fn explain_matches(
     if page.timed_out {
         warn_incomplete(page.suggested_index);
     } else if page.next.is_some() {
-        tell("note", "more messages match; raise --limit to explain them");
+        diagnostic("note", "more messages match; raise --limit to explain them");
     }
     match search.filter.ids.iter().find(|id| !explained.contains(id)) {
         Some(missing) => Err(not_found(&Filter::by_ids([*missing]))),

@@ -8,7 +8,7 @@ use posthaste::{Clock, Error, Glob, Key, MessageId, SystemClock};
 
 use crate::database::Database;
 use crate::durations::{self, OrForever};
-use crate::failure::{Failure, tell};
+use crate::failure::{Failure, diagnostic};
 
 /// The id of the argument group, for rules such as `required_unless_present`.
 pub(super) const FILTER: &str = "filter";
@@ -108,12 +108,12 @@ impl Timeout {
 
 /// Reports a search that timed out. `index` is the addition that would avoid the scan.
 pub(super) fn warn_incomplete(index: Option<&str>) {
-    tell(
+    diagnostic(
         "warning",
         "the search reached its time limit before it scanned every message; the result is incomplete",
     );
     let index = index.map(|name| format!(", or add an index with `posthaste migrate --add {name}`"));
-    tell("hint", &format!("raise --timeout or narrow the search{}", index.unwrap_or_default()));
+    diagnostic("hint", &format!("raise --timeout or narrow the search{}", index.unwrap_or_default()));
 }
 
 /// Reports a ranking that does not cover every group.
@@ -123,7 +123,7 @@ pub(super) fn note_omitted<T>(ranking: &Ranking<T>, groups: &str) {
     }
     if ranking.total > ranking.items.len() {
         let (shown, total) = (ranking.items.len(), ranking.total);
-        tell("note", &format!("showing {shown} of {total} {groups}; raise --limit for more"));
+        diagnostic("note", &format!("showing {shown} of {total} {groups}; raise --limit for more"));
     }
 }
 

@@ -8,7 +8,7 @@ use serde_json::json;
 use super::filter::{FilterArgs, Timeout, note_omitted, warn_incomplete};
 use super::message::{self, InfoJson};
 use crate::database::Target;
-use crate::failure::{Failure, tell};
+use crate::failure::{Failure, diagnostic};
 use crate::numbers::at_least_one;
 use crate::output::{Output, Style, Table, timestamp};
 
@@ -83,7 +83,7 @@ fn print_page(page: &SearchPage, json: bool) -> Result<(), Failure> {
     }
     if let Some(cursor) = &page.next {
         let verb = if page.timed_out { "may match" } else { "match" };
-        tell("note", &format!("more messages {verb}; continue with --after {cursor}"));
+        diagnostic("note", &format!("more messages {verb}; continue with --after {cursor}"));
     }
     Ok(())
 }

@@ -44,7 +44,7 @@ pub(super) fn table(entries: &[Entry]) -> Table {
         let message = &entry.info;
         table.row(vec![
             (message.id.to_string(), Style::Plain),
-            (message.state.as_str().into(), style_of(message.state)),
+            (message.state.as_str().into(), state_style(message.state)),
             (message.event_type.clone(), Style::Plain),
             (key_text(message), Style::Plain),
             (message.attempts.to_string(), Style::Plain),
@@ -64,7 +64,7 @@ pub(crate) fn key_text(message: &MessageInfo) -> String {
     }
 }
 
-pub(crate) fn style_of(state: State) -> Style {
+pub(crate) fn state_style(state: State) -> Style {
     match state {
         State::Ready => Style::Plain,
         State::Waiting => Style::Warning,

@@ -2,8 +2,8 @@
 
 use posthaste::{Addition, Admin, Migration};
 
-use crate::database::{Database, DatabaseUrl, Every, Layout, SchemaArgs, Settings, Target};
-use crate::failure::{Failure, note, tell};
+use crate::database::{Database, DatabaseUrl, Layout, Period, SchemaArgs, Settings, Target};
+use crate::failure::{Failure, diagnostic, note};
 use crate::output::Output;
 
 #[derive(Debug, clap::Args)]
@@ -63,14 +63,14 @@ const ADDITIONS: [&str; 5] = [
 /// The additions that `migrate` applies without being asked, and that `--print` can print.
 const AUTOMATIC: [&str; 2] = [Addition::RELAY_HEALTH, Addition::ENQUEUE_FUNCTION];
 
-const JSON_LAYOUT: &str = "MySQL's JSON layout rewrites payloads: it reorders keys and rounds numbers, so \
+const JSON_LAYOUT_NOTE: &str = "MySQL's JSON layout rewrites payloads: it reorders keys and rounds numbers, so \
     12345678901234567.89 is published as 1.2345678901234568e16. To keep the bytes, create the outbox with \
     --payload binary (recommended)";
 
 const CHOOSE_DIALECT: &str = "for another database, set --database-url to a postgres:// or mysql:// URL";
 
 /// The migration that makes the outbox.
-const OUTBOX: &str = "outbox";
+const OUTBOX_MIGRATION: &str = "outbox";
 
 pub(crate) async fn run(target: &Target, args: Args) -> Result<(), Failure> {
     let target = target.with(Settings { schema: args.schema, ..Settings::default() });
@@ -109,15 +109,18 @@ fn print(
     if matches!(url, None | Some(DatabaseUrl::Sqlite(_))) && !additions.is_empty() {
         return Err(Failure::bad_input("--print with --add is not available for SQLite").hint(CHOOSE_DIALECT));
     }
-    let extras =
-        if matches!(url, None | Some(DatabaseUrl::Sqlite(_))) { None } else { target.open_any()?.extras };
+    let extras = if matches!(url, None | Some(DatabaseUrl::Sqlite(_))) {
+        None
+    } else {
+        target.open_unchecked()?.extras
+    };
     let schema = &target.settings.schema;
     let mut scripts = Vec::new();
     match extras {
         None => {
             scripts.push(format!("-- The outbox for SQLite.\n\n{}", target.sqlite_script()?));
             if url.is_none() {
-                tell(
+                diagnostic(
                     "note",
                     &format!("no database is configured, so this is the SQL for SQLite; {CHOOSE_DIALECT}"),
                 );
@@ -131,7 +134,7 @@ fn print(
         }
         Some(extras) => {
             let mut migrations = target.migrations()?;
-            schema.choose(&mut migrations);
+            schema.retain_selected(&mut migrations);
             for migration in &migrations {
                 let sql = extras.repeatable_sql(migration);
                 scripts.push(format!("-- {}: {}\n{}\n", migration.version, migration.name, sql.trim_end()));
@@ -144,13 +147,13 @@ fn print(
             }
             if matches!(url, Some(DatabaseUrl::MySql(_))) && !schema.inbox_only {
                 if with_function {
-                    tell(
+                    diagnostic(
                         "note",
                         "if your migration tool does not support DELIMITER, add --no-enqueue-function",
                     );
                 }
                 if schema.payload != Some(Layout::Binary) {
-                    tell("note", JSON_LAYOUT);
+                    diagnostic("note", JSON_LAYOUT_NOTE);
                 }
             }
         }
@@ -161,9 +164,9 @@ fn print(
 }
 
 async fn check(target: &Target, additions: &[String]) -> Result<(), Failure> {
-    let admin = target.open_any()?.admin;
+    let admin = target.open_unchecked()?.admin;
     let mut pending = admin.pending_migrations().await?;
-    target.settings.schema.choose(&mut pending);
+    target.settings.schema.retain_selected(&mut pending);
     let mut lines = describe("pending", &pending);
     lines.extend(missing_additions(&*admin, additions).await?.iter().map(|name| format!("pending {name}")));
     report(&lines)?;
@@ -174,21 +177,21 @@ async fn migrate(target: &Target, additions: &[String]) -> Result<(), Failure> {
     let schema = &target.settings.schema;
     let database = target.open_or_create()?;
     if let Some(extras) = database.extras.as_ref().filter(|_| !schema.inbox_only) {
-        say_what_is_adopted(&target.table, &extras.changes_to_adopt().await?);
+        print_adoption_changes(&target.table, &extras.changes_to_adopt().await?);
     }
     let automatic = if schema.inbox_only { Vec::new() } else { AUTOMATIC.map(str::to_owned).to_vec() };
     // Migrating applies these too, after which `add` could not tell that they were missing.
-    let lacked = missing_additions(&*database.admin, &automatic).await?;
+    let missing = missing_additions(&*database.admin, &automatic).await?;
     let applied = match &database.extras {
         Some(extras) if schema.inbox_only => extras.migrate_inbox().await?,
         _ => database.admin.migrate().await?,
     };
-    report(&[describe("applied", &applied), add(&*database.admin, additions, &lacked).await?].concat())?;
+    report(&[describe("applied", &applied), add(&*database.admin, additions, &missing).await?].concat())?;
     if !schema.inbox_only {
         database.print_warnings().await;
-        complete(&database, &lacked, applied.is_empty()).await;
+        report_additions(&database, &missing, applied.is_empty()).await;
     }
-    if applied.iter().any(|migration| migration.name == OUTBOX) {
+    if applied.iter().any(|migration| migration.name == OUTBOX_MIGRATION) {
         return Ok(());
     }
     if let (Some(extras), Some(wanted)) = (&database.extras, schema.partition) {
@@ -201,8 +204,8 @@ async fn migrate(target: &Target, additions: &[String]) -> Result<(), Failure> {
 }
 
 /// Reports on the automatic additions that were missing, and on a layout that changes payloads. Neither fails the migration.
-async fn complete(database: &Database, lacked: &[String], was_current: bool) {
-    for name in lacked {
+async fn report_additions(database: &Database, missing: &[String], was_current: bool) {
+    for name in missing {
         let (installed, impact) = if name == Addition::RELAY_HEALTH {
             ("relay-health is now installed", "relays work without it; run `posthaste migrate` again later")
         } else {
@@ -213,15 +216,15 @@ async fn complete(database: &Database, lacked: &[String], was_current: bool) {
         };
         // If the migration could not apply it, this tells why.
         match database.admin.apply_addition(name).await {
-            Ok(_) if was_current => tell("note", installed),
+            Ok(_) if was_current => diagnostic("note", installed),
             Ok(_) => {}
-            Err(error) => tell("warning", &format!("{error}. The tables are ready; {impact}")),
+            Err(error) => diagnostic("warning", &format!("{error}. The tables are ready; {impact}")),
         }
     }
     if let Some(extras) = &database.extras
         && extras.rewrites_payloads().await.unwrap_or_default()
     {
-        tell("note", JSON_LAYOUT);
+        diagnostic("note", JSON_LAYOUT_NOTE);
     }
 }
 
@@ -235,25 +238,25 @@ async fn missing_additions(admin: &dyn Admin, wanted: &[String]) -> Result<Vec<S
 }
 
 /// Says what is changed about a table that somebody else made, before it is done.
-fn say_what_is_adopted(table: &str, changes: &[String]) {
+fn print_adoption_changes(table: &str, changes: &[String]) {
     if changes.is_empty() {
         return;
     }
     note(&format!("adopting the existing table {table}, online where the server supports it:"));
     for change in changes {
-        let how = match change {
+        let impact = match change {
             _ if change.ends_with("/* copies the whole table */") => "producers wait until it is done",
             _ if change.starts_with("ADD INDEX") => "reads the whole table",
             _ => "changes no row",
         };
-        note(&format!("  {change} ({how})"));
+        note(&format!("  {change} ({impact})"));
     }
 }
 
 /// Says if the outbox that was there before is partitioned otherwise than asked.
-fn check_partitions(there: Option<Every>, wanted: Every) -> Result<(), Failure> {
-    match there {
-        Some(there) if there != wanted => {
+fn check_partitions(existing: Option<Period>, wanted: Period) -> Result<(), Failure> {
+    match existing {
+        Some(existing) if existing != wanted => {
             Err(Failure::bad_input("the outbox already exists with a different partition period")
                 .hint("`posthaste partitions --partition` sets the period of new partitions"))
         }
@@ -262,13 +265,13 @@ fn check_partitions(there: Option<Every>, wanted: Every) -> Result<(), Failure> 
 }
 
 /// Applies additions and returns a line for each one that was missing.
-async fn add(admin: &dyn Admin, additions: &[String], lacked: &[String]) -> Result<Vec<String>, Failure> {
+async fn add(admin: &dyn Admin, additions: &[String], missing: &[String]) -> Result<Vec<String>, Failure> {
     let mut lines = Vec::new();
     for name in additions {
         if name == Addition::SEQUENCE && admin.additions().await?.contains(&Addition::new(name, false)) {
             note("adding a sequence locks and copies the table; producers and relays wait until it is done");
         }
-        if admin.apply_addition(name).await? || lacked.contains(name) {
+        if admin.apply_addition(name).await? || missing.contains(name) {
             lines.push(format!("added {name}"));
         }
     }

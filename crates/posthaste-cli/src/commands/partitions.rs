@@ -4,9 +4,9 @@ use std::time::Duration;
 
 use posthaste_mysql::PartitionReport;
 
-use crate::database::{Every, Extras, Keep, PartitionsDone, PartitionsWork, Target};
+use crate::database::{Extras, PartitionOutcome, PartitionRequest, Period, Retention, Target};
 use crate::durations;
-use crate::failure::{Failure, tell};
+use crate::failure::{Failure, diagnostic};
 use crate::logging::LogArgs;
 use crate::output::Output;
 use crate::shutdown::StopRequests;
@@ -22,7 +22,7 @@ pub(crate) struct Args {
     /// How long to keep a partition after it ends; 0 or `forever` drops none [default: 7d; MySQL: forever]
     #[arg(long, value_name = "TIME", value_parser = retention)]
     #[arg(allow_hyphen_values = true)]
-    retention: Option<Keep>,
+    retention: Option<Retention>,
 
     /// Also drop partitions that contain dead messages (always the case on MySQL)
     #[arg(long)]
@@ -30,7 +30,7 @@ pub(crate) struct Args {
 
     /// The period of new partitions [default: that of the newest partition]
     #[arg(long, visible_alias = "period", value_enum, value_name = "LENGTH")]
-    partition: Option<Every>,
+    partition: Option<Period>,
 
     /// Name of the lock that serializes instances [MySQL; default: outbox:partitions:TABLE]
     #[arg(long, value_name = "NAME")]
@@ -74,7 +74,7 @@ const ALLOW_BLOCKING: &str =
     "purge its processed messages, or run once with --allow-blocking at a quiet time";
 
 /// How long after a change was postponed it is tried again.
-const AGAIN_AFTER: Duration = Duration::from_secs(60);
+const RETRY_DELAY: Duration = Duration::from_secs(60);
 
 pub(crate) async fn run(target: &Target, args: Args) -> Result<(), Failure> {
     args.logs.start();
@@ -99,8 +99,11 @@ pub(crate) async fn run(target: &Target, args: Args) -> Result<(), Failure> {
             // What is wrong from the beginning ends the command; what goes wrong later on passes.
             Err(error) if is_first => return Err(error.into()),
             Err(error) => {
-                tell("warning", &format!("{error}; trying again in {}", durations::human(args.check_every)));
-                PartitionsDone::default()
+                diagnostic(
+                    "warning",
+                    &format!("{error}; trying again in {}", durations::human(args.check_every)),
+                );
+                PartitionOutcome::default()
             }
         };
         is_first = false;
@@ -109,10 +112,10 @@ pub(crate) async fn run(target: &Target, args: Args) -> Result<(), Failure> {
             return if report.postponed.is_empty() { Ok(()) } else { Err(postponed(&report)) };
         }
         if needs_blocking(&report) {
-            tell("warning", &format!("{BLOCKING_SPLIT}; {ALLOW_BLOCKING}"));
+            diagnostic("warning", &format!("{BLOCKING_SPLIT}; {ALLOW_BLOCKING}"));
         }
         let is_done = report.postponed.is_empty();
-        let pause = if is_done { args.check_every } else { args.check_every.min(AGAIN_AFTER) };
+        let pause = if is_done { args.check_every } else { args.check_every.min(RETRY_DELAY) };
         tokio::select! {
             biased;
             () = requests.next() => return Ok(()),
@@ -121,14 +124,14 @@ pub(crate) async fn run(target: &Target, args: Args) -> Result<(), Failure> {
     }
 }
 
-async fn plan(extras: &dyn Extras, args: &Args) -> Result<PartitionsWork, Failure> {
-    let there = extras.partitioned_by().await?;
-    let Some(every) = args.partition.or(there) else {
+async fn plan(extras: &dyn Extras, args: &Args) -> Result<PartitionRequest, Failure> {
+    let existing = extras.partitioned_by().await?;
+    let Some(period) = args.partition.or(existing) else {
         return Err(Failure::bad_input("the table has no partition from which to infer the period")
             .hint("pass --partition day or --partition month"));
     };
-    Ok(PartitionsWork {
-        every,
+    Ok(PartitionRequest {
+        period,
         lookahead: args.lookahead.filter(|lookahead| !lookahead.is_zero()),
         retention: args.retention,
         include_dead: args.include_dead,
@@ -137,7 +140,7 @@ async fn plan(extras: &dyn Extras, args: &Args) -> Result<PartitionsWork, Failur
     })
 }
 
-fn print(report: &PartitionsDone, is_once: bool) -> Result<(), Failure> {
+fn print(report: &PartitionOutcome, is_once: bool) -> Result<(), Failure> {
     let mut output = Output::new();
     let parts = [
         ("created", &report.created, ""),
@@ -145,22 +148,22 @@ fn print(report: &PartitionsDone, is_once: bool) -> Result<(), Failure> {
         ("kept", &report.kept, ", which contains unpublished messages"),
         ("postponed", &report.postponed, ""),
     ];
-    for (done, names, why) in parts {
+    for (verb, names, reason) in parts {
         for name in names {
-            output.line(format_args!("{done} {name}{why}"))?;
+            output.line(format_args!("{verb} {name}{reason}"))?;
         }
     }
-    if is_once && *report == PartitionsDone::default() {
+    if is_once && *report == PartitionOutcome::default() {
         output.line("nothing to do")?;
     }
     Ok(output.finish()?)
 }
 
-fn needs_blocking(report: &PartitionsDone) -> bool {
+fn needs_blocking(report: &PartitionOutcome) -> bool {
     report.postponed.iter().any(|change| change == PartitionReport::BLOCKING_SPLIT)
 }
 
-fn postponed(report: &PartitionsDone) -> Failure {
+fn postponed(report: &PartitionOutcome) -> Failure {
     if needs_blocking(report) {
         return Failure::failed(BLOCKING_SPLIT).hint(ALLOW_BLOCKING);
     }
@@ -172,11 +175,11 @@ fn postponed(report: &PartitionsDone) -> Failure {
         .hint("run it again")
 }
 
-fn retention(text: &str) -> Result<Keep, String> {
+fn retention(text: &str) -> Result<Retention, String> {
     if matches!(text, "forever" | "off") {
-        return Ok(Keep::Forever);
+        return Ok(Retention::Forever);
     }
     let duration =
         durations::parse_delay_or_zero(text).map_err(|error| format!("{error}; or use forever"))?;
-    Ok(if duration.is_zero() { Keep::Forever } else { Keep::For(duration) })
+    Ok(if duration.is_zero() { Retention::Forever } else { Retention::For(duration) })
 }

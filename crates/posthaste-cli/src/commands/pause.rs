@@ -6,7 +6,7 @@ use serde_json::json;
 use crate::config::nearest;
 use crate::database::Target;
 use crate::escape::printable;
-use crate::failure::{Failure, tell};
+use crate::failure::{Failure, diagnostic};
 use crate::output::Output;
 
 #[derive(Debug, clap::Args)]
@@ -47,7 +47,10 @@ pub(crate) async fn run(target: &Target, args: Args, paused: bool) -> Result<(),
     };
     let backoff_ended = !paused && end_backoff(&*admin).await;
     if backoff_ended && admin.stats(Some(1)).await.is_ok_and(|stats| stats.waiting.count > 0) {
-        tell("note", "some messages wait for a delay or retry time of their own; see `posthaste retry`");
+        diagnostic(
+            "note",
+            "some messages wait for a delay or retry time of their own; see `posthaste retry`",
+        );
     }
     let mut output = Output::new();
     if args.json {
@@ -68,8 +71,10 @@ pub(crate) async fn run(target: &Target, args: Args, paused: bool) -> Result<(),
 pub(super) async fn end_backoff(admin: &dyn Admin) -> bool {
     let result = admin.end_backoff().await;
     match &result {
-        Ok(()) => tell("note", "relays try any failing destination or target again now"),
-        Err(error) => tell("warning", &format!("relays keep backing off from failing destinations: {error}")),
+        Ok(()) => diagnostic("note", "relays try any failing destination or target again now"),
+        Err(error) => {
+            diagnostic("warning", &format!("relays keep backing off from failing destinations: {error}"))
+        }
     }
     result.is_ok()
 }

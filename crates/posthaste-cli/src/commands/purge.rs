@@ -57,8 +57,9 @@ pub(crate) async fn run(target: &Target, args: Args) -> Result<(), Failure> {
     let database = target.open().await?;
     match older_than {
         Some(older_than) if repair.filter.is_empty() && !options.needs_count() => {
-            let left = Purge { older_than, include_dead, limit: limit.get() };
-            batches::run(&mut ByAge { admin: &*database.admin, left }, Report::new(&repair), &options).await
+            let remaining = Purge { older_than, include_dead, limit: limit.get() };
+            batches::run(&mut ByAge { admin: &*database.admin, remaining }, Report::new(&repair), &options)
+                .await
         }
         _ => repair::execute(&database, &repair, &options).await,
     }
@@ -67,23 +68,23 @@ pub(crate) async fn run(target: &Target, args: Args) -> Result<(), Failure> {
 /// A purge that needs no list of messages, and skips locked rows.
 struct ByAge<'a> {
     admin: &'a dyn Admin,
-    left: Purge,
+    remaining: Purge,
 }
 
 impl Batches for ByAge<'_> {
     fn remaining(&self) -> u64 {
-        self.left.limit as u64
+        self.remaining.limit as u64
     }
 
     async fn apply(&mut self, max_rows: usize, report: &mut Report<'_>) -> Result<(), Error> {
-        let limit = self.left.limit.min(max_rows).min(MAX_BATCH);
+        let limit = self.remaining.limit.min(max_rows).min(MAX_BATCH);
         let PurgeReport { purged, locked, .. } =
-            self.admin.purge_with_report(&Purge { limit, ..self.left }).await?;
+            self.admin.purge_with_report(&Purge { limit, ..self.remaining }).await?;
         let deleted = purged.processed + purged.dead;
         report.add(deleted, purged.dead);
         // Each batch starts at the oldest row, so it meets those that earlier ones skipped.
         report.locked = locked;
-        self.left.limit = if deleted < limit as u64 { 0 } else { self.left.limit - limit };
+        self.remaining.limit = if deleted < limit as u64 { 0 } else { self.remaining.limit - limit };
         Ok(())
     }
 }

@@ -12,7 +12,7 @@ use futures_util::FutureExt;
 use posthaste::{DestinationReport, Error, Relay, RelayHandle, Summary};
 use tokio::time::Instant;
 
-use self::args::Until;
+use self::args::ExitArgs;
 pub(crate) use self::args::{Args, RelayArgs};
 pub(crate) use self::destination::Plan;
 use self::monitor::Monitor;
@@ -29,27 +29,27 @@ pub(crate) async fn run(target: &Target, args: Args, sources: &Sources) -> Resul
     let Args { until, settings } = args;
     settings.logs.start();
     let result = publish(target, &until, &settings, sources).await;
-    result.map_err(|failure| settings.logs.say_failure(failure))
+    result.map_err(|failure| settings.logs.log_failure(failure))
 }
 
 async fn publish(
     target: &Target,
-    until: &Until,
+    until: &ExitArgs,
     settings: &RelayArgs,
     sources: &Sources,
 ) -> Result<(), Failure> {
     let logs = &settings.logs;
-    let plan = Plan::of(settings, sources)?;
+    let plan = Plan::new(settings, sources)?;
     // Before signals are handled, so that Ctrl-C ends the prompt.
-    if sources.outlets.is_empty() && !sources.is_set("to") && !sources.is_set("to_file") {
+    if sources.routing.is_empty() && !sources.is_set("to") && !sources.is_set("to_file") {
         implicit_stdout::confirm()?;
     }
     let mut requests = StopRequests::listen()?;
     let monitor = Monitor::start(&settings.http, settings.limits.idle_poll, &plan.names()).await?;
-    let patient = until.is_never() && !settings.limits.fail_fast;
+    let wait_for_database = until.runs_until_stopped() && !settings.limits.fail_fast;
     let target = target.with(settings.database_settings());
-    let Some(database) = start::open(&target, patient, &monitor, &mut requests).await? else {
-        logs.say("stopped before the database could be reached");
+    let Some(database) = start::open(&target, wait_for_database, &monitor, &mut requests).await? else {
+        logs.status("stopped before the database could be reached");
         return Ok(());
     };
     let builder = monitor.observe(settings.configure(Relay::builder(database.store.clone())));
@@ -58,55 +58,55 @@ async fn publish(
         served.check().await?;
     }
     #[cfg(feature = "failpoints")]
-    let builder = with_frequent_upkeep(builder);
+    let builder = with_test_maintenance_interval(builder);
     let relay = builder.build()?;
-    monitor.running(&relay.handle(), database, served.looks());
-    let mut stopping = Stopping { handle: relay.handle(), logs, before: None };
-    let begun = Instant::now();
-    let work = work(relay, until);
-    tokio::pin!(work);
+    monitor.running(&relay.handle(), database, served.fault_checks());
+    let mut shutdown = Shutdown { handle: relay.handle(), logs, before: None };
+    let started = Instant::now();
+    let running = run_relay(relay, until);
+    tokio::pin!(running);
     let mut ended = false;
     let summary = loop {
         tokio::select! {
-            summary = &mut work => break summary?,
+            summary = &mut running => break summary?,
             _ = served.terminated(), if !ended => {
                 ended = true;
-                stopping.handle.stop();
+                shutdown.handle.stop();
             }
             () = requests.next() => {
                 monitor.stopping();
-                stopping.requested();
+                shutdown.requested();
             }
         }
     };
     served.close().await;
-    logs.say(&summary_line(&summary, begun.elapsed()));
+    logs.status(&summary_line(&summary, started.elapsed()));
     if until.once || until.drain {
-        stopping
+        shutdown
             .handle
             .snapshot()
             .report
             .destinations
             .iter()
             .filter_map(failure_line)
-            .for_each(|line| logs.say(&line));
+            .for_each(|line| logs.status(&line));
     }
     match served.terminated().now_or_never() {
         Some(reason) => Err(Failure::failed(reason)
             .hint("unwritten messages are still in the table, and no attempt was counted")),
-        None => stopping.check(&summary),
+        None => shutdown.check(&summary),
     }
 }
 
 /// Stopping a relay in two steps.
-struct Stopping<'a> {
+struct Shutdown<'a> {
     handle: RelayHandle,
     logs: &'a LogArgs,
     /// What had been done when the relay was asked to stop for the first time.
     before: Option<Summary>,
 }
 
-impl Stopping<'_> {
+impl Shutdown<'_> {
     fn requested(&mut self) {
         let text = if self.before.is_none() {
             self.before = Some(self.handle.summary());
@@ -116,7 +116,7 @@ impl Stopping<'_> {
             self.handle.abandon();
             "abandoning in-flight messages"
         };
-        self.logs.say(text);
+        self.logs.status(text);
     }
 
     /// Whether everything that was being published was finished.
@@ -141,14 +141,14 @@ impl Stopping<'_> {
 
 /// For tests of what happens in the middle of upkeep.
 #[cfg(feature = "failpoints")]
-fn with_frequent_upkeep(builder: posthaste::RelayBuilder) -> posthaste::RelayBuilder {
-    let every = std::env::var("POSTHASTE_TEST_UPKEEP_EVERY")
+fn with_test_maintenance_interval(builder: posthaste::RelayBuilder) -> posthaste::RelayBuilder {
+    let interval = std::env::var("POSTHASTE_TEST_UPKEEP_EVERY")
         .ok()
         .and_then(|text| crate::durations::parse(&text).ok());
-    every.into_iter().fold(builder, posthaste::RelayBuilder::upkeep_every)
+    interval.into_iter().fold(builder, posthaste::RelayBuilder::upkeep_every)
 }
 
-async fn work(relay: Relay, until: &Until) -> Result<Summary, Error> {
+async fn run_relay(relay: Relay, until: &ExitArgs) -> Result<Summary, Error> {
     if until.once {
         relay.run_once().await
     } else if until.drain {
@@ -163,14 +163,14 @@ async fn work(relay: Relay, until: &Until) -> Result<Summary, Error> {
 /// Why messages remain for a destination that was failing when the relay ended.
 fn failure_line(destination: &DestinationReport) -> Option<String> {
     let (name, first_target) = (&destination.name, destination.targets.first());
-    let (what, outage) = match &destination.outage {
+    let (label, outage) = match &destination.outage {
         Some(outage) => (format!("destination {name}"), outage),
         None => (format!("target {} of destination {name}", first_target?.name), &first_target?.outage),
     };
-    Some(printable(&format!("messages remain pending, because {what} is failing: {}", outage.reason)))
+    Some(printable(&format!("messages remain pending, because {label} is failing: {}", outage.reason)))
 }
 
-fn summary_line(summary: &Summary, took: Duration) -> String {
+fn summary_line(summary: &Summary, elapsed: Duration) -> String {
     let others = [
         (summary.retried, "retried"),
         (summary.dead, "dead"),
@@ -178,8 +178,9 @@ fn summary_line(summary: &Summary, took: Duration) -> String {
         (summary.abandoned, "abandoned"),
         (summary.unsettled, "not settled"),
     ];
-    let counts = others.iter().filter(|(count, _)| *count > 0).map(|(count, what)| format!("{count} {what}"));
+    let counts =
+        others.iter().filter(|(count, _)| *count > 0).map(|(count, label)| format!("{count} {label}"));
     let parts: Vec<_> =
         std::iter::once(format!("published {}", messages(summary.published))).chain(counts).collect();
-    format!("{} in {}", parts.join(", "), human(took))
+    format!("{} in {}", parts.join(", "), human(elapsed))
 }

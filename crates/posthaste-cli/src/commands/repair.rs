@@ -14,7 +14,7 @@ use super::filter::FilterArgs;
 use super::message;
 use crate::confirm;
 use crate::database::{Database, Target};
-use crate::failure::{Failure, note, tell};
+use crate::failure::{Failure, diagnostic, note};
 use crate::numbers::{at_least_one, at_least_one_u32};
 use crate::output::messages;
 
@@ -72,13 +72,13 @@ pub(super) struct Options {
 }
 
 impl Options {
-    fn asks(&self) -> bool {
+    fn needs_confirmation(&self) -> bool {
         !self.yes && confirm::is_interactive()
     }
 
     /// Whether the messages must be counted before any is changed.
     pub(super) fn needs_count(&self) -> bool {
-        self.dry_run || self.asks()
+        self.dry_run || self.needs_confirmation()
     }
 }
 
@@ -95,7 +95,7 @@ pub(crate) async fn run(target: &Target, action: Action, args: Args) -> Result<(
 pub(super) async fn execute(database: &Database, repair: &Repair, options: &Options) -> Result<(), Failure> {
     let mut plan = select(database, repair).await?;
     plan.skipped().iter().for_each(|skipped| note(&format!("{} {}", skipped.id, skipped.reason)));
-    plan.warnings().iter().for_each(|warning| tell("warning", warning));
+    plan.warnings().iter().for_each(|warning| diagnostic("warning", warning));
     let report = Report::planned(repair, &plan);
     if options.dry_run {
         if confirm::is_interactive() && !options.json {
@@ -103,7 +103,7 @@ pub(super) async fn execute(database: &Database, repair: &Repair, options: &Opti
         }
         report.print(options)?;
     } else {
-        if repair.filter.ids.is_empty() && plan.total() > 0 && options.asks() {
+        if repair.filter.ids.is_empty() && plan.total() > 0 && options.needs_confirmation() {
             ask(repair.action, &plan)?;
         }
         batches::run(&mut plan, report, options).await?;

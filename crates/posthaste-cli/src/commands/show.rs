@@ -7,7 +7,7 @@ use posthaste::ops::Search;
 use serde::Serialize;
 
 use super::filter::{FilterArgs, Timeout, not_found, warn_incomplete};
-use super::message::{InfoJson, key_text, style_of};
+use super::message::{InfoJson, key_text, state_style};
 use crate::database::Target;
 use crate::failure::Failure;
 use crate::output::{Output, PayloadFields, Style, Table, timestamp};
@@ -100,7 +100,7 @@ fn print(output: &mut Output, message: &MessageDetails) -> std::io::Result<()> {
     let info = &message.info;
     let mut table = Table::new();
     table.field("id", info.id.to_string());
-    let state = (info.state.as_str().to_owned(), style_of(info.state));
+    let state = (info.state.as_str().to_owned(), state_style(info.state));
     table.row(vec![("state".into(), Style::Faint), state]);
     if let Some(id) = message.blocked_by {
         table.field("blocked by", format!("{id}, an earlier message of its key"));

@@ -8,7 +8,7 @@ use serde::Serialize;
 
 use crate::database::{Target, redact};
 use crate::durations::human;
-use crate::failure::{Failure, tell};
+use crate::failure::{Failure, diagnostic};
 use crate::incidents::{IncidentJson, UnsettledJson};
 use crate::output::{Output, Style, Table};
 
@@ -64,7 +64,7 @@ pub(crate) async fn run(target: &Target, args: Args) -> Result<(), Failure> {
         None => database.admin.stats(None).await?,
     };
     let published = database.admin.count_processed(cap).await.unwrap_or_else(|error| {
-        tell("warning", &format!("published messages cannot be counted: {error}"));
+        diagnostic("warning", &format!("published messages cannot be counted: {error}"));
         None
     });
     let health = Health::load(&*database.admin, &stats).await;

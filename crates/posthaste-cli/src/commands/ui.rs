@@ -102,7 +102,7 @@ Examples:
 pub(crate) async fn run(target: &Target, args: Args, sources: &Sources) -> Result<(), Failure> {
     let mut dashboard = Dashboard::new(target.open().await?.admin)
         .title(args.title.as_ref().unwrap_or(&target.table))
-        .routes(sources.outlets.relay_routes())
+        .routes(sources.routing.relay_routes())
         .time_limit(args.time_limit)
         .refresh_interval(args.refresh);
     if target.table != "outbox" {

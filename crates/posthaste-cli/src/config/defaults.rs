@@ -11,7 +11,7 @@ use crate::failure::Failure;
 
 /// A value of the file, and what it stands for.
 #[derive(Debug, Clone)]
-pub(crate) struct Given {
+pub(crate) struct FileValue {
     pub(crate) key: &'static Key,
     pub(crate) text: String,
 }
@@ -20,9 +20,9 @@ pub(crate) struct Given {
 const COMMANDS: [&[&str]; 3] = [&["relay"], &["doctor"], &["config", "check"]];
 
 /// Checks a file: every key is known, and every value is one that the option takes.
-pub(crate) fn check(file: &File, entries: &[Entry], command: &Command) -> Result<Vec<Given>, Failure> {
+pub(crate) fn check(file: &File, entries: &[Entry], command: &Command) -> Result<Vec<FileValue>, Failure> {
     let options = options(command);
-    let mut given = Vec::new();
+    let mut file_values = Vec::new();
     for entry in entries {
         if let Some(checked) = routing::check(file, entry) {
             checked?;
@@ -31,13 +31,14 @@ pub(crate) fn check(file: &File, entries: &[Entry], command: &Command) -> Result
         let name = entry.name();
         let Some(key) = KEYS.iter().find(|key| key.path() == name) else {
             let known: Vec<_> = KEYS.iter().map(Key::path).collect();
-            return Err(file.unknown(entry, known.iter().map(String::as_str)));
+            return Err(file.unknown_key(entry, known.iter().map(String::as_str)));
         };
         let option = options.iter().find(|option| option.get_id() == key.option);
-        check_value(option, entry).map_err(|text| file.wrong(entry.value_at, &format!("{name}: {text}")))?;
-        given.push(Given { key, text: entry.value.text() });
+        check_value(option, entry)
+            .map_err(|text| file.error_at(entry.value_offset, &format!("{name}: {text}")))?;
+        file_values.push(FileValue { key, text: entry.value.text() });
     }
-    Ok(given)
+    Ok(file_values)
 }
 
 /// All options of a relay, the global ones included.
@@ -49,11 +50,11 @@ fn options(command: &Command) -> Vec<Arg> {
 /// Lets the option itself look at the value.
 pub(crate) fn check_value(option: Option<&Arg>, entry: &Entry) -> Result<(), String> {
     let Some(option) = option else { return Err("cannot be set".to_owned()) };
-    let is_switch = matches!(option.get_action(), ArgAction::SetTrue);
-    match (is_switch, &entry.value) {
-        (true, Value::Switch(_)) => return Ok(()),
+    let is_flag = matches!(option.get_action(), ArgAction::SetTrue);
+    match (is_flag, &entry.value) {
+        (true, Value::Bool(_)) => return Ok(()),
         (true, _) => return Err("must be true or false, without quotes".to_owned()),
-        (false, Value::Switch(_)) if !takes_switch(option) => {
+        (false, Value::Bool(_)) if !takes_bool(option) => {
             return Err("takes a string or a number, not true or false".to_owned());
         }
         (false, Value::List(_)) if option.get_value_delimiter().is_none() => {
@@ -68,7 +69,7 @@ pub(crate) fn check_value(option: Option<&Arg>, entry: &Entry) -> Result<(), Str
 }
 
 /// Whether it is an option with the values `true` and `false`.
-fn takes_switch(option: &Arg) -> bool {
+fn takes_bool(option: &Arg) -> bool {
     option.get_possible_values().iter().any(|value| value.get_name() == "true")
 }
 
@@ -85,29 +86,29 @@ pub(super) fn reason(error: &clap::Error) -> String {
 }
 
 /// The command, with the file's values in the place of its own defaults.
-pub(crate) fn with_defaults(command: Command, given: &[Given]) -> Command {
-    let (global, own): (Vec<_>, Vec<_>) = given
+pub(crate) fn with_defaults(command: Command, file_values: &[FileValue]) -> Command {
+    let (global, own): (Vec<_>, Vec<_>) = file_values
         .iter()
-        .partition(|given| command.get_arguments().any(|option| option.get_id() == given.key.option));
-    let command = global.into_iter().fold(command, set);
-    COMMANDS
-        .iter()
-        .fold(command, |command, path| at(command, path, &|sub| own.iter().copied().fold(sub, set)))
+        .partition(|value| command.get_arguments().any(|option| option.get_id() == value.key.option));
+    let command = global.into_iter().fold(command, set_default);
+    COMMANDS.iter().fold(command, |command, path| {
+        modify_subcommand(command, path, &|sub| own.iter().copied().fold(sub, set_default))
+    })
 }
 
 /// Changes the subcommand at a path.
-fn at(command: Command, path: &[&str], change: &dyn Fn(Command) -> Command) -> Command {
+fn modify_subcommand(command: Command, path: &[&str], change: &dyn Fn(Command) -> Command) -> Command {
     match path {
         [] => change(command),
         [name, rest @ ..] => {
             let rest = rest.to_vec();
-            command.mut_subcommand(*name, |sub| at(sub, &rest, change))
+            command.mut_subcommand(*name, |sub| modify_subcommand(sub, &rest, change))
         }
     }
 }
 
-fn set(command: Command, given: &Given) -> Command {
-    command.mut_arg(given.key.option, |option| option.default_value(OsStr::from(given.text.clone())))
+fn set_default(command: Command, value: &FileValue) -> Command {
+    command.mut_arg(value.key.option, |option| option.default_value(OsStr::from(value.text.clone())))
 }
 
 #[cfg(test)]
@@ -121,8 +122,8 @@ mod tests {
     use crate::config::destination;
     use crate::destinations::{Kind, setting};
 
-    fn checked(text: &str) -> Result<Vec<Given>, String> {
-        let file = File::of(text);
+    fn checked(text: &str) -> Result<Vec<FileValue>, String> {
+        let file = File::from_text(text);
         file.entries()
             .and_then(|entries| check(&file, &entries, &Cli::command()))
             .map_err(|failure| format!("{failure:?}"))
@@ -130,13 +131,13 @@ mod tests {
 
     #[test]
     fn values_are_checked_by_the_options() {
-        let given = checked("[relay]\nlease = \"5s\"\nmax_in_flight = 7\nfail_fast = true\n").unwrap();
-        let texts: Vec<_> = given.iter().map(|given| (given.key.option, given.text.as_str())).collect();
+        let file_values = checked("[relay]\nlease = \"5s\"\nmax_in_flight = 7\nfail_fast = true\n").unwrap();
+        let texts: Vec<_> = file_values.iter().map(|value| (value.key.option, value.text.as_str())).collect();
         assert_eq!(texts, [("lease", "5s"), ("max_in_flight", "7"), ("fail_fast", "true")]);
     }
 
     #[test]
-    fn what_is_wrong_is_said_with_its_place() {
+    fn errors_include_line_and_column() {
         let cases = [
             ("[relay]\nlease = 5\n", "line 2, column 9", "needs a unit, as in 5s"),
             ("[relay]\n  leese = \"5s\"\n", "line 2, column 3", "the nearest key is relay.lease"),
@@ -154,9 +155,9 @@ mod tests {
             ("[relay\n", "line 1", "expected"),
             ("[[relay]]\nlease = \"5s\"\n", "line 2", "there is no key relay.0.lease"),
         ];
-        for (text, place, said) in cases {
+        for (text, location, expected) in cases {
             let failure = checked(text).unwrap_err();
-            assert!(failure.contains(place) && failure.contains(said), "{text}: {failure}");
+            assert!(failure.contains(location) && failure.contains(expected), "{text}: {failure}");
         }
     }
 
@@ -169,7 +170,7 @@ mod tests {
             let setting = line.strip_prefix('#').filter(|rest| rest.starts_with(is_setting));
             text + setting.unwrap_or(line) + "\n"
         });
-        let file = File::of(&all);
+        let file = File::from_text(&all);
         let entries = file.entries().unwrap();
         // The sample also describes the kinds of destination that this build leaves out.
         let is_built = |entry: &Entry| {
@@ -181,16 +182,16 @@ mod tests {
             Some((_, key)) => key.split('.').next().unwrap().to_owned(),
             None => entry.name(),
         };
-        let held: BTreeSet<_> = entries.iter().map(key).collect();
+        let present: BTreeSet<_> = entries.iter().map(key).collect();
         let tables = setting::tables().map(|(name, _)| name.to_owned());
         let destination = destination::keys("named").into_iter().chain(tables);
         let routes = routing::ROUTE_KEYS.map(|key| format!("routes.0.{key}"));
         let keys: BTreeSet<_> = KEYS.iter().map(Key::path).chain(destination).chain(routes).collect();
-        assert_eq!(held, keys);
+        assert_eq!(present, keys);
     }
 
     #[test]
-    fn a_value_is_never_quoted() {
+    fn errors_never_quote_a_value() {
         for text in [
             "[database]\nurl = \"postgres://ann:s3cret@host/db\nx\"",
             "[database]\nurl = [\"postgres://ann:s3cret@host/db\"]",
@@ -211,13 +212,13 @@ mod tests {
             "[log]\nlevel = \"warn\"\n[relay]\nfail_fast = true\non_dead = \"park\"\n# a remark\n",
         ];
         // Damage may have made a key of it, and keys that are not known are named.
-        let in_its_place = |text: &str| {
+        let is_intact = |text: &str| {
             let line = "\nurl = \"postgres://ann:Geh3im@host/db\"\n";
             text.matches("Geh3im").count() == 1 && text.contains(line)
         };
         posthaste_testkit::damaged_text(&valid, |text| {
             if let Err(failure) = checked(text) {
-                assert!(!in_its_place(text) || !failure.contains("Geh3im"), "{failure}");
+                assert!(!is_intact(text) || !failure.contains("Geh3im"), "{failure}");
             }
         });
     }

@@ -14,10 +14,10 @@ use posthaste_connect::Parameters;
 use super::defaults::{check_value, reason};
 use super::file::{Entry, File};
 use super::nearest::nearest;
-use super::sources::{Source, Sourced, Sources};
+use super::sources::{Source, SourcedValue, Sources};
 use crate::destinations::{self, Config, Kind, Spec, setting};
 use crate::durations;
-use crate::failure::{Failure, tell};
+use crate::failure::{Failure, diagnostic};
 use crate::numbers::{at_least_one, at_least_one_u32};
 
 /// The prefix of every destination's variables.
@@ -62,7 +62,7 @@ pub(crate) struct DestinationArgs {
 
 impl DestinationArgs {
     /// Whether it has its own retry policy.
-    pub(crate) fn retries_differ(&self) -> bool {
+    pub(crate) fn has_retry_policy(&self) -> bool {
         self.max_attempts.is_some()
             || self.retry_backoff.is_some()
             || self.retry_base.is_some()
@@ -107,10 +107,10 @@ pub(super) fn check_entry(file: &File, entry: &Entry, name: &str, key: &str) -> 
     }
     let command = command(name);
     let Some(option) = command.get_arguments().find(|option| option.get_id() == key) else {
-        return Err(unknown_key(name, key, |text| file.wrong(entry.key_at, &text)));
+        return Err(unknown_key(name, key, |text| file.error_at(entry.key_offset, &text)));
     };
     check_value(Some(option), entry)
-        .map_err(|text| file.wrong(entry.value_at, &format!("{}: {text}", entry.name())))
+        .map_err(|text| file.error_at(entry.value_offset, &format!("{}: {text}", entry.name())))
 }
 
 fn unknown_key(name: &str, key: &str, failure: impl FnOnce(String) -> Failure) -> Failure {
@@ -152,7 +152,7 @@ impl Default for Destination {
 
 impl Destination {
     /// Merges the file's entries, the environment, and the keys and values of `--set`.
-    pub(super) fn of(name: &str, entries: &[Entry], sets: &[(String, String)]) -> Result<Self, Failure> {
+    pub(super) fn load(name: &str, entries: &[Entry], sets: &[(String, String)]) -> Result<Self, Failure> {
         let in_file: BTreeMap<_, _> = entries
             .iter()
             .filter_map(|entry| {
@@ -165,9 +165,9 @@ impl Destination {
             if !keys.contains(&key.replace('-', "_")) {
                 return Err(unknown_key(name, key, Failure::bad_input));
             }
-            if setting::holds_secret(key) {
+            if setting::is_secret(key) {
                 let variable = variable(name, key);
-                tell(
+                diagnostic(
                     "warning",
                     &format!(
                         "other users of this machine can see --set {key}; set {key}_file or {variable} instead"
@@ -184,9 +184,9 @@ impl Destination {
         let matches = command(name).mut_args(prepare).try_get_matches_from(arguments).map_err(invalid)?;
         let mut values = table_entries(name, &in_file, sets);
         values.extend(keys.into_iter().filter_map(|key| {
-            Sourced::of(&matches, &key, in_file.contains_key(&key)).map(|value| (key, value))
+            SourcedValue::from_matches(&matches, &key, in_file.contains_key(&key)).map(|value| (key, value))
         }));
-        let sources = Sources::of_destination(name, values);
+        let sources = Sources::for_destination(name, values);
         let mut args = DestinationArgs::default();
         if name != DEFAULT_DESTINATION {
             args = DestinationArgs::from_arg_matches(&matches).map_err(invalid)?;
@@ -249,11 +249,11 @@ fn table_entries(
     name: &str,
     in_file: &BTreeMap<String, String>,
     sets: &[(String, String)],
-) -> HashMap<String, Sourced> {
+) -> HashMap<String, SourcedValue> {
     let mut entries = HashMap::new();
     let mut add = |key: &str, text: &str, source| {
         if setting::table_entry(key).is_some() {
-            entries.insert(key.to_ascii_lowercase(), Sourced { text: text.to_owned(), source });
+            entries.insert(key.to_ascii_lowercase(), SourcedValue { text: text.to_owned(), source });
         }
     };
     in_file.iter().for_each(|(key, text)| add(key, text, Source::File));

@@ -9,9 +9,9 @@ use posthaste_connect::redact_url;
 
 use super::destination::{self, Destination};
 use super::keys::KEYS;
-use super::routing::Outlets;
+use super::routing::Routing;
 use super::sources::Sources;
-use crate::destinations::setting::{holds_secret, table_entry};
+use crate::destinations::setting::{is_secret, table_entry};
 use crate::output::Output;
 
 /// Options that behave differently when they are set, even to their default value.
@@ -31,19 +31,19 @@ pub(crate) fn print(output: &mut Output, command: &Command, sources: &Sources) -
         let line = option.and_then(|option| setting(key.name, option, sources));
         output.line(line.unwrap_or_else(|| format!("# {} is not set", key.name)))?;
     }
-    print_outlets(output, &sources.outlets)
+    print_routing(output, &sources.routing)
 }
 
-fn print_outlets(output: &mut Output, outlets: &Outlets) -> io::Result<()> {
-    if let Some(unnamed) = outlets.unnamed.as_ref().filter(|unnamed| !unnamed.sources.all().is_empty()) {
+fn print_routing(output: &mut Output, routing: &Routing) -> io::Result<()> {
+    if let Some(unnamed) = routing.unnamed.as_ref().filter(|unnamed| !unnamed.sources.all().is_empty()) {
         output.line("\n[destination]")?;
         print_destination(output, unnamed)?;
     }
-    for destination in &outlets.destinations {
+    for destination in &routing.destinations {
         output.line(format_args!("\n[destinations.{}]", quoted_key(&destination.name)))?;
         print_destination(output, destination)?;
     }
-    for route in &outlets.routes {
+    for route in &routing.routes {
         output.line("\n[[routes]]")?;
         for (key, value) in [("event_type", &route.event_type), ("aggregate_type", &route.aggregate_type)] {
             if let Some(value) = value {
@@ -63,7 +63,7 @@ fn print_destination(output: &mut Output, destination: &Destination) -> io::Resu
     }
     for (key, value) in destination.sources.all() {
         if let Some((table, entry)) = table_entry(key) {
-            let text = shown(&Arg::new(key.to_owned()), &value.text);
+            let text = format_value(&Arg::new(key.to_owned()), &value.text);
             output.line(format_args!(
                 "{table}.{} = {text}  # {}",
                 quoted_key(entry),
@@ -80,14 +80,14 @@ fn setting(name: &str, option: &Arg, sources: &Sources) -> Option<String> {
     let value = sources.get(id)?;
     let is_comment = sources.is_overridden(id) || SIGNIFICANT_WHEN_SET.contains(&id) && !sources.is_set(id);
     let prefix = if is_comment { "# " } else { "" };
-    Some(format!("{prefix}{name} = {}  # {}", shown(option, &value.text), value.source.as_str()))
+    Some(format!("{prefix}{name} = {}  # {}", format_value(option, &value.text), value.source.as_str()))
 }
 
 /// A value as TOML of the option's type, without passwords.
-fn shown(option: &Arg, text: &str) -> String {
+fn format_value(option: &Arg, text: &str) -> String {
     let value_type = option.get_value_parser().type_id();
     match text.parse::<i64>() {
-        _ if holds_secret(option.get_id().as_str()) => quoted("***"),
+        _ if is_secret(option.get_id().as_str()) => quoted("***"),
         _ if option.get_value_delimiter().is_some() => list(text),
         _ if value_type == TypeId::of::<bool>() => text.to_owned(),
         Ok(number) if value_type != TypeId::of::<String>() => number.to_string(),
@@ -111,14 +111,14 @@ fn quoted_key(name: &str) -> String {
 /// A text as TOML has it.
 fn quoted(text: &str) -> String {
     let mut quoted = String::from('"');
-    for letter in text.chars() {
-        match letter {
-            '"' | '\\' => quoted.extend(['\\', letter]),
-            letter if is_invisible(letter) => {
-                let (prefix, digits) = if letter > '\u{FFFF}' { ('U', 8) } else { ('u', 4) };
-                quoted.extend(format!("\\{prefix}{:0digits$X}", u32::from(letter)).chars());
+    for character in text.chars() {
+        match character {
+            '"' | '\\' => quoted.extend(['\\', character]),
+            character if is_invisible(character) => {
+                let (prefix, digits) = if character > '\u{FFFF}' { ('U', 8) } else { ('u', 4) };
+                quoted.extend(format!("\\{prefix}{:0digits$X}", u32::from(character)).chars());
             }
-            letter => quoted.push(letter),
+            character => quoted.push(character),
         }
     }
     quoted.push('"');

@@ -26,9 +26,9 @@ pub(crate) struct Entry {
     pub(crate) path: Vec<String>,
     pub(crate) value: Value,
     /// Where its key stands.
-    pub(crate) key_at: usize,
+    pub(crate) key_offset: usize,
     /// Where the value itself stands.
-    pub(crate) value_at: usize,
+    pub(crate) value_offset: usize,
 }
 
 /// A value.
@@ -36,7 +36,7 @@ pub(crate) struct Entry {
 pub(crate) enum Value {
     Text(String),
     Number(String),
-    Switch(bool),
+    Bool(bool),
     List(Vec<String>),
 }
 
@@ -45,7 +45,7 @@ impl Value {
     pub(crate) fn text(&self) -> String {
         match self {
             Self::Text(text) | Self::Number(text) => text.clone(),
-            Self::Switch(on) => on.to_string(),
+            Self::Bool(value) => value.to_string(),
             Self::List(items) => items.join(","),
         }
     }
@@ -69,23 +69,23 @@ impl File {
     }
 
     #[cfg(test)]
-    pub(crate) fn of(text: &str) -> Self {
+    pub(crate) fn from_text(text: &str) -> Self {
         Self { name: "posthaste.toml".to_owned(), text: text.to_owned() }
     }
 
     /// Everything that stands in it, in the order of the text.
     pub(crate) fn entries(&self) -> Result<Vec<Entry>, Failure> {
         let table = DeTable::parse(&self.text).map_err(|error| {
-            let at = error.span().map_or(0, |span: Range<usize>| span.start);
-            self.wrong(at, error.message())
+            let offset = error.span().map_or(0, |span: Range<usize>| span.start);
+            self.error_at(offset, error.message())
         })?;
         let mut entries = Vec::new();
-        self.walk(&mut Vec::new(), table.get_ref(), &mut entries)?;
-        entries.sort_by_key(|entry| entry.key_at);
+        self.collect_entries(&mut Vec::new(), table.get_ref(), &mut entries)?;
+        entries.sort_by_key(|entry| entry.key_offset);
         Ok(entries)
     }
 
-    fn walk(
+    fn collect_entries(
         &self,
         path: &mut Vec<String>,
         table: &DeTable<'_>,
@@ -93,34 +93,36 @@ impl File {
     ) -> Result<(), Failure> {
         for (key, value) in table {
             path.push(key.get_ref().to_string());
-            let key_at = key.span().start;
+            let key_offset = key.span().start;
             match value.get_ref() {
                 DeValue::Table(table) if *path == ["routes"] && is_unordered(table) => {
-                    let failure =
-                        self.wrong(key_at, "routes must be an array of tables, because their order matters");
+                    let failure = self.error_at(
+                        key_offset,
+                        "routes must be an array of tables, because their order matters",
+                    );
                     return Err(failure.hint("start each route with [[routes]]"));
                 }
-                DeValue::Table(table) => self.walk(path, table, entries)?,
+                DeValue::Table(table) => self.collect_entries(path, table, entries)?,
                 DeValue::Array(array)
                     if array.iter().any(|item| matches!(item.get_ref(), DeValue::Table(_))) =>
                 {
                     for (index, item) in array.iter().enumerate() {
                         let DeValue::Table(table) = item.get_ref() else {
-                            return Err(self.wrong(
+                            return Err(self.error_at(
                                 item.span().start,
                                 &format!("{} mixes tables and values", path.join(".")),
                             ));
                         };
                         path.push(index.to_string());
-                        self.walk(path, table, entries)?;
+                        self.collect_entries(path, table, entries)?;
                         path.pop();
                     }
                 }
                 _ => entries.push(Entry {
                     path: path.clone(),
                     value: self.value(path, value)?,
-                    key_at,
-                    value_at: value.span().start,
+                    key_offset,
+                    value_offset: value.span().start,
                 }),
             }
             path.pop();
@@ -129,24 +131,26 @@ impl File {
     }
 
     fn value(&self, path: &[String], value: &Spanned<DeValue<'_>>) -> Result<Value, Failure> {
-        let refuse = |what: &str| {
-            let text = format!("{} is {what}; write a string, a number, or true or false", path.join("."));
-            self.wrong(value.span().start, &text)
+        let unsupported = |kind: &str| {
+            let text = format!("{} is {kind}; write a string, a number, or true or false", path.join("."));
+            self.error_at(value.span().start, &text)
         };
         match value.get_ref() {
             DeValue::String(text) => Ok(Value::Text(text.to_string())),
             DeValue::Integer(number) if number.radix() == 10 => Ok(Value::Number(number.as_str().to_owned())),
-            DeValue::Integer(_) => Err(refuse("a non-decimal number")),
+            DeValue::Integer(_) => Err(unsupported("a non-decimal number")),
             DeValue::Float(number) => Ok(Value::Number(number.as_str().to_owned())),
-            DeValue::Boolean(on) => Ok(Value::Switch(*on)),
-            DeValue::Datetime(_) => Err(refuse("a date")),
-            DeValue::Table(_) => Err(refuse("a table")),
+            DeValue::Boolean(value) => Ok(Value::Bool(*value)),
+            DeValue::Datetime(_) => Err(unsupported("a date")),
+            DeValue::Table(_) => Err(unsupported("a table")),
             DeValue::Array(array) => {
                 let items = array.iter().map(|item| match item.get_ref() {
                     DeValue::String(text) => Ok(text.to_string()),
                     DeValue::Integer(number) if number.radix() == 10 => Ok(number.as_str().to_owned()),
-                    _ => Err(self
-                        .wrong(item.span().start, &format!("{} must be a list of strings", path.join(".")))),
+                    _ => Err(self.error_at(
+                        item.span().start,
+                        &format!("{} must be a list of strings", path.join(".")),
+                    )),
                 });
                 Ok(Value::List(items.collect::<Result<_, _>>()?))
             }
@@ -154,17 +158,17 @@ impl File {
     }
 
     /// What is wrong at a place.
-    pub(crate) fn wrong(&self, at: usize, text: &str) -> Failure {
-        let before = &self.text[..self.text.floor_char_boundary(at)];
+    pub(crate) fn error_at(&self, offset: usize, text: &str) -> Failure {
+        let before = &self.text[..self.text.floor_char_boundary(offset)];
         let line = before.matches('\n').count() + 1;
         let column = before.rsplit('\n').next().unwrap_or_default().chars().count() + 1;
         Failure::bad_input(text).at(format_args!("{}, line {line}, column {column}", self.name))
     }
 
     /// A key that is not known.
-    pub(crate) fn unknown<'a>(&self, entry: &Entry, known: impl IntoIterator<Item = &'a str>) -> Failure {
+    pub(crate) fn unknown_key<'a>(&self, entry: &Entry, known: impl IntoIterator<Item = &'a str>) -> Failure {
         let name = entry.name();
-        let failure = self.wrong(entry.key_at, &format!("there is no key {name}"));
+        let failure = self.error_at(entry.key_offset, &format!("there is no key {name}"));
         match nearest(&name, known) {
             Some(nearest) => failure.hint(format!("the nearest key is {nearest}")),
             None => failure,

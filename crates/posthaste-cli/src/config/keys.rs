@@ -76,7 +76,7 @@ mod tests {
     use crate::cli::Cli;
 
     /// Options that are about one call of the command, and no setting.
-    const NO_SETTINGS: [&str; 10] =
+    const INVOCATION_OPTIONS: [&str; 10] =
         ["once", "drain", "for_time", "verbose", "quiet", "help", "version", "config", "set", "route"];
 
     #[test]
@@ -86,7 +86,7 @@ mod tests {
         let relay = cli.find_subcommand("relay").unwrap();
         let settings: BTreeSet<_> = relay
             .get_arguments()
-            .filter(|option| !NO_SETTINGS.contains(&option.get_id().as_str()))
+            .filter(|option| !INVOCATION_OPTIONS.contains(&option.get_id().as_str()))
             .map(|option| option.get_id().as_str())
             .collect();
         let keys: BTreeSet<_> = KEYS.iter().map(|key| key.option).collect();
@@ -100,7 +100,7 @@ mod tests {
     }
 
     #[test]
-    fn no_key_stands_twice() {
+    fn keys_are_unique() {
         let paths: BTreeSet<_> = KEYS.iter().map(Key::path).collect();
         assert_eq!(paths.len(), KEYS.len());
     }

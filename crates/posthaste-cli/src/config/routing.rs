@@ -21,7 +21,7 @@ pub(crate) struct Route {
 
 /// Where messages go.
 #[derive(Debug, Default)]
-pub(crate) struct Outlets {
+pub(crate) struct Routing {
     /// The settings for `--to`, unless there are named destinations.
     pub(crate) unnamed: Option<Box<Destination>>,
     pub(crate) destinations: Vec<Destination>,
@@ -37,7 +37,7 @@ pub(super) fn check(file: &File, entry: &Entry) -> Option<Result<(), Failure>> {
         if entry.path[0] == "destinations"
             && let Err(text) = check_name(name)
         {
-            return Some(Err(file.wrong(entry.key_at, &text)));
+            return Some(Err(file.error_at(entry.key_offset, &text)));
         }
         return Some(check_entry(file, entry, name, &key));
     }
@@ -49,7 +49,7 @@ pub(super) fn check(file: &File, entry: &Entry) -> Option<Result<(), Failure>> {
 
 fn check_route(file: &File, entry: &Entry, key: &str) -> Result<(), Failure> {
     if !ROUTE_KEYS.contains(&key) {
-        return Err(file.unknown(
+        return Err(file.unknown_key(
             entry,
             ROUTE_KEYS.map(|key| match key {
                 "event_type" => "routes.event_type",
@@ -60,13 +60,13 @@ fn check_route(file: &File, entry: &Entry, key: &str) -> Result<(), Failure> {
     }
     match &entry.value {
         super::file::Value::Text(_) => Ok(()),
-        _ => Err(file.wrong(entry.value_at, &format!("{} must be a string", entry.name()))),
+        _ => Err(file.error_at(entry.value_offset, &format!("{} must be a string", entry.name()))),
     }
 }
 
 fn check_name(name: &str) -> Result<(), String> {
-    let is_fine = |letter: char| letter.is_ascii_alphanumeric() || "_-.".contains(letter);
-    if name.is_empty() || name.len() > 64 || !name.chars().all(is_fine) {
+    let is_allowed = |character: char| character.is_ascii_alphanumeric() || "_-.".contains(character);
+    if name.is_empty() || name.len() > 64 || !name.chars().all(is_allowed) {
         return Err(format!(
             "{name:?} is not a valid destination name: use up to 64 letters, digits, _, - and ."
         ));
@@ -77,9 +77,9 @@ fn check_name(name: &str) -> Result<(), String> {
     Ok(())
 }
 
-impl Outlets {
+impl Routing {
     /// What the file, the environment and the command line say together.
-    pub(super) fn of(entries: &[Entry], matches: &ArgMatches) -> Result<Self, Failure> {
+    pub(super) fn load(entries: &[Entry], matches: &ArgMatches) -> Result<Self, Failure> {
         let sets = sets(matches)?;
         let in_file = entries.iter().filter_map(locate).map(|(name, _)| name);
         let mut names: Vec<&str> = Vec::new();
@@ -97,14 +97,14 @@ impl Outlets {
         }
         names.retain(|name| *name != DEFAULT_DESTINATION);
         check_variables(&names)?;
-        let load = |name: &str| Destination::of(name, entries, sets.get(name).map_or(&[], Vec::as_slice));
+        let load = |name: &str| Destination::load(name, entries, sets.get(name).map_or(&[], Vec::as_slice));
         let unnamed = names.is_empty().then(|| load(DEFAULT_DESTINATION)).transpose()?.map(Box::new);
         let destinations = names.into_iter().map(load).collect::<Result<Vec<_>, _>>()?;
-        let given = given_routes(matches)?;
-        let routes = if given.is_empty() { file_routes(entries)? } else { given };
-        let outlets = Self { unnamed, destinations, routes };
-        outlets.check_routes()?;
-        Ok(outlets)
+        let overrides = command_line_routes(matches)?;
+        let routes = if overrides.is_empty() { file_routes(entries)? } else { overrides };
+        let routing = Self { unnamed, destinations, routes };
+        routing.check_routes()?;
+        Ok(routing)
     }
 
     pub(crate) fn is_empty(&self) -> bool {
@@ -165,7 +165,7 @@ fn sets(matches: &ArgMatches) -> Result<BTreeMap<String, Vec<(String, String)>>,
     let malformed =
         || Failure::bad_input("--set is written destinations.NAME.KEY=VALUE, or KEY=VALUE with --to");
     let mut sets = BTreeMap::<_, Vec<_>>::new();
-    for text in many(matches, "set") {
+    for text in option_values(matches, "set") {
         let (path, value) = text.split_once('=').ok_or_else(malformed)?;
         let path = path.trim();
         // Such a path is probably a secret whose key or `=` was forgotten, so no error may quote it.
@@ -175,7 +175,8 @@ fn sets(matches: &ArgMatches) -> Result<BTreeMap<String, Vec<(String, String)>>,
         let (name, key) = match path.strip_prefix("destinations.") {
             Some(path) => {
                 // Both a name and the key of a table entry may contain dots.
-                let mut splits = path.match_indices('.').map(|(at, _)| (&path[..at], &path[at + 1..]));
+                let mut splits =
+                    path.match_indices('.').map(|(index, _)| (&path[..index], &path[index + 1..]));
                 let (name, key) = splits
                     .find(|(_, key)| !key.contains('.') || setting::table_entry(key).is_some())
                     .ok_or_else(malformed)?;
@@ -190,8 +191,8 @@ fn sets(matches: &ArgMatches) -> Result<BTreeMap<String, Vec<(String, String)>>,
 }
 
 /// `--route EVENT_TYPE[@AGGREGATE_TYPE]=DESTINATION`.
-fn given_routes(matches: &ArgMatches) -> Result<Vec<Route>, Failure> {
-    many(matches, "route")
+fn command_line_routes(matches: &ArgMatches) -> Result<Vec<Route>, Failure> {
+    option_values(matches, "route")
         .into_iter()
         .map(|text| {
             let (pattern, to) = text.rsplit_once('=').ok_or_else(|| {
@@ -208,7 +209,7 @@ fn given_routes(matches: &ArgMatches) -> Result<Vec<Route>, Failure> {
         .collect()
 }
 
-fn many(matches: &ArgMatches, option: &str) -> Vec<String> {
+fn option_values(matches: &ArgMatches, option: &str) -> Vec<String> {
     let mut innermost = matches;
     while let Some((_, matches)) = innermost.subcommand() {
         innermost = matches;

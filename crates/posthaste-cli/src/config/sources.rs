@@ -6,9 +6,9 @@ use clap::ArgMatches;
 use clap::parser::ValueSource;
 use posthaste_connect::{Secret, redact_url};
 
-use super::defaults::Given;
+use super::defaults::FileValue;
 use super::keys::{KEYS, Key};
-use super::routing::Outlets;
+use super::routing::Routing;
 use crate::destinations::setting;
 use crate::failure::Failure;
 
@@ -34,7 +34,7 @@ impl Source {
 
 /// A value, as text, and where it comes from.
 #[derive(Debug, Clone)]
-pub(crate) struct Sourced {
+pub(crate) struct SourcedValue {
     pub(crate) text: String,
     pub(crate) source: Source,
 }
@@ -42,18 +42,18 @@ pub(crate) struct Sourced {
 /// The values of all settings that have one, by option.
 #[derive(Debug, Default)]
 pub(crate) struct Sources {
-    values: HashMap<String, Sourced>,
+    values: HashMap<String, SourcedValue>,
     /// The destination that all of them are about, if they are about one.
     destination: Option<String>,
     /// Destinations and routes.
-    pub(crate) outlets: Outlets,
+    pub(crate) routing: Routing,
     /// The command-line flags that selected the outbox, with passwords redacted. Suggested commands repeat them.
     pub(crate) outbox_flags: Vec<(String, String)>,
 }
 
 impl Sources {
     /// What was parsed, with the values of the file.
-    pub(super) fn of(matches: &ArgMatches, given: &[Given], outlets: Outlets) -> Self {
+    pub(super) fn new(matches: &ArgMatches, file_values: &[FileValue], routing: Routing) -> Self {
         let mut innermost = matches;
         let mut all = vec![innermost];
         while let Some((_, matches)) = innermost.subcommand() {
@@ -61,31 +61,35 @@ impl Sources {
             all.push(innermost);
         }
         let sourced = |key: &'static Key| {
-            let is_given = given.iter().any(|given| given.key.option == key.option);
-            let sourced = all.iter().rev().find_map(|matches| Sourced::of(matches, key.option, is_given))?;
+            let in_file = file_values.iter().any(|value| value.key.option == key.option);
+            let sourced = all
+                .iter()
+                .rev()
+                .find_map(|matches| SourcedValue::from_matches(matches, key.option, in_file))?;
             Some((key.option.to_owned(), sourced))
         };
         let flag = |option: &str| {
-            let sourced = all.iter().rev().find_map(|matches| Sourced::of(matches, option, false))?;
+            let sourced =
+                all.iter().rev().find_map(|matches| SourcedValue::from_matches(matches, option, false))?;
             (sourced.source == Source::CommandLine)
                 .then(|| (format!("--{}", option.replace('_', "-")), redact_url(&sourced.text)))
         };
         let outbox_flags =
             ["config", "database_url", "database_url_file", "table"].into_iter().filter_map(flag).collect();
-        Self { values: KEYS.iter().filter_map(sourced).collect(), destination: None, outlets, outbox_flags }
+        Self { values: KEYS.iter().filter_map(sourced).collect(), destination: None, routing, outbox_flags }
     }
 
     /// The values of a destination.
-    pub(super) fn of_destination(name: &str, values: HashMap<String, Sourced>) -> Self {
+    pub(super) fn for_destination(name: &str, values: HashMap<String, SourcedValue>) -> Self {
         Self { values, destination: Some(name.to_owned()), ..Self::default() }
     }
 
-    pub(crate) fn get(&self, option: &str) -> Option<&Sourced> {
+    pub(crate) fn get(&self, option: &str) -> Option<&SourcedValue> {
         self.values.get(option).filter(|sourced| !sourced.text.is_empty())
     }
 
     /// Every value, empty ones included.
-    pub(super) fn all(&self) -> BTreeMap<&str, &Sourced> {
+    pub(super) fn all(&self) -> BTreeMap<&str, &SourcedValue> {
         self.values.iter().map(|(key, value)| (key.as_str(), value)).collect()
     }
 
@@ -132,16 +136,16 @@ impl Sources {
     }
 }
 
-impl Sourced {
+impl SourcedValue {
     /// What was parsed. `is_given`: the file has it.
-    pub(super) fn of(matches: &ArgMatches, option: &str, is_given: bool) -> Option<Self> {
+    pub(super) fn from_matches(matches: &ArgMatches, option: &str, in_file: bool) -> Option<Self> {
         // An error: this command has no such option.
         let values = matches.try_get_raw(option).ok().flatten()?;
         let texts: Vec<_> = values.map(|value| value.to_string_lossy().into_owned()).collect();
         let source = match matches.value_source(option)? {
             ValueSource::CommandLine => Source::CommandLine,
             ValueSource::EnvVariable => Source::Environment,
-            _ if is_given => Source::File,
+            _ if in_file => Source::File,
             _ => Source::Default,
         };
         // A switch on the command line has no text.

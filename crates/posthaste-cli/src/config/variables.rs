@@ -5,51 +5,51 @@ use clap::{ArgMatches, Command};
 
 use super::destination::DESTINATION_VARIABLE;
 use super::nearest::nearest;
-use super::routing::Outlets;
+use super::routing::Routing;
 use crate::failure::Failure;
 
-const OURS: &str = "POSTHASTE_";
+const PREFIX: &str = "POSTHASTE_";
 /// What tests set.
-const OF_TESTS: [&str; 3] = ["POSTHASTE_TEST_", "POSTHASTE_SEED", "POSTHASTE_FAILPOINT"];
+const TEST_PREFIXES: [&str; 3] = ["POSTHASTE_TEST_", "POSTHASTE_SEED", "POSTHASTE_FAILPOINT"];
 
 /// Looks at the names of all variables that are there.
-pub(super) fn check(command: &Command, matches: &ArgMatches, outlets: &Outlets) -> Result<(), Failure> {
-    let mut known = of_options(command);
-    known.extend(outlets.variables());
+pub(super) fn check(command: &Command, matches: &ArgMatches, routing: &Routing) -> Result<(), Failure> {
+    let mut known = option_variables(command);
+    known.extend(routing.variables());
     // Destinations are for relays only; other commands may run in the same environment without their file.
     let has_destinations = matches!(matches.subcommand_name(), Some("relay" | "config" | "doctor"));
     let names = std::env::vars_os().filter_map(|(name, _)| name.into_string().ok());
     let mut unknown: Vec<_> = names
-        .filter(|name| name.starts_with(OURS) && !is_of_others(name) && !known.contains(name))
+        .filter(|name| name.starts_with(PREFIX) && !is_foreign(name) && !known.contains(name))
         .filter(|name| has_destinations || !name.starts_with(DESTINATION_VARIABLE))
         .collect();
     unknown.sort_unstable();
     match unknown.first() {
-        Some(name) => Err(refuse(name, &known, outlets)),
+        Some(name) => Err(unknown_variable(name, &known, routing)),
         None => Ok(()),
     }
 }
 
 /// The variables of all options of all commands.
-fn of_options(command: &Command) -> Vec<String> {
+fn option_variables(command: &Command) -> Vec<String> {
     let own = command.get_arguments().filter_map(|option| option.get_env()?.to_str().map(str::to_owned));
-    own.chain(command.get_subcommands().flat_map(of_options)).collect()
+    own.chain(command.get_subcommands().flat_map(option_variables)).collect()
 }
 
 /// Whether somebody else made it: a test, or Kubernetes, which tells every container about each service (of one named
 /// `posthaste`, `POSTHASTE_SERVICE_HOST` and `POSTHASTE_PORT_9186_TCP`).
-fn is_of_others(name: &str) -> bool {
-    OF_TESTS.iter().any(|prefix| name.starts_with(prefix))
+fn is_foreign(name: &str) -> bool {
+    TEST_PREFIXES.iter().any(|prefix| name.starts_with(prefix))
         || name.ends_with("_SERVICE_HOST")
         || name.split('_').any(|word| word == "PORT")
 }
 
-fn refuse(name: &str, known: &[String], outlets: &Outlets) -> Failure {
+fn unknown_variable(name: &str, known: &[String], routing: &Routing) -> Failure {
     let failure = Failure::bad_input(format!("there is no variable {name}"));
-    let is_alike =
+    let has_same_scope =
         |known: &&str| known.starts_with(DESTINATION_VARIABLE) == name.starts_with(DESTINATION_VARIABLE);
-    let nearest = nearest(name, known.iter().map(String::as_str).filter(is_alike));
-    if outlets.is_empty() && name.starts_with(DESTINATION_VARIABLE) {
+    let nearest = nearest(name, known.iter().map(String::as_str).filter(has_same_scope));
+    if routing.is_empty() && name.starts_with(DESTINATION_VARIABLE) {
         let nearest = nearest.map(|nearest| format!("; the nearest variable for --to is {nearest}"));
         return failure
             .hint(format!("there are no destinations in [destinations]{}", nearest.unwrap_or_default()));
@@ -68,11 +68,11 @@ mod tests {
     use crate::cli::Cli;
 
     #[test]
-    fn no_setting_is_taken_for_a_variable_of_others() {
-        let known = of_options(&Cli::command());
+    fn no_setting_is_classified_as_a_foreign_variable() {
+        let known = option_variables(&Cli::command());
         assert!(known.len() > 30, "{known:?}");
         let destination = super::super::destination::keys("named");
         let all = known.into_iter().chain(destination.iter().map(|key| key.to_uppercase()));
-        assert_eq!(all.filter(|name| is_of_others(name)).collect::<Vec<_>>(), Vec::<String>::new());
+        assert_eq!(all.filter(|name| is_foreign(name)).collect::<Vec<_>>(), Vec::<String>::new());
     }
 }

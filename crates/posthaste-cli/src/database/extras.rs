@@ -5,7 +5,7 @@ use std::time::Duration;
 use async_trait::async_trait;
 use posthaste::{Error, Migration};
 
-use super::Every;
+use super::Period;
 
 /// What not every kind of database has: partitions, an inbox without an outbox, and more.
 #[async_trait]
@@ -17,16 +17,16 @@ pub(crate) trait Extras: Send + Sync {
     async fn changes_to_adopt(&self) -> Result<Vec<String>, Error>;
 
     /// How long the partitions are; `None` where there is none yet.
-    async fn partitioned_by(&self) -> Result<Option<Every>, Error>;
+    async fn partitioned_by(&self) -> Result<Option<Period>, Error>;
 
     /// Makes partitions ahead, and drops old ones.
-    async fn maintain_partitions(&self, work: &PartitionsWork) -> Result<PartitionsDone, Error>;
+    async fn maintain_partitions(&self, request: &PartitionRequest) -> Result<PartitionOutcome, Error>;
 
     /// Whether producers can wake the relay; `None` where it polls in any case.
     fn is_listening(&self) -> Option<bool>;
 
     /// Deletes old messages under a lock by which one instance works at a time.
-    async fn clean_up(&self, work: &CleanupWork) -> Result<CleanupDone, Error>;
+    async fn clean_up(&self, request: &CleanupRequest) -> Result<CleanupOutcome, Error>;
 
     /// A migration's SQL in a form that can be run again.
     fn repeatable_sql(&self, migration: &Migration) -> String {
@@ -47,10 +47,10 @@ pub(crate) trait Extras: Send + Sync {
 
 /// What is to be done about partitions; what is `None` is for the database to choose.
 #[derive(Debug, Clone)]
-pub(crate) struct PartitionsWork {
-    pub(crate) every: Every,
+pub(crate) struct PartitionRequest {
+    pub(crate) period: Period,
     pub(crate) lookahead: Option<Duration>,
-    pub(crate) retention: Option<Keep>,
+    pub(crate) retention: Option<Retention>,
     pub(crate) include_dead: bool,
     pub(crate) lock_name: Option<String>,
     pub(crate) allow_blocking: bool,
@@ -58,16 +58,16 @@ pub(crate) struct PartitionsWork {
 
 /// How long something is kept.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Keep {
+pub(crate) enum Retention {
     For(Duration),
     Forever,
 }
 
-impl Keep {
+impl Retention {
     /// The time; `None`: for ever.
-    pub(crate) fn time(self) -> Option<Duration> {
+    pub(crate) fn duration(self) -> Option<Duration> {
         match self {
-            Self::For(time) => Some(time),
+            Self::For(duration) => Some(duration),
             Self::Forever => None,
         }
     }
@@ -75,7 +75,7 @@ impl Keep {
 
 /// What was done about partitions.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
-pub(crate) struct PartitionsDone {
+pub(crate) struct PartitionOutcome {
     pub(crate) created: Vec<String>,
     pub(crate) dropped: Vec<String>,
     pub(crate) kept: Vec<String>,
@@ -84,7 +84,7 @@ pub(crate) struct PartitionsDone {
 
 /// What is to be deleted.
 #[derive(Debug, Clone)]
-pub(crate) struct CleanupWork {
+pub(crate) struct CleanupRequest {
     pub(crate) retention: Duration,
     pub(crate) limit: usize,
     pub(crate) include_dead: bool,
@@ -93,9 +93,9 @@ pub(crate) struct CleanupWork {
 
 /// What was deleted.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub(crate) struct CleanupDone {
+pub(crate) struct CleanupOutcome {
     /// Whether it was our turn.
-    pub(crate) ours: bool,
+    pub(crate) lock_acquired: bool,
     pub(crate) processed: u64,
     pub(crate) dead: u64,
     /// Expired messages that another transaction had locked.

@@ -10,10 +10,10 @@ use posthaste::{Admin, Error, ErrorKind, Migration, Outbox, Rules, Store};
 use posthaste_mysql::{Cleanup, MySqlOptions, MySqlStore, Partition, PartitionPlan, Payload};
 use tokio::time::{Instant, sleep};
 
-use super::producer::{Chunk, Tally, is_message_error, refused};
+use super::producer::{Chunk, Tally, is_message_error, redacted_failure};
 use super::{
-    CleanupDone, CleanupWork, Database, Every, Extras, Inputs, Keep, Layout, PartitionsDone, PartitionsWork,
-    Producer, Settings,
+    CleanupOutcome, CleanupRequest, Database, Extras, Inputs, Layout, PartitionOutcome, PartitionRequest,
+    Period, Producer, Retention, Settings,
 };
 use crate::failure::Failure;
 
@@ -41,7 +41,7 @@ pub(super) fn migrations(url: &str, table: &str, settings: &Settings) -> Result<
 fn options(url: &str, table: &str, settings: &Settings) -> MySqlOptions {
     let schema = &settings.schema;
     let mut options = MySqlOptions::new(url).table(table);
-    options.partition = schema.partition.map(length);
+    options.partition = schema.partition.map(partition);
     options.lanes = schema.lanes.unwrap_or(options.lanes);
     options.payload = match schema.payload {
         Some(Layout::Binary) => Payload::Binary,
@@ -54,10 +54,10 @@ fn options(url: &str, table: &str, settings: &Settings) -> MySqlOptions {
     options
 }
 
-fn length(every: Every) -> Partition {
-    match every {
-        Every::Day => Partition::Day,
-        Every::Month => Partition::Month,
+fn partition(period: Period) -> Partition {
+    match period {
+        Period::Day => Partition::Day,
+        Period::Month => Partition::Month,
     }
 }
 
@@ -71,19 +71,19 @@ impl Extras for MySqlStore {
         self.changes_to_adopt().await
     }
 
-    async fn partitioned_by(&self) -> Result<Option<Every>, Error> {
-        Ok(self.partitioned_by().await?.map(|every| match every {
-            Partition::Day => Every::Day,
-            Partition::Month => Every::Month,
+    async fn partitioned_by(&self) -> Result<Option<Period>, Error> {
+        Ok(self.partitioned_by().await?.map(|period| match period {
+            Partition::Day => Period::Day,
+            Partition::Month => Period::Month,
         }))
     }
 
-    async fn maintain_partitions(&self, work: &PartitionsWork) -> Result<PartitionsDone, Error> {
-        let mut plan = PartitionPlan::new(length(work.every));
-        plan.lookahead = work.lookahead.unwrap_or(plan.lookahead);
-        plan.retention = work.retention.map_or(plan.retention, Keep::time);
-        plan.lock_name = work.lock_name.clone();
-        plan.allow_blocking = work.allow_blocking;
+    async fn maintain_partitions(&self, request: &PartitionRequest) -> Result<PartitionOutcome, Error> {
+        let mut plan = PartitionPlan::new(partition(request.period));
+        plan.lookahead = request.lookahead.unwrap_or(plan.lookahead);
+        plan.retention = request.retention.map_or(plan.retention, Retention::duration);
+        plan.lock_name = request.lock_name.clone();
+        plan.allow_blocking = request.allow_blocking;
         // Wait for another maintainer: its plan may differ from this one.
         let deadline = Instant::now() + Duration::from_mins(1);
         let mut report = self.maintain_partitions(&plan).await?;
@@ -95,7 +95,12 @@ impl Extras for MySqlStore {
         if !report.ours {
             postponed.push("everything".to_owned());
         }
-        Ok(PartitionsDone { created: report.created, dropped: report.dropped, kept: report.kept, postponed })
+        Ok(PartitionOutcome {
+            created: report.created,
+            dropped: report.dropped,
+            kept: report.kept,
+            postponed,
+        })
     }
 
     fn relay_health_script(&self) -> String {
@@ -114,12 +119,13 @@ impl Extras for MySqlStore {
         None
     }
 
-    async fn clean_up(&self, work: &CleanupWork) -> Result<CleanupDone, Error> {
-        let mut cleanup = Cleanup::new(work.retention).limit(work.limit).include_dead(work.include_dead);
-        cleanup.lock_name = work.lock_name.clone();
+    async fn clean_up(&self, request: &CleanupRequest) -> Result<CleanupOutcome, Error> {
+        let mut cleanup =
+            Cleanup::new(request.retention).limit(request.limit).include_dead(request.include_dead);
+        cleanup.lock_name = request.lock_name.clone();
         let (report, locked) = self.clean_up_counting_locked(&cleanup).await?;
-        Ok(CleanupDone {
-            ours: report.ours,
+        Ok(CleanupOutcome {
+            lock_acquired: report.ours,
             processed: report.processed,
             dead: report.dead,
             locked: locked as u64,
@@ -166,7 +172,7 @@ async fn enqueue_chunk(
                 tally.record(within(outbox.enqueue(&mut *tx, message)).await, *line)?;
             }
         }
-        Err(error) => return Err(refused(&error)),
+        Err(error) => return Err(redacted_failure(&error)),
     }
     Ok(())
 }
@@ -191,5 +197,9 @@ fn too_late() -> Error {
 }
 
 fn failed(error: mysql_async::Error) -> Failure {
-    refused(&mysql_error("the messages cannot be written", "the producer's privileges", error.into()))
+    redacted_failure(&mysql_error(
+        "the messages cannot be written",
+        "the producer's privileges",
+        error.into(),
+    ))
 }

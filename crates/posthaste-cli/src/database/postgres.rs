@@ -9,10 +9,10 @@ use posthaste::{Admin, Error, ErrorKind, Migration, Outbox, Rules, Store};
 use posthaste_postgres::{Partition, PartitionPlan, PostgresOptions, PostgresStore};
 use tokio_postgres::{IsolationLevel, Transaction};
 
-use super::producer::{Chunk, Tally, is_message_error, refused};
+use super::producer::{Chunk, Tally, is_message_error, redacted_failure};
 use super::{
-    CleanupDone, CleanupWork, Database, Every, Extras, Inputs, Keep, PartitionsDone, PartitionsWork,
-    Producer, Settings,
+    CleanupOutcome, CleanupRequest, Database, Extras, Inputs, PartitionOutcome, PartitionRequest, Period,
+    Producer, Retention, Settings,
 };
 use crate::failure::Failure;
 
@@ -41,7 +41,7 @@ fn options(url: &str, table: &str, settings: &Settings) -> PostgresOptions {
     let (schema, listen) = (&settings.schema, &settings.listen);
     let mut options = PostgresOptions::new(url).table(table).wake(!listen.no_listen);
     options.listen_url = listen.url().map(str::to_owned);
-    options.partition = schema.partition.map(length);
+    options.partition = schema.partition.map(partition);
     options.wake_trigger = schema.wake_trigger;
     options.lanes = schema.lanes.unwrap_or(options.lanes);
     if let Some(lease) = settings.lease {
@@ -51,10 +51,10 @@ fn options(url: &str, table: &str, settings: &Settings) -> PostgresOptions {
     options
 }
 
-fn length(every: Every) -> Partition {
-    match every {
-        Every::Day => Partition::Day,
-        Every::Month => Partition::Month,
+fn partition(period: Period) -> Partition {
+    match period {
+        Period::Day => Partition::Day,
+        Period::Month => Partition::Month,
     }
 }
 
@@ -68,27 +68,27 @@ impl Extras for PostgresStore {
         Ok(Vec::new())
     }
 
-    async fn partitioned_by(&self) -> Result<Option<Every>, Error> {
-        Ok(self.partitioned_by().await?.map(|every| match every {
-            Partition::Day => Every::Day,
-            Partition::Month => Every::Month,
+    async fn partitioned_by(&self) -> Result<Option<Period>, Error> {
+        Ok(self.partitioned_by().await?.map(|period| match period {
+            Partition::Day => Period::Day,
+            Partition::Month => Period::Month,
         }))
     }
 
-    async fn maintain_partitions(&self, work: &PartitionsWork) -> Result<PartitionsDone, Error> {
-        if work.lock_name.is_some() {
+    async fn maintain_partitions(&self, request: &PartitionRequest) -> Result<PartitionOutcome, Error> {
+        if request.lock_name.is_some() {
             let text = "--lock-name is for MySQL; on PostgreSQL the lock is derived from the table name";
             return Err(Error::new(ErrorKind::InvalidInput, text));
         }
-        if work.allow_blocking {
+        if request.allow_blocking {
             let text = "--allow-blocking is for MySQL; remove it";
             return Err(Error::new(ErrorKind::InvalidInput, text));
         }
-        let mut plan = PartitionPlan::new(length(work.every)).include_dead(work.include_dead);
-        plan.lookahead = work.lookahead.unwrap_or(plan.lookahead);
-        plan.retention = work.retention.map_or(plan.retention, Keep::time);
+        let mut plan = PartitionPlan::new(partition(request.period)).include_dead(request.include_dead);
+        plan.lookahead = request.lookahead.unwrap_or(plan.lookahead);
+        plan.retention = request.retention.map_or(plan.retention, Retention::duration);
         let report = self.maintain_partitions(&plan).await?;
-        Ok(PartitionsDone {
+        Ok(PartitionOutcome {
             created: report.created,
             dropped: report.dropped,
             kept: report.kept,
@@ -112,7 +112,7 @@ impl Extras for PostgresStore {
         Some(self.is_listening())
     }
 
-    async fn clean_up(&self, _work: &CleanupWork) -> Result<CleanupDone, Error> {
+    async fn clean_up(&self, _work: &CleanupRequest) -> Result<CleanupOutcome, Error> {
         let text = "cleanup is for MySQL; on PostgreSQL `posthaste purge` and a relay's --retain delete old messages";
         Err(Error::new(ErrorKind::InvalidInput, text))
     }
@@ -162,7 +162,7 @@ async fn enqueue_chunk(
     };
     let can_identify = is_message_error(&error) || error.kind() == ErrorKind::Database;
     if !can_identify || savepoint.rollback().await.is_err() {
-        return Err(refused(&error));
+        return Err(redacted_failure(&error));
     }
     for (message, line) in chunk.messages.iter().zip(&chunk.lines) {
         tally.record(outbox.enqueue(&*tx, message).await, *line)?;
@@ -182,5 +182,9 @@ async fn in_time<T>(step: impl Future<Output = Result<T, tokio_postgres::Error>>
 }
 
 fn failed(error: tokio_postgres::Error) -> Failure {
-    refused(&postgres_error("the messages cannot be written", "the producer's privileges", error.into()))
+    redacted_failure(&postgres_error(
+        "the messages cannot be written",
+        "the producer's privileges",
+        error.into(),
+    ))
 }

@@ -57,14 +57,14 @@ impl Tally {
                     .at_line(line)
                     .hint("remove the line, or pass --skip-duplicates to enqueue the other messages"));
             }
-            Err(error) => return Err(refused(&error).at_line(line)),
+            Err(error) => return Err(redacted_failure(&error).at_line(line)),
         }
         Ok(())
     }
 }
 
 /// The failure for a producer's error, without its source: the server's text can quote the message.
-pub(super) fn refused(error: &Error) -> Failure {
+pub(super) fn redacted_failure(error: &Error) -> Failure {
     Error::new(error.kind(), error.to_string()).into()
 }
 

@@ -24,7 +24,7 @@ pub(crate) struct Settings {
 pub(crate) struct SchemaArgs {
     /// Create the outbox as a partitioned table; see `posthaste partitions`
     #[arg(long, value_enum, value_name = "LENGTH", conflicts_with = "inbox_only")]
-    pub(crate) partition: Option<Every>,
+    pub(crate) partition: Option<Period>,
 
     /// How payloads are stored: as JSON, which MySQL rewrites, or as bytes [MySQL; default: json]
     #[arg(long, value_enum, value_name = "LAYOUT", conflicts_with = "inbox_only")]
@@ -64,7 +64,7 @@ pub(crate) struct ListenArgs {
 /// The length of a partition.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
-pub(crate) enum Every {
+pub(crate) enum Period {
     /// A day, in UTC
     Day,
     /// A calendar month, in UTC
@@ -101,8 +101,8 @@ impl Kind {
 
 impl SchemaArgs {
     /// Leaves only the migrations that are asked for.
-    pub(crate) fn choose(&self, migrations: &mut Vec<Migration>) {
-        migrations.retain(|migration| !self.inbox_only || migration.name == INBOX);
+    pub(crate) fn retain_selected(&self, migrations: &mut Vec<Migration>) {
+        migrations.retain(|migration| !self.inbox_only || migration.name == INBOX_MIGRATION);
     }
 }
 
@@ -114,11 +114,11 @@ impl ListenArgs {
 }
 
 /// The name of the migration that makes the inbox.
-const INBOX: &str = "inbox";
+const INBOX_MIGRATION: &str = "inbox";
 
 impl Settings {
     /// Refuses settings that a database does not support.
-    pub(super) fn refuse(&self, database: Kind) -> Result<(), Failure> {
+    pub(super) fn check_supported(&self, database: Kind) -> Result<(), Failure> {
         if database != Kind::Sqlite && self.lease.is_some_and(|lease| lease < Duration::from_millis(2)) {
             return Err(Failure::bad_input(
                 "lease must be at least 2ms, because queries time out after half of it",

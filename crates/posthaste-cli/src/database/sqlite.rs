@@ -14,7 +14,7 @@ use crate::failure::Failure;
 use crate::ndjson::Input;
 
 /// How long to wait for another writer.
-const BUSY: Duration = Duration::from_secs(30);
+const BUSY_TIMEOUT: Duration = Duration::from_secs(30);
 
 pub(super) fn open(path: &Path, table: &str, create: bool) -> Result<Database, Failure> {
     let store = SqliteStore::open(path, SqliteOptions::default().table(table).create(create))?;
@@ -74,7 +74,7 @@ impl SqliteProducer {
         let outbox = self.store.outbox().with_rules(rules.clone());
         let flags = OpenFlags::SQLITE_OPEN_READ_WRITE | OpenFlags::SQLITE_OPEN_NO_MUTEX;
         let mut connection = Connection::open_with_flags(self.store.path(), flags).map_err(failed)?;
-        connection.busy_timeout(BUSY).map_err(failed)?;
+        connection.busy_timeout(BUSY_TIMEOUT).map_err(failed)?;
         let tx = connection.transaction_with_behavior(TransactionBehavior::Immediate).map_err(failed)?;
         for input in inputs {
             let Input { message, line } = input?;

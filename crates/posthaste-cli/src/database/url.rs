@@ -41,18 +41,18 @@ impl DatabaseUrl {
             ("postgres" | "postgresql", _) => "the PostgreSQL URL names no server".to_owned(),
             ("mysql" | "mariadb", _) => "the MySQL URL names no server".to_owned(),
             ("jdbc", _) => "unknown JDBC scheme; expected jdbc:postgresql://, jdbc:mysql://, jdbc:mariadb:// or jdbc:sqlite:".to_owned(),
-            _ => format!("unknown database scheme {scheme:?}; expected {KNOWN}"),
+            _ => format!("unknown database scheme {scheme:?}; expected {KNOWN_SCHEMES}"),
         };
         Err(Failure::bad_input(problem).hint(EXAMPLE))
     }
 }
 
-const KNOWN: &str = "sqlite:, postgres:, mysql: or mariadb:";
+const KNOWN_SCHEMES: &str = "sqlite:, postgres:, mysql: or mariadb:";
 const EXAMPLE: &str = "use sqlite:outbox.db, postgres://user@host/database or mysql://user@host/database";
 
 fn is_scheme(text: &str) -> bool {
     text.starts_with(|first: char| first.is_ascii_alphabetic())
-        && text.chars().all(|letter| letter.is_ascii_alphanumeric() || "+-.".contains(letter))
+        && text.chars().all(|character| character.is_ascii_alphanumeric() || "+-.".contains(character))
 }
 
 fn sqlite_path(rest: &str) -> Result<PathBuf, Failure> {
@@ -89,7 +89,7 @@ mod tests {
     }
 
     #[test]
-    fn postgres_urls_are_kept_whole() {
+    fn postgres_urls_are_preserved() {
         let cases = [
             ("postgres://ann@host/db?schema=x", "postgres://ann@host/db?schema=x"),
             ("PostgreSQL://Host/DB", "postgresql://Host/DB"),
@@ -100,7 +100,7 @@ mod tests {
     }
 
     #[test]
-    fn mysql_urls_are_kept_whole() {
+    fn mysql_urls_are_preserved() {
         for url in ["mysql://ann@host/db?ssl-mode=required", "mariadb://host/DB"] {
             assert_eq!(DatabaseUrl::parse(url).unwrap(), DatabaseUrl::MySql(url.to_owned()));
         }
@@ -117,7 +117,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_known_url_is_refused_without_being_quoted() {
+    fn invalid_urls_are_rejected_without_being_quoted() {
         let bad = [
             "",
             "outbox.db",
@@ -172,14 +172,14 @@ mod tests {
             "sqlite:./data/outbox.db",
         ];
         // Damage may have put it where the name of an option stands, which may be quoted.
-        let in_its_place = |url: &str| {
+        let is_intact = |url: &str| {
             url.matches("Geh3im").count() == 1
-                && url.split('?').next().is_some_and(|place| place.contains(":Geh3im@"))
+                && url.split('?').next().is_some_and(|prefix| prefix.contains(":Geh3im@"))
         };
         posthaste_testkit::damaged_text(&valid, |url| {
             let _ = (redact(url), has_password(url));
             if let Err(failure) = DatabaseUrl::parse(url) {
-                assert!(!in_its_place(url) || !format!("{failure:?}").contains("Geh3im"), "{failure:?}");
+                assert!(!is_intact(url) || !format!("{failure:?}").contains("Geh3im"), "{failure:?}");
             }
         });
     }

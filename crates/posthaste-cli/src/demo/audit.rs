@@ -44,13 +44,13 @@ pub(crate) struct Audit {
 /// One promise, and how often it was broken.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Check {
-    pub(crate) what: &'static str,
+    pub(crate) label: &'static str,
     pub(crate) count: usize,
-    pub(crate) kept: bool,
+    pub(crate) passed: bool,
 }
 
 impl Audit {
-    pub(crate) fn of(evidence: &Evidence) -> Self {
+    pub(crate) fn new(evidence: &Evidence) -> Self {
         // The messages of a key are listed in commit order, so their indexes can be the ledger's numbers.
         let committed = &evidence.committed;
         let numbers: HashMap<MessageId, usize> =
@@ -83,13 +83,13 @@ impl Audit {
     }
 
     /// Whether every guarantee held.
-    pub(crate) fn all_kept(&self) -> bool {
-        self.checks.iter().all(|check| check.kept)
+    pub(crate) fn passed(&self) -> bool {
+        self.checks.iter().all(|check| check.passed)
     }
 }
 
 fn checks(evidence: &Evidence, ledger: &Ledger) -> Vec<Check> {
-    let never = |what, count| Check { what, count, kept: count == 0 };
+    let expect_zero = |label, count| Check { label, count, passed: count == 0 };
     let count = |count: u64| usize::try_from(count).unwrap_or(usize::MAX);
     let ids = || evidence.committed.iter().map(|message| message.id);
     let torn = evidence.in_orders.symmetric_difference(&ids().collect()).count();
@@ -99,12 +99,16 @@ fn checks(evidence: &Evidence, ledger: &Ledger) -> Vec<Check> {
         evidence.deliveries.iter().filter(|delivery| evidence.rolled_back.contains(&delivery.id)).count();
     let Violations { duplicates, unknown, out_of_order, .. } = ledger.violations();
     vec![
-        never("rolled back, but published", leaked),
-        never("published, but never committed", count(unknown) - leaked),
-        never("order without message, or the reverse", torn),
-        never("lost", lost.count()),
-        Check { what: "duplicates", count: count(duplicates), kept: duplicates == 0 || evidence.lease_lost },
-        never("order violations", count(out_of_order + evidence.overlaps)),
+        expect_zero("rolled back, but published", leaked),
+        expect_zero("published, but never committed", count(unknown) - leaked),
+        expect_zero("order without message, or the reverse", torn),
+        expect_zero("lost", lost.count()),
+        Check {
+            label: "duplicates",
+            count: count(duplicates),
+            passed: duplicates == 0 || evidence.lease_lost,
+        },
+        expect_zero("order violations", count(out_of_order + evidence.overlaps)),
     ]
 }
 
@@ -133,49 +137,49 @@ mod tests {
         }
     }
 
-    fn broken(evidence: &Evidence) -> Vec<(&'static str, usize)> {
-        let audit = Audit::of(evidence);
-        assert_eq!(audit.all_kept(), audit.checks.iter().all(|check| check.kept));
-        audit.checks.iter().filter(|check| !check.kept).map(|check| (check.what, check.count)).collect()
+    fn violations(evidence: &Evidence) -> Vec<(&'static str, usize)> {
+        let audit = Audit::new(evidence);
+        assert_eq!(audit.passed(), audit.checks.iter().all(|check| check.passed));
+        audit.checks.iter().filter(|check| !check.passed).map(|check| (check.label, check.count)).collect()
     }
 
     #[test]
-    fn a_good_run_passes() {
-        let audit = Audit::of(&evidence());
-        assert!(audit.all_kept(), "{audit:?}");
+    fn a_correct_run_passes() {
+        let audit = Audit::new(&evidence());
+        assert!(audit.passed(), "{audit:?}");
         assert_eq!((audit.committed, audit.published, audit.rolled_back), (4, 4, 1));
         assert_eq!(Some(audit.latency), Latency::of([Duration::from_millis(4)]));
     }
 
     #[test]
-    fn every_broken_promise_is_found() {
+    fn every_violation_is_detected() {
         let mut lost = evidence();
         lost.deliveries.pop();
-        assert_eq!(broken(&lost), [("lost", 1)]);
+        assert_eq!(violations(&lost), [("lost", 1)]);
         lost.dead.insert(lost.committed[3].id);
-        assert_eq!(broken(&lost), []);
+        assert_eq!(violations(&lost), []);
 
-        let mut disorder = evidence();
-        disorder.deliveries.swap(0, 2);
-        assert_eq!(broken(&disorder), [("order violations", 2)]);
+        let mut reordered = evidence();
+        reordered.deliveries.swap(0, 2);
+        assert_eq!(violations(&reordered), [("order violations", 2)]);
 
         let mut overlapping = evidence();
         overlapping.overlaps = 1;
-        assert_eq!(broken(&overlapping), [("order violations", 1)]);
+        assert_eq!(violations(&overlapping), [("order violations", 1)]);
 
         let mut twice = evidence();
         twice.deliveries.push(twice.deliveries[0]);
-        assert_eq!(broken(&twice), [("duplicates", 1)]);
+        assert_eq!(violations(&twice), [("duplicates", 1)]);
         twice.lease_lost = true;
-        assert_eq!(broken(&twice), []);
+        assert_eq!(violations(&twice), []);
 
-        let mut ghost = evidence();
-        let id = *ghost.rolled_back.iter().next().unwrap();
-        ghost.deliveries.push(Delivery { id, ..ghost.deliveries[0] });
-        assert_eq!(broken(&ghost), [("rolled back, but published", 1)]);
+        let mut leaked = evidence();
+        let id = *leaked.rolled_back.iter().next().unwrap();
+        leaked.deliveries.push(Delivery { id, ..leaked.deliveries[0] });
+        assert_eq!(violations(&leaked), [("rolled back, but published", 1)]);
 
         let mut torn = evidence();
         torn.in_orders.insert(MessageId::generate());
-        assert_eq!(broken(&torn), [("order without message, or the reverse", 1)]);
+        assert_eq!(violations(&torn), [("order without message, or the reverse", 1)]);
     }
 }

@@ -6,21 +6,21 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use posthaste::{Key, MessageId, PublishError, Record};
 use tokio::time::Instant;
 
-use super::chance;
+use super::seeded_fraction;
 
 /// Takes deliveries. Clones share one book.
 #[derive(Clone)]
 pub(crate) struct Destination {
     seed: u64,
     fail: f64,
-    book: Arc<Mutex<Book>>,
+    log: Arc<Mutex<Log>>,
 }
 
 #[derive(Default)]
-struct Book {
+struct Log {
     deliveries: Vec<Delivery>,
     /// How many deliveries of each key are under way.
-    under_way: HashMap<Key, u32>,
+    in_flight: HashMap<Key, u32>,
     overlaps: u64,
 }
 
@@ -34,60 +34,60 @@ pub(crate) struct Delivery {
 impl Destination {
     /// A destination at which deliveries fail with the probability `fail`.
     pub(crate) fn new(seed: u64, fail: f64) -> Self {
-        Self { seed, fail, book: Arc::default() }
+        Self { seed, fail, log: Arc::default() }
     }
 
     /// Takes a message, or fails: mostly so that a retry helps, sometimes for good, sometimes without an answer.
     pub(crate) async fn deliver(self, record: Arc<Record>) -> Result<(), PublishError> {
-        let _under_way = UnderWay::begin(&self, &record.aggregate);
-        let about = (record.aggregate.aggregate_id(), record.payload.as_deref(), record.attempt());
+        let _in_flight = InFlight::begin(&self, &record.aggregate);
+        let input = (record.aggregate.aggregate_id(), record.payload.as_deref(), record.attempt());
         // As over a network: the answer does not come at once.
         tokio::task::yield_now().await;
-        if chance(self.seed, about) < self.fail {
-            return match chance(self.seed, (about, "kind")) {
+        if seeded_fraction(self.seed, input) < self.fail {
+            return match seeded_fraction(self.seed, (input, "kind")) {
                 kind if kind < 0.1 => Err(PublishError::rejected("the demo's destination refused it")),
                 kind if kind < 0.2 => std::future::pending().await,
                 _ => Err(PublishError::failed("the demo's destination was busy")),
             };
         }
-        self.book().deliveries.push(Delivery { id: record.id, at: Instant::now() });
+        self.log().deliveries.push(Delivery { id: record.id, at: Instant::now() });
         Ok(())
     }
 
     /// What was taken, in order of arrival, and how often two messages of one key were under way at once.
-    pub(crate) fn take_book(&self) -> (Vec<Delivery>, u64) {
-        let mut book = self.book();
-        (std::mem::take(&mut book.deliveries), book.overlaps)
+    pub(crate) fn take_deliveries(&self) -> (Vec<Delivery>, u64) {
+        let mut log = self.log();
+        (std::mem::take(&mut log.deliveries), log.overlaps)
     }
 
-    fn book(&self) -> MutexGuard<'_, Book> {
-        self.book.lock().unwrap_or_else(PoisonError::into_inner)
+    fn log(&self) -> MutexGuard<'_, Log> {
+        self.log.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
 /// A delivery under way; over when dropped.
-struct UnderWay<'a> {
+struct InFlight<'a> {
     destination: &'a Destination,
     key: Key,
 }
 
-impl<'a> UnderWay<'a> {
+impl<'a> InFlight<'a> {
     fn begin(destination: &'a Destination, key: &Key) -> Self {
-        let mut book = destination.book();
-        let under_way = book.under_way.entry(key.clone()).or_default();
-        *under_way += 1;
-        if *under_way > 1 {
-            book.overlaps += 1;
+        let mut log = destination.log();
+        let in_flight = log.in_flight.entry(key.clone()).or_default();
+        *in_flight += 1;
+        if *in_flight > 1 {
+            log.overlaps += 1;
         }
-        drop(book);
+        drop(log);
         Self { destination, key: key.clone() }
     }
 }
 
-impl Drop for UnderWay<'_> {
+impl Drop for InFlight<'_> {
     fn drop(&mut self) {
-        if let Some(under_way) = self.destination.book().under_way.get_mut(&self.key) {
-            *under_way -= 1;
+        if let Some(in_flight) = self.destination.log().in_flight.get_mut(&self.key) {
+            *in_flight -= 1;
         }
     }
 }

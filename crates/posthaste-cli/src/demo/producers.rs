@@ -9,7 +9,7 @@ use posthaste::{Error, Message, MessageId, Outbox};
 use rusqlite::{Connection, TransactionBehavior, params};
 use tokio::time::Instant;
 
-use super::chance;
+use super::seeded_fraction;
 use crate::failure::Failure;
 
 /// The business table.
@@ -21,7 +21,7 @@ pub(crate) const ORDERS_TABLE: &str = "
     )";
 
 /// The probability with which a transaction is rolled back and made again.
-const ROLL_BACK: f64 = 0.05;
+const ROLLBACK_PROBABILITY: f64 = 0.05;
 
 /// What a producer does.
 #[derive(Debug, Clone, Copy)]
@@ -65,7 +65,7 @@ pub(crate) fn produce(
             break;
         }
         let (key, number) = (index % plan.keys, index / plan.keys);
-        if chance(plan.seed, ("roll back", index)) < ROLL_BACK {
+        if seeded_fraction(plan.seed, ("roll back", index)) < ROLLBACK_PROBABILITY {
             let order = Order::new(key, number)?;
             order.place(&mut connection, outbox, false)?;
             produced.rolled_back.insert(order.message.id());

@@ -24,13 +24,13 @@ use crate::shutdown::StopRequests;
 
 const PRODUCERS: u64 = 4;
 /// How long nothing may move before the demo calls it a stall.
-const STALLED: Duration = Duration::from_secs(20);
+const STALL_TIMEOUT: Duration = Duration::from_secs(20);
 /// How long the destination may take to answer.
 const PUBLISH_TIMEOUT: Duration = Duration::from_millis(100);
 
 /// What the demo is asked to do.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Script {
+pub(crate) struct Parameters {
     pub(crate) messages: u64,
     pub(crate) keys: u64,
     pub(crate) fail: f64,
@@ -38,8 +38,8 @@ pub(crate) struct Script {
 }
 
 /// The database and all who work with it.
-pub(crate) struct Stage {
-    script: Script,
+pub(crate) struct Scenario {
+    parameters: Parameters,
     path: PathBuf,
     store: SqliteStore,
     outbox: Outbox,
@@ -54,34 +54,34 @@ pub(crate) struct Outcome {
     pub(crate) dead: Vec<MessageInfo>,
 }
 
-impl Stage {
+impl Scenario {
     /// Makes the database.
-    pub(crate) async fn set(path: PathBuf, script: Script) -> Result<Self, Failure> {
+    pub(crate) async fn create(path: PathBuf, parameters: Parameters) -> Result<Self, Failure> {
         let store = SqliteStore::open(&path, SqliteOptions::default().create(true))?;
         store.migrate().await?;
         Connection::open(&path).and_then(|database| database.execute_batch(ORDERS_TABLE)).map_err(failed)?;
         let outbox = store.outbox();
-        let destination = Destination::new(script.seed, script.fail);
-        Ok(Self { script, path, store, outbox, destination })
+        let destination = Destination::new(parameters.seed, parameters.fail);
+        Ok(Self { parameters, path, store, outbox, destination })
     }
 
     /// How many threads produce.
     pub(crate) fn producers(&self) -> u64 {
-        self.script.keys.min(PRODUCERS)
+        self.parameters.keys.min(PRODUCERS)
     }
 
     /// Lets everybody work until every committed message is published or dead.
-    pub(crate) async fn play(&self) -> Result<Outcome, Failure> {
+    pub(crate) async fn run(&self) -> Result<Outcome, Failure> {
         let relay = self.relay()?;
         let handle = relay.handle();
         let relay = tokio::spawn(relay.run_until(std::future::pending()));
-        let played = self.until_settled(&handle).await;
+        let result = self.until_settled(&handle).await;
         handle.stop();
         let summary = match relay.await {
             Ok(summary) => summary?,
             Err(panic) => return Err(Failure::failed(format!("the relay ended early: {panic}"))),
         };
-        let produced = played?;
+        let produced = result?;
         self.evidence(produced, summary).await
     }
 
@@ -93,7 +93,7 @@ impl Stage {
             .name("demo")
             .publish_timeout(PUBLISH_TIMEOUT)
             .retry(RetryPolicy::exponential(base, cap).max_attempts(5))
-            .seed(self.script.seed);
+            .seed(self.parameters.seed);
         Ok(relay.build()?)
     }
 
@@ -103,8 +103,8 @@ impl Stage {
         let stop = Arc::new(AtomicBool::new(false));
         let mut producers = self.start_producers(&stop);
         let mut produced = Vec::new();
-        let mut progress = Progress::new(self.script.messages, "published");
-        let mut watch = Watch::new(self.script.messages);
+        let mut progress = Progress::new(self.parameters.messages, "published");
+        let mut completion = Completion::new(self.parameters.messages);
         let mut ticks = interval(Duration::from_millis(20));
         let result = loop {
             tokio::select! {
@@ -117,7 +117,7 @@ impl Stage {
                 _ = ticks.tick() => {
                     let summary = relay.summary();
                     progress.set(summary.published);
-                    if watch.is_over(&summary, producers.is_empty()) {
+                    if completion.is_finished(&summary, producers.is_empty()) {
                         break Ok(());
                     }
                 }
@@ -133,7 +133,7 @@ impl Stage {
         let producers = self.producers();
         let mut running = JoinSet::new();
         for producer in 0..producers {
-            let Script { messages, keys, seed, .. } = self.script;
+            let Parameters { messages, keys, seed, .. } = self.parameters;
             let plan = Plan { messages, keys, seed, producer, producers };
             let (path, outbox, stop) = (self.path.clone(), self.outbox.clone(), stop.clone());
             running.spawn_blocking(move || produce(&path, &outbox, plan, &stop));
@@ -142,10 +142,10 @@ impl Stage {
     }
 
     async fn evidence(&self, produced: Vec<Produced>, summary: Summary) -> Result<Outcome, Failure> {
-        let limit = usize::try_from(self.script.messages).unwrap_or(usize::MAX);
+        let limit = usize::try_from(self.parameters.messages).unwrap_or(usize::MAX);
         let filter = ListFilter { state: Some(State::Dead), event_type: None, limit };
         let dead = self.store.list(&filter).await?;
-        let (deliveries, overlaps) = self.destination.take_book();
+        let (deliveries, overlaps) = self.destination.take_deliveries();
         let evidence = Evidence {
             committed: produced.iter().flat_map(|share| share.committed.iter().copied()).collect(),
             rolled_back: produced.iter().flat_map(|share| share.rolled_back.iter().copied()).collect(),
@@ -173,26 +173,26 @@ fn read_orders(path: &Path) -> rusqlite::Result<HashSet<MessageId>> {
 }
 
 /// Watches whether there is something left to do, and whether anything moves.
-struct Watch {
+struct Completion {
     messages: u64,
     settled: u64,
-    moved_at: Instant,
+    progressed_at: Instant,
 }
 
-impl Watch {
+impl Completion {
     fn new(messages: u64) -> Self {
-        Self { messages, settled: 0, moved_at: Instant::now() }
+        Self { messages, settled: 0, progressed_at: Instant::now() }
     }
 
     /// Whether all is settled; or, after the producers have ended, nothing has moved for too long, which the
     /// audit will find as lost messages.
-    fn is_over(&mut self, summary: &Summary, producers_ended: bool) -> bool {
+    fn is_finished(&mut self, summary: &Summary, producers_ended: bool) -> bool {
         let settled = summary.published + summary.dead;
         let now = Instant::now();
         if settled != self.settled || !producers_ended {
-            (self.settled, self.moved_at) = (settled, now);
+            (self.settled, self.progressed_at) = (settled, now);
         }
         let all = producers_ended && settled >= self.messages;
-        all || now.duration_since(self.moved_at) > STALLED
+        all || now.duration_since(self.progressed_at) > STALL_TIMEOUT
     }
 }

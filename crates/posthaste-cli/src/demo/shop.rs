@@ -14,8 +14,8 @@ use rusqlite::{Connection, TransactionBehavior};
 use serde_json::json;
 use tokio::time::Instant;
 
-use super::chance;
 use super::producers::{connect, failed};
+use super::seeded_fraction;
 use crate::failure::Failure;
 
 const TICK: Duration = Duration::from_millis(100);
@@ -166,7 +166,7 @@ impl Destinations {
         {
             return Err(PublishError::rejected(error.clone()));
         }
-        if chance(self.seed, (&record.idempotency_key, record.attempt())) < self.fail {
+        if seeded_fraction(self.seed, (&record.idempotency_key, record.attempt())) < self.fail {
             return Err(PublishError::failed("HTTP 500: simulated failure"));
         }
         Ok(())

@@ -100,7 +100,7 @@ pub(crate) fn options() -> impl Iterator<Item = Arg> {
 }
 
 /// Whether the value of a key must not be shown.
-pub(crate) fn holds_secret(key: &str) -> bool {
+pub(crate) fn is_secret(key: &str) -> bool {
     match (find(key), table_entry(key)) {
         (Some((_, value_type)), Some((_, entry))) => value_type.is_secret() || is_secret_name(entry),
         (Some((name, value_type)), None) => value_type.is_secret() && name == key,

@@ -47,11 +47,11 @@ impl Config for Stdout {
 #[async_trait]
 impl Client for StdoutPublisher {
     async fn terminated(&self) -> String {
-        let end = self.end();
+        let termination = self.termination();
         loop {
-            match end.reason() {
+            match termination.reason() {
                 Some(reason) => return reason.to_owned(),
-                None => end.reached().await,
+                None => termination.wait().await,
             }
         }
     }

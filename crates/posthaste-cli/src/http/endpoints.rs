@@ -25,46 +25,46 @@ const LIMITS: Limits = Limits {
 };
 
 /// The state that the endpoints report.
-pub(crate) struct Page {
+pub(crate) struct Endpoints {
     pub(crate) health: Arc<Health>,
     pub(crate) metrics: Arc<Metrics>,
     pub(crate) state: metrics::State,
 }
 
-pub(crate) async fn serve(address: SocketAddr, page: Arc<Page>) -> Result<Server, Failure> {
+pub(crate) async fn serve(address: SocketAddr, endpoints: Arc<Endpoints>) -> Result<Server, Failure> {
     let router = Router::new()
         .route("/", get("posthaste: /livez /readyz /metrics\n"))
         .route("/livez", get(liveness))
         .route("/readyz", get(readiness))
         .route("/metrics", get(scrape))
         .fallback(get((StatusCode::NOT_FOUND, "not found; try /livez, /readyz or /metrics\n")))
-        .with_state(page);
+        .with_state(endpoints);
     let server =
         Server::start(address, router, LIMITS).await.map_err(|failure| failure.hint("see --http"))?;
     tracing::info!(address = %server.address(), "serving /livez, /readyz and /metrics");
     Ok(server)
 }
 
-async fn liveness(State(page): State<Arc<Page>>) -> (StatusCode, &'static str) {
-    if page.health.is_alive() {
+async fn liveness(State(endpoints): State<Arc<Endpoints>>) -> (StatusCode, &'static str) {
+    if endpoints.health.is_alive() {
         (StatusCode::OK, "ok\n")
     } else {
         (StatusCode::SERVICE_UNAVAILABLE, "the relay's event loop is stuck\n")
     }
 }
 
-async fn readiness(State(page): State<Arc<Page>>) -> Result<impl IntoResponse, StatusCode> {
-    let readiness = page.health.readiness();
+async fn readiness(State(endpoints): State<Arc<Endpoints>>) -> Result<impl IntoResponse, StatusCode> {
+    let readiness = endpoints.health.readiness();
     let status = if readiness.ready { StatusCode::OK } else { StatusCode::SERVICE_UNAVAILABLE };
     let json = serde_json::to_vec(&readiness).map_err(|_| StatusCode::INTERNAL_SERVER_ERROR)?;
     Ok((status, [(CONTENT_TYPE, "application/json")], [&printable_json(&json)[..], b"\n"].concat()))
 }
 
-async fn scrape(State(page): State<Arc<Page>>) -> Result<impl IntoResponse, StatusCode> {
-    page.state.set_ready(page.health.readiness().ready);
-    if let Some(table) = page.state.table() {
-        table.look().await;
+async fn scrape(State(endpoints): State<Arc<Endpoints>>) -> Result<impl IntoResponse, StatusCode> {
+    endpoints.state.set_ready(endpoints.health.readiness().ready);
+    if let Some(table) = endpoints.state.table() {
+        table.refresh().await;
     }
-    let text = page.metrics.text().map_err(|_| StatusCode::INTERNAL_SERVER_ERROR)?;
+    let text = endpoints.metrics.text().map_err(|_| StatusCode::INTERNAL_SERVER_ERROR)?;
     Ok(([(CONTENT_TYPE, metrics::CONTENT_TYPE)], text))
 }

@@ -10,12 +10,12 @@ use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::histogram::Histogram;
 use prometheus_client::registry::{Registry, Unit};
 
-use super::register::Always;
-use super::{By, ByDestination, LONG_SECONDS, SECONDS, counts};
+use super::register::AlwaysExported;
+use super::{ByDestination, Counters, DURATION_BUCKETS, END_TO_END_BUCKETS, counts};
 
 /// So many event types of a destination are told apart. All later ones are counted as [`OTHER`]: producers choose event
 /// types, and must not be able to fill a monitoring system.
-const MOST_EVENT_TYPES: usize = 100;
+const MAX_EVENT_TYPES: usize = 100;
 const OTHER: &str = "other";
 
 #[derive(Debug, Clone, PartialEq, Eq, Hash, EncodeLabelSet)]
@@ -28,24 +28,24 @@ type Durations = Family<ByDestination, Histogram, fn() -> Histogram>;
 
 /// What becomes of messages.
 pub(super) struct Messages {
-    published: By<Labels>,
-    failed: By<Labels>,
-    retried: By<Labels>,
-    dead: By<Labels>,
+    published: Counters<Labels>,
+    failed: Counters<Labels>,
+    retried: Counters<Labels>,
+    dead: Counters<Labels>,
     publish_duration: Durations,
     end_to_end: Durations,
     /// What is behind the labels, so that counting neither copies nor hashes them.
-    destinations: Mutex<HashMap<String, OfDestination>>,
+    destinations: Mutex<HashMap<String, DestinationMetrics>>,
 }
 
-struct OfDestination {
+struct DestinationMetrics {
     publish_duration: Histogram,
     end_to_end: Histogram,
-    by_event_type: HashMap<String, OfEventType>,
+    by_event_type: HashMap<String, EventTypeCounters>,
 }
 
 #[derive(Clone)]
-struct OfEventType {
+struct EventTypeCounters {
     published: Counter,
     failed: Counter,
     retried: Counter,
@@ -54,92 +54,98 @@ struct OfEventType {
 
 impl Messages {
     pub(super) fn new(destinations: &[String], registry: &mut Registry) -> Self {
-        let of = "by destination and event type";
+        let by = "by destination and event type";
         let messages = Self {
-            published: counts(registry, "published", &format!("Messages confirmed by the destination, {of}")),
+            published: counts(registry, "published", &format!("Messages confirmed by the destination, {by}")),
             failed: counts(
                 registry,
                 "failed",
-                &format!("Failed attempts, excluding destination outages, {of}"),
+                &format!("Failed attempts, excluding destination outages, {by}"),
             ),
-            retried: counts(registry, "retried", &format!("Retries scheduled, {of}")),
-            dead: counts(registry, "dead", &format!("Messages dead-lettered, {of}")),
+            retried: counts(registry, "retried", &format!("Retries scheduled, {by}")),
+            dead: counts(registry, "dead", &format!("Messages dead-lettered, {by}")),
             publish_duration: durations(
                 registry,
                 "publish_duration",
                 "Time from the start of a publish to its confirmation",
-                || Histogram::new(SECONDS),
+                || Histogram::new(DURATION_BUCKETS),
             ),
             end_to_end: durations(
                 registry,
                 "end_to_end_duration",
                 "Time from enqueue (database clock) to confirmation (relay clock)",
-                || Histogram::new(LONG_SECONDS),
+                || Histogram::new(END_TO_END_BUCKETS),
             ),
             destinations: Mutex::default(),
         };
         for destination in destinations {
-            messages.with(destination, |_| {});
+            messages.with_destination(destination, |_| {});
         }
         messages
     }
 
-    pub(super) fn published(&self, destination: &str, event_type: &str, took: Duration, waited: Duration) {
-        self.with(destination, |of| {
-            of.publish_duration.observe(took.as_secs_f64());
-            of.end_to_end.observe(waited.as_secs_f64());
+    pub(super) fn published(
+        &self,
+        destination: &str,
+        event_type: &str,
+        elapsed: Duration,
+        end_to_end: Duration,
+    ) {
+        self.with_destination(destination, |metrics| {
+            metrics.publish_duration.observe(elapsed.as_secs_f64());
+            metrics.end_to_end.observe(end_to_end.as_secs_f64());
         });
-        self.count(destination, event_type, |of| of.published.inc());
+        self.count(destination, event_type, |metrics| metrics.published.inc());
     }
 
     pub(super) fn retried(&self, destination: &str, event_type: &str) {
-        self.count(destination, event_type, |of| {
-            of.failed.inc();
-            of.retried.inc()
+        self.count(destination, event_type, |metrics| {
+            metrics.failed.inc();
+            metrics.retried.inc()
         });
     }
 
-    pub(super) fn died(&self, destination: &str, event_type: &str) {
-        self.count(destination, event_type, |of| {
-            of.failed.inc();
-            of.dead.inc()
+    pub(super) fn dead_lettered(&self, destination: &str, event_type: &str) {
+        self.count(destination, event_type, |metrics| {
+            metrics.failed.inc();
+            metrics.dead.inc()
         });
     }
 
-    fn destinations(&self) -> MutexGuard<'_, HashMap<String, OfDestination>> {
+    fn destinations(&self) -> MutexGuard<'_, HashMap<String, DestinationMetrics>> {
         self.destinations.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn with<T>(&self, destination: &str, act: impl FnOnce(&mut OfDestination) -> T) -> T {
+    fn with_destination<T>(&self, destination: &str, update: impl FnOnce(&mut DestinationMetrics) -> T) -> T {
         let mut destinations = self.destinations();
-        if let Some(of) = destinations.get_mut(destination) {
-            return act(of);
+        if let Some(metrics) = destinations.get_mut(destination) {
+            return update(metrics);
         }
         let labels = ByDestination { destination: destination.to_owned() };
-        let of = OfDestination {
+        let metrics = DestinationMetrics {
             publish_duration: self.publish_duration.get_or_create(&labels).clone(),
             end_to_end: self.end_to_end.get_or_create(&labels).clone(),
             by_event_type: HashMap::new(),
         };
-        act(destinations.entry(labels.destination).or_insert(of))
+        update(destinations.entry(labels.destination).or_insert(metrics))
     }
 
-    fn count(&self, destination: &str, event_type: &str, act: impl FnOnce(&OfEventType) -> u64) {
-        self.with(destination, |of| {
-            if let Some(of) = of.by_event_type.get(event_type) {
-                act(of);
+    fn count(&self, destination: &str, event_type: &str, update: impl FnOnce(&EventTypeCounters) -> u64) {
+        self.with_destination(destination, |metrics| {
+            if let Some(metrics) = metrics.by_event_type.get(event_type) {
+                update(metrics);
                 return;
             }
-            let is_full = of.by_event_type.len() >= MOST_EVENT_TYPES;
+            let is_full = metrics.by_event_type.len() >= MAX_EVENT_TYPES;
             let name = if is_full { OTHER } else { event_type };
-            let known = of.by_event_type.entry(name.to_owned());
-            act(known.or_insert_with(|| self.of_event_type(destination, name)));
+            let known = metrics.by_event_type.entry(name.to_owned());
+            update(known.or_insert_with(|| self.event_type_counters(destination, name)));
         });
     }
 
-    fn of_event_type(&self, destination: &str, event_type: &str) -> OfEventType {
+    fn event_type_counters(&self, destination: &str, event_type: &str) -> EventTypeCounters {
         let labels = Labels { destination: destination.to_owned(), event_type: event_type.to_owned() };
-        OfEventType {
+        EventTypeCounters {
             published: self.published.get_or_create(&labels).clone(),
             failed: self.failed.get_or_create(&labels).clone(),
             retried: self.retried.get_or_create(&labels).clone(),
@@ -150,7 +156,7 @@ impl Messages {
 
 fn durations(registry: &mut Registry, name: &str, help: &str, make: fn() -> Histogram) -> Durations {
     let family = Durations::new_with_constructor(make);
-    registry.register_with_unit(name, help, Unit::Seconds, Always(family.clone()));
+    registry.register_with_unit(name, help, Unit::Seconds, AlwaysExported(family.clone()));
     family
 }
 
@@ -161,18 +167,18 @@ mod tests {
     use super::*;
 
     #[test]
-    fn event_types_are_told_apart_up_to_a_limit() {
+    fn event_type_labels_are_limited() {
         let mut registry = Registry::default();
         let messages = Messages::new(&["a".to_owned()], &mut registry);
         for number in 0..1_000 {
             messages.retried("a", &format!("type {number}"));
         }
-        messages.died("a", "type 7");
+        messages.dead_lettered("a", "type 7");
         let mut text = String::new();
         encode(&mut text, &registry).unwrap();
         assert_eq!(
             text.lines().filter(|line| line.starts_with("failed_total{")).count(),
-            MOST_EVENT_TYPES + 1
+            MAX_EVENT_TYPES + 1
         );
         assert!(text.contains("failed_total{destination=\"a\",event_type=\"other\"} 900\n"), "{text}");
         assert!(text.contains("failed_total{destination=\"a\",event_type=\"type 7\"} 2\n"), "{text}");

@@ -5,9 +5,9 @@ use prometheus_client::encoding::{EncodeMetric, MetricEncoder};
 use prometheus_client::metrics::MetricType;
 
 #[derive(Debug)]
-pub(super) struct Always<M>(pub(super) M);
+pub(super) struct AlwaysExported<M>(pub(super) M);
 
-impl<M: EncodeMetric> EncodeMetric for Always<M> {
+impl<M: EncodeMetric> EncodeMetric for AlwaysExported<M> {
     fn encode(&self, encoder: MetricEncoder<'_>) -> Result<(), std::fmt::Error> {
         self.0.encode(encoder)
     }

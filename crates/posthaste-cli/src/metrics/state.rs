@@ -9,17 +9,17 @@ use prometheus_client::encoding::DescriptorEncoder;
 use prometheus_client::metrics::MetricType;
 
 use super::in_seconds;
-use super::table::TableFigures;
+use super::table::TableStats;
 use crate::database::Extras;
 
 /// What is asked at every scrape.
 #[derive(Clone, Default)]
-pub(crate) struct State(Arc<Mutex<Parts>>);
+pub(crate) struct State(Arc<Mutex<Inner>>);
 
 #[derive(Default)]
-struct Parts {
+struct Inner {
     relay: Option<RelayHandle>,
-    table: Option<Arc<TableFigures>>,
+    table: Option<Arc<TableStats>>,
     extras: Option<Box<dyn Extras>>,
     ready: bool,
 }
@@ -29,25 +29,25 @@ impl State {
     pub(crate) fn set_relay(
         &self,
         relay: RelayHandle,
-        table: Arc<TableFigures>,
+        table: Arc<TableStats>,
         extras: Option<Box<dyn Extras>>,
     ) {
-        let mut parts = self.parts();
-        parts.relay = Some(relay);
-        parts.table = Some(table);
-        parts.extras = extras;
+        let mut inner = self.inner();
+        inner.relay = Some(relay);
+        inner.table = Some(table);
+        inner.extras = extras;
     }
 
     /// What `/readyz` says.
     pub(crate) fn set_ready(&self, ready: bool) {
-        self.parts().ready = ready;
+        self.inner().ready = ready;
     }
 
-    pub(crate) fn table(&self) -> Option<Arc<TableFigures>> {
-        self.parts().table.clone()
+    pub(crate) fn table(&self) -> Option<Arc<TableStats>> {
+        self.inner().table.clone()
     }
 
-    fn parts(&self) -> std::sync::MutexGuard<'_, Parts> {
+    fn inner(&self) -> std::sync::MutexGuard<'_, Inner> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
@@ -61,58 +61,68 @@ impl fmt::Debug for State {
 impl Collector for State {
     fn encode(&self, encoder: DescriptorEncoder<'_>) -> fmt::Result {
         let (relay, table, listening, ready) = {
-            let parts = self.parts();
-            let listening = parts.extras.as_ref().and_then(|extras| extras.is_listening());
-            (parts.relay.clone(), parts.table.clone(), listening, parts.ready)
+            let inner = self.inner();
+            let listening = inner.extras.as_ref().and_then(|extras| extras.is_listening());
+            (inner.relay.clone(), inner.table.clone(), listening, inner.ready)
         };
         let mut families = Families(encoder);
         families.gauge("ready", "Whether /readyz reports ready", [([], Some(f64::from(u8::from(ready))))])?;
-        let listening = [([], listening.map(|is| f64::from(u8::from(is))))];
+        let listening = [([], listening.map(|is_current| f64::from(u8::from(is_current))))];
         families.gauge("listening", "Whether producers can wake the relay; if not, it polls", listening)?;
         let version = [([("version", env!("CARGO_PKG_VERSION"))], Some(1.0))];
         families.gauge("build_info", "The version of this program", version)?;
         let snapshot = relay.as_ref().map(RelayHandle::snapshot);
-        of_relay(&mut families, snapshot.as_ref())?;
-        of_destinations(&mut families, snapshot.as_ref())?;
-        of_reports(&mut families, snapshot.as_ref())?;
+        encode_relay(&mut families, snapshot.as_ref())?;
+        encode_destinations(&mut families, snapshot.as_ref())?;
+        encode_reports(&mut families, snapshot.as_ref())?;
         super::table::encode(&mut families, table.as_deref())
     }
 }
 
-fn of_relay(families: &mut Families<'_>, snapshot: Option<&Snapshot>) -> fmt::Result {
+fn encode_relay(families: &mut Families<'_>, snapshot: Option<&Snapshot>) -> fmt::Result {
     let mut gauge = |name, help, value: fn(&Snapshot) -> Option<f64>| {
         families.gauge(name, help, [([], snapshot.and_then(value))])
     };
-    gauge("lanes_held", "Lanes that this relay holds", |now| Some(now.lanes_held as f64))?;
-    gauge("lease_seconds", "Time until the lease expires, or 0 without a lease", |now| {
-        Some(now.lease_left.unwrap_or_default().as_secs_f64())
+    gauge("lanes_held", "Lanes that this relay holds", |snapshot| Some(snapshot.lanes_held as f64))?;
+    gauge("lease_seconds", "Time until the lease expires, or 0 without a lease", |snapshot| {
+        Some(snapshot.lease_left.unwrap_or_default().as_secs_f64())
     })?;
-    gauge("last_turn_seconds", "Time since the last iteration of the relay's event loop", |now| {
-        in_seconds(now.last_turn)
+    gauge("last_turn_seconds", "Time since the last iteration of the relay's event loop", |snapshot| {
+        in_seconds(snapshot.last_turn)
     })?;
-    gauge("last_read_seconds", "Time since the last successful read", |now| in_seconds(now.last_read))?;
-    gauge("last_settle_seconds", "Time since the last successful settle", |now| in_seconds(now.last_settle))?;
-    gauge("queued", "Buffered records waiting to be published", |now| Some(now.queued as f64))?;
-    gauge("unsettled", "Outcomes that are not yet persisted", |now| Some(now.unsettled as f64))?;
-    gauge("refused_settles", "Messages whose row the database refuses to update, up to 10", |now| {
-        Some(now.report.unsettled.len() as f64)
+    gauge("last_read_seconds", "Time since the last successful read", |snapshot| {
+        in_seconds(snapshot.last_read)
     })?;
-    gauge("unrouted", "Messages seen by this relay that match no route", |now| Some(now.unrouted as f64))?;
-    let lost = [([], snapshot.map(|now| now.lanes_lost))];
+    gauge("last_settle_seconds", "Time since the last successful settle", |snapshot| {
+        in_seconds(snapshot.last_settle)
+    })?;
+    gauge("queued", "Buffered records waiting to be published", |snapshot| Some(snapshot.queued as f64))?;
+    gauge("unsettled", "Outcomes that are not yet persisted", |snapshot| Some(snapshot.unsettled as f64))?;
+    gauge("refused_settles", "Messages whose row the database refuses to update, up to 10", |snapshot| {
+        Some(snapshot.report.unsettled.len() as f64)
+    })?;
+    gauge("unrouted", "Messages seen by this relay that match no route", |snapshot| {
+        Some(snapshot.unrouted as f64)
+    })?;
+    let lost = [([], snapshot.map(|snapshot| snapshot.lanes_lost))];
     families.counter("lanes_lost", "Lanes lost to other relays after the lease expired", lost)?;
-    let lapsed = [([], snapshot.map(|now| now.leases_lapsed))];
-    families.counter("lease_losses", "Times that the lease could not be renewed in time", lapsed)
+    let expired = [([], snapshot.map(|snapshot| snapshot.leases_lapsed))];
+    families.counter("lease_losses", "Times that the lease could not be renewed in time", expired)
 }
 
-fn of_destinations(families: &mut Families<'_>, snapshot: Option<&Snapshot>) -> fmt::Result {
-    let all = snapshot.map(|now| now.destinations.as_slice()).unwrap_or_default();
-    let in_flight = all.iter().map(|of| ([("destination", &*of.name)], Some(of.in_flight as f64)));
+fn encode_destinations(families: &mut Families<'_>, snapshot: Option<&Snapshot>) -> fmt::Result {
+    let all = snapshot.map(|snapshot| snapshot.destinations.as_slice()).unwrap_or_default();
+    let in_flight = all
+        .iter()
+        .map(|destination| ([("destination", &*destination.name)], Some(destination.in_flight as f64)));
     families.gauge("in_flight", "Records being published", in_flight)?;
-    let last = all.iter().map(|of| ([("destination", &*of.name)], in_seconds(of.last_success)));
+    let last = all
+        .iter()
+        .map(|destination| ([("destination", &*destination.name)], in_seconds(destination.last_success)));
     families.gauge("last_publish_seconds", "Time since the destination last confirmed a message", last)?;
-    let risks = all.iter().flat_map(|of| {
-        [("stale", of.stale), ("abandoned", of.abandoned)]
-            .map(|(cause, count)| ([("destination", &*of.name), ("cause", cause)], Some(count)))
+    let risks = all.iter().flat_map(|destination| {
+        [("stale", destination.stale), ("abandoned", destination.abandoned)]
+            .map(|(cause, count)| ([("destination", &*destination.name), ("cause", cause)], Some(count)))
     });
     families.counter(
         "duplicate_risk",
@@ -125,34 +135,43 @@ fn of_destinations(families: &mut Families<'_>, snapshot: Option<&Snapshot>) -> 
         DestinationState::Throttled { retry_in: std::time::Duration::ZERO },
         DestinationState::Paused,
     ];
-    let states = all.iter().flat_map(|of| {
+    let states = all.iter().flat_map(|destination| {
         states.map(|state| {
-            let is = of.state.as_str() == state.as_str();
-            ([("destination", &*of.name), ("state", state.as_str())], Some(f64::from(u8::from(is))))
+            let is_current = destination.state.as_str() == state.as_str();
+            (
+                [("destination", &*destination.name), ("state", state.as_str())],
+                Some(f64::from(u8::from(is_current))),
+            )
         })
     });
     families.gauge("destination_state", "1 for the destination's current state, 0 for the others", states)
 }
 
 /// Target names are not labels, because messages choose them.
-fn of_reports(families: &mut Families<'_>, snapshot: Option<&Snapshot>) -> fmt::Result {
-    let all = snapshot.map(|now| now.report.destinations.as_slice()).unwrap_or_default();
+fn encode_reports(families: &mut Families<'_>, snapshot: Option<&Snapshot>) -> fmt::Result {
+    let all = snapshot.map(|snapshot| snapshot.report.destinations.as_slice()).unwrap_or_default();
     let mut gauge = |name, help, value: fn(&DestinationReport) -> f64| {
-        families.gauge(name, help, all.iter().map(|of| ([("destination", &*of.name)], Some(value(of)))))
+        families.gauge(
+            name,
+            help,
+            all.iter().map(|destination| ([("destination", &*destination.name)], Some(value(destination)))),
+        )
     };
-    gauge("destination_outage_seconds", "How long the destination has accepted nothing, or 0", |of| {
-        of.outage.as_ref().map_or(0.0, |outage| outage.duration.as_secs_f64())
+    gauge(
+        "destination_outage_seconds",
+        "How long the destination has accepted nothing, or 0",
+        |destination| destination.outage.as_ref().map_or(0.0, |outage| outage.duration.as_secs_f64()),
+    )?;
+    gauge("destination_failing_targets", "Targets of the destination that fail", |destination| {
+        destination.failing_targets as f64
     })?;
-    gauge("destination_failing_targets", "Targets of the destination that fail", |of| {
-        of.failing_targets as f64
-    })?;
-    gauge("destination_concurrency_limit", "The current limit of concurrent publishes", |of| {
-        of.concurrency as f64
+    gauge("destination_concurrency_limit", "The current limit of concurrent publishes", |destination| {
+        destination.concurrency as f64
     })?;
     gauge(
         "destination_standby",
         "Whether this relay leaves its lanes to any that can reach the destination",
-        |of| f64::from(u8::from(of.reach == Reach::Unreachable)),
+        |destination| f64::from(u8::from(destination.reach == Reach::Unreachable)),
     )
 }
 

@@ -16,49 +16,51 @@ use super::state::Families;
 /// Counting stops here, so that its cost does not grow with the table.
 pub(crate) const CAP: u64 = 10_000;
 /// How long a scrape waits for the first figures.
-const PATIENCE: Duration = Duration::from_secs(2);
+const FIRST_SAMPLE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The figures that were counted last.
-pub(crate) struct TableFigures {
+pub(crate) struct TableStats {
     admin: Arc<dyn Admin>,
-    every: Duration,
-    counted: Mutex<Counted>,
+    interval: Duration,
+    cache: Mutex<Cache>,
     /// How often counting came to its end, well or not.
-    ended: watch::Sender<u64>,
+    completed: watch::Sender<u64>,
 }
 
 #[derive(Default)]
-struct Counted {
+struct Cache {
     stats: Option<(Stats, Instant)>,
-    began: Option<Instant>,
-    under_way: bool,
+    started_at: Option<Instant>,
+    in_progress: bool,
     failures: u64,
 }
 
-impl TableFigures {
-    pub(crate) fn new(admin: Arc<dyn Admin>, every: Duration) -> Arc<Self> {
-        Arc::new(Self { admin, every, counted: Mutex::default(), ended: watch::Sender::new(0) })
+impl TableStats {
+    pub(crate) fn new(admin: Arc<dyn Admin>, interval: Duration) -> Arc<Self> {
+        Arc::new(Self { admin, interval, cache: Mutex::default(), completed: watch::Sender::new(0) })
     }
 
     /// Sees to it that the figures are not too old. Waits only for the first ones, and not for long.
-    pub(crate) async fn look(self: &Arc<Self>) {
-        let mut ended = self.ended.subscribe();
-        let begin = {
-            let (mut counted, now) = (self.counted(), Instant::now());
-            let is_due = counted.began.is_none_or(|began| now - began >= self.every);
-            let begin = is_due && !counted.under_way;
-            if begin {
-                counted.under_way = true;
-                counted.began = Some(now);
+    pub(crate) async fn refresh(self: &Arc<Self>) {
+        let mut completed = self.completed.subscribe();
+        let should_start = {
+            let (mut cache, now) = (self.cache(), Instant::now());
+            let is_due = cache.started_at.is_none_or(|started_at| now - started_at >= self.interval);
+            let should_start = is_due && !cache.in_progress;
+            if should_start {
+                cache.in_progress = true;
+                cache.started_at = Some(now);
             }
-            begin
+            should_start
         };
-        if begin {
+        if should_start {
             tokio::spawn(self.clone().count());
         }
-        if self.counted().stats.is_none() {
+        if self.cache().stats.is_none() {
             // Too late or not: what there is then is answered.
-            let _ = tokio::time::timeout(PATIENCE, ended.wait_for(|ended| *ended > 0)).await;
+            let _ =
+                tokio::time::timeout(FIRST_SAMPLE_TIMEOUT, completed.wait_for(|completed| *completed > 0))
+                    .await;
         }
     }
 
@@ -66,12 +68,12 @@ impl TableFigures {
         // Twice the cap is enough for exact counts while no state exceeds it.
         let result = capped_stats(&*self.admin, CAP, 2 * CAP).await;
         {
-            let mut counted = self.counted();
-            counted.under_way = false;
+            let mut cache = self.cache();
+            cache.in_progress = false;
             match result {
-                Ok(stats) => counted.stats = Some((stats, Instant::now())),
+                Ok(stats) => cache.stats = Some((stats, Instant::now())),
                 Err(error) => {
-                    counted.failures += 1;
+                    cache.failures += 1;
                     tracing::debug!(
                         error = &error as &dyn std::error::Error,
                         "cannot collect table statistics"
@@ -79,21 +81,21 @@ impl TableFigures {
                 }
             }
         }
-        self.ended.send_modify(|ended| *ended += 1);
+        self.completed.send_modify(|completed| *completed += 1);
     }
 
-    fn counted(&self) -> MutexGuard<'_, Counted> {
-        self.counted.lock().unwrap_or_else(PoisonError::into_inner)
+    fn cache(&self) -> MutexGuard<'_, Cache> {
+        self.cache.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
 /// Writes the figures. Before there are any, the families stand there without samples.
-pub(super) fn encode(families: &mut Families<'_>, table: Option<&TableFigures>) -> fmt::Result {
-    let counted = table.map(|table| {
-        let counted = table.counted();
-        (counted.stats.clone(), counted.failures)
+pub(super) fn encode(families: &mut Families<'_>, table: Option<&TableStats>) -> fmt::Result {
+    let cache = table.map(|table| {
+        let cache = table.cache();
+        (cache.stats.clone(), cache.failures)
     });
-    let stats = counted.as_ref().and_then(|(stats, _)| stats.as_ref());
+    let stats = cache.as_ref().and_then(|(stats, _)| stats.as_ref());
     let of = |value: fn(&Stats) -> f64| [([], stats.map(|(stats, _)| value(stats)))];
     let counts = stats.map(|(stats, _)| {
         [("ready", stats.ready), ("waiting", stats.waiting), ("blocked", stats.blocked), ("dead", stats.dead)]
@@ -122,7 +124,7 @@ pub(super) fn encode(families: &mut Families<'_>, table: Option<&TableFigures>) 
         "Relays with a valid lease",
         of(|stats| stats.relays.iter().filter(|relay| relay.lease_left.is_some()).count() as f64),
     )?;
-    of_destinations(families, stats.map(|(stats, _)| stats.destinations.as_slice()).unwrap_or_default())?;
+    encode_destinations(families, stats.map(|(stats, _)| stats.destinations.as_slice()).unwrap_or_default())?;
     let age = stats.map(|(_, at)| at.elapsed());
     families.gauge(
         "figures_age_seconds",
@@ -132,17 +134,25 @@ pub(super) fn encode(families: &mut Families<'_>, table: Option<&TableFigures>) 
     families.counter(
         "figures_failures",
         "Failed attempts to collect table statistics",
-        [([], counted.map(|(_, failures)| failures))],
+        [([], cache.map(|(_, failures)| failures))],
     )
 }
 
-fn of_destinations(families: &mut Families<'_>, all: &[DestinationInfo]) -> fmt::Result {
+fn encode_destinations(families: &mut Families<'_>, all: &[DestinationInfo]) -> fmt::Result {
     let mut gauge = |name, help, value: fn(&DestinationInfo) -> f64| {
-        families.gauge(name, help, all.iter().map(|of| ([("destination", &*of.name)], Some(value(of)))))
+        families.gauge(
+            name,
+            help,
+            all.iter().map(|destination| ([("destination", &*destination.name)], Some(value(destination)))),
+        )
     };
-    gauge("destination_paused", "Whether an operator paused a destination", |of| {
-        f64::from(u8::from(of.paused_for.is_some()))
+    gauge("destination_paused", "Whether an operator paused a destination", |destination| {
+        f64::from(u8::from(destination.paused_for.is_some()))
     })?;
-    gauge("destination_relays", "Live relays that serve a destination", |of| of.relays as f64)?;
-    gauge("destination_lanes", "Lanes that live relays hold for a destination", |of| of.lanes as f64)
+    gauge("destination_relays", "Live relays that serve a destination", |destination| {
+        destination.relays as f64
+    })?;
+    gauge("destination_lanes", "Lanes that live relays hold for a destination", |destination| {
+        destination.lanes as f64
+    })
 }

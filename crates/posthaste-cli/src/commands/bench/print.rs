@@ -5,7 +5,7 @@ use std::io;
 use clap::ValueEnum;
 use posthaste_bench::{Cost, RateCost, Report, Reporter, RoundTrip, Run, Usage, group_digits};
 
-use crate::failure::{note, tell};
+use crate::failure::{diagnostic, note};
 use crate::output::{Output, Style, Table};
 use crate::progress::Progress;
 
@@ -22,11 +22,11 @@ impl Reporter for Stderr {
     }
 
     fn warn(&self, text: &str) {
-        tell("warning", text);
+        diagnostic("warning", text);
     }
 
-    fn progress(&self, total: u64, what: &'static str) -> Box<dyn FnMut(u64) + Send> {
-        let mut progress = (!self.quiet).then(|| Progress::new(total, what));
+    fn progress(&self, total: u64, label: &'static str) -> Box<dyn FnMut(u64) + Send> {
+        let mut progress = (!self.quiet).then(|| Progress::new(total, label));
         Box::new(move |done| progress.iter_mut().for_each(|progress| progress.set(done)))
     }
 }
@@ -115,12 +115,13 @@ const COLUMNS: [Column; 7] = [
 
 /// Four rows for each rate and system. Columns without values are omitted.
 fn costs(rates: &[RateCost]) -> Table {
-    let is_used = |(_, _, value): &&Column| rates.iter().any(|at| value(&at.posthaste.with_relay).is_some());
+    let is_used =
+        |(_, _, value): &&Column| rates.iter().any(|rate| value(&rate.posthaste.with_relay).is_some());
     let columns: Vec<_> = COLUMNS.iter().filter(is_used).collect();
     let headings = ["rate", ""].into_iter().chain(columns.iter().map(|column| column.0));
     let mut table = Table::with_headings(&headings.chain(["p50 ms", "p99 ms"]).collect::<Vec<_>>());
-    for at in rates {
-        for (prefix, cost) in [("", Some(&at.posthaste)), ("stand-in: ", at.velmie_stand_in.as_ref())] {
+    for rate in rates {
+        for (prefix, cost) in [("", Some(&rate.posthaste)), ("stand-in: ", rate.velmie_stand_in.as_ref())] {
             let Some(Cost { producer, with_relay, relay, ratio, latency, .. }) = cost else { continue };
             for (name, usage, fixed_places, latency) in [
                 ("producer alone", producer, None, None),
@@ -128,7 +129,7 @@ fn costs(rates: &[RateCost]) -> Table {
                 ("relay", relay, None, None),
                 ("relay / producer", ratio, Some(2), None),
             ] {
-                let mut cells = vec![at.rate.to_string(), format!("{prefix}{name}")];
+                let mut cells = vec![rate.rate.to_string(), format!("{prefix}{name}")];
                 cells.extend(columns.iter().map(|(_, places, value)| {
                     value(usage)
                         .map(|value| number(value, fixed_places.unwrap_or(*places)))

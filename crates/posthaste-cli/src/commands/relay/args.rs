@@ -18,7 +18,7 @@ use crate::numbers::{at_least_one, at_least_one_u32};
 #[command(after_help = format!("{}\n\n{EXAMPLES}", crate::destinations::help()))]
 pub(crate) struct Args {
     #[command(flatten)]
-    pub(super) until: Until,
+    pub(super) until: ExitArgs,
 
     #[command(flatten)]
     pub(crate) settings: RelayArgs,
@@ -47,13 +47,13 @@ pub(crate) struct RelayArgs {
     to_file: Option<String>,
 
     #[command(flatten)]
-    pub(super) outlets: OutletArgs,
+    pub(super) routing: RoutingArgs,
 
     #[command(flatten)]
     pub(crate) limits: Limits,
 
     #[command(flatten)]
-    failures: Failures,
+    failures: RetryArgs,
 
     #[command(flatten)]
     pub(crate) listen: ListenArgs,
@@ -68,7 +68,7 @@ pub(crate) struct RelayArgs {
 /// Several destinations. They are described by the file, as are routes.
 #[derive(Debug, clap::Args)]
 #[command(next_help_heading = DESTINATIONS)]
-pub(super) struct OutletArgs {
+pub(super) struct RoutingArgs {
     /// Publish only to these destinations, and leave the others to other relays [default: all]
     #[arg(long, value_name = "NAME", env = "POSTHASTE_SERVE", value_delimiter = ',')]
     pub(super) serve: Vec<String>,
@@ -87,7 +87,7 @@ pub(super) struct OutletArgs {
 #[derive(Debug, clap::Args)]
 #[group(multiple = false)]
 #[command(next_help_heading = "When to exit [default: on SIGTERM or Ctrl-C]")]
-pub(super) struct Until {
+pub(super) struct ExitArgs {
     /// After one round, which publishes up to 2,048 messages. It does not wait for an unavailable destination
     #[arg(long)]
     pub(super) once: bool,
@@ -182,7 +182,7 @@ pub(crate) struct Limits {
 /// What becomes of messages.
 #[derive(Debug, clap::Args)]
 #[command(next_help_heading = "Retries and retention")]
-struct Failures {
+struct RetryArgs {
     /// Dead-letter a message after this many failed attempts. Outages and backpressure do not count. Setting this also
     /// disables --grace-period and the grace period for unroutable messages
     #[arg(long, value_name = "N", env = "POSTHASTE_MAX_ATTEMPTS")]
@@ -266,9 +266,9 @@ Examples:
   posthaste relay --config posthaste.toml --http 127.0.0.1:9186
   posthaste relay --to null --for 10s --lease 5s --log-format json";
 
-impl Until {
+impl ExitArgs {
     /// Whether it runs until it is asked to stop.
-    pub(super) fn is_never(&self) -> bool {
+    pub(super) fn runs_until_stopped(&self) -> bool {
         !self.once && !self.drain && self.for_time.is_none()
     }
 }
@@ -294,16 +294,17 @@ impl RelayArgs {
 
     /// When failed messages are tried again; what is not set about the destination is as for the relay.
     pub(super) fn retry(&self, destination: &DestinationArgs) -> RetryPolicy {
-        let of = &self.failures;
-        let base = destination.retry_base.unwrap_or(of.retry_base);
-        let policy = match destination.retry_backoff.unwrap_or(of.retry_backoff) {
+        let defaults = &self.failures;
+        let base = destination.retry_base.unwrap_or(defaults.retry_base);
+        let policy = match destination.retry_backoff.unwrap_or(defaults.retry_backoff) {
             Backoff::Exponential => {
-                RetryPolicy::exponential(base, destination.retry_cap.unwrap_or(of.retry_cap))
+                RetryPolicy::exponential(base, destination.retry_cap.unwrap_or(defaults.retry_cap))
             }
             Backoff::Fixed => RetryPolicy::fixed(base),
         };
         // The policy has the same default limit, but an explicit one overrides grace periods.
-        let limit = destination.max_attempts.or(of.max_attempts_is_set.then_some(of.max_attempts));
+        let limit =
+            destination.max_attempts.or(defaults.max_attempts_is_set.then_some(defaults.max_attempts));
         limit.map_or(policy, |limit| policy.max_attempts(limit.get()))
     }
 
@@ -370,7 +371,7 @@ mod tests {
     }
 
     #[test]
-    fn waits_between_attempts_are_fixed_or_grow_and_may_be_none() {
+    fn retry_delay_is_fixed_exponential_or_zero() {
         let policy = |arguments: &[&str], destination: &DestinationArgs| {
             Relay::parse_from([&["relay"], arguments].concat()).args.retry(destination)
         };

@@ -10,7 +10,7 @@ use super::args::RelayArgs;
 use crate::config::{Destination, DestinationArgs, Sources, nearest};
 use crate::destinations::{Client, Config, Kind, Null};
 use crate::failure::Failure;
-use crate::health::Look;
+use crate::health::FaultCheck;
 
 /// A relay's validated destinations and routes.
 pub(crate) struct Plan {
@@ -31,26 +31,26 @@ struct Planned {
 
 impl Plan {
     /// Validates the settings without connecting.
-    pub(crate) fn of(settings: &RelayArgs, sources: &Sources) -> Result<Self, Failure> {
-        let plan = match &sources.outlets.unnamed {
-            Some(only) => Self { destinations: vec![Planned::of(only, settings)?], routes: Vec::new() },
-            None => Self::of_several(settings, sources)?,
+    pub(crate) fn new(settings: &RelayArgs, sources: &Sources) -> Result<Self, Failure> {
+        let plan = match &sources.routing.unnamed {
+            Some(only) => Self { destinations: vec![Planned::new(only, settings)?], routes: Vec::new() },
+            None => Self::with_named_destinations(settings, sources)?,
         };
-        plan.check_serve(&settings.outlets.serve)?;
+        plan.check_serve(&settings.routing.serve)?;
         if plan.served().filter(|(planned, _)| planned.kind.is_stdout()).count() > 1 {
             return Err(Failure::bad_input("only one destination can be stdout"));
         }
         Ok(plan)
     }
 
-    fn of_several(settings: &RelayArgs, sources: &Sources) -> Result<Self, Failure> {
+    fn with_named_destinations(settings: &RelayArgs, sources: &Sources) -> Result<Self, Failure> {
         if sources.is_set("to") || sources.is_set("to_file") {
             let failure = Failure::bad_input("relay.to and [destinations] are both set");
             return Err(failure.hint("remove one of them"));
         }
-        let outlets = &sources.outlets;
-        let destinations = outlets.destinations.iter().map(|destination| Planned::of(destination, settings));
-        Ok(Self { destinations: destinations.collect::<Result<_, _>>()?, routes: outlets.relay_routes() })
+        let routing = &sources.routing;
+        let destinations = routing.destinations.iter().map(|destination| Planned::new(destination, settings));
+        Ok(Self { destinations: destinations.collect::<Result<_, _>>()?, routes: routing.relay_routes() })
     }
 
     fn check_serve(&self, serve: &[String]) -> Result<(), Failure> {
@@ -87,7 +87,7 @@ impl Plan {
     }
 
     /// Configures a relay that is only validated, not run.
-    pub(crate) fn try_on(&self, builder: RelayBuilder, settings: &RelayArgs) -> RelayBuilder {
+    pub(crate) fn attach_null_publishers(&self, builder: RelayBuilder, settings: &RelayArgs) -> RelayBuilder {
         self.attach(builder, settings, std::iter::repeat(Arc::new(Null) as Arc<dyn Client>))
     }
 
@@ -124,9 +124,9 @@ impl Plan {
 }
 
 impl Planned {
-    fn of(destination: &Destination, settings: &RelayArgs) -> Result<Self, Failure> {
+    fn new(destination: &Destination, settings: &RelayArgs) -> Result<Self, Failure> {
         let (name, args, serve) =
-            (destination.name.clone(), destination.args.clone(), &settings.outlets.serve);
+            (destination.name.clone(), destination.args.clone(), &settings.routing.serve);
         let to = args.to.as_ref().unwrap_or(&settings.to);
         let timeout = args.publish_timeout.unwrap_or(settings.limits.publish_timeout);
         let is_served = serve.iter().all(String::is_empty) || serve.contains(&name);
@@ -175,7 +175,7 @@ impl Planned {
         if let Some(period) = args.grace_period {
             destination = destination.grace_period(period);
         }
-        if args.retries_differ() {
+        if args.has_retry_policy() {
             destination = destination.retry(settings.retry(args));
         }
         destination
@@ -198,10 +198,10 @@ impl Served<'_> {
     }
 
     /// The health check of each destination.
-    pub(super) fn looks(&self) -> Vec<(String, Look)> {
+    pub(super) fn fault_checks(&self) -> Vec<(String, FaultCheck)> {
         let clients = self.0.iter().cloned();
         clients
-            .map(|(planned, client)| (planned.name.clone(), Box::new(move || client.fault()) as Look))
+            .map(|(planned, client)| (planned.name.clone(), Box::new(move || client.fault()) as FaultCheck))
             .collect()
     }
 

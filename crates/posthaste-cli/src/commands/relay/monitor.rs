@@ -9,9 +9,9 @@ use posthaste::{RelayBuilder, RelayHandle};
 use crate::database::Database;
 use crate::durations;
 use crate::failure::Failure;
-use crate::health::{Health, Look};
-use crate::http::{self, Page, Server};
-use crate::metrics::{Counting, Metrics, State, TableFigures};
+use crate::health::{FaultCheck, Health};
+use crate::http::{self, Endpoints, Server};
+use crate::metrics::{Metrics, MetricsObserver, State, TableStats};
 use crate::service::{self, Watchdog};
 
 /// Where it can be asked how the relay does.
@@ -53,37 +53,46 @@ impl Monitor {
         let (mut metrics, mut server) = (None, None);
         if let Some(address) = args.http {
             let state = State::default();
-            let all = Arc::new(Metrics::new(destinations, state.clone()));
-            metrics = Some((all.clone(), state.clone()));
+            let registry = Arc::new(Metrics::new(destinations, state.clone()));
+            metrics = Some((registry.clone(), state.clone()));
             server = Some(
-                http::serve(address, Arc::new(Page { health: health.clone(), metrics: all, state })).await?,
+                http::serve(
+                    address,
+                    Arc::new(Endpoints { health: health.clone(), metrics: registry, state }),
+                )
+                .await?,
             );
         }
-        let watchdog = service::up(health.clone());
+        let watchdog = service::ready(health.clone());
         Ok(Self { health, metrics, count_every: args.count_every, _server: server, _watchdog: watchdog })
     }
 
     /// Lets the relay count what happens.
     pub(super) fn observe(&self, builder: RelayBuilder) -> RelayBuilder {
         match &self.metrics {
-            Some((metrics, _)) => builder.observer(Counting(metrics.clone())),
+            Some((metrics, _)) => builder.observer(MetricsObserver(metrics.clone())),
             None => builder,
         }
     }
 
     /// The relay cannot run yet.
-    pub(super) fn waiting(&self, why: &str) {
-        self.health.starting(why);
-        service::status(why);
+    pub(super) fn waiting(&self, reason: &str) {
+        self.health.starting(reason);
+        service::status(reason);
     }
 
     /// The relay runs.
-    pub(super) fn running(&self, relay: &RelayHandle, database: Database, looks: Vec<(String, Look)>) {
+    pub(super) fn running(
+        &self,
+        relay: &RelayHandle,
+        database: Database,
+        fault_checks: Vec<(String, FaultCheck)>,
+    ) {
         if let Some((_, state)) = &self.metrics {
-            let table = TableFigures::new(database.admin, self.count_every);
+            let table = TableStats::new(database.admin, self.count_every);
             state.set_relay(relay.clone(), table, database.extras);
         }
-        self.health.running(relay.clone(), looks);
+        self.health.running(relay.clone(), fault_checks);
         service::status("running");
     }
 

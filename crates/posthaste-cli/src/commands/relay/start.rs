@@ -7,17 +7,17 @@ use crate::database::{Database, Target};
 use crate::failure::Failure;
 use crate::shutdown::StopRequests;
 
-const FIRST_PAUSE: Duration = Duration::from_millis(250);
-const LONGEST_PAUSE: Duration = Duration::from_secs(5);
+const MIN_RETRY_DELAY: Duration = Duration::from_millis(250);
+const MAX_RETRY_DELAY: Duration = Duration::from_secs(5);
 
 /// Opens the database. A patient one waits for it; `None`: it was asked to stop while it did.
 pub(super) async fn open(
     target: &Target,
-    patient: bool,
+    wait: bool,
     monitor: &Monitor,
     requests: &mut StopRequests,
 ) -> Result<Option<Database>, Failure> {
-    let mut pause = FIRST_PAUSE;
+    let mut delay = MIN_RETRY_DELAY;
     loop {
         let failure = tokio::select! {
             opened = open_once(target) => match opened {
@@ -26,16 +26,16 @@ pub(super) async fn open(
             },
             () = requests.next() => return Ok(None),
         };
-        if !patient || !failure.may_pass() {
+        if !wait || !failure.is_transient() {
             return Err(failure);
         }
-        tracing::warn!(reason = failure.text(), retry_in = ?pause, "the database cannot be reached; trying again");
+        tracing::warn!(reason = failure.text(), retry_in = ?delay, "the database cannot be reached; trying again");
         monitor.waiting(&format!("waiting for the database: {}", failure.text()));
         tokio::select! {
-            () = tokio::time::sleep(pause) => {}
+            () = tokio::time::sleep(delay) => {}
             () = requests.next() => return Ok(None),
         }
-        pause = (pause * 2).min(LONGEST_PAUSE);
+        delay = (delay * 2).min(MAX_RETRY_DELAY);
     }
 }
 

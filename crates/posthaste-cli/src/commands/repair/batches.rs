@@ -86,7 +86,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_pace_keeps_the_rate() {
+    fn batch_size_and_interval_match_the_rate() {
         assert_eq!(pace(NonZeroU32::new(1)), (1, Duration::from_secs(1)));
         assert_eq!(pace(NonZeroU32::new(100)), (10, Duration::from_millis(100)));
         assert_eq!(pace(NonZeroU32::new(1_000_000)), (1_000, Duration::from_millis(1)));

@@ -5,7 +5,7 @@ use posthaste::ops::{Action, Plan, Repair, Skipped};
 use serde_json::json;
 
 use super::Options;
-use crate::failure::{Failure, tell};
+use crate::failure::{Failure, diagnostic};
 use crate::output::{Output, messages};
 
 #[derive(Debug, Clone, Copy, Default)]
@@ -102,7 +102,7 @@ impl<'a> Report<'a> {
         output.finish()?;
         if self.complete && shown.total < matched.total {
             let count = messages(matched.total - shown.total);
-            tell(
+            diagnostic(
                 "warning",
                 &format!("{count} not {verb}: a relay or another operator changed the state first"),
             );

@@ -26,19 +26,19 @@ pub(crate) struct StdoutPublisher {
     default_content_type: DefaultContentType,
     /// Lines that somebody stopped waiting for while they were being written.
     in_doubt: Mutex<HashMap<MessageId, Ticket>>,
-    end: Arc<End>,
+    termination: Arc<Termination>,
 }
 
 /// Whether, and why, the output ended.
 #[derive(Default)]
-pub(crate) struct End {
+pub(crate) struct Termination {
     reason: OnceLock<String>,
     changed: Notify,
 }
 
-impl End {
+impl Termination {
     /// Waits until the output ends.
-    pub(crate) async fn reached(&self) {
+    pub(crate) async fn wait(&self) {
         self.changed.notified().await;
     }
 
@@ -60,13 +60,13 @@ impl End {
 /// A line on its way to the writer.
 struct Line {
     text: Vec<u8>,
-    claim: Arc<AtomicU8>,
+    status: Arc<AtomicU8>,
     written: oneshot::Sender<()>,
 }
 
 /// The waiting side of a line.
 struct Ticket {
-    claim: Arc<AtomicU8>,
+    status: Arc<AtomicU8>,
     written: oneshot::Receiver<()>,
 }
 
@@ -77,8 +77,8 @@ const TAKEN: u8 = 1;
 /// Nobody waits for it any more; it will not be written.
 const CANCELLED: u8 = 2;
 
-fn decide(claim: &AtomicU8, what: u8) -> bool {
-    claim.compare_exchange(QUEUED, what, Ordering::AcqRel, Ordering::Acquire).is_ok()
+fn try_transition(status: &AtomicU8, state: u8) -> bool {
+    status.compare_exchange(QUEUED, state, Ordering::AcqRel, Ordering::Acquire).is_ok()
 }
 
 impl StdoutPublisher {
@@ -90,15 +90,15 @@ impl StdoutPublisher {
         default_content_type: DefaultContentType,
     ) -> io::Result<Self> {
         let (lines, receiver) = mpsc::unbounded_channel();
-        let end = Arc::new(End::default());
-        let writer = Writer { output, lines: receiver, end: end.clone() };
+        let termination = Arc::new(Termination::default());
+        let writer = Writer { output, lines: receiver, termination: termination.clone() };
         thread::Builder::new().name("stdout".into()).spawn(move || writer.run())?;
-        Ok(Self { lines, timeout, default_content_type, in_doubt: Mutex::default(), end })
+        Ok(Self { lines, timeout, default_content_type, in_doubt: Mutex::default(), termination })
     }
 
     /// Where to learn that the output ended.
-    pub(crate) fn end(&self) -> Arc<End> {
-        self.end.clone()
+    pub(crate) fn termination(&self) -> Arc<Termination> {
+        self.termination.clone()
     }
 
     /// Hands a record's line to the writer, or finds the one that was handed over before.
@@ -109,10 +109,10 @@ impl StdoutPublisher {
         let text = render(record).map_err(|error| {
             PublishError::rejected("the record cannot be written as JSON").with_source(error)
         })?;
-        let claim = Arc::new(AtomicU8::new(QUEUED));
+        let status = Arc::new(AtomicU8::new(QUEUED));
         let (written, receiver) = oneshot::channel();
-        self.lines.send(Line { text, claim: claim.clone(), written }).map_err(|_| closed())?;
-        Ok(Ticket { claim, written: receiver })
+        self.lines.send(Line { text, status: status.clone(), written }).map_err(|_| closed())?;
+        Ok(Ticket { status, written: receiver })
     }
 
     fn in_doubt(&self) -> std::sync::MutexGuard<'_, HashMap<MessageId, Ticket>> {
@@ -158,7 +158,7 @@ impl Waiting<'_> {
 impl Drop for Waiting<'_> {
     fn drop(&mut self) {
         if let Some(ticket) = self.ticket.take()
-            && !decide(&ticket.claim, CANCELLED)
+            && !try_transition(&ticket.status, CANCELLED)
         {
             self.publisher.in_doubt().insert(self.id, ticket);
         }
@@ -169,7 +169,7 @@ impl Drop for Waiting<'_> {
 struct Writer<W> {
     output: W,
     lines: UnboundedReceiver<Line>,
-    end: Arc<End>,
+    termination: Arc<Termination>,
 }
 
 /// About how many bytes are written at once.
@@ -182,14 +182,14 @@ impl<W: Write> Writer<W> {
         while let Some(line) = self.lines.blocking_recv() {
             let mut next = Some(line);
             while let Some(line) = next {
-                if decide(&line.claim, TAKEN) {
+                if try_transition(&line.status, TAKEN) {
                     batch.extend_from_slice(&line.text);
                     waiting.push(line.written);
                 }
                 next = if batch.len() < BATCH_BYTES { self.lines.try_recv().ok() } else { None };
             }
-            if let Err(error) = write_out(&mut self.output, &batch) {
-                self.end.set(&error);
+            if let Err(error) = write_and_flush(&mut self.output, &batch) {
+                self.termination.set(&error);
                 return;
             }
             for written in waiting.drain(..) {
@@ -203,7 +203,7 @@ impl<W: Write> Writer<W> {
 
 /// Writes and flushes all bytes. Where the stream is in non-blocking mode (it may share that with another
 /// process), waits until it takes more.
-fn write_out(output: &mut impl Write, mut bytes: &[u8]) -> io::Result<()> {
+fn write_and_flush(output: &mut impl Write, mut bytes: &[u8]) -> io::Result<()> {
     while !bytes.is_empty() {
         match output.write(bytes) {
             Ok(0) => return Err(io::ErrorKind::WriteZero.into()),
@@ -307,12 +307,12 @@ mod tests {
     struct Gate {
         may_write: std_mpsc::Receiver<io::Result<()>>,
         written: std_mpsc::Sender<String>,
-        begun: UnboundedSender<()>,
+        started: UnboundedSender<()>,
     }
 
     impl Write for Gate {
         fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-            self.begun.send(()).unwrap();
+            self.started.send(()).unwrap();
             self.may_write.recv().unwrap()?;
             self.written.send(String::from_utf8(bytes.to_vec()).unwrap()).unwrap();
             Ok(bytes.len())
@@ -323,24 +323,24 @@ mod tests {
         }
     }
 
-    struct Bench {
+    struct Fixture {
         publisher: StdoutPublisher,
         open: std_mpsc::Sender<io::Result<()>>,
         written: std_mpsc::Receiver<String>,
-        begun: UnboundedReceiver<()>,
+        started: UnboundedReceiver<()>,
     }
 
-    fn bench() -> Bench {
+    fn fixture() -> Fixture {
         let (open, may_write) = std_mpsc::channel();
         let (written_sender, written) = std_mpsc::channel();
-        let (begun_sender, begun) = mpsc::unbounded_channel();
-        let gate = Gate { may_write, written: written_sender, begun: begun_sender };
-        Bench {
+        let (started_sender, started) = mpsc::unbounded_channel();
+        let gate = Gate { may_write, written: written_sender, started: started_sender };
+        Fixture {
             publisher: StdoutPublisher::start(gate, Duration::from_mins(1), DefaultContentType::default())
                 .unwrap(),
             open,
             written,
-            begun,
+            started,
         }
     }
 
@@ -365,59 +365,59 @@ mod tests {
 
     #[tokio::test]
     async fn lines_are_acknowledged_after_they_were_written() {
-        let mut bench = bench();
+        let mut fixture = fixture();
         let record = record(None);
-        let mut publish = Box::pin(bench.publisher.publish(record.clone()));
+        let mut publish = Box::pin(fixture.publisher.publish(record.clone()));
         tokio::select! {
             biased;
             _ = &mut publish => panic!("acknowledged before it was written"),
-            _ = bench.begun.recv() => {}
+            _ = fixture.started.recv() => {}
         }
-        bench.open.send(Ok(())).unwrap();
+        fixture.open.send(Ok(())).unwrap();
         publish.await.unwrap();
-        assert_eq!(bench.written.recv().unwrap().into_bytes(), render(&record).unwrap());
+        assert_eq!(fixture.written.recv().unwrap().into_bytes(), render(&record).unwrap());
     }
 
     #[tokio::test]
-    async fn a_line_that_hangs_is_not_written_twice() {
-        let mut bench = bench();
+    async fn a_blocked_line_is_not_written_twice() {
+        let mut fixture = fixture();
         let (first, second) = (record(None), record(None));
         tokio::select! {
             biased;
-            _ = bench.publisher.publish(first.clone()) => panic!("nobody reads"),
-            _ = bench.begun.recv() => {}
+            _ = fixture.publisher.publish(first.clone()) => panic!("nobody reads"),
+            _ = fixture.started.recv() => {}
         }
         // The first line is being written; this one is still in the queue and can be cancelled.
         tokio::select! {
             biased;
-            _ = bench.publisher.publish(second.clone()) => panic!("nobody reads"),
+            _ = fixture.publisher.publish(second.clone()) => panic!("nobody reads"),
             () = std::future::ready(()) => {}
         }
-        bench.open.send(Ok(())).unwrap();
-        bench.open.send(Ok(())).unwrap();
-        bench.publisher.publish(first.clone()).await.unwrap();
-        bench.publisher.publish(second.clone()).await.unwrap();
-        let written: String = bench.written.try_iter().collect();
+        fixture.open.send(Ok(())).unwrap();
+        fixture.open.send(Ok(())).unwrap();
+        fixture.publisher.publish(first.clone()).await.unwrap();
+        fixture.publisher.publish(second.clone()).await.unwrap();
+        let written: String = fixture.written.try_iter().collect();
         let (first, second) = (render(&first).unwrap(), render(&second).unwrap());
         assert_eq!(written.into_bytes(), [first, second].concat());
     }
 
     #[tokio::test]
-    async fn a_closed_output_is_a_destination_that_is_down() {
-        let bench = bench();
-        bench.open.send(Err(io::ErrorKind::BrokenPipe.into())).unwrap();
+    async fn closed_output_is_reported_as_unavailable() {
+        let fixture = fixture();
+        fixture.open.send(Err(io::ErrorKind::BrokenPipe.into())).unwrap();
         for _ in 0..2 {
-            let error = bench.publisher.publish(record(None)).await.unwrap_err();
+            let error = fixture.publisher.publish(record(None)).await.unwrap_err();
             assert_eq!(error.class(), FailureClass::Unavailable);
         }
-        bench.publisher.end().reached().await;
-        assert_eq!(bench.publisher.end().reason(), Some("stdout was closed by its reader"));
+        fixture.publisher.termination().wait().await;
+        assert_eq!(fixture.publisher.termination().reason(), Some("stdout was closed by its reader"));
     }
 
     #[test]
-    fn a_stream_that_takes_little_at_a_time_gets_everything() {
-        struct Reluctant(Vec<u8>, u32);
-        impl Write for Reluctant {
+    fn partial_and_interrupted_writes_are_retried() {
+        struct SlowWriter(Vec<u8>, u32);
+        impl Write for SlowWriter {
             fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
                 self.1 += 1;
                 match self.1 % 3 {
@@ -430,8 +430,8 @@ mod tests {
                 Ok(())
             }
         }
-        let mut output = Reluctant(Vec::new(), 0);
-        write_out(&mut output, b"abcdef").unwrap();
+        let mut output = SlowWriter(Vec::new(), 0);
+        write_and_flush(&mut output, b"abcdef").unwrap();
         assert_eq!(output.0, b"abcdef");
     }
 }
