@@ -38,7 +38,7 @@ Exit codes:
   1  database or destination failure, or the requested item was not found
   2  bad usage or bad input; nothing was changed";
 
-/// Options that every command takes.
+/// Options that every command accepts.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Global {
     #[arg(long, global = true, value_name = "URL", env = "POSTHASTE_DATABASE_URL", hide_env_values = true)]
@@ -64,7 +64,7 @@ pub(crate) struct Global {
 }
 
 impl Cli {
-    /// Reads what stands in files of its own.
+    /// Loads the secrets that are configured as files, and validates dependent options.
     pub(crate) fn resolve(&mut self, sources: &Sources) -> Result<(), Failure> {
         if let Some(url) = sources.secret("database_url", "database_url_file")? {
             self.global.database_url = Some(url);
@@ -83,7 +83,7 @@ impl Cli {
     }
 }
 
-/// What to do.
+/// The subcommands.
 #[derive(Debug, Subcommand)]
 pub(crate) enum Command {
     /// Run a demo with injected failures and verify the delivery guarantees

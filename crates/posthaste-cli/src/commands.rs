@@ -1,4 +1,4 @@
-//! The commands, one file each: its options, its help, and what it does.
+//! The commands. Each has one file with its options, help text and implementation.
 
 pub(crate) mod bench;
 pub(crate) mod cleanup;

@@ -1,8 +1,8 @@
-//! The configuration: a file, the environment and the command line, the later of which goes before the earlier.
+//! Configuration from a file, the environment and the command line, in increasing order of precedence.
 //!
-//! The options of the command line are what is known about settings: their names, values, defaults and variables. A
-//! file's values ([`file`]) are checked by the options that they stand for ([`defaults`]), and become their defaults, so
-//! that nothing is said twice. [`keys`] says which key of the file is which option; [`effective`] prints what results.
+//! The command-line options define each setting's name, type, default and variable. The values of a [`mod@file`] are
+//! validated by the corresponding options and become their [`defaults`], so each setting is declared once. [`keys`] maps
+//! the file's keys to options, and [`effective`] holds and prints the result.
 
 mod defaults;
 mod destination;
@@ -29,7 +29,7 @@ pub(crate) use self::effective::print;
 pub(crate) use self::nearest::nearest;
 pub(crate) use self::sources::Sources;
 
-/// Parses the command line `arguments`, with the values of the file that it or the environment names, if any.
+/// Parses the command line, the environment, and the configuration file if either of them names one.
 pub(crate) fn parse(command: &Command, arguments: &[OsString]) -> Result<(ArgMatches, Sources), ParseError> {
     let matches = command.clone().try_get_matches_from(arguments).map_err(ParseError::Usage)?;
     let Some(path) = matches.get_one::<PathBuf>("config").filter(|path| !path.as_os_str().is_empty()) else {
@@ -63,10 +63,10 @@ fn explain(failure: Failure, arguments: &[OsString], entries: &[Entry]) -> Parse
     ParseError::Config(missing.unwrap_or(failure))
 }
 
-/// What can be wrong.
+/// An error in the command line or the configuration.
 pub(crate) enum ParseError {
-    /// The command line, or the environment.
+    /// An invalid option, on the command line or in its variable.
     Usage(clap::Error),
-    /// The file, what stands in place of a part of it, or the name of a variable.
+    /// An invalid file, destination, route or variable name.
     Config(Failure),
 }

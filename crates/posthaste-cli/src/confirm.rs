@@ -12,7 +12,7 @@ pub(crate) fn ask(question: &str) -> bool {
     asked.is_ok() && ["y", "yes"].contains(&answer.trim().to_lowercase().as_str())
 }
 
-/// Whether somebody can see a question and answer it.
+/// Whether a user can see a question and answer it.
 pub(crate) fn is_interactive() -> bool {
     // A background job that reads from its terminal is suspended.
     #[cfg(unix)]

@@ -1,5 +1,5 @@
-//! The database that a command works on. A new kind of database is added here, and nowhere else: its scheme in
-//! `url.rs`, its file beside `sqlite.rs`, and an arm in [`Target::open`] and [`Target::migrations`].
+//! Access to the database. A new kind of database needs a scheme in `url.rs`, a file beside `sqlite.rs`, and an arm in
+//! [`Target::connect`] and [`Target::migrations`].
 
 mod extras;
 mod mysql;
@@ -25,7 +25,7 @@ pub(crate) use self::url::{DatabaseUrl, has_password, redact};
 use crate::failure::{Failure, diagnostic};
 use crate::ndjson::Input;
 
-/// Which outbox is meant.
+/// The location and settings of the outbox that a command uses.
 #[derive(Debug, Clone)]
 pub(crate) struct Target {
     pub(crate) url: Option<String>,
@@ -94,8 +94,8 @@ impl Target {
         Ok(database)
     }
 
-    /// As [`open`](Self::open), for a producer. It may not be allowed to look how far the tables are; then enqueueing
-    /// finds out.
+    /// As [`open`](Self::open), for a producer. If the user may not read the schema version, the check is skipped and
+    /// enqueueing reports any mismatch.
     pub(crate) async fn open_to_enqueue(&self) -> Result<Database, Failure> {
         let database = self.connect(false)?;
         match database.admin.pending_migrations().await {
@@ -116,28 +116,28 @@ impl Target {
         }
     }
 
-    /// The same outbox, with settings.
+    /// The same outbox with other settings.
     pub(crate) fn with(&self, settings: Settings) -> Self {
         Self { settings, ..self.clone() }
     }
 
-    /// Opens a database in whatever state it is.
+    /// Opens a database without checking its schema version.
     pub(crate) fn open_unchecked(&self) -> Result<Database, Failure> {
         self.connect(false)
     }
 
-    /// Opens a database in whatever state it is, and makes its file where there is none.
+    /// As [`open_unchecked`](Self::open_unchecked), and creates a missing SQLite file.
     pub(crate) fn open_or_create(&self) -> Result<Database, Failure> {
         self.connect(true)
     }
 
-    /// Whether its URL, its table and its settings make sense, without a look at the database.
+    /// Validates the URL, table name and settings without connecting.
     pub(crate) fn check(&self) -> Result<(), Failure> {
         self.require_url()?;
         self.migrations().map(|_| ())
     }
 
-    /// All migrations, without a database.
+    /// All migrations. Does not connect.
     pub(crate) fn migrations(&self) -> Result<Vec<Migration>, Failure> {
         match self.url.as_deref().map(DatabaseUrl::parse).transpose()? {
             None | Some(DatabaseUrl::Sqlite(_)) => {

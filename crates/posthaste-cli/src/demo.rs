@@ -12,8 +12,8 @@ pub(crate) use self::shop::Shop;
 
 use std::hash::{DefaultHasher, Hash, Hasher};
 
-/// A number from 0 to 1 that follows from its arguments alone, so that a run can be repeated with its seed
-/// whatever the threads do.
+/// A pseudorandom number from 0 to 1 that depends only on the arguments, so that a seed reproduces a run regardless of
+/// thread scheduling.
 fn seeded_fraction(seed: u64, input: impl Hash) -> f64 {
     let mut hasher = DefaultHasher::new();
     (seed, input).hash(&mut hasher);

@@ -1,10 +1,10 @@
-//! Lengths of time on the command line and in ndjson: `500ms`, `30s`, `5m`, `7d`.
+//! Durations on the command line and in NDJSON: `500ms`, `30s`, `5m`, `7d`.
 
 use std::time::Duration;
 
 use posthaste::MAX_DELAY;
 
-/// Parses a length of time that must be greater than zero. The error is a text for the user.
+/// Parses a positive duration. The error is a message for the user.
 pub(crate) fn parse(text: &str) -> Result<Duration, String> {
     match parse_wait(text)? {
         Duration::ZERO => Err(ZERO.into()),
@@ -12,7 +12,7 @@ pub(crate) fn parse(text: &str) -> Result<Duration, String> {
     }
 }
 
-/// Parses a length of time that may be zero.
+/// Parses a duration that may be zero.
 pub(crate) fn parse_wait(text: &str) -> Result<Duration, String> {
     let trimmed = text.trim();
     if trimmed.starts_with('-') {
@@ -26,7 +26,7 @@ pub(crate) fn parse_wait(text: &str) -> Result<Duration, String> {
         .ok_or_else(|| "is not a duration; write it as 500ms, 30s, 5m, 12h, 7d or \"1h 30m\"".to_owned())
 }
 
-/// Parses a delay: a length of time of at most ten years.
+/// Parses a positive duration of at most ten years.
 pub(crate) fn parse_delay(text: &str) -> Result<Duration, String> {
     at_most_ten_years(parse(text)?)
 }
@@ -36,11 +36,11 @@ pub(crate) fn parse_delay_or_zero(text: &str) -> Result<Duration, String> {
     at_most_ten_years(parse_wait(text)?)
 }
 
-/// How long something is kept; `None`: for ever.
+/// A duration, or `None` for `forever`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct OrForever(pub(crate) Option<Duration>);
 
-/// Parses a length of time of at most ten years, or `forever`.
+/// Parses a positive duration of at most ten years, or `forever`.
 pub(crate) fn parse_or_forever(text: &str) -> Result<OrForever, String> {
     match text {
         "forever" => Ok(OrForever(None)),
@@ -50,7 +50,7 @@ pub(crate) fn parse_or_forever(text: &str) -> Result<OrForever, String> {
     }
 }
 
-/// Takes a delay that was given as a number of seconds.
+/// Converts a number of seconds to a delay.
 pub(crate) fn delay_from_seconds(seconds: f64) -> Result<Duration, String> {
     if seconds < 0.0 {
         return Err("must not be negative".into());
@@ -63,7 +63,7 @@ fn at_most_ten_years(delay: Duration) -> Result<Duration, String> {
     if delay > MAX_DELAY { Err("is longer than ten years".into()) } else { Ok(delay) }
 }
 
-/// A length of time for people: its two largest units at most.
+/// Formats a duration with at most its two largest units.
 pub(crate) fn human(duration: Duration) -> String {
     let seconds = duration.as_secs();
     if seconds == 0 {

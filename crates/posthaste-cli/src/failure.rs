@@ -1,4 +1,4 @@
-//! How a command ends when it does not end well: one line `error: …`, maybe one line `hint: …`, an exit code.
+//! Command failures: an `error: …` line, an optional `hint: …` line, and an exit code.
 
 use std::error::Error as StdError;
 use std::io::{self, Write};
@@ -9,14 +9,14 @@ use posthaste::ErrorKind;
 use crate::database::redact;
 use crate::escape::{printable, printable_lines};
 
-/// Why a command did not do what it was asked to.
+/// The error of a command.
 #[derive(Debug)]
 pub(crate) struct Failure {
     code: u8,
     location: Option<String>,
     message: String,
     hint: Option<String>,
-    /// Whether it may go away by itself.
+    /// Whether a retry may succeed.
     is_transient: bool,
 }
 
@@ -26,39 +26,39 @@ const BAD_INPUT: u8 = 2;
 pub(crate) const MAX_MESSAGE_BYTES: usize = 1_500;
 
 impl Failure {
-    /// The command could not be carried out: exit code 1.
+    /// An operational failure: exit code 1.
     pub(crate) fn failed(message: impl Into<String>) -> Self {
         Self { code: FAILED, location: None, message: message.into(), hint: None, is_transient: false }
     }
 
-    /// The command was asked for something that makes no sense: exit code 2.
+    /// Invalid usage or input: exit code 2.
     pub(crate) fn bad_input(message: impl Into<String>) -> Self {
         Self { code: BAD_INPUT, location: None, message: message.into(), hint: None, is_transient: false }
     }
 
-    /// Everything that is to be said has been said: exit code 1.
+    /// A failure that has already been reported: exit code 1.
     pub(crate) fn silent() -> Self {
         Self { code: FAILED, location: None, message: String::new(), hint: None, is_transient: false }
     }
 
-    /// The reader of the output went away. There is nobody to tell, and nothing went wrong.
+    /// The reader closed stdout. This is not an error: no message, and exit code 0.
     fn broken_pipe() -> Self {
         Self { code: 0, location: None, message: String::new(), hint: None, is_transient: false }
     }
 
-    /// Adds what to do about it.
+    /// Adds a suggested fix.
     pub(crate) fn hint(mut self, hint: impl Into<String>) -> Self {
         self.hint = Some(hint.into());
         self
     }
 
-    /// Says where it happened, as in `line 7: …`, if that was not said before.
+    /// Adds a location, as in `line 7: …`, unless there already is one.
     pub(crate) fn at(mut self, location: impl std::fmt::Display) -> Self {
         self.location.get_or_insert_with(|| location.to_string());
         self
     }
 
-    /// As [`at`](Self::at), for a line of the input; `None` where there are no lines.
+    /// As [`at`](Self::at), for an optional input line number.
     pub(crate) fn at_line(self, line: Option<u64>) -> Self {
         match line {
             Some(line) => self.at(format_args!("line {line}")),
@@ -66,12 +66,12 @@ impl Failure {
         }
     }
 
-    /// Whether it may go away by itself: a server that cannot be reached may be there later.
+    /// Whether a retry may succeed, as when a server is unreachable.
     pub(crate) fn is_transient(&self) -> bool {
         self.is_transient
     }
 
-    /// What went wrong, without passwords.
+    /// The message, without passwords.
     pub(crate) fn text(&self) -> String {
         sanitize(&self.message)
     }
@@ -81,12 +81,12 @@ impl Failure {
         sanitize(self.hint.as_deref().unwrap_or(default))
     }
 
-    /// Leaves only the exit code: the rest has been said, in the log.
+    /// Keeps only the exit code, for a failure that has been logged.
     pub(crate) fn into_silent(self) -> Self {
         Self { message: String::new(), location: None, hint: None, ..self }
     }
 
-    /// Tells the user, and gives the exit code.
+    /// Prints the failure and returns the exit code.
     pub(crate) fn report(&self) -> ExitCode {
         match &self.location {
             Some(location) => diagnostic("error", &format!("{location}: {}", self.message)),
@@ -100,7 +100,7 @@ impl Failure {
     }
 }
 
-/// Writes one line `label: text` to stderr, without passwords. Where stderr is closed, nobody wants to know.
+/// Writes the line `label: text` to stderr, without passwords. Write errors are ignored.
 pub(crate) fn diagnostic(label: &str, text: &str) {
     let _ = writeln!(io::stderr(), "{label}: {}", sanitize(text));
 }
@@ -137,7 +137,7 @@ impl From<posthaste::Error> for Failure {
                 .hint("send a reference to the data instead, or raise max_allowed_packet on the server");
         }
         match hint_for(error.kind()) {
-            // The store may have said it already, and better.
+            // The store's message may already include more specific advice.
             Some(hint)
                 if !["posthaste migrate", "this takes", "this requires"]
                     .iter()
@@ -172,7 +172,7 @@ fn hint_for(kind: ErrorKind) -> Option<&'static str> {
     }
 }
 
-/// The error's text, and those of its causes where they say more. What PostgreSQL reports, the store has said already.
+/// Joins an error with the sources that add information. The store's message already includes PostgreSQL's.
 fn with_sources(error: &dyn StdError) -> String {
     let mut text = error.to_string();
     let mut source = error.source();

@@ -1,4 +1,4 @@
-//! Whether the relay lives and works, for `/livez`, `/readyz` and the service manager.
+//! The relay's liveness and readiness, for `/livez`, `/readyz` and the service manager.
 
 use std::fmt;
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -11,15 +11,15 @@ use serde::Serialize;
 use crate::database::redact;
 use crate::incidents::{IncidentJson, UnsettledJson};
 
-/// The relay's loop turns at least so often.
+/// The longest time between two iterations of a healthy event loop.
 const MAX_ITERATION_INTERVAL: Duration = Duration::from_secs(1);
-/// A loop that has not turned for so long does not come back; a start anew helps.
+/// The time without an iteration after which the event loop needs a restart.
 const STUCK_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// What a destination says about itself, without having been asked to publish; `None`: nothing is wrong.
+/// Returns a destination's known fault, if any, without publishing.
 pub(crate) type FaultCheck = Box<dyn Fn() -> Option<String> + Send + Sync>;
 
-/// How the relay does.
+/// The health of a relay, from startup to shutdown.
 pub(crate) struct Health {
     phase: Mutex<Phase>,
     idle_poll: Duration,
@@ -27,23 +27,23 @@ pub(crate) struct Health {
 }
 
 enum Phase {
-    /// It does not run yet, and why.
+    /// Holds the reason why the relay is not running yet.
     Starting(String),
     Running(RelayHandle),
     Stopping(RelayHandle),
 }
 
-/// What `/readyz` answers.
+/// The response of `/readyz`.
 #[derive(Debug, Serialize)]
 pub(crate) struct Readiness {
     pub(crate) ready: bool,
-    /// Why it is not.
+    /// Why the relay is not ready.
     pub(crate) reasons: Vec<String>,
     #[serde(flatten, skip_serializing_if = "Option::is_none")]
     details: Option<Details>,
 }
 
-/// Seconds are `null` where something never happened.
+/// The details in `/readyz`. The age of an event that never happened is `null`.
 #[derive(Debug, Serialize)]
 struct Details {
     lease: Lease,
@@ -87,18 +87,18 @@ impl Health {
         Self { phase: Mutex::new(phase), idle_poll, fault_checks: Mutex::default() }
     }
 
-    /// It still does not run.
+    /// Records why the relay is not running yet.
     pub(crate) fn starting(&self, reason: &str) {
         *self.phase() = Phase::Starting(redact(reason));
     }
 
-    /// It runs, with destinations that can be asked.
+    /// Records that the relay is running, with a fault check for each destination.
     pub(crate) fn running(&self, relay: RelayHandle, fault_checks: Vec<(String, FaultCheck)>) {
         *self.fault_checks.lock().unwrap_or_else(PoisonError::into_inner) = fault_checks;
         *self.phase() = Phase::Running(relay);
     }
 
-    /// It was asked to stop.
+    /// Records that shutdown has begun.
     pub(crate) fn stopping(&self) {
         let mut phase = self.phase();
         if let Phase::Running(relay) = &*phase {
@@ -106,18 +106,18 @@ impl Health {
         }
     }
 
-    /// Whether it gets anywhere, if only in waiting for a database. If not, a start anew may help.
+    /// Whether the relay is starting or its event loop is running. Otherwise a restart may help.
     pub(crate) fn is_alive(&self) -> bool {
         match &*self.phase() {
             Phase::Starting(_) => true,
-            // Before the first turn and after the last one, there is none.
+            // The age is `None` before the first iteration and after the last.
             Phase::Running(relay) | Phase::Stopping(relay) => {
                 relay.snapshot().last_turn.is_none_or(|ago| ago < STUCK_TIMEOUT)
             }
         }
     }
 
-    /// Whether it does what it is there for.
+    /// Whether the relay can publish, and the reasons if it cannot.
     pub(crate) fn readiness(&self) -> Readiness {
         let (snapshot, stopping) = match &*self.phase() {
             Phase::Starting(reason) => {
@@ -147,7 +147,7 @@ impl fmt::Debug for Health {
     }
 }
 
-/// What keeps a relay from being ready.
+/// The reasons why a relay is not ready.
 fn reasons(snapshot: &Snapshot, idle_poll: Duration) -> Vec<String> {
     let mut reasons = Vec::new();
     let mut add = |text: String| reasons.push(text);
@@ -157,7 +157,7 @@ fn reasons(snapshot: &Snapshot, idle_poll: Duration) -> Vec<String> {
     if snapshot.lease_left.is_none() {
         add("no lease: the database did not respond in time".to_owned());
     }
-    // A relay that has its hands full does not read.
+    // A busy relay may stop reading, so only an idle one is checked.
     let in_flight: usize = snapshot.destinations.iter().map(|destination| destination.in_flight).sum();
     let is_idle = snapshot.queued + snapshot.unsettled + in_flight == 0;
     let max_read_age = 2 * idle_poll.max(MAX_ITERATION_INTERVAL);
@@ -233,7 +233,7 @@ mod tests {
 
     use super::*;
 
-    /// A store whose reads may hang.
+    /// A store whose reads can be made to hang.
     struct HangingStore {
         store: MemoryStore,
         reads_hang: AtomicBool,
@@ -281,7 +281,7 @@ mod tests {
         }
     }
 
-    /// How long it takes.
+    /// Returns the time until the readiness equals `ready`.
     async fn wait_for_readiness(health: &Health, ready: bool) -> Duration {
         let started = Instant::now();
         while health.readiness().ready != ready {
@@ -291,13 +291,13 @@ mod tests {
         started.elapsed()
     }
 
-    /// On virtual time.
+    /// Makes reads hang or aborts the event loop. Requires a paused clock.
     async fn readiness_after_fault(hang_reads: bool) -> Readiness {
         let store = Arc::new(HangingStore { store: MemoryStore::new(4), reads_hang: AtomicBool::new(false) });
         let publisher = publish_fn(async |_| Ok::<_, PublishError>(()));
         let relay = Relay::builder(store.clone()).publisher(publisher).build().unwrap();
         let health = Health::new(Duration::from_millis(400));
-        assert!(!health.readiness().ready, "it does not run yet");
+        assert!(!health.readiness().ready, "the relay has not started");
         health.running(relay.handle(), Vec::new());
         let task = tokio::spawn(relay.run_until(std::future::pending()));
         wait_for_readiness(&health, true).await;
@@ -307,9 +307,9 @@ mod tests {
             task.abort();
         }
         let elapsed = wait_for_readiness(&health, false).await;
-        // Looked at every ten milliseconds.
+        // Readiness is polled every 10 ms.
         assert!(elapsed <= 2 * MAX_ITERATION_INTERVAL + Duration::from_millis(20), "{elapsed:?}");
-        // The last read may have been a moment before the last turn. Then it is missed first.
+        // The last read may slightly precede the last iteration, and is then reported as overdue first.
         tokio::time::sleep(Duration::from_millis(10)).await;
         health.readiness()
     }

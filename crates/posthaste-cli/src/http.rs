@@ -21,7 +21,7 @@ use crate::failure::Failure;
 /// Delay after an error of the listener itself, such as running out of file descriptors.
 const ACCEPT_BACKOFF: Duration = Duration::from_millis(100);
 
-/// Bounds on what clients can make the server hold.
+/// Limits on the resources that clients can occupy.
 #[derive(Clone, Copy)]
 pub(crate) struct Limits {
     /// One more connection closes the oldest, so that idle clients cannot lock others out.

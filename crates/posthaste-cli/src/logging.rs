@@ -77,7 +77,7 @@ impl LogArgs {
         }
     }
 
-    /// Says something to whoever reads stderr: a program reads JSON only.
+    /// Prints a status line to stderr, as a log event if the format is JSON.
     pub(crate) fn status(&self, text: &str) {
         match self.log_format {
             _ if self.quiet => {}
@@ -86,7 +86,7 @@ impl LogArgs {
         }
     }
 
-    /// Says why the relay failed, if whoever reads stderr is a program; otherwise it is said at the end.
+    /// Logs a failure if the format is JSON. Otherwise it is printed at exit.
     pub(crate) fn log_failure(&self, failure: Failure) -> Failure {
         match self.log_format {
             Format::Text => failure,
@@ -97,7 +97,7 @@ impl LogArgs {
         }
     }
 
-    /// Starts logging. `RUST_LOG` goes before the options, but not before [`is_safe_to_log`].
+    /// Starts logging. `RUST_LOG` overrides the options, but not [`is_safe_to_log`].
     pub(crate) fn start(&self) {
         self.start_with("warn");
     }
@@ -109,11 +109,11 @@ impl LogArgs {
         let lines = tracing_subscriber::fmt::layer()
             .with_writer(io::stderr)
             .with_ansi(use_colours(io::stderr().is_terminal()))
-            // A closed stderr is nothing to panic about.
+            // Do not panic if stderr is closed.
             .log_internal_errors(false);
         let limit = || filter_fn(is_safe_to_log);
         let registry = tracing_subscriber::registry().with(env_filter);
-        // An error: somebody has started logging before, which happens in tests only.
+        // This fails only if a subscriber is already installed, which happens only in tests.
         let _ = match self.log_format {
             Format::Text => registry.with(lines.fmt_fields(PrintableFields).with_filter(limit())).try_init(),
             Format::Json => {
@@ -149,8 +149,8 @@ impl Write for JsonStderr {
     }
 }
 
-/// Whether something may be logged at all. What other crates say below a warning may hold payloads, statements with
-/// values, or passwords; lapin logs messages that are returned to it as warnings, and what it reports, we do.
+/// Whether an event may be logged at any level. Below WARN, other crates may log payloads, statement values or
+/// passwords. lapin logs returned messages as warnings, and the publishers report their clients' errors themselves.
 fn is_safe_to_log(metadata: &Metadata<'_>) -> bool {
     let name = metadata.target().split("::").next().unwrap_or_default();
     match name {

@@ -1,7 +1,7 @@
 //! The command-line tool and standalone relay of Posthaste, a transactional outbox.
 //!
-//! A command's way: [`cli`] parses it, its file under [`commands`] carries it out on a [`database`], and
-//! [`output`] prints the result. [`failure`] says how it ends when it does not end well.
+//! [`cli`] parses the command line, a module of [`commands`] runs the command on a [`database`], and [`output`] prints
+//! the result. [`failure`] defines error messages and exit codes.
 
 mod cli;
 mod commands;
@@ -71,7 +71,7 @@ fn run(target: &Target, command: Command, sources: &Sources) -> Result<(), Failu
         .build()
         .map_err(|error| Failure::failed(format!("cannot start the runtime's threads: {error}")))?;
     let result = runtime.block_on(dispatch(target, command, sources));
-    // A thread that is stuck in a write to a stalled pipe must not hold up the end.
+    // A thread that is blocked writing to a pipe must not delay the exit.
     runtime.shutdown_background();
     result
 }
@@ -107,7 +107,7 @@ async fn dispatch(target: &Target, command: Command, sources: &Sources) -> Resul
     }
 }
 
-/// Options that hold a URL, and the variables in which it is better placed.
+/// The id, flag and variable of each option whose URL may contain a password.
 const URL_OPTIONS: [(&str, &str, &str); 4] = [
     ("database_url", "--database-url", "POSTHASTE_DATABASE_URL"),
     ("listen_url", "--listen-url", "POSTHASTE_LISTEN_URL"),
@@ -115,11 +115,11 @@ const URL_OPTIONS: [(&str, &str, &str); 4] = [
     ("bench_to", "--to", "POSTHASTE_BENCH_TO"),
 ];
 
-/// A command line that was parsed.
+/// The parsed command line.
 struct Parsed {
     cli: Cli,
     sources: Sources,
-    /// Which options stand on it with a password.
+    /// The ids of the options that have a password on the command line.
     with_password: Vec<&'static str>,
 }
 
@@ -137,17 +137,16 @@ fn parse() -> Result<Parsed, ExitCode> {
     Ok(Parsed { cli, sources, with_password })
 }
 
-/// Whether an option stands on the command line and holds a password.
+/// Whether an option is set on the command line and contains a password.
 fn shows_password(matches: &ArgMatches, id: &str) -> bool {
-    // An error: this command has no such option.
+    // An error means that this command has no such option.
     let url = matches.try_get_one::<String>(id).ok().flatten();
     let is_on_command_line = || matches.value_source(id) == Some(ValueSource::CommandLine);
     url.is_some_and(|url| is_on_command_line() && has_password(url))
         || matches.subcommand().is_some_and(|(_, matches)| shows_password(matches, id))
 }
 
-/// Prints help, the version, or what is wrong with the command line. A wrong argument is quoted there, and it
-/// may be a URL with a password.
+/// Prints help, the version or a usage error. The error quotes the invalid argument, which may contain a password.
 fn usage_error(error: &clap::Error) -> ExitCode {
     match error.kind() {
         ErrorKind::DisplayHelp | ErrorKind::DisplayVersion => {

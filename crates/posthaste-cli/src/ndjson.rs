@@ -1,4 +1,4 @@
-//! Messages as newline-delimited JSON: one object a line.
+//! Messages as newline-delimited JSON: one object per line.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -162,7 +162,7 @@ fn without_position(error: &serde_json::Error) -> String {
     error.to_string().trim_end_matches(&position).to_owned()
 }
 
-/// A message, and the line on which it stood where there are lines.
+/// A message, with its line number if it was read from a file.
 #[derive(Debug)]
 pub(crate) struct Input {
     pub(crate) message: Message,
@@ -178,7 +178,7 @@ pub(crate) struct Reader<R> {
 }
 
 impl<R: BufRead> Reader<R> {
-    /// Reads from `input` and holds each message to `rules`.
+    /// Reads from `input` and validates each message against `rules`.
     pub(crate) fn new(input: R, rules: Rules) -> Self {
         Self { input, rules, buffer: Vec::new(), line: 0 }
     }
@@ -207,7 +207,7 @@ impl<R: BufRead> Reader<R> {
 
     /// Reads the next line into the buffer; `false` at the end of the input.
     fn read_line(&mut self) -> Result<bool, Failure> {
-        // A byte of a payload takes six characters at most (`\u0000`); beside it there are headers and names.
+        // A payload byte takes at most six characters (`\u0000`). The rest is for headers and the other fields.
         let limit = self.rules.max_payload_bytes.saturating_mul(6).saturating_add(2 * 1024 * 1024);
         self.buffer.clear();
         self.line += 1;

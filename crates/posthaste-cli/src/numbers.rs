@@ -2,7 +2,7 @@
 
 use std::num::{NonZeroU32, NonZeroU64, NonZeroUsize};
 
-/// Parses a number of things, at least one. The error is a text for the user.
+/// Parses a positive integer. The error is a message for the user.
 pub(crate) fn at_least_one(text: &str) -> Result<NonZeroUsize, String> {
     if text.trim().starts_with('-') {
         return Err("must not be negative".into());
@@ -11,12 +11,12 @@ pub(crate) fn at_least_one(text: &str) -> Result<NonZeroUsize, String> {
     NonZeroUsize::new(number).ok_or_else(|| "must be at least 1".to_owned())
 }
 
-/// As [`at_least_one`], for numbers that are 64 bits wide everywhere.
+/// As [`at_least_one`], for `u64`.
 pub(crate) fn at_least_one_u64(text: &str) -> Result<NonZeroU64, String> {
     NonZeroU64::try_from(at_least_one(text)?).map_err(|_| TOO_LARGE.to_owned())
 }
 
-/// As [`at_least_one`], for small numbers.
+/// As [`at_least_one`], for `u32`.
 pub(crate) fn at_least_one_u32(text: &str) -> Result<NonZeroU32, String> {
     NonZeroU32::try_from(at_least_one(text)?).map_err(|_| TOO_LARGE.to_owned())
 }

@@ -1,4 +1,4 @@
-//! What commands print: lines, tables and JSON on stdout; colours only on a terminal.
+//! Command output on stdout: lines, tables and JSON. Colours are used only on a terminal.
 
 use std::fmt::Write as _;
 use std::io::{self, BufWriter, IsTerminal, Stdout, Write};
@@ -10,13 +10,13 @@ use serde::Serialize;
 
 use crate::escape::{printable, printable_json, printable_lines};
 
-/// Buffered stdout. An error while writing ends the command: quietly where the reader went away.
+/// Buffered stdout. A write error ends the command, silently if the reader has closed the pipe.
 pub(crate) struct Output {
     stdout: BufWriter<Stdout>,
     colours: bool,
 }
 
-/// How a cell or a word is set off.
+/// The highlighting of a table cell.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Style {
     Plain,
@@ -47,34 +47,33 @@ impl Output {
         Self { stdout: BufWriter::with_capacity(64 * 1024, stdout), colours }
     }
 
-    /// Text for people. Invisible characters other than line feeds are escaped.
+    /// Writes human-readable text. Invisible characters other than line feeds are escaped.
     pub(crate) fn line(&mut self, text: impl std::fmt::Display) -> io::Result<()> {
         self.script(&printable_lines(&text.to_string()))
     }
 
-    /// Source code for another program, unchanged.
+    /// Writes source code for another program, unchanged.
     pub(crate) fn script(&mut self, text: &str) -> io::Result<()> {
         writeln!(self.stdout, "{text}")
     }
 
-    /// One JSON object on one line.
+    /// Writes one JSON object on one line.
     pub(crate) fn json(&mut self, value: &impl Serialize) -> io::Result<()> {
         self.stdout.write_all(&printable_json(&serde_json::to_vec(value)?))?;
         self.stdout.write_all(b"\n")
     }
 
-    /// A table. Nothing is cut, however long it is.
+    /// Writes a table without truncating any cell.
     pub(crate) fn table(&mut self, table: &Table) -> io::Result<()> {
         let text = table.render(self.colours);
         self.stdout.write_all(text.as_bytes())
     }
 
-    /// Writes out what is buffered so far.
     pub(crate) fn flush(&mut self) -> io::Result<()> {
         self.stdout.flush()
     }
 
-    /// Writes out what is buffered. Every command ends with it, so that a full disk does not go unnoticed.
+    /// Flushes the output. Every command must call it, so that a full disk is reported.
     pub(crate) fn finish(mut self) -> io::Result<()> {
         self.stdout.flush()
     }
@@ -93,7 +92,7 @@ fn paint(text: &str, style: Style, colours: bool) -> String {
     }
 }
 
-/// Rows under headings, in columns as wide as they need to be.
+/// A table whose columns fit their widest cell.
 pub(crate) struct Table {
     rows: Vec<Vec<(String, Style)>>,
 }
@@ -144,13 +143,12 @@ impl Table {
 
 /// A time as `2026-01-31T12:00:00.000Z`.
 pub(crate) fn timestamp(time: SystemTime) -> String {
-    // Times before 1970 and after 9999 cannot be written so; no database makes them by itself.
+    // The formatter supports only 1970 to 9999. No database generates other times by itself.
     let latest = SystemTime::UNIX_EPOCH + std::time::Duration::from_secs(253_402_300_799);
     humantime::format_rfc3339_millis(time.clamp(SystemTime::UNIX_EPOCH, latest)).to_string()
 }
 
-/// A payload in JSON: `payload` holds its text, `payload_base64` its bytes where they are no UTF-8, and a
-/// tombstone has neither.
+/// A payload in JSON: `payload` if it is UTF-8, and `payload_base64` otherwise. A tombstone has neither.
 #[derive(Serialize)]
 pub(crate) struct PayloadFields<'a> {
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -169,7 +167,7 @@ impl<'a> PayloadFields<'a> {
     }
 }
 
-/// `None` for an empty text: absent values are `null` in JSON.
+/// Maps an empty string to `None`, because absent values are `null` in JSON.
 pub(crate) fn non_empty(text: &str) -> Option<&str> {
     (!text.is_empty()).then_some(text)
 }

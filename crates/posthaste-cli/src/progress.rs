@@ -1,4 +1,4 @@
-//! Progress on stderr: a bar on a terminal, a plain line now and then elsewhere.
+//! Progress on stderr: a bar on a terminal, and periodic lines elsewhere.
 
 use std::io::{self, IsTerminal};
 use std::time::Duration;
@@ -8,7 +8,7 @@ use tokio::time::Instant;
 
 use crate::failure::note;
 
-/// How far something has come.
+/// A progress indicator.
 pub(crate) struct Progress {
     total: u64,
     label: &'static str,
@@ -20,11 +20,10 @@ enum Display {
     Lines { last: Instant },
 }
 
-/// How often a plain line is written.
 const LINE_INTERVAL: Duration = Duration::from_secs(1);
 
 impl Progress {
-    /// Progress towards `total`; `what` is being done, as in "redriven".
+    /// Starts an indicator for `total` items. `label` is a past participle such as "redriven".
     pub(crate) fn new(total: u64, label: &'static str) -> Self {
         let display = if io::stderr().is_terminal() {
             let bar = ProgressBar::new(total).with_message(label);
@@ -40,7 +39,7 @@ impl Progress {
         Self { total, label, display }
     }
 
-    /// So many are done.
+    /// Sets the number of completed items.
     pub(crate) fn set(&mut self, done: u64) {
         match &mut self.display {
             Display::Bar(bar) => bar.set_position(done),
@@ -52,7 +51,7 @@ impl Progress {
         }
     }
 
-    /// Takes the bar away; what follows on stdout says how it ended.
+    /// Removes the bar. The command prints its result to stdout.
     pub(crate) fn finish(self) {
         if let Display::Bar(bar) = self.display {
             bar.finish_and_clear();

@@ -1,4 +1,4 @@
-//! What the service manager is told (systemd's `Type=notify`). Without one, nothing happens.
+//! Notifications to the service manager (systemd's `Type=notify`). They have no effect without one.
 
 use std::sync::Arc;
 
@@ -7,7 +7,7 @@ use tokio::task::JoinHandle;
 
 use crate::health::Health;
 
-/// Tells the watchdog that the relay lives, as long as it does. Dropped, it stops.
+/// The task that pings the watchdog while the relay is alive. Dropping it stops the task.
 pub(crate) struct Watchdog(Option<JoinHandle<()>>);
 
 impl Drop for Watchdog {
@@ -18,7 +18,7 @@ impl Drop for Watchdog {
     }
 }
 
-/// The relay is up, if only to wait for its database. From now on the watchdog hears of it, if there is one.
+/// Reports that startup is complete, even if the database is still unavailable, and starts pinging any watchdog.
 pub(crate) fn ready(health: Arc<Health>) -> Watchdog {
     notify(&[NotifyState::Ready]);
     Watchdog(sd_notify::watchdog_enabled().map(|interval| {
@@ -33,12 +33,12 @@ pub(crate) fn ready(health: Arc<Health>) -> Watchdog {
     }))
 }
 
-/// What the relay is doing, for people.
+/// Sets the human-readable status.
 pub(crate) fn status(text: &str) {
     notify(&[NotifyState::Status(text)]);
 }
 
-/// The relay was asked to stop.
+/// Reports that shutdown has begun.
 pub(crate) fn stopping() {
     notify(&[NotifyState::Stopping, NotifyState::Status("stopping")]);
 }

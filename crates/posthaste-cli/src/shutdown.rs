@@ -1,8 +1,8 @@
-//! Being asked to stop: Ctrl-C (SIGINT) and SIGTERM.
+//! Shutdown signals: Ctrl-C (SIGINT) and SIGTERM.
 
 use crate::failure::Failure;
 
-/// Requests to stop, one after another. From its making on, the signals no longer end the process by themselves.
+/// A stream of shutdown signals. Once it is created, the signals no longer terminate the process.
 pub(crate) struct StopRequests {
     #[cfg(unix)]
     interrupt: tokio::signal::unix::Signal,
@@ -25,7 +25,7 @@ impl StopRequests {
     /// Waits for the next request.
     ///
     /// # Cancel safety
-    /// Safe: a request that comes while nobody waits is kept.
+    /// Cancel safe: a signal that arrives between calls is kept.
     #[cfg(unix)]
     pub(crate) async fn next(&mut self) {
         tokio::select! {

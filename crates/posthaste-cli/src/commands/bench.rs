@@ -26,7 +26,7 @@ pub(crate) struct Args {
     benchmark: Kind,
 }
 
-/// What is measured.
+/// The benchmarks.
 #[derive(Debug, Subcommand)]
 enum Kind {
     /// Measure enqueue throughput, compared with plain INSERTs

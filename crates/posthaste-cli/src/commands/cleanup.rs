@@ -1,4 +1,4 @@
-//! `posthaste cleanup`: delete old messages by a role that may do nothing else.
+//! `posthaste cleanup`: delete old messages with only the SELECT and DELETE privileges.
 
 use std::time::Duration;
 
@@ -55,7 +55,7 @@ Examples:
 pub(crate) async fn run(target: &Target, args: Args) -> Result<(), Failure> {
     args.logs.start();
     let mut requests = StopRequests::listen()?;
-    // Its role cannot see how far the tables are.
+    // The user may lack the privileges to check the schema version.
     let database = target.open_unchecked()?;
     let Some(extras) = database.extras else {
         return Err(Failure::bad_input("cleanup is for MySQL")
@@ -67,7 +67,7 @@ pub(crate) async fn run(target: &Target, args: Args) -> Result<(), Failure> {
         include_dead: args.include_dead,
         lock_name: args.lock_name.clone(),
     };
-    // What is wrong from the beginning ends the command; what goes wrong later on passes.
+    // An error in the first run ends the command. Later errors are retried.
     let mut outcome = extras.clean_up(&request).await?;
     loop {
         print(&outcome, &args)?;
@@ -85,7 +85,7 @@ pub(crate) async fn run(target: &Target, args: Args) -> Result<(), Failure> {
         }
         outcome = tokio::select! {
             biased;
-            // What was deleted stays deleted.
+            // Cancelling is safe: the batches that were committed stay deleted.
             () = requests.next() => return Ok(()),
             outcome = clean_up(extras.as_ref(), &request, &args) => outcome,
         };

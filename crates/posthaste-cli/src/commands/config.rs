@@ -1,4 +1,4 @@
-//! `posthaste config check`: whether a configuration makes sense, and what results of it.
+//! `posthaste config check`: validate a configuration and print the effective settings.
 
 use std::sync::Arc;
 
@@ -46,7 +46,7 @@ pub(crate) fn run(target: &Target, args: &Check, sources: &Sources) -> Result<()
     let settings = &args.settings;
     let plan = Plan::new(settings, sources)?;
     target.with(settings.database_settings()).check()?;
-    // What only the relay itself can tell; it is not run.
+    // Building a relay validates the remaining settings. The relay is not run.
     let builder = settings.configure(Relay::builder(Arc::new(MemoryStore::new(1))));
     plan.attach_null_publishers(builder, settings).build()?;
     for warning in plan.warnings() {

@@ -148,7 +148,7 @@ fn attempts(count: u32) -> String {
     format!("after {count} {}", if count == 1 { "attempt" } else { "attempts" })
 }
 
-/// Shows what was given up, and how to mend it.
+/// Prints the dead letters and the commands that redrive them.
 fn report_dead(output: &mut Output, dead: &[MessageInfo], database: Option<&Path>) -> io::Result<()> {
     const MAX_SHOWN: usize = 5;
     if dead.is_empty() {

@@ -204,8 +204,7 @@ async fn enqueue_many(
     rules: &Rules,
     tally: &mut Tally,
 ) -> Result<(), Failure> {
-    // Everything is checked before the transaction begins: what is wrong is found before any SQL, and a slow
-    // source does not hold a lock.
+    // Validate before the transaction begins, so that invalid input sends no SQL and a slow source holds no lock.
     let mut file = validate(source, rules)?;
     file.rewind().map_err(|error| cannot_read(source, &error))?;
     let database = target.open_to_enqueue().await?;
@@ -278,7 +277,7 @@ fn read_headers(path: &Path) -> Result<BTreeMap<String, String>, Failure> {
 
 const MAX_HEADERS_FILE_BYTES: usize = 16 * 1024 * 1024;
 
-/// Reads a file or stdin; `None` where there is more than so many bytes.
+/// Reads a file or stdin. Returns `None` if it is longer than `max_bytes`.
 fn read_at_most(path: &Path, max_bytes: usize) -> Result<Option<Vec<u8>>, Failure> {
     let input: Box<dyn Read> = if is_stdin(path) {
         Box::new(io::stdin().lock())

@@ -169,7 +169,7 @@ fn print_outbox(
         output.line("no key is blocked by a delay, a retry or a dead letter")?;
     }
     if json {
-        // Programs take any line for a stuck message, which these two do not imply.
+        // Programs treat every line as a stuck message, which these two causes do not imply.
         for finding in outbox.iter().filter(|it| ![Cause::NoRelay, Cause::Unreported].contains(&it.cause)) {
             output.json(&json!({
                 "aggregate": null,

@@ -55,7 +55,7 @@ pub(super) fn table(entries: &[Entry]) -> Table {
     table
 }
 
-/// `order/7`, or `-` where there is no key.
+/// The key as `order/7`, or `-` for an unkeyed message.
 pub(crate) fn key_text(message: &MessageInfo) -> String {
     if message.aggregate_type.is_empty() && message.aggregate_id.is_empty() {
         "-".into()

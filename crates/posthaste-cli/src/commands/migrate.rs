@@ -1,4 +1,4 @@
-//! `posthaste migrate`: create the tables, or bring them up to date.
+//! `posthaste migrate`: create or upgrade the tables.
 
 use posthaste::{Addition, Admin, Migration};
 
@@ -69,7 +69,7 @@ const JSON_LAYOUT_NOTE: &str = "MySQL's JSON layout rewrites payloads: it reorde
 
 const CHOOSE_DIALECT: &str = "for another database, set --database-url to a postgres:// or mysql:// URL";
 
-/// The migration that makes the outbox.
+/// The name of the migration that creates the outbox.
 const OUTBOX_MIGRATION: &str = "outbox";
 
 pub(crate) async fn run(target: &Target, args: Args) -> Result<(), Failure> {
@@ -180,7 +180,7 @@ async fn migrate(target: &Target, additions: &[String]) -> Result<(), Failure> {
         print_adoption_changes(&target.table, &extras.changes_to_adopt().await?);
     }
     let automatic = if schema.inbox_only { Vec::new() } else { AUTOMATIC.map(str::to_owned).to_vec() };
-    // Migrating applies these too, after which `add` could not tell that they were missing.
+    // Migrating also applies these, after which `add` could not detect that they were missing.
     let missing = missing_additions(&*database.admin, &automatic).await?;
     let applied = match &database.extras {
         Some(extras) if schema.inbox_only => extras.migrate_inbox().await?,
@@ -214,7 +214,7 @@ async fn report_additions(database: &Database, missing: &[String], was_current: 
                 "only SQL producers use this routine",
             )
         };
-        // If the migration could not apply it, this tells why.
+        // If the migration could not apply the addition, this returns the reason.
         match database.admin.apply_addition(name).await {
             Ok(_) if was_current => diagnostic("note", installed),
             Ok(_) => {}
@@ -237,7 +237,7 @@ async fn missing_additions(admin: &dyn Admin, wanted: &[String]) -> Result<Vec<S
     Ok(missing.map(|addition| addition.name).collect())
 }
 
-/// Says what is changed about a table that somebody else made, before it is done.
+/// Prints the changes that adopting an existing table will make.
 fn print_adoption_changes(table: &str, changes: &[String]) {
     if changes.is_empty() {
         return;
@@ -253,7 +253,7 @@ fn print_adoption_changes(table: &str, changes: &[String]) {
     }
 }
 
-/// Says if the outbox that was there before is partitioned otherwise than asked.
+/// Fails if the existing outbox has a different partition period.
 fn check_partitions(existing: Option<Period>, wanted: Period) -> Result<(), Failure> {
     match existing {
         Some(existing) if existing != wanted => {

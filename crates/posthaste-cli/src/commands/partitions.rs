@@ -1,4 +1,4 @@
-//! `posthaste partitions`: make partitions ahead, and drop old ones.
+//! `posthaste partitions`: create future partitions and drop expired ones.
 
 use std::time::Duration;
 
@@ -73,7 +73,7 @@ const BLOCKING_SPLIT: &str = "no partitions were created: the last one holds mor
 const ALLOW_BLOCKING: &str =
     "purge its processed messages, or run once with --allow-blocking at a quiet time";
 
-/// How long after a change was postponed it is tried again.
+/// The delay before a postponed change is retried.
 const RETRY_DELAY: Duration = Duration::from_secs(60);
 
 pub(crate) async fn run(target: &Target, args: Args) -> Result<(), Failure> {
@@ -90,13 +90,13 @@ pub(crate) async fn run(target: &Target, args: Args) -> Result<(), Failure> {
     loop {
         let pass = tokio::select! {
             biased;
-            // Each change is either done or undone.
+            // Cancelling is safe, because each change is atomic.
             () = requests.next() => return Ok(()),
             pass = extras.maintain_partitions(&plan) => pass,
         };
         let report = match pass {
             Ok(report) => report,
-            // What is wrong from the beginning ends the command; what goes wrong later on passes.
+            // An error in the first run ends the command. Later errors are retried.
             Err(error) if is_first => return Err(error.into()),
             Err(error) => {
                 diagnostic(

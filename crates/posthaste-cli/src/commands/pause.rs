@@ -67,7 +67,7 @@ pub(crate) async fn run(target: &Target, args: Args, paused: bool) -> Result<(),
     Ok(output.finish()?)
 }
 
-/// Makes the relays try again now, and says whether that worked. The command's own change does not depend on it.
+/// Makes the relays retry immediately. Returns whether that succeeded; the command does not depend on it.
 pub(super) async fn end_backoff(admin: &dyn Admin) -> bool {
     let result = admin.end_backoff().await;
     match &result {

@@ -82,7 +82,7 @@ impl Batches for ByAge<'_> {
             self.admin.purge_with_report(&Purge { limit, ..self.remaining }).await?;
         let deleted = purged.processed + purged.dead;
         report.add(deleted, purged.dead);
-        // Each batch starts at the oldest row, so it meets those that earlier ones skipped.
+        // Each batch starts at the oldest row, so its count includes the rows that earlier batches skipped.
         report.locked = locked;
         self.remaining.limit = if deleted < limit as u64 { 0 } else { self.remaining.limit - limit };
         Ok(())

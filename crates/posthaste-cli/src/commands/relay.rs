@@ -98,11 +98,11 @@ async fn publish(
     }
 }
 
-/// Stopping a relay in two steps.
+/// Two-stage shutdown: the first signal drains in-flight messages, and the second abandons them.
 struct Shutdown<'a> {
     handle: RelayHandle,
     logs: &'a LogArgs,
-    /// What had been done when the relay was asked to stop for the first time.
+    /// The counters at the first signal.
     before: Option<Summary>,
 }
 
@@ -119,7 +119,7 @@ impl Shutdown<'_> {
         self.logs.status(text);
     }
 
-    /// Whether everything that was being published was finished.
+    /// Fails if the shutdown abandoned messages or left outcomes unrecorded.
     fn check(&self, summary: &Summary) -> Result<(), Failure> {
         let abandoned = self.before.map_or(0, |before| summary.abandoned - before.abandoned);
         let cause = self.handle.snapshot().store_error.map(|error| format!(": {error}")).unwrap_or_default();
@@ -139,7 +139,7 @@ impl Shutdown<'_> {
     }
 }
 
-/// For tests of what happens in the middle of upkeep.
+/// Lets crash tests shorten the maintenance interval.
 #[cfg(feature = "failpoints")]
 fn with_test_maintenance_interval(builder: posthaste::RelayBuilder) -> posthaste::RelayBuilder {
     let interval = std::env::var("POSTHASTE_TEST_UPKEEP_EVERY")
@@ -160,7 +160,7 @@ async fn run_relay(relay: Relay, until: &ExitArgs) -> Result<Summary, Error> {
     }
 }
 
-/// Why messages remain for a destination that was failing when the relay ended.
+/// Describes why messages remain for a destination that was failing when the relay exited.
 fn failure_line(destination: &DestinationReport) -> Option<String> {
     let (name, first_target) = (&destination.name, destination.targets.first());
     let (label, outage) = match &destination.outage {

@@ -116,7 +116,7 @@ pub(super) async fn execute(database: &Database, repair: &Repair, options: &Opti
 }
 
 async fn select(database: &Database, repair: &Repair) -> Result<Plan, Failure> {
-    // It is drawn only on a terminal.
+    // The spinner is drawn only on a terminal.
     let spinner = ProgressBar::new_spinner();
     let progress = |found| {
         spinner.set_message(format!("searching: {found} found"));

@@ -93,7 +93,7 @@ struct Status<'a> {
     relays: Vec<Relay<'a>>,
     in_flight: Option<usize>,
     published: Option<u64>,
-    /// Not in `capped`, which programs take for a sign of a backlog.
+    /// Not part of `capped`, which programs interpret as a backlog.
     published_capped: bool,
     unsettled: Vec<UnsettledJson>,
 }
@@ -187,7 +187,7 @@ impl<'a> Relay<'a> {
     }
 }
 
-/// How many messages without a route there are at least. Relays of different destinations count the same ones.
+/// A lower bound on the unrouted messages. Relays of different destinations count the same messages.
 fn unrouted(stats: &Stats) -> u64 {
     let live = stats.relays.iter().filter(|relay| relay.lease_left.is_some());
     live.map(|relay| relay.unrouted).max().unwrap_or(0)
@@ -249,7 +249,7 @@ fn print(
     print_relays(output, &stats.relays)
 }
 
-/// `10000+` where counting stopped.
+/// Formats a count, as `10000+` if it is capped.
 fn count(count: Count) -> String {
     format!("{}{}", count.count, if count.capped { "+" } else { "" })
 }

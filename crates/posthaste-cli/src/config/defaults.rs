@@ -1,4 +1,4 @@
-//! The file's values as defaults of the options that they stand for.
+//! Validates the file's values and installs them as the defaults of their options.
 
 use clap::builder::OsStr;
 use clap::error::{ContextKind, ContextValue};
@@ -9,7 +9,7 @@ use super::keys::{KEYS, Key};
 use super::routing;
 use crate::failure::Failure;
 
-/// A value of the file, and what it stands for.
+/// A validated value from the file, with its key.
 #[derive(Debug, Clone)]
 pub(crate) struct FileValue {
     pub(crate) key: &'static Key,
@@ -19,7 +19,7 @@ pub(crate) struct FileValue {
 /// The commands whose options a file sets.
 const COMMANDS: [&[&str]; 3] = [&["relay"], &["doctor"], &["config", "check"]];
 
-/// Checks a file: every key is known, and every value is one that the option takes.
+/// Checks that every key is known and that its option accepts the value.
 pub(crate) fn check(file: &File, entries: &[Entry], command: &Command) -> Result<Vec<FileValue>, Failure> {
     let options = options(command);
     let mut file_values = Vec::new();
@@ -47,7 +47,7 @@ fn options(command: &Command) -> Vec<Arg> {
     command.get_arguments().chain(relay).cloned().collect()
 }
 
-/// Lets the option itself look at the value.
+/// Validates a value with the option's own parser.
 pub(crate) fn check_value(option: Option<&Arg>, entry: &Entry) -> Result<(), String> {
     let Some(option) = option else { return Err("cannot be set".to_owned()) };
     let is_flag = matches!(option.get_action(), ArgAction::SetTrue);
@@ -68,12 +68,12 @@ pub(crate) fn check_value(option: Option<&Arg>, entry: &Entry) -> Result<(), Str
     probe.try_get_matches_from([argument]).map(|_| ()).map_err(|error| reason(&error))
 }
 
-/// Whether it is an option with the values `true` and `false`.
+/// Whether the option's values are `true` and `false`.
 fn takes_bool(option: &Arg) -> bool {
     option.get_possible_values().iter().any(|value| value.get_name() == "true")
 }
 
-/// What an option has against a value, without quoting it.
+/// The reason why an option rejected a value. It does not quote the value.
 pub(super) fn reason(error: &clap::Error) -> String {
     if let Some(source) = std::error::Error::source(error) {
         return source.to_string();
@@ -85,7 +85,7 @@ pub(super) fn reason(error: &clap::Error) -> String {
     }
 }
 
-/// The command, with the file's values in the place of its own defaults.
+/// Replaces the command's defaults with the file's values.
 pub(crate) fn with_defaults(command: Command, file_values: &[FileValue]) -> Command {
     let (global, own): (Vec<_>, Vec<_>) = file_values
         .iter()
@@ -209,9 +209,9 @@ mod tests {
     fn no_damaged_file_panics_or_shows_a_value() {
         let valid = [
             "[database]\nurl = \"postgres://ann:Geh3im@host/db\"\n\n[relay]\nlease = \"5s\"\nmax_in_flight = 7\n",
-            "[log]\nlevel = \"warn\"\n[relay]\nfail_fast = true\non_dead = \"park\"\n# a remark\n",
+            "[log]\nlevel = \"warn\"\n[relay]\nfail_fast = true\non_dead = \"park\"\n# a comment\n",
         ];
-        // Damage may have made a key of it, and keys that are not known are named.
+        // Damage can turn the password into a key, and errors quote unknown keys.
         let is_intact = |text: &str| {
             let line = "\nurl = \"postgres://ann:Geh3im@host/db\"\n";
             text.matches("Geh3im").count() == 1 && text.contains(line)

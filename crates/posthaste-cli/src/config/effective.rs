@@ -1,4 +1,4 @@
-//! What results of file, environment and command line, as a file again, without secrets.
+//! The effective configuration, and its output as TOML without secrets.
 
 use std::any::TypeId;
 use std::io;
@@ -17,7 +17,7 @@ use crate::output::Output;
 /// Options that behave differently when they are set, even to their default value.
 const SIGNIFICANT_WHEN_SET: [&str; 3] = ["to", "max_attempts", "settle_linger"];
 
-/// Prints every setting with where it comes from. What has no value is a comment.
+/// Prints every setting with its source. A setting without a value is printed as a comment.
 pub(crate) fn print(output: &mut Output, command: &Command, sources: &Sources) -> io::Result<()> {
     let relay = command.find_subcommand("relay").into_iter().flat_map(Command::get_arguments);
     let options: Vec<_> = command.get_arguments().chain(relay).collect();
@@ -99,7 +99,7 @@ fn list(text: &str) -> String {
     format!("[{}]", text.split(',').map(quoted).collect::<Vec<_>>().join(", "))
 }
 
-/// A name as TOML has it.
+/// Formats a TOML key.
 fn quoted_key(name: &str) -> String {
     if name.contains(|c: char| !c.is_ascii_alphanumeric() && !"-_".contains(c)) {
         quoted(name)
@@ -108,7 +108,7 @@ fn quoted_key(name: &str) -> String {
     }
 }
 
-/// A text as TOML has it.
+/// Formats a TOML string.
 fn quoted(text: &str) -> String {
     let mut quoted = String::from('"');
     for character in text.chars() {

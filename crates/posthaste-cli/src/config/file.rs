@@ -1,4 +1,4 @@
-//! The file: TOML, read into values with their places. What is wrong is said with its place, and never quotes a value.
+//! Parses the TOML file into entries with byte offsets. Errors give a line and column, and never quote a value.
 
 use std::ops::Range;
 use std::path::Path;
@@ -12,7 +12,7 @@ use crate::failure::Failure;
 
 const MAX_BYTES: usize = 1024 * 1024;
 
-/// A file as it was read.
+/// The name and contents of a configuration file.
 #[derive(Debug)]
 pub(crate) struct File {
     name: String,
@@ -22,16 +22,16 @@ pub(crate) struct File {
 /// A value with its key.
 #[derive(Debug, Clone)]
 pub(crate) struct Entry {
-    /// The tables around it, and its own name.
+    /// The names of the enclosing tables, followed by the key.
     pub(crate) path: Vec<String>,
     pub(crate) value: Value,
-    /// Where its key stands.
+    /// The byte offset of the key.
     pub(crate) key_offset: usize,
-    /// Where the value itself stands.
+    /// The byte offset of the value.
     pub(crate) value_offset: usize,
 }
 
-/// A value.
+/// A TOML value of a supported type.
 #[derive(Debug, Clone, PartialEq)]
 pub(crate) enum Value {
     Text(String),
@@ -41,7 +41,7 @@ pub(crate) enum Value {
 }
 
 impl Value {
-    /// As an option on the command line takes it.
+    /// The value in command-line syntax.
     pub(crate) fn text(&self) -> String {
         match self {
             Self::Text(text) | Self::Number(text) => text.clone(),
@@ -52,14 +52,13 @@ impl Value {
 }
 
 impl Entry {
-    /// The path with dots.
+    /// The dotted path.
     pub(crate) fn name(&self) -> String {
         self.path.join(".")
     }
 }
 
 impl File {
-    /// Reads a file.
     pub(crate) fn read(path: &Path) -> Result<Self, Failure> {
         let name = path.display().to_string();
         let text = read_text_file(path, MAX_BYTES).map_err(|error| {
@@ -73,7 +72,7 @@ impl File {
         Self { name: "posthaste.toml".to_owned(), text: text.to_owned() }
     }
 
-    /// Everything that stands in it, in the order of the text.
+    /// All entries, in file order.
     pub(crate) fn entries(&self) -> Result<Vec<Entry>, Failure> {
         let table = DeTable::parse(&self.text).map_err(|error| {
             let offset = error.span().map_or(0, |span: Range<usize>| span.start);
@@ -157,7 +156,7 @@ impl File {
         }
     }
 
-    /// What is wrong at a place.
+    /// An error at a byte offset.
     pub(crate) fn error_at(&self, offset: usize, text: &str) -> Failure {
         let before = &self.text[..self.text.floor_char_boundary(offset)];
         let line = before.matches('\n').count() + 1;
@@ -165,7 +164,7 @@ impl File {
         Failure::bad_input(text).at(format_args!("{}, line {line}, column {column}", self.name))
     }
 
-    /// A key that is not known.
+    /// The error for an unknown key, with a suggestion.
     pub(crate) fn unknown_key<'a>(&self, entry: &Entry, known: impl IntoIterator<Item = &'a str>) -> Failure {
         let name = entry.name();
         let failure = self.error_at(entry.key_offset, &format!("there is no key {name}"));

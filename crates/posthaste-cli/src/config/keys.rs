@@ -1,11 +1,9 @@
-//! Which key of the file stands for which option.
+//! The mapping from the configuration file's keys to command-line options.
 
 /// A key of the file, with its table.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Key {
-    /// The table in which it stands.
     pub(crate) table: &'static str,
-    /// Its name there.
     pub(crate) name: &'static str,
     /// The id of the option.
     pub(crate) option: &'static str,
@@ -19,7 +17,7 @@ const fn relay(name: &'static str) -> Key {
     key("relay", name, name)
 }
 
-/// All of them, in the order in which they are printed.
+/// All keys, in the order in which they are printed.
 pub(crate) const KEYS: &[Key] = &[
     key("database", "url", "database_url"),
     key("database", "url_file", "database_url_file"),
@@ -75,7 +73,7 @@ mod tests {
     use super::*;
     use crate::cli::Cli;
 
-    /// Options that are about one call of the command, and no setting.
+    /// Options that control one invocation and have no key.
     const INVOCATION_OPTIONS: [&str; 10] =
         ["once", "drain", "for_time", "verbose", "quiet", "help", "version", "config", "set", "route"];
 

@@ -11,7 +11,7 @@ use super::nearest::nearest;
 use crate::destinations::setting;
 use crate::failure::Failure;
 
-/// A route; a pattern that is not given matches everything.
+/// A route. An absent pattern matches everything.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct Route {
     pub(crate) event_type: Option<String>,
@@ -19,7 +19,7 @@ pub(crate) struct Route {
     pub(crate) to: String,
 }
 
-/// Where messages go.
+/// The configured destinations and routes.
 #[derive(Debug, Default)]
 pub(crate) struct Routing {
     /// The settings for `--to`, unless there are named destinations.
@@ -31,7 +31,7 @@ pub(crate) struct Routing {
 /// The keys of a route.
 pub(super) const ROUTE_KEYS: [&str; 3] = ["event_type", "aggregate_type", "to"];
 
-/// Whether an entry of the file is about a destination or a route, and not wrong; `None`: it is about something else.
+/// Validates an entry of a destination or route. Returns `None` for any other entry.
 pub(super) fn check(file: &File, entry: &Entry) -> Option<Result<(), Failure>> {
     if let Some((name, key)) = locate(entry) {
         if entry.path[0] == "destinations"
@@ -78,7 +78,7 @@ fn check_name(name: &str) -> Result<(), String> {
 }
 
 impl Routing {
-    /// What the file, the environment and the command line say together.
+    /// Merges the file, the environment and the command line.
     pub(super) fn load(entries: &[Entry], matches: &ArgMatches) -> Result<Self, Failure> {
         let sets = sets(matches)?;
         let in_file = entries.iter().filter_map(locate).map(|(name, _)| name);
@@ -214,7 +214,7 @@ fn option_values(matches: &ArgMatches, option: &str) -> Vec<String> {
     while let Some((_, matches)) = innermost.subcommand() {
         innermost = matches;
     }
-    // An error: this command has no such option.
+    // An error means that this command has no such option.
     innermost.try_get_many::<String>(option).ok().flatten().into_iter().flatten().cloned().collect()
 }
 

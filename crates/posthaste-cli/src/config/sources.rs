@@ -1,4 +1,4 @@
-//! Where a value comes from, and secrets that stand in files of their own.
+//! The value and source of each setting, and secrets that are read from files.
 
 use std::collections::{BTreeMap, HashMap};
 
@@ -12,7 +12,7 @@ use super::routing::Routing;
 use crate::destinations::setting;
 use crate::failure::Failure;
 
-/// Where a value comes from; a later one goes before an earlier one.
+/// The source of a value, in increasing order of precedence.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Source {
     Default,
@@ -32,7 +32,7 @@ impl Source {
     }
 }
 
-/// A value, as text, and where it comes from.
+/// A value as a string, with its source.
 #[derive(Debug, Clone)]
 pub(crate) struct SourcedValue {
     pub(crate) text: String,
@@ -43,7 +43,7 @@ pub(crate) struct SourcedValue {
 #[derive(Debug, Default)]
 pub(crate) struct Sources {
     values: HashMap<String, SourcedValue>,
-    /// The destination that all of them are about, if they are about one.
+    /// The destination that the values belong to, if any.
     destination: Option<String>,
     /// Destinations and routes.
     pub(crate) routing: Routing,
@@ -52,7 +52,7 @@ pub(crate) struct Sources {
 }
 
 impl Sources {
-    /// What was parsed, with the values of the file.
+    /// Collects the global and relay settings.
     pub(super) fn new(matches: &ArgMatches, file_values: &[FileValue], routing: Routing) -> Self {
         let mut innermost = matches;
         let mut all = vec![innermost];
@@ -106,8 +106,7 @@ impl Sources {
             && self.get(option).zip(self.get(&other)).is_some_and(|(own, other)| other.source > own.source)
     }
 
-    /// The value of an option that may be given by another one that names a file. `None`: by neither, or by itself, so
-    /// that nothing is to be read.
+    /// Reads the secret in the file that `file_option` names. Returns `None` if that option is unset or `option` overrides it.
     pub(crate) fn secret(&self, option: &str, file_option: &str) -> Result<Option<String>, Failure> {
         let Some(file) = self.get(file_option) else { return Ok(None) };
         let own = self.get(option).map_or(Source::Default, |sourced| sourced.source);
@@ -137,9 +136,9 @@ impl Sources {
 }
 
 impl SourcedValue {
-    /// What was parsed. `is_given`: the file has it.
+    /// Extracts an option's value. `in_file` means that its default came from the configuration file.
     pub(super) fn from_matches(matches: &ArgMatches, option: &str, in_file: bool) -> Option<Self> {
-        // An error: this command has no such option.
+        // An error means that this command has no such option.
         let values = matches.try_get_raw(option).ok().flatten()?;
         let texts: Vec<_> = values.map(|value| value.to_string_lossy().into_owned()).collect();
         let source = match matches.value_source(option)? {
@@ -148,7 +147,7 @@ impl SourcedValue {
             _ if in_file => Source::File,
             _ => Source::Default,
         };
-        // A switch on the command line has no text.
+        // A flag on the command line has no value.
         let text = if texts.is_empty() { "true".to_owned() } else { texts.join(",") };
         Some(Self { text, source })
     }

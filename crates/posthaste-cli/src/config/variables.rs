@@ -1,5 +1,4 @@
-//! Variables whose name is not known are refused, as keys of the file are: a setting with a typing error in its name would
-//! otherwise be one that nobody made.
+//! Rejects unknown `POSTHASTE_` variables, because a misspelled setting would otherwise be ignored silently.
 
 use clap::{ArgMatches, Command};
 
@@ -9,10 +8,10 @@ use super::routing::Routing;
 use crate::failure::Failure;
 
 const PREFIX: &str = "POSTHASTE_";
-/// What tests set.
+/// Prefixes of the variables that tests set.
 const TEST_PREFIXES: [&str; 3] = ["POSTHASTE_TEST_", "POSTHASTE_SEED", "POSTHASTE_FAILPOINT"];
 
-/// Looks at the names of all variables that are there.
+/// Checks the name of every variable in the environment.
 pub(super) fn check(command: &Command, matches: &ArgMatches, routing: &Routing) -> Result<(), Failure> {
     let mut known = option_variables(command);
     known.extend(routing.variables());
@@ -36,8 +35,8 @@ fn option_variables(command: &Command) -> Vec<String> {
     own.chain(command.get_subcommands().flat_map(option_variables)).collect()
 }
 
-/// Whether somebody else made it: a test, or Kubernetes, which tells every container about each service (of one named
-/// `posthaste`, `POSTHASTE_SERVICE_HOST` and `POSTHASTE_PORT_9186_TCP`).
+/// Whether a variable belongs to a test or to Kubernetes. For a service named `posthaste`, Kubernetes sets variables such
+/// as `POSTHASTE_SERVICE_HOST` and `POSTHASTE_PORT_9186_TCP` in every container.
 fn is_foreign(name: &str) -> bool {
     TEST_PREFIXES.iter().any(|prefix| name.starts_with(prefix))
         || name.ends_with("_SERVICE_HOST")

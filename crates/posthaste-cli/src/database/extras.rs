@@ -1,4 +1,4 @@
-//! What not every kind of database has.
+//! Operations that only PostgreSQL and MySQL support.
 
 use std::time::Duration;
 
@@ -7,25 +7,25 @@ use posthaste::{Error, Migration};
 
 use super::Period;
 
-/// What not every kind of database has: partitions, an inbox without an outbox, and more.
+/// Partitions, a standalone inbox, SQL scripts and other features that SQLite lacks.
 #[async_trait]
 pub(crate) trait Extras: Send + Sync {
-    /// Brings the inbox alone up to date.
+    /// Migrates only the inbox.
     async fn migrate_inbox(&self) -> Result<Vec<Migration>, Error>;
 
-    /// What a migration would change about a table that somebody else made, as parts of `ALTER TABLE`.
+    /// The `ALTER TABLE` clauses that a migration would apply to adopt an existing table.
     async fn changes_to_adopt(&self) -> Result<Vec<String>, Error>;
 
-    /// How long the partitions are; `None` where there is none yet.
+    /// The partition period, or `None` if there is no partition yet.
     async fn partitioned_by(&self) -> Result<Option<Period>, Error>;
 
-    /// Makes partitions ahead, and drops old ones.
+    /// Creates future partitions and drops expired ones.
     async fn maintain_partitions(&self, request: &PartitionRequest) -> Result<PartitionOutcome, Error>;
 
-    /// Whether producers can wake the relay; `None` where it polls in any case.
+    /// Whether producers can wake the relay, or `None` if this database has no notifications.
     fn is_listening(&self) -> Option<bool>;
 
-    /// Deletes old messages under a lock by which one instance works at a time.
+    /// Deletes old messages, under a lock that serializes instances.
     async fn clean_up(&self, request: &CleanupRequest) -> Result<CleanupOutcome, Error>;
 
     /// A migration's SQL in a form that can be run again.
@@ -45,7 +45,7 @@ pub(crate) trait Extras: Send + Sync {
     }
 }
 
-/// What is to be done about partitions; what is `None` is for the database to choose.
+/// The parameters of partition maintenance. `None` selects the database's default.
 #[derive(Debug, Clone)]
 pub(crate) struct PartitionRequest {
     pub(crate) period: Period,
@@ -56,7 +56,7 @@ pub(crate) struct PartitionRequest {
     pub(crate) allow_blocking: bool,
 }
 
-/// How long something is kept.
+/// A retention period.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Retention {
     For(Duration),
@@ -64,7 +64,7 @@ pub(crate) enum Retention {
 }
 
 impl Retention {
-    /// The time; `None`: for ever.
+    /// The period, or `None` if it is unlimited.
     pub(crate) fn duration(self) -> Option<Duration> {
         match self {
             Self::For(duration) => Some(duration),
@@ -73,7 +73,7 @@ impl Retention {
     }
 }
 
-/// What was done about partitions.
+/// The result of partition maintenance.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub(crate) struct PartitionOutcome {
     pub(crate) created: Vec<String>,
@@ -82,7 +82,7 @@ pub(crate) struct PartitionOutcome {
     pub(crate) postponed: Vec<String>,
 }
 
-/// What is to be deleted.
+/// The parameters of a cleanup.
 #[derive(Debug, Clone)]
 pub(crate) struct CleanupRequest {
     pub(crate) retention: Duration,
@@ -91,10 +91,10 @@ pub(crate) struct CleanupRequest {
     pub(crate) lock_name: Option<String>,
 }
 
-/// What was deleted.
+/// The result of a cleanup.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub(crate) struct CleanupOutcome {
-    /// Whether it was our turn.
+    /// False if another instance held the lock.
     pub(crate) lock_acquired: bool,
     pub(crate) processed: u64,
     pub(crate) dead: u64,

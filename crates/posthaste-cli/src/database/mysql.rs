@@ -1,4 +1,4 @@
-//! `mysql://` and `mariadb://` are a server, and the producer's transaction on it.
+//! MySQL and MariaDB: opening the store, and the producer's transaction.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,9 +17,9 @@ use super::{
 };
 use crate::failure::Failure;
 
-/// How long one step of the producer may take; it waits for other producers of the same idempotency key.
+/// The timeout of one producer operation, which may wait for another producer of the same idempotency key.
 const STEP: Duration = Duration::from_secs(60);
-/// How many bytes of payload are sent at a time.
+/// The payload bytes per chunk.
 const CHUNK_BYTES: usize = 1024 * 1024;
 
 pub(super) fn open(url: &str, table: &str, settings: &Settings) -> Result<Database, Failure> {
@@ -34,7 +34,7 @@ pub(super) fn open(url: &str, table: &str, settings: &Settings) -> Result<Databa
 }
 
 pub(super) fn migrations(url: &str, table: &str, settings: &Settings) -> Result<Vec<Migration>, Failure> {
-    // It connects when it is used, and so not now.
+    // The store connects lazily.
     Ok(MySqlStore::new(options(url, table, settings))?.migration_sql())
 }
 

@@ -1,4 +1,4 @@
-//! `postgres://` is a server, and the producer's transaction on it.
+//! PostgreSQL: opening the store, and the producer's transaction.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,9 +16,9 @@ use super::{
 };
 use crate::failure::Failure;
 
-/// How long one statement of the producer may take; it waits for other producers of the same idempotency key.
+/// The timeout of one producer statement, which may wait for another producer of the same idempotency key.
 const STATEMENT: Duration = Duration::from_secs(30);
-/// How many bytes of payload are sent at a time.
+/// The payload bytes per chunk.
 const CHUNK_BYTES: usize = 4 * 1024 * 1024;
 
 pub(super) fn open(url: &str, table: &str, settings: &Settings) -> Result<Database, Failure> {
@@ -33,7 +33,7 @@ pub(super) fn open(url: &str, table: &str, settings: &Settings) -> Result<Databa
 }
 
 pub(super) fn migrations(url: &str, table: &str, settings: &Settings) -> Result<Vec<Migration>, Failure> {
-    // It connects when it is used, and so not now.
+    // The store connects lazily.
     Ok(PostgresStore::new(options(url, table, settings))?.migration_sql())
 }
 

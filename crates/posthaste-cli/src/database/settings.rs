@@ -1,4 +1,4 @@
-//! What can be set for some kinds of database only.
+//! Settings that only some databases support.
 
 use std::time::Duration;
 
@@ -9,16 +9,16 @@ use serde::{Deserialize, Serialize};
 use crate::failure::Failure;
 use crate::numbers::lanes;
 
-/// Settings that other kinds of database refuse, and the relay's lease.
+/// Database-specific settings, and the relay's lease.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Settings {
     pub(crate) schema: SchemaArgs,
     pub(crate) listen: ListenArgs,
-    /// How long a relay's lease lasts; what is done with the database must be over sooner.
+    /// The relay's lease duration. Database calls must time out before it expires.
     pub(crate) lease: Option<Duration>,
 }
 
-/// What is made.
+/// Options for creating the schema.
 #[derive(Debug, Clone, Default, clap::Args)]
 #[command(next_help_heading = "PostgreSQL and MySQL only")]
 pub(crate) struct SchemaArgs {
@@ -44,7 +44,7 @@ pub(crate) struct SchemaArgs {
     pub(crate) inbox_only: bool,
 }
 
-/// How a relay is woken.
+/// Options for PostgreSQL notifications.
 #[derive(Debug, Clone, Default, clap::Args)]
 #[command(next_help_heading = "PostgreSQL only")]
 pub(crate) struct ListenArgs {
@@ -100,24 +100,24 @@ impl Kind {
 }
 
 impl SchemaArgs {
-    /// Leaves only the migrations that are asked for.
+    /// Removes the migrations that the options exclude.
     pub(crate) fn retain_selected(&self, migrations: &mut Vec<Migration>) {
         migrations.retain(|migration| !self.inbox_only || migration.name == INBOX_MIGRATION);
     }
 }
 
 impl ListenArgs {
-    /// Where to listen; an empty variable is none.
+    /// The URL for `LISTEN`. An empty variable counts as unset.
     pub(crate) fn url(&self) -> Option<&str> {
         self.listen_url.as_deref().filter(|url| !url.is_empty())
     }
 }
 
-/// The name of the migration that makes the inbox.
+/// The name of the migration that creates the inbox.
 const INBOX_MIGRATION: &str = "inbox";
 
 impl Settings {
-    /// Refuses settings that a database does not support.
+    /// Rejects settings that a database does not support.
     pub(super) fn check_supported(&self, database: Kind) -> Result<(), Failure> {
         if database != Kind::Sqlite && self.lease.is_some_and(|lease| lease < Duration::from_millis(2)) {
             return Err(Failure::bad_input(

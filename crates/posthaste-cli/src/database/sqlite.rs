@@ -1,4 +1,4 @@
-//! `sqlite:` is a file, and the producer's transaction on it.
+//! SQLite: opening the store, and the producer's transaction.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -84,7 +84,7 @@ impl SqliteProducer {
     }
 }
 
-/// What the driver reports, by its result code.
+/// Classifies a driver error by its result code.
 fn failed(error: rusqlite::Error) -> Failure {
     let kind = match error.sqlite_error_code() {
         Some(ErrorCode::ReadOnly) => ErrorKind::ReadOnly,

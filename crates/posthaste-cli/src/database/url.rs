@@ -1,4 +1,4 @@
-//! Which database is meant, and keeping passwords out of what is printed.
+//! Database URLs.
 
 use std::path::PathBuf;
 
@@ -20,7 +20,7 @@ pub(crate) enum DatabaseUrl {
 }
 
 impl DatabaseUrl {
-    /// Reads a URL. Errors name its scheme only: the rest may hold a password.
+    /// Parses a URL. Errors quote only its scheme, because the rest may contain a password.
     pub(crate) fn parse(text: &str) -> Result<Self, Failure> {
         let text = text.trim();
         if text.is_empty() {
@@ -72,7 +72,7 @@ fn sqlite_path(rest: &str) -> Result<PathBuf, Failure> {
     Ok(PathBuf::from(path))
 }
 
-/// Whether a URL holds a password.
+/// Whether a URL contains a password.
 pub(crate) fn has_password(url: &str) -> bool {
     redact(url) != url.lines().collect::<Vec<_>>().join("\n")
 }
@@ -171,7 +171,7 @@ mod tests {
             "mysql://ann:Geh3im@host/db?ssl-mode=required",
             "sqlite:./data/outbox.db",
         ];
-        // Damage may have put it where the name of an option stands, which may be quoted.
+        // Damage can move the password into an option name, which errors may quote.
         let is_intact = |url: &str| {
             url.matches("Geh3im").count() == 1
                 && url.split('?').next().is_some_and(|prefix| prefix.contains(":Geh3im@"))

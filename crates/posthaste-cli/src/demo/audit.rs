@@ -9,25 +9,25 @@ use posthaste_bench::{Latency, Ledger, Violations};
 use super::destination::Delivery;
 use super::producers::Committed;
 
-/// Everything that is compared.
+/// The inputs of the audit.
 pub(crate) struct Evidence {
     /// The committed messages, in commit order for each key.
     pub(crate) committed: Vec<Committed>,
-    /// The messages that the rows of the business table name: what the database says was committed.
+    /// The message ids in the business table, which is the database's record of what was committed.
     pub(crate) in_orders: HashSet<MessageId>,
     /// The messages of transactions that were rolled back.
     pub(crate) rolled_back: HashSet<MessageId>,
-    /// What the destination took, in order of arrival.
+    /// The accepted deliveries, in order of arrival.
     pub(crate) deliveries: Vec<Delivery>,
-    /// How often two messages of one key were under way at once.
+    /// How often two messages of one key were in flight at once.
     pub(crate) overlaps: u64,
     /// The messages that are dead in the table.
     pub(crate) dead: HashSet<MessageId>,
-    /// Whether the relay lost its lease, after which repeats are allowed.
+    /// Whether the relay lost its lease, after which duplicates are allowed.
     pub(crate) lease_lost: bool,
 }
 
-/// The result.
+/// The result of the audit.
 #[derive(Debug)]
 pub(crate) struct Audit {
     pub(crate) committed: usize,
@@ -35,13 +35,13 @@ pub(crate) struct Audit {
     pub(crate) rolled_back: usize,
     pub(crate) dead: usize,
     pub(crate) checks: Vec<Check>,
-    /// Messages a second, from the first commit to the last delivery.
+    /// Messages per second, from the first commit to the last delivery.
     pub(crate) rate: f64,
     /// From commit to first delivery.
     pub(crate) latency: Latency,
 }
 
-/// One promise, and how often it was broken.
+/// One guarantee, and the number of violations.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Check {
     pub(crate) label: &'static str,

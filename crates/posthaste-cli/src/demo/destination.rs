@@ -1,4 +1,4 @@
-//! A destination that keeps a book of what came in, and fails on purpose.
+//! A destination that records deliveries and injects failures.
 
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -8,7 +8,7 @@ use tokio::time::Instant;
 
 use super::seeded_fraction;
 
-/// Takes deliveries. Clones share one book.
+/// The demo's destination. Clones share one log.
 #[derive(Clone)]
 pub(crate) struct Destination {
     seed: u64,
@@ -19,12 +19,12 @@ pub(crate) struct Destination {
 #[derive(Default)]
 struct Log {
     deliveries: Vec<Delivery>,
-    /// How many deliveries of each key are under way.
+    /// The number of in-flight deliveries per key.
     in_flight: HashMap<Key, u32>,
     overlaps: u64,
 }
 
-/// A message that was taken.
+/// An accepted message.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Delivery {
     pub(crate) id: MessageId,
@@ -37,11 +37,11 @@ impl Destination {
         Self { seed, fail, log: Arc::default() }
     }
 
-    /// Takes a message, or fails: mostly so that a retry helps, sometimes for good, sometimes without an answer.
+    /// Accepts a message, or fails. Most failures are retryable; the others are rejections or never complete.
     pub(crate) async fn deliver(self, record: Arc<Record>) -> Result<(), PublishError> {
         let _in_flight = InFlight::begin(&self, &record.aggregate);
         let input = (record.aggregate.aggregate_id(), record.payload.as_deref(), record.attempt());
-        // As over a network: the answer does not come at once.
+        // Simulate the asynchronous response of a network.
         tokio::task::yield_now().await;
         if seeded_fraction(self.seed, input) < self.fail {
             return match seeded_fraction(self.seed, (input, "kind")) {
@@ -54,7 +54,7 @@ impl Destination {
         Ok(())
     }
 
-    /// What was taken, in order of arrival, and how often two messages of one key were under way at once.
+    /// Returns the deliveries in order of arrival, and how often two messages of one key were in flight at once.
     pub(crate) fn take_deliveries(&self) -> (Vec<Delivery>, u64) {
         let mut log = self.log();
         (std::mem::take(&mut log.deliveries), log.overlaps)
@@ -65,7 +65,7 @@ impl Destination {
     }
 }
 
-/// A delivery under way; over when dropped.
+/// A guard that counts a delivery as in flight until it is dropped.
 struct InFlight<'a> {
     destination: &'a Destination,
     key: Key,

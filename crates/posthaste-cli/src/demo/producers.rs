@@ -20,17 +20,17 @@ pub(crate) const ORDERS_TABLE: &str = "
         number INTEGER NOT NULL
     )";
 
-/// The probability with which a transaction is rolled back and made again.
+/// The probability that a transaction is rolled back and repeated.
 const ROLLBACK_PROBABILITY: f64 = 0.05;
 
-/// What a producer does.
+/// The workload of one producer.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Plan {
     pub(crate) messages: u64,
     pub(crate) keys: u64,
     pub(crate) seed: u64,
-    /// This producer, of so many. Each key belongs to one of them: transactions of one key that overlap would
-    /// have no defined order.
+    /// This producer's index. Each key belongs to one producer, because overlapping transactions of one key have no
+    /// defined order.
     pub(crate) producer: u64,
     pub(crate) producers: u64,
 }
@@ -40,11 +40,11 @@ pub(crate) struct Plan {
 pub(crate) struct Committed {
     pub(crate) id: MessageId,
     pub(crate) key: u64,
-    /// When the commit had come back.
+    /// When the commit returned.
     pub(crate) at: Instant,
 }
 
-/// What a producer did.
+/// The messages that one producer committed and rolled back.
 #[derive(Debug, Default)]
 pub(crate) struct Produced {
     pub(crate) committed: Vec<Committed>,
@@ -77,7 +77,7 @@ pub(crate) fn produce(
     Ok(produced)
 }
 
-/// A connection as a careful application would open it.
+/// Opens a connection with typical application settings.
 pub(super) fn connect(database: &Path) -> rusqlite::Result<Connection> {
     let connection = Connection::open(database)?;
     connection.busy_timeout(Duration::from_secs(10))?;

@@ -1,4 +1,4 @@
-//! Puts producers, relay and destination together, and lets them work until every message is settled.
+//! Runs the demo's producers, relay and destination until every message is settled.
 
 use std::collections::HashSet;
 use std::path::{Path, PathBuf};
@@ -23,12 +23,11 @@ use crate::progress::Progress;
 use crate::shutdown::StopRequests;
 
 const PRODUCERS: u64 = 4;
-/// How long nothing may move before the demo calls it a stall.
+/// The time without progress after which the demo stops waiting.
 const STALL_TIMEOUT: Duration = Duration::from_secs(20);
-/// How long the destination may take to answer.
 const PUBLISH_TIMEOUT: Duration = Duration::from_millis(100);
 
-/// What the demo is asked to do.
+/// The parameters of a demo run.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Parameters {
     pub(crate) messages: u64,
@@ -37,7 +36,7 @@ pub(crate) struct Parameters {
     pub(crate) seed: u64,
 }
 
-/// The database and all who work with it.
+/// The database and destination of a demo run.
 pub(crate) struct Scenario {
     parameters: Parameters,
     path: PathBuf,
@@ -46,16 +45,16 @@ pub(crate) struct Scenario {
     destination: Destination,
 }
 
-/// What happened.
+/// The result of a demo run.
 pub(crate) struct Outcome {
     pub(crate) evidence: Evidence,
     pub(crate) summary: Summary,
-    /// The messages that were given up.
+    /// The dead letters.
     pub(crate) dead: Vec<MessageInfo>,
 }
 
 impl Scenario {
-    /// Makes the database.
+    /// Creates the database.
     pub(crate) async fn create(path: PathBuf, parameters: Parameters) -> Result<Self, Failure> {
         let store = SqliteStore::open(&path, SqliteOptions::default().create(true))?;
         store.migrate().await?;
@@ -65,12 +64,12 @@ impl Scenario {
         Ok(Self { parameters, path, store, outbox, destination })
     }
 
-    /// How many threads produce.
+    /// The number of producer threads.
     pub(crate) fn producers(&self) -> u64 {
         self.parameters.keys.min(PRODUCERS)
     }
 
-    /// Lets everybody work until every committed message is published or dead.
+    /// Runs until every committed message is published or dead.
     pub(crate) async fn run(&self) -> Result<Outcome, Failure> {
         let relay = self.relay()?;
         let handle = relay.handle();
@@ -97,7 +96,7 @@ impl Scenario {
         Ok(relay.build()?)
     }
 
-    /// Starts the producers, and waits until all that they committed is settled.
+    /// Starts the producers, and waits until their messages are settled.
     async fn until_settled(&self, relay: &RelayHandle) -> Result<Vec<Produced>, Failure> {
         let mut requests = StopRequests::listen()?;
         let stop = Arc::new(AtomicBool::new(false));
@@ -159,7 +158,7 @@ impl Scenario {
     }
 }
 
-/// The messages that the orders in the database name.
+/// The message ids in the business table.
 fn read_orders(path: &Path) -> rusqlite::Result<HashSet<MessageId>> {
     let database = Connection::open(path)?;
     let mut orders = database.prepare("SELECT message_id FROM orders")?;
@@ -172,7 +171,7 @@ fn read_orders(path: &Path) -> rusqlite::Result<HashSet<MessageId>> {
     .collect()
 }
 
-/// Watches whether there is something left to do, and whether anything moves.
+/// Detects that a run has completed or stalled.
 struct Completion {
     messages: u64,
     settled: u64,
@@ -184,8 +183,8 @@ impl Completion {
         Self { messages, settled: 0, progressed_at: Instant::now() }
     }
 
-    /// Whether all is settled; or, after the producers have ended, nothing has moved for too long, which the
-    /// audit will find as lost messages.
+    /// Whether the producers have finished, and every message is settled or progress has stalled. The audit reports a
+    /// stall as lost messages.
     fn is_finished(&mut self, summary: &Summary, producers_ended: bool) -> bool {
         let settled = summary.published + summary.dead;
         let now = Instant::now();

@@ -57,10 +57,10 @@ impl Client for StdoutPublisher {
     }
 }
 
-/// Checks that stdout can be written, and says so if it is the null device: what is written there counts as published.
+/// Checks that stdout is writable. Warns if it is the null device, because discarded lines count as published.
 ///
-/// A stdout that was closed by whoever started the process looks like a null device, because the language's start-up
-/// opens one in its place. One that is open for reading only would take everything without an error.
+/// A stdout that the parent process closed looks like the null device, because the Rust runtime opens that in its place.
+/// Writes to a read-only stdout would be discarded without an error.
 fn check_stdout() -> Result<(), String> {
     let stdout = std::io::stdout();
     let broken = |error: rustix::io::Errno| format!("stdout cannot be used: {error}");

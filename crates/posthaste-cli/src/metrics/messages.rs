@@ -1,4 +1,4 @@
-//! Counts by destination and event type, however many event types there are.
+//! Message metrics by destination and event type, with bounded cardinality.
 
 use std::collections::HashMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -13,8 +13,8 @@ use prometheus_client::registry::{Registry, Unit};
 use super::register::AlwaysExported;
 use super::{ByDestination, Counters, DURATION_BUCKETS, END_TO_END_BUCKETS, counts};
 
-/// So many event types of a destination are told apart. All later ones are counted as [`OTHER`]: producers choose event
-/// types, and must not be able to fill a monitoring system.
+/// The number of event types per destination that get their own label. Later ones are counted as [`OTHER`], because
+/// producers choose event types and must not be able to overload a monitoring system.
 const MAX_EVENT_TYPES: usize = 100;
 const OTHER: &str = "other";
 
@@ -26,7 +26,7 @@ struct Labels {
 
 type Durations = Family<ByDestination, Histogram, fn() -> Histogram>;
 
-/// What becomes of messages.
+/// Counters and histograms of publish outcomes.
 pub(super) struct Messages {
     published: Counters<Labels>,
     failed: Counters<Labels>,
@@ -34,7 +34,7 @@ pub(super) struct Messages {
     dead: Counters<Labels>,
     publish_duration: Durations,
     end_to_end: Durations,
-    /// What is behind the labels, so that counting neither copies nor hashes them.
+    /// Cached handles, so that counting does not clone or hash a label set.
     destinations: Mutex<HashMap<String, DestinationMetrics>>,
 }
 

@@ -1,4 +1,4 @@
-//! How the relay does at the moment of a scrape.
+//! Metrics that are read from the relay at each scrape.
 
 use std::fmt;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -12,7 +12,7 @@ use super::in_seconds;
 use super::table::TableStats;
 use crate::database::Extras;
 
-/// What is asked at every scrape.
+/// The collector of relay and table metrics.
 #[derive(Clone, Default)]
 pub(crate) struct State(Arc<Mutex<Inner>>);
 
@@ -25,7 +25,7 @@ struct Inner {
 }
 
 impl State {
-    /// From now on there is a relay.
+    /// Attaches the relay once it is running.
     pub(crate) fn set_relay(
         &self,
         relay: RelayHandle,
@@ -38,7 +38,7 @@ impl State {
         inner.extras = extras;
     }
 
-    /// What `/readyz` says.
+    /// Records the result of `/readyz`.
     pub(crate) fn set_ready(&self, ready: bool) {
         self.inner().ready = ready;
     }

@@ -1,5 +1,5 @@
-//! Figures about the table. Counting rows costs the database something, so it is done at most every so often, whoever
-//! asks how often, one at a time, and stops at a cap: a scrape gets what was counted last.
+//! Cached table statistics. Counting rows loads the database, so counts are capped, run one at a time, and start at most
+//! once per interval however often metrics are scraped. A scrape returns the latest result.
 
 use std::fmt;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -15,15 +15,15 @@ use super::state::Families;
 
 /// Counting stops here, so that its cost does not grow with the table.
 pub(crate) const CAP: u64 = 10_000;
-/// How long a scrape waits for the first figures.
+/// How long a scrape waits for the first statistics.
 const FIRST_SAMPLE_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// The figures that were counted last.
+/// The latest statistics of the table.
 pub(crate) struct TableStats {
     admin: Arc<dyn Admin>,
     interval: Duration,
     cache: Mutex<Cache>,
-    /// How often counting came to its end, well or not.
+    /// The number of completed counts, including failed ones.
     completed: watch::Sender<u64>,
 }
 
@@ -40,7 +40,7 @@ impl TableStats {
         Arc::new(Self { admin, interval, cache: Mutex::default(), completed: watch::Sender::new(0) })
     }
 
-    /// Sees to it that the figures are not too old. Waits only for the first ones, and not for long.
+    /// Starts a count if one is due. Waits briefly if there are no statistics yet.
     pub(crate) async fn refresh(self: &Arc<Self>) {
         let mut completed = self.completed.subscribe();
         let should_start = {
@@ -57,7 +57,7 @@ impl TableStats {
             tokio::spawn(self.clone().count());
         }
         if self.cache().stats.is_none() {
-            // Too late or not: what there is then is answered.
+            // After a timeout, the scrape is answered without statistics.
             let _ =
                 tokio::time::timeout(FIRST_SAMPLE_TIMEOUT, completed.wait_for(|completed| *completed > 0))
                     .await;
@@ -89,7 +89,7 @@ impl TableStats {
     }
 }
 
-/// Writes the figures. Before there are any, the families stand there without samples.
+/// Encodes the statistics. Until the first count completes, the families have no samples.
 pub(super) fn encode(families: &mut Families<'_>, table: Option<&TableStats>) -> fmt::Result {
     let cache = table.map(|table| {
         let cache = table.cache();

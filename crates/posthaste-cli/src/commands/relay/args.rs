@@ -65,7 +65,7 @@ pub(crate) struct RelayArgs {
     pub(crate) logs: LogArgs,
 }
 
-/// Several destinations. They are described by the file, as are routes.
+/// Options for named destinations and routes, which the configuration file defines.
 #[derive(Debug, clap::Args)]
 #[command(next_help_heading = DESTINATIONS)]
 pub(super) struct RoutingArgs {
@@ -83,7 +83,7 @@ pub(super) struct RoutingArgs {
     set: Vec<String>,
 }
 
-/// When to end. Without any of these options: when asked to stop.
+/// When the relay exits. By default it runs until a signal.
 #[derive(Debug, clap::Args)]
 #[group(multiple = false)]
 #[command(next_help_heading = "When to exit [default: on SIGTERM or Ctrl-C]")]
@@ -102,7 +102,7 @@ pub(super) struct ExitArgs {
     pub(super) for_time: Option<Duration>,
 }
 
-/// What bounds the work.
+/// Concurrency, buffer and time limits.
 #[derive(Debug, clap::Args)]
 #[command(next_help_heading = "Limits")]
 pub(crate) struct Limits {
@@ -179,7 +179,7 @@ pub(crate) struct Limits {
     pub(crate) fail_fast: bool,
 }
 
-/// What becomes of messages.
+/// Retry, dead-letter and retention options.
 #[derive(Debug, clap::Args)]
 #[command(next_help_heading = "Retries and retention")]
 struct RetryArgs {
@@ -267,7 +267,7 @@ Examples:
   posthaste relay --to null --for 10s --lease 5s --log-format json";
 
 impl ExitArgs {
-    /// Whether it runs until it is asked to stop.
+    /// Whether only a signal stops the relay.
     pub(super) fn runs_until_stopped(&self) -> bool {
         !self.once && !self.drain && self.for_time.is_none()
     }
@@ -287,12 +287,12 @@ impl RelayArgs {
         Ok(())
     }
 
-    /// What the database has to know.
+    /// The settings that affect database connections.
     pub(crate) fn database_settings(&self) -> Settings {
         Settings { listen: self.listen.clone(), lease: Some(self.limits.lease), ..Settings::default() }
     }
 
-    /// When failed messages are tried again; what is not set about the destination is as for the relay.
+    /// The retry policy of a destination. Its unset options default to the relay's.
     pub(super) fn retry(&self, destination: &DestinationArgs) -> RetryPolicy {
         let defaults = &self.failures;
         let base = destination.retry_base.unwrap_or(defaults.retry_base);
@@ -308,7 +308,7 @@ impl RelayArgs {
         limit.map_or(policy, |limit| policy.max_attempts(limit.get()))
     }
 
-    /// Hands everything to the relay but the destination.
+    /// Applies every setting except the destinations.
     pub(crate) fn configure(&self, builder: RelayBuilder) -> RelayBuilder {
         let (limits, failures) = (&self.limits, &self.failures);
         let on_dead = match failures.on_dead {

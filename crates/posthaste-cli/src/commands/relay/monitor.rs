@@ -1,4 +1,4 @@
-//! What watches a relay from outside: health, metrics, the HTTP port, the service manager.
+//! Monitoring of a relay: health checks, metrics, their HTTP server, and service manager notifications.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -14,7 +14,7 @@ use crate::http::{self, Endpoints, Server};
 use crate::metrics::{Metrics, MetricsObserver, State, TableStats};
 use crate::service::{self, Watchdog};
 
-/// Where it can be asked how the relay does.
+/// Options of the health and metrics server.
 #[derive(Debug, clap::Args)]
 #[command(next_help_heading = "Health and metrics")]
 pub(crate) struct HttpArgs {
@@ -43,7 +43,7 @@ pub(super) struct Monitor {
 }
 
 impl Monitor {
-    /// Starts to tell, before there is a relay.
+    /// Starts monitoring, before the relay exists.
     pub(super) async fn start(
         args: &HttpArgs,
         idle_poll: Duration,
@@ -67,7 +67,7 @@ impl Monitor {
         Ok(Self { health, metrics, count_every: args.count_every, _server: server, _watchdog: watchdog })
     }
 
-    /// Lets the relay count what happens.
+    /// Adds the metrics observer, if metrics are enabled.
     pub(super) fn observe(&self, builder: RelayBuilder) -> RelayBuilder {
         match &self.metrics {
             Some((metrics, _)) => builder.observer(MetricsObserver(metrics.clone())),
@@ -75,13 +75,13 @@ impl Monitor {
         }
     }
 
-    /// The relay cannot run yet.
+    /// Reports why the relay cannot start yet.
     pub(super) fn waiting(&self, reason: &str) {
         self.health.starting(reason);
         service::status(reason);
     }
 
-    /// The relay runs.
+    /// Reports that the relay is running.
     pub(super) fn running(
         &self,
         relay: &RelayHandle,
@@ -96,7 +96,7 @@ impl Monitor {
         service::status("running");
     }
 
-    /// The relay was asked to stop.
+    /// Reports that shutdown has begun.
     pub(super) fn stopping(&self) {
         self.health.stopping();
         service::stopping();

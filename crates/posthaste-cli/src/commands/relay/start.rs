@@ -1,4 +1,4 @@
-//! Opening the database, and waiting for one that is not there yet.
+//! Opens the database at startup, and retries while it is unavailable.
 
 use std::time::Duration;
 
@@ -10,7 +10,7 @@ use crate::shutdown::StopRequests;
 const MIN_RETRY_DELAY: Duration = Duration::from_millis(250);
 const MAX_RETRY_DELAY: Duration = Duration::from_secs(5);
 
-/// Opens the database. A patient one waits for it; `None`: it was asked to stop while it did.
+/// Opens the database, retrying transient errors if `wait` is set. Returns `None` if a signal arrives first.
 pub(super) async fn open(
     target: &Target,
     wait: bool,
@@ -41,7 +41,7 @@ pub(super) async fn open(
 
 async fn open_once(target: &Target) -> Result<Database, Failure> {
     let database = target.open().await?;
-    // The relay itself rides out what may go away; a file without write permission will not.
+    // The relay retries transient errors itself, but would never recover from a read-only file.
     database.check_writable().await?;
     for warning in database.admin.warnings().await.unwrap_or_default() {
         tracing::warn!("{warning}");

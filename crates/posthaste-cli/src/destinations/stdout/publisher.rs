@@ -1,4 +1,4 @@
-//! `relay --to stdout`: one JSON object a line, on a thread of its own that writes whole batches.
+//! `relay --to stdout`: one JSON object per line, written in batches by a dedicated thread.
 
 use std::collections::{BTreeMap, HashMap};
 use std::io::{self, Write};
@@ -18,18 +18,18 @@ use crate::output::{PayloadFields, non_empty, timestamp};
 
 /// Publishes records as JSON lines. A record counts as published when its line was written and flushed.
 ///
-/// A line whose write hangs (nobody reads) is remembered: when its record is published again, the publisher waits
-/// for the first write instead of writing the line twice.
+/// If a write blocks past the timeout, the next attempt for that record waits for the same write, so that the line is
+/// not written twice.
 pub(crate) struct StdoutPublisher {
     lines: UnboundedSender<Line>,
     timeout: Duration,
     default_content_type: DefaultContentType,
-    /// Lines that somebody stopped waiting for while they were being written.
+    /// Lines whose publish was cancelled while they were being written.
     in_doubt: Mutex<HashMap<MessageId, Ticket>>,
     termination: Arc<Termination>,
 }
 
-/// Whether, and why, the output ended.
+/// The write error that stopped the writer, if any.
 #[derive(Default)]
 pub(crate) struct Termination {
     reason: OnceLock<String>,
@@ -37,12 +37,12 @@ pub(crate) struct Termination {
 }
 
 impl Termination {
-    /// Waits until the output ends.
+    /// Waits until the writer stops.
     pub(crate) async fn wait(&self) {
         self.changed.notified().await;
     }
 
-    /// Why it ended, if it did.
+    /// Why the writer stopped, or `None` while it runs.
     pub(crate) fn reason(&self) -> Option<&str> {
         self.reason.get().map(String::as_str)
     }
@@ -57,24 +57,24 @@ impl Termination {
     }
 }
 
-/// A line on its way to the writer.
+/// A line that is queued for the writer.
 struct Line {
     text: Vec<u8>,
     status: Arc<AtomicU8>,
     written: oneshot::Sender<()>,
 }
 
-/// The waiting side of a line.
+/// The publisher's handle to a submitted line.
 struct Ticket {
     status: Arc<AtomicU8>,
     written: oneshot::Receiver<()>,
 }
 
-/// Nobody has decided yet what becomes of the line.
+/// The line can still be taken or cancelled.
 const QUEUED: u8 = 0;
-/// The writer has taken it: it will be written, or the output has ended.
+/// The writer has taken the line, and writes it unless the output fails.
 const TAKEN: u8 = 1;
-/// Nobody waits for it any more; it will not be written.
+/// The publish was cancelled, and the line will not be written.
 const CANCELLED: u8 = 2;
 
 fn try_transition(status: &AtomicU8, state: u8) -> bool {
@@ -82,8 +82,7 @@ fn try_transition(status: &AtomicU8, state: u8) -> bool {
 }
 
 impl StdoutPublisher {
-    /// A publisher that writes to `output` on a thread of its own. An output that takes nothing for longer than
-    /// the timeout counts as down.
+    /// Starts a thread that writes to `output`. An output that blocks for longer than `timeout` counts as unavailable.
     pub(crate) fn start(
         output: impl Write + Send + 'static,
         timeout: Duration,
@@ -96,12 +95,11 @@ impl StdoutPublisher {
         Ok(Self { lines, timeout, default_content_type, in_doubt: Mutex::default(), termination })
     }
 
-    /// Where to learn that the output ended.
     pub(crate) fn termination(&self) -> Arc<Termination> {
         self.termination.clone()
     }
 
-    /// Hands a record's line to the writer, or finds the one that was handed over before.
+    /// Queues a record's line, or returns the ticket of an earlier attempt that is in doubt.
     fn submit(&self, record: &Record) -> Result<Ticket, PublishError> {
         if let Some(ticket) = self.in_doubt().remove(&record.id) {
             return Ok(ticket);
@@ -139,7 +137,7 @@ fn closed() -> PublishError {
     PublishError::unavailable("stdout closed")
 }
 
-/// Waits for a line. Dropped before its time, it cancels the line, or remembers that it is being written.
+/// Waits for a line to be written. If dropped early, it cancels the line, or records it as in doubt.
 struct Waiting<'a> {
     publisher: &'a StdoutPublisher,
     id: MessageId,
@@ -172,7 +170,7 @@ struct Writer<W> {
     termination: Arc<Termination>,
 }
 
-/// About how many bytes are written at once.
+/// The approximate size of one write.
 const BATCH_BYTES: usize = 256 * 1024;
 
 impl<W: Write> Writer<W> {
@@ -193,7 +191,7 @@ impl<W: Write> Writer<W> {
                 return;
             }
             for written in waiting.drain(..) {
-                // An error: the waiting side was abandoned together with the relay.
+                // Sending fails if the relay has abandoned the publish.
                 let _ = written.send(());
             }
             batch.clear();
@@ -201,8 +199,7 @@ impl<W: Write> Writer<W> {
     }
 }
 
-/// Writes and flushes all bytes. Where the stream is in non-blocking mode (it may share that with another
-/// process), waits until it takes more.
+/// Writes and flushes all bytes. Retries if the stream is non-blocking, a mode that another process may have set.
 fn write_and_flush(output: &mut impl Write, mut bytes: &[u8]) -> io::Result<()> {
     while !bytes.is_empty() {
         match output.write(bytes) {
@@ -228,8 +225,7 @@ fn wait_or_fail(error: io::Error) -> io::Result<()> {
     }
 }
 
-/// A record as it is written. Fields are always there, and null where there is no value; but of `payload` and
-/// `payload_base64` at most one is.
+/// The JSON of a record. Absent values are null, except that at most one of `payload` and `payload_base64` appears.
 #[derive(Serialize)]
 struct RecordJson<'a> {
     id: MessageIdText,
@@ -245,7 +241,7 @@ struct RecordJson<'a> {
     payload: PayloadFields<'a>,
 }
 
-/// An id that is written without a detour over a `String`.
+/// Serializes an id without allocating a `String`.
 struct MessageIdText(MessageId);
 
 impl Serialize for MessageIdText {
@@ -303,7 +299,7 @@ mod tests {
         })
     }
 
-    /// Takes a batch only when told to, and tells what it took.
+    /// A writer that blocks until the test releases it, and reports what was written.
     struct Gate {
         may_write: std_mpsc::Receiver<io::Result<()>>,
         written: std_mpsc::Sender<String>,
@@ -384,13 +380,13 @@ mod tests {
         let (first, second) = (record(None), record(None));
         tokio::select! {
             biased;
-            _ = fixture.publisher.publish(first.clone()) => panic!("nobody reads"),
+            _ = fixture.publisher.publish(first.clone()) => panic!("acknowledged while the output is blocked"),
             _ = fixture.started.recv() => {}
         }
         // The first line is being written; this one is still in the queue and can be cancelled.
         tokio::select! {
             biased;
-            _ = fixture.publisher.publish(second.clone()) => panic!("nobody reads"),
+            _ = fixture.publisher.publish(second.clone()) => panic!("acknowledged while the output is blocked"),
             () = std::future::ready(()) => {}
         }
         fixture.open.send(Ok(())).unwrap();
