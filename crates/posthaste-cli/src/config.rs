@@ -6,12 +6,14 @@
 
 mod defaults;
 mod destination;
+mod destination_keys;
 mod effective;
 mod file;
 mod keys;
 mod nearest;
 mod routing;
 mod sources;
+mod validate;
 mod variables;
 
 use std::ffi::OsString;
@@ -25,31 +27,31 @@ use crate::destinations::missing_feature;
 use crate::failure::Failure;
 
 pub(crate) use self::destination::{Backoff, Destination, DestinationArgs};
-pub(crate) use self::effective::print;
+pub(crate) use self::effective::Configuration;
 pub(crate) use self::nearest::nearest;
 pub(crate) use self::sources::Sources;
 
 /// Parses the command line, the environment, and the configuration file if either of them names one.
-pub(crate) fn parse(command: &Command, arguments: &[OsString]) -> Result<(ArgMatches, Sources), ParseError> {
-    let matches = command.clone().try_get_matches_from(arguments).map_err(ParseError::Usage)?;
-    let Some(path) = matches.get_one::<PathBuf>("config").filter(|path| !path.as_os_str().is_empty()) else {
-        let invalid = |failure| explain(failure, arguments, &[]);
-        let routing = Routing::load(&[], &matches).map_err(invalid)?;
-        variables::check(command, &matches, &routing).map_err(invalid)?;
-        let sources = Sources::new(&matches, &[], routing);
-        return Ok((matches, sources));
-    };
-    let file = File::read(path).map_err(ParseError::Config)?;
-    let entries = file.entries().map_err(ParseError::Config)?;
+pub(crate) fn parse(
+    command: &Command,
+    arguments: &[OsString],
+) -> Result<(ArgMatches, Configuration), ParseError> {
+    let parse = |command: Command| command.try_get_matches_from(arguments).map_err(ParseError::Usage);
+    let mut matches = parse(command.clone())?;
+    let (mut entries, mut in_file) = (Vec::new(), Vec::new());
+    if let Some(path) = matches.get_one::<PathBuf>("config").filter(|path| !path.as_os_str().is_empty()) {
+        let file = File::read(path).map_err(ParseError::Config)?;
+        entries = file.entries().map_err(ParseError::Config)?;
+        let values = defaults::check(&file, &entries, command)
+            .map_err(|failure| explain(failure, arguments, &entries))?;
+        in_file.extend(values.iter().map(|value| value.key.option));
+        matches = parse(defaults::with_defaults(command.clone(), &values))?;
+    }
     let invalid = |failure| explain(failure, arguments, &entries);
-    let file_values = defaults::check(&file, &entries, command).map_err(invalid)?;
-    let matches = defaults::with_defaults(command.clone(), &file_values)
-        .try_get_matches_from(arguments)
-        .map_err(ParseError::Usage)?;
     let routing = Routing::load(&entries, &matches).map_err(invalid)?;
     variables::check(command, &matches, &routing).map_err(invalid)?;
-    let sources = Sources::new(&matches, &file_values, routing);
-    Ok((matches, sources))
+    let config = Configuration::new(&matches, &in_file, routing);
+    Ok((matches, config))
 }
 
 /// A build does not know the keys of a destination that it lacks, so a missing feature is reported first.

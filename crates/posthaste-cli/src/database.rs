@@ -21,7 +21,7 @@ pub(crate) use self::extras::{
 pub(crate) use self::producer::Tally;
 use self::settings::Kind;
 pub(crate) use self::settings::{Layout, ListenArgs, Period, SchemaArgs, Settings};
-pub(crate) use self::url::{DatabaseUrl, has_password, redact};
+pub(crate) use self::url::{DatabaseUrl, has_password};
 use crate::failure::{Failure, diagnostic};
 use crate::ndjson::Input;
 

@@ -5,8 +5,8 @@ use std::io::{self, Write};
 use std::process::ExitCode;
 
 use posthaste::ErrorKind;
+use posthaste_connect::redact;
 
-use crate::database::redact;
 use crate::escape::{printable, printable_lines};
 
 /// The error of a command.

@@ -6,9 +6,9 @@ use std::time::Duration;
 
 use posthaste::ops::Incident;
 use posthaste::{Clock, DestinationState, Outage, Reach, RelayHandle, Snapshot, SystemClock};
+use posthaste_connect::redact;
 use serde::Serialize;
 
-use crate::database::redact;
 use crate::incidents::{IncidentJson, UnsettledJson};
 
 /// The longest time between two iterations of a healthy event loop.

@@ -2,9 +2,9 @@
 
 use posthaste::UnsettledMessage;
 use posthaste::ops::Incident;
+use posthaste_connect::redact;
 use serde::Serialize;
 
-use crate::database::redact;
 use crate::output::timestamp;
 
 #[derive(Debug, Serialize)]

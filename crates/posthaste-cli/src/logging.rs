@@ -4,6 +4,7 @@ use std::fmt;
 use std::io::{self, IsTerminal, Write};
 
 use clap::ValueEnum;
+use posthaste_connect::redact;
 use tracing::Metadata;
 use tracing::level_filters::LevelFilter;
 use tracing_subscriber::field::RecordFields;
@@ -13,7 +14,6 @@ use tracing_subscriber::layer::SubscriberExt;
 use tracing_subscriber::util::SubscriberInitExt;
 use tracing_subscriber::{EnvFilter, Layer};
 
-use crate::database::redact;
 use crate::escape::{printable, printable_json};
 use crate::failure::{Failure, note};
 use crate::output::use_colours;

@@ -33,11 +33,12 @@ use clap::parser::ValueSource;
 use clap::{ArgMatches, CommandFactory, FromArgMatches};
 use posthaste::ops::Action;
 use posthaste::text::is_invisible;
+use posthaste_connect::redact;
 
 use crate::cli::{Cli, Command};
 use crate::commands::config::ConfigCommand;
-use crate::config::{ParseError, Sources};
-use crate::database::{Settings, Target, has_password, redact};
+use crate::config::{Configuration, ParseError};
+use crate::database::{Settings, Target, has_password};
 use crate::failure::{Failure, MAX_MESSAGE_BYTES, diagnostic, note, sanitize};
 
 fn main() -> ExitCode {
@@ -47,8 +48,8 @@ fn main() -> ExitCode {
     code
 }
 
-fn execute(Parsed { cli, sources, with_password }: Parsed) -> ExitCode {
-    if sources.get("log_format").is_none_or(|format| format.text != "json") {
+fn execute(Parsed { cli, config, with_password }: Parsed) -> ExitCode {
+    if config.sources.get("log_format").is_none_or(|format| format.text != "json") {
         warnings::print_as_text();
     }
     for (_, option, variable) in URL_OPTIONS.iter().filter(|(id, ..)| with_password.contains(id)) {
@@ -59,41 +60,41 @@ fn execute(Parsed { cli, sources, with_password }: Parsed) -> ExitCode {
     }
     let target =
         Target { url: cli.global.database_url, table: cli.global.table, settings: Settings::default() };
-    match run(&target, cli.command, &sources) {
+    match run(&target, cli.command, &config) {
         Ok(()) => ExitCode::SUCCESS,
         Err(failure) => failure.report(),
     }
 }
 
-fn run(target: &Target, command: Command, sources: &Sources) -> Result<(), Failure> {
+fn run(target: &Target, command: Command, config: &Configuration) -> Result<(), Failure> {
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .enable_all()
         .build()
         .map_err(|error| Failure::failed(format!("cannot start the runtime's threads: {error}")))?;
-    let result = runtime.block_on(dispatch(target, command, sources));
+    let result = runtime.block_on(dispatch(target, command, config));
     // A thread that is blocked writing to a pipe must not delay the exit.
     runtime.shutdown_background();
     result
 }
 
-async fn dispatch(target: &Target, command: Command, sources: &Sources) -> Result<(), Failure> {
+async fn dispatch(target: &Target, command: Command, config: &Configuration) -> Result<(), Failure> {
     match command {
         Command::Demo(args) => commands::demo::run(args).await,
         Command::Migrate(args) => commands::migrate::run(target, args).await,
         Command::Enqueue(args) => commands::enqueue::run(target, args).await,
-        Command::Relay(args) => commands::relay::run(target, *args, sources).await,
+        Command::Relay(args) => commands::relay::run(target, *args, config).await,
         Command::Config(args) => {
             let ConfigCommand::Check(check) = args.command;
-            commands::config::run(target, &check, sources)
+            commands::config::run(target, &check, config, &Cli::command())
         }
         Command::Status(args) => commands::status::run(target, args).await,
-        Command::Ui(args) => commands::ui::run(target, args, sources).await,
-        Command::Doctor(args) => commands::doctor::run(target, &args, sources).await,
+        Command::Ui(args) => commands::ui::run(target, args, config).await,
+        Command::Doctor(args) => commands::doctor::run(target, &args, config).await,
         Command::Pause(args) => commands::pause::run(target, args, true).await,
         Command::Resume(args) => commands::pause::run(target, args, false).await,
         Command::List(args) => commands::list::run(target, args).await,
         Command::Show(args) => commands::show::run(target, args).await,
-        Command::Explain(args) => commands::explain::run(target, args, sources).await,
+        Command::Explain(args) => commands::explain::run(target, args, config).await,
         Command::Cancel(args) => commands::repair::run(target, Action::Cancel, args).await,
         Command::Retry(args) => commands::repair::run(target, Action::Retry, args).await,
         Command::Replay(args) => commands::repair::run(target, Action::Replay, args).await,
@@ -102,8 +103,8 @@ async fn dispatch(target: &Target, command: Command, sources: &Sources) -> Resul
         Command::Purge(args) => commands::purge::run(target, args).await,
         Command::Cleanup(args) => commands::cleanup::run(target, args).await,
         Command::Partitions(args) => commands::partitions::run(target, args).await,
-        Command::Bench(args) => commands::bench::run(target, args, sources).await,
-        Command::Completions(args) => commands::completions::run(&args),
+        Command::Bench(args) => commands::bench::run(target, args, config).await,
+        Command::Completions(args) => commands::completions::run(&args, Cli::command()),
     }
 }
 
@@ -118,23 +119,23 @@ const URL_OPTIONS: [(&str, &str, &str); 4] = [
 /// The parsed command line.
 struct Parsed {
     cli: Cli,
-    sources: Sources,
+    config: Configuration,
     /// The ids of the options that have a password on the command line.
     with_password: Vec<&'static str>,
 }
 
 fn parse() -> Result<Parsed, ExitCode> {
     let arguments: Vec<_> = std::env::args_os().collect();
-    let (matches, sources) = match config::parse(&Cli::command(), &arguments) {
+    let (matches, config) = match config::parse(&Cli::command(), &arguments) {
         Ok(parsed) => parsed,
         Err(ParseError::Usage(error)) => return Err(usage_error(&error)),
         Err(ParseError::Config(failure)) => return Err(failure.report()),
     };
     let mut cli = Cli::from_arg_matches(&matches).map_err(|error| usage_error(&error))?;
-    cli.resolve(&sources).map_err(|failure| failure.report())?;
+    cli.resolve(&config.sources).map_err(|failure| failure.report())?;
     let ids = URL_OPTIONS.iter().map(|(id, ..)| *id);
     let with_password = ids.filter(|id| shows_password(&matches, id)).collect();
-    Ok(Parsed { cli, sources, with_password })
+    Ok(Parsed { cli, config, with_password })
 }
 
 /// Whether an option is set on the command line and contains a password.

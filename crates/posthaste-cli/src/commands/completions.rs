@@ -1,9 +1,8 @@
 //! `posthaste completions`: print a shell completion script.
 
-use clap::CommandFactory;
+use clap::Command;
 use clap_complete::Shell;
 
-use crate::cli::Cli;
 use crate::failure::Failure;
 use crate::output::Output;
 
@@ -21,10 +20,10 @@ Examples:
   posthaste completions zsh > \"${fpath[1]}/_posthaste\"
   posthaste completions fish > ~/.config/fish/completions/posthaste.fish";
 
-pub(crate) fn run(args: &Args) -> Result<(), Failure> {
+pub(crate) fn run(args: &Args, mut cli: Command) -> Result<(), Failure> {
     // The generator panics on a write error, such as a closed pipe.
     let mut script = Vec::new();
-    clap_complete::generate(args.shell, &mut Cli::command(), "posthaste", &mut script);
+    clap_complete::generate(args.shell, &mut cli, "posthaste", &mut script);
     let mut output = Output::new();
     output.script(String::from_utf8_lossy(&script).trim_end())?;
     Ok(output.finish()?)

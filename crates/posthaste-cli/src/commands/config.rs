@@ -2,12 +2,11 @@
 
 use std::sync::Arc;
 
-use clap::{CommandFactory, Subcommand};
+use clap::{Command, Subcommand};
 use posthaste::{MemoryStore, Relay};
 
 use super::relay::{Plan, RelayArgs};
-use crate::cli::Cli;
-use crate::config::{self, Sources};
+use crate::config::Configuration;
 use crate::database::Target;
 use crate::failure::{Failure, diagnostic};
 use crate::output::Output;
@@ -42,9 +41,14 @@ Examples:
   posthaste config check --config posthaste.toml
   POSTHASTE_LEASE=5s posthaste config check --config posthaste.toml --max-in-flight 64";
 
-pub(crate) fn run(target: &Target, args: &Check, sources: &Sources) -> Result<(), Failure> {
+pub(crate) fn run(
+    target: &Target,
+    args: &Check,
+    config: &Configuration,
+    cli: &Command,
+) -> Result<(), Failure> {
     let settings = &args.settings;
-    let plan = Plan::new(settings, sources)?;
+    let plan = Plan::new(settings, config)?;
     target.with(settings.database_settings()).check()?;
     // Building a relay validates the remaining settings. The relay is not run.
     let builder = settings.configure(Relay::builder(Arc::new(MemoryStore::new(1))));
@@ -53,6 +57,6 @@ pub(crate) fn run(target: &Target, args: &Check, sources: &Sources) -> Result<()
         diagnostic("warning", &format!("{}; {}", warning.message, warning.fix.unwrap_or_default()));
     }
     let mut output = Output::new();
-    config::print(&mut output, &Cli::command(), sources)?;
+    config.print(&mut output, cli)?;
     Ok(output.finish()?)
 }

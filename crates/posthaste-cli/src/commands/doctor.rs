@@ -3,11 +3,12 @@
 use std::time::Duration;
 
 use posthaste::{DiagnoseOptions, Finding, Severity};
+use posthaste_connect::redact;
 use serde_json::json;
 
 use super::relay::{Plan, RelayArgs};
-use crate::config::Sources;
-use crate::database::{Target, redact};
+use crate::config::Configuration;
+use crate::database::Target;
 use crate::durations;
 use crate::failure::Failure;
 use crate::output::{Output, Style, Table};
@@ -39,11 +40,11 @@ Examples:
   posthaste doctor --config posthaste.toml
   posthaste doctor --json | jq '.findings[] | select(.fix)'";
 
-pub(crate) async fn run(target: &Target, args: &Args, sources: &Sources) -> Result<(), Failure> {
+pub(crate) async fn run(target: &Target, args: &Args, config: &Configuration) -> Result<(), Failure> {
     let target = target.with(args.settings.database_settings());
     target.check()?;
     let (mut findings, destinations) =
-        tokio::join!(database(&target, args), destinations(&args.settings, sources));
+        tokio::join!(database(&target, args), destinations(&args.settings, config));
     // A destination can accept connections and still fail every publish. Both messages start with its name.
     let name = |finding: &Finding| finding.message.split(' ').next().map(str::to_owned);
     let failing: Vec<_> =
@@ -75,15 +76,15 @@ async fn database(target: &Target, args: &Args) -> Vec<Finding> {
     }
 }
 
-async fn destinations(settings: &RelayArgs, sources: &Sources) -> Vec<Finding> {
+async fn destinations(settings: &RelayArgs, config: &Configuration) -> Vec<Finding> {
     let check = "destination";
-    let plan = match Plan::new(settings, sources) {
+    let plan = match Plan::new(settings, config) {
         Ok(plan) => plan,
         Err(failure) => {
             return vec![Finding::error(check, failure.text(), failure.hint_or("correct the setting"))];
         }
     };
-    if sources.routing.is_empty() && !sources.is_set("to") && !sources.is_set("to_file") {
+    if !config.has_destination() {
         return vec![Finding::info(
             check,
             "none is configured",

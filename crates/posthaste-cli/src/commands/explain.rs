@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 
 use super::filter::{FilterArgs, Timeout, not_found, note_omitted, warn_incomplete};
 use super::message::{InfoJson, key_text};
-use crate::config::Sources;
+use crate::config::Configuration;
 use crate::database::Target;
 use crate::escape::printable;
 use crate::failure::{Failure, diagnostic};
@@ -55,20 +55,20 @@ Examples:
   posthaste explain --aggregate order/7
   posthaste explain 01890a5d-ac96-774b-bcce-b302099a8057 --config posthaste.toml";
 
-pub(crate) async fn run(target: &Target, args: Args, sources: &Sources) -> Result<(), Failure> {
+pub(crate) async fn run(target: &Target, args: Args, config: &Configuration) -> Result<(), Failure> {
     let operations =
-        args.timeout.operations(&target.open().await?).with_routes(sources.routing.relay_routes());
+        args.timeout.operations(&target.open().await?).with_routes(config.routing.relay_routes());
     let filter = Filter::from(args.filter);
     let mut other_conditions = filter.clone();
     match other_conditions.aggregate.take() {
         _ if !other_conditions.is_empty() => {
-            explain_matches(&operations, filter, args.limit.get(), sources, args.json).await
+            explain_matches(&operations, filter, args.limit.get(), config, args.json).await
         }
-        Some(key) => Ok(print(operations.explain_key(&key).await?, sources, args.json)?),
+        Some(key) => Ok(print(operations.explain_key(&key).await?, config, args.json)?),
         None => {
             let (keys, outbox) =
                 (operations.blocking_keys(args.limit.get()).await?, operations.explain_outbox().await?);
-            Ok(print_outbox(keys, outbox, sources, args.json)?)
+            Ok(print_outbox(keys, outbox, config, args.json)?)
         }
     }
 }
@@ -77,7 +77,7 @@ async fn explain_matches(
     operations: &Operations,
     filter: Filter,
     limit: usize,
-    sources: &Sources,
+    config: &Configuration,
     json: bool,
 ) -> Result<(), Failure> {
     let mut search = Search::new(filter);
@@ -88,7 +88,7 @@ async fn explain_matches(
     let mut explained = Vec::new();
     for entry in &page.messages {
         if let Some(explanation) = operations.explain(entry.info.id).await? {
-            print(explanation, sources, json)?;
+            print(explanation, config, json)?;
             explained.push(entry.info.id);
         }
     }
@@ -105,17 +105,17 @@ async fn explain_matches(
 }
 
 /// Makes the suggested commands act on the outbox that was explained.
-fn select_outbox(finding: &mut Finding, sources: &Sources) {
+fn select_outbox(finding: &mut Finding, config: &Configuration) {
     for command in &mut finding.commands {
-        for (flag, value) in &sources.outbox_flags {
+        for (flag, value) in &config.outbox_flags {
             let end = if command.starts_with("posthaste resume") { command.find(" -- ") } else { None };
             command.insert_str(end.unwrap_or(command.len()), &format!(" {flag} {}", shell_quote(value)));
         }
     }
 }
 
-fn print(mut explanation: Explanation, sources: &Sources, json: bool) -> io::Result<()> {
-    explanation.findings.iter_mut().for_each(|finding| select_outbox(finding, sources));
+fn print(mut explanation: Explanation, config: &Configuration, json: bool) -> io::Result<()> {
+    explanation.findings.iter_mut().for_each(|finding| select_outbox(finding, config));
     let Explanation { message, blocker, findings, timed_out, .. } = &explanation;
     let mut output = Output::new();
     if json {
@@ -144,11 +144,11 @@ fn print(mut explanation: Explanation, sources: &Sources, json: bool) -> io::Res
 fn print_outbox(
     mut keys: Ranking<BlockingKey>,
     mut outbox: Vec<Finding>,
-    sources: &Sources,
+    config: &Configuration,
     json: bool,
 ) -> io::Result<()> {
-    keys.items.iter_mut().for_each(|key| select_outbox(&mut key.finding, sources));
-    outbox.iter_mut().for_each(|finding| select_outbox(finding, sources));
+    keys.items.iter_mut().for_each(|key| select_outbox(&mut key.finding, config));
+    outbox.iter_mut().for_each(|finding| select_outbox(finding, config));
     let mut output = Output::new();
     for BlockingKey { key, blocked, blocker, finding, .. } in &keys.items {
         let aggregate = format_aggregate(key);

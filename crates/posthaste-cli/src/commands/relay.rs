@@ -16,7 +16,7 @@ use self::args::ExitArgs;
 pub(crate) use self::args::{Args, RelayArgs};
 pub(crate) use self::destination::Plan;
 use self::monitor::Monitor;
-use crate::config::Sources;
+use crate::config::Configuration;
 use crate::database::Target;
 use crate::durations::human;
 use crate::escape::printable;
@@ -25,10 +25,10 @@ use crate::logging::LogArgs;
 use crate::output::messages;
 use crate::shutdown::StopRequests;
 
-pub(crate) async fn run(target: &Target, args: Args, sources: &Sources) -> Result<(), Failure> {
+pub(crate) async fn run(target: &Target, args: Args, config: &Configuration) -> Result<(), Failure> {
     let Args { until, settings } = args;
     settings.logs.start();
-    let result = publish(target, &until, &settings, sources).await;
+    let result = publish(target, &until, &settings, config).await;
     result.map_err(|failure| settings.logs.log_failure(failure))
 }
 
@@ -36,12 +36,12 @@ async fn publish(
     target: &Target,
     until: &ExitArgs,
     settings: &RelayArgs,
-    sources: &Sources,
+    config: &Configuration,
 ) -> Result<(), Failure> {
     let logs = &settings.logs;
-    let plan = Plan::new(settings, sources)?;
+    let plan = Plan::new(settings, config)?;
     // Before signals are handled, so that Ctrl-C ends the prompt.
-    if sources.routing.is_empty() && !sources.is_set("to") && !sources.is_set("to_file") {
+    if !config.has_destination() {
         implicit_stdout::confirm()?;
     }
     let mut requests = StopRequests::listen()?;

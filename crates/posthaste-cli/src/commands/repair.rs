@@ -2,20 +2,22 @@
 
 pub(super) mod batches;
 pub(crate) mod help;
+mod options;
 pub(super) mod report;
 
-use std::num::{NonZeroU32, NonZeroUsize};
+use std::num::NonZeroUsize;
 
 use indicatif::ProgressBar;
 use posthaste::ops::{Action, Filter, Operations, Plan, Repair};
 
+pub(super) use self::options::Options;
 use self::report::Report;
 use super::filter::FilterArgs;
 use super::message;
 use crate::confirm;
 use crate::database::{Database, Target};
 use crate::failure::{Failure, diagnostic, note};
-use crate::numbers::{at_least_one, at_least_one_u32};
+use crate::numbers::at_least_one;
 use crate::output::messages;
 
 #[derive(Debug, clap::Args)]
@@ -48,37 +50,6 @@ pub(crate) struct DiscardArgs {
 impl From<DiscardArgs> for Args {
     fn from(DiscardArgs { all_dead, repair }: DiscardArgs) -> Self {
         Self { all: repair.all || all_dead, ..repair }
-    }
-}
-
-// The options that `purge` has too.
-#[derive(Debug, clap::Args)]
-pub(super) struct Options {
-    /// Print how many messages would change, and change nothing
-    #[arg(long)]
-    dry_run: bool,
-
-    /// Do not ask for confirmation. Without a terminal, or with ids, the command never asks
-    #[arg(long, short)]
-    yes: bool,
-
-    /// Maximum number of messages per second [default: unlimited]
-    #[arg(long, value_name = "N", value_parser = at_least_one_u32, allow_hyphen_values = true)]
-    rate: Option<NonZeroU32>,
-
-    /// Print the result as one JSON object
-    #[arg(long)]
-    json: bool,
-}
-
-impl Options {
-    fn needs_confirmation(&self) -> bool {
-        !self.yes && confirm::is_interactive()
-    }
-
-    /// Whether the messages must be counted before any is changed.
-    pub(super) fn needs_count(&self) -> bool {
-        self.dry_run || self.needs_confirmation()
     }
 }
 

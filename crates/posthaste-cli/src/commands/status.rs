@@ -4,9 +4,10 @@ use std::time::Duration;
 
 use posthaste::ops::{DeliveryState, DestinationHealth, Health, Incident, capped_stats};
 use posthaste::{Count, DestinationInfo, RelayInfo, Stats};
+use posthaste_connect::redact;
 use serde::Serialize;
 
-use crate::database::{Target, redact};
+use crate::database::Target;
 use crate::durations::human;
 use crate::failure::{Failure, diagnostic};
 use crate::incidents::{IncidentJson, UnsettledJson};

@@ -8,7 +8,7 @@ use clap::builder::BoolishValueParser;
 use posthaste_connect::Secret;
 use posthaste_ui::Dashboard;
 
-use crate::config::Sources;
+use crate::config::Configuration;
 use crate::database::Target;
 use crate::durations;
 use crate::failure::Failure;
@@ -99,10 +99,10 @@ Examples:
   posthaste ui --read-only --hide-payloads
   posthaste ui --listen 0.0.0.0:9187 --password-file /run/secrets/ui --allow-host outbox.example.com";
 
-pub(crate) async fn run(target: &Target, args: Args, sources: &Sources) -> Result<(), Failure> {
+pub(crate) async fn run(target: &Target, args: Args, config: &Configuration) -> Result<(), Failure> {
     let mut dashboard = Dashboard::new(target.open().await?.admin)
         .title(args.title.as_ref().unwrap_or(&target.table))
-        .routes(sources.routing.relay_routes())
+        .routes(config.routing.relay_routes())
         .time_limit(args.time_limit)
         .refresh_interval(args.refresh);
     if target.table != "outbox" {

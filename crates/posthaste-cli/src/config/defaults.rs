@@ -1,12 +1,12 @@
 //! Validates the file's values and installs them as the defaults of their options.
 
+use clap::Command;
 use clap::builder::OsStr;
-use clap::error::{ContextKind, ContextValue};
-use clap::{Arg, ArgAction, Command};
 
-use super::file::{Entry, File, Value};
+use super::file::{Entry, File};
 use super::keys::{KEYS, Key};
 use super::routing;
+use super::validate::check_value;
 use crate::failure::Failure;
 
 /// A validated value from the file, with its key.
@@ -21,7 +21,6 @@ const COMMANDS: [&[&str]; 3] = [&["relay"], &["doctor"], &["config", "check"]];
 
 /// Checks that every key is known and that its option accepts the value.
 pub(crate) fn check(file: &File, entries: &[Entry], command: &Command) -> Result<Vec<FileValue>, Failure> {
-    let options = options(command);
     let mut file_values = Vec::new();
     for entry in entries {
         if let Some(checked) = routing::check(file, entry) {
@@ -33,56 +32,13 @@ pub(crate) fn check(file: &File, entries: &[Entry], command: &Command) -> Result
             let known: Vec<_> = KEYS.iter().map(Key::path).collect();
             return Err(file.unknown_key(entry, known.iter().map(String::as_str)));
         };
-        let option = options.iter().find(|option| option.get_id() == key.option);
-        check_value(option, entry)
+        let option = key.find_option(command);
+        option
+            .map_or_else(|| Err("cannot be set".to_owned()), |option| check_value(option, entry))
             .map_err(|text| file.error_at(entry.value_offset, &format!("{name}: {text}")))?;
         file_values.push(FileValue { key, text: entry.value.text() });
     }
     Ok(file_values)
-}
-
-/// All options of a relay, the global ones included.
-fn options(command: &Command) -> Vec<Arg> {
-    let relay = command.find_subcommand("relay").into_iter().flat_map(Command::get_arguments);
-    command.get_arguments().chain(relay).cloned().collect()
-}
-
-/// Validates a value with the option's own parser.
-pub(crate) fn check_value(option: Option<&Arg>, entry: &Entry) -> Result<(), String> {
-    let Some(option) = option else { return Err("cannot be set".to_owned()) };
-    let is_flag = matches!(option.get_action(), ArgAction::SetTrue);
-    match (is_flag, &entry.value) {
-        (true, Value::Bool(_)) => return Ok(()),
-        (true, _) => return Err("must be true or false, without quotes".to_owned()),
-        (false, Value::Bool(_)) if !takes_bool(option) => {
-            return Err("takes a string or a number, not true or false".to_owned());
-        }
-        (false, Value::List(_)) if option.get_value_delimiter().is_none() => {
-            return Err("takes one value, not a list".to_owned());
-        }
-        (false, _) => {}
-    }
-    let long = option.get_long().unwrap_or_default();
-    let argument = format!("--{long}={}", entry.value.text());
-    let probe = Command::new("probe").no_binary_name(true).arg(option.clone().global(false));
-    probe.try_get_matches_from([argument]).map(|_| ()).map_err(|error| reason(&error))
-}
-
-/// Whether the option's values are `true` and `false`.
-fn takes_bool(option: &Arg) -> bool {
-    option.get_possible_values().iter().any(|value| value.get_name() == "true")
-}
-
-/// The reason why an option rejected a value. It does not quote the value.
-pub(super) fn reason(error: &clap::Error) -> String {
-    if let Some(source) = std::error::Error::source(error) {
-        return source.to_string();
-    }
-    match error.get(ContextKind::ValidValue) {
-        Some(ContextValue::Strings(values)) => format!("must be one of {}", values.join(", ")),
-        _ if error.kind() == clap::error::ErrorKind::ArgumentConflict => "is set more than once".to_owned(),
-        _ => "has an invalid value".to_owned(),
-    }
 }
 
 /// Replaces the command's defaults with the file's values.
@@ -100,10 +56,7 @@ pub(crate) fn with_defaults(command: Command, file_values: &[FileValue]) -> Comm
 fn modify_subcommand(command: Command, path: &[&str], change: &dyn Fn(Command) -> Command) -> Command {
     match path {
         [] => change(command),
-        [name, rest @ ..] => {
-            let rest = rest.to_vec();
-            command.mut_subcommand(*name, |sub| modify_subcommand(sub, &rest, change))
-        }
+        [name, rest @ ..] => command.mut_subcommand(*name, |sub| modify_subcommand(sub, rest, change)),
     }
 }
 
@@ -119,8 +72,8 @@ mod tests {
 
     use super::*;
     use crate::cli::Cli;
-    use crate::config::destination;
-    use crate::destinations::{Kind, setting};
+    use crate::config::{destination, destination_keys};
+    use crate::destinations::find_kind;
 
     fn checked(text: &str) -> Result<Vec<FileValue>, String> {
         let file = File::from_text(text);
@@ -174,7 +127,7 @@ mod tests {
         let entries = file.entries().unwrap();
         // The sample also describes the kinds of destination that this build leaves out.
         let is_built = |entry: &Entry| {
-            Kind::of("kafka://", "").is_ok() || !entry.name().starts_with("destinations.kafka.")
+            find_kind("kafka://", "").is_ok() || !entry.name().starts_with("destinations.kafka.")
         };
         let entries: Vec<_> = entries.into_iter().filter(is_built).collect();
         check(&file, &entries, &Cli::command()).unwrap();
@@ -183,7 +136,7 @@ mod tests {
             None => entry.name(),
         };
         let present: BTreeSet<_> = entries.iter().map(key).collect();
-        let tables = setting::tables().map(|(name, _)| name.to_owned());
+        let tables = destination_keys::tables().map(|(name, _)| name.to_owned());
         let destination = destination::keys("named").into_iter().chain(tables);
         let routes = routing::ROUTE_KEYS.map(|key| format!("routes.0.{key}"));
         let keys: BTreeSet<_> = KEYS.iter().map(Key::path).chain(destination).chain(routes).collect();

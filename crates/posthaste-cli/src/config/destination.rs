@@ -11,11 +11,12 @@ use clap::{Arg, Args, Command, FromArgMatches, ValueEnum};
 use posthaste::DEFAULT_DESTINATION;
 use posthaste_connect::Parameters;
 
-use super::defaults::{check_value, reason};
+use super::destination_keys::{self, accepts};
 use super::file::{Entry, File};
 use super::nearest::nearest;
 use super::sources::{Source, SourcedValue, Sources};
-use crate::destinations::{self, Config, Kind, Spec, setting};
+use super::validate::{check_value, reason};
+use crate::destinations::{self, Config, Kind, Spec};
 use crate::durations;
 use crate::failure::{Failure, diagnostic};
 use crate::numbers::{at_least_one, at_least_one_u32};
@@ -83,7 +84,7 @@ pub(crate) struct Destination {
 pub(super) fn command(name: &str) -> Command {
     let command = Command::new("destination").no_binary_name(true).disable_help_flag(true);
     let command = if name == DEFAULT_DESTINATION { command } else { DestinationArgs::augment_args(command) };
-    command.args(setting::options())
+    command.args(destination_keys::options())
 }
 
 pub(super) fn keys(name: &str) -> Vec<String> {
@@ -102,14 +103,14 @@ pub(super) fn locate(entry: &Entry) -> Option<(&str, String)> {
 }
 
 pub(super) fn check_entry(file: &File, entry: &Entry, name: &str, key: &str) -> Result<(), Failure> {
-    if setting::table_entry(key).is_some() {
+    if destination_keys::table_entry(key).is_some() {
         return Ok(());
     }
     let command = command(name);
     let Some(option) = command.get_arguments().find(|option| option.get_id() == key) else {
         return Err(unknown_key(name, key, |text| file.error_at(entry.key_offset, &text)));
     };
-    check_value(Some(option), entry)
+    check_value(option, entry)
         .map_err(|text| file.error_at(entry.value_offset, &format!("{}: {text}", entry.name())))
 }
 
@@ -119,10 +120,10 @@ fn unknown_key(name: &str, key: &str, failure: impl FnOnce(String) -> Failure) -
     if name == DEFAULT_DESTINATION && keys("").iter().any(|common| common == key) {
         return failure.hint(format!("{key} belongs in a [destinations.NAME] table"));
     }
-    let tables = setting::tables().map(|(table, _)| table.to_owned());
+    let tables = destination_keys::tables().map(|(table, _)| table.to_owned());
     let known: Vec<_> = keys(name).into_iter().chain(tables).collect();
     match nearest(key.split('.').next().unwrap_or(key), known.iter().map(String::as_str)) {
-        Some(key) if setting::tables().any(|(name, _)| name == key) => {
+        Some(key) if destination_keys::tables().any(|(name, _)| name == key) => {
             failure.hint(format!("the nearest key is {table}.{key}.NAME"))
         }
         Some(key) => failure.hint(format!("the nearest key is {table}.{key}")),
@@ -161,11 +162,11 @@ impl Destination {
             .collect();
         let keys = keys(name);
         let mut arguments = Vec::new();
-        for (key, value) in sets.iter().filter(|(key, _)| setting::table_entry(key).is_none()) {
+        for (key, value) in sets.iter().filter(|(key, _)| destination_keys::table_entry(key).is_none()) {
             if !keys.contains(&key.replace('-', "_")) {
                 return Err(unknown_key(name, key, Failure::bad_input));
             }
-            if setting::is_secret(key) {
+            if destination_keys::is_secret(key) {
                 let variable = variable(name, key);
                 diagnostic(
                     "warning",
@@ -184,7 +185,7 @@ impl Destination {
         let matches = command(name).mut_args(prepare).try_get_matches_from(arguments).map_err(invalid)?;
         let mut values = table_entries(name, &in_file, sets);
         values.extend(keys.into_iter().filter_map(|key| {
-            SourcedValue::from_matches(&matches, &key, in_file.contains_key(&key)).map(|value| (key, value))
+            SourcedValue::find(&matches, &key, in_file.contains_key(&key)).map(|value| (key, value))
         }));
         let sources = Sources::for_destination(name, values);
         let mut args = DestinationArgs::default();
@@ -210,10 +211,10 @@ impl Destination {
     pub(crate) fn kind(&self, to: &str) -> Result<&'static Kind, Failure> {
         let table = table(&self.name);
         let origin = if self.name == DEFAULT_DESTINATION { "--to".to_owned() } else { format!("{table}.to") };
-        let kind = Kind::of(to, &origin)?;
-        for key in self.sources.all().into_keys().filter(|key| !kind.accepts(key)) {
+        let kind = destinations::find_kind(to, &origin)?;
+        for key in self.sources.all().into_keys().filter(|key| !accepts(kind, key)) {
             let owners: Vec<_> =
-                destinations::kinds().filter(|kind| kind.accepts(key)).map(|kind| kind.name).collect();
+                destinations::kinds().filter(|kind| accepts(kind, key)).map(|kind| kind.name).collect();
             if !owners.is_empty() {
                 let text = format!(
                     "{table}.{key} is for {}, but the destination is {}",
@@ -231,7 +232,7 @@ impl Destination {
         let kind = self.kind(to)?;
         let mut settings = Parameters::default();
         for (key, value) in self.sources.all() {
-            if kind.accepts(key) && !self.sources.is_overridden(key) {
+            if accepts(kind, key) && !self.sources.is_overridden(key) {
                 settings.push(key, &value.text);
             }
         }
@@ -252,12 +253,12 @@ fn table_entries(
 ) -> HashMap<String, SourcedValue> {
     let mut entries = HashMap::new();
     let mut add = |key: &str, text: &str, source| {
-        if setting::table_entry(key).is_some() {
+        if destination_keys::table_entry(key).is_some() {
             entries.insert(key.to_ascii_lowercase(), SourcedValue { text: text.to_owned(), source });
         }
     };
     in_file.iter().for_each(|(key, text)| add(key, text, Source::File));
-    for (table, separator) in setting::tables() {
+    for (table, separator) in destination_keys::tables() {
         let prefix = variable(name, &format!("{table}_"));
         for (variable, text) in std::env::vars_os() {
             // `TABLE_file` is a setting of its own.

@@ -3,35 +3,65 @@
 use std::any::TypeId;
 use std::io;
 
-use clap::{Arg, Command};
+use clap::{Arg, ArgMatches, Command};
 use posthaste::text::is_invisible;
 use posthaste_connect::redact_url;
 
 use super::destination::{self, Destination};
+use super::destination_keys::{is_secret, table_entry};
 use super::keys::KEYS;
 use super::routing::Routing;
-use super::sources::Sources;
-use crate::destinations::setting::{is_secret, table_entry};
+use super::sources::{Source, SourcedValue, Sources};
 use crate::output::Output;
 
 /// Options that behave differently when they are set, even to their default value.
 const SIGNIFICANT_WHEN_SET: [&str; 3] = ["to", "max_attempts", "settle_linger"];
 
-/// Prints every setting with its source. A setting without a value is printed as a comment.
-pub(crate) fn print(output: &mut Output, command: &Command, sources: &Sources) -> io::Result<()> {
-    let relay = command.find_subcommand("relay").into_iter().flat_map(Command::get_arguments);
-    let options: Vec<_> = command.get_arguments().chain(relay).collect();
-    let mut table = "";
-    for key in KEYS {
-        if key.table != table {
-            output.line(format_args!("{}[{}]", if table.is_empty() { "" } else { "\n" }, key.table))?;
-            table = key.table;
-        }
-        let option = options.iter().find(|option| option.get_id() == key.option);
-        let line = option.and_then(|option| setting(key.name, option, sources));
-        output.line(line.unwrap_or_else(|| format!("# {} is not set", key.name)))?;
+/// The result of merging the file, the environment and the command line.
+#[derive(Debug)]
+pub(crate) struct Configuration {
+    pub(crate) sources: Sources,
+    pub(crate) routing: Routing,
+    /// The command-line flags that selected the outbox, with passwords redacted. Suggested commands repeat them.
+    pub(crate) outbox_flags: Vec<(String, String)>,
+}
+
+impl Configuration {
+    /// `in_file` lists the options that the configuration file sets.
+    pub(super) fn new(matches: &ArgMatches, in_file: &[&str], routing: Routing) -> Self {
+        let flag = |option: &str| {
+            let value = SourcedValue::find(matches, option, false)?;
+            (value.source == Source::CommandLine)
+                .then(|| (format!("--{}", option.replace('_', "-")), redact_url(&value.text)))
+        };
+        let outbox_flags =
+            ["config", "database_url", "database_url_file", "table"].into_iter().filter_map(flag).collect();
+        Self { sources: Sources::new(matches, in_file), routing, outbox_flags }
     }
-    print_routing(output, &sources.routing)
+
+    /// Whether `--to` or `--to-file` is set, from any source.
+    pub(crate) fn has_to(&self) -> bool {
+        self.sources.is_set("to") || self.sources.is_set("to_file")
+    }
+
+    /// Whether the user chose a destination, as opposed to relying on the default of `--to`.
+    pub(crate) fn has_destination(&self) -> bool {
+        !self.routing.is_empty() || self.has_to()
+    }
+
+    /// Prints every setting with its source. A setting without a value is printed as a comment.
+    pub(crate) fn print(&self, output: &mut Output, command: &Command) -> io::Result<()> {
+        let mut table = "";
+        for key in KEYS {
+            if key.table != table {
+                output.line(format_args!("{}[{}]", if table.is_empty() { "" } else { "\n" }, key.table))?;
+                table = key.table;
+            }
+            let line = key.find_option(command).and_then(|option| setting(key.name, option, &self.sources));
+            output.line(line.unwrap_or_else(|| format!("# {} is not set", key.name)))?;
+        }
+        print_routing(output, &self.routing)
+    }
 }
 
 fn print_routing(output: &mut Output, routing: &Routing) -> io::Result<()> {

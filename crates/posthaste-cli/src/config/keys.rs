@@ -1,5 +1,7 @@
 //! The mapping from the configuration file's keys to command-line options.
 
+use clap::{Arg, Command};
+
 /// A key of the file, with its table.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Key {
@@ -61,6 +63,12 @@ impl Key {
     /// `table.name`.
     pub(crate) fn path(&self) -> String {
         format!("{}.{}", self.table, self.name)
+    }
+
+    /// The key's option, among the global options and those of `relay`.
+    pub(super) fn find_option<'a>(&self, cli: &'a Command) -> Option<&'a Arg> {
+        let relay = cli.find_subcommand("relay").into_iter().flat_map(Command::get_arguments);
+        cli.get_arguments().chain(relay).find(|option| option.get_id() == self.option)
     }
 }
 

@@ -6,9 +6,9 @@ use clap::ArgMatches;
 use posthaste::DEFAULT_DESTINATION;
 
 use super::destination::{Destination, check_entry, locate, variable};
-use super::file::{Entry, File};
+use super::destination_keys;
+use super::file::{Entry, File, Value};
 use super::nearest::nearest;
-use crate::destinations::setting;
 use crate::failure::Failure;
 
 /// A route. An absent pattern matches everything.
@@ -23,7 +23,7 @@ pub(crate) struct Route {
 #[derive(Debug, Default)]
 pub(crate) struct Routing {
     /// The settings for `--to`, unless there are named destinations.
-    pub(crate) unnamed: Option<Box<Destination>>,
+    pub(crate) unnamed: Option<Destination>,
     pub(crate) destinations: Vec<Destination>,
     pub(crate) routes: Vec<Route>,
 }
@@ -49,17 +49,10 @@ pub(super) fn check(file: &File, entry: &Entry) -> Option<Result<(), Failure>> {
 
 fn check_route(file: &File, entry: &Entry, key: &str) -> Result<(), Failure> {
     if !ROUTE_KEYS.contains(&key) {
-        return Err(file.unknown_key(
-            entry,
-            ROUTE_KEYS.map(|key| match key {
-                "event_type" => "routes.event_type",
-                "aggregate_type" => "routes.aggregate_type",
-                _ => "routes.to",
-            }),
-        ));
+        return Err(file.unknown_key(entry, ["routes.event_type", "routes.aggregate_type", "routes.to"]));
     }
     match &entry.value {
-        super::file::Value::Text(_) => Ok(()),
+        Value::Text(_) => Ok(()),
         _ => Err(file.error_at(entry.value_offset, &format!("{} must be a string", entry.name()))),
     }
 }
@@ -98,7 +91,7 @@ impl Routing {
         names.retain(|name| *name != DEFAULT_DESTINATION);
         check_variables(&names)?;
         let load = |name: &str| Destination::load(name, entries, sets.get(name).map_or(&[], Vec::as_slice));
-        let unnamed = names.is_empty().then(|| load(DEFAULT_DESTINATION)).transpose()?.map(Box::new);
+        let unnamed = names.is_empty().then(|| load(DEFAULT_DESTINATION)).transpose()?;
         let destinations = names.into_iter().map(load).collect::<Result<Vec<_>, _>>()?;
         let overrides = command_line_routes(matches)?;
         let routes = if overrides.is_empty() { file_routes(entries)? } else { overrides };
@@ -113,7 +106,7 @@ impl Routing {
 
     /// The variables of all destinations.
     pub(super) fn variables(&self) -> impl Iterator<Item = String> {
-        self.destinations.iter().chain(self.unnamed.as_deref()).flat_map(Destination::variables)
+        self.destinations.iter().chain(&self.unnamed).flat_map(Destination::variables)
     }
 
     /// The routes as a relay applies them. A single destination without routes receives everything.
@@ -178,7 +171,7 @@ fn sets(matches: &ArgMatches) -> Result<BTreeMap<String, Vec<(String, String)>>,
                 let mut splits =
                     path.match_indices('.').map(|(index, _)| (&path[..index], &path[index + 1..]));
                 let (name, key) = splits
-                    .find(|(_, key)| !key.contains('.') || setting::table_entry(key).is_some())
+                    .find(|(_, key)| !key.contains('.') || destination_keys::table_entry(key).is_some())
                     .ok_or_else(malformed)?;
                 check_name(name).map_err(Failure::bad_input)?;
                 (name, key)

@@ -4,12 +4,10 @@ use std::collections::{BTreeMap, HashMap};
 
 use clap::ArgMatches;
 use clap::parser::ValueSource;
-use posthaste_connect::{Secret, redact_url};
+use posthaste_connect::Secret;
 
-use super::defaults::FileValue;
+use super::destination_keys;
 use super::keys::{KEYS, Key};
-use super::routing::Routing;
-use crate::destinations::setting;
 use crate::failure::Failure;
 
 /// The source of a value, in increasing order of precedence.
@@ -45,43 +43,21 @@ pub(crate) struct Sources {
     values: HashMap<String, SourcedValue>,
     /// The destination that the values belong to, if any.
     destination: Option<String>,
-    /// Destinations and routes.
-    pub(crate) routing: Routing,
-    /// The command-line flags that selected the outbox, with passwords redacted. Suggested commands repeat them.
-    pub(crate) outbox_flags: Vec<(String, String)>,
 }
 
 impl Sources {
-    /// Collects the global and relay settings.
-    pub(super) fn new(matches: &ArgMatches, file_values: &[FileValue], routing: Routing) -> Self {
-        let mut innermost = matches;
-        let mut all = vec![innermost];
-        while let Some((_, matches)) = innermost.subcommand() {
-            innermost = matches;
-            all.push(innermost);
-        }
-        let sourced = |key: &'static Key| {
-            let in_file = file_values.iter().any(|value| value.key.option == key.option);
-            let sourced = all
-                .iter()
-                .rev()
-                .find_map(|matches| SourcedValue::from_matches(matches, key.option, in_file))?;
-            Some((key.option.to_owned(), sourced))
+    /// Collects the global and relay settings. `in_file` lists the options that the configuration file sets.
+    pub(super) fn new(matches: &ArgMatches, in_file: &[&str]) -> Self {
+        let value = |key: &Key| {
+            let value = SourcedValue::find(matches, key.option, in_file.contains(&key.option))?;
+            Some((key.option.to_owned(), value))
         };
-        let flag = |option: &str| {
-            let sourced =
-                all.iter().rev().find_map(|matches| SourcedValue::from_matches(matches, option, false))?;
-            (sourced.source == Source::CommandLine)
-                .then(|| (format!("--{}", option.replace('_', "-")), redact_url(&sourced.text)))
-        };
-        let outbox_flags =
-            ["config", "database_url", "database_url_file", "table"].into_iter().filter_map(flag).collect();
-        Self { values: KEYS.iter().filter_map(sourced).collect(), destination: None, routing, outbox_flags }
+        Self { values: KEYS.iter().filter_map(value).collect(), destination: None }
     }
 
     /// The values of a destination.
     pub(super) fn for_destination(name: &str, values: HashMap<String, SourcedValue>) -> Self {
-        Self { values, destination: Some(name.to_owned()), ..Self::default() }
+        Self { values, destination: Some(name.to_owned()) }
     }
 
     pub(crate) fn get(&self, option: &str) -> Option<&SourcedValue> {
@@ -102,7 +78,7 @@ impl Sources {
     pub(super) fn is_overridden(&self, option: &str) -> bool {
         let other = option.strip_suffix("_file").map_or_else(|| format!("{option}_file"), str::to_owned);
         // `key` and `key_file`, for example, are unrelated settings.
-        setting::find(option) == setting::find(&other)
+        destination_keys::find(option) == destination_keys::find(&other)
             && self.get(option).zip(self.get(&other)).is_some_and(|(own, other)| other.source > own.source)
     }
 
@@ -136,8 +112,11 @@ impl Sources {
 }
 
 impl SourcedValue {
-    /// Extracts an option's value. `in_file` means that its default came from the configuration file.
-    pub(super) fn from_matches(matches: &ArgMatches, option: &str, in_file: bool) -> Option<Self> {
+    /// An option's value in the innermost command that has one. `in_file` means that its default came from the file.
+    pub(super) fn find(matches: &ArgMatches, option: &str, in_file: bool) -> Option<Self> {
+        if let Some(value) = matches.subcommand().and_then(|(_, inner)| Self::find(inner, option, in_file)) {
+            return Some(value);
+        }
         // An error means that this command has no such option.
         let values = matches.try_get_raw(option).ok().flatten()?;
         let texts: Vec<_> = values.map(|value| value.to_string_lossy().into_owned()).collect();

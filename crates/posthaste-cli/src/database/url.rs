@@ -2,8 +2,7 @@
 
 use std::path::PathBuf;
 
-use posthaste_connect::Engine;
-pub(crate) use posthaste_connect::redact;
+use posthaste_connect::{Engine, redact};
 
 use crate::failure::Failure;
 

@@ -5,8 +5,8 @@ use std::sync::Arc;
 use posthaste::{Error, async_trait};
 use posthaste_kafka::{KafkaOptions, KafkaPublisher};
 
+use super::kind::{Client, Config, Kind, Spec};
 use super::setting::{CLOUD_EVENTS, Setting, TLS, Type};
-use super::{Client, Config, Kind, Spec};
 use crate::failure::Failure;
 
 pub(super) const KIND: Kind = Kind {

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use posthaste::{PublishError, Publisher, Record, async_trait};
 use posthaste_connect::DefaultContentType;
 
-use super::{Client, Config, Kind};
+use super::kind::{Client, Config, Kind};
 use crate::failure::Failure;
 
 pub(super) const KIND: Kind = Kind {

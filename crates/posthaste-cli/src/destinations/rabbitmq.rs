@@ -11,8 +11,8 @@ use posthaste::{Error, Finding, PublishError, Publisher, Record, async_trait};
 use posthaste_connect::{invalid, metadata};
 use posthaste_rabbitmq::{RabbitOptions, RabbitPublisher};
 
+use super::kind::{BenchmarkClients, Client, Config, Kind, Spec, check_and_close};
 use super::setting::{Setting, Type};
-use super::{BenchmarkClients, Client, Config, Kind, Spec, check_and_close};
 use crate::durations;
 use crate::failure::Failure;
 

@@ -5,8 +5,8 @@ use std::sync::Arc;
 use posthaste::{Error, Finding, PublishError, async_trait};
 use posthaste_redis::{RedisOptions, RedisPublisher};
 
+use super::kind::{Client, Config, Kind, Spec};
 use super::setting::{Setting, TLS, Type};
-use super::{Client, Config, Kind, Spec};
 use crate::failure::Failure;
 
 pub(super) const KIND: Kind = Kind {

@@ -10,7 +10,7 @@ use posthaste_connect::DefaultContentType;
 use rustix::fs::{FileType, OFlags, fcntl_getfl, fstat, major, minor};
 
 use self::publisher::StdoutPublisher;
-use super::{BenchmarkClients, Client, Config, Kind};
+use super::kind::{BenchmarkClients, Client, Config, Kind};
 use crate::failure::{Failure, note};
 
 pub(super) const KIND: Kind = Kind {

@@ -7,8 +7,8 @@ use futures_util::future::{join_all, select_all};
 use posthaste::{DEFAULT_DESTINATION, Finding, RelayBuilder, Route};
 
 use super::args::RelayArgs;
-use crate::config::{Destination, DestinationArgs, Sources, nearest};
-use crate::destinations::{Client, Config, Kind, Null};
+use crate::config::{Configuration, Destination, DestinationArgs, nearest};
+use crate::destinations::{Client, Config, Kind, Null, is_stdout};
 use crate::failure::Failure;
 use crate::health::FaultCheck;
 
@@ -31,24 +31,24 @@ struct Planned {
 
 impl Plan {
     /// Validates the settings without connecting.
-    pub(crate) fn new(settings: &RelayArgs, sources: &Sources) -> Result<Self, Failure> {
-        let plan = match &sources.routing.unnamed {
+    pub(crate) fn new(settings: &RelayArgs, config: &Configuration) -> Result<Self, Failure> {
+        let plan = match &config.routing.unnamed {
             Some(only) => Self { destinations: vec![Planned::new(only, settings)?], routes: Vec::new() },
-            None => Self::with_named_destinations(settings, sources)?,
+            None => Self::with_named_destinations(settings, config)?,
         };
         plan.check_serve(&settings.routing.serve)?;
-        if plan.served().filter(|(planned, _)| planned.kind.is_stdout()).count() > 1 {
+        if plan.served().filter(|(planned, _)| is_stdout(planned.kind)).count() > 1 {
             return Err(Failure::bad_input("only one destination can be stdout"));
         }
         Ok(plan)
     }
 
-    fn with_named_destinations(settings: &RelayArgs, sources: &Sources) -> Result<Self, Failure> {
-        if sources.is_set("to") || sources.is_set("to_file") {
+    fn with_named_destinations(settings: &RelayArgs, config: &Configuration) -> Result<Self, Failure> {
+        if config.has_to() {
             let failure = Failure::bad_input("relay.to and [destinations] are both set");
             return Err(failure.hint("remove one of them"));
         }
-        let routing = &sources.routing;
+        let routing = &config.routing;
         let destinations = routing.destinations.iter().map(|destination| Planned::new(destination, settings));
         Ok(Self { destinations: destinations.collect::<Result<_, _>>()?, routes: routing.relay_routes() })
     }

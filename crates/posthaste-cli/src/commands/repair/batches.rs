@@ -7,7 +7,7 @@ use posthaste::Error;
 use posthaste::ops::{Action, Plan};
 use tokio::time::{MissedTickBehavior, interval};
 
-use super::Options;
+use super::options::Options;
 use super::report::Report;
 use crate::failure::Failure;
 use crate::output::messages;

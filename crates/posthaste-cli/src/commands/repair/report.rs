@@ -4,7 +4,7 @@ use posthaste::State;
 use posthaste::ops::{Action, Plan, Repair, Skipped};
 use serde_json::json;
 
-use super::Options;
+use super::options::Options;
 use crate::failure::{Failure, diagnostic};
 use crate::output::{Output, messages};
 

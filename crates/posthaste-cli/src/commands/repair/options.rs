@@ -1,0 +1,36 @@
+//! The options that the repair commands share with `purge`.
+
+use std::num::NonZeroU32;
+
+use crate::confirm;
+use crate::numbers::at_least_one_u32;
+
+#[derive(Debug, clap::Args)]
+pub(crate) struct Options {
+    /// Print how many messages would change, and change nothing
+    #[arg(long)]
+    pub(super) dry_run: bool,
+
+    /// Do not ask for confirmation. Without a terminal, or with ids, the command never asks
+    #[arg(long, short)]
+    yes: bool,
+
+    /// Maximum number of messages per second [default: unlimited]
+    #[arg(long, value_name = "N", value_parser = at_least_one_u32, allow_hyphen_values = true)]
+    pub(super) rate: Option<NonZeroU32>,
+
+    /// Print the result as one JSON object
+    #[arg(long)]
+    pub(super) json: bool,
+}
+
+impl Options {
+    pub(super) fn needs_confirmation(&self) -> bool {
+        !self.yes && confirm::is_interactive()
+    }
+
+    /// Whether the messages must be counted before any is changed.
+    pub(crate) fn needs_count(&self) -> bool {
+        self.dry_run || self.needs_confirmation()
+    }
+}
