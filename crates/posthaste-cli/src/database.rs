@@ -2,6 +2,7 @@
 //! [`Target::connect`] and [`Target::migrations`].
 
 mod extras;
+mod handle;
 mod mysql;
 mod postgres;
 mod producer;
@@ -9,21 +10,18 @@ mod settings;
 mod sqlite;
 mod url;
 
-use std::sync::Arc;
-
-use async_trait::async_trait;
 use posthaste::dialect::{RESTORE_MIGRATION, missing_rows};
-use posthaste::{Admin, Diagnose, Error, ErrorKind, Migration, RelayId, Rules, Store};
+use posthaste::{Error, ErrorKind, Migration};
 
 pub(crate) use self::extras::{
     CleanupOutcome, CleanupRequest, Extras, PartitionOutcome, PartitionRequest, Retention,
 };
+pub(crate) use self::handle::Database;
 pub(crate) use self::producer::Tally;
 use self::settings::Kind;
 pub(crate) use self::settings::{Layout, ListenArgs, Period, SchemaArgs, Settings};
 pub(crate) use self::url::{DatabaseUrl, has_password};
-use crate::failure::{Failure, diagnostic};
-use crate::ndjson::Input;
+use crate::failure::Failure;
 
 /// The location and settings of the outbox that a command uses.
 #[derive(Debug, Clone)]
@@ -31,59 +29,6 @@ pub(crate) struct Target {
     pub(crate) url: Option<String>,
     pub(crate) table: String,
     pub(crate) settings: Settings,
-}
-
-/// An open database.
-pub(crate) struct Database {
-    /// What the relay works on.
-    pub(crate) store: Arc<dyn Store>,
-    /// What operators work on.
-    pub(crate) admin: Arc<dyn Admin>,
-    /// The checks of `posthaste doctor`.
-    pub(crate) diagnostics: Arc<dyn Diagnose>,
-    /// What producers work on.
-    pub(crate) producer: Box<dyn Producer>,
-    /// What not every kind of database has.
-    pub(crate) extras: Option<Box<dyn Extras>>,
-}
-
-/// The producer's side of a database: a transaction that enqueues.
-#[async_trait]
-pub(crate) trait Producer: Send + Sync {
-    /// Enqueues messages in one transaction, and counts them in `tally`. After an error, which names the
-    /// message's place, nothing is enqueued.
-    async fn enqueue_all(
-        &self,
-        inputs: &mut Inputs<'_>,
-        rules: &Rules,
-        tally: &mut Tally,
-    ) -> Result<(), Failure>;
-}
-
-/// Messages as they are read from somewhere.
-pub(crate) type Inputs<'a> = dyn Iterator<Item = Result<Input, Failure>> + Send + 'a;
-
-impl Database {
-    /// Prints the store's warnings to stderr. The checks are advisory: a user who cannot run them sees none.
-    pub(crate) async fn print_warnings(&self) {
-        for warning in self.admin.warnings().await.unwrap_or_default() {
-            diagnostic("warning", &warning);
-        }
-    }
-
-    /// Finds out whether this user may write, without changing anything.
-    pub(crate) async fn check_writable(&self) -> Result<(), Failure> {
-        // A relay that does not exist has nothing to give back; but to find out, a write is begun.
-        match self.store.leave(RelayId::random()).await {
-            Err(error) if is_transient(error.kind()) => Ok(()),
-            result => Ok(result?),
-        }
-    }
-}
-
-/// Whether trouble may go away by itself, so that a relay waits for its end.
-fn is_transient(kind: ErrorKind) -> bool {
-    matches!(kind, ErrorKind::Unavailable | ErrorKind::Conflict | ErrorKind::Database)
 }
 
 impl Target {

@@ -5,7 +5,7 @@ use std::time::Duration;
 use async_trait::async_trait;
 use posthaste::{Error, Migration};
 
-use super::Period;
+use super::settings::Period;
 
 /// Partitions, a standalone inbox, SQL scripts and other features that SQLite lacks.
 #[async_trait]

@@ -6,31 +6,24 @@ use std::time::Duration;
 use async_trait::async_trait;
 use mysql_async::{IsolationLevel, Transaction, TxOpts};
 use posthaste::dialect::mysql_error;
-use posthaste::{Admin, Error, ErrorKind, Migration, Outbox, Rules, Store};
+use posthaste::{Admin, Error, Migration, Outbox, Rules};
 use posthaste_mysql::{Cleanup, MySqlOptions, MySqlStore, Partition, PartitionPlan, Payload};
 use tokio::time::{Instant, sleep};
 
-use super::producer::{Chunk, Tally, is_message_error, redacted_failure};
-use super::{
-    CleanupOutcome, CleanupRequest, Database, Extras, Inputs, Layout, PartitionOutcome, PartitionRequest,
-    Period, Producer, Retention, Settings,
-};
+use super::extras::{CleanupOutcome, CleanupRequest, Extras, PartitionOutcome, PartitionRequest, Retention};
+use super::handle::Database;
+use super::producer::{Chunk, Driver, Inputs, Producer, Tally, is_message_error, redacted_failure};
+use super::settings::{Layout, Period, Settings};
 use crate::failure::Failure;
 
-/// The timeout of one producer operation, which may wait for another producer of the same idempotency key.
-const STEP: Duration = Duration::from_secs(60);
+/// The timeout is long because a call may wait for another producer of the same idempotency key.
+const DRIVER: Driver = Driver { timeout: Duration::from_secs(60), classify: mysql_error };
 /// The payload bytes per chunk.
 const CHUNK_BYTES: usize = 1024 * 1024;
 
 pub(super) fn open(url: &str, table: &str, settings: &Settings) -> Result<Database, Failure> {
-    let store = MySqlStore::new(options(url, table, settings))?;
-    Ok(Database {
-        producer: Box::new(MySqlProducer { store: store.clone() }),
-        extras: Some(Box::new(store.clone())),
-        diagnostics: Arc::new(store.clone()),
-        admin: Arc::new(store.clone()) as Arc<dyn Admin>,
-        store: Arc::new(store) as Arc<dyn Store>,
-    })
+    let store = Arc::new(MySqlStore::new(options(url, table, settings))?);
+    Ok(Database::new(store.clone(), Some(store)))
 }
 
 pub(super) fn migrations(url: &str, table: &str, settings: &Settings) -> Result<Vec<Migration>, Failure> {
@@ -47,10 +40,8 @@ fn options(url: &str, table: &str, settings: &Settings) -> MySqlOptions {
         Some(Layout::Binary) => Payload::Binary,
         Some(Layout::Json) | None => Payload::Json,
     };
-    if let Some(lease) = settings.lease {
-        options.connect_timeout = options.connect_timeout.min(lease / 2);
-        options.statement_timeout = options.statement_timeout.min(lease / 2);
-    }
+    options.connect_timeout = settings.limit_timeout(options.connect_timeout);
+    options.statement_timeout = settings.limit_timeout(options.statement_timeout);
     options
 }
 
@@ -133,29 +124,23 @@ impl Extras for MySqlStore {
     }
 }
 
-struct MySqlProducer {
-    store: MySqlStore,
-}
-
 #[async_trait]
-impl Producer for MySqlProducer {
+impl Producer for MySqlStore {
     async fn enqueue_all(
         &self,
         inputs: &mut Inputs<'_>,
         rules: &Rules,
         tally: &mut Tally,
     ) -> Result<(), Failure> {
-        let outbox = self.store.outbox().with_rules(rules.clone());
-        let mut conn = self.store.client().await?;
+        let outbox = self.outbox().with_rules(rules.clone());
+        let mut conn = self.client().await?;
         let mut options = TxOpts::default();
         options.with_isolation_level(IsolationLevel::ReadCommitted);
-        let mut tx = in_time(conn.start_transaction(options)).await?;
+        let mut tx = DRIVER.call(conn.start_transaction(options)).await?;
         while let Some(chunk) = Chunk::take(inputs, CHUNK_BYTES)? {
             enqueue_chunk(&chunk, &outbox, &mut tx, tally).await?;
         }
-        in_time(tx.commit()).await.map_err(|failure| {
-            failure.hint("if the connection was lost, the commit may have succeeded; check before retrying")
-        })
+        DRIVER.commit(tx.commit()).await
     }
 }
 
@@ -165,41 +150,15 @@ async fn enqueue_chunk(
     tx: &mut Transaction<'_>,
     tally: &mut Tally,
 ) -> Result<(), Failure> {
-    match within(outbox.enqueue_all(&mut *tx, &chunk.messages)).await {
+    match DRIVER.with_timeout(outbox.enqueue_all(&mut *tx, &chunk.messages)).await.flatten() {
         Ok(receipts) => tally.enqueued += receipts.len(),
         Err(error) if is_message_error(&error) => {
             for (message, line) in chunk.messages.iter().zip(&chunk.lines) {
-                tally.record(within(outbox.enqueue(&mut *tx, message)).await, *line)?;
+                tally
+                    .record(DRIVER.with_timeout(outbox.enqueue(&mut *tx, message)).await.flatten(), *line)?;
             }
         }
         Err(error) => return Err(redacted_failure(&error)),
     }
     Ok(())
-}
-
-async fn within<T>(step: impl Future<Output = Result<T, Error>>) -> Result<T, Error> {
-    match tokio::time::timeout(STEP, step).await {
-        Ok(done) => done,
-        Err(_elapsed) => Err(too_late()),
-    }
-}
-
-async fn in_time<T>(step: impl Future<Output = Result<T, mysql_async::Error>>) -> Result<T, Failure> {
-    match tokio::time::timeout(STEP, step).await {
-        Ok(done) => done.map_err(failed),
-        Err(_elapsed) => Err(too_late().into()),
-    }
-}
-
-fn too_late() -> Error {
-    let text = "the messages cannot be written: the database did not answer in time";
-    Error::new(ErrorKind::Unavailable, text)
-}
-
-fn failed(error: mysql_async::Error) -> Failure {
-    redacted_failure(&mysql_error(
-        "the messages cannot be written",
-        "the producer's privileges",
-        error.into(),
-    ))
 }

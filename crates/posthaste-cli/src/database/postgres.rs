@@ -5,31 +5,27 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use posthaste::dialect::postgres_error;
-use posthaste::{Admin, Error, ErrorKind, Migration, Outbox, Rules, Store};
+use posthaste::{Admin, Error, ErrorKind, Migration, Outbox, Rules};
 use posthaste_postgres::{Partition, PartitionPlan, PostgresOptions, PostgresStore};
 use tokio_postgres::{IsolationLevel, Transaction};
 
-use super::producer::{Chunk, Tally, is_message_error, redacted_failure};
-use super::{
-    CleanupOutcome, CleanupRequest, Database, Extras, Inputs, PartitionOutcome, PartitionRequest, Period,
-    Producer, Retention, Settings,
-};
+use super::extras::{CleanupOutcome, CleanupRequest, Extras, PartitionOutcome, PartitionRequest, Retention};
+use super::handle::Database;
+use super::producer::{Chunk, Driver, Inputs, Producer, Tally, is_message_error, redacted_failure};
+use super::settings::{Period, Settings};
 use crate::failure::Failure;
 
 /// The timeout of one producer statement, which may wait for another producer of the same idempotency key.
-const STATEMENT: Duration = Duration::from_secs(30);
+const STATEMENT_TIMEOUT: Duration = Duration::from_secs(30);
+/// The client waits a little longer than the server.
+const DRIVER: Driver =
+    Driver { timeout: STATEMENT_TIMEOUT.saturating_add(Duration::from_secs(1)), classify: postgres_error };
 /// The payload bytes per chunk.
 const CHUNK_BYTES: usize = 4 * 1024 * 1024;
 
 pub(super) fn open(url: &str, table: &str, settings: &Settings) -> Result<Database, Failure> {
-    let store = PostgresStore::new(options(url, table, settings))?;
-    Ok(Database {
-        producer: Box::new(PostgresProducer { store: store.clone() }),
-        extras: Some(Box::new(store.clone())),
-        diagnostics: Arc::new(store.clone()),
-        admin: Arc::new(store.clone()) as Arc<dyn Admin>,
-        store: Arc::new(store) as Arc<dyn Store>,
-    })
+    let store = Arc::new(PostgresStore::new(options(url, table, settings))?);
+    Ok(Database::new(store.clone(), Some(store)))
 }
 
 pub(super) fn migrations(url: &str, table: &str, settings: &Settings) -> Result<Vec<Migration>, Failure> {
@@ -44,10 +40,8 @@ fn options(url: &str, table: &str, settings: &Settings) -> PostgresOptions {
     options.partition = schema.partition.map(partition);
     options.wake_trigger = schema.wake_trigger;
     options.lanes = schema.lanes.unwrap_or(options.lanes);
-    if let Some(lease) = settings.lease {
-        options.connect_timeout = options.connect_timeout.min(lease / 2);
-        options.statement_timeout = options.statement_timeout.min(lease / 2);
-    }
+    options.connect_timeout = settings.limit_timeout(options.connect_timeout);
+    options.statement_timeout = settings.limit_timeout(options.statement_timeout);
     options
 }
 
@@ -118,34 +112,28 @@ impl Extras for PostgresStore {
     }
 }
 
-struct PostgresProducer {
-    store: PostgresStore,
-}
-
 #[async_trait]
-impl Producer for PostgresProducer {
+impl Producer for PostgresStore {
     async fn enqueue_all(
         &self,
         inputs: &mut Inputs<'_>,
         rules: &Rules,
         tally: &mut Tally,
     ) -> Result<(), Failure> {
-        let mut client = self.store.client().await?;
-        let outbox = self.store.outbox().with_rules(rules.clone());
+        let mut client = self.client().await?;
+        let outbox = self.outbox().with_rules(rules.clone());
         let begin = client.build_transaction().isolation_level(IsolationLevel::ReadCommitted);
-        let mut tx = in_time(begin.start()).await?;
-        let millis = STATEMENT.as_millis();
+        let mut tx = DRIVER.call(begin.start()).await?;
+        let millis = STATEMENT_TIMEOUT.as_millis();
         let limits = format!(
             "SET LOCAL statement_timeout = {millis}; SET LOCAL lock_timeout = {millis}; \
              SET LOCAL idle_in_transaction_session_timeout = {millis}"
         );
-        in_time(tx.batch_execute(&limits)).await?;
+        DRIVER.call(tx.batch_execute(&limits)).await?;
         while let Some(chunk) = Chunk::take(inputs, CHUNK_BYTES)? {
             enqueue_chunk(&chunk, &outbox, &mut tx, tally).await?;
         }
-        in_time(tx.commit()).await.map_err(|failure| {
-            failure.hint("if the connection was lost, the commit may have succeeded; check before retrying")
-        })
+        DRIVER.commit(tx.commit()).await
     }
 }
 
@@ -155,10 +143,10 @@ async fn enqueue_chunk(
     tx: &mut Transaction<'_>,
     tally: &mut Tally,
 ) -> Result<(), Failure> {
-    let savepoint = in_time(tx.transaction()).await?;
+    let savepoint = DRIVER.call(tx.transaction()).await?;
     let Err(error) = outbox.enqueue_all(&savepoint, &chunk.messages).await else {
         tally.enqueued += chunk.messages.len();
-        return in_time(savepoint.commit()).await;
+        return DRIVER.call(savepoint.commit()).await;
     };
     let can_identify = is_message_error(&error) || error.kind() == ErrorKind::Database;
     if !can_identify || savepoint.rollback().await.is_err() {
@@ -168,23 +156,4 @@ async fn enqueue_chunk(
         tally.record(outbox.enqueue(&*tx, message).await, *line)?;
     }
     Ok(())
-}
-
-/// Waits a little longer than the server lets a statement take.
-async fn in_time<T>(step: impl Future<Output = Result<T, tokio_postgres::Error>>) -> Result<T, Failure> {
-    match tokio::time::timeout(STATEMENT + Duration::from_secs(1), step).await {
-        Ok(done) => done.map_err(failed),
-        Err(_elapsed) => {
-            let text = "the messages cannot be written: the database did not answer in time";
-            Err(Error::new(ErrorKind::Unavailable, text).into())
-        }
-    }
-}
-
-fn failed(error: tokio_postgres::Error) -> Failure {
-    redacted_failure(&postgres_error(
-        "the messages cannot be written",
-        "the producer's privileges",
-        error.into(),
-    ))
 }

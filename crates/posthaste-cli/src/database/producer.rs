@@ -1,12 +1,72 @@
 //! The parts of `posthaste enqueue` that all databases share.
 
-use posthaste::{Error, ErrorKind, Message, Receipt};
+use std::time::Duration;
 
-use super::Inputs;
+use async_trait::async_trait;
+use posthaste::driver::DriverError;
+use posthaste::{Error, ErrorKind, Message, Receipt, Rules};
+
 use crate::failure::Failure;
 use crate::ndjson::Input;
 
 const CHUNK_MESSAGES: usize = 1_000;
+
+/// Enqueues the messages of `posthaste enqueue`.
+#[async_trait]
+pub(crate) trait Producer: Send + Sync {
+    /// Enqueues messages in one transaction, and counts them in `tally`. After an error, which names the message's input
+    /// line, nothing is enqueued.
+    async fn enqueue_all(
+        &self,
+        inputs: &mut Inputs<'_>,
+        rules: &Rules,
+        tally: &mut Tally,
+    ) -> Result<(), Failure>;
+}
+
+/// A stream of parsed messages.
+pub(crate) type Inputs<'a> = dyn Iterator<Item = Result<Input, Failure>> + Send + 'a;
+
+/// The timeout and error classification for the calls of one database driver.
+pub(super) struct Driver {
+    pub(super) timeout: Duration,
+    pub(super) classify: fn(&str, &str, DriverError) -> Error,
+}
+
+impl Driver {
+    /// Runs a call of the driver.
+    pub(super) async fn call<T, E: Into<DriverError>>(
+        &self,
+        call: impl Future<Output = Result<T, E>>,
+    ) -> Result<T, Failure> {
+        self.with_timeout(call).await?.map_err(|error| {
+            redacted_failure(&(self.classify)(
+                "the messages cannot be written",
+                "the producer's privileges",
+                error.into(),
+            ))
+        })
+    }
+
+    /// Runs a commit, whose outcome is unknown if it fails.
+    pub(super) async fn commit<E: Into<DriverError>>(
+        &self,
+        commit: impl Future<Output = Result<(), E>>,
+    ) -> Result<(), Failure> {
+        self.call(commit).await.map_err(|failure| {
+            failure.hint("if the connection was lost, the commit may have succeeded; check before retrying")
+        })
+    }
+
+    pub(super) async fn with_timeout<T>(&self, call: impl Future<Output = T>) -> Result<T, Error> {
+        tokio::time::timeout(self.timeout, call).await.map_err(|_elapsed| {
+            Error::new(
+                ErrorKind::Unavailable,
+                "the messages cannot be written: the database did not answer in time",
+            )
+        })
+    }
+}
 
 /// Messages that are sent together, with their input lines.
 #[derive(Default)]

@@ -4,7 +4,6 @@ use std::time::Duration;
 
 use clap::ValueEnum;
 use posthaste::Migration;
-use serde::{Deserialize, Serialize};
 
 use crate::failure::Failure;
 use crate::numbers::lanes;
@@ -62,8 +61,7 @@ pub(crate) struct ListenArgs {
 }
 
 /// The length of a partition.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum, Serialize, Deserialize)]
-#[serde(rename_all = "lowercase")]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub(crate) enum Period {
     /// A day, in UTC
     Day,
@@ -72,8 +70,7 @@ pub(crate) enum Period {
 }
 
 /// How payloads are stored.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum, Serialize, Deserialize)]
-#[serde(rename_all = "lowercase")]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub(crate) enum Layout {
     /// A column of type JSON
     Json,
@@ -117,6 +114,11 @@ impl ListenArgs {
 const INBOX_MIGRATION: &str = "inbox";
 
 impl Settings {
+    /// Caps a database timeout at half of the relay's lease.
+    pub(super) fn limit_timeout(&self, timeout: Duration) -> Duration {
+        self.lease.map_or(timeout, |lease| timeout.min(lease / 2))
+    }
+
     /// Rejects settings that a database does not support.
     pub(super) fn check_supported(&self, database: Kind) -> Result<(), Failure> {
         if database != Kind::Sqlite && self.lease.is_some_and(|lease| lease < Duration::from_millis(2)) {

@@ -5,11 +5,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use posthaste::{Admin, Error, ErrorKind, Migration, Rules, Store};
+use posthaste::{Admin, Error, ErrorKind, Migration, Rules};
 use posthaste_sqlite::{SqliteOptions, SqliteStore};
 use rusqlite::{Connection, ErrorCode, OpenFlags, TransactionBehavior};
 
-use super::{Database, Inputs, Producer, Tally};
+use super::handle::Database;
+use super::producer::{Inputs, Producer, Tally};
 use crate::failure::Failure;
 use crate::ndjson::Input;
 
@@ -22,15 +23,7 @@ pub(super) fn open(path: &Path, table: &str, create: bool) -> Result<Database, F
         let text = format!("there is no database file {}", path.display());
         return Err(Error::new(ErrorKind::NotMigrated, text).into());
     }
-    let producer = SqliteProducer { store: store.clone() };
-    let store: Arc<SqliteStore> = Arc::new(store);
-    Ok(Database {
-        diagnostics: store.clone(),
-        admin: store.clone() as Arc<dyn Admin>,
-        store: store as Arc<dyn Store>,
-        producer: Box::new(producer),
-        extras: None,
-    })
+    Ok(Database::new(Arc::new(store), None))
 }
 
 pub(super) fn migrations(table: &str) -> Result<Vec<Migration>, Failure> {
@@ -46,42 +39,36 @@ fn unopened(table: &str) -> Result<SqliteStore, Error> {
     SqliteStore::open("outbox.db", SqliteOptions::default().table(table))
 }
 
-struct SqliteProducer {
-    store: SqliteStore,
-}
-
 #[async_trait]
-impl Producer for SqliteProducer {
+impl Producer for SqliteStore {
     async fn enqueue_all(
         &self,
         inputs: &mut Inputs<'_>,
         rules: &Rules,
         tally: &mut Tally,
     ) -> Result<(), Failure> {
-        tokio::task::block_in_place(|| self.enqueue_blocking(inputs, rules, tally))?;
-        self.store.checkpoint().await;
+        tokio::task::block_in_place(|| enqueue_blocking(self, inputs, rules, tally))?;
+        self.checkpoint().await;
         Ok(())
     }
 }
 
-impl SqliteProducer {
-    fn enqueue_blocking(
-        &self,
-        inputs: &mut Inputs<'_>,
-        rules: &Rules,
-        tally: &mut Tally,
-    ) -> Result<(), Failure> {
-        let outbox = self.store.outbox().with_rules(rules.clone());
-        let flags = OpenFlags::SQLITE_OPEN_READ_WRITE | OpenFlags::SQLITE_OPEN_NO_MUTEX;
-        let mut connection = Connection::open_with_flags(self.store.path(), flags).map_err(failed)?;
-        connection.busy_timeout(BUSY_TIMEOUT).map_err(failed)?;
-        let tx = connection.transaction_with_behavior(TransactionBehavior::Immediate).map_err(failed)?;
-        for input in inputs {
-            let Input { message, line } = input?;
-            tally.record(outbox.enqueue(&tx, &message), line)?;
-        }
-        tx.commit().map_err(failed)
+fn enqueue_blocking(
+    store: &SqliteStore,
+    inputs: &mut Inputs<'_>,
+    rules: &Rules,
+    tally: &mut Tally,
+) -> Result<(), Failure> {
+    let outbox = store.outbox().with_rules(rules.clone());
+    let flags = OpenFlags::SQLITE_OPEN_READ_WRITE | OpenFlags::SQLITE_OPEN_NO_MUTEX;
+    let mut connection = Connection::open_with_flags(store.path(), flags).map_err(failed)?;
+    connection.busy_timeout(BUSY_TIMEOUT).map_err(failed)?;
+    let tx = connection.transaction_with_behavior(TransactionBehavior::Immediate).map_err(failed)?;
+    for input in inputs {
+        let Input { message, line } = input?;
+        tally.record(outbox.enqueue(&tx, &message), line)?;
     }
+    tx.commit().map_err(failed)
 }
 
 /// Classifies a driver error by its result code.

@@ -20,7 +20,7 @@ pub(crate) struct State(Arc<Mutex<Inner>>);
 struct Inner {
     relay: Option<RelayHandle>,
     table: Option<Arc<TableStats>>,
-    extras: Option<Box<dyn Extras>>,
+    extras: Option<Arc<dyn Extras>>,
     ready: bool,
 }
 
@@ -30,7 +30,7 @@ impl State {
         &self,
         relay: RelayHandle,
         table: Arc<TableStats>,
-        extras: Option<Box<dyn Extras>>,
+        extras: Option<Arc<dyn Extras>>,
     ) {
         let mut inner = self.inner();
         inner.relay = Some(relay);

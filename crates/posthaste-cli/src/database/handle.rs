@@ -1,0 +1,52 @@
+//! An open database of any kind.
+
+use std::sync::Arc;
+
+use posthaste::{Admin, Diagnose, ErrorKind, RelayId, Store};
+
+use super::extras::Extras;
+use super::producer::Producer;
+use crate::failure::{Failure, diagnostic};
+
+/// The interfaces of one store.
+pub(crate) struct Database {
+    pub(crate) store: Arc<dyn Store>,
+    pub(crate) admin: Arc<dyn Admin>,
+    /// The checks of `posthaste doctor`.
+    pub(crate) diagnostics: Arc<dyn Diagnose>,
+    pub(crate) producer: Arc<dyn Producer>,
+    /// `None` for SQLite.
+    pub(crate) extras: Option<Arc<dyn Extras>>,
+}
+
+impl Database {
+    pub(super) fn new<S: Store + Admin + Diagnose + Producer + 'static>(
+        store: Arc<S>,
+        extras: Option<Arc<dyn Extras>>,
+    ) -> Self {
+        Self { admin: store.clone(), diagnostics: store.clone(), producer: store.clone(), store, extras }
+    }
+
+    /// Prints the store's warnings to stderr. The checks are advisory: a user who cannot run them sees none.
+    pub(crate) async fn print_warnings(&self) {
+        for warning in self.admin.warnings().await.unwrap_or_default() {
+            diagnostic("warning", &warning);
+        }
+    }
+
+    /// Checks that the user may write, without changing anything. Errors that a relay retries are ignored.
+    pub(crate) async fn check_writable(&self) -> Result<(), Failure> {
+        // An unknown relay has no lanes to release, but the call still starts a write.
+        match self.store.leave(RelayId::random()).await {
+            Err(error)
+                if matches!(
+                    error.kind(),
+                    ErrorKind::Unavailable | ErrorKind::Conflict | ErrorKind::Database
+                ) =>
+            {
+                Ok(())
+            }
+            result => Ok(result?),
+        }
+    }
+}
