@@ -6,12 +6,12 @@ use std::time::Duration;
 
 use prometheus_client::encoding::EncodeLabelSet;
 use prometheus_client::metrics::counter::Counter;
-use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::histogram::Histogram;
-use prometheus_client::registry::{Registry, Unit};
+use prometheus_client::registry::Registry;
 
-use super::register::AlwaysExported;
-use super::{ByDestination, Counters, DURATION_BUCKETS, END_TO_END_BUCKETS, counts};
+use super::register::{
+    ByDestination, Counters, DURATION_BUCKETS, END_TO_END_BUCKETS, Histograms, counters, histograms,
+};
 
 /// The number of event types per destination that get their own label. Later ones are counted as [`OTHER`], because
 /// producers choose event types and must not be able to overload a monitoring system.
@@ -24,16 +24,14 @@ struct Labels {
     event_type: String,
 }
 
-type Durations = Family<ByDestination, Histogram, fn() -> Histogram>;
-
 /// Counters and histograms of publish outcomes.
 pub(super) struct Messages {
     published: Counters<Labels>,
     failed: Counters<Labels>,
     retried: Counters<Labels>,
     dead: Counters<Labels>,
-    publish_duration: Durations,
-    end_to_end: Durations,
+    publish_duration: Histograms,
+    end_to_end: Histograms,
     /// Cached handles, so that counting does not clone or hash a label set.
     destinations: Mutex<HashMap<String, DestinationMetrics>>,
 }
@@ -56,21 +54,25 @@ impl Messages {
     pub(super) fn new(destinations: &[String], registry: &mut Registry) -> Self {
         let by = "by destination and event type";
         let messages = Self {
-            published: counts(registry, "published", &format!("Messages confirmed by the destination, {by}")),
-            failed: counts(
+            published: counters(
+                registry,
+                "published",
+                &format!("Messages confirmed by the destination, {by}"),
+            ),
+            failed: counters(
                 registry,
                 "failed",
                 &format!("Failed attempts, excluding destination outages, {by}"),
             ),
-            retried: counts(registry, "retried", &format!("Retries scheduled, {by}")),
-            dead: counts(registry, "dead", &format!("Messages dead-lettered, {by}")),
-            publish_duration: durations(
+            retried: counters(registry, "retried", &format!("Retries scheduled, {by}")),
+            dead: counters(registry, "dead", &format!("Messages dead-lettered, {by}")),
+            publish_duration: histograms(
                 registry,
                 "publish_duration",
                 "Time from the start of a publish to its confirmation",
                 || Histogram::new(DURATION_BUCKETS),
             ),
-            end_to_end: durations(
+            end_to_end: histograms(
                 registry,
                 "end_to_end_duration",
                 "Time from enqueue (database clock) to confirmation (relay clock)",
@@ -152,12 +154,6 @@ impl Messages {
             dead: self.dead.get_or_create(&labels).clone(),
         }
     }
-}
-
-fn durations(registry: &mut Registry, name: &str, help: &str, make: fn() -> Histogram) -> Durations {
-    let family = Durations::new_with_constructor(make);
-    registry.register_with_unit(name, help, Unit::Seconds, AlwaysExported(family.clone()));
-    family
 }
 
 #[cfg(test)]

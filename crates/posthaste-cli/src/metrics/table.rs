@@ -10,11 +10,10 @@ use posthaste::{Admin, DestinationInfo, Stats};
 use tokio::sync::watch;
 use tokio::time::Instant;
 
-use super::in_seconds;
-use super::state::Families;
+use super::encoder::Encoder;
 
 /// Counting stops here, so that its cost does not grow with the table.
-pub(crate) const CAP: u64 = 10_000;
+const CAP: u64 = 10_000;
 /// How long a scrape waits for the first statistics.
 const FIRST_SAMPLE_TIMEOUT: Duration = Duration::from_secs(2);
 
@@ -90,69 +89,54 @@ impl TableStats {
 }
 
 /// Encodes the statistics. Until the first count completes, the families have no samples.
-pub(super) fn encode(families: &mut Families<'_>, table: Option<&TableStats>) -> fmt::Result {
+pub(super) fn encode(encoder: &mut Encoder<'_>, table: Option<&TableStats>) -> fmt::Result {
     let cache = table.map(|table| {
         let cache = table.cache();
         (cache.stats.clone(), cache.failures)
     });
     let stats = cache.as_ref().and_then(|(stats, _)| stats.as_ref());
-    let of = |value: fn(&Stats) -> f64| [([], stats.map(|(stats, _)| value(stats)))];
+    let sample = |value: fn(&Stats) -> f64| stats.map(|(stats, _)| value(stats));
     let counts = stats.map(|(stats, _)| {
         [("ready", stats.ready), ("waiting", stats.waiting), ("blocked", stats.blocked), ("dead", stats.dead)]
     });
-    let samples =
-        counts.into_iter().flatten().map(|(state, count)| ([("state", state)], Some(count.count as f64)));
-    families.gauge("messages", "Messages in the table, by state; counting stops at 10000", samples)?;
-    let samples = counts
-        .into_iter()
-        .flatten()
-        .map(|(state, count)| ([("state", state)], Some(f64::from(u8::from(count.capped)))));
-    families.gauge("messages_capped", "Whether the count of messages is a lower bound", samples)?;
-    families.gauge(
+    let counts = || counts.into_iter().flatten();
+    let mut samples = counts().map(|(state, count)| (vec![("state", state)], count.count as f64));
+    encoder.gauges("messages", "Messages in the table, by state; counting stops at 10000", &mut samples)?;
+    let mut samples = counts().map(|(state, count)| (vec![("state", state)], f64::from(count.capped)));
+    encoder.gauges("messages_capped", "Whether the count of messages is a lower bound", &mut samples)?;
+    encoder.gauge(
         "oldest_ready_age_seconds",
         "How long the oldest ready message has been ready, or 0 if there is none",
-        of(|stats| stats.oldest_ready_age.unwrap_or_default().as_secs_f64()),
+        sample(|stats| stats.oldest_ready_age.unwrap_or_default().as_secs_f64()),
     )?;
-    families.gauge("lanes", "Total number of lanes", of(|stats| stats.lanes_total as f64))?;
-    families.gauge(
+    encoder.gauge("lanes", "Total number of lanes", sample(|stats| stats.lanes_total as f64))?;
+    encoder.gauge(
         "lanes_leased",
         "Lanes that any live relay holds",
-        of(|stats| stats.lanes_leased as f64),
+        sample(|stats| stats.lanes_leased as f64),
     )?;
-    families.gauge(
+    encoder.gauge(
         "relays",
         "Relays with a valid lease",
-        of(|stats| stats.relays.iter().filter(|relay| relay.lease_left.is_some()).count() as f64),
+        sample(|stats| stats.relays.iter().filter(|relay| relay.lease_left.is_some()).count() as f64),
     )?;
-    encode_destinations(families, stats.map(|(stats, _)| stats.destinations.as_slice()).unwrap_or_default())?;
-    let age = stats.map(|(_, at)| at.elapsed());
-    families.gauge(
-        "figures_age_seconds",
-        "Time since table statistics were last collected",
-        [([], in_seconds(age))],
-    )?;
-    families.counter(
+    encode_destinations(encoder, stats.map(|(stats, _)| stats.destinations.as_slice()).unwrap_or_default())?;
+    let age = stats.map(|(_, at)| at.elapsed().as_secs_f64());
+    encoder.gauge("figures_age_seconds", "Time since table statistics were last collected", age)?;
+    encoder.counter(
         "figures_failures",
         "Failed attempts to collect table statistics",
-        [([], cache.map(|(_, failures)| failures))],
+        cache.map(|(_, failures)| failures),
     )
 }
 
-fn encode_destinations(families: &mut Families<'_>, all: &[DestinationInfo]) -> fmt::Result {
+fn encode_destinations(encoder: &mut Encoder<'_>, all: &[DestinationInfo]) -> fmt::Result {
     let mut gauge = |name, help, value: fn(&DestinationInfo) -> f64| {
-        families.gauge(
-            name,
-            help,
-            all.iter().map(|destination| ([("destination", &*destination.name)], Some(value(destination)))),
-        )
+        encoder.gauges(name, help, &mut all.iter().map(|it| (vec![("destination", &*it.name)], value(it))))
     };
-    gauge("destination_paused", "Whether an operator paused a destination", |destination| {
-        f64::from(u8::from(destination.paused_for.is_some()))
+    gauge("destination_paused", "Whether an operator paused a destination", |it| {
+        f64::from(it.paused_for.is_some())
     })?;
-    gauge("destination_relays", "Live relays that serve a destination", |destination| {
-        destination.relays as f64
-    })?;
-    gauge("destination_lanes", "Lanes that live relays hold for a destination", |destination| {
-        destination.lanes as f64
-    })
+    gauge("destination_relays", "Live relays that serve a destination", |it| it.relays as f64)?;
+    gauge("destination_lanes", "Lanes that live relays hold for a destination", |it| it.lanes as f64)
 }
