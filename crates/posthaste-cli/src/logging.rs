@@ -111,16 +111,15 @@ impl LogArgs {
             .with_ansi(use_colours(io::stderr().is_terminal()))
             // Do not panic if stderr is closed.
             .log_internal_errors(false);
-        let limit = || filter_fn(is_safe_to_log);
-        let registry = tracing_subscriber::registry().with(env_filter);
-        // This fails only if a subscriber is already installed, which happens only in tests.
-        let _ = match self.log_format {
-            Format::Text => registry.with(lines.fmt_fields(PrintableFields).with_filter(limit())).try_init(),
-            Format::Json => {
-                let lines = lines.json().flatten_event(true).with_writer(|| JsonStderr);
-                registry.with(lines.with_filter(limit())).try_init()
-            }
+        let lines = match self.log_format {
+            Format::Text => lines.fmt_fields(PrintableFields).boxed(),
+            Format::Json => lines.json().flatten_event(true).with_writer(|| JsonStderr).boxed(),
         };
+        let subscriber = tracing_subscriber::registry()
+            .with(env_filter)
+            .with(lines.with_filter(filter_fn(is_safe_to_log)));
+        // This fails only if a subscriber is already installed, which happens only in tests.
+        let _ = subscriber.try_init();
         warnings::print_to_log();
     }
 }

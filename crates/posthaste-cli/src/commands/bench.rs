@@ -11,6 +11,7 @@ use tokio::io::{copy, sink, stdin};
 pub(crate) use self::args::Args;
 use self::args::{Kind, RelayArgs};
 use self::print::Stderr;
+use super::CommandFuture;
 use crate::config::{Configuration, Destination};
 use crate::database::{DatabaseUrl, Target};
 use crate::destinations::BenchmarkClients;
@@ -18,62 +19,67 @@ use crate::failure::Failure;
 use crate::output::Output;
 use crate::shutdown::StopRequests;
 
-pub(crate) async fn run(target: &Target, args: Args, config: &Configuration) -> Result<(), Failure> {
-    let (scenario, measure) = match args.benchmark {
-        Kind::Enqueue(measure) => (Scenario::Enqueue, measure),
-        Kind::Drain(measure) => (Scenario::Drain, measure),
-        Kind::Mixed(measure) => (Scenario::Mixed, measure),
-        Kind::Floor(measure) => (Scenario::Baseline, measure),
-        Kind::Idle(idle) => (Scenario::Idle(idle.duration), idle.measure),
-        Kind::Load(load) => load.into_benchmark(),
-        Kind::Suite(suite) => return run_suite(&database(target)?, &suite).await,
-    };
-    let to = (measure.bench_to != "null").then_some(measure.bench_to);
-    if to.is_some() && !scenario.publishes() {
-        return Err(Failure::bad_input("--to is for drain and mixed")
-            .hint("remove it; this benchmark publishes nothing"));
-    }
-    if to.is_some() && measure.load.velmie_stand_in {
-        return Err(Failure::bad_input("--velmie-stand-in cannot be used with --to"));
-    }
-    let RelayArgs { poll_interval, round_trip } = measure.relay;
-    if poll_interval.or(round_trip).is_some() && matches!(scenario, Scenario::Enqueue | Scenario::Baseline) {
-        return Err(Failure::bad_input(
-            "--poll-interval and --round-trip are for drain, mixed, load and idle",
-        )
-        .hint("remove them; this benchmark has no relay"));
-    }
-    let mut benchmark = Benchmark::new(scenario, measure.load, Arc::new(Stderr { quiet: measure.quiet }))?;
-    benchmark.baselines = !measure.no_floor;
-    benchmark.poll_interval = poll_interval;
-    benchmark.round_trip = round_trip;
-    let database = database(target)?;
-    let mut clients = Vec::new();
-    if let Some(to) = to {
-        let (name, BenchmarkClients { client, baseline }) = connect(&to, config).await?;
-        benchmark.destination =
-            Some(posthaste_bench::Destination::new(name, client.clone(), baseline.clone()));
-        clients = vec![client, baseline];
-    }
-    let mut requests = StopRequests::listen()?;
-    let stop = async {
-        let (mut stdin, mut sink) = (stdin(), sink());
-        tokio::select! {
-            () = requests.next() => {}
-            _ = copy(&mut stdin, &mut sink), if measure.with_parent => {}
+pub(crate) fn run<'a>(target: &'a Target, args: Args, config: &'a Configuration) -> CommandFuture<'a> {
+    Box::pin(async move {
+        let (scenario, measure) = match args.benchmark {
+            Kind::Enqueue(measure) => (Scenario::Enqueue, measure),
+            Kind::Drain(measure) => (Scenario::Drain, measure),
+            Kind::Mixed(measure) => (Scenario::Mixed, measure),
+            Kind::Floor(measure) => (Scenario::Baseline, measure),
+            Kind::Idle(idle) => (Scenario::Idle(idle.duration), idle.measure),
+            Kind::Load(load) => load.into_benchmark(),
+            Kind::Suite(suite) => return run_suite(&database(target)?, &suite).await,
+        };
+        let to = (measure.bench_to != "null").then_some(measure.bench_to);
+        if to.is_some() && !scenario.publishes() {
+            return Err(Failure::bad_input("--to is for drain and mixed")
+                .hint("remove it; this benchmark publishes nothing"));
         }
-    };
-    let report = benchmark.run(&database, stop).await;
-    for client in clients {
-        client.close().await;
-    }
-    let (report, mut output) = (report?, Output::new());
-    if measure.json {
-        output.json(&report)?;
-    } else {
-        print::report(&mut output, &report)?;
-    }
-    Ok(output.finish()?)
+        if to.is_some() && measure.load.velmie_stand_in {
+            return Err(Failure::bad_input("--velmie-stand-in cannot be used with --to"));
+        }
+        let RelayArgs { poll_interval, round_trip } = measure.relay;
+        if poll_interval.or(round_trip).is_some()
+            && matches!(scenario, Scenario::Enqueue | Scenario::Baseline)
+        {
+            return Err(Failure::bad_input(
+                "--poll-interval and --round-trip are for drain, mixed, load and idle",
+            )
+            .hint("remove them; this benchmark has no relay"));
+        }
+        let mut benchmark =
+            Benchmark::new(scenario, measure.load, Arc::new(Stderr { quiet: measure.quiet }))?;
+        benchmark.baselines = !measure.no_floor;
+        benchmark.poll_interval = poll_interval;
+        benchmark.round_trip = round_trip;
+        let database = database(target)?;
+        let mut clients = Vec::new();
+        if let Some(to) = to {
+            let (name, BenchmarkClients { client, baseline }) = connect(&to, config).await?;
+            benchmark.destination =
+                Some(posthaste_bench::Destination::new(name, client.clone(), baseline.clone()));
+            clients = vec![client, baseline];
+        }
+        let mut requests = StopRequests::listen()?;
+        let stop = async {
+            let (mut stdin, mut sink) = (stdin(), sink());
+            tokio::select! {
+                () = requests.next() => {}
+                _ = copy(&mut stdin, &mut sink), if measure.with_parent => {}
+            }
+        };
+        let report = benchmark.run(&database, stop).await;
+        for client in clients {
+            client.close().await;
+        }
+        let (report, mut output) = (report?, Output::new());
+        if measure.json {
+            output.json(&report)?;
+        } else {
+            print::report(&mut output, &report)?;
+        }
+        Ok(output.finish()?)
+    })
 }
 
 async fn run_suite(database: &Database, suite: &Suite) -> Result<(), Failure> {

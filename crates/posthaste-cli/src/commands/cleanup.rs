@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use super::CommandFuture;
 use super::repair::report::skipped_as_locked;
 use crate::database::{CleanupOutcome, CleanupRequest, Extras, Target};
 use crate::durations;
@@ -52,44 +53,46 @@ Examples:
   posthaste cleanup --retention 30d --include-dead --limit 100000 --once
   posthaste cleanup --retention 7d --check-every 10m --lock-name shop:cleanup";
 
-pub(crate) async fn run(target: &Target, args: Args) -> Result<(), Failure> {
-    args.logs.start();
-    let mut requests = StopRequests::listen()?;
-    // The user may lack the privileges to check the schema version.
-    let database = target.open_unchecked()?;
-    let Some(extras) = database.extras else {
-        return Err(Failure::bad_input("cleanup is for MySQL")
-            .hint("`posthaste purge` and a relay's --retain delete old messages here"));
-    };
-    let request = CleanupRequest {
-        retention: args.retention,
-        limit: args.limit,
-        include_dead: args.include_dead,
-        lock_name: args.lock_name.clone(),
-    };
-    // An error in the first run ends the command. Later errors are retried.
-    let mut outcome = extras.clean_up(&request).await?;
-    loop {
-        print(&outcome, &args)?;
-        if args.once {
-            return if outcome.lock_acquired {
-                Ok(())
-            } else {
-                Err(Failure::failed("another instance is running a cleanup").hint("run it again"))
+pub(crate) fn run(target: &Target, args: Args) -> CommandFuture<'_> {
+    Box::pin(async move {
+        args.logs.start();
+        let mut requests = StopRequests::listen()?;
+        // The user may lack the privileges to check the schema version.
+        let database = target.open_unchecked()?;
+        let Some(extras) = database.extras else {
+            return Err(Failure::bad_input("cleanup is for MySQL")
+                .hint("`posthaste purge` and a relay's --retain delete old messages here"));
+        };
+        let request = CleanupRequest {
+            retention: args.retention,
+            limit: args.limit,
+            include_dead: args.include_dead,
+            lock_name: args.lock_name.clone(),
+        };
+        // An error in the first run ends the command. Later errors are retried.
+        let mut outcome = extras.clean_up(&request).await?;
+        loop {
+            print(&outcome, &args)?;
+            if args.once {
+                return if outcome.lock_acquired {
+                    Ok(())
+                } else {
+                    Err(Failure::failed("another instance is running a cleanup").hint("run it again"))
+                };
+            }
+            tokio::select! {
+                biased;
+                () = requests.next() => return Ok(()),
+                () = tokio::time::sleep(args.check_every) => {}
+            }
+            outcome = tokio::select! {
+                biased;
+                // Cancelling is safe: the batches that were committed stay deleted.
+                () = requests.next() => return Ok(()),
+                outcome = clean_up(extras.as_ref(), &request, &args) => outcome,
             };
         }
-        tokio::select! {
-            biased;
-            () = requests.next() => return Ok(()),
-            () = tokio::time::sleep(args.check_every) => {}
-        }
-        outcome = tokio::select! {
-            biased;
-            // Cancelling is safe: the batches that were committed stay deleted.
-            () = requests.next() => return Ok(()),
-            outcome = clean_up(extras.as_ref(), &request, &args) => outcome,
-        };
-    }
+    })
 }
 
 async fn clean_up(extras: &dyn Extras, request: &CleanupRequest, args: &Args) -> CleanupOutcome {

@@ -8,6 +8,7 @@ use std::time::Duration;
 use posthaste::MessageInfo;
 use posthaste_ui::Dashboard;
 
+use super::CommandFuture;
 use super::ui::ServerArgs;
 use crate::demo::{Audit, Outcome, Parameters, Scenario, Shop};
 use crate::failure::Failure;
@@ -61,43 +62,44 @@ Examples:
   posthaste demo --messages 20000 --keys 500
   posthaste demo --fail 0.3 --keep";
 
-pub(crate) async fn run(args: Args) -> Result<(), Failure> {
-    let directory =
-        tempfile::Builder::new()
+pub(crate) fn run(args: Args) -> CommandFuture<'static> {
+    Box::pin(async move {
+        let directory = tempfile::Builder::new()
             .prefix("posthaste-demo-")
             .disable_cleanup(args.keep)
             .tempdir()
             .map_err(|error| Failure::failed(format!("cannot create a temporary directory: {error}")))?;
-    let path = directory.path().join("outbox.db");
-    if args.ui {
-        return run_with_dashboard(&args, &path).await;
-    }
-    let parameters = Parameters {
-        messages: args.messages.get(),
-        keys: args.keys.get().min(args.messages.get()),
-        fail: args.fail,
-        seed: args.seed,
-    };
-    let scenario = Scenario::create(path.clone(), parameters).await?;
-    let mut output = Output::new();
-    output.line(format_args!(
-        "{} over {} keys from {} producers, while {}% of the deliveries fail (seed {})",
-        messages(parameters.messages),
-        parameters.keys,
-        scenario.producers(),
-        parameters.fail * 100.0,
-        parameters.seed
-    ))?;
-    if args.keep {
-        output.line(format_args!("database: {}", path.display()))?;
-    }
-    output.flush()?;
-    let outcome = scenario.run().await?;
-    let audit = Audit::new(&outcome.evidence);
-    report(&mut output, &audit, &outcome)?;
-    report_dead(&mut output, &outcome.dead, args.keep.then_some(path.as_path()))?;
-    output.finish()?;
-    if audit.passed() { Ok(()) } else { Err(Failure::failed("a guarantee was violated")) }
+        let path = directory.path().join("outbox.db");
+        if args.ui {
+            return run_with_dashboard(&args, &path).await;
+        }
+        let parameters = Parameters {
+            messages: args.messages.get(),
+            keys: args.keys.get().min(args.messages.get()),
+            fail: args.fail,
+            seed: args.seed,
+        };
+        let scenario = Scenario::create(path.clone(), parameters).await?;
+        let mut output = Output::new();
+        output.line(format_args!(
+            "{} over {} keys from {} producers, while {}% of the deliveries fail (seed {})",
+            messages(parameters.messages),
+            parameters.keys,
+            scenario.producers(),
+            parameters.fail * 100.0,
+            parameters.seed
+        ))?;
+        if args.keep {
+            output.line(format_args!("database: {}", path.display()))?;
+        }
+        output.flush()?;
+        let outcome = scenario.run().await?;
+        let audit = Audit::new(&outcome.evidence);
+        report(&mut output, &audit, &outcome)?;
+        report_dead(&mut output, &outcome.dead, args.keep.then_some(path.as_path()))?;
+        output.finish()?;
+        if audit.passed() { Ok(()) } else { Err(Failure::failed("a guarantee was violated")) }
+    })
 }
 
 async fn run_with_dashboard(args: &Args, path: &Path) -> Result<(), Failure> {

@@ -6,6 +6,7 @@ use posthaste::{DiagnoseOptions, Finding, Severity};
 use posthaste_connect::redact;
 use serde_json::json;
 
+use super::CommandFuture;
 use super::relay::{Plan, RelayArgs};
 use crate::config::Configuration;
 use crate::database::Target;
@@ -40,29 +41,32 @@ Examples:
   posthaste doctor --config posthaste.toml
   posthaste doctor --json | jq '.findings[] | select(.fix)'";
 
-pub(crate) async fn run(target: &Target, args: &Args, config: &Configuration) -> Result<(), Failure> {
-    let target = target.with(args.settings.database_settings());
-    target.check()?;
-    let (mut findings, destinations) =
-        tokio::join!(database(&target, args), destinations(&args.settings, config));
-    // A destination can accept connections and still fail every publish. Both messages start with its name.
-    let name = |finding: &Finding| finding.message.split(' ').next().map(str::to_owned);
-    let failing: Vec<_> =
-        findings.iter().filter(|it| ["outage", "targets"].contains(&it.check)).map(name).collect();
-    for mut finding in destinations {
-        if finding.severity == Severity::Ok && failing.contains(&name(&finding)) {
-            finding.severity = Severity::Info;
-            finding.message =
-                finding.message.replace("is available", "accepts connections, but relays report failures");
+pub(crate) fn run<'a>(target: &'a Target, args: &'a Args, config: &'a Configuration) -> CommandFuture<'a> {
+    Box::pin(async move {
+        let target = target.with(args.settings.database_settings());
+        target.check()?;
+        let (mut findings, destinations) =
+            tokio::join!(database(&target, args), destinations(&args.settings, config));
+        // A destination can accept connections and still fail every publish. Both messages start with its name.
+        let name = |finding: &Finding| finding.message.split(' ').next().map(str::to_owned);
+        let failing: Vec<_> =
+            findings.iter().filter(|it| ["outage", "targets"].contains(&it.check)).map(name).collect();
+        for mut finding in destinations {
+            if finding.severity == Severity::Ok && failing.contains(&name(&finding)) {
+                finding.severity = Severity::Info;
+                finding.message = finding
+                    .message
+                    .replace("is available", "accepts connections, but relays report failures");
+            }
+            findings.push(finding);
         }
-        findings.push(finding);
-    }
-    for finding in &mut findings {
-        finding.message = redact(&finding.message);
-        finding.fix = finding.fix.as_deref().map(redact);
-    }
-    let printed = print(&findings, args.json);
-    if count(&findings, Severity::Error) > 0 { Err(Failure::silent()) } else { Ok(printed?) }
+        for finding in &mut findings {
+            finding.message = redact(&finding.message);
+            finding.fix = finding.fix.as_deref().map(redact);
+        }
+        let printed = print(&findings, args.json);
+        if count(&findings, Severity::Error) > 0 { Err(Failure::silent()) } else { Ok(printed?) }
+    })
 }
 
 async fn database(target: &Target, args: &Args) -> Vec<Finding> {

@@ -10,6 +10,7 @@ use std::time::Duration;
 use posthaste::{Message, MessageId, Rules};
 use posthaste_connect::decode_text;
 
+use super::CommandFuture;
 use crate::database::{Tally, Target};
 use crate::durations;
 use crate::failure::{Failure, note};
@@ -121,24 +122,27 @@ Examples:
   posthaste enqueue --event-type cart.abandoned --delay 30m --idempotency-key cart-17
   generate-events | posthaste enqueue --ndjson -";
 
-pub(crate) async fn run(target: &Target, args: Args) -> Result<(), Failure> {
-    let rules = Rules::default()
-        .max_payload_bytes(args.max_payload_bytes.get())
-        .validate_payload(!args.no_validate_payload)
-        .validate_headers(!args.no_validate_headers);
-    let mut tally = Tally::new(args.skip_duplicates);
-    match args.ndjson {
-        Some(source) => enqueue_many(target, &source, &rules, &mut tally).await?,
-        None => {
-            enqueue_one(target, args.event_type.unwrap_or_default(), args.single, &rules, &mut tally).await?
+pub(crate) fn run(target: &Target, args: Args) -> CommandFuture<'_> {
+    Box::pin(async move {
+        let rules = Rules::default()
+            .max_payload_bytes(args.max_payload_bytes.get())
+            .validate_payload(!args.no_validate_payload)
+            .validate_headers(!args.no_validate_headers);
+        let mut tally = Tally::new(args.skip_duplicates);
+        match args.ndjson {
+            Some(source) => enqueue_many(target, &source, &rules, &mut tally).await?,
+            None => {
+                enqueue_one(target, args.event_type.unwrap_or_default(), args.single, &rules, &mut tally)
+                    .await?
+            }
         }
-    }
-    match tally.skipped {
-        0 => {}
-        1 => note("skipped 1 duplicate"),
-        count => note(&format!("skipped {count} duplicates")),
-    }
-    Ok(())
+        match tally.skipped {
+            0 => {}
+            1 => note("skipped 1 duplicate"),
+            count => note(&format!("skipped {count} duplicates")),
+        }
+        Ok(())
+    })
 }
 
 async fn enqueue_one(

@@ -9,6 +9,7 @@ use posthaste::ops::{
 };
 use serde_json::{Value, json};
 
+use super::CommandFuture;
 use super::filter::{FilterArgs, Timeout, not_found, note_omitted, warn_incomplete};
 use super::message::{InfoJson, key_text};
 use crate::config::Configuration;
@@ -55,22 +56,24 @@ Examples:
   posthaste explain --aggregate order/7
   posthaste explain 01890a5d-ac96-774b-bcce-b302099a8057 --config posthaste.toml";
 
-pub(crate) async fn run(target: &Target, args: Args, config: &Configuration) -> Result<(), Failure> {
-    let operations =
-        args.timeout.operations(&target.open().await?).with_routes(config.routing.relay_routes());
-    let filter = Filter::from(args.filter);
-    let mut other_conditions = filter.clone();
-    match other_conditions.aggregate.take() {
-        _ if !other_conditions.is_empty() => {
-            explain_matches(&operations, filter, args.limit.get(), config, args.json).await
+pub(crate) fn run<'a>(target: &'a Target, args: Args, config: &'a Configuration) -> CommandFuture<'a> {
+    Box::pin(async move {
+        let operations =
+            args.timeout.operations(&target.open().await?).with_routes(config.routing.relay_routes());
+        let filter = Filter::from(args.filter);
+        let mut other_conditions = filter.clone();
+        match other_conditions.aggregate.take() {
+            _ if !other_conditions.is_empty() => {
+                explain_matches(&operations, filter, args.limit.get(), config, args.json).await
+            }
+            Some(key) => Ok(print(operations.explain_key(&key).await?, config, args.json)?),
+            None => {
+                let (keys, outbox) =
+                    (operations.blocking_keys(args.limit.get()).await?, operations.explain_outbox().await?);
+                Ok(print_outbox(keys, outbox, config, args.json)?)
+            }
         }
-        Some(key) => Ok(print(operations.explain_key(&key).await?, config, args.json)?),
-        None => {
-            let (keys, outbox) =
-                (operations.blocking_keys(args.limit.get()).await?, operations.explain_outbox().await?);
-            Ok(print_outbox(keys, outbox, config, args.json)?)
-        }
-    }
+    })
 }
 
 async fn explain_matches(

@@ -5,6 +5,7 @@ use std::num::NonZeroUsize;
 use posthaste::ops::{Cursor, ErrorGroup, Ranking, Search, SearchPage};
 use serde_json::json;
 
+use super::CommandFuture;
 use super::filter::{FilterArgs, Timeout, note_omitted, warn_incomplete};
 use super::message::{self, InfoJson};
 use crate::database::Target;
@@ -57,15 +58,17 @@ Examples:
   posthaste list --state published --since 2h --newest-first
   posthaste list --state dead --group-by error";
 
-pub(crate) async fn run(target: &Target, args: Args) -> Result<(), Failure> {
-    let operations = args.timeout.operations(&target.open().await?);
-    let filter = args.filter.into();
-    if args.group_by.is_some() {
-        return print_groups(&operations.dead_letters(&filter, args.limit.get()).await?, args.json);
-    }
-    let mut search = Search::new(filter);
-    (search.limit, search.newest_first, search.after) = (args.limit.get(), args.newest_first, args.after);
-    print_page(&operations.search(&search).await?, args.json)
+pub(crate) fn run(target: &Target, args: Args) -> CommandFuture<'_> {
+    Box::pin(async move {
+        let operations = args.timeout.operations(&target.open().await?);
+        let filter = args.filter.into();
+        if args.group_by.is_some() {
+            return print_groups(&operations.dead_letters(&filter, args.limit.get()).await?, args.json);
+        }
+        let mut search = Search::new(filter);
+        (search.limit, search.newest_first, search.after) = (args.limit.get(), args.newest_first, args.after);
+        print_page(&operations.search(&search).await?, args.json)
+    })
 }
 
 fn print_page(page: &SearchPage, json: bool) -> Result<(), Failure> {

@@ -2,6 +2,7 @@
 
 use posthaste::{Addition, Admin, Migration};
 
+use super::CommandFuture;
 use crate::database::{Database, DatabaseUrl, Layout, Period, SchemaArgs, Settings, Target};
 use crate::failure::{Failure, diagnostic, note};
 use crate::output::Output;
@@ -72,28 +73,30 @@ const CHOOSE_DIALECT: &str = "for another database, set --database-url to a post
 /// The name of the migration that creates the outbox.
 const OUTBOX_MIGRATION: &str = "outbox";
 
-pub(crate) async fn run(target: &Target, args: Args) -> Result<(), Failure> {
-    let target = target.with(Settings { schema: args.schema, ..Settings::default() });
-    let url = target.url.as_deref().map(DatabaseUrl::parse).transpose()?;
-    if matches!(url, Some(DatabaseUrl::Sqlite(_)))
-        && args.add.iter().any(|name| name == Addition::ENQUEUE_FUNCTION)
-    {
-        return Err(Failure::bad_input("SQLite has no stored functions")
-            .hint("use the INSERT in docs/sql-contract.md"));
-    }
-    if matches!(url, Some(DatabaseUrl::Sqlite(_) | DatabaseUrl::Postgres(_)))
-        && args.add.iter().any(|name| name == Addition::SEQUENCE)
-    {
-        return Err(Failure::bad_input("--add sequence is for MySQL and MariaDB")
-            .hint("remove it; PostgreSQL and SQLite outboxes always have a sequence"));
-    }
-    if args.print {
-        print(&target, url.as_ref(), &args.add, !args.no_enqueue_function)
-    } else if args.check {
-        check(&target, &args.add).await
-    } else {
-        migrate(&target, &args.add).await
-    }
+pub(crate) fn run(target: &Target, args: Args) -> CommandFuture<'_> {
+    Box::pin(async move {
+        let target = target.with(Settings { schema: args.schema, ..Settings::default() });
+        let url = target.url.as_deref().map(DatabaseUrl::parse).transpose()?;
+        if matches!(url, Some(DatabaseUrl::Sqlite(_)))
+            && args.add.iter().any(|name| name == Addition::ENQUEUE_FUNCTION)
+        {
+            return Err(Failure::bad_input("SQLite has no stored functions")
+                .hint("use the INSERT in docs/sql-contract.md"));
+        }
+        if matches!(url, Some(DatabaseUrl::Sqlite(_) | DatabaseUrl::Postgres(_)))
+            && args.add.iter().any(|name| name == Addition::SEQUENCE)
+        {
+            return Err(Failure::bad_input("--add sequence is for MySQL and MariaDB")
+                .hint("remove it; PostgreSQL and SQLite outboxes always have a sequence"));
+        }
+        if args.print {
+            print(&target, url.as_ref(), &args.add, !args.no_enqueue_function)
+        } else if args.check {
+            check(&target, &args.add).await
+        } else {
+            migrate(&target, &args.add).await
+        }
+    })
 }
 
 fn print(

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use posthaste_mysql::PartitionReport;
 
+use super::CommandFuture;
 use crate::database::{Extras, PartitionOutcome, PartitionRequest, Period, Retention, Target};
 use crate::durations;
 use crate::failure::{Failure, diagnostic};
@@ -76,52 +77,54 @@ const ALLOW_BLOCKING: &str =
 /// The delay before a postponed change is retried.
 const RETRY_DELAY: Duration = Duration::from_secs(60);
 
-pub(crate) async fn run(target: &Target, args: Args) -> Result<(), Failure> {
-    args.logs.start();
-    let mut requests = StopRequests::listen()?;
-    let database = target.open().await?;
-    let Some(extras) = database.extras else {
-        return Err(Failure::bad_input("this kind of database has no partitions").hint(
+pub(crate) fn run(target: &Target, args: Args) -> CommandFuture<'_> {
+    Box::pin(async move {
+        args.logs.start();
+        let mut requests = StopRequests::listen()?;
+        let database = target.open().await?;
+        let Some(extras) = database.extras else {
+            return Err(Failure::bad_input("this kind of database has no partitions").hint(
             "partitions are for PostgreSQL and MySQL; elsewhere `posthaste purge` and --retain delete old messages",
         ));
-    };
-    let plan = plan(extras.as_ref(), &args).await?;
-    let mut is_first = true;
-    loop {
-        let pass = tokio::select! {
-            biased;
-            // Cancelling is safe, because each change is atomic.
-            () = requests.next() => return Ok(()),
-            pass = extras.maintain_partitions(&plan) => pass,
         };
-        let report = match pass {
-            Ok(report) => report,
-            // An error in the first run ends the command. Later errors are retried.
-            Err(error) if is_first => return Err(error.into()),
-            Err(error) => {
-                diagnostic(
-                    "warning",
-                    &format!("{error}; trying again in {}", durations::human(args.check_every)),
-                );
-                PartitionOutcome::default()
+        let plan = plan(extras.as_ref(), &args).await?;
+        let mut is_first = true;
+        loop {
+            let pass = tokio::select! {
+                biased;
+                // Cancelling is safe, because each change is atomic.
+                () = requests.next() => return Ok(()),
+                pass = extras.maintain_partitions(&plan) => pass,
+            };
+            let report = match pass {
+                Ok(report) => report,
+                // An error in the first run ends the command. Later errors are retried.
+                Err(error) if is_first => return Err(error.into()),
+                Err(error) => {
+                    diagnostic(
+                        "warning",
+                        &format!("{error}; trying again in {}", durations::human(args.check_every)),
+                    );
+                    PartitionOutcome::default()
+                }
+            };
+            is_first = false;
+            print(&report, args.once)?;
+            if args.once {
+                return if report.postponed.is_empty() { Ok(()) } else { Err(postponed(&report)) };
             }
-        };
-        is_first = false;
-        print(&report, args.once)?;
-        if args.once {
-            return if report.postponed.is_empty() { Ok(()) } else { Err(postponed(&report)) };
+            if needs_blocking(&report) {
+                diagnostic("warning", &format!("{BLOCKING_SPLIT}; {ALLOW_BLOCKING}"));
+            }
+            let is_done = report.postponed.is_empty();
+            let pause = if is_done { args.check_every } else { args.check_every.min(RETRY_DELAY) };
+            tokio::select! {
+                biased;
+                () = requests.next() => return Ok(()),
+                () = tokio::time::sleep(pause) => {}
+            }
         }
-        if needs_blocking(&report) {
-            diagnostic("warning", &format!("{BLOCKING_SPLIT}; {ALLOW_BLOCKING}"));
-        }
-        let is_done = report.postponed.is_empty();
-        let pause = if is_done { args.check_every } else { args.check_every.min(RETRY_DELAY) };
-        tokio::select! {
-            biased;
-            () = requests.next() => return Ok(()),
-            () = tokio::time::sleep(pause) => {}
-        }
-    }
+    })
 }
 
 async fn plan(extras: &dyn Extras, args: &Args) -> Result<PartitionRequest, Failure> {

@@ -3,6 +3,7 @@
 use posthaste::{Admin, ErrorKind};
 use serde_json::json;
 
+use super::CommandFuture;
 use crate::config::nearest;
 use crate::database::Target;
 use crate::escape::printable;
@@ -37,34 +38,36 @@ message stays; `posthaste retry` ends it.
 Examples:
   posthaste resume rabbit";
 
-pub(crate) async fn run(target: &Target, args: Args, paused: bool) -> Result<(), Failure> {
-    let admin = target.open().await?.admin;
-    let changed = match admin.set_paused(&args.destination, paused).await {
-        Err(error) if error.kind() == ErrorKind::InvalidInput => {
-            return Err(Failure::from(error).hint(suggest(&*admin, &args.destination).await));
+pub(crate) fn run(target: &Target, args: Args, paused: bool) -> CommandFuture<'_> {
+    Box::pin(async move {
+        let admin = target.open().await?.admin;
+        let changed = match admin.set_paused(&args.destination, paused).await {
+            Err(error) if error.kind() == ErrorKind::InvalidInput => {
+                return Err(Failure::from(error).hint(suggest(&*admin, &args.destination).await));
+            }
+            changed => changed?,
+        };
+        let backoff_ended = !paused && end_backoff(&*admin).await;
+        if backoff_ended && admin.stats(Some(1)).await.is_ok_and(|stats| stats.waiting.count > 0) {
+            diagnostic(
+                "note",
+                "some messages wait for a delay or retry time of their own; see `posthaste retry`",
+            );
         }
-        changed => changed?,
-    };
-    let backoff_ended = !paused && end_backoff(&*admin).await;
-    if backoff_ended && admin.stats(Some(1)).await.is_ok_and(|stats| stats.waiting.count > 0) {
-        diagnostic(
-            "note",
-            "some messages wait for a delay or retry time of their own; see `posthaste retry`",
-        );
-    }
-    let mut output = Output::new();
-    if args.json {
-        output.json(&json!({ "destination": args.destination, "paused": paused, "changed": changed, "backoff_ended": backoff_ended }))?;
-    } else {
-        let name = printable(&args.destination);
-        output.line(match (paused, changed) {
-            (true, true) => format!("paused {name}"),
-            (true, false) => format!("{name} was already paused"),
-            (false, true) => format!("resumed {name}"),
-            (false, false) => format!("{name} was not paused"),
-        })?;
-    }
-    Ok(output.finish()?)
+        let mut output = Output::new();
+        if args.json {
+            output.json(&json!({ "destination": args.destination, "paused": paused, "changed": changed, "backoff_ended": backoff_ended }))?;
+        } else {
+            let name = printable(&args.destination);
+            output.line(match (paused, changed) {
+                (true, true) => format!("paused {name}"),
+                (true, false) => format!("{name} was already paused"),
+                (false, true) => format!("resumed {name}"),
+                (false, false) => format!("{name} was not paused"),
+            })?;
+        }
+        Ok(output.finish()?)
+    })
 }
 
 /// Makes the relays retry immediately. Returns whether that succeeded; the command does not depend on it.

@@ -3,16 +3,17 @@
 use std::num::NonZeroUsize;
 use std::time::Duration;
 
+use async_trait::async_trait;
 use posthaste::ops::{Action, Repair};
 use posthaste::{Admin, Error, Purge, PurgeReport};
 
+use super::CommandFuture;
 use super::filter::{FILTER, FilterArgs};
 use super::repair::batches::{self, Batches};
 use super::repair::report::Report;
 use super::repair::{self, Options};
 use crate::database::Target;
 use crate::durations;
-use crate::failure::Failure;
 use crate::numbers::at_least_one;
 
 const MAX_BATCH: usize = 10_000;
@@ -50,19 +51,26 @@ Examples:
   posthaste purge --older-than 90d --include-dead --limit 1000000
   posthaste purge --aggregate customer/7 --include-dead";
 
-pub(crate) async fn run(target: &Target, args: Args) -> Result<(), Failure> {
-    let Args { older_than, include_dead, limit, options, filter } = args;
-    let mut repair = Repair::new(Action::Purge, filter.into());
-    (repair.older_than, repair.include_dead, repair.limit) = (older_than, include_dead, Some(limit.get()));
-    let database = target.open().await?;
-    match older_than {
-        Some(older_than) if repair.filter.is_empty() && !options.needs_count() => {
-            let remaining = Purge { older_than, include_dead, limit: limit.get() };
-            batches::run(&mut ByAge { admin: &*database.admin, remaining }, Report::new(&repair), &options)
+pub(crate) fn run(target: &Target, args: Args) -> CommandFuture<'_> {
+    Box::pin(async move {
+        let Args { older_than, include_dead, limit, options, filter } = args;
+        let mut repair = Repair::new(Action::Purge, filter.into());
+        (repair.older_than, repair.include_dead, repair.limit) =
+            (older_than, include_dead, Some(limit.get()));
+        let database = target.open().await?;
+        match older_than {
+            Some(older_than) if repair.filter.is_empty() && !options.needs_count() => {
+                let remaining = Purge { older_than, include_dead, limit: limit.get() };
+                batches::run(
+                    &mut ByAge { admin: &*database.admin, remaining },
+                    Report::new(&repair),
+                    &options,
+                )
                 .await
+            }
+            _ => repair::execute(&database, &repair, &options).await,
         }
-        _ => repair::execute(&database, &repair, &options).await,
-    }
+    })
 }
 
 /// A purge that needs no list of messages, and skips locked rows.
@@ -71,6 +79,7 @@ struct ByAge<'a> {
     remaining: Purge,
 }
 
+#[async_trait(?Send)]
 impl Batches for ByAge<'_> {
     fn remaining(&self) -> u64 {
         self.remaining.limit as u64

@@ -16,6 +16,7 @@ use self::args::ExitArgs;
 pub(crate) use self::args::{Args, RelayArgs};
 pub(crate) use self::destination::Plan;
 use self::monitor::Monitor;
+use super::CommandFuture;
 use crate::config::Configuration;
 use crate::database::Target;
 use crate::durations::human;
@@ -25,11 +26,13 @@ use crate::logging::LogArgs;
 use crate::output::messages;
 use crate::shutdown::StopRequests;
 
-pub(crate) async fn run(target: &Target, args: Args, config: &Configuration) -> Result<(), Failure> {
-    let Args { until, settings } = args;
-    settings.logs.start();
-    let result = publish(target, &until, &settings, config).await;
-    result.map_err(|failure| settings.logs.log_failure(failure))
+pub(crate) fn run<'a>(target: &'a Target, args: Args, config: &'a Configuration) -> CommandFuture<'a> {
+    Box::pin(async move {
+        let Args { until, settings } = args;
+        settings.logs.start();
+        let result = publish(target, &until, &settings, config).await;
+        result.map_err(|failure| settings.logs.log_failure(failure))
+    })
 }
 
 async fn publish(
@@ -153,10 +156,15 @@ async fn run_relay(relay: Relay, until: &ExitArgs) -> Result<Summary, Error> {
         relay.run_once().await
     } else if until.drain {
         relay.drain().await
-    } else if let Some(time) = until.for_time {
-        relay.run_until(tokio::time::sleep(time)).await
     } else {
-        relay.run_until(std::future::pending()).await
+        let timer = until.for_time.map(tokio::time::sleep);
+        let time_limit = async {
+            match timer {
+                Some(timer) => timer.await,
+                None => std::future::pending().await,
+            }
+        };
+        relay.run_until(time_limit).await
     }
 }
 

@@ -12,6 +12,7 @@ use posthaste::ops::{Action, Filter, Operations, Plan, Repair};
 
 pub(super) use self::options::Options;
 use self::report::Report;
+use super::CommandFuture;
 use super::filter::FilterArgs;
 use super::message;
 use crate::confirm;
@@ -53,14 +54,16 @@ impl From<DiscardArgs> for Args {
     }
 }
 
-pub(crate) async fn run(target: &Target, action: Action, args: Args) -> Result<(), Failure> {
-    let mut repair = Repair::new(action, Filter::from(args.filter));
-    if repair.filter.is_empty() && !args.all {
-        let hint = "give ids, a filter such as --aggregate or --event-type, or --all";
-        return Err(Failure::bad_input("no messages are selected").hint(hint));
-    }
-    repair.limit = args.limit.map(NonZeroUsize::get);
-    execute(&target.open().await?, &repair, &args.options).await
+pub(crate) fn run(target: &Target, action: Action, args: Args) -> CommandFuture<'_> {
+    Box::pin(async move {
+        let mut repair = Repair::new(action, Filter::from(args.filter));
+        if repair.filter.is_empty() && !args.all {
+            let hint = "give ids, a filter such as --aggregate or --event-type, or --all";
+            return Err(Failure::bad_input("no messages are selected").hint(hint));
+        }
+        repair.limit = args.limit.map(NonZeroUsize::get);
+        execute(&target.open().await?, &repair, &args.options).await
+    })
 }
 
 pub(super) async fn execute(database: &Database, repair: &Repair, options: &Options) -> Result<(), Failure> {

@@ -6,6 +6,7 @@ use posthaste::MessageDetails;
 use posthaste::ops::Search;
 use serde::Serialize;
 
+use super::CommandFuture;
 use super::filter::{FilterArgs, Timeout, not_found, warn_incomplete};
 use super::message::{InfoJson, key_text, state_style};
 use crate::database::Target;
@@ -38,35 +39,37 @@ Examples:
   posthaste show 01890a5d-ac96-774b-bcce-b302099a8057
   posthaste show --idempotency-key payment-42 --json | jq -r .payload";
 
-pub(crate) async fn run(target: &Target, args: Args) -> Result<(), Failure> {
-    let mut search = Search::new(args.filter.into());
-    if search.filter.is_empty() {
-        return Err(Failure::bad_input("no message is selected")
-            .hint("give an ID, or a filter such as --idempotency-key"));
-    }
-    // A recent message is the most likely to be wanted, and a scan may time out.
-    (search.limit, search.newest_first) = (2, true);
-    let database = target.open().await?;
-    let page = args.timeout.operations(&database).search(&search).await?;
-    if page.timed_out {
-        warn_incomplete(page.suggested_index);
-    }
-    let message = match page.messages.as_slice() {
-        [] => None,
-        [only] => database.admin.show(only.info.id).await?,
-        _ => {
-            let hint = format!("choose an id from `{}`", search.filter.command("list"));
-            return Err(Failure::failed("more than one message matches").hint(hint));
+pub(crate) fn run(target: &Target, args: Args) -> CommandFuture<'_> {
+    Box::pin(async move {
+        let mut search = Search::new(args.filter.into());
+        if search.filter.is_empty() {
+            return Err(Failure::bad_input("no message is selected")
+                .hint("give an ID, or a filter such as --idempotency-key"));
         }
-    };
-    let message = message.ok_or_else(|| not_found(&search.filter))?;
-    let mut output = Output::new();
-    if args.json {
-        output.json(&DetailsJson::new(&message))?;
-    } else {
-        print(&mut output, &message)?;
-    }
-    Ok(output.finish()?)
+        // A recent message is the most likely to be wanted, and a scan may time out.
+        (search.limit, search.newest_first) = (2, true);
+        let database = target.open().await?;
+        let page = args.timeout.operations(&database).search(&search).await?;
+        if page.timed_out {
+            warn_incomplete(page.suggested_index);
+        }
+        let message = match page.messages.as_slice() {
+            [] => None,
+            [only] => database.admin.show(only.info.id).await?,
+            _ => {
+                let hint = format!("choose an id from `{}`", search.filter.command("list"));
+                return Err(Failure::failed("more than one message matches").hint(hint));
+            }
+        };
+        let message = message.ok_or_else(|| not_found(&search.filter))?;
+        let mut output = Output::new();
+        if args.json {
+            output.json(&DetailsJson::new(&message))?;
+        } else {
+            print(&mut output, &message)?;
+        }
+        Ok(output.finish()?)
+    })
 }
 
 #[derive(Serialize)]

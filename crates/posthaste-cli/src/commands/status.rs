@@ -7,9 +7,10 @@ use posthaste::{Count, DestinationInfo, RelayInfo, Stats};
 use posthaste_connect::redact;
 use serde::Serialize;
 
+use super::CommandFuture;
 use crate::database::Target;
 use crate::durations::human;
-use crate::failure::{Failure, diagnostic};
+use crate::failure::diagnostic;
 use crate::incidents::{IncidentJson, UnsettledJson};
 use crate::output::{Output, Style, Table};
 
@@ -57,26 +58,28 @@ Examples:
   posthaste status
   posthaste status --json | jq .oldest_ready_age_seconds";
 
-pub(crate) async fn run(target: &Target, args: Args) -> Result<(), Failure> {
-    let cap = (!args.exact).then_some(CAP);
-    let database = target.open().await?;
-    let stats = match cap {
-        Some(cap) => capped_stats(&*database.admin, cap, MAX_ROWS).await?,
-        None => database.admin.stats(None).await?,
-    };
-    let published = database.admin.count_processed(cap).await.unwrap_or_else(|error| {
-        diagnostic("warning", &format!("published messages cannot be counted: {error}"));
-        None
-    });
-    let health = Health::load(&*database.admin, &stats).await;
-    database.print_warnings().await;
-    let mut output = Output::new();
-    if args.json {
-        output.json(&Status::new(&stats, published, &health, cap))?;
-    } else {
-        print(&mut output, &stats, published, &health)?;
-    }
-    Ok(output.finish()?)
+pub(crate) fn run(target: &Target, args: Args) -> CommandFuture<'_> {
+    Box::pin(async move {
+        let cap = (!args.exact).then_some(CAP);
+        let database = target.open().await?;
+        let stats = match cap {
+            Some(cap) => capped_stats(&*database.admin, cap, MAX_ROWS).await?,
+            None => database.admin.stats(None).await?,
+        };
+        let published = database.admin.count_processed(cap).await.unwrap_or_else(|error| {
+            diagnostic("warning", &format!("published messages cannot be counted: {error}"));
+            None
+        });
+        let health = Health::load(&*database.admin, &stats).await;
+        database.print_warnings().await;
+        let mut output = Output::new();
+        if args.json {
+            output.json(&Status::new(&stats, published, &health, cap))?;
+        } else {
+            print(&mut output, &stats, published, &health)?;
+        }
+        Ok(output.finish()?)
+    })
 }
 
 #[derive(Serialize)]

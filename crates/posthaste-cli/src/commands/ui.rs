@@ -8,6 +8,7 @@ use clap::builder::BoolishValueParser;
 use posthaste_connect::Secret;
 use posthaste_ui::Dashboard;
 
+use super::CommandFuture;
 use crate::config::Configuration;
 use crate::database::Target;
 use crate::durations;
@@ -99,19 +100,21 @@ Examples:
   posthaste ui --read-only --hide-payloads
   posthaste ui --listen 0.0.0.0:9187 --password-file /run/secrets/ui --allow-host outbox.example.com";
 
-pub(crate) async fn run(target: &Target, args: Args, config: &Configuration) -> Result<(), Failure> {
-    let mut dashboard = Dashboard::new(target.open().await?.admin)
-        .title(args.title.as_ref().unwrap_or(&target.table))
-        .routes(config.routing.relay_routes())
-        .time_limit(args.time_limit)
-        .refresh_interval(args.refresh);
-    if target.table != "outbox" {
-        dashboard = dashboard.cli_option("--table", &target.table);
-    }
-    let mut stop = StopRequests::listen()?;
-    let _server = args.server.serve(dashboard).await?;
-    stop.next().await;
-    Ok(())
+pub(crate) fn run<'a>(target: &'a Target, args: Args, config: &'a Configuration) -> CommandFuture<'a> {
+    Box::pin(async move {
+        let mut dashboard = Dashboard::new(target.open().await?.admin)
+            .title(args.title.as_ref().unwrap_or(&target.table))
+            .routes(config.routing.relay_routes())
+            .time_limit(args.time_limit)
+            .refresh_interval(args.refresh);
+        if target.table != "outbox" {
+            dashboard = dashboard.cli_option("--table", &target.table);
+        }
+        let mut stop = StopRequests::listen()?;
+        let _server = args.server.serve(dashboard).await?;
+        stop.next().await;
+        Ok(())
+    })
 }
 
 impl ServerArgs {

@@ -88,7 +88,7 @@ impl Plan {
 
     /// Configures a relay that is only validated, not run.
     pub(crate) fn attach_null_publishers(&self, builder: RelayBuilder, settings: &RelayArgs) -> RelayBuilder {
-        self.attach(builder, settings, std::iter::repeat(Arc::new(Null) as Arc<dyn Client>))
+        self.attach(builder, settings, &mut std::iter::repeat(Arc::new(Null) as Arc<dyn Client>))
     }
 
     /// Starts the publishers and adds them to the relay.
@@ -99,7 +99,7 @@ impl Plan {
     ) -> Result<(RelayBuilder, Served<'_>), Failure> {
         let clients = self.served().map(|(planned, config)| Ok((planned, config.start()?)));
         let clients = clients.collect::<Result<Vec<_>, Failure>>()?;
-        let builder = self.attach(builder, settings, clients.iter().map(|(_, client)| client.clone()));
+        let builder = self.attach(builder, settings, &mut clients.iter().map(|(_, client)| client.clone()));
         Ok((builder, Served(clients)))
     }
 
@@ -108,7 +108,7 @@ impl Plan {
         &self,
         mut builder: RelayBuilder,
         settings: &RelayArgs,
-        mut clients: impl Iterator<Item = Arc<dyn Client>>,
+        clients: &mut dyn Iterator<Item = Arc<dyn Client>>,
     ) -> RelayBuilder {
         for planned in &self.destinations {
             builder = match planned.config.as_ref().and_then(|_| clients.next()) {

@@ -3,6 +3,7 @@
 use std::num::NonZeroU32;
 use std::time::Duration;
 
+use async_trait::async_trait;
 use posthaste::Error;
 use posthaste::ops::{Action, Plan};
 use tokio::time::{MissedTickBehavior, interval};
@@ -15,6 +16,7 @@ use crate::progress::Progress;
 use crate::shutdown::StopRequests;
 
 /// Work that is done one transaction at a time.
+#[async_trait(?Send)]
 pub(crate) trait Batches {
     /// An upper bound on the messages that are left.
     fn remaining(&self) -> u64;
@@ -23,6 +25,7 @@ pub(crate) trait Batches {
     async fn apply(&mut self, max_rows: usize, report: &mut Report<'_>) -> Result<(), Error>;
 }
 
+#[async_trait(?Send)]
 impl Batches for Plan {
     fn remaining(&self) -> u64 {
         self.total() - self.done()
@@ -39,7 +42,7 @@ impl Batches for Plan {
 
 /// Runs the batches and prints the report, also after a signal or when a later batch fails.
 pub(crate) async fn run(
-    work: &mut impl Batches,
+    work: &mut dyn Batches,
     mut report: Report<'_>,
     options: &Options,
 ) -> Result<(), Failure> {
