@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use posthaste::internal::backoff::exponential;
+
 use super::monitor::Monitor;
 use crate::database::{Database, Target};
 use crate::failure::Failure;
@@ -17,7 +19,7 @@ pub(super) async fn open(
     monitor: &Monitor,
     requests: &mut StopRequests,
 ) -> Result<Option<Database>, Failure> {
-    let mut delay = MIN_RETRY_DELAY;
+    let mut retries = 0;
     loop {
         let failure = tokio::select! {
             opened = open_once(target) => match opened {
@@ -29,13 +31,14 @@ pub(super) async fn open(
         if !wait || !failure.is_transient() {
             return Err(failure);
         }
+        let delay = exponential(MIN_RETRY_DELAY, retries, MAX_RETRY_DELAY);
         tracing::warn!(reason = failure.text(), retry_in = ?delay, "the database cannot be reached; trying again");
         monitor.waiting(&format!("waiting for the database: {}", failure.text()));
         tokio::select! {
             () = tokio::time::sleep(delay) => {}
             () = requests.next() => return Ok(None),
         }
-        delay = (delay * 2).min(MAX_RETRY_DELAY);
+        retries = retries.saturating_add(1);
     }
 }
 

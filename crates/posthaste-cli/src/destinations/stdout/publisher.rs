@@ -278,24 +278,20 @@ mod tests {
     use std::time::UNIX_EPOCH;
 
     use bytes::Bytes;
-    use posthaste::{FailureClass, Key, Lane, Position};
+    use posthaste::{FailureClass, Key};
 
     use super::*;
 
     fn record(payload: Option<&'static [u8]>) -> Arc<Record> {
         Arc::new(Record {
-            id: MessageId::generate(),
-            lane: Lane(0),
-            position: Position::from_sequence(1),
             event_type: "order.created".into(),
             aggregate: Key::new("order", "7"),
             payload: payload.map(Bytes::from_static),
             content_type: None,
             headers: BTreeMap::from([("tenant".to_owned(), "acme".to_owned())]),
-            idempotency_key: None,
             attempts: 1,
             enqueued_at: UNIX_EPOCH + Duration::from_millis(1_767_225_600_250),
-            held_back: false,
+            ..posthaste_testkit::record("7")
         })
     }
 
