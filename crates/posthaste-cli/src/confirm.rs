@@ -15,7 +15,6 @@ pub(crate) fn ask(question: &str) -> bool {
 /// Whether a user can see a question and answer it.
 pub(crate) fn is_interactive() -> bool {
     // A background job that reads from its terminal is suspended.
-    #[cfg(unix)]
     if rustix::termios::tcgetpgrp(io::stdin())
         .is_ok_and(|foreground| foreground != rustix::process::getpgrp())
     {

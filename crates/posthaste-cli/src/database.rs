@@ -1,5 +1,5 @@
 //! Access to the database. A new kind of database needs a scheme in `url.rs`, a file beside `sqlite.rs`, and an arm in
-//! [`Target::connect`] and [`Target::migrations`].
+//! [`Target::connect`].
 
 mod extras;
 mod handle;
@@ -13,9 +13,7 @@ mod url;
 use posthaste::dialect::{RESTORE_MIGRATION, missing_rows};
 use posthaste::{Error, ErrorKind, Migration};
 
-pub(crate) use self::extras::{
-    CleanupOutcome, CleanupRequest, Extras, PartitionOutcome, PartitionRequest, Retention,
-};
+pub(crate) use self::extras::{CleanupOutcome, CleanupRequest, Extras, PartitionOutcome, PartitionRequest};
 pub(crate) use self::handle::Database;
 pub(crate) use self::producer::Tally;
 use self::settings::Kind;
@@ -89,14 +87,8 @@ impl Target {
                 self.settings.check_supported(Kind::Sqlite)?;
                 sqlite::migrations(&self.table)
             }
-            Some(DatabaseUrl::Postgres(url)) => {
-                self.settings.check_supported(Kind::Postgres)?;
-                postgres::migrations(&url, &self.table, &self.settings)
-            }
-            Some(DatabaseUrl::MySql(url)) => {
-                self.settings.check_supported(Kind::MySql)?;
-                mysql::migrations(&url, &self.table, &self.settings)
-            }
+            // The stores connect lazily.
+            Some(_) => Ok(self.connect(false)?.admin.migration_sql()),
         }
     }
 

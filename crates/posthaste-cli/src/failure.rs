@@ -105,6 +105,10 @@ pub(crate) fn diagnostic(label: &str, text: &str) {
     let _ = writeln!(io::stderr(), "{label}: {}", sanitize(text));
 }
 
+pub(crate) fn warn(text: &str) {
+    diagnostic("warning", text);
+}
+
 /// Makes a message that may quote input safe to print: one short line without passwords or control characters.
 pub(crate) fn sanitize(text: &str) -> String {
     let line = printable(&redact(text).split_whitespace().collect::<Vec<_>>().join(" "));

@@ -1,6 +1,5 @@
 //! The relay's liveness and readiness, for `/livez`, `/readyz` and the service manager.
 
-use std::fmt;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -23,7 +22,7 @@ pub(crate) type FaultCheck = Box<dyn Fn() -> Option<String> + Send + Sync>;
 pub(crate) struct Health {
     phase: Mutex<Phase>,
     idle_poll: Duration,
-    fault_checks: Mutex<Vec<(String, FaultCheck)>>,
+    checks: Mutex<Vec<(String, FaultCheck)>>,
 }
 
 enum Phase {
@@ -84,7 +83,7 @@ struct Destination {
 impl Health {
     pub(crate) fn new(idle_poll: Duration) -> Self {
         let phase = Phase::Starting("starting".to_owned());
-        Self { phase: Mutex::new(phase), idle_poll, fault_checks: Mutex::default() }
+        Self { phase: Mutex::new(phase), idle_poll, checks: Mutex::default() }
     }
 
     /// Records why the relay is not running yet.
@@ -93,8 +92,8 @@ impl Health {
     }
 
     /// Records that the relay is running, with a fault check for each destination.
-    pub(crate) fn running(&self, relay: RelayHandle, fault_checks: Vec<(String, FaultCheck)>) {
-        *self.fault_checks.lock().unwrap_or_else(PoisonError::into_inner) = fault_checks;
+    pub(crate) fn running(&self, relay: RelayHandle, checks: Vec<(String, FaultCheck)>) {
+        *self.checks.lock().unwrap_or_else(PoisonError::into_inner) = checks;
         *self.phase() = Phase::Running(relay);
     }
 
@@ -130,7 +129,7 @@ impl Health {
         if stopping {
             reasons.push("stopping".to_owned());
         }
-        for (name, check) in &*self.fault_checks.lock().unwrap_or_else(PoisonError::into_inner) {
+        for (name, check) in &*self.checks.lock().unwrap_or_else(PoisonError::into_inner) {
             reasons.extend(check().map(|fault| format!("destination {name}: {}", redact(&fault))));
         }
         Readiness { ready: reasons.is_empty(), reasons, details: Some(Details::new(&snapshot)) }
@@ -138,12 +137,6 @@ impl Health {
 
     fn phase(&self) -> MutexGuard<'_, Phase> {
         self.phase.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-}
-
-impl fmt::Debug for Health {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("Health")
     }
 }
 

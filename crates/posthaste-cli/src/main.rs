@@ -39,7 +39,7 @@ use crate::cli::{Cli, Command};
 use crate::commands::config::ConfigCommand;
 use crate::config::{Configuration, ParseError};
 use crate::database::{Settings, Target, has_password};
-use crate::failure::{Failure, MAX_MESSAGE_BYTES, diagnostic, note, sanitize};
+use crate::failure::{Failure, MAX_MESSAGE_BYTES, note, sanitize, warn};
 
 fn main() -> ExitCode {
     posthaste::text::redirect_warnings(warnings::add);
@@ -56,7 +56,7 @@ fn execute(Parsed { cli, config, with_password }: Parsed) -> ExitCode {
         let text = format!(
             "the password in {option} can be seen by other users of this machine; set {variable} instead"
         );
-        diagnostic("warning", &text);
+        warn(&text);
     }
     let target =
         Target { url: cli.global.database_url, table: cli.global.table, settings: Settings::default() };
@@ -87,7 +87,7 @@ async fn dispatch(target: &Target, command: Command, config: &Configuration) -> 
             let ConfigCommand::Check(check) = args.command;
             commands::config::run(target, &check, config, &Cli::command())
         }
-        Command::Status(args) => commands::status::run(target, args).await,
+        Command::Status(args) => commands::status::run(target, &args).await,
         Command::Ui(args) => commands::ui::run(target, args, config).await,
         Command::Doctor(args) => commands::doctor::run(target, &args, config).await,
         Command::Pause(args) => commands::pause::run(target, args, true).await,

@@ -14,7 +14,7 @@ use prometheus_client::encoding::prometheus_text;
 use prometheus_client::registry::Registry;
 
 use self::events::EventMetrics;
-pub(crate) use self::state::State;
+use self::state::State;
 pub(crate) use self::table::TableStats;
 
 /// The content type of `/metrics`.
@@ -24,15 +24,17 @@ pub(crate) const CONTENT_TYPE: &str = prometheus_text::CONTENT_TYPE;
 pub(crate) struct Metrics {
     registry: Registry,
     events: EventMetrics,
+    pub(crate) state: State,
 }
 
 impl Metrics {
     /// Registers every metric family, with initial samples for `destinations`.
-    pub(crate) fn new(destinations: &[String], state: State) -> Self {
+    pub(crate) fn new(destinations: &[String]) -> Self {
+        let state = State::default();
         let mut registry = Registry::with_prefix("posthaste");
         let events = EventMetrics::new(destinations, &mut registry);
-        registry.register_collector(Box::new(state));
-        Self { registry, events }
+        registry.register_collector(Box::new(state.clone()));
+        Self { registry, events, state }
     }
 
     /// Encodes all metrics in the Prometheus text format.

@@ -3,7 +3,7 @@
 
 use std::sync::{Mutex, PoisonError};
 
-use crate::failure::diagnostic;
+use crate::failure::warn;
 
 /// Every line of an input file can cause a different warning.
 const MAX_WARNINGS: usize = 20;
@@ -27,7 +27,7 @@ pub(crate) fn add(warning: String) {
 
 /// Prints earlier and later warnings to stderr, unless they already go to the log.
 pub(crate) fn print_as_text() {
-    print_with(|warning| diagnostic("warning", warning));
+    print_with(warn);
 }
 
 /// Logs earlier and later warnings, unless they already go to stderr.

@@ -6,7 +6,7 @@ use super::CommandFuture;
 use super::repair::report::skipped_as_locked;
 use crate::database::{CleanupOutcome, CleanupRequest, Extras, Target};
 use crate::durations;
-use crate::failure::{Failure, diagnostic};
+use crate::failure::{Failure, warn};
 use crate::logging::LogArgs;
 use crate::output::{Output, messages};
 use crate::shutdown::StopRequests;
@@ -97,7 +97,7 @@ pub(crate) fn run(target: &Target, args: Args) -> CommandFuture<'_> {
 
 async fn clean_up(extras: &dyn Extras, request: &CleanupRequest, args: &Args) -> CleanupOutcome {
     extras.clean_up(request).await.unwrap_or_else(|error| {
-        diagnostic("warning", &format!("{error}; trying again in {}", durations::human(args.check_every)));
+        warn(&format!("{error}; trying again in {}", durations::human(args.check_every)));
         CleanupOutcome::default()
     })
 }

@@ -8,7 +8,7 @@ use posthaste::{MemoryStore, Relay};
 use super::relay::{Plan, RelayArgs};
 use crate::config::Configuration;
 use crate::database::Target;
-use crate::failure::{Failure, diagnostic};
+use crate::failure::{Failure, warn};
 use crate::output::Output;
 
 #[derive(Debug, clap::Args)]
@@ -54,7 +54,7 @@ pub(crate) fn run(
     let builder = settings.configure(Relay::builder(Arc::new(MemoryStore::new(1))));
     plan.attach_null_publishers(builder, settings).build()?;
     for warning in plan.warnings() {
-        diagnostic("warning", &format!("{}; {}", warning.message, warning.fix.unwrap_or_default()));
+        warn(&format!("{}; {}", warning.message, warning.fix.unwrap_or_default()));
     }
     let mut output = Output::new();
     config.print(&mut output, cli)?;

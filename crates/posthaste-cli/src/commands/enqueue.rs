@@ -129,12 +129,10 @@ pub(crate) fn run(target: &Target, args: Args) -> CommandFuture<'_> {
             .validate_payload(!args.no_validate_payload)
             .validate_headers(!args.no_validate_headers);
         let mut tally = Tally::new(args.skip_duplicates);
+        let event_type = args.event_type.unwrap_or_default();
         match args.ndjson {
             Some(source) => enqueue_many(target, &source, &rules, &mut tally).await?,
-            None => {
-                enqueue_one(target, args.event_type.unwrap_or_default(), args.single, &rules, &mut tally)
-                    .await?
-            }
+            None => enqueue_one(target, event_type, args.single, &rules, &mut tally).await?,
         }
         match tally.skipped {
             0 => {}

@@ -8,7 +8,7 @@ use posthaste::{Clock, Error, Glob, Key, MessageId, SystemClock};
 
 use crate::database::Database;
 use crate::durations::{self, OrForever};
-use crate::failure::{Failure, diagnostic};
+use crate::failure::{Failure, diagnostic, warn};
 
 /// The id of the argument group, for rules such as `required_unless_present`.
 pub(super) const FILTER: &str = "filter";
@@ -108,10 +108,7 @@ impl Timeout {
 
 /// Reports a search that timed out. `index` is the addition that would avoid the scan.
 pub(super) fn warn_incomplete(index: Option<&str>) {
-    diagnostic(
-        "warning",
-        "the search reached its time limit before it scanned every message; the result is incomplete",
-    );
+    warn("the search reached its time limit before it scanned every message; the result is incomplete");
     let index = index.map(|name| format!(", or add an index with `posthaste migrate --add {name}`"));
     diagnostic("hint", &format!("raise --timeout or narrow the search{}", index.unwrap_or_default()));
 }

@@ -3,8 +3,8 @@
 use posthaste::{Addition, Admin, Migration};
 
 use super::CommandFuture;
-use crate::database::{Database, DatabaseUrl, Layout, Period, SchemaArgs, Settings, Target};
-use crate::failure::{Failure, diagnostic, note};
+use crate::database::{Database, DatabaseUrl, Layout, SchemaArgs, Settings, Target};
+use crate::failure::{Failure, diagnostic, note, warn};
 use crate::output::Output;
 
 #[derive(Debug, clap::Args)]
@@ -109,14 +109,11 @@ fn print(
         return Err(Failure::bad_input(format!("--print cannot be used with --add {index}"))
             .hint("run it without --print to change the table"));
     }
-    if matches!(url, None | Some(DatabaseUrl::Sqlite(_))) && !additions.is_empty() {
+    let is_sqlite = matches!(url, None | Some(DatabaseUrl::Sqlite(_)));
+    if is_sqlite && !additions.is_empty() {
         return Err(Failure::bad_input("--print with --add is not available for SQLite").hint(CHOOSE_DIALECT));
     }
-    let extras = if matches!(url, None | Some(DatabaseUrl::Sqlite(_))) {
-        None
-    } else {
-        target.open_unchecked()?.extras
-    };
+    let extras = if is_sqlite { None } else { target.open_unchecked()?.extras };
     let schema = &target.settings.schema;
     let mut scripts = Vec::new();
     match extras {
@@ -197,8 +194,11 @@ async fn migrate(target: &Target, additions: &[String]) -> Result<(), Failure> {
     if applied.iter().any(|migration| migration.name == OUTBOX_MIGRATION) {
         return Ok(());
     }
-    if let (Some(extras), Some(wanted)) = (&database.extras, schema.partition) {
-        check_partitions(extras.partitioned_by().await?, wanted)?;
+    if let (Some(extras), Some(wanted)) = (&database.extras, schema.partition)
+        && extras.partitioned_by().await?.is_some_and(|existing| existing != wanted)
+    {
+        return Err(Failure::bad_input("the outbox already exists with a different partition period")
+            .hint("`posthaste partitions --partition` sets the period of new partitions"));
     }
     if schema.lanes.is_some() || schema.payload.is_some() {
         note("the outbox already exists; --payload and --lanes apply only when it is created");
@@ -221,7 +221,7 @@ async fn report_additions(database: &Database, missing: &[String], was_current: 
         match database.admin.apply_addition(name).await {
             Ok(_) if was_current => diagnostic("note", installed),
             Ok(_) => {}
-            Err(error) => diagnostic("warning", &format!("{error}. The tables are ready; {impact}")),
+            Err(error) => warn(&format!("{error}. The tables are ready; {impact}")),
         }
     }
     if let Some(extras) = &database.extras
@@ -253,17 +253,6 @@ fn print_adoption_changes(table: &str, changes: &[String]) {
             _ => "changes no row",
         };
         note(&format!("  {change} ({impact})"));
-    }
-}
-
-/// Fails if the existing outbox has a different partition period.
-fn check_partitions(existing: Option<Period>, wanted: Period) -> Result<(), Failure> {
-    match existing {
-        Some(existing) if existing != wanted => {
-            Err(Failure::bad_input("the outbox already exists with a different partition period")
-                .hint("`posthaste partitions --partition` sets the period of new partitions"))
-        }
-        Some(_) | None => Ok(()),
     }
 }
 

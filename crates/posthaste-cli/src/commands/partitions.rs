@@ -5,9 +5,9 @@ use std::time::Duration;
 use posthaste_mysql::PartitionReport;
 
 use super::CommandFuture;
-use crate::database::{Extras, PartitionOutcome, PartitionRequest, Period, Retention, Target};
-use crate::durations;
-use crate::failure::{Failure, diagnostic};
+use crate::database::{Extras, PartitionOutcome, PartitionRequest, Period, Target};
+use crate::durations::{self, OrForever};
+use crate::failure::{Failure, warn};
 use crate::logging::LogArgs;
 use crate::output::Output;
 use crate::shutdown::StopRequests;
@@ -23,7 +23,7 @@ pub(crate) struct Args {
     /// How long to keep a partition after it ends; 0 or `forever` drops none [default: 7d; MySQL: forever]
     #[arg(long, value_name = "TIME", value_parser = retention)]
     #[arg(allow_hyphen_values = true)]
-    retention: Option<Retention>,
+    retention: Option<OrForever>,
 
     /// Also drop partitions that contain dead messages (always the case on MySQL)
     #[arg(long)]
@@ -101,10 +101,7 @@ pub(crate) fn run(target: &Target, args: Args) -> CommandFuture<'_> {
                 // An error in the first run ends the command. Later errors are retried.
                 Err(error) if is_first => return Err(error.into()),
                 Err(error) => {
-                    diagnostic(
-                        "warning",
-                        &format!("{error}; trying again in {}", durations::human(args.check_every)),
-                    );
+                    warn(&format!("{error}; trying again in {}", durations::human(args.check_every)));
                     PartitionOutcome::default()
                 }
             };
@@ -114,7 +111,7 @@ pub(crate) fn run(target: &Target, args: Args) -> CommandFuture<'_> {
                 return if report.postponed.is_empty() { Ok(()) } else { Err(postponed(&report)) };
             }
             if needs_blocking(&report) {
-                diagnostic("warning", &format!("{BLOCKING_SPLIT}; {ALLOW_BLOCKING}"));
+                warn(&format!("{BLOCKING_SPLIT}; {ALLOW_BLOCKING}"));
             }
             let is_done = report.postponed.is_empty();
             let pause = if is_done { args.check_every } else { args.check_every.min(RETRY_DELAY) };
@@ -178,11 +175,11 @@ fn postponed(report: &PartitionOutcome) -> Failure {
         .hint("run it again")
 }
 
-fn retention(text: &str) -> Result<Retention, String> {
+fn retention(text: &str) -> Result<OrForever, String> {
     if matches!(text, "forever" | "off") {
-        return Ok(Retention::Forever);
+        return Ok(OrForever(None));
     }
     let duration =
         durations::parse_delay_or_zero(text).map_err(|error| format!("{error}; or use forever"))?;
-    Ok(if duration.is_zero() { Retention::Forever } else { Retention::For(duration) })
+    Ok(OrForever((!duration.is_zero()).then_some(duration)))
 }

@@ -7,7 +7,7 @@ use super::CommandFuture;
 use crate::config::nearest;
 use crate::database::Target;
 use crate::escape::printable;
-use crate::failure::{Failure, diagnostic};
+use crate::failure::{Failure, diagnostic, warn};
 use crate::output::Output;
 
 #[derive(Debug, clap::Args)]
@@ -75,9 +75,7 @@ pub(super) async fn end_backoff(admin: &dyn Admin) -> bool {
     let result = admin.end_backoff().await;
     match &result {
         Ok(()) => diagnostic("note", "relays try any failing destination or target again now"),
-        Err(error) => {
-            diagnostic("warning", &format!("relays keep backing off from failing destinations: {error}"))
-        }
+        Err(error) => warn(&format!("relays keep backing off from failing destinations: {error}")),
     }
     result.is_ok()
 }

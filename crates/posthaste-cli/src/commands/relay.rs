@@ -85,14 +85,8 @@ async fn publish(
     served.close().await;
     logs.status(&summary_line(&summary, started.elapsed()));
     if until.once || until.drain {
-        shutdown
-            .handle
-            .snapshot()
-            .report
-            .destinations
-            .iter()
-            .filter_map(failure_line)
-            .for_each(|line| logs.status(&line));
+        let report = shutdown.handle.snapshot().report;
+        report.destinations.iter().filter_map(failure_line).for_each(|line| logs.status(&line));
     }
     match served.terminated().now_or_never() {
         Some(reason) => Err(Failure::failed(reason)

@@ -17,7 +17,7 @@ use super::filter::FilterArgs;
 use super::message;
 use crate::confirm;
 use crate::database::{Database, Target};
-use crate::failure::{Failure, diagnostic, note};
+use crate::failure::{Failure, note, warn};
 use crate::numbers::at_least_one;
 use crate::output::messages;
 
@@ -69,7 +69,7 @@ pub(crate) fn run(target: &Target, action: Action, args: Args) -> CommandFuture<
 pub(super) async fn execute(database: &Database, repair: &Repair, options: &Options) -> Result<(), Failure> {
     let mut plan = select(database, repair).await?;
     plan.skipped().iter().for_each(|skipped| note(&format!("{} {}", skipped.id, skipped.reason)));
-    plan.warnings().iter().for_each(|warning| diagnostic("warning", warning));
+    plan.warnings().iter().for_each(|warning| warn(warning));
     let report = Report::planned(repair, &plan);
     if options.dry_run {
         if confirm::is_interactive() && !options.json {

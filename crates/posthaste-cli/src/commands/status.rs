@@ -10,7 +10,7 @@ use serde::Serialize;
 use super::CommandFuture;
 use crate::database::Target;
 use crate::durations::human;
-use crate::failure::diagnostic;
+use crate::failure::warn;
 use crate::incidents::{IncidentJson, UnsettledJson};
 use crate::output::{Output, Style, Table};
 
@@ -58,7 +58,7 @@ Examples:
   posthaste status
   posthaste status --json | jq .oldest_ready_age_seconds";
 
-pub(crate) fn run(target: &Target, args: Args) -> CommandFuture<'_> {
+pub(crate) fn run<'a>(target: &'a Target, args: &'a Args) -> CommandFuture<'a> {
     Box::pin(async move {
         let cap = (!args.exact).then_some(CAP);
         let database = target.open().await?;
@@ -67,7 +67,7 @@ pub(crate) fn run(target: &Target, args: Args) -> CommandFuture<'_> {
             None => database.admin.stats(None).await?,
         };
         let published = database.admin.count_processed(cap).await.unwrap_or_else(|error| {
-            diagnostic("warning", &format!("published messages cannot be counted: {error}"));
+            warn(&format!("published messages cannot be counted: {error}"));
             None
         });
         let health = Health::load(&*database.admin, &stats).await;

@@ -18,7 +18,7 @@ use super::sources::{Source, SourcedValue, Sources};
 use super::validate::{check_value, reason};
 use crate::destinations::{self, Config, Kind, Spec};
 use crate::durations;
-use crate::failure::{Failure, diagnostic};
+use crate::failure::{Failure, warn};
 use crate::numbers::{at_least_one, at_least_one_u32};
 
 /// The prefix of every destination's variables.
@@ -168,12 +168,9 @@ impl Destination {
             }
             if destination_keys::is_secret(key) {
                 let variable = variable(name, key);
-                diagnostic(
-                    "warning",
-                    &format!(
-                        "other users of this machine can see --set {key}; set {key}_file or {variable} instead"
-                    ),
-                );
+                warn(&format!(
+                    "other users of this machine can see --set {key}; set {key}_file or {variable} instead"
+                ));
             }
             arguments.push(format!("--{}={value}", key.replace('_', "-")));
         }

@@ -6,6 +6,7 @@ use async_trait::async_trait;
 use posthaste::{Error, Migration};
 
 use super::settings::Period;
+use crate::durations::OrForever;
 
 /// Partitions, a standalone inbox, SQL scripts and other features that SQLite lacks.
 #[async_trait]
@@ -50,27 +51,10 @@ pub(crate) trait Extras: Send + Sync {
 pub(crate) struct PartitionRequest {
     pub(crate) period: Period,
     pub(crate) lookahead: Option<Duration>,
-    pub(crate) retention: Option<Retention>,
+    pub(crate) retention: Option<OrForever>,
     pub(crate) include_dead: bool,
     pub(crate) lock_name: Option<String>,
     pub(crate) allow_blocking: bool,
-}
-
-/// A retention period.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Retention {
-    For(Duration),
-    Forever,
-}
-
-impl Retention {
-    /// The period, or `None` if it is unlimited.
-    pub(crate) fn duration(self) -> Option<Duration> {
-        match self {
-            Self::For(duration) => Some(duration),
-            Self::Forever => None,
-        }
-    }
 }
 
 /// The result of partition maintenance.

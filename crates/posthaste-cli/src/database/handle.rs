@@ -6,7 +6,7 @@ use posthaste::{Admin, Diagnose, ErrorKind, RelayId, Store};
 
 use super::extras::Extras;
 use super::producer::Producer;
-use crate::failure::{Failure, diagnostic};
+use crate::failure::{Failure, warn};
 
 /// The interfaces of one store.
 pub(crate) struct Database {
@@ -30,7 +30,7 @@ impl Database {
     /// Prints the store's warnings to stderr. The checks are advisory: a user who cannot run them sees none.
     pub(crate) async fn print_warnings(&self) {
         for warning in self.admin.warnings().await.unwrap_or_default() {
-            diagnostic("warning", &warning);
+            warn(&warning);
         }
     }
 

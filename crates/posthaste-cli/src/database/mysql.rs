@@ -6,11 +6,11 @@ use std::time::Duration;
 use async_trait::async_trait;
 use mysql_async::{IsolationLevel, Transaction, TxOpts};
 use posthaste::dialect::mysql_error;
-use posthaste::{Admin, Error, Migration, Outbox, Rules};
+use posthaste::{Error, Migration, Outbox, Rules};
 use posthaste_mysql::{Cleanup, MySqlOptions, MySqlStore, Partition, PartitionPlan, Payload};
 use tokio::time::{Instant, sleep};
 
-use super::extras::{CleanupOutcome, CleanupRequest, Extras, PartitionOutcome, PartitionRequest, Retention};
+use super::extras::{CleanupOutcome, CleanupRequest, Extras, PartitionOutcome, PartitionRequest};
 use super::handle::Database;
 use super::producer::{Chunk, Driver, Inputs, Producer, Tally, is_message_error, redacted_failure};
 use super::settings::{Layout, Period, Settings};
@@ -22,16 +22,6 @@ const DRIVER: Driver = Driver { timeout: Duration::from_secs(60), classify: mysq
 const CHUNK_BYTES: usize = 1024 * 1024;
 
 pub(super) fn open(url: &str, table: &str, settings: &Settings) -> Result<Database, Failure> {
-    let store = Arc::new(MySqlStore::new(options(url, table, settings))?);
-    Ok(Database::new(store.clone(), Some(store)))
-}
-
-pub(super) fn migrations(url: &str, table: &str, settings: &Settings) -> Result<Vec<Migration>, Failure> {
-    // The store connects lazily.
-    Ok(MySqlStore::new(options(url, table, settings))?.migration_sql())
-}
-
-fn options(url: &str, table: &str, settings: &Settings) -> MySqlOptions {
     let schema = &settings.schema;
     let mut options = MySqlOptions::new(url).table(table);
     options.partition = schema.partition.map(partition);
@@ -42,7 +32,8 @@ fn options(url: &str, table: &str, settings: &Settings) -> MySqlOptions {
     };
     options.connect_timeout = settings.limit_timeout(options.connect_timeout);
     options.statement_timeout = settings.limit_timeout(options.statement_timeout);
-    options
+    let store = Arc::new(MySqlStore::new(options)?);
+    Ok(Database::new(store.clone(), Some(store)))
 }
 
 fn partition(period: Period) -> Partition {
@@ -72,7 +63,7 @@ impl Extras for MySqlStore {
     async fn maintain_partitions(&self, request: &PartitionRequest) -> Result<PartitionOutcome, Error> {
         let mut plan = PartitionPlan::new(partition(request.period));
         plan.lookahead = request.lookahead.unwrap_or(plan.lookahead);
-        plan.retention = request.retention.map_or(plan.retention, Retention::duration);
+        plan.retention = request.retention.map_or(plan.retention, |retention| retention.0);
         plan.lock_name = request.lock_name.clone();
         plan.allow_blocking = request.allow_blocking;
         // Wait for another maintainer: its plan may differ from this one.

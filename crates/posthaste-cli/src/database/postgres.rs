@@ -5,11 +5,11 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use posthaste::dialect::postgres_error;
-use posthaste::{Admin, Error, ErrorKind, Migration, Outbox, Rules};
+use posthaste::{Error, ErrorKind, Migration, Outbox, Rules};
 use posthaste_postgres::{Partition, PartitionPlan, PostgresOptions, PostgresStore};
 use tokio_postgres::{IsolationLevel, Transaction};
 
-use super::extras::{CleanupOutcome, CleanupRequest, Extras, PartitionOutcome, PartitionRequest, Retention};
+use super::extras::{CleanupOutcome, CleanupRequest, Extras, PartitionOutcome, PartitionRequest};
 use super::handle::Database;
 use super::producer::{Chunk, Driver, Inputs, Producer, Tally, is_message_error, redacted_failure};
 use super::settings::{Period, Settings};
@@ -24,16 +24,6 @@ const DRIVER: Driver =
 const CHUNK_BYTES: usize = 4 * 1024 * 1024;
 
 pub(super) fn open(url: &str, table: &str, settings: &Settings) -> Result<Database, Failure> {
-    let store = Arc::new(PostgresStore::new(options(url, table, settings))?);
-    Ok(Database::new(store.clone(), Some(store)))
-}
-
-pub(super) fn migrations(url: &str, table: &str, settings: &Settings) -> Result<Vec<Migration>, Failure> {
-    // The store connects lazily.
-    Ok(PostgresStore::new(options(url, table, settings))?.migration_sql())
-}
-
-fn options(url: &str, table: &str, settings: &Settings) -> PostgresOptions {
     let (schema, listen) = (&settings.schema, &settings.listen);
     let mut options = PostgresOptions::new(url).table(table).wake(!listen.no_listen);
     options.listen_url = listen.url().map(str::to_owned);
@@ -42,7 +32,8 @@ fn options(url: &str, table: &str, settings: &Settings) -> PostgresOptions {
     options.lanes = schema.lanes.unwrap_or(options.lanes);
     options.connect_timeout = settings.limit_timeout(options.connect_timeout);
     options.statement_timeout = settings.limit_timeout(options.statement_timeout);
-    options
+    let store = Arc::new(PostgresStore::new(options)?);
+    Ok(Database::new(store.clone(), Some(store)))
 }
 
 fn partition(period: Period) -> Partition {
@@ -80,7 +71,7 @@ impl Extras for PostgresStore {
         }
         let mut plan = PartitionPlan::new(partition(request.period)).include_dead(request.include_dead);
         plan.lookahead = request.lookahead.unwrap_or(plan.lookahead);
-        plan.retention = request.retention.map_or(plan.retention, Retention::duration);
+        plan.retention = request.retention.map_or(plan.retention, |retention| retention.0);
         let report = self.maintain_partitions(&plan).await?;
         Ok(PartitionOutcome {
             created: report.created,

@@ -47,7 +47,7 @@ pub(crate) trait Config: Send + Sync {
     /// Creates the publisher. It succeeds even if the server is down.
     fn start(&self) -> Result<Arc<dyn Client>, Failure>;
 
-    /// Settings that are accepted but not applied as given.
+    /// Settings that are accepted but not applied as specified.
     fn warnings(&self) -> Vec<Finding> {
         Vec::new()
     }

@@ -44,19 +44,6 @@ impl Config for Stdout {
     }
 }
 
-#[async_trait]
-impl Client for StdoutPublisher {
-    async fn terminated(&self) -> String {
-        let termination = self.termination();
-        loop {
-            match termination.reason() {
-                Some(reason) => return reason.to_owned(),
-                None => termination.wait().await,
-            }
-        }
-    }
-}
-
 /// Checks that stdout is writable. Warns if it is the null device, because discarded lines count as published.
 ///
 /// A stdout that the parent process closed looks like the null device, because the Rust runtime opens that in its place.

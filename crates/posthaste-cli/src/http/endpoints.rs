@@ -28,17 +28,16 @@ const LIMITS: Limits = Limits {
 pub(crate) struct Endpoints {
     pub(crate) health: Arc<Health>,
     pub(crate) metrics: Arc<Metrics>,
-    pub(crate) state: metrics::State,
 }
 
-pub(crate) async fn serve(address: SocketAddr, endpoints: Arc<Endpoints>) -> Result<Server, Failure> {
+pub(crate) async fn serve(address: SocketAddr, endpoints: Endpoints) -> Result<Server, Failure> {
     let router = Router::new()
         .route("/", get("posthaste: /livez /readyz /metrics\n"))
         .route("/livez", get(liveness))
         .route("/readyz", get(readiness))
         .route("/metrics", get(scrape))
         .fallback(get((StatusCode::NOT_FOUND, "not found; try /livez, /readyz or /metrics\n")))
-        .with_state(endpoints);
+        .with_state(Arc::new(endpoints));
     let server =
         Server::start(address, router, LIMITS).await.map_err(|failure| failure.hint("see --http"))?;
     tracing::info!(address = %server.address(), "serving /livez, /readyz and /metrics");
@@ -61,8 +60,8 @@ async fn readiness(State(endpoints): State<Arc<Endpoints>>) -> Result<impl IntoR
 }
 
 async fn scrape(State(endpoints): State<Arc<Endpoints>>) -> Result<impl IntoResponse, StatusCode> {
-    endpoints.state.set_ready(endpoints.health.readiness().ready);
-    if let Some(table) = endpoints.state.table() {
+    endpoints.metrics.state.set_ready(endpoints.health.readiness().ready);
+    if let Some(table) = endpoints.metrics.state.table() {
         table.refresh().await;
     }
     let text = endpoints.metrics.text().map_err(|_| StatusCode::INTERNAL_SERVER_ERROR)?;

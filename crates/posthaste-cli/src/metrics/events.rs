@@ -102,24 +102,24 @@ impl EventMetrics {
                 self.messages.retried(destination, &record.event_type);
             }
             Event::Died { destination, record, .. } => {
-                self.messages.dead_lettered(destination, &record.event_type)
+                self.messages.dead_lettered(destination, &record.event_type);
             }
             Event::Paused { destination, .. } => {
                 self.pauses.get_or_create(&ByDestination { destination: (*destination).to_owned() }).inc();
             }
             Event::Read { records, took } => {
-                self.read_records.inc_by(as_u64(*records));
+                self.read_records.inc_by(*records as u64);
                 self.read_duration.observe(took.as_secs_f64());
             }
             Event::Settled { report, took } => {
-                self.settled.inc_by(as_u64(report.applied));
-                self.stale_settles.inc_by(as_u64(report.stale));
-                self.gone_settles.inc_by(as_u64(report.gone));
+                self.settled.inc_by(report.applied as u64);
+                self.stale_settles.inc_by(report.stale as u64);
+                self.gone_settles.inc_by(report.gone as u64);
                 self.settle_duration.observe(took.as_secs_f64());
             }
             Event::LanesTaken { lanes, from_expired } => {
-                self.lanes_taken.inc_by(as_u64(*lanes));
-                self.lanes_taken_expired.inc_by(as_u64(*from_expired));
+                self.lanes_taken.inc_by(*lanes as u64);
+                self.lanes_taken_expired.inc_by(*from_expired as u64);
             }
             Event::StoreFailed { operation, .. } => {
                 self.store_failures.get_or_create(&[("operation", operation)]).inc();
@@ -136,14 +136,10 @@ impl EventMetrics {
                     ("inbox", report.inbox_purged),
                 ];
                 for (rows, count) in deleted {
-                    self.upkeep_deleted.get_or_create(&[("rows", rows)]).inc_by(as_u64(count));
+                    self.upkeep_deleted.get_or_create(&[("rows", rows)]).inc_by(count as u64);
                 }
             }
             _ => {}
         }
     }
-}
-
-fn as_u64(count: usize) -> u64 {
-    u64::try_from(count).unwrap_or(u64::MAX)
 }

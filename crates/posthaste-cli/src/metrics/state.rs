@@ -85,30 +85,28 @@ impl Collector for State {
 fn encode_relay(encoder: &mut Encoder<'_>, snapshot: Option<&Snapshot>) -> fmt::Result {
     let mut gauge =
         |name, help, value: fn(&Snapshot) -> Option<f64>| encoder.gauge(name, help, snapshot.and_then(value));
-    gauge("lanes_held", "Lanes that this relay holds", |snapshot| Some(snapshot.lanes_held as f64))?;
-    gauge("lease_seconds", "Time until the lease expires, or 0 without a lease", |snapshot| {
-        Some(snapshot.lease_left.unwrap_or_default().as_secs_f64())
+    gauge("lanes_held", "Lanes that this relay holds", |it| Some(it.lanes_held as f64))?;
+    gauge("lease_seconds", "Time until the lease expires, or 0 without a lease", |it| {
+        Some(it.lease_left.unwrap_or_default().as_secs_f64())
     })?;
-    gauge("last_turn_seconds", "Time since the last iteration of the relay's event loop", |snapshot| {
-        Some(snapshot.last_turn?.as_secs_f64())
+    gauge("last_turn_seconds", "Time since the last iteration of the relay's event loop", |it| {
+        Some(it.last_turn?.as_secs_f64())
     })?;
-    gauge("last_read_seconds", "Time since the last successful read", |snapshot| {
-        Some(snapshot.last_read?.as_secs_f64())
+    gauge("last_read_seconds", "Time since the last successful read", |it| {
+        Some(it.last_read?.as_secs_f64())
     })?;
-    gauge("last_settle_seconds", "Time since the last successful settle", |snapshot| {
-        Some(snapshot.last_settle?.as_secs_f64())
+    gauge("last_settle_seconds", "Time since the last successful settle", |it| {
+        Some(it.last_settle?.as_secs_f64())
     })?;
-    gauge("queued", "Buffered records waiting to be published", |snapshot| Some(snapshot.queued as f64))?;
-    gauge("unsettled", "Outcomes that are not yet persisted", |snapshot| Some(snapshot.unsettled as f64))?;
-    gauge("refused_settles", "Messages whose row the database refuses to update, up to 10", |snapshot| {
-        Some(snapshot.report.unsettled.len() as f64)
+    gauge("queued", "Buffered records waiting to be published", |it| Some(it.queued as f64))?;
+    gauge("unsettled", "Outcomes that are not yet persisted", |it| Some(it.unsettled as f64))?;
+    gauge("refused_settles", "Messages whose row the database refuses to update, up to 10", |it| {
+        Some(it.report.unsettled.len() as f64)
     })?;
-    gauge("unrouted", "Messages seen by this relay that match no route", |snapshot| {
-        Some(snapshot.unrouted as f64)
-    })?;
-    let lost = snapshot.map(|snapshot| snapshot.lanes_lost);
+    gauge("unrouted", "Messages seen by this relay that match no route", |it| Some(it.unrouted as f64))?;
+    let lost = snapshot.map(|it| it.lanes_lost);
     encoder.counter("lanes_lost", "Lanes lost to other relays after the lease expired", lost)?;
-    let expired = snapshot.map(|snapshot| snapshot.leases_lapsed);
+    let expired = snapshot.map(|it| it.leases_lapsed);
     encoder.counter("lease_losses", "Times that the lease could not be renewed in time", expired)
 }
 

@@ -5,7 +5,7 @@ use std::io;
 use clap::ValueEnum;
 use posthaste_bench::{Cost, RateCost, Report, Reporter, RoundTrip, Run, Usage, group_digits};
 
-use crate::failure::{diagnostic, note};
+use crate::failure::{note, warn};
 use crate::output::{Output, Style, Table};
 use crate::progress::Progress;
 
@@ -22,7 +22,7 @@ impl Reporter for Stderr {
     }
 
     fn warn(&self, text: &str) {
-        diagnostic("warning", text);
+        warn(text);
     }
 
     fn progress(&self, total: u64, label: &'static str) -> Box<dyn FnMut(u64) + Send> {
@@ -120,8 +120,8 @@ fn costs(rates: &[RateCost]) -> Table {
     let columns: Vec<_> = COLUMNS.iter().filter(is_used).collect();
     let headings = ["rate", ""].into_iter().chain(columns.iter().map(|column| column.0));
     let mut table = Table::with_headings(&headings.chain(["p50 ms", "p99 ms"]).collect::<Vec<_>>());
-    for rate in rates {
-        for (prefix, cost) in [("", Some(&rate.posthaste)), ("stand-in: ", rate.velmie_stand_in.as_ref())] {
+    for costs in rates {
+        for (prefix, cost) in [("", Some(&costs.posthaste)), ("stand-in: ", costs.velmie_stand_in.as_ref())] {
             let Some(Cost { producer, with_relay, relay, ratio, latency, .. }) = cost else { continue };
             for (name, usage, fixed_places, latency) in [
                 ("producer alone", producer, None, None),
@@ -129,7 +129,7 @@ fn costs(rates: &[RateCost]) -> Table {
                 ("relay", relay, None, None),
                 ("relay / producer", ratio, Some(2), None),
             ] {
-                let mut cells = vec![rate.rate.to_string(), format!("{prefix}{name}")];
+                let mut cells = vec![costs.rate.to_string(), format!("{prefix}{name}")];
                 cells.extend(columns.iter().map(|(_, places, value)| {
                     value(usage)
                         .map(|value| number(value, fixed_places.unwrap_or(*places)))

@@ -74,7 +74,7 @@ impl Plan {
         self.served().map(|(planned, _)| planned.name.clone()).collect()
     }
 
-    /// Settings of the served destinations that are accepted but not applied as given.
+    /// Settings of the served destinations that are accepted but not applied as specified.
     pub(crate) fn warnings(&self) -> impl Iterator<Item = Finding> {
         self.served()
             .flat_map(|(planned, config)| config.warnings().into_iter().map(|found| planned.label(found)))

@@ -11,7 +11,7 @@ use crate::durations;
 use crate::failure::Failure;
 use crate::health::{FaultCheck, Health};
 use crate::http::{self, Endpoints, Server};
-use crate::metrics::{Metrics, MetricsObserver, State, TableStats};
+use crate::metrics::{Metrics, MetricsObserver, TableStats};
 use crate::service::{self, Watchdog};
 
 /// Options of the health and metrics server.
@@ -36,7 +36,7 @@ fn address(text: &str) -> Result<SocketAddr, String> {
 
 pub(super) struct Monitor {
     health: Arc<Health>,
-    metrics: Option<(Arc<Metrics>, State)>,
+    metrics: Option<Arc<Metrics>>,
     count_every: Duration,
     _server: Option<Server>,
     _watchdog: Watchdog,
@@ -52,16 +52,8 @@ impl Monitor {
         let health = Arc::new(Health::new(idle_poll));
         let (mut metrics, mut server) = (None, None);
         if let Some(address) = args.http {
-            let state = State::default();
-            let registry = Arc::new(Metrics::new(destinations, state.clone()));
-            metrics = Some((registry.clone(), state.clone()));
-            server = Some(
-                http::serve(
-                    address,
-                    Arc::new(Endpoints { health: health.clone(), metrics: registry, state }),
-                )
-                .await?,
-            );
+            let metrics = metrics.insert(Arc::new(Metrics::new(destinations))).clone();
+            server = Some(http::serve(address, Endpoints { health: health.clone(), metrics }).await?);
         }
         let watchdog = service::ready(health.clone());
         Ok(Self { health, metrics, count_every: args.count_every, _server: server, _watchdog: watchdog })
@@ -70,7 +62,7 @@ impl Monitor {
     /// Adds the metrics observer, if metrics are enabled.
     pub(super) fn observe(&self, builder: RelayBuilder) -> RelayBuilder {
         match &self.metrics {
-            Some((metrics, _)) => builder.observer(MetricsObserver(metrics.clone())),
+            Some(metrics) => builder.observer(MetricsObserver(metrics.clone())),
             None => builder,
         }
     }
@@ -82,17 +74,12 @@ impl Monitor {
     }
 
     /// Reports that the relay is running.
-    pub(super) fn running(
-        &self,
-        relay: &RelayHandle,
-        database: Database,
-        fault_checks: Vec<(String, FaultCheck)>,
-    ) {
-        if let Some((_, state)) = &self.metrics {
+    pub(super) fn running(&self, relay: &RelayHandle, database: Database, checks: Vec<(String, FaultCheck)>) {
+        if let Some(metrics) = &self.metrics {
             let table = TableStats::new(database.admin, self.count_every);
-            state.set_relay(relay.clone(), table, database.extras);
+            metrics.state.set_relay(relay.clone(), table, database.extras);
         }
-        self.health.running(relay.clone(), fault_checks);
+        self.health.running(relay.clone(), checks);
         service::status("running");
     }
 

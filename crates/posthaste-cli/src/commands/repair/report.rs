@@ -5,7 +5,7 @@ use posthaste::ops::{Action, Plan, Repair, Skipped};
 use serde_json::json;
 
 use super::options::Options;
-use crate::failure::{Failure, diagnostic};
+use crate::failure::{Failure, warn};
 use crate::output::{Output, messages};
 
 #[derive(Debug, Clone, Copy, Default)]
@@ -102,10 +102,7 @@ impl<'a> Report<'a> {
         output.finish()?;
         if self.complete && shown.total < matched.total {
             let count = messages(matched.total - shown.total);
-            diagnostic(
-                "warning",
-                &format!("{count} not {verb}: a relay or another operator changed the state first"),
-            );
+            warn(&format!("{count} not {verb}: a relay or another operator changed the state first"));
         }
         Ok(())
     }

@@ -14,6 +14,7 @@ use serde::Serialize;
 use tokio::sync::mpsc::{self, UnboundedReceiver, UnboundedSender};
 use tokio::sync::{Notify, oneshot};
 
+use crate::destinations::kind::Client;
 use crate::output::{PayloadFields, non_empty, timestamp};
 
 /// Publishes records as JSON lines. A record counts as published when its line was written and flushed.
@@ -31,20 +32,20 @@ pub(crate) struct StdoutPublisher {
 
 /// The write error that stopped the writer, if any.
 #[derive(Default)]
-pub(crate) struct Termination {
+struct Termination {
     reason: OnceLock<String>,
     changed: Notify,
 }
 
 impl Termination {
-    /// Waits until the writer stops.
-    pub(crate) async fn wait(&self) {
-        self.changed.notified().await;
-    }
-
-    /// Why the writer stopped, or `None` while it runs.
-    pub(crate) fn reason(&self) -> Option<&str> {
-        self.reason.get().map(String::as_str)
+    /// Waits until the writer stops, and returns the reason.
+    async fn wait(&self) -> &str {
+        loop {
+            match self.reason.get() {
+                Some(reason) => return reason,
+                None => self.changed.notified().await,
+            }
+        }
     }
 
     fn set(&self, error: &io::Error) {
@@ -95,10 +96,6 @@ impl StdoutPublisher {
         Ok(Self { lines, timeout, default_content_type, in_doubt: Mutex::default(), termination })
     }
 
-    pub(crate) fn termination(&self) -> Arc<Termination> {
-        self.termination.clone()
-    }
-
     /// Queues a record's line, or returns the ticket of an earlier attempt that is in doubt.
     fn submit(&self, record: &Record) -> Result<Ticket, PublishError> {
         if let Some(ticket) = self.in_doubt().remove(&record.id) {
@@ -130,6 +127,13 @@ impl Publisher for StdoutPublisher {
 
     fn timeout_error(&self) -> PublishError {
         PublishError::unavailable("stdout is not being read")
+    }
+}
+
+#[async_trait]
+impl Client for StdoutPublisher {
+    async fn terminated(&self) -> String {
+        self.termination.wait().await.to_owned()
     }
 }
 
@@ -402,8 +406,7 @@ mod tests {
             let error = fixture.publisher.publish(record(None)).await.unwrap_err();
             assert_eq!(error.class(), FailureClass::Unavailable);
         }
-        fixture.publisher.termination().wait().await;
-        assert_eq!(fixture.publisher.termination().reason(), Some("stdout was closed by its reader"));
+        assert_eq!(fixture.publisher.terminated().await, "stdout was closed by its reader");
     }
 
     #[test]
