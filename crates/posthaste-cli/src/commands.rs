@@ -23,6 +23,7 @@ pub(crate) mod ui;
 
 /// A running command.
 ///
-/// The compiler generates an `async fn` in the codegen unit of the code that polls or boxes it. Each command therefore boxes
-/// its future in its own module. Otherwise all commands, and the library futures that they await, compile on one core.
+/// The compiler generates an `async fn` in the codegen unit of the code that polls or boxes it. Each command therefore
+/// boxes its future in its own module. Otherwise all commands, and the library futures that they await, compile on one
+/// core.
 type CommandFuture<'a> = futures_util::future::LocalBoxFuture<'a, Result<(), crate::failure::Failure>>;

@@ -1,8 +1,8 @@
 //! Configuration from a file, the environment and the command line, in increasing order of precedence.
 //!
 //! The command-line options define each setting's name, type, default and variable. The values of a [`mod@file`] are
-//! validated by the corresponding options and become their [`defaults`], so each setting is declared once. [`keys`] maps
-//! the file's keys to options, and [`effective`] holds and prints the result.
+//! validated by the corresponding options and become their [`defaults`], so each setting is declared once. [`keys`]
+//! maps the file's keys to options, and [`effective`] holds and prints the result.
 
 mod defaults;
 mod destination;

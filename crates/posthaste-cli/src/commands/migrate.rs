@@ -206,7 +206,8 @@ async fn migrate(target: &Target, additions: &[String]) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Reports on the automatic additions that were missing, and on a layout that changes payloads. Neither fails the migration.
+/// Reports on the automatic additions that were missing, and on a layout that changes payloads. Neither fails the
+/// migration.
 async fn report_additions(database: &Database, missing: &[String], was_current: bool) {
     for name in missing {
         let (installed, impact) = if name == Addition::RELAY_HEALTH {

@@ -17,8 +17,8 @@ pub(crate) fn nearest<'a>(unknown: &str, known: impl IntoIterator<Item = &'a str
     ranked.min_by_key(|(rank, _)| *rank).map(|(_, known)| known)
 }
 
-/// The edit distance, ignoring case, if it is at most one per three characters. Leading words that both names share, such
-/// as `POSTHASTE_`, do not count as similarity. A name that only lacks its last words is similar too.
+/// The edit distance, ignoring case, if it is at most one per three characters. Leading words that both names share,
+/// such as `POSTHASTE_`, do not count as similarity. A name that only lacks its last words is similar too.
 fn edits(unknown: &str, known: &str) -> Option<usize> {
     let [unknown, known] = [unknown, known].map(|name| name.to_lowercase().replace('-', "_"));
     if known.strip_prefix(&unknown).is_some_and(|rest| rest.starts_with('_')) {

@@ -82,7 +82,8 @@ impl Sources {
             && self.get(option).zip(self.get(&other)).is_some_and(|(own, other)| other.source > own.source)
     }
 
-    /// Reads the secret in the file that `file_option` names. Returns `None` if that option is unset or `option` overrides it.
+    /// Reads the secret in the file that `file_option` names. Returns `None` if that option is unset or `option`
+    /// overrides it.
     pub(crate) fn secret(&self, option: &str, file_option: &str) -> Result<Option<String>, Failure> {
         let Some(file) = self.get(file_option) else { return Ok(None) };
         let own = self.get(option).map_or(Source::Default, |sourced| sourced.source);

@@ -35,8 +35,8 @@ fn option_variables(command: &Command) -> Vec<String> {
     own.chain(command.get_subcommands().flat_map(option_variables)).collect()
 }
 
-/// Whether a variable belongs to a test or to Kubernetes. For a service named `posthaste`, Kubernetes sets variables such
-/// as `POSTHASTE_SERVICE_HOST` and `POSTHASTE_PORT_9186_TCP` in every container.
+/// Whether a variable belongs to a test or to Kubernetes. For a service named `posthaste`, Kubernetes sets variables
+/// such as `POSTHASTE_SERVICE_HOST` and `POSTHASTE_PORT_9186_TCP` in every container.
 fn is_foreign(name: &str) -> bool {
     TEST_PREFIXES.iter().any(|prefix| name.starts_with(prefix))
         || name.ends_with("_SERVICE_HOST")

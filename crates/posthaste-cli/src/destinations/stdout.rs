@@ -46,8 +46,8 @@ impl Config for Stdout {
 
 /// Checks that stdout is writable. Warns if it is the null device, because discarded lines count as published.
 ///
-/// A stdout that the parent process closed looks like the null device, because the Rust runtime opens that in its place.
-/// Writes to a read-only stdout would be discarded without an error.
+/// A stdout that the parent process closed looks like the null device, because the Rust runtime opens that in its
+/// place. Writes to a read-only stdout would be discarded without an error.
 fn check_stdout() -> Result<(), String> {
     let stdout = std::io::stdout();
     let broken = |error: rustix::io::Errno| format!("stdout cannot be used: {error}");

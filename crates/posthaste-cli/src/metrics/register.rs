@@ -57,8 +57,8 @@ pub(super) fn histograms(
     family
 }
 
-/// Exports a family even while it has no samples, so that dashboards and alerts can distinguish "no data yet" from "no such
-/// metric".
+/// Exports a family even while it has no samples, so that dashboards and alerts can distinguish "no data yet" from "no
+/// such metric".
 #[derive(Debug)]
 struct AlwaysExported<M>(M);
 

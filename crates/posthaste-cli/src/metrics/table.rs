@@ -1,5 +1,5 @@
-//! Cached table statistics. Counting rows loads the database, so counts are capped, run one at a time, and start at most
-//! once per interval however often metrics are scraped. A scrape returns the latest result.
+//! Cached table statistics. Counting rows loads the database, so counts are capped, run one at a time, and start at
+//! most once per interval however often metrics are scraped. A scrape returns the latest result.
 
 use std::fmt;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
