@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use posthaste::Error;
 
-use crate::store::PostgresStore;
+use crate::store::handle::PostgresStore;
 
 impl PostgresStore {
     /// Deletes up to `limit` inbox entries older than `older_than`, oldest first, and returns the count. Keep entries

@@ -6,7 +6,7 @@ use posthaste::Store;
 
 use super::{Fixture, INSERT, all_lanes, buffers, fetch_params, fixture_with, lease_all};
 use crate::options::Partition;
-use crate::value::sequence;
+use crate::table::value::sequence;
 
 async fn days_with_a_backlog() -> Fixture {
     let fixture = fixture_with(|options| options.partition(Partition::Day)).await.unwrap();

@@ -1,0 +1,9 @@
+pub(crate) mod defaults;
+pub(crate) mod dialects;
+pub(crate) mod direct;
+pub(crate) mod hosts;
+pub(crate) mod open;
+pub(crate) mod passfile;
+pub(crate) mod session;
+pub(crate) mod ssl;
+pub(crate) mod target;

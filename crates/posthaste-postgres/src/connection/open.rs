@@ -1,0 +1,158 @@
+//! Opens a connection: each host and address in turn, with libpq's fallbacks between TLS and plaintext.
+//!
+//! The driver can iterate over hosts, but its timeout covers only the TCP handshake. A host that accepts the connection
+//! and stays silent would hide those after it.
+
+use std::error::Error as _;
+use std::io;
+use std::net::IpAddr;
+
+use posthaste::{Error, ErrorKind};
+use tokio::time::timeout;
+use tokio_postgres::config::SslMode as DriverMode;
+use tokio_postgres::error::SqlState;
+use tokio_postgres::tls::MakeTlsConnect;
+use tokio_postgres::{Client, Config, Connection, SimpleQueryMessage, Socket};
+use tokio_postgres_rustls::MakeRustlsConnect;
+
+use super::hosts::{Server, SessionAttrs};
+use super::passfile;
+use super::ssl::SslMode;
+use crate::connection::target::Target;
+use crate::error::Failure;
+
+type Connected = (Client, Connection<Socket, <MakeRustlsConnect as MakeTlsConnect<Socket>>::Stream>);
+
+/// Connects to the first suitable server. The caller drives the connection.
+pub(crate) async fn open(target: &Target) -> Result<Connected, Failure> {
+    let mut servers: Vec<_> = target.servers.iter().collect();
+    if target.shuffle {
+        fastrand::shuffle(&mut servers);
+    }
+    let (mut failures, mut second_choice) = (Vec::new(), None);
+    for server in servers {
+        let addresses = resolve(target, server).await.unwrap_or_else(|failure| {
+            failures.push(failure);
+            Vec::new()
+        });
+        for address in addresses {
+            let attempt = Box::pin(async {
+                let mut connected = log_in(target, server, address).await?;
+                Ok((is_suitable(&mut connected, target.session_attrs).await?, connected))
+            });
+            match timeout(target.connect_timeout, attempt).await.unwrap_or(Err(Failure::TimedOut)) {
+                Ok((true, connected)) => return Ok(connected),
+                Ok((false, connected)) if target.session_attrs.is_preference() => {
+                    second_choice.get_or_insert(Box::new(connected));
+                }
+                Ok((false, _)) => {
+                    failures.push(unavailable("no reachable server matches target_session_attrs"));
+                }
+                Err(failure) => failures.push(failure),
+            }
+        }
+    }
+    let failure = failures.into_iter().max_by_key(progress).unwrap_or(Failure::TimedOut);
+    second_choice.map(|connected| *connected).ok_or(failure)
+}
+
+/// How far an attempt got. The one that got furthest explains the most.
+fn progress(failure: &Failure) -> u8 {
+    match failure {
+        Failure::Driver(error) if error.code().is_some() || is_tls_failure(error) => 2,
+        Failure::Ours(_) => 1,
+        _ => 0,
+    }
+}
+
+fn unavailable(reason: &str) -> Failure {
+    Error::new(ErrorKind::Unavailable, format!("connecting: {reason}")).into()
+}
+
+/// The server's addresses. `None` is its Unix socket.
+async fn resolve(target: &Target, server: &Server) -> Result<Vec<Option<IpAddr>>, Failure> {
+    if server.is_socket() || server.address.is_some() {
+        return Ok(vec![server.address]);
+    }
+    let lookup = tokio::net::lookup_host((server.host.as_str(), server.port));
+    let found = timeout(target.connect_timeout, lookup).await.map_err(|_elapsed| Failure::TimedOut)?;
+    let found = found.map_err(|error| unavailable(&format!("the server cannot be reached ({error})")))?;
+    let mut addresses: Vec<_> = found.map(|address| Some(address.ip())).collect();
+    if target.shuffle {
+        fastrand::shuffle(&mut addresses);
+    }
+    Ok(addresses)
+}
+
+async fn log_in(target: &Target, server: &Server, address: Option<IpAddr>) -> Result<Connected, Failure> {
+    let mut config = target.config.clone();
+    config.host(&server.host).port(server.port);
+    if config.get_password().is_none()
+        && let Some(password) =
+            target.password_file.as_ref().and_then(|file| passfile::lookup(file, server, &config))
+    {
+        config.password(password);
+    }
+    // PostgreSQL has no TLS on Unix sockets.
+    let mut mode = SslMode::Disable;
+    if let Some(address) = address {
+        config.hostaddr(address);
+        mode = target.mode;
+    }
+    let tls = MakeRustlsConnect::new((*target.tls.config()).clone());
+    let first = match config.ssl_mode(mode.of_driver()).connect(tls.clone()).await {
+        Ok(connected) => return Ok(connected),
+        Err(error) => error,
+    };
+    let fallback = match mode {
+        SslMode::Allow if is_rejection(&first) => DriverMode::Prefer,
+        SslMode::Prefer if is_rejection(&first) || is_tls_failure(&first) => DriverMode::Disable,
+        _ => return Err(explain(&config, first)),
+    };
+    match config.ssl_mode(fallback).connect(tls).await {
+        Ok(connected) => {
+            if is_tls_failure(&first) {
+                tracing::warn!(
+                    error = first.source(),
+                    "TLS failed; connected unencrypted, as sslmode=prefer allows"
+                );
+            }
+            Ok(connected)
+        }
+        Err(second) if mode == SslMode::Prefer && is_rejection(&second) => Err(explain(&config, first)),
+        Err(second) => Err(explain(&config, second)),
+    }
+}
+
+/// Whether `pg_hba.conf` or a pooler turned the connection down, which may depend on its encryption.
+fn is_rejection(error: &tokio_postgres::Error) -> bool {
+    let codes = [SqlState::INVALID_AUTHORIZATION_SPECIFICATION, SqlState::PROTOCOL_VIOLATION];
+    error.code().is_some_and(|code| codes.contains(code))
+}
+
+fn is_tls_failure(error: &tokio_postgres::Error) -> bool {
+    let cause = error.source().and_then(|source| source.downcast_ref::<io::Error>());
+    cause.is_some_and(posthaste_connect::is_tls_error)
+}
+
+/// Adds advice to a missing password, for which the driver has no error code.
+fn explain(config: &Config, error: tokio_postgres::Error) -> Failure {
+    if config.get_password().is_none()
+        && error.source().is_some_and(|it| it.to_string() == "password missing")
+    {
+        let text = "connecting: the server refused the user (password missing); set the password in the URL, PGPASSWORD or \
+         ~/.pgpass";
+        return Error::new(ErrorKind::PermissionDenied, text).into();
+    }
+    error.into()
+}
+
+async fn is_suitable((client, connection): &mut Connected, wanted: SessionAttrs) -> Result<bool, Failure> {
+    let Some(query) = wanted.query() else { return Ok(true) };
+    tokio::select! {
+        answer = client.simple_query(query) => {
+            Ok(answer?.iter().any(|it| matches!(it, SimpleQueryMessage::Row(row) if row.get(0) == Some("t"))))
+        }
+        ended = connection => Err(ended.map_or_else(Failure::from, |()| unavailable("the connection is closed"))),
+    }
+}

@@ -1,0 +1,208 @@
+//! A connection string, interpreted as libpq interprets it.
+
+use std::path::PathBuf;
+use std::time::Duration;
+
+use posthaste::Error;
+use posthaste_connect::{ConnectionString, Engine, Parameters, Tls, invalid};
+use tokio_postgres::Config;
+
+use crate::connection::hosts::{Server, SessionAttrs};
+use crate::connection::ssl::{self, SslMode};
+use crate::connection::{defaults, dialects};
+
+/// A database to connect to.
+#[derive(Clone)]
+pub(crate) struct Target {
+    /// The driver's settings, without host and port.
+    pub(crate) config: Config,
+    pub(crate) servers: Vec<Server>,
+    pub(crate) shuffle: bool,
+    pub(crate) session_attrs: SessionAttrs,
+    pub(crate) tls: Tls,
+    pub(crate) mode: SslMode,
+    pub(crate) password_file: Option<PathBuf>,
+    /// The time limit for each address.
+    pub(crate) connect_timeout: Duration,
+    /// How much connecting may add to an operation's time limit. Zero unless the URL has a timeout or several hosts.
+    pub(crate) extra_time: Duration,
+    /// The `schema` parameter, if there is one.
+    pub(crate) schema: Option<String>,
+}
+
+impl Target {
+    /// `what` is what the URL is called in an error. The timeouts apply unless the URL has its own.
+    pub(crate) fn parse(
+        what: &str,
+        url: &str,
+        connect_timeout: Duration,
+        io_timeout: Duration,
+    ) -> Result<Self, Error> {
+        Self::interpret(url, connect_timeout, io_timeout)
+            .map_err(|error| invalid(format!("{what} cannot be used: {error}")))
+    }
+
+    fn interpret(url: &str, default_timeout: Duration, io_timeout: Duration) -> Result<Self, Error> {
+        let mut parameters = dialects::to_libpq(ConnectionString::parse(url, Engine::Postgres)?)?;
+        defaults::apply(&mut parameters)?;
+        let servers = Server::list(&mut parameters)?;
+        let mut config = startup(&mut parameters);
+        configure_tcp(&mut parameters, &mut config, io_timeout)?;
+        let (mode, tls) = ssl::configure(&mut parameters, &mut config, &servers)?;
+        let requested = positive(&mut parameters, "connect_timeout")?.map(Duration::from_secs);
+        let connect_timeout = requested.unwrap_or(default_timeout);
+        let extra_time = match (requested, servers.len()) {
+            (None, 1) => Duration::ZERO,
+            _ => servers.iter().map(|_| connect_timeout).sum(),
+        };
+        let orders = [("disable", false), ("random", true), ("false", false), ("true", true)];
+        let target = Self {
+            config,
+            servers,
+            shuffle: parameters.take_choice("load_balance_hosts", &orders)?.unwrap_or(false),
+            session_attrs: SessionAttrs::take(&mut parameters)?,
+            tls,
+            mode,
+            password_file: parameters
+                .take("passfile")
+                .map(Into::into)
+                .or_else(|| defaults::in_home(".pgpass")),
+            connect_timeout,
+            extra_time,
+            schema: parameters.take_all("schema").pop(),
+        };
+        parameters.finish(dialects::IGNORED)?;
+        Ok(target)
+    }
+}
+
+fn startup(parameters: &mut Parameters) -> Config {
+    let mut config = Config::new();
+    if let Some(user) = parameters.take("user").or_else(|| whoami::username().ok()) {
+        config.user(user);
+    }
+    if let Some(password) = parameters.take("password") {
+        config.password(password);
+    }
+    if let Some(database) = parameters.take("dbname") {
+        config.dbname(database);
+    }
+    if let Some(options) = parameters.take("options") {
+        config.options(options);
+    }
+    let name = parameters.take("application_name").or(parameters.take("fallback_application_name"));
+    config.application_name(name.as_deref().unwrap_or("posthaste"));
+    config
+}
+
+fn configure_tcp(
+    parameters: &mut Parameters,
+    config: &mut Config,
+    io_timeout: Duration,
+) -> Result<(), Error> {
+    config.tcp_user_timeout(io_timeout);
+    config.keepalives(parameters.take_integer::<i32>("keepalives")? != Some(0));
+    // The system counts these in whole seconds.
+    let second = Duration::from_secs(1);
+    config.keepalives_idle(io_timeout.max(second));
+    config.keepalives_interval((io_timeout / 3).max(second));
+    config.keepalives_retries(3);
+    Ok(())
+}
+
+/// Takes an integer for which zero or less means "not set".
+fn positive(parameters: &mut Parameters, name: &str) -> Result<Option<u64>, Error> {
+    Ok(parameters
+        .take_integer::<i32>(name)?
+        .filter(|value| *value > 0)
+        .map(|value| value.unsigned_abs().into()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn parse(url: &str) -> Result<Target, Error> {
+        Target::parse("the database URL", url, Duration::from_secs(3), Duration::from_secs(5))
+    }
+
+    #[test]
+    fn our_parameters_are_taken_out() {
+        let url = "postgres://u:p@h:1/d?sslmode=disable&schema=My%20Schema&application_name=x";
+        let target = parse(url).unwrap();
+        assert_eq!(target.schema.as_deref(), Some("My Schema"));
+        assert_eq!(target.config.get_ssl_mode(), tokio_postgres::config::SslMode::Disable);
+        assert_eq!(target.config.get_application_name(), Some("x"));
+        assert_eq!(target.config.get_dbname(), Some("d"));
+        let target = parse("host=h user=u schema=s sslmode='require'").unwrap();
+        assert_eq!(target.schema.as_deref(), Some("s"));
+        assert_eq!(target.config.get_ssl_mode(), tokio_postgres::config::SslMode::Require);
+    }
+
+    #[test]
+    fn tls_is_left_out_by_itself_on_this_machine_alone() {
+        for (url, mode) in [
+            ("postgres://127.0.0.1/d", SslMode::Allow),
+            ("postgres://[::1]/d", SslMode::Allow),
+            ("postgres://localhost/d", SslMode::Allow),
+            ("host=/run/postgresql", SslMode::Allow),
+            ("postgres://127.0.0.1,db.internal/d", SslMode::Prefer),
+            ("host=localhost hostaddr=10.0.0.1", SslMode::Prefer),
+            ("postgres://db.internal/d", SslMode::Prefer),
+            ("postgres://localhost/d?sslmode=require", SslMode::Require),
+        ] {
+            assert_eq!(parse(url).unwrap().mode, mode, "{url}");
+        }
+    }
+
+    #[test]
+    fn what_is_wrong_is_said_without_the_password() {
+        for url in [
+            "postgres://u:secret@h/d?sslmode=sure",
+            "postgres://u:secret@h:x/d",
+            "mysql://u:secret@h/d",
+            "postgress://u:secret@h/d?application_name=x",
+            "postgres://u:secret@h/d?sslmode=verify-full&sslrootcert=/no/such/file",
+        ] {
+            let error = parse(url).err().unwrap();
+            assert_eq!(error.kind(), posthaste::ErrorKind::InvalidInput, "{url}");
+            assert!(!format!("{error:?} {error}").contains("secret"), "{error:?}");
+        }
+    }
+
+    #[test]
+    fn every_usual_ssl_mode_is_known() {
+        for mode in ["disable", "allow", "prefer", "require"] {
+            assert!(parse(&format!("postgres://h/d?sslmode={mode}")).is_ok(), "{mode}");
+        }
+    }
+
+    #[test]
+    fn no_damaged_url_panics_or_shows_its_password() {
+        let valid = [
+            "postgres://ann:Geh3im@db.example:5433/shop?sslmode=require&schema=My%20Schema",
+            "postgres://ann:Geh3im@a,b:7/d?sslmode=verify-full&sslrootcert=/no/such/file&target_session_attrs=any",
+            "host=h user=u password='Geh3im' schema=s sslmode='require'",
+        ];
+        // Damage may have put it where the name or the value of another option stands, which may be quoted.
+        let in_its_place = |url: &str| {
+            let place = url.split('?').next().unwrap_or_default();
+            let in_url = place.contains(":Geh3im@") && !place.contains(['=', ' ']);
+            url.matches("Geh3im").count() == 1 && (in_url || place.contains(" password='Geh3im' "))
+        };
+        posthaste_testkit::damaged_text(&valid, |url| {
+            if let Err(error) = parse(url) {
+                assert!(!in_its_place(url) || !format!("{error:?} {error}").contains("Geh3im"), "{error}");
+            }
+        });
+    }
+
+    #[test]
+    fn neither_options_nor_stores_show_their_password() {
+        let url = "postgres://ann:Geh3im@127.0.0.1:1/d";
+        let options = crate::PostgresOptions::new(url).listen_url(url);
+        let store = crate::PostgresStore::new(options.clone()).unwrap();
+        let said = format!("{options:?} {store:?} {:?}", store.outbox());
+        assert!(!said.contains("Geh3im"), "{said}");
+    }
+}

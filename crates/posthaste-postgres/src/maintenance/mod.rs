@@ -1,0 +1,3 @@
+pub(crate) mod partitions;
+pub(crate) mod retention;
+pub(crate) mod warnings;

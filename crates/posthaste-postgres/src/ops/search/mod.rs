@@ -1,0 +1,143 @@
+//! Bounded scans for operators: pending and dead rows by position, all others by id.
+
+use posthaste::ops::Entry;
+use posthaste::ops::store::{Enqueued, ScanPage, ScanRequest, Source};
+use posthaste::{Error, Key, MessageId};
+use tokio_postgres::Row;
+use tokio_postgres::types::{FromSqlOwned, ToSql, Type};
+use uuid::Uuid;
+
+use crate::connection::session::{Params, Use};
+use crate::ops::bloat::{self, Answer};
+use crate::store::admin::to_info;
+use crate::store::handle::Inner;
+use crate::table::value::{idempotency_key, lane, limit, micros};
+
+const DOING: &str = "listing";
+/// A bitmap scan costs the same for any number of rows, so its steps are always large.
+const BITMAP_ROWS: usize = 32_000;
+
+pub(crate) async fn scan(store: &Inner, request: &ScanRequest) -> Result<ScanPage, Error> {
+    let (sql, aggregate) = (&store.sql, request.aggregate.as_ref());
+    let scan = Scan {
+        store,
+        request,
+        aggregate_type: aggregate.map(Key::aggregate_type),
+        aggregate_id: aggregate.map(Key::aggregate_id),
+    };
+    match &request.source {
+        Source::Pending => scan.pending().await,
+        Source::Dead => {
+            let edge = scan.edge(&sql.edge_dead, request.start_sequence(), Type::INT8).await?;
+            scan.by_sequence(edge, &sql.scan_dead).await
+        }
+        Source::AggregateIndex => scan.by_id(&sql.edge_aggregate, &sql.scan_aggregate).await,
+        Source::IdempotencyKeyIndex => scan.lookup(&sql.scan_idempotency_key, &[]).await,
+        Source::Ids(ids) => scan.lookup(&sql.scan_ids, ids).await,
+        _ => scan.by_id(&sql.edge_all, &sql.scan_all).await,
+    }
+}
+
+/// All edge statements take the same parameters, and so do all row statements. Not each uses all of them.
+struct Scan<'a> {
+    store: &'a Inner,
+    request: &'a ScanRequest,
+    aggregate_type: Option<&'a str>,
+    aggregate_id: Option<&'a str>,
+}
+
+impl Scan<'_> {
+    async fn pending(&self) -> Result<ScanPage, Error> {
+        let (sql, request) = (&self.store.sql, self.request);
+        let by_index: Params<'_> = &[
+            (&request.start_sequence(), Type::INT8),
+            (&limit(request.rows), Type::INT8),
+            (&request.descending, Type::BOOL),
+        ];
+        let by_bitmap: Params<'_> =
+            &[by_index[0].clone(), (&limit(BITMAP_ROWS), Type::INT8), by_index[2].clone()];
+        match bloat::query(self.store, DOING, (&sql.edge_pending, by_index), (&sql.bitmap_pending, by_bitmap))
+            .await?
+        {
+            Answer::Index(rows) => {
+                self.by_sequence(rows.first().and_then(|row| row.get(0)), &sql.scan_pending).await
+            }
+            Answer::Bitmap(rows) => {
+                let ids: Vec<Uuid> = rows.iter().map(|row| row.get(0)).collect();
+                let entries = self.rows(&sql.scan_ids, (ids, Vec::new()), Type::UUID_ARRAY).await?;
+                Ok(ScanPage::by_sequence(request, entries, rows.get(BITMAP_ROWS - 1).map(|row| row.get(1))))
+            }
+        }
+    }
+
+    async fn by_sequence(&self, edge: Option<i64>, rows_sql: &str) -> Result<ScanPage, Error> {
+        let entries = self.rows(rows_sql, self.request.sequence_range(edge), Type::INT8).await?;
+        Ok(ScanPage::by_sequence(self.request, entries, edge))
+    }
+
+    async fn by_id(&self, edge_sql: &str, rows_sql: &str) -> Result<ScanPage, Error> {
+        let edge = self.edge(edge_sql, self.request.start_id(), Type::UUID).await?;
+        let entries = self.rows(rows_sql, self.request.id_range(edge), Type::UUID).await?;
+        Ok(ScanPage::by_id(self.request, entries, edge))
+    }
+
+    async fn lookup(&self, sql: &str, ids: &[MessageId]) -> Result<ScanPage, Error> {
+        let ids = ids.iter().map(|id| *id.as_uuid()).collect();
+        Ok(ScanPage::by_id(self.request, self.rows(sql, (ids, Vec::new()), Type::UUID_ARRAY).await?, None))
+    }
+
+    async fn edge<T: ToSql + FromSqlOwned + Sync>(
+        &self,
+        sql: &str,
+        start: T,
+        ty: Type,
+    ) -> Result<Option<T>, Error> {
+        let params: Params<'_> = &[
+            (&start, ty),
+            (&limit(self.request.rows), Type::INT8),
+            (&self.request.descending, Type::BOOL),
+            (&self.aggregate_type, Type::TEXT),
+            (&self.aggregate_id, Type::TEXT),
+        ];
+        Ok(self.store.run(Use::Other, DOING, sql, params).await?.first().and_then(|row| row.get(0)))
+    }
+
+    async fn rows<T: ToSql + Sync>(&self, sql: &str, range: (T, T), ty: Type) -> Result<Vec<Entry>, Error> {
+        let request = self.request;
+        let params: Params<'_> = &[
+            (&range.0, ty.clone()),
+            (&range.1, ty),
+            (&self.aggregate_type, Type::TEXT),
+            (&self.aggregate_id, Type::TEXT),
+            (&request.idempotency_key, Type::TEXT),
+            (&request.event_type_part, Type::TEXT),
+            (&request.since, Type::TIMESTAMPTZ),
+            (&request.until, Type::TIMESTAMPTZ),
+            (&request.only_processed, Type::BOOL),
+            (&request.only_failed, Type::BOOL),
+            (&request.older_than.map(micros), Type::INT8),
+        ];
+        Ok(self.store.run(Use::Other, DOING, sql, params).await?.iter().map(to_entry).collect())
+    }
+}
+
+fn to_entry(row: &Row) -> Entry {
+    let mut entry = Entry::new(to_info(row), lane(row.get("lane")), row.get("seq"));
+    entry.idempotency_key = idempotency_key(row.get("idempotency_key"));
+    entry.blocked_by = row.get::<_, Option<_>>("blocked_by").map(MessageId::from_stored);
+    entry.is_delayed = row.get("waits");
+    entry.parks_key = row.get("parks");
+    entry
+}
+
+pub(crate) async fn count_enqueued(store: &Inner, mark: Option<i64>) -> Result<Enqueued, Error> {
+    let table = store.table.to_string();
+    let value = |rows: Vec<Row>| rows.first().and_then(|row| row.get::<_, Option<i64>>(0));
+    let last = match value(
+        store.run(Use::Other, "counting", &store.sql.given_out, &[(&table, Type::TEXT)]).await?,
+    ) {
+        None => value(store.run(Use::Other, "counting", &store.sql.newest_sequence, &[]).await?).max(mark),
+        last => last,
+    };
+    Ok(Enqueued::from_sequence(mark, last.unwrap_or(0)))
+}

@@ -1,0 +1,233 @@
+//! Decodes the result of `fetch.sql` and `fetch_due.sql` into a page while the server is still sending it.
+
+use bytes::Bytes;
+use posthaste::dialect::{LoadedRow, PageBuilder, Selection, headers_from_json};
+use posthaste::{Error, ErrorKind, Key, Lane, MessageId, Position, Record};
+use tokio_postgres::Row;
+
+use crate::read::ctid_cache::Place;
+use crate::read::ranges::Range;
+use crate::read::rewind::Evidence;
+use crate::store::handle::Inner;
+use crate::table::value::{Text, attempts, idempotency_key, lane, sequence, text, time};
+
+/// What a row of fetch.sql is.
+mod kind {
+    /// The revision of a lane, where it is not 0.
+    pub(super) const REVISION: i16 = 0;
+    /// A record that was held back and is due.
+    pub(super) const DUE: i16 = 1;
+    /// A record. All else is one that is skipped, without payload and headers.
+    pub(super) const WANTED: i16 = 2;
+    /// Some row may be scheduled.
+    pub(super) const WAITING: i16 = 4;
+    /// A row is due, and the search for due rows was omitted.
+    pub(super) const NEEDS_SEARCH: i16 = 5;
+    /// The row that blocks a key.
+    pub(super) const BLOCKER: i16 = 6;
+    /// The identity and the time of the server.
+    pub(super) const SERVER: i16 = 9;
+}
+
+/// The columns of fetch.sql.
+mod column {
+    pub(super) const KIND: usize = 0;
+    pub(super) const SCAN: usize = 1;
+    pub(super) const SEQ: usize = 2;
+    pub(super) const ID: usize = 3;
+    pub(super) const LANE: usize = 4;
+    pub(super) const EVENT_TYPE: usize = 5;
+    pub(super) const AGGREGATE_TYPE: usize = 6;
+    pub(super) const AGGREGATE_ID: usize = 7;
+    pub(super) const PAYLOAD: usize = 8;
+    pub(super) const SIZE: usize = 9;
+    pub(super) const CONTENT_TYPE: usize = 10;
+    pub(super) const HEADERS: usize = 11;
+    pub(super) const IDEMPOTENCY_KEY: usize = 12;
+    pub(super) const ATTEMPTS: usize = 13;
+    pub(super) const CREATED_AT: usize = 14;
+    pub(super) const REVISION: usize = 15;
+    pub(super) const PLACE: usize = 16;
+}
+
+/// The result of one statement.
+pub(crate) struct Decoded<'a> {
+    pub(crate) page: PageBuilder<'a>,
+    /// The `ctid` of each loaded row, by position.
+    pub(crate) places: Vec<(i64, Place)>,
+    pub(crate) has_scheduled: bool,
+    pub(crate) needs_search: bool,
+    /// Whether skipped rows used up the statement's limit and left the page mostly empty.
+    pub(crate) is_short: bool,
+    /// The number and the highest position of all rows, in the page or not.
+    pub(crate) rows: usize,
+    pub(crate) last_read: Option<i64>,
+    pub(crate) evidence: Evidence,
+    /// The visibility watermark and the epoch, which the caller derives from the rest.
+    pub(crate) firm: Option<i64>,
+    pub(crate) epoch: u32,
+}
+
+pub(crate) struct Decoder<'s, 'a> {
+    store: &'s Inner,
+    selection: &'a Selection<'a>,
+    decoded: Decoded<'a>,
+    /// The number of ready rows of each scan.
+    counts: Vec<usize>,
+    /// The scan and position of the last ready row.
+    last: Option<(usize, i64)>,
+    failed: Option<Error>,
+}
+
+impl<'s, 'a> Decoder<'s, 'a> {
+    pub(crate) fn new(store: &'s Inner, selection: &'a Selection<'a>, page: PageBuilder<'a>) -> Self {
+        let mut evidence = Evidence::default();
+        evidence.watermark = store.rewinds().watermark();
+        let decoded = Decoded {
+            page,
+            places: Vec::new(),
+            has_scheduled: false,
+            needs_search: false,
+            is_short: false,
+            rows: 0,
+            last_read: None,
+            evidence,
+            firm: None,
+            epoch: 0,
+        };
+        Self {
+            store,
+            selection,
+            decoded,
+            counts: vec![0; selection.read.scans.len()],
+            last: None,
+            failed: None,
+        }
+    }
+
+    pub(crate) fn add(&mut self, row: &Row) {
+        if self.failed.is_none() {
+            self.failed = self.decode(row).err();
+        }
+    }
+
+    fn decode(&mut self, row: &Row) -> Result<(), Error> {
+        let decoded = &mut self.decoded;
+        match row.get(column::KIND) {
+            kind::REVISION => {
+                decoded.page.set_revision(lane(row.get(column::LANE)), row.get(column::REVISION));
+            }
+            kind::WAITING => decoded.has_scheduled = true,
+            kind::NEEDS_SEARCH => decoded.needs_search = true,
+            kind::SERVER => {
+                decoded.evidence.server = Some((row.get(column::REVISION), row.get(column::CREATED_AT)));
+            }
+            kind::BLOCKER | kind::DUE if self.last.is_some() => return Err(out_of_order()),
+            kind::BLOCKER => decoded.page.block(key_of(row), Position::from_sequence(row.get(column::SEQ))),
+            kind::DUE => {
+                self.observe(row);
+                let loaded = self.load(row, lane(row.get(column::LANE)), key_of(row));
+                self.decoded.page.add_due(loaded);
+            }
+            kind => self.ready(row, kind == kind::WANTED)?,
+        }
+        Ok(())
+    }
+
+    fn observe(&mut self, row: &Row) -> i64 {
+        let seq = row.get(column::SEQ);
+        self.decoded.rows += 1;
+        self.decoded.last_read = self.decoded.last_read.max(Some(seq));
+        self.decoded.evidence.note_row(seq, row.get(column::CREATED_AT));
+        seq
+    }
+
+    fn ready(&mut self, row: &Row, is_complete: bool) -> Result<(), Error> {
+        let (number, seq) = (ordinal(row.get(column::SCAN), self.counts.len())?, self.observe(row));
+        if self.last.replace((number, seq)) > self.last {
+            return Err(out_of_order());
+        }
+        self.counts[number] += 1;
+        let (scan, position) = (self.selection.read.scans[number], Position::from_sequence(seq));
+        let page = &mut self.decoded.page;
+        // Rows before the start of the scan only serve to detect rewinds.
+        if !page.is_open(number) || Some(seq) <= scan.after.map(sequence) {
+            return Ok(());
+        }
+        if !is_complete && self.selection.is_in_hand(position) {
+            // The relay may hold another message with the same position.
+            let id = MessageId::from_stored(row.get(column::ID));
+            if page.skip(number, position) && self.store.rewinds().returned.conflicts(seq, id) {
+                page.stop(number);
+            }
+            return Ok(());
+        }
+        let key = key_of(row);
+        if page.visit(number, position, &key) && is_complete {
+            let loaded = self.load(row, scan.lane, key);
+            self.decoded.page.push(number, loaded);
+        }
+        Ok(())
+    }
+
+    fn load(&mut self, row: &Row, lane: Lane, key: Key) -> LoadedRow {
+        let record = to_record(row, lane, key);
+        let place = row.get::<_, Option<Place>>(column::PLACE);
+        self.decoded.places.extend(place.map(|place| (sequence(record.position), place)));
+        let sent = record.payload.as_ref().map(Bytes::len);
+        let size = row.get::<_, Option<i32>>(column::SIZE).and_then(|size| usize::try_from(size).ok());
+        LoadedRow::new(record, sent.or(size).unwrap_or(0), sent.is_none() && size.is_some())
+    }
+
+    /// Ends the scans that neither of the statement's limits cut short.
+    pub(crate) fn finish(mut self, ranges: &[Range], total_limit: usize) -> Result<Decoded<'a>, Error> {
+        if let Some(error) = self.failed {
+            return Err(error);
+        }
+        let is_cut = self.counts.iter().sum::<usize>() >= total_limit;
+        let complete = self.last.filter(|_| is_cut).map_or(self.counts.len(), |(scan, _)| scan);
+        for scan in (0..complete).filter(|scan| self.counts[*scan] < ranges[*scan].limit) {
+            self.decoded.page.end(scan);
+        }
+        self.decoded.is_short = is_cut && self.decoded.page.is_short();
+        Ok(self.decoded)
+    }
+}
+
+/// Converts a `WITH ORDINALITY` number to an index below `count`.
+pub(crate) fn ordinal(number: i64, count: usize) -> Result<usize, Error> {
+    usize::try_from(number - 1).ok().filter(|index| *index < count).ok_or_else(out_of_order)
+}
+
+fn out_of_order() -> Error {
+    Error::new(ErrorKind::Database, "reading: the database returned rows out of order")
+}
+
+pub(crate) fn payload_of(row: &Row, column: usize) -> Option<Bytes> {
+    row.get::<_, Option<&[u8]>>(column).map(Bytes::copy_from_slice)
+}
+
+fn key_of(row: &Row) -> Key {
+    let part = |column: usize| row.get::<_, Text<'_>>(column).identifier();
+    Key::new(&part(column::AGGREGATE_TYPE), &part(column::AGGREGATE_ID))
+}
+
+/// A record of a lane. Columns that are not sent have their usual values.
+fn to_record(row: &Row, lane: Lane, aggregate: Key) -> Record {
+    Record {
+        id: MessageId::from_stored(row.get(column::ID)),
+        lane,
+        position: Position::from_sequence(row.get(column::SEQ)),
+        event_type: text(row.get(column::EVENT_TYPE)),
+        aggregate,
+        payload: payload_of(row, column::PAYLOAD),
+        content_type: row.get::<_, Option<_>>(column::CONTENT_TYPE).map(text),
+        headers: headers_from_json(
+            row.get::<_, Option<Text<'_>>>(column::HEADERS).map_or(b"{}", |json| json.0),
+        ),
+        idempotency_key: idempotency_key(row.get(column::IDEMPOTENCY_KEY)),
+        attempts: attempts(row.get::<_, Option<_>>(column::ATTEMPTS).unwrap_or_default()),
+        enqueued_at: time(row.get(column::CREATED_AT)),
+        held_back: false,
+    }
+}

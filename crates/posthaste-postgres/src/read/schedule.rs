@@ -1,0 +1,216 @@
+//! Scans of the two indexes of scheduled rows.
+//!
+//! The waiting index cannot seek among rows with the same due time, and one statement can insert millions of them. A
+//! group that exceeds a batch therefore takes two passes. The first takes rows in index order, which is cheap and
+//! usually complete. The second aggregates what remains of the group by key, which misses nothing.
+
+use std::collections::HashMap;
+
+use bytes::BytesMut;
+use posthaste::dialect::{DueBatch, DueEntry, DueRange, KeyRange, ScheduleIndex, ScheduledRow, Selection};
+use posthaste::{BoxError, Key, Position};
+use tokio_postgres::Row;
+use tokio_postgres::types::{FromSql, IsNull, ToSql, Type, to_sql_checked};
+use uuid::Uuid;
+
+use crate::connection::session::{Params, Session};
+use crate::error::Failure;
+use crate::read::page::ordinal;
+use crate::store::handle::Inner;
+use crate::table::value::{Text, lane, limit, sequence, sequences, stored_lane};
+
+/// The number of entries that the first pass skips in a row before the second takes over.
+const MAX_SKIPPED: usize = 4_096;
+
+/// A `timestamptz` in its wire format, microseconds since 2000, which can also express the infinities.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Timestamp(i64);
+
+impl Timestamp {
+    pub(crate) const NEGATIVE_INFINITY: Self = Self(i64::MIN);
+    /// 4714-11-24 BC.
+    const MIN_FINITE: Self = Self(-211_813_488_000_000_000);
+
+    fn successor(self) -> Self {
+        Self(self.0.saturating_add(1)).max(Self::MIN_FINITE)
+    }
+}
+
+impl FromSql<'_> for Timestamp {
+    fn from_sql(_: &Type, raw: &[u8]) -> Result<Self, BoxError> {
+        Ok(Self(i64::from_be_bytes(raw.try_into()?)))
+    }
+
+    fn accepts(ty: &Type) -> bool {
+        *ty == Type::TIMESTAMPTZ
+    }
+}
+
+impl ToSql for Timestamp {
+    fn to_sql(&self, ty: &Type, out: &mut BytesMut) -> Result<IsNull, BoxError> {
+        self.0.to_sql(ty, out)
+    }
+
+    fn accepts(ty: &Type) -> bool {
+        *ty == Type::TIMESTAMPTZ
+    }
+
+    to_sql_checked!();
+}
+
+/// How the rows with the cursor's time are read.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Pass {
+    /// They fit into one batch, as far as is known.
+    Single,
+    IndexOrder,
+    Grouped,
+}
+
+/// All earlier times are done, and this pass is done up to the position `after`.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Cursor {
+    pub(crate) time: Timestamp,
+    after: i64,
+    pass: Pass,
+}
+
+impl Cursor {
+    fn at(time: Timestamp, pass: Pass) -> Self {
+        Self { time, after: i64::MIN, pass }
+    }
+
+    fn start_of(range: &DueRange<Self>) -> Self {
+        match range.after {
+            None => Self::at(Timestamp::NEGATIVE_INFINITY, Pass::Single),
+            Some(Self { time, pass: Pass::IndexOrder, .. }) if range.skipped >= MAX_SKIPPED => {
+                Self::at(time, Pass::Grouped)
+            }
+            Some(cursor) => cursor,
+        }
+    }
+}
+
+/// The scheduled rows, each scan in a snapshot of its own.
+pub(crate) struct Schedule<'a> {
+    store: &'a Inner,
+    session: &'a Session,
+    selection: &'a Selection<'a>,
+    /// The stored bytes of keys that are not UTF-8.
+    undecodable: HashMap<Key, [Vec<u8>; 2]>,
+    saw_rows: bool,
+}
+
+impl<'a> Schedule<'a> {
+    pub(crate) fn new(store: &'a Inner, session: &'a Session, selection: &'a Selection<'a>) -> Self {
+        Self { store, session, selection, undecodable: HashMap::new(), saw_rows: false }
+    }
+
+    pub(crate) fn saw_rows(&self) -> bool {
+        self.saw_rows
+    }
+
+    /// Runs a statement and splits its rows by the range that the first column names.
+    async fn query(&self, sql: &str, params: Params<'_>, ranges: usize) -> Result<Vec<Vec<Row>>, Failure> {
+        let mut found = vec![Vec::new(); ranges];
+        for row in self.session.run(&self.store.begin_read, sql, params).await? {
+            found[ordinal(row.get(0), ranges)?].push(row);
+        }
+        Ok(found)
+    }
+
+    /// Turns up to `range.limit + 1` rows of `due_by_time.sql` into a batch.
+    fn batch(&mut self, range: &DueRange<Cursor>, mut rows: Vec<Row>) -> DueBatch<Cursor, Uuid> {
+        let time = |row: &Row| row.get::<_, Timestamp>(1);
+        let Cursor { time: start, mut pass, .. } = Cursor::start_of(range);
+        self.saw_rows |= !rows.is_empty();
+        rows.retain(|row| pass == Pass::Single || time(row) == start);
+        rows.sort_by_cached_key(|row| (time(row), row.get::<_, i64>(2)));
+        let (has_more, last) = (rows.len() > range.limit, rows.last().map(time));
+        let next = match (pass, has_more) {
+            (Pass::Single, false) => last.map(|last| Cursor::at(last.successor(), Pass::Single)),
+            (Pass::Single, true) if rows.first().map(time) == last => {
+                pass = Pass::IndexOrder;
+                None
+            }
+            (Pass::Single, true) => {
+                // The limit may have cut off rows with the last time.
+                rows.retain(|row| Some(time(row)) < last);
+                last.map(|last| Cursor::at(last, Pass::Single))
+            }
+            (Pass::IndexOrder, false) => Some(Cursor::at(start, Pass::Grouped)),
+            (Pass::Grouped, false) => Some(Cursor::at(start.successor(), Pass::Single)),
+            (Pass::IndexOrder | Pass::Grouped, true) => None,
+        };
+        let entry = |row: &Row| {
+            let cursor = Cursor { time: time(row), after: row.get(2), pass };
+            let id = row.get::<_, Option<Uuid>>(4).unwrap_or_default();
+            let first = ScheduledRow::new(id, range.lane, Position::from_sequence(cursor.after), true);
+            let key = self.decode([row.get(5), row.get(6)]);
+            DueEntry::new(first, key, cursor.time.0, cursor).through(Position::from_sequence(row.get(3)))
+        };
+        DueBatch::new(rows.iter().map(entry).collect(), pass == Pass::Single && !has_more).resume_at(next)
+    }
+
+    fn decode(&mut self, parts: [Text<'_>; 2]) -> Key {
+        let key = Key::new(&parts[0].identifier(), &parts[1].identifier());
+        if key.aggregate_type().as_bytes() != parts[0].0 || key.aggregate_id().as_bytes() != parts[1].0 {
+            self.undecodable.insert(key.clone(), parts.map(|part| part.0.to_vec()));
+        }
+        key
+    }
+
+    fn encode<'k>(&'k self, key: &'k Key) -> (Text<'k>, Text<'k>) {
+        match self.undecodable.get(key) {
+            Some([aggregate_type, id]) => (Text(aggregate_type), Text(id)),
+            None => (Text(key.aggregate_type().as_bytes()), Text(key.aggregate_id().as_bytes())),
+        }
+    }
+}
+
+impl ScheduleIndex for Schedule<'_> {
+    type Cursor = Cursor;
+    type RowId = Uuid;
+    type Error = Failure;
+
+    async fn by_time(&mut self, ranges: &[DueRange<Cursor>]) -> Result<Vec<DueBatch<Cursor, Uuid>>, Failure> {
+        let (lanes, limits): (Vec<_>, Vec<_>) =
+            ranges.iter().map(|range| (stored_lane(range.lane), limit(range.limit) + 1)).collect();
+        let (times, after, grouped): (Vec<_>, Vec<_>, Vec<_>) = ranges
+            .iter()
+            .map(Cursor::start_of)
+            .map(|it| (it.time, it.after, it.pass == Pass::Grouped))
+            .collect();
+        let in_hand = sequences(&self.selection.read.in_hand);
+        let params: Params<'_> = &[
+            (&lanes, Type::INT2_ARRAY),
+            (&times, Type::TIMESTAMPTZ_ARRAY),
+            (&after, Type::INT8_ARRAY),
+            (&limits, Type::INT8_ARRAY),
+            (&grouped, Type::BOOL_ARRAY),
+            (&in_hand, Type::INT8_ARRAY),
+        ];
+        let found = self.query(&self.store.sql.due_by_time, params, ranges.len()).await?;
+        Ok(ranges.iter().zip(found).map(|(range, rows)| self.batch(range, rows)).collect())
+    }
+
+    async fn by_key(&mut self, ranges: &[KeyRange]) -> Result<Vec<Vec<ScheduledRow<Uuid>>>, Failure> {
+        let (types, ids): (Vec<_>, Vec<_>) = ranges.iter().map(|range| self.encode(&range.key)).collect();
+        let (after, limits): (Vec<_>, Vec<_>) =
+            ranges.iter().map(|range| (range.after.map_or(i64::MIN, sequence), limit(range.limit))).collect();
+        let admitted = sequences(self.selection.admitted);
+        let params: Params<'_> = &[
+            (&types, Type::TEXT_ARRAY),
+            (&ids, Type::TEXT_ARRAY),
+            (&after, Type::INT8_ARRAY),
+            (&limits, Type::INT8_ARRAY),
+            (&admitted, Type::INT8_ARRAY),
+        ];
+        let found = self.query(&self.store.sql.scheduled_by_key, params, ranges.len()).await?;
+        self.saw_rows |= found.iter().any(|rows| !rows.is_empty());
+        let decode = |row: &Row| {
+            ScheduledRow::new(row.get(1), lane(row.get(2)), Position::from_sequence(row.get(3)), row.get(4))
+        };
+        Ok(found.iter().map(|rows| rows.iter().map(decode).collect()).collect())
+    }
+}

@@ -1,0 +1,2 @@
+pub(crate) mod sql;
+pub(crate) mod value;
