@@ -13,7 +13,7 @@ pub(crate) enum Failure {
     /// It took longer than it may.
     TimedOut,
     /// It is an error of this crate already.
-    Ours(Error),
+    Mapped(Error),
 }
 
 impl From<tokio_postgres::Error> for Failure {
@@ -24,33 +24,33 @@ impl From<tokio_postgres::Error> for Failure {
 
 impl From<Error> for Failure {
     fn from(error: Error) -> Self {
-        Self::Ours(error)
+        Self::Mapped(error)
     }
 }
 
 impl Failure {
-    /// As an error of the public interface. `doing` says what failed, as in "settling"; `grants` which rights that
+    /// As an error of the public interface. `operation` says what failed, as in "settling"; `grants` which rights that
     /// needs.
-    pub(crate) fn into_error(self, doing: &str, grants: &str) -> Error {
+    pub(crate) fn into_error(self, operation: &str, grants: &str) -> Error {
         match self {
             Self::Driver(error) => {
-                postgres_error(doing, grants, DriverError::from(error).without_server_text())
+                postgres_error(operation, grants, DriverError::from(error).without_server_text())
             }
             Self::TimedOut => {
-                let text = format!("{doing}: the database did not answer in time");
+                let text = format!("{operation}: the database did not answer in time");
                 Error::new(ErrorKind::Unavailable, text)
             }
-            Self::Ours(error) => error,
+            Self::Mapped(error) => error,
         }
     }
 
     /// Names the cause when a user's trigger or publication refuses a write. A trigger may raise any
     /// SQLSTATE, so the usual text for that code would mislead. Class 53 (insufficient resources) keeps its meaning.
-    pub(crate) fn explain_refusal(self, doing: &str, table: &PostgresTable) -> Self {
+    pub(crate) fn explain_refusal(self, operation: &str, table: &PostgresTable) -> Self {
         let Self::Driver(error) = self else { return self };
         let text = match error.as_db_error().map(|server| (server.routine(), server)) {
             Some((Some("CheckCmdReplicaIdentity"), server)) => format!(
-                "{doing}: {} ({}); run `ALTER TABLE {table} REPLICA IDENTITY DEFAULT` (on each partition too), or \
+                "{operation}: {} ({}); run `ALTER TABLE {table} REPLICA IDENTITY DEFAULT` (on each partition too), or \
                  remove the table from the publication; on PostgreSQL 18, REPLICA IDENTITY FULL requires \
                  `publish_generated_columns = stored` on the publication",
                 server.message(),
@@ -58,15 +58,15 @@ impl Failure {
             ),
             Some((Some("exec_stmt_raise"), server)) if !server.code().code().starts_with("53") => {
                 let error = DriverError::from(error).without_server_text();
-                return Self::Ours(postgres_trigger_error(doing, error));
+                return Self::Mapped(postgres_trigger_error(operation, error));
             }
             _ => return Self::Driver(error),
         };
-        Self::Ours(Error::new(ErrorKind::Database, text))
+        Self::Mapped(Error::new(ErrorKind::Database, text))
     }
 
     /// Whether a statement that was prepared in the session is not there.
-    pub(crate) fn is_of_another_session(&self) -> bool {
+    pub(crate) fn is_missing_statement(&self) -> bool {
         matches!(self, Self::Driver(error) if error.code() == Some(&SqlState::INVALID_SQL_STATEMENT_NAME))
     }
 
@@ -74,7 +74,7 @@ impl Failure {
     pub(crate) fn is_fatal(&self) -> bool {
         match self {
             Self::TimedOut => true,
-            Self::Ours(_) => false,
+            Self::Mapped(_) => false,
             Self::Driver(error) => error.code().is_none_or(breaks_connection),
         }
     }

@@ -19,16 +19,16 @@ pub(crate) async fn is_direct_to_primary(client: &Client) -> Result<bool, tokio_
     let sql = "SELECT pg_backend_pid() WHERE NOT pg_is_in_recovery()";
     let answer = client.query_typed(sql, &[]).await?;
     let backend = answer.first().map(|row| row.get::<_, i32>(0));
-    let mut nowhere = Nowhere::default();
+    let mut nowhere = Recorder::default();
     client.cancel_token().cancel_query_raw(&mut nowhere, PassThrough).await?;
     Ok(backend.is_some() && nowhere.process() == backend)
 }
 
-/// Takes what is written and sends it nowhere. Asked whether it speaks TLS, it says yes.
+/// Takes what is written and sends it nowhere. Query whether it speaks TLS, it says yes.
 #[derive(Debug, Default)]
-struct Nowhere(Vec<u8>);
+struct Recorder(Vec<u8>);
 
-impl Nowhere {
+impl Recorder {
     /// The process that a cancel request names: the last 16 bytes are its length, its code, the process and a secret.
     fn process(&self) -> Option<i32> {
         let request = self.0.last_chunk::<16>()?;
@@ -36,14 +36,14 @@ impl Nowhere {
     }
 }
 
-impl AsyncRead for Nowhere {
+impl AsyncRead for Recorder {
     fn poll_read(self: Pin<&mut Self>, _: &mut Context<'_>, buf: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
         buf.put_slice(b"S");
         Poll::Ready(Ok(()))
     }
 }
 
-impl AsyncWrite for Nowhere {
+impl AsyncWrite for Recorder {
     fn poll_write(mut self: Pin<&mut Self>, _: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
         self.0.extend_from_slice(bytes);
         Poll::Ready(Ok(bytes.len()))
@@ -58,7 +58,7 @@ impl AsyncWrite for Nowhere {
     }
 }
 
-impl TlsStream for &mut Nowhere {
+impl TlsStream for &mut Recorder {
     fn channel_binding(&self) -> ChannelBinding {
         ChannelBinding::none()
     }
@@ -66,12 +66,12 @@ impl TlsStream for &mut Nowhere {
 
 struct PassThrough;
 
-impl<'a> TlsConnect<&'a mut Nowhere> for PassThrough {
-    type Stream = &'a mut Nowhere;
+impl<'a> TlsConnect<&'a mut Recorder> for PassThrough {
+    type Stream = &'a mut Recorder;
     type Error = io::Error;
-    type Future = Ready<io::Result<&'a mut Nowhere>>;
+    type Future = Ready<io::Result<&'a mut Recorder>>;
 
-    fn connect(self, stream: &'a mut Nowhere) -> Self::Future {
+    fn connect(self, stream: &'a mut Recorder) -> Self::Future {
         ready(Ok(stream))
     }
 }
@@ -106,9 +106,9 @@ mod tests {
     #[test]
     fn the_process_is_read_from_a_cancel_request_with_and_without_a_request_for_tls() {
         let request = [0, 0, 0, 16, 4, 210, 22, 46, 0, 0, 1, 2, 9, 9, 9, 9];
-        assert_eq!(Nowhere(request.to_vec()).process(), Some(258));
+        assert_eq!(Recorder(request.to_vec()).process(), Some(258));
         let after_tls: Vec<_> = [0, 0, 0, 8, 4, 210, 22, 47].into_iter().chain(request).collect();
-        assert_eq!(Nowhere(after_tls).process(), Some(258));
-        assert_eq!(Nowhere(vec![0; 8]).process(), None);
+        assert_eq!(Recorder(after_tls).process(), Some(258));
+        assert_eq!(Recorder(vec![0; 8]).process(), None);
     }
 }

@@ -60,7 +60,7 @@ pub(crate) async fn open(target: &Target) -> Result<Connected, Failure> {
 fn progress(failure: &Failure) -> u8 {
     match failure {
         Failure::Driver(error) if error.code().is_some() || is_tls_failure(error) => 2,
-        Failure::Ours(_) => 1,
+        Failure::Mapped(_) => 1,
         _ => 0,
     }
 }
@@ -100,7 +100,7 @@ async fn log_in(target: &Target, server: &Server, address: Option<IpAddr>) -> Re
         mode = target.mode;
     }
     let tls = MakeRustlsConnect::new((*target.tls.config()).clone());
-    let first = match config.ssl_mode(mode.of_driver()).connect(tls.clone()).await {
+    let first = match config.ssl_mode(mode.to_driver()).connect(tls.clone()).await {
         Ok(connected) => return Ok(connected),
         Err(error) => error,
     };

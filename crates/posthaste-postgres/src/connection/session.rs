@@ -22,7 +22,7 @@ use crate::error::Failure;
 /// What a connection is used for. Each use has its own, as long as there are enough: a long read never holds up a
 /// lease.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Use {
+pub(crate) enum Purpose {
     Lease,
     Read,
     Settle,
@@ -67,7 +67,7 @@ impl Drop for Live {
     }
 }
 
-/// A connection in use. It goes back to its place by [`done`](Self::done); otherwise it is closed.
+/// A connection in use. It goes back to its place by [`done`](Self::finish); otherwise it is closed.
 pub(crate) struct Session {
     slot: OwnedMutexGuard<Slot>,
     live: Live,
@@ -87,9 +87,9 @@ impl Connections {
 
     /// Takes the connection for a use, making it if need be. All that is done with it must be done within `limit`,
     /// plus any time that the URL allows for connecting.
-    pub(crate) async fn session(&self, usage: Use, limit: Duration) -> Result<Session, Failure> {
+    pub(crate) async fn session(&self, purpose: Purpose, limit: Duration) -> Result<Session, Failure> {
         let latest = Instant::now() + limit + self.target.extra_time;
-        let slot = self.slots[usage as usize % self.slots.len()].clone();
+        let slot = self.slots[purpose as usize % self.slots.len()].clone();
         let taken = tokio::time::timeout_at(latest, async {
             let mut slot = slot.lock_owned().await;
             let kept = slot.live.take().filter(|live| !live.client.is_closed());
@@ -163,7 +163,7 @@ pub(crate) async fn start(target: &Target) -> Result<(Client, JoinHandle<()>), F
 pub(crate) type Params<'a> = &'a [(&'a (dyn ToSql + Sync), Type)];
 
 /// A statement's text and its parameters.
-pub(crate) type Asked<'a> = (&'a str, Params<'a>);
+pub(crate) type Query<'a> = (&'a str, Params<'a>);
 
 impl Session {
     pub(crate) fn client(&self) -> &Client {
@@ -202,7 +202,7 @@ impl Session {
     pub(crate) async fn run_all(
         &self,
         begin: &Begin,
-        statements: &[Asked<'_>],
+        statements: &[Query<'_>],
     ) -> Result<Vec<Vec<Row>>, Failure> {
         let Some((last, before)) = statements.split_last() else { return Ok(Vec::new()) };
         let mut rows = Vec::new();
@@ -216,8 +216,8 @@ impl Session {
     pub(crate) async fn run_each(
         &self,
         begin: &Begin,
-        before: &[Asked<'_>],
-        last: Asked<'_>,
+        before: &[Query<'_>],
+        last: Query<'_>,
         take: impl FnMut(Row) + Send,
     ) -> Result<(Vec<Vec<Row>>, u64), Failure> {
         let all = async {
@@ -231,7 +231,7 @@ impl Session {
                 Ok::<_, tokio_postgres::Error>(rows)
             }));
             let begin = if prepared.is_empty() {
-                Some(begin.anywhere.as_str())
+                Some(begin.with_settings.as_str())
             } else {
                 begin.here(statements.len())
             };
@@ -252,7 +252,7 @@ impl Session {
     }
 
     /// The statements prepared, if the session is ours.
-    async fn prepare(&self, statements: &[Asked<'_>]) -> Result<Vec<Statement>, tokio_postgres::Error> {
+    async fn prepare(&self, statements: &[Query<'_>]) -> Result<Vec<Statement>, tokio_postgres::Error> {
         let Some(cache) = &self.live.prepared else { return Ok(Vec::new()) };
         let mut prepared = Vec::with_capacity(statements.len());
         for (sql, params) in statements {
@@ -279,9 +279,9 @@ impl Session {
     }
 
     /// The session is over: the connection goes back to its place unless the result puts it in doubt.
-    pub(crate) fn done<T>(self, result: Result<T, Failure>) -> Result<T, Failure> {
+    pub(crate) fn finish<T>(self, result: Result<T, Failure>) -> Result<T, Failure> {
         let Self { mut slot, live, .. } = self;
-        slot.moves |= result.as_ref().is_err_and(Failure::is_of_another_session);
+        slot.moves |= result.as_ref().is_err_and(Failure::is_missing_statement);
         if !result.as_ref().is_err_and(Failure::is_fatal) {
             slot.live = Some(live);
         }
@@ -293,7 +293,7 @@ impl Session {
 async fn each_row(
     client: &Client,
     prepared: Option<&Statement>,
-    (sql, params): Asked<'_>,
+    (sql, params): Query<'_>,
     mut take: impl FnMut(Row),
 ) -> Result<u64, tokio_postgres::Error> {
     let rows: RowStream = match prepared {
@@ -323,7 +323,7 @@ async fn execute(client: &Client, sql: Option<&str>) -> Result<(), tokio_postgre
 #[derive(Debug)]
 pub(crate) struct Begin {
     /// With all settings, which hold for the transaction only: in a session that may not be ours.
-    pub(crate) anywhere: String,
+    pub(crate) with_settings: String,
     /// In a session with our settings.
     plain: String,
     reads: bool,
@@ -343,7 +343,7 @@ impl Begin {
     fn new(mode: &str, limit: Duration) -> Self {
         let plain = format!("BEGIN ISOLATION LEVEL READ COMMITTED{mode}");
         let settings: Vec<_> = settings(limit).into_iter().map(|it| format!("; SET LOCAL {it}")).collect();
-        Self { anywhere: plain.clone() + &settings.concat() + &raw_text(true), plain, reads: false }
+        Self { with_settings: plain.clone() + &settings.concat() + &raw_text(true), plain, reads: false }
     }
 
     /// What begins a transaction of so many statements in a session with our settings, if they need one.
@@ -376,9 +376,9 @@ fn settings(limit: Duration) -> Vec<String> {
 }
 
 /// An error for an operation that gave no row where it must.
-pub(crate) fn no_row(doing: &str) -> Failure {
-    let text = format!("{doing}: the database returned no row");
-    Failure::Ours(Error::new(ErrorKind::Database, text))
+pub(crate) fn no_row(operation: &str) -> Failure {
+    let text = format!("{operation}: the database returned no row");
+    Failure::Mapped(Error::new(ErrorKind::Database, text))
 }
 
 #[cfg(test)]
@@ -394,15 +394,15 @@ mod tests {
         let connections = Connections::new(target, session_settings(limit), 1);
         let begin = Begin::read(limit);
         let ask = async || {
-            let session = connections.session(Use::Read, limit).await.unwrap();
+            let session = connections.session(Purpose::Read, limit).await.unwrap();
             let is_prepared = session.live.prepared.is_some();
             let answer = session.run(&begin, "SELECT 1", &[]).await;
-            session.done(answer).map(|rows| (rows.len(), is_prepared))
+            session.finish(answer).map(|rows| (rows.len(), is_prepared))
         };
         assert_eq!(ask().await.unwrap(), (1, true));
-        let session = connections.session(Use::Read, limit).await.unwrap();
+        let session = connections.session(Purpose::Read, limit).await.unwrap();
         let emptied = session.within(session.client().batch_execute("DEALLOCATE ALL")).await;
-        session.done(emptied).unwrap();
+        session.finish(emptied).unwrap();
         assert!(ask().await.is_err(), "its statement is gone");
         assert_eq!(ask().await.unwrap(), (1, false));
     }

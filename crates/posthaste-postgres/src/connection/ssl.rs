@@ -34,7 +34,7 @@ const MODES: &[(&str, SslMode)] = &[
 
 impl SslMode {
     /// The driver's mode for the first attempt.
-    pub(crate) fn of_driver(self) -> DriverMode {
+    pub(crate) fn to_driver(self) -> DriverMode {
         match self {
             Self::Disable | Self::Allow => DriverMode::Disable,
             Self::Prefer => DriverMode::Prefer,
@@ -72,7 +72,7 @@ pub(crate) fn configure(
     if negotiation == SslNegotiation::Direct && mode < SslMode::Require {
         return Err(invalid("sslnegotiation=direct needs sslmode=require or stronger"));
     }
-    config.ssl_mode(mode.of_driver()).ssl_negotiation(negotiation).channel_binding(binding);
+    config.ssl_mode(mode.to_driver()).ssl_negotiation(negotiation).channel_binding(binding);
 
     if mode == SslMode::Disable || servers.iter().all(Server::is_socket) {
         // No file is needed, so none has to exist.

@@ -10,14 +10,14 @@ use tokio_postgres::Row;
 use tokio_postgres::error::SqlState;
 use tokio_postgres::types::Type;
 
-use crate::connection::session::{Params, Session, Use, no_row};
+use crate::connection::session::{Params, Purpose, Session, no_row};
 use crate::error::Failure;
 use crate::schema::additions::relay_health::live_relay;
 use crate::schema::migrator::check_version;
 use crate::store::handle::Inner;
 use crate::table::value::{count, lane, limit, micros};
 
-const DOING: &str = "renewing the lease";
+const OPERATION: &str = "renewing the lease";
 
 /// Rows of the table of lanes, as two arrays: lanes and names of destinations.
 type Rows = (Vec<i16>, Vec<String>);
@@ -31,12 +31,12 @@ impl Inner {
         report: Option<&RelayReport>,
     ) -> Result<Leases, Error> {
         let limit = self.limit().min((request.duration / 2).max(Duration::from_millis(100)));
-        let session = self.connections.session(Use::Lease, limit).await;
-        let session = session.map_err(|failure| self.error(DOING, failure))?;
+        let session = self.connections.session(Purpose::Lease, limit).await;
+        let session = session.map_err(|failure| self.error(OPERATION, failure))?;
         match session.within(self.renew(&session, request, report)).await {
-            Ok(leases) => session.done(Ok(leases)).map_err(|failure| self.error(DOING, failure)),
+            Ok(leases) => session.finish(Ok(leases)).map_err(|failure| self.error(OPERATION, failure)),
             // The transaction is open: its connection is closed with it.
-            Err(failure) => Err(self.error(DOING, failure)),
+            Err(failure) => Err(self.error(OPERATION, failure)),
         }
     }
 
@@ -58,7 +58,7 @@ impl Inner {
             }
             looked => looked?,
         };
-        let first = rows.first().ok_or_else(|| no_row(DOING))?;
+        let first = rows.first().ok_or_else(|| no_row(OPERATION))?;
         self.check_tables(session, first).await?;
         let total = count(first.get("total"));
         let shares = shares(request, report.filter(|_| has_reports), total, &live);
@@ -152,7 +152,7 @@ impl Inner {
         let held = [(&me as _, Type::UUID), (destinations as _, Type::TEXT_ARRAY)];
         let (begun, renewed, held, live) = tokio::join!(
             biased;
-            client.batch_execute(&self.begin_write.anywhere),
+            client.batch_execute(&self.begin_write.with_settings),
             client.execute_typed(sql, renew),
             client.query_typed(&self.sql.lease_held, &held),
             client.query_typed(&self.sql.live_relays, &[]),
@@ -209,8 +209,8 @@ impl Inner {
 
     /// Gives everything back.
     pub(crate) async fn leave(&self, relay: RelayId) -> Result<(), Error> {
-        let doing = "releasing lanes";
-        let session = self.session(Use::Lease, doing).await?;
+        let operation = "releasing lanes";
+        let session = self.session(Purpose::Lease, operation).await?;
         let own = [(&relay.0 as _, Type::UUID)];
         let statements: [(&str, Params<'_>); 4] = [
             (&self.sql.leave_lanes, &own),
@@ -219,13 +219,13 @@ impl Inner {
             (&self.sql.set_wake, &[]),
         ];
         let result = session.run_all(&self.begin_write, &statements).await;
-        session.done(result).map_err(|failure| self.error(doing, failure))?;
+        session.finish(result).map_err(|failure| self.error(operation, failure))?;
         Ok(())
     }
 
     /// The names of the destinations that are paused. It shares the connection of leases, which nothing holds up for long.
     pub(crate) async fn paused(&self) -> Result<Vec<String>, Error> {
-        let rows = self.run(Use::Lease, "reading paused destinations", &self.sql.paused, &[]).await?;
+        let rows = self.run(Purpose::Lease, "reading paused destinations", &self.sql.paused, &[]).await?;
         Ok(rows.iter().map(|row| row.get("name")).collect())
     }
 }

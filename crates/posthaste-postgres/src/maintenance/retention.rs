@@ -8,11 +8,11 @@ use posthaste::{Error, UpkeepReport, UpkeepRequest};
 use tokio_postgres::types::Type;
 use uuid::Uuid;
 
-use crate::connection::session::{Use, no_row};
+use crate::connection::session::{Purpose, no_row};
 use crate::store::handle::Inner;
 use crate::table::value::{count, limit, micros};
 
-const DOING: &str = "tidying up";
+const OPERATION: &str = "tidying up";
 /// How many rows are looked at for each that may be deleted.
 const LOOKED_AT_FOR_EACH: usize = 10;
 
@@ -35,7 +35,7 @@ impl Inner {
     pub(crate) async fn upkeep(&self, request: &UpkeepRequest) -> Result<UpkeepReport, Error> {
         let lease = micros(request.lease);
         let params = [(&request.relay.0 as _, Type::UUID), (&lease as _, Type::INT8)];
-        let ours = !self.run(Use::Other, DOING, &self.sql.upkeep_lease, &params).await?.is_empty();
+        let ours = !self.run(Purpose::Other, OPERATION, &self.sql.upkeep_lease, &params).await?.is_empty();
         if !ours {
             return Ok(UpkeepReport::default());
         }
@@ -51,7 +51,7 @@ impl Inner {
             Some(keep) => self.purge_old(&self.sql.purge_inbox, keep, request.limit).await?,
             None => Deleted::default(),
         };
-        self.run(Use::Other, DOING, &self.sql.purge_relays, &[]).await?;
+        self.run(Purpose::Other, OPERATION, &self.sql.purge_relays, &[]).await?;
         self.mend_wake().await?;
         let (purged, keys_purged, inbox_purged) = (messages.rows, keys.rows, inbox.rows);
         let more = request.limit > 0 && purged.max(keys_purged).max(inbox_purged) >= request.limit;
@@ -93,7 +93,7 @@ impl Inner {
             (&look_at_most as _, Type::INT8),
             (&most as _, Type::INT8),
         ];
-        let rows = self.run(Use::Other, "purging", &self.sql.purge_processed, &params).await?;
+        let rows = self.run(Purpose::Other, "purging", &self.sql.purge_processed, &params).await?;
         let row = rows.first().ok_or_else(|| self.error("purging", no_row("purging")))?;
         let is_end = count(row.get("looked")) < look_at;
         let deleted = Deleted { rows: count(row.get("gone")), locked: count(row.get("locked")) };
@@ -109,7 +109,7 @@ impl Inner {
     ) -> Result<Deleted, Error> {
         let (older_than, most) = (micros(older_than), limit(most));
         let params = [(&older_than as _, Type::INT8), (&most as _, Type::INT8)];
-        let rows = self.run(Use::Other, "purging", sql, &params).await?;
+        let rows = self.run(Purpose::Other, "purging", sql, &params).await?;
         let row = rows.first().ok_or_else(|| self.error("purging", no_row("purging")))?;
         Ok(Deleted::out_of(count(row.get("expired")), count(row.get("gone"))))
     }

@@ -5,19 +5,19 @@ use std::sync::atomic::Ordering;
 use posthaste::Error;
 use posthaste::dialect::checks::multi_primary_warning;
 
-use crate::connection::session::Use;
+use crate::connection::session::Purpose;
 use crate::store::handle::Inner;
 
 impl Inner {
     pub(crate) async fn multi_primary(&self) -> Result<Option<String>, Error> {
         let sql = self.table.fill(include_str!("other_writers.sql"), 0);
-        let signs = self.run(Use::Other, "checking replication", &sql, &[]).await?;
+        let signs = self.run(Purpose::Other, "checking replication", &sql, &[]).await?;
         Ok(signs.first().map(|row| multi_primary_warning(row.get("sign"))))
     }
 
     pub(crate) async fn warnings(&self) -> Result<Vec<String>, Error> {
         let mut warnings = Vec::from_iter(self.sequence_lag().await?);
-        let wake = self.run(Use::Other, "checking the wake table", &self.sql.wake_missing, &[]).await;
+        let wake = self.run(Purpose::Other, "checking the wake table", &self.sql.wake_missing, &[]).await;
         // A monitoring role may lack the privilege.
         if wake.is_ok_and(|rows| rows.iter().any(|row| row.get(0))) {
             let table = self.table.qualified("wake");

@@ -8,7 +8,7 @@ use posthaste::Error;
 use tokio_postgres::Row;
 use tokio_postgres::error::SqlState;
 
-use crate::connection::session::{Asked, Use};
+use crate::connection::session::{Purpose, Query};
 use crate::error::Failure;
 use crate::store::handle::Inner;
 
@@ -25,11 +25,11 @@ pub(crate) enum Answer {
 /// Both statements together take no longer than the store's timeout.
 pub(crate) async fn query(
     store: &Inner,
-    doing: &str,
-    by_index: Asked<'_>,
-    by_bitmap: Asked<'_>,
+    operation: &str,
+    by_index: Query<'_>,
+    by_bitmap: Query<'_>,
 ) -> Result<Answer, Error> {
-    let session = store.session(Use::Other, doing).await?;
+    let session = store.session(Purpose::Other, operation).await?;
     let last = |mut answers: Vec<Vec<Row>>| answers.pop().unwrap_or_default();
     let answer = match session.run_all(&store.begin_write, &[(SHORT_TIMEOUT, &[]), by_index]).await {
         Err(Failure::Driver(error)) if error.code() == Some(&SqlState::QUERY_CANCELED) => {
@@ -37,7 +37,7 @@ pub(crate) async fn query(
             session
                 .within(session.client().batch_execute("ROLLBACK"))
                 .await
-                .map_err(|failure| store.error(doing, failure))?;
+                .map_err(|failure| store.error(operation, failure))?;
             session
                 .run_all(&store.begin_write, &[(BITMAP_ONLY, &[]), by_bitmap])
                 .await
@@ -46,5 +46,5 @@ pub(crate) async fn query(
         }
         answers => answers.map(last).map(Answer::Index),
     };
-    session.done(answer).map_err(|failure| store.error(doing, failure))
+    session.finish(answer).map_err(|failure| store.error(operation, failure))
 }

@@ -11,7 +11,7 @@ use tokio_postgres::{Client, NoTls};
 use uuid::Uuid;
 
 use crate::options::{Partition, PostgresOptions};
-use crate::read::ctid_cache::Place;
+use crate::read::ctid_cache::Ctid;
 use crate::read::schedule::Timestamp;
 use crate::store::handle::PostgresStore;
 
@@ -71,8 +71,8 @@ impl Fixture {
     }
 
     /// Explains a statement and checks that it scans no table but the small ones, and reads few pages.
-    async fn check(&self, state: &str, name: &str, sql: &str, params: &Values, most_buffers: u64) {
-        self.check_with(&self.store.0.begin_write.anywhere, state, name, sql, params, most_buffers).await;
+    async fn check(&self, state: &str, name: &str, sql: &str, params: &Values, max_buffers: u64) {
+        self.check_with(&self.store.0.begin_write.with_settings, state, name, sql, params, max_buffers).await;
     }
 
     /// As `check`, in a transaction that begins so; with the plan for these values, and with the one for any.
@@ -83,13 +83,13 @@ impl Fixture {
         name: &str,
         sql: &str,
         params: &Values,
-        most_buffers: u64,
+        max_buffers: u64,
     ) {
-        let most_buffers = most_buffers * self.tables;
+        let max_buffers = max_buffers * self.tables;
         let custom = self.explain(begin, sql, params).await;
-        check_plan(state, name, &custom, most_buffers);
+        check_plan(state, name, &custom, max_buffers);
         let generic = self.explain_generic(begin, sql, params).await;
-        check_plan(state, &format!("{name} (generic)"), &generic, most_buffers);
+        check_plan(state, &format!("{name} (generic)"), &generic, max_buffers);
     }
 
     async fn end(self) {
@@ -97,7 +97,7 @@ impl Fixture {
     }
 }
 
-fn check_plan(state: &str, name: &str, plan: &str, most_buffers: u64) {
+fn check_plan(state: &str, name: &str, plan: &str, max_buffers: u64) {
     if std::env::var_os("SHOW_PLANS").is_some() {
         println!("== {state}: {name}\n{plan}");
     }
@@ -112,7 +112,7 @@ fn check_plan(state: &str, name: &str, plan: &str, most_buffers: u64) {
         assert!(!plan.contains(large), "{state}: {name} must not do a {large}:\n{plan}");
     }
     let buffers = buffers(plan);
-    assert!(buffers <= most_buffers, "{state}: {name} touched {buffers} pages:\n{plan}");
+    assert!(buffers <= max_buffers, "{state}: {name} touched {buffers} pages:\n{plan}");
 }
 
 /// The pages that the whole statement touched.
@@ -193,7 +193,7 @@ impl Fixture {
             value((0..64).collect::<Vec<i16>>(), Type::INT2_ARRAY),
             value(vec![1_i64; 64], Type::INT8_ARRAY),
             value(rows.iter().map(|row| row.get(0)).collect::<Vec<Uuid>>(), Type::UUID_ARRAY),
-            value(rows.iter().map(|row| row.get(1)).collect::<Vec<Place>>(), Type::TID_ARRAY),
+            value(rows.iter().map(|row| row.get(1)).collect::<Vec<Ctid>>(), Type::TID_ARRAY),
         ]
     }
 

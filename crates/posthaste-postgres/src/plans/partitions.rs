@@ -34,7 +34,7 @@ async fn one_scheduled_row_does_not_cause_a_probe_for_each_key() {
     let fixture = days_with_a_backlog().await;
     fixture.execute("UPDATE {}outbox SET next_attempt_at = now() + interval '1 day' WHERE seq = 1").await;
     let (store, params) = (&fixture.store.0, fetch_params(1_024, 256, i64::MIN));
-    let plan = fixture.explain_generic(&store.begin_write.anywhere, &store.sql.fetch_due, &params).await;
+    let plan = fixture.explain_generic(&store.begin_write.with_settings, &store.sql.fetch_due, &params).await;
     // Hundreds of keys are read, and a probe takes two pages in each partition.
     assert!(buffers(&plan) < 1_000 * fixture.tables, "{plan}");
     fixture.end().await;
@@ -50,7 +50,7 @@ async fn a_batch_is_settled_by_ctid_in_its_own_partition() {
     assert_eq!(store.places.take(&[position]).is_some(), prunes);
     let params = fixture.settle_place_params(relay).await;
     for sql in [&store.sql.mark_places, &store.sql.delete_places].into_iter().filter(|_| prunes) {
-        let plan = fixture.explain_generic(&store.begin_write.anywhere, sql, &params).await;
+        let plan = fixture.explain_generic(&store.begin_write.with_settings, sql, &params).await;
         // Two if the rows were inserted at midnight.
         assert!((1..=2).contains(&plan.matches("Tid Scan").count()), "{plan}");
     }

@@ -5,7 +5,7 @@ use posthaste::dialect::{LoadedRow, PageBuilder, Selection, headers_from_json};
 use posthaste::{Error, ErrorKind, Key, Lane, MessageId, Position, Record};
 use tokio_postgres::Row;
 
-use crate::read::ctid_cache::Place;
+use crate::read::ctid_cache::Ctid;
 use crate::read::ranges::Range;
 use crate::read::rewind::Evidence;
 use crate::store::handle::Inner;
@@ -54,7 +54,7 @@ mod column {
 pub(crate) struct Decoded<'a> {
     pub(crate) page: PageBuilder<'a>,
     /// The `ctid` of each loaded row, by position.
-    pub(crate) places: Vec<(i64, Place)>,
+    pub(crate) places: Vec<(i64, Ctid)>,
     pub(crate) has_scheduled: bool,
     pub(crate) needs_search: bool,
     /// Whether skipped rows used up the statement's limit and left the page mostly empty.
@@ -138,7 +138,7 @@ impl<'s, 'a> Decoder<'s, 'a> {
         let seq = row.get(column::SEQ);
         self.decoded.rows += 1;
         self.decoded.last_read = self.decoded.last_read.max(Some(seq));
-        self.decoded.evidence.note_row(seq, row.get(column::CREATED_AT));
+        self.decoded.evidence.check_row(seq, row.get(column::CREATED_AT));
         seq
     }
 
@@ -172,7 +172,7 @@ impl<'s, 'a> Decoder<'s, 'a> {
 
     fn load(&mut self, row: &Row, lane: Lane, key: Key) -> LoadedRow {
         let record = to_record(row, lane, key);
-        let place = row.get::<_, Option<Place>>(column::PLACE);
+        let place = row.get::<_, Option<Ctid>>(column::PLACE);
         self.decoded.places.extend(place.map(|place| (sequence(record.position), place)));
         let sent = record.payload.as_ref().map(Bytes::len);
         let size = row.get::<_, Option<i32>>(column::SIZE).and_then(|size| usize::try_from(size).ok());

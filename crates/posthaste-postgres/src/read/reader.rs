@@ -10,16 +10,16 @@ use tokio::time::Instant;
 use tokio_postgres::types::Type;
 use uuid::Uuid;
 
-use crate::connection::session::{Asked, Params, Session, Use};
+use crate::connection::session::{Params, Purpose, Query, Session};
 use crate::read::page::{Decoded, Decoder, payload_of};
 use crate::read::ranges::{Range, ranges};
 use crate::read::rewind::OVERLAP;
 use crate::read::schedule::{Cursor, Schedule, Timestamp};
-use crate::read::watermark::Look;
+use crate::read::watermark::LockSnapshot;
 use crate::store::handle::Inner;
 use crate::table::value::{limit, sequence, sequences, stored_lane};
 
-const DOING: &str = "reading";
+const OPERATION: &str = "reading";
 
 /// How to read a page. It starts as cheap as the last read allows, and escalates when the result requires it.
 struct Plan<'a> {
@@ -77,7 +77,7 @@ impl Inner {
 
     /// A new connection may lead to another server, so it invalidates what earlier reads have learned.
     async fn read_session(&self) -> Result<Session, Error> {
-        let session = self.session(Use::Read, DOING).await?;
+        let session = self.session(Purpose::Read, OPERATION).await?;
         if session.is_new() {
             self.firm.reset();
             self.rewinds().restart();
@@ -91,7 +91,7 @@ impl Inner {
         let result = plan.search.run(&mut schedule).await;
         self.rows_due.store(schedule.saw_rows(), Ordering::Relaxed);
         (plan.has_searched, plan.expects_scheduled) = (true, true);
-        session.done(result).map_err(|failure| self.error(DOING, failure))
+        session.finish(result).map_err(|failure| self.error(OPERATION, failure))
     }
 
     async fn read_page<'a>(&self, plan: &Plan<'a>) -> Result<Decoded<'a>, Error> {
@@ -143,40 +143,41 @@ impl Inner {
         &self,
         plan: &Plan<'a>,
         ranges: &[Range],
-        statement: Asked<'_>,
+        statement: Query<'_>,
     ) -> Result<Decoded<'a>, Error> {
         let session = self.read_session().await?;
         let now = Instant::now();
         let mut decoder = Decoder::new(self, plan.selection, plan.search.page());
         let table = self.table.qualified("");
         let look: Params<'_> = &[(&table, Type::TEXT)];
-        let looks: [Asked<'_>; 2] = [(&self.sql.given_out, look), (&self.sql.holders, look)];
+        let looks: [Query<'_>; 2] = [(&self.sql.last_issued, look), (&self.sql.holders, look)];
         let looks = if self.firm.is_due(now) { &looks[..] } else { &[] };
         let result = session.run_each(&self.begin_read, looks, statement, |row| decoder.add(&row)).await;
         // Noted while nobody else reads, so that looks are noted in their order.
         let result = result.and_then(|(answers, _)| {
             let mut read = decoder.finish(ranges, plan.total_limit)?;
-            let (look, mut rewinds) = (Look::of(&answers), self.rewinds());
-            read.evidence.note_sequence(look.given_out);
+            let (look, mut rewinds) = (LockSnapshot::of(&answers), self.rewinds());
+            read.evidence.check_sequence(look.last_issued);
             if rewinds.detect(&read.evidence) {
                 self.firm.reset();
             } else if !looks.is_empty() {
-                self.firm.note_look(&look, read.last_read, now);
+                self.firm.record_snapshot(&look, read.last_read, now);
             }
-            self.firm.note_rows(read.rows);
+            self.firm.count_rows(read.rows);
             // What others look at later is newer than this snapshot.
             read.firm = self.firm.position();
             rewinds.set_watermark(read.firm, &read.evidence);
             read.epoch = rewinds.epoch();
             Ok(read)
         });
-        session.done(result).map_err(|failure| self.error(DOING, failure))
+        session.finish(result).map_err(|failure| self.error(OPERATION, failure))
     }
 
     /// Loads the payloads that were left out because of their size.
     async fn load_payloads(&self, page: &mut Page, deferred: &[MessageId]) -> Result<(), Error> {
         let ids: Vec<_> = deferred.iter().map(|id| *id.as_uuid()).collect();
-        let rows = self.run(Use::Read, DOING, &self.sql.payloads, &[(&ids, Type::UUID_ARRAY)]).await?;
+        let rows =
+            self.run(Purpose::Read, OPERATION, &self.sql.payloads, &[(&ids, Type::UUID_ARRAY)]).await?;
         let rows: HashMap<_, _> = rows.iter().map(|row| (MessageId::from_stored(row.get(0)), row)).collect();
         fill_payloads(page, deferred, |id| payload_of(rows.get(&id)?, 1));
         Ok(())

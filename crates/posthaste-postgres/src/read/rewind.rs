@@ -49,14 +49,14 @@ pub(crate) struct Evidence {
 }
 
 impl Evidence {
-    pub(crate) fn note_row(&mut self, seq: i64, created_at: SystemTime) {
+    pub(crate) fn check_row(&mut self, seq: i64, created_at: SystemTime) {
         if let (Some(watermark), Some((_, now))) = (self.watermark, self.server) {
             self.contradicted |=
                 seq <= watermark.position && watermark.since < created_at && created_at <= now;
         }
     }
 
-    pub(crate) fn note_sequence(&mut self, issued: Option<i64>) {
+    pub(crate) fn check_sequence(&mut self, issued: Option<i64>) {
         self.contradicted |= self.watermark.zip(issued).is_some_and(|(mark, issued)| issued < mark.position);
     }
 }

@@ -16,56 +16,57 @@ use tokio_postgres::Row;
 const MIN_INTERVAL: Duration = Duration::from_millis(20);
 const MAX_INTERVAL: Duration = Duration::from_millis(250);
 /// Reads return the rows after the watermark again until they are settled. This many cost as much as a look.
-const ROWS_PER_LOOK: usize = 100;
+const ROWS_PER_SNAPSHOT: usize = 100;
 /// How many positions are followed at a time.
-const MOST_FOLLOWED: usize = 16;
+const MAX_CANDIDATES: usize = 16;
 
 /// What is known to be firm. Looks are noted in the order in which they were taken.
 #[derive(Debug, Default)]
-pub(crate) struct Firm(Mutex<State>);
+pub(crate) struct WatermarkTracker(Mutex<State>);
 
 #[derive(Debug, Default)]
 struct State {
     looked_at: Option<Instant>,
     firm: Option<i64>,
-    followed: VecDeque<Followed>,
+    followed: VecDeque<Candidate>,
     /// The rows that reads have returned since the last look.
     rows: usize,
 }
 
 /// A position that was given out, and who may still have something up to it; `None`: not looked since.
 #[derive(Debug)]
-struct Followed {
+struct Candidate {
     position: i64,
     holders: Option<BTreeSet<String>>,
 }
 
 /// A look at who holds the lock, and up to where numbers were given out just before it.
 #[derive(Debug, Clone)]
-pub(crate) struct Look {
-    pub(crate) given_out: Option<i64>,
+pub(crate) struct LockSnapshot {
+    pub(crate) last_issued: Option<i64>,
     holders: BTreeSet<String>,
 }
 
-impl Look {
-    /// From the answers of `given_out.sql` and `holders.sql`.
+impl LockSnapshot {
+    /// From the answers of `last_issued.sql` and `holders.sql`.
     pub(crate) fn of(answers: &[Vec<Row>]) -> Self {
-        let given_out = answers.first().and_then(|rows| rows.first()).and_then(|row| row.get("given_out"));
+        let last_issued =
+            answers.first().and_then(|rows| rows.first()).and_then(|row| row.get("last_issued"));
         let holders = answers.get(1).into_iter().flatten().map(|row| row.get("holder")).collect();
-        Self { given_out, holders }
+        Self { last_issued, holders }
     }
 }
 
-impl Firm {
+impl WatermarkTracker {
     /// Whether it is time for another look.
     pub(crate) fn is_due(&self, now: Instant) -> bool {
         let state = self.state();
-        let interval = if state.rows < ROWS_PER_LOOK { MAX_INTERVAL } else { MIN_INTERVAL };
+        let interval = if state.rows < ROWS_PER_SNAPSHOT { MAX_INTERVAL } else { MIN_INTERVAL };
         state.looked_at.is_none_or(|at| state.rows > 0 && now - at >= interval)
     }
 
     /// Counts the rows that a read returned, including those that it skipped.
-    pub(crate) fn note_rows(&self, rows: usize) {
+    pub(crate) fn count_rows(&self, rows: usize) {
         let mut state = self.state();
         state.rows = state.rows.saturating_add(rows);
     }
@@ -81,11 +82,11 @@ impl Firm {
     }
 
     /// Notes a look that was taken just before the snapshot of a read, with the last position that was read.
-    pub(crate) fn note_look(&self, look: &Look, last_read: Option<i64>, now: Instant) {
+    pub(crate) fn record_snapshot(&self, look: &LockSnapshot, last_read: Option<i64>, now: Instant) {
         let mut state = self.state();
         (state.looked_at, state.rows) = (Some(now), 0);
-        let by_sequence = look.given_out.is_some();
-        if let Some(position) = look.given_out {
+        let by_sequence = look.last_issued.is_some();
+        if let Some(position) = look.last_issued {
             state.follow(position, Some(look.holders.clone()));
         }
         for followed in &mut state.followed {
@@ -117,8 +118,8 @@ impl Firm {
 impl State {
     fn follow(&mut self, position: i64, holders: Option<BTreeSet<String>>) {
         let last = self.followed.back().map(|last| last.position).max(self.firm);
-        if last.is_none_or(|last| position > last) && self.followed.len() < MOST_FOLLOWED {
-            self.followed.push_back(Followed { position, holders });
+        if last.is_none_or(|last| position > last) && self.followed.len() < MAX_CANDIDATES {
+            self.followed.push_back(Candidate { position, holders });
         }
     }
 }
@@ -127,18 +128,18 @@ impl State {
 mod tests {
     use super::*;
 
-    fn look(given_out: Option<i64>, holders: &[&str]) -> Look {
-        Look { given_out, holders: holders.iter().map(ToString::to_string).collect() }
+    fn look(last_issued: Option<i64>, holders: &[&str]) -> LockSnapshot {
+        LockSnapshot { last_issued, holders: holders.iter().map(ToString::to_string).collect() }
     }
 
-    fn note(firm: &Firm, given_out: i64, holders: &[&str]) -> Option<i64> {
-        firm.note_look(&look(Some(given_out), holders), None, Instant::now());
+    fn note(firm: &WatermarkTracker, last_issued: i64, holders: &[&str]) -> Option<i64> {
+        firm.record_snapshot(&look(Some(last_issued), holders), None, Instant::now());
         firm.position()
     }
 
     #[test]
     fn a_position_is_firm_when_all_who_could_hold_one_before_it_are_gone() {
-        let firm = Firm::default();
+        let firm = WatermarkTracker::default();
         assert_eq!(note(&firm, 10, &["a"]), None);
         assert_eq!(note(&firm, 20, &["a", "b"]), None);
         assert_eq!(note(&firm, 30, &["b", "c"]), Some(10), "a is gone; b came when 10 was given out");
@@ -149,7 +150,7 @@ mod tests {
 
     #[test]
     fn a_transaction_that_stays_holds_up_what_came_before_its_end() {
-        let firm = Firm::default();
+        let firm = WatermarkTracker::default();
         assert_eq!(note(&firm, 5, &[]), Some(5));
         for position in 6..100 {
             assert_eq!(note(&firm, position, &["old"]), Some(5));
@@ -160,9 +161,9 @@ mod tests {
 
     #[test]
     fn without_a_look_at_the_sequence_it_is_what_was_read() {
-        let firm = Firm::default();
+        let firm = WatermarkTracker::default();
         let note = |last_read, holders: &[&str]| {
-            firm.note_look(&look(None, holders), last_read, Instant::now());
+            firm.record_snapshot(&look(None, holders), last_read, Instant::now());
             firm.position()
         };
         assert_eq!(note(Some(7), &[]), None, "7 was read after the look");
@@ -174,14 +175,14 @@ mod tests {
 
     /// The numbers of the reads that look, out of reads 25 ms apart that return so many rows.
     fn looks(rows: impl IntoIterator<Item = usize>) -> Vec<u32> {
-        let (firm, start, mut looks) = (Firm::default(), Instant::now(), Vec::new());
+        let (firm, start, mut looks) = (WatermarkTracker::default(), Instant::now(), Vec::new());
         for (read, rows) in (0..).zip(rows) {
             let now = start + Duration::from_millis(25) * read;
             if firm.is_due(now) {
-                firm.note_look(&look(Some(read.into()), &[]), None, now);
+                firm.record_snapshot(&look(Some(read.into()), &[]), None, now);
                 looks.push(read);
             }
-            firm.note_rows(rows);
+            firm.count_rows(rows);
         }
         looks
     }
@@ -204,8 +205,8 @@ mod tests {
         /// position once it was said.
         #[test]
         fn nothing_appears_below_a_firm_position(steps in proptest::collection::vec(0_u8..14, 1..300)) {
-            let firm = Firm::default();
-            let (mut given_out, mut born) = (0, 0);
+            let firm = WatermarkTracker::default();
+            let (mut last_issued, mut born) = (0, 0);
             let mut open: Vec<(String, Vec<i64>)> = Vec::new();
             // What was given out when the look began; others may take numbers before it sees the holders.
             let mut looking = None;
@@ -216,9 +217,9 @@ mod tests {
                         open.push((format!("t{born}"), Vec::new()));
                     }
                     2..7 if !open.is_empty() => {
-                        given_out += 1;
-                        let at = usize::try_from(given_out).unwrap() % open.len();
-                        open[at].1.push(given_out);
+                        last_issued += 1;
+                        let at = usize::try_from(last_issued).unwrap() % open.len();
+                        open[at].1.push(last_issued);
                     }
                     7..9 if !open.is_empty() => {
                         let (_, numbers) = open.swap_remove(usize::from(step) % open.len());
@@ -226,11 +227,11 @@ mod tests {
                             proptest::prop_assert!(firm.position().is_none_or(|firm| firm < number));
                         }
                     }
-                    9..11 => looking = Some(given_out),
+                    9..11 => looking = Some(last_issued),
                     11..14 => {
                         let holders: Vec<_> = open.iter().map(|(name, _)| name.as_str()).collect();
                         let seen = looking.take();
-                        firm.note_look(&look(seen, &holders), Some(given_out), Instant::now());
+                        firm.record_snapshot(&look(seen, &holders), Some(last_issued), Instant::now());
                     }
                     _ => {}
                 }

@@ -5,7 +5,7 @@ use posthaste::{Error, ErrorKind, Migration};
 use tokio_postgres::error::SqlState;
 use tokio_postgres::types::Type;
 
-use crate::connection::session::{Session, Use};
+use crate::connection::session::{Purpose, Session};
 use crate::error::Failure;
 use crate::options::Partition;
 use crate::schema::restore::Scope;
@@ -18,7 +18,7 @@ const INBOX: i64 = 2;
 const DESTINATIONS: i64 = 3;
 /// The newest migration that this version knows.
 pub(crate) const NEWEST: i64 = DESTINATIONS;
-const DOING: &str = "migrating";
+const OPERATION: &str = "migrating";
 const LOOKING: &str = "checking the schema";
 
 /// How many milliseconds the change of a table that is in use may wait for its lock.
@@ -77,10 +77,10 @@ impl Inner {
 
     pub(crate) async fn migrate(&self, wanted: &[i64]) -> Result<Vec<Migration>, Error> {
         let limit = self.options.migration_timeout.saturating_mul(3);
-        let session = self.connections.session(Use::Other, limit).await;
+        let session = self.connections.session(Purpose::Other, limit).await;
         let session = session.map_err(|failure| self.migration_error(failure))?;
         match session.within(self.migrate_in(&session, wanted)).await {
-            Ok(applied) => session.done(Ok(applied)).map_err(|failure| self.migration_error(failure)),
+            Ok(applied) => session.finish(Ok(applied)).map_err(|failure| self.migration_error(failure)),
             Err(failure) => Err(self.migration_error(failure)),
         }
     }
@@ -146,7 +146,7 @@ impl Inner {
             (&trigger as _, Type::TEXT),
         ];
         let rows = session.client().query_typed(&self.sql.version, &params).await?;
-        let row = rows.first().ok_or_else(|| crate::connection::session::no_row(DOING))?;
+        let row = rows.first().ok_or_else(|| crate::connection::session::no_row(OPERATION))?;
         Ok(Found {
             outbox: row.get("outbox"),
             ours: row.get("ours"),
@@ -202,7 +202,7 @@ impl Inner {
 
     fn migration_error(&self, failure: Failure) -> Error {
         let grants = format!("CREATE on the schema {}", quote(self.table.schema()));
-        failure.into_error(DOING, &grants)
+        failure.into_error(OPERATION, &grants)
     }
 
     fn looking_error(&self, failure: Failure) -> Error {
@@ -211,9 +211,9 @@ impl Inner {
     }
 
     pub(crate) async fn pending_migrations(&self) -> Result<Vec<Migration>, Error> {
-        let session = self.session(Use::Other, LOOKING).await?;
+        let session = self.session(Purpose::Other, LOOKING).await?;
         let looked = session.within(async {
-            session.client().batch_execute(&self.begin_write.anywhere).await?;
+            session.client().batch_execute(&self.begin_write.with_settings).await?;
             let found = self.found(&session).await?;
             let applied = self.versions(&session, &found).await?;
             let mut missing = self.missing(&applied);
@@ -224,7 +224,7 @@ impl Inner {
         });
         looked
             .await
-            .and_then(|missing| session.done(Ok(missing)))
+            .and_then(|missing| session.finish(Ok(missing)))
             .map_err(|failure| self.looking_error(failure))
     }
 }

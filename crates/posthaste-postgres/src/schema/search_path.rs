@@ -11,10 +11,10 @@ use tokio_postgres::Row;
 use tokio_postgres::types::Type;
 
 use crate::connection::dialects::first_schema;
-use crate::connection::session::{Use, no_row};
+use crate::connection::session::{Purpose, no_row};
 use crate::store::handle::{Inner, PostgresStore};
 
-const DOING: &str = "connecting";
+const OPERATION: &str = "connecting";
 const PUBLIC: &str = "public";
 
 /// Where the outbox turned out to be.
@@ -55,15 +55,16 @@ impl PostgresStore {
 
 impl Inner {
     async fn locate(&self) -> Result<Location, Error> {
-        let session = self.session(Use::Other, DOING).await?;
+        let session = self.session(Purpose::Other, OPERATION).await?;
         let (sql, history) = (include_str!("search_path.sql"), self.table.derived("migrations"));
         let row = session.within(async {
             let mut rows = session.client().query_typed(sql, &[(&history, Type::TEXT)]).await?;
-            rows.pop().ok_or_else(|| no_row(DOING))
+            rows.pop().ok_or_else(|| no_row(OPERATION))
         });
-        let (schema, warning) = self.choose_schema(&row.await.map_err(|failure| self.error(DOING, failure))?);
+        let (schema, warning) =
+            self.choose_schema(&row.await.map_err(|failure| self.error(OPERATION, failure))?);
         if schema == PUBLIC {
-            session.done(Ok(())).map_err(|failure| self.error(DOING, failure))?;
+            session.finish(Ok(())).map_err(|failure| self.error(OPERATION, failure))?;
             return Ok(Location { elsewhere: None, warning });
         }
         // The session is dropped, because this store's connections are not used again.

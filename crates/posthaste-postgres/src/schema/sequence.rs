@@ -4,19 +4,20 @@ use posthaste::dialect::literal;
 use posthaste::{Error, Page};
 use tokio::time::Instant;
 
-use crate::connection::session::Use;
+use crate::connection::session::Purpose;
 use crate::store::handle::Inner;
 
 impl Inner {
     /// Describes the lag and its fix, if there is one.
     pub(crate) async fn sequence_lag(&self) -> Result<Option<String>, Error> {
-        let doing = "checking the sequence";
-        let rows = self.run(Use::Other, doing, &self.sql.sequence_lag, &[]).await?;
+        let operation = "checking the sequence";
+        let rows = self.run(Purpose::Other, operation, &self.sql.sequence_lag, &[]).await?;
         let Some(row) = rows.first() else { return Ok(None) };
         let (name, highest): (&str, i64) = (row.get("name"), row.get("highest"));
         // Only the sequence itself shows its value between a restart and its first use.
         let issued = format!("SELECT last_value - (NOT is_called)::integer FROM {name}");
-        let issued = self.run(Use::Other, doing, &issued, &[]).await?.first().map(|row| row.get::<_, i64>(0));
+        let issued =
+            self.run(Purpose::Other, operation, &issued, &[]).await?.first().map(|row| row.get::<_, i64>(0));
         Ok(issued.filter(|issued| *issued < highest).map(|issued| {
             self.sequence_warning(&format!("it is at {issued}, and a message has seq {highest}"))
         }))

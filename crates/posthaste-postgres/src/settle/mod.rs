@@ -10,11 +10,11 @@ use posthaste::{
 use tokio_postgres::types::{ToSql, Type};
 use uuid::Uuid;
 
-use crate::connection::session::{Use, no_row};
+use crate::connection::session::{Purpose, no_row};
 use crate::store::handle::Inner;
 use crate::table::value::{count, delay, lane, sequence, stored_attempts};
 
-const DOING: &str = "settling";
+const OPERATION: &str = "settling";
 /// The most characters of an error text that are kept.
 const MAX_ERROR_CHARS: usize = 1024;
 
@@ -46,11 +46,11 @@ impl Inner {
             (&batch.lanes, Type::INT2_ARRAY),
             (&batch.outcomes, Type::INT2_ARRAY),
         ];
-        if self.run(Use::Settle, DOING, &self.sql.still_pending, &params).await?.is_empty() {
+        if self.run(Purpose::Settle, OPERATION, &self.sql.still_pending, &params).await?.is_empty() {
             return Ok(());
         }
         let text = format!(
-            "{DOING}: published messages stay pending because a trigger or a row-level security policy on {} skips \
+            "{OPERATION}: published messages stay pending because a trigger or a row-level security policy on {} skips \
              the relay's UPDATE or DELETE; exempt the relay's role from it",
             self.table
         );
@@ -70,7 +70,7 @@ impl Inner {
             (&places, Type::TID_ARRAY),
         ];
         let sql = if request.delete_processed { &self.sql.delete_places } else { &self.sql.mark_places };
-        self.write(Use::Settle, DOING, sql, &params).await
+        self.write(Purpose::Settle, OPERATION, sql, &params).await
     }
 
     /// Settles records by their ids.
@@ -96,8 +96,8 @@ impl Inner {
             params.push((&batch.attempts, Type::INT4_ARRAY));
             params.push((&batch.errors, Type::TEXT_ARRAY));
         }
-        let rows = self.run(Use::Settle, DOING, sql, &params).await?;
-        let row = rows.first().ok_or_else(|| self.error(DOING, no_row(DOING)))?;
+        let rows = self.run(Purpose::Settle, OPERATION, sql, &params).await?;
+        let row = rows.first().ok_or_else(|| self.error(OPERATION, no_row(OPERATION)))?;
         let lanes: Vec<i16> = row.get::<_, Option<_>>("lanes").unwrap_or_default();
         let tokens: Vec<i64> = row.get::<_, Option<_>>("tokens").unwrap_or_default();
         let held: BTreeSet<_> = lanes.into_iter().zip(tokens).collect();
@@ -116,7 +116,8 @@ impl Inner {
             (&position, Type::INT8),
             (&attempts, Type::INT4),
         ];
-        let rows = self.run(Use::Settle, "recording an attempt", &self.sql.begin_attempt, &params).await?;
+        let rows =
+            self.run(Purpose::Settle, "recording an attempt", &self.sql.begin_attempt, &params).await?;
         Ok(!rows.is_empty())
     }
 }

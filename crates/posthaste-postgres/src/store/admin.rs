@@ -15,7 +15,7 @@ use tokio_postgres::Row;
 use tokio_postgres::types::Type;
 use uuid::Uuid;
 
-use crate::connection::session::{Use, no_row};
+use crate::connection::session::{Purpose, no_row};
 use crate::maintenance::partitions::PartitionPlan;
 use crate::ops::bloat::{self, Answer};
 use crate::ops::repair as actions;
@@ -81,7 +81,7 @@ impl Admin for PostgresStore {
         let rows = self
             .inner()
             .await?
-            .run(Use::Other, "showing a message", &self.current().sql.show, &params)
+            .run(Purpose::Other, "showing a message", &self.current().sql.show, &params)
             .await?;
         Ok(rows.first().map(to_details))
     }
@@ -122,7 +122,7 @@ impl Admin for PostgresStore {
 
     async fn end_backoff(&self) -> Result<(), Error> {
         let inner = self.inner().await?;
-        inner.run(Use::Other, "ending backoffs", &inner.sql.end_backoff, &[]).await?;
+        inner.run(Purpose::Other, "ending backoffs", &inner.sql.end_backoff, &[]).await?;
         inner.waker.wake();
         Ok(())
     }
@@ -134,14 +134,17 @@ impl Admin for PostgresStore {
     async fn count_processed(&self, cap: Option<u64>) -> Result<Option<Count>, Error> {
         let (inner, rows) = (self.inner().await?, rows_to_examine(cap));
         let counts =
-            inner.run(Use::Other, "counting", &inner.sql.count_processed, &[(&rows, Type::INT8)]).await?;
+            inner.run(Purpose::Other, "counting", &inner.sql.count_processed, &[(&rows, Type::INT8)]).await?;
         Ok(counts.first().map(|row| processed_count(cap, row.get("processed"), row.get("examined"))))
     }
 
     async fn set_paused(&self, destination: &str, paused: bool) -> Result<bool, Error> {
         let params = [(&destination as _, Type::TEXT), (&paused as _, Type::BOOL)];
-        let rows =
-            self.inner().await?.run(Use::Other, "pausing", &self.current().sql.set_paused, &params).await?;
+        let rows = self
+            .inner()
+            .await?
+            .run(Purpose::Other, "pausing", &self.current().sql.set_paused, &params)
+            .await?;
         let known: Vec<String> = rows.iter().map(|row| row.get("name")).collect();
         if !known.iter().any(|name| name == destination) {
             return Err(unknown_destination(destination, &known));
@@ -176,7 +179,7 @@ impl Inner {
     /// Walks the dead rows of a selection, oldest first, and redrives or discards them in bounded steps.
     async fn mend(
         &self,
-        doing: &str,
+        operation: &str,
         selection: &DeadSelection,
         mode: Mode,
         mend: Mend,
@@ -195,11 +198,11 @@ impl Inner {
             Mode::UpTo(most) => most,
         };
         while mended < most {
-            let (mut dead, last) = self.dead_page(doing, after, ids.as_ref(), glob, None, PAGE).await?;
+            let (mut dead, last) = self.dead_page(operation, after, ids.as_ref(), glob, None, PAGE).await?;
             dead.truncate(usize::try_from(most - mended).unwrap_or(usize::MAX));
             mended += match mode {
                 Mode::DryRun => dead.len() as u64,
-                Mode::UpTo(_) => self.mend_page(doing, &dead, mend).await?,
+                Mode::UpTo(_) => self.mend_page(operation, &dead, mend).await?,
             };
             let Some(last) = last else { break };
             after = dead.last().map_or(last, |dead| if mended < most { last } else { dead.seq });
@@ -210,7 +213,7 @@ impl Inner {
     /// A page of dead rows that match, and the last one looked at unless there are no more.
     async fn dead_page(
         &self,
-        doing: &str,
+        operation: &str,
         after: i64,
         ids: Option<&Vec<Uuid>>,
         glob: Option<&Glob>,
@@ -224,7 +227,7 @@ impl Inner {
             (&ids as _, Type::UUID_ARRAY),
             (&older_than as _, Type::INT8),
         ];
-        let rows = self.run(Use::Other, doing, &self.sql.dead, &params).await?;
+        let rows = self.run(Purpose::Other, operation, &self.sql.dead, &params).await?;
         let last = rows.last().filter(|_| rows.len() >= most).map(|row| row.get("seq"));
         let dead = |row: &Row| Dead {
             id: row.get("id"),
@@ -238,7 +241,7 @@ impl Inner {
         Ok((dead, last))
     }
 
-    async fn mend_page(&self, doing: &str, dead: &[Dead], mend: Mend) -> Result<u64, Error> {
+    async fn mend_page(&self, operation: &str, dead: &[Dead], mend: Mend) -> Result<u64, Error> {
         if dead.is_empty() {
             return Ok(0);
         }
@@ -259,8 +262,8 @@ impl Inner {
                 &self.sql.purge_dead
             }
         };
-        let rows = self.run(Use::Other, doing, sql, &params).await?;
-        let row = rows.first().ok_or_else(|| self.error(doing, no_row(doing)))?;
+        let rows = self.run(Purpose::Other, operation, sql, &params).await?;
+        let row = rows.first().ok_or_else(|| self.error(operation, no_row(operation)))?;
         self.waker.wake();
         Ok(count(row.get("mended")) as u64)
     }
@@ -281,13 +284,13 @@ impl Inner {
         Ok(deleted)
     }
 
-    async fn count_messages(&self, doing: &str, max_rows: Option<i64>) -> Result<Vec<Row>, Error> {
+    async fn count_messages(&self, operation: &str, max_rows: Option<i64>) -> Result<Vec<Row>, Error> {
         let mut ready: Option<Vec<Uuid>> = None;
         if max_rows.is_some() {
             let params = [(&max_rows as _, Type::INT8), (&ready as _, Type::UUID_ARRAY)];
             ready = match bloat::query(
                 self,
-                doing,
+                operation,
                 (&self.sql.stats, &params),
                 (&self.sql.bitmap_ready, &params),
             )
@@ -297,20 +300,25 @@ impl Inner {
                 Answer::Bitmap(rows) => Some(rows.iter().map(|row| row.get(0)).collect()),
             };
         }
-        self.run(Use::Other, doing, &self.sql.stats, &[(&max_rows, Type::INT8), (&ready, Type::UUID_ARRAY)])
-            .await
+        self.run(
+            Purpose::Other,
+            operation,
+            &self.sql.stats,
+            &[(&max_rows, Type::INT8), (&ready, Type::UUID_ARRAY)],
+        )
+        .await
     }
 
     async fn stats(&self, cap: Option<u64>) -> Result<Stats, Error> {
-        let doing = "counting";
-        let session = self.session(Use::Other, doing).await?;
+        let operation = "counting";
+        let session = self.session(Purpose::Other, operation).await?;
         let visible = session.within(self.check_row_security(&session, &[""], &["SELECT"])).await;
-        session.done(visible).map_err(|failure| self.error(doing, failure))?;
+        session.finish(visible).map_err(|failure| self.error(operation, failure))?;
         let look_at = cap.map(|cap| i64::try_from(cap).unwrap_or(i64::MAX).saturating_add(1));
-        let rows = self.count_messages(doing, look_at).await?;
-        let relays = self.run(Use::Other, doing, &self.sql.relays, &[]).await?;
-        let destinations = self.run(Use::Other, doing, &self.sql.destinations, &[]).await?;
-        let row = rows.first().ok_or_else(|| self.error(doing, no_row(doing)))?;
+        let rows = self.count_messages(operation, look_at).await?;
+        let relays = self.run(Purpose::Other, operation, &self.sql.relays, &[]).await?;
+        let destinations = self.run(Purpose::Other, operation, &self.sql.destinations, &[]).await?;
+        let row = rows.first().ok_or_else(|| self.error(operation, no_row(operation)))?;
         let get = |name: &str| count(row.get(name)) as u64;
         let is_partial = |looked_at: &str| cap.is_some_and(|cap| get(looked_at) > cap);
         let capped = |count: u64, partial: bool| Count {

@@ -15,14 +15,14 @@ use posthaste::{
 };
 use tokio_postgres::Row;
 
-use crate::connection::session::{Begin, Connections, Params, Session, Use, session_settings};
+use crate::connection::session::{Begin, Connections, Params, Purpose, Session, session_settings};
 use crate::connection::target::Target;
 use crate::error::Failure;
 use crate::maintenance::retention::Purger;
 use crate::options::PostgresOptions;
-use crate::read::ctid_cache::Places;
+use crate::read::ctid_cache::CtidCache;
 use crate::read::rewind::Rewinds;
-use crate::read::watermark::Firm;
+use crate::read::watermark::WatermarkTracker;
 use crate::schema::search_path::Location;
 use crate::table::sql::Sql;
 use crate::wake::listener::Bell;
@@ -45,8 +45,8 @@ pub(crate) struct Inner {
     pub(crate) waker: Waker,
     pub(crate) bell: Bell,
     pub(crate) purger: Purger,
-    pub(crate) firm: Firm,
-    pub(crate) places: Places,
+    pub(crate) firm: WatermarkTracker,
+    pub(crate) places: CtidCache,
     rewinds: Mutex<Rewinds>,
     /// Some row may have waited for its time when records were last read.
     pub(crate) rows_wait: AtomicBool,
@@ -81,10 +81,10 @@ impl PostgresStore {
     /// This method is cancel safe.
     pub async fn connect(options: PostgresOptions) -> Result<Self, Error> {
         let store = Self::new(options)?;
-        let session = store.0.connections.session(Use::Other, store.0.limit()).await;
+        let session = store.0.connections.session(Purpose::Other, store.0.limit()).await;
         let session = session.map_err(|failure| store.0.error("connecting", failure))?;
         let answered = session.within(session.client().batch_execute("SELECT 1")).await;
-        session.done(answered).map_err(|failure| store.0.error("connecting", failure))?;
+        session.finish(answered).map_err(|failure| store.0.error("connecting", failure))?;
         store.inner().await?;
         Ok(store)
     }
@@ -178,8 +178,8 @@ impl Inner {
             waker,
             bell,
             purger: Purger::default(),
-            firm: Firm::default(),
-            places: Places::default(),
+            firm: WatermarkTracker::default(),
+            places: CtidCache::default(),
             rewinds: Mutex::default(),
             rows_wait: AtomicBool::default(),
             rows_due: AtomicBool::default(),
@@ -203,46 +203,46 @@ impl Inner {
         self.options.statement_timeout + Duration::from_millis(250)
     }
 
-    pub(crate) fn error(&self, doing: &str, failure: Failure) -> Error {
-        let failure = failure.explain_refusal(doing, &self.table);
+    pub(crate) fn error(&self, operation: &str, failure: Failure) -> Error {
+        let failure = failure.explain_refusal(operation, &self.table);
         let grants = format!(
             "SELECT, UPDATE and DELETE on {}, and the relay's privileges on its side tables",
             self.table
         );
-        failure.into_error(doing, &grants)
+        failure.into_error(operation, &grants)
     }
 
     /// Takes a connection.
-    pub(crate) async fn session(&self, usage: Use, doing: &str) -> Result<Session, Error> {
-        let session = self.connections.session(usage, self.limit()).await;
-        session.map_err(|failure| self.error(doing, failure))
+    pub(crate) async fn session(&self, purpose: Purpose, operation: &str) -> Result<Session, Error> {
+        let session = self.connections.session(purpose, self.limit()).await;
+        session.map_err(|failure| self.error(operation, failure))
     }
 
     /// Runs one statement in a transaction of its own.
     pub(crate) async fn run(
         &self,
-        usage: Use,
-        doing: &str,
+        purpose: Purpose,
+        operation: &str,
         sql: &str,
         params: Params<'_>,
     ) -> Result<Vec<Row>, Error> {
-        let begin = if usage == Use::Read { &self.begin_read } else { &self.begin_write };
-        let session = self.session(usage, doing).await?;
+        let begin = if purpose == Purpose::Read { &self.begin_read } else { &self.begin_write };
+        let session = self.session(purpose, operation).await?;
         let rows = session.run(begin, sql, params).await;
-        session.done(rows).map_err(|failure| self.error(doing, failure))
+        session.finish(rows).map_err(|failure| self.error(operation, failure))
     }
 
     /// Runs one statement that writes. Returns to how many rows.
     pub(crate) async fn write(
         &self,
-        usage: Use,
-        doing: &str,
+        purpose: Purpose,
+        operation: &str,
         sql: &str,
         params: Params<'_>,
     ) -> Result<usize, Error> {
-        let session = self.session(usage, doing).await?;
+        let session = self.session(purpose, operation).await?;
         let written = session.run_each(&self.begin_write, &[], (sql, params), |_| {}).await;
-        let (_, written) = session.done(written).map_err(|failure| self.error(doing, failure))?;
+        let (_, written) = session.finish(written).map_err(|failure| self.error(operation, failure))?;
         Ok(usize::try_from(written).unwrap_or(usize::MAX))
     }
 }

@@ -51,7 +51,7 @@ statements! {
     due_by_time = "../read/due_by_time.sql",
     scheduled_by_key = "../read/scheduled_by_key.sql",
     payloads = "../read/payloads.sql",
-    given_out = "../schema/last_issued.sql",
+    last_issued = "../schema/last_issued.sql",
     holders = "../read/lock_holders.sql",
     begin_attempt = "../settle/begin_attempt.sql",
     settle = "../settle/settle.sql",

@@ -16,7 +16,7 @@ use tokio::task::JoinHandle;
 use tokio_postgres::AsyncMessage;
 use tokio_postgres::types::Type;
 
-use crate::connection::session::{Params, Use};
+use crate::connection::session::{Params, Purpose};
 use crate::connection::target::Target;
 use crate::error::Failure;
 use crate::options::PostgresOptions;
@@ -113,13 +113,13 @@ impl Inner {
 
     /// In one round trip: locks the one row, so that relays change it one after another, notes what has changed, and
     /// looks what follows from it.
-    async fn change_wake(&self, doing: &str, idle: Option<Params<'_>>) -> Result<(), Error> {
+    async fn change_wake(&self, operation: &str, idle: Option<Params<'_>>) -> Result<(), Error> {
         let mut statements: Vec<(&str, Params<'_>)> = vec![(&self.sql.lock_wake, &[])];
         statements.extend(idle.map(|params| (self.sql.set_idle.as_str(), params)));
         statements.push((&self.sql.set_wake, &[]));
-        let session = self.session(Use::Other, doing).await?;
+        let session = self.session(Purpose::Other, operation).await?;
         let result = session.run_all(&self.begin_write, &statements).await;
-        session.done(result).map_err(|failure| self.error(doing, failure))?;
+        session.finish(result).map_err(|failure| self.error(operation, failure))?;
         Ok(())
     }
 
@@ -143,7 +143,7 @@ impl Inner {
     /// Calls, with a word by which the call is known.
     async fn call(&self, word: &str) -> Result<(), Error> {
         let params = [(&self.bell.channel as _, Type::TEXT), (&word as _, Type::TEXT)];
-        self.run(Use::Other, "calling", "SELECT pg_notify($1, $2)", &params).await?;
+        self.run(Purpose::Other, "calling", "SELECT pg_notify($1, $2)", &params).await?;
         Ok(())
     }
 }
@@ -248,7 +248,7 @@ async fn listen_on(
                 waker.wake();
             }
         }
-        Err::<(), Failure>(Failure::Ours(Error::new(
+        Err::<(), Failure>(Failure::Mapped(Error::new(
             posthaste::ErrorKind::Unavailable,
             "listening: the connection is closed",
         )))

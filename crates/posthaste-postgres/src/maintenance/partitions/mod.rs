@@ -11,14 +11,14 @@ use tokio_postgres::Row;
 use tokio_postgres::types::Type;
 use uuid::Uuid;
 
-use crate::connection::session::{Params, Session, Use};
+use crate::connection::session::{Params, Purpose, Session};
 use crate::error::Failure;
 use crate::options::Partition;
 use crate::store::handle::{Inner, PostgresStore};
 use crate::table::value::micros;
 use posthaste::dialect::{literal, quote};
 
-const DOING: &str = "maintaining partitions";
+const OPERATION: &str = "maintaining partitions";
 /// How long a change may wait for its lock, and so how long it may make others wait behind it.
 const LOCK_TIMEOUT_MILLIS: u32 = 300;
 /// The same for a lock that a change can do without.
@@ -27,7 +27,7 @@ const OPTIONAL_LOCK_TIMEOUT_MILLIS: u32 = 50;
 const TURN_INTERVAL: Duration = Duration::from_millis(50);
 /// The most rows that are moved out of the default partition at a time. Where a stretch of time has more, several partitions
 /// share it.
-const MOST_MOVED: i64 = 100_000;
+const MAX_MOVED_ROWS: i64 = 100_000;
 
 /// Settings for partition maintenance.
 ///
@@ -203,7 +203,7 @@ impl Inner {
         let params = [(&table as _, Type::TEXT)];
         let rows = self.inspect(&self.sql.partitions_found, &params).await?;
         let Some(first) = rows.first() else {
-            let text = format!("{DOING}: {} is missing; run `posthaste migrate`", self.table);
+            let text = format!("{OPERATION}: {} is missing; run `posthaste migrate`", self.table);
             return Err(Error::new(ErrorKind::NotMigrated, text));
         };
         if !first.get::<_, bool>("partitioned") {
@@ -236,7 +236,7 @@ impl Inner {
     async fn wanted_partitions(&self, plan: &PartitionPlan) -> Result<Vec<Stretch>, Error> {
         let (every, lookahead) = (word(plan.every), micros(plan.lookahead));
         let params = [(&every as _, Type::TEXT), (&lookahead as _, Type::INT8)];
-        let rows = self.run(Use::Other, DOING, &self.sql.partitions_wanted, &params).await?;
+        let rows = self.run(Purpose::Other, OPERATION, &self.sql.partitions_wanted, &params).await?;
         Ok(rows.iter().map(stretch).collect())
     }
 
@@ -266,7 +266,7 @@ impl Inner {
                 return Ok(());
             }
             let params =
-                [(&lower as _, Type::UUID), (&room as _, Type::UUID), (&MOST_MOVED as _, Type::INT8)];
+                [(&lower as _, Type::UUID), (&room as _, Type::UUID), (&MAX_MOVED_ROWS as _, Type::INT8)];
             let full = self.inspect(&self.sql.partition_full, &params).await?;
             let upper = full.first().map_or(room, |row| row.get("id"));
             // One that does not begin with its stretch is also named after where it begins.
@@ -300,9 +300,13 @@ impl Inner {
     /// Runs a query between other maintainers' changes, so that its table locks never postpone one.
     async fn inspect(&self, sql: &str, params: Params<'_>) -> Result<Vec<Row>, Error> {
         let lock = format!("SELECT pg_advisory_xact_lock_shared({})", self.maintenance_lock());
-        let session = self.session(Use::Other, DOING).await?;
+        let session = self.session(Purpose::Other, OPERATION).await?;
         let answers = session.run_all(&self.begin_write, &[(&lock, &[]), (sql, params)]).await;
-        Ok(session.done(answers).map_err(|failure| self.error(DOING, failure))?.pop().unwrap_or_default())
+        Ok(session
+            .finish(answers)
+            .map_err(|failure| self.error(OPERATION, failure))?
+            .pop()
+            .unwrap_or_default())
     }
 
     /// Makes one change as soon as no other maintainer is making one.
@@ -321,10 +325,10 @@ impl Inner {
 
     /// Makes one change in a transaction of its own. `None`: another maintainer holds the lock.
     async fn try_change(&self, name: &str, action: Action) -> Result<Option<Change>, Error> {
-        let session = self.session(Use::Other, DOING).await?;
+        let session = self.session(Purpose::Other, OPERATION).await?;
         let changing = async {
             let client = session.client();
-            client.batch_execute(&self.begin_write.anywhere).await?;
+            client.batch_execute(&self.begin_write.with_settings).await?;
             client.batch_execute(&format!("SET LOCAL lock_timeout = {LOCK_TIMEOUT_MILLIS}")).await?;
             let lock = format!("SELECT pg_try_advisory_xact_lock({})", self.maintenance_lock());
             let is_alone: bool = client.query_typed_one(&lock, &[]).await?.get(0);
@@ -337,9 +341,9 @@ impl Inner {
             Ok::<_, Failure>(changed)
         };
         match session.within(changing).await {
-            Ok(changed) => session.done(Ok(changed)).map_err(|failure| self.error(DOING, failure)),
+            Ok(changed) => session.finish(Ok(changed)).map_err(|failure| self.error(OPERATION, failure)),
             Err(failure) if is_postponed(&failure) => Ok(Some(Change::Postponed)),
-            Err(failure) => Err(self.error(DOING, failure)),
+            Err(failure) => Err(self.error(OPERATION, failure)),
         }
     }
 
@@ -409,7 +413,7 @@ impl Inner {
         Ok(Change::Done)
     }
 
-    /// Drops a partition if everything in it is over. Asked before the lock is taken, so that a partition that stays
+    /// Drops a partition if everything in it is over. Query before the lock is taken, so that a partition that stays
     /// is not locked, and again under it.
     async fn drop_old(&self, session: &Session, name: &str, include_dead: bool) -> Result<Change, Failure> {
         let client = session.client();
@@ -475,7 +479,7 @@ fn is_postponed(failure: &Failure) -> bool {
         Failure::Driver(error) => {
             error.code().is_some_and(|code| ["55P03", "40P01", "57014"].contains(&code.code()))
         }
-        Failure::TimedOut | Failure::Ours(_) => false,
+        Failure::TimedOut | Failure::Mapped(_) => false,
     }
 }
 

@@ -12,13 +12,13 @@ use tokio_postgres::types::Type;
 
 use crate::connection::direct::is_direct_to_primary;
 use crate::connection::hosts::Server;
-use crate::connection::session::{Params, Use, no_row};
+use crate::connection::session::{Params, Purpose, no_row};
 use crate::connection::ssl::SslMode;
 use crate::error::Failure;
 use crate::store::handle::{Inner, PostgresStore};
 use crate::table::value::duration;
 
-const DOING: &str = "checking the database";
+const OPERATION: &str = "checking the database";
 /// The suffix of each table, and the privileges that a relay needs on it.
 const TABLES: [(&str, &[&str]); 8] = [
     ("", &["SELECT", "UPDATE", "DELETE"]),
@@ -91,17 +91,17 @@ struct Checker<'a>(&'a Inner);
 
 impl Checker<'_> {
     async fn rows(&self, template: &str, params: Params<'_>) -> Result<Vec<Row>, Error> {
-        self.0.run(Use::Other, DOING, &self.0.table.fill(template, 0), params).await
+        self.0.run(Purpose::Other, OPERATION, &self.0.table.fill(template, 0), params).await
     }
 
     async fn row(&self, template: &str) -> Result<Row, Error> {
-        self.rows(template, &[]).await?.pop().ok_or_else(|| self.0.error(DOING, no_row(DOING)))
+        self.rows(template, &[]).await?.pop().ok_or_else(|| self.0.error(OPERATION, no_row(OPERATION)))
     }
 
     async fn is_direct(&self) -> Result<bool, Error> {
-        let session = self.0.session(Use::Other, DOING).await?;
+        let session = self.0.session(Purpose::Other, OPERATION).await?;
         let is_direct = session.within(is_direct_to_primary(session.client())).await;
-        session.done(is_direct).map_err(|failure| self.0.error(DOING, failure))
+        session.finish(is_direct).map_err(|failure| self.0.error(OPERATION, failure))
     }
 
     async fn tls(&self, server: &Row) -> Result<Finding, Error> {
@@ -157,7 +157,7 @@ impl Checker<'_> {
     }
 
     async fn routines(&self) -> Result<Vec<Finding>, Error> {
-        let session = self.0.session(Use::Other, DOING).await?;
+        let session = self.0.session(Purpose::Other, OPERATION).await?;
         let findings = session.within(async {
             let name = format!("the function {}", self.0.table.qualified("enqueue"));
             let state = self.0.enqueue_function_state(session.client()).await?;
@@ -169,7 +169,7 @@ impl Checker<'_> {
             Ok::<_, Failure>(findings)
         });
         let findings = findings.await;
-        session.done(findings).map_err(|failure| self.0.error(DOING, failure))
+        session.finish(findings).map_err(|failure| self.0.error(OPERATION, failure))
     }
 
     async fn sequence(&self, role: &str) -> Result<Finding, Error> {
@@ -199,7 +199,7 @@ impl Checker<'_> {
     }
 
     async fn row_security(&self) -> Result<Finding, Error> {
-        let session = self.0.session(Use::Other, DOING).await?;
+        let session = self.0.session(Purpose::Other, OPERATION).await?;
         let checked = session.within(async {
             for (suffix, needed) in TABLES {
                 let commands: Vec<_> =
@@ -209,12 +209,12 @@ impl Checker<'_> {
             Ok::<_, Failure>(())
         });
         let checked = checked.await;
-        match session.done(checked) {
+        match session.finish(checked) {
             Ok(()) => Ok(Finding::ok("row_security", "no policy hides rows from this role")),
-            Err(Failure::Ours(error)) if error.kind() == ErrorKind::PermissionDenied => {
+            Err(Failure::Mapped(error)) if error.kind() == ErrorKind::PermissionDenied => {
                 Ok(checks::failed("row_security", &error))
             }
-            Err(failure) => Err(self.0.error(DOING, failure)),
+            Err(failure) => Err(self.0.error(OPERATION, failure)),
         }
     }
 
@@ -223,7 +223,13 @@ impl Checker<'_> {
         if !self.0.options.wake {
             return Ok(Finding::ok(check, "disabled; relays poll"));
         }
-        if self.0.run(Use::Other, DOING, &self.0.sql.wake_missing, &[]).await?.iter().any(|row| row.get(0)) {
+        if self
+            .0
+            .run(Purpose::Other, OPERATION, &self.0.sql.wake_missing, &[])
+            .await?
+            .iter()
+            .any(|row| row.get(0))
+        {
             let message = format!("{} is empty, so relays only poll", self.0.table.qualified("wake"));
             return Ok(Finding::warning(check, message, "run `posthaste migrate`"));
         }

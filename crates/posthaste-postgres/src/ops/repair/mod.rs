@@ -5,7 +5,7 @@ use posthaste::ops::store::{Target, unsupported};
 use posthaste::ops::{Action, CANCELLED};
 use tokio_postgres::types::Type;
 
-use crate::connection::session::Use;
+use crate::connection::session::Purpose;
 use crate::store::handle::Inner;
 use crate::table::value::{count, stored_lane};
 
@@ -26,7 +26,7 @@ pub(crate) async fn apply(store: &Inner, action: Action, targets: &[Target]) -> 
         Action::Purge => (&store.sql.delete_processed, &params[..1]),
         _ => return Err(unsupported(name)),
     };
-    let rows = store.run(Use::Other, "changing messages", sql, params).await?;
+    let rows = store.run(Purpose::Other, "changing messages", sql, params).await?;
     store.waker.wake();
     Ok(rows.first().map_or(0, |row| count(row.get(0)) as u64))
 }

@@ -7,13 +7,13 @@ use tokio_postgres::Row;
 use tokio_postgres::types::{FromSqlOwned, ToSql, Type};
 use uuid::Uuid;
 
-use crate::connection::session::{Params, Use};
+use crate::connection::session::{Params, Purpose};
 use crate::ops::bloat::{self, Answer};
 use crate::store::admin::to_info;
 use crate::store::handle::Inner;
 use crate::table::value::{idempotency_key, lane, limit, micros};
 
-const DOING: &str = "listing";
+const OPERATION: &str = "listing";
 /// A bitmap scan costs the same for any number of rows, so its steps are always large.
 const BITMAP_ROWS: usize = 32_000;
 
@@ -56,8 +56,13 @@ impl Scan<'_> {
         ];
         let by_bitmap: Params<'_> =
             &[by_index[0].clone(), (&limit(BITMAP_ROWS), Type::INT8), by_index[2].clone()];
-        match bloat::query(self.store, DOING, (&sql.edge_pending, by_index), (&sql.bitmap_pending, by_bitmap))
-            .await?
+        match bloat::query(
+            self.store,
+            OPERATION,
+            (&sql.edge_pending, by_index),
+            (&sql.bitmap_pending, by_bitmap),
+        )
+        .await?
         {
             Answer::Index(rows) => {
                 self.by_sequence(rows.first().and_then(|row| row.get(0)), &sql.scan_pending).await
@@ -99,7 +104,7 @@ impl Scan<'_> {
             (&self.aggregate_type, Type::TEXT),
             (&self.aggregate_id, Type::TEXT),
         ];
-        Ok(self.store.run(Use::Other, DOING, sql, params).await?.first().and_then(|row| row.get(0)))
+        Ok(self.store.run(Purpose::Other, OPERATION, sql, params).await?.first().and_then(|row| row.get(0)))
     }
 
     async fn rows<T: ToSql + Sync>(&self, sql: &str, range: (T, T), ty: Type) -> Result<Vec<Entry>, Error> {
@@ -117,7 +122,7 @@ impl Scan<'_> {
             (&request.only_failed, Type::BOOL),
             (&request.older_than.map(micros), Type::INT8),
         ];
-        Ok(self.store.run(Use::Other, DOING, sql, params).await?.iter().map(to_entry).collect())
+        Ok(self.store.run(Purpose::Other, OPERATION, sql, params).await?.iter().map(to_entry).collect())
     }
 }
 
@@ -134,9 +139,11 @@ pub(crate) async fn count_enqueued(store: &Inner, mark: Option<i64>) -> Result<E
     let table = store.table.to_string();
     let value = |rows: Vec<Row>| rows.first().and_then(|row| row.get::<_, Option<i64>>(0));
     let last = match value(
-        store.run(Use::Other, "counting", &store.sql.given_out, &[(&table, Type::TEXT)]).await?,
+        store.run(Purpose::Other, "counting", &store.sql.last_issued, &[(&table, Type::TEXT)]).await?,
     ) {
-        None => value(store.run(Use::Other, "counting", &store.sql.newest_sequence, &[]).await?).max(mark),
+        None => {
+            value(store.run(Purpose::Other, "counting", &store.sql.newest_sequence, &[]).await?).max(mark)
+        }
         last => last,
     };
     Ok(Enqueued::from_sequence(mark, last.unwrap_or(0)))

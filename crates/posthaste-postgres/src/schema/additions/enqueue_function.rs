@@ -6,7 +6,7 @@ use posthaste::{Addition, Error, ErrorKind};
 use tokio_postgres::types::Type;
 use tokio_postgres::{Client, Row};
 
-use crate::connection::session::Use;
+use crate::connection::session::Purpose;
 use crate::error::Failure;
 use crate::store::handle::{Inner, PostgresStore};
 use crate::table::sql::dollar_quote;
@@ -60,10 +60,11 @@ impl Inner {
     }
 
     pub(crate) async fn enqueue_function(&self) -> Result<Addition, Error> {
-        let doing = "listing schema additions";
-        let session = self.session(Use::Other, doing).await?;
+        let operation = "listing schema additions";
+        let session = self.session(Purpose::Other, operation).await?;
         let found = session.within(self.enqueue_function_state(session.client())).await;
-        let found = session.done(found).map_err(|failure| failure.into_error(doing, "SELECT on pg_proc"))?;
+        let found =
+            session.finish(found).map_err(|failure| failure.into_error(operation, "SELECT on pg_proc"))?;
         Ok(Addition::new(Addition::ENQUEUE_FUNCTION, works(found)))
     }
 
@@ -71,14 +72,14 @@ impl Inner {
     pub(crate) async fn add_enqueue_function(&self) -> Result<bool, Error> {
         let added = async {
             let limit = self.options.migration_timeout.saturating_mul(3);
-            let session = self.connections.session(Use::Other, limit).await?;
+            let session = self.connections.session(Purpose::Other, limit).await?;
             // After an error the session is dropped, which rolls its transaction back.
             let added = session.within(self.create_overloads(session.client())).await?;
-            session.done(Ok(added))
+            session.finish(Ok(added))
         };
         added.await.map_err(|failure| {
-            let doing = format!("creating the function {}", self.table.qualified("enqueue"));
-            failure.into_error(&doing, &format!("CREATE on the schema {}", quote(self.table.schema())))
+            let operation = format!("creating the function {}", self.table.qualified("enqueue"));
+            failure.into_error(&operation, &format!("CREATE on the schema {}", quote(self.table.schema())))
         })
     }
 

@@ -9,7 +9,7 @@ use tokio_postgres::error::SqlState;
 use tokio_postgres::types::Type;
 
 use crate::connection::direct::is_direct_to_primary;
-use crate::connection::session::Use;
+use crate::connection::session::Purpose;
 use crate::error::Failure;
 use crate::store::handle::Inner;
 
@@ -44,7 +44,7 @@ impl Inner {
             let (table, name) = (self.table.to_string(), self.table.qualified(index.suffix));
             let params = [(&table as _, Type::TEXT), (&name as _, Type::TEXT)];
             let rows =
-                self.run(Use::Other, "listing schema additions", &self.sql.index_state, &params).await?;
+                self.run(Purpose::Other, "listing schema additions", &self.sql.index_state, &params).await?;
             additions.push(Addition::new(index.addition, rows.first().is_some_and(|row| row.get(0))));
         }
         additions.push(self.enqueue_function().await?);

@@ -6,7 +6,7 @@ use tokio_postgres::Row;
 use tokio_postgres::types::Type;
 use uuid::Uuid;
 
-use crate::connection::session::Use;
+use crate::connection::session::Purpose;
 use crate::error::Failure;
 use crate::store::handle::{Inner, PostgresStore};
 use crate::table::value::{duration, text};
@@ -32,7 +32,7 @@ impl Inner {
     pub(crate) async fn relay_health(&self) -> Result<Addition, Error> {
         let table = self.table.qualified("relay");
         let rows =
-            self.run(Use::Other, "listing schema additions", HAS_COLUMN, &[(&table, Type::TEXT)]).await?;
+            self.run(Purpose::Other, "listing schema additions", HAS_COLUMN, &[(&table, Type::TEXT)]).await?;
         Ok(Addition::new(Addition::RELAY_HEALTH, !rows.is_empty()))
     }
 
@@ -46,20 +46,21 @@ impl Inner {
         if self.relay_health().await?.applied {
             return Ok(Ok(false));
         }
-        let doing = "adding relay-health";
-        let session = self.session(Use::Other, doing).await?;
+        let operation = "adding relay-health";
+        let session = self.session(Purpose::Other, operation).await?;
         // Statements that are sent together are one transaction.
         let sql = format!("{LOCK_TIMEOUT}; {}", self.relay_health_sql());
         let added = session.within(session.client().batch_execute(&sql)).await;
         let grants = format!("ownership of {}", self.table.qualified("relay"));
-        let Err(failure) = session.done(added) else { return Ok(Ok(true)) };
+        let Err(failure) = session.finish(added) else { return Ok(Ok(true)) };
         let is_refusal = matches!(&failure, Failure::Driver(error) if error.code().is_some());
-        let error = failure.into_error(doing, &grants);
+        let error = failure.into_error(operation, &grants);
         if is_refusal { Ok(Err(error)) } else { Err(error) }
     }
 
     pub(crate) async fn relay_reports(&self) -> Result<Vec<StoredReport>, Error> {
-        let rows = self.run(Use::Other, "reading the relays' reports", &self.sql.live_relays, &[]).await?;
+        let rows =
+            self.run(Purpose::Other, "reading the relays' reports", &self.sql.live_relays, &[]).await?;
         Ok(rows.iter().filter_map(|row| live_relay(row).stored_report()).collect())
     }
 }
