@@ -1,18 +1,18 @@
-//! What the driver reports, as [`Error`]: by SQLSTATE, never by text.
+//! Maps driver errors to [`Error`], by SQLSTATE and never by message text.
 
 use posthaste::dialect::{PostgresTable, postgres_error, postgres_trigger_error};
 use posthaste::driver::DriverError;
 use posthaste::{Error, ErrorKind};
 use tokio_postgres::error::SqlState;
 
-/// Why a step did not succeed.
+/// An error that does not yet name the operation that failed.
 #[derive(Debug)]
 pub(crate) enum Failure {
     /// The driver or the server reported an error.
     Driver(tokio_postgres::Error),
-    /// It took longer than it may.
+    /// A client-side time limit expired.
     TimedOut,
-    /// It is an error of this crate already.
+    /// An error that is already in its public form.
     Mapped(Error),
 }
 
@@ -29,8 +29,13 @@ impl From<Error> for Failure {
 }
 
 impl Failure {
-    /// As an error of the public interface. `operation` says what failed, as in "settling"; `grants` which rights that
-    /// needs.
+    /// The failure of a statement that must return a row and did not.
+    pub(crate) fn no_row(operation: &str) -> Self {
+        Self::Mapped(Error::new(ErrorKind::Database, format!("{operation}: the database returned no row")))
+    }
+
+    /// Converts to the public error. `operation` names what failed, as in "settling", and `grants` the privileges that
+    /// it needs.
     pub(crate) fn into_error(self, operation: &str, grants: &str) -> Error {
         match self {
             Self::Driver(error) => {
@@ -65,12 +70,12 @@ impl Failure {
         Self::Mapped(Error::new(ErrorKind::Database, text))
     }
 
-    /// Whether a statement that was prepared in the session is not there.
+    /// Whether the server session lacks a statement that was prepared on the connection.
     pub(crate) fn is_missing_statement(&self) -> bool {
         matches!(self, Self::Driver(error) if error.code() == Some(&SqlState::INVALID_SQL_STATEMENT_NAME))
     }
 
-    /// Whether a connection on which this happened should not be used any more.
+    /// Whether the connection must be closed.
     pub(crate) fn is_fatal(&self) -> bool {
         match self {
             Self::TimedOut => true,
@@ -81,9 +86,9 @@ impl Failure {
 }
 
 fn breaks_connection(code: &SqlState) -> bool {
-    // Class 08: the connection; 57P: the server shuts down or restarts; 57014: a timeout, after which nobody knows
-    // what the server is doing; 25006 and 0A000: the server became a standby, or what was prepared is not what it was; 26000:
-    // it is not there; 58, XX, F0: its disk or memory is not sound.
+    // 25006: the server became a standby. 0A000: a prepared statement is out of date. 57014: a timeout, after which the
+    // session's state is unknown. Class 08: a connection error. 26000: a prepared statement is missing. 57P: a shutdown
+    // or restart. 58, XX, F0: a fault in the server's disk or memory.
     *code == SqlState::READ_ONLY_SQL_TRANSACTION
         || *code == SqlState::FEATURE_NOT_SUPPORTED
         || *code == SqlState::QUERY_CANCELED

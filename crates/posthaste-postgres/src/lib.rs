@@ -3,9 +3,9 @@
 //!
 //! Requires PostgreSQL 13 or later. No extension or superuser is needed.
 
+// Dependencies point one way: store → ops → maintenance → lease, read, settle, wake → schema → table → connection.
 mod connection;
 mod error;
-mod inbox;
 mod lease;
 mod maintenance;
 mod ops;
@@ -21,4 +21,4 @@ mod wake;
 
 pub use maintenance::partitions::{PartitionPlan, PartitionReport};
 pub use options::{Partition, PostgresOptions};
-pub use store::handle::PostgresStore;
+pub use store::PostgresStore;

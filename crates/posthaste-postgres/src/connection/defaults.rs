@@ -40,7 +40,7 @@ const VARIABLES: &[(&str, &str)] = &[
     ("PGREQUIREPEER", "requirepeer"),
 ];
 
-pub(crate) fn apply(parameters: &mut Parameters) -> Result<(), Error> {
+pub(super) fn apply(parameters: &mut Parameters) -> Result<(), Error> {
     if let Some(service) = parameters.take("service").or_else(|| variable("PGSERVICE")) {
         apply_service(parameters, &service)?;
     }
@@ -78,7 +78,7 @@ fn variable(name: &str) -> Option<String> {
     std::env::var_os(name).filter(|value| !value.is_empty()).map(|value| value.to_string_lossy().into_owned())
 }
 
-pub(crate) fn in_home(name: &str) -> Option<PathBuf> {
+pub(super) fn in_home(name: &str) -> Option<PathBuf> {
     std::env::home_dir().map(|home| home.join(name))
 }
 

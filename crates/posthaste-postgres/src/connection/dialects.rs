@@ -5,7 +5,7 @@ use posthaste_connect::{ConnectionString, Host, Parameters};
 
 /// Parameters that tune another client's pool, statement cache or type mapping, or that the store sets itself. None of
 /// them selects a server or protects a connection.
-pub(crate) const IGNORED: &str = "
+pub(super) const IGNORED: &str = "
     client_encoding charset encoding timezone datestyle extra_float_digits sslcompression krbsrvname gsslib
     tcp_user_timeout keepalives_idle keepalives_interval keepalives_count keepalives_retries
     statement_timeout lock_timeout idle_in_transaction_session_timeout query_timeout command_timeout timeout
@@ -20,7 +20,7 @@ pub(crate) const IGNORED: &str = "
     tcpKeepAlive tcpNoDelay loginTimeout cancelSignalTimeout hostRecheckSeconds assumeMinServerVersion loggerLevel
     loggerFile logServerErrorDetail logUnclosedConnections useUnicode characterEncoding";
 
-pub(crate) fn to_libpq(url: ConnectionString) -> Result<Parameters, Error> {
+pub(super) fn to_libpq(url: ConnectionString) -> Result<Parameters, Error> {
     let mut parameters = url.parameters;
     for (alias, name) in [
         ("username", "user"),
@@ -129,7 +129,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_schema_is_the_first_of_the_search_path() {
+    fn schema_is_first_entry_of_search_path() {
         for (path, schema) in [("Billing,public", "billing"), (r#""$user", "A,""b",c"#, r#"A,"b"#)] {
             assert_eq!(first_schema(path).as_deref(), Some(schema));
         }

@@ -71,7 +71,7 @@ impl Server {
 
 /// The values of `target_session_attrs`.
 #[derive(Clone, Copy)]
-pub(crate) enum SessionAttrs {
+pub(super) enum SessionAttrs {
     Any,
     ReadWrite,
     ReadOnly,
@@ -106,7 +106,7 @@ impl SessionAttrs {
         }
     }
 
-    /// Whether any server will do if none matches.
+    /// Whether any server is acceptable if none matches.
     pub(crate) fn is_preference(self) -> bool {
         matches!(self, Self::PreferPrimary | Self::PreferStandby)
     }

@@ -8,6 +8,7 @@ use std::io;
 use std::net::IpAddr;
 
 use posthaste::{Error, ErrorKind};
+use tokio::task::JoinHandle;
 use tokio::time::timeout;
 use tokio_postgres::config::SslMode as DriverMode;
 use tokio_postgres::error::SqlState;
@@ -18,10 +19,22 @@ use tokio_postgres_rustls::MakeRustlsConnect;
 use super::hosts::{Server, SessionAttrs};
 use super::passfile;
 use super::ssl::SslMode;
-use crate::connection::target::Target;
+use super::target::Target;
 use crate::error::Failure;
 
 type Connected = (Client, Connection<Socket, <MakeRustlsConnect as MakeTlsConnect<Socket>>::Stream>);
+
+/// Connects, and spawns a task that drives the connection until the client is dropped.
+pub(super) async fn open_client(target: &Target) -> Result<(Client, JoinHandle<()>), Failure> {
+    let (client, connection) = open(target).await?;
+    let task = tokio::spawn(async move {
+        if let Err(error) = connection.await {
+            let error = Failure::from(error).into_error("waiting for the server", "CONNECT");
+            tracing::debug!(%error, "a database connection ended");
+        }
+    });
+    Ok((client, task))
+}
 
 /// Connects to the first suitable server. The caller drives the connection.
 pub(crate) async fn open(target: &Target) -> Result<Connected, Failure> {
@@ -124,7 +137,7 @@ async fn log_in(target: &Target, server: &Server, address: Option<IpAddr>) -> Re
     }
 }
 
-/// Whether `pg_hba.conf` or a pooler turned the connection down, which may depend on its encryption.
+/// Whether `pg_hba.conf` or a pooler rejected the connection, which may depend on its encryption.
 fn is_rejection(error: &tokio_postgres::Error) -> bool {
     let codes = [SqlState::INVALID_AUTHORIZATION_SPECIFICATION, SqlState::PROTOCOL_VIOLATION];
     error.code().is_some_and(|code| codes.contains(code))
@@ -150,8 +163,8 @@ fn explain(config: &Config, error: tokio_postgres::Error) -> Failure {
 async fn is_suitable((client, connection): &mut Connected, wanted: SessionAttrs) -> Result<bool, Failure> {
     let Some(query) = wanted.query() else { return Ok(true) };
     tokio::select! {
-        answer = client.simple_query(query) => {
-            Ok(answer?.iter().any(|it| matches!(it, SimpleQueryMessage::Row(row) if row.get(0) == Some("t"))))
+        result = client.simple_query(query) => {
+            Ok(result?.iter().any(|it| matches!(it, SimpleQueryMessage::Row(row) if row.get(0) == Some("t"))))
         }
         ended = connection => Err(ended.map_or_else(Failure::from, |()| unavailable("the connection is closed"))),
     }

@@ -43,7 +43,7 @@ impl SslMode {
     }
 }
 
-pub(crate) fn configure(
+pub(super) fn configure(
     parameters: &mut Parameters,
     config: &mut Config,
     servers: &[Server],
@@ -59,7 +59,7 @@ pub(crate) fn configure(
         Some(mode) if system_roots && mode < SslMode::Require => {
             return Err(invalid("sslrootcert=system needs sslmode=verify-full"));
         }
-        // Anybody can get a certificate from a public CA, so only the name proves anything.
+        // Anyone can get a certificate from a public CA, so only the name proves anything.
         _ if system_roots => SslMode::VerifyFull,
         Some(mode) => mode,
         // Loopback traffic cannot be intercepted, and TLS is a fifth of the cost of reading.

@@ -7,9 +7,9 @@ use posthaste::Error;
 use posthaste_connect::{ConnectionString, Engine, Parameters, Tls, invalid};
 use tokio_postgres::Config;
 
-use crate::connection::hosts::{Server, SessionAttrs};
-use crate::connection::ssl::{self, SslMode};
-use crate::connection::{defaults, dialects};
+use super::hosts::{Server, SessionAttrs};
+use super::ssl::{self, SslMode};
+use super::{defaults, dialects};
 
 /// A database to connect to.
 #[derive(Clone)]
@@ -17,29 +17,29 @@ pub(crate) struct Target {
     /// The driver's settings, without host and port.
     pub(crate) config: Config,
     pub(crate) servers: Vec<Server>,
-    pub(crate) shuffle: bool,
-    pub(crate) session_attrs: SessionAttrs,
+    pub(super) shuffle: bool,
+    pub(super) session_attrs: SessionAttrs,
     pub(crate) tls: Tls,
     pub(crate) mode: SslMode,
-    pub(crate) password_file: Option<PathBuf>,
+    pub(super) password_file: Option<PathBuf>,
     /// The time limit for each address.
-    pub(crate) connect_timeout: Duration,
+    pub(super) connect_timeout: Duration,
     /// How much connecting may add to an operation's time limit. Zero unless the URL has a timeout or several hosts.
-    pub(crate) extra_time: Duration,
+    pub(super) extra_time: Duration,
     /// The `schema` parameter, if there is one.
     pub(crate) schema: Option<String>,
 }
 
 impl Target {
-    /// `what` is what the URL is called in an error. The timeouts apply unless the URL has its own.
+    /// Parses a connection string, which errors call `label`. The timeouts apply unless the URL has its own.
     pub(crate) fn parse(
-        what: &str,
+        label: &str,
         url: &str,
         connect_timeout: Duration,
         io_timeout: Duration,
     ) -> Result<Self, Error> {
         Self::interpret(url, connect_timeout, io_timeout)
-            .map_err(|error| invalid(format!("{what} cannot be used: {error}")))
+            .map_err(|error| invalid(format!("{label} cannot be used: {error}")))
     }
 
     fn interpret(url: &str, default_timeout: Duration, io_timeout: Duration) -> Result<Self, Error> {
@@ -127,7 +127,7 @@ mod tests {
     }
 
     #[test]
-    fn our_parameters_are_taken_out() {
+    fn store_parameters_are_extracted() {
         let url = "postgres://u:p@h:1/d?sslmode=disable&schema=My%20Schema&application_name=x";
         let target = parse(url).unwrap();
         assert_eq!(target.schema.as_deref(), Some("My Schema"));
@@ -140,7 +140,7 @@ mod tests {
     }
 
     #[test]
-    fn tls_is_left_out_by_itself_on_this_machine_alone() {
+    fn tls_is_off_by_default_only_for_local_servers() {
         for (url, mode) in [
             ("postgres://127.0.0.1/d", SslMode::Allow),
             ("postgres://[::1]/d", SslMode::Allow),
@@ -156,7 +156,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_wrong_is_said_without_the_password() {
+    fn url_errors_omit_the_password() {
         for url in [
             "postgres://u:secret@h/d?sslmode=sure",
             "postgres://u:secret@h:x/d",
@@ -171,7 +171,7 @@ mod tests {
     }
 
     #[test]
-    fn every_usual_ssl_mode_is_known() {
+    fn common_ssl_modes_are_accepted() {
         for mode in ["disable", "allow", "prefer", "require"] {
             assert!(parse(&format!("postgres://h/d?sslmode={mode}")).is_ok(), "{mode}");
         }
@@ -184,25 +184,19 @@ mod tests {
             "postgres://ann:Geh3im@a,b:7/d?sslmode=verify-full&sslrootcert=/no/such/file&target_session_attrs=any",
             "host=h user=u password='Geh3im' schema=s sslmode='require'",
         ];
-        // Damage may have put it where the name or the value of another option stands, which may be quoted.
-        let in_its_place = |url: &str| {
-            let place = url.split('?').next().unwrap_or_default();
-            let in_url = place.contains(":Geh3im@") && !place.contains(['=', ' ']);
-            url.matches("Geh3im").count() == 1 && (in_url || place.contains(" password='Geh3im' "))
+        // Damage may turn the password into the name or value of another option, which an error may quote.
+        let is_still_password = |url: &str| {
+            let prefix = url.split('?').next().unwrap_or_default();
+            let in_url = prefix.contains(":Geh3im@") && !prefix.contains(['=', ' ']);
+            url.matches("Geh3im").count() == 1 && (in_url || prefix.contains(" password='Geh3im' "))
         };
         posthaste_testkit::damaged_text(&valid, |url| {
             if let Err(error) = parse(url) {
-                assert!(!in_its_place(url) || !format!("{error:?} {error}").contains("Geh3im"), "{error}");
+                assert!(
+                    !is_still_password(url) || !format!("{error:?} {error}").contains("Geh3im"),
+                    "{error}"
+                );
             }
         });
-    }
-
-    #[test]
-    fn neither_options_nor_stores_show_their_password() {
-        let url = "postgres://ann:Geh3im@127.0.0.1:1/d";
-        let options = crate::PostgresOptions::new(url).listen_url(url);
-        let store = crate::PostgresStore::new(options.clone()).unwrap();
-        let said = format!("{options:?} {store:?} {:?}", store.outbox());
-        assert!(!said.contains("Geh3im"), "{said}");
     }
 }

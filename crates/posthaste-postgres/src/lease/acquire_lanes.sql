@@ -12,9 +12,9 @@ WITH owned AS MATERIALIZED (
 ), free AS MATERIALIZED (
     SELECT l.lane, l.destination FROM unnest($2, $3) AS l(lane, destination)
     WHERE l.destination = ANY ($4) AND ((l.lane, 'default') IN (SELECT * FROM unnest($2, $3))) IS TRUE
-      AND NOT {in_the_way:held}
+      AND NOT {lane_conflict:held}
 ), taken AS (
     UPDATE {outbox_lane} l SET owner = CASE WHEN l.destination = ANY ($4) THEN $1 END, token = l.token + 1
-    WHERE l.lane = ANY ($2) AND (l.owner IS NOT NULL OR l.destination = ANY ($4)) AND {in_the_way:free}
+    WHERE l.lane = ANY ($2) AND (l.owner IS NOT NULL OR l.destination = ANY ($4)) AND {lane_conflict:free}
 )
-SELECT l.lane, l.destination FROM free l WHERE {in_the_way:owned}
+SELECT l.lane, l.destination FROM free l WHERE {lane_conflict:owned}

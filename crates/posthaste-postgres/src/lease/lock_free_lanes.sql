@@ -7,11 +7,11 @@ WITH held AS MATERIALIZED (
     SELECT lane, destination FROM {outbox_lane}
     WHERE owner = $1 OR owner IN (SELECT id FROM {outbox_relay} WHERE leased_until > now())
 ), free AS MATERIALIZED (
-    SELECT f.* FROM unnest($2, $3) AS w(destination, most) CROSS JOIN LATERAL (
+    SELECT f.* FROM unnest($2, $3) AS w(destination, max_lanes) CROSS JOIN LATERAL (
         SELECT l.lane, l.destination FROM {outbox_lane} l
-        WHERE l.destination = w.destination AND l.lane >= 0 AND NOT {in_the_way:held}
+        WHERE l.destination = w.destination AND l.lane >= 0 AND NOT {lane_conflict:held}
           AND (l.lane, l.destination) NOT IN (SELECT * FROM unnest($4, $5))
-        ORDER BY l.lane LIMIT w.most
+        ORDER BY l.lane LIMIT w.max_lanes
     ) f
 )
-SELECT l.lane, l.destination FROM {outbox_lane} l WHERE {in_the_way:free} FOR UPDATE OF l SKIP LOCKED
+SELECT l.lane, l.destination FROM {outbox_lane} l WHERE {lane_conflict:free} FOR UPDATE OF l SKIP LOCKED

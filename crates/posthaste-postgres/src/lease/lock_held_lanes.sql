@@ -5,10 +5,10 @@ WITH held AS MATERIALIZED (
 )
 SELECT (SELECT array_agg(lane ORDER BY lane) FROM held WHERE destination = w.name) AS held,
        (SELECT array_agg(token ORDER BY lane) FROM held WHERE destination = w.name) AS tokens,
-       w.name IN (SELECT name FROM {outbox_destination}) AS known,
+       w.name IN (SELECT name FROM {outbox_destination}) AS is_registered,
        (SELECT count(*) FROM {outbox_lane} WHERE lane >= 0 AND destination = 'default') AS total,
        (SELECT max(version) FROM {outbox_migrations}) AS version,
        {lanes_missing:d} AS lanes_missing,
        row_security_active({text:outbox}) OR row_security_active({text:outbox_lane})
            OR row_security_active({text:outbox_migrations}) AS row_security
-FROM unnest($2) WITH ORDINALITY AS w(name, place) ORDER BY w.place
+FROM unnest($2) WITH ORDINALITY AS w(name, ord) ORDER BY w.ord

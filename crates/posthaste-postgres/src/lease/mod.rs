@@ -1,160 +1,171 @@
-//! Who holds which lane, for which destination, and until when.
+//! Leases: which relay holds which lane, for which destination, and until when.
+//!
+//! A relay has one lease, in its row of the relay table, and the lane table names the owner of each lane. Every change of
+//! owner increments the lane's token, which fences the previous owner's settles.
 
 use std::collections::BTreeSet;
-use std::sync::atomic::Ordering;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use posthaste::dialect::{LiveRelay, encode_report, missing_rows, shares};
-use posthaste::{Error, Hold, LaneLease, LeaseRequest, Leases, RelayId, RelayReport};
-use tokio_postgres::Row;
+use posthaste::{Error, Hold, LaneLease, LeaseRequest, Leases, RelayId, RelayReport, StoredReport};
 use tokio_postgres::error::SqlState;
 use tokio_postgres::types::Type;
+use tokio_postgres::{Client, Row};
+use uuid::Uuid;
 
-use crate::connection::session::{Params, Purpose, Session, no_row};
+use crate::connection::{Params, Purpose};
 use crate::error::Failure;
-use crate::schema::additions::relay_health::live_relay;
-use crate::schema::migrator::check_version;
-use crate::store::handle::Inner;
-use crate::table::value::{count, lane, limit, micros};
+use crate::schema::RowSecurity;
+use crate::schema::scripts::check_version;
+use crate::table::value::{count, duration, lane, limit, micros, text};
+use crate::table::{Table, statements};
+use crate::wake::IdleFlag;
+
+statements! {
+    renew, renew_with_report, lock_held_lanes, live_relays, register_destinations, release_lanes, lock_free_lanes,
+    acquire_lanes, held_lanes, release_all_lanes, delete_relay, paused_destinations;
+    fragments: lane_conflict
+}
 
 const OPERATION: &str = "renewing the lease";
 
-/// Rows of the table of lanes, as two arrays: lanes and names of destinations.
-type Rows = (Vec<i16>, Vec<String>);
+/// Keys of the lane table, as parallel arrays of lanes and destination names.
+type LaneKeys = (Vec<i16>, Vec<String>);
 
-impl Inner {
-    /// Renews the lease and takes free lanes, in one transaction: locks what the relay holds, locks what is free, and
-    /// takes it after another look, so that a lease that is renewed at the same moment is never overlooked.
+pub(crate) struct Leaser {
+    table: Arc<Table>,
+    sql: Sql,
+    row_security: Arc<RowSecurity>,
+    idle_flag: Arc<IdleFlag>,
+    /// Whether the relay table had the column for reports at the last renewal.
+    has_reports: AtomicBool,
+}
+
+impl Leaser {
+    pub(crate) fn new(table: Arc<Table>, row_security: Arc<RowSecurity>, idle_flag: Arc<IdleFlag>) -> Self {
+        Self {
+            sql: Sql::new(table.name()),
+            table,
+            row_security,
+            idle_flag,
+            has_reports: AtomicBool::new(true),
+        }
+    }
+
+    /// Renews the lease and acquires free lanes, in one transaction. It locks the held lanes, locks free ones, and checks
+    /// those again in a new snapshot before it acquires them, so that it never misses a concurrent renewal.
     pub(crate) async fn lease(
         &self,
         request: &LeaseRequest,
         report: Option<&RelayReport>,
     ) -> Result<Leases, Error> {
-        let limit = self.limit().min((request.duration / 2).max(Duration::from_millis(100)));
-        let session = self.connections.session(Purpose::Lease, limit).await;
-        let session = session.map_err(|failure| self.error(OPERATION, failure))?;
-        match session.within(self.renew(&session, request, report)).await {
-            Ok(leases) => session.finish(Ok(leases)).map_err(|failure| self.error(OPERATION, failure)),
-            // The transaction is open: its connection is closed with it.
-            Err(failure) => Err(self.error(OPERATION, failure)),
-        }
+        let connections = self.table.connections();
+        let limit = connections.time_limit().min((request.duration / 2).max(Duration::from_millis(100)));
+        let leases = async {
+            let session = connections.session(Purpose::Lease, limit).await?;
+            // After an error the session is dropped, which rolls its transaction back.
+            let leases = session.within(self.lease_on(session.client(), request, report)).await?;
+            session.finish(Ok(leases))
+        };
+        leases.await.map_err(|failure| self.table.error(OPERATION, failure))
     }
 
-    async fn renew(
+    /// Releases all of a relay's lanes and deletes its row.
+    pub(crate) async fn leave(&self, relay: RelayId) -> Result<(), Error> {
+        let params: Params<'_> = &[(&relay.0, Type::UUID)];
+        let queries = [
+            (self.sql.release_all_lanes.as_str(), params),
+            self.idle_flag.lock(),
+            (&self.sql.delete_relay, params),
+            self.idle_flag.update(),
+        ];
+        self.table.run(Purpose::Lease, "releasing lanes", &queries).await.map(drop)
+    }
+
+    /// The names of the paused destinations. It uses the lease connection, which is never busy for long.
+    pub(crate) async fn paused(&self) -> Result<Vec<String>, Error> {
+        let sql = &self.sql.paused_destinations;
+        let rows = self.table.query(Purpose::Lease, "reading paused destinations", sql, &[]).await?;
+        Ok(rows.iter().map(|row| row.get("name")).collect())
+    }
+
+    pub(crate) async fn relay_reports(&self) -> Result<Vec<StoredReport>, Error> {
+        let rows = self
+            .table
+            .query(Purpose::Other, "reading the relays' reports", &self.sql.live_relays, &[])
+            .await?;
+        Ok(rows.iter().filter_map(|row| to_live_relay(row).stored_report()).collect())
+    }
+
+    async fn lease_on(
         &self,
-        session: &Session,
+        client: &Client,
         request: &LeaseRequest,
         report: Option<&RelayReport>,
     ) -> Result<Leases, Failure> {
         let mut has_reports = self.has_reports.load(Ordering::Relaxed);
         let json = report.and_then(|report| encode_report(report, request.duration));
-        let (rows, live) = match self.renew_and_look(session, request, has_reports, json.as_deref()).await {
+        let (rows, live) = match self.begin_and_renew(client, request, has_reports, json.as_deref()).await {
             Err(Failure::Driver(error))
                 if has_reports && error.code() == Some(&SqlState::UNDEFINED_COLUMN) =>
             {
                 has_reports = false;
-                session.client().batch_execute("ROLLBACK").await?;
-                self.renew_and_look(session, request, has_reports, None).await?
+                client.batch_execute("ROLLBACK").await?;
+                self.begin_and_renew(client, request, has_reports, None).await?
             }
-            looked => looked?,
+            renewed => renewed?,
         };
-        let first = rows.first().ok_or_else(|| no_row(OPERATION))?;
-        self.check_tables(session, first).await?;
+        let first = rows.first().ok_or_else(|| Failure::no_row(OPERATION))?;
+        self.check_tables(client, first).await?;
         let total = count(first.get("total"));
         let shares = shares(request, report.filter(|_| has_reports), total, &live);
 
-        let held: Vec<_> = rows.iter().enumerate().flat_map(|(to, row)| held(to, row)).collect();
+        let held: Vec<_> = rows.iter().enumerate().flat_map(|(index, row)| held_lanes(index, row)).collect();
         let is_kept = |lease: &LaneLease| {
             !request.give_back.contains(&Hold { lane: lease.lane, destination: lease.destination })
         };
-        let kept = |to| held.iter().filter(|lease| lease.destination == to && is_kept(lease)).count();
+        let kept = |index| held.iter().filter(|lease| lease.destination == index && is_kept(lease)).count();
         let wanted: Vec<_> =
-            shares.iter().enumerate().map(|(to, share)| share.saturating_sub(kept(to))).collect();
+            shares.iter().enumerate().map(|(index, share)| share.saturating_sub(kept(index))).collect();
         let mut lanes = if request.give_back.is_empty() && wanted.iter().all(|wanted| *wanted == 0) {
-            session.client().batch_execute("COMMIT").await?;
+            client.batch_execute("COMMIT").await?;
             held
         } else {
-            self.exchange(session, request, &wanted).await?
+            self.rebalance_and_commit(client, request, &wanted).await?
         };
         lanes.sort_unstable_by_key(|lease| (lease.lane, lease.destination));
         Ok(Leases { lanes, shares, total })
     }
 
-    /// Fails if a row of `lease_held.sql` shows that the relay could not see or settle every message.
-    async fn check_tables(&self, session: &Session, row: &Row) -> Result<(), Failure> {
-        if row.get("row_security") {
-            self.check_row_security(session, &["", "lane"], &["SELECT", "UPDATE"]).await?;
-            self.check_row_security(session, &["migrations"], &["SELECT"]).await?;
-        }
-        let missing = || missing_rows(&self.table.to_string());
-        check_version(Some(row.get::<_, Option<i64>>("version").ok_or_else(missing)?))?;
-        if row.get("lanes_missing") { Err(missing().into()) } else { Ok(()) }
-    }
-
-    /// Gives lanes back and takes others, and ends the transaction. Returns what the relay holds then.
-    async fn exchange(
+    /// Renews the lease and locks the relay's lanes. Returns a row for each of its destinations, and the live relays.
+    async fn begin_and_renew(
         &self,
-        session: &Session,
-        request: &LeaseRequest,
-        wanted: &[usize],
-    ) -> Result<Vec<LaneLease>, Failure> {
-        let (client, me, given) = (session.client(), request.relay.0, rows_of(request));
-        if !given.0.is_empty() {
-            let params = [
-                (&me as _, Type::UUID),
-                (&given.0 as _, Type::INT2_ARRAY),
-                (&given.1 as _, Type::TEXT_ARRAY),
-            ];
-            client.execute_typed(&self.sql.lease_give_back, &params).await?;
-        }
-        let from_expired = self.take(session, request, &given, wanted).await?;
-        let own = [(&me as _, Type::UUID)];
-        let (lanes, committed) = tokio::join!(
-            biased;
-            client.query_typed(&self.sql.lease_lanes, &own),
-            client.batch_execute("COMMIT"),
-        );
-        let lanes = lanes?;
-        committed?;
-        let lease = |row: &Row| {
-            let hold = hold(request, row)?;
-            let (lane, destination, from_expired) =
-                (hold.lane, hold.destination, from_expired.contains(&hold));
-            Some(LaneLease { lane, destination, token: row.get("token"), from_expired })
-        };
-        Ok(lanes.iter().filter_map(lease).collect())
-    }
-
-    /// Renews the lease, and locks what the relay holds. Returns a row for each of its destinations, and the live relays.
-    async fn renew_and_look(
-        &self,
-        session: &Session,
+        client: &Client,
         request: &LeaseRequest,
         has_reports: bool,
         report: Option<&str>,
     ) -> Result<(Vec<Row>, Vec<LiveRelay>), Failure> {
-        let (client, me, destinations) = (session.client(), request.relay.0, &request.destinations);
+        let (relay, destinations) = (request.relay.0, &request.destinations);
         let duration = micros(request.duration);
         let unrouted = i64::try_from(request.unrouted).unwrap_or(i64::MAX);
-        let renew = [
-            (&me as _, Type::UUID),
-            (&request.name as _, Type::TEXT),
-            (&duration as _, Type::INT8),
-            (destinations as _, Type::TEXT_ARRAY),
-            (&unrouted as _, Type::INT8),
-            (&report as _, Type::TEXT),
+        let renew: Params<'_> = &[
+            (&relay, Type::UUID),
+            (&request.name, Type::TEXT),
+            (&duration, Type::INT8),
+            (destinations, Type::TEXT_ARRAY),
+            (&unrouted, Type::INT8),
+            (&report, Type::TEXT),
         ];
-        let (sql, renew) = if has_reports {
-            (&self.sql.lease_report, &renew[..])
-        } else {
-            (&self.sql.lease_renew, &renew[..5])
-        };
-        let held = [(&me as _, Type::UUID), (destinations as _, Type::TEXT_ARRAY)];
+        let (sql, renew) =
+            if has_reports { (&self.sql.renew_with_report, renew) } else { (&self.sql.renew, &renew[..5]) };
+        let lock: Params<'_> = &[(&relay, Type::UUID), (destinations, Type::TEXT_ARRAY)];
         let (begun, renewed, held, live) = tokio::join!(
             biased;
-            client.batch_execute(&self.begin_write.with_settings),
+            client.batch_execute(&self.table.connections().begin_write().with_settings),
             client.execute_typed(sql, renew),
-            client.query_typed(&self.sql.lease_held, &held),
+            client.query_typed(&self.sql.lock_held_lanes, lock),
             client.query_typed(&self.sql.live_relays, &[]),
         );
         begun?;
@@ -163,93 +174,125 @@ impl Inner {
         if let Some(row) = live.first() {
             self.has_reports.store(row.get("has_reports"), Ordering::Relaxed);
         }
-        if !held.iter().all(|row| row.get("known")) {
-            let know = [(destinations as _, Type::TEXT_ARRAY)];
-            client.execute_typed(&self.sql.lease_know, &know).await?;
+        if !held.iter().all(|row| row.get("is_registered")) {
+            client
+                .execute_typed(&self.sql.register_destinations, &[(destinations, Type::TEXT_ARRAY)])
+                .await?;
         }
-        Ok((held, live.iter().map(live_relay).collect()))
+        Ok((held, live.iter().map(to_live_relay).collect()))
     }
 
-    /// Takes free lanes, for each destination at most as many as are wanted. Returns those that a relay had whose lease
-    /// ran out.
-    async fn take(
+    /// Fails if a row of `lock_held_lanes.sql` shows that the relay could not see or settle every message.
+    async fn check_tables(&self, client: &Client, row: &Row) -> Result<(), Failure> {
+        if row.get("row_security") {
+            self.row_security.check(client, &["", "lane"], &["SELECT", "UPDATE"]).await?;
+            self.row_security.check(client, &["migrations"], &["SELECT"]).await?;
+        }
+        let missing = || missing_rows(&self.table.name().to_string());
+        check_version(Some(row.get::<_, Option<i64>>("version").ok_or_else(missing)?))?;
+        if row.get("lanes_missing") { Err(missing().into()) } else { Ok(()) }
+    }
+
+    /// Releases and acquires lanes, and commits. Returns the lanes that the relay then holds.
+    async fn rebalance_and_commit(
         &self,
-        session: &Session,
+        client: &Client,
         request: &LeaseRequest,
-        given: &Rows,
+        wanted: &[usize],
+    ) -> Result<Vec<LaneLease>, Failure> {
+        let (relay, released) = (request.relay.0, lanes_to_release(request));
+        if !released.0.is_empty() {
+            let params: Params<'_> =
+                &[(&relay, Type::UUID), (&released.0, Type::INT2_ARRAY), (&released.1, Type::TEXT_ARRAY)];
+            client.execute_typed(&self.sql.release_lanes, params).await?;
+        }
+        let from_expired = self.acquire(client, request, &released, wanted).await?;
+        let params: Params<'_> = &[(&relay, Type::UUID)];
+        let (lanes, committed) = tokio::join!(
+            biased;
+            client.query_typed(&self.sql.held_lanes, params),
+            client.batch_execute("COMMIT"),
+        );
+        let lanes = lanes?;
+        committed?;
+        let lease = |row: &Row| {
+            let hold @ Hold { lane, destination } = to_hold(request, row)?;
+            Some(LaneLease {
+                lane,
+                destination,
+                token: row.get("token"),
+                from_expired: from_expired.contains(&hold),
+            })
+        };
+        Ok(lanes.iter().filter_map(lease).collect())
+    }
+
+    /// Acquires up to `wanted` free lanes for each destination. Returns those that were taken over from an expired lease.
+    async fn acquire(
+        &self,
+        client: &Client,
+        request: &LeaseRequest,
+        released: &LaneKeys,
         wanted: &[usize],
     ) -> Result<BTreeSet<Hold>, Failure> {
-        let (client, me, destinations) = (session.client(), request.relay.0, &request.destinations);
+        let (relay, destinations) = (request.relay.0, &request.destinations);
         if wanted.iter().all(|wanted| *wanted == 0) {
             return Ok(BTreeSet::new());
         }
         let wanted: Vec<_> = wanted.iter().copied().map(limit).collect();
-        let params = [
-            (&me as _, Type::UUID),
-            (destinations as _, Type::TEXT_ARRAY),
-            (&wanted as _, Type::INT8_ARRAY),
-            (&given.0 as _, Type::INT2_ARRAY),
-            (&given.1 as _, Type::TEXT_ARRAY),
+        let params: Params<'_> = &[
+            (&relay, Type::UUID),
+            (destinations, Type::TEXT_ARRAY),
+            (&wanted, Type::INT8_ARRAY),
+            (&released.0, Type::INT2_ARRAY),
+            (&released.1, Type::TEXT_ARRAY),
         ];
-        let locked = client.query_typed(&self.sql.lease_free, &params).await?;
+        let locked = client.query_typed(&self.sql.lock_free_lanes, params).await?;
         if locked.is_empty() {
             return Ok(BTreeSet::new());
         }
-        let (lanes, names): Rows =
+        let (lanes, names): LaneKeys =
             locked.iter().map(|row| (row.get::<_, i16>(0), row.get::<_, String>(1))).unzip();
-        let params = [
-            (&me as _, Type::UUID),
-            (&lanes as _, Type::INT2_ARRAY),
-            (&names as _, Type::TEXT_ARRAY),
-            (destinations as _, Type::TEXT_ARRAY),
+        let params: Params<'_> = &[
+            (&relay, Type::UUID),
+            (&lanes, Type::INT2_ARRAY),
+            (&names, Type::TEXT_ARRAY),
+            (destinations, Type::TEXT_ARRAY),
         ];
-        let expired = client.query_typed(&self.sql.lease_take, &params).await?;
-        Ok(expired.iter().filter_map(|row| hold(request, row)).collect())
-    }
-
-    /// Gives everything back.
-    pub(crate) async fn leave(&self, relay: RelayId) -> Result<(), Error> {
-        let operation = "releasing lanes";
-        let session = self.session(Purpose::Lease, operation).await?;
-        let own = [(&relay.0 as _, Type::UUID)];
-        let statements: [(&str, Params<'_>); 4] = [
-            (&self.sql.leave_lanes, &own),
-            (&self.sql.lock_wake, &[]),
-            (&self.sql.leave_relay, &own),
-            (&self.sql.set_wake, &[]),
-        ];
-        let result = session.run_all(&self.begin_write, &statements).await;
-        session.finish(result).map_err(|failure| self.error(operation, failure))?;
-        Ok(())
-    }
-
-    /// The names of the destinations that are paused. It shares the connection of leases, which nothing holds up for long.
-    pub(crate) async fn paused(&self) -> Result<Vec<String>, Error> {
-        let rows = self.run(Purpose::Lease, "reading paused destinations", &self.sql.paused, &[]).await?;
-        Ok(rows.iter().map(|row| row.get("name")).collect())
+        let expired = client.query_typed(&self.sql.acquire_lanes, params).await?;
+        Ok(expired.iter().filter_map(|row| to_hold(request, row)).collect())
     }
 }
 
-/// What a relay holds for a destination, as the look at it has found.
-fn held(destination: usize, row: &Row) -> impl Iterator<Item = LaneLease> {
+/// Decodes the lanes of one destination from its row of `lock_held_lanes.sql`.
+fn held_lanes(destination: usize, row: &Row) -> impl Iterator<Item = LaneLease> {
     let lanes = row.get::<_, Option<Vec<i16>>>("held").unwrap_or_default();
     let tokens = row.get::<_, Option<Vec<i64>>>("tokens").unwrap_or_default();
-    let lease = move |(at, token)| LaneLease { lane: lane(at), destination, token, from_expired: false };
-    lanes.into_iter().zip(tokens).map(lease)
+    let lease = move |(lane, token)| LaneLease { lane, destination, token, from_expired: false };
+    lanes.into_iter().map(lane).zip(tokens).map(lease)
 }
 
-/// What a relay gives back.
-fn rows_of(request: &LeaseRequest) -> Rows {
-    let row = |hold: &Hold| {
+fn lanes_to_release(request: &LeaseRequest) -> LaneKeys {
+    let key = |hold: &Hold| {
         let name = request.destinations.get(hold.destination)?;
         Some((i16::try_from(hold.lane.0).ok()?, name.clone()))
     };
-    request.give_back.iter().filter_map(row).unzip()
+    request.give_back.iter().filter_map(key).unzip()
 }
 
-/// A row of the table of lanes as the relay names it.
-fn hold(request: &LeaseRequest, row: &Row) -> Option<Hold> {
+/// Decodes a row of the lane table. Returns `None` if the request does not list its destination.
+fn to_hold(request: &LeaseRequest, row: &Row) -> Option<Hold> {
     let name: &str = row.get("destination");
     let destination = request.destinations.iter().position(|destination| destination == name)?;
     Some(Hold { lane: lane(row.get("lane")), destination })
+}
+
+fn to_live_relay(row: &Row) -> LiveRelay {
+    LiveRelay {
+        id: row.get::<_, Uuid>("id").to_string(),
+        name: text(row.get("name")),
+        destinations: row.get("destinations"),
+        lease_left: duration(row.get("lease_left")),
+        report: row.get::<_, Option<_>>("report").map(|json| text(json).into_bytes()),
+    }
 }

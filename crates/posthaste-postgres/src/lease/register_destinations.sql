@@ -1,14 +1,14 @@
 -- Notes destinations that no relay served before, and makes their rows. Of two relays that bring some at the same moment one
 -- may find its numbers taken: then it does so with its next renewal.
-WITH known AS (
+WITH registered AS (
     INSERT INTO {outbox_destination} (name, number)
-    SELECT w.name, CASE WHEN w.name = 'default' THEN 0 ELSE w.place + (SELECT coalesce(max(number), 0) FROM {outbox_destination}) END
-    FROM unnest($1) WITH ORDINALITY AS w(name, place)
+    SELECT w.name, CASE WHEN w.name = 'default' THEN 0 ELSE w.ord + (SELECT coalesce(max(number), 0) FROM {outbox_destination}) END
+    FROM unnest($1) WITH ORDINALITY AS w(name, ord)
     WHERE w.name NOT IN (SELECT name FROM {outbox_destination})
-    ORDER BY w.place
+    ORDER BY w.ord
     ON CONFLICT DO NOTHING
     RETURNING name, number::bigint << 48 AS first_token
 )
 INSERT INTO {outbox_lane} (lane, destination, token)
-SELECT l.lane, k.name, k.first_token FROM known k CROSS JOIN {outbox_lane} l WHERE l.lane >= 0 AND l.destination = 'default'
+SELECT l.lane, k.name, k.first_token FROM registered k CROSS JOIN {outbox_lane} l WHERE l.lane >= 0 AND l.destination = 'default'
 ON CONFLICT DO NOTHING

@@ -1,8 +1,8 @@
 -- Gives lanes back: $2 lanes, $3 for which destination each.
-WITH given AS MATERIALIZED (
+WITH released AS MATERIALIZED (
     SELECT lane, destination FROM {outbox_lane}
     WHERE owner = $1 AND lane >= 0 AND ((lane, destination) IN (SELECT * FROM unnest($2, $3))) IS TRUE
     ORDER BY lane, destination FOR UPDATE
 )
-UPDATE {outbox_lane} l SET owner = NULL, token = l.token + 1 FROM given g
+UPDATE {outbox_lane} l SET owner = NULL, token = l.token + 1 FROM released g
 WHERE l.lane = g.lane AND l.destination = g.destination

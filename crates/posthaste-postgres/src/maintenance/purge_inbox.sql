@@ -1,5 +1,5 @@
 -- Deletes old entries of the inbox, oldest first, as purge_keys.sql does.
-WITH gone AS (
+WITH deleted AS (
     DELETE FROM {outbox_inbox} WHERE ctid = ANY (ARRAY(
         SELECT ctid FROM {outbox_inbox} WHERE seen_at < now() - $1 * interval '1 microsecond'
         ORDER BY seen_at LIMIT $2 FOR UPDATE SKIP LOCKED
@@ -7,7 +7,7 @@ WITH gone AS (
     RETURNING 1
 )
 -- Expired rows that are left although the limit was not reached are locked.
-SELECT count(*) AS gone, CASE WHEN count(*) < $2 THEN (SELECT count(*) FROM (
+SELECT count(*) AS deleted, CASE WHEN count(*) < $2 THEN (SELECT count(*) FROM (
     SELECT FROM {outbox_inbox} WHERE seen_at < now() - $1 * interval '1 microsecond' ORDER BY seen_at LIMIT $2
 ) e) ELSE 0 END AS expired
-FROM gone
+FROM deleted

@@ -1,16 +1,16 @@
 -- Deletes up to $4 old processed rows along the primary key, of at most $3 rows looked at behind $1. Locked rows are skipped
 -- and do not use up the limit. They are counted unless the limit was reached.
-WITH looked AS MATERIALIZED (
+WITH examined AS MATERIALIZED (
     SELECT id, status, processed_at FROM {outbox} WHERE id > $1 ORDER BY id LIMIT $3
 ), expired AS MATERIALIZED (
-    SELECT id FROM looked WHERE status = 1 AND processed_at < now() - $2 * interval '1 microsecond' ORDER BY id
+    SELECT id FROM examined WHERE status = 1 AND processed_at < now() - $2 * interval '1 microsecond' ORDER BY id
 ), old AS MATERIALIZED (
     SELECT t.id FROM expired e CROSS JOIN LATERAL (
         SELECT id FROM {outbox} WHERE id = ANY (ARRAY[e.id]) AND status = 1 FOR UPDATE SKIP LOCKED
     ) t LIMIT $4
-), gone AS (
+), deleted AS (
     DELETE FROM {outbox} t USING old WHERE t.id = ANY (ARRAY[old.id]) RETURNING 1
 )
-SELECT count(*) AS gone, CASE WHEN count(*) < $4 THEN (SELECT count(*) FROM expired) - count(*) ELSE 0 END AS locked,
-       (SELECT count(*) FROM looked) AS looked, (SELECT id FROM looked ORDER BY id DESC LIMIT 1) AS last
-FROM gone
+SELECT count(*) AS deleted, CASE WHEN count(*) < $4 THEN (SELECT count(*) FROM expired) - count(*) ELSE 0 END AS locked,
+       (SELECT count(*) FROM examined) AS examined, (SELECT id FROM examined ORDER BY id DESC LIMIT 1) AS last
+FROM deleted

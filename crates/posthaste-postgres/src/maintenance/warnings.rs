@@ -1,46 +1,82 @@
 //! Problems of the setup that need an operator, but do not stop a relay.
 
-use std::sync::atomic::Ordering;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use posthaste::Error;
 use posthaste::dialect::checks::multi_primary_warning;
 
-use crate::connection::session::Purpose;
-use crate::store::handle::Inner;
+use crate::connection::Purpose;
+use crate::schema::{Schema, Sequence};
+use crate::table::{Table, statements};
 
-impl Inner {
-    pub(crate) async fn multi_primary(&self) -> Result<Option<String>, Error> {
-        let sql = self.table.fill(include_str!("other_writers.sql"), 0);
-        let signs = self.run(Purpose::Other, "checking replication", &sql, &[]).await?;
-        Ok(signs.first().map(|row| multi_primary_warning(row.get("sign"))))
+statements! { other_writers }
+
+pub(crate) struct Warnings {
+    table: Arc<Table>,
+    sql: Sql,
+    schema: Arc<Schema>,
+    sequence: Arc<Sequence>,
+    /// The warning from resolving the search path.
+    search_path: Option<String>,
+    /// Whether the setup warnings were logged or returned to a caller.
+    has_reported: AtomicBool,
+}
+
+impl Warnings {
+    pub(crate) fn new(
+        table: Arc<Table>,
+        schema: Arc<Schema>,
+        sequence: Arc<Sequence>,
+        search_path: Option<String>,
+    ) -> Self {
+        Self {
+            sql: Sql::new(table.name()),
+            table,
+            schema,
+            sequence,
+            search_path,
+            has_reported: AtomicBool::default(),
+        }
     }
 
-    pub(crate) async fn warnings(&self) -> Result<Vec<String>, Error> {
-        let mut warnings = Vec::from_iter(self.sequence_lag().await?);
-        let wake = self.run(Purpose::Other, "checking the wake table", &self.sql.wake_missing, &[]).await;
-        // A monitoring role may lack the privilege.
-        if wake.is_ok_and(|rows| rows.iter().any(|row| row.get(0))) {
-            let table = self.table.qualified("wake");
-            warnings.push(format!(
-                "{table} is empty, so relays only poll; run `posthaste migrate` to restore it"
-            ));
+    pub(crate) async fn all(&self) -> Result<Vec<String>, Error> {
+        let mut warnings = Vec::from_iter(self.sequence.check_lag().await?);
+        // An error is ignored, because a monitoring role may lack the privilege.
+        if let Ok(Some(problem)) = self.schema.missing_wake_row("checking the wake table").await {
+            warnings.push(format!("{problem}; run `posthaste migrate` to restore it"));
         }
-        warnings.extend(self.setup_warnings().await);
+        warnings.extend(self.setup().await);
         Ok(warnings)
     }
 
-    /// Logs the warnings about the setup once, for an embedded relay whose program does not ask for them.
-    pub(crate) async fn log_setup_warnings(&self) {
-        if !self.has_warned.load(Ordering::Relaxed) {
-            for warning in self.setup_warnings().await {
+    /// Logs a lagging sequence. Also logs the setup warnings once, for an embedded relay whose program does not request
+    /// them.
+    pub(super) async fn log(&self) -> Result<(), Error> {
+        if !self.has_reported.load(Ordering::Relaxed) {
+            for warning in self.setup().await {
                 tracing::warn!("{warning}");
             }
         }
+        if let Some(warning) = self.sequence.check_lag().await? {
+            tracing::warn!("{warning}");
+        }
+        Ok(())
     }
 
-    async fn setup_warnings(&self) -> Vec<String> {
-        self.has_warned.store(true, Ordering::Relaxed);
-        let schema = self.location.get().and_then(|location| location.warning.clone());
-        schema.into_iter().chain(self.multi_primary().await.ok().flatten()).collect()
+    pub(crate) fn search_path(&self) -> Option<&str> {
+        self.search_path.as_deref()
+    }
+
+    pub(crate) async fn multi_primary(&self) -> Result<Option<String>, Error> {
+        let signs =
+            self.table.query(Purpose::Other, "checking replication", &self.sql.other_writers, &[]).await?;
+        Ok(signs.first().map(|row| multi_primary_warning(row.get("sign"))))
+    }
+
+    async fn setup(&self) -> Vec<String> {
+        self.has_reported.store(true, Ordering::Relaxed);
+        let multi_primary = self.multi_primary().await.ok().flatten();
+        self.search_path.iter().cloned().chain(multi_primary).collect()
     }
 }

@@ -8,43 +8,37 @@ use posthaste::Error;
 use tokio_postgres::Row;
 use tokio_postgres::error::SqlState;
 
-use crate::connection::session::{Purpose, Query};
+use crate::connection::{Purpose, Query};
 use crate::error::Failure;
-use crate::store::handle::Inner;
+use crate::table::Table;
 
 const SHORT_TIMEOUT: &str = "SELECT set_config('statement_timeout', '500ms', true)";
 const BITMAP_ONLY: &str =
     "SELECT set_config('enable_indexscan', 'off', true), set_config('enable_bitmapscan', 'on', true)";
 
 /// The rows of the statement that completed.
-pub(crate) enum Answer {
+pub(super) enum Scanned {
     Index(Vec<Row>),
     Bitmap(Vec<Row>),
 }
 
 /// Both statements together take no longer than the store's timeout.
-pub(crate) async fn query(
-    store: &Inner,
+pub(super) async fn query(
+    table: &Table,
     operation: &str,
     by_index: Query<'_>,
     by_bitmap: Query<'_>,
-) -> Result<Answer, Error> {
-    let session = store.session(Purpose::Other, operation).await?;
-    let last = |mut answers: Vec<Vec<Row>>| answers.pop().unwrap_or_default();
-    let answer = match session.run_all(&store.begin_write, &[(SHORT_TIMEOUT, &[]), by_index]).await {
+) -> Result<Scanned, Error> {
+    let (session, begin) =
+        (table.session(Purpose::Other, operation).await?, table.connections().begin_write());
+    let scanned = match session.run(begin, &[(SHORT_TIMEOUT, &[]), by_index]).await {
         Err(Failure::Driver(error)) if error.code() == Some(&SqlState::QUERY_CANCELED) => {
             // The timeout can also interrupt the COMMIT, which leaves the transaction open.
-            session
-                .within(session.client().batch_execute("ROLLBACK"))
-                .await
-                .map_err(|failure| store.error(operation, failure))?;
-            session
-                .run_all(&store.begin_write, &[(BITMAP_ONLY, &[]), by_bitmap])
-                .await
-                .map(last)
-                .map(Answer::Bitmap)
+            let rolled_back = session.within(session.client().batch_execute("ROLLBACK")).await;
+            rolled_back.map_err(|failure| table.error(operation, failure))?;
+            session.run(begin, &[(BITMAP_ONLY, &[]), by_bitmap]).await.map(Scanned::Bitmap)
         }
-        answers => answers.map(last).map(Answer::Index),
+        rows => rows.map(Scanned::Index),
     };
-    session.finish(answer).map_err(|failure| store.error(operation, failure))
+    table.finish(session, operation, scanned)
 }

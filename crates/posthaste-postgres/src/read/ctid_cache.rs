@@ -1,6 +1,7 @@
-//! Where in the table the rows lie that were read and are not settled yet: a row that is found by its place needs no look
-//! into an index. A place is a hint. A row moves when it is written to, and another one may take its place, so a settle
-//! proves each row by its id.
+//! The physical locations of rows that were read and are not yet settled.
+//!
+//! A settle that finds a row by its `ctid` needs no index lookup. A cached `ctid` is only a hint: an update moves the row,
+//! and another row can reuse the location. The settle therefore also checks each row's id.
 
 use std::collections::HashMap;
 use std::error::Error;
@@ -9,11 +10,11 @@ use std::sync::{Mutex, PoisonError};
 use bytes::BytesMut;
 use tokio_postgres::types::{FromSql, IsNull, ToSql, Type, to_sql_checked};
 
-/// How many places are remembered at least. A relay has fewer records in hand; what it lets go of without settling is
-/// forgotten when as many others have come.
+/// The minimum number of entries that are kept, which is more than a relay buffers. The entries of records that it evicts
+/// without settling are discarded after at least this many newer ones.
 const GENERATION_SIZE: usize = 16_384;
 
-/// The page and the number of a row there: PostgreSQL's `tid`.
+/// A page number and a row's index in that page: PostgreSQL's `tid`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Ctid([u8; 6]);
 
@@ -40,11 +41,11 @@ impl ToSql for Ctid {
     to_sql_checked!();
 }
 
-/// CtidCache by position.
+/// A bounded map from positions to `ctid` values.
 #[derive(Debug, Default)]
 pub(crate) struct CtidCache(Mutex<Generations>);
 
-/// When the younger one is full, the older one is forgotten.
+/// When the young generation is full, it replaces the old one.
 #[derive(Debug, Default)]
 struct Generations {
     young: HashMap<i64, Ctid>,
@@ -52,26 +53,25 @@ struct Generations {
 }
 
 impl CtidCache {
-    /// Remembers where rows lie.
-    pub(crate) fn note(&self, places: impl IntoIterator<Item = (i64, Ctid)>) {
-        let mut all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        for (position, place) in places {
-            if all.young.len() >= GENERATION_SIZE {
-                all.old = std::mem::take(&mut all.young);
+    pub(super) fn insert(&self, ctids: impl IntoIterator<Item = (i64, Ctid)>) {
+        let mut generations = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        for (position, ctid) in ctids {
+            if generations.young.len() >= GENERATION_SIZE {
+                generations.old = std::mem::take(&mut generations.young);
             }
-            all.young.insert(position, place);
+            generations.young.insert(position, ctid);
         }
     }
 
-    /// Where these rows lie, if that is known of all of them; whatever is known is forgotten.
+    /// Removes the entries for these positions. Returns them only if all were present.
     pub(crate) fn take(&self, positions: &[i64]) -> Option<Vec<Ctid>> {
-        let mut all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut generations = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let mut take = |position| {
-            let old = all.old.remove(position);
-            all.young.remove(position).or(old)
+            let old = generations.old.remove(position);
+            generations.young.remove(position).or(old)
         };
-        let places: Vec<_> = positions.iter().filter_map(&mut take).collect();
-        (places.len() == positions.len()).then_some(places)
+        let ctids: Vec<_> = positions.iter().filter_map(&mut take).collect();
+        (ctids.len() == positions.len()).then_some(ctids)
     }
 }
 
@@ -79,35 +79,35 @@ impl CtidCache {
 mod tests {
     use super::*;
 
-    fn place(n: u8) -> Ctid {
+    fn ctid(n: u8) -> Ctid {
         Ctid([0, 0, 0, 0, 0, n])
     }
 
     #[test]
-    fn a_place_is_remembered_until_it_is_taken() {
-        let places = CtidCache::default();
-        places.note([(1, place(1)), (2, place(2)), (1, place(3))]);
-        assert_eq!(places.take(&[2, 1]), Some(vec![place(2), place(3)]));
-        assert_eq!(places.take(&[1]), None);
+    fn ctid_is_cached_until_taken() {
+        let cache = CtidCache::default();
+        cache.insert([(1, ctid(1)), (2, ctid(2)), (1, ctid(3))]);
+        assert_eq!(cache.take(&[2, 1]), Some(vec![ctid(2), ctid(3)]));
+        assert_eq!(cache.take(&[1]), None);
     }
 
     #[test]
-    fn one_that_is_not_known_leaves_none() {
-        let places = CtidCache::default();
-        places.note([(1, place(1))]);
-        assert_eq!(places.take(&[1, 2]), None);
+    fn take_returns_nothing_if_one_ctid_is_missing() {
+        let cache = CtidCache::default();
+        cache.insert([(1, ctid(1))]);
+        assert_eq!(cache.take(&[1, 2]), None);
     }
 
     #[test]
-    fn those_that_are_never_taken_are_forgotten() {
-        let places = CtidCache::default();
+    fn oldest_ctids_are_evicted() {
+        let cache = CtidCache::default();
         let many = i64::try_from(GENERATION_SIZE * 5 / 2).unwrap();
-        places.note((0..many).map(|position| (position, place(0))));
-        let all = places.0.lock().unwrap();
-        assert!(all.young.len() + all.old.len() <= 2 * GENERATION_SIZE);
-        drop(all);
-        assert_eq!(places.take(&[0]), None);
-        let last_in_hand: Vec<_> = (many - i64::try_from(GENERATION_SIZE).unwrap()..many).collect();
-        assert!(places.take(&last_in_hand).is_some());
+        cache.insert((0..many).map(|position| (position, ctid(0))));
+        let generations = cache.0.lock().unwrap();
+        assert!(generations.young.len() + generations.old.len() <= 2 * GENERATION_SIZE);
+        drop(generations);
+        assert_eq!(cache.take(&[0]), None);
+        let newest: Vec<_> = (many - i64::try_from(GENERATION_SIZE).unwrap()..many).collect();
+        assert!(cache.take(&newest).is_some());
     }
 }

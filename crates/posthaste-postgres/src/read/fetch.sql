@@ -12,10 +12,10 @@
 -- $1..$3 the scans: lane, after, until. $6 the excluded positions. $7 whether $8 and $9 (types and ids of keys) are the
 -- only ones wanted, or those unwanted. $11 the largest payload to send, $12 the row limit of each scan, $13 that of all scans.
 -- $4, $5 and $10 are for fetch_due.sql.
-WITH {looks:b}, scan AS MATERIALIZED (
+WITH {schedule_checks:}, scan AS MATERIALIZED (
     SELECT * FROM unnest($1, $2, $3, $12) WITH ORDINALITY AS s(lane, after, until, max_rows, ord)
-    WHERE NOT (SELECT exist OR blocks FROM waiting, held)
+    WHERE NOT (SELECT exist OR blocks FROM waiting, may_block)
 )
-{marks:l}
+{metadata_rows:}
 UNION ALL
-{ready:true}
+{ready_rows:true}

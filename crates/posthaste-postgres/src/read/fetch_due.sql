@@ -8,7 +8,7 @@
 -- A first pass over the ready rows collects their keys, so that each key takes at most one probe. A probe visits every
 -- partition, so if few rows can block, those are read instead and only their keys are probed. Keys that are blocked from their
 -- first row on get no payloads. Sets of keys pass through arrays, whose small row estimate guarantees a hashed subplan.
-WITH {looks:b}, missed AS MATERIALIZED (
+WITH {schedule_checks:}, missed AS MATERIALIZED (
     SELECT FROM unnest($1, $4) AS s(lane, since) CROSS JOIN LATERAL (
         SELECT FROM {outbox} t
         WHERE t.lane = s.lane AND t.status = 0 AND t.next_attempt_at >= s.since AND t.next_attempt_at <= now()
@@ -21,7 +21,7 @@ WITH {looks:b}, missed AS MATERIALIZED (
 ), due AS MATERIALIZED (
     -- OFFSET 0 keeps the conditions below from making the waiting index a candidate.
     SELECT t.* FROM unnest($5) AS c(id) CROSS JOIN LATERAL (
-        SELECT t.*, {place:t} AS place
+        SELECT t.*, {row_ctid:t} AS row_ctid
         FROM {outbox} t WHERE t.id = c.id OFFSET 0
     ) t
     WHERE t.status = 0 AND t.next_attempt_at <= now()
@@ -35,7 +35,7 @@ WITH {looks:b}, missed AS MATERIALIZED (
         UNION ALL
         SELECT aggregate_type, aggregate_id, seq FROM due
     ) r
-    WHERE (SELECT blocks FROM held) AND aggregate_id <> '' AND {wanted:r}
+    WHERE (SELECT blocks FROM may_block) AND aggregate_id <> '' AND {is_wanted:r}
     GROUP BY aggregate_type, aggregate_id
 ), blocking AS MATERIALIZED (
     -- The keys of all rows that can block, if there are fewer such rows than keys to probe.
@@ -56,7 +56,7 @@ WITH {looks:b}, missed AS MATERIALIZED (
 ), blocked AS MATERIALIZED (
     SELECT array_agg(aggregate_type) AS types, array_agg(aggregate_id) AS ids FROM blocker WHERE seq < lowest
 )
-{marks:l}
+{metadata_rows:}
 UNION ALL
 SELECT 5::smallint, 0, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL FROM missed
 UNION ALL
@@ -65,7 +65,7 @@ FROM blocker
 UNION ALL
 SELECT 1::smallint, 0, seq, id, lane, event_type, aggregate_type, aggregate_id,
        CASE WHEN octet_length(payload) <= $11 THEN payload END, octet_length(payload), content_type,
-       CASE WHEN pg_column_size(headers) > 8 THEN headers::text END, idempotency_key, attempts, created_at, NULL, place
+       CASE WHEN pg_column_size(headers) > 8 THEN headers::text END, idempotency_key, attempts, created_at, NULL, row_ctid
 FROM due
 UNION ALL
-{ready:(t.aggregate_type, t.aggregate_id) NOT IN (SELECT unnest(types), unnest(ids) FROM blocked)}
+{ready_rows:(t.aggregate_type, t.aggregate_id) NOT IN (SELECT unnest(types), unnest(ids) FROM blocked)}

@@ -1,26 +1,27 @@
 //! Decodes the result of `fetch.sql` and `fetch_due.sql` into a page while the server is still sending it.
 
+use std::sync::Mutex;
+
 use bytes::Bytes;
 use posthaste::dialect::{LoadedRow, PageBuilder, Selection, headers_from_json};
 use posthaste::{Error, ErrorKind, Key, Lane, MessageId, Position, Record};
 use tokio_postgres::Row;
 
-use crate::read::ctid_cache::Ctid;
-use crate::read::ranges::Range;
-use crate::read::rewind::Evidence;
-use crate::store::handle::Inner;
+use super::ctid_cache::Ctid;
+use super::ranges::Range;
+use super::rewind::{Evidence, Rewinds, lock};
 use crate::table::value::{Text, attempts, idempotency_key, lane, sequence, text, time};
 
-/// What a row of fetch.sql is.
+/// The kinds of result rows.
 mod kind {
     /// The revision of a lane, where it is not 0.
     pub(super) const REVISION: i16 = 0;
-    /// A record that was held back and is due.
+    /// A scheduled record that is due.
     pub(super) const DUE: i16 = 1;
-    /// A record. All else is one that is skipped, without payload and headers.
+    /// A ready record. Any kind not listed here is a skipped ready record, without payload and headers.
     pub(super) const WANTED: i16 = 2;
     /// Some row may be scheduled.
-    pub(super) const WAITING: i16 = 4;
+    pub(super) const HAS_SCHEDULED: i16 = 4;
     /// A row is due, and the search for due rows was omitted.
     pub(super) const NEEDS_SEARCH: i16 = 5;
     /// The row that blocks a key.
@@ -29,7 +30,7 @@ mod kind {
     pub(super) const SERVER: i16 = 9;
 }
 
-/// The columns of fetch.sql.
+/// The result columns.
 mod column {
     pub(super) const KIND: usize = 0;
     pub(super) const SCAN: usize = 1;
@@ -47,29 +48,29 @@ mod column {
     pub(super) const ATTEMPTS: usize = 13;
     pub(super) const CREATED_AT: usize = 14;
     pub(super) const REVISION: usize = 15;
-    pub(super) const PLACE: usize = 16;
+    pub(super) const CTID: usize = 16;
 }
 
 /// The result of one statement.
-pub(crate) struct Decoded<'a> {
-    pub(crate) page: PageBuilder<'a>,
+pub(super) struct Decoded<'a> {
+    pub(super) page: PageBuilder<'a>,
     /// The `ctid` of each loaded row, by position.
-    pub(crate) places: Vec<(i64, Ctid)>,
-    pub(crate) has_scheduled: bool,
-    pub(crate) needs_search: bool,
+    pub(super) ctids: Vec<(i64, Ctid)>,
+    pub(super) has_scheduled: bool,
+    pub(super) needs_search: bool,
     /// Whether skipped rows used up the statement's limit and left the page mostly empty.
-    pub(crate) is_short: bool,
+    pub(super) is_short: bool,
     /// The number and the highest position of all rows, in the page or not.
-    pub(crate) rows: usize,
-    pub(crate) last_read: Option<i64>,
-    pub(crate) evidence: Evidence,
+    pub(super) rows: usize,
+    pub(super) last_read: Option<i64>,
+    pub(super) evidence: Evidence,
     /// The visibility watermark and the epoch, which the caller derives from the rest.
-    pub(crate) firm: Option<i64>,
-    pub(crate) epoch: u32,
+    pub(super) watermark: Option<i64>,
+    pub(super) epoch: u32,
 }
 
-pub(crate) struct Decoder<'s, 'a> {
-    store: &'s Inner,
+pub(super) struct Decoder<'s, 'a> {
+    rewinds: &'s Mutex<Rewinds>,
     selection: &'a Selection<'a>,
     decoded: Decoded<'a>,
     /// The number of ready rows of each scan.
@@ -80,23 +81,27 @@ pub(crate) struct Decoder<'s, 'a> {
 }
 
 impl<'s, 'a> Decoder<'s, 'a> {
-    pub(crate) fn new(store: &'s Inner, selection: &'a Selection<'a>, page: PageBuilder<'a>) -> Self {
+    pub(super) fn new(
+        rewinds: &'s Mutex<Rewinds>,
+        selection: &'a Selection<'a>,
+        page: PageBuilder<'a>,
+    ) -> Self {
         let mut evidence = Evidence::default();
-        evidence.watermark = store.rewinds().watermark();
+        evidence.watermark = lock(rewinds).watermark();
         let decoded = Decoded {
             page,
-            places: Vec::new(),
+            ctids: Vec::new(),
             has_scheduled: false,
             needs_search: false,
             is_short: false,
             rows: 0,
             last_read: None,
             evidence,
-            firm: None,
+            watermark: None,
             epoch: 0,
         };
         Self {
-            store,
+            rewinds,
             selection,
             decoded,
             counts: vec![0; selection.read.scans.len()],
@@ -105,7 +110,7 @@ impl<'s, 'a> Decoder<'s, 'a> {
         }
     }
 
-    pub(crate) fn add(&mut self, row: &Row) {
+    pub(super) fn add(&mut self, row: &Row) {
         if self.failed.is_none() {
             self.failed = self.decode(row).err();
         }
@@ -117,7 +122,7 @@ impl<'s, 'a> Decoder<'s, 'a> {
             kind::REVISION => {
                 decoded.page.set_revision(lane(row.get(column::LANE)), row.get(column::REVISION));
             }
-            kind::WAITING => decoded.has_scheduled = true,
+            kind::HAS_SCHEDULED => decoded.has_scheduled = true,
             kind::NEEDS_SEARCH => decoded.needs_search = true,
             kind::SERVER => {
                 decoded.evidence.server = Some((row.get(column::REVISION), row.get(column::CREATED_AT)));
@@ -157,7 +162,7 @@ impl<'s, 'a> Decoder<'s, 'a> {
         if !is_complete && self.selection.is_in_hand(position) {
             // The relay may hold another message with the same position.
             let id = MessageId::from_stored(row.get(column::ID));
-            if page.skip(number, position) && self.store.rewinds().returned.conflicts(seq, id) {
+            if page.skip(number, position) && lock(self.rewinds).returned.conflicts(seq, id) {
                 page.stop(number);
             }
             return Ok(());
@@ -172,30 +177,30 @@ impl<'s, 'a> Decoder<'s, 'a> {
 
     fn load(&mut self, row: &Row, lane: Lane, key: Key) -> LoadedRow {
         let record = to_record(row, lane, key);
-        let place = row.get::<_, Option<Ctid>>(column::PLACE);
-        self.decoded.places.extend(place.map(|place| (sequence(record.position), place)));
+        let ctid = row.get::<_, Option<Ctid>>(column::CTID);
+        self.decoded.ctids.extend(ctid.map(|ctid| (sequence(record.position), ctid)));
         let sent = record.payload.as_ref().map(Bytes::len);
         let size = row.get::<_, Option<i32>>(column::SIZE).and_then(|size| usize::try_from(size).ok());
         LoadedRow::new(record, sent.or(size).unwrap_or(0), sent.is_none() && size.is_some())
     }
 
     /// Ends the scans that neither of the statement's limits cut short.
-    pub(crate) fn finish(mut self, ranges: &[Range], total_limit: usize) -> Result<Decoded<'a>, Error> {
+    pub(super) fn finish(mut self, ranges: &[Range], total_limit: usize) -> Result<Decoded<'a>, Error> {
         if let Some(error) = self.failed {
             return Err(error);
         }
-        let is_cut = self.counts.iter().sum::<usize>() >= total_limit;
-        let complete = self.last.filter(|_| is_cut).map_or(self.counts.len(), |(scan, _)| scan);
+        let is_truncated = self.counts.iter().sum::<usize>() >= total_limit;
+        let complete = self.last.filter(|_| is_truncated).map_or(self.counts.len(), |(scan, _)| scan);
         for scan in (0..complete).filter(|scan| self.counts[*scan] < ranges[*scan].limit) {
             self.decoded.page.end(scan);
         }
-        self.decoded.is_short = is_cut && self.decoded.page.is_short();
+        self.decoded.is_short = is_truncated && self.decoded.page.is_short();
         Ok(self.decoded)
     }
 }
 
 /// Converts a `WITH ORDINALITY` number to an index below `count`.
-pub(crate) fn ordinal(number: i64, count: usize) -> Result<usize, Error> {
+pub(super) fn ordinal(number: i64, count: usize) -> Result<usize, Error> {
     usize::try_from(number - 1).ok().filter(|index| *index < count).ok_or_else(out_of_order)
 }
 
@@ -203,7 +208,7 @@ fn out_of_order() -> Error {
     Error::new(ErrorKind::Database, "reading: the database returned rows out of order")
 }
 
-pub(crate) fn payload_of(row: &Row, column: usize) -> Option<Bytes> {
+pub(super) fn payload_of(row: &Row, column: usize) -> Option<Bytes> {
     row.get::<_, Option<&[u8]>>(column).map(Bytes::copy_from_slice)
 }
 
@@ -212,7 +217,7 @@ fn key_of(row: &Row) -> Key {
     Key::new(&part(column::AGGREGATE_TYPE), &part(column::AGGREGATE_ID))
 }
 
-/// A record of a lane. Columns that are not sent have their usual values.
+/// Decodes a record. Columns that the statement omits get their defaults.
 fn to_record(row: &Row, lane: Lane, aggregate: Key) -> Record {
     Record {
         id: MessageId::from_stored(row.get(column::ID)),

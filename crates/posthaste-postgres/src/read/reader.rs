@@ -2,7 +2,8 @@
 //! precedes that statement.
 
 use std::collections::HashMap;
-use std::sync::atomic::Ordering;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex};
 
 use posthaste::dialect::{DueSearch, Selection, fill_payloads, may_be_encoded, revision_in_epoch};
 use posthaste::{DueRecords, Error, Fetched, Key, Keys, MessageId, Page, Position};
@@ -10,16 +11,38 @@ use tokio::time::Instant;
 use tokio_postgres::types::Type;
 use uuid::Uuid;
 
-use crate::connection::session::{Params, Purpose, Query, Session};
-use crate::read::page::{Decoded, Decoder, payload_of};
-use crate::read::ranges::{Range, ranges};
-use crate::read::rewind::OVERLAP;
-use crate::read::schedule::{Cursor, Schedule, Timestamp};
-use crate::read::watermark::LockSnapshot;
-use crate::store::handle::Inner;
+use super::ctid_cache::CtidCache;
+use super::page::{Decoded, Decoder, payload_of};
+use super::ranges::{Range, ranges};
+use super::rewind::{OVERLAP, Rewinds, lock};
+use super::schedule::{self, Cursor, Schedule, Timestamp};
+use super::watermark::{LockSnapshot, WatermarkTracker};
+use crate::connection::{Params, Purpose, Query, Session};
+use crate::schema::Sequence;
 use crate::table::value::{limit, sequence, sequences, stored_lane};
+use crate::table::{Table, statements};
+
+statements! {
+    fetch, fetch_due, payloads, lock_holders;
+    fragments: schedule_checks, metadata_rows, ready_rows, index_size, row_ctid, is_wanted
+}
 
 const OPERATION: &str = "reading";
+
+/// The reads of one outbox, and the state that they carry from one to the next.
+pub(crate) struct Reader {
+    table: Arc<Table>,
+    sql: Sql,
+    schedule_sql: schedule::Sql,
+    sequence: Arc<Sequence>,
+    ctids: Arc<CtidCache>,
+    watermark: WatermarkTracker,
+    rewinds: Mutex<Rewinds>,
+    /// Whether any row may have been scheduled at the last read.
+    expects_scheduled: AtomicBool,
+    /// Whether the last search for due rows saw any, so that the next read starts with a search.
+    expects_due: AtomicBool,
+}
 
 /// How to read a page. It starts as cheap as the last read allows, and escalates when the result requires it.
 struct Plan<'a> {
@@ -31,7 +54,30 @@ struct Plan<'a> {
     total_limit: usize,
 }
 
-impl Inner {
+impl Reader {
+    pub(crate) fn new(table: Arc<Table>, sequence: Arc<Sequence>) -> Self {
+        Self {
+            sql: Sql::new(table.name()),
+            schedule_sql: schedule::Sql::new(table.name()),
+            table,
+            sequence,
+            ctids: Arc::default(),
+            watermark: WatermarkTracker::default(),
+            rewinds: Mutex::default(),
+            expects_scheduled: AtomicBool::default(),
+            expects_due: AtomicBool::default(),
+        }
+    }
+
+    /// The cache that reads fill and settles consume.
+    pub(crate) fn ctids(&self) -> &Arc<CtidCache> {
+        &self.ctids
+    }
+
+    pub(crate) fn expects_scheduled(&self) -> bool {
+        self.expects_scheduled.load(Ordering::Relaxed)
+    }
+
     pub(crate) async fn fetch(&self, selection: &Selection<'_>) -> Result<Fetched, Error> {
         let request = selection.read;
         if request.scans.is_empty() {
@@ -41,17 +87,17 @@ impl Inner {
             selection,
             search: DueSearch::new(selection),
             has_searched: request.scans.iter().all(|scan| scan.due == DueRecords::Skip),
-            expects_scheduled: self.rows_wait.load(Ordering::Relaxed),
+            expects_scheduled: self.expects_scheduled(),
             total_limit: selection.lookahead().saturating_add(request.in_hand.len()),
         };
-        if !plan.has_searched && self.rows_due.load(Ordering::Relaxed) {
+        if !plan.has_searched && self.expects_due.load(Ordering::Relaxed) {
             self.search(&mut plan).await?;
         }
         let largest_scan = request.max_scanned.saturating_add(1 + usize::from(OVERLAP));
         let all_scans = largest_scan.saturating_mul(request.scans.len());
         let decoded = loop {
             let decoded = self.read_page(&plan).await?;
-            self.rows_wait.store(decoded.has_scheduled, Ordering::Relaxed);
+            self.expects_scheduled.store(decoded.has_scheduled, Ordering::Relaxed);
             if decoded.has_scheduled && !plan.expects_scheduled {
                 plan.expects_scheduled = true;
             } else if decoded.needs_search {
@@ -63,40 +109,45 @@ impl Inner {
             }
         };
         let (mut fetched, deferred) = plan.search.finish(decoded.page);
-        for reached in &mut fetched.page.reached {
-            reached.firm = decoded.firm.map(Position::from_sequence);
-            reached.revision = revision_in_epoch(reached.revision, decoded.epoch);
+        for progress in &mut fetched.page.reached {
+            progress.firm = decoded.watermark.map(Position::from_sequence);
+            progress.revision = revision_in_epoch(progress.revision, decoded.epoch);
         }
         if !deferred.is_empty() {
             self.load_payloads(&mut fetched.page, &deferred).await?;
         }
-        self.places.note(decoded.places);
-        self.note_returned(&fetched.page);
+        self.ctids.insert(decoded.ctids);
+        self.check_duplicate_positions(&fetched.page);
         Ok(fetched)
     }
 
     /// A new connection may lead to another server, so it invalidates what earlier reads have learned.
     async fn read_session(&self) -> Result<Session, Error> {
-        let session = self.session(Purpose::Read, OPERATION).await?;
+        let session = self.table.session(Purpose::Read, OPERATION).await?;
         if session.is_new() {
-            self.firm.reset();
-            self.rewinds().restart();
+            self.watermark.reset();
+            lock(&self.rewinds).restart();
         }
         Ok(session)
     }
 
     async fn search(&self, plan: &mut Plan<'_>) -> Result<(), Error> {
         let session = self.read_session().await?;
-        let mut schedule = Schedule::new(self, &session, plan.selection);
+        let mut schedule = Schedule::new(
+            &self.schedule_sql,
+            self.table.connections().begin_read(),
+            &session,
+            plan.selection,
+        );
         let result = plan.search.run(&mut schedule).await;
-        self.rows_due.store(schedule.saw_rows(), Ordering::Relaxed);
+        self.expects_due.store(schedule.saw_rows(), Ordering::Relaxed);
         (plan.has_searched, plan.expects_scheduled) = (true, true);
-        session.finish(result).map_err(|failure| self.error(OPERATION, failure))
+        self.table.finish(session, OPERATION, result)
     }
 
     async fn read_page<'a>(&self, plan: &Plan<'a>) -> Result<Decoded<'a>, Error> {
         let request = plan.selection.read;
-        let ranges = ranges(request, self.rewinds().watermark());
+        let ranges = ranges(request, lock(&self.rewinds).watermark());
         let (after, scan_limits): (Vec<_>, Vec<_>) =
             ranges.iter().map(|range| (range.after, limit(range.limit))).unzip();
         let (mut lanes, mut until, mut due_since) = (Vec::new(), Vec::new(), Vec::new());
@@ -109,7 +160,7 @@ impl Inner {
         let (chosen, mut unblocking): (Vec<_>, Vec<_>) =
             plan.search.chosen().map(|(id, position, _)| (id, sequence(position))).collect();
         unblocking.extend(sequences(plan.selection.admitted));
-        let in_hand = sequences(&request.in_hand);
+        let excluded = sequences(&request.in_hand);
         let (Keys::Only(keys) | Keys::Except(keys)) = &request.keys;
         let only = matches!(request.keys, Keys::Only(_));
         // The filter only saves payloads, and must not drop rows whose stored key differs from its decoded form.
@@ -117,7 +168,7 @@ impl Inner {
             if only && keys.iter().any(may_be_encoded) { (false, &[][..]) } else { (only, &keys[..]) };
         let types: Vec<_> = keys.iter().map(Key::aggregate_type).collect();
         let ids: Vec<_> = keys.iter().map(Key::aggregate_id).collect();
-        let largest = i32::try_from(request.max_bytes / plan.total_limit).unwrap_or(i32::MAX);
+        let max_payload = i32::try_from(request.max_bytes / plan.total_limit).unwrap_or(i32::MAX);
         let total_limit = limit(plan.total_limit);
         let params: Params<'_> = &[
             (&lanes, Type::INT2_ARRAY),
@@ -125,12 +176,12 @@ impl Inner {
             (&until, Type::INT8_ARRAY),
             (&due_since, Type::TIMESTAMPTZ_ARRAY),
             (&chosen, Type::UUID_ARRAY),
-            (&in_hand, Type::INT8_ARRAY),
+            (&excluded, Type::INT8_ARRAY),
             (&only, Type::BOOL),
             (&types, Type::TEXT_ARRAY),
             (&ids, Type::TEXT_ARRAY),
             (&unblocking, Type::INT8_ARRAY),
-            (&largest, Type::INT4),
+            (&max_payload, Type::INT4),
             (&scan_limits, Type::INT8_ARRAY),
             (&total_limit, Type::INT8),
         ];
@@ -138,46 +189,65 @@ impl Inner {
         self.execute(plan, &ranges, (sql, params)).await
     }
 
-    /// Runs the page's statement. Now and then the same round trip first updates the visibility watermark.
+    /// Runs the page's statement. When a lock snapshot is due, the same round trip takes it first.
     async fn execute<'a>(
         &self,
         plan: &Plan<'a>,
         ranges: &[Range],
-        statement: Query<'_>,
+        query: Query<'_>,
     ) -> Result<Decoded<'a>, Error> {
         let session = self.read_session().await?;
         let now = Instant::now();
-        let mut decoder = Decoder::new(self, plan.selection, plan.search.page());
-        let table = self.table.qualified("");
-        let look: Params<'_> = &[(&table, Type::TEXT)];
-        let looks: [Query<'_>; 2] = [(&self.sql.last_issued, look), (&self.sql.holders, look)];
-        let looks = if self.firm.is_due(now) { &looks[..] } else { &[] };
-        let result = session.run_each(&self.begin_read, looks, statement, |row| decoder.add(&row)).await;
-        // Noted while nobody else reads, so that looks are noted in their order.
-        let result = result.and_then(|(answers, _)| {
+        let mut decoder = Decoder::new(&self.rewinds, plan.selection, plan.search.page());
+        let table = self.table.name().qualified("");
+        let params: Params<'_> = &[(&table, Type::TEXT)];
+        // The watermark depends on this order: the sequence, then the lock holders, then the page.
+        let snapshot_queries = [(self.sequence.last_issued_sql(), params), (&self.sql.lock_holders, params)];
+        let takes_snapshot = self.watermark.is_snapshot_due(now);
+        let before = if takes_snapshot { &snapshot_queries[..] } else { &[] };
+        let begin = self.table.connections().begin_read();
+        let result = session.stream(begin, before, query, |row| decoder.add(&row)).await;
+        // The session still excludes other reads, so lock snapshots are recorded in the order in which they were taken.
+        let result = result.and_then(|(results, _)| {
             let mut read = decoder.finish(ranges, plan.total_limit)?;
-            let (look, mut rewinds) = (LockSnapshot::of(&answers), self.rewinds());
-            read.evidence.check_sequence(look.last_issued);
+            let (snapshot, mut rewinds) = (LockSnapshot::from_results(&results), lock(&self.rewinds));
+            read.evidence.check_sequence(snapshot.last_issued);
             if rewinds.detect(&read.evidence) {
-                self.firm.reset();
-            } else if !looks.is_empty() {
-                self.firm.record_snapshot(&look, read.last_read, now);
+                self.watermark.reset();
+            } else if takes_snapshot {
+                self.watermark.record_snapshot(&snapshot, read.last_read, now);
             }
-            self.firm.count_rows(read.rows);
-            // What others look at later is newer than this snapshot.
-            read.firm = self.firm.position();
-            rewinds.set_watermark(read.firm, &read.evidence);
+            self.watermark.count_rows(read.rows);
+            // Read the watermark now: a later one would come from a lock snapshot that is newer than this page.
+            read.watermark = self.watermark.position();
+            rewinds.set_watermark(read.watermark, &read.evidence);
             read.epoch = rewinds.epoch();
             Ok(read)
         });
-        session.finish(result).map_err(|failure| self.error(OPERATION, failure))
+        self.table.finish(session, OPERATION, result)
+    }
+
+    /// Remembers which message a page has at each position, and warns about two at the same position. This detects a
+    /// lagging sequence without any privilege on it.
+    fn check_duplicate_positions(&self, page: &Page) {
+        let mut rewinds = lock(&self.rewinds);
+        for record in &page.records {
+            rewinds.returned.insert(record.position.major, record.id);
+        }
+        let duplicate = page.records.iter().find(|it| rewinds.returned.conflicts(it.position.major, it.id));
+        if let Some(record) = duplicate.filter(|_| rewinds.may_warn(Instant::now())) {
+            let evidence = format!("two pending messages have seq {}", record.position.major);
+            tracing::warn!("{}", self.sequence.lag_warning(&evidence));
+        }
     }
 
     /// Loads the payloads that were left out because of their size.
     async fn load_payloads(&self, page: &mut Page, deferred: &[MessageId]) -> Result<(), Error> {
         let ids: Vec<_> = deferred.iter().map(|id| *id.as_uuid()).collect();
-        let rows =
-            self.run(Purpose::Read, OPERATION, &self.sql.payloads, &[(&ids, Type::UUID_ARRAY)]).await?;
+        let rows = self
+            .table
+            .query(Purpose::Read, OPERATION, &self.sql.payloads, &[(&ids, Type::UUID_ARRAY)])
+            .await?;
         let rows: HashMap<_, _> = rows.iter().map(|row| (MessageId::from_stored(row.get(0)), row)).collect();
         fill_payloads(page, deferred, |id| payload_of(rows.get(&id)?, 1));
         Ok(())
@@ -192,7 +262,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_record_that_is_gone_before_its_payload_is_loaded_is_not_published_without_it() {
+    fn record_deleted_before_its_payload_loads_is_dropped_from_page() {
         let without = |label| Record { payload: None, ..record(label) };
         let records = vec![without("tombstone"), record("small"), without("large"), without("gone")];
         let ids: Vec<_> = records.iter().map(|record| record.id).collect();

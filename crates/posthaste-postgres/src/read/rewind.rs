@@ -1,30 +1,31 @@
-//! Detection of positions that go back: after a failover, `TRUNCATE … RESTART IDENTITY` or `setval`.
+//! Detection of positions that move backwards: after a failover, `TRUNCATE … RESTART IDENTITY` or `setval`.
 //!
 //! Each detection starts a new epoch, which changes every lane's revision and so makes the relay discard its cursors.
 //! The evidence comes with the read itself: a new connection, another server or table file, a sequence below the
 //! watermark, or a row that was inserted below the watermark after it was set. To see such a row even when the sequence
 //! has already passed the watermark again, scans start a few positions early, which costs no further index descent.
 
+use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, SystemTime};
 
 use posthaste::dialect::ReturnedIds;
 use tokio::time::Instant;
 
 /// How many positions below the watermark are scanned again.
-pub(crate) const OVERLAP: u8 = 16;
+pub(super) const OVERLAP: u8 = 16;
 /// Minimum time between two warnings about duplicate positions.
 const WARNING_INTERVAL: Duration = Duration::from_mins(1);
 
 /// A position up to which no row should appear any more, and the server's time when that became known.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Watermark {
+pub(super) struct Watermark {
     position: i64,
     since: SystemTime,
 }
 
 impl Watermark {
-    /// Where to start a scan that was asked to start after `after`.
-    pub(crate) fn overlap(self, after: i64) -> i64 {
+    /// The actual start of a scan that was requested to start after `after`.
+    pub(super) fn overlap(self, after: i64) -> i64 {
         if after > self.position {
             return after;
         }
@@ -32,39 +33,45 @@ impl Watermark {
     }
 
     /// The position after which rows are scanned again.
-    pub(crate) fn overlap_start(self) -> i64 {
+    pub(super) fn overlap_start(self) -> i64 {
         self.position.saturating_sub(OVERLAP.into())
     }
 }
 
-/// What one read saw.
+/// The observations of one read that can reveal a rewind.
 #[derive(Debug, Default)]
-pub(crate) struct Evidence {
+pub(super) struct Evidence {
     /// The watermark before the read.
-    pub(crate) watermark: Option<Watermark>,
+    pub(super) watermark: Option<Watermark>,
     /// A number that identifies the server process and the table's file, and the server's time.
-    pub(crate) server: Option<(i64, SystemTime)>,
+    pub(super) server: Option<(i64, SystemTime)>,
     /// Whether the watermark was contradicted.
     contradicted: bool,
 }
 
 impl Evidence {
-    pub(crate) fn check_row(&mut self, seq: i64, created_at: SystemTime) {
+    /// Checks whether a row at or below the watermark was inserted after the watermark was set.
+    pub(super) fn check_row(&mut self, seq: i64, created_at: SystemTime) {
         if let (Some(watermark), Some((_, now))) = (self.watermark, self.server) {
             self.contradicted |=
                 seq <= watermark.position && watermark.since < created_at && created_at <= now;
         }
     }
 
-    pub(crate) fn check_sequence(&mut self, issued: Option<i64>) {
+    /// Checks whether the sequence is below the watermark.
+    pub(super) fn check_sequence(&mut self, issued: Option<i64>) {
         self.contradicted |= self.watermark.zip(issued).is_some_and(|(mark, issued)| issued < mark.position);
     }
 }
 
-/// What earlier reads saw.
+pub(super) fn lock(rewinds: &Mutex<Rewinds>) -> MutexGuard<'_, Rewinds> {
+    rewinds.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+/// The current epoch, and the observations of earlier reads in it.
 #[derive(Debug, Default)]
-pub(crate) struct Rewinds {
-    pub(crate) returned: ReturnedIds,
+pub(super) struct Rewinds {
+    pub(super) returned: ReturnedIds,
     epoch: u32,
     identity: Option<i64>,
     watermark: Option<Watermark>,
@@ -72,22 +79,22 @@ pub(crate) struct Rewinds {
 }
 
 impl Rewinds {
-    pub(crate) fn epoch(&self) -> u32 {
+    pub(super) fn epoch(&self) -> u32 {
         self.epoch
     }
 
-    pub(crate) fn watermark(&self) -> Option<Watermark> {
+    pub(super) fn watermark(&self) -> Option<Watermark> {
         self.watermark
     }
 
     /// Starts a new epoch, unless nothing was read in this one.
-    pub(crate) fn restart(&mut self) {
+    pub(super) fn restart(&mut self) {
         self.epoch = self.epoch.wrapping_add(self.identity.take().is_some().into());
         self.watermark = None;
     }
 
-    /// Returns whether positions may have gone back, and if so starts a new epoch.
-    pub(crate) fn detect(&mut self, evidence: &Evidence) -> bool {
+    /// Returns whether positions may have moved backwards, and if so starts a new epoch.
+    pub(super) fn detect(&mut self, evidence: &Evidence) -> bool {
         let identity = evidence.server.map(|(identity, _)| identity);
         let rewound = evidence.contradicted || (self.identity.is_some() && self.identity != identity);
         if rewound {
@@ -98,7 +105,7 @@ impl Rewinds {
     }
 
     /// Records the watermark that a read reports.
-    pub(crate) fn set_watermark(&mut self, position: Option<i64>, evidence: &Evidence) {
+    pub(super) fn set_watermark(&mut self, position: Option<i64>, evidence: &Evidence) {
         if position != self.watermark.map(|mark| mark.position) {
             self.watermark =
                 position.zip(evidence.server).map(|(position, (_, since))| Watermark { position, since });
@@ -106,7 +113,7 @@ impl Rewinds {
     }
 
     /// Rate limit for warnings about duplicate positions.
-    pub(crate) fn may_warn(&mut self, now: Instant) -> bool {
+    pub(super) fn may_warn(&mut self, now: Instant) -> bool {
         let is_due = self.warned_at.is_none_or(|at| now - at >= WARNING_INTERVAL);
         if is_due {
             self.warned_at = Some(now);

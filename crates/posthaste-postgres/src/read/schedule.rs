@@ -13,11 +13,13 @@ use tokio_postgres::Row;
 use tokio_postgres::types::{FromSql, IsNull, ToSql, Type, to_sql_checked};
 use uuid::Uuid;
 
-use crate::connection::session::{Params, Session};
+use super::page::ordinal;
+use crate::connection::{Begin, Params, Session};
 use crate::error::Failure;
-use crate::read::page::ordinal;
-use crate::store::handle::Inner;
+use crate::table::statements;
 use crate::table::value::{Text, lane, limit, sequence, sequences, stored_lane};
+
+statements! { due_by_time, scheduled_by_key }
 
 /// The number of entries that the first pass skips in a row before the second takes over.
 const MAX_SKIPPED: usize = 4_096;
@@ -69,8 +71,8 @@ enum Pass {
 
 /// All earlier times are done, and this pass is done up to the position `after`.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Cursor {
-    pub(crate) time: Timestamp,
+pub(super) struct Cursor {
+    pub(super) time: Timestamp,
     after: i64,
     pass: Pass,
 }
@@ -92,8 +94,9 @@ impl Cursor {
 }
 
 /// The scheduled rows, each scan in a snapshot of its own.
-pub(crate) struct Schedule<'a> {
-    store: &'a Inner,
+pub(super) struct Schedule<'a> {
+    sql: &'a Sql,
+    begin: &'a Begin,
     session: &'a Session,
     selection: &'a Selection<'a>,
     /// The stored bytes of keys that are not UTF-8.
@@ -102,18 +105,23 @@ pub(crate) struct Schedule<'a> {
 }
 
 impl<'a> Schedule<'a> {
-    pub(crate) fn new(store: &'a Inner, session: &'a Session, selection: &'a Selection<'a>) -> Self {
-        Self { store, session, selection, undecodable: HashMap::new(), saw_rows: false }
+    pub(super) fn new(
+        sql: &'a Sql,
+        begin: &'a Begin,
+        session: &'a Session,
+        selection: &'a Selection<'a>,
+    ) -> Self {
+        Self { sql, begin, session, selection, undecodable: HashMap::new(), saw_rows: false }
     }
 
-    pub(crate) fn saw_rows(&self) -> bool {
+    pub(super) fn saw_rows(&self) -> bool {
         self.saw_rows
     }
 
     /// Runs a statement and splits its rows by the range that the first column names.
     async fn query(&self, sql: &str, params: Params<'_>, ranges: usize) -> Result<Vec<Vec<Row>>, Failure> {
         let mut found = vec![Vec::new(); ranges];
-        for row in self.session.run(&self.store.begin_read, sql, params).await? {
+        for row in self.session.run(self.begin, &[(sql, params)]).await? {
             found[ordinal(row.get(0), ranges)?].push(row);
         }
         Ok(found)
@@ -181,16 +189,16 @@ impl ScheduleIndex for Schedule<'_> {
             .map(Cursor::start_of)
             .map(|it| (it.time, it.after, it.pass == Pass::Grouped))
             .collect();
-        let in_hand = sequences(&self.selection.read.in_hand);
+        let excluded = sequences(&self.selection.read.in_hand);
         let params: Params<'_> = &[
             (&lanes, Type::INT2_ARRAY),
             (&times, Type::TIMESTAMPTZ_ARRAY),
             (&after, Type::INT8_ARRAY),
             (&limits, Type::INT8_ARRAY),
             (&grouped, Type::BOOL_ARRAY),
-            (&in_hand, Type::INT8_ARRAY),
+            (&excluded, Type::INT8_ARRAY),
         ];
-        let found = self.query(&self.store.sql.due_by_time, params, ranges.len()).await?;
+        let found = self.query(&self.sql.due_by_time, params, ranges.len()).await?;
         Ok(ranges.iter().zip(found).map(|(range, rows)| self.batch(range, rows)).collect())
     }
 
@@ -206,7 +214,7 @@ impl ScheduleIndex for Schedule<'_> {
             (&limits, Type::INT8_ARRAY),
             (&admitted, Type::INT8_ARRAY),
         ];
-        let found = self.query(&self.store.sql.scheduled_by_key, params, ranges.len()).await?;
+        let found = self.query(&self.sql.scheduled_by_key, params, ranges.len()).await?;
         self.saw_rows |= found.iter().any(|rows| !rows.is_empty());
         let decode = |row: &Row| {
             ScheduledRow::new(row.get(1), lane(row.get(2)), Position::from_sequence(row.get(3)), row.get(4))

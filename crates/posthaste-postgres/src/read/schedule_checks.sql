@@ -3,7 +3,7 @@
 is_large AS MATERIALIZED (
     SELECT {index_size:outbox_held_back} NOT BETWEEN 1 AND 65536 AS held_back,
            {index_size:outbox_waiting} NOT BETWEEN 1 AND 65536 AS waiting
-), held AS MATERIALIZED (
+), may_block AS MATERIALIZED (
     SELECT (SELECT held_back FROM is_large) OR EXISTS (
         SELECT FROM {outbox} b WHERE b.next_attempt_at IS NOT NULL AND b.aggregate_id <> '') AS blocks
 ), waiting AS MATERIALIZED (

@@ -1,27 +1,39 @@
 //! Detection of row-level security policies that hide rows. PostgreSQL filters such rows without an error.
 
+use posthaste::dialect::PostgresTable;
 use posthaste::{Error, ErrorKind};
+use tokio_postgres::Client;
 use tokio_postgres::types::Type;
 
-use crate::connection::session::Session;
 use crate::error::Failure;
-use crate::store::handle::Inner;
+use crate::table::statements;
 
-impl Inner {
+statements! { row_security }
+
+pub(crate) struct RowSecurity {
+    table: PostgresTable,
+    sql: Sql,
+}
+
+impl RowSecurity {
+    pub(crate) fn new(table: &PostgresTable) -> Self {
+        Self { table: table.clone(), sql: Sql::new(table) }
+    }
+
     /// Fails unless `commands` (`SELECT`, `UPDATE`) reach every row of the tables with these suffixes.
-    pub(crate) async fn check_row_security(
+    pub(crate) async fn check(
         &self,
-        session: &Session,
+        client: &Client,
         suffixes: &[&str],
         commands: &[&str],
     ) -> Result<(), Failure> {
         let tables: Vec<_> = suffixes.iter().map(|suffix| self.table.qualified(suffix)).collect();
         let params = [(&tables as _, Type::TEXT_ARRAY), (&commands as _, Type::TEXT_ARRAY)];
-        for row in session.client().query_typed(&self.sql.row_security, &params).await? {
+        for row in client.query_typed(&self.sql.row_security, &params).await? {
             let [table, command, role, passes_all] =
                 ["name", "command", "role", "passes_all"].map(|column| row.get::<_, &str>(column));
             let evaluate = format!("SELECT ({passes_all}) IS TRUE");
-            if !session.client().query_typed_one(&evaluate, &[]).await?.get::<_, bool>(0) {
+            if !client.query_typed_one(&evaluate, &[]).await?.get::<_, bool>(0) {
                 let text = format!(
                     "row-level security on {table} can hide rows from {command} by the role {role}; this \
                      requires `CREATE POLICY posthaste ON {table} TO {role} USING (true)` and no restrictive \

@@ -1,16 +1,16 @@
 -- What stands under the outbox's name: whether the table is there, whether its migrations are recorded, whether
 -- that record is ours, and whether a trigger calls for plain INSERTs.
-SELECT to_regclass($1) IS NOT NULL AS outbox, to_regclass($2) IS NOT NULL AS migrations,
-       to_regclass($3) IS NOT NULL AS inbox, to_regnamespace($4) IS NOT NULL AS schema,
+SELECT to_regclass($1) IS NOT NULL AS has_table, to_regclass($2) IS NOT NULL AS has_history,
+       to_regclass($3) IS NOT NULL AS has_inbox, to_regnamespace($4) IS NOT NULL AS has_schema,
        EXISTS (SELECT FROM pg_catalog.pg_attribute WHERE attrelid = to_regclass($1) AND attname = 'lane'
-               AND attgenerated = 's') AS ours,
+               AND attgenerated = 's') AS is_outbox,
        EXISTS (SELECT FROM pg_catalog.pg_trigger WHERE tgrelid = to_regclass($1) AND (tgname = $5
                -- The trigger keeps its name when the table is renamed.
-               OR tgname ~ '_call$' AND pg_get_functiondef(tgfoid) ~ 'PERFORM pg_notify.* WHERE idle;')) AS calls,
+               OR tgname ~ '_call$' AND pg_get_functiondef(tgfoid) ~ 'PERFORM pg_notify.* WHERE idle;')) AS has_wake_trigger,
        -- The migrations whose tables and columns exist, whatever the history says.
        ARRAY(SELECT m.version::bigint
              FROM (VALUES (1, {text:outbox_lane}, 'token'), (2, $3, 'seen_at'), (3, {text:outbox_lane}, 'destination'))
                  AS m(version, relation, attribute)
              JOIN pg_catalog.pg_attribute a ON a.attrelid = to_regclass(m.relation) AND a.attname = m.attribute::name) AS present,
        (has_table_privilege(to_regclass({text:outbox_lane}), 'SELECT')
-        AND has_table_privilege(to_regclass({text:outbox_destination}), 'SELECT')) IS TRUE AS reads_lanes
+        AND has_table_privilege(to_regclass({text:outbox_destination}), 'SELECT')) IS TRUE AS can_read_lanes

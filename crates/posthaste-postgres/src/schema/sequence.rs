@@ -1,44 +1,47 @@
-//! Detection of a sequence that lags behind its table, as after logical replication, which does not copy sequences.
+//! The sequence that assigns positions. It can lag behind its table, as after logical replication, which does not copy
+//! sequences.
 
+use std::sync::Arc;
+
+use posthaste::Error;
 use posthaste::dialect::literal;
-use posthaste::{Error, Page};
-use tokio::time::Instant;
 
-use crate::connection::session::Purpose;
-use crate::store::handle::Inner;
+use crate::connection::Purpose;
+use crate::table::{Table, statements};
 
-impl Inner {
-    /// Describes the lag and its fix, if there is one.
-    pub(crate) async fn sequence_lag(&self) -> Result<Option<String>, Error> {
+statements! { last_issued, sequence_lag }
+
+pub(crate) struct Sequence {
+    table: Arc<Table>,
+    sql: Sql,
+}
+
+impl Sequence {
+    pub(crate) fn new(table: Arc<Table>) -> Self {
+        Self { sql: Sql::new(table.name()), table }
+    }
+
+    /// The statement that reads the last issued position. Its parameter is the table's name.
+    pub(crate) fn last_issued_sql(&self) -> &str {
+        &self.sql.last_issued
+    }
+
+    /// A warning if the sequence lags behind the table.
+    pub(crate) async fn check_lag(&self) -> Result<Option<String>, Error> {
         let operation = "checking the sequence";
-        let rows = self.run(Purpose::Other, operation, &self.sql.sequence_lag, &[]).await?;
+        let rows = self.table.query(Purpose::Other, operation, &self.sql.sequence_lag, &[]).await?;
         let Some(row) = rows.first() else { return Ok(None) };
         let (name, highest): (&str, i64) = (row.get("name"), row.get("highest"));
         // Only the sequence itself shows its value between a restart and its first use.
-        let issued = format!("SELECT last_value - (NOT is_called)::integer FROM {name}");
-        let issued =
-            self.run(Purpose::Other, operation, &issued, &[]).await?.first().map(|row| row.get::<_, i64>(0));
-        Ok(issued.filter(|issued| *issued < highest).map(|issued| {
-            self.sequence_warning(&format!("it is at {issued}, and a message has seq {highest}"))
-        }))
+        let sql = format!("SELECT last_value - (NOT is_called)::integer FROM {name}");
+        let issued: i64 = self.table.query_one(Purpose::Other, operation, &sql, &[]).await?.get(0);
+        Ok((issued < highest)
+            .then(|| self.lag_warning(&format!("it is at {issued}, and a message has seq {highest}"))))
     }
 
-    /// Remembers which message a page has at each position, and warns of two at one. That takes no privilege on the
-    /// sequence.
-    pub(crate) fn note_returned(&self, page: &Page) {
-        let mut rewinds = self.rewinds();
-        for record in &page.records {
-            rewinds.returned.insert(record.position.major, record.id);
-        }
-        let duplicate = page.records.iter().find(|it| rewinds.returned.conflicts(it.position.major, it.id));
-        if let Some(record) = duplicate.filter(|_| rewinds.may_warn(Instant::now())) {
-            let evidence = format!("two pending messages have seq {}", record.position.major);
-            tracing::warn!("{}", self.sequence_warning(&evidence));
-        }
-    }
-
-    fn sequence_warning(&self, evidence: &str) -> String {
-        let table = self.table.qualified("");
+    /// Describes a lag and its fix.
+    pub(crate) fn lag_warning(&self, evidence: &str) -> String {
+        let table = self.table.name().qualified("");
         format!(
             "the sequence of {table} fell behind the table ({evidence}), so new messages can overtake older ones of \
              their key; run `SELECT setval(pg_get_serial_sequence({}, 'seq'), max(seq)) FROM {table}`",

@@ -6,4 +6,4 @@ WITH fence AS MATERIALIZED (
     ORDER BY l.lane, l.destination FOR SHARE
 )
 DELETE FROM {outbox} t
-WHERE (SELECT count(*) FROM fence) = cardinality($2) AND {at_places:t}
+WHERE (SELECT count(*) FROM fence) = cardinality($2) AND {matches_ctids:t}

@@ -15,4 +15,4 @@ WITH fence AS MATERIALIZED (
     ORDER BY l.lane, l.destination FOR SHARE
 )
 UPDATE {outbox} t SET status = 1, next_attempt_at = NULL, processed_at = now()
-WHERE (SELECT count(*) FROM fence) = cardinality($2) AND {at_places:t}
+WHERE (SELECT count(*) FROM fence) = cardinality($2) AND {matches_ctids:t}

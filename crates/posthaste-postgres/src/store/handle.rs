@@ -1,75 +1,77 @@
-//! The store: what the relay asks of PostgreSQL.
+//! The store type and its inherent methods.
 
 use std::fmt;
+use std::ops::ControlFlow;
 use std::sync::atomic::AtomicBool;
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use async_trait::async_trait;
-use posthaste::dialect::PostgresTable as TableName;
-use posthaste::dialect::{Selection, refused_outcome};
-use posthaste::{
-    BeginAttempt, Error, ErrorKind, FetchRequest, Fetched, Inbox, LeaseRequest, Leases, Outbox, Page,
-    ReadRequest, RelayId, RelayReport, SettleReport, SettleRequest, Store, UpkeepReport, UpkeepRequest,
-    Waker,
-};
-use tokio_postgres::Row;
+use posthaste::dialect::PostgresTable;
+use posthaste::{Error, Inbox, Migration, Outbox, Waker};
+use posthaste_connect::pool::check_options;
 
-use crate::connection::session::{Begin, Connections, Params, Purpose, Session, session_settings};
-use crate::connection::target::Target;
-use crate::error::Failure;
-use crate::maintenance::retention::Purger;
-use crate::options::PostgresOptions;
-use crate::read::ctid_cache::CtidCache;
-use crate::read::rewind::Rewinds;
-use crate::read::watermark::WatermarkTracker;
-use crate::schema::search_path::Location;
-use crate::table::sql::Sql;
-use crate::wake::listener::Bell;
+use super::jobs::Jobs;
+use crate::connection::{Connections, Purpose, Target};
+use crate::maintenance::partitions::{PartitionPlan, PartitionReport, run_periodically};
+use crate::options::{Partition, PostgresOptions};
+use crate::schema::additions::{enqueue_function, relay_health};
+use crate::schema::{scripts, search_path};
+use crate::table::Table;
 
 /// An outbox in PostgreSQL 13 or later. Clones share a connection pool.
 ///
 /// The store connects on demand and reconnects after a server restart or failover. It needs no session state, so it
 /// works through a pooler in transaction mode.
 #[derive(Clone)]
-pub struct PostgresStore(pub(crate) Arc<Inner>);
+pub struct PostgresStore(Arc<Shared>);
 
-/// What the clones of a store share. See `search_path.rs` for an outbox whose schema is not named.
-pub(crate) struct Inner {
-    pub(crate) options: PostgresOptions,
-    pub(crate) table: TableName,
-    pub(crate) sql: Sql,
-    pub(crate) begin_read: Begin,
-    pub(crate) begin_write: Begin,
-    pub(crate) connections: Connections,
-    pub(crate) waker: Waker,
-    pub(crate) bell: Bell,
-    pub(crate) purger: Purger,
-    pub(crate) firm: WatermarkTracker,
-    pub(crate) places: CtidCache,
-    rewinds: Mutex<Rewinds>,
-    /// Some row may have waited for its time when records were last read.
-    pub(crate) rows_wait: AtomicBool,
-    /// Whether the last search for due rows saw any, so that the next read starts with a search.
-    pub(crate) rows_due: AtomicBool,
-    /// Whether the relay table had the column for reports at the last renewal.
-    pub(crate) has_reports: AtomicBool,
-    pub(crate) outbox: Outbox,
-    pub(crate) inbox: Inbox,
-    /// Unset until the server has told in which schema the outbox is.
-    pub(crate) location: OnceLock<Location>,
-    /// Whether the store's warnings were logged or handed to a caller.
-    pub(crate) has_warned: AtomicBool,
+/// The state that the clones of a store share.
+struct Shared {
+    options: Arc<PostgresOptions>,
+    listen_target: Target,
+    waker: Waker,
+    outbox: Outbox,
+    inbox: Inbox,
+    /// The table as configured. Its schema is `public` if neither its name nor the URL has one.
+    configured: Table,
+    /// Unset until the outbox's schema is known.
+    jobs: OnceLock<Jobs>,
 }
 
 impl PostgresStore {
     /// Creates a store that connects on first use.
     ///
     /// # Errors
-    /// [`ErrorKind::InvalidInput`] if a setting is invalid.
+    /// [`InvalidInput`](posthaste::ErrorKind::InvalidInput) if a setting is invalid.
     pub fn new(options: PostgresOptions) -> Result<Self, Error> {
-        check(&options)?;
-        Inner::new(options, Waker::default()).map(Self)
+        let (connect, statement) = (options.connect_timeout, options.statement_timeout);
+        check_options(options.lanes, options.connections, [connect, statement, options.migration_timeout])?;
+        let target = Target::parse("the database URL", &options.url, connect, statement)?;
+        let name =
+            PostgresTable::parse_in(&options.table, target.schema.as_deref().unwrap_or(search_path::PUBLIC))?;
+        // A name that is the same under two default schemas is qualified.
+        let has_schema = target.schema.is_some() || name == PostgresTable::parse_in(&options.table, "other")?;
+        let listen_target = match &options.listen_url {
+            Some(url) => Target::parse("the listen URL", url, connect, statement)?,
+            None => target.clone(),
+        };
+        let connections = Arc::new(Connections::new(target, options.connections, statement));
+        let waker = Waker::default();
+        let store = Self(Arc::new(Shared {
+            outbox: Outbox::new(&name.to_string())?
+                .with_rules(options.rules.clone())
+                .with_waker(waker.clone()),
+            inbox: Inbox::new(&name.to_string())?,
+            configured: Table::new(name.clone(), connections),
+            options: Arc::new(options),
+            listen_target,
+            waker,
+            jobs: OnceLock::new(),
+        }));
+        if has_schema {
+            store.0.jobs.get_or_init(|| store.build_jobs(name, None));
+        }
+        Ok(store)
     }
 
     /// Creates a store and connects immediately to verify the URL and credentials. The tables need not exist yet.
@@ -81,11 +83,11 @@ impl PostgresStore {
     /// This method is cancel safe.
     pub async fn connect(options: PostgresOptions) -> Result<Self, Error> {
         let store = Self::new(options)?;
-        let session = store.0.connections.session(Purpose::Other, store.0.limit()).await;
-        let session = session.map_err(|failure| store.0.error("connecting", failure))?;
-        let answered = session.within(session.client().batch_execute("SELECT 1")).await;
-        session.finish(answered).map_err(|failure| store.0.error("connecting", failure))?;
-        store.inner().await?;
+        let table = &store.0.configured;
+        let session = table.session(Purpose::Other, "connecting").await?;
+        let result = session.within(session.client().batch_execute("SELECT 1")).await;
+        table.finish(session, "connecting", result)?;
+        store.jobs().await?;
         Ok(store)
     }
 
@@ -97,7 +99,8 @@ impl PostgresStore {
     /// # Cancel safety
     /// This method is cancel safe.
     pub async fn client(&self) -> Result<tokio_postgres::Client, Error> {
-        self.inner().await?.connections.start().await.map_err(|failure| self.0.error("connecting", failure))
+        let table = &self.jobs().await?.table;
+        table.connections().dedicated().await.map_err(|failure| table.error("connecting", failure))
     }
 
     /// Returns a producer for this outbox, usable with any supported driver. Its receipts wake this store's in-process
@@ -117,180 +120,175 @@ impl PostgresStore {
     /// Whether the store is receiving notifications. It starts listening when a relay first becomes idle. Relays poll
     /// while it is not listening.
     pub fn is_listening(&self) -> bool {
-        self.current().bell.is_up()
+        self.0.jobs.get().is_some_and(|jobs| jobs.notifier.is_listening())
     }
 
     /// Returns the waker for this store's in-process relays.
     pub fn waker(&self) -> &Waker {
         &self.0.waker
     }
+
+    /// Migrates only the inbox, for a consumer that has no outbox.
+    ///
+    /// # Errors
+    /// See [`Admin::migrate`](posthaste::Admin::migrate).
+    ///
+    /// # Cancel safety
+    /// The migration is atomic.
+    pub async fn migrate_inbox(&self) -> Result<Vec<Migration>, Error> {
+        self.jobs().await?.schema.migrate(&[scripts::INBOX]).await
+    }
+
+    /// Deletes up to `limit` inbox entries older than `older_than`, oldest first, and returns the count. Keep entries
+    /// until the latest possible redelivery, including redrives.
+    ///
+    /// # Errors
+    /// If the database is unavailable, the inbox table is missing, or the user lacks privileges.
+    ///
+    /// # Cancel safety
+    /// The deletion is atomic.
+    pub async fn purge_inbox(&self, older_than: Duration, limit: usize) -> Result<usize, Error> {
+        Ok(self.jobs().await?.maintenance.purge_inbox(older_than, limit).await?.rows)
+    }
+
+    /// The SQL that creates the function `<table>_enqueue`, for other migration tools.
+    /// [`migration_sql`](posthaste::Admin::migration_sql) does not include it.
+    pub fn enqueue_function_sql(&self) -> String {
+        enqueue_function::sql(&self.offline_name())
+    }
+
+    /// The SQL that applies [`Addition::RELAY_HEALTH`](posthaste::Addition::RELAY_HEALTH), for other migration tools.
+    /// It can be run again. [`migration_sql`](posthaste::Admin::migration_sql) does not include it.
+    pub fn relay_health_sql(&self) -> String {
+        relay_health::sql(&self.offline_name())
+    }
+
+    /// A migration's SQL in a block that does nothing if the migration is recorded, so that it can be run again.
+    #[doc(hidden)]
+    pub fn repeatable_sql(&self, migration: &Migration) -> String {
+        scripts::repeatable(&self.offline_name(), migration)
+    }
+
+    /// Creates future partitions and drops expired ones, each in its own transaction.
+    ///
+    /// A change waits at most 300 ms for its lock, so a long-running query postpones it instead of blocking producers.
+    /// Concurrent runs wait for each other, up to the migration timeout. A partition is dropped only if all of its
+    /// messages are processed (or dead, if the plan includes dead letters).
+    ///
+    /// # Errors
+    /// [`InvalidInput`](posthaste::ErrorKind::InvalidInput) if the outbox is not partitioned, or a database error.
+    ///
+    /// # Cancel safety
+    /// Each change is atomic.
+    pub async fn maintain_partitions(&self, plan: &PartitionPlan) -> Result<PartitionReport, Error> {
+        self.jobs().await?.partitions.maintain(plan, &AtomicBool::new(false)).await
+    }
+
+    /// Runs [`maintain_partitions`](Self::maintain_partitions) now and every
+    /// [`check_every`](PartitionPlan::check_every). When `stop` completes, it finishes the current change and returns.
+    /// Several processes may run it concurrently.
+    ///
+    /// `on_result` receives the result of each run and can end the loop with [`ControlFlow::Break`]. Postponed or failed
+    /// changes are retried within a minute.
+    ///
+    /// ```no_run
+    /// use std::ops::ControlFlow;
+    /// use posthaste_postgres::{Partition, PartitionPlan, PostgresOptions, PostgresStore};
+    ///
+    /// # async fn maintain(stop: tokio::sync::oneshot::Receiver<()>) -> Result<(), posthaste::Error> {
+    /// let store = PostgresStore::new(PostgresOptions::new("postgres://migrator@db.internal/shop"))?;
+    /// let plan = PartitionPlan::new(Partition::Day);
+    /// let until = async { drop(stop.await) };
+    /// store.keep_partitions(&plan, until, |result| {
+    ///     match result {
+    ///         Ok(report) => println!("{report:?}"),
+    ///         Err(error) => eprintln!("trying again: {error}"),
+    ///     }
+    ///     ControlFlow::Continue(())
+    /// }).await
+    /// # }
+    /// ```
+    ///
+    /// # Errors
+    /// [`InvalidInput`](posthaste::ErrorKind::InvalidInput) if the outbox is not partitioned or `check_every` is zero, or a
+    /// permanent error in the first run, such as missing privileges or tables. Later errors are passed to `on_result`.
+    ///
+    /// # Cancel safety
+    /// Each change is atomic.
+    pub async fn keep_partitions(
+        &self,
+        plan: &PartitionPlan,
+        stop: impl Future<Output = ()>,
+        on_result: impl FnMut(Result<&PartitionReport, &Error>) -> ControlFlow<()>,
+    ) -> Result<(), Error> {
+        let stopping = AtomicBool::new(false);
+        let run = || async { self.jobs().await?.partitions.maintain(plan, &stopping).await };
+        run_periodically(plan.check_every, stop, &stopping, run, on_result).await
+    }
+
+    /// Returns the interval of the newest partition, or `None` if there is only the catch-all partition.
+    ///
+    /// # Errors
+    /// See [`maintain_partitions`](Self::maintain_partitions).
+    ///
+    /// # Cancel safety
+    /// This method is cancel safe.
+    pub async fn partitioned_by(&self) -> Result<Option<Partition>, Error> {
+        self.jobs().await?.partitions.interval().await
+    }
+
+    pub(super) fn options(&self) -> &PostgresOptions {
+        &self.0.options
+    }
+
+    /// The jobs for the outbox. The first call may query the server for the search path.
+    pub(crate) async fn jobs(&self) -> Result<&Jobs, Error> {
+        if let Some(jobs) = self.0.jobs.get() {
+            return Ok(jobs);
+        }
+        let (name, warning) = Box::pin(search_path::resolve(&self.0.configured)).await?;
+        let (outbox, inbox) = (Outbox::new(&name.to_string())?, Inbox::new(&name.to_string())?);
+        Ok(self.0.jobs.get_or_init(|| {
+            if name != *self.0.configured.name() {
+                self.0.outbox.redirect_to(&outbox);
+                self.0.inbox.redirect_to(&inbox);
+            }
+            self.build_jobs(name, warning)
+        }))
+    }
+
+    /// The table's name for SQL that is generated without a connection.
+    pub(super) fn offline_name(&self) -> PostgresTable {
+        match self.0.jobs.get() {
+            Some(jobs) => jobs.table.name().clone(),
+            None => search_path::guess(&self.0.configured),
+        }
+    }
+
+    fn build_jobs(&self, name: PostgresTable, search_path_warning: Option<String>) -> Jobs {
+        let Shared { options, listen_target, waker, configured, .. } = &*self.0;
+        let table = Table::new(name, configured.connections().clone());
+        Jobs::new(table, options, listen_target.clone(), waker, search_path_warning)
+    }
 }
 
 impl fmt::Debug for PostgresStore {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("PostgresStore")
-            .field("table", &self.current().table.to_string())
-            .finish_non_exhaustive()
+        let table = self.0.jobs.get().map_or(&self.0.configured, |jobs| &jobs.table);
+        f.debug_struct("PostgresStore").field("table", &table.name().to_string()).finish_non_exhaustive()
     }
 }
 
-fn check(options: &PostgresOptions) -> Result<(), Error> {
-    let invalid = |text: &str| Err(Error::new(ErrorKind::InvalidInput, text));
-    if !(1..=1_024).contains(&options.lanes) {
-        return invalid("lanes must be 1 to 1024");
-    }
-    if options.connections == 0 {
-        return invalid("connections is 0; it must be at least 1");
-    }
-    let timeouts = [options.connect_timeout, options.statement_timeout, options.migration_timeout];
-    if timeouts.iter().any(|timeout| timeout.as_millis() == 0 || timeout.as_millis() > i32::MAX as u128) {
-        return invalid(
-            "connect_timeout, statement_timeout and migration_timeout must be from 1 ms to 24 days",
-        );
-    }
-    Ok(())
-}
+#[cfg(test)]
+mod tests {
+    use super::*;
 
-impl Inner {
-    pub(crate) fn new(options: PostgresOptions, waker: Waker) -> Result<Arc<Self>, Error> {
-        let (connect, statement) = (options.connect_timeout, options.statement_timeout);
-        let target = Target::parse("the database URL", &options.url, connect, statement)?;
-        let table = TableName::parse_in(&options.table, target.schema.as_deref().unwrap_or("public"))?;
-        // A name that is the same under two defaults has a schema of its own.
-        let is_named = target.schema.is_some() || table == TableName::parse_in(&options.table, "other")?;
-        let location = if is_named { OnceLock::from(Location::default()) } else { OnceLock::new() };
-        let listen = match &options.listen_url {
-            Some(url) => Target::parse("the listen URL", url, connect, statement)?,
-            None => target.clone(),
-        };
-        let outbox = Outbox::new(&table.to_string())?;
-        let outbox = outbox.with_rules(options.rules.clone()).with_waker(waker.clone());
-        let bell = Bell::new(listen, &table, &options, waker.clone());
-        Ok(Arc::new(Self {
-            sql: Sql::new(&table),
-            begin_read: Begin::read(options.statement_timeout),
-            begin_write: Begin::write(options.statement_timeout),
-            connections: Connections::new(
-                target,
-                session_settings(options.statement_timeout),
-                options.connections,
-            ),
-            waker,
-            bell,
-            purger: Purger::default(),
-            firm: WatermarkTracker::default(),
-            places: CtidCache::default(),
-            rewinds: Mutex::default(),
-            rows_wait: AtomicBool::default(),
-            rows_due: AtomicBool::default(),
-            outbox,
-            inbox: Inbox::new(&table.to_string())?,
-            location,
-            has_reports: AtomicBool::new(true),
-            has_warned: AtomicBool::default(),
-            table,
-            options,
-        }))
-    }
-
-    pub(crate) fn rewinds(&self) -> MutexGuard<'_, Rewinds> {
-        self.rewinds.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    /// How long a step may take.
-    pub(crate) fn limit(&self) -> Duration {
-        // The server ends a statement first, so that its connection can be kept where that is possible.
-        self.options.statement_timeout + Duration::from_millis(250)
-    }
-
-    pub(crate) fn error(&self, operation: &str, failure: Failure) -> Error {
-        let failure = failure.explain_refusal(operation, &self.table);
-        let grants = format!(
-            "SELECT, UPDATE and DELETE on {}, and the relay's privileges on its side tables",
-            self.table
-        );
-        failure.into_error(operation, &grants)
-    }
-
-    /// Takes a connection.
-    pub(crate) async fn session(&self, purpose: Purpose, operation: &str) -> Result<Session, Error> {
-        let session = self.connections.session(purpose, self.limit()).await;
-        session.map_err(|failure| self.error(operation, failure))
-    }
-
-    /// Runs one statement in a transaction of its own.
-    pub(crate) async fn run(
-        &self,
-        purpose: Purpose,
-        operation: &str,
-        sql: &str,
-        params: Params<'_>,
-    ) -> Result<Vec<Row>, Error> {
-        let begin = if purpose == Purpose::Read { &self.begin_read } else { &self.begin_write };
-        let session = self.session(purpose, operation).await?;
-        let rows = session.run(begin, sql, params).await;
-        session.finish(rows).map_err(|failure| self.error(operation, failure))
-    }
-
-    /// Runs one statement that writes. Returns to how many rows.
-    pub(crate) async fn write(
-        &self,
-        purpose: Purpose,
-        operation: &str,
-        sql: &str,
-        params: Params<'_>,
-    ) -> Result<usize, Error> {
-        let session = self.session(purpose, operation).await?;
-        let written = session.run_each(&self.begin_write, &[], (sql, params), |_| {}).await;
-        let (_, written) = session.finish(written).map_err(|failure| self.error(operation, failure))?;
-        Ok(usize::try_from(written).unwrap_or(usize::MAX))
-    }
-}
-
-#[async_trait]
-impl Store for PostgresStore {
-    async fn lease(&self, request: &LeaseRequest) -> Result<Leases, Error> {
-        self.inner().await?.lease(request, None).await
-    }
-
-    async fn renew(&self, request: &LeaseRequest, report: &RelayReport) -> Result<Leases, Error> {
-        self.inner().await?.lease(request, Some(report)).await
-    }
-
-    async fn leave(&self, relay: RelayId) -> Result<(), Error> {
-        self.current().forget_idle(relay);
-        self.inner().await?.leave(relay).await
-    }
-
-    async fn read(&self, request: &ReadRequest) -> Result<Page, Error> {
-        Ok(self.inner().await?.fetch(&Selection::read(request)).await?.page)
-    }
-
-    async fn fetch(&self, request: &FetchRequest) -> Result<Fetched, Error> {
-        self.inner().await?.fetch(&Selection::fetch(request)).await
-    }
-
-    async fn begin_attempt(&self, attempt: &BeginAttempt) -> Result<bool, Error> {
-        self.inner().await?.begin_attempt(attempt).await.map_err(refused_outcome)
-    }
-
-    async fn settle(&self, request: &SettleRequest) -> Result<SettleReport, Error> {
-        self.inner().await?.settle(request).await.map_err(refused_outcome)
-    }
-
-    async fn upkeep(&self, request: &UpkeepRequest) -> Result<UpkeepReport, Error> {
-        self.inner().await?.upkeep(request).await
-    }
-
-    async fn paused(&self) -> Result<Vec<String>, Error> {
-        self.inner().await?.paused().await
-    }
-
-    async fn set_idle(&self, relay: RelayId, idle: bool) -> Result<(), Error> {
-        self.inner().await?.set_idle(relay, idle).await
-    }
-
-    async fn rung(&self) {
-        self.0.bell.rung().await;
+    #[test]
+    fn debug_output_omits_the_password() {
+        let url = "postgres://ann:Geh3im@127.0.0.1:1/d";
+        let options = PostgresOptions::new(url).listen_url(url);
+        let store = PostgresStore::new(options.clone()).unwrap();
+        let output = format!("{options:?} {store:?} {:?}", store.outbox());
+        assert!(!output.contains("Geh3im"), "{output}");
     }
 }

@@ -1,2 +1,12 @@
-pub(crate) mod admin;
-pub(crate) mod handle;
+//! The public store, which only builds the jobs and delegates to them.
+//!
+//! `handle.rs` has the type and its inherent methods, and `jobs.rs` builds the jobs for one table. The other files
+//! implement the core's traits.
+
+mod admin;
+mod handle;
+mod jobs;
+mod ops;
+mod relay;
+
+pub use handle::PostgresStore;

@@ -1,2 +1,115 @@
+//! One outbox's names, and the connections through which it is reached.
+//!
+//! Every job runs its statements through a [`Table`]. `sql.rs` turns `.sql` files into statements, and `value.rs`
+//! converts values. The `.sql` files here are fragments that several jobs use.
+
 pub(crate) mod sql;
 pub(crate) mod value;
+
+use std::sync::Arc;
+
+use posthaste::Error;
+use posthaste::dialect::PostgresTable;
+pub(crate) use sql::statements;
+use tokio_postgres::Row;
+
+use crate::connection::{Connections, Params, Purpose, Query, Session};
+use crate::error::Failure;
+
+/// An outbox table with its side tables. Each `operation` argument names the work in an error, as in "settling".
+pub(crate) struct Table {
+    name: PostgresTable,
+    connections: Arc<Connections>,
+}
+
+impl Table {
+    pub(crate) fn new(name: PostgresTable, connections: Arc<Connections>) -> Self {
+        Self { name, connections }
+    }
+
+    pub(crate) fn name(&self) -> &PostgresTable {
+        &self.name
+    }
+
+    pub(crate) fn connections(&self) -> &Arc<Connections> {
+        &self.connections
+    }
+
+    /// Converts a failure, naming a relay's privileges if they are the cause.
+    pub(crate) fn error(&self, operation: &str, failure: Failure) -> Error {
+        let grants = format!(
+            "SELECT, UPDATE and DELETE on {}, and the relay's privileges on its side tables",
+            self.name
+        );
+        failure.explain_refusal(operation, &self.name).into_error(operation, &grants)
+    }
+
+    /// Checks out a connection with the usual time limit.
+    pub(crate) async fn session(&self, purpose: Purpose, operation: &str) -> Result<Session, Error> {
+        let session = self.connections.session(purpose, self.connections.time_limit()).await;
+        session.map_err(|failure| self.error(operation, failure))
+    }
+
+    /// Finishes a session, and converts its failure.
+    pub(crate) fn finish<T>(
+        &self,
+        session: Session,
+        operation: &str,
+        result: Result<T, Failure>,
+    ) -> Result<T, Error> {
+        session.finish(result).map_err(|failure| self.error(operation, failure))
+    }
+
+    /// Runs statements in one round trip, as [`Session::run`] does, and returns the rows of the last.
+    pub(crate) async fn run(
+        &self,
+        purpose: Purpose,
+        operation: &str,
+        queries: &[Query<'_>],
+    ) -> Result<Vec<Row>, Error> {
+        let begin = match purpose {
+            Purpose::Read => self.connections.begin_read(),
+            _ => self.connections.begin_write(),
+        };
+        let session = self.session(purpose, operation).await?;
+        let rows = session.run(begin, queries).await;
+        self.finish(session, operation, rows)
+    }
+
+    /// Runs one statement in its own transaction.
+    pub(crate) async fn query(
+        &self,
+        purpose: Purpose,
+        operation: &str,
+        sql: &str,
+        params: Params<'_>,
+    ) -> Result<Vec<Row>, Error> {
+        self.run(purpose, operation, &[(sql, params)]).await
+    }
+
+    /// As [`query`](Self::query), for a statement that returns one row.
+    pub(crate) async fn query_one(
+        &self,
+        purpose: Purpose,
+        operation: &str,
+        sql: &str,
+        params: Params<'_>,
+    ) -> Result<Row, Error> {
+        let row = self.query(purpose, operation, sql, params).await?.pop();
+        row.ok_or_else(|| self.error(operation, Failure::no_row(operation)))
+    }
+
+    /// As [`query`](Self::query), but returns the number of rows written.
+    pub(crate) async fn execute(
+        &self,
+        purpose: Purpose,
+        operation: &str,
+        sql: &str,
+        params: Params<'_>,
+    ) -> Result<usize, Error> {
+        let session = self.session(purpose, operation).await?;
+        let result = session.stream(self.connections.begin_write(), &[], (sql, params), |_| {}).await;
+        let (_, written) = self.finish(session, operation, result)?;
+        Ok(usize::try_from(written).unwrap_or(usize::MAX))
+    }
+}

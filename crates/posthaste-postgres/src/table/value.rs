@@ -1,4 +1,4 @@
-//! Between Rust's values and the database's.
+//! Conversions between Rust values and column values.
 
 use std::borrow::Cow;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
@@ -55,10 +55,10 @@ pub(crate) fn time(stored: SystemTime) -> SystemTime {
     stored.clamp(UNIX_EPOCH, UNIX_EPOCH + Duration::from_secs(253_402_300_799))
 }
 
-/// Microseconds, rounded up. What is longer than a thousand years is a thousand years.
+/// Microseconds, rounded up and capped at a thousand years.
 pub(crate) fn micros(duration: Duration) -> i64 {
-    const LONGEST: Duration = Duration::from_hours(1_000 * 366 * 24);
-    let duration = duration.min(LONGEST);
+    const MAX_DURATION: Duration = Duration::from_hours(1_000 * 366 * 24);
+    let duration = duration.min(MAX_DURATION);
     i64::try_from(duration.as_nanos().div_ceil(1_000)).unwrap_or(i64::MAX)
 }
 
@@ -67,7 +67,7 @@ pub(crate) fn delay(duration: Duration) -> i64 {
     micros(duration.min(MAX_DELAY))
 }
 
-/// Microseconds that came from the database.
+/// Converts microseconds from the database. A negative value becomes zero.
 pub(crate) fn duration(micros: i64) -> Duration {
     Duration::from_micros(u64::try_from(micros).unwrap_or_default())
 }
@@ -93,7 +93,7 @@ pub(crate) fn count(count: i64) -> usize {
 }
 
 pub(crate) fn limit(limit: usize) -> i64 {
-    // Room is left for statements that look one row further.
+    // The cap prevents overflow in statements that read one extra row.
     i64::try_from(limit).unwrap_or(i64::MAX).min(i64::MAX / 4)
 }
 

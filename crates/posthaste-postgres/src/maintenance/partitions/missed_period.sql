@@ -1,5 +1,5 @@
 -- The stretch of time ($1 day or month) of the first row that the default partition holds from $2 on and before $3.
-SELECT {stretch:p}
+SELECT {period_columns:p}
 FROM (
     SELECT date_trunc($1, to_timestamp(('x' || left(replace(id::text, '-', ''), 12))::bit(48)::bigint / 1000.0) AT TIME ZONE 'UTC') AS p
     FROM {outbox_default} WHERE id >= $2 AND id < $3 ORDER BY id LIMIT 1

@@ -2,21 +2,22 @@
 
 use std::time::Duration;
 
-use async_trait::async_trait;
-use posthaste::dialect::checks::{self, Encryption, Schema, or_incomplete};
+use posthaste::dialect::checks::{self, Encryption, or_incomplete};
 use posthaste::dialect::quote;
-use posthaste::{Diagnose, DiagnoseOptions, Error, ErrorKind, Finding};
+use posthaste::{Admin, DiagnoseOptions, Error, ErrorKind, Finding};
 use posthaste_connect::Verification;
 use tokio_postgres::Row;
 use tokio_postgres::types::Type;
 
-use crate::connection::direct::is_direct_to_primary;
-use crate::connection::hosts::Server;
-use crate::connection::session::{Params, Purpose, no_row};
-use crate::connection::ssl::SslMode;
+use crate::connection::{Params, Purpose, Server, SslMode, is_direct_to_primary};
 use crate::error::Failure;
-use crate::store::handle::{Inner, PostgresStore};
+use crate::maintenance::Warnings;
+use crate::maintenance::partitions::Partitions;
+use crate::schema::additions::Additions;
+use crate::schema::{RowSecurity, Schema, Sequence, wake_trigger};
+use crate::table::Table;
 use crate::table::value::duration;
+use crate::wake::Notifier;
 
 const OPERATION: &str = "checking the database";
 /// The suffix of each table, and the privileges that a relay needs on it.
@@ -32,80 +33,72 @@ const TABLES: [(&str, &[&str]); 8] = [
 ];
 const INDEXES: [&str; 4] = ["ready", "waiting", "held_back", "dead"];
 
-#[async_trait]
-impl Diagnose for PostgresStore {
-    async fn diagnose(&self, options: &DiagnoseOptions) -> Vec<Finding> {
-        let checker = match self.inner().await {
-            Ok(inner) => Checker(inner),
-            Err(error) => return vec![checks::failed("connection", &error)],
-        };
-        let server = match checker.row(include_str!("server.sql")).await {
+/// The jobs that the checks consult. The checks have no state of their own.
+pub(crate) struct Diagnostics<'a> {
+    pub(crate) table: &'a Table,
+    pub(crate) schema: &'a Schema,
+    pub(crate) additions: &'a Additions,
+    pub(crate) row_security: &'a RowSecurity,
+    pub(crate) sequence: &'a Sequence,
+    pub(crate) notifier: &'a Notifier,
+    pub(crate) partitions: &'a Partitions,
+    pub(crate) warnings: &'a Warnings,
+}
+
+impl Diagnostics<'_> {
+    pub(crate) async fn run(&self, admin: &dyn Admin, options: &DiagnoseOptions) -> Vec<Finding> {
+        let server = match self.row(include_str!("server.sql")).await {
             Ok(server) => server,
             Err(error) => return vec![checks::failed("connection", &error)],
         };
         let role = server.get("role");
-        let schema = Schema::load(self).await;
+        let schema = checks::Schema::load(admin).await;
         let mut findings =
-            vec![connection(&server), or_incomplete("tls", checker.tls(&server).await), schema.version()];
-        findings.extend(checker.search_path());
+            vec![connection(&server), or_incomplete("tls", self.tls(&server).await), schema.version()];
+        findings.extend(self.search_path());
         findings.push(or_incomplete(
             "single_writer",
-            checker.0.multi_primary().await.map(|it| checks::single_writer(it.as_deref())),
+            self.warnings.multi_primary().await.map(|it| checks::single_writer(it.as_deref())),
         ));
         if !schema.may_be_current() {
             return findings;
         }
-        match checker.relations(&schema, role).await {
+        match self.relations(&schema, role).await {
             Ok(relations) => findings.extend(relations),
             Err(error) => findings.push(checks::incomplete("privileges", &error)),
         }
-        let routines = Box::pin(checker.routines()).await;
+        let routines = Box::pin(self.routines()).await;
         findings
             .extend(routines.unwrap_or_else(|error| vec![checks::incomplete("enqueue_function", &error)]));
-        findings.push(or_incomplete("sequence", checker.sequence(role).await));
-        findings.push(or_incomplete("row_security", checker.row_security().await));
-        findings.push(or_incomplete("wake_up", Box::pin(checker.wake_up()).await));
-        findings.push(or_incomplete(
-            "transactions",
-            checker.transactions(options.max_transaction_age, role).await,
-        ));
-        findings.push(or_incomplete("vacuum", checker.vacuum().await));
+        findings.push(or_incomplete("sequence", self.sequence(role).await));
+        findings.push(or_incomplete("row_security", self.row_security().await));
+        findings.push(or_incomplete("wake_up", Box::pin(self.wake_up()).await));
         findings
-            .push(or_incomplete("partitions", checker.0.partitions_ahead().await.map(checks::partitions)));
-        findings.push(checks::relay_health(self).await);
-        findings.extend(checks::delivery(self).await);
+            .push(or_incomplete("transactions", self.transactions(options.max_transaction_age, role).await));
+        findings.push(or_incomplete("vacuum", self.vacuum().await));
+        findings
+            .push(or_incomplete("partitions", self.partitions.time_covered().await.map(checks::partitions)));
+        findings.push(checks::relay_health(admin).await);
+        findings.extend(checks::delivery(admin).await);
         findings
     }
-}
 
-fn connection(server: &Row) -> Finding {
-    let name = format!("PostgreSQL {}", server.get::<_, &str>("version"));
-    if server.get("read_only") {
-        let fix = "connect to the primary, with default_transaction_read_only off";
-        return Finding::error("connection", format!("{name} is read-only, and a relay must write"), fix);
-    }
-    Finding::ok("connection", name)
-}
-
-struct Checker<'a>(&'a Inner);
-
-impl Checker<'_> {
     async fn rows(&self, template: &str, params: Params<'_>) -> Result<Vec<Row>, Error> {
-        self.0.run(Purpose::Other, OPERATION, &self.0.table.fill(template, 0), params).await
+        self.table.query(Purpose::Other, OPERATION, &self.table.name().fill(template, 0), params).await
     }
 
     async fn row(&self, template: &str) -> Result<Row, Error> {
-        self.rows(template, &[]).await?.pop().ok_or_else(|| self.0.error(OPERATION, no_row(OPERATION)))
+        self.table.query_one(Purpose::Other, OPERATION, &self.table.name().fill(template, 0), &[]).await
     }
 
     async fn is_direct(&self) -> Result<bool, Error> {
-        let session = self.0.session(Purpose::Other, OPERATION).await?;
+        let session = self.table.session(Purpose::Other, OPERATION).await?;
         let is_direct = session.within(is_direct_to_primary(session.client())).await;
-        session.finish(is_direct).map_err(|failure| self.0.error(OPERATION, failure))
+        self.table.finish(session, OPERATION, is_direct)
     }
 
     async fn tls(&self, server: &Row) -> Result<Finding, Error> {
-        let target = &self.0.connections.target;
+        let target = self.table.connections().target();
         let is_optional = target.mode < SslMode::Require;
         let encryption = match target.mode {
             SslMode::Disable => Encryption::None,
@@ -123,14 +116,14 @@ impl Checker<'_> {
     }
 
     async fn relation(&self, suffix: &str, privileges: &[&str]) -> Result<Option<Row>, Error> {
-        let (schema, name) = (self.0.table.schema(), self.0.table.derived(suffix));
+        let (schema, name) = (self.table.name().schema(), self.table.name().derived(suffix));
         let params =
             [(&schema as _, Type::TEXT), (&name as _, Type::TEXT), (&privileges as _, Type::TEXT_ARRAY)];
         Ok(self.rows(include_str!("relation.sql"), &params).await?.pop())
     }
 
-    async fn relations(&self, schema: &Schema, role: &str) -> Result<[Finding; 3], Error> {
-        let table = &self.0.table;
+    async fn relations(&self, schema: &checks::Schema, role: &str) -> Result<[Finding; 3], Error> {
+        let table = self.table.name();
         let (mut tables, mut indexes, mut privileges) = (Vec::new(), Vec::new(), Vec::new());
         for (suffix, needed) in TABLES {
             let Some(row) = self.relation(suffix, needed).await? else {
@@ -140,8 +133,8 @@ impl Checker<'_> {
             if suffix.is_empty() && !row.get::<_, bool>("has_usage") {
                 privileges.push(format!("USAGE ON SCHEMA {}", quote(table.schema())));
             }
-            let lacks: Option<&str> = row.get("lacks");
-            privileges.extend(lacks.map(|lacks| format!("{lacks} ON {}", table.qualified(suffix))));
+            let missing: Option<&str> = row.get("missing");
+            privileges.extend(missing.map(|missing| format!("{missing} ON {}", table.qualified(suffix))));
         }
         for suffix in INDEXES {
             if self.relation(suffix, &[]).await?.is_none() {
@@ -152,24 +145,24 @@ impl Checker<'_> {
     }
 
     fn search_path(&self) -> Option<Finding> {
-        let (message, fix) = self.0.location.get()?.warning.as_deref()?.rsplit_once("; ")?;
+        let (message, fix) = self.warnings.search_path()?.rsplit_once("; ")?;
         Some(Finding::warning("search_path", message, fix))
     }
 
     async fn routines(&self) -> Result<Vec<Finding>, Error> {
-        let session = self.0.session(Purpose::Other, OPERATION).await?;
+        let session = self.table.session(Purpose::Other, OPERATION).await?;
         let findings = session.within(async {
-            let name = format!("the function {}", self.0.table.qualified("enqueue"));
-            let state = self.0.enqueue_function_state(session.client()).await?;
+            let name = format!("the function {}", self.table.name().qualified("enqueue"));
+            let state = self.additions.enqueue_function_state(session.client()).await?;
             let mut findings = vec![checks::routine("enqueue_function", &name, state)];
-            if let Some(function) = self.0.wake_function(session.client()).await? {
+            if let Some(function) = wake_trigger::find_function(self.table.name(), session.client()).await? {
                 let name = format!("the trigger function {}", function.name);
                 findings.push(checks::routine("wake_trigger", &name, function.state));
             }
             Ok::<_, Failure>(findings)
         });
         let findings = findings.await;
-        session.finish(findings).map_err(|failure| self.0.error(OPERATION, failure))
+        self.table.finish(session, OPERATION, findings)
     }
 
     async fn sequence(&self, role: &str) -> Result<Finding, Error> {
@@ -192,19 +185,19 @@ impl Checker<'_> {
                 format!("run `GRANT SELECT ON SEQUENCE {name} TO {role}`"),
             ));
         }
-        Ok(match self.0.sequence_lag().await? {
+        Ok(match self.sequence.check_lag().await? {
             Some(lag) => checks::from_message(check, &lag, "advance the sequence with setval"),
             None => Finding::ok(check, "consistent with the table"),
         })
     }
 
     async fn row_security(&self) -> Result<Finding, Error> {
-        let session = self.0.session(Purpose::Other, OPERATION).await?;
+        let session = self.table.session(Purpose::Other, OPERATION).await?;
         let checked = session.within(async {
             for (suffix, needed) in TABLES {
                 let commands: Vec<_> =
                     ["SELECT", "UPDATE"].into_iter().filter(|it| needed.contains(it)).collect();
-                self.0.check_row_security(&session, &[suffix], &commands).await?;
+                self.row_security.check(session.client(), &[suffix], &commands).await?;
             }
             Ok::<_, Failure>(())
         });
@@ -214,26 +207,19 @@ impl Checker<'_> {
             Err(Failure::Mapped(error)) if error.kind() == ErrorKind::PermissionDenied => {
                 Ok(checks::failed("row_security", &error))
             }
-            Err(failure) => Err(self.0.error(OPERATION, failure)),
+            Err(failure) => Err(self.table.error(OPERATION, failure)),
         }
     }
 
     async fn wake_up(&self) -> Result<Finding, Error> {
         let check = "wake_up";
-        if !self.0.options.wake {
+        if !self.notifier.is_enabled() {
             return Ok(Finding::ok(check, "disabled; relays poll"));
         }
-        if self
-            .0
-            .run(Purpose::Other, OPERATION, &self.0.sql.wake_missing, &[])
-            .await?
-            .iter()
-            .any(|row| row.get(0))
-        {
-            let message = format!("{} is empty, so relays only poll", self.0.table.qualified("wake"));
+        if let Some(message) = self.schema.missing_wake_row(OPERATION).await? {
             return Ok(Finding::warning(check, message, "run `posthaste migrate`"));
         }
-        let problem = match crate::wake::listener::probe(self.0.options.clone()).await {
+        let problem = match self.notifier.probe().await {
             Ok(true) => return Ok(Finding::ok(check, "LISTEN receives notifications")),
             Ok(false) => {
                 "LISTEN receives no notifications, as through a pooler in transaction mode".to_owned()
@@ -286,4 +272,13 @@ impl Checker<'_> {
         }
         Ok(Finding::ok("vacuum", "autovacuum is enabled and not overdue"))
     }
+}
+
+fn connection(server: &Row) -> Finding {
+    let name = format!("PostgreSQL {}", server.get::<_, &str>("version"));
+    if server.get("read_only") {
+        let fix = "connect to the primary, with default_transaction_read_only off";
+        return Finding::error("connection", format!("{name} is read-only, and a relay must write"), fix);
+    }
+    Finding::ok("connection", name)
 }

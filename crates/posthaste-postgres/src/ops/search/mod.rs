@@ -1,46 +1,70 @@
 //! Bounded scans for operators: pending and dead rows by position, all others by id.
+//!
+//! A step takes two statements. An `edge_*` statement finds where the step ends, and a `scan_*` statement returns the
+//! matching rows up to there.
+
+use std::sync::Arc;
 
 use posthaste::ops::Entry;
-use posthaste::ops::store::{Enqueued, ScanPage, ScanRequest, Source};
+use posthaste::ops::store::{ScanPage, ScanRequest, Source};
 use posthaste::{Error, Key, MessageId};
 use tokio_postgres::Row;
 use tokio_postgres::types::{FromSqlOwned, ToSql, Type};
 use uuid::Uuid;
 
-use crate::connection::session::{Params, Purpose};
-use crate::ops::bloat::{self, Answer};
-use crate::store::admin::to_info;
-use crate::store::handle::Inner;
+use super::bloat::{self, Scanned};
+use super::inspect::to_info;
+use crate::connection::{Params, Purpose};
 use crate::table::value::{idempotency_key, lane, limit, micros};
+use crate::table::{Table, statements};
+
+statements! {
+    edge_all, edge_aggregate, edge_dead, edge_pending, bitmap_pending,
+    scan_all, scan_aggregate, scan_dead, scan_pending, scan_ids, scan_idempotency_key;
+    fragments: entry_columns, scan_filter
+}
 
 const OPERATION: &str = "listing";
 /// A bitmap scan costs the same for any number of rows, so its steps are always large.
 const BITMAP_ROWS: usize = 32_000;
 
-pub(crate) async fn scan(store: &Inner, request: &ScanRequest) -> Result<ScanPage, Error> {
-    let (sql, aggregate) = (&store.sql, request.aggregate.as_ref());
-    let scan = Scan {
-        store,
-        request,
-        aggregate_type: aggregate.map(Key::aggregate_type),
-        aggregate_id: aggregate.map(Key::aggregate_id),
-    };
-    match &request.source {
-        Source::Pending => scan.pending().await,
-        Source::Dead => {
-            let edge = scan.edge(&sql.edge_dead, request.start_sequence(), Type::INT8).await?;
-            scan.by_sequence(edge, &sql.scan_dead).await
+pub(crate) struct Searcher {
+    table: Arc<Table>,
+    sql: Sql,
+}
+
+impl Searcher {
+    pub(crate) fn new(table: Arc<Table>) -> Self {
+        Self { sql: Sql::new(table.name()), table }
+    }
+
+    pub(crate) async fn scan(&self, request: &ScanRequest) -> Result<ScanPage, Error> {
+        let (sql, aggregate) = (&self.sql, request.aggregate.as_ref());
+        let scan = Scan {
+            table: &self.table,
+            sql,
+            request,
+            aggregate_type: aggregate.map(Key::aggregate_type),
+            aggregate_id: aggregate.map(Key::aggregate_id),
+        };
+        match &request.source {
+            Source::Pending => scan.pending().await,
+            Source::Dead => {
+                let edge = scan.edge(&sql.edge_dead, request.start_sequence(), Type::INT8).await?;
+                scan.by_sequence(edge, &sql.scan_dead).await
+            }
+            Source::AggregateIndex => scan.by_id(&sql.edge_aggregate, &sql.scan_aggregate).await,
+            Source::IdempotencyKeyIndex => scan.lookup(&sql.scan_idempotency_key, &[]).await,
+            Source::Ids(ids) => scan.lookup(&sql.scan_ids, ids).await,
+            _ => scan.by_id(&sql.edge_all, &sql.scan_all).await,
         }
-        Source::AggregateIndex => scan.by_id(&sql.edge_aggregate, &sql.scan_aggregate).await,
-        Source::IdempotencyKeyIndex => scan.lookup(&sql.scan_idempotency_key, &[]).await,
-        Source::Ids(ids) => scan.lookup(&sql.scan_ids, ids).await,
-        _ => scan.by_id(&sql.edge_all, &sql.scan_all).await,
     }
 }
 
-/// All edge statements take the same parameters, and so do all row statements. Not each uses all of them.
+/// One step. All edge statements take the same parameters, and so do all scan statements, even if they ignore some.
 struct Scan<'a> {
-    store: &'a Inner,
+    table: &'a Table,
+    sql: &'a Sql,
     request: &'a ScanRequest,
     aggregate_type: Option<&'a str>,
     aggregate_id: Option<&'a str>,
@@ -48,7 +72,7 @@ struct Scan<'a> {
 
 impl Scan<'_> {
     async fn pending(&self) -> Result<ScanPage, Error> {
-        let (sql, request) = (&self.store.sql, self.request);
+        let (sql, request) = (self.sql, self.request);
         let by_index: Params<'_> = &[
             (&request.start_sequence(), Type::INT8),
             (&limit(request.rows), Type::INT8),
@@ -57,17 +81,17 @@ impl Scan<'_> {
         let by_bitmap: Params<'_> =
             &[by_index[0].clone(), (&limit(BITMAP_ROWS), Type::INT8), by_index[2].clone()];
         match bloat::query(
-            self.store,
+            self.table,
             OPERATION,
             (&sql.edge_pending, by_index),
             (&sql.bitmap_pending, by_bitmap),
         )
         .await?
         {
-            Answer::Index(rows) => {
+            Scanned::Index(rows) => {
                 self.by_sequence(rows.first().and_then(|row| row.get(0)), &sql.scan_pending).await
             }
-            Answer::Bitmap(rows) => {
+            Scanned::Bitmap(rows) => {
                 let ids: Vec<Uuid> = rows.iter().map(|row| row.get(0)).collect();
                 let entries = self.rows(&sql.scan_ids, (ids, Vec::new()), Type::UUID_ARRAY).await?;
                 Ok(ScanPage::by_sequence(request, entries, rows.get(BITMAP_ROWS - 1).map(|row| row.get(1))))
@@ -104,7 +128,7 @@ impl Scan<'_> {
             (&self.aggregate_type, Type::TEXT),
             (&self.aggregate_id, Type::TEXT),
         ];
-        Ok(self.store.run(Purpose::Other, OPERATION, sql, params).await?.first().and_then(|row| row.get(0)))
+        Ok(self.table.query(Purpose::Other, OPERATION, sql, params).await?.first().and_then(|row| row.get(0)))
     }
 
     async fn rows<T: ToSql + Sync>(&self, sql: &str, range: (T, T), ty: Type) -> Result<Vec<Entry>, Error> {
@@ -122,7 +146,7 @@ impl Scan<'_> {
             (&request.only_failed, Type::BOOL),
             (&request.older_than.map(micros), Type::INT8),
         ];
-        Ok(self.store.run(Purpose::Other, OPERATION, sql, params).await?.iter().map(to_entry).collect())
+        Ok(self.table.query(Purpose::Other, OPERATION, sql, params).await?.iter().map(to_entry).collect())
     }
 }
 
@@ -130,21 +154,7 @@ fn to_entry(row: &Row) -> Entry {
     let mut entry = Entry::new(to_info(row), lane(row.get("lane")), row.get("seq"));
     entry.idempotency_key = idempotency_key(row.get("idempotency_key"));
     entry.blocked_by = row.get::<_, Option<_>>("blocked_by").map(MessageId::from_stored);
-    entry.is_delayed = row.get("waits");
-    entry.parks_key = row.get("parks");
+    entry.is_delayed = row.get("is_delayed");
+    entry.parks_key = row.get("parks_key");
     entry
-}
-
-pub(crate) async fn count_enqueued(store: &Inner, mark: Option<i64>) -> Result<Enqueued, Error> {
-    let table = store.table.to_string();
-    let value = |rows: Vec<Row>| rows.first().and_then(|row| row.get::<_, Option<i64>>(0));
-    let last = match value(
-        store.run(Purpose::Other, "counting", &store.sql.last_issued, &[(&table, Type::TEXT)]).await?,
-    ) {
-        None => {
-            value(store.run(Purpose::Other, "counting", &store.sql.newest_sequence, &[]).await?).max(mark)
-        }
-        last => last,
-    };
-    Ok(Enqueued::from_sequence(mark, last.unwrap_or(0)))
 }

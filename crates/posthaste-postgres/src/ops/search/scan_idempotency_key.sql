@@ -1,3 +1,3 @@
 -- The rows with one idempotency key, by the optional index. They are few, so there is no range.
-SELECT {entry:t} FROM {outbox} t
-WHERE t.idempotency_key = $5 AND {matches:t}
+SELECT {entry_columns:t} FROM {outbox} t
+WHERE t.idempotency_key = $5 AND {scan_filter:t}

@@ -9,18 +9,18 @@ WITH ready AS MATERIALIZED (
           UNION ALL
           SELECT seq, aggregate_type, aggregate_id, created_at FROM {outbox}
           WHERE id = ANY ($2) AND (status = 0 AND next_attempt_at IS NULL) IS TRUE) r
-), held AS MATERIALIZED (
+), scheduled AS MATERIALIZED (
     SELECT h.next_attempt_at <= now() AS due, h.aggregate_id <> '' AND EXISTS (
         SELECT FROM {outbox} b WHERE b.aggregate_type = h.aggregate_type AND b.aggregate_id = h.aggregate_id
            AND b.aggregate_id <> '' AND b.next_attempt_at IS NOT NULL AND b.seq < h.seq) AS blocked
     FROM (SELECT seq, aggregate_type, aggregate_id, next_attempt_at FROM {outbox}
           WHERE status = 0 AND next_attempt_at IS NOT NULL LIMIT $1) h
 )
-SELECT (SELECT count(*) FROM ready) AS ready_looked_at,
+SELECT (SELECT count(*) FROM ready) AS ready_examined,
        (SELECT count(*) FROM ready WHERE blocked) AS ready_blocked,
-       (SELECT count(*) FROM held) AS held_looked_at,
-       (SELECT count(*) FROM held WHERE blocked) AS held_blocked,
-       (SELECT count(*) FROM held WHERE due AND NOT blocked) AS due,
+       (SELECT count(*) FROM scheduled) AS scheduled_examined,
+       (SELECT count(*) FROM scheduled WHERE blocked) AS scheduled_blocked,
+       (SELECT count(*) FROM scheduled WHERE due AND NOT blocked) AS due,
        (SELECT count(*) FROM (SELECT FROM {outbox} WHERE status = -1 LIMIT $1) d) AS dead,
        (SELECT count(DISTINCT lane) FROM {outbox_lane} WHERE lane >= 0) AS lanes,
        (SELECT count(DISTINCT l.lane) FROM {outbox_lane} l JOIN {outbox_relay} r ON r.id = l.owner

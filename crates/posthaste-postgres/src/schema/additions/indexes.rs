@@ -1,5 +1,6 @@
-//! Optional indexes, built without blocking writes (ADR 0040).
+//! Optional indexes, built without blocking writes.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use posthaste::dialect::{PostgresTable, quote};
@@ -8,19 +9,20 @@ use tokio_postgres::Client;
 use tokio_postgres::error::SqlState;
 use tokio_postgres::types::Type;
 
-use crate::connection::direct::is_direct_to_primary;
-use crate::connection::session::Purpose;
+use crate::connection::{Purpose, is_direct_to_primary};
 use crate::error::Failure;
-use crate::store::handle::Inner;
+use crate::table::{Table, statements};
 
-struct Index {
-    addition: &'static str,
+statements! { index_state, index_targets }
+
+pub(super) struct Index {
+    pub(super) addition: &'static str,
     /// Appended to the name of the table or partition.
     suffix: &'static str,
     definition: &'static str,
 }
 
-const INDEXES: [Index; 2] = [
+pub(super) const INDEXES: [Index; 2] = [
     Index {
         addition: Addition::IDEMPOTENCY_KEY_INDEX,
         suffix: "by_idempotency_key",
@@ -34,63 +36,53 @@ const INDEXES: [Index; 2] = [
 ];
 
 const BUILD_TIMEOUT: Duration = Duration::from_hours(24);
-const ATTEMPTS: u32 = 5;
-const RETRY_PAUSE: Duration = Duration::from_secs(1);
+const MAX_ATTEMPTS: u32 = 5;
+const RETRY_DELAY: Duration = Duration::from_secs(1);
 
-impl Inner {
-    pub(crate) async fn additions(&self) -> Result<Vec<Addition>, Error> {
-        let mut additions = Vec::new();
-        for index in &INDEXES {
-            let (table, name) = (self.table.to_string(), self.table.qualified(index.suffix));
-            let params = [(&table as _, Type::TEXT), (&name as _, Type::TEXT)];
-            let rows =
-                self.run(Purpose::Other, "listing schema additions", &self.sql.index_state, &params).await?;
-            additions.push(Addition::new(index.addition, rows.first().is_some_and(|row| row.get(0))));
-        }
-        additions.push(self.enqueue_function().await?);
-        additions.push(self.relay_health().await?);
-        Ok(additions)
+pub(super) struct Indexes {
+    table: Arc<Table>,
+    sql: Sql,
+}
+
+impl Indexes {
+    pub(super) fn new(table: Arc<Table>) -> Self {
+        Self { sql: Sql::new(table.name()), table }
     }
 
-    pub(crate) async fn apply_addition(&self, name: &str) -> Result<bool, Error> {
-        let index = INDEXES.iter().find(|index| index.addition == name);
-        let others = [Addition::ENQUEUE_FUNCTION, Addition::RELAY_HEALTH];
-        let offered = [INDEXES.map(|index| index.addition), others].concat();
-        if !offered.contains(&name) {
-            return Err(Addition::unknown(name, &offered));
-        }
-        if !self.pending_migrations().await?.is_empty() {
-            return Err(Error::new(
-                ErrorKind::NotMigrated,
-                "migrations are pending; run `posthaste migrate`",
-            ));
-        }
-        if name == Addition::RELAY_HEALTH {
-            return self.add_relay_health().await;
-        }
-        let Some(index) = index else { return self.add_enqueue_function().await };
+    pub(super) async fn is_applied(&self, operation: &str, index: &Index) -> Result<bool, Error> {
+        let (table, name) = (self.table.name().to_string(), self.table.name().qualified(index.suffix));
+        let params = [(&table as _, Type::TEXT), (&name as _, Type::TEXT)];
+        let rows = self.table.query(Purpose::Other, operation, &self.sql.index_state, &params).await?;
+        Ok(rows.first().is_some_and(|row| row.get(0)))
+    }
+
+    /// Returns `false` if the index already exists and is valid.
+    pub(super) async fn apply(&self, index: &Index) -> Result<bool, Error> {
         let added = tokio::time::timeout(BUILD_TIMEOUT, self.add_index(index)).await;
         added.unwrap_or(Err(Failure::TimedOut)).map_err(|failure| {
-            failure.into_error(&format!("adding {name}"), &format!("ownership of {}", self.table))
+            failure.into_error(
+                &format!("adding {}", index.addition),
+                &format!("ownership of {}", self.table.name()),
+            )
         })
     }
 
     async fn add_index(&self, index: &Index) -> Result<bool, Failure> {
-        let client = self.connections.start().await?;
-        if self.index_validity(&client, &self.table, index).await? == Some(true) {
+        let client = self.table.connections().dedicated().await?;
+        if self.index_validity(&client, self.table.name(), index).await? == Some(true) {
             return Ok(false);
         }
         self.lock_additions(&client).await?;
-        if self.index_validity(&client, &self.table, index).await? == Some(true) {
+        if self.index_validity(&client, self.table.name(), index).await? == Some(true) {
             return Ok(false);
         }
         let mut attempt = 1;
         loop {
             match self.build_index(&client, index).await {
-                Err(Failure::Driver(error)) if attempt < ATTEMPTS && is_transient(&error) => attempt += 1,
+                Err(Failure::Driver(error)) if attempt < MAX_ATTEMPTS && is_transient(&error) => attempt += 1,
                 built => return built.map(|()| true),
             }
-            tokio::time::sleep(RETRY_PAUSE).await;
+            tokio::time::sleep(RETRY_DELAY).await;
         }
     }
 
@@ -102,9 +94,10 @@ impl Inner {
             return Err(Error::new(ErrorKind::InvalidInput, text).into());
         }
         // A statement that waited for the lock would hold a snapshot, and the running build would deadlock on that.
-        let lock = format!("SELECT WHERE pg_try_advisory_lock({})", self.table.lock_key().wrapping_add(2));
+        let lock =
+            format!("SELECT WHERE pg_try_advisory_lock({})", self.table.name().lock_key().wrapping_add(2));
         while client.query_typed(&lock, &[]).await?.is_empty() {
-            tokio::time::sleep(RETRY_PAUSE).await;
+            tokio::time::sleep(RETRY_DELAY).await;
         }
         Ok(())
     }
@@ -115,8 +108,9 @@ impl Inner {
         };
         // A concurrent build waits for older transactions, but no write waits for it.
         client.batch_execute("SET statement_timeout = 0; SET lock_timeout = 0").await?;
-        for row in
-            client.query_typed(&self.sql.index_targets, &[(&self.table.to_string(), Type::TEXT)]).await?
+        for row in client
+            .query_typed(&self.sql.index_targets, &[(&self.table.name().to_string(), Type::TEXT)])
+            .await?
         {
             let table = PostgresTable::new(row.get(0), row.get(1))?;
             match self.index_validity(client, &table, index).await? {
@@ -131,10 +125,10 @@ impl Inner {
             tracing::info!(%table, addition = index.addition, "building an index");
             client.batch_execute(&format!("CREATE INDEX CONCURRENTLY {}", on(&table))).await?;
         }
-        if self.index_validity(client, &self.table, index).await? != Some(true) {
-            // The index of a partitioned table adopts those of its partitions. Writes queue behind its lock request.
+        if self.index_validity(client, self.table.name(), index).await? != Some(true) {
+            // The index of a partitioned table adopts those of its partitions. Writes wait while it requests its lock.
             client
-                .batch_execute(&format!("SET lock_timeout = '1s'; CREATE INDEX {}", on(&self.table)))
+                .batch_execute(&format!("SET lock_timeout = '1s'; CREATE INDEX {}", on(self.table.name())))
                 .await?;
         }
         Ok(())
@@ -154,7 +148,7 @@ impl Inner {
     }
 }
 
-/// Whether the build lost against another transaction, or a partition was dropped during it.
+/// Whether the build conflicted with another transaction, or a partition was dropped during it.
 fn is_transient(error: &tokio_postgres::Error) -> bool {
     matches!(
         error.code(),

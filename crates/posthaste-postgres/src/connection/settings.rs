@@ -1,0 +1,62 @@
+//! The server settings under which statements run: per session on a direct connection, and otherwise per transaction.
+//!
+//! The isolation level does not depend on the server's default. The planner settings make each statement use its index
+//! regardless of statistics: an outbox is usually empty, and a table that was analysed while empty gets sequential
+//! scans.
+
+use std::time::Duration;
+
+/// The commands that begin a transaction.
+#[derive(Debug)]
+pub(crate) struct Begin {
+    /// `BEGIN`, followed by all settings as `SET LOCAL`, for a server session that may be shared.
+    pub(crate) with_settings: String,
+    plain: String,
+    is_read: bool,
+}
+
+impl Begin {
+    pub(crate) fn write(timeout: Duration) -> Self {
+        Self::new("", timeout)
+    }
+
+    /// A relay must read from a primary: a standby may lag, and does not see the primary's open transactions.
+    /// `READ WRITE` makes a standby reject the transaction.
+    pub(super) fn read(timeout: Duration) -> Self {
+        Self { is_read: true, ..Self::new(" READ WRITE", timeout) }
+    }
+
+    fn new(mode: &str, timeout: Duration) -> Self {
+        let plain = format!("BEGIN ISOLATION LEVEL READ COMMITTED{mode}");
+        let settings: Vec<_> = settings(timeout).into_iter().map(|it| format!("; SET LOCAL {it}")).collect();
+        Self { with_settings: plain.clone() + &settings.concat() + &raw_text(true), plain, is_read: false }
+    }
+
+    /// The command for a direct connection, or `None` if the statements need no explicit transaction.
+    pub(super) fn direct(&self, statements: usize) -> Option<&str> {
+        (statements > 1 && !self.is_read).then_some(self.plain.as_str())
+    }
+}
+
+/// The commands that configure a direct connection.
+pub(super) fn session_settings(timeout: Duration) -> String {
+    let extra = ["default_transaction_isolation = 'read committed'", "plan_cache_mode = force_generic_plan"];
+    let all = settings(timeout).into_iter().chain(extra.map(str::to_owned));
+    all.map(|it| format!("SET {it}")).collect::<Vec<_>>().join("; ") + &raw_text(false)
+}
+
+/// Makes an `SQL_ASCII` database send text unchecked. Otherwise one value that is not UTF-8 fails the whole statement.
+fn raw_text(is_local: bool) -> String {
+    format!(
+        "; SELECT set_config('client_encoding', 'SQL_ASCII', {is_local}) WHERE getdatabaseencoding() = 'SQL_ASCII'"
+    )
+}
+
+fn settings(timeout: Duration) -> Vec<String> {
+    let millis = timeout.as_millis().max(1);
+    let timeouts = ["statement_timeout", "lock_timeout", "idle_in_transaction_session_timeout"];
+    let planner = ["enable_seqscan", "enable_bitmapscan", "enable_hashjoin", "enable_mergejoin", "jit"]
+        .map(|it| format!("{it} = off"));
+    let parallel = ["max_parallel_workers_per_gather = 0".to_owned()];
+    timeouts.map(|it| format!("{it} = {millis}")).into_iter().chain(planner).chain(parallel).collect()
+}

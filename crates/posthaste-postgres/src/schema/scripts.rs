@@ -1,0 +1,78 @@
+//! The schema versions, and the SQL of their migrations. Nothing here needs a connection.
+
+use posthaste::dialect::{PostgresTable, literal};
+use posthaste::{Error, ErrorKind, Migration};
+
+use super::wake_trigger;
+use crate::options::PostgresOptions;
+use crate::table::sql::dollar_quote;
+
+pub(super) const OUTBOX: i64 = 1;
+pub(crate) const INBOX: i64 = 2;
+const DESTINATIONS: i64 = 3;
+pub(super) const NEWEST: i64 = DESTINATIONS;
+pub(crate) const ALL_VERSIONS: [i64; 3] = [OUTBOX, INBOX, DESTINATIONS];
+
+/// The storage parameters of the outbox or a partition. The first migration explains them.
+pub(crate) const STORAGE: &str =
+    " WITH (autovacuum_vacuum_scale_factor = 0.01, autovacuum_vacuum_threshold = 5000,
+    autovacuum_vacuum_insert_scale_factor = 0.05, autovacuum_analyze_scale_factor = 0.05)";
+/// Part of a released migration, including its comment.
+const DEFAULT_PARTITION: &str =
+    "-- Takes what no other partition takes, so that an INSERT never fails for want of one.
+CREATE TABLE {outbox_default} PARTITION OF {outbox} DEFAULT;
+";
+
+/// All migrations, for this table and these options.
+pub(crate) fn migrations(table: &PostgresTable, options: &PostgresOptions) -> Vec<Migration> {
+    let (partition_by, partitions) = match options.partition {
+        None => (STORAGE, ""),
+        Some(_) => (" PARTITION BY RANGE (id)", DEFAULT_PARTITION),
+    };
+    let migration = |version, name: &str, template: &str| {
+        let template = template.replace("{partition}", partition_by).replace("{partitions}", partitions);
+        // The braces of the empty JSON object are not a placeholder.
+        let parts = template.split("'{}'").map(|part| table.fill_names(part, options.lanes));
+        let mut sql = parts.collect::<Vec<_>>().join("'{}'");
+        if version == OUTBOX && options.wake_trigger {
+            sql.push('\n');
+            sql.push_str(&wake_trigger::sql(table));
+        }
+        Migration { version, name: name.to_owned(), sql }
+    };
+    vec![
+        migration(OUTBOX, "outbox", include_str!("../migrations/0001_outbox.sql")),
+        migration(INBOX, "inbox", include_str!("../migrations/0002_inbox.sql")),
+        migration(DESTINATIONS, "destinations", include_str!("../migrations/0003_destinations.sql")),
+    ]
+}
+
+/// Wraps a migration in a block that does nothing if the history already has it.
+pub(crate) fn repeatable(table: &PostgresTable, Migration { version, sql, .. }: &Migration) -> String {
+    let history = table.qualified("migrations");
+    let body = format!(
+        "BEGIN\nIF to_regclass({}) IS NOT NULL THEN\n    \
+         IF EXISTS (SELECT FROM {history} WHERE version = {version}) THEN RETURN; END IF;\nEND IF;\n\n{}\nEND",
+        literal(&history),
+        sql.trim_end()
+    );
+    let delimiter = dollar_quote("migration", &body);
+    format!("DO {delimiter}\n{body}\n{delimiter};\n")
+}
+
+/// Checks that this program supports the newest applied migration.
+pub(crate) fn check_version(version: Option<i64>) -> Result<(), Error> {
+    match version {
+        Some(version) if version > NEWEST => {
+            let text = format!(
+                "the tables have schema version {version}, but this program supports versions up to {NEWEST}; \
+                 upgrade it"
+            );
+            Err(Error::new(ErrorKind::SchemaTooNew, text))
+        }
+        Some(_) => Ok(()),
+        None => {
+            Err(Error::new(ErrorKind::NotMigrated, "the outbox has no migrations; run `posthaste migrate`"))
+        }
+    }
+}

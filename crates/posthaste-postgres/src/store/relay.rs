@@ -1,0 +1,59 @@
+//! The relay's interface.
+
+use async_trait::async_trait;
+use posthaste::dialect::{Selection, refused_outcome};
+use posthaste::{
+    BeginAttempt, Error, FetchRequest, Fetched, LeaseRequest, Leases, Page, ReadRequest, RelayId,
+    RelayReport, SettleReport, SettleRequest, Store, UpkeepReport, UpkeepRequest,
+};
+
+use super::handle::PostgresStore;
+
+#[async_trait]
+impl Store for PostgresStore {
+    async fn lease(&self, request: &LeaseRequest) -> Result<Leases, Error> {
+        self.jobs().await?.leaser.lease(request, None).await
+    }
+
+    async fn renew(&self, request: &LeaseRequest, report: &RelayReport) -> Result<Leases, Error> {
+        self.jobs().await?.leaser.lease(request, Some(report)).await
+    }
+
+    async fn leave(&self, relay: RelayId) -> Result<(), Error> {
+        let jobs = self.jobs().await?;
+        jobs.notifier.forget(relay);
+        jobs.leaser.leave(relay).await
+    }
+
+    async fn read(&self, request: &ReadRequest) -> Result<Page, Error> {
+        Ok(self.jobs().await?.reader.fetch(&Selection::read(request)).await?.page)
+    }
+
+    async fn fetch(&self, request: &FetchRequest) -> Result<Fetched, Error> {
+        self.jobs().await?.reader.fetch(&Selection::fetch(request)).await
+    }
+
+    async fn begin_attempt(&self, attempt: &BeginAttempt) -> Result<bool, Error> {
+        self.jobs().await?.settler.begin_attempt(attempt).await.map_err(refused_outcome)
+    }
+
+    async fn settle(&self, request: &SettleRequest) -> Result<SettleReport, Error> {
+        self.jobs().await?.settler.settle(request).await.map_err(refused_outcome)
+    }
+
+    async fn upkeep(&self, request: &UpkeepRequest) -> Result<UpkeepReport, Error> {
+        self.jobs().await?.maintenance.run(request).await
+    }
+
+    async fn paused(&self) -> Result<Vec<String>, Error> {
+        self.jobs().await?.leaser.paused().await
+    }
+
+    async fn set_idle(&self, relay: RelayId, idle: bool) -> Result<(), Error> {
+        self.jobs().await?.notifier.set_idle(relay, idle).await
+    }
+
+    async fn rung(&self) {
+        self.waker().woken().await;
+    }
+}
