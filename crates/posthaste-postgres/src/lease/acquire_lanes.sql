@@ -1,8 +1,8 @@
--- Takes lanes whose rows were locked, if they are still free: this statement sees what was committed before they were
--- locked, and so a lease that was renewed in the meantime. Holds that stood in the way end. Answers with the lanes that were
--- taken from a relay whose lease ran out.
+-- Acquires the locked lanes that are still free. This statement's snapshot includes everything committed before they
+-- were locked, and so any lease that was renewed meanwhile. Conflicting assignments are revoked. Returns the lanes that
+-- were taken over from an expired lease.
 --
--- $1 the relay; $2, $3 the rows that were locked; $4 the destinations that lanes are wanted for.
+-- $1 the relay; $2, $3 the locked rows; $4 the destinations for which lanes are wanted.
 WITH owned AS MATERIALIZED (
     SELECT lane, destination, owner FROM {outbox_lane} WHERE lane = ANY ($2) AND owner IS NOT NULL
 ), held AS MATERIALIZED (

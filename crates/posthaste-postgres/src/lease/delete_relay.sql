@@ -1,2 +1,2 @@
--- Removes the relay from the table of relays.
+-- Deletes the row of a relay that is leaving.
 DELETE FROM {outbox_relay} WHERE id = $1

@@ -1,2 +1,2 @@
--- What the relay holds. Its lanes are locked by this transaction.
+-- The relay's lanes, which this transaction has locked.
 SELECT lane, destination, token FROM {outbox_lane} WHERE owner = $1 AND lane >= 0

@@ -1,8 +1,9 @@
--- Finds free lanes, and locks all rows that have to do with them, to take them in the next statement. Rows that somebody has
--- locked are being renewed, settled or taken, and are left alone. Whoever takes a lane, for whatever destination, locks its row
--- of `default`, so that two never take the same at once.
+-- Finds free lanes and locks every row that conflicts with them, for acquire_lanes.sql. Rows that are already locked
+-- are being renewed, settled or acquired, and are skipped. Acquiring a lane for any destination locks its `default`
+-- row, so two relays never acquire the same lane concurrently.
 --
--- $1 the relay; $2, $3 destinations, and how many lanes are wanted for each; $4, $5 lanes and destinations not to take.
+-- $1 the relay; $2, $3 the destinations, and the number of lanes wanted for each; $4, $5 lanes and destinations to
+-- exclude.
 WITH held AS MATERIALIZED (
     SELECT lane, destination FROM {outbox_lane}
     WHERE owner = $1 OR owner IN (SELECT id FROM {outbox_relay} WHERE leased_until > now())

@@ -1,5 +1,5 @@
--- Locks the lanes that the relay holds, in order, so that nobody takes one while the lease is being renewed: whoever
--- wants to take a lane skips those that are locked. Returns a row for each destination.
+-- Locks the relay's lanes in order, so that no other relay takes one during the renewal: lock_free_lanes.sql skips
+-- locked rows. Returns a row for each destination in $2.
 WITH held AS MATERIALIZED (
     SELECT lane, destination, token FROM {outbox_lane} WHERE owner = $1 AND lane >= 0 ORDER BY lane, destination FOR SHARE
 )

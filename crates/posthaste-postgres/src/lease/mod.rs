@@ -1,7 +1,7 @@
 //! Leases: which relay holds which lane, for which destination, and until when.
 //!
-//! A relay has one lease, in its row of the relay table, and the lane table names the owner of each lane. Every change of
-//! owner increments the lane's token, which fences the previous owner's settles.
+//! A relay has one lease, in its row of the relay table, and the lane table names the owner of each lane. Every change
+//! of owner increments the lane's token, which fences the previous owner's settles.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -54,8 +54,8 @@ impl Leaser {
         }
     }
 
-    /// Renews the lease and acquires free lanes, in one transaction. It locks the held lanes, locks free ones, and checks
-    /// those again in a new snapshot before it acquires them, so that it never misses a concurrent renewal.
+    /// Renews the lease and acquires free lanes, in one transaction. It locks the held lanes, locks free ones, and
+    /// checks those again in a new snapshot before it acquires them, so that it never misses a concurrent renewal.
     pub(crate) async fn lease(
         &self,
         request: &LeaseRequest,
@@ -227,7 +227,8 @@ impl Leaser {
         Ok(lanes.iter().filter_map(lease).collect())
     }
 
-    /// Acquires up to `wanted` free lanes for each destination. Returns those that were taken over from an expired lease.
+    /// Acquires up to `wanted` free lanes for each destination. Returns those that were taken over from an expired
+    /// lease.
     async fn acquire(
         &self,
         client: &Client,

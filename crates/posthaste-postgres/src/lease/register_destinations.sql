@@ -1,5 +1,5 @@
--- Notes destinations that no relay served before, and makes their rows. Of two relays that bring some at the same moment one
--- may find its numbers taken: then it does so with its next renewal.
+-- Registers destinations that no relay has served before, and creates their lane rows. If two relays do this
+-- concurrently, one may find its numbers in use. It then tries again at its next renewal.
 WITH registered AS (
     INSERT INTO {outbox_destination} (name, number)
     SELECT w.name, CASE WHEN w.name = 'default' THEN 0 ELSE w.ord + (SELECT coalesce(max(number), 0) FROM {outbox_destination}) END

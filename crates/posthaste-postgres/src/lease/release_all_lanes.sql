@@ -1,4 +1,4 @@
--- Gives everything back, the upkeep too.
+-- Releases all of the relay's lanes, and its maintenance lease.
 WITH held AS MATERIALIZED (
     SELECT lane, destination FROM {outbox_lane} WHERE owner = $1 ORDER BY lane, destination FOR UPDATE
 )

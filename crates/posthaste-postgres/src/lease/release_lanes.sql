@@ -1,4 +1,4 @@
--- Gives lanes back: $2 lanes, $3 for which destination each.
+-- Releases lanes. $1 the relay; $2, $3 the lanes and their destinations.
 WITH released AS MATERIALIZED (
     SELECT lane, destination FROM {outbox_lane}
     WHERE owner = $1 AND lane >= 0 AND ((lane, destination) IN (SELECT * FROM unnest($2, $3))) IS TRUE

@@ -1,4 +1,4 @@
--- Renews the lease: one narrow row, updated in place.
+-- Renews the lease by updating one narrow row in place.
 INSERT INTO {outbox_relay} AS r (id, name, leased_until, destinations, unrouted)
 VALUES ($1, $2, now() + $3 * interval '1 microsecond', $4, $5)
 ON CONFLICT (id) DO UPDATE SET name = excluded.name, leased_until = excluded.leased_until,

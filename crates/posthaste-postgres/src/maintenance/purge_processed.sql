@@ -1,5 +1,5 @@
--- Deletes up to $4 old processed rows along the primary key, of at most $3 rows looked at behind $1. Locked rows are skipped
--- and do not use up the limit. They are counted unless the limit was reached.
+-- Examines up to $3 rows after the id $1 in primary key order, and deletes up to $4 that were processed more than $2
+-- microseconds ago. Locked rows are skipped and do not use up the limit. They are counted unless the limit was reached.
 WITH examined AS MATERIALIZED (
     SELECT id, status, processed_at FROM {outbox} WHERE id > $1 ORDER BY id LIMIT $3
 ), expired AS MATERIALIZED (

@@ -1,2 +1,2 @@
--- Forgets relays whose lease was over a day ago.
+-- Deletes the relays whose lease expired more than a day ago.
 DELETE FROM {outbox_relay} WHERE leased_until < now() - interval '1 day'

@@ -1,8 +1,9 @@
 //! Keeps operators' queries on pending rows fast when the table needs a vacuum.
 //!
-//! Until then, the `ready` index can hold millions of entries for processed rows. An index scan checks each in the table,
-//! lane by lane, and so reads every page once per lane. A bitmap scan reads each page once, but cannot stop early or mark
-//! the entries as dead. A query therefore gets a short time with an index scan before it falls back to a bitmap scan.
+//! Until then, the `ready` index can hold millions of entries for processed rows. An index scan checks each in the
+//! table, lane by lane, and so reads every page once per lane. A bitmap scan reads each page once, but cannot stop
+//! early or mark the entries as dead. A query therefore gets a short time with an index scan before it falls back to a
+//! bitmap scan.
 
 use posthaste::Error;
 use tokio_postgres::Row;

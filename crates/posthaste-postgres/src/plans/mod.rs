@@ -142,8 +142,8 @@ async fn side_tables_of_every_size_are_read_by_index() {
     fixture.drop_schema().await;
 }
 
-/// Analysing a table after all its messages were deleted gives the worst statistics: pages without rows. The planner then
-/// expects no rows, however much the table grows.
+/// Analysing a table after all its messages were deleted gives the worst statistics: pages without rows. The planner
+/// then expects no rows, however much the table grows.
 #[tokio::test]
 async fn table_analysed_while_drained_is_read_by_index_as_it_grows() {
     let fixture = Fixture::new().await;

@@ -1,7 +1,7 @@
 //! The physical locations of rows that were read and are not yet settled.
 //!
-//! A settle that finds a row by its `ctid` needs no index lookup. A cached `ctid` is only a hint: an update moves the row,
-//! and another row can reuse the location. The settle therefore also checks each row's id.
+//! A settle that finds a row by its `ctid` needs no index lookup. A cached `ctid` is only a hint: an update moves the
+//! row, and another row can reuse the location. The settle therefore also checks each row's id.
 
 use std::collections::HashMap;
 use std::error::Error;
@@ -10,8 +10,8 @@ use std::sync::{Mutex, PoisonError};
 use bytes::BytesMut;
 use tokio_postgres::types::{FromSql, IsNull, ToSql, Type, to_sql_checked};
 
-/// The minimum number of entries that are kept, which is more than a relay buffers. The entries of records that it evicts
-/// without settling are discarded after at least this many newer ones.
+/// The minimum number of entries that are kept, which is more than a relay buffers. The entries of records that it
+/// evicts without settling are discarded after at least this many newer ones.
 const GENERATION_SIZE: usize = 16_384;
 
 /// A page number and a row's index in that page: PostgreSQL's `tid`.

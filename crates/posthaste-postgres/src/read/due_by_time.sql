@@ -1,5 +1,6 @@
--- Due rows from the waiting index, without payloads. The first arm returns rows in index order, which is arbitrary among
--- equal times. The second reads all rows of one time and returns one entry per key. schedule.rs explains their use.
+-- Due rows from the waiting index, without payloads. The first arm returns rows in index order, which is arbitrary
+-- among equal times. The second reads all rows of one time and returns one entry per key. schedule.rs explains their
+-- use.
 --
 -- $1..$5 the ranges: lane, time, the position after which to start within that time, limit, whether to group.
 -- $6 the excluded positions.

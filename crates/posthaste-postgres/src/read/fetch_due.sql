@@ -1,13 +1,14 @@
 -- fetch.sql for an outbox with scheduled rows. It also loads the due rows that the search chose ($5), and returns each
 -- key's blocker: its first scheduled row that is neither chosen nor admitted ($10). The search used earlier snapshots,
--- so order rests on this statement alone.
+-- so ordering depends on this statement alone.
 --
 -- If the search was omitted, $4 has for each scan the time from which it would have started. If a row is due there, the
--- statement says so and reads nothing else.
+-- statement reports that and reads nothing else.
 --
 -- A first pass over the ready rows collects their keys, so that each key takes at most one probe. A probe visits every
--- partition, so if few rows can block, those are read instead and only their keys are probed. Keys that are blocked from their
--- first row on get no payloads. Sets of keys pass through arrays, whose small row estimate guarantees a hashed subplan.
+-- partition, so if few rows can block, those are read instead and only their keys are probed. Keys that are blocked
+-- from their first row on get no payloads. Sets of keys pass through arrays, whose small row estimate guarantees a
+-- hashed subplan.
 WITH {schedule_checks:}, missed AS MATERIALIZED (
     SELECT FROM unnest($1, $4) AS s(lane, since) CROSS JOIN LATERAL (
         SELECT FROM {outbox} t

@@ -1,5 +1,5 @@
--- What a read tells besides rows: the revisions of lanes in which anything was ever changed behind a relay's back (of all others it
--- is 0), and whether any row may be scheduled.
+-- The result rows that are not messages. Kind 0 is the revision of a lane, which is nonzero only if something other
+-- than a relay has changed its rows. Kind 4 reports that a row may be scheduled.
 SELECT 0::smallint AS kind, 0::bigint AS ord, NULL::bigint AS seq, NULL::uuid AS id, l.lane, NULL AS event_type,
        NULL AS aggregate_type, NULL AS aggregate_id, NULL::bytea AS payload, NULL::integer AS size, NULL AS content_type,
        NULL AS headers, NULL AS idempotency_key, NULL::integer AS attempts, NULL::timestamptz AS created_at,

@@ -1,3 +1,3 @@
--- Loads payloads that fetch.sql left out because of their size. They never change, so that another snapshot does no harm;
--- a message that is not pending any more was settled by somebody else meanwhile.
+-- Loads the payloads that fetch.sql omitted because of their size. Payloads never change, so a later snapshot is safe.
+-- A message that is no longer pending was settled by another session meanwhile.
 SELECT id, payload FROM {outbox} WHERE id = ANY ($1) AND status = 0

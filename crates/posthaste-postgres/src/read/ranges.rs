@@ -7,9 +7,9 @@ use crate::table::value::sequence;
 
 /// How many positions a lane may be ahead of the slowest one before it reads fewer rows.
 ///
-/// A heap page holds rows of many lanes. With equal limits, lanes with fewer messages pull ahead in a backlog, and each lane
-/// then reads and writes the same page again. This many rows fit in the default `shared_buffers`. A smaller lead writes more
-/// WAL: when all rows of a page are settled at once, none of their new versions fits on it.
+/// A heap page holds rows of many lanes. With equal limits, lanes with fewer messages pull ahead in a backlog, and each
+/// lane then reads and writes the same page again. This many rows fit in the default `shared_buffers`. A smaller lead
+/// writes more WAL: when all rows of a page are settled at once, none of their new versions fits on it.
 const MAX_LEAD: i64 = 32_768;
 /// A lane that is too far ahead divides its limit by this. It never stops, so no backlog blocks another lane.
 const SLOWDOWN: usize = 4;

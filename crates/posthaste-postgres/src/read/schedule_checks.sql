@@ -1,5 +1,5 @@
--- Two checks that save many probes: if no row blocks a key, no key is blocked, and if no row is scheduled, none is due. They
--- run only while the index is small, because one that has held many rows may be full of dead entries.
+-- Two checks that save many probes: if no row blocks a key, no key is blocked, and if no row is scheduled, none is due.
+-- They run only while the index is small, because one that has held many rows may be full of dead entries.
 is_large AS MATERIALIZED (
     SELECT {index_size:outbox_held_back} NOT BETWEEN 1 AND 65536 AS held_back,
            {index_size:outbox_waiting} NOT BETWEEN 1 AND 65536 AS waiting

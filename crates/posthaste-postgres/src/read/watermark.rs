@@ -1,10 +1,10 @@
 //! The visibility watermark: the position at or below which no new row can appear.
 //!
 //! An `INSERT` first locks the table, then draws a position from the sequence, and holds the lock until its transaction
-//! ends. Suppose that the sequence has issued all positions up to P, and that the lock table, read after that, shows the
-//! holders H. Every open transaction with a position up to P is then in H. As soon as a reading of the lock table shows
-//! no member of H (which may be that first reading), all those transactions have ended. A query that starts after that
-//! reading sees every row up to P that will ever exist, so P becomes the watermark.
+//! ends. Suppose that the sequence has issued all positions up to P, and that the lock table, read after that, shows
+//! the holders H. Every open transaction with a position up to P is then in H. As soon as a reading of the lock table
+//! shows no member of H (which may be that first reading), all those transactions have ended. A query that starts after
+//! that reading sees every row up to P that will ever exist, so P becomes the watermark.
 //!
 //! Readers, and transactions on other tables, do not take this lock and so do not delay the watermark.
 

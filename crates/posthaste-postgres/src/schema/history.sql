@@ -1,2 +1,2 @@
--- The migrations that were applied.
+-- The applied migrations.
 SELECT version, name FROM {outbox_migrations} ORDER BY version

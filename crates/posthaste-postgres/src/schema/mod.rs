@@ -1,7 +1,7 @@
 //! The outbox's database objects: creating, finding and checking them.
 //!
-//! `migrator.rs` applies the SQL of `scripts.rs` under the lock of `lock.rs`, with `restore.rs` and `wake_trigger.rs` as
-//! further steps. `additions/` installs the optional objects. `search_path.rs` finds the schema of an unqualified
+//! `migrator.rs` applies the SQL of `scripts.rs` under the lock of `lock.rs`, with `restore.rs` and `wake_trigger.rs`
+//! as further steps. `additions/` installs the optional objects. `search_path.rs` finds the schema of an unqualified
 //! outbox. `row_security.rs` and `sequence.rs` detect setups in which messages would be hidden or reordered.
 
 pub(crate) mod additions;

@@ -36,7 +36,8 @@ impl Restorer {
         Self { sql: Sql::new(table.name()), table, row_security }
     }
 
-    /// The migration that restores the missing rows, if any. `unrecorded` are applied migrations that the history lacks.
+    /// The migration that restores the missing rows, if any. `unrecorded` are applied migrations that the history
+    /// lacks.
     pub(super) async fn migration(
         &self,
         client: &Client,

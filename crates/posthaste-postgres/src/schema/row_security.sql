@@ -1,5 +1,6 @@
--- For each table ($1) under row-level security and each command ($2), an expression that is true if the policies pass every
--- row to this role. A condition that refers to a column counts as false; others are left for the caller to evaluate.
+-- For each table ($1) under row-level security and each command ($2), an expression that is true if the policies pass
+-- every row to this role. A condition that refers to a column counts as false; others are left for the client to
+-- evaluate.
 SELECT t.name, c.command, quote_ident(current_user) AS role,
        format('(%s) AND %s', coalesce(string_agg(p.condition, ' OR ') FILTER (WHERE p.polpermissive), 'false'),
               coalesce(string_agg(p.condition, ' AND ') FILTER (WHERE NOT p.polpermissive), 'true')) AS passes_all

@@ -1,5 +1,6 @@
--- What stands under the outbox's name: whether the table is there, whether its migrations are recorded, whether
--- that record is ours, and whether a trigger calls for plain INSERTs.
+-- The objects that exist under the outbox's names. Only an outbox has a generated column named lane.
+--
+-- $1 the table, $2 its migration history, $3 its inbox, $4 its schema, $5 its wake trigger.
 SELECT to_regclass($1) IS NOT NULL AS has_table, to_regclass($2) IS NOT NULL AS has_history,
        to_regclass($3) IS NOT NULL AS has_inbox, to_regnamespace($4) IS NOT NULL AS has_schema,
        EXISTS (SELECT FROM pg_catalog.pg_attribute WHERE attrelid = to_regclass($1) AND attname = 'lane'
@@ -7,7 +8,7 @@ SELECT to_regclass($1) IS NOT NULL AS has_table, to_regclass($2) IS NOT NULL AS 
        EXISTS (SELECT FROM pg_catalog.pg_trigger WHERE tgrelid = to_regclass($1) AND (tgname = $5
                -- The trigger keeps its name when the table is renamed.
                OR tgname ~ '_call$' AND pg_get_functiondef(tgfoid) ~ 'PERFORM pg_notify.* WHERE idle;')) AS has_wake_trigger,
-       -- The migrations whose tables and columns exist, whatever the history says.
+       -- The migrations whose tables and columns exist, regardless of the history.
        ARRAY(SELECT m.version::bigint
              FROM (VALUES (1, {text:outbox_lane}, 'token'), (2, $3, 'seen_at'), (3, {text:outbox_lane}, 'destination'))
                  AS m(version, relation, attribute)

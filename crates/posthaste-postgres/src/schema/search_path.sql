@@ -1,4 +1,5 @@
--- Where an unqualified outbox is. $1 is the name of its migration history, which tells it from other tables of its name.
+-- Finds the schema of an unqualified outbox. $1 is the name of its migration history, which distinguishes it from other
+-- tables with the same name.
 WITH path AS (
     SELECT name, ord FROM unnest(current_schemas(false)) WITH ORDINALITY AS s(name, ord)
     WHERE name !~ '^pg_' AND name <> 'information_schema'

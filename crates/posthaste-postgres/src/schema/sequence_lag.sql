@@ -1,5 +1,6 @@
 -- Returns a row if the table holds a number that its sequence has not issued yet, or nothing without the privilege to
--- check. No index covers `seq` alone, so it probes the ready and dead indexes and samples the scheduled and the newest rows.
+-- check. No index covers `seq` alone, so it probes the ready and dead indexes and samples the scheduled and the newest
+-- rows.
 WITH issued AS MATERIALIZED (
     SELECT pg_sequence_last_value(s.name::regclass) AS last, s.name
     FROM (SELECT pg_get_serial_sequence({text:outbox}, 'seq') AS name) s WHERE has_sequence_privilege(s.name, 'SELECT')

@@ -1,4 +1,4 @@
--- Writes down that an attempt begins, if the lane is still ours and the record still pending.
+-- Records the start of an attempt, if the relay still holds the lane and the record is still pending.
 WITH fence AS MATERIALIZED (
     SELECT lane FROM {outbox_lane} WHERE lane = $2 AND owner = $1 AND token = $3 FOR SHARE
 )

@@ -1,4 +1,4 @@
--- As mark_places.sql, but deletes what was processed.
+-- As mark_by_ctid.sql, but deletes the records.
 WITH fence AS MATERIALIZED (
     SELECT l.lane, l.token FROM {outbox_lane} l
     WHERE l.lane = ANY ($2) AND l.owner = $1

@@ -1,13 +1,13 @@
--- Marks records as processed that lie where they were read: by their place (ctid) in the table, without an index, which is
--- a quarter cheaper than by id. settle.sql does the rest.
+-- Marks as processed the records that have not moved since they were read. Finding them by ctid needs no index, and is
+-- a quarter cheaper than by id. settle.sql handles the rest.
 --
--- A place is a hint: a row that was written to since lies elsewhere, and another one may lie there. So each row is proved by
--- its id: of a batch, any row that is found is one to settle. It is all or nothing: if a single lane is not ours any
--- more, nothing is written.
+-- A ctid is only a hint: an update moves a row, and another row can reuse its location. Each row found must therefore
+-- have one of the batch's ids. Which one does not matter, because all have the same outcome. The fence is all or
+-- nothing: if the relay has lost any of the lanes, nothing is written.
 --
--- It returns nothing, which is a tenth cheaper: how many rows were written says whether all were found.
+-- It returns no rows, which is a tenth cheaper. The number of rows written shows whether all were found.
 --
--- $1 the relay; $2, $3 lanes and tokens; $4, $5 ids and places of the records, in order of id.
+-- $1 the relay; $2, $3 lanes and tokens; $4, $5 ids and ctids of the records, in order of id.
 WITH fence AS MATERIALIZED (
     SELECT l.lane, l.token FROM {outbox_lane} l
     WHERE l.lane = ANY ($2) AND l.owner = $1

@@ -1,7 +1,7 @@
 //! Records the outcomes of publishing.
 //!
-//! A batch usually takes one statement and one round trip. If all its records were processed, that statement finds them by
-//! `ctid`, and a second one finds by id any that have moved. Every write is fenced by the lane's token.
+//! A batch usually takes one statement and one round trip. If all its records were processed, that statement finds them
+//! by `ctid`, and a second one finds by id any that have moved. Every write is fenced by the lane's token.
 
 mod batch;
 
@@ -44,7 +44,8 @@ impl Settler {
         if found == all {
             return Ok(SettleReport { applied: all, ..SettleReport::default() });
         }
-        // The second statement reports the rows that the first settled as gone, or as stale if their lane was lost since.
+        // The second statement reports the rows that the first settled as gone, or as stale if their lane was lost
+        // since.
         let rest = self.settle_by_id(request, &batch).await?;
         let applied = found.saturating_add(rest.applied).min(all);
         let stale = rest.stale.min(all - applied);

@@ -1,17 +1,18 @@
--- Writes down what became of a batch of records: one statement and so one round trip.
+-- Records the outcomes of a batch in one statement, and so in one round trip.
 --
--- Each row is looked up by its id, whatever the statistics say: written as = ANY (ARRAY[…]) the condition is good for an
--- index and for no merge join, so no index is scanned as a whole. A table that was analysed when it held nothing but dead
--- rows looks empty to the planner however much it grows, and an ordinary join would go through all of it for each outcome.
+-- Each row is looked up by its id, regardless of statistics. Written as = ANY (ARRAY[…]), the condition can use an
+-- index but not a merge join, so no index is scanned in full. A table that was analysed while it held only dead row
+-- versions looks empty to the planner however much it grows, and an ordinary join would scan all of it for each
+-- outcome.
 --
--- The lanes are locked in order (FOR SHARE): as long as this transaction lasts, nobody can take them over, and where
--- the token is another one, nothing is written. The arrays come in order of id, and with joins other than nested loops
--- switched off the rows are touched in that order, by primary key. IS TRUE keeps the look into the fence a hash lookup: as
--- a join it would be a nested loop as well, over all pairs of lanes and records.
+-- The lanes are locked in order (FOR SHARE), so no relay can take them over until this transaction ends. Nothing is
+-- written for a lane whose token differs. The arrays are in order of id, and only nested loop joins are enabled, so
+-- rows are updated in that order, by primary key. IS TRUE keeps the fence check a hash lookup: as a join, it would be a
+-- nested loop over all pairs of lanes and records.
 --
 -- $1 the relay; $2, $3 lanes and tokens; $4..$7 ids, positions, lanes and tokens of the records; $8 outcomes (1
--- processed, 2 retry, 3 dead, 4 dead and parking its key, 5 released); $9 microseconds to wait; $10 attempts; $11
--- errors.
+-- processed, 2 retry, 3 dead, 4 dead and parking its key, 5 released); $9 retry delays in microseconds; $10 attempts;
+-- $11 errors.
 WITH fence AS MATERIALIZED (
     SELECT l.lane, l.token FROM {outbox_lane} l
     WHERE l.lane = ANY ($2) AND l.owner = $1

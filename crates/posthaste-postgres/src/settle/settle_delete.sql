@@ -1,4 +1,4 @@
--- As settle.sql, but deletes what was processed.
+-- As settle.sql, but deletes the processed records.
 WITH fence AS MATERIALIZED (
     SELECT l.lane, l.token FROM {outbox_lane} l
     WHERE l.lane = ANY ($2) AND l.owner = $1

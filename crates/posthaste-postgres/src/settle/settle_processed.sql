@@ -1,4 +1,4 @@
--- As settle.sql, where all records of the batch were processed, which is nearly always so.
+-- As settle.sql, for the usual case that all records of the batch were processed.
 WITH fence AS MATERIALIZED (
     SELECT l.lane, l.token FROM {outbox_lane} l
     WHERE l.lane = ANY ($2) AND l.owner = $1

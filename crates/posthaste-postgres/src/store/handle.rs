@@ -106,8 +106,8 @@ impl PostgresStore {
     /// Returns a producer for this outbox, usable with any supported driver. Its receipts wake this store's in-process
     /// relays.
     ///
-    /// If neither the table name nor the URL has a schema, it writes to `public` until the store has first connected and
-    /// consulted the search path. [`connect`](Self::connect) does that at once.
+    /// If neither the table name nor the URL has a schema, it writes to `public` until the store has first connected
+    /// and consulted the search path. [`connect`](Self::connect) does that at once.
     pub fn outbox(&self) -> Outbox {
         self.0.outbox.clone()
     }
@@ -188,8 +188,8 @@ impl PostgresStore {
     /// [`check_every`](PartitionPlan::check_every). When `stop` completes, it finishes the current change and returns.
     /// Several processes may run it concurrently.
     ///
-    /// `on_result` receives the result of each run and can end the loop with [`ControlFlow::Break`]. Postponed or failed
-    /// changes are retried within a minute.
+    /// `on_result` receives the result of each run and can end the loop with [`ControlFlow::Break`]. Postponed or
+    /// failed changes are retried within a minute.
     ///
     /// ```no_run
     /// use std::ops::ControlFlow;
@@ -210,8 +210,9 @@ impl PostgresStore {
     /// ```
     ///
     /// # Errors
-    /// [`InvalidInput`](posthaste::ErrorKind::InvalidInput) if the outbox is not partitioned or `check_every` is zero, or a
-    /// permanent error in the first run, such as missing privileges or tables. Later errors are passed to `on_result`.
+    /// [`InvalidInput`](posthaste::ErrorKind::InvalidInput) if the outbox is not partitioned or `check_every` is zero,
+    /// or a permanent error in the first run, such as missing privileges or tables. Later errors are passed to
+    /// `on_result`.
     ///
     /// # Cancel safety
     /// Each change is atomic.

@@ -5,7 +5,8 @@ use posthaste::internal::sql::expand;
 
 /// Declares `Sql`, with a field for each named `.sql` file in the caller's folder, and a test that checks them all.
 ///
-/// The files after `fragments:` are parts of those statements: `{row_ctid:t}` expands to `row_ctid.sql` for the row `t`.
+/// The files after `fragments:` are parts of those statements: `{row_ctid:t}` expands to `row_ctid.sql` for the row
+/// `t`.
 macro_rules! statements {
     ($($name:ident),+ $(; fragments: $($fragment:ident),+)? $(,)?) => {
         pub(crate) struct Sql {

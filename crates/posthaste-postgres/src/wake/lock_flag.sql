@@ -1,2 +1,2 @@
--- Relays that change whether producers shall call do so one after another.
+-- Serializes changes to the idle flag.
 SELECT FROM {outbox_wake} FOR UPDATE

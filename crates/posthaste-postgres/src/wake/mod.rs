@@ -1,8 +1,8 @@
 //! Wakes an idle relay when a message is enqueued.
 //!
-//! A relay that has no work sets the idle flag (`flag.rs`), a row that every enqueue reads. Producers send `NOTIFY` only
-//! while it is set. One dedicated connection listens (`listener.rs`). A notification is only a hint: the relay also polls,
-//! and always reads the messages from the table.
+//! A relay that has no work sets the idle flag (`flag.rs`), a row that every enqueue reads. Producers send `NOTIFY`
+//! only while it is set. One dedicated connection listens (`listener.rs`). A notification is only a hint: the relay
+//! also polls, and always reads the messages from the table.
 
 mod flag;
 mod listener;

@@ -163,8 +163,8 @@ impl Ddl {
         Ok(Outcome::Applied)
     }
 
-    /// Drops a partition unless it holds pending messages or dead letters to keep. It checks before taking the lock, so that
-    /// a partition that stays is not locked, and again under the lock.
+    /// Drops a partition unless it holds pending messages or dead letters to keep. It checks before taking the lock, so
+    /// that a partition that stays is not locked, and again under the lock.
     async fn drop_expired(
         &self,
         client: &Client,

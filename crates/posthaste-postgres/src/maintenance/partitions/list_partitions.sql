@@ -1,4 +1,4 @@
--- The partitions that there are, with their bounds as text, and whether the outbox is partitioned at all.
+-- Whether the outbox $1 is partitioned, and its partitions with their bounds as text.
 SELECT o.relkind = 'p' AS partitioned, c.relname::text AS name, pg_get_expr(c.relpartbound, c.oid) AS bounds,
        (extract(epoch FROM now()) * 1000)::bigint AS now
 FROM pg_catalog.pg_class o

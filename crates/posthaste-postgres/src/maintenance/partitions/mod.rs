@@ -1,7 +1,7 @@
 //! Partitions by time: created in advance, and dropped when they have expired and hold no pending message.
 //!
-//! Ids are version 7 UUIDs, so a period of time is a range of ids. `plan.rs` decides which ranges need a change, `ddl.rs`
-//! makes one change, and `periodic.rs` repeats the run.
+//! Ids are version 7 UUIDs, so a period of time is a range of ids. `plan.rs` decides which ranges need a change,
+//! `ddl.rs` makes one change, and `periodic.rs` repeats the run.
 
 mod ddl;
 mod periodic;

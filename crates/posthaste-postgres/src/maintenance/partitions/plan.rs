@@ -29,7 +29,8 @@ pub struct PartitionPlan {
     pub retention: Option<Duration>,
     /// Whether partitions that contain dead letters may be dropped. Default: `false`.
     pub include_dead: bool,
-    /// Interval between runs of [`PostgresStore::keep_partitions`](crate::PostgresStore::keep_partitions). Default: 1 h.
+    /// Interval between runs of [`PostgresStore::keep_partitions`](crate::PostgresStore::keep_partitions). Default: 1
+    /// h.
     pub check_every: Duration,
 }
 
@@ -99,7 +100,8 @@ impl IdRange {
         Some(Self { name, lower: bound("FROM ('")?, upper: bound("TO ('")? })
     }
 
-    /// The suffix of this period's partition that starts at `lower`. It includes that id unless the period starts there.
+    /// The suffix of this period's partition that starts at `lower`. It includes that id unless the period starts
+    /// there.
     pub(super) fn partition_suffix(&self, lower: Uuid) -> String {
         if lower == self.lower {
             format!("p{}", self.name)

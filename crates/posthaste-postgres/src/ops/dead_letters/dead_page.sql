@@ -1,4 +1,5 @@
--- A page of dead rows, oldest first: $3 those with these ids, or any; $4 those given up so many microseconds ago.
+-- Up to $2 dead rows after the position $1, oldest first. $3 optionally lists their ids, and $4 is an optional minimum
+-- time since they were dead-lettered, in microseconds.
 SELECT id, seq, lane, event_type, next_attempt_at IS NOT NULL AND aggregate_id <> '' AS parks_key
 FROM {outbox} t
 WHERE t.status = -1 AND t.seq > $1 AND ($3 IS NULL OR t.id = ANY ($3))

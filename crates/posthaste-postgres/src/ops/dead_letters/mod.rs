@@ -125,7 +125,8 @@ impl DeadLetters {
     }
 }
 
-/// A page's ids, and the lanes whose revision changes: all for a redrive, and otherwise those in which a key is unparked.
+/// A page's ids, and the lanes whose revision changes: all for a redrive, and otherwise those in which a key is
+/// unparked.
 fn ids_and_lanes(page: &[DeadLetter], action: Action) -> (Vec<Uuid>, Vec<i16>) {
     let changes_revision = |dead: &&DeadLetter| dead.parks_key || matches!(action, Action::Redrive);
     let mut lanes: Vec<_> = page.iter().filter(changes_revision).map(|dead| dead.lane).collect();

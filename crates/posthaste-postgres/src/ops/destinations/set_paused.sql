@@ -1,4 +1,4 @@
--- Pauses a destination, or lets it go on. Answers with all that there are, and whether this one was changed.
+-- Pauses ($2) or resumes the destination $1. Returns all destinations, and whether that one changed.
 WITH changed AS (
     UPDATE {outbox_destination} SET paused_at = CASE WHEN $2 THEN now() END
     WHERE name = $1 AND (paused_at IS NOT NULL) <> $2 RETURNING 1

@@ -1,7 +1,8 @@
 -- Cancels, retries or replays ($3) the rows $1 in the lanes $2. $4 is the error of a cancelled row.
 --
--- Locks lanes and then rows, as a settle does. Retried and replayed rows are scheduled for now, so that they block their
--- keys. Relays whose ids are version 4 UUIDs keep their buffer when the revision changes, so a cancellation fences them.
+-- Locks lanes and then rows, as a settle does. Retried and replayed rows are scheduled for now, so that they block
+-- their keys. Relays whose ids are version 4 UUIDs keep their buffer when the revision changes, so a cancellation
+-- fences them.
 WITH lane AS MATERIALIZED (
     SELECT lane FROM {outbox_lane} WHERE lane = ANY ($2) ORDER BY lane, destination FOR NO KEY UPDATE
 ), picked AS MATERIALIZED (

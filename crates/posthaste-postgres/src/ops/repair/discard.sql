@@ -1,4 +1,4 @@
--- Deletes dead rows, as redrive.sql mends them.
+-- Deletes dead rows, with the same locks as redrive.sql. A lane's revision changes only if a key is unparked.
 WITH lane AS MATERIALIZED (
     SELECT lane FROM {outbox_lane} WHERE lane = ANY ($2) ORDER BY lane, destination FOR NO KEY UPDATE
 ), picked AS MATERIALIZED (

@@ -1,5 +1,5 @@
--- Deletes dead rows that were given up $3 microseconds ago, as discard.sql does. Rows that somebody has locked are left
--- for the next time.
+-- As discard.sql, for rows that were dead-lettered more than $3 microseconds ago. Locked rows are left for the next
+-- purge.
 WITH lane AS MATERIALIZED (
     SELECT lane FROM {outbox_lane} WHERE lane = ANY ($2) ORDER BY lane, destination FOR NO KEY UPDATE
 ), picked AS MATERIALIZED (

@@ -1,6 +1,6 @@
--- Makes dead rows pending again. Their lanes are locked first and in order, as a settle locks them, and their revision
--- is moved on in the same transaction: the rows come back behind where the relay has read to. Rows that somebody else
--- changed in the meantime are not dead any more and are left alone.
+-- Makes the dead rows $1 pending again. Their lanes $2 are locked first and in order, as in a settle. The lanes'
+-- revisions are incremented in the same transaction, because the rows reappear before the relay's cursor. Rows that are
+-- no longer dead, after a concurrent repair, are skipped.
 WITH lane AS MATERIALIZED (
     SELECT lane FROM {outbox_lane} WHERE lane = ANY ($2) ORDER BY lane, destination FOR NO KEY UPDATE
 ), picked AS MATERIALIZED (

@@ -1,5 +1,5 @@
--- As edge_all.sql, for pending rows by position. Ready rows are indexed by lane, so the step ends where the first lane has
--- used its share. Scheduled rows have no index by position and are sorted.
+-- As edge_all.sql, for pending rows by position. Ready rows are indexed by lane, so the step ends where the first lane
+-- has used its share. Scheduled rows have no index by position and are sorted.
 WITH lanes AS (
     SELECT lane, greatest($2 / count(*) OVER (), least($2, 100)) AS share
     FROM {outbox_lane} WHERE lane >= 0 AND destination = 'default'

@@ -1,4 +1,4 @@
--- The destinations, with their live relays and the lanes that these hold for each.
+-- The destinations, with the number of live relays that serve each and the lanes that those hold for it.
 SELECT d.name, (extract(epoch FROM now() - d.paused_at) * 1000000)::bigint AS paused_for,
        (SELECT count(*) FROM {outbox_relay} r WHERE r.leased_until > now() AND d.name = ANY (r.destinations)) AS relays,
        (SELECT count(*) FROM {outbox_lane} l JOIN {outbox_relay} r ON r.id = l.owner

@@ -1,4 +1,4 @@
--- The relays, with the lanes that each holds and how long its lease goes on.
+-- The relays, with the number of lanes that each holds and the time left on its lease.
 SELECT r.id, r.name, (SELECT count(DISTINCT l.lane) FROM {outbox_lane} l WHERE l.owner = r.id AND l.lane >= 0) AS lanes,
        (extract(epoch FROM r.leased_until - now()) * 1000000)::bigint AS lease_left, r.destinations, r.unrouted
 FROM {outbox_relay} r ORDER BY r.started_at, r.id

@@ -1,5 +1,5 @@
--- The figures. At most $1 rows of each state are looked at (NULL: all), so that the cost does not grow with the table.
--- If $2 is set, it lists the ready rows and their index is not read (see bloat.rs).
+-- Counts messages by state. It examines at most $1 rows of each state (NULL: all), so that the cost does not grow with
+-- the table. If $2 is set, it lists the ready rows and their index is not read (see bloat.rs).
 WITH ready AS MATERIALIZED (
     SELECT r.created_at, r.aggregate_id <> '' AND EXISTS (
         SELECT FROM {outbox} b WHERE b.aggregate_type = r.aggregate_type AND b.aggregate_id = r.aggregate_id

@@ -20,8 +20,8 @@ const FIND_OVERLOADS: &str = include_str!("find_enqueue_function.sql");
 const AS_UTF8: &str = "convert_to(payload::text, 'UTF8')";
 const JSON_BY_DEFAULT: &str = "coalesce(content_type, 'application/json')";
 
-/// Each payload type, its default, and the expressions for the stored payload and content type. PostgreSQL chooses `text`
-/// for an untyped argument. Only that overload has a default, so that a call without a payload is not ambiguous.
+/// Each payload type, its default, and the expressions for the stored payload and content type. PostgreSQL chooses
+/// `text` for an untyped argument. Only that overload has a default, so that a call without a payload is not ambiguous.
 const OVERLOADS: [(Type, &str, &str, &str); 4] = [
     (Type::BYTEA, "", "payload", "content_type"),
     (Type::TEXT, " DEFAULT NULL", AS_UTF8, "content_type"),
@@ -101,7 +101,8 @@ impl EnqueueFunction {
         }
         if state != Routine::Current {
             let created = client.batch_execute(&sql(self.table.name())).await;
-            // The role may not own the function. That is not an error if the installed one works; COMMIT then rolls back.
+            // The role may not own the function. That is not an error if the installed one works; COMMIT then rolls
+            // back.
             if !works(state) {
                 created?;
             }

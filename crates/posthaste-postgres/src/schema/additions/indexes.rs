@@ -86,7 +86,8 @@ impl Indexes {
         }
     }
 
-    /// Excludes other builders until the connection closes. It is not the migration lock, so services can start meanwhile.
+    /// Excludes other builders until the connection closes. It is not the migration lock, so services can start
+    /// meanwhile.
     async fn lock_additions(&self, client: &Client) -> Result<(), Failure> {
         if !is_direct_to_primary(client).await? {
             let text =

@@ -1,4 +1,5 @@
-//! Optional schema objects, which relays do not need: two indexes, the enqueue function and the column for relay reports.
+//! Optional schema objects, which relays do not need: two indexes, the enqueue function and the column for relay
+//! reports.
 
 pub(crate) mod enqueue_function;
 mod indexes;
