@@ -4,10 +4,10 @@
 //! row, and another row can reuse the location. The settle therefore also checks each row's id.
 
 use std::collections::HashMap;
-use std::error::Error;
 use std::sync::{Mutex, PoisonError};
 
 use bytes::BytesMut;
+use posthaste::BoxError;
 use tokio_postgres::types::{FromSql, IsNull, ToSql, Type, to_sql_checked};
 
 /// The minimum number of entries that are kept, which is more than a relay buffers. The entries of records that it
@@ -19,7 +19,7 @@ const GENERATION_SIZE: usize = 16_384;
 pub(crate) struct Ctid([u8; 6]);
 
 impl<'a> FromSql<'a> for Ctid {
-    fn from_sql(_: &Type, raw: &'a [u8]) -> Result<Self, Box<dyn Error + Sync + Send>> {
+    fn from_sql(_: &Type, raw: &'a [u8]) -> Result<Self, BoxError> {
         Ok(Self(raw.try_into()?))
     }
 
@@ -29,7 +29,7 @@ impl<'a> FromSql<'a> for Ctid {
 }
 
 impl ToSql for Ctid {
-    fn to_sql(&self, _: &Type, out: &mut BytesMut) -> Result<IsNull, Box<dyn Error + Sync + Send>> {
+    fn to_sql(&self, _: &Type, out: &mut BytesMut) -> Result<IsNull, BoxError> {
         out.extend_from_slice(&self.0);
         Ok(IsNull::No)
     }

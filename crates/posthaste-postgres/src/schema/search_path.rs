@@ -41,11 +41,11 @@ fn choose_schema(assumed: &PostgresTable, row: &Row) -> (String, Option<String>)
     let name = assumed.derived("");
     if let Some(schema) = row.get::<_, Option<String>>("found_in") {
         let warning = (schema != PUBLIC && row.get("is_in_public")).then(|| {
-                format!(
-                    "using {schema}.{name} because of the search_path, although public has an outbox too, which older \
+            format!(
+                "using {schema}.{name} because of the search_path, although public has an outbox too, which older \
                  versions use; name the one you mean with `--table {schema}.{name}` or `--table public.{name}`"
-                )
-            });
+            )
+        });
         return (schema, warning);
     }
     let path: &str = row.get("search_path");

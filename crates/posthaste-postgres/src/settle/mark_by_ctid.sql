@@ -8,11 +8,6 @@
 -- It returns no rows, which is a tenth cheaper. The number of rows written shows whether all were found.
 --
 -- $1 the relay; $2, $3 lanes and tokens; $4, $5 ids and ctids of the records, in order of id.
-WITH fence AS MATERIALIZED (
-    SELECT l.lane, l.token FROM {outbox_lane} l
-    WHERE l.lane = ANY ($2) AND l.owner = $1
-      AND ((l.lane, l.token) IN (SELECT * FROM unnest($2, $3))) IS TRUE
-    ORDER BY l.lane, l.destination FOR SHARE
-)
+WITH {fence:}
 UPDATE {outbox} t SET status = 1, next_attempt_at = NULL, processed_at = now()
 WHERE (SELECT count(*) FROM fence) = cardinality($2) AND {matches_ctids:t}

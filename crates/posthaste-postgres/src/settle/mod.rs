@@ -19,7 +19,7 @@ use crate::table::{Table, statements};
 
 statements! {
     begin_attempt, mark_by_ctid, delete_by_ctid, settle, settle_processed, settle_delete, still_pending;
-    fragments: matches_ctids
+    fragments: fence, matches_ctids
 }
 
 const OPERATION: &str = "settling";
@@ -44,8 +44,7 @@ impl Settler {
         if found == all {
             return Ok(SettleReport { applied: all, ..SettleReport::default() });
         }
-        // The second statement reports the rows that the first settled as gone, or as stale if their lane was lost
-        // since.
+        // This reports the rows that are already settled as gone, or as stale if their lane was lost meanwhile.
         let rest = self.settle_by_id(request, &batch).await?;
         let applied = found.saturating_add(rest.applied).min(all);
         let stale = rest.stale.min(all - applied);
@@ -130,10 +129,7 @@ impl Settler {
             (&position, Type::INT8),
             (&attempts, Type::INT4),
         ];
-        let rows = self
-            .table
-            .query(Purpose::Settle, "recording an attempt", &self.sql.begin_attempt, params)
-            .await?;
-        Ok(!rows.is_empty())
+        let sql = &self.sql.begin_attempt;
+        Ok(!self.table.query(Purpose::Settle, "recording an attempt", sql, params).await?.is_empty())
     }
 }

@@ -1,10 +1,5 @@
 -- As settle.sql, but deletes the processed records.
-WITH fence AS MATERIALIZED (
-    SELECT l.lane, l.token FROM {outbox_lane} l
-    WHERE l.lane = ANY ($2) AND l.owner = $1
-      AND ((l.lane, l.token) IN (SELECT * FROM unnest($2, $3))) IS TRUE
-    ORDER BY l.lane, l.destination FOR SHARE
-), outcome AS MATERIALIZED (
+WITH {fence:}, outcome AS MATERIALIZED (
     SELECT o.* FROM unnest($4, $5, $6, $7, $8, $9, $10, $11)
         AS o(id, seq, lane, token, outcome, wait, attempts, error)
     WHERE ((o.lane, o.token) IN (SELECT lane, token FROM fence)) IS TRUE

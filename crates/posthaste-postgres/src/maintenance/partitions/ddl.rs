@@ -126,10 +126,8 @@ impl Ddl {
         lower: Uuid,
         upper: Uuid,
     ) -> Result<Outcome, Failure> {
-        let (schema, outbox) = (quote(self.table.name().schema()), self.table.name().qualified(""));
-        let partition = format!("{schema}.{}", quote(name));
-        let exists = format!("SELECT to_regclass({}) IS NOT NULL", literal(&partition));
-        if query_bool(client, &exists).await? {
+        let (partition, outbox) = (self.qualified(name), self.table.name().qualified(""));
+        if exists(client, &partition).await? {
             return Ok(Outcome::NotNeeded);
         }
         let default = self.table.name().qualified("default");
@@ -171,9 +169,8 @@ impl Ddl {
         name: &str,
         include_dead: bool,
     ) -> Result<Outcome, Failure> {
-        let partition = format!("{}.{}", quote(self.table.name().schema()), quote(name));
-        let exists = format!("SELECT to_regclass({}) IS NOT NULL", literal(&partition));
-        if !query_bool(client, &exists).await? {
+        let (partition, outbox) = (self.qualified(name), self.table.name().qualified(""));
+        if !exists(client, &partition).await? {
             return Ok(Outcome::NotNeeded);
         }
         let dead = if include_dead {
@@ -188,11 +185,9 @@ impl Ddl {
         if query_bool(client, &must_keep).await? {
             return Ok(Outcome::Kept);
         }
-        let lock = format!(
-            "LOCK TABLE ONLY {}, {partition} IN ACCESS EXCLUSIVE MODE",
-            self.table.name().qualified("")
-        );
-        client.batch_execute(&lock).await?;
+        client
+            .batch_execute(&format!("LOCK TABLE ONLY {outbox}, {partition} IN ACCESS EXCLUSIVE MODE"))
+            .await?;
         if query_bool(client, &must_keep).await? {
             return Ok(Outcome::Kept);
         }
@@ -205,6 +200,14 @@ impl Ddl {
         tracing::info!(partition = name, "partition dropped");
         Ok(Outcome::Applied)
     }
+
+    fn qualified(&self, partition: &str) -> String {
+        format!("{}.{}", quote(self.table.name().schema()), quote(partition))
+    }
+}
+
+async fn exists(client: &Client, table: &str) -> Result<bool, Failure> {
+    query_bool(client, &format!("SELECT to_regclass({}) IS NOT NULL", literal(table))).await
 }
 
 async fn query_bool(client: &Client, sql: &str) -> Result<bool, Failure> {

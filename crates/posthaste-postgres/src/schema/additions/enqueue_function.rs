@@ -80,11 +80,9 @@ impl EnqueueFunction {
             session.finish(Ok(added))
         };
         added.await.map_err(|failure| {
-            let operation = format!("creating the function {}", self.table.name().qualified("enqueue"));
-            failure.into_error(
-                &operation,
-                &format!("CREATE on the schema {}", quote(self.table.name().schema())),
-            )
+            let table = self.table.name();
+            let operation = format!("creating the function {}", table.qualified("enqueue"));
+            failure.into_error(&operation, &format!("CREATE on the schema {}", quote(table.schema())))
         })
     }
 
@@ -101,8 +99,7 @@ impl EnqueueFunction {
         }
         if state != Routine::Current {
             let created = client.batch_execute(&sql(self.table.name())).await;
-            // The role may not own the function. That is not an error if the installed one works; COMMIT then rolls
-            // back.
+            // The role may not own the function. That is no error if the installed one works: COMMIT rolls back.
             if !works(state) {
                 created?;
             }
@@ -117,21 +114,16 @@ impl EnqueueFunction {
         let states: Vec<_> =
             rows.iter().filter(|row| row.get("is_overload")).map(|row| self.overload_state(row)).collect();
         let is_complete = states.len() >= OVERLOADS.len();
-        Ok(
-            match [Routine::Broken, Routine::Moved, Routine::Outdated]
-                .into_iter()
-                .find(|it| states.contains(it))
-            {
-                Some(Routine::Broken) => Routine::Broken,
-                _ if !is_complete && rows.len() > states.len() => Routine::Foreign,
-                _ if !is_complete => Routine::Missing,
-                // Released overloads call each other, so they are updated together or not at all.
-                Some(Routine::Outdated) if rows.iter().any(|row| row.get("is_customized")) => {
-                    Routine::Current
-                }
-                worst => worst.unwrap_or(Routine::Current),
-            },
-        )
+        let worst =
+            [Routine::Broken, Routine::Moved, Routine::Outdated].into_iter().find(|it| states.contains(it));
+        Ok(match worst {
+            Some(Routine::Broken) => Routine::Broken,
+            _ if !is_complete && rows.len() > states.len() => Routine::Foreign,
+            _ if !is_complete => Routine::Missing,
+            // Released overloads call each other, so they are updated together or not at all.
+            Some(Routine::Outdated) if rows.iter().any(|row| row.get("is_customized")) => Routine::Current,
+            _ => worst.unwrap_or(Routine::Current),
+        })
     }
 
     fn overload_state(&self, row: &Row) -> Routine {
