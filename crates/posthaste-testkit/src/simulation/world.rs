@@ -258,7 +258,7 @@ impl World {
         self.drain_expecting(|_| true).await
     }
 
-    /// The same beside another relay, which can unblock further messages just as the drain ends.
+    /// Drains beside another relay, which can unblock further messages just as the drain ends.
     pub(super) async fn drain_beside_another(&self) -> Result<(), String> {
         let deliverable: Vec<_> = self.oracle().deliverable(Instant::now()).collect();
         self.drain_expecting(|number| deliverable.contains(number)).await

@@ -1,4 +1,4 @@
-//! Putting a relay together.
+//! A relay and its builder.
 
 use std::sync::Arc;
 use std::time::Duration;

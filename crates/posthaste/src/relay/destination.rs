@@ -14,7 +14,7 @@ use crate::retry::{RetryPolicies, RetryPolicy};
 use crate::store::DEFAULT_DESTINATION;
 use crate::validate::MAX_DELAY;
 
-/// The most characters of a name.
+/// The maximum length of a name.
 const MAX_NAME: usize = 64;
 
 /// A named publisher with its own limits.
@@ -223,7 +223,7 @@ impl fmt::Debug for Targets {
     }
 }
 
-/// How many records may start in a time.
+/// The maximum number of attempts that start per period.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct RateLimit {
     pub(super) records: u32,

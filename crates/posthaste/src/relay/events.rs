@@ -1,4 +1,4 @@
-//! What a relay tells the program around it.
+//! Events, observers and callbacks.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
@@ -167,9 +167,9 @@ pub(super) struct Sampling {
     pub(super) interval: Duration,
 }
 
-/// Calls the user's hook with every failed publish, its original error included.
+/// Receives every failed publish with its original error.
 pub(super) type ErrorCallback = Box<dyn Fn(&Record, &PublishError) + Send + Sync>;
-/// Lets the user decide what class a failure is of.
+/// Overrides the class of a failure.
 pub(super) type Classifier = Box<dyn Fn(&Record, &PublishError) -> FailureClass + Send + Sync>;
 
 /// The user's hooks.
@@ -196,7 +196,7 @@ impl Hooks {
         }
     }
 
-    /// Lets the classifier decide the class of a failure, and hands the failure to the error callback.
+    /// Applies the classifier to a failure, and passes it to the error callback.
     pub(super) fn failed(&self, record: &Record, error: &mut PublishError) {
         if let Some(classify) = &self.classify
             && let Some(class) = guard("failure classifier", || classify(record, error))

@@ -64,7 +64,7 @@ pub const ALL: [&str; 15] = [
 #[cfg(not(feature = "failpoints"))]
 pub(crate) fn hit(_place: &'static str) {}
 
-/// Before each turn of the relay's loop.
+/// Runs before each iteration of the event loop.
 #[cfg(not(feature = "failpoints"))]
 pub(crate) fn turn() -> std::future::Ready<()> {
     std::future::ready(())
@@ -120,21 +120,21 @@ mod chosen {
                 Self::Hang => LOOP_HANGS.store(true, Ordering::SeqCst),
                 Self::Stop => {
                     kill_process(getpid(), Signal::STOP).expect("a process may stop itself");
-                    // The signal stops one thread after another; this one gets no further before its turn.
+                    // The signal stops threads one at a time; this one must not proceed in the meantime.
                     std::thread::park_timeout(Duration::from_millis(50));
                 }
             }
         }
     }
 
-    /// Before each turn of the relay's loop.
+    /// Runs before each iteration of the event loop.
     pub(crate) async fn turn() {
         if LOOP_HANGS.load(Ordering::SeqCst) {
             std::future::pending::<()>().await;
         }
     }
 
-    /// The time on a clock that may be wrong.
+    /// Applies the configured clock skew.
     pub(crate) fn skewed(now: SystemTime) -> SystemTime {
         static SKEW: OnceLock<i64> = OnceLock::new();
         let skew = || Some(std::env::var("POSTHASTE_TEST_CLOCK_SKEW").ok()?.parse().expect("seconds"));
@@ -143,7 +143,7 @@ mod chosen {
         if skew < 0 { now - by } else { now + by }
     }
 
-    /// A test that names no place would prove nothing, so a wrong value ends the process.
+    /// Reads the failpoint. An invalid value ends the process, because the test would otherwise prove nothing.
     fn from_environment() -> Option<Chosen> {
         let text = std::env::var("POSTHASTE_FAILPOINT").ok()?;
         let chosen = parse(&text);

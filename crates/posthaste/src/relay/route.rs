@@ -1,4 +1,4 @@
-//! Which destination a record goes to.
+//! Routing of records to destinations.
 
 use super::destination::Destination;
 use crate::admin::Glob;
@@ -53,7 +53,7 @@ impl Route {
 /// Where a record goes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Routed {
-    /// To the served destination of this number.
+    /// To the served destination with this index.
     To(usize),
     /// To a destination that other relays serve.
     Elsewhere,
@@ -69,7 +69,7 @@ pub(super) struct Routing {
 }
 
 impl Routing {
-    /// Resolves the routes. The served destinations are numbered as they come.
+    /// Resolves the routes. The served destinations are indexed in configuration order.
     pub(super) fn new(routes: Vec<Route>, destinations: &[Destination]) -> Result<Self, Error> {
         let mut served = destinations.iter().filter(|destination| destination.is_served());
         let resolve = |route: Route| {
@@ -89,7 +89,7 @@ impl Routing {
         Ok(Self { routes })
     }
 
-    /// Whether there are records that this relay passes over.
+    /// Whether this relay may skip records.
     pub(super) fn is_partial(&self) -> bool {
         !self.routes.is_empty()
     }

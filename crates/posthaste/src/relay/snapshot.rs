@@ -1,4 +1,4 @@
-//! How a relay does at one moment: for readiness, metrics and status pages.
+//! A relay's state at one moment, for readiness, metrics and status pages.
 
 use std::time::Duration;
 

@@ -15,28 +15,28 @@ use crate::store::{Hold, LaneLease, LeaseRequest, Leases, RelayId};
 
 /// The longest time between two attempts to get lanes while the relay has fewer than its share.
 const ACQUIRE_INTERVAL: Duration = Duration::from_secs(1);
-/// How often to ask what operators paused: so that it holds within a second.
+/// The interval between polls for paused destinations, so that a pause takes effect within a second.
 const PAUSE_POLL_INTERVAL: Duration = Duration::from_millis(750);
 
-/// What the relay may do, as it was last told.
+/// The latest lease and pause state that the store reported.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Grant {
     pub(super) leases: Leases,
-    /// Until when records may be published: counted from before the renewal was sent, on this process's own
-    /// monotonic clock, so never later than the database thinks. `None`: no lease yet.
+    /// Until when records may be published. It is counted on the monotonic clock from before the renewal was sent, so it
+    /// is never later than the expiry in the database. `None`: no lease yet.
     pub(super) until: Option<Instant>,
     /// The destinations that are paused. `None`: not known yet.
     pub(super) paused: Option<Vec<String>>,
 }
 
-/// What the relay's loop and the task that keeps the lease share.
+/// The state that the event loop shares with the renewal task.
 #[derive(Debug)]
 pub(super) struct Heartbeat {
     relay: RelayId,
     releases: Mutex<Vec<Hold>>,
     nudge: Notify,
-    /// Held by every call about the lease until it is over, also if nobody waits for it any more. Says whether the last
-    /// one failed: it may have taken lanes all the same.
+    /// Held during every lease call, even if its caller was cancelled. The value is whether the last call failed, in
+    /// which case it may still have acquired lanes.
     calling: Arc<tokio::sync::Mutex<bool>>,
     grant: watch::Sender<Grant>,
 }
@@ -66,7 +66,7 @@ impl Heartbeat {
         self.releases.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Renews the lease for ever.
+    /// Renews the lease until it is aborted.
     pub(super) async fn keep_lease(self: Arc<Self>, shared: Arc<Shared>) {
         let mut random = shared.random();
         let mut failures = 0;
@@ -88,12 +88,11 @@ impl Heartbeat {
     pub(super) async fn watch_pauses(self: Arc<Self>, shared: Arc<Shared>) {
         loop {
             tokio::time::sleep(PAUSE_POLL_INTERVAL).await;
-            // What was known holds until the store answers again.
+            // After an error, the last known state still applies.
             let _ = self.poll_pauses(&shared).await;
         }
     }
 
-    /// Asks what is paused.
     pub(super) async fn poll_pauses(&self, shared: &Shared) -> Result<(), Error> {
         let store = shared.store.clone();
         let paused = store_call(async move { store.paused().await }).await;
@@ -106,7 +105,7 @@ impl Heartbeat {
         Ok(())
     }
 
-    /// Releases all lanes, after the last renewal is over. The task that keeps the lease must have ended.
+    /// Releases all lanes once the last renewal has completed. The renewal task must have ended.
     pub(super) async fn leave(&self, shared: &Shared) -> Result<(), Error> {
         failpoint::hit(failpoint::BEFORE_LEAVE);
         let calling = self.calling.clone().lock_owned().await;
@@ -120,7 +119,6 @@ impl Heartbeat {
         left
     }
 
-    /// Renews the lease.
     pub(super) async fn renew(&self, shared: &Shared) -> Result<Leases, Error> {
         let give_back = std::mem::take(&mut *self.pending_releases());
         let request = LeaseRequest {
@@ -166,8 +164,8 @@ impl Heartbeat {
     }
 }
 
-/// A store says only once that lanes were lost by their owner, in the answer to the call that took them. The relay may not
-/// have seen it: the next answer came before it looked, or the call failed after the lanes were taken.
+/// Preserves `from_expired`, which a store reports only in the response to the call that acquired the lane. The engine may
+/// have missed it: the next response replaced it first, or the call failed after it had taken effect.
 fn carry_over_expired(leases: &mut Leases, before: &Leases, failed_before: bool) {
     for lease in &mut leases.lanes {
         let is_same =

@@ -11,7 +11,7 @@ use crate::relay::settings::Retain;
 use crate::store::{RelayId, UpkeepRequest};
 
 const LIMIT: usize = 1_000;
-/// The pause between two steps while there is more to do.
+/// The pause between two steps while work remains.
 const BETWEEN_STEPS: Duration = Duration::from_millis(50);
 
 /// Runs the cleanup periodically until it is aborted.
@@ -19,7 +19,7 @@ pub(super) async fn run(shared: Arc<Shared>, relay: RelayId) {
     let every = shared.config.settings.upkeep_every;
     let mut random = shared.random();
     loop {
-        // Relays that started together do not ask together.
+        // Jitter separates relays that started together.
         let wait = every / 2 + every.mul_f64(random.f64()) / 2;
         tokio::time::sleep(wait).await;
         while step(&shared, relay).await {
@@ -28,7 +28,7 @@ pub(super) async fn run(shared: Arc<Shared>, relay: RelayId) {
     }
 }
 
-/// Does one step. Returns whether there is more to do.
+/// Runs one step. Returns whether work remains.
 async fn step(shared: &Shared, relay: RelayId) -> bool {
     let settings = &shared.config.settings;
     let request = UpkeepRequest {

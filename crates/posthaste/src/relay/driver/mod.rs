@@ -1,4 +1,4 @@
-//! All I/O of a relay: the event loop around the engine, and the tasks beside it.
+//! All I/O of a relay: the event loop around the engine, and the background tasks.
 
 mod attempt;
 mod event_loop;
@@ -67,7 +67,7 @@ async fn leave(shared: &Shared, heartbeat: &Heartbeat) {
     }
 }
 
-/// Whether an error at start-up will not go away by itself.
+/// Whether an error at start-up is permanent.
 fn is_fatal(error: &Error) -> bool {
     !matches!(
         error.kind(),

@@ -1,4 +1,4 @@
-//! What the tasks of a relay and its handles share.
+//! The state that a relay's tasks and handles share.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -20,7 +20,7 @@ use crate::store::Store;
 /// A relay whose loop has not run for this long is not ready.
 const MAX_STALL: Duration = Duration::from_secs(5);
 
-/// How urgently the relay has been told to stop.
+/// The urgency of a stop request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Stop {
     No,
@@ -129,7 +129,7 @@ impl Shared {
         self.note_failure(operation, error);
     }
 
-    /// The same without a log line.
+    /// Records a failed store call without logging it.
     pub(super) fn note_failure(&self, operation: &'static str, error: &Error) {
         self.health().errors.insert(operation, format!("{operation} failed: {error}"));
         self.hooks.tell(&Event::StoreFailed { operation, error });

@@ -15,7 +15,7 @@ pub(super) struct Drain {
     /// Grows while the deliverable rows belong to other relays.
     interval: Duration,
     not_before: Option<Instant>,
-    /// A probe found work, and no fetch has looked for it yet.
+    /// A probe found work, and no fetch has run since.
     awaits_fetch: bool,
 }
 

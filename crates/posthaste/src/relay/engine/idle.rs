@@ -1,8 +1,8 @@
-//! Tells producers whether the relay wants notifications.
+//! The stored flag that tells producers whether the relay wants notifications.
 
 use std::time::{Duration, Instant};
 
-/// How long the relay must be busy before producers are told, so that an occasional message causes no write.
+/// How long the relay must be busy before the flag is cleared, so that an occasional message causes no write.
 const MIN_BUSY: Duration = Duration::from_secs(2);
 const RETRY_DELAY: Duration = Duration::from_secs(1);
 

@@ -14,7 +14,7 @@ pub(super) struct Linger {
     urgent: Duration,
     /// `None` if `settle_linger` is set, which then applies to every outcome.
     relaxed: Option<Duration>,
-    /// This many outcomes take room in the buffer that the next fetch waits for.
+    /// From this many outcomes on, the next fetch waits for the buffer space that they occupy.
     crowded: usize,
 }
 

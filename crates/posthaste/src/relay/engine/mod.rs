@@ -259,7 +259,7 @@ impl Engine {
             let reach = health.reach();
             self.actions.extend(health.tick(|| self.ownership.serves(to), now).then_some(Action::Probe(to)));
             self.actions.extend(health.take_notices().map(Action::Report));
-            // The renewal tells the other relays.
+            // The renewal reports the change to the other relays.
             self.actions.extend((health.reach() != reach).then_some(Action::RenewLease));
         }
     }
@@ -543,7 +543,7 @@ impl Engine {
     fn on_outage(&mut self, attempt: &Attempt, class: FailureClass, now: Instant) {
         self.report(Notice::Released { id: attempt.ticket.id, to: attempt.to, class });
         if attempt.suspect {
-            // An outage costs no attempt, so the one that was persisted is taken back first.
+            // An outage costs no attempt, so the one that was persisted in advance is reverted first.
             self.settle(attempt, Outcome::Released { attempts: attempt.record.attempts }, false, now);
         } else {
             self.requeue(attempt.ticket);
@@ -576,7 +576,7 @@ impl Engine {
         if !matches!(outcome, Outcome::Released { .. }) {
             self.buffer.drop_payload(attempt.ticket.id);
         }
-        // The key of such a record goes on, or its lane is released, only when the table shows the outcome.
+        // Such a record blocks its key, or the release of its lane, until the outcome is persisted.
         let is_urgent = outcome != Outcome::Processed
             || self.buffer.get(attempt.ticket).is_some_and(|record| record.scheduled || record.outdated);
         let settlement = Settlement { record: attempt.record_ref(), outcome };
@@ -646,7 +646,7 @@ impl Engine {
         self.set_refused_aside();
     }
 
-    /// Frees the room of refused outcomes. If the database refuses every row, they keep it, so that publishing stops.
+    /// Frees the quota of refused outcomes. If the database refuses every row, they keep it, so that publishing stops.
     fn set_refused_aside(&mut self) {
         if self.settler.may_continue() {
             self.settler.refused().for_each(|ticket| self.buffer.set_aside(ticket));

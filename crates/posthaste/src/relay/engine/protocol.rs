@@ -21,7 +21,7 @@ pub(crate) enum Goal {
     OneRound,
 }
 
-/// Something that happened outside the engine.
+/// An event outside the engine.
 pub(crate) enum Input {
     /// The lease was renewed and is valid until this time.
     Lease(Leases, Instant),
@@ -41,7 +41,7 @@ pub(crate) enum Input {
     Abort,
 }
 
-/// Something for the driver to do. At most one fetch and one settle are outstanding at a time.
+/// A command for the driver. At most one fetch and one settle are outstanding at a time.
 pub(crate) enum Action {
     Fetch(FetchRequest),
     Publish(Attempt),
@@ -56,7 +56,7 @@ pub(crate) enum Action {
     Report(Notice),
 }
 
-/// One stay of a record in the buffer. A record that is read again gets a new ticket, so that late results are ignored.
+/// One admission of a record to the buffer. A record that is read again gets a new ticket, so late results are ignored.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub(crate) struct Ticket {
     pub(crate) id: MessageId,
@@ -68,7 +68,7 @@ pub(crate) struct Ticket {
 pub(crate) struct TargetId(u64);
 
 impl TargetId {
-    /// Stands for the destination as a whole.
+    /// The destination as a whole.
     pub(crate) const NONE: Self = Self(0);
 
     pub(crate) fn of(name: &str) -> Self {
@@ -82,14 +82,14 @@ impl TargetId {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default)]
 pub(crate) struct Group {
     pub(crate) target: TargetId,
-    /// They have failed before, so they say less about an outage than the others.
+    /// The records have failed before, so they are weaker evidence of an outage than the others.
     pub(crate) is_repeat: bool,
 }
 
 /// When an attempt began.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Start {
-    /// Its place among the starts and results of its destination.
+    /// Its sequence number among the starts and results of its destination.
     pub(crate) number: u64,
     pub(crate) at: Instant,
 }
@@ -166,7 +166,7 @@ pub(crate) enum Notice {
     },
     /// This destination's lanes went to relays that can reach it.
     Standby(usize),
-    /// It asks for those lanes again.
+    /// The relay requests this destination's lanes again.
     Rejoining(usize),
     /// The database refuses to update this message's row.
     Refused {

@@ -114,8 +114,8 @@ impl Settler {
         self.rejected_since.filter(|_| self.len() > 0)
     }
 
-    /// Whether the database refuses only some rows, as far as is known. The first few keys get the benefit of the
-    /// doubt, because their outcomes could fill the buffer before any other is tried.
+    /// Whether the database appears to refuse only some rows. That is assumed for the first few keys, because their
+    /// outcomes could fill the buffer before any other is tried.
     pub(super) fn may_continue(&self) -> bool {
         !self.is_all_refused || self.refused.len() <= MAX_UNPROVEN_KEYS
     }
@@ -141,7 +141,7 @@ impl Settler {
         }
     }
 
-    /// Something waits for the outcomes that are queued now.
+    /// Marks the queued outcomes as urgent.
     pub(super) fn hurry(&mut self) {
         self.is_hurried = true;
     }
@@ -157,7 +157,7 @@ impl Settler {
         discarded
     }
 
-    /// The same for the outcomes that are set aside.
+    /// Like [`Self::discard`], but only for the outcomes that are set aside.
     pub(super) fn discard_refused(&mut self, matches: impl Fn(&RecordRef) -> bool) -> Vec<Unsettled> {
         let (mut discarded, mut is_in_use) = (Vec::new(), self.source == Source::Refused);
         self.refused.retain_mut(|refused| {

@@ -244,7 +244,7 @@ impl Buffer {
     }
 
     /// Handles a buffered record that a fetch returned again after a reset. If its attempt has ended, the row may have been
-    /// settled and replayed since, so its key has no room until the record leaves. Returns whether that is the case.
+    /// settled and replayed since, so its key admits nothing until the record leaves. Returns whether that is the case.
     pub(super) fn suspend_key(&mut self, id: MessageId) -> bool {
         let entry =
             self.entries.get(&id).filter(|entry| entry.metadata.outdated && entry.stage == Stage::Finished);
@@ -324,7 +324,7 @@ impl Buffer {
         }
     }
 
-    /// The only place where the stage, the ready queues and the in-flight counts change together.
+    /// Changes the stage together with the ready queues and the in-flight counts. Nothing else may change them.
     fn set_stage(&mut self, id: MessageId, stage: Stage) {
         let Some(entry) = self.entries.get_mut(&id).filter(|entry| entry.stage != stage) else { return };
         let (share, suspect, group) =

@@ -109,7 +109,7 @@ impl Quota {
 
     /// The maximum number of buffered records of one key.
     ///
-    /// Under congestion the keys that can be in flight get half of the share, which leaves room for new keys. Otherwise
+    /// Under congestion the keys that can be in flight get half of the share, which leaves space for new keys. Otherwise
     /// the limit is generous, because reading skipped records again costs a third of the throughput.
     pub(crate) fn key_limit(&self) -> usize {
         let keys = self.keys.max(1);

@@ -8,7 +8,7 @@ use crate::relay::engine::protocol::{Group, TargetId};
 
 /// The targets of a destination that can have a cursor of their own. The rows of the others are found by sweeps.
 pub(crate) const TARGET_CURSORS: usize = 4;
-/// A target that has accepted nothing for this long gives up its cursor to one that needs it.
+/// A target that has accepted nothing for this long loses its cursor to one that needs it.
 const CURSOR_IDLE: Duration = Duration::from_secs(30);
 
 /// How many records of a group may be held in memory. `None`: only the share limits them.

@@ -21,7 +21,7 @@ use crate::relay::config::Config;
 /// Everything that can keep attempts to one destination from starting.
 #[derive(Debug)]
 struct Gate {
-    /// `None` until the store has said whether an operator paused it.
+    /// Whether an operator paused it. `None` until the store has reported that.
     paused: Option<bool>,
     health: Health,
     cursors: TargetCursors,
@@ -165,7 +165,7 @@ impl Dispatcher {
         })
     }
 
-    /// Returns whether this changed anything for an operator.
+    /// Returns whether the destination was paused or resumed by this call.
     pub(super) fn set_paused(&mut self, to: usize, paused: bool) -> bool {
         self.gates[to].paused.replace(paused).unwrap_or(false) != paused
     }
@@ -174,7 +174,7 @@ impl Dispatcher {
         self.gates[to].paused == Some(true)
     }
 
-    /// Nothing starts before the store has said which destinations are paused.
+    /// Whether the store has yet to report which destinations are paused. Nothing starts until then.
     pub(super) fn awaits_pauses(&self) -> bool {
         self.gates.iter().any(|gate| gate.paused.is_none())
     }

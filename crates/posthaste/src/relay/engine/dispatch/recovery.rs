@@ -20,7 +20,7 @@ pub(crate) struct Recovery {
     lanes: BTreeSet<Lane>,
     /// How many more suspects to collect.
     wanted: usize,
-    /// The suspect that runs alone, and until when at most.
+    /// The suspect that runs alone, and the deadline of its isolation.
     isolated: Option<(Ticket, Instant)>,
 }
 
@@ -53,7 +53,7 @@ impl Recovery {
         self.isolated = Some((ticket, now + MAX_ISOLATION));
     }
 
-    /// The outcome of an attempt is persisted.
+    /// Ends the isolation of an attempt whose outcome is persisted.
     pub(crate) fn resolved(&mut self, ticket: Ticket) {
         self.isolated.take_if(|(isolated, _)| *isolated == ticket);
     }

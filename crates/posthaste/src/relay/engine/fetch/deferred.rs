@@ -1,4 +1,4 @@
-//! The one place that records "an earlier row of this key is not in memory".
+//! The rows of a lane that were seen but not buffered, and the cursors that will read them.
 //!
 //! Every key follows exactly one cursor: the lane's tail if it has no entry here, otherwise the cursor of its entry.
 
@@ -53,7 +53,7 @@ impl Span {
 pub(super) enum Cursor {
     /// The key's own, which runs when its queue is half empty. Holds the destination of the next row, if that is known.
     Key(Option<usize>),
-    /// Shared by the keys and unkeyed rows that wait for room in this destination's share.
+    /// Shared by the keys and unkeyed rows that wait for capacity in this destination's share.
     Destination(usize),
     /// Shared by those that wait for one target, which is taking records but has used up its allowance.
     Target(usize),
@@ -155,7 +155,7 @@ impl Deferred {
         shared
     }
 
-    /// Gives a key that waits for a sweep its own cursor, because the row that blocked it is on its way.
+    /// Gives a key that waits for a sweep its own cursor, because the row that blocked it is buffered or settled.
     pub(super) fn unblock(&mut self, key: &Key) {
         if let Some((Cursor::Sweep | Cursor::NextSweep, span)) = self.find(key) {
             self.assign(key, Cursor::Key(None), span);
@@ -183,9 +183,8 @@ impl Deferred {
         }
     }
 
-    /// Starts a sweep of everything up to `last`. It also takes over the members of each cursor that `is_stuck` and
-    /// has not moved,
-    /// because the rows that they waited for may be gone and the next may be for another destination.
+    /// Starts a sweep of everything up to `last`. It also takes over the members of each cursor that `is_stuck` and has
+    /// not moved, because the rows that they waited for may be gone and the next may be for another destination.
     pub(super) fn begin_sweep(&mut self, last: Position, is_stuck: impl Fn(Cursor) -> bool) {
         let mut members = self.shared.remove(&Cursor::NextSweep).map(|next| next.members).unwrap_or_default();
         for (cursor, shared) in &mut self.shared {

@@ -8,9 +8,9 @@ use crate::record::{Position, Record};
 
 #[derive(Debug, Default)]
 pub(super) struct Exclusions {
-    /// Refused ready rows after the watermark, which every pass of the tail meets.
+    /// Refused ready rows after the watermark, which every pass of the tail would load.
     ready: BTreeSet<Position>,
-    /// Refused due rows, which every search meets, by what they wait for.
+    /// Refused due rows, which every search would load, by what they wait for.
     due: BTreeMap<Cursor, BTreeSet<Position>>,
 }
 

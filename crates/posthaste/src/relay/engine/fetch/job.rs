@@ -21,7 +21,7 @@ pub(super) enum Job {
     Destination(usize),
     /// Rows that were deferred while a target had used up its allowance, by the number of its cursor.
     Target(usize),
-    /// Everything before the tail, for changes that nobody announces: another relay's settles and manual edits.
+    /// Everything before the tail, for unannounced changes: another relay's settles and manual edits.
     Sweep,
 }
 
@@ -48,7 +48,7 @@ pub(super) struct PageShape {
     pub(super) rows: usize,
     is_complete: bool,
     is_crowded: bool,
-    /// The first lane that the page had no room to scan.
+    /// The first lane that was not scanned because the page was full.
     unscanned: Option<Lane>,
 }
 
@@ -68,18 +68,18 @@ impl PageShape {
 pub(super) struct Schedule {
     job: Job,
     not_before: Option<Instant>,
-    /// The lane to read first. Lanes take turns, because the first ones can fill a page.
+    /// The lane to read first. It rotates, because the first lanes can fill a page.
     first_lane: Lane,
     /// The rows to scan for each row wanted.
     scan_factor: usize,
-    /// Due rows may have left no room for ready rows in the last page, so the next fetch asks for none.
+    /// Due rows may have displaced the ready rows from the last page, so the next fetch asks for none.
     skips_due: bool,
     /// The lanes that the next fetch reads alone, because they lag behind the others. See [`sparse_lanes`].
     lagging: Vec<Lane>,
 }
 
 /// The lanes whose scan ran out of budget with fewer than `min_rows` records, for example within a long queue of a key that
-/// has its own cursor. With an equal part of each budget, the other keys of such a lane would fall far behind.
+/// has its own cursor. With an equal part of each budget, the other keys of such a lane would be delayed for long.
 pub(super) fn sparse_lanes(pages: &BTreeMap<Lane, LanePage>, min_rows: usize) -> Vec<Lane> {
     let is_sparse = |page: &LanePage| {
         !page.reached.end && page.reached.position.is_some() && page.records.len() < min_rows

@@ -16,8 +16,8 @@ use crate::relay::engine::protocol::Group;
 use crate::relay::route::{Routed, Routing};
 use crate::store::{DueRecords, Reached, Scan};
 
-/// A smaller buffer shows the tail too few keys at a time to get past a backlog of them, so up to this many keys keep their
-/// own cursors, and stay skipped, until the tail is at its end.
+/// With a smaller buffer, the tail sees too few keys at a time to get past a backlog of them. Up to this many keys then keep
+/// their own cursors, and stay skipped, until the tail is at its end.
 const TINY_WINDOW: usize = 16;
 
 /// How much further the exclusion cache grows for rows that a scan could not otherwise get past.
@@ -30,7 +30,7 @@ pub(super) struct Intake<'a> {
     pub(super) dispatcher: &'a mut Dispatcher,
     pub(super) routing: &'a Routing,
     pub(super) job: Job,
-    /// The room of each destination when the fetch was planned. One that had none admits nothing, so that a busy job
+    /// The capacity of each destination when the fetch was planned. One that had none admits nothing, so that a busy job
     /// cannot take each freed slot before the job that waits for it.
     pub(super) capacities: &'a [Option<Capacity>],
     pub(super) window_rows: usize,
@@ -154,7 +154,7 @@ impl LaneReader {
             || (0..capacities.len()).any(can_release)
     }
 
-    /// Plans a scan of the tail. `room` is how many excluded due rows each destination can still take.
+    /// Plans a scan of the tail. `free` is how many excluded due rows each destination can still take.
     pub(super) fn plan_tail(
         &mut self,
         room: &mut [usize],
@@ -523,7 +523,7 @@ impl LaneReader {
         }
     }
 
-    /// Has a record whose state in the table is uncertain read again, with the rest of its key.
+    /// Defers a record whose state in the table is uncertain, with the rest of its key, so that they are read again.
     pub(super) fn reread(&mut self, buffer: &mut Buffer, record: &Metadata) {
         match &record.key {
             Some(key) => {
@@ -534,7 +534,7 @@ impl LaneReader {
         }
     }
 
-    /// A scheduled row was settled, which may make later rows of its key deliverable.
+    /// Resumes a key after a scheduled row was settled, which may make its later rows deliverable.
     pub(super) fn unblock(&mut self, key: &Key) {
         self.deferred.unblock(key);
         if !matches!(self.deferred.find(key), Some((Cursor::Key(_), _))) {

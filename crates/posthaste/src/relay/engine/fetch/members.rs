@@ -11,8 +11,8 @@ use crate::record::{Key, Position};
 /// How much more memory a member takes if its span cannot be packed.
 const WIDE_WEIGHT: usize = 5;
 
-/// A hash that stands in for a key, so that memory use does not depend on key lengths. The hasher's secret keeps producers
-/// from choosing keys that collide, and nothing else depends on it.
+/// A hash that replaces a key, so that memory use does not depend on key lengths. The hasher's secret keeps producers from
+/// choosing keys that collide, and nothing else depends on it.
 pub(super) fn fingerprint(key: &Key) -> u64 {
     static HASHER: LazyLock<RandomState> = LazyLock::new(RandomState::new);
     HASHER.hash_one((key.aggregate_type(), key.aggregate_id()))

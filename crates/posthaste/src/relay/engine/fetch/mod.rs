@@ -1,7 +1,7 @@
 //! Decides what to read next, and moves records between the table and the buffer.
 //!
 //! One fetch runs at a time, and the runnable job that has waited longest goes first. Records leave the buffer only
-//! between fetches, so a page always meets the cursors and exclusions that it was planned with. The exception is a lane
+//! between fetches, so a page is applied to the cursors and exclusions that it was planned with. The exception is a lane
 //! reset, which discards that lane's part of the page.
 
 mod deferred;
@@ -37,7 +37,7 @@ use crate::relay::config::Config;
 use crate::store::{DueRecords, Keys, Reached, ReadRequest};
 
 const MIN_SCAN_ROWS: usize = 16;
-/// The least that a fetch is assumed to cost, and the pause of a job whose fetch admitted nothing.
+/// The minimum assumed cost of a fetch, and the pause of a job whose fetch admitted nothing.
 const MIN_FETCH_COST: Duration = Duration::from_millis(1);
 /// A slower fetch was probably stalled, which must not lengthen the pauses that follow from its cost.
 const MAX_FETCH_COST: Duration = Duration::from_millis(200);
@@ -106,9 +106,9 @@ pub(super) struct Fetcher {
     revision_check: RevisionCheck,
     /// Records that leave the buffer before the next fetch.
     retired: Vec<(Ticket, RowState)>,
-    /// Records whose key must not go on. Its waiting records leave the buffer before the next fetch.
+    /// Records whose key is stopped. Its waiting records leave the buffer before the next fetch.
     stopped: Vec<Ticket>,
-    /// Whether a revision has changed since this was last asked.
+    /// Whether a revision has changed since the last `take_revised`.
     is_revised: bool,
     poll: Poll,
     /// The lanes of the outbox, whoever holds them.
@@ -183,7 +183,7 @@ impl Fetcher {
         self.poll.notified(now);
     }
 
-    /// Rows may be waiting for which there will be no notification.
+    /// Polls early, for rows that no notification will announce.
     pub(super) fn poll_soon(&mut self, now: Instant) {
         self.poll.soon(now);
     }
@@ -219,7 +219,7 @@ impl Fetcher {
         self.stopped.push(ticket);
     }
 
-    /// Rows that were left to the next sweep have become deliverable.
+    /// Sweeps early, because rows that wait for the next sweep have become deliverable.
     pub(super) fn hurry_sweep(&mut self, now: Instant) {
         self.sweep.hurry();
         self.poll.soon(now);
@@ -295,7 +295,7 @@ impl Fetcher {
             let room = capacities[to].map_or(0, |_| buffer.key_room(key, to));
             if room * 2 >= buffer.quota(to).key_limit() { room } else { 0 }
         };
-        // The destination whose room a job needs, and how many rows it wants.
+        // The destinations whose capacity a job needs, and how many rows it wants.
         let needs = |job| match job {
             Job::Destination(to) => (to..=to, usize::MAX),
             Job::Target(cursor) => {
@@ -387,7 +387,7 @@ impl Fetcher {
         let first = lanes.partition_point(|(lane, _)| **lane < schedule.first_lane());
         lanes.rotate_left(first);
         if job.waits_for_room() {
-            // The oldest rows go first, so that a lane that has fallen behind catches up.
+            // The oldest rows go first, so that a lagging lane catches up.
             lanes.sort_by_key(|(_, lane)| Some(lane.deferred().remaining(job.cursor()?)?.after));
         }
         let mut room: Vec<_> = capacities.iter().map(|room| room.map_or(0, |room| room.rows)).collect();
@@ -613,7 +613,7 @@ impl Fetcher {
 
     /// A probe of the whole table that skips what the cursors have completed.
     pub(super) fn probe(&self, lanes: usize, buffer: &Buffer) -> Probe {
-        // With routes, a row before the floor may be left to another relay without being deferred.
+        // With routes, a row before the finalized position may be left to another relay without being deferred.
         let is_exact = buffer.len() == 0 && !self.config.routing.is_partial();
         Probe::new(lanes, self.config.settings.limits, |lane| {
             self.lanes.get(&lane)?.completed().filter(|_| is_exact)

@@ -1,4 +1,4 @@
-//! When to look for new rows.
+//! The schedule of polls for new rows.
 
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
@@ -18,7 +18,7 @@ const MAX_BUSY_INTERVALS: u32 = 10;
 /// Later retries are found by the idle poll.
 const MAX_RETRY_TIMERS: usize = 4_096;
 
-/// What a poll showed.
+/// The result of a poll.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Polled {
     pub(super) began: Instant,
@@ -63,7 +63,7 @@ impl Poll {
         self.retries.first().map_or(self.at, |retry| self.at.min(*retry))
     }
 
-    /// Whether it is time to poll. It stays so until the result is reported.
+    /// Whether a poll is due. It remains due until its result is reported.
     pub(super) fn is_due(&mut self, now: Instant) -> bool {
         while self.retries.first().is_some_and(|retry| *retry <= now) {
             self.retries.pop_first();
@@ -76,12 +76,12 @@ impl Poll {
         (self.at, self.is_notified) = (now, true);
     }
 
-    /// Rows may have become deliverable without a notification.
+    /// Polls immediately, because rows may have become deliverable without a notification.
     pub(super) fn soon(&mut self, now: Instant) {
         (self.at, self.active_at) = (self.at.min(now + IMMEDIATE), now);
     }
 
-    /// Another kind of fetch found work, so there is a backlog.
+    /// Records that another kind of fetch found work, which indicates a backlog.
     pub(super) fn found_backlog(&mut self, now: Instant) {
         (self.at, self.active_at) = (self.at.min(now + self.interval), now);
         self.busy_until = self.busy_until.max(now + self.interval * BUSY_INTERVALS);

@@ -7,7 +7,7 @@ const MIN_INTERVAL: Duration = Duration::from_secs(2);
 const REST_FACTOR: u32 = 20;
 /// The same two limits for a sweep that a target is waiting for.
 const HURRIED: (Duration, u32) = (Duration::from_millis(50), 2);
-/// The least that loading a row again is assumed to cost.
+/// The minimum assumed cost of loading a row again.
 const ROW_COST: Duration = Duration::from_micros(10);
 /// A fetch of a sweep should take no longer than this, or than four other fetches. An old snapshot can keep many settled
 /// rows in an index, which no scan budget counts.
@@ -32,7 +32,7 @@ impl SweepPacer {
         self.last_active.is_none_or(|at| now >= at + interval.max(self.cost * factor))
     }
 
-    /// Shortens the rest before the next sweep.
+    /// Shortens the interval before the next sweep.
     pub(super) fn hurry(&mut self) {
         self.is_hurried = true;
     }

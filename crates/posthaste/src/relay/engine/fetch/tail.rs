@@ -100,7 +100,7 @@ impl Tail {
         self.state == State::AtEnd
     }
 
-    /// Where the next fetch starts. While resting, it only looks for new rows after the last pass.
+    /// Where the next fetch starts. During the cooldown, it reads only the rows after the last pass.
     pub(super) fn start(&self, now: Instant) -> Option<Position> {
         let restarts = self.state == State::Restart || self.is_at_end() && self.rest.is_over(now);
         if restarts { self.floor } else { self.position }
@@ -125,7 +125,7 @@ impl Tail {
             self.stable =
                 seen.before_uncommitted.map_or(stable, |open| stable.min(Some(open))).max(self.floor);
         }
-        // A saturated lane reads on for its unkeyed rows.
+        // A saturated lane continues, to read its unkeyed rows.
         self.position = if saturated { scanned } else { done.min(self.stable) };
         let needs_pass = last_record > self.limit || !reached.end && scanned > self.limit;
         self.state = match (needs_pass && !saturated, reached.end) {
@@ -140,7 +140,7 @@ impl Tail {
         self.state = State::AtEnd;
     }
 
-    /// Accounts for the time of a fetch. `is_first`: it started at the floor.
+    /// Accounts for the time of a fetch. `is_first`: it started at the finalized position.
     pub(super) fn pace(&mut self, is_first: bool, wasted: Duration, now: Instant) {
         self.rest.record(is_first, self.is_at_end(), wasted, now);
     }
@@ -150,7 +150,7 @@ impl Tail {
     }
 }
 
-/// Searches a lane for due rows in passes. Between passes it only looks for rows that have become due since.
+/// Searches a lane for due rows in passes. Between passes it reads only the rows that have become due since.
 #[derive(Debug, Default)]
 pub(super) struct DueSearch {
     cursor: Option<DueCursor>,
@@ -184,8 +184,8 @@ impl DueSearch {
     }
 }
 
-/// Due rows that were returned without a scan up to them, because they left no room in the page. Their predecessors had
-/// committed by then, so any later scan up to such a row confirms it.
+/// Due rows that were returned without a scan up to them, because they filled the page. Their predecessors had committed by
+/// then, so any later scan up to such a row confirms it.
 #[derive(Debug, Default)]
 pub(super) struct Sightings(BTreeMap<Position, bool>);
 

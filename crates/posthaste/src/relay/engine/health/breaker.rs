@@ -33,9 +33,9 @@ pub(super) enum Blocks {
 pub(super) enum Basis {
     /// Records fail and none succeeds.
     Inferred,
-    /// The publisher says that the target takes nothing.
+    /// The publisher reports that the target accepts nothing.
     Target,
-    /// The publisher says that the destination is down.
+    /// The publisher reports that the destination is down.
     Destination,
 }
 
@@ -59,7 +59,7 @@ pub(super) struct Breaker {
     basis: Basis,
     blocks: Blocks,
     pauses: u32,
-    /// Attempts up to this number began before the pause, and say nothing new.
+    /// Attempts up to this number began before the pause, so their failures are no new evidence.
     paused_at: u64,
     /// A success of an attempt after this one ends the outage.
     closes_after: u64,
@@ -194,7 +194,7 @@ impl Breaker {
     pub(super) fn report(&self, now: Instant) -> Outage {
         Outage {
             reason: self.reason.clone(),
-            // A server that answers every request with 502 or 503 is down, unless it says how long to wait.
+            // A server that answers every request with 502 or 503 is down, unless it sends a retry-after.
             throttled: matches!(self.class, FailureClass::Throttled { .. })
                 && (self.basis > Basis::Inferred || self.is_requested),
             duration: now - self.since,
@@ -267,7 +267,7 @@ mod tests {
         assert_eq!(breaker.report(now).retry_in, 500 * MS);
         assert!(
             !breaker.is_closed_by(&Attempt::numbered(5)),
-            "an answer from before the pause does not end it"
+            "a response from before the pause does not end it"
         );
     }
 }

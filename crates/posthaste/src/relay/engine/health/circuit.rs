@@ -64,7 +64,7 @@ impl Circuit {
         }
     }
 
-    /// A failure ends a silence, unless later attempts have shown that there is no queue.
+    /// Records a failure. It ends a silence, unless later attempts have shown that there is no queue.
     pub(super) fn failed(&mut self, attempt: &Attempt, now: Instant) {
         if !self.evidence.has_overtaken(attempt.start.number) {
             self.concurrency.end_silence(now);

@@ -1,17 +1,17 @@
 //! The number of publishes that may be in flight to a destination or a target.
 //!
-//! It works like TCP's congestion window: it doubles with each round of prompt answers, is cut after overload, and then
-//! grows slowly. Unlike in TCP, growth stops when answers are late, because a timeout wastes the receiver's work.
+//! It works like TCP's congestion window: it doubles with each round of prompt responses, is cut after overload, and then
+//! grows slowly. Unlike in TCP, growth stops when responses are late, because a timeout wastes the receiver's work.
 
 use std::time::{Duration, Instant};
 
 use super::Pick;
 use crate::relay::engine::protocol::Start;
 
-/// After this long without an answer, one more publish may start, and another whenever the silence has doubled.
+/// After this long without a response, one more publish may start, and another whenever the silence has doubled.
 const MIN_SILENCE: Duration = Duration::from_secs(1);
 const MAX_EXTRAS: u32 = 8;
-/// The least number of accepted records that earn one more slot after overload, which bounds the share of refusals.
+/// The minimum number of accepted records that earn one more slot after overload, which bounds the share of refusals.
 const MIN_ACCEPTS_PER_SLOT: usize = 8;
 /// Growth is slow for this long after overload.
 const CAUTION: Duration = Duration::from_secs(30);
@@ -20,7 +20,7 @@ const CAUTION: Duration = Duration::from_secs(30);
 pub(super) struct Bounds {
     pub(super) initial: usize,
     pub(super) max: usize,
-    /// The time in which answers must come, if latency is to limit growth.
+    /// The deadline for responses, if latency is to limit growth.
     pub(super) timeout: Option<Duration>,
 }
 
@@ -75,7 +75,7 @@ impl Concurrency {
         (self.has_pass || now >= self.next_extra(in_flight)?).then_some(Pick::Newest)
     }
 
-    /// When a publish beyond the limit may start, if nothing is answered.
+    /// When a publish beyond the limit may start, if no response arrives.
     pub(super) fn next_extra(&self, in_flight: usize) -> Option<Instant> {
         let extras = Some(self.extras).filter(|extras| in_flight >= self.limit && *extras < MAX_EXTRAS)?;
         self.silent_since.checked_add(self.silence().checked_mul(1 << extras)?)
@@ -126,7 +126,7 @@ impl Concurrency {
         self.accepts += 1;
         let accepts_per_slot = match self.caution {
             Some((from, until)) if self.limit >= from && now < until => self.limit.max(MIN_ACCEPTS_PER_SLOT),
-            // An answer shows the queue of one round trip ago, so only a prompt one leaves time for that to double.
+            // A response shows the queue of one round trip ago, so only a prompt one leaves time for that to double.
             _ if is_within(1) => 1,
             _ => MIN_ACCEPTS_PER_SLOT,
         };
@@ -140,7 +140,7 @@ impl Concurrency {
         (self.limit, self.accepts) = ((self.limit + slots).min(bounds.max - reserved).max(self.limit), 0);
     }
 
-    /// Notes a result that says something about the load.
+    /// Records a result that is evidence of the load.
     pub(super) fn end_silence(&mut self, now: Instant) {
         (self.silent_since, self.extras) = (now, 0);
     }

@@ -1,4 +1,4 @@
-//! What is remembered of the messages whose failure had a scope.
+//! The failure history of the messages whose failure had a scope.
 
 use std::time::{Duration, Instant};
 

@@ -32,7 +32,7 @@ use crate::relay::destination::DestinationConfig;
 use crate::retry::RetryPolicy;
 
 /// The first concurrency of an adaptive target. A destination with targets starts with twice as much, so that one target
-/// that hangs leaves room for the others.
+/// that hangs leaves slots for the others.
 const INITIAL_CONCURRENCY: usize = 8;
 /// When this many messages, or targets, fail and none succeeds, all of them are assumed to fail.
 const FAILURES_FOR_OUTAGE: usize = 3;
@@ -172,7 +172,7 @@ impl Health {
         let (to, is_in_flight) = (self.to, |ticket| buffer.is_in_flight(ticket));
         let has_target = group.target != TargetId::NONE;
         if group.is_repeat && self.is_blocking_all(group.target) {
-            // A record that has not failed yet says more about the outage.
+            // A record that has not failed yet is a better probe.
             let first_tries = buffer.held_len(to, Group { is_repeat: false, ..group });
             if first_tries > 0 || !has_target && buffer.has_ready(to) {
                 return None;
@@ -513,14 +513,14 @@ impl Health {
         });
     }
 
-    /// An operator asked to try everything again.
+    /// Allows every breaker to probe now, at an operator's request.
     pub(super) fn end_pauses(&mut self, now: Instant) {
         self.targets.breakers().chain(&mut self.whole.breaker).for_each(|breaker| breaker.end_pause(now));
     }
 
     // The destination as a whole
 
-    /// Whether the failing targets stand for all of them.
+    /// Whether the failing targets are assumed to represent all of them.
     fn are_targets_down(&self) -> bool {
         let is_last_failing = || self.last_accepted.is_none_or(|(target, _)| self.targets.is_failing(target));
         self.targets.failing() > 0

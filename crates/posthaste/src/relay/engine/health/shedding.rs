@@ -1,11 +1,11 @@
-//! Tells a receiver that refuses requests because it is busy from one that refuses certain messages or targets.
+//! Distinguishes a receiver that refuses requests because it is busy from one that refuses certain messages or targets.
 //!
 //! Both throttle some requests and accept others, but only a busy receiver accepts the retries.
 
 use crate::id::MessageId;
 use crate::relay::engine::protocol::{Attempt, TargetId};
 
-/// After this many throttled retries in a row, the refusals are not put down to load.
+/// After this many throttled retries in a row, the refusals are not attributed to load.
 const MAX_FAILED_RETRIES: usize = 3;
 
 /// What a throttled request suggests.

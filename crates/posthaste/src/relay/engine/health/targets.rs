@@ -26,7 +26,7 @@ pub(super) struct Targets {
     circuits: HashMap<TargetId, Circuit>,
     /// The names of the targets that have a breaker.
     failing: BTreeMap<TargetId, String>,
-    /// The target whose pause was ended last. They take turns.
+    /// The target whose pause was ended last, for round-robin order.
     last_hurried: TargetId,
     prune_at: usize,
 }
