@@ -38,17 +38,17 @@ fn scenario(scenario: Scenario) {
 }
 
 #[test]
-fn in_calm_weather_everything_is_published_exactly_once() {
+fn without_faults_every_message_is_published_exactly_once() {
     random(Weather::Calm, 0);
 }
 
 #[test]
-fn in_rough_weather_nothing_is_published_again_without_need() {
+fn destination_faults_repeat_no_acknowledged_message() {
     random(Weather::Rough, 1);
 }
 
 #[test]
-fn in_a_storm_nothing_is_lost_and_order_holds() {
+fn crashes_and_store_faults_lose_nothing_and_keep_order() {
     random(Weather::Storm, 2);
 }
 

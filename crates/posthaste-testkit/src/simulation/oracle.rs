@@ -33,7 +33,7 @@ pub(super) enum Health {
 
 /// How a publish ended.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Answer {
+pub(super) enum Response {
     Acknowledged,
     Failed,
     Rejected,
@@ -316,21 +316,21 @@ impl Oracle {
         })
     }
 
-    pub(super) fn answered(&mut self, publish: Publish, answer: Answer) {
+    pub(super) fn responded(&mut self, publish: Publish, response: Response) {
         self.in_flight.retain(|other| *other != publish);
-        self.history.push(Some(publish.number), format!("{answer:?}"));
+        self.history.push(Some(publish.number), format!("{response:?}"));
         let entry = &mut self.entries[publish.number - 1];
-        match answer {
-            Answer::Acknowledged if entry.rank.is_none() => {
+        match response {
+            Response::Acknowledged if entry.rank.is_none() => {
                 entry.rank = Some(self.delivered);
                 self.delivered += 1;
                 self.active.insert(publish.destination);
             }
-            Answer::Failed => entry.failures += 1,
-            Answer::Rejected => entry.failures += MAX_ATTEMPTS,
-            Answer::Refused => self.refusals += 1,
-            Answer::Acknowledged => entry.excused_repeats = entry.excused_repeats.saturating_sub(1),
-            Answer::Cancelled => {}
+            Response::Failed => entry.failures += 1,
+            Response::Rejected => entry.failures += MAX_ATTEMPTS,
+            Response::Refused => self.refusals += 1,
+            Response::Acknowledged => entry.excused_repeats = entry.excused_repeats.saturating_sub(1),
+            Response::Cancelled => {}
         }
     }
 

@@ -10,7 +10,7 @@ use tokio::time::sleep;
 
 use super::Weather;
 use super::config::{Config, pick};
-use super::oracle::{Answer, Health, Oracle, Publish};
+use super::oracle::{Health, Oracle, Publish, Response};
 use crate::shared::Shared;
 
 pub(super) const PUBLISH_TIMEOUT: Duration = Duration::from_millis(600);
@@ -28,18 +28,18 @@ pub(super) struct FaultyPublisher {
 struct Guard<'a> {
     oracle: &'a Shared<Oracle>,
     publish: Publish,
-    answer: Answer,
+    response: Response,
 }
 
 impl Guard<'_> {
-    fn set_answer(&mut self, answer: Answer) {
-        self.answer = answer;
+    fn set_response(&mut self, response: Response) {
+        self.response = response;
     }
 }
 
 impl Drop for Guard<'_> {
     fn drop(&mut self) {
-        self.oracle.lock().answered(self.publish, self.answer);
+        self.oracle.lock().responded(self.publish, self.response);
     }
 }
 
@@ -53,7 +53,7 @@ impl FaultyPublisher {
 impl Publisher for FaultyPublisher {
     async fn publish(&self, record: Arc<Record>) -> Result<(), PublishError> {
         let publish = self.oracle.lock().publishing(self.relay, self.destination, &record);
-        let mut guard = Guard { oracle: &self.oracle, publish, answer: Answer::Cancelled };
+        let mut guard = Guard { oracle: &self.oracle, publish, response: Response::Cancelled };
         let mut rng = self.rng.lock().fork();
         if self.health() == Health::Slow {
             sleep(SLOW).await;
@@ -66,29 +66,31 @@ impl Publisher for FaultyPublisher {
         let fails_again = roll.is_some() && record.attempts > 0 && rng.u8(..3) == 0;
         let target = self.oracle.lock().target(record.id);
         let scope = pick(&mut rng, &[FailureScope::Target, FailureScope::Unknown]);
-        let (answer, result) = match (self.health(), if fails_again { Some(10) } else { roll }) {
+        let (response, result) = match (self.health(), if fails_again { Some(10) } else { roll }) {
             (Health::PartlyDown, _) if target == Some(0) => {
-                (Answer::Refused, Err(PublishError::throttled(None, "target down")))
+                (Response::Refused, Err(PublishError::throttled(None, "target down")))
             }
-            (Health::Full, _) => (Answer::Refused, Err(PublishError::backpressure(SLOW + delay, "full"))),
-            (Health::Down, _) | (_, Some(0..3)) => (Answer::Refused, Err(PublishError::unavailable("down"))),
-            (_, Some(3..5)) => (Answer::Refused, Err(PublishError::throttled(Some(delay), "throttled"))),
-            (_, Some(5..10)) => (Answer::Refused, Err(PublishError::backpressure(delay, "full"))),
-            (_, Some(10..24)) => (Answer::Failed, Err(PublishError::failed("failed"))),
-            (_, Some(24..27)) => (Answer::Rejected, Err(PublishError::rejected("rejected"))),
+            (Health::Full, _) => (Response::Refused, Err(PublishError::backpressure(SLOW + delay, "full"))),
+            (Health::Down, _) | (_, Some(0..3)) => {
+                (Response::Refused, Err(PublishError::unavailable("down")))
+            }
+            (_, Some(3..5)) => (Response::Refused, Err(PublishError::throttled(Some(delay), "throttled"))),
+            (_, Some(5..10)) => (Response::Refused, Err(PublishError::backpressure(delay, "full"))),
+            (_, Some(10..24)) => (Response::Failed, Err(PublishError::failed("failed"))),
+            (_, Some(24..27)) => (Response::Rejected, Err(PublishError::rejected("rejected"))),
             (_, Some(27)) => {
-                guard.set_answer(Answer::Failed);
+                guard.set_response(Response::Failed);
                 // Unlike `panic!`, this prints nothing.
                 std::panic::resume_unwind(Box::new("the publisher panics"));
             }
             (_, Some(28)) => {
-                guard.set_answer(Answer::Failed);
+                guard.set_response(Response::Failed);
                 sleep(PUBLISH_TIMEOUT * 2).await;
-                (Answer::Failed, Err(PublishError::failed("timed out")))
+                (Response::Failed, Err(PublishError::failed("timed out")))
             }
-            _ => (Answer::Acknowledged, Ok(())),
+            _ => (Response::Acknowledged, Ok(())),
         };
-        guard.set_answer(answer);
+        guard.set_response(response);
         // Without a scope, `unavailable` concerns the whole destination.
         let has_scope = |error: &PublishError| target.is_some() && error.reason() != "down";
         result.map_err(|error| if has_scope(&error) { error.with_scope(scope) } else { error })

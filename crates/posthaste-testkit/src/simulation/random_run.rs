@@ -9,7 +9,7 @@ use super::config::pick;
 use super::oracle::Health;
 use super::repairs;
 use super::workload::batch;
-use super::world::{Member, Role, World};
+use super::world::{Role, RunningRelay, World};
 
 /// In real time the lease is too long to wait for lanes to be rebalanced.
 fn max_relays(world: &World) -> usize {
@@ -81,7 +81,7 @@ async fn producer(world: &World) {
 }
 
 /// Starts and ends relays, and acts as the operator. Returns the surviving relays.
-async fn churn(world: &World) -> Result<Vec<Member>, String> {
+async fn churn(world: &World) -> Result<Vec<RunningRelay>, String> {
     let (rng, config) = (&mut world.rng(), &world.config);
     let mut relays = Vec::new();
     serve_all_destinations(world, &mut relays, rng);
@@ -105,7 +105,7 @@ async fn churn(world: &World) -> Result<Vec<Member>, String> {
     Ok(relays)
 }
 
-fn serve_all_destinations(world: &World, relays: &mut Vec<Member>, rng: &mut Rng) {
+fn serve_all_destinations(world: &World, relays: &mut Vec<RunningRelay>, rng: &mut Rng) {
     for destination in 0..world.config.destinations {
         if !relays.iter().any(|relay| relay.roles[destination].serves()) {
             relays.push(join(world, destination, rng));
@@ -114,7 +114,7 @@ fn serve_all_destinations(world: &World, relays: &mut Vec<Member>, rng: &mut Rng
 }
 
 /// Starts a relay that serves `destination` and probably others.
-fn join(world: &World, destination: usize, rng: &mut Rng) -> Member {
+fn join(world: &World, destination: usize, rng: &mut Rng) -> RunningRelay {
     let is_optional = |index| index != destination && max_relays(world) > 1;
     let role = |index| match rng.u8(..8) {
         0 if is_optional(index) => Role::Unrouted,

@@ -114,7 +114,7 @@ async fn delayed_backlog(world: &World) -> Result<(), String> {
         let delayed = drain(DELAY).await?;
         if reads_runs {
             check_time(world, &format!("time to drain {keys} delayed keys"), delayed, undelayed * 4)?;
-            at_most(
+            check_limit(
                 &format!("pages read for {keys} delayed keys"),
                 &(world.oracle().pages() - pages),
                 &(count / 2),
@@ -169,7 +169,7 @@ async fn retry_before_backlog(world: &World) -> Result<(), String> {
     sleep(Duration::from_secs(1)).await;
     world.drain().await?;
     let rank = world.oracle().rank(retry).unwrap_or(usize::MAX);
-    at_most("messages delivered before the retry", &rank, &(window * 3))?;
+    check_limit("messages delivered before the retry", &rank, &(window * 3))?;
     check_scan_cost(world, 10)
 }
 
@@ -236,7 +236,7 @@ async fn new_key(world: &World) -> Result<(), String> {
         let new = world.enqueue([Spec::keyed(OTHER_KEY)]).await[0];
         world.quiesce().await;
         let waited = world.oracle().rank(new).unwrap_or(usize::MAX) - warm;
-        at_most(&format!("messages of {keys} busy keys before the new key"), &waited, &(window * 5))?;
+        check_limit(&format!("messages of {keys} busy keys before the new key"), &waited, &(window * 5))?;
     }
     world.stop(relay).await
 }
@@ -269,13 +269,13 @@ fn check_scan_cost(world: &World, rows_per_delivery: usize) -> Result<(), String
         Watermark::Absent | Watermark::Lost => rows_per_delivery * 10,
     };
     let cost = world.database().rows_scanned() / world.oracle().delivered().max(1);
-    at_most("rows scanned per delivery", &cost, &limit)
+    check_limit("rows scanned per delivery", &cost, &limit)
 }
 
 fn check_time(world: &World, what: &str, time: Duration, limit: Duration) -> Result<(), String> {
-    if world.config.real_time { Ok(()) } else { at_most(what, &time, &limit) }
+    if world.config.real_time { Ok(()) } else { check_limit(what, &time, &limit) }
 }
 
-fn at_most<T: PartialOrd + Debug>(what: &str, value: &T, limit: &T) -> Result<(), String> {
+fn check_limit<T: PartialOrd + Debug>(what: &str, value: &T, limit: &T) -> Result<(), String> {
     if value <= limit { Ok(()) } else { Err(format!("{what}: {value:?}, expected at most {limit:?}")) }
 }

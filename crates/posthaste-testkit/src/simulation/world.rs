@@ -43,7 +43,7 @@ impl Role {
 }
 
 /// A running relay.
-pub(super) struct Member {
+pub(super) struct RunningRelay {
     pub(super) roles: Vec<Role>,
     number: usize,
     handle: RelayHandle,
@@ -219,38 +219,38 @@ impl World {
     }
 
     /// Starts a relay that serves every destination.
-    pub(super) fn start(&self) -> Member {
+    pub(super) fn start(&self) -> RunningRelay {
         self.start_with(vec![Role::Served; self.config.destinations])
     }
 
-    pub(super) fn start_with(&self, roles: Vec<Role>) -> Member {
+    pub(super) fn start_with(&self, roles: Vec<Role>) -> RunningRelay {
         let (number, relay) = self.relay(&roles);
         let handle = relay.handle();
-        Member { roles, number, handle, task: tokio::spawn(relay.run_until(std::future::pending())) }
+        RunningRelay { roles, number, handle, task: tokio::spawn(relay.run_until(std::future::pending())) }
     }
 
-    pub(super) async fn stop(&self, member: Member) -> Result<(), String> {
-        let text = format!("relay {} stops", member.number);
+    pub(super) async fn stop(&self, relay: RunningRelay) -> Result<(), String> {
+        let text = format!("relay {} stops", relay.number);
         match self.config.weather {
             // Its last settle may fail.
             Weather::Storm => self.oracle().disrupted(text),
             Weather::Calm | Weather::Rough => self.oracle().log(text),
         }
-        member.handle.stop();
-        match member.task.await {
+        relay.handle.stop();
+        match relay.task.await {
             Ok(Ok(_)) => Ok(()),
-            failure => Err(format!("relay {} ended with {failure:?}", member.number)),
+            failure => Err(format!("relay {} ended with {failure:?}", relay.number)),
         }
     }
 
-    pub(super) fn crash(&self, member: &Member) {
-        self.oracle().disrupted(format!("relay {} crashes", member.number));
-        member.task.abort();
+    pub(super) fn crash(&self, relay: &RunningRelay) {
+        self.oracle().disrupted(format!("relay {} crashes", relay.number));
+        relay.task.abort();
     }
 
-    pub(super) fn abandon(&self, member: &Member) {
-        self.oracle().disrupted(format!("relay {} is abandoned", member.number));
-        member.handle.abandon();
+    pub(super) fn abandon(&self, relay: &RunningRelay) {
+        self.oracle().disrupted(format!("relay {} is abandoned", relay.number));
+        relay.handle.abandon();
     }
 
     /// Drains with a new relay, which must leave nothing deliverable that was due when it started.

@@ -282,8 +282,8 @@ impl RelayBuilder {
                 (vec![Destination::only(DEFAULT_DESTINATION, publisher)], Routing::default())
             }
             Some(_) => {
-                let text = "the relay has both a single publisher and destinations or routes: choose one";
-                return Err(Error::invalid_input(text));
+                let message = "the relay has both a single publisher and destinations or routes: choose one";
+                return Err(Error::invalid_input(message));
             }
             None if destinations.is_empty() => {
                 return Err(Error::invalid_input("the relay has no publisher"));
@@ -301,9 +301,9 @@ impl RelayBuilder {
 }
 
 fn check_destinations(destinations: &[Destination], settings: &Settings) -> Result<(), Error> {
-    for (place, destination) in destinations.iter().enumerate() {
+    for (index, destination) in destinations.iter().enumerate() {
         destination.check()?;
-        if destinations[..place].iter().any(|other| other.name() == destination.name()) {
+        if destinations[..index].iter().any(|other| other.name() == destination.name()) {
             let name = destination.name();
             return Err(Error::invalid_input(format!("there are two destinations named `{name}`")));
         }

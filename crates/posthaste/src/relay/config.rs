@@ -15,8 +15,8 @@ pub(crate) struct Config {
 }
 
 impl Config {
-    pub(super) fn retry_policy(&self, to: usize, record: &Record) -> &RetryPolicy {
-        self.destinations[to].retries.of(&record.event_type)
+    pub(super) fn retry_policy(&self, dest: usize, record: &Record) -> &RetryPolicy {
+        self.destinations[dest].retries.of(&record.event_type)
     }
 
     #[cfg(test)]

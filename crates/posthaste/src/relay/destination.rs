@@ -15,7 +15,7 @@ use crate::store::DEFAULT_DESTINATION;
 use crate::validate::MAX_DELAY;
 
 /// The maximum length of a name.
-const MAX_NAME: usize = 64;
+const MAX_NAME_CHARS: usize = 64;
 
 /// A named publisher with its own limits.
 ///
@@ -128,10 +128,10 @@ impl Destination {
 
     pub(super) fn check(&self) -> Result<(), Error> {
         let name = &self.name;
-        let is_fine = |character: char| character.is_ascii_alphanumeric() || "_-.".contains(character);
-        if name.is_empty() || name.len() > MAX_NAME || !name.chars().all(is_fine) {
+        let is_allowed = |character: char| character.is_ascii_alphanumeric() || "_-.".contains(character);
+        if name.is_empty() || name.len() > MAX_NAME_CHARS || !name.chars().all(is_allowed) {
             return Err(Error::invalid_input(format!(
-                "{name:?} cannot be the name of a destination: it must have 1 to {MAX_NAME} letters, digits, `_`, `-` or `.`"
+                "{name:?} cannot be the name of a destination: it must have 1 to {MAX_NAME_CHARS} letters, digits, `_`, `-` or `.`"
             )));
         }
         if name == DEFAULT_DESTINATION {
@@ -232,14 +232,14 @@ pub(super) struct RateLimit {
 
 impl RateLimit {
     pub(super) fn check(&self, destination: &str) -> Result<(), Error> {
-        let wrong =
-            |what: &str| Err(Error::invalid_input(format!("the rate limit of `{destination}` {what}")));
+        let invalid =
+            |problem: &str| Err(Error::invalid_input(format!("the rate limit of `{destination}` {problem}")));
         match self {
-            Self { records: 0, .. } => wrong("allows 0 records; pause the destination instead"),
-            Self { per, .. } if per.is_zero() => wrong("needs a period greater than zero"),
-            Self { per, .. } if *per > MAX_DELAY => wrong("has a period longer than ten years"),
+            Self { records: 0, .. } => invalid("allows 0 records; pause the destination instead"),
+            Self { per, .. } if per.is_zero() => invalid("needs a period greater than zero"),
+            Self { per, .. } if *per > MAX_DELAY => invalid("has a period longer than ten years"),
             Self { records, per } if per.as_nanos() < u128::from(*records) => {
-                wrong("allows more than one record per nanosecond")
+                invalid("allows more than one record per nanosecond")
             }
             Self { .. } => Ok(()),
         }

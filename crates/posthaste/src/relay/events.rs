@@ -182,7 +182,7 @@ pub(crate) struct Hooks {
 }
 
 impl Hooks {
-    pub(super) fn tell(&self, event: &Event<'_>) {
+    pub(super) fn emit(&self, event: &Event<'_>) {
         self.observe(|observer| observer.event(event));
     }
 

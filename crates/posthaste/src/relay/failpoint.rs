@@ -62,11 +62,11 @@ pub const ALL: [&str; 15] = [
 ];
 
 #[cfg(not(feature = "failpoints"))]
-pub(crate) fn hit(_place: &'static str) {}
+pub(crate) fn hit(_name: &'static str) {}
 
 /// Runs before each iteration of the event loop.
 #[cfg(not(feature = "failpoints"))]
-pub(crate) fn turn() -> std::future::Ready<()> {
+pub(crate) fn before_iteration() -> std::future::Ready<()> {
     std::future::ready(())
 }
 
@@ -76,10 +76,10 @@ pub(crate) fn skewed(now: std::time::SystemTime) -> std::time::SystemTime {
 }
 
 #[cfg(feature = "failpoints")]
-pub(crate) use chosen::{hit, skewed, turn};
+pub(crate) use enabled::{before_iteration, hit, skewed};
 
 #[cfg(feature = "failpoints")]
-mod chosen {
+mod enabled {
     use std::sync::OnceLock;
     use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
     use std::time::{Duration, SystemTime};
@@ -87,8 +87,8 @@ mod chosen {
     use rustix::process::{Signal, getpid, kill_process};
 
     #[derive(Debug, PartialEq, Eq)]
-    struct Chosen {
-        place: &'static str,
+    struct Failpoint {
+        name: &'static str,
         action: Action,
         nth: u64,
     }
@@ -103,20 +103,20 @@ mod chosen {
 
     static LOOP_HANGS: AtomicBool = AtomicBool::new(false);
 
-    pub(crate) fn hit(place: &'static str) {
-        static CHOSEN: OnceLock<Option<Chosen>> = OnceLock::new();
+    pub(crate) fn hit(name: &'static str) {
+        static FAILPOINT: OnceLock<Option<Failpoint>> = OnceLock::new();
         static HITS: AtomicU64 = AtomicU64::new(0);
-        let Some(chosen) = CHOSEN.get_or_init(from_environment) else { return };
-        if chosen.place == place && HITS.fetch_add(1, Ordering::SeqCst) + 1 == chosen.nth {
-            chosen.action.take(place);
+        let Some(failpoint) = FAILPOINT.get_or_init(from_environment) else { return };
+        if failpoint.name == name && HITS.fetch_add(1, Ordering::SeqCst) + 1 == failpoint.nth {
+            failpoint.action.take(name);
         }
     }
 
     impl Action {
-        fn take(self, place: &str) {
+        fn take(self, name: &str) {
             match self {
                 Self::Abort => std::process::abort(),
-                Self::Panic => panic!("failpoint {place}"),
+                Self::Panic => panic!("failpoint {name}"),
                 Self::Hang => LOOP_HANGS.store(true, Ordering::SeqCst),
                 Self::Stop => {
                     kill_process(getpid(), Signal::STOP).expect("a process may stop itself");
@@ -128,7 +128,7 @@ mod chosen {
     }
 
     /// Runs before each iteration of the event loop.
-    pub(crate) async fn turn() {
+    pub(crate) async fn before_iteration() {
         if LOOP_HANGS.load(Ordering::SeqCst) {
             std::future::pending::<()>().await;
         }
@@ -144,20 +144,20 @@ mod chosen {
     }
 
     /// Reads the failpoint. An invalid value ends the process, because the test would otherwise prove nothing.
-    fn from_environment() -> Option<Chosen> {
+    fn from_environment() -> Option<Failpoint> {
         let text = std::env::var("POSTHASTE_FAILPOINT").ok()?;
-        let chosen = parse(&text);
-        if chosen.is_none() {
+        let failpoint = parse(&text);
+        if failpoint.is_none() {
             eprintln!(
                 "error: POSTHASTE_FAILPOINT={text}: expected FAILPOINT=ACTION or FAILPOINT=ACTION@N, where ACTION is abort, stop, panic or hang"
             );
             std::process::exit(2);
         }
-        chosen
+        failpoint
     }
 
-    fn parse(text: &str) -> Option<Chosen> {
-        let (place, action) = text.split_once('=')?;
+    fn parse(text: &str) -> Option<Failpoint> {
+        let (name, action) = text.split_once('=')?;
         let (action, nth) = action.split_once('@').unwrap_or((action, "1"));
         let action = match action {
             "abort" => Action::Abort,
@@ -167,7 +167,7 @@ mod chosen {
             _ => return None,
         };
         let nth = nth.parse().ok().filter(|nth| *nth > 0)?;
-        Some(Chosen { place: super::ALL.into_iter().find(|name| *name == place)?, action, nth })
+        Some(Failpoint { name: super::ALL.into_iter().find(|known| *known == name)?, action, nth })
     }
 
     #[cfg(test)]
@@ -175,12 +175,12 @@ mod chosen {
         use super::*;
 
         #[test]
-        fn a_place_an_action_and_a_number_are_understood_and_nothing_else() {
-            let chosen = |place, action, nth| Some(Chosen { place, action, nth });
-            assert_eq!(parse("before-read=abort"), chosen("before-read", Action::Abort, 1));
-            assert_eq!(parse("after-settle=stop@7"), chosen("after-settle", Action::Stop, 7));
-            assert_eq!(parse("in-publish=panic@2"), chosen("in-publish", Action::Panic, 2));
-            assert_eq!(parse("after-settle=hang"), chosen("after-settle", Action::Hang, 1));
+        fn only_a_known_name_and_action_with_a_positive_count_parse() {
+            let failpoint = |name, action, nth| Some(Failpoint { name, action, nth });
+            assert_eq!(parse("before-read=abort"), failpoint("before-read", Action::Abort, 1));
+            assert_eq!(parse("after-settle=stop@7"), failpoint("after-settle", Action::Stop, 7));
+            assert_eq!(parse("in-publish=panic@2"), failpoint("in-publish", Action::Panic, 2));
+            assert_eq!(parse("after-settle=hang"), failpoint("after-settle", Action::Hang, 1));
             for text in [
                 "",
                 "before-read",

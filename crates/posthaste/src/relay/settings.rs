@@ -163,8 +163,8 @@ impl Settings {
                 Err(Error::invalid_input("keep_inbox is 0; it must be greater than zero"))
             }
             Some(keep) if keep > MAX_DELAY => {
-                let text = "keep_inbox is longer than ten years; use `forever` (`None` in Rust) for unlimited retention";
-                Err(Error::invalid_input(text))
+                let message = "keep_inbox is longer than ten years; use `forever` (`None` in Rust) for unlimited retention";
+                Err(Error::invalid_input(message))
             }
             Some(_) | None => Ok(()),
         }
@@ -175,8 +175,8 @@ impl Settings {
             return Err(Error::invalid_input("retain is 0; use `delete` to keep no processed records"));
         }
         if matches!(self.retain, Retain::For(duration) if duration > MAX_DELAY) {
-            let text = "retain is longer than ten years; use `forever` for unlimited retention";
-            return Err(Error::invalid_input(text));
+            let message = "retain is longer than ten years; use `forever` for unlimited retention";
+            return Err(Error::invalid_input(message));
         }
         Ok(())
     }

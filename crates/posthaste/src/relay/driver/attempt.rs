@@ -30,7 +30,7 @@ pub(super) async fn run(shared: Arc<Shared>, relay: RelayId, attempt: Attempt) -
         return Attempted { attempt, result, took: began.elapsed() };
     }
     failpoint::hit(failpoint::BEFORE_PUBLISH);
-    let (record, destination) = (attempt.record.clone(), &shared.config.destinations[attempt.to]);
+    let (record, destination) = (attempt.record.clone(), &shared.config.destinations[attempt.dest]);
     #[cfg(feature = "opentelemetry-0_33")]
     let span = crate::telemetry::publish_span(&record);
     #[cfg(not(feature = "opentelemetry-0_33"))]
@@ -40,7 +40,7 @@ pub(super) async fn run(shared: Arc<Shared>, relay: RelayId, attempt: Attempt) -
     // The timeout is inside, so that a panic while it drops the future is caught too.
     let publish = async {
         failpoint::hit(failpoint::IN_PUBLISH);
-        let publisher = &shared.publishers[attempt.to];
+        let publisher = &shared.publishers[attempt.dest];
         let result = tokio::time::timeout(destination.publish_timeout, publisher.publish(record)).await;
         result.unwrap_or_else(|_elapsed| Err(publisher.timeout_error()))
     };
@@ -54,10 +54,10 @@ pub(super) async fn run(shared: Arc<Shared>, relay: RelayId, attempt: Attempt) -
 }
 
 /// Checks within the publish timeout whether a destination can be reached.
-pub(super) async fn probe(shared: Arc<Shared>, to: usize) -> (usize, bool) {
-    let timeout = shared.config.destinations[to].publish_timeout;
-    let probe = async { tokio::time::timeout(timeout, shared.publishers[to].probe()).await };
-    (to, matches!(AssertUnwindSafe(probe).catch_unwind().await, Ok(Ok(Ok(())))))
+pub(super) async fn probe(shared: Arc<Shared>, dest: usize) -> (usize, bool) {
+    let timeout = shared.config.destinations[dest].publish_timeout;
+    let probe = async { tokio::time::timeout(timeout, shared.publishers[dest].probe()).await };
+    (dest, matches!(AssertUnwindSafe(probe).catch_unwind().await, Ok(Ok(Ok(())))))
 }
 
 /// Counts an attempt in the table before it is made.

@@ -75,7 +75,7 @@ impl EventLoop {
         grants.mark_changed();
         let mut notification = shared.store.rung();
         loop {
-            failpoint::turn().await;
+            failpoint::before_iteration().await;
             let now = self.step(&mut actions);
             if self.engine.is_stopped() {
                 return shared.counters.unsettled.add(self.engine.status().unsettled);
@@ -89,7 +89,7 @@ impl EventLoop {
                 result = result_of(&mut self.fetching) => self.on_fetched(result),
                 Some(result) = self.publishing.next() => self.on_attempts(result),
                 result = result_of(&mut self.setting_idle) => self.on_idle_set(&result),
-                Some(Ok((to, succeeded))) = self.probing.join_next() => self.input(Input::Probed(to, succeeded)),
+                Some(Ok((dest, succeeded))) = self.probing.join_next() => self.input(Input::Probed(dest, succeeded)),
                 () = &mut notification, if self.engine.wants_notification(now) => {
                     notification = next_notification(&*shared.store).await;
                     self.input(Input::Notified);
@@ -112,7 +112,7 @@ impl EventLoop {
 
     /// Runs before the actions, so that a renewal or an observer that they trigger sees the new state.
     fn update_report(&self, actions: &[Action], now: Instant) {
-        let is_news = |action: &Action| {
+        let is_change = |action: &Action| {
             use Notice::{CircuitClosed, CircuitOpened, TargetFailing, TargetRecovered};
             matches!(
                 action,
@@ -126,7 +126,7 @@ impl EventLoop {
             )
         };
         let mut health = self.shared.health();
-        if health.reported_at.is_none_or(|at| now >= at + REPORT_INTERVAL) || actions.iter().any(is_news) {
+        if health.reported_at.is_none_or(|at| now >= at + REPORT_INTERVAL) || actions.iter().any(is_change) {
             (health.report, health.reported_at) = (self.engine.health_report(now.into_std()), Some(now));
         }
     }
@@ -135,10 +135,10 @@ impl EventLoop {
         match action {
             Action::Fetch(request) => self.fetch(request),
             Action::Publish(attempt) => self.publishing.start(attempt),
-            Action::Cancel(ticket, to) => {
+            Action::Cancel(ticket, dest) => {
                 self.publishing.cancel(ticket);
-                self.shared.counters.abandoned[to].add(1);
-                let destination = &self.shared.config.destinations[to].name;
+                self.shared.counters.abandoned[dest].add(1);
+                let destination = &self.shared.config.destinations[dest].name;
                 self.shared.hooks.released(ticket.id, destination, ReleaseReason::Abandoned);
             }
             Action::Settle(settlements) => self.settle(settlements),
@@ -148,7 +148,7 @@ impl EventLoop {
                 let (store, relay) = (self.shared.store.clone(), self.relay);
                 self.setting_idle = Some(tokio::spawn(async move { store.set_idle(relay, idle).await }));
             }
-            Action::Probe(to) => drop(self.probing.spawn(attempt::probe(self.shared.clone(), to))),
+            Action::Probe(dest) => drop(self.probing.spawn(attempt::probe(self.shared.clone(), dest))),
             Action::Report(notice) => self.reporter.report(&self.shared, &notice),
         }
     }
@@ -218,15 +218,15 @@ impl EventLoop {
         let ended = self.publishing.collect(first, |ticket| self.engine.is_in_flight(ticket));
         let (shared, now) = (&self.shared, Instant::now().into_std());
         for Attempted { attempt, mut result, took } in ended {
-            let (record, destination) = (&*attempt.record, &shared.config.destinations[attempt.to].name);
+            let (record, destination) = (&*attempt.record, &shared.config.destinations[attempt.dest].name);
             match &mut result {
                 AttemptResult::Published => {
-                    shared.counters.published[attempt.to].add(1);
-                    shared.hooks.tell(&Event::Published { destination, record, took });
+                    shared.counters.published[attempt.dest].add(1);
+                    shared.hooks.emit(&Event::Published { destination, record, took });
                     tracing::trace!(id = %record.id, event_type = record.event_type, "published");
                 }
                 AttemptResult::Failed(error) => {
-                    shared.counters.failed[attempt.to].add(1);
+                    shared.counters.failed[attempt.dest].add(1);
                     shared.hooks.failed(record, error);
                 }
                 AttemptResult::NotStarted | AttemptResult::Refused => {}
@@ -239,7 +239,7 @@ impl EventLoop {
         match &result {
             Ok((report, took)) => {
                 self.shared.health().settled_at = Some(Instant::now());
-                self.shared.hooks.tell(&Event::Settled { report, took: *took });
+                self.shared.hooks.emit(&Event::Settled { report, took: *took });
                 tracing::debug!(
                     applied = report.applied,
                     stale = report.stale,

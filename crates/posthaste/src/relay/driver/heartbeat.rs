@@ -34,17 +34,17 @@ pub(super) struct Grant {
 pub(super) struct Heartbeat {
     relay: RelayId,
     releases: Mutex<Vec<Hold>>,
-    nudge: Notify,
+    renew_now: Notify,
     /// Held during every lease call, even if its caller was cancelled. The value is whether the last call failed, in
     /// which case it may still have acquired lanes.
-    calling: Arc<tokio::sync::Mutex<bool>>,
+    call_lock: Arc<tokio::sync::Mutex<bool>>,
     grant: watch::Sender<Grant>,
 }
 
 impl Heartbeat {
     pub(super) fn new(relay: RelayId) -> Self {
         let (grant, _) = watch::channel(Grant::default());
-        Self { relay, releases: Mutex::default(), nudge: Notify::new(), calling: Arc::default(), grant }
+        Self { relay, releases: Mutex::default(), renew_now: Notify::new(), call_lock: Arc::default(), grant }
     }
 
     pub(super) fn subscribe(&self) -> watch::Receiver<Grant> {
@@ -54,12 +54,12 @@ impl Heartbeat {
     /// Releases lanes with the next renewal, which is made at once.
     pub(super) fn release(&self, holds: &[Hold]) {
         self.pending_releases().extend_from_slice(holds);
-        self.nudge.notify_one();
+        self.renew_now.notify_one();
     }
 
     /// Renews the lease at once.
     pub(super) fn renew_soon(&self) {
-        self.nudge.notify_one();
+        self.renew_now.notify_one();
     }
 
     fn pending_releases(&self) -> std::sync::MutexGuard<'_, Vec<Hold>> {
@@ -67,20 +67,20 @@ impl Heartbeat {
     }
 
     /// Renews the lease until it is aborted.
-    pub(super) async fn keep_lease(self: Arc<Self>, shared: Arc<Shared>) {
+    pub(super) async fn renew_periodically(self: Arc<Self>, shared: Arc<Shared>) {
         let mut random = shared.random();
         let mut failures = 0;
         loop {
             let wait = if let Ok(leases) = self.renew(&shared).await {
                 failures = 0;
                 let interval = shared.config.settings.lease / 3;
-                if has_its_share(&leases) { interval } else { interval.min(ACQUIRE_INTERVAL) }
+                if has_full_share(&leases) { interval } else { interval.min(ACQUIRE_INTERVAL) }
             } else {
                 failures += 1;
                 let longest = shared.config.settings.lease / 6;
                 longest / 10 + full_jitter(longest / 20, longest, failures, &mut random)
             };
-            let _ = tokio::time::timeout(wait, self.nudge.notified()).await;
+            let _ = tokio::time::timeout(wait, self.renew_now.notified()).await;
         }
     }
 
@@ -98,9 +98,9 @@ impl Heartbeat {
         let paused = store_call(async move { store.paused().await }).await;
         let paused = Some(paused.inspect_err(|error| shared.store_failed("paused", error))?);
         self.grant.send_if_modified(|grant| {
-            let is_news = grant.paused != paused;
+            let is_change = grant.paused != paused;
             grant.paused = paused;
-            is_news
+            is_change
         });
         Ok(())
     }
@@ -108,10 +108,10 @@ impl Heartbeat {
     /// Releases all lanes once the last renewal has completed. The renewal task must have ended.
     pub(super) async fn leave(&self, shared: &Shared) -> Result<(), Error> {
         failpoint::hit(failpoint::BEFORE_LEAVE);
-        let calling = self.calling.clone().lock_owned().await;
+        let call_lock = self.call_lock.clone().lock_owned().await;
         let (store, relay) = (shared.store.clone(), self.relay);
         let left = store_call(async move {
-            let _calling = calling;
+            let _guard = call_lock;
             store.leave(relay).await
         })
         .await;
@@ -135,7 +135,7 @@ impl Heartbeat {
             give_back: give_back.clone(),
         };
         failpoint::hit(failpoint::BEFORE_LEASE);
-        let mut failed = self.calling.clone().lock_owned().await;
+        let mut failed = self.call_lock.clone().lock_owned().await;
         let (store, report, sent) = (shared.store.clone(), shared.report(), Instant::now());
         let result = store_call(async move {
             let failed_before = std::mem::replace(&mut *failed, true);
@@ -176,9 +176,9 @@ fn carry_over_expired(leases: &mut Leases, before: &Leases, failed_before: bool)
 }
 
 /// Whether a relay holds as many lanes as it should for each of its destinations.
-fn has_its_share(leases: &Leases) -> bool {
-    let held = |to| leases.lanes.iter().filter(|lease| lease.destination == to).count();
-    leases.shares.iter().enumerate().all(|(to, share)| held(to) >= *share)
+fn has_full_share(leases: &Leases) -> bool {
+    let held = |dest| leases.lanes.iter().filter(|lease| lease.destination == dest).count();
+    leases.shares.iter().enumerate().all(|(dest, share)| held(dest) >= *share)
 }
 
 #[cfg(test)]
@@ -187,7 +187,7 @@ mod tests {
     use crate::record::Lane;
 
     #[test]
-    fn lanes_of_the_dead_are_known_as_such_for_as_long_as_they_are_held() {
+    fn from_expired_is_kept_while_a_lane_is_held() {
         let lease =
             |lane, token, from_expired| LaneLease { lane: Lane(lane), destination: 0, token, from_expired };
         let leases = |lanes: &[LaneLease]| Leases { lanes: lanes.to_vec(), ..Leases::default() };
@@ -196,9 +196,9 @@ mod tests {
         for (failed_before, expected) in
             [(false, [true, false, false, false]), (true, [true, false, true, true])]
         {
-            let mut answer = leases(&now);
-            carry_over_expired(&mut answer, &before, failed_before);
-            assert_eq!(answer.lanes.iter().map(|lease| lease.from_expired).collect::<Vec<_>>(), expected);
+            let mut response = leases(&now);
+            carry_over_expired(&mut response, &before, failed_before);
+            assert_eq!(response.lanes.iter().map(|lease| lease.from_expired).collect::<Vec<_>>(), expected);
         }
     }
 }

@@ -12,18 +12,18 @@ use crate::store::{RelayId, UpkeepRequest};
 
 const LIMIT: usize = 1_000;
 /// The pause between two steps while work remains.
-const BETWEEN_STEPS: Duration = Duration::from_millis(50);
+const STEP_DELAY: Duration = Duration::from_millis(50);
 
 /// Runs the cleanup periodically until it is aborted.
 pub(super) async fn run(shared: Arc<Shared>, relay: RelayId) {
-    let every = shared.config.settings.upkeep_every;
+    let interval = shared.config.settings.upkeep_every;
     let mut random = shared.random();
     loop {
         // Jitter separates relays that started together.
-        let wait = every / 2 + every.mul_f64(random.f64()) / 2;
+        let wait = interval / 2 + interval.mul_f64(random.f64()) / 2;
         tokio::time::sleep(wait).await;
         while step(&shared, relay).await {
-            tokio::time::sleep(BETWEEN_STEPS).await;
+            tokio::time::sleep(STEP_DELAY).await;
         }
     }
 }
@@ -48,7 +48,7 @@ async fn step(shared: &Shared, relay: RelayId) -> bool {
     failpoint::hit(failpoint::AFTER_UPKEEP);
     match done {
         Ok(report) => {
-            shared.hooks.tell(&Event::Upkeep { report: &report });
+            shared.hooks.emit(&Event::Upkeep { report: &report });
             report.ours && report.more
         }
         Err(error) => {

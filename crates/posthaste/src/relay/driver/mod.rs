@@ -41,7 +41,8 @@ pub(super) async fn run(shared: Arc<Shared>, goal: Goal) -> Result<Summary, Erro
     }
     tracing::info!(%relay, name = shared.config.settings.name, "relay started");
     let (mut background, lease, pauses) = (JoinSet::new(), heartbeat.clone(), heartbeat.clone());
-    background.spawn(supervise("lease", shared.clone(), move |shared| lease.clone().keep_lease(shared)));
+    background
+        .spawn(supervise("lease", shared.clone(), move |shared| lease.clone().renew_periodically(shared)));
     background.spawn(supervise("pauses", shared.clone(), move |shared| pauses.clone().watch_pauses(shared)));
     background.spawn(supervise("upkeep", shared.clone(), move |shared| maintenance::run(shared, relay)));
     background.spawn(supervise("sampling", shared.clone(), sampling::run));

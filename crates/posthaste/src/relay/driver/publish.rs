@@ -28,7 +28,7 @@ type Pending = Pin<Box<dyn Future<Output = Attempted> + Send>>;
 
 /// The result of a task.
 pub(super) struct Completed {
-    to: usize,
+    dest: usize,
     ended: Vec<Attempted>,
     pending: Vec<(Ticket, Pending)>,
     /// How long it took, if nothing had to wait.
@@ -58,7 +58,7 @@ impl Publishing {
 
     /// Starts an attempt, at the latest with the next `flush`.
     pub(super) fn start(&mut self, attempt: Attempt) {
-        let burst = &mut self.bursts[attempt.to];
+        let burst = &mut self.bursts[attempt.dest];
         if burst.size == 1 || attempt.suspect {
             let ticket = attempt.ticket;
             let task = run_alone(attempt::run(self.shared.clone(), self.relay, attempt), 0);
@@ -70,11 +70,11 @@ impl Publishing {
 
     /// Starts the collected bursts. No attempt in them starts after `deadline`.
     pub(super) fn flush(&mut self, deadline: Instant) {
-        for (to, burst) in self.bursts.iter_mut().enumerate() {
+        for (dest, burst) in self.bursts.iter_mut().enumerate() {
             let mut attempts = burst.attempts.drain(..);
             while attempts.len() > 0 {
                 let next = attempts.by_ref().take(burst.size).collect();
-                self.tasks.spawn(run_burst(self.shared.clone(), self.relay, to, next, deadline));
+                self.tasks.spawn(run_burst(self.shared.clone(), self.relay, dest, next, deadline));
             }
         }
     }
@@ -100,7 +100,7 @@ impl Publishing {
         while let Some(result) = next {
             match result {
                 Ok(completed) => {
-                    let size = &mut self.bursts[completed.to].size;
+                    let size = &mut self.bursts[completed.dest].size;
                     *size = match completed.immediate {
                         Some(took) if took <= FAST_BURST && completed.ended.len() >= *size => {
                             (*size * 2).min(MAX_BURST)
@@ -136,14 +136,14 @@ async fn run_alone(attempt: impl Future<Output = Attempted>, mut polls: u64) -> 
         attempt.as_mut().poll(context)
     })
     .await;
-    let (to, immediate) = (attempted.attempt.to, (polls == 1).then_some(attempted.took));
-    Completed { to, ended: vec![attempted], pending: Vec::new(), immediate }
+    let (dest, immediate) = (attempted.attempt.dest, (polls == 1).then_some(attempted.took));
+    Completed { dest, ended: vec![attempted], pending: Vec::new(), immediate }
 }
 
 async fn run_burst(
     shared: Arc<Shared>,
     relay: RelayId,
-    to: usize,
+    dest: usize,
     attempts: Vec<Attempt>,
     deadline: Instant,
 ) -> Completed {
@@ -173,7 +173,7 @@ async fn run_burst(
             Poll::Pending => pending.push((ticket, future)),
         }
     }
-    Completed { to, immediate: pending.is_empty().then(|| began.elapsed()), ended, pending }
+    Completed { dest, immediate: pending.is_empty().then(|| began.elapsed()), ended, pending }
 }
 
 #[cfg(test)]
@@ -184,7 +184,7 @@ mod tests {
     use crate::{BoxError, MemoryStore, publish_fn};
 
     #[tokio::test(start_paused = true)]
-    async fn no_record_of_a_burst_begins_when_the_lease_is_over() {
+    async fn no_attempt_of_a_burst_starts_after_the_lease_expires() {
         let publisher = Arc::new(publish_fn(async |_| Ok::<_, BoxError>(())));
         let store = Arc::new(MemoryStore::new(1));
         let shared = Arc::new(Shared::new(Config::with_window(8), store, vec![publisher], Hooks::default()));

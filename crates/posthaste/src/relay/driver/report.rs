@@ -48,13 +48,13 @@ impl Reporter {
 
     /// Logs the notices about the health of destinations and rows.
     fn log_health(&mut self, shared: &Shared, notice: &Notice) {
-        let name = |to: usize| &*shared.config.destinations[to].name;
+        let name = |dest: usize| &*shared.config.destinations[dest].name;
         match *notice {
-            Notice::CircuitOpened { to, pause, ref reason } => {
-                let has_changed = self.outages.get(&to).is_some_and(|logged| logged != reason);
-                if self.may_log(Condition::Outage(to)) || has_changed || pause > REPEAT_INTERVAL {
-                    self.outages.insert(to, reason.clone());
-                    let destination = name(to);
+            Notice::CircuitOpened { dest, pause, ref reason } => {
+                let has_changed = self.outages.get(&dest).is_some_and(|logged| logged != reason);
+                if self.may_log(Condition::Outage(dest)) || has_changed || pause > REPEAT_INTERVAL {
+                    self.outages.insert(dest, reason.clone());
+                    let destination = name(dest);
                     tracing::warn!(
                         destination,
                         ?pause,
@@ -63,13 +63,13 @@ impl Reporter {
                     );
                 }
             }
-            Notice::CircuitClosed(to) if self.outages.remove(&to).is_some() => {
-                tracing::info!(destination = name(to), "the destination has recovered");
+            Notice::CircuitClosed(dest) if self.outages.remove(&dest).is_some() => {
+                tracing::info!(destination = name(dest), "the destination has recovered");
             }
-            Notice::TargetFailing { to, ref target, failing, ref reason }
-                if self.may_log(Condition::TargetFailing(to)) =>
+            Notice::TargetFailing { dest, ref target, failing, ref reason }
+                if self.may_log(Condition::TargetFailing(dest)) =>
             {
-                let destination = name(to);
+                let destination = name(dest);
                 tracing::warn!(
                     destination,
                     name = target,
@@ -78,22 +78,22 @@ impl Reporter {
                     "a target is failing; only its messages wait"
                 );
             }
-            Notice::TargetRecovered { to, ref target, failing }
-                if self.may_log(Condition::TargetRecovered(to)) =>
+            Notice::TargetRecovered { dest, ref target, failing }
+                if self.may_log(Condition::TargetRecovered(dest)) =>
             {
-                tracing::info!(destination = name(to), name = target, failing, "a target has recovered");
+                tracing::info!(destination = name(dest), name = target, failing, "a target has recovered");
             }
-            Notice::Standby(to) => {
+            Notice::Standby(dest) => {
                 tracing::warn!(
-                    destination = name(to),
+                    destination = name(dest),
                     "this relay cannot deliver; it has left the lanes to other relays"
                 );
             }
-            Notice::Rejoining(to) => {
+            Notice::Rejoining(dest) => {
                 // Nothing has been delivered yet, so this is not logged as a recovery.
-                self.outages.remove(&to);
+                self.outages.remove(&dest);
                 tracing::info!(
-                    destination = name(to),
+                    destination = name(dest),
                     "the destination accepts connections; taking lanes again"
                 );
             }
@@ -110,7 +110,7 @@ impl Reporter {
     }
 
     pub(super) fn report(&mut self, shared: &Shared, notice: &Notice) {
-        let (name, counters) = (|to: usize| &*shared.config.destinations[to].name, &shared.counters);
+        let (name, counters) = (|dest: usize| &*shared.config.destinations[dest].name, &shared.counters);
         self.log_health(shared, notice);
         let event = match *notice {
             Notice::LanesAcquired { lanes, from_expired } => {
@@ -131,14 +131,14 @@ impl Reporter {
                 tracing::warn!("the lease expired; publishing is suspended until it is renewed");
                 Event::LeaseLapsed
             }
-            Notice::PauseChanged { to, paused } => {
+            Notice::PauseChanged { dest, paused } => {
                 let verb = if paused { "paused" } else { "resumed" };
-                return tracing::info!(destination = name(to), "destination {verb} by an operator");
+                return tracing::info!(destination = name(dest), "destination {verb} by an operator");
             }
-            Notice::CircuitOpened { to, pause, ref reason } => {
-                Event::Paused { destination: name(to), pause, reason }
+            Notice::CircuitOpened { dest, pause, ref reason } => {
+                Event::Paused { destination: name(dest), pause, reason }
             }
-            Notice::CircuitClosed(to) => Event::Resumed { destination: name(to) },
+            Notice::CircuitClosed(dest) => Event::Resumed { destination: name(dest) },
             Notice::TargetFailing { .. }
             | Notice::TargetRecovered { .. }
             | Notice::Standby(_)
@@ -148,28 +148,28 @@ impl Reporter {
                 tracing::debug!(records, "read");
                 Event::Read { records, took }
             }
-            Notice::Retried { attempt: Attempt { to, ref record, .. }, ref error, after, attempts } => {
+            Notice::Retried { attempt: Attempt { dest, ref record, .. }, ref error, after, attempts } => {
                 counters.retried.add(1);
                 let (id, event_type, reason) = (record.id, &record.event_type, error.reason());
                 if attempts > record.attempts {
                     tracing::warn!(%id, event_type, attempts, ?after, reason, "publishing failed; trying again later");
-                } else if self.may_log(Condition::UncountedRetry(to)) {
+                } else if self.may_log(Condition::UncountedRetry(dest)) {
                     tracing::warn!(%id, event_type, reason, "publishing failed; retrying without counting an attempt");
                 }
-                Event::Retried { destination: name(to), record, error, after }
+                Event::Retried { destination: name(dest), record, error, after }
             }
-            Notice::DeadLettered { attempt: Attempt { to, ref record, .. }, ref error, attempts } => {
-                counters.dead[to].add(1);
+            Notice::DeadLettered { attempt: Attempt { dest, ref record, .. }, ref error, attempts } => {
+                counters.dead[dest].add(1);
                 let (id, event_type, reason) = (record.id, &record.event_type, error.reason());
                 tracing::error!(%id, event_type, attempts, reason, "message dead-lettered");
-                Event::Died { destination: name(to), record, error }
+                Event::Died { destination: name(dest), record, error }
             }
-            Notice::Released { id, to, class } => {
+            Notice::Released { id, dest, class } => {
                 return ReleaseReason::of(class)
                     .into_iter()
-                    .for_each(|reason| shared.hooks.released(id, name(to), reason));
+                    .for_each(|reason| shared.hooks.released(id, name(dest), reason));
             }
-            Notice::Stale(to) => return counters.stale[to].add(1),
+            Notice::Stale(dest) => return counters.stale[dest].add(1),
             Notice::Saturated => {
                 if self.may_log(Condition::Saturation) {
                     let limit = shared.config.settings.limits.deferred_keys;
@@ -181,6 +181,6 @@ impl Reporter {
                 return;
             }
         };
-        shared.hooks.tell(&event);
+        shared.hooks.emit(&event);
     }
 }

@@ -132,7 +132,7 @@ impl Shared {
     /// Records a failed store call without logging it.
     pub(super) fn note_failure(&self, operation: &'static str, error: &Error) {
         self.health().errors.insert(operation, format!("{operation} failed: {error}"));
-        self.hooks.tell(&Event::StoreFailed { operation, error });
+        self.hooks.emit(&Event::StoreFailed { operation, error });
     }
 
     pub(crate) fn summary(&self) -> Summary {
@@ -156,11 +156,11 @@ impl Shared {
             (outage.duration, outage.retry_in) = (outage.duration + age, outage.retry_in.saturating_sub(age));
         };
         report.destinations.resize_with(self.config.destinations.len(), DestinationReport::default);
-        for (to, destination) in report.destinations.iter_mut().enumerate() {
-            destination.name.clone_from(&self.config.destinations[to].name);
-            destination.in_flight = health.status.destinations.get(to).map_or(0, |status| status.in_flight);
-            destination.published = counters.published[to].get();
-            (destination.failed, destination.dead) = (counters.failed[to].get(), counters.dead[to].get());
+        for (dest, destination) in report.destinations.iter_mut().enumerate() {
+            destination.name.clone_from(&self.config.destinations[dest].name);
+            destination.in_flight = health.status.destinations.get(dest).map_or(0, |status| status.in_flight);
+            destination.published = counters.published[dest].get();
+            (destination.failed, destination.dead) = (counters.failed[dest].get(), counters.dead[dest].get());
             let of_targets = destination.targets.iter_mut().map(|target| &mut target.outage);
             of_targets.chain(&mut destination.outage).for_each(advance);
         }
@@ -172,9 +172,9 @@ impl Shared {
         let (health, now) = (self.health(), Instant::now().into_std());
         let (status, ago) = (&health.status, |at: Instant| now - at.into_std());
         let destinations =
-            status.destinations.iter().enumerate().map(|(to, destination)| DestinationSnapshot {
-                name: self.config.destinations[to].name.clone(),
-                state: match report.destinations[to].outage {
+            status.destinations.iter().enumerate().map(|(dest, destination)| DestinationSnapshot {
+                name: self.config.destinations[dest].name.clone(),
+                state: match report.destinations[dest].outage {
                     _ if destination.paused => DestinationState::Paused,
                     None => DestinationState::Running,
                     Some(Outage { throttled: true, retry_in, .. }) => {
@@ -184,8 +184,8 @@ impl Shared {
                 },
                 in_flight: destination.in_flight,
                 last_success: destination.succeeded_at.map(|at| now - at),
-                stale: self.counters.stale[to].get(),
-                abandoned: self.counters.abandoned[to].get(),
+                stale: self.counters.stale[dest].get(),
+                abandoned: self.counters.abandoned[dest].get(),
             });
         let lease_left = status.lease_until.map(|until| until - now).filter(|left| !left.is_zero());
         let checks = [

@@ -42,7 +42,7 @@ where
             return;
         }
         tracing::error!(task, "a relay task panicked; restarting it");
-        shared.hooks.tell(&Event::TaskRestarted { task });
+        shared.hooks.emit(&Event::TaskRestarted { task });
         tokio::time::sleep(RESTART_DELAY).await;
     }
 }

@@ -104,7 +104,7 @@ impl Engine {
             Input::Attempted(attempt, result) => self.on_attempted(attempt, result, now),
             Input::Settled(Ok(report)) => self.on_settled(&report, now),
             Input::Settled(Err(error)) => self.on_settle_failed(&error, now),
-            Input::Probed(to, succeeded) => self.dispatcher.health_mut(to).probed(succeeded, now),
+            Input::Probed(dest, succeeded) => self.dispatcher.health_mut(dest).probed(succeeded, now),
             Input::IdleSet(succeeded) => {
                 self.idle.finished(succeeded, now);
                 // Producers did not notify for what they enqueued before they saw the flag.
@@ -182,15 +182,18 @@ impl Engine {
             unsettled: self.settler.len(),
             retries_known: self.fetcher.retries_known(),
             unrouted: self.fetcher.unrouted(),
-            destinations: self.destinations().map(|to| self.dispatcher.status(to, &self.buffer)).collect(),
+            destinations: self
+                .destinations()
+                .map(|dest| self.dispatcher.status(dest, &self.buffer))
+                .collect(),
         }
     }
 
     /// The state of the destinations, without the counts that the driver keeps.
     pub(super) fn health_report(&self, now: Instant) -> RelayReport {
-        let destination = |to: usize| DestinationReport {
-            name: self.config.destinations[to].name.clone(),
-            ..self.dispatcher.health(to).report(now)
+        let destination = |dest: usize| DestinationReport {
+            name: self.config.destinations[dest].name.clone(),
+            ..self.dispatcher.health(dest).report(now)
         };
         RelayReport {
             destinations: self.destinations().map(destination).collect(),
@@ -219,12 +222,12 @@ impl Engine {
     fn advance_lifecycle(&mut self, now: Instant) {
         let timeout = self.config.settings.drain_timeout;
         let is_rejected = self.settler.rejected_since().is_some_and(|since| now >= since + timeout);
-        let is_paused = |to| self.dispatcher.is_paused(to);
-        let is_down = |to, group| self.dispatcher.health(to).is_blocked(group);
+        let is_paused = |dest| self.dispatcher.is_paused(dest);
+        let is_down = |dest, group| self.dispatcher.health(dest).is_blocked(group);
         match self.lifecycle {
             Lifecycle::Draining(_) | Lifecycle::Round(_) if is_rejected => self.stop(now),
             Lifecycle::Draining(_) if self.destinations().all(is_paused) => self.stop(now + timeout),
-            Lifecycle::Round(0) if self.is_quiet(|to, group| is_paused(to) || is_down(to, group)) => {
+            Lifecycle::Round(0) if self.is_quiet(|dest, group| is_paused(dest) || is_down(dest, group)) => {
                 self.stop(now);
             }
             _ => {}
@@ -242,22 +245,23 @@ impl Engine {
 
     /// Whether nothing is in flight, unsettled or ready, apart from the groups of records to `ignore`.
     fn is_quiet(&self, ignore: impl Fn(usize, Group) -> bool) -> bool {
-        let is_idle = |to| {
-            (!self.buffer.has_ready(to) || ignore(to, Group::default()))
-                && self.buffer.held(to).all(|(group, _)| ignore(to, group))
+        let is_idle = |dest| {
+            (!self.buffer.has_ready(dest) || ignore(dest, Group::default()))
+                && self.buffer.held(dest).all(|(group, _)| ignore(dest, group))
         };
         self.buffer.in_flight() + self.settler.len() == 0 && self.destinations().all(is_idle)
     }
 
     fn update_health(&mut self, now: Instant) {
         let is_revised = self.fetcher.take_revised();
-        for to in self.destinations() {
-            let health = self.dispatcher.health_mut(to);
+        for dest in self.destinations() {
+            let health = self.dispatcher.health_mut(dest);
             if is_revised {
                 health.end_pauses(now);
             }
             let reach = health.reach();
-            self.actions.extend(health.tick(|| self.ownership.serves(to), now).then_some(Action::Probe(to)));
+            self.actions
+                .extend(health.tick(|| self.ownership.serves(dest), now).then_some(Action::Probe(dest)));
             self.actions.extend(health.take_notices().map(Action::Report));
             // The renewal reports the change to the other relays.
             self.actions.extend((health.reach() != reach).then_some(Action::RenewLease));
@@ -265,12 +269,12 @@ impl Engine {
     }
 
     fn on_paused(&mut self, names: &[String], now: Instant) {
-        for to in self.destinations() {
-            let paused = names.contains(&self.config.destinations[to].name);
-            if self.dispatcher.set_paused(to, paused) {
-                self.report(Notice::PauseChanged { to, paused });
+        for dest in self.destinations() {
+            let paused = names.contains(&self.config.destinations[dest].name);
+            if self.dispatcher.set_paused(dest, paused) {
+                self.report(Notice::PauseChanged { dest, paused });
                 if !paused {
-                    self.dispatcher.health_mut(to).end_pauses(now);
+                    self.dispatcher.health_mut(dest).end_pauses(now);
                     // Buffered records may have been cancelled during the pause.
                     self.reset_all_lanes();
                 }
@@ -318,7 +322,7 @@ impl Engine {
     fn reset_lane(&mut self, lane: Lane) {
         let is_reading = !matches!(self.lifecycle, Lifecycle::Stopping(_));
         let tokens =
-            self.destinations().map(|to| self.ownership.active_token(lane, to).filter(|_| is_reading));
+            self.destinations().map(|dest| self.ownership.active_token(lane, dest).filter(|_| is_reading));
         self.fetcher.reset_lane(lane, tokens.collect(), &mut self.buffer);
         // A lane is released only when its outcomes are persisted.
         self.settler.hurry();
@@ -326,7 +330,7 @@ impl Engine {
 
     fn cancel_attempts(&mut self, lane: Lane) {
         let cancelled = self.buffer.abandon(lane, |_, is_in_flight| is_in_flight);
-        self.actions.extend(cancelled.into_iter().map(|(ticket, to)| Action::Cancel(ticket, to)));
+        self.actions.extend(cancelled.into_iter().map(|(ticket, dest)| Action::Cancel(ticket, dest)));
     }
 
     fn forget_old_tokens(&mut self, lane: Lane) {
@@ -388,7 +392,7 @@ impl Engine {
         let scope =
             Scope { round_rows: None, may_poll: true, sample_rows: self.dispatcher.recovery().wanted() };
         let is_quiet = matches!(self.lifecycle, Lifecycle::Draining(_))
-            && self.is_quiet(|to, group| is_left_by_drain(&self.dispatcher, to, group));
+            && self.is_quiet(|dest, group| is_left_by_drain(&self.dispatcher, dest, group));
         match &mut self.lifecycle {
             Lifecycle::Running => self.fetcher.start(&self.buffer, &self.dispatcher, scope, now),
             Lifecycle::Round(0) | Lifecycle::Stopping(_) | Lifecycle::Stopped => None,
@@ -419,9 +423,9 @@ impl Engine {
                     }
                     drain.begin(self.fetcher.probe(lanes, &self.buffer));
                 }
-                let room =
-                    (0..self.config.destinations.len()).find_map(|to| self.buffer.quota(to).capacity())?;
-                Some(drain.probe()?.request(room.rows, room.bytes))
+                let free = (0..self.config.destinations.len())
+                    .find_map(|dest| self.buffer.quota(dest).capacity())?;
+                Some(drain.probe()?.request(free.rows, free.bytes))
             }
         }
     }
@@ -444,10 +448,10 @@ impl Engine {
         if recovery.wanted().is_some() {
             self.buffer.mark_suspects(|lane| recovery.collect(lane));
         }
-        let running = self.destinations().filter(|to| !self.dispatcher.is_paused(*to));
+        let running = self.destinations().filter(|dest| !self.dispatcher.is_paused(*dest));
         match &mut self.lifecycle {
             Lifecycle::Round(rows) => {
-                *rows = rows.saturating_sub(running.map(|to| received.admitted[to]).sum());
+                *rows = rows.saturating_sub(running.map(|dest| received.admitted[dest]).sum());
             }
             Lifecycle::Draining(drain) => drain.fetched(),
             _ => {}
@@ -463,7 +467,7 @@ impl Engine {
 
     fn on_probed(&mut self, fetched: Fetched, now: Instant) {
         let Lifecycle::Draining(drain) = &mut self.lifecycle else { return };
-        let is_served = |record: &Record| matches!(self.config.routing.of(record), Routed::To(to) if !is_left_by_drain(&self.dispatcher, to, self.dispatcher.group(to, record)));
+        let is_served = |record: &Record| matches!(self.config.routing.of(record), Routed::To(dest) if !is_left_by_drain(&self.dispatcher, dest, self.dispatcher.group(dest, record)));
         match drain.receive(fetched, is_served, now) {
             Some(Verdict::Drained) => self.stop(now + self.config.settings.drain_timeout),
             Some(Verdict::Deliverable(lane)) => self.fetcher.expedite(lane, now),
@@ -477,11 +481,11 @@ impl Engine {
         self.dispatcher.tick(&mut self.buffer, now);
         while let Some(attempt) = self.dispatcher.start(&mut self.buffer, now) {
             debug_assert_eq!(
-                self.ownership.active_token(attempt.record.lane, attempt.to),
+                self.ownership.active_token(attempt.record.lane, attempt.dest),
                 Some(attempt.token)
             );
             let attempts = attempt.record.attempts;
-            if self.config.retry_policy(attempt.to, &attempt.record).is_exhausted(attempts) {
+            if self.config.retry_policy(attempt.dest, &attempt.record).is_exhausted(attempts) {
                 self.dead_letter(attempt, PublishError::failed(OUT_OF_ATTEMPTS), attempts, now);
             } else {
                 self.actions.push(Action::Publish(attempt));
@@ -514,12 +518,12 @@ impl Engine {
     }
 
     fn on_failure(&mut self, mut attempt: Attempt, error: PublishError, now: Instant) {
-        let (to, record) = (attempt.to, &attempt.record);
+        let (dest, record) = (attempt.dest, &attempt.record);
         // The publisher may know the target better by now, for example its partition.
-        attempt.group.target = self.dispatcher.group(to, record).target;
-        let policy = *self.config.retry_policy(to, record);
-        let target = || self.config.destinations[to].targets.of(record).unwrap_or_default();
-        let health = self.dispatcher.health_mut(to);
+        attempt.group.target = self.dispatcher.group(dest, record).target;
+        let policy = *self.config.retry_policy(dest, record);
+        let target = || self.config.destinations[dest].targets.of(record).unwrap_or_default();
+        let health = self.dispatcher.health_mut(dest);
         let (attempts, after, is_awaited) =
             match health.failed(&attempt, &error, &policy, target, (now, &mut self.random)) {
                 Failure::Requeue => return self.on_outage(&attempt, error.class(), now),
@@ -541,7 +545,7 @@ impl Engine {
     }
 
     fn on_outage(&mut self, attempt: &Attempt, class: FailureClass, now: Instant) {
-        self.report(Notice::Released { id: attempt.ticket.id, to: attempt.to, class });
+        self.report(Notice::Released { id: attempt.ticket.id, dest: attempt.dest, class });
         if attempt.suspect {
             // An outage costs no attempt, so the one that was persisted in advance is reverted first.
             self.settle(attempt, Outcome::Released { attempts: attempt.record.attempts }, false, now);
@@ -552,7 +556,7 @@ impl Engine {
 
     fn dead_letter(&mut self, attempt: Attempt, error: PublishError, attempts: u32, now: Instant) {
         let park = self.config.settings.on_dead == DeadPolicy::Park;
-        self.dispatcher.health_mut(attempt.to).dead_lettered(&attempt, now);
+        self.dispatcher.health_mut(attempt.dest).dead_lettered(&attempt, now);
         self.settle(&attempt, Outcome::Dead { attempts, error: error.reason().to_owned(), park }, false, now);
         self.report(Notice::DeadLettered { attempt, error, attempts });
     }
@@ -564,7 +568,7 @@ impl Engine {
                 self.buffer.finish(ticket.id);
                 self.fetcher.retire(ticket, RowState::Unknown);
             }
-            Some(_) => self.buffer.requeue(ticket.id, |to, record| self.dispatcher.group(to, record)),
+            Some(_) => self.buffer.requeue(ticket.id, |dest, record| self.dispatcher.group(dest, record)),
             None => {}
         }
     }
@@ -583,7 +587,7 @@ impl Engine {
         self.settler.push(
             Unsettled {
                 ticket: attempt.ticket,
-                to: attempt.to,
+                dest: attempt.dest,
                 key: attempt.record.key().cloned(),
                 settlement,
                 is_awaited,
@@ -597,7 +601,7 @@ impl Engine {
 
     fn start_settle(&mut self, now: Instant) {
         let is_quiet =
-            self.buffer.in_flight() == 0 && self.destinations().all(|to| !self.buffer.has_ready(to));
+            self.buffer.in_flight() == 0 && self.destinations().all(|dest| !self.buffer.has_ready(dest));
         let is_running = matches!(self.lifecycle, Lifecycle::Running);
         let flush = is_quiet && (!is_running || self.settler.is_urgent())
             || matches!(self.lifecycle, Lifecycle::Stopping(_))
@@ -655,12 +659,12 @@ impl Engine {
 
     fn report_stale(&mut self, outcome: &Unsettled) {
         if outcome.settlement.outcome == Outcome::Processed {
-            self.report(Notice::Stale(outcome.to));
+            self.report(Notice::Stale(outcome.dest));
         }
     }
 }
 
 /// Whether a drain may end while a group has records. It waits for an outage, but not for a pause or for failed attempts.
-fn is_left_by_drain(dispatcher: &Dispatcher, to: usize, group: Group) -> bool {
-    dispatcher.is_paused(to) || dispatcher.health(to).is_refused(group)
+fn is_left_by_drain(dispatcher: &Dispatcher, dest: usize, group: Group) -> bool {
+    dispatcher.is_paused(dest) || dispatcher.health(dest).is_refused(group)
 }

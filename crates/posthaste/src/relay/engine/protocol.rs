@@ -100,7 +100,7 @@ pub(crate) struct Attempt {
     pub(crate) ticket: Ticket,
     pub(crate) record: Arc<Record>,
     /// The index of the destination.
-    pub(crate) to: usize,
+    pub(crate) dest: usize,
     pub(crate) token: i64,
     /// The record may have crashed a relay, so the attempt is persisted before it is made.
     pub(crate) suspect: bool,
@@ -114,7 +114,7 @@ impl Attempt {
         let (record, start) =
             (crate::record::test_record(1), Start { number, at: crate::clock::test_instant() });
         let (ticket, group) = (Ticket { id: record.id, serial: number }, Group::default());
-        Self { ticket, record: Arc::new(record), to: 0, token: 1, suspect: false, group, start }
+        Self { ticket, record: Arc::new(record), dest: 0, token: 1, suspect: false, group, start }
     }
 
     pub(crate) fn record_ref(&self) -> RecordRef {
@@ -143,24 +143,24 @@ pub(crate) enum Notice {
     LanesLost(usize),
     LeaseExpired,
     PauseChanged {
-        to: usize,
+        dest: usize,
         paused: bool,
     },
     CircuitOpened {
-        to: usize,
+        dest: usize,
         pause: Duration,
         reason: String,
     },
     CircuitClosed(usize),
     /// `failing` counts all failing targets of the destination.
     TargetFailing {
-        to: usize,
+        dest: usize,
         target: String,
         failing: usize,
         reason: String,
     },
     TargetRecovered {
-        to: usize,
+        dest: usize,
         target: String,
         failing: usize,
     },
@@ -186,7 +186,7 @@ pub(crate) enum Notice {
     /// An attempt ended without an outcome, because of an outage.
     Released {
         id: MessageId,
-        to: usize,
+        dest: usize,
         class: FailureClass,
     },
     DeadLettered {

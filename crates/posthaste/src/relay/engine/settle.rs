@@ -18,7 +18,7 @@ const MAX_UNPROVEN_KEYS: usize = 2;
 #[derive(Debug)]
 pub(super) struct Unsettled {
     pub(super) ticket: Ticket,
-    pub(super) to: usize,
+    pub(super) dest: usize,
     pub(super) key: Option<Key>,
     pub(super) settlement: Settlement,
     /// A drain must not end before this retry.
@@ -297,7 +297,7 @@ mod tests {
         let record = RecordRef { id, position, lane: Lane(0), token: 1 };
         let (settlement, key) =
             (Settlement { record, outcome: Outcome::Processed }, Some(Key::new("key", key)));
-        Unsettled { ticket: Ticket { id, serial: 0 }, to: 0, key, settlement, is_awaited: false }
+        Unsettled { ticket: Ticket { id, serial: 0 }, dest: 0, key, settlement, is_awaited: false }
     }
 
     fn settler(now: Instant) -> Settler {
@@ -305,7 +305,7 @@ mod tests {
     }
 
     #[test]
-    fn only_the_batch_that_something_waits_for_is_hurried() {
+    fn only_an_urgent_batch_has_the_short_linger() {
         let now = crate::clock::test_instant();
         let mut settler = settler(now);
         let waits = [true, false].map(|is_hurried| {
@@ -322,7 +322,7 @@ mod tests {
     }
 
     #[test]
-    fn a_refused_row_holds_back_only_the_later_outcomes_of_its_key() {
+    fn a_refused_row_delays_only_the_later_outcomes_of_its_key() {
         let (mut now, random) = (crate::clock::test_instant(), &mut fastrand::Rng::with_seed(1));
         let mut settler = settler(now);
         (0..)

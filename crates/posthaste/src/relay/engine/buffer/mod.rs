@@ -34,7 +34,7 @@ pub(super) struct Metadata {
     pub(super) lane: Lane,
     pub(super) position: Position,
     pub(super) key: Option<Key>,
-    pub(super) to: usize,
+    pub(super) dest: usize,
     pub(super) group: Group,
     pub(super) scheduled: bool,
     /// Its lane was reset after it was admitted, so its position may now belong to another row.
@@ -118,9 +118,9 @@ pub(super) struct Buffer {
 
 impl Buffer {
     pub(super) fn new(config: &Config) -> Self {
-        let share = |to| {
+        let share = |dest| {
             let (ready, held, in_flight_by_target) = Default::default();
-            Share { quota: Quota::new(config, to), ready, held, in_flight: 0, in_flight_by_target }
+            Share { quota: Quota::new(config, dest), ready, held, in_flight: 0, in_flight_by_target }
         };
         let shares = (0..config.destinations.len()).map(share).collect();
         let (entries, keys, suspended) = Default::default();
@@ -152,20 +152,20 @@ impl Buffer {
         self.entries.values().any(|entry| entry.metadata.lane == lane && entry.token == token)
     }
 
-    pub(super) fn quota(&self, to: usize) -> &Quota {
-        &self.shares[to].quota
+    pub(super) fn quota(&self, dest: usize) -> &Quota {
+        &self.shares[dest].quota
     }
 
     pub(super) fn in_flight(&self) -> usize {
         self.shares.iter().map(|share| share.in_flight).sum()
     }
 
-    pub(super) fn in_flight_to(&self, to: usize) -> usize {
-        self.shares[to].in_flight
+    pub(super) fn in_flight_to(&self, dest: usize) -> usize {
+        self.shares[dest].in_flight
     }
 
-    pub(super) fn in_flight_at(&self, to: usize, target: TargetId) -> usize {
-        let share = &self.shares[to];
+    pub(super) fn in_flight_at(&self, dest: usize, target: TargetId) -> usize {
+        let share = &self.shares[dest];
         if target == TargetId::NONE {
             share.in_flight
         } else {
@@ -179,23 +179,23 @@ impl Buffer {
             .is_some_and(|entry| entry.serial == ticket.serial && entry.stage == Stage::InFlight)
     }
 
-    pub(super) fn has_ready(&self, to: usize) -> bool {
-        !self.shares[to].ready.is_empty()
+    pub(super) fn has_ready(&self, dest: usize) -> bool {
+        !self.shares[dest].ready.is_empty()
     }
 
-    pub(super) fn next_ready(&self, to: usize, pick: Pick) -> Option<(MessageId, Group)> {
-        let ready = &self.shares[to].ready;
+    pub(super) fn next_ready(&self, dest: usize, pick: Pick) -> Option<(MessageId, Group)> {
+        let ready = &self.shares[dest].ready;
         let id = if pick == Pick::Oldest { ready.front() } else { ready.back() }?;
         Some((*id, self.entries[id].metadata.group))
     }
 
     /// The held records of each group, oldest first.
-    pub(super) fn held(&self, to: usize) -> impl ExactSizeIterator<Item = (Group, &VecDeque<MessageId>)> {
-        self.shares[to].held.iter().map(|(group, queue)| (*group, queue))
+    pub(super) fn held(&self, dest: usize) -> impl ExactSizeIterator<Item = (Group, &VecDeque<MessageId>)> {
+        self.shares[dest].held.iter().map(|(group, queue)| (*group, queue))
     }
 
-    pub(super) fn held_len(&self, to: usize, group: Group) -> usize {
-        self.shares[to].held.get(&group).map_or(0, VecDeque::len)
+    pub(super) fn held_len(&self, dest: usize, group: Group) -> usize {
+        self.shares[dest].held.get(&group).map_or(0, VecDeque::len)
     }
 
     /// Moves a record from the ready queue, if it is there, to the queue of its group.
@@ -210,9 +210,9 @@ impl Buffer {
         &self,
         allowance: impl Fn(usize, Group) -> Option<usize>,
     ) -> Vec<(MessageId, Metadata)> {
-        let groups = (0..self.shares.len()).flat_map(|to| self.held(to).map(move |group| (to, group)));
-        let excess =
-            groups.filter_map(|(to, (group, queue))| Some(queue.iter().skip(allowance(to, group)?).rev()));
+        let groups = (0..self.shares.len()).flat_map(|dest| self.held(dest).map(move |group| (dest, group)));
+        let excess = groups
+            .filter_map(|(dest, (group, queue))| Some(queue.iter().skip(allowance(dest, group)?).rev()));
         excess.flatten().map(|id| (*id, self.entries[id].metadata.clone())).collect()
     }
 
@@ -221,20 +221,20 @@ impl Buffer {
         std::cmp::min_by_key(first, second, |id| self.entries[id].serial)
     }
 
-    pub(super) fn has_suspect(&self, to: usize) -> bool {
-        self.shares[to].ready.front().is_some_and(|id| self.entries[id].suspect)
+    pub(super) fn has_suspect(&self, dest: usize) -> bool {
+        self.shares[dest].ready.front().is_some_and(|id| self.entries[id].suspect)
     }
 
     /// How many more records of a key may be buffered for a destination. A congested destination takes none that would
     /// wait for another destination or for a held record.
-    pub(super) fn key_room(&self, key: &Key, to: usize) -> usize {
+    pub(super) fn key_capacity(&self, key: &Key, dest: usize) -> usize {
         if self.suspended.contains_key(key) {
             return 0;
         }
-        let quota = self.quota(to);
+        let quota = self.quota(dest);
         let Some(queue) = self.keys.get(key) else { return quota.key_limit() };
         let waits_elsewhere =
-            || queue.ids().next_back().is_some_and(|id| self.entries[&id].metadata.to != to);
+            || queue.ids().next_back().is_some_and(|id| self.entries[&id].metadata.dest != dest);
         let is_held = || queue.ids().next().is_some_and(|id| self.entries[&id].stage == Stage::Held);
         if quota.is_congested() && (waits_elsewhere() || is_held()) {
             0
@@ -269,7 +269,7 @@ impl Buffer {
         {
             entry.is_counted = false;
             self.spare_rows -= 1;
-            self.shares[entry.metadata.to].quota.remove_row();
+            self.shares[entry.metadata.dest].quota.remove_row();
         }
     }
 
@@ -280,14 +280,14 @@ impl Buffer {
 
     /// The destination of the last buffered record of a key.
     pub(super) fn last_destination(&self, key: &Key) -> Option<usize> {
-        Some(self.entries[&self.keys.get(key)?.ids().next_back()?].metadata.to)
+        Some(self.entries[&self.keys.get(key)?.ids().next_back()?].metadata.dest)
     }
 
-    pub(super) fn insert(&mut self, record: Record, to: usize, group: Group, token: i64) {
+    pub(super) fn insert(&mut self, record: Record, dest: usize, group: Group, token: i64) {
         let Record { id, lane, position, held_back: scheduled, .. } = record;
         let metadata =
-            Metadata { lane, position, key: record.key().cloned(), to, group, scheduled, outdated: false };
-        self.shares[to].quota.add(record.size());
+            Metadata { lane, position, key: record.key().cloned(), dest, group, scheduled, outdated: false };
+        self.shares[dest].quota.add(record.size());
         self.serial += 1;
         let (record, serial) = (Some(Arc::new(record)), self.serial);
         self.entries.insert(
@@ -298,11 +298,11 @@ impl Buffer {
     }
 
     fn enqueue(&mut self, id: MessageId) {
-        let Metadata { position, to, ref key, .. } = self.entries[&id].metadata;
+        let Metadata { position, dest, ref key, .. } = self.entries[&id].metadata;
         let Some(key) = key else { return self.set_stage(id, Stage::Ready) };
         let queue = self.keys.entry(key.clone()).or_insert_with(|| {
-            self.shares[to].quota.add_key();
-            KeyQueue { active: None, waiting: VecDeque::new(), counted_by: to }
+            self.shares[dest].quota.add_key();
+            KeyQueue { active: None, waiting: VecDeque::new(), counted_by: dest }
         });
         queue.active.take_if(|active| *active == id);
         // Not always the end: a transaction can commit after a later one.
@@ -328,7 +328,7 @@ impl Buffer {
     fn set_stage(&mut self, id: MessageId, stage: Stage) {
         let Some(entry) = self.entries.get_mut(&id).filter(|entry| entry.stage != stage) else { return };
         let (share, suspect, group) =
-            (&mut self.shares[entry.metadata.to], entry.suspect, entry.metadata.group);
+            (&mut self.shares[entry.metadata.dest], entry.suspect, entry.metadata.group);
         share.leave(std::mem::replace(&mut entry.stage, stage), id, group);
         match stage {
             Stage::Ready if suspect => {
@@ -358,7 +358,7 @@ impl Buffer {
         Some(Attempt {
             ticket,
             record: entry.record.clone()?,
-            to: entry.metadata.to,
+            dest: entry.metadata.dest,
             group: entry.metadata.group,
             start,
             token: entry.token,
@@ -375,7 +375,7 @@ impl Buffer {
     pub(super) fn requeue(&mut self, id: MessageId, group: impl FnOnce(usize, &Record) -> Group) {
         self.set_stage(id, Stage::Queued);
         if let Some(Entry { metadata, record: Some(record), .. }) = self.entries.get_mut(&id) {
-            metadata.group = group(metadata.to, record);
+            metadata.group = group(metadata.dest, record);
         }
         self.enqueue(id);
         if self.entries[&id].metadata.group.is_repeat {
@@ -387,7 +387,7 @@ impl Buffer {
         if let Some(entry) = self.entries.get_mut(&id)
             && let Some(record) = entry.record.take()
         {
-            self.shares[entry.metadata.to].quota.remove_payload(record.size());
+            self.shares[entry.metadata.dest].quota.remove_payload(record.size());
         }
     }
 
@@ -415,7 +415,7 @@ impl Buffer {
         self.resume_key(id);
         if let Some(entry) = self.entries.remove(&id) {
             if entry.is_counted {
-                self.shares[entry.metadata.to].quota.remove_row();
+                self.shares[entry.metadata.dest].quota.remove_row();
             } else {
                 self.spare_rows += 1;
             }
@@ -459,7 +459,7 @@ impl Buffer {
             .filter(|(_, entry)| {
                 entry.metadata.lane == lane && matches(entry.token, entry.stage == Stage::InFlight)
             })
-            .map(|(id, entry)| (Ticket { id: *id, serial: entry.serial }, entry.metadata.to))
+            .map(|(id, entry)| (Ticket { id: *id, serial: entry.serial }, entry.metadata.dest))
             .collect();
         found.sort_unstable_by_key(|(ticket, _)| ticket.serial);
         let cancelled = found.iter().copied().filter(|(ticket, _)| self.is_in_flight(*ticket)).collect();
@@ -476,10 +476,10 @@ impl Buffer {
         let first_excess = |queue: &KeyQueue| {
             let mut records = queue.ids().map(|id| &self.entries[&id].metadata).enumerate();
             let is_held = self.entries[&queue.ids().next()?].stage == Stage::Held;
-            let (head, mut is_mixed) = (records.next()?.1.to, false);
+            let (head, mut is_mixed) = (records.next()?.1.dest, false);
             let (_, first) = records.find(|(index, record)| {
-                let quota = self.quota(record.to);
-                is_mixed |= record.to != head;
+                let quota = self.quota(record.dest);
+                is_mixed |= record.dest != head;
                 quota.is_congested() && (is_mixed || is_held || *index >= quota.key_limit())
             })?;
             Some(first.clone())
@@ -511,8 +511,8 @@ impl Buffer {
 
     /// Asserts the invariants.
     pub(super) fn check(&self) {
-        for (to, share) in self.shares.iter().enumerate() {
-            let entries = || self.entries.values().filter(|entry| entry.metadata.to == to);
+        for (dest, share) in self.shares.iter().enumerate() {
+            let entries = || self.entries.values().filter(|entry| entry.metadata.dest == dest);
             let count = |stage| entries().filter(|entry| entry.stage == stage).count();
             share.quota.check(
                 entries().filter(|entry| entry.is_counted).count(),
@@ -540,7 +540,7 @@ mod tests {
     use crate::record::test_record;
 
     #[test]
-    fn a_lost_lane_leaves_nothing_buffered_and_its_tickets_are_void() {
+    fn losing_a_lane_removes_its_records_and_invalidates_their_tickets() {
         let (mut buffer, record) = (Buffer::new(&Config::with_window(8)), test_record(1));
         buffer.insert(record.clone(), 0, Group::default(), 7);
         let ticket = buffer.start(record.id, Attempt::numbered(1).start).unwrap().ticket;

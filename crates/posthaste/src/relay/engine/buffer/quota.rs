@@ -36,12 +36,12 @@ pub(crate) struct Quota {
 }
 
 impl Quota {
-    pub(super) fn new(config: &Config, to: usize) -> Self {
+    pub(super) fn new(config: &Config, dest: usize) -> Self {
         let (settings, count) = (&config.settings, config.destinations.len());
         let rows = (settings.window_rows / count).max(1);
         Self {
             share: Capacity { rows, bytes: (settings.window_bytes / count).max(1) },
-            max_in_flight: config.destinations[to].max_in_flight,
+            max_in_flight: config.destinations[dest].max_in_flight,
             min_fetch: (rows / 4).min(settings.limits.page_rows / 2).max(1),
             rows: 0,
             loaded: 0,

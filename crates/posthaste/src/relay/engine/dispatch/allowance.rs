@@ -17,7 +17,7 @@ const CURSOR_IDLE: Duration = Duration::from_secs(30);
 pub(super) fn allowance(
     health: &Health,
     buffer: &Buffer,
-    to: usize,
+    dest: usize,
     group: Group,
     now: Instant,
 ) -> Option<usize> {
@@ -25,13 +25,13 @@ pub(super) fn allowance(
         return None;
     }
     let part = || {
-        let groups = buffer.held(to).len().max(health.failing_targets()).max(2);
-        buffer.quota(to).rows() / (4 * groups)
+        let groups = buffer.held(dest).len().max(health.failing_targets()).max(2);
+        buffer.quota(dest).rows() / (4 * groups)
     };
-    let is_in_the_way = || buffer.quota(to).is_congested() || health.is_failing(group.target);
+    let may_delay_others = || buffer.quota(dest).is_congested() || health.is_failing(group.target);
     match health.probe_at(group) {
         Some(probe_at) => Some(part().max(usize::from(now >= probe_at))),
-        None if is_in_the_way() && buffer.held_len(to, group) > 0 => Some(part().max(1)),
+        None if may_delay_others() && buffer.held_len(dest, group) > 0 => Some(part().max(1)),
         None => None,
     }
 }

@@ -37,9 +37,9 @@ pub(super) struct Dispatcher {
 
 impl Dispatcher {
     pub(super) fn new(config: Arc<Config>, now: Instant) -> Self {
-        let gates = config.destinations.iter().enumerate().map(|(to, destination)| Gate {
+        let gates = config.destinations.iter().enumerate().map(|(dest, destination)| Gate {
             paused: None,
-            health: Health::new(to, destination, now),
+            health: Health::new(dest, destination, now),
             cursors: TargetCursors::default(),
             limiter: RateLimiter::new(destination.rate_limit),
         });
@@ -50,12 +50,12 @@ impl Dispatcher {
         &mut self.recovery
     }
 
-    pub(super) fn health(&self, to: usize) -> &Health {
-        &self.gates[to].health
+    pub(super) fn health(&self, dest: usize) -> &Health {
+        &self.gates[dest].health
     }
 
-    pub(super) fn health_mut(&mut self, to: usize) -> &mut Health {
-        &mut self.gates[to].health
+    pub(super) fn health_mut(&mut self, dest: usize) -> &mut Health {
+        &mut self.gates[dest].health
     }
 
     pub(super) fn tick(&mut self, buffer: &mut Buffer, now: Instant) {
@@ -70,13 +70,15 @@ impl Dispatcher {
             return None;
         }
         let mut choose = |suspects_only: bool| {
-            (0..self.gates.len()).find_map(|to| {
-                let is_eligible = self.is_open(to, buffer, now) && (!suspects_only || buffer.has_suspect(to));
-                Some((to, is_eligible.then(|| self.choose(to, buffer, now))??))
+            (0..self.gates.len()).find_map(|dest| {
+                let is_eligible =
+                    self.is_open(dest, buffer, now) && (!suspects_only || buffer.has_suspect(dest));
+                Some((dest, is_eligible.then(|| self.choose(dest, buffer, now))??))
             })
         };
-        let (to, id) = choose(true).or_else(|| self.recovery.wanted().is_none().then(|| choose(false))?)?;
-        let gate = &mut self.gates[to];
+        let (dest, id) =
+            choose(true).or_else(|| self.recovery.wanted().is_none().then(|| choose(false))?)?;
+        let gate = &mut self.gates[dest];
         let attempt = buffer.start(id, gate.health.next_start(now))?;
         gate.health.started(&attempt, buffer);
         gate.limiter.started(now);
@@ -86,21 +88,21 @@ impl Dispatcher {
         Some(attempt)
     }
 
-    fn is_open(&self, to: usize, buffer: &Buffer, now: Instant) -> bool {
-        let gate = &self.gates[to];
-        buffer.in_flight_to(to) < self.config.destinations[to].max_in_flight
+    fn is_open(&self, dest: usize, buffer: &Buffer, now: Instant) -> bool {
+        let gate = &self.gates[dest];
+        buffer.in_flight_to(dest) < self.config.destinations[dest].max_in_flight
             && gate.paused == Some(false)
             && gate.limiter.not_before(now).is_none()
     }
 
     /// The record that has waited longest, among those whose target takes one now. Ready records of other targets are held.
-    fn choose(&self, to: usize, buffer: &mut Buffer, now: Instant) -> Option<MessageId> {
-        let health = &self.gates[to].health;
+    fn choose(&self, dest: usize, buffer: &mut Buffer, now: Instant) -> Option<MessageId> {
+        let health = &self.gates[dest].health;
         let mut ready = None;
         if let Some(pick) =
-            buffer.has_ready(to).then(|| health.permit(Group::default(), buffer, now)).flatten()
+            buffer.has_ready(dest).then(|| health.permit(Group::default(), buffer, now)).flatten()
         {
-            while let Some((id, group)) = buffer.next_ready(to, pick).filter(|_| ready.is_none()) {
+            while let Some((id, group)) = buffer.next_ready(dest, pick).filter(|_| ready.is_none()) {
                 match health.permit(group, buffer, now) {
                     Some(own) if own == pick => ready = Some(id),
                     _ => buffer.hold(id),
@@ -110,68 +112,75 @@ impl Dispatcher {
                 return ready;
             }
         }
-        let held = buffer.held(to).filter_map(|(group, queue)| match health.permit(group, buffer, now)? {
-            Pick::Oldest => queue.front().copied(),
-            Pick::Newest => queue.back().copied(),
-        });
+        let held =
+            buffer.held(dest).filter_map(|(group, queue)| match health.permit(group, buffer, now)? {
+                Pick::Oldest => queue.front().copied(),
+                Pick::Newest => queue.back().copied(),
+            });
         held.chain(ready).reduce(|first, second| buffer.earlier(first, second))
     }
 
     /// Records a success. Returns whether rows that wait for a sweep can now be delivered.
     pub(super) fn accepted(&mut self, attempt: &Attempt, now: Instant) -> bool {
-        let gate = &mut self.gates[attempt.to];
+        let gate = &mut self.gates[attempt.dest];
         let has_backlog = gate.health.accepted(attempt, now);
         gate.cursors.accepted(attempt.group.target, has_backlog, now);
         has_backlog
     }
 
-    pub(super) fn group(&self, to: usize, record: &Record) -> Group {
-        let target = self.config.destinations[to]
+    pub(super) fn group(&self, dest: usize, record: &Record) -> Group {
+        let target = self.config.destinations[dest]
             .targets
             .of(record)
             .map_or(TargetId::NONE, |name| TargetId::of(&name));
-        Group { target, is_repeat: self.gates[to].health.has_failed(record.id) }
+        Group { target, is_repeat: self.gates[dest].health.has_failed(record.id) }
     }
 
     /// How many records of a group may be held in memory, if that is limited.
-    pub(super) fn allowance(&self, to: usize, group: Group, buffer: &Buffer, now: Instant) -> Option<usize> {
-        allowance(&self.gates[to].health, buffer, to, group, now)
+    pub(super) fn allowance(
+        &self,
+        dest: usize,
+        group: Group,
+        buffer: &Buffer,
+        now: Instant,
+    ) -> Option<usize> {
+        allowance(&self.gates[dest].health, buffer, dest, group, now)
     }
 
     /// The target cursor that is to read a row beyond its group's allowance. Without one, a sweep finds the row.
     pub(super) fn defer(
         &mut self,
-        to: usize,
+        dest: usize,
         group: Group,
         is_scheduled: bool,
         now: Instant,
     ) -> Option<usize> {
-        let gate = &mut self.gates[to];
+        let gate = &mut self.gates[dest];
         let cursor = gate.cursors.of(group.target).filter(|_| !group.is_repeat && !is_scheduled);
         if cursor.is_none() {
             gate.health.swept(group.target, now);
         }
-        Some(to * TARGET_CURSORS + cursor?)
+        Some(dest * TARGET_CURSORS + cursor?)
     }
 
     /// How many rows a target cursor should read now.
     pub(super) fn demand(&self, cursor: usize, buffer: &Buffer, now: Instant) -> usize {
-        let to = cursor / TARGET_CURSORS;
-        let Some(target) = self.gates[to].cursors.owner(cursor % TARGET_CURSORS) else { return 0 };
+        let dest = cursor / TARGET_CURSORS;
+        let Some(target) = self.gates[dest].cursors.owner(cursor % TARGET_CURSORS) else { return 0 };
         let group = Group { target, is_repeat: false };
-        self.allowance(to, group, buffer, now).map_or(usize::MAX, |allowance| {
-            let room = allowance.saturating_sub(buffer.held_len(to, group));
-            if room * 2 >= allowance { room } else { 0 }
+        self.allowance(dest, group, buffer, now).map_or(usize::MAX, |allowance| {
+            let free = allowance.saturating_sub(buffer.held_len(dest, group));
+            if free * 2 >= allowance { free } else { 0 }
         })
     }
 
     /// Returns whether the destination was paused or resumed by this call.
-    pub(super) fn set_paused(&mut self, to: usize, paused: bool) -> bool {
-        self.gates[to].paused.replace(paused).unwrap_or(false) != paused
+    pub(super) fn set_paused(&mut self, dest: usize, paused: bool) -> bool {
+        self.gates[dest].paused.replace(paused).unwrap_or(false) != paused
     }
 
-    pub(super) fn is_paused(&self, to: usize) -> bool {
-        self.gates[to].paused == Some(true)
+    pub(super) fn is_paused(&self, dest: usize) -> bool {
+        self.gates[dest].paused == Some(true)
     }
 
     /// Whether the store has yet to report which destinations are paused. Nothing starts until then.
@@ -186,11 +195,11 @@ impl Dispatcher {
             .chain(self.recovery.timeouts())
     }
 
-    pub(super) fn status(&self, to: usize, buffer: &Buffer) -> DestinationStatus {
+    pub(super) fn status(&self, dest: usize, buffer: &Buffer) -> DestinationStatus {
         DestinationStatus {
-            paused: self.is_paused(to),
-            in_flight: buffer.in_flight_to(to),
-            succeeded_at: self.gates[to].health.succeeded_at(),
+            paused: self.is_paused(dest),
+            in_flight: buffer.in_flight_to(dest),
+            succeeded_at: self.gates[dest].health.succeeded_at(),
         }
     }
 }

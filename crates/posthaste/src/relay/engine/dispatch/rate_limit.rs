@@ -37,7 +37,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn never_more_than_the_limit_and_a_few_start_in_a_time(
+        fn starts_per_period_stay_within_the_limit_plus_slack(
             records in 1_u32..5_000,
             millis in 1_u64..5_000,
             steps in prop::collection::vec(0_u64..3_000, 1..400),
@@ -77,7 +77,7 @@ mod tests {
     }
 
     #[test]
-    fn time_without_records_is_not_saved_up() {
+    fn idle_time_does_not_allow_a_burst() {
         let (mut limiter, now) = (
             RateLimiter::new(Some(RateLimit { records: 1, per: Duration::from_secs(1) })),
             crate::clock::test_instant(),

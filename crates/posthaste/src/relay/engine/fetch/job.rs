@@ -27,7 +27,7 @@ pub(super) enum Job {
 
 impl Job {
     /// Whether its rows are read only as fast as earlier ones are published.
-    pub(super) fn waits_for_room(self) -> bool {
+    pub(super) fn waits_for_capacity(self) -> bool {
         matches!(self, Self::Destination(_) | Self::Target(_))
     }
 
@@ -35,7 +35,7 @@ impl Job {
     pub(super) fn cursor(self) -> Option<Cursor> {
         match self {
             Self::Tail | Self::Keys => None,
-            Self::Destination(to) => Some(Cursor::Destination(to)),
+            Self::Destination(dest) => Some(Cursor::Destination(dest)),
             Self::Target(cursor) => Some(Cursor::Target(cursor)),
             Self::Sweep => Some(Cursor::Sweep),
         }

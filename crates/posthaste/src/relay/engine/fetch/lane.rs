@@ -7,7 +7,7 @@ use hashbrown::{HashMap, HashSet};
 use super::deferred::{Cursor, Deferred, Span, before};
 use super::exclusions::Exclusions;
 use super::job::{Job, LanePage, LanePlan};
-use super::tail::{DueSearch, Observation, Sightings, Tail};
+use super::tail::{DueSearch, Observation, Tail, UnscannedDue};
 use crate::id::MessageId;
 use crate::record::{Key, Lane, Position, Record};
 use crate::relay::engine::buffer::{Buffer, Capacity, Metadata};
@@ -25,7 +25,7 @@ const PINNED_FACTOR: usize = 4;
 const MAX_SCAN_ROWS: usize = 1 << 30;
 
 /// What the lanes of one page share while their records are admitted.
-pub(super) struct Intake<'a> {
+pub(super) struct PageContext<'a> {
     pub(super) buffer: &'a mut Buffer,
     pub(super) dispatcher: &'a mut Dispatcher,
     pub(super) routing: &'a Routing,
@@ -50,7 +50,7 @@ pub(super) struct Intake<'a> {
 
 /// Where an admitted record goes.
 struct Placement {
-    to: usize,
+    dest: usize,
     token: i64,
     group: Group,
     /// Whether it counts against an allowance of its group.
@@ -73,7 +73,7 @@ pub(super) struct LaneReader {
     revision: Option<i64>,
     tail: Tail,
     due: DueSearch,
-    sightings: Sightings,
+    unscanned_due: UnscannedDue,
     deferred: Deferred,
     exclusions: Exclusions,
     /// The scan budget that gets past the undeliverable rows after the stable position, where scans cannot resume.
@@ -84,14 +84,14 @@ pub(super) struct LaneReader {
 
 impl LaneReader {
     pub(super) fn new(lane: Lane, tokens: Vec<Option<i64>>) -> Self {
-        let (tail, due, sightings, deferred, exclusions) = Default::default();
+        let (tail, due, unscanned_due, deferred, exclusions) = Default::default();
         Self {
             lane,
             tokens,
             revision: None,
             tail,
             due,
-            sightings,
+            unscanned_due,
             deferred,
             exclusions,
             min_scan: 0,
@@ -132,7 +132,7 @@ impl LaneReader {
 
     /// The position up to which nothing is left to read, and the revision for which that holds.
     pub(super) fn completed(&self) -> Option<(Position, i64)> {
-        self.tail.floor().zip(self.revision).filter(|_| self.deferred.is_empty())
+        self.tail.finalized().zip(self.revision).filter(|_| self.deferred.is_empty())
     }
 
     pub(super) fn has_unread_rows(&self) -> bool {
@@ -147,7 +147,7 @@ impl LaneReader {
     /// Whether the tail has work that need not wait for the next poll. `exhaustive`: there will be no poll.
     pub(super) fn has_tail_work(&self, capacities: &[Option<Capacity>], exhaustive: bool) -> bool {
         let can_release =
-            |to: usize| capacities[to].is_some() && self.exclusions.has_due(Cursor::Destination(to));
+            |dest: usize| capacities[dest].is_some() && self.exclusions.has_due(Cursor::Destination(dest));
         self.has_unread_rows()
             || self.due.is_scanning()
             || exhaustive && self.due.is_woken()
@@ -157,14 +157,14 @@ impl LaneReader {
     /// Plans a scan of the tail. `free` is how many excluded due rows each destination can still take.
     pub(super) fn plan_tail(
         &mut self,
-        room: &mut [usize],
+        free: &mut [usize],
         exhaustive: bool,
         max_keys: usize,
         now: Instant,
     ) -> LanePlan {
         if !self.due.is_scanning() {
-            for (to, room) in room.iter_mut().enumerate() {
-                *room -= self.release_due(Cursor::Destination(to), *room);
+            for (dest, free) in free.iter_mut().enumerate() {
+                *free -= self.release_due(Cursor::Destination(dest), *free);
             }
         }
         // Due rows beyond the tail would be loaded only to be refused, unless this scan reaches the end.
@@ -212,7 +212,7 @@ impl LaneReader {
     }
 
     pub(super) fn wants_horizon(&self, scan: &Scan) -> bool {
-        scan.after > self.tail.floor() || !self.deferred.is_empty() || self.exclusions.len().0 > 0
+        scan.after > self.tail.finalized() || !self.deferred.is_empty() || self.exclusions.len().0 > 0
     }
 
     /// The refused rows that a job's scan of up to `limit` rows should not return again.
@@ -229,17 +229,17 @@ impl LaneReader {
 
     /// Applies a page in three steps: advance the cursor that read it, defer the rows that the store left out, and admit
     /// or defer each record.
-    pub(super) fn receive(&mut self, plan: &LanePlan, mut page: LanePage, intake: &mut Intake<'_>) {
+    pub(super) fn receive(&mut self, plan: &LanePlan, mut page: LanePage, context: &mut PageContext<'_>) {
         let (Scan { after, until, .. }, reached) = (plan.scan, page.reached);
-        let (is_first, known) = (after <= self.tail.floor(), self.tail.covered());
+        let (is_first, known) = (after <= self.tail.finalized(), self.tail.covered());
         let is_contiguous = after <= self.tail.stable();
         self.revision = Some(reached.revision);
         let start = after.unwrap_or(Position::START);
         let scanned = Span { after: start, last: reached.position.unwrap_or(start) };
         let end = until.filter(|_| reached.end).unwrap_or(scanned.last);
-        self.advance(plan, &page, Span { after: start, last: end }, intake);
+        self.advance(plan, &page, Span { after: start, last: end }, context);
 
-        if intake.job == Job::Tail && !scanned.is_empty() {
+        if context.job == Job::Tail && !scanned.is_empty() {
             plan.keys.iter().for_each(|key| self.defer(key, Cursor::Key(None), scanned));
         }
         for blocked in &page.blocked {
@@ -256,65 +256,65 @@ impl LaneReader {
             self.defer(key, Cursor::Key(None), Span { after: position, last: last_seen });
         }
 
-        let truncated = page.truncated_keys(intake.max_per_key);
+        let truncated = page.truncated_keys(context.max_per_key);
         // Beyond the stable position, a row's predecessors are known only if this very snapshot was scanned up to it.
         let seen = if reached.end && until.is_none() { self.tail.covered() } else { Some(end) };
         let safe = self.tail.stable().max(seen.filter(|_| is_contiguous)).min(self.tail.covered());
-        if intake.job == Job::Tail {
-            self.sightings.confirm(safe);
+        if context.job == Job::Tail {
+            self.unscanned_due.confirm(safe);
         }
         let found_ready = page.records.iter().any(|record| !record.held_back);
         let misses_due = self.drop_uncovered(&mut page.records, safe);
-        let buffered = intake.buffer.len();
-        let refused = self.admit_all(page.records, known, intake);
+        let buffered = context.buffer.len();
+        let refused = self.admit_all(page.records, known, context);
         for (key, last) in truncated {
             let cursor = refused.get(&key).copied().unwrap_or(Cursor::Key(None));
             self.defer(&key, cursor, Span { after: last.max(start), last: last.max(scanned.last) });
         }
 
-        let is_productive = intake.buffer.len() > buffered;
+        let is_productive = context.buffer.len() > buffered;
         let is_pinned = is_contiguous && !reached.end && reached.position > self.tail.stable();
         if is_pinned && !is_productive && !found_ready {
-            self.min_scan = (intake.max_scanned * 2).min(MAX_SCAN_ROWS);
+            self.min_scan = (context.max_scanned * 2).min(MAX_SCAN_ROWS);
         }
-        if intake.job == Job::Tail {
+        if context.job == Job::Tail {
             if reached.position <= self.tail.stable() && (reached.end || reached.position.is_some()) {
                 self.min_scan = 0;
             }
-            if is_pinned && !is_productive && intake.excluded.0 >= intake.max_excluded * PINNED_FACTOR {
+            if is_pinned && !is_productive && context.excluded.0 >= context.max_excluded * PINNED_FACTOR {
                 self.tail.suspend();
             }
-            let wasted = if is_productive { Duration::ZERO } else { intake.took };
-            self.tail.pace(is_first, wasted, intake.now);
+            let wasted = if is_productive { Duration::ZERO } else { context.took };
+            self.tail.pace(is_first, wasted, context.now);
             if plan.scan.due != DueRecords::Skip {
-                self.due.advance(plan.due_after.is_none(), page.due, wasted, intake.now);
+                self.due.advance(plan.due_after.is_none(), page.due, wasted, context.now);
             }
             let was_partial = misses_due || reached.end && plan.scan.due != DueRecords::All;
-            if was_partial && self.deferred.weight() < intake.max_deferred {
+            if was_partial && self.deferred.weight() < context.max_deferred {
                 self.due.wake();
             }
-        } else if intake.job == Job::Keys {
-            self.after_keys(&plan.keys, intake.window_rows);
+        } else if context.job == Job::Keys {
+            self.after_keys(&plan.keys, context.window_rows);
         }
     }
 
-    fn advance(&mut self, plan: &LanePlan, page: &LanePage, read: Span, intake: &Intake<'_>) {
-        match intake.job {
+    fn advance(&mut self, plan: &LanePlan, page: &LanePage, read: Span, context: &PageContext<'_>) {
+        match context.job {
             Job::Tail => {
                 self.tail.advance(&Observation {
                     after: plan.scan.after,
                     reached: page.reached,
                     last_record: page.records.last().map(|record| record.position),
-                    horizon: intake.horizon,
+                    horizon: context.horizon,
                     before_uncommitted: page.uncommitted.map(before),
-                    saturated: self.deferred.weight() >= intake.max_deferred,
+                    saturated: self.deferred.weight() >= context.max_deferred,
                 });
-                if let Some(last) = self.tail.floor() {
+                if let Some(last) = self.tail.finalized() {
                     self.exclusions.forget_ready(Span { after: Position::START, last });
                 }
             }
             Job::Keys => self.deferred.advance_keys(&plan.keys, read.last),
-            Job::Destination(to) => self.deferred.advance_shared(Cursor::Destination(to), read.last),
+            Job::Destination(dest) => self.deferred.advance_shared(Cursor::Destination(dest), read.last),
             Job::Target(cursor) => self.deferred.advance_shared(Cursor::Target(cursor), read.last),
             Job::Sweep => {
                 if let Some(remaining) = self.deferred.remaining(Cursor::Sweep) {
@@ -331,11 +331,11 @@ impl LaneReader {
         let (mut dropped, mut any_due) = (HashSet::new(), false);
         records.retain(|record| {
             let Some(key) = record.key().filter(|_| Some(record.position) > safe) else { return true };
-            if self.sightings.is_confirmed(record.position) {
+            if self.unscanned_due.is_confirmed(record.position) {
                 return !dropped.contains(key);
             }
             if record.held_back {
-                self.sightings.insert(record.position);
+                self.unscanned_due.insert(record.position);
                 any_due = true;
             }
             dropped.insert(key.clone());
@@ -366,30 +366,30 @@ impl LaneReader {
         &mut self,
         records: Vec<Record>,
         known: Option<Position>,
-        intake: &mut Intake<'_>,
+        context: &mut PageContext<'_>,
     ) -> HashMap<Key, Cursor> {
         let mut refused = HashMap::new();
         for record in records {
-            if intake.buffer.contains(record.id) && !intake.buffer.suspend_key(record.id) {
+            if context.buffer.contains(record.id) && !context.buffer.suspend_key(record.id) {
                 continue;
             }
-            let cursor = match self.admission(&record, &refused, intake) {
-                Ok(Placement { to, token, group, is_held }) => {
+            let cursor = match self.admission(&record, &refused, context) {
+                Ok(Placement { dest, token, group, is_held }) => {
                     self.exclusions.remove(record.position);
-                    self.sightings.remove(record.position);
+                    self.unscanned_due.remove(record.position);
                     if let Some(key) = record.key().filter(|_| record.held_back) {
                         self.deferred.unblock(key);
                     }
                     let id = record.id;
-                    intake.buffer.insert(record, to, group, token);
+                    context.buffer.insert(record, dest, group, token);
                     if is_held {
-                        intake.buffer.hold(id);
+                        context.buffer.hold(id);
                     }
-                    intake.admitted[to] += 1;
+                    context.admitted[dest] += 1;
                     continue;
                 }
                 Err(Refusal::Unrouted) => {
-                    self.count_unrouted(&record, known, intake);
+                    self.count_unrouted(&record, known, context);
                     Cursor::NextSweep
                 }
                 Err(Refusal::Target(cursor)) if record.key().is_none() && !record.held_back => {
@@ -401,7 +401,7 @@ impl LaneReader {
             match (record.key(), cursor) {
                 (Some(key), _) => {
                     // After a late commit, later records of the key may be buffered already.
-                    self.evict(intake.buffer, key, record.position, cursor);
+                    self.evict(context.buffer, key, record.position, cursor);
                     if record.held_back {
                         refused.insert(key.clone(), cursor);
                     }
@@ -414,7 +414,7 @@ impl LaneReader {
                 }
                 (None, _) => {}
             }
-            self.exclude(&record, cursor, intake);
+            self.exclude(&record, cursor, context);
         }
         refused
     }
@@ -424,7 +424,7 @@ impl LaneReader {
         &self,
         record: &Record,
         refused: &HashMap<Key, Cursor>,
-        intake: &mut Intake<'_>,
+        context: &mut PageContext<'_>,
     ) -> Result<Placement, Refusal> {
         if let Some(key) = record.key() {
             // A deferred ready row is left to its cursor. Rescans skip due rows, so one may be taken from the start of a span.
@@ -434,32 +434,32 @@ impl LaneReader {
                 return Err(Refusal::Deferred(cursor));
             }
         }
-        let to = match intake.routing.of(record) {
-            Routed::To(to) => to,
+        let dest = match context.routing.of(record) {
+            Routed::To(dest) => dest,
             Routed::Elsewhere => return Err(Refusal::Deferred(Cursor::NextSweep)),
             Routed::Unrouted => return Err(Refusal::Unrouted),
         };
-        let token = self.tokens[to].ok_or(Refusal::Deferred(Cursor::NextSweep))?;
-        if record.key().is_some_and(|key| intake.buffer.key_room(key, to) == 0) {
-            return Err(Refusal::Deferred(Cursor::Key(Some(to))));
+        let token = self.tokens[dest].ok_or(Refusal::Deferred(Cursor::NextSweep))?;
+        if record.key().is_some_and(|key| context.buffer.key_capacity(key, dest) == 0) {
+            return Err(Refusal::Deferred(Cursor::Key(Some(dest))));
         }
-        if intake.capacities[to].is_none() || !intake.buffer.quota(to).fits() {
+        if context.capacities[dest].is_none() || !context.buffer.quota(dest).fits() {
             // A long queue on the shared cursor would make the other keys wait while it is scanned.
             let has_queue =
-                record.key().is_some_and(|key| intake.job == Job::Keys || intake.buffer.has_queue(key));
+                record.key().is_some_and(|key| context.job == Job::Keys || context.buffer.has_queue(key));
             return Err(Refusal::Deferred(if has_queue {
-                Cursor::Key(Some(to))
+                Cursor::Key(Some(dest))
             } else {
-                Cursor::Destination(to)
+                Cursor::Destination(dest)
             }));
         }
-        let group = intake.dispatcher.group(to, record);
-        let allowance = intake.dispatcher.allowance(to, group, intake.buffer, intake.now);
-        if allowance.is_some_and(|allowance| intake.buffer.held_len(to, group) >= allowance) {
-            let cursor = intake.dispatcher.defer(to, group, record.held_back, intake.now);
+        let group = context.dispatcher.group(dest, record);
+        let allowance = context.dispatcher.allowance(dest, group, context.buffer, context.now);
+        if allowance.is_some_and(|allowance| context.buffer.held_len(dest, group) >= allowance) {
+            let cursor = context.dispatcher.defer(dest, group, record.held_back, context.now);
             return Err(Refusal::Target(cursor.map_or(Cursor::NextSweep, Cursor::Target)));
         }
-        Ok(Placement { to, token, group, is_held: allowance.is_some() })
+        Ok(Placement { dest, token, group, is_held: allowance.is_some() })
     }
 
     /// Defers the part of a span that the tail has covered. The tail itself finds the rest.
@@ -469,18 +469,18 @@ impl LaneReader {
         }
     }
 
-    fn exclude(&mut self, record: &Record, cursor: Cursor, intake: &Intake<'_>) {
-        let ((ready, due), position) = (intake.excluded, Some(record.position));
-        let max_ready = intake.max_excluded * if position > self.tail.stable() { PINNED_FACTOR } else { 1 };
+    fn exclude(&mut self, record: &Record, cursor: Cursor, context: &PageContext<'_>) {
+        let ((ready, due), position) = (context.excluded, Some(record.position));
+        let max_ready = context.max_excluded * if position > self.tail.stable() { PINNED_FACTOR } else { 1 };
         let is_cached = if record.held_back {
-            due < intake.max_excluded
+            due < context.max_excluded
         } else {
-            ready < max_ready && position > self.tail.floor()
+            ready < max_ready && position > self.tail.finalized()
         };
         if is_cached {
             let waits_for = match cursor {
                 Cursor::Key(_) => Cursor::Key(None),
-                Cursor::Destination(to) if intake.routing.of(record) == Routed::To(to) => cursor,
+                Cursor::Destination(dest) if context.routing.of(record) == Routed::To(dest) => cursor,
                 _ => Cursor::NextSweep,
             };
             self.exclusions.insert(record, waits_for);
@@ -488,11 +488,11 @@ impl LaneReader {
     }
 
     /// Counts each row once per sweep. `known` is how far the tail had covered the lane before this page.
-    fn count_unrouted(&mut self, record: &Record, known: Option<Position>, intake: &Intake<'_>) {
+    fn count_unrouted(&mut self, record: &Record, known: Option<Position>, context: &PageContext<'_>) {
         let position = Some(record.position);
         let is_new = !record.held_back && position > known && position <= self.tail.covered();
-        let is_recounted = intake.job == Job::Sweep
-            || intake.job == Job::Tail && record.held_back && intake.excluded.1 < intake.max_excluded;
+        let is_recounted = context.job == Job::Sweep
+            || context.job == Job::Tail && record.held_back && context.excluded.1 < context.max_excluded;
         self.unrouted[0] += u64::from(is_new);
         self.unrouted[1] += u64::from(is_new || is_recounted);
     }
@@ -530,7 +530,7 @@ impl LaneReader {
                 self.evict(buffer, key, Position::START, Cursor::Key(None));
                 self.defer(key, Cursor::Key(None), Span::inclusive(record.position, record.position));
             }
-            None => self.deferred.defer_unkeyed(Cursor::Destination(record.to), record.position),
+            None => self.deferred.defer_unkeyed(Cursor::Destination(record.dest), record.position),
         }
     }
 
@@ -561,7 +561,7 @@ impl LaneReader {
     /// Starts a sweep, unless the tail reads the whole lane anyway and nothing waits. Returns the due rows to be read again.
     pub(super) fn begin_sweep(&mut self, is_stuck: impl Fn(Cursor) -> bool) -> usize {
         let is_needed =
-            self.tail.floor().is_some() || !self.deferred.is_empty() || self.exclusions.len().0 > 0;
+            self.tail.finalized().is_some() || !self.deferred.is_empty() || self.exclusions.len().0 > 0;
         if let Some(last) = self.tail.covered().filter(|_| is_needed) {
             self.deferred.begin_sweep(last, is_stuck);
         }
@@ -571,7 +571,7 @@ impl LaneReader {
 
     /// Asserts the invariants.
     pub(super) fn check(&self) {
-        assert!(self.tail.floor() <= self.tail.stable() && self.tail.stable() <= self.tail.covered());
+        assert!(self.tail.finalized() <= self.tail.stable() && self.tail.stable() <= self.tail.covered());
         self.deferred.check(self.tail.covered());
     }
 }

@@ -23,7 +23,7 @@ use hashbrown::HashMap;
 
 use self::deferred::Cursor;
 use self::job::{Job, LanePage, LanePlan, PageShape, Schedule, sparse_lanes};
-use self::lane::{Intake, LaneReader};
+use self::lane::{LaneReader, PageContext};
 use self::poll::{Poll, Polled};
 pub(super) use self::probe::{Probe, Verdict};
 use self::revision::RevisionCheck;
@@ -264,11 +264,11 @@ impl Fetcher {
         excess.extend(buffer.excess(now));
         for record in excess {
             if let Some((lane, key)) = self.lanes.get_mut(&record.lane).zip(record.key) {
-                lane.evict(buffer, &key, record.position, Cursor::Key(Some(record.to)));
+                lane.evict(buffer, &key, record.position, Cursor::Key(Some(record.dest)));
             }
         }
-        for (id, record) in buffer.overflow(|to, group| dispatcher.allowance(to, group, buffer, now)) {
-            let cursor = dispatcher.defer(record.to, record.group, record.scheduled, now);
+        for (id, record) in buffer.overflow(|dest, group| dispatcher.allowance(dest, group, buffer, now)) {
+            let cursor = dispatcher.defer(record.dest, record.group, record.scheduled, now);
             if let Some(lane) = self.lanes.get_mut(&record.lane) {
                 lane.evict_held(buffer, id, &record, cursor.map_or(Cursor::NextSweep, Cursor::Target));
             }
@@ -284,20 +284,21 @@ impl Fetcher {
         now: Instant,
     ) -> Option<FetchRequest> {
         let destinations = 0..self.config.destinations.len();
-        let open = destinations.clone().map(|to| buffer.quota(to)).filter(|quota| quota.capacity().is_some());
+        let open =
+            destinations.clone().map(|dest| buffer.quota(dest)).filter(|quota| quota.capacity().is_some());
         let Some(key_limit) = open.map(Quota::key_limit).max() else {
             return self.revision_check.start(self.lanes.values().map(LaneReader::empty_scan), now);
         };
-        let capacities: Vec<_> = destinations.map(|to| buffer.quota(to).capacity()).collect();
+        let capacities: Vec<_> = destinations.map(|dest| buffer.quota(dest).capacity()).collect();
         let is_poll = scope.may_poll && self.poll.is_due(now);
-        let demand = |key: &Key, to: Option<usize>| {
-            let Some(to) = to.or_else(|| buffer.last_destination(key)) else { return key_limit };
-            let room = capacities[to].map_or(0, |_| buffer.key_room(key, to));
-            if room * 2 >= buffer.quota(to).key_limit() { room } else { 0 }
+        let demand = |key: &Key, dest: Option<usize>| {
+            let Some(dest) = dest.or_else(|| buffer.last_destination(key)) else { return key_limit };
+            let free = capacities[dest].map_or(0, |_| buffer.key_capacity(key, dest));
+            if free * 2 >= buffer.quota(dest).key_limit() { free } else { 0 }
         };
         // The destinations whose capacity a job needs, and how many rows it wants.
         let needs = |job| match job {
-            Job::Destination(to) => (to..=to, usize::MAX),
+            Job::Destination(dest) => (dest..=dest, usize::MAX),
             Job::Target(cursor) => {
                 (cursor / TARGET_CURSORS..=cursor / TARGET_CURSORS, dispatcher.demand(cursor, buffer, now))
             }
@@ -307,32 +308,32 @@ impl Fetcher {
         };
         let (index, lanes) = (0..self.schedules.len()).find_map(|index| {
             let (destinations, rows) = needs(self.schedules[index].job());
-            let has_room = rows > 0 && capacities[destinations].iter().any(Option::is_some);
+            let has_capacity = rows > 0 && capacities[destinations].iter().any(Option::is_some);
             let scope = Scope { may_poll: is_poll, ..scope };
-            let lanes = has_room.then(|| self.plan_lanes(index, &capacities, scope, demand, now))?;
+            let lanes = has_capacity.then(|| self.plan_lanes(index, &capacities, scope, demand, now))?;
             (!lanes.is_empty()).then_some((index, lanes))
         })?;
         let job = self.schedules[index].job();
         self.schedules[index..].rotate_left(1);
 
         let (destinations, mut wanted) = needs(job);
-        let room = &capacities[destinations];
+        let free = &capacities[destinations];
         let is_catch_up = !self.schedules.last()?.lagging().is_empty();
         if is_catch_up {
-            let rows = room.iter().flatten().map(|room| room.rows).sum::<usize>();
+            let rows = free.iter().flatten().map(|free| free.rows).sum::<usize>();
             wanted = wanted.min((rows * lanes.len()).div_ceil(self.lanes.len()));
         }
         let demand = lanes.iter().flat_map(|lane| &lane.demand).copied();
         let wanted = demand.clone().reduce(usize::saturating_add).unwrap_or(wanted);
         let page = Capacity {
-            rows: room
+            rows: free
                 .iter()
                 .flatten()
-                .map(|room| room.rows)
+                .map(|free| free.rows)
                 .sum::<usize>()
                 .min(wanted)
                 .min(self.config.settings.limits.page_rows),
-            bytes: room.iter().flatten().map(|room| room.bytes).sum::<usize>().min(self.page_bytes),
+            bytes: free.iter().flatten().map(|free| free.bytes).sum::<usize>().min(self.page_bytes),
         };
         let (max_per_key, is_poll) = (demand.max().unwrap_or(key_limit), is_poll && job == Job::Tail);
         let (excluding, reset) = Default::default();
@@ -386,15 +387,15 @@ impl Fetcher {
         lanes.retain(|(lane, _)| schedule.lagging().is_empty() || schedule.lagging().contains(lane));
         let first = lanes.partition_point(|(lane, _)| **lane < schedule.first_lane());
         lanes.rotate_left(first);
-        if job.waits_for_room() {
+        if job.waits_for_capacity() {
             // The oldest rows go first, so that a lagging lane catches up.
             lanes.sort_by_key(|(_, lane)| Some(lane.deferred().remaining(job.cursor()?)?.after));
         }
-        let mut room: Vec<_> = capacities.iter().map(|room| room.map_or(0, |room| room.rows)).collect();
+        let mut free: Vec<_> = capacities.iter().map(|free| free.map_or(0, |free| free.rows)).collect();
         let mut max_keys = self.config.settings.limits.request_keys;
         let plans = lanes.into_iter().filter_map(|(_, lane)| {
             let mut plan = match job {
-                Job::Tail => lane.plan_tail(&mut room, is_round, max_keys, now),
+                Job::Tail => lane.plan_tail(&mut free, is_round, max_keys, now),
                 Job::Keys if max_keys == 0 => return None,
                 Job::Keys => lane.plan_keys(demand, max_keys)?,
                 _ => lane.plan_rescan(job.cursor()?, max_keys)?,
@@ -416,13 +417,13 @@ impl Fetcher {
     ) -> Option<FetchRequest> {
         let scans: Vec<_> = plan.lanes.iter().map(|lane| lane.scan).collect();
         let starts: HashMap<_, _> = scans.iter().map(|scan| (scan.lane, scan.after)).collect();
-        let (mut in_hand, mut admitted) = (Vec::<Position>::new(), Vec::new());
+        let (mut excluded, mut admitted) = (Vec::<Position>::new(), Vec::new());
         for record in buffer.iter().filter(|record| !record.outdated) {
             if starts
                 .get(&record.lane)
                 .is_some_and(|after| record.scheduled || Some(record.position) > *after)
             {
-                in_hand.push(record.position);
+                excluded.push(record.position);
                 admitted.extend(record.scheduled.then_some(record.position));
                 plan.excluding.insert(record.lane);
             }
@@ -436,13 +437,13 @@ impl Fetcher {
         let max = self.config.settings.limits.scan_rows;
         let rows = sample_rows.map_or(plan.page.rows, |rows| rows.min(plan.page.rows));
         // Half of the lanes can then fill the page, which leaves the choice to their order.
-        let rows = if plan.job.waits_for_room() && scans.len() > 1 { rows * 2 } else { rows };
+        let rows = if plan.job.waits_for_capacity() && scans.len() > 1 { rows * 2 } else { rows };
         let budget = if plan.is_catch_up {
             max / 2
         } else {
             self.schedules.last_mut()?.start(scans.first()?.lane, rows, max)
         };
-        let budget = (budget + cached).min(max) + in_hand.len() - admitted.len();
+        let budget = (budget + cached).min(max) + excluded.len() - admitted.len();
         let min = if sample_rows.is_some() || busy.is_some() { 1 } else { MIN_SCAN_ROWS };
         let lanes = || scans.iter().map(|scan| (scan, &self.lanes[&scan.lane]));
         let min = lanes().map(|(_, lane)| lane.min_scan()).fold(min, usize::max);
@@ -450,16 +451,16 @@ impl Fetcher {
         let wants_horizon = tails().any(|(scan, lane)| lane.wants_horizon(scan));
 
         for (scan, lane) in lanes().filter(|(_, lane)| lane.exclusions().len() != (0, 0)) {
-            in_hand.extend(lane.excluded(plan.job, scan, plan.max_scanned));
+            excluded.extend(lane.excluded(plan.job, scan, plan.max_scanned));
             plan.excluding.insert(scan.lane);
         }
-        in_hand.sort_unstable();
+        excluded.sort_unstable();
         admitted.sort_unstable();
         let keys = plan.lanes.iter().flat_map(|lane| &lane.keys).cloned().collect();
         let read = ReadRequest {
             scans,
             keys: if plan.job == Job::Keys { Keys::Only(keys) } else { Keys::Except(keys) },
-            in_hand,
+            in_hand: excluded,
             max_rows: plan.page.rows,
             max_per_key: plan.max_per_key,
             max_bytes: plan.page.bytes,
@@ -508,7 +509,7 @@ impl Fetcher {
             return None;
         }
         pages.retain(|lane, _| !plan.reset.contains(lane));
-        if plan.job.waits_for_room() {
+        if plan.job.waits_for_capacity() {
             // A full page can end within a lane that is not sparse.
             let is_cut = plan.is_catch_up || shape.rows >= plan.page.rows;
             let mut lagging = sparse_lanes(&pages, if is_cut { 1 } else { plan.max_scanned / 2 });
@@ -521,7 +522,7 @@ impl Fetcher {
         let (limits, took) = (self.config.settings.limits, now - plan.began);
         let total = |count: fn(&LaneReader) -> usize| self.lanes.values().map(count).sum::<usize>();
         let is_saturated = total(|lane| lane.deferred().weight()) >= limits.deferred_keys;
-        let mut intake = Intake {
+        let mut context = PageContext {
             buffer,
             dispatcher,
             routing: &self.config.routing,
@@ -545,10 +546,10 @@ impl Fetcher {
         for part in &plan.lanes {
             if let Some((lane, page)) = self.lanes.get_mut(&part.scan.lane).zip(pages.remove(&part.scan.lane))
             {
-                lane.receive(part, page, &mut intake);
+                lane.receive(part, page, &mut context);
             }
         }
-        let admitted = intake.admitted;
+        let admitted = context.admitted;
         self.pace(&plan, shape, admitted.iter().any(|count| *count > 0), now);
         if plan.is_poll {
             self.begin_sweep(buffer, dispatcher, now);
@@ -601,8 +602,8 @@ impl Fetcher {
             && self.lanes.values().all(|lane| lane.deferred().remaining(Cursor::Sweep).is_none())
         {
             let is_stuck = |cursor| match cursor {
-                Cursor::Destination(to) => {
-                    self.config.destinations.len() > 1 && buffer.quota(to).is_congested()
+                Cursor::Destination(dest) => {
+                    self.config.destinations.len() > 1 && buffer.quota(dest).is_congested()
                 }
                 Cursor::Target(cursor) => dispatcher.demand(cursor, buffer, now) == 0,
                 _ => false,

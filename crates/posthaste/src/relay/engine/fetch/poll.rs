@@ -185,7 +185,7 @@ mod tests {
     }
 
     #[test]
-    fn a_known_due_time_is_not_slept_through() {
+    fn a_known_retry_time_triggers_a_poll() {
         let (mut poll, now) = idle_poll();
         next(&mut poll, false);
         poll.add_retry(now + MS * 7);

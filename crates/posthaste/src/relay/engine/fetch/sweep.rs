@@ -4,7 +4,7 @@ use std::time::{Duration, Instant};
 
 const MIN_INTERVAL: Duration = Duration::from_secs(2);
 /// The time between sweeps is at least this many times the cost of the last one.
-const REST_FACTOR: u32 = 20;
+const COOLDOWN_FACTOR: u32 = 20;
 /// The same two limits for a sweep that a target is waiting for.
 const HURRIED: (Duration, u32) = (Duration::from_millis(50), 2);
 /// The minimum assumed cost of loading a row again.
@@ -28,7 +28,7 @@ impl SweepPacer {
     }
 
     pub(super) fn is_due(&self, now: Instant) -> bool {
-        let (interval, factor) = if self.is_hurried { HURRIED } else { (MIN_INTERVAL, REST_FACTOR) };
+        let (interval, factor) = if self.is_hurried { HURRIED } else { (MIN_INTERVAL, COOLDOWN_FACTOR) };
         self.last_active.is_none_or(|at| now >= at + interval.max(self.cost * factor))
     }
 

@@ -8,18 +8,18 @@ use crate::record::Position;
 use crate::store::Reached;
 
 /// After a pass, the next waits this many times as long as the pass spent on fetches that admitted nothing.
-const REST_FACTOR: u32 = 10;
-const MAX_SIGHTINGS: usize = 1_024;
-const MAX_REST: Duration = Duration::from_secs(30);
+const COOLDOWN_FACTOR: u32 = 10;
+const MAX_UNSCANNED_DUE: usize = 1_024;
+const MAX_COOLDOWN: Duration = Duration::from_secs(30);
 
 /// Keeps repeated passes over undeliverable rows to a small share of the time.
 #[derive(Debug, Default)]
-struct Rest {
+struct Cooldown {
     wasted: Duration,
     until: Option<Instant>,
 }
 
-impl Rest {
+impl Cooldown {
     fn record(&mut self, is_first: bool, is_last: bool, wasted: Duration, now: Instant) {
         if is_first {
             *self = Self::default();
@@ -27,7 +27,7 @@ impl Rest {
             self.wasted += wasted;
         }
         if is_last {
-            self.until.get_or_insert(now + (self.wasted * REST_FACTOR).min(MAX_REST));
+            self.until.get_or_insert(now + (self.wasted * COOLDOWN_FACTOR).min(MAX_COOLDOWN));
         }
     }
 
@@ -68,7 +68,7 @@ pub(super) struct Observation {
 pub(super) struct Tail {
     state: State,
     /// Everything up to here has been seen, and nothing can commit there any more.
-    floor: Option<Position>,
+    finalized: Option<Position>,
     stable: Option<Position>,
     covered: Option<Position>,
     /// Where this pass continues.
@@ -78,12 +78,12 @@ pub(super) struct Tail {
     watermark: Option<Position>,
     horizon: Option<Position>,
     limit: Option<Position>,
-    rest: Rest,
+    cooldown: Cooldown,
 }
 
 impl Tail {
-    pub(super) fn floor(&self) -> Option<Position> {
-        self.floor
+    pub(super) fn finalized(&self) -> Option<Position> {
+        self.finalized
     }
 
     /// No open transaction has a row up to here. Every scan that admits keyed rows starts here at the latest.
@@ -102,15 +102,15 @@ impl Tail {
 
     /// Where the next fetch starts. During the cooldown, it reads only the rows after the last pass.
     pub(super) fn start(&self, now: Instant) -> Option<Position> {
-        let restarts = self.state == State::Restart || self.is_at_end() && self.rest.is_over(now);
-        if restarts { self.floor } else { self.position }
+        let restarts = self.state == State::Restart || self.is_at_end() && self.cooldown.is_over(now);
+        if restarts { self.finalized } else { self.position }
     }
 
     pub(super) fn advance(&mut self, seen: &Observation) {
         let Observation { after, reached, last_record, saturated, .. } = *seen;
         self.highest =
             self.highest.max(reached.position).max(last_record).max(reached.firm).max(seen.horizon);
-        if after <= self.floor {
+        if after <= self.finalized {
             (self.watermark, self.horizon, self.limit) = (reached.firm, seen.horizon, self.highest);
         }
         if saturated {
@@ -120,10 +120,10 @@ impl Tail {
         let done = if reached.end { self.limit } else { scanned.min(self.limit) };
         if after <= self.stable {
             self.covered = self.covered.max(done);
-            self.floor = self.floor.max(done.min(self.watermark));
+            self.finalized = self.finalized.max(done.min(self.watermark));
             let stable = self.stable.max(done).min(self.horizon).filter(|_| seen.horizon.is_some());
             self.stable =
-                seen.before_uncommitted.map_or(stable, |open| stable.min(Some(open))).max(self.floor);
+                seen.before_uncommitted.map_or(stable, |open| stable.min(Some(open))).max(self.finalized);
         }
         // A saturated lane continues, to read its unkeyed rows.
         self.position = if saturated { scanned } else { done.min(self.stable) };
@@ -142,11 +142,11 @@ impl Tail {
 
     /// Accounts for the time of a fetch. `is_first`: it started at the finalized position.
     pub(super) fn pace(&mut self, is_first: bool, wasted: Duration, now: Instant) {
-        self.rest.record(is_first, self.is_at_end(), wasted, now);
+        self.cooldown.record(is_first, self.is_at_end(), wasted, now);
     }
 
     pub(super) fn wake(&mut self) {
-        self.rest = Rest::default();
+        self.cooldown = Cooldown::default();
     }
 }
 
@@ -157,7 +157,7 @@ pub(super) struct DueSearch {
     is_scanning: bool,
     /// A row that this pass skipped may be deliverable now.
     is_woken: bool,
-    rest: Rest,
+    cooldown: Cooldown,
 }
 
 impl DueSearch {
@@ -174,12 +174,12 @@ impl DueSearch {
     }
 
     pub(super) fn start(&self, now: Instant) -> Option<DueCursor> {
-        self.cursor.clone().filter(|_| self.is_scanning || !(self.is_woken || self.rest.is_over(now)))
+        self.cursor.clone().filter(|_| self.is_scanning || !(self.is_woken || self.cooldown.is_over(now)))
     }
 
     pub(super) fn advance(&mut self, is_first: bool, progress: DueProgress, wasted: Duration, now: Instant) {
         self.is_woken &= !is_first;
-        self.rest.record(is_first, progress.end, wasted, now);
+        self.cooldown.record(is_first, progress.end, wasted, now);
         (self.cursor, self.is_scanning) = (progress.cursor, !progress.end);
     }
 }
@@ -187,11 +187,11 @@ impl DueSearch {
 /// Due rows that were returned without a scan up to them, because they filled the page. Their predecessors had committed by
 /// then, so any later scan up to such a row confirms it.
 #[derive(Debug, Default)]
-pub(super) struct Sightings(BTreeMap<Position, bool>);
+pub(super) struct UnscannedDue(BTreeMap<Position, bool>);
 
-impl Sightings {
+impl UnscannedDue {
     pub(super) fn insert(&mut self, position: Position) {
-        if self.0.len() >= MAX_SIGHTINGS {
+        if self.0.len() >= MAX_UNSCANNED_DUE {
             self.0.pop_first();
         }
         self.0.insert(position, false);

@@ -164,22 +164,22 @@ impl Breaker {
         let was_probe = (self.probes.iter_mut())
             .any(|(_, probe)| probe.take_if(|probe| *probe == attempt.ticket).is_some());
         let is_running = self.is_requested && now < self.probe_at(true);
-        let is_news =
+        let is_new_evidence =
             !is_running && (was_probe || attempt.start.number > self.paused_at && now >= self.probe_at(true));
         let is_longer = requested.is_some_and(|delay| now + delay > self.probe_at(false));
-        if is_news || trip.basis >= self.basis {
+        if is_new_evidence || trip.basis >= self.basis {
             trip.error.reason().clone_into(&mut self.reason);
             (self.class, self.basis) = (trip.error.class(), trip.basis);
         }
-        self.blocks = if is_news { trip.blocks } else { self.blocks.max(trip.blocks) };
+        self.blocks = if is_new_evidence { trip.blocks } else { self.blocks.max(trip.blocks) };
         // An attempt that was accepted just before the destination declared an outage does not end it.
         let is_declared = trip.basis > Basis::Inferred || requested.is_some() && trip.blocks == Blocks::All;
         self.closes_after =
             self.closes_after.max(if is_declared { trip.number } else { attempt.start.number });
-        if !is_news && !is_longer {
+        if !is_new_evidence && !is_longer {
             return None;
         }
-        self.pauses = self.pauses.saturating_add(u32::from(is_news));
+        self.pauses = self.pauses.saturating_add(u32::from(is_new_evidence));
         let is_backpressure = trip.basis == Basis::Target && self.class == FailureClass::Failed;
         let own = backoff(self.pauses, if is_backpressure { MAX_PAUSE / 2 } else { MAX_PAUSE }, random);
         let pause = requested.unwrap_or(own).max(trip.min_pause);
@@ -223,7 +223,7 @@ mod tests {
     }
 
     #[test]
-    fn a_pause_is_tried_with_one_message_before_the_rest_follows() {
+    fn one_probe_starts_after_a_pause() {
         let now = crate::clock::test_instant();
         let mut breaker = Breaker::new(now);
         let pause = fail(&mut breaker, &PublishError::unavailable("down"), (1, 2), now).unwrap();

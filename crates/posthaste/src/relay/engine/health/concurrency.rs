@@ -14,7 +14,7 @@ const MAX_EXTRAS: u32 = 8;
 /// The minimum number of accepted records that earn one more slot after overload, which bounds the share of refusals.
 const MIN_ACCEPTS_PER_SLOT: usize = 8;
 /// Growth is slow for this long after overload.
-const CAUTION: Duration = Duration::from_secs(30);
+const SLOW_GROWTH_PERIOD: Duration = Duration::from_secs(30);
 
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Bounds {
@@ -28,7 +28,7 @@ pub(super) struct Bounds {
 pub(super) struct Concurrency {
     limit: usize,
     /// The limit from which growth is slow, and until when.
-    caution: Option<(usize, Instant)>,
+    slow_growth: Option<(usize, Instant)>,
     accepts: usize,
     fastest: Option<Duration>,
     /// The attempt that last used up the limit. A limit that is not used does not grow.
@@ -40,7 +40,7 @@ pub(super) struct Concurrency {
     extras: u32,
     /// The latest attempt beyond the limit. If it is accepted promptly, the next one needs no silence.
     latest_extra: u64,
-    has_pass: bool,
+    may_start_extra: bool,
     /// Until then, an eighth of the slots stays free for the records that overtake slow ones.
     reserved_until: Option<Instant>,
 }
@@ -50,7 +50,7 @@ impl Concurrency {
         let limit = bounds.initial;
         Self {
             limit,
-            caution: None,
+            slow_growth: None,
             accepts: 0,
             fastest: None,
             exhausted_by: 0,
@@ -58,7 +58,7 @@ impl Concurrency {
             silent_since: now,
             extras: 0,
             latest_extra: 0,
-            has_pass: false,
+            may_start_extra: false,
             reserved_until: None,
         }
     }
@@ -72,7 +72,7 @@ impl Concurrency {
         if in_flight < self.limit {
             return Some(Pick::Oldest);
         }
-        (self.has_pass || now >= self.next_extra(in_flight)?).then_some(Pick::Newest)
+        (self.may_start_extra || now >= self.next_extra(in_flight)?).then_some(Pick::Newest)
     }
 
     /// When a publish beyond the limit may start, if no response arrives.
@@ -88,10 +88,10 @@ impl Concurrency {
     /// `in_flight` includes the new attempt.
     pub(super) fn started(&mut self, start: Start, in_flight: usize) {
         if in_flight == 1 {
-            (self.silent_since, self.extras, self.has_pass) = (start.at, 0, false);
+            (self.silent_since, self.extras, self.may_start_extra) = (start.at, 0, false);
         }
         if in_flight > self.limit {
-            self.extras += u32::from(!std::mem::take(&mut self.has_pass));
+            self.extras += u32::from(!std::mem::take(&mut self.may_start_extra));
             self.latest_extra = start.number;
         }
         if in_flight >= self.limit {
@@ -109,10 +109,10 @@ impl Concurrency {
                 .is_none_or(|timeout| latency <= fastest + timeout.saturating_sub(fastest) / 4 * quarters)
         };
         if start.number == self.latest_extra && is_within(1) {
-            self.has_pass = true;
+            self.may_start_extra = true;
             if has_overtaken {
                 // The slots are taken by slow records, not by a queue.
-                self.reserved_until = Some(now + CAUTION);
+                self.reserved_until = Some(now + SLOW_GROWTH_PERIOD);
                 self.grow(self.limit, bounds, now);
             }
             return;
@@ -124,7 +124,7 @@ impl Concurrency {
             return;
         }
         self.accepts += 1;
-        let accepts_per_slot = match self.caution {
+        let accepts_per_slot = match self.slow_growth {
             Some((from, until)) if self.limit >= from && now < until => self.limit.max(MIN_ACCEPTS_PER_SLOT),
             // A response shows the queue of one round trip ago, so only a prompt one leaves time for that to double.
             _ if is_within(1) => 1,
@@ -151,7 +151,8 @@ impl Concurrency {
         let is_lower = start.number <= self.reduced_at || self.limit > 1;
         if start.number > self.reduced_at {
             self.limit = (self.limit / divisor).max(1);
-            (self.caution, self.accepts, self.reduced_at) = (Some((self.limit, now + CAUTION)), 0, latest);
+            (self.slow_growth, self.accepts, self.reduced_at) =
+                (Some((self.limit, now + SLOW_GROWTH_PERIOD)), 0, latest);
         }
         is_lower
     }
@@ -185,7 +186,7 @@ mod tests {
     }
 
     #[test]
-    fn the_limit_doubles_while_it_is_used_and_answers_are_prompt() {
+    fn the_limit_doubles_while_it_is_used_and_responses_are_prompt() {
         let new = || Concurrency::new(BOUNDS, crate::clock::test_instant());
         assert_eq!(rounds(&mut new(), 1_000, &[10; 5]), [16, 32, 64, 100, 100]);
         assert_eq!(rounds(&mut new(), 20, &[10; 4]), [16, 32, 32, 32]);

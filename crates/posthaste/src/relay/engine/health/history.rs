@@ -17,7 +17,7 @@ pub(super) struct History {
     /// The latest failure as the destination and as the target judged it.
     pub(super) latest: [Failure; 2],
     /// That was its first failure, which went uncounted for lack of evidence.
-    pub(super) is_owed: bool,
+    pub(super) is_uncounted: bool,
 }
 
 #[derive(Debug, Default)]

@@ -77,7 +77,7 @@ fn counts_if_blamed(error: &PublishError, policy: &RetryPolicy) -> bool {
 
 #[derive(Debug)]
 pub(super) struct Health {
-    to: usize,
+    dest: usize,
     bounds: Bounds,
     grace_period: Duration,
     whole: Circuit,
@@ -97,12 +97,12 @@ pub(super) struct Health {
 }
 
 impl Health {
-    pub(super) fn new(to: usize, config: &DestinationConfig, now: Instant) -> Self {
+    pub(super) fn new(dest: usize, config: &DestinationConfig, now: Instant) -> Self {
         let max = config.max_in_flight;
         let initial = if config.latency_limit.is_some() { INITIAL_CONCURRENCY.min(max) } else { max };
         let bounds = Bounds { initial, max, timeout: config.latency_limit };
         Self {
-            to,
+            dest,
             bounds,
             grace_period: config.grace_period,
             whole: Circuit::new(bounds, now),
@@ -169,22 +169,22 @@ impl Health {
 
     /// Whether, and which, record of a group may start now.
     pub(super) fn permit(&self, group: Group, buffer: &Buffer, now: Instant) -> Option<Pick> {
-        let (to, is_in_flight) = (self.to, |ticket| buffer.is_in_flight(ticket));
+        let (dest, is_in_flight) = (self.dest, |ticket| buffer.is_in_flight(ticket));
         let has_target = group.target != TargetId::NONE;
         if group.is_repeat && self.is_blocking_all(group.target) {
             // A record that has not failed yet is a better probe.
-            let first_tries = buffer.held_len(to, Group { is_repeat: false, ..group });
-            if first_tries > 0 || !has_target && buffer.has_ready(to) {
+            let first_tries = buffer.held_len(dest, Group { is_repeat: false, ..group });
+            if first_tries > 0 || !has_target && buffer.has_ready(dest) {
                 return None;
             }
         }
-        let (in_flight, is_repeat) = (buffer.in_flight_to(to), group.is_repeat);
+        let (in_flight, is_repeat) = (buffer.in_flight_to(dest), group.is_repeat);
         let whole = self.whole.permit(is_repeat && !has_target, in_flight, is_in_flight, now)?;
         if is_repeat && self.whole.breaker.is_none() && whole == Pick::Newest {
             return None;
         }
         let Some(target) = self.targets.get(group.target).filter(|_| has_target) else { return Some(whole) };
-        let in_flight = buffer.in_flight_at(to, group.target);
+        let in_flight = buffer.in_flight_at(dest, group.target);
         let own = target.permit(group.is_repeat, in_flight, is_in_flight, now)?;
         // What the destination allows beyond its limit is for targets that are within theirs.
         (whole == Pick::Oldest || in_flight < target.concurrency.limit()).then_some(own.max(whole))
@@ -200,7 +200,7 @@ impl Health {
     }
 
     pub(super) fn started(&mut self, attempt: &Attempt, buffer: &Buffer) {
-        let (Group { target, is_repeat }, to) = (attempt.group, self.to);
+        let (Group { target, is_repeat }, dest) = (attempt.group, self.dest);
         let has_target = target != TargetId::NONE;
         if has_target
             && self.bounds.initial == self.targets.bounds().initial
@@ -209,24 +209,24 @@ impl Health {
             self.bounds.initial = (self.bounds.initial * 2).min(self.bounds.max);
             self.whole.concurrency.restart(self.bounds.initial.max(self.whole.concurrency.limit()));
         }
-        self.whole.started(attempt, is_repeat && !has_target, buffer.in_flight_to(to));
+        self.whole.started(attempt, is_repeat && !has_target, buffer.in_flight_to(dest));
         if has_target {
             self.targets.entry(target, attempt.start.at).started(
                 attempt,
                 is_repeat,
-                buffer.in_flight_at(to, target),
+                buffer.in_flight_at(dest, target),
             );
-            self.targets.prune(|target| buffer.in_flight_at(to, target) > 0);
+            self.targets.prune(|target| buffer.in_flight_at(dest, target) > 0);
         }
     }
 
     pub(super) fn timeouts(&self, buffer: &Buffer) -> impl Iterator<Item = Instant> {
-        let to = self.to;
+        let dest = self.dest;
         let of_group = move |group: Group| {
-            self.circuit(group.target)?.timeout(group.is_repeat, buffer.in_flight_at(to, group.target))
+            self.circuit(group.target)?.timeout(group.is_repeat, buffer.in_flight_at(dest, group.target))
         };
-        let held = buffer.held(to).filter_map(move |(group, _)| of_group(group));
-        held.chain(self.whole.timeout(false, buffer.in_flight_to(to))).chain(self.standby.timeout())
+        let held = buffer.held(dest).filter_map(move |(group, _)| of_group(group));
+        held.chain(self.whole.timeout(false, buffer.in_flight_to(dest))).chain(self.standby.timeout())
     }
 
     // Results
@@ -269,8 +269,10 @@ impl Health {
     fn report_closed(&mut self, target: TargetId, breaker: Option<Breaker>) {
         let Some(breaker) = breaker else { return };
         let notice = match self.targets.closed(target) {
-            Some(target) => Notice::TargetRecovered { to: self.to, target, failing: self.targets.failing() },
-            None => Notice::CircuitClosed(self.to),
+            Some(target) => {
+                Notice::TargetRecovered { dest: self.dest, target, failing: self.targets.failing() }
+            }
+            None => Notice::CircuitClosed(self.dest),
         };
         self.notices.extend(breaker.is_confirmed().then_some(notice));
     }
@@ -328,18 +330,18 @@ impl Health {
         if may_be_busy {
             self.shed_load(attempt, is_blamed, now);
         }
-        let was_owed = std::mem::take(&mut history.is_owed);
+        let was_uncounted = std::mem::take(&mut history.is_uncounted);
         if is_blamed {
             // A restart of the server also loses requests that later ones overtake, so one such failure is not enough.
             let could_count = counts_if_blamed(error, policy);
-            history.is_owed = could_count && is_outage && history.failures == 1;
+            history.is_uncounted = could_count && is_outage && history.failures == 1;
             self.messages.insert(attempt.record.id, history);
             if history.failures == 2 {
                 self.messages.add_poison(now);
             }
-            if could_count && !history.is_owed {
+            if could_count && !history.is_uncounted {
                 return Verdict::Count(
-                    1 + u32::from(was_owed && !policy.is_exhausted(attempt.record.attempt())),
+                    1 + u32::from(was_uncounted && !policy.is_exhausted(attempt.record.attempt())),
                 );
             }
             let after = uncounted.unwrap_or_else(|| backoff(history.failures, MAX_MESSAGE_BACKOFF, random));
@@ -356,7 +358,8 @@ impl Health {
         let could_count = counts_if_blamed(error, policy);
         let counts =
             could_count && !is_outage && (policy.has_explicit_limit() || now - since >= self.grace_period);
-        history.is_owed = history.failures == 1 && scope == FailureScope::Unknown && could_count && !counts;
+        history.is_uncounted =
+            history.failures == 1 && scope == FailureScope::Unknown && could_count && !counts;
         self.messages.insert(attempt.record.id, history);
         let scope = if is_relieved { FailureScope::Unknown } else { scope };
         let (basis, blocks) = self.extent(target, error, scope, counts, now);
@@ -407,7 +410,7 @@ impl Health {
             self.explain_outage(target, usize::from(!by_target), now);
         }
         let latest = [by_whole, by_target].map(|was_blamed| Failure { began, ended, was_blamed });
-        let first = History { since: now, failures: 1, latest, is_owed: false };
+        let first = History { since: now, failures: 1, latest, is_uncounted: false };
         let next =
             |earlier: History| History { failures: earlier.failures.saturating_add(1), latest, ..earlier };
         (earlier.map_or(first, next), is_blamed)
@@ -500,12 +503,12 @@ impl Health {
         if !breaker.is_confirmed() || was_confirmed && pause.is_none() {
             return;
         }
-        let (pause, reason, to) = (breaker.probe_at(true) - now, trip.error.reason().to_owned(), self.to);
+        let (pause, reason, dest) = (breaker.probe_at(true) - now, trip.error.reason().to_owned(), self.dest);
         self.notices.push(if target == TargetId::NONE {
-            Notice::CircuitOpened { to, pause, reason }
+            Notice::CircuitOpened { dest, pause, reason }
         } else {
             Notice::TargetFailing {
-                to,
+                dest,
                 target: self.targets.name(target),
                 failing: self.targets.failing(),
                 reason,
@@ -541,14 +544,14 @@ impl Health {
         let is_down = !self.is_asked_to_wait && (self.whole.breaker.is_some() || self.are_targets_down());
         let probes = self.standby.update(is_down, has_lanes, now);
         if self.standby.is_active() && !was_active {
-            self.notices.push(Notice::Standby(self.to));
+            self.notices.push(Notice::Standby(self.dest));
         }
         probes
     }
 
     pub(super) fn probed(&mut self, succeeded: bool, now: Instant) {
         if self.standby.probed(succeeded, now) {
-            self.notices.push(Notice::Rejoining(self.to));
+            self.notices.push(Notice::Rejoining(self.dest));
             self.targets.forget(|_| true);
             let closed = std::mem::replace(&mut self.whole, Circuit::new(self.bounds, now)).breaker;
             self.report_closed(TargetId::NONE, closed);

@@ -5,9 +5,9 @@ use std::time::{Duration, Instant};
 use crate::health::Reach;
 
 /// Shorter failures are not reported to the other relays.
-const BLIP: Duration = Duration::from_secs(1);
+const FAILING_AFTER: Duration = Duration::from_secs(1);
 /// Long enough for the other relays to report that they fail too.
-const PATIENCE: Duration = Duration::from_secs(3);
+const UNREACHABLE_AFTER: Duration = Duration::from_secs(3);
 const PROBE_INTERVAL: Duration = Duration::from_secs(5);
 /// A probe that publishes nothing cannot see every fault, such as a wrong token. The relay then takes lanes on trial, at
 /// intervals that double.
@@ -18,7 +18,7 @@ const MAX_TRIAL: Duration = Duration::from_mins(15);
 enum State {
     #[default]
     Reachable,
-    Blip(Instant),
+    Transient(Instant),
     Failing(Instant),
     Unreachable,
     /// Unreachable, and without lanes.
@@ -39,7 +39,7 @@ pub(super) struct Standby {
 impl Standby {
     pub(super) fn reach(&self) -> Reach {
         match self.state {
-            State::Reachable | State::Blip(_) => Reach::Reachable,
+            State::Reachable | State::Transient(_) => Reach::Reachable,
             State::Failing(_) => Reach::Failing,
             State::Unreachable | State::Standby { .. } => Reach::Unreachable,
         }
@@ -51,8 +51,8 @@ impl Standby {
 
     pub(super) fn timeout(&self) -> Option<Instant> {
         match self.state {
-            State::Blip(since) => Some(since + BLIP),
-            State::Failing(since) => Some(since + PATIENCE),
+            State::Transient(since) => Some(since + FAILING_AFTER),
+            State::Failing(since) => Some(since + UNREACHABLE_AFTER),
             State::Standby { probe_at, .. } => probe_at,
             State::Reachable | State::Unreachable => None,
         }
@@ -66,9 +66,9 @@ impl Standby {
     pub(super) fn update(&mut self, is_down: bool, has_lanes: impl Fn() -> bool, now: Instant) -> bool {
         self.state = match self.state {
             _ if !is_down => State::Reachable,
-            State::Reachable => State::Blip(now),
-            State::Blip(since) if now >= since + BLIP => State::Failing(now),
-            State::Failing(since) if now >= since + PATIENCE => State::Unreachable,
+            State::Reachable => State::Transient(now),
+            State::Transient(since) if now >= since + FAILING_AFTER => State::Failing(now),
+            State::Failing(since) if now >= since + UNREACHABLE_AFTER => State::Unreachable,
             State::Standby { .. } if has_lanes() => State::Unreachable,
             State::Unreachable if !has_lanes() => {
                 let trial_at = now + FIRST_TRIAL.saturating_mul(1 << self.trials.min(8)).min(MAX_TRIAL);
