@@ -5,11 +5,21 @@ use std::time::Duration;
 use fastrand::Rng;
 use posthaste::DeadPolicy;
 
-use super::Weather;
-
 pub(super) const MAX_ATTEMPTS: u32 = 4;
 /// The destination names, which are also the event types routed to them.
 pub(super) const DESTINATIONS: [&str; 5] = ["a", "b", "c", "d", "e"];
+
+/// Which faults a simulation injects.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[doc(alias = "fault profile")]
+pub enum Weather {
+    /// Nothing fails: every message must be published exactly once.
+    Calm,
+    /// Destinations fail and rows vanish: no acknowledged message may be published again.
+    Rough,
+    /// Relays also crash, leases expire, and the store fails, stalls and fails over: at least once, in order.
+    Storm,
+}
 
 #[derive(Debug, Clone)]
 pub(super) struct Config {

@@ -12,8 +12,7 @@ use posthaste::{
 };
 use tokio::time::{Instant, sleep};
 
-use super::Weather;
-use super::config::Config;
+use super::config::{Config, Weather};
 use super::memory_meter::MemoryMeter;
 use super::oracle::Oracle;
 use crate::shared::Shared;

@@ -22,22 +22,11 @@ mod world;
 use std::sync::Arc;
 use std::time::Duration;
 
+pub use self::config::Weather;
 use self::config::{Config, Profile};
 pub use self::scenarios::Scenario;
 use self::world::World;
 use crate::StoreFixture;
-
-/// Which faults a simulation injects.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-#[doc(alias = "fault profile")]
-pub enum Weather {
-    /// Nothing fails: every message must be published exactly once.
-    Calm,
-    /// Destinations fail and rows vanish: no acknowledged message may be published again.
-    Rough,
-    /// Relays also crash, leases expire, and the store fails, stalls and fails over: at least once, in order.
-    Storm,
-}
 
 /// Runs the simulation of one seed.
 ///

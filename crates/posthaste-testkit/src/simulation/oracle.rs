@@ -10,8 +10,7 @@ use posthaste::ops::Action;
 use posthaste::{MessageId, Outcome, Record, SettleReport, SettleRequest};
 use tokio::time::Instant;
 
-use super::Weather;
-use super::config::{Config, DESTINATIONS, MAX_ATTEMPTS};
+use super::config::{Config, DESTINATIONS, MAX_ATTEMPTS, Weather};
 use super::history::History;
 use super::workload::{NEVER, Spec};
 

@@ -8,8 +8,7 @@ use fastrand::Rng;
 use posthaste::{FailureScope, PublishError, Publisher, Record};
 use tokio::time::sleep;
 
-use super::Weather;
-use super::config::{Config, pick};
+use super::config::{Config, Weather, pick};
 use super::oracle::{Health, Oracle, Publish, Response};
 use crate::shared::Shared;
 

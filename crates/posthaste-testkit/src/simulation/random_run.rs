@@ -1,14 +1,11 @@
 //! The script of a random seed. Random publish and store faults continue throughout.
 
-use std::time::Duration;
-
 use fastrand::Rng;
 
-use super::Weather;
-use super::config::pick;
+use super::config::{Weather, pick};
 use super::oracle::Health;
 use super::repairs;
-use super::workload::batch;
+use super::workload::{batch, pause};
 use super::world::{Role, RunningRelay, World};
 
 /// In real time the lease is too long to wait for lanes to be rebalanced.
@@ -147,8 +144,4 @@ async fn resolve_dead(world: &World, rng: &mut Rng) {
             _ => world.redrive(id).await,
         }
     }
-}
-
-pub(super) async fn pause(rng: &mut Rng, max_ms: u64) {
-    tokio::time::sleep(Duration::from_millis(rng.u64(..=max_ms))).await;
 }

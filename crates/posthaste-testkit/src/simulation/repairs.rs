@@ -8,8 +8,7 @@ use tokio::time::sleep;
 
 use super::config::pick;
 use super::oracle::{CANCEL_LATENCY, Health};
-use super::random_run::pause;
-use super::workload::{NEVER, Spec};
+use super::workload::{NEVER, Spec, pause};
 use super::world::World;
 
 const ONE_BATCH: usize = 1_000;

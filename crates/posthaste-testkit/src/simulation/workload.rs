@@ -73,3 +73,7 @@ fn skewed_key(config: &Config, rng: &mut Rng) -> Option<usize> {
         _ => Some(rng.usize(..config.keys)),
     }
 }
+
+pub(super) async fn pause(rng: &mut Rng, max_ms: u64) {
+    tokio::time::sleep(Duration::from_millis(rng.u64(..=max_ms))).await;
+}

@@ -12,8 +12,7 @@ use posthaste::{
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep};
 
-use super::Weather;
-use super::config::{Config, DESTINATIONS, MAX_ATTEMPTS};
+use super::config::{Config, DESTINATIONS, MAX_ATTEMPTS, Weather};
 use super::database::Database;
 use super::faulty_store::FaultyStore;
 use super::memory_meter::MemoryMeter;

@@ -14,10 +14,10 @@ mod route;
 mod settings;
 mod snapshot;
 
-pub use self::builder::RelayBuilder;
+pub use self::builder::{Relay, RelayBuilder};
 pub use self::destination::Destination;
 pub use self::events::{Event, Observer, ReleaseReason, Released};
-pub use self::handle::{Relay, RelayHandle};
+pub use self::handle::RelayHandle;
 pub use self::route::Route;
 pub use self::settings::{DeadPolicy, Retain};
 pub use self::snapshot::{DestinationSnapshot, DestinationState, Snapshot, Summary};

@@ -9,11 +9,17 @@ use std::time::Instant;
 use hashbrown::HashMap;
 
 pub(super) use self::quota::{Capacity, Quota};
-use super::health::Pick;
 use super::protocol::{Attempt, Group, Start, TargetId, Ticket};
 use crate::id::MessageId;
 use crate::record::{Key, Lane, Position, Record};
 use crate::relay::config::Config;
+
+/// Which of the waiting records to start.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Pick {
+    Oldest,
+    Newest,
+}
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Stage {

@@ -7,46 +7,13 @@ use std::collections::BTreeMap;
 use hashbrown::HashMap;
 
 use super::members::{Members, fingerprint};
+use super::span::Span;
 use crate::record::{Key, Position};
 
 /// The first batch of a key that was blocked. It grows with every fetch, so that little is discarded if the key fails again.
 const FIRST_BATCH: usize = 16;
 /// How much more memory a key with its own cursor takes than a member of a shared one.
 const OWN_WEIGHT: usize = 20;
-
-/// The positions after `after`, up to and including `last`.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct Span {
-    pub(super) after: Position,
-    pub(super) last: Position,
-}
-
-/// The highest position that is lower than this one.
-pub(super) fn before(position: Position) -> Position {
-    match position.minor.checked_sub(1) {
-        Some(minor) => Position { minor, ..position },
-        None => Position { major: position.major.saturating_sub(1), minor: u128::MAX },
-    }
-}
-
-impl Span {
-    pub(super) fn inclusive(first: Position, last: Position) -> Self {
-        Self { after: before(first), last }
-    }
-
-    pub(super) fn is_empty(self) -> bool {
-        self.after >= self.last
-    }
-
-    pub(super) fn union(self, other: Self) -> Self {
-        Self { after: self.after.min(other.after), last: self.last.max(other.last) }
-    }
-
-    /// The part after `position`, if there is one.
-    fn beyond(self, position: Position) -> Option<Self> {
-        Some(Self { after: self.after.max(position), ..self }).filter(|rest| !rest.is_empty())
-    }
-}
 
 /// The cursor that will read deferred rows.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]

@@ -3,7 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
 
-use super::deferred::{Cursor, Span};
+use super::deferred::Cursor;
+use super::span::Span;
 use crate::record::{Position, Record};
 
 #[derive(Debug, Default)]

@@ -4,9 +4,10 @@ use std::time::{Duration, Instant};
 
 use hashbrown::{HashMap, HashSet};
 
-use super::deferred::{Cursor, Deferred, Span, before};
+use super::deferred::{Cursor, Deferred};
 use super::exclusions::Exclusions;
 use super::job::{Job, LanePage, LanePlan};
+use super::span::{Span, before};
 use super::tail::{DueSearch, Observation, Tail, UnscannedDue};
 use crate::id::MessageId;
 use crate::record::{Key, Lane, Position, Record};

@@ -5,7 +5,7 @@ use std::sync::LazyLock;
 
 use hashbrown::HashMap;
 
-use super::deferred::Span;
+use super::span::Span;
 use crate::record::{Key, Position};
 
 /// How much more memory a member takes if its span cannot be packed.

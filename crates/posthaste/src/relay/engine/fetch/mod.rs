@@ -12,6 +12,7 @@ mod members;
 mod poll;
 mod probe;
 mod revision;
+mod span;
 mod sweep;
 mod tail;
 

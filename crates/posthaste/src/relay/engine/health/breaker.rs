@@ -71,7 +71,7 @@ pub(super) struct Breaker {
 }
 
 /// The delay that the destination asked for, within limits.
-pub(in crate::relay::engine) fn requested_delay(error: &PublishError) -> Option<Duration> {
+pub(crate) fn requested_delay(error: &PublishError) -> Option<Duration> {
     error.retry_after().filter(|delay| *delay >= MIN_RETRY_AFTER).map(|delay| delay.min(MAX_RETRY_AFTER))
 }
 

@@ -2,10 +2,10 @@
 
 use std::time::Instant;
 
-use super::Pick;
 use super::breaker::{Basis, Breaker};
 use super::concurrency::{Bounds, Concurrency};
 use super::evidence::Evidence;
+use crate::relay::engine::buffer::Pick;
 use crate::relay::engine::protocol::{Attempt, Ticket};
 
 #[derive(Debug)]

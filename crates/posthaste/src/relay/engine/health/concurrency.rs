@@ -5,7 +5,7 @@
 
 use std::time::{Duration, Instant};
 
-use super::Pick;
+use crate::relay::engine::buffer::Pick;
 use crate::relay::engine::protocol::Start;
 
 /// After this long without a response, one more publish may start, and another whenever the silence has doubled.

@@ -23,7 +23,7 @@ use self::history::{Histories, History};
 use self::shedding::{Hint, Shedding};
 use self::standby::Standby;
 use self::targets::Targets;
-use super::buffer::Buffer;
+use super::buffer::{Buffer, Pick};
 use super::protocol::{Attempt, Group, Notice, Start, TargetId};
 use crate::health::{DestinationReport, Outage, Reach};
 use crate::id::MessageId;
@@ -48,13 +48,6 @@ const AWAITED_FAILURES: u32 = 6;
 /// An outage that nothing has tested for this long is forgotten: its messages are gone.
 const OUTAGE_EXPIRY: Duration = Duration::from_mins(2);
 const EXPIRY_INTERVAL: Duration = Duration::from_secs(10);
-
-/// Which of the waiting records to start.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Pick {
-    Oldest,
-    Newest,
-}
 
 /// What to do with a record whose publish failed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
