@@ -4,6 +4,7 @@ use std::time::{Duration, Instant};
 
 use super::fetch::{Probe, Verdict};
 use crate::fetch::Fetched;
+use crate::internal::backoff::exponential;
 use crate::record::Record;
 
 const MIN_INTERVAL: Duration = Duration::from_millis(20);
@@ -12,8 +13,8 @@ const MAX_INTERVAL: Duration = Duration::from_millis(320);
 #[derive(Debug, Default)]
 pub(super) struct Drain {
     probe: Option<Probe>,
-    /// Grows while the deliverable rows belong to other relays.
-    interval: Duration,
+    /// The completed probes. Each doubles the interval, for as long as the deliverable rows belong to other relays.
+    completed: u32,
     not_before: Option<Instant>,
     /// A probe found work, and no fetch has run since.
     awaits_fetch: bool,
@@ -53,8 +54,9 @@ impl Drain {
         now: Instant,
     ) -> Option<Verdict> {
         let verdict = self.probe.as_mut()?.receive(fetched, is_served)?;
-        let interval = (self.interval * 2).clamp(MIN_INTERVAL, MAX_INTERVAL);
-        *self = Self { probe: None, interval, not_before: Some(now + interval), awaits_fetch: true };
+        let interval = exponential(MIN_INTERVAL, self.completed, MAX_INTERVAL);
+        let completed = self.completed.saturating_add(1);
+        *self = Self { probe: None, completed, not_before: Some(now + interval), awaits_fetch: true };
         Some(verdict)
     }
 }

@@ -289,7 +289,6 @@ impl Engine {
 
     fn on_lease(&mut self, leases: &Leases, deadline: Instant, now: Instant) {
         let (lost, acquired) = self.ownership.renew(leases, deadline);
-        self.fetcher.set_total_lanes(self.ownership.total_lanes());
         self.lose_lanes(&lost);
         for lease in &acquired {
             self.reset_lane(lease.lane);
@@ -440,7 +439,9 @@ impl Engine {
         if !self.fetcher.is_fetching() {
             return self.on_probed(fetched, now);
         }
-        let Some(received) = self.fetcher.receive(fetched, &mut self.buffer, &mut self.dispatcher, now)
+        let lanes = self.ownership.total_lanes();
+        let Some(received) =
+            self.fetcher.receive(fetched, lanes, &mut self.buffer, &mut self.dispatcher, now)
         else {
             return;
         };

@@ -112,8 +112,6 @@ pub(super) struct Fetcher {
     /// Whether a revision has changed since the last `take_revised`.
     is_revised: bool,
     poll: Poll,
-    /// The lanes of the outbox, whoever holds them.
-    total_lanes: usize,
     sweep: SweepPacer,
     page_bytes: usize,
     last_duration: Duration,
@@ -137,7 +135,6 @@ impl Fetcher {
             stopped: Vec::new(),
             is_revised: false,
             poll: Poll::new(config.settings.poll_interval, config.settings.idle_poll, now),
-            total_lanes: 0,
             sweep: SweepPacer::new(now),
             page_bytes: usize::MAX,
             last_duration: Duration::ZERO,
@@ -187,10 +184,6 @@ impl Fetcher {
     /// Polls early, for rows that no notification will announce.
     pub(super) fn poll_soon(&mut self, now: Instant) {
         self.poll.soon(now);
-    }
-
-    pub(super) fn set_total_lanes(&mut self, lanes: usize) {
-        self.total_lanes = lanes;
     }
 
     pub(super) fn expect_retry(&mut self, at: Instant) {
@@ -483,9 +476,11 @@ impl Fetcher {
         }
     }
 
+    /// Applies a result. `total_lanes` counts the lanes of the outbox, including those of other relays.
     pub(super) fn receive(
         &mut self,
         fetched: Fetched,
+        total_lanes: usize,
         buffer: &mut Buffer,
         dispatcher: &mut Dispatcher,
         now: Instant,
@@ -551,7 +546,7 @@ impl Fetcher {
             }
         }
         let admitted = context.admitted;
-        self.pace(&plan, shape, admitted.iter().any(|count| *count > 0), now);
+        self.pace(&plan, shape, admitted.iter().any(|count| *count > 0), total_lanes, now);
         if plan.is_poll {
             self.begin_sweep(buffer, dispatcher, now);
         }
@@ -565,7 +560,7 @@ impl Fetcher {
         }
     }
 
-    fn pace(&mut self, plan: &Plan, shape: PageShape, is_productive: bool, now: Instant) {
+    fn pace(&mut self, plan: &Plan, shape: PageShape, is_productive: bool, total_lanes: usize, now: Instant) {
         let took = now - plan.began;
         if took < FAST_FETCH {
             self.page_bytes = self.page_bytes.saturating_mul(2);
@@ -573,8 +568,7 @@ impl Fetcher {
         let took = took.min(MAX_FETCH_COST);
         self.min_duration = self.min_duration.min(took);
         if plan.is_poll {
-            let relays =
-                u32::try_from(self.total_lanes.div_ceil(self.lanes.len().max(1))).unwrap_or(1).max(1);
+            let relays = u32::try_from(total_lanes.div_ceil(self.lanes.len().max(1))).unwrap_or(1).max(1);
             self.poll.polled(Polled { began: plan.began, found_work: is_productive, relays }, now);
         } else if is_productive {
             self.poll.found_backlog(now);

@@ -3,6 +3,7 @@
 use std::time::{Duration, Instant};
 
 use crate::health::Outage;
+use crate::internal::backoff::exponential;
 use crate::publisher::{FailureClass, PublishError};
 use crate::relay::engine::protocol::{Attempt, Ticket};
 use crate::retry::full_jitter;
@@ -77,7 +78,7 @@ pub(crate) fn requested_delay(error: &PublishError) -> Option<Duration> {
 
 /// A pause that doubles with each of `failures`. It is at least half of its bound.
 pub(super) fn backoff(failures: u32, max: Duration, random: &mut fastrand::Rng) -> Duration {
-    let half = FIRST_PAUSE.saturating_mul(1 << failures.min(16)).min(max * 2) / 4;
+    let half = exponential(FIRST_PAUSE, failures, max * 2) / 4;
     half + full_jitter(half, half, 1, random)
 }
 

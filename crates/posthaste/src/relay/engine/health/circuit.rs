@@ -37,11 +37,7 @@ impl Circuit {
         now: Instant,
     ) -> Option<Pick> {
         let Some(breaker) = self.blocker(is_repeat) else {
-            // A repeat is likely to be slow again, so it gets no slot beyond the limit.
-            return self
-                .concurrency
-                .permit(in_flight, now)
-                .filter(|pick| !is_repeat || *pick == Pick::Oldest);
+            return self.concurrency.permit(in_flight, now);
         };
         if !breaker.blocks(false) && in_flight >= self.concurrency.limit() {
             return None;

@@ -5,6 +5,7 @@
 
 use std::time::{Duration, Instant};
 
+use crate::internal::backoff::exponential;
 use crate::relay::engine::buffer::Pick;
 use crate::relay::engine::protocol::Start;
 
@@ -78,7 +79,7 @@ impl Concurrency {
     /// When a publish beyond the limit may start, if no response arrives.
     pub(super) fn next_extra(&self, in_flight: usize) -> Option<Instant> {
         let extras = Some(self.extras).filter(|extras| in_flight >= self.limit && *extras < MAX_EXTRAS)?;
-        self.silent_since.checked_add(self.silence().checked_mul(1 << extras)?)
+        self.silent_since.checked_add(exponential(self.silence(), extras, Duration::MAX))
     }
 
     fn silence(&self) -> Duration {

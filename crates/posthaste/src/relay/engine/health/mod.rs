@@ -173,14 +173,20 @@ impl Health {
         }
         let (in_flight, is_repeat) = (buffer.in_flight_to(dest), group.is_repeat);
         let whole = self.whole.permit(is_repeat && !has_target, in_flight, is_in_flight, now)?;
-        if is_repeat && self.whole.breaker.is_none() && whole == Pick::Newest {
-            return None;
+        let mut own = Pick::Oldest;
+        if let Some(target) = self.targets.get(group.target).filter(|_| has_target) {
+            let in_flight = buffer.in_flight_at(dest, group.target);
+            own = target.permit(is_repeat, in_flight, is_in_flight, now)?;
+            // What the destination allows beyond its limit is for targets that are within theirs.
+            if whole == Pick::Newest && in_flight >= target.concurrency.limit() {
+                return None;
+            }
         }
-        let Some(target) = self.targets.get(group.target).filter(|_| has_target) else { return Some(whole) };
-        let in_flight = buffer.in_flight_at(dest, group.target);
-        let own = target.permit(group.is_repeat, in_flight, is_in_flight, now)?;
-        // What the destination allows beyond its limit is for targets that are within theirs.
-        (whole == Pick::Oldest || in_flight < target.concurrency.limit()).then_some(own.max(whole))
+        // A repeat is likely to be slow again, so it gets no slot beyond a limit. During an outage of the destination,
+        // the repeat of a target may still serve as the probe.
+        let may_probe = has_target && self.whole.breaker.is_some();
+        let is_extra = own == Pick::Newest || whole == Pick::Newest && !may_probe;
+        (!is_repeat || !is_extra).then_some(own.max(whole))
     }
 
     fn is_blocking_all(&self, target: TargetId) -> bool {

@@ -3,6 +3,7 @@
 use std::time::{Duration, Instant};
 
 use crate::health::Reach;
+use crate::internal::backoff::exponential;
 
 /// Shorter failures are not reported to the other relays.
 const FAILING_AFTER: Duration = Duration::from_secs(1);
@@ -71,7 +72,7 @@ impl Standby {
             State::Failing(since) if now >= since + UNREACHABLE_AFTER => State::Unreachable,
             State::Standby { .. } if has_lanes() => State::Unreachable,
             State::Unreachable if !has_lanes() => {
-                let trial_at = now + FIRST_TRIAL.saturating_mul(1 << self.trials.min(8)).min(MAX_TRIAL);
+                let trial_at = now + exponential(FIRST_TRIAL, self.trials, MAX_TRIAL);
                 State::Standby { probe_at: Some(now), trial_at, has_probe_failed: false }
             }
             state => state,

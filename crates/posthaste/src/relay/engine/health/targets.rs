@@ -10,6 +10,7 @@ use super::breaker::Breaker;
 use super::circuit::Circuit;
 use super::concurrency::Bounds;
 use crate::health::{RelayReport, TargetReport};
+use crate::internal::truncate::truncate_chars;
 use crate::relay::engine::protocol::TargetId;
 
 /// The failure of a further target counts against the whole destination.
@@ -72,7 +73,7 @@ impl Targets {
     pub(super) fn open(&mut self, target: TargetId, name: impl FnOnce() -> String) -> bool {
         let fits = self.failing.len() < MAX_FAILING || self.is_failing(target);
         if fits {
-            self.failing.entry(target).or_insert_with(|| name().chars().take(MAX_NAME_CHARS).collect());
+            self.failing.entry(target).or_insert_with(|| truncate_chars(&name(), MAX_NAME_CHARS).to_owned());
         }
         fits
     }
