@@ -49,6 +49,28 @@ pub(super) struct PageContext<'a> {
     pub(super) admitted: Vec<usize>,
 }
 
+/// The part of a lane that a page accounts for.
+struct Coverage {
+    scanned: Span,
+    /// The predecessors of every record up to here have been seen.
+    safe: Option<Position>,
+    /// How far the tail had covered the lane before this page.
+    known: Option<Position>,
+    /// The scan started at the finalized position or earlier.
+    is_first: bool,
+    /// The scan started at the stable position or earlier.
+    is_contiguous: bool,
+}
+
+/// The result of admission, for pacing.
+struct Admitted {
+    /// The buffer grew.
+    is_productive: bool,
+    found_ready: bool,
+    /// A due record was dropped because the scan did not reach it.
+    dropped_due: bool,
+}
+
 /// Where an admitted record goes.
 struct Placement {
     dest: usize,
@@ -228,9 +250,15 @@ impl LaneReader {
         DueRecords::UpTo(self.tail.covered().unwrap_or(Position::START))
     }
 
-    /// Applies a page in three steps: advance the cursor that read it, defer the rows that the store left out, and admit
-    /// or defer each record.
+    /// Applies a page. Order depends on the first two steps; the third affects only when and how much is read next.
     pub(super) fn receive(&mut self, plan: &LanePlan, mut page: LanePage, context: &mut PageContext<'_>) {
+        let coverage = self.cover(plan, &page, context);
+        let admitted = self.admit(&mut page, &coverage, context);
+        self.pace(plan, page, &coverage, &admitted, context);
+    }
+
+    /// Advances the cursor that read a page, and defers the rows that the store left out of it.
+    fn cover(&mut self, plan: &LanePlan, page: &LanePage, context: &PageContext<'_>) -> Coverage {
         let (Scan { after, until, .. }, reached) = (plan.scan, page.reached);
         let (is_first, known) = (after <= self.tail.finalized(), self.tail.covered());
         let is_contiguous = after <= self.tail.stable();
@@ -238,7 +266,7 @@ impl LaneReader {
         let start = after.unwrap_or(Position::START);
         let scanned = Span { after: start, last: reached.position.unwrap_or(start) };
         let end = until.filter(|_| reached.end).unwrap_or(scanned.last);
-        self.advance(plan, &page, Span { after: start, last: end }, context);
+        self.advance(plan, page, Span { after: start, last: end }, context);
 
         if context.job == Job::Tail && !scanned.is_empty() {
             plan.keys.iter().for_each(|key| self.defer(key, Cursor::Key(None), scanned));
@@ -246,51 +274,66 @@ impl LaneReader {
         for blocked in &page.blocked {
             self.defer(&blocked.key, Cursor::NextSweep, Span::inclusive(blocked.position, scanned.last));
         }
-        // Whoever changed such a row may also have rescheduled it, so the rest of its key is read again.
-        let last_seen = page
-            .records
-            .iter()
-            .chain(&page.gone)
-            .map(|record| record.position)
-            .fold(scanned.last, Position::max);
+        // A row that is gone may have been rescheduled, so the rest of its key is read again.
+        let positions = page.records.iter().chain(&page.gone).map(|record| record.position);
+        let last_seen = positions.fold(scanned.last, Position::max);
         for (key, position) in page.gone.iter().filter_map(|record| Some((record.key()?, record.position))) {
             self.defer(key, Cursor::Key(None), Span { after: position, last: last_seen });
         }
 
-        let truncated = page.truncated_keys(context.max_per_key);
-        // Beyond the stable position, a row's predecessors are known only if this very snapshot was scanned up to it.
+        // Beyond the stable position, a row's predecessors are known only if this snapshot was scanned up to it.
         let seen = if reached.end && until.is_none() { self.tail.covered() } else { Some(end) };
         let safe = self.tail.stable().max(seen.filter(|_| is_contiguous)).min(self.tail.covered());
         if context.job == Job::Tail {
             self.unscanned_due.confirm(safe);
         }
-        let found_ready = page.records.iter().any(|record| !record.held_back);
-        let misses_due = self.drop_uncovered(&mut page.records, safe);
-        let buffered = context.buffer.len();
-        let refused = self.admit_all(page.records, known, context);
+        Coverage { scanned, safe, known, is_first, is_contiguous }
+    }
+
+    /// Takes the records out of a page, and admits or defers each.
+    fn admit(&mut self, page: &mut LanePage, coverage: &Coverage, context: &mut PageContext<'_>) -> Admitted {
+        let (scanned, buffered) = (coverage.scanned, context.buffer.len());
+        let truncated = page.truncated_keys(context.max_per_key);
+        let mut records = std::mem::take(&mut page.records);
+        let found_ready = records.iter().any(|record| !record.held_back);
+        let dropped_due = self.drop_uncovered(&mut records, coverage.safe);
+        let refused = self.admit_all(records, coverage.known, context);
         for (key, last) in truncated {
             let cursor = refused.get(&key).copied().unwrap_or(Cursor::Key(None));
-            self.defer(&key, cursor, Span { after: last.max(start), last: last.max(scanned.last) });
+            self.defer(&key, cursor, Span { after: last.max(scanned.after), last: last.max(scanned.last) });
         }
+        Admitted { is_productive: context.buffer.len() > buffered, found_ready, dropped_due }
+    }
 
-        let is_productive = context.buffer.len() > buffered;
-        let is_pinned = is_contiguous && !reached.end && reached.position > self.tail.stable();
-        if is_pinned && !is_productive && !found_ready {
+    /// Adjusts the scan budget, the cooldowns and the search for due rows.
+    fn pace(
+        &mut self,
+        plan: &LanePlan,
+        page: LanePage,
+        coverage: &Coverage,
+        admitted: &Admitted,
+        context: &PageContext<'_>,
+    ) {
+        let reached = page.reached;
+        // Scans cannot resume beyond the stable position, so the next one would read the same rows.
+        let is_pinned = coverage.is_contiguous && !reached.end && reached.position > self.tail.stable();
+        let is_stuck = is_pinned && !admitted.is_productive;
+        if is_stuck && !admitted.found_ready {
             self.min_scan = (context.max_scanned * 2).min(MAX_SCAN_ROWS);
         }
         if context.job == Job::Tail {
             if reached.position <= self.tail.stable() && (reached.end || reached.position.is_some()) {
                 self.min_scan = 0;
             }
-            if is_pinned && !is_productive && context.excluded.0 >= context.max_excluded * PINNED_FACTOR {
+            if is_stuck && context.excluded.0 >= context.max_excluded * PINNED_FACTOR {
                 self.tail.suspend();
             }
-            let wasted = if is_productive { Duration::ZERO } else { context.took };
-            self.tail.pace(is_first, wasted, context.now);
+            let wasted = if admitted.is_productive { Duration::ZERO } else { context.took };
+            self.tail.pace(coverage.is_first, wasted, context.now);
             if plan.scan.due != DueRecords::Skip {
                 self.due.advance(plan.due_after.is_none(), page.due, wasted, context.now);
             }
-            let was_partial = misses_due || reached.end && plan.scan.due != DueRecords::All;
+            let was_partial = admitted.dropped_due || reached.end && plan.scan.due != DueRecords::All;
             if was_partial && self.deferred.weight() < context.max_deferred {
                 self.due.wake();
             }

@@ -57,7 +57,21 @@ pub(super) struct Observation {
     pub(super) saturated: bool,
 }
 
-/// Reads a lane's ready rows.
+/// The fetches from one start at the finalized position to the next.
+#[derive(Debug, Default)]
+struct Pass {
+    state: State,
+    /// Where the next fetch continues.
+    cursor: Option<Position>,
+    /// The store's watermark when the pass began.
+    watermark: Option<Position>,
+    /// The store's horizon when the pass began.
+    horizon: Option<Position>,
+    /// How far the pass may cover the lane: the highest known position when it began.
+    limit: Option<Position>,
+}
+
+/// Reads a lane's ready rows. Its positions are ordered: `finalized <= stable <= covered`.
 ///
 /// Rows can still commit after the watermark, so a scan normally starts there and sees the rest in one snapshot.
 ///
@@ -66,22 +80,17 @@ pub(super) struct Observation {
 /// began, so the transactions that precede its own had committed and are seen. A row beyond it needs a new pass.
 #[derive(Debug, Default)]
 pub(super) struct Tail {
-    state: State,
-    /// Everything up to here has been seen, and nothing can commit there any more.
     finalized: Option<Position>,
     stable: Option<Position>,
     covered: Option<Position>,
-    /// Where this pass continues.
-    position: Option<Position>,
+    /// The highest position that any fetch has reported.
     highest: Option<Position>,
-    /// The store's watermark and horizon, and the highest known position, when this pass began.
-    watermark: Option<Position>,
-    horizon: Option<Position>,
-    limit: Option<Position>,
+    pass: Pass,
     cooldown: Cooldown,
 }
 
 impl Tail {
+    /// Everything up to here has been seen, and nothing can commit there any more.
     pub(super) fn finalized(&self) -> Option<Position> {
         self.finalized
     }
@@ -97,13 +106,13 @@ impl Tail {
     }
 
     pub(super) fn is_at_end(&self) -> bool {
-        self.state == State::AtEnd
+        self.pass.state == State::AtEnd
     }
 
     /// Where the next fetch starts. During the cooldown, it reads only the rows after the last pass.
     pub(super) fn start(&self, now: Instant) -> Option<Position> {
-        let restarts = self.state == State::Restart || self.is_at_end() && self.cooldown.is_over(now);
-        if restarts { self.finalized } else { self.position }
+        let restarts = self.pass.state == State::Restart || self.is_at_end() && self.cooldown.is_over(now);
+        if restarts { self.finalized } else { self.pass.cursor }
     }
 
     pub(super) fn advance(&mut self, seen: &Observation) {
@@ -111,24 +120,30 @@ impl Tail {
         self.highest =
             self.highest.max(reached.position).max(last_record).max(reached.firm).max(seen.horizon);
         if after <= self.finalized {
-            (self.watermark, self.horizon, self.limit) = (reached.firm, seen.horizon, self.highest);
+            self.pass = Pass {
+                watermark: reached.firm,
+                horizon: seen.horizon,
+                limit: self.highest,
+                ..Pass::default()
+            };
         }
+        let pass = &mut self.pass;
         if saturated {
-            self.limit = self.covered;
+            pass.limit = self.covered;
         }
         let scanned = after.max(reached.position);
-        let done = if reached.end { self.limit } else { scanned.min(self.limit) };
+        let done = if reached.end { pass.limit } else { scanned.min(pass.limit) };
         if after <= self.stable {
             self.covered = self.covered.max(done);
-            self.finalized = self.finalized.max(done.min(self.watermark));
-            let stable = self.stable.max(done).min(self.horizon).filter(|_| seen.horizon.is_some());
+            self.finalized = self.finalized.max(done.min(pass.watermark));
+            let stable = self.stable.max(done).min(pass.horizon).filter(|_| seen.horizon.is_some());
             self.stable =
                 seen.before_uncommitted.map_or(stable, |open| stable.min(Some(open))).max(self.finalized);
         }
         // A saturated lane continues, to read its unkeyed rows.
-        self.position = if saturated { scanned } else { done.min(self.stable) };
-        let needs_pass = last_record > self.limit || !reached.end && scanned > self.limit;
-        self.state = match (needs_pass && !saturated, reached.end) {
+        pass.cursor = if saturated { scanned } else { done.min(self.stable) };
+        let needs_pass = last_record > pass.limit || !reached.end && scanned > pass.limit;
+        pass.state = match (needs_pass && !saturated, reached.end) {
             (true, _) => State::Restart,
             (false, true) => State::AtEnd,
             (false, false) => State::Scanning,
@@ -137,7 +152,7 @@ impl Tail {
 
     /// Leaves the rest of the lane to the next poll.
     pub(super) fn suspend(&mut self) {
-        self.state = State::AtEnd;
+        self.pass.state = State::AtEnd;
     }
 
     /// Accounts for the time of a fetch. `is_first`: it started at the finalized position.
