@@ -265,7 +265,10 @@ impl World {
 
     async fn drain_expecting(&self, is_expected: impl Fn(&usize) -> bool) -> Result<(), String> {
         let (start, (_, relay)) = (Instant::now(), self.relay(&vec![Role::Served; self.config.destinations]));
-        relay.drain().await.map_err(|error| format!("the drain failed: {error}"))?;
+        // On a task, so that a panic is reported with the seed and the history.
+        let result =
+            tokio::spawn(relay.drain()).await.map_err(|error| format!("the drain failed: {error}"))?;
+        result.map_err(|error| format!("the drain failed: {error}"))?;
         let mut oracle = self.oracle();
         let left: Vec<_> = oracle.deliverable(start).filter(is_expected).collect();
         if let Some(first) = left.first() {

@@ -352,7 +352,7 @@ impl RelayBuilder {
     /// For the simulation only: divides the engine's internal limits and asserts its invariants after every step.
     #[doc(hidden)]
     pub fn simulated(mut self, divisor: usize) -> Self {
-        self.settings.limits = Limits { check_invariants: true, ..Limits::divided_by(divisor) };
+        self.settings.limits = Limits { check_every_step: true, ..Limits::divided_by(divisor) };
         self
     }
 

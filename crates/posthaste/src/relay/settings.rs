@@ -72,7 +72,8 @@ pub(super) struct Limits {
     pub(super) deferred_keys: usize,
     /// Positions in the exclusion cache, for ready rows and for due rows each.
     pub(super) exclusions: usize,
-    pub(super) check_invariants: bool,
+    /// Whether to check the invariants after every step, in any build.
+    pub(super) check_every_step: bool,
 }
 
 impl Limits {
@@ -84,8 +85,12 @@ impl Limits {
             request_keys: scaled(1_024),
             deferred_keys: scaled(6_000_000),
             exclusions: scaled(65_536),
-            check_invariants: false,
+            check_every_step: false,
         }
+    }
+
+    pub(super) fn checks_invariants(&self) -> bool {
+        cfg!(debug_assertions) || self.check_every_step
     }
 }
 

@@ -7,6 +7,7 @@ use tokio::task::{JoinError, JoinHandle, JoinSet};
 
 use super::shared::Shared;
 use crate::error::{Error, ErrorKind};
+use crate::relay::engine::invariant::Violation;
 use crate::relay::events::Event;
 
 const RESTART_DELAY: Duration = Duration::from_millis(100);
@@ -30,7 +31,7 @@ pub(super) async fn result_of<T>(call: &mut Call<T>) -> Result<T, Error> {
     })?
 }
 
-/// Runs a task and restarts it whenever it panics. Dropping the future aborts the task.
+/// Runs a task and restarts it whenever it panics, except for a [`Violation`]. Dropping the future aborts the task.
 pub(super) async fn supervise<F>(task: &'static str, shared: Arc<Shared>, start: impl Fn(Arc<Shared>) -> F)
 where
     F: Future<Output = ()> + Send + 'static,
@@ -38,11 +39,14 @@ where
     let mut running = JoinSet::new();
     loop {
         running.spawn(start(shared.clone()));
-        if !matches!(running.join_next().await, Some(Err(error)) if error.is_panic()) {
-            return;
-        }
+        let Some(Err(error)) = running.join_next().await else { return };
+        let Ok(payload) = error.try_into_panic() else { return };
         tracing::error!(task, "a relay task panicked; restarting it");
         shared.hooks.emit(&Event::TaskRestarted { task });
+        // This follows the event, from which the simulation builds its report.
+        if let Some(Violation(invariant)) = payload.downcast_ref() {
+            panic!("an invariant of the engine is violated: {invariant}");
+        }
         tokio::time::sleep(RESTART_DELAY).await;
     }
 }

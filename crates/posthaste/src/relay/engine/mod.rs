@@ -10,6 +10,7 @@ mod drain;
 mod fetch;
 mod health;
 mod idle;
+pub(super) mod invariant;
 mod linger;
 mod ownership;
 pub(super) mod protocol;
@@ -45,6 +46,9 @@ use crate::validate::MAX_DELAY;
 const OUT_OF_ATTEMPTS: &str =
     "no attempts left: a relay crashed while publishing this message, or the attempt limit was lowered";
 
+/// The average number of records and deferred keys that a debug build checks per step.
+const CHECKED_PER_STEP: usize = 4;
+
 #[derive(Debug)]
 enum Lifecycle {
     Running,
@@ -70,6 +74,7 @@ pub(super) struct Engine {
     settler: Settler,
     idle: IdleFlag,
     actions: Vec<Action>,
+    steps_until_check: usize,
 }
 
 impl Engine {
@@ -91,6 +96,7 @@ impl Engine {
             settler: Settler::new(Linger::new(&config), settings.settle_batch, now),
             idle: IdleFlag::new(now),
             actions: Vec::new(),
+            steps_until_check: 0,
             config,
         }
     }
@@ -133,9 +139,8 @@ impl Engine {
                 self.actions.extend(self.idle.update(self.fetcher.is_idle(), now).map(Action::SetIdle));
             }
         }
-        if self.config.settings.limits.check_invariants {
-            self.buffer.check();
-            self.fetcher.check();
+        if self.config.settings.limits.checks_invariants() {
+            self.check();
         }
         actions.append(&mut self.actions);
     }
@@ -207,6 +212,17 @@ impl Engine {
 
     fn report(&mut self, notice: Notice) {
         self.actions.push(Action::Report(notice));
+    }
+
+    /// Checks the invariants. That visits every record and deferred key, so it skips steps in proportion to their number.
+    fn check(&mut self) {
+        if self.steps_until_check > 0 && !self.config.settings.limits.check_every_step {
+            self.steps_until_check -= 1;
+            return;
+        }
+        self.buffer.check();
+        self.fetcher.check();
+        self.steps_until_check = (self.buffer.len() + self.fetcher.deferred_keys()) / CHECKED_PER_STEP;
     }
 
     // Lifecycle

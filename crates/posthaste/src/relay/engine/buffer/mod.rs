@@ -9,6 +9,7 @@ use std::time::Instant;
 use hashbrown::HashMap;
 
 pub(super) use self::quota::{Capacity, Quota};
+use super::invariant::ensure;
 use super::protocol::{Attempt, Group, Start, TargetId, Ticket};
 use crate::id::MessageId;
 use crate::record::{Key, Lane, Position, Record};
@@ -284,6 +285,11 @@ impl Buffer {
         self.keys.get(key).is_some_and(|queue| queue.len() > 1)
     }
 
+    /// The position of the last record of a key that has not started.
+    pub(super) fn last_waiting(&self, key: &Key) -> Option<Position> {
+        Some(self.keys.get(key)?.waiting.back()?.0)
+    }
+
     /// The destination of the last buffered record of a key.
     pub(super) fn last_destination(&self, key: &Key) -> Option<usize> {
         Some(self.entries[&self.keys.get(key)?.ids().next_back()?].metadata.dest)
@@ -524,17 +530,18 @@ impl Buffer {
                 entries().filter(|entry| entry.is_counted).count(),
                 entries().filter_map(|entry| entry.record.as_deref()).map(Record::size).sum(),
             );
-            assert_eq!((share.ready.len(), share.in_flight), (count(Stage::Ready), count(Stage::InFlight)));
-            assert_eq!(share.held.values().map(VecDeque::len).sum::<usize>(), count(Stage::Held));
+            let lengths = [share.ready.len(), share.held.values().map(VecDeque::len).sum(), share.in_flight];
+            ensure(
+                lengths == [Stage::Ready, Stage::Held, Stage::InFlight].map(count),
+                "the queues match the stages",
+            );
         }
         for queue in self.keys.values() {
-            assert!(queue.len() > 0 && queue.waiting.iter().is_sorted_by_key(|(position, _)| position));
+            let is_sorted = queue.waiting.iter().is_sorted_by_key(|(position, _)| position);
+            ensure(queue.len() > 0 && is_sorted, "a key's queue is sorted and not empty");
             for (index, id) in queue.ids().enumerate() {
-                assert_eq!(
-                    self.entries[&id].stage == Stage::Queued,
-                    index > 0,
-                    "only a key's first record proceeds"
-                );
+                let is_queued = self.entries[&id].stage == Stage::Queued;
+                ensure(is_queued == (index > 0), "only a key's first record proceeds");
             }
         }
     }

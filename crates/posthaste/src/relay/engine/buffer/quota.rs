@@ -3,6 +3,7 @@
 use std::time::{Duration, Instant};
 
 use crate::relay::config::Config;
+use crate::relay::engine::invariant::ensure;
 
 /// A full share that drains more slowly than one record in this time is congested.
 const SLOW_RECORD: Duration = Duration::from_micros(200);
@@ -137,7 +138,8 @@ impl Quota {
     }
 
     pub(super) fn check(&self, rows: usize, bytes: usize) {
-        assert_eq!((self.rows, self.bytes), (rows, bytes), "the quota matches the buffer");
-        assert!(rows <= self.share.rows && bytes.saturating_sub(self.largest) < self.share.bytes, "{self:?}");
+        ensure((self.rows, self.bytes) == (rows, bytes), "the quota matches the buffer");
+        let fits = rows <= self.share.rows && bytes.saturating_sub(self.largest) < self.share.bytes;
+        ensure(fits, "a destination stays within its share");
     }
 }

@@ -9,6 +9,7 @@ use hashbrown::HashMap;
 use super::members::{Members, fingerprint};
 use super::span::Span;
 use crate::record::{Key, Position};
+use crate::relay::engine::invariant::ensure;
 
 /// The first batch of a key that was blocked. It grows with every fetch, so that little is discarded if the key fails again.
 const FIRST_BATCH: usize = 16;
@@ -219,10 +220,10 @@ impl Deferred {
             self.keys.iter().map(|(key, own)| (fingerprint(key), own.span)).collect();
         for shared in self.shared.values() {
             for (member, span) in shared.members.iter() {
-                assert!(seen.insert(member, span).is_none(), "a key follows one cursor");
-                assert!(span.last <= shared.span.last, "a cursor reads all rows of its members");
+                ensure(seen.insert(member, span).is_none(), "a key follows one cursor");
+                ensure(span.last <= shared.span.last, "a cursor reads all rows of its members");
             }
         }
-        assert!(seen.values().all(|span| Some(span.last) <= covered), "no key's cursor passes the tail");
+        ensure(seen.values().all(|span| Some(span.last) <= covered), "no key's cursor passes the tail");
     }
 }

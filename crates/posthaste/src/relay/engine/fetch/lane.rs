@@ -13,6 +13,7 @@ use crate::id::MessageId;
 use crate::record::{Key, Lane, Position, Record};
 use crate::relay::engine::buffer::{Buffer, Capacity, Metadata};
 use crate::relay::engine::dispatch::Dispatcher;
+use crate::relay::engine::invariant::ensure;
 use crate::relay::engine::protocol::Group;
 use crate::relay::route::{Routed, Routing};
 use crate::store::{DueRecords, Reached, Scan};
@@ -24,6 +25,8 @@ const TINY_WINDOW: usize = 16;
 /// How much further the exclusion cache grows for rows that a scan could not otherwise get past.
 const PINNED_FACTOR: usize = 4;
 const MAX_SCAN_ROWS: usize = 1 << 30;
+
+const ORDER: &str = "no buffered record follows a deferred row of its key";
 
 /// What the lanes of one page share while their records are admitted.
 pub(super) struct PageContext<'a> {
@@ -43,6 +46,8 @@ pub(super) struct PageContext<'a> {
     pub(super) excluded: (usize, usize),
     pub(super) max_excluded: usize,
     pub(super) max_scanned: usize,
+    /// Whether to assert that no buffered record follows a deferred row of its key.
+    pub(super) checks_order: bool,
     pub(super) took: Duration,
     pub(super) now: Instant,
     /// The records admitted, by destination.
@@ -412,13 +417,16 @@ impl LaneReader {
         known: Option<Position>,
         context: &mut PageContext<'_>,
     ) -> HashMap<Key, Cursor> {
-        let mut refused = HashMap::new();
+        let (mut refused, mut to_check) = (HashMap::new(), Vec::new());
         for record in records {
             if context.buffer.contains(record.id) && !context.buffer.suspend_key(record.id) {
                 continue;
             }
             let cursor = match self.admission(&record, &refused, context) {
                 Ok(Placement { dest, token, group, is_held }) => {
+                    if context.checks_order {
+                        ensure(!self.follows_deferred(&record), ORDER);
+                    }
                     self.exclusions.remove(record.position);
                     self.unscanned_due.remove(record.position);
                     if let Some(key) = record.key().filter(|_| record.held_back) {
@@ -459,8 +467,23 @@ impl LaneReader {
                 (None, _) => {}
             }
             self.exclude(&record, cursor, context);
+            if context.checks_order {
+                to_check.extend(record.key().map(|key| (key.clone(), record.position)));
+            }
+        }
+        for (key, position) in to_check {
+            ensure(context.buffer.last_waiting(&key) < Some(position), ORDER);
         }
         refused
+    }
+
+    /// Whether a position before a record is deferred for its key.
+    ///
+    /// This is asserted only on admission. Later, a span may grow backwards over buffered records, because it also
+    /// includes positions that merely may hold a row.
+    fn follows_deferred(&self, record: &Record) -> bool {
+        let deferred = record.key().and_then(|key| self.deferred.find(key));
+        deferred.is_some_and(|(_, span)| span.after < before(record.position))
     }
 
     /// The admission rule, the same for every kind of fetch.
@@ -615,7 +638,8 @@ impl LaneReader {
 
     /// Asserts the invariants.
     pub(super) fn check(&self) {
-        assert!(self.tail.finalized() <= self.tail.stable() && self.tail.stable() <= self.tail.covered());
+        let positions = [self.tail.finalized(), self.tail.stable(), self.tail.covered()];
+        ensure(positions.is_sorted(), "finalized <= stable <= covered");
         self.deferred.check(self.tail.covered());
     }
 }

@@ -168,6 +168,10 @@ impl Fetcher {
         self.poll.retries_known()
     }
 
+    pub(super) fn deferred_keys(&self) -> usize {
+        self.lanes.values().map(|lane| lane.deferred().len()).sum()
+    }
+
     pub(super) fn unrouted(&self) -> u64 {
         self.lanes.values().map(LaneReader::unrouted).sum()
     }
@@ -534,6 +538,7 @@ impl Fetcher {
             },
             excluded: (total(|lane| lane.exclusions().len().0), total(|lane| lane.exclusions().len().1)),
             max_excluded: limits.exclusions,
+            checks_order: limits.checks_invariants(),
             max_scanned: plan.max_scanned,
             took: took.clamp(MIN_FETCH_COST, MAX_FETCH_COST),
             now,
