@@ -39,3 +39,28 @@ impl IdleFlag {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_flag_is_set_at_once_cleared_after_a_while_and_retried() {
+        let start = crate::clock::test_instant();
+        let mut flag = IdleFlag::new(start);
+        // The time, whether the relay is idle, the value to store, and the result of the pending write.
+        for (millis, is_idle, expected, result) in [
+            (0, true, Some(true), None),
+            (0, true, None, Some(false)),
+            (999, true, None, None),
+            (1_000, true, Some(true), Some(true)),
+            (3_000, false, None, None),
+            (3_001, false, Some(false), Some(true)),
+            (9_000, false, None, None),
+        ] {
+            let now = start + Duration::from_millis(millis);
+            assert_eq!(flag.update(is_idle, now), expected, "at {millis} ms");
+            result.into_iter().for_each(|succeeded| flag.finished(succeeded, now));
+        }
+    }
+}

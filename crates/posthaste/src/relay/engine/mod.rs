@@ -12,9 +12,13 @@ mod health;
 mod idle;
 pub(super) mod invariant;
 mod linger;
+#[cfg(test)]
+mod notation;
 mod ownership;
 pub(super) mod protocol;
 mod settle;
+#[cfg(test)]
+mod tests;
 
 use std::ops::Range;
 use std::sync::Arc;

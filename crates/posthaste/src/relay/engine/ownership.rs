@@ -135,3 +135,91 @@ impl Ownership {
         Some(lanes)
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use self::Step::*;
+    use super::*;
+
+    #[derive(Debug, Clone, Copy)]
+    enum Step {
+        /// A renewal with these lanes and tokens, for ten seconds. It reports the lost lanes, then the acquired ones.
+        Renew(&'static [(u16, i64)]),
+        Rebalance(usize),
+        Release {
+            in_use: &'static [u16],
+        },
+        Revoke(u16, i64),
+        Expire {
+            seconds: u64,
+        },
+    }
+
+    /// After each step, compares the lanes that it reported and the lanes that are active.
+    #[track_caller]
+    fn run(table: &[(Step, &[u16], &[u16])]) {
+        let (mut ownership, start) = (Ownership::default(), crate::clock::test_instant());
+        let after = |seconds| start + std::time::Duration::from_secs(seconds);
+        for &(step, reported, active) in table {
+            let lanes: Vec<_> = match step {
+                Renew(lanes) => {
+                    let lease = |&(lane, token)| LaneLease {
+                        lane: Lane(lane),
+                        destination: 0,
+                        token,
+                        from_expired: false,
+                    };
+                    let leases = Leases { lanes: lanes.iter().map(lease).collect(), ..Leases::default() };
+                    let (lost, acquired) = ownership.renew(&leases, after(10));
+                    lost.into_iter().chain(acquired.iter().map(|lease| lease.lane)).collect()
+                }
+                Rebalance(share) => ownership.rebalance(&[share]),
+                Release { in_use } => ownership
+                    .release(|lane, _| in_use.contains(&lane.0))
+                    .iter()
+                    .map(|hold| hold.lane)
+                    .collect(),
+                Revoke(lane, token) => {
+                    ownership.revoke(Lane(lane), token).then_some(Lane(lane)).into_iter().collect()
+                }
+                Expire { seconds } => ownership.expire(after(seconds)).unwrap_or_default(),
+            };
+            assert_eq!(lanes.iter().map(|lane| lane.0).collect::<Vec<_>>(), reported, "{step:?}");
+            let is_active = |lane: &u16| ownership.active_token(Lane(*lane), 0).is_some();
+            assert_eq!((0..9).filter(is_active).collect::<Vec<_>>(), active, "{step:?}");
+        }
+    }
+
+    #[test]
+    fn a_lane_is_lost_when_it_is_missing_has_a_new_token_or_is_revoked() {
+        run(&[
+            (Renew(&[(0, 1), (1, 1), (2, 1)]), &[0, 1, 2], &[0, 1, 2]),
+            (Renew(&[(0, 1), (1, 1), (2, 1)]), &[], &[0, 1, 2]),
+            (Renew(&[(0, 1), (1, 3)]), &[1, 2, 1], &[0, 1]),
+            (Revoke(1, 1), &[], &[0, 1]),
+            (Revoke(1, 3), &[1], &[0]),
+        ]);
+    }
+
+    #[test]
+    fn surplus_lanes_are_released_once_they_are_unused() {
+        run(&[
+            (Renew(&[(0, 1), (1, 1), (2, 1)]), &[0, 1, 2], &[0, 1, 2]),
+            (Rebalance(1), &[1, 2], &[0]),
+            (Release { in_use: &[1] }, &[2], &[0]),
+            (Renew(&[(0, 1), (1, 1), (2, 1)]), &[], &[0]),
+            (Rebalance(3), &[1], &[0, 1]),
+            (Renew(&[(0, 1), (1, 1)]), &[], &[0, 1]),
+        ]);
+    }
+
+    #[test]
+    fn expiry_removes_all_lanes_and_a_renewal_acquires_them_again() {
+        run(&[
+            (Renew(&[(0, 1), (1, 1)]), &[0, 1], &[0, 1]),
+            (Expire { seconds: 9 }, &[], &[0, 1]),
+            (Expire { seconds: 10 }, &[0, 1], &[]),
+            (Renew(&[(0, 1)]), &[0], &[0]),
+        ]);
+    }
+}

@@ -551,6 +551,40 @@ impl Buffer {
 mod tests {
     use super::*;
     use crate::record::test_record;
+    use crate::relay::engine::notation::{key, name, record};
+
+    #[test]
+    fn only_the_earliest_record_of_an_idle_key_is_ready() {
+        let mut buffer = Buffer::new(&Config::with_window(8));
+        for (operation, row, expected) in [
+            ("insert", "a3", "a3"),
+            ("insert", "b4", "a3 b4"),
+            ("insert", "a2", "b4 a2"),
+            ("start", "a2", "b4"),
+            ("insert", "a1", "b4"),
+            ("requeue", "a2", "b4 a1"),
+            ("start", "a1", "b4"),
+            ("finish", "a1", "b4"),
+            ("remove", "a1", "b4 a2"),
+            ("truncate", "a3", "b4 a2"),
+            ("truncate", "a1", "b4"),
+        ] {
+            let record = record(row);
+            match operation {
+                "insert" => buffer.insert(record, 0, Group::default(), 1),
+                "start" => drop(buffer.start(record.id, Attempt::numbered(1).start)),
+                "requeue" => buffer.requeue(record.id, |_, _| Group::default()),
+                "finish" => buffer.finish(record.id),
+                "remove" => buffer.remove(record.id),
+                _ => drop(buffer.truncate(&key("a"), record.position)),
+            }
+            buffer.check();
+            let ready = buffer.shares[0].ready.iter().map(|id| &buffer.entries[id].metadata);
+            let ready: Vec<_> = ready.map(|record| name(record.key.as_ref(), record.position)).collect();
+            assert_eq!(ready.join(" "), expected, "{operation} {row}");
+        }
+        assert_eq!(buffer.len(), 1);
+    }
 
     #[test]
     fn losing_a_lane_removes_its_records_and_invalidates_their_tickets() {

@@ -143,3 +143,34 @@ impl Quota {
         ensure(fits, "a destination stays within its share");
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_share_that_stays_full_is_congested_for_a_period() {
+        let (mut quota, start) = (Quota::new(&Config::with_window(40), 0), crate::clock::test_instant());
+        // The time and the buffered rows; then the rows to fetch, whether to trim, and whether it is congested.
+        for (millis, rows, expected) in [
+            (0, 30, (Some(10), false, false)),
+            (0, 31, (None, false, false)),
+            (2, 31, (None, true, true)),
+            (3, 31, (None, false, true)),
+            (10_002, 0, (Some(40), false, true)),
+            (10_003, 0, (Some(40), false, false)),
+        ] {
+            (quota.rows..rows).for_each(|_| quota.add(1));
+            for _ in rows..quota.rows {
+                quota.remove_payload(1);
+                quota.remove_row();
+            }
+            let trims = quota.tick(start + Duration::from_millis(millis));
+            assert_eq!(
+                (quota.capacity().map(|free| free.rows), trims, quota.is_congested()),
+                expected,
+                "at {millis} ms"
+            );
+        }
+    }
+}

@@ -227,3 +227,96 @@ impl Deferred {
         ensure(seen.values().all(|span| Some(span.last) <= covered), "no key's cursor passes the tail");
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use self::Step::*;
+    use super::*;
+    use crate::relay::engine::notation::key;
+
+    const OWN: Cursor = Cursor::Key(None);
+    const SHARED: Cursor = Cursor::Destination(0);
+
+    #[derive(Debug, Clone, Copy)]
+    enum Step {
+        Defer(&'static str, Cursor, i64, i64),
+        Advance(Cursor, i64),
+        Unblock,
+        BeginSweep { is_stuck: bool },
+    }
+
+    /// The cursor of key `a`, and its first and last deferred position.
+    type Entry = Option<(Cursor, i64, i64)>;
+
+    #[track_caller]
+    fn run(table: &[(Step, Entry)]) -> Deferred {
+        let (mut deferred, at) = (Deferred::default(), Position::from_sequence);
+        for &(step, expected) in table {
+            match step {
+                Defer(name, cursor, first, last) => {
+                    deferred.defer(&key(name), cursor, Span::inclusive(at(first), at(last)));
+                }
+                Advance(OWN, reached) => deferred.advance_keys(&[key("a")], at(reached)),
+                Advance(cursor, reached) => deferred.advance_shared(cursor, at(reached)),
+                Unblock => deferred.unblock(&key("a")),
+                BeginSweep { is_stuck } => deferred.begin_sweep(at(99), |_| is_stuck),
+            }
+            deferred.check(Some(at(99)));
+            let actual = deferred
+                .find(&key("a"))
+                .map(|(cursor, span)| (cursor, span.after.major + 1, span.last.major));
+            assert_eq!(actual, expected, "{step:?}");
+        }
+        deferred
+    }
+
+    #[test]
+    fn a_key_follows_the_cursor_of_its_earliest_span_until_that_catches_up() {
+        let deferred = run(&[
+            (Defer("a", SHARED, 5, 5), Some((SHARED, 5, 5))),
+            (Defer("a", OWN, 8, 9), Some((SHARED, 5, 9))),
+            (Defer("a", OWN, 2, 2), Some((OWN, 2, 9))),
+            (Advance(SHARED, 9), Some((OWN, 2, 9))),
+            (Advance(OWN, 6), Some((OWN, 7, 9))),
+            (Advance(OWN, 9), None),
+        ]);
+        assert!(deferred.is_empty());
+    }
+
+    #[test]
+    fn a_shared_cursor_releases_the_members_that_it_has_passed() {
+        let deferred = run(&[
+            (Defer("b", SHARED, 1, 9), None),
+            (Defer("a", SHARED, 3, 5), Some((SHARED, 3, 5))),
+            (Advance(SHARED, 3), Some((SHARED, 4, 5))),
+            (Advance(SHARED, 5), None),
+        ]);
+        assert_eq!(deferred.len(), 1);
+    }
+
+    #[test]
+    fn a_sweep_takes_over_waiting_keys_and_those_of_a_cursor_that_has_not_moved() {
+        for (cursor, is_stuck, reached, expected) in [
+            (Cursor::NextSweep, false, None, Cursor::Sweep),
+            (SHARED, true, None, Cursor::Sweep),
+            (SHARED, true, Some(1), SHARED),
+            (SHARED, false, None, SHARED),
+            (OWN, true, None, OWN),
+        ] {
+            let mut table = vec![(Defer("a", cursor, 3, 5), Some((cursor, 3, 5)))];
+            table.extend(reached.map(|reached| (Advance(cursor, reached), Some((cursor, 3, 5)))));
+            table.push((BeginSweep { is_stuck }, Some((expected, 3, 5))));
+            run(&table);
+        }
+    }
+
+    #[test]
+    fn an_unblocked_key_gets_its_own_cursor_with_a_batch_that_grows() {
+        let mut table = vec![(Defer("a", Cursor::NextSweep, 3, 90), Some((Cursor::NextSweep, 3, 90)))];
+        for (step, first, batch) in [(Unblock, 3, FIRST_BATCH), (Advance(OWN, 20), 21, FIRST_BATCH * 2)] {
+            table.push((step, Some((OWN, first, 90))));
+            assert_eq!(run(&table).keys_to_read(|_, _| 1_000)[0].2, batch);
+        }
+        run(&[(Defer("a", SHARED, 3, 5), Some((SHARED, 3, 5))), (Unblock, Some((SHARED, 3, 5)))]);
+    }
+}

@@ -15,6 +15,8 @@ mod revision;
 mod span;
 mod sweep;
 mod tail;
+#[cfg(test)]
+mod tests;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

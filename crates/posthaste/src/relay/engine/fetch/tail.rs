@@ -224,3 +224,81 @@ impl UnscannedDue {
         self.0.remove(&position);
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::relay::engine::notation::{at, number};
+
+    /// A scan that returned a record at the position that it reached.
+    fn scan(position: i64, end: bool, watermark: i64, horizon: i64) -> Observation {
+        let reached = Reached { position: at(position), end, revision: 0, firm: at(watermark) };
+        let (last_record, horizon) = (at(position), at(horizon));
+        Observation { after: None, reached, last_record, horizon, before_uncommitted: None, saturated: false }
+    }
+
+    /// After each scan, compares the finalized, stable and covered positions, the next start, and the state.
+    #[track_caller]
+    fn run(table: &[(Observation, [i64; 4], State)]) {
+        let (mut tail, now) = (Tail::default(), crate::clock::test_instant());
+        for &(seen, positions, state) in table {
+            tail.advance(&Observation { after: tail.start(now), ..seen });
+            let actual = [tail.finalized, tail.stable, tail.covered, tail.start(now)].map(number);
+            assert_eq!((actual, tail.pass.state), (positions, state), "{seen:?}");
+        }
+    }
+
+    #[test]
+    fn scans_resume_no_later_than_the_watermark() {
+        run(&[
+            (scan(4, false, 10, 0), [4, 4, 4, 4], State::Scanning),
+            (scan(12, true, 10, 0), [10, 10, 12, 10], State::AtEnd),
+            (scan(12, true, 0, 0), [10, 10, 12, 10], State::AtEnd),
+            (scan(12, true, 12, 0), [12, 12, 12, 12], State::AtEnd),
+        ]);
+        run(&[
+            (scan(4, false, 0, 0), [0, 0, 4, 0], State::Scanning),
+            (scan(9, true, 0, 0), [0, 0, 9, 0], State::AtEnd),
+        ]);
+    }
+
+    #[test]
+    fn a_row_beyond_the_horizon_needs_a_new_pass() {
+        run(&[
+            (scan(4, false, 0, 9), [0, 4, 4, 4], State::Scanning),
+            (scan(12, true, 0, 12), [0, 9, 9, 0], State::Restart),
+            (scan(12, true, 0, 12), [0, 12, 12, 0], State::AtEnd),
+        ]);
+    }
+
+    #[test]
+    fn a_pass_does_not_resume_beyond_an_uncommitted_row() {
+        run(&[
+            (
+                Observation { before_uncommitted: at(2), ..scan(6, false, 0, 9) },
+                [0, 2, 6, 2],
+                State::Scanning,
+            ),
+            (scan(7, false, 0, 9), [0, 7, 7, 7], State::Scanning),
+        ]);
+    }
+
+    #[test]
+    fn a_saturated_lane_is_scanned_but_not_covered() {
+        run(&[
+            (scan(4, false, 10, 0), [4, 4, 4, 4], State::Scanning),
+            (Observation { saturated: true, ..scan(8, false, 10, 0) }, [4, 4, 4, 8], State::Scanning),
+            (scan(10, true, 10, 0), [4, 4, 4, 4], State::Restart),
+        ]);
+    }
+
+    #[test]
+    fn a_wasteful_pass_delays_the_next_one() {
+        let (mut tail, now, millis) = (Tail::default(), crate::clock::test_instant(), Duration::from_millis);
+        tail.advance(&scan(9, true, 0, 9));
+        tail.pace(false, millis(100), now);
+        assert_eq!([999, 1_000].map(|after| number(tail.start(now + millis(after)))), [9, 0]);
+        tail.wake();
+        assert_eq!(tail.start(now), None);
+    }
+}

@@ -90,3 +90,31 @@ impl Standby {
         rejoins
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_lasting_outage_leads_to_standby_and_a_probe_that_recovers_ends_it() {
+        let (mut standby, start) = (Standby::default(), crate::clock::test_instant());
+        // The time, whether it is down and has lanes, the reach, and a probe's result with whether it rejoins.
+        for (seconds, is_down, has_lanes, reach, probe) in [
+            (0, true, true, Reach::Reachable, None),
+            (1, true, true, Reach::Failing, None),
+            (4, true, true, Reach::Unreachable, None),
+            (5, true, false, Reach::Unreachable, Some((true, false))),
+            (9, true, false, Reach::Unreachable, None),
+            (10, true, false, Reach::Unreachable, Some((false, false))),
+            (15, true, false, Reach::Unreachable, Some((true, true))),
+            (15, false, false, Reach::Reachable, None),
+        ] {
+            let now = start + Duration::from_secs(seconds);
+            let probes = standby.update(is_down, || has_lanes, now);
+            assert_eq!((standby.reach(), probes), (reach, probe.is_some()), "at {seconds} s");
+            if let Some((succeeded, rejoins)) = probe {
+                assert_eq!(standby.probed(succeeded, now), rejoins, "at {seconds} s");
+            }
+        }
+    }
+}
