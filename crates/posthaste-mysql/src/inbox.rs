@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use posthaste::Error;
 
-use crate::store::MySqlStore;
+use crate::store::handle::MySqlStore;
 
 impl MySqlStore {
     /// Deletes up to `limit` inbox entries older than `older_than`, oldest first, and returns the count. Keep entries

@@ -1,0 +1,199 @@
+//! A MySQL URL or Go DSN, interpreted.
+
+use std::fmt;
+use std::net::IpAddr;
+use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
+use std::time::Duration;
+
+use mysql_async::{Opts, OptsBuilder};
+use posthaste::Error;
+use posthaste_connect::{ConnectionString, Engine, Host, Parameters, Tls, invalid};
+
+use crate::connection::ssl::{self, SslMode};
+
+/// Parameters that tune another client's pool, statement cache or type mapping, or that the store sets itself. None of
+/// them selects a server or protects a connection.
+const IGNORED: &str = "
+    charset collation encoding characterEncoding characterSetResults connectionCollation useUnicode binary_prefix
+    parseTime loc timeTruncate time_zone serverTimezone connectionTimeZone forceConnectionTimeZoneToSession
+    preserveInstants useLegacyDatetimeCode useJDBCCompliantTimezoneShift zeroDateTimeBehavior dateStrings
+    sql_mode autocommit transaction_isolation tx_isolation wait_timeout readTimeout writeTimeout socket_timeout
+    interpolateParams multiStatements multipleStatements allowMultiQueries clientFoundRows useAffectedRows
+    columnsWithAlias checkConnLiveness rejectReadOnly maxAllowedPacket connectionAttributes program_name
+    compress compression useCompression connection_limit pool pool_size pool_min pool_max pool_timeout pool_recycle
+    max_connection_lifetime max_idle_connection_lifetime waitForConnections queueLimit reconnect autoReconnect
+    maxReconnects failOverReadOnly statement_cache_size statement_cache_capacity stmt_cache_size cachePrepStmts
+    prepStmtCacheSize prepStmtCacheSqlLimit useServerPrepStmts rewriteBatchedStatements useLocalSessionState
+    cacheResultSetMetadata cacheServerConfiguration elideSetAutoCommits maintainTimeStats useCursorFetch
+    defaultFetchSize tinyInt1isBit nullCatalogMeansCurrent createDatabaseIfNotExist supportBigNumbers
+    bigNumberStrings decimalNumbers tcpKeepAlive tcpNoDelay prefer_socket serverVersion permitMysqlScheme";
+
+/// A database to connect to.
+#[derive(Clone)]
+pub(crate) struct Target {
+    /// The driver's settings, without TLS.
+    pub(crate) opts: Opts,
+    pub(crate) database: String,
+    pub(crate) mode: SslMode,
+    pub(crate) tls: Tls,
+    /// Set once the tunnel has succeeded where the driver's own TLS failed.
+    pub(crate) needs_tunnel: Arc<AtomicBool>,
+    /// The URL's connect timeout. It replaces the store's, and does not count against an operation's time limit.
+    pub(crate) connect_timeout: Option<Duration>,
+}
+
+impl Target {
+    pub(crate) fn parse(url: &str) -> Result<Self, Error> {
+        Self::interpret(url).map_err(|error| invalid(format!("the database URL cannot be used: {error}")))
+    }
+
+    fn interpret(url: &str) -> Result<Self, Error> {
+        let ConnectionString { hosts, mut parameters, .. } = ConnectionString::parse(url, Engine::MySql)?;
+        for (alias, name) in [
+            ("username", "user"),
+            ("unix_socket", "socket"),
+            ("socketPath", "socket"),
+            ("localSocket", "socket"),
+        ] {
+            parameters.alias(alias, name);
+        }
+        let [database] = <[String; 1]>::try_from(parameters.take_all("dbname"))
+            .map_err(|_| invalid("it names no database, or several; write mysql://user@host/database"))?;
+        let address = address(&mut parameters, &hosts)?;
+        let host = address.ip_or_hostname();
+        let is_socket = address.socket().is_some();
+        let is_local =
+            is_socket || host == "localhost" || host.parse::<IpAddr>().is_ok_and(|ip| ip.is_loopback());
+        let (mode, tls) = ssl::configure(&mut parameters, is_local)?;
+        let cleartext =
+            ssl::allows_cleartext_password(&mut parameters, is_socket || mode >= SslMode::Required)?;
+        let builder = OptsBuilder::from_opts(address)
+            .user(parameters.take("user"))
+            .pass(parameters.take("password").or_else(|| std::env::var("MYSQL_PWD").ok()))
+            .db_name(Some(&database))
+            .enable_cleartext_plugin(cleartext)
+            // Left to itself, the driver would leave the connection it was given for a Unix socket.
+            .prefer_socket(false)
+            .tcp_keepalive(Some(Duration::from_secs(30)))
+            .tcp_nodelay(true)
+            // Rows that a settle finds count, whether it changes them or not.
+            .client_found_rows(true)
+            // A stored row can be larger than the server's current limit, which applies only to what it receives.
+            .max_allowed_packet(Some(1 << 30));
+        let connect_timeout = connect_timeout(&mut parameters)?;
+        parameters.finish(IGNORED)?;
+        Ok(Self { opts: builder.into(), database, mode, tls, needs_tunnel: Arc::default(), connect_timeout })
+    }
+}
+
+impl fmt::Debug for Target {
+    /// Omits the driver's settings, which hold the password.
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Target").field("database", &self.database).finish_non_exhaustive()
+    }
+}
+
+fn address(parameters: &mut Parameters, hosts: &[Host]) -> Result<Opts, Error> {
+    if hosts.len() > 1 {
+        return Err(invalid(
+            "it lists several hosts; name the primary, or a proxy or DNS name that follows it",
+        ));
+    }
+    let Host { mut name, port, .. } = hosts.first().cloned().unwrap_or_default();
+    if name.starts_with('/') {
+        parameters.set_default("socket", std::mem::take(&mut name));
+    }
+    // Prisma allows parentheses around the path.
+    let socket = parameters.take("socket").map(|path| {
+        path.strip_prefix('(').and_then(|path| path.strip_suffix(')')).unwrap_or(&path).to_owned()
+    });
+    if name.is_empty() && socket.is_none() {
+        return Err(invalid("it names no host; write mysql://user@host/database, or add ?socket=PATH"));
+    }
+    let name = if name.is_empty() { "localhost" } else { &name };
+    Ok(OptsBuilder::default().ip_or_hostname(name).tcp_port(port.unwrap_or(3306)).socket(socket).into())
+}
+
+/// `connect_timeout` in seconds, JDBC's `connectTimeout` in milliseconds, or Go's `timeout` with a unit.
+fn connect_timeout(parameters: &mut Parameters) -> Result<Option<Duration>, Error> {
+    const MAX: Duration = Duration::from_hours(24);
+    let unit = Duration::from_millis(if parameters.has_spelling("connectTimeout") { 1 } else { 1000 });
+    let counted = parameters.take_integer::<u32>("connect_timeout")?.map(|count| unit * count);
+    // Without a unit it is another driver's query timeout.
+    let go = parameters.take("timeout").filter(|text| text.parse::<u64>().is_err());
+    let malformed = || invalid("timeout must be a duration such as 10s");
+    let go = go.map(|text| posthaste::text::parse_duration(&text).ok_or_else(malformed)).transpose()?;
+    Ok(counted.or(go).filter(|timeout| !timeout.is_zero()).map(|timeout| timeout.min(MAX)))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn urls_are_taken_apart() {
+        let target =
+            Target::parse("mariadb://us%40er:p%3Ass@db.example:3311/shop?ssl-mode=REQUIRED").unwrap();
+        assert_eq!(target.database, "shop");
+        assert_eq!(target.opts.user(), Some("us@er"));
+        assert_eq!(target.opts.pass(), Some("p:ss"));
+        assert_eq!((target.opts.ip_or_hostname(), target.opts.tcp_port()), ("db.example", 3311));
+        assert_eq!(target.mode, SslMode::Required);
+        assert_eq!(Target::parse("mysql://h/d").unwrap().mode, SslMode::Preferred);
+        assert_eq!(Target::parse("mysql://[::1]/d").unwrap().mode, SslMode::OnDemand);
+        let socket = Target::parse("mysql://h/d?socket=%2Ftmp%2Fs").unwrap();
+        assert_eq!(socket.opts.socket(), Some("/tmp/s"));
+    }
+
+    #[test]
+    fn connect_timeouts_have_the_unit_of_their_driver() {
+        for parameter in ["connect_timeout=90", "connectTimeout=90000", "timeout=1m30s"] {
+            let target = Target::parse(&format!("mysql://h/d?{parameter}")).unwrap();
+            assert_eq!(target.connect_timeout, Some(Duration::from_secs(90)), "{parameter}");
+        }
+    }
+
+    #[test]
+    fn what_is_wrong_is_said_without_the_password() {
+        for url in [
+            "postgres://u:secret@h/d",
+            "mysql://u:secret@h",
+            "mysql://u:secret@h:x/d",
+            "mysql://u:secret@h/d?ssl-mode=sure",
+            "mysql://u:secret@h/d?ssl-mode=verify_ca&ssl-ca=/no/such/file",
+            "mysql://u:secret@h/d?sslmode=require",
+            "mysql://u:secret@h/d?socket=%zz",
+        ] {
+            let error = Target::parse(url).unwrap_err();
+            assert_eq!(error.kind(), posthaste::ErrorKind::InvalidInput, "{url}");
+            assert!(!format!("{error:?} {error}").contains("secret"), "{error:?}");
+        }
+    }
+
+    #[test]
+    fn no_damaged_url_panics_or_shows_its_password() {
+        let valid = [
+            "mysql://ann:Geh3im@db.example:3311/shop?ssl-mode=REQUIRED",
+            "mariadb://us%40er:Geh3im@[::1]/d?socket=%2Ftmp%2Fs&ssl-mode=verify_ca&ssl-ca=/no/such/file",
+        ];
+        // Damage may have put it where the name of an option stands, which may be quoted.
+        let in_its_place = |url: &str| {
+            url.matches("Geh3im").count() == 1
+                && url.split('?').next().is_some_and(|place| place.contains(":Geh3im@"))
+        };
+        posthaste_testkit::damaged_text(&valid, |url| {
+            if let Err(error) = Target::parse(url) {
+                assert!(!in_its_place(url) || !format!("{error:?} {error}").contains("Geh3im"), "{error}");
+            }
+        });
+    }
+
+    #[test]
+    fn neither_options_nor_stores_show_their_password() {
+        let options = crate::MySqlOptions::new("mysql://ann:Geh3im@127.0.0.1:1/d");
+        let store = crate::MySqlStore::new(options.clone()).unwrap();
+        let said = format!("{options:?} {store:?} {:?}", store.outbox());
+        assert!(!said.contains("Geh3im"), "{said}");
+    }
+}

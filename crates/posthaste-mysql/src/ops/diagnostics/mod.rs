@@ -1,0 +1,287 @@
+//! Health checks for MySQL and MariaDB.
+
+use std::time::Duration;
+
+use async_trait::async_trait;
+use mysql_async::Row;
+use posthaste::dialect::MySqlTable;
+use posthaste::dialect::checks::{self, Encryption, Routine, Schema};
+use posthaste::{Diagnose, DiagnoseOptions, Finding};
+use posthaste_connect::Verification;
+
+use crate::connection::session::{Use, first, get};
+use crate::error::Failure;
+use crate::schema::enqueue_procedure::Procedure;
+use crate::store::handle::{Inner, MySqlStore};
+use crate::table::order::Order;
+use crate::table::sql::Statement;
+use crate::table::value::duration;
+
+const DOING: &str = "checking the database";
+/// The suffix of each table, one of its columns, and the privileges that a relay needs on it.
+const TABLES: [(&str, &str, &[&str]); 7] = [
+    ("", "status", &["SELECT", "UPDATE", "DELETE"]),
+    ("lane", "token", &["SELECT", "INSERT", "UPDATE"]),
+    ("destination", "number", &["SELECT", "INSERT", "UPDATE"]),
+    ("relay", "unrouted", &["SELECT", "INSERT", "UPDATE", "DELETE"]),
+    ("key", "created_at", &["SELECT", "DELETE"]),
+    ("inbox", "seen_at", &["SELECT", "DELETE"]),
+    ("migrations", "version", &["SELECT"]),
+];
+/// Access to a database, a table or a column is denied.
+const ACCESS_DENIED: [u16; 3] = [1044, 1142, 1143];
+const NO_SUCH_TABLE: u16 = 1146;
+const NO_SUCH_ROUTINE: u16 = 1305;
+const GLOBAL_PRIVILEGE_NEEDED: u16 = 1227;
+const MAX_HISTORY_LENGTH: i64 = 1_000_000;
+/// The largest `max_allowed_packet` that servers accept.
+const MAX_PACKET: usize = 1 << 30;
+
+#[async_trait]
+impl Diagnose for MySqlStore {
+    async fn diagnose(&self, options: &DiagnoseOptions) -> Vec<Finding> {
+        let checker = Checker(&self.0);
+        let server = match checker.server().await {
+            Ok(server) => server,
+            Err(failure) => return vec![checks::failed("connection", &self.0.error("connecting", failure))],
+        };
+        let or_incomplete = |check, result: Result<Finding, Failure>| match result {
+            Ok(finding) => finding,
+            Err(failure) if failure.code() == Some(GLOBAL_PRIVILEGE_NEEDED) => {
+                let fix =
+                    format!("run `GRANT PROCESS ON *.* TO {}`, or check as an administrator", server.account);
+                Finding::info(check, "not checked: it needs the PROCESS privilege", fix)
+            }
+            Err(failure) => checks::incomplete(check, &self.0.error(DOING, failure)),
+        };
+        let schema = Schema::load(self).await;
+        let mut findings =
+            vec![server.connection(), or_incomplete("tls", checker.tls().await), schema.version()];
+        findings.push(checks::or_incomplete(
+            "single_writer",
+            self.0.multi_primary().await.map(|it| checks::single_writer(it.as_deref())),
+        ));
+        if !schema.may_be_current() {
+            return findings;
+        }
+        match checker.tables(&schema, &server.account).await {
+            Ok(tables) => findings.extend(tables),
+            Err(failure) => findings.push(or_incomplete("privileges", Err(failure))),
+        }
+        findings.push(or_incomplete("enqueue_function", checker.procedure().await));
+        findings.push(checks::or_incomplete("binlog", self.0.statement_binlog().await.map(binlog)));
+        findings.push(or_incomplete("transactions", checker.transactions(options.max_transaction_age).await));
+        findings.push(or_incomplete("vacuum", checker.history().await));
+        findings.push(or_incomplete("partitions", checker.partitions().await));
+        findings.push(server.packet_limit(self.0.options.rules.max_payload_bytes));
+        findings.push(or_incomplete("ordering", checker.ordering().await));
+        findings.push(or_incomplete("payload", checker.payload().await));
+        findings.push(checks::relay_health(self).await);
+        findings.extend(checks::delivery(self).await);
+        findings
+    }
+}
+
+fn binlog(warning: Option<String>) -> Finding {
+    match warning {
+        Some(warning) => checks::from_message("binlog", &warning, "set binlog_format to ROW"),
+        None => Finding::ok("binlog", "statement-based logging is off"),
+    }
+}
+
+struct Server {
+    version: String,
+    /// Quoted for `GRANT`.
+    account: String,
+    max_packet: usize,
+    is_read_only: bool,
+}
+
+impl Server {
+    fn connection(&self) -> Finding {
+        let product = if self.version.contains("MariaDB") { "MariaDB" } else { "MySQL" };
+        let name = format!("{product} {}", self.version);
+        if self.is_read_only {
+            let message = format!("{name} is read-only, and a relay must write");
+            return Finding::error("connection", message, "connect to the primary");
+        }
+        Finding::ok("connection", name)
+    }
+
+    fn packet_limit(&self, max_payload: usize) -> Finding {
+        let message = format!("max_allowed_packet is {} bytes", self.max_packet);
+        // Headers and the text form of JSON need space beyond the payload.
+        let needed = max_payload.saturating_mul(2).min(MAX_PACKET);
+        if self.max_packet >= needed {
+            return Finding::ok("packet_limit", message);
+        }
+        let fix = format!(
+            "run `SET GLOBAL max_allowed_packet = {}`, change the server's configuration to match, and reconnect",
+            needed.max(64 << 20)
+        );
+        Finding::warning(
+            "packet_limit",
+            format!("{message}; a payload of {max_payload} bytes may not fit"),
+            fix,
+        )
+    }
+}
+
+struct Checker<'a>(&'a Inner);
+
+impl Checker<'_> {
+    async fn rows(&self, sql: &str) -> Result<Vec<Row>, Failure> {
+        let mut session = self.0.connections.session(Use::Other, self.0.limit()).await?;
+        let rows = session.rows(sql).await;
+        session.done(rows).await
+    }
+
+    /// Runs a query of `information_schema` for the outbox.
+    async fn describe(&self, statement: &Statement) -> Result<Vec<Row>, Failure> {
+        self.rows(&statement.bind(&self.0.table_name())).await
+    }
+
+    async fn server(&self) -> Result<Server, Failure> {
+        let rows = self.rows(include_str!("server.sql")).await?;
+        let account = first::<String>(&rows, "account")?.replace('\\', "\\\\").replace('\'', "''");
+        let (user, host) = account.rsplit_once('@').unwrap_or((&account, "%"));
+        Ok(Server {
+            version: first(&rows, "version")?,
+            account: format!("'{user}'@'{host}'"),
+            max_packet: first(&rows, "max_packet")?,
+            is_read_only: first(&rows, "is_read_only")?,
+        })
+    }
+
+    async fn tls(&self) -> Result<Finding, Failure> {
+        let target = &self.0.connections.target;
+        let cipher: String = first(&self.rows("SHOW SESSION STATUS LIKE 'Ssl_cipher'").await?, "Value")?;
+        let encryption = match target.tls.options().verification {
+            _ if cipher.is_empty() => Encryption::None,
+            Verification::None => Encryption::Unverified,
+            _ => Encryption::Verified,
+        };
+        let is_local = target.opts.socket().is_some() || checks::is_loopback(target.opts.ip_or_hostname());
+        Ok(checks::tls(encryption, is_local, "ssl-mode=VERIFY_IDENTITY&ssl-ca=CA_FILE"))
+    }
+
+    /// Tests privileges with `EXPLAIN`, which honours roles and wildcard grants and executes nothing.
+    async fn tables(&self, schema: &Schema, account: &str) -> Result<[Finding; 2], Failure> {
+        let (mut tables, mut privileges) = (Vec::new(), Vec::new());
+        for (suffix, column, needed) in TABLES {
+            let (name, table) = (self.0.table.derived(suffix), self.0.table.qualified(suffix));
+            let mut lacks = Vec::new();
+            for &privilege in needed {
+                let statement = match privilege {
+                    "INSERT" => format!("INSERT IGNORE INTO {table} ({column}) SELECT 0 FROM DUAL"),
+                    "UPDATE" => format!("UPDATE {table} SET {column} = 0"),
+                    "DELETE" => format!("DELETE FROM {table}"),
+                    _ => format!("SELECT * FROM {table}"),
+                };
+                let Err(failure) = self.rows(&format!("EXPLAIN {statement} WHERE FALSE")).await else {
+                    continue;
+                };
+                match failure.code() {
+                    Some(code) if ACCESS_DENIED.contains(&code) => lacks.push(privilege),
+                    Some(NO_SUCH_TABLE) => tables.push(name.clone()),
+                    _ => return Err(failure),
+                }
+            }
+            if !lacks.is_empty() {
+                let (database, name) = (identifier(&self.0.database), identifier(&name));
+                privileges.push(format!("{} ON {database}.{name}", lacks.join(", ")));
+            }
+        }
+        tables.dedup();
+        Ok([schema.side_tables(&tables), checks::privileges(account, &privileges)])
+    }
+
+    async fn procedure(&self) -> Result<Finding, Failure> {
+        let check = "enqueue_function";
+        let name = format!("the procedure {}", identifier(&self.0.table.derived("enqueue")));
+        let mut session = self.0.connections.session(Use::Other, self.0.limit()).await?;
+        let found = self.0.procedure(&mut session).await;
+        let state = match session.done(found).await? {
+            Procedure::Known(state) => Some(state),
+            Procedure::Unreadable => None,
+            // The server checks the privilege first. A procedure that the user could run would have been listed.
+            Procedure::Unlisted => {
+                match self.rows(&format!("CALL {}()", self.0.table.qualified("enqueue"))).await {
+                    Err(failure) if failure.code() == Some(NO_SUCH_ROUTINE) => Some(Routine::Missing),
+                    Err(failure) if failure.is_fatal() => return Err(failure),
+                    _ => None,
+                }
+            }
+        };
+        Ok(state.map_or_else(
+            || {
+                let fix = "run `posthaste doctor` as the user who ran the migration";
+                Finding::info(check, format!("not checked: this user may not read {name}"), fix)
+            },
+            |state| checks::routine(check, &name, state),
+        ))
+    }
+
+    async fn transactions(&self, max_age: Duration) -> Result<Finding, Failure> {
+        if let Some(oldest) = self.rows(include_str!("oldest_transaction.sql")).await?.first() {
+            let (id, age) = (get::<u64>(oldest, "id")?, duration(get(oldest, "age")?));
+            if age > max_age {
+                return Ok(checks::old_transaction(&format!("connection {id}"), age, &format!("KILL {id}")));
+            }
+        }
+        Ok(Finding::ok("transactions", format!("none is older than {max_age:?}")))
+    }
+
+    async fn history(&self) -> Result<Finding, Failure> {
+        let length: i64 = first(&self.rows(include_str!("history_length.sql")).await?, "length")?;
+        let message = format!("the InnoDB history list length is {length}");
+        if length <= MAX_HISTORY_LENGTH {
+            return Ok(Finding::ok("vacuum", message));
+        }
+        let fix = "end long transactions and dumps, or raise innodb_purge_threads";
+        Ok(Finding::warning("vacuum", format!("{message}, so reads slow down"), fix))
+    }
+
+    async fn partitions(&self) -> Result<Finding, Failure> {
+        if first::<Option<String>>(&self.describe(&self.0.sql.partitions_found).await?, "name")?.is_none() {
+            return Ok(checks::partitions(None));
+        }
+        let mut session = self.0.session(Use::Other, DOING).await?;
+        let ahead = self.0.partitions_ahead(&mut session).await;
+        Ok(checks::partitions(Some(session.done(ahead).await?)))
+    }
+
+    async fn ordering(&self) -> Result<Finding, Failure> {
+        if Order::decode(&self.describe(&self.0.sql.indexes_found).await?) == Order::Sequence {
+            return Ok(Finding::ok("ordering", "messages are ordered by a server-assigned sequence"));
+        }
+        Ok(Finding::info(
+            "ordering",
+            "the outbox has no sequence, so order within a key depends on created_at (the server's clock), then on id; \
+             a multi-row INSERT or a clock that steps back can reorder messages",
+            "run `posthaste migrate --add sequence`, which blocks producers while it copies the table; until then, use \
+             ascending ids within one INSERT and leave created_at to the server",
+        ))
+    }
+
+    /// MariaDB reports its JSON type as `longtext`, and keeps the text.
+    async fn payload(&self) -> Result<Finding, Failure> {
+        let mut columns = self.describe(&self.0.sql.columns_found).await?;
+        columns.retain(|column| get::<String>(column, "name").is_ok_and(|name| name == "payload"));
+        if first::<String>(&columns, "type")? != "json" {
+            return Ok(Finding::ok("payload", "payloads are stored unchanged"));
+        }
+        Ok(Finding::info(
+            "payload",
+            "the JSON payload column rewrites numbers (10.50 becomes 10.5, and long ones lose digits), key order and spacing",
+            "send exact numbers as strings, or create the outbox with `posthaste migrate --payload binary`",
+        ))
+    }
+}
+
+/// Quotes a part of a qualified name only if it must, since a fix is itself shown in backticks.
+fn identifier(name: &str) -> String {
+    let is_plain = name.starts_with(|it: char| it.is_ascii_alphabetic())
+        && name.chars().all(|it| it.is_ascii_alphanumeric() || it == '_');
+    if is_plain { name.to_owned() } else { MySqlTable::quote(name) }
+}

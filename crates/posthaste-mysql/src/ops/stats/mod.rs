@@ -1,0 +1,121 @@
+//! Counts of messages, and the state of relays and destinations.
+
+use mysql_async::Row;
+use posthaste::{Count, DestinationInfo, Error, RelayInfo, Stats};
+
+use crate::connection::session::{Use, first, get, get_uuid};
+use crate::error::Failure;
+use crate::read::snapshot::schedule::MAX_ARMS;
+use crate::store::handle::Inner;
+use crate::table::order::Order;
+use crate::table::value::{Literal, duration, int, limit, list};
+
+const COUNTING: &str = "counting";
+/// How many rows of a lane are searched, at least, for one that is not blocked.
+const MIN_LANE_ROWS: usize = 100;
+
+impl Inner {
+    pub(crate) async fn stats(&self, cap: Option<u64>) -> Result<Stats, Error> {
+        let lanes = self.run(Use::Other, COUNTING, &self.sql.stats_lanes.text()).await?;
+        let relays = self.run(Use::Other, COUNTING, &self.sql.relays.text()).await?;
+        let destinations = self.run(Use::Other, COUNTING, &self.sql.destinations.text()).await?;
+        let most = cap.map_or(usize::MAX, |cap| usize::try_from(cap).unwrap_or(usize::MAX).saturating_add(1));
+        let error = |failure| self.error(COUNTING, failure);
+        let all: Vec<i64> =
+            lanes.iter().map(|row| get(row, "lane")).collect::<Result<_, _>>().map_err(error)?;
+        let in_order = ("in_order", Literal::made(String::new()));
+        let values = [("lanes", list(all.iter().copied().map(int))), ("most", limit(most)), in_order];
+        let (order, sql, mut answers) = (self.order(COUNTING).await?, &self.sql, Vec::new());
+        for statement in [&sql.stats_ready, &sql.stats_held, &sql.stats_dead, &sql.stats_oldest_due] {
+            answers.push(self.run(Use::Other, COUNTING, &order.bind(statement, &values)).await?);
+        }
+        if first::<usize>(&answers[0], "looked_at").map_err(error)? == most {
+            answers.push(self.lane_heads(order, all, most).await?);
+        }
+        let stats = to_stats(cap, &answers, &lanes).and_then(|stats| {
+            let relays = relays.iter().map(to_relay).collect::<Result<_, _>>()?;
+            let destinations = destinations.iter().map(to_destination).collect::<Result<_, _>>()?;
+            Ok(Stats { relays, destinations, ..stats })
+        });
+        stats.map_err(error)
+    }
+
+    /// Finds the age of each lane's oldest deliverable row. Lanes that start with a blocked row share `budget` more rows, so
+    /// that the cost does not grow with a blocked backlog.
+    async fn lane_heads(&self, order: Order, lanes: Vec<i64>, budget: usize) -> Result<Vec<Row>, Error> {
+        let mut heads = self.lane_starts(order, &lanes, 1).await?;
+        let is_blocked = |row: &&Row| matches!(get(row, "blocked"), Ok(1));
+        let blocked: Vec<i64> =
+            heads.iter().filter(is_blocked).filter_map(|row| get(row, "lane").ok()).collect();
+        let rows = (budget / blocked.len().max(1)).max(MIN_LANE_ROWS);
+        heads.extend(self.lane_starts(order, &blocked, rows).await?);
+        Ok(heads)
+    }
+
+    async fn lane_starts(&self, order: Order, lanes: &[i64], rows: usize) -> Result<Vec<Row>, Error> {
+        let in_order = Literal::made(format!("ORDER BY t.{}, t.id", order.column()));
+        let arm = |lane: &i64| {
+            let values = [("lanes", int(*lane)), ("most", limit(rows)), ("in_order", in_order.clone())];
+            order.bind(&self.sql.stats_ready, &values)
+        };
+        let mut found = Vec::new();
+        for lanes in lanes.chunks(MAX_ARMS) {
+            let sql = lanes.iter().map(arm).collect::<Vec<_>>().join(" UNION ALL ");
+            found.extend(self.run(Use::Other, COUNTING, &sql).await?);
+        }
+        Ok(found)
+    }
+}
+
+fn to_stats(cap: Option<u64>, answers: &[Vec<Row>], lanes: &[Row]) -> Result<Stats, Failure> {
+    let figure = |answer: usize, column: &str| first::<u64>(&answers[answer], column);
+    let is_partial = |looked_at: u64| cap.is_some_and(|cap| looked_at > cap);
+    let capped = |count: u64, partial: bool| Count {
+        count: count.min(cap.unwrap_or(u64::MAX)),
+        capped: partial || cap.is_some_and(|cap| count > cap),
+    };
+    let (ready, ready_blocked) = (figure(0, "looked_at")?, figure(0, "blocked")?);
+    let (held, held_blocked, due) = (figure(1, "looked_at")?, figure(1, "blocked")?, figure(1, "due")?);
+    let partial = is_partial(ready) || is_partial(held);
+    let dead = figure(2, "dead")?;
+    // Only a scheduled or dead row can block others.
+    let may_wait = partial && held + dead > 0;
+    let ages = answers[..1].iter().chain(&answers[3..]).flatten().map(|row| get(row, "age"));
+    let ages: Vec<Option<i64>> = ages.collect::<Result<_, _>>()?;
+    let mut leased = 0;
+    for row in lanes {
+        leased += usize::from(get::<bool>(row, "leased")?);
+    }
+    Ok(Stats {
+        ready: capped(ready - ready_blocked + due, partial),
+        waiting: capped(ready_blocked + held - due, may_wait),
+        blocked: capped(ready_blocked + held_blocked, may_wait),
+        dead: capped(dead, false),
+        oldest_ready_age: ages.into_iter().flatten().max().map(duration),
+        lanes_total: lanes.len(),
+        lanes_leased: leased,
+        ..Stats::default()
+    })
+}
+
+fn to_relay(row: &Row) -> Result<RelayInfo, Failure> {
+    let left: i64 = get(row, "lease_left")?;
+    let destinations: String = get(row, "destinations")?;
+    Ok(RelayInfo {
+        id: get_uuid(row, "id")?.to_string(),
+        name: get(row, "name")?,
+        lanes: get(row, "lanes")?,
+        lease_left: (left > 0).then(|| duration(left)),
+        destinations: destinations.split(',').map(str::to_owned).collect(),
+        unrouted: get(row, "unrouted")?,
+    })
+}
+
+fn to_destination(row: &Row) -> Result<DestinationInfo, Failure> {
+    Ok(DestinationInfo {
+        name: get(row, "name")?,
+        paused_for: get::<Option<i64>>(row, "paused_for")?.map(duration),
+        relays: get(row, "relays")?,
+        lanes: get(row, "lanes")?,
+    })
+}

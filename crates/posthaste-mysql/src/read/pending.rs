@@ -1,0 +1,251 @@
+//! Reading where little is pending: all of it is found by one walk along the ready index, instead of a look into each lane.
+//!
+//! A walk has no snapshot. So the server looks at the entries of the index alone; for a snapshot it goes back to old versions of a
+//! row for each entry that somebody's old snapshot keeps alive. What a walk finds is only the way to the rows, which are then read
+//! in one snapshot. That may show a row whose predecessor came behind the walk's back, so another walk follows: if it finds
+//! anything new in front of a row, all is read again.
+
+use std::collections::{HashMap, HashSet};
+use std::sync::atomic::Ordering;
+use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use mysql_async::Row;
+use posthaste::dialect::{DueSearch, PageBuilder, Selection};
+use posthaste::{DueRecords, Fetched, Lane, MessageId, Position, ReadRequest, Scan};
+use tokio::time::Instant;
+
+use crate::connection::session::{Answer, Session, get, nothing_came_back};
+use crate::error::Failure;
+use crate::read::rows::decode::{Read, RowId, take};
+use crate::read::rows::loader::{Rows, to_rows};
+use crate::read::snapshot::schedule::Cursor;
+use crate::store::handle::Inner;
+use crate::table::order::Order;
+use crate::table::value::{lane, limit};
+
+/// The most entries of a walk. Where there are more, the lanes are looked into.
+const MOST: usize = 1_024;
+/// How long no walk is tried after one that was in vain.
+const REST: Duration = Duration::from_secs(1);
+/// How often all is read again because something came in front of what was read.
+const TRIES: usize = 3;
+
+/// A while without walks.
+#[derive(Default)]
+pub(crate) struct Rest(Mutex<Option<Instant>>);
+
+/// An entry of the ready index.
+struct Entry {
+    lane: Lane,
+    id: RowId,
+    state: State,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum State {
+    Ready,
+    Waiting,
+    Due,
+}
+
+/// What a walk found in the stretch of a scan.
+struct Stretch<'e> {
+    entries: Vec<&'e Entry>,
+    /// More stands there than may be looked at.
+    is_cut: bool,
+    /// The lane has a ready entry before the scan's start.
+    skips_rows: bool,
+}
+
+/// What the walks showed.
+pub(crate) struct Walked {
+    pub(crate) fetched: Fetched,
+    pub(crate) deferred: Vec<MessageId>,
+    /// Whether a scan starts after a ready row. Otherwise each has seen its lane from the start.
+    pub(crate) skips_rows: bool,
+}
+
+impl Inner {
+    /// Returns a page, if little is pending and nothing is due.
+    pub(crate) async fn read_pending(
+        &self,
+        session: &mut Session,
+        order: Order,
+        selection: &Selection<'_>,
+    ) -> Result<Option<Walked>, Failure> {
+        // A walk misses a row that another relay is just rescheduling or parking, so it needs the lanes to itself. The
+        // caller of a read says whether it shares them; a fetch relies on the lane table.
+        let request = selection.read;
+        if (request.name_blocked && !selection.takes_runs) || self.walks_rest.is_on() {
+            return Ok(None);
+        }
+        let mut statements = vec![self.sql.revisions.text(), self.walk(order)];
+        if request.name_blocked && self.may_share_lanes.load(Ordering::Relaxed) {
+            statements.push(self.sql.shared_lanes.text());
+        }
+        let mut answers = session.ask(&statements.join(";")).await?.into_iter();
+        let (revisions, walk) = answers.next().zip(answers.nth(1)).ok_or_else(nothing_came_back)?;
+        let is_shared = answers.next().is_some_and(|shared| !shared.rows.is_empty());
+        if let Some(row) = revisions.rows.first()
+            && get::<bool>(row, "is_read_only")?
+        {
+            return Ok(None);
+        }
+        let mut entries = entries(walk)?;
+        for _ in 0..TRIES {
+            if is_shared || entries.len() >= MOST {
+                break;
+            }
+            if entries.iter().any(|entry| needs_search(selection, entry)) {
+                return Ok(None);
+            }
+            let stretches = stretches(request, &entries);
+            let mut ids: Vec<_> = stretches.iter().flat_map(|it| &it.entries).map(|entry| entry.id).collect();
+            ids.retain(|id| !selection.is_in_hand(id.position));
+            let mut rows = Rows::new();
+            if !ids.is_empty() {
+                let later;
+                (rows, later) = self.look_up(session, order, request, &ids).await?;
+                if needs_snapshot(selection, &rows) {
+                    return Ok(None);
+                }
+                if later.len() >= MOST || is_overtaking(&rows, &entries, &later) {
+                    entries = later;
+                    continue;
+                }
+            }
+            let search = DueSearch::<Cursor, RowId>::new(selection);
+            let mut page = search.page();
+            for row in &revisions.rows {
+                page.set_revision(lane(get(row, "lane")?), get(row, "revision")?);
+            }
+            fill(&mut page, &stretches, rows);
+            let (fetched, deferred) = search.finish(page);
+            let skips_rows = stretches.iter().any(|stretch| stretch.skips_rows);
+            return Ok(Some(Walked { fetched, deferred, skips_rows }));
+        }
+        self.walks_rest.begin();
+        Ok(None)
+    }
+
+    /// Two statements: the first says how the second reads.
+    fn walk(&self, order: Order) -> String {
+        let walk = order.bind(&self.sql.walk, &[("most", limit(MOST))]);
+        format!("SET TRANSACTION ISOLATION LEVEL READ UNCOMMITTED;{walk}")
+    }
+
+    /// Reads rows in one snapshot, and then walks once more.
+    async fn look_up(
+        &self,
+        session: &mut Session,
+        order: Order,
+        request: &ReadRequest,
+        ids: &[RowId],
+    ) -> Result<(Rows, Vec<Entry>), Failure> {
+        let lookups = self.row_lookups(order, request, ids, false);
+        let mut sql = lookups.join(";");
+        // A single statement has a snapshot of its own.
+        if lookups.len() > 1 {
+            sql = format!("{};{sql};COMMIT", self.sql.begin_read.text());
+        }
+        let mut answers = session.ask(&format!("{sql};{}", self.walk(order))).await?;
+        let later = entries(answers.pop().ok_or_else(nothing_came_back)?)?;
+        Ok((to_rows(answers)?, later))
+    }
+}
+
+impl Rest {
+    fn begin(&self) {
+        *self.until() = Some(Instant::now() + REST);
+    }
+
+    fn is_on(&self) -> bool {
+        self.until().is_some_and(|until| Instant::now() < until)
+    }
+
+    fn until(&self) -> MutexGuard<'_, Option<Instant>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// Whether an entry is a due row that the request may ask for.
+fn needs_search(selection: &Selection<'_>, entry: &Entry) -> bool {
+    entry.state == State::Due
+        && !selection.is_in_hand(entry.id.position)
+        && selection.read.scans.iter().any(|scan| scan.lane == entry.lane && scan.due != DueRecords::Skip)
+}
+
+/// Whether a row needs repair, has been rescheduled since the walk, or follows an admitted row and so has an unknown blocker.
+fn needs_snapshot(selection: &Selection<'_>, rows: &Rows) -> bool {
+    let admitted: HashSet<_> = selection.admitted.iter().map(|position| position.minor).collect();
+    let follows_admitted = |row: &Read| row.blocker.is_some_and(|id| admitted.contains(&id.as_u128()));
+    rows.iter().any(|(id, row)| id.stray().is_some() || !row.is_ready || follows_admitted(row))
+}
+
+/// Whether anything that came between two walks stands in front of a row, in its lane.
+fn is_overtaking(rows: &Rows, before: &[Entry], later: &[Entry]) -> bool {
+    let known: HashSet<_> = before.iter().map(|entry| entry.id.position.minor).collect();
+    let mut first: HashMap<Lane, Position> = HashMap::new();
+    for entry in later.iter().filter(|entry| !known.contains(&entry.id.position.minor)) {
+        let first = first.entry(entry.lane).or_insert(entry.id.position);
+        *first = entry.id.position.min(*first);
+    }
+    let is_behind = |row: &Read| first.get(&row.record.lane).is_some_and(|it| *it < row.record.position);
+    !first.is_empty() && rows.values().any(is_behind)
+}
+
+fn entries(walk: Answer) -> Result<Vec<Entry>, Failure> {
+    walk.rows.into_iter().map(entry).collect()
+}
+
+fn entry(mut row: Row) -> Result<Entry, Failure> {
+    let state = match take::<i64>(&mut row, 4)? {
+        0 => State::Ready,
+        1 => State::Waiting,
+        _ => State::Due,
+    };
+    Ok(Entry { lane: lane(take(&mut row, 0)?), id: RowId::decode(&mut row)?, state })
+}
+
+/// The ready entries in the stretch of each scan, in order, as many as may be looked at.
+fn stretches<'e>(request: &ReadRequest, entries: &'e [Entry]) -> Vec<Stretch<'e>> {
+    let mut of_lane: HashMap<Lane, Vec<&Entry>> = HashMap::new();
+    for entry in entries.iter().filter(|entry| entry.state == State::Ready) {
+        of_lane.entry(entry.lane).or_default().push(entry);
+    }
+    of_lane.values_mut().for_each(|entries| entries.sort_unstable_by_key(|entry| entry.id.position));
+    let stretch = |scan: &Scan| {
+        let is_in = |entry: &&&Entry| {
+            scan.after.is_none_or(|after| entry.id.position > after)
+                && scan.until.is_none_or(|until| entry.id.position <= until)
+        };
+        let entries = of_lane.get(&scan.lane).into_iter().flatten().filter(is_in);
+        let is_cut = entries.clone().nth(request.max_scanned).is_some();
+        let first = of_lane.get(&scan.lane).and_then(|entries| entries.first());
+        let skips_rows = first.is_some_and(|entry| Some(entry.id.position) <= scan.after);
+        Stretch { entries: entries.copied().take(request.max_scanned).collect(), is_cut, skips_rows }
+    };
+    request.scans.iter().map(stretch).collect()
+}
+
+/// An entry without a row is excluded, not committed yet, or settled by now.
+fn fill(page: &mut PageBuilder<'_>, stretches: &[Stretch<'_>], mut rows: Rows) {
+    for (scan, stretch) in stretches.iter().enumerate() {
+        for Entry { id, .. } in &stretch.entries {
+            let Some(row) = rows.remove(id) else {
+                page.skip(scan, id.position);
+                continue;
+            };
+            if row.blocker.is_some() {
+                page.block(row.record.aggregate.clone(), id.position);
+            }
+            if page.visit(scan, id.position, &row.record.aggregate) {
+                page.push(scan, row.loaded());
+            }
+        }
+        if !stretch.is_cut {
+            page.end(scan);
+        }
+    }
+}

@@ -1,0 +1,100 @@
+//! Reads a page: by `pending.rs` if little is pending and nothing is due, otherwise by `snapshot.rs`.
+
+use posthaste::dialect::{Selection, fill_payloads, revision_in_epoch};
+use posthaste::{Error, Fetched, MessageId, Page};
+
+use crate::connection::session::{Session, Use, nothing_came_back};
+use crate::error::Failure;
+use crate::read::snapshot::scanner::Snapshot;
+use crate::read::snapshot::uncommitted::UncommittedCheck;
+use crate::store::handle::Inner;
+use crate::table::order::Order;
+
+const DOING: &str = "reading";
+
+impl Inner {
+    pub(crate) async fn fetch(&self, selection: &Selection<'_>) -> Result<Fetched, Error> {
+        if selection.read.scans.is_empty() {
+            return Ok(Fetched::new(Page::default()));
+        }
+        let mut session = self.session(Use::Read, DOING).await?;
+        let fetched = self.fetch_in(&mut session, selection).await;
+        session.done(fetched).await.map_err(|failure| self.error(DOING, failure))
+    }
+
+    async fn fetch_in(&self, session: &mut Session, selection: &Selection<'_>) -> Result<Fetched, Failure> {
+        let order = self.order_in(session).await?;
+        self.watermarks.begin_fetch(session.epoch(), order);
+        let (mut fetched, deferred) = match self.fetch_by_walk(session, order, selection).await? {
+            Some(found) => found,
+            None => self.fetch_by_snapshot(session, order, selection).await?,
+        };
+        let mut payloads = self.read_payloads(session, &deferred).await?;
+        fill_payloads(&mut fetched.page, &deferred, |id| payloads.remove(&id.as_uuid().as_u128()));
+        fetched.page = self.reload_truncated(session, fetched.page).await?;
+        let epoch = session.epoch().wrapping_add(self.watermarks.resets());
+        for reached in &mut fetched.page.reached {
+            reached.revision = revision_in_epoch(reached.revision, epoch);
+        }
+        Ok(fetched)
+    }
+
+    async fn fetch_by_walk(
+        &self,
+        session: &mut Session,
+        order: Order,
+        selection: &Selection<'_>,
+    ) -> Result<Option<(Fetched, Vec<MessageId>)>, Failure> {
+        let Some(walked) = self.read_pending(session, order, selection).await? else { return Ok(None) };
+        // A reused number stays evident, so it is looked for only when a cursor hides a row. A clock catches up again.
+        let needs_check = if order == Order::Sequence { walked.skips_rows } else { resumes(selection) };
+        if needs_check && let Some(check) = self.rewind_check(order) {
+            let answer = session.ask(&check.sql).await?.pop().ok_or_else(nothing_came_back)?;
+            if check.is_rewound(&answer.rows)? {
+                self.watermarks.rewind();
+            }
+        }
+        Ok(Some((walked.fetched, walked.deferred)))
+    }
+
+    async fn fetch_by_snapshot(
+        &self,
+        session: &mut Session,
+        order: Order,
+        selection: &Selection<'_>,
+    ) -> Result<(Fetched, Vec<MessageId>), Failure> {
+        let request = selection.read;
+        session.require_primary();
+        let horizon =
+            if selection.wants_horizon { Some(self.read_horizon(session, order).await?) } else { None };
+        let Snapshot { mut fetched, deferred, listed } =
+            self.read_snapshot(session, order, selection).await?;
+
+        // The checks that must follow the snapshot share the round trip of its COMMIT.
+        let uncommitted =
+            horizon.map(|_| UncommittedCheck::new(&self.sql, order, request, &fetched.page.reached, &listed));
+        let rewind = self.rewind_check(order).filter(|_| horizon.is_some() || resumes(selection));
+        let mut statements = vec!["COMMIT"];
+        statements.extend(uncommitted.iter().flat_map(|check| &check.statements).map(String::as_str));
+        statements.extend(rewind.iter().map(|check| check.sql.as_str()));
+        let mut answers = session.ask(&statements.join(";")).await?;
+        let is_rewound = match rewind {
+            Some(check) => check.is_rewound(&answers.pop().ok_or_else(nothing_came_back)?.rows)?,
+            None => false,
+        };
+        if let Some(check) = uncommitted {
+            fetched.uncommitted = check.finish(answers)?;
+        }
+        if is_rewound {
+            self.watermarks.rewind();
+        } else if let Some(horizon) = horizon {
+            self.watermarks.report(horizon, request, &mut fetched);
+        }
+        Ok((fetched, deferred))
+    }
+}
+
+/// Whether any scan starts at a cursor.
+fn resumes(selection: &Selection<'_>) -> bool {
+    selection.read.scans.iter().any(|scan| scan.after.is_some())
+}

@@ -1,0 +1,112 @@
+//! Rows that a read brought, as the page takes them.
+
+use bytes::Bytes;
+use mysql_async::Row;
+use mysql_async::prelude::FromValue;
+use posthaste::dialect::{LoadedRow, headers_from_json, key_from_bytes};
+use posthaste::{Error, Key, MessageId, Position, Record};
+use uuid::Uuid;
+
+use crate::error::Failure;
+use crate::read::rows::large_json::{is_json, mark_truncated};
+use crate::table::value::{attempts, created_ts, lane, lossy, position, system_time};
+
+/// A row of rows.sql.
+#[derive(Debug)]
+pub(crate) struct Read {
+    pub(crate) record: Record,
+    /// The size of the payload.
+    pub(crate) bytes: usize,
+    /// Whether the payload was left out.
+    deferred: bool,
+    pub(crate) is_ready: bool,
+    /// The first scheduled row of the key, if it is earlier and was asked for.
+    pub(crate) blocker: Option<Uuid>,
+    created_ts: i64,
+}
+
+impl Read {
+    pub(crate) fn id(&self) -> RowId {
+        RowId { position: self.record.position, created_ts: self.created_ts }
+    }
+
+    pub(crate) fn loaded(self) -> LoadedRow {
+        LoadedRow::new(self.record, self.bytes, self.deferred)
+    }
+}
+
+/// The position of a row, which includes its id, and the rest of its primary key.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+pub(crate) struct RowId {
+    pub(crate) position: Position,
+    pub(crate) created_ts: i64,
+}
+
+impl RowId {
+    /// Decodes entry.sql, which follows the first column.
+    pub(crate) fn decode(row: &mut Row) -> Result<Self, Failure> {
+        let id = to_uuid(&take::<Vec<u8>>(row, 2)?)?;
+        Ok(Self { position: position(take(row, 1)?, id), created_ts: take(row, 3)? })
+    }
+
+    /// The id, if `created_ts` does not match it. No settle finds such a row, so it would be published forever.
+    pub(crate) fn stray(&self) -> Option<Uuid> {
+        Some(Uuid::from_u128(self.position.minor)).filter(|id| created_ts(*id) != self.created_ts)
+    }
+}
+
+/// Decodes the fifth and sixth column, where every statement of the read path has the key.
+pub(crate) fn to_key(row: &mut Row) -> Result<Key, Failure> {
+    Ok(Key::new(&key_from_bytes(take(row, 4)?), &key_from_bytes(take(row, 5)?)))
+}
+
+fn to_uuid(id: &[u8]) -> Result<Uuid, Failure> {
+    Uuid::from_slice(id).map_err(|_| unreadable(2))
+}
+
+pub(crate) fn to_read(mut row: Row) -> Result<Read, Failure> {
+    let RowId { position, created_ts } = RowId::decode(&mut row)?;
+    let headers: Option<Vec<u8>> = take(&mut row, 8)?;
+    let idempotency_key: Option<Vec<u8>> = take(&mut row, 9)?;
+    let tombstone: bool = take(&mut row, 11)?;
+    let bytes: Option<usize> = take(&mut row, 12)?;
+    let payload: Option<Vec<u8>> = take(&mut row, 13)?;
+    let blocker: Option<Vec<u8>> = take(&mut row, 16)?;
+    let record = Record {
+        id: MessageId::from_stored(Uuid::from_u128(position.minor)),
+        lane: lane(take(&mut row, 14)?),
+        position,
+        event_type: lossy(take(&mut row, 6)?),
+        aggregate: to_key(&mut row)?,
+        payload: payload.filter(|_| !tombstone).map(Bytes::from),
+        content_type: take::<Option<_>>(&mut row, 7)?.map(lossy),
+        headers: headers_from_json(headers.as_deref().unwrap_or(b"{}")),
+        // An empty one would make one message of many.
+        idempotency_key: idempotency_key.filter(|key| !key.is_empty()).map(key_from_bytes),
+        attempts: attempts(take(&mut row, 10)?),
+        enqueued_at: system_time(take(&mut row, 15)?),
+        held_back: false,
+    };
+    let mut read = Read {
+        bytes: if tombstone { 0 } else { bytes.unwrap_or_default() },
+        deferred: !tombstone && record.payload.is_none(),
+        is_ready: take(&mut row, 0)?,
+        blocker: blocker.as_deref().map(to_uuid).transpose()?,
+        created_ts,
+        record,
+    };
+    let lost_payload = !tombstone && bytes == Some(0) && is_json(&row, 13);
+    if lost_payload || (headers.is_some_and(|json| json.is_empty()) && is_json(&row, 8)) {
+        mark_truncated(&mut read);
+    }
+    Ok(read)
+}
+
+pub(crate) fn take<T: FromValue>(row: &mut Row, place: usize) -> Result<T, Failure> {
+    row.take_opt::<T, _>(place).and_then(Result::ok).ok_or_else(|| unreadable(place))
+}
+
+fn unreadable(place: usize) -> Failure {
+    let text = format!("reading: the database returned an unreadable value in column {place}");
+    Failure::Ours(Error::new(posthaste::ErrorKind::Database, text))
+}

@@ -1,0 +1,101 @@
+//! Reading rows of which the places are known.
+
+use std::collections::HashMap;
+
+use ::bytes::Bytes;
+use posthaste::{Key, Keys, MessageId, ReadRequest};
+
+use crate::connection::session::{Answer, Session, get_uuid};
+use crate::error::Failure;
+use crate::read::rows::decode::{Read, RowId, take, to_read};
+use crate::store::handle::Inner;
+use crate::table::order::Order;
+use crate::table::value::{Literal, bytes, created_ts, int, limit, list, uuid};
+
+/// How many rows one statement names. MariaDB makes a join of a list of a thousand values, and each row has two.
+const CHUNK: usize = 499;
+/// The largest payload that comes with its row. Larger ones are read by themselves, when it is clear that they fit into the page.
+const LARGE: usize = 16 * 1024;
+
+pub(crate) type Rows = HashMap<RowId, Read>;
+
+impl Inner {
+    /// The statements that load rows. Unless the rows are `prefiltered` by key and blocker, the server does that.
+    pub(crate) fn row_lookups(
+        &self,
+        order: Order,
+        request: &ReadRequest,
+        rows: &[RowId],
+        prefiltered: bool,
+    ) -> Vec<String> {
+        let wanted = if prefiltered { int(1) } else { wanted(&request.keys) };
+        let lookup = |chunk: &[RowId]| {
+            order.bind(
+                &self.sql.rows,
+                &[
+                    ("rows", list(chunk.iter().map(primary_key))),
+                    ("largest", limit((request.max_bytes / rows.len()).min(LARGE))),
+                    ("wanted", wanted.clone()),
+                    ("with_blocker", int(!prefiltered)),
+                ],
+            )
+        };
+        rows.chunks(CHUNK).map(lookup).collect()
+    }
+
+    /// Reads payloads that were left out. Of a record that is not there any more there is none: somebody settled it.
+    pub(crate) async fn read_payloads(
+        &self,
+        session: &mut Session,
+        messages: &[MessageId],
+    ) -> Result<HashMap<u128, Bytes>, Failure> {
+        let mut payloads = HashMap::new();
+        for chunk in messages.chunks(CHUNK) {
+            let (ids, from, until) = named(chunk);
+            let sql = self.sql.payloads.bind(&[("ids", ids), ("from", from), ("until", until)]);
+            for mut row in session.rows(&sql).await? {
+                let id = get_uuid(&row, "id")?;
+                let payload: Vec<u8> = take(&mut row, 1)?;
+                payloads.insert(id.as_u128(), Bytes::from(payload));
+            }
+        }
+        Ok(payloads)
+    }
+}
+
+/// Decodes the results of [`Inner::row_lookups`].
+pub(crate) fn to_rows(answers: impl IntoIterator<Item = Answer>) -> Result<Rows, Failure> {
+    let rows = answers.into_iter().flat_map(|answer| answer.rows);
+    rows.map(|row| to_read(row).map(|read| (read.id(), read))).collect()
+}
+
+/// Rows by their ids, and the stretch of `created_ts` in which they lie, by which partitions are left out.
+fn named(messages: &[MessageId]) -> (Literal, Literal, Literal) {
+    let ids = || messages.iter().map(|id| *id.as_uuid());
+    let times = || ids().map(created_ts);
+    let (from, until) = (times().min().unwrap_or_default(), times().max().unwrap_or_default());
+    (list(ids().map(uuid)), int(from), int(until))
+}
+
+/// The condition that a row's key is asked for, by which payloads are spared. It may say so of too many or too few where a
+/// column is in another character set: what counts is decided later.
+fn wanted(keys: &Keys) -> Literal {
+    let (Keys::Except(listed) | Keys::Only(listed)) = keys;
+    if listed.is_empty() {
+        return Literal::made("TRUE".to_owned());
+    }
+    let pair = |key: &Key| {
+        let (of_type, id) = (bytes(key.aggregate_type().as_bytes()), bytes(key.aggregate_id().as_bytes()));
+        Literal::made(format!("({},{})", of_type.as_sql(), id.as_sql()))
+    };
+    let not = if matches!(keys, Keys::Except(_)) { "NOT " } else { "" };
+    Literal::made(format!(
+        "(CAST(t.aggregate_type AS BINARY), CAST(t.aggregate_id AS BINARY)) {not}IN ({})",
+        list(listed.iter().map(pair)).as_sql()
+    ))
+}
+
+fn primary_key(row: &RowId) -> Literal {
+    let id = bytes(&row.position.minor.to_be_bytes());
+    Literal::made(format!("({},{})", id.as_sql(), row.created_ts))
+}

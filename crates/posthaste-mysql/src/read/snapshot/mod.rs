@@ -1,0 +1,3 @@
+pub(crate) mod scanner;
+pub(crate) mod schedule;
+pub(crate) mod uncommitted;

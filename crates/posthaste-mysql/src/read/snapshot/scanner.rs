@@ -1,0 +1,309 @@
+//! Reads a page lane by lane in one snapshot: first index entries, then the rows that the page needs.
+//!
+//! If rows may be blocked or excluded, the entries come with their keys, so that such rows are skipped without being loaded.
+
+use std::collections::{HashMap, HashSet};
+use std::sync::atomic::Ordering;
+
+use mysql_async::Row;
+use posthaste::dialect::{DueSearch, PageBuilder, Selection};
+use posthaste::{Fetched, Key, Keys, Lane, MessageId, Position, ReadRequest};
+use uuid::Uuid;
+
+use crate::connection::session::{Session, get, nothing_came_back};
+use crate::error::Failure;
+use crate::read::rows::decode::{RowId, take};
+use crate::read::rows::loader::{Rows, to_rows};
+use crate::read::snapshot::schedule::{Cursor, MAX_ARMS, Schedule};
+use crate::store::handle::Inner;
+use crate::table::order::Order;
+use crate::table::value::{Literal, int, lane, limit, list, uuid};
+
+const KEY_COLUMNS: &str =
+    ", t.aggregate_type, t.aggregate_id, CRC32(t.aggregate_id) + 31 * CRC32(t.aggregate_type) AS hash";
+
+/// One query for the entries of ready rows.
+struct Listing {
+    /// The scans, by their index in the request, and where each starts.
+    scans: Vec<(usize, Option<Position>)>,
+    /// The limit for each scan.
+    limit: usize,
+    with_keys: bool,
+}
+
+/// What the first round trip returns.
+struct Overview {
+    revisions: Vec<(Lane, i64)>,
+    /// The lanes known to have no ready row, and those that have a pending scheduled row.
+    empty: HashSet<Lane>,
+    scheduled: HashSet<Lane>,
+    has_blockers: bool,
+    /// The result of the first listing, if it was sent along.
+    entries: Option<Vec<Row>>,
+}
+
+struct Entry {
+    scan: usize,
+    id: RowId,
+    key: Option<Key>,
+}
+
+/// What a snapshot showed.
+pub(crate) struct Snapshot {
+    pub(crate) fetched: Fetched,
+    pub(crate) deferred: Vec<MessageId>,
+    /// The ready rows, each with the index of its scan.
+    pub(crate) listed: Vec<(usize, Position)>,
+}
+
+impl Inner {
+    /// Reads a page, and leaves the COMMIT to the caller. Reads again if it had to repair the `created_ts` of a row.
+    pub(crate) async fn read_snapshot(
+        &self,
+        session: &mut Session,
+        order: Order,
+        selection: &Selection<'_>,
+    ) -> Result<Snapshot, Failure> {
+        let mut strays = Vec::new();
+        let found = self.read_once(session, order, selection, &mut strays).await?;
+        if strays.is_empty() {
+            return Ok(found);
+        }
+        session.ask("COMMIT").await?;
+        session.ask(&self.sql.put_right.bind(&[("ids", list(strays.drain(..).map(uuid)))])).await?;
+        self.read_once(session, order, selection, &mut strays).await
+    }
+
+    async fn read_once(
+        &self,
+        session: &mut Session,
+        order: Order,
+        selection: &Selection<'_>,
+        strays: &mut Vec<Uuid>,
+    ) -> Result<Snapshot, Failure> {
+        let request = selection.read;
+        // One more entry shows whether the scan has reached its end.
+        let scan_limit = request.max_scanned.saturating_add(1);
+        let mut listing = Listing {
+            scans: request.scans.iter().map(|scan| scan.after).enumerate().collect(),
+            limit: selection.lookahead().saturating_add(request.in_hand.len()).min(scan_limit),
+            with_keys: request.keys != Keys::Except(Vec::new()),
+        };
+        let Overview { revisions, empty, scheduled, has_blockers, entries } =
+            self.begin(session, order, request, &listing).await?;
+        let entries = entries.filter(|_| listing.with_keys || !has_blockers);
+        listing.with_keys |= has_blockers;
+
+        let (mut search, may_be_due) = (DueSearch::new(selection), !scheduled.is_empty());
+        let mut schedule = Schedule::new(&self.sql, order, session, scheduled);
+        if may_be_due {
+            search.run(&mut schedule).await?;
+        }
+        let mut page = search.page();
+        revisions.into_iter().for_each(|(lane, revision)| page.set_revision(lane, revision));
+        for (scan, _) in listing.scans.extract_if(.., |(scan, _)| empty.contains(&request.scans[*scan].lane))
+        {
+            page.end(scan);
+        }
+        listing.scans.truncate(MAX_ARMS);
+
+        let mut reader = Reader {
+            store: self,
+            order,
+            selection,
+            schedule,
+            search,
+            page,
+            has_blockers,
+            strays,
+            listed: Vec::new(),
+        };
+        reader.load_due().await?;
+        let scans = reader.scan(&listing, entries).await?;
+        if reader.page.is_short() && listing.limit < scan_limit {
+            reader.scan(&Listing { scans, limit: scan_limit - listing.limit, with_keys: true }, None).await?;
+        }
+        let ((fetched, deferred), listed) = (reader.search.finish(reader.page), reader.listed);
+        let is_busy = !has_blockers && fetched.page.records.len() >= request.scans.len();
+        self.reads_find_much.store(is_busy, Ordering::Relaxed);
+        Ok(Snapshot { fetched, deferred, listed })
+    }
+
+    /// Starts the snapshot. After a full page it lists all lanes at once; otherwise probing for empty lanes is cheaper.
+    async fn begin(
+        &self,
+        session: &mut Session,
+        order: Order,
+        request: &ReadRequest,
+        listing: &Listing,
+    ) -> Result<Overview, Failure> {
+        let probes = request.scans.len() > MAX_ARMS || !self.reads_find_much.load(Ordering::Relaxed);
+        let sql = &self.sql;
+        let lanes = [("lanes", list(request.scans.iter().map(|scan| int(scan.lane.0))))];
+        let mut statements = vec![sql.begin_read.text(), sql.any_scheduled.text()];
+        if probes {
+            statements.push(sql.probe.bind(&lanes));
+        } else {
+            statements.extend([sql.read_lanes.bind(&lanes), self.listing(order, request, listing)]);
+        }
+        let mut answers = session.ask(&statements.join(";")).await?;
+        let entries = if probes { None } else { answers.pop().map(|answer| answer.rows) };
+        let [_, _, any_scheduled, lanes] = &answers[..] else { return Err(nothing_came_back()) };
+        let (mut revisions, mut empty, mut scheduled) = (Vec::new(), HashSet::new(), HashSet::new());
+        for row in &lanes.rows {
+            let lane = lane(get(row, "lane")?);
+            revisions.push((lane, get(row, "revision")?));
+            scheduled.extend(get::<bool>(row, "held")?.then_some(lane));
+            empty.extend((probes && get::<Option<i64>>(row, "ready")?.is_none()).then_some(lane));
+        }
+        let has_blockers = !any_scheduled.rows.is_empty();
+        Ok(Overview { revisions, empty, scheduled, has_blockers, entries })
+    }
+
+    fn listing(&self, order: Order, request: &ReadRequest, listing: &Listing) -> String {
+        let arm = |&(scan, after): &(usize, Option<Position>)| {
+            order.bind(
+                &self.sql.places,
+                &[
+                    ("scan", limit(scan)),
+                    (
+                        "key_columns",
+                        Literal::made(if listing.with_keys { KEY_COLUMNS } else { "" }.to_owned()),
+                    ),
+                    ("lane", int(request.scans[scan].lane.0)),
+                    ("stretch", order.between(after, request.scans[scan].until)),
+                    ("most", limit(listing.limit)),
+                ],
+            )
+        };
+        listing.scans.iter().map(arm).collect::<Vec<_>>().join(" UNION ALL ")
+    }
+}
+
+struct Reader<'a> {
+    store: &'a Inner,
+    order: Order,
+    selection: &'a Selection<'a>,
+    schedule: Schedule<'a>,
+    search: DueSearch<'a, Cursor, RowId>,
+    page: PageBuilder<'a>,
+    has_blockers: bool,
+    strays: &'a mut Vec<Uuid>,
+    /// The ready rows that the snapshot showed, each with the index of its scan.
+    listed: Vec<(usize, Position)>,
+}
+
+impl Reader<'_> {
+    async fn load(&mut self, ids: &[RowId]) -> Result<Rows, Failure> {
+        if ids.is_empty() {
+            return Ok(Rows::new());
+        }
+        self.strays.extend(ids.iter().filter_map(RowId::stray));
+        let lookups = self.store.row_lookups(self.order, self.selection.read, ids, true).join(";");
+        to_rows(self.schedule.session().ask(&lookups).await?)
+    }
+
+    async fn load_due(&mut self) -> Result<(), Failure> {
+        let ids: Vec<_> = self.search.chosen().map(|(id, ..)| id).collect();
+        for row in self.load(&ids).await?.into_values() {
+            self.page.add_due(row.loaded());
+        }
+        Ok(())
+    }
+
+    /// Adds the rows of a listing to the page. Returns the scans that could continue, and from where.
+    async fn scan(
+        &mut self,
+        listing: &Listing,
+        result: Option<Vec<Row>>,
+    ) -> Result<Vec<(usize, Option<Position>)>, Failure> {
+        let rows = match result {
+            Some(rows) => rows,
+            None if listing.scans.is_empty() => Vec::new(),
+            None => {
+                self.schedule
+                    .session()
+                    .rows(&self.store.listing(self.order, self.selection.read, listing))
+                    .await?
+            }
+        };
+        let mut entries = Vec::with_capacity(rows.len());
+        for mut row in rows {
+            let key = listing.with_keys.then(|| self.schedule.key(&mut row)).transpose()?;
+            entries.push(Entry { scan: take(&mut row, 0)?, id: RowId::decode(&mut row)?, key });
+        }
+        entries.sort_by_key(|entry| (entry.scan, entry.id.position));
+        self.listed.extend(entries.iter().map(|entry| (entry.scan, entry.id.position)));
+        let mut rest = &entries[..];
+        // Batches grow, for the case that most rows are skipped.
+        let mut size = self.selection.lookahead();
+        while !rest.is_empty() {
+            let end =
+                rest.iter().enumerate().filter(|(_, entry)| self.may_need(entry)).nth(size).map(|it| it.0);
+            let (batch, later) = rest.split_at(end.unwrap_or(rest.len()));
+            self.add(batch).await?;
+            (rest, size) = (later, size.saturating_mul(2));
+        }
+        let mut open = Vec::new();
+        for &(scan, _) in &listing.scans {
+            let [start, end] =
+                [scan, scan + 1].map(|scan| entries.partition_point(|entry| entry.scan < scan));
+            if end - start < listing.limit {
+                self.page.end(scan);
+            } else if self.page.is_open(scan) {
+                open.push((scan, Some(entries[end - 1].id.position)));
+            }
+        }
+        Ok(open)
+    }
+
+    fn may_need(&self, entry: &Entry) -> bool {
+        self.page.capacity() > 0
+            && self.page.is_open(entry.scan)
+            && match &entry.key {
+                Some(key) => self.page.wants(entry.id.position, key),
+                None => !self.selection.is_in_hand(entry.id.position),
+            }
+    }
+
+    /// The rows to load: those that may be needed, up to the limit of each key.
+    fn needed(&self, entries: &[Entry]) -> Vec<RowId> {
+        let mut counts = HashMap::<&Key, usize>::new();
+        let mut ids = Vec::new();
+        for entry in entries.iter().filter(|entry| self.may_need(entry)) {
+            if let Some(key) = entry.key.as_ref().filter(|key| !key.aggregate_id().is_empty()) {
+                let count = counts.entry(key).or_default();
+                *count += 1;
+                if *count > self.selection.read.max_per_key {
+                    continue;
+                }
+            }
+            ids.push(entry.id);
+        }
+        ids
+    }
+
+    async fn add(&mut self, entries: &[Entry]) -> Result<(), Failure> {
+        if self.has_blockers {
+            let mut keys: Vec<_> =
+                entries.iter().filter(|it| self.may_need(it)).filter_map(|it| it.key.clone()).collect();
+            keys.dedup();
+            self.search.find_blockers(&mut self.schedule, &keys, &mut self.page).await?;
+        }
+        let mut rows = self.load(&self.needed(entries)).await?;
+        for Entry { scan, id, key } in entries {
+            let row = rows.remove(id);
+            let Some(key) = key.as_ref().or(row.as_ref().map(|row| &row.record.aggregate)) else {
+                self.page.skip(*scan, id.position);
+                continue;
+            };
+            if self.page.visit(*scan, id.position, key) {
+                match row {
+                    Some(row) => self.page.push(*scan, row.loaded()),
+                    None => self.page.stop(*scan),
+                }
+            }
+        }
+        Ok(())
+    }
+}

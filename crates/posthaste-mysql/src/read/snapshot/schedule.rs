@@ -1,0 +1,226 @@
+//! Scans of the two indexes of scheduled rows, in the session's snapshot.
+
+use std::collections::{HashMap, HashSet};
+
+use mysql_async::Row;
+use posthaste::dialect::{DueBatch, DueEntry, DueRange, KeyRange, ScheduleIndex, ScheduledRow};
+use posthaste::{Key, Lane, Position};
+
+use crate::connection::session::{Session, first, nothing_came_back};
+use crate::error::Failure;
+use crate::read::rows::decode::{RowId, take, to_key};
+use crate::table::order::Order;
+use crate::table::sql::Sql;
+use crate::table::value::{Literal, int, lane, limit, list, text};
+
+/// The maximum number of arms in one UNION.
+pub(crate) const MAX_ARMS: usize = 128;
+/// The maximum number of keys in one list. MariaDB turns a list of 1,000 values into a join.
+const MAX_KEYS: usize = 512;
+/// Ranges up to this limit share a scan, because planning an arm for each would cost more than reading their rows.
+const SHORT_RANGE: usize = 8;
+
+/// The `next_attempt_at` and position of a row.
+pub(crate) type Cursor = (String, Position);
+
+/// A row of `scheduled_by_key.sql`.
+struct Found {
+    hash: u64,
+    key: Key,
+    position: Position,
+    row: ScheduledRow<RowId>,
+}
+
+pub(crate) struct Schedule<'a> {
+    sql: &'a Sql,
+    order: Order,
+    session: &'a mut Session,
+    /// The lanes that have pending scheduled rows.
+    lanes: HashSet<Lane>,
+    /// The `held_key` of each key seen so far.
+    hashes: HashMap<Key, u64>,
+}
+
+impl<'a> Schedule<'a> {
+    pub(crate) fn new(sql: &'a Sql, order: Order, session: &'a mut Session, lanes: HashSet<Lane>) -> Self {
+        Self { sql, order, session, lanes, hashes: HashMap::new() }
+    }
+
+    pub(crate) fn session(&mut self) -> &mut Session {
+        self.session
+    }
+
+    /// Decodes a key, and remembers the hash in the column after it.
+    pub(crate) fn key(&mut self, row: &mut Row) -> Result<Key, Failure> {
+        let key = to_key(row)?;
+        self.hashes.extend(take::<Option<u64>>(row, 6)?.map(|hash| (key.clone(), hash)));
+        Ok(key)
+    }
+
+    /// Runs arms whose first column is a number below `count`, and splits their rows by it.
+    async fn union(&mut self, arms: &[String], count: usize) -> Result<Vec<Vec<Row>>, Failure> {
+        let mut found = vec![Vec::new(); count];
+        for arms in arms.chunks(MAX_ARMS) {
+            for mut row in self.session.rows(&arms.join(" UNION ALL ")).await? {
+                found[take::<usize>(&mut row, 0)?].push(row);
+            }
+        }
+        Ok(found)
+    }
+
+    /// Has the server hash the keys that came from the request and not from a row.
+    async fn hash_keys(&mut self, ranges: &[KeyRange]) -> Result<(), Failure> {
+        let keys: Vec<_> =
+            ranges.iter().map(|it| &it.key).filter(|key| !self.hashes.contains_key(key)).collect();
+        if keys.is_empty() {
+            return Ok(());
+        }
+        let charsets = self.session.rows(&self.sql.key_charsets.text()).await?;
+        let (of_type, of_id): (String, String) = (first(&charsets, "of_type")?, first(&charsets, "of_id")?);
+        let crc =
+            |part: &str, charset: &str| format!("CRC32(CONVERT({} USING {charset}))", text(part).as_sql());
+        let hash = |key: &&Key| {
+            format!("{} + 31 * {} AS h", crc(key.aggregate_id(), &of_id), crc(key.aggregate_type(), &of_type))
+        };
+        for keys in keys.chunks(MAX_KEYS) {
+            let sql = format!("SELECT {}", keys.iter().map(hash).collect::<Vec<_>>().join(","));
+            let mut row = self.session.rows(&sql).await?.pop().ok_or_else(nothing_came_back)?;
+            for (column, key) in keys.iter().enumerate() {
+                self.hashes.insert((*key).clone(), take(&mut row, column)?);
+            }
+        }
+        Ok(())
+    }
+
+    fn arm(&self, number: usize, hashes: &[u64], after: Option<Position>, max_rows: usize) -> String {
+        self.order.bind(
+            &self.sql.scheduled_by_key,
+            &[
+                ("scan", limit(number)),
+                ("hashes", list(hashes.iter().copied().map(int))),
+                ("stretch", self.order.between(after, None)),
+                ("most", limit(max_rows)),
+            ],
+        )
+    }
+
+    /// Reads all scheduled rows of keys that have few. Stops once the keys turn out to have many.
+    async fn scan_together(&mut self, mut hashes: Vec<u64>) -> Result<HashMap<u64, Vec<Found>>, Failure> {
+        hashes.sort_unstable();
+        hashes.dedup();
+        let (mut complete, mut rest) = (HashMap::new(), &hashes[..]);
+        while rest.len() > 1 {
+            let part = &rest[..rest.len().min(MAX_KEYS)];
+            let max_rows = part.len() * 2;
+            let rows = decode(self.session.rows(&self.arm(0, part, None, max_rows)).await?)?;
+            let cut = rows.get(max_rows - 1).map(|row| row.hash);
+            let done = part.partition_point(|hash| cut.is_none_or(|cut| *hash < cut));
+            complete.extend(part[..done].iter().map(|hash| (*hash, Vec::new())));
+            for row in rows {
+                complete.entry(row.hash).and_modify(|rows| rows.push(row));
+            }
+            if done * SHORT_RANGE * 2 < max_rows {
+                break;
+            }
+            rest = &rest[done + usize::from(cut.is_some())..];
+        }
+        Ok(complete)
+    }
+}
+
+impl ScheduleIndex for Schedule<'_> {
+    type Cursor = Cursor;
+    type RowId = RowId;
+    type Error = Failure;
+
+    async fn by_time(
+        &mut self,
+        ranges: &[DueRange<Cursor>],
+    ) -> Result<Vec<DueBatch<Cursor, RowId>>, Failure> {
+        let mut arms = Vec::new();
+        for (number, range) in ranges.iter().enumerate().filter(|(_, it)| self.lanes.contains(&it.lane)) {
+            arms.push(self.order.bind(
+                &self.sql.due_by_time,
+                &[
+                    ("scan", limit(number)),
+                    ("lane", int(range.lane.0)),
+                    (
+                        "stretch",
+                        range.after.as_ref().map_or_else(|| int(1), |after| after_cursor(self.order, after)),
+                    ),
+                    ("most", limit(range.limit)),
+                ],
+            ));
+        }
+        let (found, mut batches) = (self.union(&arms, ranges.len()).await?, Vec::new());
+        for (range, rows) in ranges.iter().zip(found) {
+            let (end, mut entries) = (rows.len() < range.limit, Vec::new());
+            for mut row in rows {
+                let id = RowId::decode(&mut row)?;
+                let cursor: Cursor = (take(&mut row, 7)?, id.position);
+                let due = ScheduledRow::new(id, range.lane, id.position, true);
+                entries.push((cursor, due, self.key(&mut row)?, take(&mut row, 8)?));
+            }
+            // A UNION need not keep the order of its arms' rows.
+            entries.sort_by(|a, b| a.0.cmp(&b.0));
+            let entries =
+                entries.into_iter().map(|(cursor, row, key, at)| DueEntry::new(row, key, at, cursor));
+            batches.push(DueBatch::new(entries.collect(), end));
+        }
+        Ok(batches)
+    }
+
+    async fn by_key(&mut self, ranges: &[KeyRange]) -> Result<Vec<Vec<ScheduledRow<RowId>>>, Failure> {
+        self.hash_keys(ranges).await?;
+        let hashes: Vec<_> = ranges.iter().map(|range| self.hashes[&range.key]).collect();
+        let is_short =
+            |number: &usize| ranges[*number].after.is_none() && ranges[*number].limit <= SHORT_RANGE;
+        let short = (0..ranges.len()).filter(is_short).map(|number| hashes[number]).collect();
+        let complete = self.scan_together(short).await?;
+        let (mut found, mut open) = (vec![Vec::new(); ranges.len()], Vec::new());
+        for (number, range) in ranges.iter().enumerate() {
+            match complete.get(&hashes[number]) {
+                Some(rows) => found[number].extend(within(range, rows)),
+                None => open.push((number, range.after, range.limit)),
+            }
+        }
+        // Repeats only if rows of another key with the same hash used up a limit.
+        while !open.is_empty() {
+            let arms: Vec<_> = open
+                .iter()
+                .map(|&(number, after, max)| self.arm(number, &[hashes[number]], after, max))
+                .collect();
+            let mut results = self.union(&arms, ranges.len()).await?;
+            for (number, _, max_rows) in std::mem::take(&mut open) {
+                let rows = decode(std::mem::take(&mut results[number]))?;
+                found[number].extend(within(&ranges[number], &rows));
+                if rows.len() == max_rows && found[number].len() < ranges[number].limit {
+                    open.push((number, rows.last().map(|row| row.position), max_rows.max(4_096)));
+                }
+            }
+        }
+        Ok(found)
+    }
+}
+
+fn after_cursor(order: Order, (time, position): &Cursor) -> Literal {
+    let (time, rest) = (text(time), order.between(Some(*position), None));
+    let (time, rest) = (time.as_sql(), rest.as_sql());
+    Literal::made(format!("(t.next_attempt_at > {time} OR (t.next_attempt_at = {time} AND {rest}))"))
+}
+
+fn within(range: &KeyRange, rows: &[Found]) -> impl Iterator<Item = ScheduledRow<RowId>> {
+    rows.iter().filter(|it| it.key == range.key && Some(it.position) > range.after).map(|it| it.row)
+}
+
+/// Decodes rows of `scheduled_by_key.sql` into index order.
+fn decode(rows: Vec<Row>) -> Result<Vec<Found>, Failure> {
+    let mut found = Vec::with_capacity(rows.len());
+    for mut row in rows {
+        let (id, key, hash) = (RowId::decode(&mut row)?, to_key(&mut row)?, take(&mut row, 6)?);
+        let row = ScheduledRow::new(id, lane(take(&mut row, 7)?), id.position, take(&mut row, 8)?);
+        found.push(Found { hash, key, position: id.position, row });
+    }
+    found.sort_by_key(|it| (it.hash, it.position));
+    Ok(found)
+}

@@ -1,0 +1,80 @@
+//! Finds rows of open transactions in the ranges that a snapshot has scanned, so that the relay resumes before them.
+
+use std::collections::HashSet;
+
+use posthaste::{Position, Reached, ReadRequest};
+
+use crate::connection::session::Answer;
+use crate::error::Failure;
+use crate::read::rows::decode::{RowId, take};
+use crate::read::snapshot::schedule::MAX_ARMS;
+use crate::table::order::Order;
+use crate::table::sql::Sql;
+use crate::table::value::{Literal, int, limit};
+
+/// A lane with fewer ready rows is cheaper to scan again than to check.
+const MIN_ROWS: usize = 256;
+
+/// Computes [`Fetched::uncommitted`](posthaste::Fetched::uncommitted) by walking the index after the snapshot has ended.
+pub(crate) struct UncommittedCheck {
+    pub(crate) statements: Vec<String>,
+    /// For each scan, the rows that the snapshot showed.
+    visible: Vec<HashSet<Position>>,
+    uncommitted: Vec<Option<Position>>,
+}
+
+impl UncommittedCheck {
+    pub(crate) fn new(
+        sql: &Sql,
+        order: Order,
+        request: &ReadRequest,
+        reached: &[Reached],
+        listed: &[(usize, Position)],
+    ) -> Self {
+        let mut visible = vec![HashSet::new(); reached.len()];
+        for (scan, position) in listed {
+            visible[*scan].insert(*position);
+        }
+        let (mut uncommitted, mut arms) = (vec![None; reached.len()], Vec::new());
+        for (index, (scan, reached)) in request.scans.iter().zip(reached).enumerate() {
+            if reached.end && scan.after.is_none() && visible[index].len() < MIN_ROWS {
+                uncommitted[index] = Some(Position::START);
+            } else if reached.end || reached.position.is_some() {
+                arms.push(
+                    order.bind(
+                        &sql.places,
+                        &[
+                            ("scan", limit(index)),
+                            ("key_columns", Literal::made(String::new())),
+                            ("lane", int(scan.lane.0)),
+                            (
+                                "stretch",
+                                order.between(
+                                    scan.after,
+                                    if reached.end { scan.until } else { reached.position },
+                                ),
+                            ),
+                            ("most", limit(visible[index].len() + 1)),
+                        ],
+                    ),
+                );
+            }
+        }
+        let walk = |arms: &[String]| {
+            format!("SET TRANSACTION ISOLATION LEVEL READ UNCOMMITTED;{}", arms.join(" UNION ALL "))
+        };
+        Self { statements: arms.chunks(MAX_ARMS).map(walk).collect(), visible, uncommitted }
+    }
+
+    /// Decodes the results of the statements.
+    pub(crate) fn finish(self, answers: Vec<Answer>) -> Result<Vec<Option<Position>>, Failure> {
+        let Self { visible, mut uncommitted, .. } = self;
+        for mut row in answers.into_iter().flat_map(|answer| answer.rows) {
+            let (scan, position) = (take::<usize>(&mut row, 0)?, RowId::decode(&mut row)?.position);
+            if !visible[scan].contains(&position) && uncommitted[scan].is_none_or(|first| position < first) {
+                uncommitted[scan] = Some(position);
+            }
+        }
+        Ok(uncommitted)
+    }
+}

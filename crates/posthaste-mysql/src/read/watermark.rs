@@ -1,0 +1,208 @@
+//! The horizon and the visibility watermarks, which let the relay read past a backlog once instead of at every poll
+//! (ADR 0041).
+//!
+//! A statement takes its positions before it inserts its rows. Once no statement has the table open, the positions taken
+//! so far are *sealed*: their rows exist or never will. A lane's watermark then follows its scans up to the first
+//! uncommitted row.
+
+use std::collections::HashMap;
+use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use mysql_async::Row;
+use posthaste::dialect::MySqlTable;
+use posthaste::{Fetched, Lane, Position, ReadRequest};
+use tokio::time::Instant;
+
+use crate::connection::session::{Session, first, get, nothing_came_back};
+use crate::error::Failure;
+use crate::store::handle::Inner;
+use crate::table::order::Order;
+use crate::table::value::{Literal, int, time};
+
+/// `SHOW OPEN TABLES` briefly locks the server's table cache, so it is not run at every fetch.
+const SEAL_INTERVAL: Duration = Duration::from_millis(250);
+const SEAL_ATTEMPTS: u32 = 5;
+const SEAL_PAUSE: Duration = Duration::from_millis(2);
+/// `created_at` is fixed before a statement opens its tables, unlike `seq`. This is the time allowed in between.
+const OPEN_MARGIN_MICROS: i64 = 2_000_000;
+
+/// The highest position that had been taken at some time.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Horizon {
+    major: i64,
+    /// The server's time afterwards, in microseconds.
+    read_at: i64,
+}
+
+/// Asks whether positions up to an earlier horizon are being taken again, as after `TRUNCATE` or a failover. It must follow
+/// the read that it vouches for.
+pub(crate) struct RewindCheck {
+    pub(crate) sql: String,
+    order: Order,
+    known: Horizon,
+}
+
+impl RewindCheck {
+    /// Decodes the rows of the last statement.
+    pub(crate) fn is_rewound(&self, rows: &[Row]) -> Result<bool, Failure> {
+        match self.order {
+            Order::Time => Ok(first::<i64>(rows, "now")? < self.known.read_at),
+            Order::Sequence => rows.first().map_or(Ok(false), |row| get(row, "reused")),
+        }
+    }
+}
+
+#[derive(Default)]
+struct State {
+    /// The connection epoch and the kind of position for which the other fields hold.
+    scope: Option<(u32, Order)>,
+    resets: u32,
+    horizon: Option<Horizon>,
+    sealed: Option<Position>,
+    seal_tried_at: Option<Instant>,
+    lanes: HashMap<Lane, Position>,
+}
+
+impl State {
+    fn clear(&mut self, resets_lanes: bool) {
+        let resets = self.resets.wrapping_add(resets_lanes.into());
+        *self = Self { scope: self.scope, resets, ..Self::default() };
+    }
+
+    /// Advances the watermarks by what a snapshot showed, and reports them.
+    fn advance(&mut self, request: &ReadRequest, fetched: &mut Fetched) {
+        let results = fetched.page.reached.iter_mut().zip(&fetched.uncommitted);
+        for (scan, (reached, uncommitted)) in request.scans.iter().zip(results) {
+            reached.firm = self.lanes.get(&scan.lane).copied();
+            if scan.after <= reached.firm {
+                let committed =
+                    uncommitted.map_or(reached.position, |row| row.major.checked_sub(1).map(last_at));
+                reached.firm = reached.firm.max(reached.position.min(committed).min(self.sealed));
+                self.lanes.extend(reached.firm.map(|watermark| (scan.lane, watermark)));
+            }
+        }
+    }
+}
+
+/// Only fetches use this, and they run one at a time because they share a connection.
+#[derive(Default)]
+pub(crate) struct Watermarks(Mutex<State>);
+
+impl Watermarks {
+    /// Forgets all positions after a switchover or a conversion. A new epoch already changes the revisions.
+    pub(crate) fn begin_fetch(&self, epoch: u32, order: Order) {
+        let mut state = self.lock();
+        if let Some(old) = state.scope.replace((epoch, order))
+            && Some(old) != state.scope
+        {
+            state.clear(old.1 != order);
+        }
+    }
+
+    /// Forgets all positions, and resets the lanes.
+    pub(crate) fn rewind(&self) {
+        tracing::warn!("the outbox's sequence or the server's clock has gone back; reading all lanes again");
+        self.lock().clear(true);
+    }
+
+    /// Adds the horizon and the watermarks to a result.
+    pub(crate) fn report(&self, horizon: Horizon, request: &ReadRequest, fetched: &mut Fetched) {
+        fetched.horizon = Some(last_at(horizon.major));
+        let mut state = self.lock();
+        state.horizon = Some(horizon);
+        state.advance(request, fetched);
+    }
+
+    /// How often positions have lost their meaning within an epoch. It is part of every lane's revision.
+    pub(crate) fn resets(&self) -> u32 {
+        self.lock().resets
+    }
+
+    fn lock(&self) -> MutexGuard<'_, State> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Inner {
+    /// Reads the horizon, and seals it if possible. This must precede the snapshot.
+    pub(crate) async fn read_horizon(&self, session: &mut Session, order: Order) -> Result<Horizon, Failure> {
+        let (horizon, sealable) = if order == Order::Sequence {
+            let sql = format!("{};{}", self.sql.last_sequence.text(), self.sql.clock.text());
+            let answers = session.ask(&sql).await?;
+            let [_, last, clock] = &answers[..] else { return Err(nothing_came_back()) };
+            let last = |column| last.rows.first().map_or(Ok(0), |row| get::<i64>(row, column));
+            // A producer may have set `created_at` from a clock that is ahead, which must not look like a rewind.
+            let (major, read_at) = (last("seq")?, last("created")?.max(first(&clock.rows, "now")?));
+            let horizon = Horizon { major, read_at };
+            // Deleting the newest rows does not give their numbers back.
+            let horizon =
+                self.watermarks.lock().horizon.filter(|known| known.major >= major).unwrap_or(horizon);
+            (horizon, horizon.major)
+        } else {
+            let now: i64 = first(&session.rows(&self.sql.clock.text()).await?, "now")?;
+            (Horizon { major: now - 1, read_at: now }, now - OPEN_MARGIN_MICROS)
+        };
+        self.seal(session, last_at(sealable)).await?;
+        Ok(horizon)
+    }
+
+    async fn seal(&self, session: &mut Session, position: Position) -> Result<(), Failure> {
+        {
+            let mut state = self.watermarks.lock();
+            let is_recent = state.seal_tried_at.is_some_and(|at| at.elapsed() < SEAL_INTERVAL);
+            if is_recent || state.sealed >= Some(position) {
+                return Ok(());
+            }
+            state.seal_tried_at = Some(Instant::now());
+        }
+        for _ in 0..SEAL_ATTEMPTS {
+            match self.is_table_unused(session).await {
+                Ok(true) => {
+                    self.watermarks.lock().sealed = Some(position);
+                    break;
+                }
+                Ok(false) => tokio::time::sleep(SEAL_PAUSE).await,
+                Err(failure) if failure.is_fatal() => return Err(failure),
+                // A proxy may refuse the statement. Reads are correct without a watermark.
+                Err(_) => break,
+            }
+        }
+        Ok(())
+    }
+
+    /// A table that the server does not list counts as used.
+    async fn is_table_unused(&self, session: &mut Session) -> Result<bool, Failure> {
+        let name = self.table.derived("");
+        // The pattern cannot be a hexadecimal literal, and the server may have folded the name's case.
+        let is_plain = |it: &char| it.is_ascii_lowercase() || it.is_ascii_digit();
+        let pattern: String = name.chars().map(|it| if is_plain(&it) { it } else { '%' }).collect();
+        let sql = self.sql.open_tables.bind(&[
+            ("database", Literal::made(MySqlTable::quote(&self.database))),
+            ("pattern", Literal::made(format!("'{pattern}'"))),
+        ]);
+        let mut users = None;
+        for row in session.rows(&sql).await? {
+            if get::<String>(&row, "Table")?.to_lowercase() == name.to_lowercase() {
+                *users.get_or_insert(0) += get::<u64>(&row, "In_use")?;
+            }
+        }
+        Ok(users == Some(0))
+    }
+
+    /// The check for a rewind, if a horizon has been reported.
+    pub(crate) fn rewind_check(&self, order: Order) -> Option<RewindCheck> {
+        let known = self.watermarks.lock().horizon?;
+        let sql = match order {
+            Order::Time => self.sql.clock.text(),
+            Order::Sequence => {
+                self.sql.sequence_reused.bind(&[("seq", int(known.major)), ("since", time(known.read_at))])
+            }
+        };
+        Some(RewindCheck { sql, order, known })
+    }
+}
+
+fn last_at(major: i64) -> Position {
+    Position { major, minor: u128::MAX }
+}

@@ -1,0 +1,141 @@
+//! The stored procedure `<table>_enqueue`, for producers in other languages.
+
+use posthaste::dialect::MySqlTable;
+use posthaste::dialect::checks::Routine;
+use posthaste::{Addition, Error, ErrorKind};
+
+use crate::connection::session::{Session, Use, first, get};
+use crate::error::Failure;
+use crate::store::handle::{Inner, MySqlStore};
+use crate::table::value::{Literal, text};
+
+const TEMPLATE: &str = include_str!("enqueue_procedure.sql");
+const ALREADY_EXISTS: u16 = 1304;
+/// MySQL has this clause from 8.0.29 on.
+const IF_NOT_EXISTS: &str = "/*!80029 IF NOT EXISTS */ /*M! IF NOT EXISTS */ ";
+
+/// What a user can find out about the procedure.
+pub(crate) enum Procedure {
+    Known(Routine),
+    /// It is ours, but the user may not read its body.
+    Unreadable,
+    /// It does not exist, or the user has no privilege on it.
+    Unlisted,
+}
+
+impl MySqlStore {
+    /// The statement that creates the procedure `<table>_enqueue`, for other migration tools. It contains semicolons and must
+    /// be sent whole. [`migration_sql`](posthaste::Admin::migration_sql) does not include it.
+    pub fn enqueue_procedure_sql(&self) -> String {
+        self.0.create_procedure_sql(IF_NOT_EXISTS)
+    }
+}
+
+impl Inner {
+    pub(crate) async fn enqueue_procedure(&self) -> Result<Addition, Error> {
+        let doing = "listing schema additions";
+        let mut session = self.session(Use::Other, doing).await?;
+        let found = self.procedure(&mut session).await;
+        let found = session.done(found).await.map_err(|failure| self.error(doing, failure))?;
+        let works =
+            matches!(found, Procedure::Unreadable | Procedure::Known(Routine::Current | Routine::Outdated));
+        Ok(Addition::new(Addition::ENQUEUE_FUNCTION, works))
+    }
+
+    /// Installs or repairs the procedure. Returns `false` if it worked already.
+    pub(crate) async fn add_enqueue_procedure(&self) -> Result<bool, Error> {
+        let timeout = self.options.migration_timeout;
+        let session = self.connections.apart(timeout.saturating_mul(3), timeout).await;
+        self.add_enqueue_procedure_in(&mut session.map_err(|failure| self.procedure_error(failure))?).await
+    }
+
+    pub(crate) async fn add_enqueue_procedure_in(&self, session: &mut Session) -> Result<bool, Error> {
+        match self.create_procedure(session).await {
+            Err(failure) if failure.code() == Some(ALREADY_EXISTS) => Ok(false),
+            created => created.map_err(|failure| self.procedure_error(failure)),
+        }
+    }
+
+    fn create_procedure_sql(&self, condition: &str) -> String {
+        let (before, after) = TEMPLATE.split_once("{procedure}").unwrap_or_default();
+        let (name, unqualified) = (self.table.qualified("enqueue"), self.table.unqualified());
+        format!("{}{condition}{name}{}", unqualified.fill(before), unqualified.fill(after))
+    }
+
+    pub(crate) async fn procedure(&self, session: &mut Session) -> Result<Procedure, Failure> {
+        let find = self.sql.enqueue_procedure_found.bind(&self.procedure_name());
+        let Some(found) = session.rows(&find).await?.pop() else { return Ok(Procedure::Unlisted) };
+        if !get::<bool>(&found, "ours")? {
+            return Ok(Procedure::Known(Routine::Foreign));
+        }
+        // Unlike information_schema, this shows the body as it was written.
+        let shown =
+            session.rows(&format!("SHOW CREATE PROCEDURE {}", self.table.qualified("enqueue"))).await?;
+        let Some(body) = first::<Option<String>>(&shown, "Create Procedure")? else {
+            return Ok(Procedure::Unreadable);
+        };
+        let (database, table) = (MySqlTable::quote(&self.database), self.table.unqualified());
+        let writes_to = |target: String| body.contains(&format!("INSERT INTO {target} ("));
+        Ok(Procedure::Known(if writes_to(table.to_string()) {
+            Routine::Current
+        } else if writes_to(format!("{database}.{table}")) {
+            Routine::Outdated
+        } else {
+            Routine::Broken
+        }))
+    }
+
+    async fn create_procedure(&self, session: &mut Session) -> Result<bool, Failure> {
+        match self.procedure(session).await? {
+            Procedure::Unlisted => session.ask(&self.create_procedure_sql("")).await.map(|_| true),
+            Procedure::Known(Routine::Broken) => self.replace_procedure(session).await.map(|()| true),
+            Procedure::Known(Routine::Foreign) => {
+                let text = format!(
+                    "{} exists and was not created by posthaste; rename it, then run `posthaste migrate`",
+                    self.table.qualified("enqueue")
+                );
+                Err(Error::new(ErrorKind::ForeignTable, text).into())
+            }
+            // Replacing a procedure that works would make concurrent calls fail.
+            Procedure::Known(_) | Procedure::Unreadable => Ok(false),
+        }
+    }
+
+    async fn replace_procedure(&self, session: &mut Session) -> Result<(), Failure> {
+        let (name, create) = (self.table.qualified("enqueue"), self.create_procedure_sql(""));
+        if session.server().is_mariadb {
+            // This keeps the grants.
+            return session.ask(&create.replacen("CREATE", "CREATE OR REPLACE", 1)).await.map(drop);
+        }
+        let grantees = session.rows(&self.sql.enqueue_procedure_grants.bind(&self.procedure_name())).await;
+        session.ask(&format!("DROP PROCEDURE IF EXISTS {name}")).await?;
+        session.ask(&create).await?;
+        let restored = async {
+            for row in grantees? {
+                let quoted = |column| get::<String>(&row, column).map(|it| MySqlTable::quote(&it));
+                let (user, host) = (quoted("user")?, quoted("host")?);
+                session.ask(&format!("GRANT EXECUTE ON PROCEDURE {name} TO {user}@{host}")).await?;
+            }
+            Ok::<_, Failure>(())
+        };
+        restored.await.map_err(|_| {
+            let text = format!(
+                "the procedure {name} was replaced, but this user cannot restore its grants; run \
+                 `GRANT EXECUTE ON PROCEDURE` again for each producer"
+            );
+            Error::new(ErrorKind::PermissionDenied, text).into()
+        })
+    }
+
+    fn procedure_name(&self) -> [(&'static str, Literal); 2] {
+        [("database", text(&self.database)), ("name", text(&self.table.derived("enqueue")))]
+    }
+
+    fn procedure_error(&self, failure: Failure) -> Error {
+        let doing = format!("creating the procedure {}", self.table.qualified("enqueue"));
+        failure.into_error(
+            &doing,
+            &format!("CREATE ROUTINE (to replace it, also ALTER ROUTINE) on the database {}", self.database),
+        )
+    }
+}

@@ -1,0 +1,88 @@
+//! Converts an outbox that is ordered by `created_at` to one that is ordered by a sequence.
+//!
+//! `AUTO_INCREMENT` alone would number the rows by id, which can reorder a key. So existing rows first get their
+//! `created_at` in microseconds as their number, and the server continues from the highest.
+
+use posthaste::{Error, ErrorKind};
+use uuid::Uuid;
+
+use crate::connection::session::{Session, get, get_uuid};
+use crate::error::Failure;
+use crate::schema::layout::{NEW_ID, SEQUENCE_INDEXES};
+use crate::store::handle::Inner;
+use crate::table::order::{Order, RELOAD_INTERVAL};
+use crate::table::value::{limit, uuid};
+
+/// The rows that one transaction numbers.
+const BATCH: usize = 2_000;
+/// The comment that marks the column of an interrupted conversion as ours.
+const COMMENT: &str = "posthaste";
+
+impl Inner {
+    /// Returns `false` if the outbox has a sequence already. An interrupted conversion leaves an unused column.
+    pub(crate) async fn add_sequence(&self, session: &mut Session) -> Result<bool, Failure> {
+        session.ask(&format!("LOCK TABLES {} WRITE", self.table)).await?;
+        let converted = self.convert(session).await;
+        // Closing the connection unlocks the table too, but a moment later.
+        let _ = session.ask("UNLOCK TABLES").await;
+        if matches!(converted, Ok(true)) {
+            // Running relays use the sequence by the time this returns.
+            tokio::time::sleep(RELOAD_INTERVAL).await;
+        }
+        converted
+    }
+
+    async fn convert(&self, session: &mut Session) -> Result<bool, Failure> {
+        let name = self.table_name();
+        if Order::decode(&session.rows(&self.sql.indexes_found.bind(&name)).await?) == Order::Sequence {
+            return Ok(false);
+        }
+        let columns = session.rows(&self.sql.sequence_columns.bind(&name)).await?;
+        let (mut has_column, mut needs_default) = (false, false);
+        for column in &columns {
+            match get::<String>(column, "name")?.as_str() {
+                "id" => needs_default = !get::<bool>(column, "has_default")?,
+                "seq" if get::<String>(column, "comment")? == COMMENT => has_column = true,
+                other => {
+                    let text = format!(
+                        "adding sequence: it needs the name `seq` and the table's only AUTO_INCREMENT column, but {} \
+                         has a column `{other}` of its own; change or drop that column",
+                        self.table
+                    );
+                    return Err(Error::new(ErrorKind::ForeignTable, text).into());
+                }
+            }
+        }
+        tracing::warn!(table = %self.table, "adding a sequence; producers and relays wait until the table is copied");
+        if session.server().is_mariadb {
+            // A row may have been stored with invalid JSON.
+            session.ask("SET SESSION check_constraint_checks = 0").await?;
+        }
+        if !has_column {
+            session
+                .ask(&format!("ALTER TABLE {} ADD COLUMN seq BIGINT NULL COMMENT '{COMMENT}'", self.table))
+                .await?;
+        }
+        self.number_rows(session).await?;
+        let mut changes = vec![
+            "MODIFY seq BIGINT NOT NULL AUTO_INCREMENT".to_owned(),
+            "DROP INDEX posthaste_ready, DROP INDEX posthaste_held".to_owned(),
+        ];
+        changes.extend(SEQUENCE_INDEXES.map(|(name, columns)| format!("ADD INDEX {name} ({columns})")));
+        changes.extend(needs_default.then(|| format!("MODIFY id BINARY(16) NOT NULL DEFAULT {NEW_ID}")));
+        session.ask(&format!("ALTER TABLE {} {}", self.table, changes.join(", "))).await?;
+        Ok(true)
+    }
+
+    async fn number_rows(&self, session: &mut Session) -> Result<(), Failure> {
+        let mut low = Uuid::nil();
+        while low != Uuid::max() {
+            let edge = self.sql.sequence_edge.bind(&[("low", uuid(low)), ("offset", limit(BATCH))]);
+            let high =
+                session.rows(&edge).await?.first().map_or(Ok(Uuid::max()), |row| get_uuid(row, "id"))?;
+            session.ask(&self.sql.sequence_fill.bind(&[("low", uuid(low)), ("high", uuid(high))])).await?;
+            low = high;
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,3 @@
+pub(crate) mod order;
+pub(crate) mod sql;
+pub(crate) mod value;

@@ -1,0 +1,127 @@
+//! What orders an outbox's rows. All reads share their statements, and take the column from here.
+
+use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use mysql_async::Row;
+use posthaste::{Error, Position};
+use tokio::time::Instant;
+
+use crate::connection::session::{Session, Use, get};
+use crate::error::Failure;
+use crate::store::handle::Inner;
+use crate::table::sql::Statement;
+use crate::table::value::{Literal, bytes, int, time};
+
+/// How long a running program takes to notice a conversion.
+pub(crate) const RELOAD_INTERVAL: Duration = Duration::from_secs(2);
+/// The end of TIMESTAMP, in microseconds, on all servers but the newest.
+const MAX_TIMESTAMP: i64 = 2_147_483_647_999_999;
+
+/// The first part of a row's position. The second is its id.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub(crate) enum Order {
+    /// `created_at` in microseconds, on released and adopted tables.
+    #[default]
+    Time,
+    /// `seq`, on new and converted tables.
+    Sequence,
+}
+
+impl Order {
+    /// Decodes `indexes.sql`. The index decides, because an adopted table may have its own column `seq`.
+    pub(crate) fn decode(indexes: &[Row]) -> Self {
+        let has_sequence = indexes.iter().any(|row| {
+            get::<String>(row, "name").is_ok_and(|name| name == "posthaste_ready")
+                && get::<String>(row, "columns").is_ok_and(|columns| columns.ends_with(",seq,id"))
+        });
+        if has_sequence { Self::Sequence } else { Self::Time }
+    }
+
+    pub(crate) fn column(self) -> &'static str {
+        match self {
+            Self::Time => "created_at",
+            Self::Sequence => "seq",
+        }
+    }
+
+    /// Binds `values`, and two more: the column as `:order`, and its value in the row `t` as `:major`.
+    pub(crate) fn bind(self, statement: &Statement, values: &[(&str, Literal)]) -> String {
+        let major = match self {
+            Self::Time => "CAST(UNIX_TIMESTAMP(t.created_at) * 1000000 AS SIGNED)",
+            Self::Sequence => "t.seq",
+        };
+        let own = [("order", self.column()), ("major", major)];
+        statement.bind_all(&[values, &own.map(|(name, sql)| (name, Literal::made(sql.to_owned())))])
+    }
+
+    /// The condition that the row `t` is after one position and not after another, in the form that the range optimizer
+    /// turns into a seek on both columns.
+    pub(crate) fn between(self, after: Option<Position>, until: Option<Position>) -> Literal {
+        let lower = after.map_or_else(|| "TRUE".to_owned(), |after| self.compare(after, ">", ">"));
+        let upper = match until {
+            Some(until) if Some(until) <= after => "FALSE".to_owned(),
+            Some(until) => self.compare(until, "<", "<="),
+            None => "TRUE".to_owned(),
+        };
+        Literal::made(format!("{lower} AND {upper}"))
+    }
+
+    fn compare(self, position: Position, by_major: &str, by_id: &str) -> String {
+        let major = match (self, position.major) {
+            (Self::Sequence, major) => int(major),
+            // Time 0 stands for the zero date.
+            (Self::Time, 0) => Literal::made("'0000-00-00 00:00:00'".to_owned()),
+            (Self::Time, major @ 1..=MAX_TIMESTAMP) => time(major),
+            // The column cannot hold this time, so all rows are on one side of it.
+            (Self::Time, major) => return ((major < 0) == (by_major == ">")).to_string(),
+        };
+        let (column, id) = (self.column(), bytes(&position.minor.to_be_bytes()));
+        let (major, id) = (major.as_sql(), id.as_sql());
+        format!("(t.{column} {by_major} {major} OR (t.{column} = {major} AND t.id {by_id} {id}))")
+    }
+}
+
+/// The order as last loaded, and when that was.
+#[derive(Default)]
+pub(crate) struct OrderCache(Mutex<(Order, Option<Instant>)>);
+
+impl OrderCache {
+    pub(crate) fn expire(&self) {
+        self.lock().1 = None;
+    }
+
+    fn current(&self) -> Option<Order> {
+        let (order, loaded_at) = *self.lock();
+        loaded_at.filter(|at| at.elapsed() < RELOAD_INTERVAL).map(|_| order)
+    }
+
+    fn lock(&self) -> MutexGuard<'_, (Order, Option<Instant>)> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Inner {
+    /// The outbox's order, for a caller without a session.
+    pub(crate) async fn order(&self, doing: &str) -> Result<Order, Error> {
+        if let Some(order) = self.order_cache.current() {
+            return Ok(order);
+        }
+        let mut session = self.session(Use::Other, doing).await?;
+        let order = self.order_in(&mut session).await;
+        session.done(order).await.map_err(|failure| self.error(doing, failure))
+    }
+
+    pub(crate) async fn order_in(&self, session: &mut Session) -> Result<Order, Failure> {
+        if let Some(order) = self.order_cache.current() {
+            return Ok(order);
+        }
+        let indexes = session.rows(&self.sql.indexes_found.bind(&self.table_name())).await?;
+        let mut cache = self.order_cache.lock();
+        // Otherwise the table is missing, which the next statement reports, or MariaDB could not open it at once.
+        if !indexes.is_empty() {
+            *cache = (Order::decode(&indexes), Some(Instant::now()));
+        }
+        Ok(cache.0)
+    }
+}
