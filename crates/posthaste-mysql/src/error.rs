@@ -13,7 +13,7 @@ pub(crate) enum Failure {
     /// It took longer than it may.
     TimedOut,
     /// It is an error of this crate already.
-    Ours(Error),
+    Mapped(Error),
 }
 
 impl From<Driver> for Failure {
@@ -24,28 +24,28 @@ impl From<Driver> for Failure {
 
 impl From<Error> for Failure {
     fn from(error: Error) -> Self {
-        Self::Ours(error)
+        Self::Mapped(error)
     }
 }
 
 impl Failure {
     /// As an error of the public interface. `doing` says what failed, as in "settling"; `grants` which rights that
     /// needs.
-    pub(crate) fn into_error(self, doing: &str, grants: &str) -> Error {
+    pub(crate) fn into_error(self, operation: &str, grants: &str) -> Error {
         match self {
-            Self::Driver(error) => map(doing, grants, error),
+            Self::Driver(error) => map(operation, grants, error),
             Self::TimedOut => {
-                let text = format!("{doing}: the database did not answer in time");
+                let text = format!("{operation}: the database did not answer in time");
                 Error::new(ErrorKind::Unavailable, text)
             }
-            Self::Ours(error) => error,
+            Self::Mapped(error) => error,
         }
     }
 
     /// Whether a connection on which this happened should not be used any more.
     pub(crate) fn is_fatal(&self) -> bool {
         match self {
-            Self::Ours(_) => false,
+            Self::Mapped(_) => false,
             Self::Driver(Driver::Server(error)) => {
                 mysql_breaks_connection(error.code) || error.code == STATEMENT_BINLOG
             }
@@ -56,7 +56,7 @@ impl Failure {
     /// Whether the server has stopped being a primary.
     pub(crate) fn is_read_only(&self) -> bool {
         matches!(self.code(), Some(1290 | 1792 | 1836))
-            || matches!(self, Self::Ours(error) if error.kind() == ErrorKind::ReadOnly)
+            || matches!(self, Self::Mapped(error) if error.kind() == ErrorKind::ReadOnly)
     }
 
     /// Whether MariaDB refused to update a row because a JSON column, which the update does not touch, is invalid. A
@@ -84,10 +84,10 @@ pub(crate) const DEADLOCK: u16 = 1213;
 /// What the fence fails with.
 pub(crate) const OUT_OF_RANGE: u16 = 1690;
 /// A lock that is not waited for: 3572 on MySQL, 1205 on MariaDB.
-pub(crate) const LOCKED: [u16; 2] = [3572, 1205];
+pub(crate) const LOCK_NOT_AVAILABLE: [u16; 2] = [3572, 1205];
 
 /// Maps an error of the driver. What the driver itself says of TLS is told apart here, all else by the core.
-fn map(doing: &str, grants: &str, source: Driver) -> Error {
+fn map(operation: &str, grants: &str, source: Driver) -> Error {
     let (kind, text) = match &source {
         Driver::Io(IoError::Io(error)) => {
             (ErrorKind::Unavailable, format!("the server cannot be reached ({error})"))
@@ -100,10 +100,10 @@ fn map(doing: &str, grants: &str, source: Driver) -> Error {
         }
         // A trigger chooses its error number, so that says nothing about the server.
         Driver::Server(error) if error.state.starts_with("45") => {
-            let refused = mysql_error(doing, grants, source.into());
+            let refused = mysql_error(operation, grants, source.into());
             return Error::new(ErrorKind::Database, refused.to_string());
         }
-        _ => return mysql_error(doing, grants, Reported::from(source).without_server_text()),
+        _ => return mysql_error(operation, grants, Reported::from(source).without_server_text()),
     };
-    Error::new(kind, format!("{doing}: {text}")).with_source(source)
+    Error::new(kind, format!("{operation}: {text}")).with_source(source)
 }

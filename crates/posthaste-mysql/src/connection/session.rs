@@ -16,7 +16,7 @@ use crate::error::Failure;
 /// What a connection is used for. Each use has its own, as long as there are enough: a long read never holds up a
 /// lease.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Use {
+pub(crate) enum Purpose {
     Lease,
     Read,
     Settle,
@@ -36,7 +36,7 @@ pub(crate) struct Connections {
 /// The place of one connection.
 #[derive(Default)]
 struct Slot {
-    live: Option<Live>,
+    connection: Option<Connection>,
     /// The epoch in which `live` was opened.
     epoch: u32,
     /// When a `read_only` server that lets this user write last caused a reconnect.
@@ -47,7 +47,7 @@ struct Slot {
 }
 
 /// A connection, and what is at its other end.
-pub(crate) struct Live {
+pub(crate) struct Connection {
     conn: Option<Conn>,
     pub(crate) server: Server,
     /// When it was last used.
@@ -65,14 +65,14 @@ pub(crate) struct Server {
 const RECONNECT_INTERVAL: Duration = Duration::from_secs(5);
 
 /// How long a connection may take to say goodbye.
-const GOODBYE: Duration = Duration::from_secs(1);
+const DISCONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 
-impl Drop for Live {
+impl Drop for Connection {
     /// Closes the connection, whatever is under way on it. The driver would wait for that without a limit.
     fn drop(&mut self) {
         if let (Some(conn), Ok(runtime)) = (self.conn.take(), tokio::runtime::Handle::try_current()) {
             runtime.spawn(async move {
-                if let Ok(Err(error)) = tokio::time::timeout(GOODBYE, conn.disconnect()).await {
+                if let Ok(Err(error)) = tokio::time::timeout(DISCONNECT_TIMEOUT, conn.disconnect()).await {
                     let error = Failure::from(error).into_error("disconnecting", "");
                     tracing::debug!(%error, "a database connection closed with an error");
                 }
@@ -81,10 +81,10 @@ impl Drop for Live {
     }
 }
 
-/// A connection in use. It goes back to its place by [`done`](Self::done); otherwise it is closed.
+/// A connection in use. It goes back to its place by [`finish`](Self::finish); otherwise it is closed.
 pub(crate) struct Session {
     slot: OwnedMutexGuard<Slot>,
-    live: Live,
+    connection: Connection,
     deadline: Instant,
     /// Whether the connection was made for this session.
     is_new: bool,
@@ -95,7 +95,7 @@ pub(crate) struct Session {
 
 /// What a statement answered.
 #[derive(Debug)]
-pub(crate) struct Answer {
+pub(crate) struct ResultSet {
     pub(crate) rows: Vec<Row>,
     /// How many rows it found to change.
     pub(crate) affected: u64,
@@ -117,25 +117,27 @@ impl Connections {
 
     /// Takes the connection for a use, making it if need be. All that is done with it must be done within `limit`,
     /// plus any time that the URL allows for connecting.
-    pub(crate) async fn session(&self, usage: Use, limit: Duration) -> Result<Session, Failure> {
+    pub(crate) async fn session(&self, purpose: Purpose, limit: Duration) -> Result<Session, Failure> {
         let latest = Instant::now() + limit + self.target.connect_timeout.unwrap_or_default();
-        let slot = self.slots[usage as usize % self.slots.len()].clone();
+        let slot = self.slots[purpose as usize % self.slots.len()].clone();
         let taken = tokio::time::timeout_at(latest, async {
             let mut slot = slot.lock_owned().await;
-            let longest = patience(self.lock_timeout) / 2;
+            let longest = idle_timeout(self.lock_timeout) / 2;
             let epoch = self.epoch.load(Ordering::Relaxed);
-            let kept =
-                slot.live.take().filter(|live| slot.epoch == epoch && live.used_at.elapsed() < longest);
+            let kept = slot
+                .connection
+                .take()
+                .filter(|connection| slot.epoch == epoch && connection.used_at.elapsed() < longest);
             slot.epoch = epoch;
             let is_new = kept.is_none();
-            let live = match kept {
-                Some(live) => live,
+            let connection = match kept {
+                Some(connection) => connection,
                 None => self.connect(&mut slot).await?,
             };
             let deadline = latest.min(Instant::now() + limit);
             Ok(Session {
                 slot,
-                live,
+                connection,
                 deadline,
                 is_new,
                 current_epoch: self.epoch.clone(),
@@ -146,13 +148,17 @@ impl Connections {
     }
 
     /// A session of its own, with nobody waiting for its place, for work that takes long.
-    pub(crate) async fn apart(&self, limit: Duration, lock_timeout: Duration) -> Result<Session, Failure> {
-        let live = open(&self.target, self.connect_timeout, lock_timeout).await?;
+    pub(crate) async fn dedicated(
+        &self,
+        limit: Duration,
+        lock_timeout: Duration,
+    ) -> Result<Session, Failure> {
+        let connection = open(&self.target, self.connect_timeout, lock_timeout).await?;
         let deadline = Instant::now() + limit;
         let slot = Arc::<Mutex<Slot>>::default().lock_owned().await;
         Ok(Session {
             slot,
-            live,
+            connection,
             deadline,
             is_new: true,
             current_epoch: self.epoch.clone(),
@@ -165,16 +171,16 @@ impl Connections {
         crate::connection::open::open(&self.target, self.connect_timeout).await
     }
 
-    async fn connect(&self, slot: &mut Slot) -> Result<Live, Failure> {
+    async fn connect(&self, slot: &mut Slot) -> Result<Connection, Failure> {
         if let Some(not_before) = slot.not_before {
             tokio::time::sleep_until(not_before).await;
         }
         // Noted beforehand: this future may be dropped while it waits.
         slot.failures = slot.failures.saturating_add(1);
         slot.not_before = Some(Instant::now() + pause(slot.failures));
-        let live = open(&self.target, self.connect_timeout, self.lock_timeout).await?;
+        let connection = open(&self.target, self.connect_timeout, self.lock_timeout).await?;
         (slot.failures, slot.not_before) = (0, None);
-        Ok(live)
+        Ok(connection)
     }
 }
 
@@ -186,24 +192,24 @@ fn pause(failures: u32) -> Duration {
 }
 
 /// Makes a connection and sets up its session.
-async fn open(target: &Target, limit: Duration, lock_timeout: Duration) -> Result<Live, Failure> {
+async fn open(target: &Target, limit: Duration, lock_timeout: Duration) -> Result<Connection, Failure> {
     let conn = crate::connection::open::open(target, limit).await?;
     let server = Server { is_mariadb: false, version: (0, 0) };
-    let mut live = Live { conn: Some(conn), server, used_at: Instant::now() };
+    let mut connection = Connection { conn: Some(conn), server, used_at: Instant::now() };
     let set_up = tokio::time::timeout(limit, async {
-        let version = live.ask("SELECT VERSION()").await?.pop();
-        let version = version.and_then(|mut answer| answer.rows.pop()).and_then(|mut row| row.take(0));
-        live.server = Server::parse(&version.unwrap_or_else(String::new))?;
-        live.ask(&session_settings(lock_timeout)).await?;
+        let version = connection.query("SELECT VERSION()").await?.pop();
+        let version = version.and_then(|mut result| result.rows.pop()).and_then(|mut row| row.take(0));
+        connection.server = Server::parse(&version.unwrap_or_else(String::new))?;
+        connection.query(&session_settings(lock_timeout)).await?;
         Ok::<_, Failure>(())
     });
     set_up.await.unwrap_or(Err(Failure::TimedOut))?;
-    Ok(live)
+    Ok(connection)
 }
 
 /// How long the server waits for us to go on before it ends a session. A relay that is frozen or cut off in the middle of a
 /// transaction holds locks that hide its lanes from others; the server would wait for hours.
-fn patience(lock_timeout: Duration) -> Duration {
+fn idle_timeout(lock_timeout: Duration) -> Duration {
     Duration::from_secs(lock_timeout.mul_f64(2.0).as_secs().max(1) + 1)
 }
 
@@ -211,12 +217,12 @@ fn patience(lock_timeout: Duration) -> Duration {
 /// off without an error. READ COMMITTED, which takes no gap locks. A statement that stops coming or whose answer is not
 /// taken ends with its connection.
 fn session_settings(lock_timeout: Duration) -> String {
-    let (seconds, patience) = (lock_timeout.as_secs().max(1), patience(lock_timeout).as_secs());
+    let (seconds, idle_timeout) = (lock_timeout.as_secs().max(1), idle_timeout(lock_timeout).as_secs());
     format!(
         "SET SESSION TRANSACTION ISOLATION LEVEL READ COMMITTED; SET NAMES utf8mb4; \
          SET SESSION time_zone = '+00:00', SESSION autocommit = 1, \
          SESSION sql_mode = 'STRICT_ALL_TABLES,NO_ENGINE_SUBSTITUTION,ERROR_FOR_DIVISION_BY_ZERO', \
-         SESSION wait_timeout = {patience}, SESSION net_read_timeout = 10, SESSION net_write_timeout = 10, \
+         SESSION wait_timeout = {idle_timeout}, SESSION net_read_timeout = 10, SESSION net_write_timeout = 10, \
          SESSION sql_safe_updates = 0, SESSION sql_select_limit = DEFAULT, \
          SESSION innodb_lock_wait_timeout = {seconds}, SESSION lock_wait_timeout = {seconds}"
     )
@@ -229,8 +235,8 @@ impl Server {
         let mut numbers =
             version.split(|it: char| !it.is_ascii_digit()).map(|part| part.parse().unwrap_or(0));
         let server = Self { is_mariadb, version: (numbers.next().unwrap_or(0), numbers.next().unwrap_or(0)) };
-        let (least, name) = if is_mariadb { ((10, 6), "MariaDB 10.6") } else { ((8, 0), "MySQL 8.0") };
-        if server.version < least {
+        let (minimum, name) = if is_mariadb { ((10, 6), "MariaDB 10.6") } else { ((8, 0), "MySQL 8.0") };
+        if server.version < minimum {
             let text = format!("the server is {version:?}; posthaste works with {name} and later");
             return Err(Error::new(ErrorKind::InvalidInput, text).into());
         }
@@ -238,51 +244,51 @@ impl Server {
     }
 }
 
-impl Live {
+impl Connection {
     /// Sends statements in one round trip, and takes all of their answers.
-    async fn ask(&mut self, sql: &str) -> Result<Vec<Answer>, mysql_async::Error> {
+    async fn query(&mut self, sql: &str) -> Result<Vec<ResultSet>, mysql_async::Error> {
         let Some(conn) = self.conn.as_mut() else {
             return Err(mysql_async::DriverError::ConnectionClosed.into());
         };
-        let (answers, result) = ask(conn, sql).await;
-        result.map(|()| answers)
+        let (results, result) = query(conn, sql).await;
+        result.map(|()| results)
     }
 }
 
 /// Sends statements on a connection in one round trip. Returns the answers that came before an error, if there was one.
-pub(crate) async fn ask<Q: Queryable>(
+pub(crate) async fn query<Q: Queryable>(
     conn: &mut Q,
     sql: &str,
-) -> (Vec<Answer>, Result<(), mysql_async::Error>) {
-    let mut answers = Vec::new();
+) -> (Vec<ResultSet>, Result<(), mysql_async::Error>) {
+    let mut results = Vec::new();
     let mut result = match conn.query_iter(sql).await {
         Ok(result) => result,
-        Err(error) => return (answers, Err(error)),
+        Err(error) => return (results, Err(error)),
     };
     loop {
         // An answer without rows is here as a whole, and taking it moves on to the next: what fails then is that one.
         let (has_rows, is_last) = (!result.columns_ref().is_empty(), result.is_empty());
         if !has_rows {
-            answers.push(Answer { rows: Vec::new(), affected: result.affected_rows() });
+            results.push(ResultSet { rows: Vec::new(), affected: result.affected_rows() });
         }
         match result.collect::<Row>().await {
-            Ok(rows) if has_rows => answers.push(Answer { rows, affected: 0 }),
+            Ok(rows) if has_rows => results.push(ResultSet { rows, affected: 0 }),
             Ok(_) => {}
-            Err(error) => return (answers, Err(error)),
+            Err(error) => return (results, Err(error)),
         }
         if is_last {
-            return (answers, Ok(()));
+            return (results, Ok(()));
         }
         if result.is_empty() {
             // If another one was moved to, it is the last, and without rows, or an error that was kept for whoever asks.
             let affected = result.affected_rows();
             if let Err(error) = result.collect::<Row>().await {
-                return (answers, Err(error));
+                return (results, Err(error));
             }
             if !has_rows {
-                answers.push(Answer { rows: Vec::new(), affected });
+                results.push(ResultSet { rows: Vec::new(), affected });
             }
-            return (answers, Ok(()));
+            return (results, Ok(()));
         }
     }
 }
@@ -290,7 +296,7 @@ pub(crate) async fn ask<Q: Queryable>(
 impl Session {
     /// Which server it is.
     pub(crate) fn server(&self) -> Server {
-        self.live.server
+        self.connection.server
     }
 
     /// Whether the connection was made for this session.
@@ -315,14 +321,14 @@ impl Session {
     }
 
     /// Sends statements in one round trip, within the session's time.
-    pub(crate) async fn ask(&mut self, sql: &str) -> Result<Vec<Answer>, Failure> {
+    pub(crate) async fn query(&mut self, sql: &str) -> Result<Vec<ResultSet>, Failure> {
         if !std::mem::take(&mut self.checks_primary) {
             return self.send(sql).await;
         }
         let checked =
             format!("SELECT @@global.read_only AS server, @@global.innodb_read_only AS engine;{sql}");
-        let mut answers = self.send(&checked).await?.into_iter();
-        let flags = answers.next().ok_or_else(nothing_came_back)?.rows;
+        let mut results = self.send(&checked).await?.into_iter();
+        let flags = results.next().ok_or_else(missing_result)?.rows;
         let is_set = |flag| first::<String>(&flags, flag).map(|value| !matches!(value.as_str(), "0" | "OFF"));
         if is_set("engine")? {
             let text =
@@ -330,7 +336,7 @@ impl Session {
             return Err(Error::new(ErrorKind::ReadOnly, text).into());
         }
         if !is_set("server")? {
-            return Ok(answers.collect());
+            return Ok(results.collect());
         }
         // This fails unless the user is exempt from `read_only`. Then no error will ever reveal a switchover.
         self.send("START TRANSACTION READ WRITE;COMMIT").await?;
@@ -347,35 +353,35 @@ impl Session {
         self.current_epoch.fetch_max(self.slot.epoch.saturating_add(1), Ordering::Relaxed);
     }
 
-    async fn send(&mut self, sql: &str) -> Result<Vec<Answer>, Failure> {
-        match tokio::time::timeout_at(self.deadline, self.live.ask(sql)).await {
+    async fn send(&mut self, sql: &str) -> Result<Vec<ResultSet>, Failure> {
+        match tokio::time::timeout_at(self.deadline, self.connection.query(sql)).await {
             Ok(result) => Ok(result?),
             Err(_elapsed) => Err(Failure::TimedOut),
         }
     }
 
     /// Sends statements, and takes the rows of the one at this place.
-    pub(crate) async fn rows_of(&mut self, sql: &str, place: usize) -> Result<Vec<Row>, Failure> {
-        let mut answers = self.ask(sql).await?;
-        if place < answers.len() { Ok(answers.swap_remove(place).rows) } else { Err(nothing_came_back()) }
+    pub(crate) async fn rows_at(&mut self, sql: &str, index: usize) -> Result<Vec<Row>, Failure> {
+        let mut results = self.query(sql).await?;
+        if index < results.len() { Ok(results.swap_remove(index).rows) } else { Err(missing_result()) }
     }
 
     /// Sends one statement, and takes its rows.
     pub(crate) async fn rows(&mut self, sql: &str) -> Result<Vec<Row>, Failure> {
-        self.rows_of(sql, 0).await
+        self.rows_at(sql, 0).await
     }
 
     /// The session is over: the connection goes back to its place unless the result puts it in doubt. What is left open
     /// of a transaction is rolled back.
-    pub(crate) async fn done<T>(mut self, result: Result<T, Failure>) -> Result<T, Failure> {
-        self.live.used_at = Instant::now();
+    pub(crate) async fn finish<T>(mut self, result: Result<T, Failure>) -> Result<T, Failure> {
+        self.connection.used_at = Instant::now();
         match &result {
-            Ok(_) => self.slot.live = Some(self.live),
+            Ok(_) => self.slot.connection = Some(self.connection),
             Err(failure) if failure.is_read_only() => self.retire_connections(),
             Err(failure) if failure.is_fatal() => {}
             Err(_) => {
-                if self.ask("ROLLBACK").await.is_ok() {
-                    self.slot.live = Some(self.live);
+                if self.query("ROLLBACK").await.is_ok() {
+                    self.slot.connection = Some(self.connection);
                 }
             }
         }
@@ -384,8 +390,8 @@ impl Session {
 }
 
 /// An error for an operation that gave no row where it must.
-pub(crate) fn nothing_came_back() -> Failure {
-    Failure::Ours(Error::new(ErrorKind::Database, "the database returned no row"))
+pub(crate) fn missing_result() -> Failure {
+    Failure::Mapped(Error::new(ErrorKind::Database, "the database returned no row"))
 }
 
 /// The value of a column that must be there.
@@ -393,7 +399,7 @@ pub(crate) fn get<T: mysql_async::prelude::FromValue>(row: &Row, column: &str) -
     let value = row.get_opt::<T, _>(column);
     value.and_then(Result::ok).ok_or_else(|| {
         let text = format!("the database returned a missing or unreadable {column}");
-        Failure::Ours(Error::new(ErrorKind::Database, text))
+        Failure::Mapped(Error::new(ErrorKind::Database, text))
     })
 }
 
@@ -402,13 +408,13 @@ pub(crate) fn get_uuid(row: &Row, column: &str) -> Result<uuid::Uuid, Failure> {
     let bytes: Vec<u8> = get(row, column)?;
     uuid::Uuid::from_slice(&bytes).map_err(|source| {
         let text = format!("the database returned a {column} that is not a UUID");
-        Failure::Ours(Error::new(ErrorKind::Database, text).with_source(source))
+        Failure::Mapped(Error::new(ErrorKind::Database, text).with_source(source))
     })
 }
 
 /// The first value of a column of rows, as of an aggregate.
 pub(crate) fn first<T: mysql_async::prelude::FromValue>(rows: &[Row], column: &str) -> Result<T, Failure> {
-    get(rows.first().ok_or_else(nothing_came_back)?, column)
+    get(rows.first().ok_or_else(missing_result)?, column)
 }
 
 #[cfg(test)]
@@ -416,7 +422,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn servers_are_told_apart() {
+    fn server_version_is_parsed_and_checked() {
         let mysql = Server::parse("8.0.36-0ubuntu0.22.04.1").unwrap();
         assert_eq!(mysql, Server { is_mariadb: false, version: (8, 0) });
         let mariadb = Server::parse("10.11.6-MariaDB-0+deb12u1").unwrap();

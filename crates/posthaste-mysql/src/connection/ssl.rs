@@ -60,7 +60,7 @@ const MODES: &[(&str, &[(&str, SslMode)])] = &[
 ];
 
 /// Boolean parameters, and the modes that true and false ask for.
-const SWITCHES: &[(&str, SslMode, Option<SslMode>)] = &[
+const BOOLEANS: &[(&str, SslMode, Option<SslMode>)] = &[
     ("useSSL", Required, Some(Disabled)),
     ("requireSSL", Required, None),
     ("verifyServerCertificate", VerifyCa, None),
@@ -107,7 +107,7 @@ fn requested_mode(parameters: &mut Parameters) -> Result<Option<SslMode>, Error>
     for (name, choices) in MODES {
         mode = mode.max(parameters.take_choice(name, choices)?);
     }
-    for (name, if_true, if_false) in SWITCHES {
+    for (name, if_true, if_false) in BOOLEANS {
         mode =
             mode.max(parameters.take_bool(name)?.and_then(|on| if on { Some(*if_true) } else { *if_false }));
     }

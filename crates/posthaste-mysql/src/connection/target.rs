@@ -132,7 +132,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn urls_are_taken_apart() {
+    fn url_components_are_parsed() {
         let target =
             Target::parse("mariadb://us%40er:p%3Ass@db.example:3311/shop?ssl-mode=REQUIRED").unwrap();
         assert_eq!(target.database, "shop");
@@ -155,7 +155,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_wrong_is_said_without_the_password() {
+    fn errors_omit_the_password() {
         for url in [
             "postgres://u:secret@h/d",
             "mysql://u:secret@h",
@@ -172,19 +172,19 @@ mod tests {
     }
 
     #[test]
-    fn no_damaged_url_panics_or_shows_its_password() {
+    fn malformed_urls_neither_panic_nor_reveal_the_password() {
         let valid = [
             "mysql://ann:Geh3im@db.example:3311/shop?ssl-mode=REQUIRED",
             "mariadb://us%40er:Geh3im@[::1]/d?socket=%2Ftmp%2Fs&ssl-mode=verify_ca&ssl-ca=/no/such/file",
         ];
         // Damage may have put it where the name of an option stands, which may be quoted.
-        let in_its_place = |url: &str| {
+        let is_in_userinfo = |url: &str| {
             url.matches("Geh3im").count() == 1
-                && url.split('?').next().is_some_and(|place| place.contains(":Geh3im@"))
+                && url.split('?').next().is_some_and(|authority| authority.contains(":Geh3im@"))
         };
         posthaste_testkit::damaged_text(&valid, |url| {
             if let Err(error) = Target::parse(url) {
-                assert!(!in_its_place(url) || !format!("{error:?} {error}").contains("Geh3im"), "{error}");
+                assert!(!is_in_userinfo(url) || !format!("{error:?} {error}").contains("Geh3im"), "{error}");
             }
         });
     }
@@ -193,7 +193,7 @@ mod tests {
     fn neither_options_nor_stores_show_their_password() {
         let options = crate::MySqlOptions::new("mysql://ann:Geh3im@127.0.0.1:1/d");
         let store = crate::MySqlStore::new(options.clone()).unwrap();
-        let said = format!("{options:?} {store:?} {:?}", store.outbox());
-        assert!(!said.contains("Geh3im"), "{said}");
+        let output = format!("{options:?} {store:?} {:?}", store.outbox());
+        assert!(!output.contains("Geh3im"), "{output}");
     }
 }

@@ -30,11 +30,11 @@ async fn connect_over<S>(mut server: S, target: &Target) -> Result<Conn, Error>
 where
     S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
 {
-    let entrance = Entrance::bind()?;
+    let socket = LocalSocket::bind()?;
     let opts =
-        OptsBuilder::from_opts(target.opts.clone()).socket(Some(&entrance.path)).ssl_opts(SslOpts::default());
+        OptsBuilder::from_opts(target.opts.clone()).socket(Some(&socket.path)).ssl_opts(SslOpts::default());
     let handshake = async move {
-        let mut driver = entrance.accept().await?;
+        let mut driver = socket.accept().await?;
         driver.write_all(&read_packet(&mut server).await?).await?;
         let request = read_packet(&mut driver).await?;
         // Anything else could be a login, which must not leave unencrypted.
@@ -86,12 +86,12 @@ async fn read_packet(stream: &mut (impl AsyncRead + Unpin)) -> io::Result<Vec<u8
 }
 
 /// The socket that the driver connects to.
-struct Entrance {
+struct LocalSocket {
     listener: UnixListener,
     path: String,
 }
 
-impl Entrance {
+impl LocalSocket {
     /// An abstract socket needs no writable file system.
     const IS_ABSTRACT: bool = cfg!(target_os = "linux");
 
@@ -107,17 +107,17 @@ impl Entrance {
 
     /// Accepts only this process: another one could log in with our client certificate.
     async fn accept(self) -> io::Result<UnixStream> {
-        let ours = UnixStream::pair()?.0.peer_cred()?;
+        let own_credentials = UnixStream::pair()?.0.peer_cred()?;
         loop {
             let (stream, _) = self.listener.accept().await?;
-            if stream.peer_cred().is_ok_and(|peer| peer == ours) {
+            if stream.peer_cred().is_ok_and(|peer| peer == own_credentials) {
                 return Ok(stream);
             }
         }
     }
 }
 
-impl Drop for Entrance {
+impl Drop for LocalSocket {
     fn drop(&mut self) {
         if !Self::IS_ABSTRACT {
             // A leftover socket file is harmless.

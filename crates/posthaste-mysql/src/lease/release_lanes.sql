@@ -1,2 +1,2 @@
 -- Gives lanes back.
-UPDATE {outbox_lane} FORCE INDEX (PRIMARY) SET owner = NULL, token = token + 1 WHERE (:holds) AND lane >= 0 AND owner = :relay
+UPDATE {outbox_lane} FORCE INDEX (PRIMARY) SET owner = NULL, token = token + 1 WHERE (:assignments) AND lane >= 0 AND owner = :relay

@@ -8,16 +8,16 @@ use tokio::time::Instant;
 use uuid::Uuid;
 
 use crate::maintenance::partitions::ddl::{check_lock_name, release_lock, take_lock};
-use crate::maintenance::retention::{DEAD, Looked, PROCESSED};
+use crate::maintenance::retention::{DEAD, PROCESSED, SettledRange};
 use crate::store::handle::{Inner, MySqlStore};
 
 /// How many messages a pass deletes at most, if nothing is said.
-const LIMIT: usize = 10_000;
+const DEFAULT_LIMIT: usize = 10_000;
 /// How long a pass may take.
-const LONGEST: Duration = Duration::from_hours(1);
-const DOING: &str = "cleaning up";
+const MAX_DURATION: Duration = Duration::from_hours(1);
+const OPERATION: &str = "cleaning up";
 /// How many rows are looked at in one step.
-const STEP: usize = 2_000;
+const SCAN_LIMIT: usize = 2_000;
 
 /// Settings for retention cleanup.
 ///
@@ -45,7 +45,7 @@ pub struct Cleanup {
 impl Cleanup {
     /// Creates default settings for a retention period.
     pub fn new(retention: Duration) -> Self {
-        Self { retention, limit: LIMIT, include_dead: false, lock_name: None }
+        Self { retention, limit: DEFAULT_LIMIT, include_dead: false, lock_name: None }
     }
 
     /// Sets the maximum number of messages to delete per pass. Zero selects 10,000.
@@ -107,12 +107,12 @@ impl MySqlStore {
         let name = name.unwrap_or_else(|| self.0.table.lock_name("outbox:cleanup:"));
         check_lock_name(&name)?;
         // The lock ends with this connection.
-        let session = self.0.connections.apart(LONGEST, self.0.options.statement_timeout).await;
+        let session = self.0.connections.dedicated(MAX_DURATION, self.0.options.statement_timeout).await;
         let mut session = session.map_err(|failure| self.0.cleanup_error(failure))?;
         let ours = take_lock(&mut session, &name).await.map_err(|failure| self.0.cleanup_error(failure))?;
         let (mut processed, mut dead) = (Deleted::default(), Deleted::default());
         if ours {
-            let limit = if cleanup.limit == 0 { LIMIT } else { cleanup.limit };
+            let limit = if cleanup.limit == 0 { DEFAULT_LIMIT } else { cleanup.limit };
             processed = self.0.sweep(PROCESSED, cleanup.retention, limit).await?;
             if cleanup.include_dead {
                 dead = self.0.sweep(DEAD, cleanup.retention, limit - processed.rows).await?;
@@ -156,13 +156,13 @@ impl MySqlStore {
 
 impl Inner {
     /// Deletes at most so many old rows of a status, walking them in the order of their ids.
-    async fn sweep(&self, status: i8, retention: Duration, most: usize) -> Result<Deleted, Error> {
+    async fn sweep(&self, status: i8, retention: Duration, max_rows: usize) -> Result<Deleted, Error> {
         let (mut deleted, mut after) = (Deleted::default(), Uuid::nil());
-        while deleted.rows < most {
-            let Looked { old, last } = self.look(status, after, retention, STEP).await?;
-            let free = old.into_iter().filter(|(_, parked)| status == PROCESSED || !parked);
-            let ids: Vec<_> = free.map(|(id, _)| id).collect();
-            deleted += self.delete_settled(status, &ids, retention, most - deleted.rows).await?;
+        while deleted.rows < max_rows {
+            let SettledRange { expired, last } = self.select(status, after, retention, SCAN_LIMIT).await?;
+            let deletable = expired.into_iter().filter(|(_, parked)| status == PROCESSED || !parked);
+            let ids: Vec<_> = deletable.map(|(id, _)| id).collect();
+            deleted += self.delete_settled(status, &ids, retention, max_rows - deleted.rows).await?;
             let Some(last) = last else { break };
             after = last;
         }
@@ -170,6 +170,6 @@ impl Inner {
     }
 
     fn cleanup_error(&self, failure: crate::error::Failure) -> Error {
-        failure.into_error(DOING, &format!("SELECT and DELETE on {}", self.table))
+        failure.into_error(OPERATION, &format!("SELECT and DELETE on {}", self.table))
     }
 }

@@ -6,21 +6,21 @@ use std::sync::atomic::Ordering;
 use posthaste::Error;
 use posthaste::dialect::checks::multi_primary_warning;
 
-use crate::connection::session::{Use, get};
+use crate::connection::session::{Purpose, get};
 use crate::store::handle::Inner;
 
-const DOING: &str = "checking the server";
+const OPERATION: &str = "checking the server";
 
 impl Inner {
     pub(crate) async fn statement_binlog(&self) -> Result<Option<String>, Error> {
-        let rows = self.run(Use::Other, DOING, &self.sql.statement_binlog.text()).await?;
+        let rows = self.run(Purpose::Other, OPERATION, &self.sql.statement_binlog.text()).await?;
         let warning = "relays cannot write to a logged database with binlog_format=STATEMENT; run \
                        `SET GLOBAL binlog_format = 'ROW'` (or 'MIXED') and change the server's configuration to match";
         Ok(rows.first().map(|_| warning.to_owned()))
     }
 
     pub(crate) async fn multi_primary(&self) -> Result<Option<String>, Error> {
-        let rows = self.run(Use::Other, DOING, include_str!("multi_primary_settings.sql")).await?;
+        let rows = self.run(Purpose::Other, OPERATION, include_str!("multi_primary_settings.sql")).await?;
         self.has_warned.store(true, Ordering::Relaxed);
         let variable = |row| Some((get(row, "Variable_name").ok()?, get(row, "Value").ok()?));
         Ok(multi_primary_sign(&rows.iter().filter_map(variable).collect()).map(multi_primary_warning))

@@ -9,9 +9,9 @@ use posthaste::ops::store::{Enqueued, ScanPage, ScanRequest, Source};
 use posthaste::{Error, MessageId};
 use uuid::Uuid;
 
-use crate::connection::session::{Use, first, get, get_uuid};
+use crate::connection::session::{Purpose, first, get, get_uuid};
 use crate::error::Failure;
-use crate::store::admin::to_info;
+use crate::store::admin::decode_info;
 use crate::store::handle::Inner;
 use crate::table::value::{Literal, bytes, lane, limit, list, micros, text, time, uuid};
 
@@ -19,30 +19,32 @@ use crate::table::value::{Literal, bytes, lane, limit, list, micros, text, time,
 const COUNT_LAG_MILLIS: i64 = 1_000;
 
 pub(crate) async fn scan(store: &Inner, request: &ScanRequest) -> Result<ScanPage, Error> {
-    const DOING: &str = "listing";
-    let error = |failure| store.error(DOING, failure);
-    let mut edge = None;
+    const OPERATION: &str = "listing";
+    let error = |failure| store.error(OPERATION, failure);
+    let mut bound = None;
     if !matches!(request.source, Source::Ids(_)) {
-        let rows = store.run(Use::Other, DOING, &store.sql.scan_edge.bind(&values(request, None))).await?;
-        edge = rows.first().map(|row| get_uuid(row, "id")).transpose().map_err(error)?;
+        let rows = store
+            .run(Purpose::Other, OPERATION, &store.sql.search_bound.bind(&values(request, None)))
+            .await?;
+        bound = rows.first().map(|row| get_uuid(row, "id")).transpose().map_err(error)?;
     }
-    let sql = store.order(DOING).await?.bind(&store.sql.scan, &values(request, edge));
-    let rows = store.run(Use::Other, DOING, &sql).await?;
-    let entries = rows.iter().map(to_entry).collect::<Result<_, _>>().map_err(error)?;
-    Ok(ScanPage::by_id(request, entries, edge))
+    let sql = store.order(OPERATION).await?.bind(&store.sql.search, &values(request, bound));
+    let rows = store.run(Purpose::Other, OPERATION, &sql).await?;
+    let entries = rows.iter().map(decode_entry).collect::<Result<_, _>>().map_err(error)?;
+    Ok(ScanPage::by_id(request, entries, bound))
 }
 
 /// The values of `search.sql` and `search_bound.sql`.
-pub(crate) fn values(request: &ScanRequest, edge: Option<Uuid>) -> [(&'static str, Literal); 8] {
-    let ((index, source), (low, high)) = (source(request), request.id_range(edge));
+pub(crate) fn values(request: &ScanRequest, bound: Option<Uuid>) -> [(&'static str, Literal); 8] {
+    let ((index, source), (low, high)) = (source(request), request.id_range(bound));
     [
-        ("index", Literal::made(index.to_owned())),
-        ("source", Literal::made(source)),
-        ("conditions", Literal::made(conditions(request))),
+        ("index", Literal::raw(index.to_owned())),
+        ("source", Literal::raw(source)),
+        ("conditions", Literal::raw(conditions(request))),
         ("low", uuid(low)),
         ("high", uuid(high)),
         ("start", uuid(request.start_id())),
-        ("direction", Literal::made(if request.descending { "DESC" } else { "ASC" }.to_owned())),
+        ("direction", Literal::raw(if request.descending { "DESC" } else { "ASC" }.to_owned())),
         ("offset", limit(request.rows.saturating_sub(1))),
     ]
 }
@@ -105,9 +107,9 @@ fn has_key(key: &str) -> String {
     )
 }
 
-fn to_entry(row: &Row) -> Result<Entry, Failure> {
+fn decode_entry(row: &Row) -> Result<Entry, Failure> {
     let binary = |column| get::<Option<Vec<u8>>>(row, column);
-    let mut entry = Entry::new(to_info(row)?, lane(get(row, "lane")?), get(row, "major")?);
+    let mut entry = Entry::new(decode_info(row)?, lane(get(row, "lane")?), get(row, "major")?);
     entry.idempotency_key = binary("idempotency_key")?.filter(|key| !key.is_empty()).map(key_from_bytes);
     entry.blocked_by =
         binary("blocked_by")?.and_then(|id| Uuid::from_slice(&id).ok()).map(MessageId::from_stored);
@@ -118,12 +120,12 @@ fn to_entry(row: &Row) -> Result<Entry, Failure> {
 
 /// The mark is a time in milliseconds.
 pub(crate) async fn count_enqueued(store: &Inner, mark: Option<i64>) -> Result<Enqueued, Error> {
-    const DOING: &str = "counting";
-    let error = |failure| store.error(DOING, failure);
-    let clock = store.run(Use::Other, DOING, &store.sql.clock.text()).await?;
+    const OPERATION: &str = "counting";
+    let error = |failure| store.error(OPERATION, failure);
+    let clock = store.run(Purpose::Other, OPERATION, &store.sql.clock.text()).await?;
     let until = first::<i64>(&clock, "now").map_err(error)? / 1_000 - COUNT_LAG_MILLIS;
     let id_at = |millis: i64| uuid(Uuid::from_u128(u128::try_from(millis).unwrap_or(0) << 80));
     let range = [("low", id_at(mark.unwrap_or(until))), ("high", id_at(until))];
-    let rows = store.run(Use::Other, DOING, &store.sql.count_enqueued.bind(&range)).await?;
+    let rows = store.run(Purpose::Other, OPERATION, &store.sql.count_enqueued.bind(&range)).await?;
     Ok(Enqueued::new(first(&rows, "total").map_err(error)?, until))
 }

@@ -11,7 +11,7 @@ use crate::schema::layout;
 use crate::settle::row;
 use crate::table::order::Order;
 use crate::table::sql::Sql;
-use crate::table::value::{Literal, behind, created_ts, int, limit, list, position, time, uuid};
+use crate::table::value::{Literal, after_id, created_ts, int, limit, list, position, time, uuid};
 use posthaste::dialect::MySqlTable;
 
 const URLS: [(&str, &str); 2] = [
@@ -25,7 +25,7 @@ fn ids() -> Vec<Uuid> {
 
 /// The hot statements with values, and the indexes that each may use on the outbox.
 fn statements(sql: &Sql, order: Order) -> Vec<(&'static str, String, &'static [&'static str])> {
-    let made = |sql: &str| Literal::made(sql.to_owned());
+    let raw = |sql: &str| Literal::raw(sql.to_owned());
     let lanes = ("lanes", list((0..64).map(int)));
     let named = [("ids", list(ids().into_iter().map(uuid))), ("from", int(0)), ("until", int(i64::MAX / 2))];
     let rows = ("rows", list(ids().into_iter().map(row)));
@@ -36,16 +36,16 @@ fn statements(sql: &Sql, order: Order) -> Vec<(&'static str, String, &'static [&
                 &[
                     ("scan", int(0)),
                     ("lane", int(lane)),
-                    ("most", limit(100)),
-                    ("stretch", order.between(Some(position(1, Uuid::nil())), None)),
-                    ("key_columns", made("")),
-                    ("hashes", made("1, 2")),
+                    ("limit", limit(100)),
+                    ("range", order.between(Some(position(1, Uuid::nil())), None)),
+                    ("key_columns", raw("")),
+                    ("hashes", raw("1, 2")),
                 ],
             )
         };
-        made(&(0..64).map(arm).collect::<Vec<_>>().join(" UNION ALL "))
+        raw(&(0..64).map(arm).collect::<Vec<_>>().join(" UNION ALL "))
     };
-    let (largest, all) = (("largest", limit(16_384)), ("wanted", made("TRUE")));
+    let (largest, all) = (("max_payload", limit(16_384)), ("wanted", raw("TRUE")));
     let wanted = [rows.clone(), largest, all, ("with_blocker", int(1))];
     let outcomes = ids().into_iter().map(|id| {
         format!(
@@ -54,27 +54,28 @@ fn statements(sql: &Sql, order: Order) -> Vec<(&'static str, String, &'static [&
             created_ts(id)
         )
     });
-    let outcomes = made(&outcomes.collect::<Vec<_>>().join(" UNION ALL "));
-    let look = [("status", int(1)), ("behind", behind(Uuid::nil())), ("age", int(1)), ("most", limit(1_000))];
+    let outcomes = raw(&outcomes.collect::<Vec<_>>().join(" UNION ALL "));
+    let retention =
+        [("status", int(1)), ("after", after_id(Uuid::nil())), ("age", int(1)), ("limit", limit(1_000))];
     let scan_of = |source| {
         let mut request = ScanRequest::default();
         request.source = source;
-        order.bind(&sql.scan, &crate::ops::search::values(&request, Some(ids()[7])))
+        order.bind(&sql.search, &crate::ops::search::values(&request, Some(ids()[7])))
     };
     let one = ids()[0];
     let mut all: Vec<(_, _, &[&str])> = vec![
-        ("probe", sql.probe.bind(std::slice::from_ref(&lanes)), &["posthaste_ready"]),
+        ("probe", sql.probe_lanes.bind(std::slice::from_ref(&lanes)), &["posthaste_ready"]),
         ("any_scheduled", sql.any_scheduled.text(), &["posthaste_held"]),
-        ("read_lanes", sql.read_lanes.bind(&[lanes]), &["posthaste_ready"]),
-        ("places", arms(&sql.places).as_sql().to_owned(), &["posthaste_ready"]),
+        ("read_lanes", sql.lane_revisions.bind(&[lanes]), &["posthaste_ready"]),
+        ("places", arms(&sql.ready_entries).as_sql().to_owned(), &["posthaste_ready"]),
         ("due_by_time", arms(&sql.due_by_time).as_sql().to_owned(), &["posthaste_ready"]),
         ("scheduled_by_key", arms(&sql.scheduled_by_key).as_sql().to_owned(), &["posthaste_held"]),
-        ("payloads", sql.payloads.bind(&named), &["PRIMARY"]),
-        ("walk", order.bind(&sql.walk, &[("most", limit(4_096))]), &["posthaste_ready"]),
-        ("rows", order.bind(&sql.rows, &wanted), &["PRIMARY", "posthaste_held"]),
-        ("settle_processed", sql.settle_processed.bind(std::slice::from_ref(&rows)), &["PRIMARY"]),
-        ("settle_delete", sql.settle_delete.bind(std::slice::from_ref(&rows)), &["PRIMARY"]),
-        ("settle", sql.settle.bind(&[("outcomes", outcomes)]), &["PRIMARY"]),
+        ("payloads", sql.load_payloads.bind(&named), &["PRIMARY"]),
+        ("walk", order.bind(&sql.pending_entries, &[("limit", limit(4_096))]), &["posthaste_ready"]),
+        ("rows", order.bind(&sql.load_rows, &wanted), &["PRIMARY", "posthaste_held"]),
+        ("settle_processed", sql.mark_processed.bind(std::slice::from_ref(&rows)), &["PRIMARY"]),
+        ("settle_delete", sql.delete_settled.bind(std::slice::from_ref(&rows)), &["PRIMARY"]),
+        ("settle", sql.apply_outcomes.bind(&[("outcomes", outcomes)]), &["PRIMARY"]),
         (
             "begin_attempt",
             sql.begin_attempt.bind(&[
@@ -84,10 +85,10 @@ fn statements(sql: &Sql, order: Order) -> Vec<(&'static str, String, &'static [&
             ]),
             &["PRIMARY"],
         ),
-        ("purge_look", sql.purge_look.bind(&look), &["idx_status_id"]),
+        ("purge_look", sql.settled_rows.bind(&retention), &["idx_status_id"]),
         (
             "purge_delete",
-            sql.purge_delete.bind(&[rows.clone(), look[0].clone(), look[2].clone()]),
+            sql.delete_expired.bind(&[rows.clone(), retention[0].clone(), retention[2].clone()]),
             &["PRIMARY"],
         ),
         ("redrive", sql.redrive.bind(std::slice::from_ref(&rows)), &["PRIMARY"]),
@@ -107,7 +108,7 @@ fn locks(name: &str) -> bool {
     ["settle", "begin_attempt", "purge_delete", "redrive", "discard"].iter().any(|it| name.starts_with(it))
 }
 
-async fn check(conn: &mut Conn, sql: &Sql, order: Order, what: &str) {
+async fn check(conn: &mut Conn, sql: &Sql, order: Order, state: &str) {
     let version: String = conn.query_first("SELECT VERSION()").await.unwrap().unwrap();
     let explain = if version.contains("MariaDB") { "EXPLAIN" } else { "EXPLAIN FORMAT=TRADITIONAL" };
     for (name, statement, indexes) in statements(sql, order) {
@@ -124,21 +125,21 @@ async fn check(conn: &mut Conn, sql: &Sql, order: Order, what: &str) {
             let (access, key) = (text(row, "type").unwrap_or_default(), text(row, "key").unwrap_or_default());
             // A walk along the primary key is what a list of everything is. And where a table is empty this very moment (the
             // server counts rows as they come), a read may as well walk the index that it is told to take.
-            let is_walk = name == "list" || (what == "an empty" && !locks(name));
+            let may_scan = name == "list" || (state == "an empty" && !locks(name));
             let is_sound = ["range", "ref", "eq_ref", "const"].contains(&access.as_str())
-                || (is_walk && access == "index");
+                || (may_scan && access == "index");
             assert!(
                 indexes.contains(&key.as_str()) && is_sound,
-                "{version}, {what} table, {order:?}: {name} reads {table} by {access} of {key:?}"
+                "{version}, {state} table, {order:?}: {name} reads {table} by {access} of {key:?}"
             );
             let extra = text(row, "Extra").unwrap_or_default();
             assert!(
                 !extra.contains("filesort") && !extra.contains("temporary"),
-                "{version}, {what}: {name} {extra}"
+                "{version}, {state}: {name} {extra}"
             );
         }
         // Where the optimizer sees at once that there is nothing, it has no plan.
-        assert!(seen > 0 || what == "an empty", "{version}, {what} table: {name} has no plan: {plan:?}");
+        assert!(seen > 0 || state == "an empty", "{version}, {state} table: {name} has no plan: {plan:?}");
     }
 }
 
@@ -150,11 +151,11 @@ fn layouts() -> [(String, Order); 2] {
 }
 
 #[tokio::test]
-async fn every_hot_statement_takes_its_index_on_empty_and_on_full_tables() {
-    for ((variable, otherwise), (create, order)) in
+async fn hot_statements_use_their_indexes_on_empty_and_full_tables() {
+    for ((variable, default), (create, order)) in
         URLS.into_iter().flat_map(|url| layouts().map(|it| (url, it)))
     {
-        let url = std::env::var(variable).unwrap_or_else(|_| otherwise.to_owned());
+        let url = std::env::var(variable).unwrap_or_else(|_| default.to_owned());
         let opts = OptsBuilder::from_opts(Opts::from_url(&url).unwrap()).prefer_socket(false);
         let mut conn = Conn::new(opts).await.unwrap();
         let database = format!("posthaste_test_{}", Uuid::new_v4().simple());

@@ -15,25 +15,25 @@ use posthaste::dialect::{DueSearch, PageBuilder, Selection};
 use posthaste::{DueRecords, Fetched, Lane, MessageId, Position, ReadRequest, Scan};
 use tokio::time::Instant;
 
-use crate::connection::session::{Answer, Session, get, nothing_came_back};
+use crate::connection::session::{ResultSet, Session, get, missing_result};
 use crate::error::Failure;
-use crate::read::rows::decode::{Read, RowId, take};
-use crate::read::rows::loader::{Rows, to_rows};
+use crate::read::rows::decode::{PendingRow, RowId, take};
+use crate::read::rows::loader::{Rows, decode_rows};
 use crate::read::snapshot::schedule::Cursor;
 use crate::store::handle::Inner;
 use crate::table::order::Order;
 use crate::table::value::{lane, limit};
 
 /// The most entries of a walk. Where there are more, the lanes are looked into.
-const MOST: usize = 1_024;
+const MAX_ENTRIES: usize = 1_024;
 /// How long no walk is tried after one that was in vain.
-const REST: Duration = Duration::from_secs(1);
+const COOLDOWN: Duration = Duration::from_secs(1);
 /// How often all is read again because something came in front of what was read.
-const TRIES: usize = 3;
+const MAX_ATTEMPTS: usize = 3;
 
 /// A while without walks.
 #[derive(Default)]
-pub(crate) struct Rest(Mutex<Option<Instant>>);
+pub(crate) struct Cooldown(Mutex<Option<Instant>>);
 
 /// An entry of the ready index.
 struct Entry {
@@ -50,16 +50,16 @@ enum State {
 }
 
 /// What a walk found in the stretch of a scan.
-struct Stretch<'e> {
+struct ScanRange<'e> {
     entries: Vec<&'e Entry>,
     /// More stands there than may be looked at.
-    is_cut: bool,
+    is_truncated: bool,
     /// The lane has a ready entry before the scan's start.
     skips_rows: bool,
 }
 
 /// What the walks showed.
-pub(crate) struct Walked {
+pub(crate) struct PendingPage {
     pub(crate) fetched: Fetched,
     pub(crate) deferred: Vec<MessageId>,
     /// Whether a scan starts after a ready row. Otherwise each has seen its lane from the start.
@@ -73,45 +73,45 @@ impl Inner {
         session: &mut Session,
         order: Order,
         selection: &Selection<'_>,
-    ) -> Result<Option<Walked>, Failure> {
+    ) -> Result<Option<PendingPage>, Failure> {
         // A walk misses a row that another relay is just rescheduling or parking, so it needs the lanes to itself. The
         // caller of a read says whether it shares them; a fetch relies on the lane table.
         let request = selection.read;
-        if (request.name_blocked && !selection.takes_runs) || self.walks_rest.is_on() {
+        if (request.name_blocked && !selection.takes_runs) || self.walks_rest.is_active() {
             return Ok(None);
         }
-        let mut statements = vec![self.sql.revisions.text(), self.walk(order)];
+        let mut statements = vec![self.sql.revisions.text(), self.index_scan(order)];
         if request.name_blocked && self.may_share_lanes.load(Ordering::Relaxed) {
             statements.push(self.sql.shared_lanes.text());
         }
-        let mut answers = session.ask(&statements.join(";")).await?.into_iter();
-        let (revisions, walk) = answers.next().zip(answers.nth(1)).ok_or_else(nothing_came_back)?;
-        let is_shared = answers.next().is_some_and(|shared| !shared.rows.is_empty());
+        let mut results = session.query(&statements.join(";")).await?.into_iter();
+        let (revisions, index_scan) = results.next().zip(results.nth(1)).ok_or_else(missing_result)?;
+        let is_shared = results.next().is_some_and(|shared| !shared.rows.is_empty());
         if let Some(row) = revisions.rows.first()
             && get::<bool>(row, "is_read_only")?
         {
             return Ok(None);
         }
-        let mut entries = entries(walk)?;
-        for _ in 0..TRIES {
-            if is_shared || entries.len() >= MOST {
+        let mut entries = entries(index_scan)?;
+        for _ in 0..MAX_ATTEMPTS {
+            if is_shared || entries.len() >= MAX_ENTRIES {
                 break;
             }
             if entries.iter().any(|entry| needs_search(selection, entry)) {
                 return Ok(None);
             }
-            let stretches = stretches(request, &entries);
-            let mut ids: Vec<_> = stretches.iter().flat_map(|it| &it.entries).map(|entry| entry.id).collect();
+            let ranges = ranges(request, &entries);
+            let mut ids: Vec<_> = ranges.iter().flat_map(|it| &it.entries).map(|entry| entry.id).collect();
             ids.retain(|id| !selection.is_in_hand(id.position));
             let mut rows = Rows::new();
             if !ids.is_empty() {
-                let later;
-                (rows, later) = self.look_up(session, order, request, &ids).await?;
+                let rescanned;
+                (rows, rescanned) = self.load_and_rescan(session, order, request, &ids).await?;
                 if needs_snapshot(selection, &rows) {
                     return Ok(None);
                 }
-                if later.len() >= MOST || is_overtaking(&rows, &entries, &later) {
-                    entries = later;
+                if rescanned.len() >= MAX_ENTRIES || misses_earlier_row(&rows, &entries, &rescanned) {
+                    entries = rescanned;
                     continue;
                 }
             }
@@ -120,23 +120,23 @@ impl Inner {
             for row in &revisions.rows {
                 page.set_revision(lane(get(row, "lane")?), get(row, "revision")?);
             }
-            fill(&mut page, &stretches, rows);
+            fill(&mut page, &ranges, rows);
             let (fetched, deferred) = search.finish(page);
-            let skips_rows = stretches.iter().any(|stretch| stretch.skips_rows);
-            return Ok(Some(Walked { fetched, deferred, skips_rows }));
+            let skips_rows = ranges.iter().any(|range| range.skips_rows);
+            return Ok(Some(PendingPage { fetched, deferred, skips_rows }));
         }
         self.walks_rest.begin();
         Ok(None)
     }
 
     /// Two statements: the first says how the second reads.
-    fn walk(&self, order: Order) -> String {
-        let walk = order.bind(&self.sql.walk, &[("most", limit(MOST))]);
-        format!("SET TRANSACTION ISOLATION LEVEL READ UNCOMMITTED;{walk}")
+    fn index_scan(&self, order: Order) -> String {
+        let index_scan = order.bind(&self.sql.pending_entries, &[("limit", limit(MAX_ENTRIES))]);
+        format!("SET TRANSACTION ISOLATION LEVEL READ UNCOMMITTED;{index_scan}")
     }
 
     /// Reads rows in one snapshot, and then walks once more.
-    async fn look_up(
+    async fn load_and_rescan(
         &self,
         session: &mut Session,
         order: Order,
@@ -147,20 +147,20 @@ impl Inner {
         let mut sql = lookups.join(";");
         // A single statement has a snapshot of its own.
         if lookups.len() > 1 {
-            sql = format!("{};{sql};COMMIT", self.sql.begin_read.text());
+            sql = format!("{};{sql};COMMIT", self.sql.begin_snapshot.text());
         }
-        let mut answers = session.ask(&format!("{sql};{}", self.walk(order))).await?;
-        let later = entries(answers.pop().ok_or_else(nothing_came_back)?)?;
-        Ok((to_rows(answers)?, later))
+        let mut results = session.query(&format!("{sql};{}", self.index_scan(order))).await?;
+        let rescanned = entries(results.pop().ok_or_else(missing_result)?)?;
+        Ok((decode_rows(results)?, rescanned))
     }
 }
 
-impl Rest {
+impl Cooldown {
     fn begin(&self) {
-        *self.until() = Some(Instant::now() + REST);
+        *self.until() = Some(Instant::now() + COOLDOWN);
     }
 
-    fn is_on(&self) -> bool {
+    fn is_active(&self) -> bool {
         self.until().is_some_and(|until| Instant::now() < until)
     }
 
@@ -179,24 +179,25 @@ fn needs_search(selection: &Selection<'_>, entry: &Entry) -> bool {
 /// Whether a row needs repair, has been rescheduled since the walk, or follows an admitted row and so has an unknown blocker.
 fn needs_snapshot(selection: &Selection<'_>, rows: &Rows) -> bool {
     let admitted: HashSet<_> = selection.admitted.iter().map(|position| position.minor).collect();
-    let follows_admitted = |row: &Read| row.blocker.is_some_and(|id| admitted.contains(&id.as_u128()));
-    rows.iter().any(|(id, row)| id.stray().is_some() || !row.is_ready || follows_admitted(row))
+    let follows_admitted = |row: &PendingRow| row.blocker.is_some_and(|id| admitted.contains(&id.as_u128()));
+    rows.iter().any(|(id, row)| id.id_if_mismatched().is_some() || !row.is_ready || follows_admitted(row))
 }
 
 /// Whether anything that came between two walks stands in front of a row, in its lane.
-fn is_overtaking(rows: &Rows, before: &[Entry], later: &[Entry]) -> bool {
+fn misses_earlier_row(rows: &Rows, before: &[Entry], rescanned: &[Entry]) -> bool {
     let known: HashSet<_> = before.iter().map(|entry| entry.id.position.minor).collect();
     let mut first: HashMap<Lane, Position> = HashMap::new();
-    for entry in later.iter().filter(|entry| !known.contains(&entry.id.position.minor)) {
+    for entry in rescanned.iter().filter(|entry| !known.contains(&entry.id.position.minor)) {
         let first = first.entry(entry.lane).or_insert(entry.id.position);
         *first = entry.id.position.min(*first);
     }
-    let is_behind = |row: &Read| first.get(&row.record.lane).is_some_and(|it| *it < row.record.position);
-    !first.is_empty() && rows.values().any(is_behind)
+    let follows_new_entry =
+        |row: &PendingRow| first.get(&row.record.lane).is_some_and(|it| *it < row.record.position);
+    !first.is_empty() && rows.values().any(follows_new_entry)
 }
 
-fn entries(walk: Answer) -> Result<Vec<Entry>, Failure> {
-    walk.rows.into_iter().map(entry).collect()
+fn entries(index_scan: ResultSet) -> Result<Vec<Entry>, Failure> {
+    index_scan.rows.into_iter().map(entry).collect()
 }
 
 fn entry(mut row: Row) -> Result<Entry, Failure> {
@@ -209,30 +210,30 @@ fn entry(mut row: Row) -> Result<Entry, Failure> {
 }
 
 /// The ready entries in the stretch of each scan, in order, as many as may be looked at.
-fn stretches<'e>(request: &ReadRequest, entries: &'e [Entry]) -> Vec<Stretch<'e>> {
-    let mut of_lane: HashMap<Lane, Vec<&Entry>> = HashMap::new();
+fn ranges<'e>(request: &ReadRequest, entries: &'e [Entry]) -> Vec<ScanRange<'e>> {
+    let mut by_lane: HashMap<Lane, Vec<&Entry>> = HashMap::new();
     for entry in entries.iter().filter(|entry| entry.state == State::Ready) {
-        of_lane.entry(entry.lane).or_default().push(entry);
+        by_lane.entry(entry.lane).or_default().push(entry);
     }
-    of_lane.values_mut().for_each(|entries| entries.sort_unstable_by_key(|entry| entry.id.position));
-    let stretch = |scan: &Scan| {
-        let is_in = |entry: &&&Entry| {
+    by_lane.values_mut().for_each(|entries| entries.sort_unstable_by_key(|entry| entry.id.position));
+    let range = |scan: &Scan| {
+        let is_in_range = |entry: &&&Entry| {
             scan.after.is_none_or(|after| entry.id.position > after)
                 && scan.until.is_none_or(|until| entry.id.position <= until)
         };
-        let entries = of_lane.get(&scan.lane).into_iter().flatten().filter(is_in);
-        let is_cut = entries.clone().nth(request.max_scanned).is_some();
-        let first = of_lane.get(&scan.lane).and_then(|entries| entries.first());
+        let entries = by_lane.get(&scan.lane).into_iter().flatten().filter(is_in_range);
+        let is_truncated = entries.clone().nth(request.max_scanned).is_some();
+        let first = by_lane.get(&scan.lane).and_then(|entries| entries.first());
         let skips_rows = first.is_some_and(|entry| Some(entry.id.position) <= scan.after);
-        Stretch { entries: entries.copied().take(request.max_scanned).collect(), is_cut, skips_rows }
+        ScanRange { entries: entries.copied().take(request.max_scanned).collect(), is_truncated, skips_rows }
     };
-    request.scans.iter().map(stretch).collect()
+    request.scans.iter().map(range).collect()
 }
 
 /// An entry without a row is excluded, not committed yet, or settled by now.
-fn fill(page: &mut PageBuilder<'_>, stretches: &[Stretch<'_>], mut rows: Rows) {
-    for (scan, stretch) in stretches.iter().enumerate() {
-        for Entry { id, .. } in &stretch.entries {
+fn fill(page: &mut PageBuilder<'_>, ranges: &[ScanRange<'_>], mut rows: Rows) {
+    for (scan, range) in ranges.iter().enumerate() {
+        for Entry { id, .. } in &range.entries {
             let Some(row) = rows.remove(id) else {
                 page.skip(scan, id.position);
                 continue;
@@ -244,7 +245,7 @@ fn fill(page: &mut PageBuilder<'_>, stretches: &[Stretch<'_>], mut rows: Rows) {
                 page.push(scan, row.loaded());
             }
         }
-        if !stretch.is_cut {
+        if !range.is_truncated {
             page.end(scan);
         }
     }

@@ -3,29 +3,29 @@
 use posthaste::dialect::{Selection, fill_payloads, revision_in_epoch};
 use posthaste::{Error, Fetched, MessageId, Page};
 
-use crate::connection::session::{Session, Use, nothing_came_back};
+use crate::connection::session::{Purpose, Session, missing_result};
 use crate::error::Failure;
 use crate::read::snapshot::scanner::Snapshot;
 use crate::read::snapshot::uncommitted::UncommittedCheck;
 use crate::store::handle::Inner;
 use crate::table::order::Order;
 
-const DOING: &str = "reading";
+const OPERATION: &str = "reading";
 
 impl Inner {
     pub(crate) async fn fetch(&self, selection: &Selection<'_>) -> Result<Fetched, Error> {
         if selection.read.scans.is_empty() {
             return Ok(Fetched::new(Page::default()));
         }
-        let mut session = self.session(Use::Read, DOING).await?;
+        let mut session = self.session(Purpose::Read, OPERATION).await?;
         let fetched = self.fetch_in(&mut session, selection).await;
-        session.done(fetched).await.map_err(|failure| self.error(DOING, failure))
+        session.finish(fetched).await.map_err(|failure| self.error(OPERATION, failure))
     }
 
     async fn fetch_in(&self, session: &mut Session, selection: &Selection<'_>) -> Result<Fetched, Failure> {
         let order = self.order_in(session).await?;
         self.watermarks.begin_fetch(session.epoch(), order);
-        let (mut fetched, deferred) = match self.fetch_by_walk(session, order, selection).await? {
+        let (mut fetched, deferred) = match self.fetch_by_index_scan(session, order, selection).await? {
             Some(found) => found,
             None => self.fetch_by_snapshot(session, order, selection).await?,
         };
@@ -39,22 +39,22 @@ impl Inner {
         Ok(fetched)
     }
 
-    async fn fetch_by_walk(
+    async fn fetch_by_index_scan(
         &self,
         session: &mut Session,
         order: Order,
         selection: &Selection<'_>,
     ) -> Result<Option<(Fetched, Vec<MessageId>)>, Failure> {
-        let Some(walked) = self.read_pending(session, order, selection).await? else { return Ok(None) };
+        let Some(page) = self.read_pending(session, order, selection).await? else { return Ok(None) };
         // A reused number stays evident, so it is looked for only when a cursor hides a row. A clock catches up again.
-        let needs_check = if order == Order::Sequence { walked.skips_rows } else { resumes(selection) };
+        let needs_check = if order == Order::Sequence { page.skips_rows } else { resumes(selection) };
         if needs_check && let Some(check) = self.rewind_check(order) {
-            let answer = session.ask(&check.sql).await?.pop().ok_or_else(nothing_came_back)?;
-            if check.is_rewound(&answer.rows)? {
+            let result = session.query(&check.sql).await?.pop().ok_or_else(missing_result)?;
+            if check.is_rewound(&result.rows)? {
                 self.watermarks.rewind();
             }
         }
-        Ok(Some((walked.fetched, walked.deferred)))
+        Ok(Some((page.fetched, page.deferred)))
     }
 
     async fn fetch_by_snapshot(
@@ -77,13 +77,13 @@ impl Inner {
         let mut statements = vec!["COMMIT"];
         statements.extend(uncommitted.iter().flat_map(|check| &check.statements).map(String::as_str));
         statements.extend(rewind.iter().map(|check| check.sql.as_str()));
-        let mut answers = session.ask(&statements.join(";")).await?;
+        let mut results = session.query(&statements.join(";")).await?;
         let is_rewound = match rewind {
-            Some(check) => check.is_rewound(&answers.pop().ok_or_else(nothing_came_back)?.rows)?,
+            Some(check) => check.is_rewound(&results.pop().ok_or_else(missing_result)?.rows)?,
             None => false,
         };
         if let Some(check) = uncommitted {
-            fetched.uncommitted = check.finish(answers)?;
+            fetched.uncommitted = check.finish(results)?;
         }
         if is_rewound {
             self.watermarks.rewind();

@@ -14,7 +14,7 @@ use posthaste::dialect::MySqlTable;
 use posthaste::{Fetched, Lane, Position, ReadRequest};
 use tokio::time::Instant;
 
-use crate::connection::session::{Session, first, get, nothing_came_back};
+use crate::connection::session::{Session, first, get, missing_result};
 use crate::error::Failure;
 use crate::store::handle::Inner;
 use crate::table::order::Order;
@@ -23,7 +23,7 @@ use crate::table::value::{Literal, int, time};
 /// `SHOW OPEN TABLES` briefly locks the server's table cache, so it is not run at every fetch.
 const SEAL_INTERVAL: Duration = Duration::from_millis(250);
 const SEAL_ATTEMPTS: u32 = 5;
-const SEAL_PAUSE: Duration = Duration::from_millis(2);
+const SEAL_RETRY_DELAY: Duration = Duration::from_millis(2);
 /// `created_at` is fixed before a statement opens its tables, unlike `seq`. This is the time allowed in between.
 const OPEN_MARGIN_MICROS: i64 = 2_000_000;
 
@@ -129,8 +129,8 @@ impl Inner {
     pub(crate) async fn read_horizon(&self, session: &mut Session, order: Order) -> Result<Horizon, Failure> {
         let (horizon, sealable) = if order == Order::Sequence {
             let sql = format!("{};{}", self.sql.last_sequence.text(), self.sql.clock.text());
-            let answers = session.ask(&sql).await?;
-            let [_, last, clock] = &answers[..] else { return Err(nothing_came_back()) };
+            let results = session.query(&sql).await?;
+            let [_, last, clock] = &results[..] else { return Err(missing_result()) };
             let last = |column| last.rows.first().map_or(Ok(0), |row| get::<i64>(row, column));
             // A producer may have set `created_at` from a clock that is ahead, which must not look like a rewind.
             let (major, read_at) = (last("seq")?, last("created")?.max(first(&clock.rows, "now")?));
@@ -162,7 +162,7 @@ impl Inner {
                     self.watermarks.lock().sealed = Some(position);
                     break;
                 }
-                Ok(false) => tokio::time::sleep(SEAL_PAUSE).await,
+                Ok(false) => tokio::time::sleep(SEAL_RETRY_DELAY).await,
                 Err(failure) if failure.is_fatal() => return Err(failure),
                 // A proxy may refuse the statement. Reads are correct without a watermark.
                 Err(_) => break,
@@ -178,8 +178,8 @@ impl Inner {
         let is_plain = |it: &char| it.is_ascii_lowercase() || it.is_ascii_digit();
         let pattern: String = name.chars().map(|it| if is_plain(&it) { it } else { '%' }).collect();
         let sql = self.sql.open_tables.bind(&[
-            ("database", Literal::made(MySqlTable::quote(&self.database))),
-            ("pattern", Literal::made(format!("'{pattern}'"))),
+            ("database", Literal::raw(MySqlTable::quote(&self.database))),
+            ("pattern", Literal::raw(format!("'{pattern}'"))),
         ]);
         let mut users = None;
         for row in session.rows(&sql).await? {

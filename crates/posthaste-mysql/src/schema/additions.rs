@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use posthaste::{Addition, Error, ErrorKind};
 
-use crate::connection::session::{Use, get};
+use crate::connection::session::{Purpose, get};
 use crate::error::Failure;
 use crate::store::handle::Inner;
 use crate::table::order::Order;
@@ -31,13 +31,13 @@ const INDEXES: [Index; 2] = [
 const BUILD_TIMEOUT: Duration = Duration::from_hours(24);
 /// An online build takes a metadata lock at its start and its end, and writes queue behind the request.
 const LOCK_TIMEOUT: Duration = Duration::from_secs(1);
-const ATTEMPTS: u32 = 5;
-const RETRY_PAUSE: Duration = Duration::from_secs(1);
+const MAX_ATTEMPTS: u32 = 5;
+const RETRY_DELAY: Duration = Duration::from_secs(1);
 
 impl Inner {
     pub(crate) async fn additions(&self) -> Result<Vec<Addition>, Error> {
         let rows = self
-            .run(Use::Other, "listing schema additions", &self.sql.indexes_found.bind(&self.table_name()))
+            .run(Purpose::Other, "listing schema additions", &self.sql.indexes.bind(&self.table_name()))
             .await?;
         let exists =
             |name| rows.iter().any(|row| get::<String>(row, "name").is_ok_and(|found| found == name));
@@ -74,7 +74,7 @@ impl Inner {
         let index = INDEXES.iter().find(|index| index.addition == name);
         let grants =
             if index.is_some() { "ALTER" } else { "CREATE, ALTER, SELECT, INSERT, UPDATE and LOCK TABLES" };
-        for _ in 0..ATTEMPTS {
+        for _ in 0..MAX_ATTEMPTS {
             let failure = match self.alter_table(index).await {
                 Ok(changed) => return Ok(changed),
                 Err(failure) => failure,
@@ -83,7 +83,7 @@ impl Inner {
                 // Duplicate index name: another process has just added it.
                 Some(1061) if index.is_some() => return Ok(false),
                 // Lock wait timeout, or deadlock.
-                Some(1205 | 1213) => tokio::time::sleep(RETRY_PAUSE).await,
+                Some(1205 | 1213) => tokio::time::sleep(RETRY_DELAY).await,
                 _ => {
                     return Err(
                         failure.into_error(&format!("adding {name}"), &format!("{grants} on {}", self.table))
@@ -100,7 +100,7 @@ impl Inner {
 
     /// Adds an index, or else the sequence.
     async fn alter_table(&self, index: Option<&Index>) -> Result<bool, Failure> {
-        let mut session = self.connections.apart(BUILD_TIMEOUT, LOCK_TIMEOUT).await?;
+        let mut session = self.connections.dedicated(BUILD_TIMEOUT, LOCK_TIMEOUT).await?;
         let Some(Index { addition, name, columns }) = index else {
             return self.add_sequence(&mut session).await;
         };
@@ -108,6 +108,6 @@ impl Inner {
         // With `LOCK=NONE`, a server that would have to block writes refuses instead.
         let alter =
             format!("ALTER TABLE {} ADD INDEX {name} ({columns}), ALGORITHM=INPLACE, LOCK=NONE", self.table);
-        session.ask(&alter).await.map(|_| true)
+        session.query(&alter).await.map(|_| true)
     }
 }

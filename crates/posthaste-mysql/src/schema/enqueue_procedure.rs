@@ -4,7 +4,7 @@ use posthaste::dialect::MySqlTable;
 use posthaste::dialect::checks::Routine;
 use posthaste::{Addition, Error, ErrorKind};
 
-use crate::connection::session::{Session, Use, first, get};
+use crate::connection::session::{Purpose, Session, first, get};
 use crate::error::Failure;
 use crate::store::handle::{Inner, MySqlStore};
 use crate::table::value::{Literal, text};
@@ -33,10 +33,10 @@ impl MySqlStore {
 
 impl Inner {
     pub(crate) async fn enqueue_procedure(&self) -> Result<Addition, Error> {
-        let doing = "listing schema additions";
-        let mut session = self.session(Use::Other, doing).await?;
+        let operation = "listing schema additions";
+        let mut session = self.session(Purpose::Other, operation).await?;
         let found = self.procedure(&mut session).await;
-        let found = session.done(found).await.map_err(|failure| self.error(doing, failure))?;
+        let found = session.finish(found).await.map_err(|failure| self.error(operation, failure))?;
         let works =
             matches!(found, Procedure::Unreadable | Procedure::Known(Routine::Current | Routine::Outdated));
         Ok(Addition::new(Addition::ENQUEUE_FUNCTION, works))
@@ -45,7 +45,7 @@ impl Inner {
     /// Installs or repairs the procedure. Returns `false` if it worked already.
     pub(crate) async fn add_enqueue_procedure(&self) -> Result<bool, Error> {
         let timeout = self.options.migration_timeout;
-        let session = self.connections.apart(timeout.saturating_mul(3), timeout).await;
+        let session = self.connections.dedicated(timeout.saturating_mul(3), timeout).await;
         self.add_enqueue_procedure_in(&mut session.map_err(|failure| self.procedure_error(failure))?).await
     }
 
@@ -63,7 +63,7 @@ impl Inner {
     }
 
     pub(crate) async fn procedure(&self, session: &mut Session) -> Result<Procedure, Failure> {
-        let find = self.sql.enqueue_procedure_found.bind(&self.procedure_name());
+        let find = self.sql.find_procedure.bind(&self.procedure_name());
         let Some(found) = session.rows(&find).await?.pop() else { return Ok(Procedure::Unlisted) };
         if !get::<bool>(&found, "ours")? {
             return Ok(Procedure::Known(Routine::Foreign));
@@ -87,7 +87,7 @@ impl Inner {
 
     async fn create_procedure(&self, session: &mut Session) -> Result<bool, Failure> {
         match self.procedure(session).await? {
-            Procedure::Unlisted => session.ask(&self.create_procedure_sql("")).await.map(|_| true),
+            Procedure::Unlisted => session.query(&self.create_procedure_sql("")).await.map(|_| true),
             Procedure::Known(Routine::Broken) => self.replace_procedure(session).await.map(|()| true),
             Procedure::Known(Routine::Foreign) => {
                 let text = format!(
@@ -105,16 +105,16 @@ impl Inner {
         let (name, create) = (self.table.qualified("enqueue"), self.create_procedure_sql(""));
         if session.server().is_mariadb {
             // This keeps the grants.
-            return session.ask(&create.replacen("CREATE", "CREATE OR REPLACE", 1)).await.map(drop);
+            return session.query(&create.replacen("CREATE", "CREATE OR REPLACE", 1)).await.map(drop);
         }
-        let grantees = session.rows(&self.sql.enqueue_procedure_grants.bind(&self.procedure_name())).await;
-        session.ask(&format!("DROP PROCEDURE IF EXISTS {name}")).await?;
-        session.ask(&create).await?;
+        let grantees = session.rows(&self.sql.procedure_grants.bind(&self.procedure_name())).await;
+        session.query(&format!("DROP PROCEDURE IF EXISTS {name}")).await?;
+        session.query(&create).await?;
         let restored = async {
             for row in grantees? {
                 let quoted = |column| get::<String>(&row, column).map(|it| MySqlTable::quote(&it));
                 let (user, host) = (quoted("user")?, quoted("host")?);
-                session.ask(&format!("GRANT EXECUTE ON PROCEDURE {name} TO {user}@{host}")).await?;
+                session.query(&format!("GRANT EXECUTE ON PROCEDURE {name} TO {user}@{host}")).await?;
             }
             Ok::<_, Failure>(())
         };
@@ -132,9 +132,9 @@ impl Inner {
     }
 
     fn procedure_error(&self, failure: Failure) -> Error {
-        let doing = format!("creating the procedure {}", self.table.qualified("enqueue"));
+        let operation = format!("creating the procedure {}", self.table.qualified("enqueue"));
         failure.into_error(
-            &doing,
+            &operation,
             &format!("CREATE ROUTINE (to replace it, also ALTER ROUTINE) on the database {}", self.database),
         )
     }

@@ -33,7 +33,7 @@ const CREATED_TS: (&str, &str) =
     ("created_ts", "BIGINT GENERATED ALWAYS AS (CONV(SUBSTR(HEX(id), 1, 12), 16, 10) DIV 1000) VIRTUAL");
 
 /// What a change is marked with for which the server copies the table.
-const COPIES: &str = "/* copies the whole table */";
+const COPY_MARKER: &str = "/* copies the whole table */";
 
 /// A UUID v7. The counter from `UUID_SHORT` makes the ids of one statement ascend, so that lists show them in order.
 /// MariaDB 10.6 has no `RANDOM_BYTES`.
@@ -76,10 +76,11 @@ const EXPECTED: [(&str, &[&str]); 13] = [
 /// The statements that create an outbox and its side tables. Its generated columns are stored, which makes settles cheaper.
 /// An adopted table gets them as virtual columns, which avoids a copy.
 pub(crate) fn outbox(table: &MySqlTable, options: &MySqlOptions) -> String {
-    let stored = |what: String| what.replace("VIRTUAL", "STORED");
-    let columns: Vec<_> =
-        columns(options.lanes).map(|(name, what)| format!("    {name} {}", stored(what))).collect();
-    let indexes = SEQUENCE_INDEXES.map(|(name, on)| format!("    KEY {name} ({on})"));
+    let stored = |definition: String| definition.replace("VIRTUAL", "STORED");
+    let columns: Vec<_> = columns(options.lanes)
+        .map(|(name, definition)| format!("    {name} {}", stored(definition)))
+        .collect();
+    let indexes = SEQUENCE_INDEXES.map(|(name, columns)| format!("    KEY {name} ({columns})"));
     let partition = match options.partition {
         None => "",
         Some(_) => "\nPARTITION BY RANGE (created_ts) (PARTITION pmax VALUES LESS THAN MAXVALUE)",
@@ -158,11 +159,11 @@ pub(crate) fn unless_column_exists(
 fn with_names(table: &MySqlTable, template: &str) -> String {
     let mut sql = String::with_capacity(template.len() + 256);
     let mut rest = template;
-    while let Some((before, behind)) = rest.split_once("{outbox") {
-        let (suffix, behind) = behind.split_once('}').unwrap_or((behind, ""));
+    while let Some((before, after)) = rest.split_once("{outbox") {
+        let (suffix, after) = after.split_once('}').unwrap_or((after, ""));
         sql.push_str(before);
         sql.push_str(&table.qualified(suffix.trim_start_matches('_')));
-        rest = behind;
+        rest = after;
     }
     sql.push_str(rest);
     sql
@@ -182,7 +183,7 @@ pub(crate) fn statements(script: &str) -> Vec<String> {
 }
 
 fn columns(lanes: u16) -> impl Iterator<Item = (&'static str, String)> {
-    COLUMNS.iter().map(move |(name, what)| (*name, what.replace("{lanes}", &lanes.to_string())))
+    COLUMNS.iter().map(move |(name, definition)| (*name, definition.replace("{lanes}", &lanes.to_string())))
 }
 
 /// Refuses a table of an engine that knows no transactions.
@@ -203,7 +204,7 @@ pub(crate) fn check_engine(table: &str, engine: &str) -> Result<(), Error> {
 
 /// What a table that is there has.
 #[derive(Debug, Default)]
-pub(crate) struct Found {
+pub(crate) struct Definition {
     pub(crate) engine: String,
     /// Whether it is a partitioned table of MariaDB's, which copies it to add a generated column.
     pub(crate) is_partitioned_mariadb: bool,
@@ -213,7 +214,7 @@ pub(crate) struct Found {
     pub(crate) indexes: Vec<(String, String)>,
 }
 
-impl Found {
+impl Definition {
     /// Whether the table can be an outbox: with `InnoDB`, and the columns of velmie's.
     pub(crate) fn check(&self, table: &MySqlTable) -> Result<(), Error> {
         let refused = |text: String| Err(Error::new(ErrorKind::ForeignTable, text));
@@ -255,17 +256,17 @@ impl Found {
 
     /// The changes that complete it, each to be made in the first of the ways that the server takes.
     pub(crate) fn changes(&self, lanes: u16) -> Vec<String> {
-        let column = |(name, what): &(&str, &str)| {
-            format!("ADD COLUMN {name} {}", what.replace("{lanes}", &lanes.to_string()))
+        let column = |(name, definition): &(&str, &str)| {
+            format!("ADD COLUMN {name} {}", definition.replace("{lanes}", &lanes.to_string()))
         };
-        let index = |(name, on): &(&str, &str)| format!("ADD INDEX {name} ({on})");
+        let index = |(name, columns): &(&str, &str)| format!("ADD INDEX {name} ({columns})");
         let is_copied = |it: &&(&str, &str)| self.is_partitioned_mariadb && it.1.contains("GENERATED");
         let (copied, others): (Vec<_>, Vec<_>) = self.missing_columns().partition(is_copied);
         let mut changes: Vec<_> = others.into_iter().map(column).collect();
         if !copied.is_empty() {
             // Together, so that it is copied once.
             let columns: Vec<_> = copied.into_iter().map(column).collect();
-            changes.push(format!("{} {COPIES}", columns.join(", ")));
+            changes.push(format!("{} {COPY_MARKER}", columns.join(", ")));
         }
         changes.extend(self.missing_indexes().map(index));
         changes
@@ -281,7 +282,7 @@ mod tests {
     }
 
     #[test]
-    fn each_layout_is_printed_whole() {
+    fn every_layout_is_rendered_completely() {
         for payload in [Payload::Json, Payload::Binary] {
             for partition in [None, Some(crate::Partition::Day)] {
                 let mut options = MySqlOptions::new("mysql://h/d").payload(payload).lanes(3);
@@ -305,12 +306,12 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_outbox_is_told_by_its_columns() {
+    fn foreign_table_is_recognized_by_its_columns() {
         let column = |(name, types): &(&str, &[&str])| ((*name).to_owned(), types[0].to_owned());
-        let velmie = || Found {
+        let velmie = || Definition {
             engine: "InnoDB".into(),
             columns: EXPECTED.iter().map(column).collect(),
-            ..Found::default()
+            ..Definition::default()
         };
         velmie().check(&table("t")).unwrap();
         assert_eq!(velmie().changes(64).len(), COLUMNS.len() + INDEXES.len());
@@ -328,7 +329,7 @@ mod tests {
             .filter(|(name, _)| name == "created_at")
             .for_each(|it| it.1 = "timestamp".into());
         assert!(coarse.check(&table("t")).is_err(), "without microseconds there is no order");
-        let myisam = Found { engine: "MyISAM".into(), ..velmie() };
+        let myisam = Definition { engine: "MyISAM".into(), ..velmie() };
         assert!(myisam.check(&table("t")).unwrap_err().to_string().contains("InnoDB"));
     }
 }

@@ -9,9 +9,9 @@ use std::time::Duration;
 use posthaste::dialect::MySqlTable;
 use posthaste::{Error, ErrorKind, Migration};
 
-use crate::connection::session::{Session, Use, first, get};
+use crate::connection::session::{Purpose, Session, first, get};
 use crate::error::Failure;
-use crate::schema::layout::{self, Found};
+use crate::schema::layout::{self, Definition};
 use crate::store::handle::{Inner, MySqlStore};
 use crate::table::value::{int, list, text};
 
@@ -20,10 +20,10 @@ const INBOX: i64 = 2;
 const DESTINATIONS: i64 = 3;
 /// The newest migration that this version knows.
 pub(crate) const NEWEST: i64 = DESTINATIONS;
-const DOING: &str = "migrating";
-const LOOKING: &str = "checking the schema";
+const OPERATION: &str = "migrating";
+const CHECKING: &str = "checking the schema";
 /// How long a migration may take in all: a large table takes long to get an index.
-const LONGEST: Duration = Duration::from_hours(24);
+const MAX_DURATION: Duration = Duration::from_hours(24);
 
 /// Every migration of this version.
 pub(crate) const ALL: [i64; 3] = [OUTBOX, INBOX, DESTINATIONS];
@@ -39,36 +39,36 @@ const SIDE_TABLES: [(&str, &str); 6] = [
 ];
 
 /// What lets a settle change a row where it stands (ADR 0016). The outbox works without it.
-const IN_PLACE: &str = " ROW_FORMAT=REDUNDANT";
+const ROW_FORMAT: &str = " ROW_FORMAT=REDUNDANT";
 
 /// The ways in which a table can be changed, the gentlest first.
-const WAYS: [&str; 3] = ["ALGORITHM=INSTANT", "ALGORITHM=INPLACE, LOCK=NONE", "ALGORITHM=COPY"];
+const ALGORITHMS: [&str; 3] = ["ALGORITHM=INSTANT", "ALGORITHM=INPLACE, LOCK=NONE", "ALGORITHM=COPY"];
 
 /// How far a schema is.
 struct State {
     versions: Vec<i64>,
     /// Those of `versions` that were deleted from the history.
     unrecorded: Vec<i64>,
-    outbox: Option<Found>,
+    outbox: Option<Definition>,
 }
 
 impl Inner {
     /// All migrations, as they are for these options.
     pub(crate) fn migrations(&self) -> Vec<Migration> {
         let migration = |version, name: &str, sql| Migration { version, name: name.to_owned(), sql };
-        let noted = |version: i64, name: &str, sql: String| {
-            let note = self.sql.note_migration.bind(&[("version", int(version)), ("name", text(name))]);
-            migration(version, name, format!("{sql}\n{note};\n"))
+        let recorded = |version: i64, name: &str, sql: String| {
+            let record = self.sql.record_migration.bind(&[("version", int(version)), ("name", text(name))]);
+            migration(version, name, format!("{sql}\n{record};\n"))
         };
         vec![
-            noted(OUTBOX, "outbox", layout::outbox(&self.table, &self.options)),
-            noted(INBOX, "inbox", layout::inbox(&self.table)),
-            noted(DESTINATIONS, "destinations", layout::repeatable_destinations(&self.table)),
+            recorded(OUTBOX, "outbox", layout::outbox(&self.table, &self.options)),
+            recorded(INBOX, "inbox", layout::inbox(&self.table)),
+            recorded(DESTINATIONS, "destinations", layout::repeatable_destinations(&self.table)),
         ]
     }
 
     pub(crate) async fn migrate(&self, wanted: &[i64]) -> Result<Vec<Migration>, Error> {
-        let session = self.connections.apart(LONGEST, self.options.migration_timeout).await;
+        let session = self.connections.dedicated(MAX_DURATION, self.options.migration_timeout).await;
         let mut session = session.map_err(|failure| self.migration_error(failure))?;
         let migrated = self.migrate_in(&mut session, wanted).await;
         self.order_cache.expire();
@@ -98,7 +98,7 @@ impl Inner {
             tracing::info!(version = migration.version, name = migration.name, "migration applied");
         }
         if let Some(repair) = self.repair(session, &state.unrecorded, wanted.contains(&OUTBOX)).await? {
-            session.ask(&repair.sql).await?;
+            session.query(&repair.sql).await?;
             missing.push(repair);
         }
         // Never an error: the caller must learn which migrations were applied, to create the first partitions.
@@ -112,36 +112,36 @@ impl Inner {
 
     async fn apply(&self, session: &mut Session, migration: &Migration) -> Result<(), Failure> {
         let mut statements = layout::statements(&migration.sql);
-        let note = statements.pop();
+        let record = statements.pop();
         if migration.version == DESTINATIONS {
             // Without prepared statements, which some proxies refuse.
             statements = layout::statements(&layout::destinations(&self.table));
         }
         for statement in statements {
-            match session.ask(&statement).await {
+            match session.query(&statement).await {
                 // 1060: the column is there already, by a migration that was cut off.
                 Err(failure) if failure.code() == Some(1060) => {}
                 // 1118: in pages below 16 kB a row of this format has no room.
-                Err(failure) if failure.code() == Some(1118) && statement.contains(IN_PLACE) => {
-                    session.ask(&statement.replace(IN_PLACE, "")).await?;
+                Err(failure) if failure.code() == Some(1118) && statement.contains(ROW_FORMAT) => {
+                    session.query(&statement.replace(ROW_FORMAT, "")).await?;
                 }
                 other => drop(other?),
             }
         }
         if migration.version == OUTBOX {
-            self.complete(session).await?;
+            self.adopt(session).await?;
         }
-        if let Some(note) = note {
-            session.ask(&note).await?;
+        if let Some(record) = record {
+            session.query(&record).await?;
         }
         Ok(())
     }
 
     /// Adds what an outbox lacks that somebody else made, or a migration that was cut off.
-    async fn complete(&self, session: &mut Session) -> Result<(), Failure> {
-        let Some(found) = self.found(session).await? else { return Ok(()) };
-        found.check(&self.table)?;
-        for change in found.changes(self.options.lanes) {
+    async fn adopt(&self, session: &mut Session) -> Result<(), Failure> {
+        let Some(definition) = self.definition(session).await? else { return Ok(()) };
+        definition.check(&self.table)?;
+        for change in definition.changes(self.options.lanes) {
             self.alter(session, &change).await?;
         }
         Ok(())
@@ -149,16 +149,17 @@ impl Inner {
 
     /// Makes one change in the gentlest way that the server takes, and says so before it copies the table.
     async fn alter(&self, session: &mut Session, change: &str) -> Result<(), Failure> {
-        for way in WAYS {
-            let statement = format!("ALTER TABLE {} {change}, {way}", self.table);
-            if way == WAYS[2] {
+        for algorithm in ALGORITHMS {
+            let statement = format!("ALTER TABLE {} {change}, {algorithm}", self.table);
+            if algorithm == ALGORITHMS[2] {
                 tracing::warn!(statement, "this copies the whole table; producers wait until it is done");
             } else {
                 tracing::info!(statement, "adopting the outbox table");
             }
-            match session.ask(&statement).await {
+            match session.query(&statement).await {
                 // 1845, 1846: not in this way; 1221: not with this statement.
-                Err(failure) if way != WAYS[2] && matches!(failure.code(), Some(1845 | 1846 | 1221)) => {}
+                Err(failure)
+                    if algorithm != ALGORITHMS[2] && matches!(failure.code(), Some(1845 | 1846 | 1221)) => {}
                 // 1060, 1061: it is there already, by a migration that was cut off.
                 Err(failure) if matches!(failure.code(), Some(1060 | 1061)) => return Ok(()),
                 other => return other.map(|_answers| ()),
@@ -168,24 +169,24 @@ impl Inner {
     }
 
     /// What stands under the outbox's name.
-    async fn found(&self, session: &mut Session) -> Result<Option<Found>, Failure> {
+    async fn definition(&self, session: &mut Session) -> Result<Option<Definition>, Failure> {
         let name = self.table_name();
-        let mut answers = Vec::new();
-        for statement in [&self.sql.table_found, &self.sql.columns_found, &self.sql.indexes_found] {
-            answers.push(session.rows(&statement.bind(&name)).await?);
+        let mut results = Vec::new();
+        for statement in [&self.sql.table_status, &self.sql.columns, &self.sql.indexes] {
+            results.push(session.rows(&statement.bind(&name)).await?);
         }
-        let Some(table) = answers[0].first() else { return Ok(None) };
+        let Some(table) = results[0].first() else { return Ok(None) };
         let pairs = |rows: &[mysql_async::Row], second: &str| {
             rows.iter()
                 .map(|row| Ok((get(row, "name")?, get(row, second)?)))
                 .collect::<Result<Vec<_>, Failure>>()
         };
-        Ok(Some(Found {
+        Ok(Some(Definition {
             engine: get::<Option<String>>(table, "engine")?.unwrap_or_default(),
             is_partitioned_mariadb: session.server().is_mariadb
                 && get::<Option<bool>>(table, "partitioned")?.unwrap_or_default(),
-            columns: pairs(&answers[1], "type")?,
-            indexes: pairs(&answers[2], "columns")?,
+            columns: pairs(&results[1], "type")?,
+            indexes: pairs(&results[2], "columns")?,
         }))
     }
 
@@ -193,30 +194,31 @@ impl Inner {
     async fn side_tables(&self, session: &mut Session) -> Result<BTreeSet<String>, Failure> {
         let names = SIDE_TABLES.map(|(suffix, _)| self.table.derived(suffix));
         let tables = list(names.iter().map(|name| text(name)));
-        let found = self.sql.tables_found.bind(&[("database", text(&self.database)), ("tables", tables)]);
-        let mut there = BTreeSet::new();
-        for row in session.rows(&found).await? {
+        let definition =
+            self.sql.table_engines.bind(&[("database", text(&self.database)), ("tables", tables)]);
+        let mut existing = BTreeSet::new();
+        for row in session.rows(&definition).await? {
             let (name, engine): (String, Option<String>) = (get(&row, "name")?, get(&row, "engine")?);
             layout::check_engine(&MySqlTable::quote(&name), engine.as_deref().unwrap_or_default())?;
-            there.insert(name);
+            existing.insert(name);
         }
-        Ok(there)
+        Ok(existing)
     }
 
     async fn state(&self, session: &mut Session) -> Result<State, Failure> {
-        let there = self.side_tables(session).await?;
-        let mut outbox = self.found(session).await?;
-        let rows = match session.rows(&self.sql.migrations.text()).await {
+        let existing = self.side_tables(session).await?;
+        let mut outbox = self.definition(session).await?;
+        let rows = match session.rows(&self.sql.applied_migrations.text()).await {
             Err(failure) if failure.code() == Some(1054) => {
-                return Err(not_ours(&self.table.derived("migrations")).into());
+                return Err(foreign_side_table(&self.table.derived("migrations")).into());
             }
             // It is not there. Who may not see it is told so instead.
             Err(failure) if failure.code() == Some(1146) => {
-                if let Some(name) = there.first() {
-                    return Err(not_ours(name).into());
+                if let Some(name) = existing.first() {
+                    return Err(foreign_side_table(name).into());
                 }
-                if let Some(found) = &outbox {
-                    found.check(&self.table)?;
+                if let Some(definition) = &outbox {
+                    definition.check(&self.table)?;
                 }
                 return Ok(State { versions: Vec::new(), unrecorded: Vec::new(), outbox });
             }
@@ -224,25 +226,25 @@ impl Inner {
         };
         let mut versions: Vec<i64> = rows.iter().map(|row| get(row, "version")).collect::<Result<_, _>>()?;
         if versions.len() < ALL.len() {
-            self.check_side_tables(session, &there).await?;
+            self.check_side_tables(session, &existing).await?;
         }
         check_version(versions.iter().max().copied())
             .or_else(|error| if versions.is_empty() { Ok(()) } else { Err(error) })?;
-        let is_whole = |outbox: &Option<Found>| outbox.as_ref().is_some_and(Found::is_complete);
-        if versions.contains(&OUTBOX) && !is_whole(&outbox) {
+        let is_complete = |outbox: &Option<Definition>| outbox.as_ref().is_some_and(Definition::is_complete);
+        if versions.contains(&OUTBOX) && !is_complete(&outbox) {
             // MariaDB's information_schema leaves out a table that the server cannot open at once (warning 1684).
             // This waits for it; that it is not there is told below.
-            let _ = session.ask(&format!("SELECT 1 FROM {} LIMIT 0", self.table)).await;
-            outbox = self.found(session).await?;
+            let _ = session.query(&format!("SELECT 1 FROM {} LIMIT 0", self.table)).await;
+            outbox = self.definition(session).await?;
         }
-        if versions.contains(&OUTBOX) && !is_whole(&outbox) {
-            return Err(self.foreign().into());
+        if versions.contains(&OUTBOX) && !is_complete(&outbox) {
+            return Err(self.foreign_table().into());
         }
         // The last migration's table shows that the first was not merely interrupted: the history was emptied.
         let mut unrecorded = Vec::new();
         if !versions.contains(&OUTBOX)
-            && is_whole(&outbox)
-            && there.contains(&self.table.derived("destination"))
+            && is_complete(&outbox)
+            && existing.contains(&self.table.derived("destination"))
         {
             unrecorded.extend(ALL.into_iter().filter(|version| !versions.contains(version)));
             versions.extend(&unrecorded);
@@ -254,15 +256,15 @@ impl Inner {
     async fn check_side_tables(
         &self,
         session: &mut Session,
-        there: &BTreeSet<String>,
+        existing: &BTreeSet<String>,
     ) -> Result<(), Failure> {
         for (suffix, column) in SIDE_TABLES {
             let name = self.table.derived(suffix);
-            if there.contains(&name) {
+            if existing.contains(&name) {
                 let table = [("database", text(&self.database)), ("table", text(&name))];
-                let columns = session.rows(&self.sql.columns_found.bind(&table)).await?;
+                let columns = session.rows(&self.sql.columns.bind(&table)).await?;
                 if !columns.iter().any(|row| get::<String>(row, "name").is_ok_and(|it| it == column)) {
-                    return Err(not_ours(&name).into());
+                    return Err(foreign_side_table(&name).into());
                 }
             }
         }
@@ -270,7 +272,7 @@ impl Inner {
     }
 
     /// A table of that name that is no outbox.
-    fn foreign(&self) -> Error {
+    fn foreign_table(&self) -> Error {
         let text = format!(
             "{} exists, but is incomplete or was not created by posthaste; choose another name",
             self.table
@@ -280,14 +282,14 @@ impl Inner {
 
     fn migration_error(&self, failure: Failure) -> Error {
         let grants = format!("CREATE, ALTER, INDEX, SELECT and INSERT on the database {}", self.database);
-        failure.into_error(DOING, &grants)
+        failure.into_error(OPERATION, &grants)
     }
 
     pub(crate) async fn pending_migrations(&self) -> Result<Vec<Migration>, Error> {
-        let mut session = self.session(Use::Other, LOOKING).await?;
+        let mut session = self.session(Purpose::Other, CHECKING).await?;
         let pending = self.pending_in(&mut session).await;
-        session.done(pending).await.map_err(|failure| {
-            failure.into_error(LOOKING, &format!("SELECT on {}", self.table.qualified("migrations")))
+        session.finish(pending).await.map_err(|failure| {
+            failure.into_error(CHECKING, &format!("SELECT on {}", self.table.qualified("migrations")))
         })
     }
 
@@ -301,18 +303,18 @@ impl Inner {
 
     /// What a migration would change about an outbox that is there: the changes themselves.
     pub(crate) async fn changes(&self) -> Result<Vec<String>, Error> {
-        let mut session = self.session(Use::Other, LOOKING).await?;
+        let mut session = self.session(Purpose::Other, CHECKING).await?;
         let state = self.state(&mut session).await;
-        let state = session.done(state).await.map_err(|failure| self.error(LOOKING, failure))?;
-        let found = state.outbox.filter(|_| !state.versions.contains(&OUTBOX));
-        Ok(found.map(|found| found.changes(self.options.lanes)).unwrap_or_default())
+        let state = session.finish(state).await.map_err(|failure| self.error(CHECKING, failure))?;
+        let definition = state.outbox.filter(|_| !state.versions.contains(&OUTBOX));
+        Ok(definition.map(|definition| definition.changes(self.options.lanes)).unwrap_or_default())
     }
 
     /// Refuses a table that is there and cannot be worked with.
     pub(crate) async fn check_table(&self, session: &mut Session) -> Result<(), Failure> {
         self.side_tables(session).await?;
-        let Some(found) = self.found(session).await? else { return Ok(()) };
-        Ok(found.check(&self.table)?)
+        let Some(definition) = self.definition(session).await? else { return Ok(()) };
+        Ok(definition.check(&self.table)?)
     }
 }
 
@@ -351,14 +353,19 @@ impl MySqlStore {
     /// [`ErrorKind::Unavailable`] if the server cannot be reached.
     pub async fn rewrites_payloads(&self) -> Result<bool, Error> {
         let timeout = self.0.options.migration_timeout;
-        let found = async { self.0.found(&mut self.0.connections.apart(timeout, timeout).await?).await };
-        let found = found.await.map_err(|failure| self.0.error(LOOKING, failure))?;
-        Ok(found.unwrap_or_default().columns.iter().any(|(name, kind)| name == "payload" && kind == "json"))
+        let definition =
+            async { self.0.definition(&mut self.0.connections.dedicated(timeout, timeout).await?).await };
+        let definition = definition.await.map_err(|failure| self.0.error(CHECKING, failure))?;
+        Ok(definition
+            .unwrap_or_default()
+            .columns
+            .iter()
+            .any(|(name, kind)| name == "payload" && kind == "json"))
     }
 }
 
 /// A side table of somebody else's.
-fn not_ours(name: &str) -> Error {
+fn foreign_side_table(name: &str) -> Error {
     let name = MySqlTable::quote(name);
     let text = format!("{name} was not created by posthaste; choose another name");
     Error::new(ErrorKind::ForeignTable, text)

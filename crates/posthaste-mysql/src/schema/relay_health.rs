@@ -6,7 +6,7 @@ use mysql_async::Row;
 use posthaste::dialect::LiveRelay;
 use posthaste::{Addition, Error, StoredReport};
 
-use crate::connection::session::{Use, first, get, get_uuid};
+use crate::connection::session::{Purpose, first, get, get_uuid};
 use crate::error::Failure;
 use crate::schema::layout;
 use crate::store::handle::{Inner, MySqlStore};
@@ -34,7 +34,7 @@ impl Inner {
     pub(crate) async fn relay_health(&self) -> Result<Addition, Error> {
         let table = [("database", text(&self.database)), ("table", text(&self.table.derived("relay")))];
         let columns =
-            self.run(Use::Other, "listing schema additions", &self.sql.columns_found.bind(&table)).await?;
+            self.run(Purpose::Other, "listing schema additions", &self.sql.columns.bind(&table)).await?;
         let exists = columns.iter().any(|row| get::<String>(row, "name").is_ok_and(|name| name == "report"));
         Ok(Addition::new(Addition::RELAY_HEALTH, exists))
     }
@@ -45,8 +45,9 @@ impl Inner {
             return Ok(false);
         }
         let added = async {
-            let mut session = self.connections.apart(self.options.migration_timeout, LOCK_TIMEOUT).await?;
-            session.ask(&self.add_column_sql()).await
+            let mut session =
+                self.connections.dedicated(self.options.migration_timeout, LOCK_TIMEOUT).await?;
+            session.query(&self.add_column_sql()).await
         };
         match added.await {
             Ok(_) => Ok(true),
@@ -57,20 +58,20 @@ impl Inner {
     }
 
     pub(crate) async fn relay_reports(&self) -> Result<Vec<StoredReport>, Error> {
-        let doing = "reading the relays' reports";
-        let rows = self.run(Use::Other, doing, &self.sql.lease_live.text()).await?;
-        let relays = live_relays(&rows).map_err(|failure| self.error(doing, failure))?;
+        let operation = "reading the relays' reports";
+        let rows = self.run(Purpose::Other, operation, &self.sql.live_relays.text()).await?;
+        let relays = live_relays(&rows).map_err(|failure| self.error(operation, failure))?;
         Ok(relays.iter().filter_map(LiveRelay::stored_report).collect())
     }
 
     /// Revises each lane in a transaction of its own, which holds no lock while it waits and so cannot deadlock.
     pub(crate) async fn end_backoff(&self) -> Result<(), Error> {
-        let doing = "ending backoffs";
-        let rows = self.run(Use::Other, doing, &self.sql.lease_look.text()).await?;
-        let total: u16 = first(&rows, "total").map_err(|failure| self.error(doing, failure))?;
-        let revise = |lane: u16| self.sql.mend_revise.bind(&[("lanes", list([int(lane)]))]);
+        let operation = "ending backoffs";
+        let rows = self.run(Purpose::Other, operation, &self.sql.lane_counts.text()).await?;
+        let total: u16 = first(&rows, "total").map_err(|failure| self.error(operation, failure))?;
+        let revise = |lane: u16| self.sql.bump_revisions.bind(&[("lanes", list([int(lane)]))]);
         for statements in (0..total).map(revise).collect::<Vec<_>>().chunks(LANES_PER_TRIP) {
-            self.change(Use::Other, doing, &statements.join(";")).await?;
+            self.change(Purpose::Other, operation, &statements.join(";")).await?;
         }
         self.waker.wake();
         Ok(())

@@ -23,7 +23,7 @@ impl Inner {
         checks_lanes: bool,
     ) -> Result<Option<Migration>, Failure> {
         let record = |it: Migration| {
-            self.sql.note_migration.bind(&[("version", int(it.version)), ("name", text(&it.name))])
+            self.sql.record_migration.bind(&[("version", int(it.version)), ("name", text(&it.name))])
         };
         // The first version comes last: as long as it is missing, an interrupted repair is resumed.
         let lost = self.migrations().into_iter().rev().filter(|it| unrecorded.contains(&it.version));
@@ -44,7 +44,7 @@ impl Inner {
 
     fn restore_lanes(&self, count: u16) -> String {
         let lanes: Vec<_> = (-1..i32::from(count)).map(|lane| format!("SELECT {lane} AS lane")).collect();
-        self.sql.restore_lanes.bind(&[("lanes", Literal::made(lanes.join(" UNION ALL ")))])
+        self.sql.restore_lanes.bind(&[("lanes", Literal::raw(lanes.join(" UNION ALL ")))])
     }
 
     /// Reads the number of lanes from the table's definition, and caches it for lease renewals. 0: unknown.

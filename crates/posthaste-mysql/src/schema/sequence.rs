@@ -14,17 +14,17 @@ use crate::table::order::{Order, RELOAD_INTERVAL};
 use crate::table::value::{limit, uuid};
 
 /// The rows that one transaction numbers.
-const BATCH: usize = 2_000;
+const BATCH_SIZE: usize = 2_000;
 /// The comment that marks the column of an interrupted conversion as ours.
 const COMMENT: &str = "posthaste";
 
 impl Inner {
     /// Returns `false` if the outbox has a sequence already. An interrupted conversion leaves an unused column.
     pub(crate) async fn add_sequence(&self, session: &mut Session) -> Result<bool, Failure> {
-        session.ask(&format!("LOCK TABLES {} WRITE", self.table)).await?;
+        session.query(&format!("LOCK TABLES {} WRITE", self.table)).await?;
         let converted = self.convert(session).await;
         // Closing the connection unlocks the table too, but a moment later.
-        let _ = session.ask("UNLOCK TABLES").await;
+        let _ = session.query("UNLOCK TABLES").await;
         if matches!(converted, Ok(true)) {
             // Running relays use the sequence by the time this returns.
             tokio::time::sleep(RELOAD_INTERVAL).await;
@@ -34,7 +34,7 @@ impl Inner {
 
     async fn convert(&self, session: &mut Session) -> Result<bool, Failure> {
         let name = self.table_name();
-        if Order::decode(&session.rows(&self.sql.indexes_found.bind(&name)).await?) == Order::Sequence {
+        if Order::decode(&session.rows(&self.sql.indexes.bind(&name)).await?) == Order::Sequence {
             return Ok(false);
         }
         let columns = session.rows(&self.sql.sequence_columns.bind(&name)).await?;
@@ -56,11 +56,11 @@ impl Inner {
         tracing::warn!(table = %self.table, "adding a sequence; producers and relays wait until the table is copied");
         if session.server().is_mariadb {
             // A row may have been stored with invalid JSON.
-            session.ask("SET SESSION check_constraint_checks = 0").await?;
+            session.query("SET SESSION check_constraint_checks = 0").await?;
         }
         if !has_column {
             session
-                .ask(&format!("ALTER TABLE {} ADD COLUMN seq BIGINT NULL COMMENT '{COMMENT}'", self.table))
+                .query(&format!("ALTER TABLE {} ADD COLUMN seq BIGINT NULL COMMENT '{COMMENT}'", self.table))
                 .await?;
         }
         self.number_rows(session).await?;
@@ -70,17 +70,20 @@ impl Inner {
         ];
         changes.extend(SEQUENCE_INDEXES.map(|(name, columns)| format!("ADD INDEX {name} ({columns})")));
         changes.extend(needs_default.then(|| format!("MODIFY id BINARY(16) NOT NULL DEFAULT {NEW_ID}")));
-        session.ask(&format!("ALTER TABLE {} {}", self.table, changes.join(", "))).await?;
+        session.query(&format!("ALTER TABLE {} {}", self.table, changes.join(", "))).await?;
         Ok(true)
     }
 
     async fn number_rows(&self, session: &mut Session) -> Result<(), Failure> {
         let mut low = Uuid::nil();
         while low != Uuid::max() {
-            let edge = self.sql.sequence_edge.bind(&[("low", uuid(low)), ("offset", limit(BATCH))]);
+            let batch_end =
+                self.sql.sequence_batch_end.bind(&[("low", uuid(low)), ("offset", limit(BATCH_SIZE))]);
             let high =
-                session.rows(&edge).await?.first().map_or(Ok(Uuid::max()), |row| get_uuid(row, "id"))?;
-            session.ask(&self.sql.sequence_fill.bind(&[("low", uuid(low)), ("high", uuid(high))])).await?;
+                session.rows(&batch_end).await?.first().map_or(Ok(Uuid::max()), |row| get_uuid(row, "id"))?;
+            session
+                .query(&self.sql.sequence_backfill.bind(&[("low", uuid(low)), ("high", uuid(high))]))
+                .await?;
             low = high;
         }
         Ok(())

@@ -9,19 +9,19 @@ use posthaste::{
 };
 use uuid::Uuid;
 
-use crate::connection::session::{Answer, Session, Use, get};
+use crate::connection::session::{Purpose, ResultSet, Session, get};
 use crate::error::{DEADLOCK, Failure, OUT_OF_RANGE, WITHOUT_CHECKS};
-use crate::store::handle::{Inner, TRIES};
+use crate::store::handle::{Inner, MAX_ATTEMPTS};
 use crate::table::value::{
     Literal, bytes, created_ts, delay, int, lane, list, null, stored_attempts, text, uuid,
 };
 
-const DOING: &str = "settling";
+const OPERATION: &str = "settling";
 /// The most characters of an error text that are kept.
 const MAX_ERROR_CHARS: usize = 1024;
 /// How many rows one statement names. MariaDB makes a join of a list of a thousand, and MySQL gives up on an index for lists
 /// of many thousands.
-const CHUNK: usize = 500;
+const MAX_ROWS_PER_STATEMENT: usize = 500;
 
 impl Inner {
     pub(crate) async fn settle(&self, request: &SettleRequest) -> Result<SettleReport, Error> {
@@ -29,32 +29,32 @@ impl Inner {
             return Ok(SettleReport::default());
         }
         let mut report = SettleReport::default();
-        let mut ours: Vec<_> = request.settlements.iter().collect();
-        ours.sort_unstable_by_key(|it| it.record.id);
-        let mut tries = 0;
+        let mut remaining: Vec<_> = request.settlements.iter().collect();
+        remaining.sort_unstable_by_key(|it| it.record.id);
+        let mut attempts = 0;
         // It is done again after a deadlock, and without the outcomes of lanes that are not ours.
-        while !ours.is_empty() {
-            tries += 1;
-            let mut session = self.session(Use::Settle, DOING).await?;
-            let settled = self.settle_in(&mut session, request, &mut report, &mut ours).await;
-            match session.done(settled).await {
+        while !remaining.is_empty() {
+            attempts += 1;
+            let mut session = self.session(Purpose::Settle, OPERATION).await?;
+            let settled = self.settle_in(&mut session, request, &mut report, &mut remaining).await;
+            match session.finish(settled).await {
                 Ok(true) => break,
-                Ok(false) if tries < 2 * TRIES => {}
+                Ok(false) if attempts < 2 * MAX_ATTEMPTS => {}
                 Ok(false) => {
                     return Err(Error::new(
                         ErrorKind::Unavailable,
                         "settling: lane ownership keeps changing",
                     ));
                 }
-                Err(failure) if failure.code() == Some(DEADLOCK) && tries < TRIES => {}
-                Err(failure) => return Err(self.error(DOING, failure)),
+                Err(failure) if failure.code() == Some(DEADLOCK) && attempts < MAX_ATTEMPTS => {}
+                Err(failure) => return Err(self.error(OPERATION, failure)),
             }
         }
         let tokens = |it: &Settlement| (it.record.lane, it.record.token);
-        let ours: BTreeSet<_> = ours.into_iter().map(tokens).collect();
+        let remaining: BTreeSet<_> = remaining.into_iter().map(tokens).collect();
         report.stale = request.settlements.len() - report.applied - report.gone;
         let all: BTreeSet<_> = request.settlements.iter().map(tokens).collect();
-        report.stale_tokens = all.difference(&ours).copied().collect();
+        report.stale_tokens = all.difference(&remaining).copied().collect();
         Ok(report)
     }
 
@@ -63,20 +63,20 @@ impl Inner {
         session: &mut Session,
         request: &SettleRequest,
         report: &mut SettleReport,
-        ours: &mut Vec<&Settlement>,
+        remaining: &mut Vec<&Settlement>,
     ) -> Result<bool, Failure> {
         // The id is part of a position and names the row: a position that names another id is of no record.
         let is_record = |it: &&&Settlement| it.record.position.minor == it.record.id.as_uuid().as_u128();
-        let settlements: Vec<_> = ours.iter().filter(is_record).copied().collect();
+        let settlements: Vec<_> = remaining.iter().filter(is_record).copied().collect();
         let statements = self.statements(&settlements, request.delete_processed);
-        let lanes = ours.iter().map(|it| (it.record.lane, it.record.token)).collect();
+        let lanes = remaining.iter().map(|it| (it.record.lane, it.record.token)).collect();
         if let Some(applied) = self.fenced(session, request.relay, &lanes, &statements).await? {
             report.applied = applied;
-            report.gone = ours.len().saturating_sub(applied);
+            report.gone = remaining.len().saturating_sub(applied);
             return Ok(true);
         }
         let held = self.held(session, request.relay, &lanes).await?;
-        ours.retain(|it| held.contains(&(it.record.lane, it.record.token)));
+        remaining.retain(|it| held.contains(&(it.record.lane, it.record.token)));
         Ok(false)
     }
 
@@ -89,7 +89,7 @@ impl Inner {
         lanes: &BTreeSet<(Lane, i64)>,
         statements: &[String],
     ) -> Result<Option<usize>, Failure> {
-        let pair = |(lane, token): &(Lane, i64)| Literal::made(format!("({},{token})", lane.0));
+        let pair = |(lane, token): &(Lane, i64)| Literal::raw(format!("({},{token})", lane.0));
         let fence = self.sql.fence.bind(&[
             ("relay", uuid(relay.0)),
             ("lanes", list(lanes.iter().map(|(lane, _)| int(lane.0)))),
@@ -97,17 +97,17 @@ impl Inner {
             ("count", int(lanes.len() as u64)),
         ]);
         let mut result =
-            session.ask(&format!("START TRANSACTION;{fence};{}COMMIT", statements.concat())).await;
+            session.query(&format!("START TRANSACTION;{fence};{}COMMIT", statements.concat())).await;
         if result.as_ref().is_err_and(Failure::is_invalid_stored_json) {
             let statements = statements.join(WITHOUT_CHECKS);
             result = session
-                .ask(&format!("ROLLBACK;START TRANSACTION;{fence};{WITHOUT_CHECKS}{statements}COMMIT"))
+                .query(&format!("ROLLBACK;START TRANSACTION;{fence};{WITHOUT_CHECKS}{statements}COMMIT"))
                 .await;
         }
         match result {
-            Ok(answers) => Ok(Some(applied(&answers))),
+            Ok(results) => Ok(Some(applied(&results))),
             Err(failure) if failure.code() == Some(OUT_OF_RANGE) => {
-                session.ask("ROLLBACK").await?;
+                session.query("ROLLBACK").await?;
                 Ok(None)
             }
             Err(failure) => Err(failure),
@@ -122,7 +122,9 @@ impl Inner {
         lanes: &BTreeSet<(Lane, i64)>,
     ) -> Result<BTreeSet<(Lane, i64)>, Failure> {
         let lanes = list(lanes.iter().map(|(lane, _)| int(lane.0)));
-        let rows = session.rows(&self.sql.held.bind(&[("relay", uuid(relay.0)), ("lanes", lanes)])).await?;
+        let rows = session
+            .rows(&self.sql.current_tokens.bind(&[("relay", uuid(relay.0)), ("lanes", lanes)]))
+            .await?;
         rows.iter().map(|row| Ok((lane(get(row, "lane")?), get(row, "token")?))).collect()
     }
 
@@ -130,21 +132,22 @@ impl Inner {
     fn statements(&self, settlements: &[&Settlement], delete_processed: bool) -> Vec<String> {
         let (processed, others): (Vec<_>, Vec<_>) =
             settlements.iter().copied().partition(|it| it.outcome == Outcome::Processed);
-        let statement = if delete_processed { &self.sql.settle_delete } else { &self.sql.settle_processed };
-        let marks = processed.chunks(CHUNK).map(|chunk| {
+        let statement = if delete_processed { &self.sql.delete_settled } else { &self.sql.mark_processed };
+        let processed_batches = processed.chunks(MAX_ROWS_PER_STATEMENT).map(|chunk| {
             let rows = list(chunk.iter().map(|it| row(*it.record.id.as_uuid())));
             statement.bind(&[("rows", rows)]) + ";"
         });
-        let rest =
-            others.chunks(CHUNK).map(|chunk| self.sql.settle.bind(&[("outcomes", outcomes(chunk))]) + ";");
-        marks.chain(rest).collect()
+        let rest = others
+            .chunks(MAX_ROWS_PER_STATEMENT)
+            .map(|chunk| self.sql.apply_outcomes.bind(&[("outcomes", outcomes(chunk))]) + ";");
+        processed_batches.chain(rest).collect()
     }
 
     pub(crate) async fn begin_attempt(&self, attempt: &BeginAttempt) -> Result<bool, Error> {
-        let doing = "recording an attempt";
-        let mut session = self.session(Use::Settle, doing).await?;
+        let operation = "recording an attempt";
+        let mut session = self.session(Purpose::Settle, operation).await?;
         let begun = self.begin_attempt_in(&mut session, attempt).await;
-        session.done(begun).await.map_err(|failure| self.error(doing, failure))
+        session.finish(begun).await.map_err(|failure| self.error(operation, failure))
     }
 
     async fn begin_attempt_in(&self, session: &mut Session, attempt: &BeginAttempt) -> Result<bool, Failure> {
@@ -162,14 +165,14 @@ impl Inner {
     }
 }
 
-fn applied(answers: &[Answer]) -> usize {
-    let changed: u64 = answers.iter().map(|answer| answer.affected).sum();
+fn applied(results: &[ResultSet]) -> usize {
+    let changed: u64 = results.iter().map(|result| result.affected).sum();
     usize::try_from(changed).unwrap_or_default()
 }
 
 /// A row by its whole primary key.
 pub(crate) fn row(id: Uuid) -> Literal {
-    Literal::made(format!("({},{})", bytes(id.as_bytes()).as_sql(), created_ts(id)))
+    Literal::raw(format!("({},{})", bytes(id.as_bytes()).as_sql(), created_ts(id)))
 }
 
 /// Outcomes as a table: the first row names the columns and gives them their types.
@@ -200,7 +203,7 @@ fn outcomes(settlements: &[&Settlement]) -> Literal {
         sql.push_str(" UNION ALL SELECT ");
         sql.push_str(list(values).as_sql());
     }
-    Literal::made(sql)
+    Literal::raw(sql)
 }
 
 /// The part of an error text that is kept.

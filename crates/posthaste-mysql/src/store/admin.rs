@@ -12,9 +12,9 @@ use posthaste::{
 };
 use uuid::Uuid;
 
-use crate::connection::session::{Session, Use, first, get, get_uuid};
+use crate::connection::session::{Purpose, Session, first, get, get_uuid};
 use crate::error::Failure;
-use crate::ops::dead_letters::Mend;
+use crate::ops::dead_letters::Change;
 use crate::ops::search as scan;
 use crate::schema::migrate::ALL;
 use crate::store::handle::{Inner, MySqlStore};
@@ -59,18 +59,18 @@ impl Admin for MySqlStore {
     }
 
     async fn show(&self, id: MessageId) -> Result<Option<MessageDetails>, Error> {
-        let doing = "showing a message";
-        let mut session = self.0.session(Use::Other, doing).await?;
+        let operation = "showing a message";
+        let mut session = self.0.session(Purpose::Other, operation).await?;
         let details = self.0.show(&mut session, id).await;
-        session.done(details).await.map_err(|failure| self.0.error(doing, failure))
+        session.finish(details).await.map_err(|failure| self.0.error(operation, failure))
     }
 
     async fn redrive(&self, selection: &DeadSelection, mode: Mode) -> Result<u64, Error> {
-        self.0.mend("redriving", selection, mode, Mend::Redrive).await
+        self.0.change_dead("redriving", selection, mode, Change::Redrive).await
     }
 
     async fn discard(&self, selection: &DeadSelection, mode: Mode) -> Result<u64, Error> {
-        self.0.mend("discarding", selection, mode, Mend::Discard).await
+        self.0.change_dead("discarding", selection, mode, Change::Discard).await
     }
 
     async fn purge(&self, purge: &Purge) -> Result<Purged, Error> {
@@ -107,19 +107,20 @@ impl Admin for MySqlStore {
     }
 
     async fn count_processed(&self, cap: Option<u64>) -> Result<Option<posthaste::Count>, Error> {
-        let sql = self.0.sql.count_processed.bind(&[("most", int(rows_to_examine(cap)))]);
-        let rows = self.0.run(Use::Other, "counting", &sql).await?;
+        let sql = self.0.sql.count_processed.bind(&[("limit", int(rows_to_examine(cap)))]);
+        let rows = self.0.run(Purpose::Other, "counting", &sql).await?;
         let processed = first(&rows, "processed").map_err(|failure| self.0.error("counting", failure))?;
         Ok(Some(processed_count(cap, processed, processed)))
     }
 
     async fn set_paused(&self, destination: &str, paused: bool) -> Result<bool, Error> {
-        let doing = "pausing";
+        let operation = "pausing";
         let values = [("name", bytes(destination.as_bytes())), ("paused", int(u8::from(paused)))];
-        let changed = self.0.change(Use::Other, doing, &self.0.sql.set_paused.bind(&values)).await? > 0;
-        let rows = self.0.run(Use::Other, doing, &self.0.sql.destinations.text()).await?;
+        let changed =
+            self.0.change(Purpose::Other, operation, &self.0.sql.set_paused.bind(&values)).await? > 0;
+        let rows = self.0.run(Purpose::Other, operation, &self.0.sql.destinations.text()).await?;
         let known = rows.iter().map(|row| get(row, "name")).collect::<Result<Vec<String>, _>>();
-        let known = known.map_err(|failure| self.0.error(doing, failure))?;
+        let known = known.map_err(|failure| self.0.error(operation, failure))?;
         if !known.iter().any(|name| name == destination) {
             return Err(unknown_destination(destination, &known));
         }
@@ -137,7 +138,7 @@ impl Inner {
     async fn show(&self, session: &mut Session, id: MessageId) -> Result<Option<MessageDetails>, Failure> {
         let show = self.order_in(session).await?.bind(&self.sql.show, &[("id", uuid(*id.as_uuid()))]);
         let Some(row) = session.rows(&show).await?.pop() else { return Ok(None) };
-        let mut details = to_details(&row)?;
+        let mut details = decode_details(&row)?;
         // An empty value may be JSON that the server truncated.
         if details.payload.as_ref().is_some_and(Bytes::is_empty) {
             details.payload = self.read_column(session, id, "payload").await?.map(Bytes::from);
@@ -150,7 +151,7 @@ impl Inner {
     }
 }
 
-pub(crate) fn to_info(row: &Row) -> Result<MessageInfo, Failure> {
+pub(crate) fn decode_info(row: &Row) -> Result<MessageInfo, Failure> {
     let blocked = get::<Option<Vec<u8>>>(row, "blocked_by")?.is_some();
     let state = match get::<i64>(row, "status")? {
         0 if blocked || get::<bool>(row, "waits")? => State::Waiting,
@@ -173,13 +174,13 @@ pub(crate) fn to_info(row: &Row) -> Result<MessageInfo, Failure> {
     })
 }
 
-fn to_details(row: &Row) -> Result<MessageDetails, Failure> {
+fn decode_details(row: &Row) -> Result<MessageDetails, Failure> {
     let tombstone: bool = get(row, "tombstone")?;
     let payload: Option<Vec<u8>> = get(row, "payload")?;
     let blocker: Option<Vec<u8>> = get(row, "blocked_by")?;
     let headers: Option<Vec<u8>> = get(row, "headers")?;
     Ok(MessageDetails {
-        info: to_info(row)?,
+        info: decode_info(row)?,
         lane: lane(get(row, "lane")?),
         content_type: get::<Option<_>>(row, "content_type")?.map(lossy),
         headers: headers_from_json(headers.as_deref().unwrap_or(b"{}")),

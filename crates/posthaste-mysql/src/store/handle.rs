@@ -14,12 +14,12 @@ use posthaste::{
     Waker,
 };
 
-use crate::connection::session::{Connections, Session, Use};
+use crate::connection::session::{Connections, Purpose, Session};
 use crate::connection::target::Target;
 use crate::error::Failure;
 use crate::maintenance::retention::Purger;
 use crate::options::MySqlOptions;
-use crate::read::pending::Rest;
+use crate::read::pending::Cooldown;
 use crate::read::watermark::Watermarks;
 use crate::table::order::OrderCache;
 use crate::table::sql::Sql;
@@ -50,7 +50,7 @@ pub(crate) struct Inner {
     pub(crate) reads_find_much: AtomicBool,
     /// Whether a relay has leased lanes for named destinations. A lease for the default one excludes all others.
     pub(crate) may_share_lanes: AtomicBool,
-    pub(crate) walks_rest: Rest,
+    pub(crate) walks_rest: Cooldown,
     pub(crate) order_cache: OrderCache,
     pub(crate) watermarks: Watermarks,
     /// Whether a multi-primary cluster was looked for, and the result logged or handed to a caller.
@@ -87,7 +87,7 @@ impl MySqlStore {
             lane_count: AtomicU16::default(),
             reads_find_much: AtomicBool::new(false),
             may_share_lanes: AtomicBool::new(false),
-            walks_rest: Rest::default(),
+            walks_rest: Cooldown::default(),
             order_cache: OrderCache::default(),
             watermarks: Watermarks::default(),
             has_warned: AtomicBool::new(false),
@@ -107,9 +107,9 @@ impl MySqlStore {
     /// This method is cancel safe.
     pub async fn connect(options: MySqlOptions) -> Result<Self, Error> {
         let store = Self::new(options)?;
-        let mut session = store.0.session(Use::Other, "connecting").await?;
+        let mut session = store.0.session(Purpose::Other, "connecting").await?;
         let looked = store.0.check_table(&mut session).await;
-        session.done(looked).await.map_err(|failure| store.0.error("connecting", failure))?;
+        session.finish(looked).await.map_err(|failure| store.0.error("connecting", failure))?;
         Ok(store)
     }
 
@@ -190,38 +190,38 @@ impl Inner {
         [("database", text(&self.database)), ("table", text(&self.table.derived("")))]
     }
 
-    pub(crate) fn error(&self, doing: &str, failure: Failure) -> Error {
+    pub(crate) fn error(&self, operation: &str, failure: Failure) -> Error {
         let grants = format!(
             "SELECT, UPDATE and DELETE on {}, and the relay's privileges on its side tables",
             self.table
         );
-        failure.into_error(doing, &grants)
+        failure.into_error(operation, &grants)
     }
 
     /// Takes a connection.
-    pub(crate) async fn session(&self, usage: Use, doing: &str) -> Result<Session, Error> {
-        let session = self.connections.session(usage, self.limit()).await;
-        session.map_err(|failure| self.error(doing, failure))
+    pub(crate) async fn session(&self, purpose: Purpose, operation: &str) -> Result<Session, Error> {
+        let session = self.connections.session(purpose, self.limit()).await;
+        session.map_err(|failure| self.error(operation, failure))
     }
 
     /// Runs one statement, as a transaction of its own.
-    pub(crate) async fn run(&self, usage: Use, doing: &str, sql: &str) -> Result<Vec<Row>, Error> {
-        let mut session = self.session(usage, doing).await?;
+    pub(crate) async fn run(&self, purpose: Purpose, operation: &str, sql: &str) -> Result<Vec<Row>, Error> {
+        let mut session = self.session(purpose, operation).await?;
         let rows = session.rows(sql).await;
-        session.done(rows).await.map_err(|failure| self.error(doing, failure))
+        session.finish(rows).await.map_err(|failure| self.error(operation, failure))
     }
 
     /// Runs one statement that changes rows, as a transaction of its own. Returns how many it found.
-    pub(crate) async fn change(&self, usage: Use, doing: &str, sql: &str) -> Result<u64, Error> {
-        let mut session = self.session(usage, doing).await?;
-        let changed = session.ask(sql).await;
-        let changed = changed.map(|answers| answers.first().map_or(0, |answer| answer.affected));
-        session.done(changed).await.map_err(|failure| self.error(doing, failure))
+    pub(crate) async fn change(&self, purpose: Purpose, operation: &str, sql: &str) -> Result<u64, Error> {
+        let mut session = self.session(purpose, operation).await?;
+        let changed = session.query(sql).await;
+        let changed = changed.map(|results| results.first().map_or(0, |result| result.affected));
+        session.finish(changed).await.map_err(|failure| self.error(operation, failure))
     }
 }
 
 /// How often one of our transactions is run again that lost against another one.
-pub(crate) const TRIES: usize = 4;
+pub(crate) const MAX_ATTEMPTS: usize = 4;
 
 #[async_trait]
 impl Store for MySqlStore {

@@ -7,7 +7,7 @@ use mysql_async::Row;
 use posthaste::{Error, Position};
 use tokio::time::Instant;
 
-use crate::connection::session::{Session, Use, get};
+use crate::connection::session::{Purpose, Session, get};
 use crate::error::Failure;
 use crate::store::handle::Inner;
 use crate::table::sql::Statement;
@@ -51,8 +51,8 @@ impl Order {
             Self::Time => "CAST(UNIX_TIMESTAMP(t.created_at) * 1000000 AS SIGNED)",
             Self::Sequence => "t.seq",
         };
-        let own = [("order", self.column()), ("major", major)];
-        statement.bind_all(&[values, &own.map(|(name, sql)| (name, Literal::made(sql.to_owned())))])
+        let order_values = [("order", self.column()), ("major", major)];
+        statement.bind_all(&[values, &order_values.map(|(name, sql)| (name, Literal::raw(sql.to_owned())))])
     }
 
     /// The condition that the row `t` is after one position and not after another, in the form that the range optimizer
@@ -64,14 +64,14 @@ impl Order {
             Some(until) => self.compare(until, "<", "<="),
             None => "TRUE".to_owned(),
         };
-        Literal::made(format!("{lower} AND {upper}"))
+        Literal::raw(format!("{lower} AND {upper}"))
     }
 
     fn compare(self, position: Position, by_major: &str, by_id: &str) -> String {
         let major = match (self, position.major) {
             (Self::Sequence, major) => int(major),
             // Time 0 stands for the zero date.
-            (Self::Time, 0) => Literal::made("'0000-00-00 00:00:00'".to_owned()),
+            (Self::Time, 0) => Literal::raw("'0000-00-00 00:00:00'".to_owned()),
             (Self::Time, major @ 1..=MAX_TIMESTAMP) => time(major),
             // The column cannot hold this time, so all rows are on one side of it.
             (Self::Time, major) => return ((major < 0) == (by_major == ">")).to_string(),
@@ -103,20 +103,20 @@ impl OrderCache {
 
 impl Inner {
     /// The outbox's order, for a caller without a session.
-    pub(crate) async fn order(&self, doing: &str) -> Result<Order, Error> {
+    pub(crate) async fn order(&self, operation: &str) -> Result<Order, Error> {
         if let Some(order) = self.order_cache.current() {
             return Ok(order);
         }
-        let mut session = self.session(Use::Other, doing).await?;
+        let mut session = self.session(Purpose::Other, operation).await?;
         let order = self.order_in(&mut session).await;
-        session.done(order).await.map_err(|failure| self.error(doing, failure))
+        session.finish(order).await.map_err(|failure| self.error(operation, failure))
     }
 
     pub(crate) async fn order_in(&self, session: &mut Session) -> Result<Order, Failure> {
         if let Some(order) = self.order_cache.current() {
             return Ok(order);
         }
-        let indexes = session.rows(&self.sql.indexes_found.bind(&self.table_name())).await?;
+        let indexes = session.rows(&self.sql.indexes.bind(&self.table_name())).await?;
         let mut cache = self.order_cache.lock();
         // Otherwise the table is missing, which the next statement reports, or MariaDB could not open it at once.
         if !indexes.is_empty() {

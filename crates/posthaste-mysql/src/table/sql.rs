@@ -32,72 +32,72 @@ macro_rules! statements {
 }
 
 statements! {
-    table_found = "schema/table_status",
-    columns_found = "schema/columns",
-    indexes_found = "table/indexes",
-    tables_found = "schema/table_engines",
-    migrations = "schema/applied_migrations",
-    note_migration = "schema/record_migration",
-    enqueue_procedure_found = "schema/find_procedure",
-    enqueue_procedure_grants = "schema/procedure_grants",
+    table_status = "schema/table_status",
+    columns = "schema/columns",
+    indexes = "table/indexes",
+    table_engines = "schema/table_engines",
+    applied_migrations = "schema/applied_migrations",
+    record_migration = "schema/record_migration",
+    find_procedure = "schema/find_procedure",
+    procedure_grants = "schema/procedure_grants",
     lane_expression = "schema/lane_expression",
     check_lanes = "schema/check_lanes",
     restore_lanes = "schema/restore_lanes",
     statement_binlog = "maintenance/statement_binlog",
     json_part = "read/rows/json_part",
-    json_unreadable = "read/rows/dead_letter_unreadable",
-    lease_look = "lease/lane_counts",
-    lease_own = "lease/owned_lanes",
-    lease_live = "lease/live_relays",
-    lease_known = "lease/registered_destinations",
-    lease_know = "lease/register_destination",
-    lease_make = "lease/create_lane_rows",
-    lease_renew = "lease/renew",
-    lease_give_back = "lease/release_lanes",
-    lease_held = "lease/lock_owned_lanes",
-    lease_free = "lease/acquire/free_lanes",
-    lease_lock = "lease/acquire/lock_free_lanes",
-    lease_still_free = "lease/acquire/assert_still_free",
-    lease_take = "lease/acquire/acquire_lanes",
-    lease_lanes = "lease/acquire/lane_tokens",
-    leave_lanes = "lease/release_all_lanes",
-    leave_relay = "lease/delete_relay",
-    paused = "lease/paused_destinations",
-    begin_read = "read/rows/begin_snapshot",
-    probe = "read/snapshot/probe_lanes",
+    dead_letter_unreadable = "read/rows/dead_letter_unreadable",
+    lane_counts = "lease/lane_counts",
+    owned_lanes = "lease/owned_lanes",
+    live_relays = "lease/live_relays",
+    registered_destinations = "lease/registered_destinations",
+    register_destination = "lease/register_destination",
+    create_lane_rows = "lease/create_lane_rows",
+    renew = "lease/renew",
+    release_lanes = "lease/release_lanes",
+    lock_owned_lanes = "lease/lock_owned_lanes",
+    free_lanes = "lease/acquire/free_lanes",
+    lock_free_lanes = "lease/acquire/lock_free_lanes",
+    assert_still_free = "lease/acquire/assert_still_free",
+    acquire_lanes = "lease/acquire/acquire_lanes",
+    lane_tokens = "lease/acquire/lane_tokens",
+    release_all_lanes = "lease/release_all_lanes",
+    delete_relay = "lease/delete_relay",
+    paused_destinations = "lease/paused_destinations",
+    begin_snapshot = "read/rows/begin_snapshot",
+    probe_lanes = "read/snapshot/probe_lanes",
     clock = "table/clock",
     any_scheduled = "read/snapshot/any_scheduled",
-    read_lanes = "read/snapshot/lane_revisions",
-    places = "read/snapshot/ready_entries",
-    rows = "read/rows/load_rows",
+    lane_revisions = "read/snapshot/lane_revisions",
+    ready_entries = "read/snapshot/ready_entries",
+    load_rows = "read/rows/load_rows",
     due_by_time = "read/snapshot/due_by_time",
     scheduled_by_key = "read/snapshot/scheduled_by_key",
     key_charsets = "read/snapshot/key_charsets",
-    payloads = "read/rows/load_payloads",
-    put_right = "read/snapshot/repair_created_ts",
+    load_payloads = "read/rows/load_payloads",
+    repair_created_ts = "read/snapshot/repair_created_ts",
     revisions = "read/revisions",
-    walk = "read/pending_entries",
+    pending_entries = "read/pending_entries",
     shared_lanes = "read/shared_lanes",
     last_sequence = "read/last_sequence",
     sequence_reused = "read/sequence_reused",
     open_tables = "read/open_tables",
     sequence_columns = "schema/sequence_columns",
-    sequence_edge = "schema/sequence_batch_end",
-    sequence_fill = "schema/sequence_backfill",
+    sequence_batch_end = "schema/sequence_batch_end",
+    sequence_backfill = "schema/sequence_backfill",
     fence = "settle/fence",
-    held = "settle/current_tokens",
+    current_tokens = "settle/current_tokens",
     begin_attempt = "settle/begin_attempt",
-    settle_processed = "settle/mark_processed",
-    settle_delete = "settle/delete_settled",
-    settle = "settle/apply_outcomes",
-    upkeep_lease = "maintenance/acquire_lease",
-    purge_look = "maintenance/settled_rows",
-    purge_delete = "maintenance/delete_expired",
-    purge_keys = "maintenance/expired_keys",
-    purge_relays = "maintenance/delete_stopped_relays",
-    purge_inbox = "maintenance/expired_inbox_entries",
-    scan = "ops/search",
-    scan_edge = "ops/search_bound",
+    mark_processed = "settle/mark_processed",
+    delete_settled = "settle/delete_settled",
+    apply_outcomes = "settle/apply_outcomes",
+    acquire_lease = "maintenance/acquire_lease",
+    settled_rows = "maintenance/settled_rows",
+    delete_expired = "maintenance/delete_expired",
+    expired_keys = "maintenance/expired_keys",
+    delete_stopped_relays = "maintenance/delete_stopped_relays",
+    expired_inbox_entries = "maintenance/expired_inbox_entries",
+    search = "ops/search",
+    search_bound = "ops/search_bound",
     count_enqueued = "ops/stats/count_enqueued",
     cancel = "ops/repair/cancel",
     retry = "ops/repair/retry",
@@ -105,27 +105,27 @@ statements! {
     delete_processed = "ops/repair/delete_processed",
     fence_old_relays = "ops/repair/fence_old_relays",
     show = "ops/show",
-    dead = "ops/dead_letters",
-    mend_lock_lanes = "ops/repair/lock_lanes",
-    mend_lock_rows = "ops/repair/lock_rows",
-    mend_revise = "table/bump_revisions",
+    dead_letters = "ops/dead_letters",
+    lock_lanes = "ops/repair/lock_lanes",
+    lock_rows = "ops/repair/lock_rows",
+    bump_revisions = "table/bump_revisions",
     redrive = "ops/repair/redrive",
     discard = "ops/repair/discard",
-    lease_report = "lease/renew_with_report",
+    renew_with_report = "lease/renew_with_report",
     count_processed = "ops/stats/count_processed",
-    stats_ready = "ops/stats/count_ready",
-    stats_held = "ops/stats/count_scheduled",
-    stats_dead = "ops/stats/count_dead",
-    stats_oldest_due = "ops/stats/oldest_due",
-    stats_lanes = "ops/stats/lanes",
+    count_ready = "ops/stats/count_ready",
+    count_scheduled = "ops/stats/count_scheduled",
+    count_dead = "ops/stats/count_dead",
+    oldest_due = "ops/stats/oldest_due",
+    lanes = "ops/stats/lanes",
     relays = "ops/stats/relays",
     destinations = "ops/destinations",
     set_paused = "ops/set_paused",
-    partitions_found = "maintenance/partitions/list_partitions",
+    list_partitions = "maintenance/partitions/list_partitions",
     partition_has_pending = "maintenance/partitions/partition_has_pending",
     partition_size = "maintenance/partitions/partition_size",
-    forget_keys = "maintenance/delete_keys",
-    forget_seen = "maintenance/delete_inbox_entries",
+    delete_keys = "maintenance/delete_keys",
+    delete_inbox_entries = "maintenance/delete_inbox_entries",
 }
 
 /// A statement with the table's names filled in, and places for values.
@@ -139,7 +139,7 @@ enum Piece {
 }
 
 /// Parts that several statements share, by their placeholder: `{blocker:t}` is `blocker.sql` for the row `t`.
-const PARTS: [(&str, &str); 5] = [
+const FRAGMENTS: [(&str, &str); 5] = [
     ("entry", include_str!("fragments/entry.sql")),
     ("blocker", include_str!("fragments/blocker.sql")),
     ("has_scheduled", include_str!("fragments/has_scheduled.sql")),
@@ -156,26 +156,26 @@ impl Statement {
         let template = with_parts(&without_comments(template));
         let mut rest = template.as_str();
         while let Some(at) = rest.find(['{', ':']) {
-            let (before, behind) = rest.split_at(at);
+            let (before, after) = rest.split_at(at);
             text.push_str(before);
-            if let Some(behind) = behind.strip_prefix('{') {
-                let (name, behind) = behind.split_once('}').unwrap_or((behind, ""));
+            if let Some(after) = after.strip_prefix('{') {
+                let (name, after) = after.split_once('}').unwrap_or((after, ""));
                 let suffix = name
                     .strip_prefix("outbox")
                     .unwrap_or_else(|| unreachable!("{{{name}}} is not a known SQL placeholder"));
                 text.push_str(&table.qualified(suffix.trim_start_matches('_')));
-                rest = behind;
+                rest = after;
             } else {
-                let behind = &behind[1..];
-                let end = behind.find(|it: char| !it.is_ascii_lowercase() && it != '_');
-                let (name, behind) = behind.split_at(end.unwrap_or(behind.len()));
+                let after = &after[1..];
+                let end = after.find(|it: char| !it.is_ascii_lowercase() && it != '_');
+                let (name, after) = after.split_at(end.unwrap_or(after.len()));
                 if name.is_empty() {
                     text.push(':');
                 } else {
                     pieces.push(Piece::Text(std::mem::take(&mut text)));
                     pieces.push(Piece::Value(name.to_owned()));
                 }
-                rest = behind;
+                rest = after;
             }
         }
         text.push_str(rest);
@@ -198,7 +198,7 @@ impl Statement {
             match piece {
                 Piece::Text(text) => sql.push_str(text),
                 Piece::Value(name) => {
-                    let value = values.iter().copied().flatten().find(|(given, _)| given == name);
+                    let value = values.iter().copied().flatten().find(|(candidate, _)| candidate == name);
                     let value = value.unwrap_or_else(|| unreachable!("the value :{name} is missing"));
                     sql.push_str(value.1.as_sql());
                 }
@@ -221,12 +221,12 @@ fn without_comments(template: &str) -> String {
 fn with_parts(template: &str) -> String {
     let mut whole = template.to_owned();
     for _ in 0..2 {
-        for (name, part) in PARTS {
+        for (name, part) in FRAGMENTS {
             let start = format!("{{{name}:");
-            while let Some((before, behind)) = whole.split_once(&start) {
-                let (row, behind) = behind.split_once('}').unwrap_or((behind, ""));
+            while let Some((before, after)) = whole.split_once(&start) {
+                let (row, after) = after.split_once('}').unwrap_or((after, ""));
                 let part = without_comments(part).replace("{row}", row);
-                whole = format!("{before}{part}{behind}");
+                whole = format!("{before}{part}{after}");
             }
         }
     }
@@ -239,7 +239,7 @@ mod tests {
     use crate::table::value::{int, text};
 
     #[test]
-    fn every_statement_is_filled_in_and_says_why() {
+    fn every_statement_has_a_comment_and_is_filled_in() {
         let table = MySqlTable::parse("app.events").unwrap();
         for (name, statement) in Sql::new(&table).all() {
             for piece in &statement.0 {
@@ -252,7 +252,7 @@ mod tests {
     }
 
     #[test]
-    fn neither_names_nor_values_are_taken_for_placeholders() {
+    fn names_and_values_are_not_parsed_as_placeholders() {
         let table = MySqlTable::parse("a:b{outbox}").unwrap();
         let statement =
             Statement::new(&table, "-- why :not\nSELECT :x, :y FROM {outbox}, {outbox_key} -- end");

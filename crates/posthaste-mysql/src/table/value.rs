@@ -15,7 +15,7 @@ impl Literal {
     }
 
     /// SQL made from literals.
-    pub(crate) fn made(sql: String) -> Self {
+    pub(crate) fn raw(sql: String) -> Self {
         Self(sql)
     }
 }
@@ -60,7 +60,7 @@ pub(crate) fn list(values: impl IntoIterator<Item = Literal>) -> Literal {
 }
 
 /// The condition that a row stands behind an id in the order of ids. The nil id is the start: a row may have it.
-pub(crate) fn behind(id: Uuid) -> Literal {
+pub(crate) fn after_id(id: Uuid) -> Literal {
     let sign = if id.is_nil() { ">=" } else { ">" };
     Literal(format!("id {sign} {}", uuid(id).as_sql()))
 }
@@ -114,8 +114,8 @@ fn hex(prefix: &str, bytes: &[u8]) -> Literal {
 
 /// Microseconds, rounded up. What is longer than a thousand years is a thousand years.
 pub(crate) fn micros(duration: Duration) -> i64 {
-    const LONGEST: Duration = Duration::from_hours(1_000 * 366 * 24);
-    let duration = duration.min(LONGEST);
+    const MAX_DURATION: Duration = Duration::from_hours(1_000 * 366 * 24);
+    let duration = duration.min(MAX_DURATION);
     i64::try_from(duration.as_nanos().div_ceil(1_000)).unwrap_or(i64::MAX)
 }
 
@@ -167,7 +167,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn times_are_rounded_up() {
+    fn durations_are_rounded_up() {
         assert_eq!(micros(Duration::from_nanos(1)), 1);
         assert_eq!(micros(Duration::from_nanos(1_000)), 1);
         assert_eq!(micros(Duration::MAX), 31_622_400_000 * 1_000_000);

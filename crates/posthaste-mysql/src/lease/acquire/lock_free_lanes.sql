@@ -2,4 +2,4 @@
 -- `default` is always among them, so that two relays never take the same lane at once. An owner whose lease ran out may have been
 -- publishing when it died.
 SELECT lane, destination, owner IS NOT NULL AS expired FROM {outbox_lane} FORCE INDEX (PRIMARY)
-WHERE (:in_the_way) ORDER BY lane, destination FOR UPDATE NOWAIT
+WHERE (:conflicting) ORDER BY lane, destination FOR UPDATE NOWAIT

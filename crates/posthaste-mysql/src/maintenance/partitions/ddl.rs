@@ -13,11 +13,11 @@ use crate::store::handle::{Inner, MySqlStore};
 use crate::table::value::{Literal, date, days, limit, text};
 use posthaste::dialect::MySqlTable;
 
-const DOING: &str = "maintaining partitions";
+const OPERATION: &str = "maintaining partitions";
 /// How long a change may wait for its lock, and so how long it may make others wait behind it.
 const LOCK_TIMEOUT: Duration = Duration::from_secs(1);
 /// How long all changes together may take.
-const LONGEST: Duration = Duration::from_hours(1);
+const MAX_DURATION: Duration = Duration::from_hours(1);
 const DAY: i64 = 86_400;
 /// A split copies the last partition and blocks producers meanwhile. These limits keep that to a fraction of a second.
 const MAX_COPIED_ROWS: usize = 10_000;
@@ -163,7 +163,7 @@ impl MySqlStore {
     /// # Cancel safety
     /// This method is cancel safe.
     pub async fn partitioned_by(&self) -> Result<Option<Partition>, Error> {
-        let session = self.0.connections.apart(LONGEST, LOCK_TIMEOUT).await;
+        let session = self.0.connections.dedicated(MAX_DURATION, LOCK_TIMEOUT).await;
         let mut session = session.map_err(|failure| self.0.partition_error(failure, false))?;
         let found = self.0.partitions(&mut session).await;
         let found = found.map_err(|failure| self.0.partition_error(failure, false))?;
@@ -184,7 +184,7 @@ impl MySqlStore {
 
 /// The partitions that there are.
 #[derive(Debug, Default, PartialEq, Eq)]
-struct Found {
+struct Partitions {
     /// Names and ends, in seconds since 1970, in order.
     bounded: Vec<(String, i64)>,
     /// The one that takes what is later.
@@ -192,10 +192,10 @@ struct Found {
     now: i64,
 }
 
-impl Found {
+impl Partitions {
     fn every(&self) -> Option<Partition> {
         let (_, upper) = self.bounded.last()?;
-        let lower = self.bounded.len().checked_sub(2).map(|place| self.bounded[place].1);
+        let lower = self.bounded.len().checked_sub(2).map(|index| self.bounded[index].1);
         let is_day = match lower {
             Some(lower) => upper - lower <= DAY,
             None => date(upper / DAY).2 != 1,
@@ -224,11 +224,11 @@ impl Found {
     }
 
     /// The partitions that ended before the retention.
-    fn old(&self, plan: &PartitionPlan) -> Vec<String> {
+    fn expired(&self, plan: &PartitionPlan) -> Vec<String> {
         let Some(retention) = plan.retention else { return Vec::new() };
         let oldest = self.now.saturating_sub(i64::try_from(retention.as_secs()).unwrap_or(i64::MAX));
-        let old = self.bounded.iter().take_while(|(_, upper)| *upper <= oldest);
-        old.map(|(name, _)| name.clone()).collect()
+        let expired = self.bounded.iter().take_while(|(_, upper)| *upper <= oldest);
+        expired.map(|(name, _)| name.clone()).collect()
     }
 }
 
@@ -273,7 +273,7 @@ impl Inner {
             ));
         }
         // The connection is closed in the end, and all locks with it.
-        let session = self.connections.apart(LONGEST, LOCK_TIMEOUT).await;
+        let session = self.connections.dedicated(MAX_DURATION, LOCK_TIMEOUT).await;
         let drops = plan.retention.is_some();
         let mut session = session.map_err(|failure| self.partition_error(failure, drops))?;
         let maintained = self.maintain_in(&mut session, plan, &name).await;
@@ -302,23 +302,23 @@ impl Inner {
             report.postponed.push(PartitionReport::BLOCKING_SPLIT.to_owned());
         } else if !missing.is_empty() {
             let split = self.split(session, &found, &missing).await;
-            if was_done(split)? {
+            if completed(split)? {
                 report.created = missing.into_iter().map(|(name, _)| name).collect();
             } else {
                 report.postponed.push("create".to_owned());
             }
         }
-        let old = found.old(plan);
-        if !old.is_empty() {
-            self.drop_old(session, old, &mut report).await?;
+        let expired = found.expired(plan);
+        if !expired.is_empty() {
+            self.drop_expired(session, expired, &mut report).await?;
         }
         Ok(report)
     }
 
     async fn is_large(&self, session: &mut Session, partition: &str) -> Result<bool, Failure> {
-        let partition = ("partition", Literal::made(MySqlTable::quote(partition)));
-        let sql = self.sql.partition_size.bind(&[partition, ("most", limit(MAX_COPIED_ROWS + 1))]);
-        let size = session.rows_of(&sql, 1).await?;
+        let partition = ("partition", Literal::raw(MySqlTable::quote(partition)));
+        let sql = self.sql.partition_size.bind(&[partition, ("limit", limit(MAX_COPIED_ROWS + 1))]);
+        let size = session.rows_at(&sql, 1).await?;
         Ok(first::<usize>(&size, "total")? > MAX_COPIED_ROWS
             || first::<u64>(&size, "bytes")? > MAX_COPIED_BYTES)
     }
@@ -327,7 +327,7 @@ impl Inner {
     async fn split(
         &self,
         session: &mut Session,
-        found: &Found,
+        found: &Partitions,
         missing: &[(String, i64)],
     ) -> Result<(), Failure> {
         let last = MySqlTable::quote(&found.last);
@@ -337,41 +337,41 @@ impl Inner {
         let parts: Vec<_> = parts.chain([format!("PARTITION {last} VALUES LESS THAN MAXVALUE")]).collect();
         let split =
             format!("ALTER TABLE {} REORGANIZE PARTITION {last} INTO ({})", self.table, parts.join(", "));
-        session.ask(&split).await.map(|_answers| ())
+        session.query(&split).await.map(|_answers| ())
     }
 
     /// Drops partitions behind a fence: nobody writes into the table between the look and the drop.
-    async fn drop_old(
+    async fn drop_expired(
         &self,
         session: &mut Session,
-        old: Vec<String>,
+        expired: Vec<String>,
         report: &mut PartitionReport,
     ) -> Result<(), Failure> {
         // A look beforehand, so that producers are not made to wait for nothing.
-        report.kept = self.not_over(session, &old).await?;
+        report.kept = self.unfinished(session, &expired).await?;
         if !report.kept.is_empty() {
             return Ok(());
         }
-        let locked = session.ask(&format!("LOCK TABLES {} WRITE", self.table)).await;
-        if !was_done(locked.map(|_answers| ()))? {
+        let locked = session.query(&format!("LOCK TABLES {} WRITE", self.table)).await;
+        if !completed(locked.map(|_answers| ()))? {
             report.postponed.push("drop".to_owned());
             return Ok(());
         }
-        report.kept = self.not_over(session, &old).await?;
+        report.kept = self.unfinished(session, &expired).await?;
         if report.kept.is_empty() {
-            let names: Vec<_> = old.iter().map(|name| MySqlTable::quote(name)).collect();
-            session.ask(&format!("ALTER TABLE {} DROP PARTITION {}", self.table, names.join(", "))).await?;
-            report.dropped = old;
+            let names: Vec<_> = expired.iter().map(|name| MySqlTable::quote(name)).collect();
+            session.query(&format!("ALTER TABLE {} DROP PARTITION {}", self.table, names.join(", "))).await?;
+            report.dropped = expired;
         }
-        session.ask("UNLOCK TABLES").await?;
+        session.query("UNLOCK TABLES").await?;
         Ok(())
     }
 
     /// Those of the partitions that hold something that is neither processed nor dead.
-    async fn not_over(&self, session: &mut Session, partitions: &[String]) -> Result<Vec<String>, Failure> {
+    async fn unfinished(&self, session: &mut Session, partitions: &[String]) -> Result<Vec<String>, Failure> {
         let mut kept = Vec::new();
         for name in partitions {
-            let partition = Literal::made(MySqlTable::quote(name));
+            let partition = Literal::raw(MySqlTable::quote(name));
             let sql = self.sql.partition_has_pending.bind(&[("partition", partition)]);
             if first(&session.rows(&sql).await?, "pending")? {
                 kept.push(name.clone());
@@ -380,13 +380,13 @@ impl Inner {
         Ok(kept)
     }
 
-    async fn partitions(&self, session: &mut Session) -> Result<Found, Failure> {
+    async fn partitions(&self, session: &mut Session) -> Result<Partitions, Failure> {
         self.check_table(session).await?;
         let name = self.table_name();
-        let rows = session.rows(&self.sql.partitions_found.bind(&name)).await?;
-        let mut found = Found {
+        let rows = session.rows(&self.sql.list_partitions.bind(&name)).await?;
+        let mut found = Partitions {
             now: first(&session.rows("SELECT UNIX_TIMESTAMP() AS now").await?, "now")?,
-            ..Found::default()
+            ..Partitions::default()
         };
         for row in &rows {
             let column = |name| get::<Option<String>>(row, name);
@@ -420,14 +420,14 @@ impl Inner {
 
     /// How far into the future the bounded partitions reach.
     pub(crate) async fn partitions_ahead(&self, session: &mut Session) -> Result<Duration, Failure> {
-        let Found { bounded, now, .. } = self.partitions(session).await?;
+        let Partitions { bounded, now, .. } = self.partitions(session).await?;
         let end = bounded.last().map_or(now, |(_, upper)| now.max(*upper));
         Ok(Duration::from_secs(end.abs_diff(now)))
     }
 
     fn partition_error(&self, failure: Failure, drops: bool) -> Error {
         let more = if drops { ", DROP and LOCK TABLES" } else { "" };
-        failure.into_error(DOING, &format!("SELECT, ALTER, CREATE, INSERT{more} on {}", self.table))
+        failure.into_error(OPERATION, &format!("SELECT, ALTER, CREATE, INSERT{more} on {}", self.table))
     }
 }
 
@@ -450,11 +450,11 @@ pub(crate) async fn take_lock(session: &mut Session, name: &str) -> Result<bool,
 pub(crate) async fn release_lock(mut session: Session, name: &str) {
     let release = format!("DO RELEASE_LOCK({})", text(name).as_sql());
     // If this fails, the lock ends with the connection.
-    let _ = tokio::time::timeout(Duration::from_secs(5), session.ask(&release)).await;
+    let _ = tokio::time::timeout(Duration::from_secs(5), session.query(&release)).await;
 }
 
 /// Whether a change was done; `false`: somebody held the table for too long.
-fn was_done(change: Result<(), Failure>) -> Result<bool, Failure> {
+fn completed(change: Result<(), Failure>) -> Result<bool, Failure> {
     match change {
         Ok(()) => Ok(true),
         Err(failure) if failure.code() == Some(1205) => Ok(false),
@@ -469,13 +469,13 @@ mod tests {
     /// 2024-02-28 13:00.
     const NOW: i64 = 1_709_125_200;
 
-    fn found(bounded: &[(&str, i64)]) -> Found {
+    fn found(bounded: &[(&str, i64)]) -> Partitions {
         let bounded = bounded.iter().map(|(name, upper)| ((*name).to_owned(), *upper)).collect();
-        Found { bounded, last: "pmax".into(), now: NOW }
+        Partitions { bounded, last: "pmax".into(), now: NOW }
     }
 
     #[test]
-    fn partitions_are_made_for_the_days_ahead() {
+    fn daily_partitions_cover_the_lookahead() {
         let plan = PartitionPlan::new(Partition::Day).lookahead(Duration::from_hours(48));
         let missing = found(&[]).missing(&plan);
         let expected =
@@ -491,7 +491,7 @@ mod tests {
     }
 
     #[test]
-    fn months_end_where_months_end() {
+    fn monthly_partitions_follow_the_calendar() {
         let plan = PartitionPlan::new(Partition::Month).lookahead(Duration::from_hours(320 * 24));
         let names: Vec<_> = found(&[]).missing(&plan).into_iter().map(|(name, _)| name).collect();
         assert_eq!(names.first().map(String::as_str), Some("p202402"));
@@ -500,11 +500,11 @@ mod tests {
     }
 
     #[test]
-    fn what_ended_before_the_retention_is_old() {
+    fn partitions_expire_after_the_retention() {
         let plan = PartitionPlan::new(Partition::Day).retention(Some(Duration::from_hours(24)));
         let all = found(&[("a", NOW - 2 * DAY), ("b", NOW - DAY), ("c", NOW - DAY + 1)]);
-        assert_eq!(all.old(&plan), ["a", "b"]);
-        assert_eq!(all.old(&plan.retention(None)), Vec::<String>::new());
+        assert_eq!(all.expired(&plan), ["a", "b"]);
+        assert_eq!(all.expired(&plan.retention(None)), Vec::<String>::new());
         assert!(check_lock_name("").is_err() && check_lock_name(&"x".repeat(65)).is_err());
         assert!(check_lock_name(&"ü".repeat(64)).is_ok());
     }

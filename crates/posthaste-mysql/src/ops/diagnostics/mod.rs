@@ -9,7 +9,7 @@ use posthaste::dialect::checks::{self, Encryption, Routine, Schema};
 use posthaste::{Diagnose, DiagnoseOptions, Finding};
 use posthaste_connect::Verification;
 
-use crate::connection::session::{Use, first, get};
+use crate::connection::session::{Purpose, first, get};
 use crate::error::Failure;
 use crate::schema::enqueue_procedure::Procedure;
 use crate::store::handle::{Inner, MySqlStore};
@@ -17,7 +17,7 @@ use crate::table::order::Order;
 use crate::table::sql::Statement;
 use crate::table::value::duration;
 
-const DOING: &str = "checking the database";
+const OPERATION: &str = "checking the database";
 /// The suffix of each table, one of its columns, and the privileges that a relay needs on it.
 const TABLES: [(&str, &str, &[&str]); 7] = [
     ("", "status", &["SELECT", "UPDATE", "DELETE"]),
@@ -52,7 +52,7 @@ impl Diagnose for MySqlStore {
                     format!("run `GRANT PROCESS ON *.* TO {}`, or check as an administrator", server.account);
                 Finding::info(check, "not checked: it needs the PROCESS privilege", fix)
             }
-            Err(failure) => checks::incomplete(check, &self.0.error(DOING, failure)),
+            Err(failure) => checks::incomplete(check, &self.0.error(OPERATION, failure)),
         };
         let schema = Schema::load(self).await;
         let mut findings =
@@ -131,9 +131,9 @@ struct Checker<'a>(&'a Inner);
 
 impl Checker<'_> {
     async fn rows(&self, sql: &str) -> Result<Vec<Row>, Failure> {
-        let mut session = self.0.connections.session(Use::Other, self.0.limit()).await?;
+        let mut session = self.0.connections.session(Purpose::Other, self.0.limit()).await?;
         let rows = session.rows(sql).await;
-        session.done(rows).await
+        session.finish(rows).await
     }
 
     /// Runs a query of `information_schema` for the outbox.
@@ -199,9 +199,9 @@ impl Checker<'_> {
     async fn procedure(&self) -> Result<Finding, Failure> {
         let check = "enqueue_function";
         let name = format!("the procedure {}", identifier(&self.0.table.derived("enqueue")));
-        let mut session = self.0.connections.session(Use::Other, self.0.limit()).await?;
+        let mut session = self.0.connections.session(Purpose::Other, self.0.limit()).await?;
         let found = self.0.procedure(&mut session).await;
-        let state = match session.done(found).await? {
+        let state = match session.finish(found).await? {
             Procedure::Known(state) => Some(state),
             Procedure::Unreadable => None,
             // The server checks the privilege first. A procedure that the user could run would have been listed.
@@ -243,16 +243,16 @@ impl Checker<'_> {
     }
 
     async fn partitions(&self) -> Result<Finding, Failure> {
-        if first::<Option<String>>(&self.describe(&self.0.sql.partitions_found).await?, "name")?.is_none() {
+        if first::<Option<String>>(&self.describe(&self.0.sql.list_partitions).await?, "name")?.is_none() {
             return Ok(checks::partitions(None));
         }
-        let mut session = self.0.session(Use::Other, DOING).await?;
+        let mut session = self.0.session(Purpose::Other, OPERATION).await?;
         let ahead = self.0.partitions_ahead(&mut session).await;
-        Ok(checks::partitions(Some(session.done(ahead).await?)))
+        Ok(checks::partitions(Some(session.finish(ahead).await?)))
     }
 
     async fn ordering(&self) -> Result<Finding, Failure> {
-        if Order::decode(&self.describe(&self.0.sql.indexes_found).await?) == Order::Sequence {
+        if Order::decode(&self.describe(&self.0.sql.indexes).await?) == Order::Sequence {
             return Ok(Finding::ok("ordering", "messages are ordered by a server-assigned sequence"));
         }
         Ok(Finding::info(
@@ -266,7 +266,7 @@ impl Checker<'_> {
 
     /// MariaDB reports its JSON type as `longtext`, and keeps the text.
     async fn payload(&self) -> Result<Finding, Failure> {
-        let mut columns = self.describe(&self.0.sql.columns_found).await?;
+        let mut columns = self.describe(&self.0.sql.columns).await?;
         columns.retain(|column| get::<String>(column, "name").is_ok_and(|name| name == "payload"));
         if first::<String>(&columns, "type")? != "json" {
             return Ok(Finding::ok("payload", "payloads are stored unchanged"));

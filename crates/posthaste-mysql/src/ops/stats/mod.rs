@@ -3,7 +3,7 @@
 use mysql_async::Row;
 use posthaste::{Count, DestinationInfo, Error, RelayInfo, Stats};
 
-use crate::connection::session::{Use, first, get, get_uuid};
+use crate::connection::session::{Purpose, first, get, get_uuid};
 use crate::error::Failure;
 use crate::read::snapshot::schedule::MAX_ARMS;
 use crate::store::handle::Inner;
@@ -16,25 +16,26 @@ const MIN_LANE_ROWS: usize = 100;
 
 impl Inner {
     pub(crate) async fn stats(&self, cap: Option<u64>) -> Result<Stats, Error> {
-        let lanes = self.run(Use::Other, COUNTING, &self.sql.stats_lanes.text()).await?;
-        let relays = self.run(Use::Other, COUNTING, &self.sql.relays.text()).await?;
-        let destinations = self.run(Use::Other, COUNTING, &self.sql.destinations.text()).await?;
-        let most = cap.map_or(usize::MAX, |cap| usize::try_from(cap).unwrap_or(usize::MAX).saturating_add(1));
+        let lanes = self.run(Purpose::Other, COUNTING, &self.sql.lanes.text()).await?;
+        let relays = self.run(Purpose::Other, COUNTING, &self.sql.relays.text()).await?;
+        let destinations = self.run(Purpose::Other, COUNTING, &self.sql.destinations.text()).await?;
+        let max_rows =
+            cap.map_or(usize::MAX, |cap| usize::try_from(cap).unwrap_or(usize::MAX).saturating_add(1));
         let error = |failure| self.error(COUNTING, failure);
         let all: Vec<i64> =
             lanes.iter().map(|row| get(row, "lane")).collect::<Result<_, _>>().map_err(error)?;
-        let in_order = ("in_order", Literal::made(String::new()));
-        let values = [("lanes", list(all.iter().copied().map(int))), ("most", limit(most)), in_order];
-        let (order, sql, mut answers) = (self.order(COUNTING).await?, &self.sql, Vec::new());
-        for statement in [&sql.stats_ready, &sql.stats_held, &sql.stats_dead, &sql.stats_oldest_due] {
-            answers.push(self.run(Use::Other, COUNTING, &order.bind(statement, &values)).await?);
+        let order_by = ("order_by", Literal::raw(String::new()));
+        let values = [("lanes", list(all.iter().copied().map(int))), ("limit", limit(max_rows)), order_by];
+        let (order, sql, mut results) = (self.order(COUNTING).await?, &self.sql, Vec::new());
+        for statement in [&sql.count_ready, &sql.count_scheduled, &sql.count_dead, &sql.oldest_due] {
+            results.push(self.run(Purpose::Other, COUNTING, &order.bind(statement, &values)).await?);
         }
-        if first::<usize>(&answers[0], "looked_at").map_err(error)? == most {
-            answers.push(self.lane_heads(order, all, most).await?);
+        if first::<usize>(&results[0], "looked_at").map_err(error)? == max_rows {
+            results.push(self.lane_heads(order, all, max_rows).await?);
         }
-        let stats = to_stats(cap, &answers, &lanes).and_then(|stats| {
-            let relays = relays.iter().map(to_relay).collect::<Result<_, _>>()?;
-            let destinations = destinations.iter().map(to_destination).collect::<Result<_, _>>()?;
+        let stats = decode_stats(cap, &results, &lanes).and_then(|stats| {
+            let relays = relays.iter().map(decode_relay).collect::<Result<_, _>>()?;
+            let destinations = destinations.iter().map(decode_destination).collect::<Result<_, _>>()?;
             Ok(Stats { relays, destinations, ..stats })
         });
         stats.map_err(error)
@@ -53,34 +54,35 @@ impl Inner {
     }
 
     async fn lane_starts(&self, order: Order, lanes: &[i64], rows: usize) -> Result<Vec<Row>, Error> {
-        let in_order = Literal::made(format!("ORDER BY t.{}, t.id", order.column()));
+        let order_by = Literal::raw(format!("ORDER BY t.{}, t.id", order.column()));
         let arm = |lane: &i64| {
-            let values = [("lanes", int(*lane)), ("most", limit(rows)), ("in_order", in_order.clone())];
-            order.bind(&self.sql.stats_ready, &values)
+            let values = [("lanes", int(*lane)), ("limit", limit(rows)), ("order_by", order_by.clone())];
+            order.bind(&self.sql.count_ready, &values)
         };
         let mut found = Vec::new();
         for lanes in lanes.chunks(MAX_ARMS) {
             let sql = lanes.iter().map(arm).collect::<Vec<_>>().join(" UNION ALL ");
-            found.extend(self.run(Use::Other, COUNTING, &sql).await?);
+            found.extend(self.run(Purpose::Other, COUNTING, &sql).await?);
         }
         Ok(found)
     }
 }
 
-fn to_stats(cap: Option<u64>, answers: &[Vec<Row>], lanes: &[Row]) -> Result<Stats, Failure> {
-    let figure = |answer: usize, column: &str| first::<u64>(&answers[answer], column);
-    let is_partial = |looked_at: u64| cap.is_some_and(|cap| looked_at > cap);
+fn decode_stats(cap: Option<u64>, results: &[Vec<Row>], lanes: &[Row]) -> Result<Stats, Failure> {
+    let number = |result: usize, column: &str| first::<u64>(&results[result], column);
+    let is_partial = |examined: u64| cap.is_some_and(|cap| examined > cap);
     let capped = |count: u64, partial: bool| Count {
         count: count.min(cap.unwrap_or(u64::MAX)),
         capped: partial || cap.is_some_and(|cap| count > cap),
     };
-    let (ready, ready_blocked) = (figure(0, "looked_at")?, figure(0, "blocked")?);
-    let (held, held_blocked, due) = (figure(1, "looked_at")?, figure(1, "blocked")?, figure(1, "due")?);
-    let partial = is_partial(ready) || is_partial(held);
-    let dead = figure(2, "dead")?;
+    let (ready, ready_blocked) = (number(0, "looked_at")?, number(0, "blocked")?);
+    let (scheduled, scheduled_blocked, due) =
+        (number(1, "looked_at")?, number(1, "blocked")?, number(1, "due")?);
+    let partial = is_partial(ready) || is_partial(scheduled);
+    let dead = number(2, "dead")?;
     // Only a scheduled or dead row can block others.
-    let may_wait = partial && held + dead > 0;
-    let ages = answers[..1].iter().chain(&answers[3..]).flatten().map(|row| get(row, "age"));
+    let may_wait = partial && scheduled + dead > 0;
+    let ages = results[..1].iter().chain(&results[3..]).flatten().map(|row| get(row, "age"));
     let ages: Vec<Option<i64>> = ages.collect::<Result<_, _>>()?;
     let mut leased = 0;
     for row in lanes {
@@ -88,8 +90,8 @@ fn to_stats(cap: Option<u64>, answers: &[Vec<Row>], lanes: &[Row]) -> Result<Sta
     }
     Ok(Stats {
         ready: capped(ready - ready_blocked + due, partial),
-        waiting: capped(ready_blocked + held - due, may_wait),
-        blocked: capped(ready_blocked + held_blocked, may_wait),
+        waiting: capped(ready_blocked + scheduled - due, may_wait),
+        blocked: capped(ready_blocked + scheduled_blocked, may_wait),
         dead: capped(dead, false),
         oldest_ready_age: ages.into_iter().flatten().max().map(duration),
         lanes_total: lanes.len(),
@@ -98,7 +100,7 @@ fn to_stats(cap: Option<u64>, answers: &[Vec<Row>], lanes: &[Row]) -> Result<Sta
     })
 }
 
-fn to_relay(row: &Row) -> Result<RelayInfo, Failure> {
+fn decode_relay(row: &Row) -> Result<RelayInfo, Failure> {
     let left: i64 = get(row, "lease_left")?;
     let destinations: String = get(row, "destinations")?;
     Ok(RelayInfo {
@@ -111,7 +113,7 @@ fn to_relay(row: &Row) -> Result<RelayInfo, Failure> {
     })
 }
 
-fn to_destination(row: &Row) -> Result<DestinationInfo, Failure> {
+fn decode_destination(row: &Row) -> Result<DestinationInfo, Failure> {
     Ok(DestinationInfo {
         name: get(row, "name")?,
         paused_for: get::<Option<i64>>(row, "paused_for")?.map(duration),

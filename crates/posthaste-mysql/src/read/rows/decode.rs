@@ -13,7 +13,7 @@ use crate::table::value::{attempts, created_ts, lane, lossy, position, system_ti
 
 /// A row of rows.sql.
 #[derive(Debug)]
-pub(crate) struct Read {
+pub(crate) struct PendingRow {
     pub(crate) record: Record,
     /// The size of the payload.
     pub(crate) bytes: usize,
@@ -25,7 +25,7 @@ pub(crate) struct Read {
     created_ts: i64,
 }
 
-impl Read {
+impl PendingRow {
     pub(crate) fn id(&self) -> RowId {
         RowId { position: self.record.position, created_ts: self.created_ts }
     }
@@ -45,26 +45,26 @@ pub(crate) struct RowId {
 impl RowId {
     /// Decodes entry.sql, which follows the first column.
     pub(crate) fn decode(row: &mut Row) -> Result<Self, Failure> {
-        let id = to_uuid(&take::<Vec<u8>>(row, 2)?)?;
+        let id = decode_uuid(&take::<Vec<u8>>(row, 2)?)?;
         Ok(Self { position: position(take(row, 1)?, id), created_ts: take(row, 3)? })
     }
 
     /// The id, if `created_ts` does not match it. No settle finds such a row, so it would be published forever.
-    pub(crate) fn stray(&self) -> Option<Uuid> {
+    pub(crate) fn id_if_mismatched(&self) -> Option<Uuid> {
         Some(Uuid::from_u128(self.position.minor)).filter(|id| created_ts(*id) != self.created_ts)
     }
 }
 
 /// Decodes the fifth and sixth column, where every statement of the read path has the key.
-pub(crate) fn to_key(row: &mut Row) -> Result<Key, Failure> {
+pub(crate) fn decode_key(row: &mut Row) -> Result<Key, Failure> {
     Ok(Key::new(&key_from_bytes(take(row, 4)?), &key_from_bytes(take(row, 5)?)))
 }
 
-fn to_uuid(id: &[u8]) -> Result<Uuid, Failure> {
+fn decode_uuid(id: &[u8]) -> Result<Uuid, Failure> {
     Uuid::from_slice(id).map_err(|_| unreadable(2))
 }
 
-pub(crate) fn to_read(mut row: Row) -> Result<Read, Failure> {
+pub(crate) fn decode_row(mut row: Row) -> Result<PendingRow, Failure> {
     let RowId { position, created_ts } = RowId::decode(&mut row)?;
     let headers: Option<Vec<u8>> = take(&mut row, 8)?;
     let idempotency_key: Option<Vec<u8>> = take(&mut row, 9)?;
@@ -77,7 +77,7 @@ pub(crate) fn to_read(mut row: Row) -> Result<Read, Failure> {
         lane: lane(take(&mut row, 14)?),
         position,
         event_type: lossy(take(&mut row, 6)?),
-        aggregate: to_key(&mut row)?,
+        aggregate: decode_key(&mut row)?,
         payload: payload.filter(|_| !tombstone).map(Bytes::from),
         content_type: take::<Option<_>>(&mut row, 7)?.map(lossy),
         headers: headers_from_json(headers.as_deref().unwrap_or(b"{}")),
@@ -87,26 +87,26 @@ pub(crate) fn to_read(mut row: Row) -> Result<Read, Failure> {
         enqueued_at: system_time(take(&mut row, 15)?),
         held_back: false,
     };
-    let mut read = Read {
+    let mut decoded = PendingRow {
         bytes: if tombstone { 0 } else { bytes.unwrap_or_default() },
         deferred: !tombstone && record.payload.is_none(),
         is_ready: take(&mut row, 0)?,
-        blocker: blocker.as_deref().map(to_uuid).transpose()?,
+        blocker: blocker.as_deref().map(decode_uuid).transpose()?,
         created_ts,
         record,
     };
     let lost_payload = !tombstone && bytes == Some(0) && is_json(&row, 13);
     if lost_payload || (headers.is_some_and(|json| json.is_empty()) && is_json(&row, 8)) {
-        mark_truncated(&mut read);
+        mark_truncated(&mut decoded);
     }
-    Ok(read)
+    Ok(decoded)
 }
 
-pub(crate) fn take<T: FromValue>(row: &mut Row, place: usize) -> Result<T, Failure> {
-    row.take_opt::<T, _>(place).and_then(Result::ok).ok_or_else(|| unreadable(place))
+pub(crate) fn take<T: FromValue>(row: &mut Row, index: usize) -> Result<T, Failure> {
+    row.take_opt::<T, _>(index).and_then(Result::ok).ok_or_else(|| unreadable(index))
 }
 
-fn unreadable(place: usize) -> Failure {
-    let text = format!("reading: the database returned an unreadable value in column {place}");
-    Failure::Ours(Error::new(posthaste::ErrorKind::Database, text))
+fn unreadable(index: usize) -> Failure {
+    let text = format!("reading: the database returned an unreadable value in column {index}");
+    Failure::Mapped(Error::new(posthaste::ErrorKind::Database, text))
 }

@@ -17,7 +17,7 @@ use tokio::time::Instant;
 
 use crate::connection::session::{Session, get};
 use crate::error::Failure;
-use crate::read::rows::decode::Read;
+use crate::read::rows::decode::PendingRow;
 use crate::store::handle::Inner;
 use crate::table::value::{Literal, int, list, text, uuid};
 
@@ -34,7 +34,7 @@ pub(crate) fn is_json(row: &Row, column: usize) -> bool {
 }
 
 /// Marks a row for [`Inner::reload_truncated`]. Its size is unknown, so it gets a page to itself.
-pub(crate) fn mark_truncated(read: &mut Read) {
+pub(crate) fn mark_truncated(read: &mut PendingRow) {
     read.record.headers.insert(MARKER.to_owned(), String::new());
     read.bytes = usize::MAX / 4;
 }
@@ -49,11 +49,11 @@ impl Inner {
         let mut unreadable = Vec::new();
         for record in page.records.iter_mut().filter(|record| record.headers.contains_key(MARKER)) {
             match self.reload(session, record).await {
-                Err(Failure::Ours(error)) if error.kind() == ErrorKind::PayloadTooLarge => {
+                Err(Failure::Mapped(error)) if error.kind() == ErrorKind::PayloadTooLarge => {
                     let values = [("id", uuid(*record.id.as_uuid())), ("error", text(&error.to_string()))];
-                    let dead = self.sql.json_unreadable.bind(&values);
-                    let revise = self.sql.mend_revise.bind(&[("lanes", int(record.lane.0))]);
-                    session.ask(&format!("START TRANSACTION;{revise};{dead};COMMIT")).await?;
+                    let dead = self.sql.dead_letter_unreadable.bind(&values);
+                    let revise = self.sql.bump_revisions.bind(&[("lanes", int(record.lane.0))]);
+                    session.query(&format!("START TRANSACTION;{revise};{dead};COMMIT")).await?;
                     tracing::error!(id = %record.id, %error, "message dead-lettered");
                     unreadable.push(record.id);
                 }
@@ -81,8 +81,15 @@ impl Inner {
         column: &'static str,
     ) -> Result<Option<Vec<u8>>, Failure> {
         let deadline = Instant::now() + MAX_DURATION;
-        let mut reader =
-            Reader { store: self, session, id, column, deadline, max_path_bytes: 0, json: String::new() };
+        let mut reader = DocumentReader {
+            store: self,
+            session,
+            id,
+            column,
+            deadline,
+            max_path_bytes: 0,
+            json: String::new(),
+        };
         let row = reader.select(column.to_owned()).await?;
         let value: Option<Vec<u8>> = get(&row, "part")?;
         if !is_json(&row, 0) || !value.as_ref().is_some_and(Vec::is_empty) {
@@ -96,7 +103,7 @@ impl Inner {
 }
 
 /// Rebuilds the text of one document, with the same spacing as MySQL.
-struct Reader<'a> {
+struct DocumentReader<'a> {
     store: &'a Inner,
     session: &'a mut Session,
     id: MessageId,
@@ -106,7 +113,7 @@ struct Reader<'a> {
     json: String,
 }
 
-impl Reader<'_> {
+impl DocumentReader<'_> {
     /// Appends the value at a path. MySQL limits nesting to 100 levels, which bounds the recursion.
     async fn value(&mut self, path: &str) -> Result<(), Failure> {
         if path.len() > self.max_path_bytes {
@@ -215,7 +222,7 @@ impl Reader<'_> {
         if Instant::now() > self.deadline {
             return Err(self.too_large());
         }
-        let values = [("expression", Literal::made(expression)), ("id", uuid(*self.id.as_uuid()))];
+        let values = [("expression", Literal::raw(expression)), ("id", uuid(*self.id.as_uuid()))];
         let row = self.session.rows(&self.store.sql.json_part.bind(&values)).await?.pop();
         row.ok_or_else(|| {
             Error::new(ErrorKind::Conflict, "a message was deleted while it was being read").into()

@@ -5,19 +5,19 @@ use std::collections::HashMap;
 use ::bytes::Bytes;
 use posthaste::{Key, Keys, MessageId, ReadRequest};
 
-use crate::connection::session::{Answer, Session, get_uuid};
+use crate::connection::session::{ResultSet, Session, get_uuid};
 use crate::error::Failure;
-use crate::read::rows::decode::{Read, RowId, take, to_read};
+use crate::read::rows::decode::{PendingRow, RowId, decode_row, take};
 use crate::store::handle::Inner;
 use crate::table::order::Order;
 use crate::table::value::{Literal, bytes, created_ts, int, limit, list, uuid};
 
 /// How many rows one statement names. MariaDB makes a join of a list of a thousand values, and each row has two.
-const CHUNK: usize = 499;
+const MAX_ROWS_PER_STATEMENT: usize = 499;
 /// The largest payload that comes with its row. Larger ones are read by themselves, when it is clear that they fit into the page.
-const LARGE: usize = 16 * 1024;
+const MAX_INLINE_PAYLOAD: usize = 16 * 1024;
 
-pub(crate) type Rows = HashMap<RowId, Read>;
+pub(crate) type Rows = HashMap<RowId, PendingRow>;
 
 impl Inner {
     /// The statements that load rows. Unless the rows are `prefiltered` by key and blocker, the server does that.
@@ -31,16 +31,16 @@ impl Inner {
         let wanted = if prefiltered { int(1) } else { wanted(&request.keys) };
         let lookup = |chunk: &[RowId]| {
             order.bind(
-                &self.sql.rows,
+                &self.sql.load_rows,
                 &[
                     ("rows", list(chunk.iter().map(primary_key))),
-                    ("largest", limit((request.max_bytes / rows.len()).min(LARGE))),
+                    ("max_payload", limit((request.max_bytes / rows.len()).min(MAX_INLINE_PAYLOAD))),
                     ("wanted", wanted.clone()),
                     ("with_blocker", int(!prefiltered)),
                 ],
             )
         };
-        rows.chunks(CHUNK).map(lookup).collect()
+        rows.chunks(MAX_ROWS_PER_STATEMENT).map(lookup).collect()
     }
 
     /// Reads payloads that were left out. Of a record that is not there any more there is none: somebody settled it.
@@ -50,9 +50,9 @@ impl Inner {
         messages: &[MessageId],
     ) -> Result<HashMap<u128, Bytes>, Failure> {
         let mut payloads = HashMap::new();
-        for chunk in messages.chunks(CHUNK) {
-            let (ids, from, until) = named(chunk);
-            let sql = self.sql.payloads.bind(&[("ids", ids), ("from", from), ("until", until)]);
+        for chunk in messages.chunks(MAX_ROWS_PER_STATEMENT) {
+            let (ids, from, until) = ids_and_time_range(chunk);
+            let sql = self.sql.load_payloads.bind(&[("ids", ids), ("from", from), ("until", until)]);
             for mut row in session.rows(&sql).await? {
                 let id = get_uuid(&row, "id")?;
                 let payload: Vec<u8> = take(&mut row, 1)?;
@@ -64,13 +64,13 @@ impl Inner {
 }
 
 /// Decodes the results of [`Inner::row_lookups`].
-pub(crate) fn to_rows(answers: impl IntoIterator<Item = Answer>) -> Result<Rows, Failure> {
-    let rows = answers.into_iter().flat_map(|answer| answer.rows);
-    rows.map(|row| to_read(row).map(|read| (read.id(), read))).collect()
+pub(crate) fn decode_rows(results: impl IntoIterator<Item = ResultSet>) -> Result<Rows, Failure> {
+    let rows = results.into_iter().flat_map(|result| result.rows);
+    rows.map(|row| decode_row(row).map(|decoded| (decoded.id(), decoded))).collect()
 }
 
 /// Rows by their ids, and the stretch of `created_ts` in which they lie, by which partitions are left out.
-fn named(messages: &[MessageId]) -> (Literal, Literal, Literal) {
+fn ids_and_time_range(messages: &[MessageId]) -> (Literal, Literal, Literal) {
     let ids = || messages.iter().map(|id| *id.as_uuid());
     let times = || ids().map(created_ts);
     let (from, until) = (times().min().unwrap_or_default(), times().max().unwrap_or_default());
@@ -82,14 +82,15 @@ fn named(messages: &[MessageId]) -> (Literal, Literal, Literal) {
 fn wanted(keys: &Keys) -> Literal {
     let (Keys::Except(listed) | Keys::Only(listed)) = keys;
     if listed.is_empty() {
-        return Literal::made("TRUE".to_owned());
+        return Literal::raw("TRUE".to_owned());
     }
     let pair = |key: &Key| {
-        let (of_type, id) = (bytes(key.aggregate_type().as_bytes()), bytes(key.aggregate_id().as_bytes()));
-        Literal::made(format!("({},{})", of_type.as_sql(), id.as_sql()))
+        let (aggregate_type, id) =
+            (bytes(key.aggregate_type().as_bytes()), bytes(key.aggregate_id().as_bytes()));
+        Literal::raw(format!("({},{})", aggregate_type.as_sql(), id.as_sql()))
     };
     let not = if matches!(keys, Keys::Except(_)) { "NOT " } else { "" };
-    Literal::made(format!(
+    Literal::raw(format!(
         "(CAST(t.aggregate_type AS BINARY), CAST(t.aggregate_id AS BINARY)) {not}IN ({})",
         list(listed.iter().map(pair)).as_sql()
     ))
@@ -97,5 +98,5 @@ fn wanted(keys: &Keys) -> Literal {
 
 fn primary_key(row: &RowId) -> Literal {
     let id = bytes(&row.position.minor.to_be_bytes());
-    Literal::made(format!("({},{})", id.as_sql(), row.created_ts))
+    Literal::raw(format!("({},{})", id.as_sql(), row.created_ts))
 }

@@ -10,10 +10,10 @@ use posthaste::dialect::{DueSearch, PageBuilder, Selection};
 use posthaste::{Fetched, Key, Keys, Lane, MessageId, Position, ReadRequest};
 use uuid::Uuid;
 
-use crate::connection::session::{Session, get, nothing_came_back};
+use crate::connection::session::{Session, get, missing_result};
 use crate::error::Failure;
 use crate::read::rows::decode::{RowId, take};
-use crate::read::rows::loader::{Rows, to_rows};
+use crate::read::rows::loader::{Rows, decode_rows};
 use crate::read::snapshot::schedule::{Cursor, MAX_ARMS, Schedule};
 use crate::store::handle::Inner;
 use crate::table::order::Order;
@@ -64,14 +64,16 @@ impl Inner {
         order: Order,
         selection: &Selection<'_>,
     ) -> Result<Snapshot, Failure> {
-        let mut strays = Vec::new();
-        let found = self.read_once(session, order, selection, &mut strays).await?;
-        if strays.is_empty() {
+        let mut mismatched_ids = Vec::new();
+        let found = self.read_once(session, order, selection, &mut mismatched_ids).await?;
+        if mismatched_ids.is_empty() {
             return Ok(found);
         }
-        session.ask("COMMIT").await?;
-        session.ask(&self.sql.put_right.bind(&[("ids", list(strays.drain(..).map(uuid)))])).await?;
-        self.read_once(session, order, selection, &mut strays).await
+        session.query("COMMIT").await?;
+        session
+            .query(&self.sql.repair_created_ts.bind(&[("ids", list(mismatched_ids.drain(..).map(uuid)))]))
+            .await?;
+        self.read_once(session, order, selection, &mut mismatched_ids).await
     }
 
     async fn read_once(
@@ -79,7 +81,7 @@ impl Inner {
         session: &mut Session,
         order: Order,
         selection: &Selection<'_>,
-        strays: &mut Vec<Uuid>,
+        mismatched_ids: &mut Vec<Uuid>,
     ) -> Result<Snapshot, Failure> {
         let request = selection.read;
         // One more entry shows whether the scan has reached its end.
@@ -107,7 +109,7 @@ impl Inner {
         }
         listing.scans.truncate(MAX_ARMS);
 
-        let mut reader = Reader {
+        let mut reader = PageLoader {
             store: self,
             order,
             selection,
@@ -115,7 +117,7 @@ impl Inner {
             search,
             page,
             has_blockers,
-            strays,
+            mismatched_ids,
             listed: Vec::new(),
         };
         reader.load_due().await?;
@@ -140,15 +142,15 @@ impl Inner {
         let probes = request.scans.len() > MAX_ARMS || !self.reads_find_much.load(Ordering::Relaxed);
         let sql = &self.sql;
         let lanes = [("lanes", list(request.scans.iter().map(|scan| int(scan.lane.0))))];
-        let mut statements = vec![sql.begin_read.text(), sql.any_scheduled.text()];
+        let mut statements = vec![sql.begin_snapshot.text(), sql.any_scheduled.text()];
         if probes {
-            statements.push(sql.probe.bind(&lanes));
+            statements.push(sql.probe_lanes.bind(&lanes));
         } else {
-            statements.extend([sql.read_lanes.bind(&lanes), self.listing(order, request, listing)]);
+            statements.extend([sql.lane_revisions.bind(&lanes), self.listing(order, request, listing)]);
         }
-        let mut answers = session.ask(&statements.join(";")).await?;
-        let entries = if probes { None } else { answers.pop().map(|answer| answer.rows) };
-        let [_, _, any_scheduled, lanes] = &answers[..] else { return Err(nothing_came_back()) };
+        let mut results = session.query(&statements.join(";")).await?;
+        let entries = if probes { None } else { results.pop().map(|result| result.rows) };
+        let [_, _, any_scheduled, lanes] = &results[..] else { return Err(missing_result()) };
         let (mut revisions, mut empty, mut scheduled) = (Vec::new(), HashSet::new(), HashSet::new());
         for row in &lanes.rows {
             let lane = lane(get(row, "lane")?);
@@ -163,16 +165,16 @@ impl Inner {
     fn listing(&self, order: Order, request: &ReadRequest, listing: &Listing) -> String {
         let arm = |&(scan, after): &(usize, Option<Position>)| {
             order.bind(
-                &self.sql.places,
+                &self.sql.ready_entries,
                 &[
                     ("scan", limit(scan)),
                     (
                         "key_columns",
-                        Literal::made(if listing.with_keys { KEY_COLUMNS } else { "" }.to_owned()),
+                        Literal::raw(if listing.with_keys { KEY_COLUMNS } else { "" }.to_owned()),
                     ),
                     ("lane", int(request.scans[scan].lane.0)),
-                    ("stretch", order.between(after, request.scans[scan].until)),
-                    ("most", limit(listing.limit)),
+                    ("range", order.between(after, request.scans[scan].until)),
+                    ("limit", limit(listing.limit)),
                 ],
             )
         };
@@ -180,7 +182,7 @@ impl Inner {
     }
 }
 
-struct Reader<'a> {
+struct PageLoader<'a> {
     store: &'a Inner,
     order: Order,
     selection: &'a Selection<'a>,
@@ -188,19 +190,19 @@ struct Reader<'a> {
     search: DueSearch<'a, Cursor, RowId>,
     page: PageBuilder<'a>,
     has_blockers: bool,
-    strays: &'a mut Vec<Uuid>,
+    mismatched_ids: &'a mut Vec<Uuid>,
     /// The ready rows that the snapshot showed, each with the index of its scan.
     listed: Vec<(usize, Position)>,
 }
 
-impl Reader<'_> {
+impl PageLoader<'_> {
     async fn load(&mut self, ids: &[RowId]) -> Result<Rows, Failure> {
         if ids.is_empty() {
             return Ok(Rows::new());
         }
-        self.strays.extend(ids.iter().filter_map(RowId::stray));
+        self.mismatched_ids.extend(ids.iter().filter_map(RowId::id_if_mismatched));
         let lookups = self.store.row_lookups(self.order, self.selection.read, ids, true).join(";");
-        to_rows(self.schedule.session().ask(&lookups).await?)
+        decode_rows(self.schedule.session().query(&lookups).await?)
     }
 
     async fn load_due(&mut self) -> Result<(), Failure> {

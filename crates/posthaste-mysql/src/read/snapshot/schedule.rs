@@ -6,9 +6,9 @@ use mysql_async::Row;
 use posthaste::dialect::{DueBatch, DueEntry, DueRange, KeyRange, ScheduleIndex, ScheduledRow};
 use posthaste::{Key, Lane, Position};
 
-use crate::connection::session::{Session, first, nothing_came_back};
+use crate::connection::session::{Session, first, missing_result};
 use crate::error::Failure;
-use crate::read::rows::decode::{RowId, take, to_key};
+use crate::read::rows::decode::{RowId, decode_key, take};
 use crate::table::order::Order;
 use crate::table::sql::Sql;
 use crate::table::value::{Literal, int, lane, limit, list, text};
@@ -24,7 +24,7 @@ const SHORT_RANGE: usize = 8;
 pub(crate) type Cursor = (String, Position);
 
 /// A row of `scheduled_by_key.sql`.
-struct Found {
+struct HashedRow {
     hash: u64,
     key: Key,
     position: Position,
@@ -52,7 +52,7 @@ impl<'a> Schedule<'a> {
 
     /// Decodes a key, and remembers the hash in the column after it.
     pub(crate) fn key(&mut self, row: &mut Row) -> Result<Key, Failure> {
-        let key = to_key(row)?;
+        let key = decode_key(row)?;
         self.hashes.extend(take::<Option<u64>>(row, 6)?.map(|hash| (key.clone(), hash)));
         Ok(key)
     }
@@ -76,15 +76,20 @@ impl<'a> Schedule<'a> {
             return Ok(());
         }
         let charsets = self.session.rows(&self.sql.key_charsets.text()).await?;
-        let (of_type, of_id): (String, String) = (first(&charsets, "of_type")?, first(&charsets, "of_id")?);
+        let (type_charset, id_charset): (String, String) =
+            (first(&charsets, "of_type")?, first(&charsets, "of_id")?);
         let crc =
             |part: &str, charset: &str| format!("CRC32(CONVERT({} USING {charset}))", text(part).as_sql());
         let hash = |key: &&Key| {
-            format!("{} + 31 * {} AS h", crc(key.aggregate_id(), &of_id), crc(key.aggregate_type(), &of_type))
+            format!(
+                "{} + 31 * {} AS h",
+                crc(key.aggregate_id(), &id_charset),
+                crc(key.aggregate_type(), &type_charset)
+            )
         };
         for keys in keys.chunks(MAX_KEYS) {
             let sql = format!("SELECT {}", keys.iter().map(hash).collect::<Vec<_>>().join(","));
-            let mut row = self.session.rows(&sql).await?.pop().ok_or_else(nothing_came_back)?;
+            let mut row = self.session.rows(&sql).await?.pop().ok_or_else(missing_result)?;
             for (column, key) in keys.iter().enumerate() {
                 self.hashes.insert((*key).clone(), take(&mut row, column)?);
             }
@@ -98,14 +103,14 @@ impl<'a> Schedule<'a> {
             &[
                 ("scan", limit(number)),
                 ("hashes", list(hashes.iter().copied().map(int))),
-                ("stretch", self.order.between(after, None)),
-                ("most", limit(max_rows)),
+                ("range", self.order.between(after, None)),
+                ("limit", limit(max_rows)),
             ],
         )
     }
 
     /// Reads all scheduled rows of keys that have few. Stops once the keys turn out to have many.
-    async fn scan_together(&mut self, mut hashes: Vec<u64>) -> Result<HashMap<u64, Vec<Found>>, Failure> {
+    async fn scan_together(&mut self, mut hashes: Vec<u64>) -> Result<HashMap<u64, Vec<HashedRow>>, Failure> {
         hashes.sort_unstable();
         hashes.dedup();
         let (mut complete, mut rest) = (HashMap::new(), &hashes[..]);
@@ -113,16 +118,17 @@ impl<'a> Schedule<'a> {
             let part = &rest[..rest.len().min(MAX_KEYS)];
             let max_rows = part.len() * 2;
             let rows = decode(self.session.rows(&self.arm(0, part, None, max_rows)).await?)?;
-            let cut = rows.get(max_rows - 1).map(|row| row.hash);
-            let done = part.partition_point(|hash| cut.is_none_or(|cut| *hash < cut));
-            complete.extend(part[..done].iter().map(|hash| (*hash, Vec::new())));
+            let incomplete = rows.get(max_rows - 1).map(|row| row.hash);
+            let finished =
+                part.partition_point(|hash| incomplete.is_none_or(|incomplete| *hash < incomplete));
+            complete.extend(part[..finished].iter().map(|hash| (*hash, Vec::new())));
             for row in rows {
                 complete.entry(row.hash).and_modify(|rows| rows.push(row));
             }
-            if done * SHORT_RANGE * 2 < max_rows {
+            if finished * SHORT_RANGE * 2 < max_rows {
                 break;
             }
-            rest = &rest[done + usize::from(cut.is_some())..];
+            rest = &rest[finished + usize::from(incomplete.is_some())..];
         }
         Ok(complete)
     }
@@ -145,10 +151,10 @@ impl ScheduleIndex for Schedule<'_> {
                     ("scan", limit(number)),
                     ("lane", int(range.lane.0)),
                     (
-                        "stretch",
+                        "range",
                         range.after.as_ref().map_or_else(|| int(1), |after| after_cursor(self.order, after)),
                     ),
-                    ("most", limit(range.limit)),
+                    ("limit", limit(range.limit)),
                 ],
             ));
         }
@@ -206,20 +212,20 @@ impl ScheduleIndex for Schedule<'_> {
 fn after_cursor(order: Order, (time, position): &Cursor) -> Literal {
     let (time, rest) = (text(time), order.between(Some(*position), None));
     let (time, rest) = (time.as_sql(), rest.as_sql());
-    Literal::made(format!("(t.next_attempt_at > {time} OR (t.next_attempt_at = {time} AND {rest}))"))
+    Literal::raw(format!("(t.next_attempt_at > {time} OR (t.next_attempt_at = {time} AND {rest}))"))
 }
 
-fn within(range: &KeyRange, rows: &[Found]) -> impl Iterator<Item = ScheduledRow<RowId>> {
+fn within(range: &KeyRange, rows: &[HashedRow]) -> impl Iterator<Item = ScheduledRow<RowId>> {
     rows.iter().filter(|it| it.key == range.key && Some(it.position) > range.after).map(|it| it.row)
 }
 
 /// Decodes rows of `scheduled_by_key.sql` into index order.
-fn decode(rows: Vec<Row>) -> Result<Vec<Found>, Failure> {
+fn decode(rows: Vec<Row>) -> Result<Vec<HashedRow>, Failure> {
     let mut found = Vec::with_capacity(rows.len());
     for mut row in rows {
-        let (id, key, hash) = (RowId::decode(&mut row)?, to_key(&mut row)?, take(&mut row, 6)?);
+        let (id, key, hash) = (RowId::decode(&mut row)?, decode_key(&mut row)?, take(&mut row, 6)?);
         let row = ScheduledRow::new(id, lane(take(&mut row, 7)?), id.position, take(&mut row, 8)?);
-        found.push(Found { hash, key, position: id.position, row });
+        found.push(HashedRow { hash, key, position: id.position, row });
     }
     found.sort_by_key(|it| (it.hash, it.position));
     Ok(found)

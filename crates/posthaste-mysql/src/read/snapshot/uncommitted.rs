@@ -4,7 +4,7 @@ use std::collections::HashSet;
 
 use posthaste::{Position, Reached, ReadRequest};
 
-use crate::connection::session::Answer;
+use crate::connection::session::ResultSet;
 use crate::error::Failure;
 use crate::read::rows::decode::{RowId, take};
 use crate::read::snapshot::schedule::MAX_ARMS;
@@ -42,34 +42,34 @@ impl UncommittedCheck {
             } else if reached.end || reached.position.is_some() {
                 arms.push(
                     order.bind(
-                        &sql.places,
+                        &sql.ready_entries,
                         &[
                             ("scan", limit(index)),
-                            ("key_columns", Literal::made(String::new())),
+                            ("key_columns", Literal::raw(String::new())),
                             ("lane", int(scan.lane.0)),
                             (
-                                "stretch",
+                                "range",
                                 order.between(
                                     scan.after,
                                     if reached.end { scan.until } else { reached.position },
                                 ),
                             ),
-                            ("most", limit(visible[index].len() + 1)),
+                            ("limit", limit(visible[index].len() + 1)),
                         ],
                     ),
                 );
             }
         }
-        let walk = |arms: &[String]| {
+        let index_scan = |arms: &[String]| {
             format!("SET TRANSACTION ISOLATION LEVEL READ UNCOMMITTED;{}", arms.join(" UNION ALL "))
         };
-        Self { statements: arms.chunks(MAX_ARMS).map(walk).collect(), visible, uncommitted }
+        Self { statements: arms.chunks(MAX_ARMS).map(index_scan).collect(), visible, uncommitted }
     }
 
     /// Decodes the results of the statements.
-    pub(crate) fn finish(self, answers: Vec<Answer>) -> Result<Vec<Option<Position>>, Failure> {
+    pub(crate) fn finish(self, results: Vec<ResultSet>) -> Result<Vec<Option<Position>>, Failure> {
         let Self { visible, mut uncommitted, .. } = self;
-        for mut row in answers.into_iter().flat_map(|answer| answer.rows) {
+        for mut row in results.into_iter().flat_map(|result| result.rows) {
             let (scan, position) = (take::<usize>(&mut row, 0)?, RowId::decode(&mut row)?.position);
             if !visible[scan].contains(&position) && uncommitted[scan].is_none_or(|first| position < first) {
                 uncommitted[scan] = Some(position);
