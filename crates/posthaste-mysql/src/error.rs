@@ -81,6 +81,8 @@ pub(crate) const WITHOUT_CHECKS: &str = "SET STATEMENT check_constraint_checks =
 /// A session keeps its `binlog_format`, so only a new connection picks up the fix.
 const STATEMENT_BINLOG: u16 = 1665;
 pub(crate) const DEADLOCK: u16 = 1213;
+/// Maximum number of attempts at a transaction that ends in a deadlock.
+pub(crate) const MAX_ATTEMPTS: usize = 4;
 /// What the fence fails with.
 pub(crate) const OUT_OF_RANGE: u16 = 1690;
 /// A lock that is not waited for: 3572 on MySQL, 1205 on MariaDB.

@@ -5,7 +5,6 @@
 
 mod connection;
 mod error;
-mod inbox;
 mod lease;
 mod maintenance;
 mod ops;
@@ -18,7 +17,6 @@ mod settle;
 mod store;
 mod table;
 
-pub use maintenance::cleanup::{Cleanup, CleanupReport};
-pub use maintenance::partitions::ddl::{PartitionPlan, PartitionReport};
+pub use maintenance::{Cleanup, CleanupReport, PartitionPlan, PartitionReport};
 pub use options::{MySqlOptions, Partition, Payload};
-pub use store::handle::MySqlStore;
+pub use store::MySqlStore;

@@ -1,60 +1,75 @@
-//! Who holds which lane, for which destination, and until when.
+//! Renews and ends a relay's lease, and reads what relays and operators have published for relays.
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::sync::atomic::Ordering;
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use mysql_async::Row;
-use posthaste::dialect::{encode_report, missing_rows, shares};
+use posthaste::dialect::{LiveRelay, encode_report, missing_rows, shares};
+use posthaste::internal::truncate::truncate_chars;
 use posthaste::{
-    DEFAULT_DESTINATION, Error, Hold, Lane, LaneLease, LeaseRequest, Leases, RelayId, RelayReport,
+    DEFAULT_DESTINATION, Error, LaneLease, LeaseRequest, Leases, RelayId, RelayReport, StoredReport,
 };
 
-use crate::connection::session::{Purpose, Session, first, get, get_uuid, missing_result};
-use crate::error::{DEADLOCK, Failure, LOCK_NOT_AVAILABLE, OUT_OF_RANGE};
-use crate::schema::migrate::check_version;
-use crate::schema::relay_health::{has_reports, live_relays};
-use crate::store::handle::{Inner, MAX_ATTEMPTS};
-use crate::table::value::{Literal, bytes, int, lane, list, micros, null, text, uuid};
+use crate::connection::{Purpose, Session, first, get, get_uuid};
+use crate::error::{DEADLOCK, Failure, MAX_ATTEMPTS};
+use crate::lease::acquire::{Acquired, Acquirer, Quota};
+use crate::lease::lanes::{Lanes, decode_lanes, lane_condition};
+use crate::schema::{Catalog, LaneRows, check_version};
+use crate::table::Table;
+use crate::table::sql::statements;
+use crate::table::value::{bytes, duration, int, lane, list, lossy, micros, null, text, uuid};
 
 const UNKNOWN_COLUMN: u16 = 1054;
 const OPERATION: &str = "renewing the lease";
 /// The most characters of a relay's name that are kept.
 const MAX_NAME_CHARS: usize = 1_000;
 
-/// Lanes, by the destination that they are held for.
-type Lanes = BTreeMap<String, BTreeSet<Lane>>;
+statements! {
+    struct Sql {
+        lane_counts, owned_lanes, live_relays, registered_destinations, register_destination, create_lane_rows, renew,
+        renew_with_report, release_lanes, lock_owned_lanes, release_all_lanes, delete_relay, paused_destinations,
+    }
+}
 
-/// What is known before a renewal.
+/// The state that is read before a renewal.
 struct LeaseState {
-    /// What the relay holds.
+    /// The lanes that the relay holds.
     own: Lanes,
-    /// The ids of the relays whose lease goes on, this one included.
-    live: Literal,
-    /// For each destination, how many lanes the relay should hold.
-    shares: Vec<usize>,
+    quota: Quota,
     total: usize,
-    /// How many rows each lane has.
-    rows: usize,
     /// Whether the relay table has the column for reports.
     has_reports: bool,
 }
 
-/// What is held after lanes were taken.
-struct Acquired {
-    held: Vec<Row>,
-    /// The rows whose owner's lease ran out.
-    expired: Lanes,
+pub(crate) struct Leaser {
+    table: Arc<Table>,
+    sql: Sql,
+    catalog: Arc<Catalog>,
+    lane_rows: Arc<LaneRows>,
+    acquirer: Acquirer,
+    may_share_lanes: Arc<AtomicBool>,
 }
 
-impl Acquired {
-    fn is_from_expired(&self, lane: Lane, name: &str) -> bool {
-        let mut rows = self.expired.iter().filter(|(_, lanes)| lanes.contains(&lane));
-        rows.any(|(other, _)| other == name || [other, name].contains(&DEFAULT_DESTINATION))
+impl Leaser {
+    pub(crate) fn new(table: &Arc<Table>, catalog: &Arc<Catalog>, lane_rows: &Arc<LaneRows>) -> Self {
+        Self {
+            table: table.clone(),
+            sql: Sql::new(&table.name),
+            catalog: catalog.clone(),
+            lane_rows: lane_rows.clone(),
+            acquirer: Acquirer::new(table),
+            may_share_lanes: Arc::default(),
+        }
     }
-}
 
-impl Inner {
+    /// The flag that is set once a relay leases lanes for named destinations. A lease for the default destination excludes
+    /// all others.
+    pub(crate) fn may_share_lanes(&self) -> Arc<AtomicBool> {
+        self.may_share_lanes.clone()
+    }
+
     /// Renews the lease, and takes free lanes: two transactions, each of one round trip, so that no lock of theirs waits for
     /// this process. Before each go reads that lock nothing.
     pub(crate) async fn lease(
@@ -63,18 +78,18 @@ impl Inner {
         report: Option<&RelayReport>,
     ) -> Result<Leases, Error> {
         self.may_share_lanes.fetch_or(request.destinations != [DEFAULT_DESTINATION], Ordering::Relaxed);
-        let limit = self.limit().min((request.duration / 2).max(Duration::from_millis(100)));
+        let limit = self.table.timeout.min((request.duration / 2).max(Duration::from_millis(100)));
         let mut attempts = 0;
         loop {
             attempts += 1;
-            let session = self.connections.session(Purpose::Lease, limit).await;
-            let mut session = session.map_err(|failure| self.error(OPERATION, failure))?;
+            let session = self.table.connections.session(Purpose::Lease, limit).await;
+            let mut session = session.map_err(|failure| self.table.error(OPERATION, failure))?;
             let leased = self.renew(&mut session, request, report).await;
             match session.finish(leased).await {
                 Err(failure) if failure.code() == Some(DEADLOCK) && attempts < MAX_ATTEMPTS => {}
                 // The column for reports may have been dropped just now.
                 Err(failure) if failure.code() == Some(UNKNOWN_COLUMN) && attempts == 1 => {}
-                leased => return leased.map_err(|failure| self.error(OPERATION, failure)),
+                leased => return leased.map_err(|failure| self.table.error(OPERATION, failure)),
             }
         }
     }
@@ -87,33 +102,32 @@ impl Inner {
     ) -> Result<Leases, Failure> {
         session.require_primary();
         if session.is_new() {
-            self.check_table(session).await?;
+            self.catalog.check_table(session).await?;
         }
-        if self.lane_count.load(Ordering::Relaxed) == 0 {
-            self.load_lane_count(session).await?;
+        if self.lane_rows.count() == 0 {
+            self.lane_rows.load_count(session).await?;
         }
         let state = self.load_state(session, request, report).await?;
         let relay_id = ("relay", uuid(request.relay.0));
-        let name: String = request.name.chars().take(MAX_NAME_CHARS).collect();
         let json = report.and_then(|report| encode_report(report, request.duration));
         let renew = if state.has_reports { &self.sql.renew_with_report } else { &self.sql.renew };
         let renew = renew.bind(&[
             ("report", json.map_or_else(null, |json| bytes(json.as_bytes()))),
             relay_id.clone(),
-            ("name", text(&name)),
+            ("name", text(truncate_chars(&request.name, MAX_NAME_CHARS))),
             ("duration", int(micros(request.duration))),
             ("destinations", bytes(request.destinations.join(",").as_bytes())),
             ("unrouted", int(i64::try_from(request.unrouted).unwrap_or(i64::MAX))),
         ]);
-        let give_back = self.sql.release_lanes.bind(&[
+        let release = self.sql.release_lanes.bind(&[
             relay_id.clone(),
             ("assignments", lane_condition(&lanes_to_release(request, &state.own))),
         ]);
         let held = self.sql.lock_owned_lanes.bind(&[relay_id, ("assignments", lane_condition(&state.own))]);
-        let held =
-            session.rows_at(&format!("START TRANSACTION;{renew};{give_back};{held};COMMIT"), 3).await?;
-        let wanted = self.free(session, request, &state, &decode_lanes(&held)?).await?;
-        let acquired = if wanted.is_empty() { None } else { self.take(session, request, &wanted).await? };
+        let held = session.rows_at(&format!("START TRANSACTION;{renew};{release};{held};COMMIT"), 3).await?;
+        let wanted = self.acquirer.choose(session, request, &state.quota, &decode_lanes(&held)?).await?;
+        let acquired =
+            if wanted.is_empty() { None } else { self.acquirer.acquire(session, request, &wanted).await? };
         let acquired = acquired.unwrap_or(Acquired { held, expired: Lanes::new() });
         let mut lanes = Vec::with_capacity(acquired.held.len());
         for row in &acquired.held {
@@ -124,7 +138,7 @@ impl Inner {
                 lanes.push(LaneLease { lane, destination, token: get(row, "token")?, from_expired });
             }
         }
-        Ok(Leases { lanes, shares: state.shares, total: state.total })
+        Ok(Leases { lanes, shares: state.quota.shares, total: state.total })
     }
 
     /// Looks at what a renewal has to know, and notes destinations that no relay served before.
@@ -138,15 +152,15 @@ impl Inner {
         let names = list(request.destinations.iter().map(|name| bytes(name.as_bytes())));
         let names = self.sql.registered_destinations.bind(&[("names", names)]);
         let (counts, live) = (self.sql.lane_counts.text(), self.sql.live_relays.text());
-        let check = self.sql.check_lanes.bind(&[("count", int(self.lane_count.load(Ordering::Relaxed)))]);
+        let check = self.lane_rows.check_sql(self.lane_rows.count());
         let mut results = session.query(&format!("{counts};{own};{live};{names};{check}")).await?.into_iter();
         let mut next = || results.next().map(|result| result.rows).unwrap_or_default();
         let (counts, own, live, names) = (next(), decode_lanes(&next())?, next(), next());
-        let missing = || missing_rows(&self.table.to_string());
-        check_version(Some(first::<Option<i64>>(&counts, "version")?.ok_or_else(missing)?))?;
+        let missing = || missing_rows(&self.table.name.to_string());
+        check_version(first::<Option<i64>>(&counts, "version")?.ok_or_else(missing)?)?;
         if first(&next(), "missing")? {
             // The table may have been recreated with fewer lanes.
-            self.lane_count.store(0, Ordering::Relaxed);
+            self.lane_rows.forget_count();
             return Err(missing().into());
         }
         let names: BTreeSet<String> =
@@ -164,96 +178,9 @@ impl Inner {
         let ids = live.iter().filter_map(|row| get_uuid(row, "id").ok()).chain([request.relay.0]);
         let (total, has_reports) = (first(&counts, "total")?, has_reports(&live));
         let shares = shares(request, report.filter(|_| has_reports), total, &live_relays(&live)?);
-        Ok(LeaseState {
-            own,
-            live: list(ids.map(uuid)),
-            shares,
-            total,
-            rows: first(&counts, "rows_of_lane")?,
-            has_reports,
-        })
-    }
-
-    /// The lanes to take: for each destination as many as its share has room for, of those that seem to be free.
-    async fn free(
-        &self,
-        session: &mut Session,
-        request: &LeaseRequest,
-        state: &LeaseState,
-        held: &Lanes,
-    ) -> Result<Lanes, Failure> {
-        let capacity =
-            |(name, share): (&String, &usize)| share.saturating_sub(held.get(name).map_or(0, BTreeSet::len));
-        let capacity: Vec<_> = request.destinations.iter().zip(&state.shares).map(capacity).collect();
-        if capacity.iter().all(|capacity| *capacity == 0) {
-            return Ok(Lanes::new());
-        }
-        let free = self.sql.free_lanes.bind(&[("live", state.live.clone())]);
-        let free = decode_lanes(&session.rows(&free).await?)?;
-        let rows = |lane: &Lane| free.values().filter(|lanes| lanes.contains(lane)).count();
-        let mut wanted = Lanes::new();
-        for (destination, (name, capacity)) in request.destinations.iter().zip(capacity).enumerate() {
-            let is_free = |lane: &&Lane| {
-                let all_rows_free = name != DEFAULT_DESTINATION || rows(lane) >= state.rows;
-                let is_released = request.give_back.contains(&Hold { lane: **lane, destination });
-                all_rows_free
-                    && !is_released
-                    && free.get(DEFAULT_DESTINATION).is_some_and(|lanes| lanes.contains(lane))
-            };
-            let lanes: BTreeSet<_> =
-                free.get(name).into_iter().flatten().filter(is_free).take(capacity).copied().collect();
-            if !lanes.is_empty() {
-                wanted.insert(name.clone(), lanes);
-            }
-        }
-        Ok(wanted)
-    }
-
-    /// Takes lanes. `None`: one of them is not free after all, or somebody else is at it, so none was taken.
-    async fn take(
-        &self,
-        session: &mut Session,
-        request: &LeaseRequest,
-        wanted: &Lanes,
-    ) -> Result<Option<Acquired>, Failure> {
-        let lanes: BTreeSet<_> = wanted.values().flatten().copied().collect();
-        let conflicting = if wanted.contains_key(DEFAULT_DESTINATION) {
-            Literal::raw(format!("lane IN ({})", lane_list(&lanes).as_sql()))
-        } else {
-            let default_rows = (DEFAULT_DESTINATION.to_owned(), lanes);
-            lane_condition(&wanted.clone().into_iter().chain([default_rows]).collect())
-        };
-        let values = [
-            ("relay", uuid(request.relay.0)),
-            ("conflicting", conflicting),
-            ("wanted", lane_condition(wanted)),
-        ];
-        let sql = [
-            &self.sql.lock_free_lanes,
-            &self.sql.assert_still_free,
-            &self.sql.acquire_lanes,
-            &self.sql.lane_tokens,
-        ];
-        let sql = sql.map(|statement| statement.bind(&values)).join(";");
-        let mut results = match session.query(&format!("START TRANSACTION;{sql};COMMIT")).await {
-            Ok(results) => results,
-            Err(failure)
-                if failure
-                    .code()
-                    .is_some_and(|code| code == OUT_OF_RANGE || LOCK_NOT_AVAILABLE.contains(&code)) =>
-            {
-                session.query("ROLLBACK").await?;
-                return Ok(None);
-            }
-            Err(failure) => return Err(failure),
-        };
-        if results.len() < 5 {
-            return Err(missing_result());
-        }
-        let held = results.swap_remove(4).rows;
-        let mut expired = results.swap_remove(1).rows;
-        expired.retain(|row| row.get("expired").unwrap_or(false));
-        Ok(Some(Acquired { held, expired: decode_lanes(&expired)? }))
+        let quota =
+            Quota { live: list(ids.map(uuid)), shares, rows_per_lane: first(&counts, "rows_of_lane")? };
+        Ok(LeaseState { own, quota, total, has_reports })
     }
 
     /// Gives everything back.
@@ -262,11 +189,11 @@ impl Inner {
         let mut attempts = 0;
         loop {
             attempts += 1;
-            let mut session = self.session(Purpose::Lease, operation).await?;
+            let mut session = self.table.session(Purpose::Lease, operation).await?;
             let left = self.leave_in(&mut session, relay).await;
             match session.finish(left).await {
                 Err(failure) if failure.code() == Some(DEADLOCK) && attempts < MAX_ATTEMPTS => {}
-                left => return left.map_err(|failure| self.error(operation, failure)),
+                left => return left.map_err(|failure| self.table.error(operation, failure)),
             }
         }
     }
@@ -275,19 +202,32 @@ impl Inner {
         let relay_id = ("relay", uuid(relay.0));
         let own = self.sql.owned_lanes.bind(std::slice::from_ref(&relay_id));
         let own = decode_lanes(&session.rows(&own).await?)?;
-        let leave_lanes =
+        let release =
             self.sql.release_all_lanes.bind(&[relay_id.clone(), ("assignments", lane_condition(&own))]);
-        let leave_relay = self.sql.delete_relay.bind(&[relay_id]);
-        session.query(&format!("START TRANSACTION;{leave_relay};{leave_lanes};COMMIT")).await?;
+        let delete = self.sql.delete_relay.bind(&[relay_id]);
+        session.query(&format!("START TRANSACTION;{delete};{release};COMMIT")).await?;
         Ok(())
     }
 
     /// The names of the destinations that are paused. It shares the connection of leases, which nothing holds up for long.
     pub(crate) async fn paused(&self) -> Result<Vec<String>, Error> {
         let operation = "reading paused destinations";
-        let rows = self.run(Purpose::Lease, operation, &self.sql.paused_destinations.text()).await?;
+        let rows = self.table.query(Purpose::Lease, operation, &self.sql.paused_destinations.text()).await?;
         let names = rows.iter().map(|row| get(row, "name")).collect::<Result<_, _>>();
-        names.map_err(|failure| self.error(operation, failure))
+        names.map_err(|failure| self.table.error(operation, failure))
+    }
+
+    /// The number of lanes in the lane table.
+    pub(crate) async fn lane_count(&self, operation: &str) -> Result<u16, Error> {
+        let rows = self.table.query(Purpose::Other, operation, &self.sql.lane_counts.text()).await?;
+        first(&rows, "total").map_err(|failure| self.table.error(operation, failure))
+    }
+
+    pub(crate) async fn relay_reports(&self) -> Result<Vec<StoredReport>, Error> {
+        let operation = "reading the relays' reports";
+        let rows = self.table.query(Purpose::Other, operation, &self.sql.live_relays.text()).await?;
+        let relays = live_relays(&rows).map_err(|failure| self.table.error(operation, failure))?;
+        Ok(relays.iter().filter_map(LiveRelay::stored_report).collect())
     }
 }
 
@@ -304,27 +244,23 @@ fn lanes_to_release(request: &LeaseRequest, own: &Lanes) -> Lanes {
     lanes
 }
 
-fn decode_lanes(rows: &[Row]) -> Result<Lanes, Failure> {
-    let mut lanes = Lanes::new();
+/// Whether the rows of `live_relays.sql` have the column for reports.
+fn has_reports(rows: &[Row]) -> bool {
+    rows.first().is_some_and(|row| row.columns_ref().iter().any(|column| column.name_ref() == b"report"))
+}
+
+/// Reads the rows of `live_relays.sql`.
+fn live_relays(rows: &[Row]) -> Result<Vec<LiveRelay>, Failure> {
+    let mut relays = Vec::new();
     for row in rows {
-        lanes.entry(get(row, "destination")?).or_default().insert(lane(get(row, "lane")?));
+        let Some(lease_left) = get(row, "lease_left")? else { continue };
+        relays.push(LiveRelay {
+            id: get_uuid(row, "id")?.to_string(),
+            name: lossy(get(row, "name")?),
+            destinations: get::<String>(row, "destinations")?.split(',').map(str::to_owned).collect(),
+            lease_left: duration(lease_left),
+            report: get(row, "report").ok().flatten(),
+        });
     }
-    Ok(lanes)
-}
-
-/// The condition that a row of the table of lanes is one of these: by the whole primary key, so that no other is locked.
-fn lane_condition(lanes: &Lanes) -> Literal {
-    let condition = |(name, lanes): (&String, &BTreeSet<Lane>)| {
-        format!(
-            "(lane IN ({}) AND destination = {})",
-            lane_list(lanes).as_sql(),
-            bytes(name.as_bytes()).as_sql()
-        )
-    };
-    let conditions: Vec<_> = lanes.iter().map(condition).collect();
-    Literal::raw(if conditions.is_empty() { "FALSE".to_owned() } else { conditions.join(" OR ") })
-}
-
-fn lane_list(lanes: &BTreeSet<Lane>) -> Literal {
-    list(lanes.iter().map(|lane| int(lane.0)))
+    Ok(relays)
 }

@@ -1,101 +1,65 @@
-//! Tidying up, one relay at a time, in small steps.
+//! Deletes expired rows in small transactions, without waiting for locks.
 
-use std::sync::{Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
-use posthaste::dialect::{Deleted, warn_about_locked_rows};
-use posthaste::{Error, UpkeepReport, UpkeepRequest};
+use async_trait::async_trait;
+use posthaste::dialect::Deleted;
+use posthaste::internal::maintenance::Retention;
+use posthaste::{Error, RelayId};
 use uuid::Uuid;
 
-use crate::connection::session::{Purpose, get, get_uuid};
-use crate::settle::row;
-use crate::store::handle::Inner;
-use crate::table::value::{Literal, after_id, bytes, int, limit, list, micros, uuid};
+use crate::connection::{Purpose, get, get_uuid};
+use crate::table::Table;
+use crate::table::sql::statements;
+use crate::table::value::{Literal, after_id, bytes, int, limit, list, micros, primary_key, uuid};
 
 const OPERATION: &str = "tidying up";
 const PURGING: &str = "purging";
 /// How many rows are looked at for each that may be deleted.
 const SCAN_FACTOR: usize = 4;
+/// How many rows one step of [`Deleter::purge_all`] examines.
+const SCAN_LIMIT: usize = 2_000;
 /// How many rows one statement deletes.
 const MAX_ROWS_PER_STATEMENT: usize = 500;
-pub(crate) const PROCESSED: i8 = 1;
-pub(crate) const DEAD: i8 = -1;
+pub(super) const PROCESSED: i8 = 1;
+pub(super) const DEAD: i8 = -1;
 
-/// How far the purge of processed rows has come. It begins at the start each time, where the oldest rows are, and then
-/// goes on from where it was, so that rows that were processed late cannot hide others for ever.
-#[derive(Debug, Default)]
-pub(crate) struct Purger(Mutex<Uuid>);
-
-impl Purger {
-    fn position(&self) -> Uuid {
-        *self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    fn set(&self, position: Uuid) {
-        *self.0.lock().unwrap_or_else(PoisonError::into_inner) = position;
+statements! {
+    struct Sql {
+        acquire_lease, settled_rows, delete_expired, expired_keys, delete_keys, expired_inbox_entries,
+        delete_inbox_entries, delete_stopped_relays,
     }
 }
 
 /// A stretch of settled rows that was looked through.
-pub(crate) struct SettledRange {
+struct SettledRange {
     /// Those that are old enough, and whether each parks its key.
-    pub(crate) expired: Vec<(Uuid, bool)>,
+    expired: Vec<(Uuid, bool)>,
     /// The last that was looked at, unless there is nothing behind it.
-    pub(crate) last: Option<Uuid>,
+    last: Option<Uuid>,
 }
 
-impl Inner {
-    pub(crate) async fn upkeep(&self, request: &UpkeepRequest) -> Result<UpkeepReport, Error> {
-        let values = [("relay", uuid(request.relay.0)), ("duration", int(micros(request.lease)))];
-        if self.change(Purpose::Other, OPERATION, &self.sql.acquire_lease.bind(&values)).await? == 0 {
-            return Ok(UpkeepReport::default());
-        }
-        let messages = match request.keep_processed {
-            Some(keep) => self.purge_processed(keep, request.limit).await?,
-            None => Deleted::default(),
-        };
-        let keys = match request.keep_keys {
-            Some(keep) => self.purge_keys(keep, request.limit).await?,
-            None => Deleted::default(),
-        };
-        let inbox = match request.keep_inbox {
-            Some(keep) => self.purge_inbox(keep, request.limit).await?,
-            None => Deleted::default(),
-        };
-        self.change(Purpose::Other, OPERATION, &self.sql.delete_stopped_relays.text()).await?;
-        let (purged, keys_purged, inbox_purged) = (messages.rows, keys.rows, inbox.rows);
-        let more = request.limit > 0 && purged.max(keys_purged).max(inbox_purged) >= request.limit;
-        if !more {
-            warn_about_locked_rows(messages.locked, keys.locked, inbox.locked);
-            self.log_multi_primary().await;
-        }
-        Ok(UpkeepReport { ours: true, purged, keys_purged, inbox_purged, more })
+pub(super) struct Deleter {
+    table: Arc<Table>,
+    sql: Sql,
+}
+
+#[async_trait]
+impl Retention for Deleter {
+    async fn acquire_lease(&self, relay: RelayId, duration: Duration) -> Result<bool, Error> {
+        let values = [("relay", uuid(relay.0)), ("duration", int(micros(duration)))];
+        Ok(self.table.execute(Purpose::Other, OPERATION, &self.sql.acquire_lease.bind(&values)).await? > 0)
     }
 
-    /// Deletes processed rows that were settled longer ago than an age.
-    pub(crate) async fn purge_processed(
-        &self,
-        older_than: Duration,
-        max_rows: usize,
-    ) -> Result<Deleted, Error> {
-        let (mut purged, last) = self.purge_behind(Uuid::nil(), older_than, max_rows).await?;
-        let Some(start_ends_at) = last.filter(|_| purged.rows < max_rows) else { return Ok(purged) };
-        // The start was looked through. Go on from where the last walk came to.
-        let from = self.purger.position().max(start_ends_at);
-        let (more, last) = self.purge_behind(from, older_than, max_rows - purged.rows).await?;
-        self.purger.set(last.unwrap_or_default());
-        purged += more;
-        Ok(purged)
-    }
-
-    async fn purge_behind(
+    async fn purge_range(
         &self,
         after: Uuid,
         older_than: Duration,
         max_rows: usize,
     ) -> Result<(Deleted, Option<Uuid>), Error> {
         let scan_limit = max_rows.saturating_mul(SCAN_FACTOR).max(1_000);
-        let SettledRange { expired, last } = self.select(PROCESSED, after, older_than, scan_limit).await?;
+        let SettledRange { expired, last } = self.scan(PROCESSED, after, older_than, scan_limit).await?;
         let ids: Vec<_> = expired.iter().map(|(id, _)| *id).collect();
         let deleted = self.delete_settled(PROCESSED, &ids, older_than, max_rows).await?;
         // Where the limit cuts it short, the walk goes on behind what was tried.
@@ -103,8 +67,66 @@ impl Inner {
         Ok((deleted, if tried.len() < ids.len() { tried.last().copied() } else { last }))
     }
 
+    async fn purge_keys(&self, older_than: Duration, max_rows: usize) -> Result<Deleted, Error> {
+        let age = ("age", int(micros(older_than)));
+        let select = self.sql.expired_keys.bind(&[age.clone(), ("limit", limit(max_rows))]);
+        let mut keys = Vec::new();
+        for row in self.table.query(Purpose::Other, PURGING, &select).await? {
+            let key: Vec<u8> =
+                get(&row, "idempotency_key").map_err(|failure| self.table.error(PURGING, failure))?;
+            keys.push(bytes(&key));
+        }
+        self.delete_by_key(&keys, |keys| self.sql.delete_keys.bind(&[("keys", keys), age.clone()])).await
+    }
+
+    async fn purge_inbox(&self, older_than: Duration, max_rows: usize) -> Result<Deleted, Error> {
+        let age = ("age", int(micros(older_than)));
+        let select = self.sql.expired_inbox_entries.bind(&[age.clone(), ("limit", limit(max_rows))]);
+        let mut entries = Vec::new();
+        for row in self.table.query(Purpose::Other, PURGING, &select).await? {
+            let column =
+                |name| get::<Vec<u8>>(&row, name).map_err(|failure| self.table.error(PURGING, failure));
+            let (consumer, message) = (bytes(&column("consumer")?), bytes(&column("message_id")?));
+            entries.push(Literal::raw(format!("({},{})", consumer.as_sql(), message.as_sql())));
+        }
+        self.delete_by_key(&entries, |entries| {
+            self.sql.delete_inbox_entries.bind(&[("entries", entries), age.clone()])
+        })
+        .await
+    }
+
+    async fn purge_relays(&self) -> Result<(), Error> {
+        self.table.execute(Purpose::Other, OPERATION, &self.sql.delete_stopped_relays.text()).await.map(drop)
+    }
+}
+
+impl Deleter {
+    pub(super) fn new(table: &Arc<Table>) -> Self {
+        Self { table: table.clone(), sql: Sql::new(&table.name) }
+    }
+
+    /// Deletes up to `max_rows` expired rows with a status, scanning the whole table in id order if necessary. Dead letters
+    /// that park a key are kept.
+    pub(super) async fn purge_all(
+        &self,
+        status: i8,
+        retention: Duration,
+        max_rows: usize,
+    ) -> Result<Deleted, Error> {
+        let (mut deleted, mut after) = (Deleted::default(), Uuid::nil());
+        while deleted.rows < max_rows {
+            let SettledRange { expired, last } = self.scan(status, after, retention, SCAN_LIMIT).await?;
+            let deletable = expired.into_iter().filter(|(_, parked)| status == PROCESSED || !parked);
+            let ids: Vec<_> = deletable.map(|(id, _)| id).collect();
+            deleted += self.delete_settled(status, &ids, retention, max_rows - deleted.rows).await?;
+            let Some(last) = last else { break };
+            after = last;
+        }
+        Ok(deleted)
+    }
+
     /// Looks through settled rows behind an id.
-    pub(crate) async fn select(
+    async fn scan(
         &self,
         status: i8,
         after: Uuid,
@@ -117,10 +139,10 @@ impl Inner {
             ("age", int(micros(older_than))),
             ("limit", limit(max_rows)),
         ];
-        let rows = self.run(Purpose::Other, PURGING, &self.sql.settled_rows.bind(&values)).await?;
+        let rows = self.table.query(Purpose::Other, PURGING, &self.sql.settled_rows.bind(&values)).await?;
         let mut range = SettledRange { expired: Vec::new(), last: None };
         for row in &rows {
-            let id = get_uuid(row, "id").map_err(|failure| self.error(PURGING, failure))?;
+            let id = get_uuid(row, "id").map_err(|failure| self.table.error(PURGING, failure))?;
             range.last = Some(id);
             if row.get("old").unwrap_or(false) {
                 range.expired.push((id, row.get("parked").unwrap_or(false)));
@@ -132,7 +154,7 @@ impl Inner {
 
     /// Deletes up to `most` settled rows by primary key, in small transactions, if they are still settled and old enough.
     /// Locked rows do not use up the limit.
-    pub(crate) async fn delete_settled(
+    async fn delete_settled(
         &self,
         status: i8,
         mut ids: &[Uuid],
@@ -144,7 +166,7 @@ impl Inner {
             let chunk;
             (chunk, ids) = ids.split_at(MAX_ROWS_PER_STATEMENT.min(max_rows - deleted.rows).min(ids.len()));
             let values = [
-                ("rows", list(chunk.iter().map(|id| row(*id)))),
+                ("rows", list(chunk.iter().map(|id| primary_key(*id)))),
                 ("status", int(status)),
                 ("age", int(micros(older_than))),
             ];
@@ -155,35 +177,8 @@ impl Inner {
 
     /// Runs a statement that deletes those of `expired` rows that are not locked.
     async fn delete(&self, expired: usize, sql: &str) -> Result<Deleted, Error> {
-        let rows = self.change(Purpose::Other, PURGING, sql).await?;
+        let rows = self.table.execute(Purpose::Other, PURGING, sql).await?;
         Ok(Deleted::out_of(expired, usize::try_from(rows).unwrap_or(expired).min(expired)))
-    }
-
-    async fn purge_keys(&self, older_than: Duration, max_rows: usize) -> Result<Deleted, Error> {
-        let age = ("age", int(micros(older_than)));
-        let select = self.sql.expired_keys.bind(&[age.clone(), ("limit", limit(max_rows))]);
-        let mut keys = Vec::new();
-        for row in self.run(Purpose::Other, PURGING, &select).await? {
-            let key: Vec<u8> =
-                get(&row, "idempotency_key").map_err(|failure| self.error(PURGING, failure))?;
-            keys.push(bytes(&key));
-        }
-        self.delete_by_key(&keys, |keys| self.sql.delete_keys.bind(&[("keys", keys), age.clone()])).await
-    }
-
-    pub(crate) async fn purge_inbox(&self, older_than: Duration, max_rows: usize) -> Result<Deleted, Error> {
-        let age = ("age", int(micros(older_than)));
-        let select = self.sql.expired_inbox_entries.bind(&[age.clone(), ("limit", limit(max_rows))]);
-        let mut entries = Vec::new();
-        for row in self.run(Purpose::Other, PURGING, &select).await? {
-            let column = |name| get::<Vec<u8>>(&row, name).map_err(|failure| self.error(PURGING, failure));
-            let (consumer, message) = (bytes(&column("consumer")?), bytes(&column("message_id")?));
-            entries.push(Literal::raw(format!("({},{})", consumer.as_sql(), message.as_sql())));
-        }
-        self.delete_by_key(&entries, |entries| {
-            self.sql.delete_inbox_entries.bind(&[("entries", entries), age.clone()])
-        })
-        .await
     }
 
     /// Deletes rows of a side table by primary key, in small transactions.

@@ -1,26 +1,48 @@
-//! Problems of the setup that need an operator.
+//! Server settings that need an operator's attention.
 
 use std::collections::BTreeMap;
-use std::sync::atomic::Ordering;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use posthaste::Error;
 use posthaste::dialect::checks::multi_primary_warning;
 
-use crate::connection::session::{Purpose, get};
-use crate::store::handle::Inner;
+use crate::connection::{Purpose, get};
+use crate::table::Table;
+use crate::table::sql::statements;
 
 const OPERATION: &str = "checking the server";
 
-impl Inner {
+statements! { struct Sql { statement_binlog } }
+
+pub(crate) struct Warnings {
+    table: Arc<Table>,
+    sql: Sql,
+    /// Whether the check for a multi-primary cluster has run, and its result was logged or returned to a caller.
+    has_warned: AtomicBool,
+}
+
+impl Warnings {
+    pub(crate) fn new(table: &Arc<Table>) -> Self {
+        Self { table: table.clone(), sql: Sql::new(&table.name), has_warned: AtomicBool::new(false) }
+    }
+
+    pub(crate) async fn all(&self) -> Result<Vec<String>, Error> {
+        let binlog = self.statement_binlog().await?;
+        // A proxy may refuse the statement.
+        Ok(binlog.into_iter().chain(self.multi_primary().await.ok().flatten()).collect())
+    }
+
     pub(crate) async fn statement_binlog(&self) -> Result<Option<String>, Error> {
-        let rows = self.run(Purpose::Other, OPERATION, &self.sql.statement_binlog.text()).await?;
+        let rows = self.table.query(Purpose::Other, OPERATION, &self.sql.statement_binlog.text()).await?;
         let warning = "relays cannot write to a logged database with binlog_format=STATEMENT; run \
                        `SET GLOBAL binlog_format = 'ROW'` (or 'MIXED') and change the server's configuration to match";
         Ok(rows.first().map(|_| warning.to_owned()))
     }
 
     pub(crate) async fn multi_primary(&self) -> Result<Option<String>, Error> {
-        let rows = self.run(Purpose::Other, OPERATION, include_str!("multi_primary_settings.sql")).await?;
+        let rows =
+            self.table.query(Purpose::Other, OPERATION, include_str!("multi_primary_settings.sql")).await?;
         self.has_warned.store(true, Ordering::Relaxed);
         let variable = |row| Some((get(row, "Variable_name").ok()?, get(row, "Value").ok()?));
         Ok(multi_primary_sign(&rows.iter().filter_map(variable).collect()).map(multi_primary_warning))

@@ -1,37 +1,53 @@
-//! Bounded scans for operators, in the order of ids.
+//! Bounded searches for operators, in id order.
 
+use std::sync::Arc;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use mysql_async::Row;
 use posthaste::dialect::key_from_bytes;
 use posthaste::ops::Entry;
-use posthaste::ops::store::{Enqueued, ScanPage, ScanRequest, Source};
+use posthaste::ops::store::{ScanPage, ScanRequest, Source};
 use posthaste::{Error, MessageId};
 use uuid::Uuid;
 
-use crate::connection::session::{Purpose, first, get, get_uuid};
+use crate::connection::{Purpose, get, get_uuid};
 use crate::error::Failure;
-use crate::store::admin::decode_info;
-use crate::store::handle::Inner;
+use crate::ops::inspect::decode_info;
+use crate::table::Table;
+use crate::table::order::OrderCache;
+use crate::table::sql::statements;
 use crate::table::value::{Literal, bytes, lane, limit, list, micros, text, time, uuid};
 
-/// Ids are counted this long after their creation, so that their transactions have usually committed.
-const COUNT_LAG_MILLIS: i64 = 1_000;
+const OPERATION: &str = "listing";
 
-pub(crate) async fn scan(store: &Inner, request: &ScanRequest) -> Result<ScanPage, Error> {
-    const OPERATION: &str = "listing";
-    let error = |failure| store.error(OPERATION, failure);
-    let mut bound = None;
-    if !matches!(request.source, Source::Ids(_)) {
-        let rows = store
-            .run(Purpose::Other, OPERATION, &store.sql.search_bound.bind(&values(request, None)))
-            .await?;
-        bound = rows.first().map(|row| get_uuid(row, "id")).transpose().map_err(error)?;
+statements! { struct Sql { search, search_bound } }
+
+pub(crate) struct Searcher {
+    table: Arc<Table>,
+    sql: Sql,
+    order: Arc<OrderCache>,
+}
+
+impl Searcher {
+    pub(crate) fn new(table: &Arc<Table>, order: &Arc<OrderCache>) -> Self {
+        Self { table: table.clone(), sql: Sql::new(&table.name), order: order.clone() }
     }
-    let sql = store.order(OPERATION).await?.bind(&store.sql.search, &values(request, bound));
-    let rows = store.run(Purpose::Other, OPERATION, &sql).await?;
-    let entries = rows.iter().map(decode_entry).collect::<Result<_, _>>().map_err(error)?;
-    Ok(ScanPage::by_id(request, entries, bound))
+
+    pub(crate) async fn scan(&self, request: &ScanRequest) -> Result<ScanPage, Error> {
+        let error = |failure| self.table.error(OPERATION, failure);
+        let mut bound = None;
+        if !matches!(request.source, Source::Ids(_)) {
+            let rows = self
+                .table
+                .query(Purpose::Other, OPERATION, &self.sql.search_bound.bind(&values(request, None)))
+                .await?;
+            bound = rows.first().map(|row| get_uuid(row, "id")).transpose().map_err(error)?;
+        }
+        let sql = self.order.get(OPERATION).await?.bind(&self.sql.search, &values(request, bound));
+        let rows = self.table.query(Purpose::Other, OPERATION, &sql).await?;
+        let entries = rows.iter().map(decode_entry).collect::<Result<_, _>>().map_err(error)?;
+        Ok(ScanPage::by_id(request, entries, bound))
+    }
 }
 
 /// The values of `search.sql` and `search_bound.sql`.
@@ -116,16 +132,4 @@ fn decode_entry(row: &Row) -> Result<Entry, Failure> {
     entry.is_delayed = get(row, "waits")?;
     entry.parks_key = get::<Option<bool>>(row, "parks")?.unwrap_or(false);
     Ok(entry)
-}
-
-/// The mark is a time in milliseconds.
-pub(crate) async fn count_enqueued(store: &Inner, mark: Option<i64>) -> Result<Enqueued, Error> {
-    const OPERATION: &str = "counting";
-    let error = |failure| store.error(OPERATION, failure);
-    let clock = store.run(Purpose::Other, OPERATION, &store.sql.clock.text()).await?;
-    let until = first::<i64>(&clock, "now").map_err(error)? / 1_000 - COUNT_LAG_MILLIS;
-    let id_at = |millis: i64| uuid(Uuid::from_u128(u128::try_from(millis).unwrap_or(0) << 80));
-    let range = [("low", id_at(mark.unwrap_or(until))), ("high", id_at(until))];
-    let rows = store.run(Purpose::Other, OPERATION, &store.sql.count_enqueued.bind(&range)).await?;
-    Ok(Enqueued::new(first(&rows, "total").map_err(error)?, until))
 }

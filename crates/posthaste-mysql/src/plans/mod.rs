@@ -8,10 +8,11 @@ use uuid::Uuid;
 
 use crate::options::MySqlOptions;
 use crate::schema::layout;
-use crate::settle::row;
 use crate::table::order::Order;
-use crate::table::sql::Sql;
-use crate::table::value::{Literal, after_id, created_ts, int, limit, list, position, time, uuid};
+use crate::table::sql::Statement;
+use crate::table::value::{
+    Literal, after_id, created_ts, int, limit, list, position, primary_key, time, uuid,
+};
 use posthaste::dialect::MySqlTable;
 
 const URLS: [(&str, &str); 2] = [
@@ -23,13 +24,19 @@ fn ids() -> Vec<Uuid> {
     (0..300_u128).map(|n| Uuid::from_u128(0x018C_C251_F400_7000_8000_0000_0000_0000 + n * 7)).collect()
 }
 
+/// Parses the statement in a `.sql` file, by its path in `src`.
+fn load(path: &str) -> Statement {
+    let template = std::fs::read_to_string(format!("{}/src/{path}.sql", env!("CARGO_MANIFEST_DIR"))).unwrap();
+    Statement::new(&MySqlTable::parse("outbox").unwrap(), &template)
+}
+
 /// The hot statements with values, and the indexes that each may use on the outbox.
-fn statements(sql: &Sql, order: Order) -> Vec<(&'static str, String, &'static [&'static str])> {
+fn statements(order: Order) -> Vec<(&'static str, String, &'static [&'static str])> {
     let raw = |sql: &str| Literal::raw(sql.to_owned());
     let lanes = ("lanes", list((0..64).map(int)));
     let named = [("ids", list(ids().into_iter().map(uuid))), ("from", int(0)), ("until", int(i64::MAX / 2))];
-    let rows = ("rows", list(ids().into_iter().map(row)));
-    let arms = |arm: &crate::table::sql::Statement| {
+    let rows = ("rows", list(ids().into_iter().map(primary_key)));
+    let arms = |arm: &Statement| {
         let arm = |lane| {
             order.bind(
                 arm,
@@ -60,44 +67,64 @@ fn statements(sql: &Sql, order: Order) -> Vec<(&'static str, String, &'static [&
     let scan_of = |source| {
         let mut request = ScanRequest::default();
         request.source = source;
-        order.bind(&sql.search, &crate::ops::search::values(&request, Some(ids()[7])))
+        order.bind(&load("ops/search"), &crate::ops::search::values(&request, Some(ids()[7])))
     };
     let one = ids()[0];
     let mut all: Vec<(_, _, &[&str])> = vec![
-        ("probe", sql.probe_lanes.bind(std::slice::from_ref(&lanes)), &["posthaste_ready"]),
-        ("any_scheduled", sql.any_scheduled.text(), &["posthaste_held"]),
-        ("read_lanes", sql.lane_revisions.bind(&[lanes]), &["posthaste_ready"]),
-        ("places", arms(&sql.ready_entries).as_sql().to_owned(), &["posthaste_ready"]),
-        ("due_by_time", arms(&sql.due_by_time).as_sql().to_owned(), &["posthaste_ready"]),
-        ("scheduled_by_key", arms(&sql.scheduled_by_key).as_sql().to_owned(), &["posthaste_held"]),
-        ("payloads", sql.load_payloads.bind(&named), &["PRIMARY"]),
-        ("walk", order.bind(&sql.pending_entries, &[("limit", limit(4_096))]), &["posthaste_ready"]),
-        ("rows", order.bind(&sql.load_rows, &wanted), &["PRIMARY", "posthaste_held"]),
-        ("settle_processed", sql.mark_processed.bind(std::slice::from_ref(&rows)), &["PRIMARY"]),
-        ("settle_delete", sql.delete_settled.bind(std::slice::from_ref(&rows)), &["PRIMARY"]),
-        ("settle", sql.apply_outcomes.bind(&[("outcomes", outcomes)]), &["PRIMARY"]),
+        (
+            "probe_lanes",
+            load("read/snapshot/probe_lanes").bind(std::slice::from_ref(&lanes)),
+            &["posthaste_ready"],
+        ),
+        ("any_scheduled", load("read/snapshot/any_scheduled").text(), &["posthaste_held"]),
+        ("lane_revisions", load("read/snapshot/lane_revisions").bind(&[lanes]), &["posthaste_ready"]),
+        (
+            "ready_entries",
+            arms(&load("read/snapshot/ready_entries")).as_sql().to_owned(),
+            &["posthaste_ready"],
+        ),
+        ("due_by_time", arms(&load("read/snapshot/due_by_time")).as_sql().to_owned(), &["posthaste_ready"]),
+        (
+            "scheduled_by_key",
+            arms(&load("read/snapshot/scheduled_by_key")).as_sql().to_owned(),
+            &["posthaste_held"],
+        ),
+        ("load_payloads", load("read/rows/load_payloads").bind(&named), &["PRIMARY"]),
+        (
+            "pending_entries",
+            order.bind(&load("read/pending_entries"), &[("limit", limit(4_096))]),
+            &["posthaste_ready"],
+        ),
+        ("load_rows", order.bind(&load("read/rows/load_rows"), &wanted), &["PRIMARY", "posthaste_held"]),
+        ("mark_processed", load("settle/mark_processed").bind(std::slice::from_ref(&rows)), &["PRIMARY"]),
+        ("delete_settled", load("settle/delete_settled").bind(std::slice::from_ref(&rows)), &["PRIMARY"]),
+        ("apply_outcomes", load("settle/apply_outcomes").bind(&[("outcomes", outcomes)]), &["PRIMARY"]),
         (
             "begin_attempt",
-            sql.begin_attempt.bind(&[
+            load("settle/begin_attempt").bind(&[
                 ("attempts", int(1)),
                 ("id", uuid(one)),
                 ("created_ts", int(created_ts(one))),
             ]),
             &["PRIMARY"],
         ),
-        ("purge_look", sql.settled_rows.bind(&retention), &["idx_status_id"]),
+        ("settled_rows", load("maintenance/settled_rows").bind(&retention), &["idx_status_id"]),
         (
-            "purge_delete",
-            sql.delete_expired.bind(&[rows.clone(), retention[0].clone(), retention[2].clone()]),
+            "delete_expired",
+            load("maintenance/delete_expired").bind(&[
+                rows.clone(),
+                retention[0].clone(),
+                retention[2].clone(),
+            ]),
             &["PRIMARY"],
         ),
-        ("redrive", sql.redrive.bind(std::slice::from_ref(&rows)), &["PRIMARY"]),
-        ("discard", sql.discard.bind(&[rows]), &["PRIMARY"]),
+        ("redrive", load("ops/repair/redrive").bind(std::slice::from_ref(&rows)), &["PRIMARY"]),
+        ("discard", load("ops/repair/discard").bind(&[rows]), &["PRIMARY"]),
         ("list", scan_of(Source::All), &["PRIMARY", "posthaste_held"]),
         ("list dead", scan_of(Source::Dead), &["idx_status_id", "posthaste_held"]),
     ];
     if order == Order::Sequence {
-        let reused = sql.sequence_reused.bind(&[("seq", int(100)), ("since", time(1))]);
+        let reused = load("read/sequence_reused").bind(&[("seq", int(100)), ("since", time(1))]);
         all.push(("sequence_reused", reused.rsplit(';').next().unwrap().to_owned(), &["posthaste_seq"]));
     }
     all
@@ -105,13 +132,22 @@ fn statements(sql: &Sql, order: Order) -> Vec<(&'static str, String, &'static [&
 
 /// Whether a statement locks what it looks at.
 fn locks(name: &str) -> bool {
-    ["settle", "begin_attempt", "purge_delete", "redrive", "discard"].iter().any(|it| name.starts_with(it))
+    [
+        "mark_processed",
+        "delete_settled",
+        "apply_outcomes",
+        "begin_attempt",
+        "delete_expired",
+        "redrive",
+        "discard",
+    ]
+    .contains(&name)
 }
 
-async fn check(conn: &mut Conn, sql: &Sql, order: Order, state: &str) {
+async fn check(conn: &mut Conn, order: Order, state: &str) {
     let version: String = conn.query_first("SELECT VERSION()").await.unwrap().unwrap();
     let explain = if version.contains("MariaDB") { "EXPLAIN" } else { "EXPLAIN FORMAT=TRADITIONAL" };
-    for (name, statement, indexes) in statements(sql, order) {
+    for (name, statement, indexes) in statements(order) {
         let plan: Vec<Row> = conn.query(format!("{explain} {statement}")).await.unwrap();
         let text = |row: &Row, column: &str| row.get::<Option<String>, _>(column).flatten();
         let mut seen = 0;
@@ -165,9 +201,8 @@ async fn hot_statements_use_their_indexes_on_empty_and_full_tables() {
         for statement in scripts.iter().flat_map(|script| layout::statements(script)) {
             conn.query_drop(statement).await.unwrap();
         }
-        let sql = Sql::new(&table);
         conn.query_drop("ANALYZE TABLE outbox").await.unwrap();
-        check(&mut conn, &sql, order, "an empty").await;
+        check(&mut conn, order, "an empty").await;
         let values = ids().into_iter().enumerate().map(|(n, id)| {
             format!("({}, 'a', '{}', 'e', '1', {})", uuid(id).as_sql(), n % 9, [0, 1, -1][n % 3])
         });
@@ -175,9 +210,9 @@ async fn hot_statements_use_their_indexes_on_empty_and_full_tables() {
         let insert =
             "INSERT INTO outbox (id, aggregate_type, aggregate_id, event_type, payload, status) VALUES";
         conn.query_drop(format!("{insert} {values}")).await.unwrap();
-        check(&mut conn, &sql, order, "a filled, as if it were an empty").await;
+        check(&mut conn, order, "an unanalyzed").await;
         conn.query_drop("ANALYZE TABLE outbox").await.unwrap();
-        check(&mut conn, &sql, order, "a small").await;
+        check(&mut conn, order, "a small").await;
         // Each server has a name of its own for it.
         conn.query_drop("SET SESSION cte_max_recursion_depth = 1000000").await.ok();
         conn.query_drop("SET SESSION max_recursive_iterations = 1000000").await.ok();
@@ -189,7 +224,7 @@ async fn hot_statements_use_their_indexes_on_empty_and_full_tables() {
         .await
         .unwrap();
         conn.query_drop("ANALYZE TABLE outbox").await.unwrap();
-        check(&mut conn, &sql, order, "a large").await;
+        check(&mut conn, order, "a large").await;
         conn.query_drop(format!("DROP DATABASE {database}")).await.unwrap();
     }
 }

@@ -6,8 +6,8 @@
 //! anything new in front of a row, all is read again.
 
 use std::collections::{HashMap, HashSet};
-use std::sync::atomic::Ordering;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use mysql_async::Row;
@@ -15,13 +15,14 @@ use posthaste::dialect::{DueSearch, PageBuilder, Selection};
 use posthaste::{DueRecords, Fetched, Lane, MessageId, Position, ReadRequest, Scan};
 use tokio::time::Instant;
 
-use crate::connection::session::{ResultSet, Session, get, missing_result};
+use crate::connection::{ResultSet, Session, get, missing_result};
 use crate::error::Failure;
 use crate::read::rows::decode::{PendingRow, RowId, take};
-use crate::read::rows::loader::{Rows, decode_rows};
+use crate::read::rows::loader::{RowLoader, Rows, decode_rows};
 use crate::read::snapshot::schedule::Cursor;
-use crate::store::handle::Inner;
+use crate::table::Table;
 use crate::table::order::Order;
+use crate::table::sql::statements;
 use crate::table::value::{lane, limit};
 
 /// The most entries of a walk. Where there are more, the lanes are looked into.
@@ -31,9 +32,15 @@ const COOLDOWN: Duration = Duration::from_secs(1);
 /// How often all is read again because something came in front of what was read.
 const MAX_ATTEMPTS: usize = 3;
 
-/// A while without walks.
-#[derive(Default)]
-pub(crate) struct Cooldown(Mutex<Option<Instant>>);
+statements! { struct Sql { revisions, pending_entries, shared_lanes } }
+
+pub(crate) struct PendingScanner {
+    sql: Sql,
+    rows: Arc<RowLoader>,
+    /// Whether a relay of this store has leased lanes for named destinations.
+    may_share_lanes: Arc<AtomicBool>,
+    cooldown_until: Mutex<Option<Instant>>,
+}
 
 /// An entry of the ready index.
 struct Entry {
@@ -66,9 +73,18 @@ pub(crate) struct PendingPage {
     pub(crate) skips_rows: bool,
 }
 
-impl Inner {
+impl PendingScanner {
+    pub(crate) fn new(table: &Table, rows: &Arc<RowLoader>, may_share_lanes: Arc<AtomicBool>) -> Self {
+        Self {
+            sql: Sql::new(&table.name),
+            rows: rows.clone(),
+            may_share_lanes,
+            cooldown_until: Mutex::default(),
+        }
+    }
+
     /// Returns a page, if little is pending and nothing is due.
-    pub(crate) async fn read_pending(
+    pub(crate) async fn read(
         &self,
         session: &mut Session,
         order: Order,
@@ -77,7 +93,7 @@ impl Inner {
         // A walk misses a row that another relay is just rescheduling or parking, so it needs the lanes to itself. The
         // caller of a read says whether it shares them; a fetch relies on the lane table.
         let request = selection.read;
-        if (request.name_blocked && !selection.takes_runs) || self.walks_rest.is_active() {
+        if (request.name_blocked && !selection.takes_runs) || self.is_cooling_down() {
             return Ok(None);
         }
         let mut statements = vec![self.sql.revisions.text(), self.index_scan(order)];
@@ -125,7 +141,7 @@ impl Inner {
             let skips_rows = ranges.iter().any(|range| range.skips_rows);
             return Ok(Some(PendingPage { fetched, deferred, skips_rows }));
         }
-        self.walks_rest.begin();
+        *self.cooldown_until() = Some(Instant::now() + COOLDOWN);
         Ok(None)
     }
 
@@ -143,29 +159,23 @@ impl Inner {
         request: &ReadRequest,
         ids: &[RowId],
     ) -> Result<(Rows, Vec<Entry>), Failure> {
-        let lookups = self.row_lookups(order, request, ids, false);
+        let lookups = self.rows.lookups(order, request, ids, false);
         let mut sql = lookups.join(";");
         // A single statement has a snapshot of its own.
         if lookups.len() > 1 {
-            sql = format!("{};{sql};COMMIT", self.sql.begin_snapshot.text());
+            sql = format!("{};{sql};COMMIT", self.rows.begin_snapshot());
         }
         let mut results = session.query(&format!("{sql};{}", self.index_scan(order))).await?;
         let rescanned = entries(results.pop().ok_or_else(missing_result)?)?;
         Ok((decode_rows(results)?, rescanned))
     }
-}
 
-impl Cooldown {
-    fn begin(&self) {
-        *self.until() = Some(Instant::now() + COOLDOWN);
+    fn is_cooling_down(&self) -> bool {
+        self.cooldown_until().is_some_and(|until| Instant::now() < until)
     }
 
-    fn is_active(&self) -> bool {
-        self.until().is_some_and(|until| Instant::now() < until)
-    }
-
-    fn until(&self) -> MutexGuard<'_, Option<Instant>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    fn cooldown_until(&self) -> MutexGuard<'_, Option<Instant>> {
+        self.cooldown_until.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

@@ -1,37 +1,71 @@
-//! Reads a page: by `pending.rs` if little is pending and nothing is due, otherwise by `snapshot.rs`.
+//! The steps of a fetch, in the order that their correctness depends on.
+
+use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 
 use posthaste::dialect::{Selection, fill_payloads, revision_in_epoch};
 use posthaste::{Error, Fetched, MessageId, Page};
 
-use crate::connection::session::{Purpose, Session, missing_result};
+use crate::connection::{Purpose, Session, missing_result};
 use crate::error::Failure;
-use crate::read::snapshot::scanner::Snapshot;
-use crate::read::snapshot::uncommitted::UncommittedCheck;
-use crate::store::handle::Inner;
-use crate::table::order::Order;
+use crate::read::pending::PendingScanner;
+use crate::read::rows::large_json::LargeJson;
+use crate::read::rows::loader::RowLoader;
+use crate::read::snapshot::scanner::{Snapshot, SnapshotScanner};
+use crate::read::watermark::Watermarks;
+use crate::table::Table;
+use crate::table::order::{Order, OrderCache};
 
 const OPERATION: &str = "reading";
 
-impl Inner {
+pub(crate) struct Reader {
+    table: Arc<Table>,
+    order: Arc<OrderCache>,
+    pending: PendingScanner,
+    snapshots: SnapshotScanner,
+    watermarks: Watermarks,
+    rows: Arc<RowLoader>,
+    large_json: Arc<LargeJson>,
+}
+
+impl Reader {
+    pub(crate) fn new(
+        table: &Arc<Table>,
+        order: &Arc<OrderCache>,
+        large_json: &Arc<LargeJson>,
+        may_share_lanes: Arc<AtomicBool>,
+    ) -> Self {
+        let rows = Arc::new(RowLoader::new(table));
+        Self {
+            table: table.clone(),
+            order: order.clone(),
+            pending: PendingScanner::new(table, &rows, may_share_lanes),
+            snapshots: SnapshotScanner::new(table, &rows),
+            watermarks: Watermarks::new(table),
+            rows,
+            large_json: large_json.clone(),
+        }
+    }
+
     pub(crate) async fn fetch(&self, selection: &Selection<'_>) -> Result<Fetched, Error> {
         if selection.read.scans.is_empty() {
             return Ok(Fetched::new(Page::default()));
         }
-        let mut session = self.session(Purpose::Read, OPERATION).await?;
+        let mut session = self.table.session(Purpose::Read, OPERATION).await?;
         let fetched = self.fetch_in(&mut session, selection).await;
-        session.finish(fetched).await.map_err(|failure| self.error(OPERATION, failure))
+        self.table.finish(session, OPERATION, fetched).await
     }
 
     async fn fetch_in(&self, session: &mut Session, selection: &Selection<'_>) -> Result<Fetched, Failure> {
-        let order = self.order_in(session).await?;
+        let order = self.order.get_in(session).await?;
         self.watermarks.begin_fetch(session.epoch(), order);
         let (mut fetched, deferred) = match self.fetch_by_index_scan(session, order, selection).await? {
             Some(found) => found,
             None => self.fetch_by_snapshot(session, order, selection).await?,
         };
-        let mut payloads = self.read_payloads(session, &deferred).await?;
+        let mut payloads = self.rows.read_payloads(session, &deferred).await?;
         fill_payloads(&mut fetched.page, &deferred, |id| payloads.remove(&id.as_uuid().as_u128()));
-        fetched.page = self.reload_truncated(session, fetched.page).await?;
+        fetched.page = self.large_json.reload_truncated(session, fetched.page).await?;
         let epoch = session.epoch().wrapping_add(self.watermarks.resets());
         for reached in &mut fetched.page.reached {
             reached.revision = revision_in_epoch(reached.revision, epoch);
@@ -45,10 +79,10 @@ impl Inner {
         order: Order,
         selection: &Selection<'_>,
     ) -> Result<Option<(Fetched, Vec<MessageId>)>, Failure> {
-        let Some(page) = self.read_pending(session, order, selection).await? else { return Ok(None) };
+        let Some(page) = self.pending.read(session, order, selection).await? else { return Ok(None) };
         // A reused number stays evident, so it is looked for only when a cursor hides a row. A clock catches up again.
         let needs_check = if order == Order::Sequence { page.skips_rows } else { resumes(selection) };
-        if needs_check && let Some(check) = self.rewind_check(order) {
+        if needs_check && let Some(check) = self.watermarks.rewind_check(order) {
             let result = session.query(&check.sql).await?.pop().ok_or_else(missing_result)?;
             if check.is_rewound(&result.rows)? {
                 self.watermarks.rewind();
@@ -65,15 +99,18 @@ impl Inner {
     ) -> Result<(Fetched, Vec<MessageId>), Failure> {
         let request = selection.read;
         session.require_primary();
-        let horizon =
-            if selection.wants_horizon { Some(self.read_horizon(session, order).await?) } else { None };
+        let horizon = if selection.wants_horizon {
+            Some(self.watermarks.read_horizon(session, order).await?)
+        } else {
+            None
+        };
         let Snapshot { mut fetched, deferred, listed } =
-            self.read_snapshot(session, order, selection).await?;
+            self.snapshots.read(session, order, selection).await?;
 
         // The checks that must follow the snapshot share the round trip of its COMMIT.
         let uncommitted =
-            horizon.map(|_| UncommittedCheck::new(&self.sql, order, request, &fetched.page.reached, &listed));
-        let rewind = self.rewind_check(order).filter(|_| horizon.is_some() || resumes(selection));
+            horizon.map(|_| self.snapshots.uncommitted_check(order, request, &fetched.page.reached, &listed));
+        let rewind = self.watermarks.rewind_check(order).filter(|_| horizon.is_some() || resumes(selection));
         let mut statements = vec!["COMMIT"];
         statements.extend(uncommitted.iter().flat_map(|check| &check.statements).map(String::as_str));
         statements.extend(rewind.iter().map(|check| check.sql.as_str()));

@@ -6,7 +6,7 @@
 //! uncommitted row.
 
 use std::collections::HashMap;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use mysql_async::Row;
@@ -14,10 +14,11 @@ use posthaste::dialect::MySqlTable;
 use posthaste::{Fetched, Lane, Position, ReadRequest};
 use tokio::time::Instant;
 
-use crate::connection::session::{Session, first, get, missing_result};
+use crate::connection::{Session, first, get, missing_result};
 use crate::error::Failure;
-use crate::store::handle::Inner;
+use crate::table::Table;
 use crate::table::order::Order;
+use crate::table::sql::statements;
 use crate::table::value::{Literal, int, time};
 
 /// `SHOW OPEN TABLES` briefly locks the server's table cache, so it is not run at every fetch.
@@ -26,6 +27,8 @@ const SEAL_ATTEMPTS: u32 = 5;
 const SEAL_RETRY_DELAY: Duration = Duration::from_millis(2);
 /// `created_at` is fixed before a statement opens its tables, unlike `seq`. This is the time allowed in between.
 const OPEN_MARGIN_MICROS: i64 = 2_000_000;
+
+statements! { struct Sql { last_sequence, sequence_reused, open_tables } }
 
 /// The highest position that had been taken at some time.
 #[derive(Debug, Clone, Copy)]
@@ -86,10 +89,17 @@ impl State {
 }
 
 /// Only fetches use this, and they run one at a time because they share a connection.
-#[derive(Default)]
-pub(crate) struct Watermarks(Mutex<State>);
+pub(crate) struct Watermarks {
+    table: Arc<Table>,
+    sql: Sql,
+    state: Mutex<State>,
+}
 
 impl Watermarks {
+    pub(crate) fn new(table: &Arc<Table>) -> Self {
+        Self { table: table.clone(), sql: Sql::new(&table.name), state: Mutex::default() }
+    }
+
     /// Forgets all positions after a switchover or a conversion. A new epoch already changes the revisions.
     pub(crate) fn begin_fetch(&self, epoch: u32, order: Order) {
         let mut state = self.lock();
@@ -119,16 +129,10 @@ impl Watermarks {
         self.lock().resets
     }
 
-    fn lock(&self) -> MutexGuard<'_, State> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-}
-
-impl Inner {
     /// Reads the horizon, and seals it if possible. This must precede the snapshot.
     pub(crate) async fn read_horizon(&self, session: &mut Session, order: Order) -> Result<Horizon, Failure> {
         let (horizon, sealable) = if order == Order::Sequence {
-            let sql = format!("{};{}", self.sql.last_sequence.text(), self.sql.clock.text());
+            let sql = format!("{};{}", self.sql.last_sequence.text(), self.table.sql.clock.text());
             let results = session.query(&sql).await?;
             let [_, last, clock] = &results[..] else { return Err(missing_result()) };
             let last = |column| last.rows.first().map_or(Ok(0), |row| get::<i64>(row, column));
@@ -136,11 +140,10 @@ impl Inner {
             let (major, read_at) = (last("seq")?, last("created")?.max(first(&clock.rows, "now")?));
             let horizon = Horizon { major, read_at };
             // Deleting the newest rows does not give their numbers back.
-            let horizon =
-                self.watermarks.lock().horizon.filter(|known| known.major >= major).unwrap_or(horizon);
+            let horizon = self.lock().horizon.filter(|known| known.major >= major).unwrap_or(horizon);
             (horizon, horizon.major)
         } else {
-            let now: i64 = first(&session.rows(&self.sql.clock.text()).await?, "now")?;
+            let now: i64 = first(&session.rows(&self.table.sql.clock.text()).await?, "now")?;
             (Horizon { major: now - 1, read_at: now }, now - OPEN_MARGIN_MICROS)
         };
         self.seal(session, last_at(sealable)).await?;
@@ -149,7 +152,7 @@ impl Inner {
 
     async fn seal(&self, session: &mut Session, position: Position) -> Result<(), Failure> {
         {
-            let mut state = self.watermarks.lock();
+            let mut state = self.lock();
             let is_recent = state.seal_tried_at.is_some_and(|at| at.elapsed() < SEAL_INTERVAL);
             if is_recent || state.sealed >= Some(position) {
                 return Ok(());
@@ -159,7 +162,7 @@ impl Inner {
         for _ in 0..SEAL_ATTEMPTS {
             match self.is_table_unused(session).await {
                 Ok(true) => {
-                    self.watermarks.lock().sealed = Some(position);
+                    self.lock().sealed = Some(position);
                     break;
                 }
                 Ok(false) => tokio::time::sleep(SEAL_RETRY_DELAY).await,
@@ -173,12 +176,12 @@ impl Inner {
 
     /// A table that the server does not list counts as used.
     async fn is_table_unused(&self, session: &mut Session) -> Result<bool, Failure> {
-        let name = self.table.derived("");
+        let name = self.table.name.derived("");
         // The pattern cannot be a hexadecimal literal, and the server may have folded the name's case.
         let is_plain = |it: &char| it.is_ascii_lowercase() || it.is_ascii_digit();
         let pattern: String = name.chars().map(|it| if is_plain(&it) { it } else { '%' }).collect();
         let sql = self.sql.open_tables.bind(&[
-            ("database", Literal::raw(MySqlTable::quote(&self.database))),
+            ("database", Literal::raw(MySqlTable::quote(&self.table.database))),
             ("pattern", Literal::raw(format!("'{pattern}'"))),
         ]);
         let mut users = None;
@@ -192,14 +195,18 @@ impl Inner {
 
     /// The check for a rewind, if a horizon has been reported.
     pub(crate) fn rewind_check(&self, order: Order) -> Option<RewindCheck> {
-        let known = self.watermarks.lock().horizon?;
+        let known = self.lock().horizon?;
         let sql = match order {
-            Order::Time => self.sql.clock.text(),
+            Order::Time => self.table.sql.clock.text(),
             Order::Sequence => {
                 self.sql.sequence_reused.bind(&[("seq", int(known.major)), ("since", time(known.read_at))])
             }
         };
         Some(RewindCheck { sql, order, known })
+    }
+
+    fn lock(&self) -> MutexGuard<'_, State> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

@@ -1,12 +1,17 @@
 //! Optional schema additions (ADR 0040). Indexes are built without blocking writes.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use posthaste::{Addition, Error, ErrorKind};
 
-use crate::connection::session::{Purpose, get};
+use crate::connection::{Purpose, get};
 use crate::error::Failure;
-use crate::store::handle::Inner;
+use crate::schema::enqueue_procedure::EnqueueProcedure;
+use crate::schema::migrate::Schema;
+use crate::schema::relay_health::RelayHealth;
+use crate::schema::sequence::SequenceConverter;
+use crate::table::Table;
 use crate::table::order::Order;
 
 struct Index {
@@ -34,21 +39,43 @@ const LOCK_TIMEOUT: Duration = Duration::from_secs(1);
 const MAX_ATTEMPTS: u32 = 5;
 const RETRY_DELAY: Duration = Duration::from_secs(1);
 
-impl Inner {
-    pub(crate) async fn additions(&self) -> Result<Vec<Addition>, Error> {
-        let rows = self
-            .run(Purpose::Other, "listing schema additions", &self.sql.indexes.bind(&self.table_name()))
-            .await?;
+pub(crate) struct Additions {
+    table: Arc<Table>,
+    schema: Arc<Schema>,
+    procedure: Arc<EnqueueProcedure>,
+    relay_health: Arc<RelayHealth>,
+    sequence: SequenceConverter,
+}
+
+impl Additions {
+    pub(crate) fn new(
+        table: &Arc<Table>,
+        schema: &Arc<Schema>,
+        procedure: &Arc<EnqueueProcedure>,
+        relay_health: &Arc<RelayHealth>,
+    ) -> Self {
+        Self {
+            table: table.clone(),
+            schema: schema.clone(),
+            procedure: procedure.clone(),
+            relay_health: relay_health.clone(),
+            sequence: SequenceConverter::new(table),
+        }
+    }
+
+    pub(crate) async fn list(&self) -> Result<Vec<Addition>, Error> {
+        let rows =
+            self.table.query(Purpose::Other, "listing schema additions", &self.table.indexes_sql()).await?;
         let exists =
             |name| rows.iter().any(|row| get::<String>(row, "name").is_ok_and(|found| found == name));
         let mut additions = INDEXES.map(|index| Addition::new(index.addition, exists(index.name))).to_vec();
-        additions.push(self.enqueue_procedure().await?);
+        additions.push(self.procedure.status().await?);
         additions.push(Addition::new(Addition::SEQUENCE, Order::decode(&rows) == Order::Sequence));
-        additions.push(self.relay_health().await?);
+        additions.push(self.relay_health.status().await?);
         Ok(additions)
     }
 
-    pub(crate) async fn apply_addition(&self, name: &str) -> Result<bool, Error> {
+    pub(crate) async fn apply(&self, name: &str) -> Result<bool, Error> {
         let indexes = INDEXES.map(|index| index.addition);
         let offered =
             [&indexes[..], &[Addition::ENQUEUE_FUNCTION, Addition::SEQUENCE, Addition::RELAY_HEALTH]]
@@ -56,19 +83,19 @@ impl Inner {
         if !offered.contains(&name) {
             return Err(Addition::unknown(name, &offered));
         }
-        if !self.pending_migrations().await?.is_empty() {
+        if !self.schema.pending_migrations().await?.is_empty() {
             return Err(Error::new(
                 ErrorKind::NotMigrated,
                 "migrations are pending; run `posthaste migrate`",
             ));
         }
         if name == Addition::ENQUEUE_FUNCTION {
-            return self.add_enqueue_procedure().await;
+            return self.procedure.add().await;
         }
         if name == Addition::RELAY_HEALTH {
-            return self.add_relay_health().await;
+            return self.relay_health.add().await;
         }
-        if self.additions().await?.contains(&Addition::new(name, true)) {
+        if self.list().await?.contains(&Addition::new(name, true)) {
             return Ok(false);
         }
         let index = INDEXES.iter().find(|index| index.addition == name);
@@ -85,29 +112,30 @@ impl Inner {
                 // Lock wait timeout, or deadlock.
                 Some(1205 | 1213) => tokio::time::sleep(RETRY_DELAY).await,
                 _ => {
-                    return Err(
-                        failure.into_error(&format!("adding {name}"), &format!("{grants} on {}", self.table))
-                    );
+                    return Err(failure
+                        .into_error(&format!("adding {name}"), &format!("{grants} on {}", self.table.name)));
                 }
             }
         }
         let text = format!(
             "adding {name}: a long transaction or another schema change is using {}; try again later",
-            self.table
+            self.table.name
         );
         Err(Error::new(ErrorKind::Unavailable, text))
     }
 
     /// Adds an index, or else the sequence.
     async fn alter_table(&self, index: Option<&Index>) -> Result<bool, Failure> {
-        let mut session = self.connections.dedicated(BUILD_TIMEOUT, LOCK_TIMEOUT).await?;
+        let mut session = self.table.connections.dedicated(BUILD_TIMEOUT, LOCK_TIMEOUT).await?;
         let Some(Index { addition, name, columns }) = index else {
-            return self.add_sequence(&mut session).await;
+            return self.sequence.add(&mut session).await;
         };
-        tracing::info!(table = %self.table, addition, "building an index");
+        tracing::info!(table = %self.table.name, addition, "building an index");
         // With `LOCK=NONE`, a server that would have to block writes refuses instead.
-        let alter =
-            format!("ALTER TABLE {} ADD INDEX {name} ({columns}), ALGORITHM=INPLACE, LOCK=NONE", self.table);
+        let alter = format!(
+            "ALTER TABLE {} ADD INDEX {name} ({columns}), ALGORITHM=INPLACE, LOCK=NONE",
+            self.table.name
+        );
         session.query(&alter).await.map(|_| true)
     }
 }

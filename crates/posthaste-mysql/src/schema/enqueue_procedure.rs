@@ -1,12 +1,16 @@
 //! The stored procedure `<table>_enqueue`, for producers in other languages.
 
+use std::sync::Arc;
+use std::time::Duration;
+
 use posthaste::dialect::MySqlTable;
 use posthaste::dialect::checks::Routine;
 use posthaste::{Addition, Error, ErrorKind};
 
-use crate::connection::session::{Purpose, Session, first, get};
+use crate::connection::{Purpose, Session, first, get};
 use crate::error::Failure;
-use crate::store::handle::{Inner, MySqlStore};
+use crate::table::Table;
+use crate::table::sql::statements;
 use crate::table::value::{Literal, text};
 
 const TEMPLATE: &str = include_str!("enqueue_procedure.sql");
@@ -23,58 +27,67 @@ pub(crate) enum Procedure {
     Unlisted,
 }
 
-impl MySqlStore {
-    /// The statement that creates the procedure `<table>_enqueue`, for other migration tools. It contains semicolons and must
-    /// be sent whole. [`migration_sql`](posthaste::Admin::migration_sql) does not include it.
-    pub fn enqueue_procedure_sql(&self) -> String {
-        self.0.create_procedure_sql(IF_NOT_EXISTS)
-    }
+statements! { struct Sql { find_procedure, procedure_grants } }
+
+pub(crate) struct EnqueueProcedure {
+    table: Arc<Table>,
+    sql: Sql,
+    migration_timeout: Duration,
 }
 
-impl Inner {
-    pub(crate) async fn enqueue_procedure(&self) -> Result<Addition, Error> {
+impl EnqueueProcedure {
+    pub(crate) fn new(table: &Arc<Table>, migration_timeout: Duration) -> Self {
+        Self { table: table.clone(), sql: Sql::new(&table.name), migration_timeout }
+    }
+
+    /// The statement that creates the procedure unless it exists.
+    pub(crate) fn repeatable_sql(&self) -> String {
+        self.create_sql(IF_NOT_EXISTS)
+    }
+
+    pub(crate) async fn status(&self) -> Result<Addition, Error> {
         let operation = "listing schema additions";
-        let mut session = self.session(Purpose::Other, operation).await?;
-        let found = self.procedure(&mut session).await;
-        let found = session.finish(found).await.map_err(|failure| self.error(operation, failure))?;
+        let mut session = self.table.session(Purpose::Other, operation).await?;
+        let found = self.find(&mut session).await;
+        let found = self.table.finish(session, operation, found).await?;
         let works =
             matches!(found, Procedure::Unreadable | Procedure::Known(Routine::Current | Routine::Outdated));
         Ok(Addition::new(Addition::ENQUEUE_FUNCTION, works))
     }
 
     /// Installs or repairs the procedure. Returns `false` if it worked already.
-    pub(crate) async fn add_enqueue_procedure(&self) -> Result<bool, Error> {
-        let timeout = self.options.migration_timeout;
-        let session = self.connections.dedicated(timeout.saturating_mul(3), timeout).await;
-        self.add_enqueue_procedure_in(&mut session.map_err(|failure| self.procedure_error(failure))?).await
+    pub(crate) async fn add(&self) -> Result<bool, Error> {
+        let timeout = self.migration_timeout;
+        let session = self.table.connections.dedicated(timeout.saturating_mul(3), timeout).await;
+        self.add_in(&mut session.map_err(|failure| self.error(failure))?).await
     }
 
-    pub(crate) async fn add_enqueue_procedure_in(&self, session: &mut Session) -> Result<bool, Error> {
-        match self.create_procedure(session).await {
+    pub(crate) async fn add_in(&self, session: &mut Session) -> Result<bool, Error> {
+        match self.create(session).await {
             Err(failure) if failure.code() == Some(ALREADY_EXISTS) => Ok(false),
-            created => created.map_err(|failure| self.procedure_error(failure)),
+            created => created.map_err(|failure| self.error(failure)),
         }
     }
 
-    fn create_procedure_sql(&self, condition: &str) -> String {
+    fn create_sql(&self, condition: &str) -> String {
         let (before, after) = TEMPLATE.split_once("{procedure}").unwrap_or_default();
-        let (name, unqualified) = (self.table.qualified("enqueue"), self.table.unqualified());
+        let (name, unqualified) = (self.table.name.qualified("enqueue"), self.table.name.unqualified());
         format!("{}{condition}{name}{}", unqualified.fill(before), unqualified.fill(after))
     }
 
-    pub(crate) async fn procedure(&self, session: &mut Session) -> Result<Procedure, Failure> {
-        let find = self.sql.find_procedure.bind(&self.procedure_name());
+    pub(crate) async fn find(&self, session: &mut Session) -> Result<Procedure, Failure> {
+        let find = self.sql.find_procedure.bind(&self.catalog_name());
         let Some(found) = session.rows(&find).await?.pop() else { return Ok(Procedure::Unlisted) };
         if !get::<bool>(&found, "ours")? {
             return Ok(Procedure::Known(Routine::Foreign));
         }
         // Unlike information_schema, this shows the body as it was written.
         let shown =
-            session.rows(&format!("SHOW CREATE PROCEDURE {}", self.table.qualified("enqueue"))).await?;
+            session.rows(&format!("SHOW CREATE PROCEDURE {}", self.table.name.qualified("enqueue"))).await?;
         let Some(body) = first::<Option<String>>(&shown, "Create Procedure")? else {
             return Ok(Procedure::Unreadable);
         };
-        let (database, table) = (MySqlTable::quote(&self.database), self.table.unqualified());
+        let (database, table) = (MySqlTable::quote(&self.table.database), self.table.name.unqualified());
         let writes_to = |target: String| body.contains(&format!("INSERT INTO {target} ("));
         Ok(Procedure::Known(if writes_to(table.to_string()) {
             Routine::Current
@@ -85,14 +98,14 @@ impl Inner {
         }))
     }
 
-    async fn create_procedure(&self, session: &mut Session) -> Result<bool, Failure> {
-        match self.procedure(session).await? {
-            Procedure::Unlisted => session.query(&self.create_procedure_sql("")).await.map(|_| true),
-            Procedure::Known(Routine::Broken) => self.replace_procedure(session).await.map(|()| true),
+    async fn create(&self, session: &mut Session) -> Result<bool, Failure> {
+        match self.find(session).await? {
+            Procedure::Unlisted => session.query(&self.create_sql("")).await.map(|_| true),
+            Procedure::Known(Routine::Broken) => self.replace(session).await.map(|()| true),
             Procedure::Known(Routine::Foreign) => {
                 let text = format!(
                     "{} exists and was not created by posthaste; rename it, then run `posthaste migrate`",
-                    self.table.qualified("enqueue")
+                    self.table.name.qualified("enqueue")
                 );
                 Err(Error::new(ErrorKind::ForeignTable, text).into())
             }
@@ -101,13 +114,13 @@ impl Inner {
         }
     }
 
-    async fn replace_procedure(&self, session: &mut Session) -> Result<(), Failure> {
-        let (name, create) = (self.table.qualified("enqueue"), self.create_procedure_sql(""));
+    async fn replace(&self, session: &mut Session) -> Result<(), Failure> {
+        let (name, create) = (self.table.name.qualified("enqueue"), self.create_sql(""));
         if session.server().is_mariadb {
             // This keeps the grants.
             return session.query(&create.replacen("CREATE", "CREATE OR REPLACE", 1)).await.map(drop);
         }
-        let grantees = session.rows(&self.sql.procedure_grants.bind(&self.procedure_name())).await;
+        let grantees = session.rows(&self.sql.procedure_grants.bind(&self.catalog_name())).await;
         session.query(&format!("DROP PROCEDURE IF EXISTS {name}")).await?;
         session.query(&create).await?;
         let restored = async {
@@ -127,15 +140,18 @@ impl Inner {
         })
     }
 
-    fn procedure_name(&self) -> [(&'static str, Literal); 2] {
-        [("database", text(&self.database)), ("name", text(&self.table.derived("enqueue")))]
+    fn catalog_name(&self) -> [(&'static str, Literal); 2] {
+        [("database", text(&self.table.database)), ("name", text(&self.table.name.derived("enqueue")))]
     }
 
-    fn procedure_error(&self, failure: Failure) -> Error {
-        let operation = format!("creating the procedure {}", self.table.qualified("enqueue"));
+    fn error(&self, failure: Failure) -> Error {
+        let operation = format!("creating the procedure {}", self.table.name.qualified("enqueue"));
         failure.into_error(
             &operation,
-            &format!("CREATE ROUTINE (to replace it, also ALTER ROUTINE) on the database {}", self.database),
+            &format!(
+                "CREATE ROUTINE (to replace it, also ALTER ROUTINE) on the database {}",
+                self.table.database
+            ),
         )
     }
 }

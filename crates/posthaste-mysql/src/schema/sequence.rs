@@ -3,14 +3,17 @@
 //! `AUTO_INCREMENT` alone would number the rows by id, which can reorder a key. So existing rows first get their
 //! `created_at` in microseconds as their number, and the server continues from the highest.
 
+use std::sync::Arc;
+
 use posthaste::{Error, ErrorKind};
 use uuid::Uuid;
 
-use crate::connection::session::{Session, get, get_uuid};
+use crate::connection::{Session, get, get_uuid};
 use crate::error::Failure;
 use crate::schema::layout::{NEW_ID, SEQUENCE_INDEXES};
-use crate::store::handle::Inner;
+use crate::table::Table;
 use crate::table::order::{Order, RELOAD_INTERVAL};
+use crate::table::sql::statements;
 use crate::table::value::{limit, uuid};
 
 /// The rows that one transaction numbers.
@@ -18,10 +21,21 @@ const BATCH_SIZE: usize = 2_000;
 /// The comment that marks the column of an interrupted conversion as ours.
 const COMMENT: &str = "posthaste";
 
-impl Inner {
+statements! { struct Sql { sequence_columns, sequence_batch_end, sequence_backfill } }
+
+pub(super) struct SequenceConverter {
+    table: Arc<Table>,
+    sql: Sql,
+}
+
+impl SequenceConverter {
+    pub(super) fn new(table: &Arc<Table>) -> Self {
+        Self { table: table.clone(), sql: Sql::new(&table.name) }
+    }
+
     /// Returns `false` if the outbox has a sequence already. An interrupted conversion leaves an unused column.
-    pub(crate) async fn add_sequence(&self, session: &mut Session) -> Result<bool, Failure> {
-        session.query(&format!("LOCK TABLES {} WRITE", self.table)).await?;
+    pub(super) async fn add(&self, session: &mut Session) -> Result<bool, Failure> {
+        session.query(&format!("LOCK TABLES {} WRITE", self.table.name)).await?;
         let converted = self.convert(session).await;
         // Closing the connection unlocks the table too, but a moment later.
         let _ = session.query("UNLOCK TABLES").await;
@@ -33,11 +47,10 @@ impl Inner {
     }
 
     async fn convert(&self, session: &mut Session) -> Result<bool, Failure> {
-        let name = self.table_name();
-        if Order::decode(&session.rows(&self.sql.indexes.bind(&name)).await?) == Order::Sequence {
+        if Order::decode(&session.rows(&self.table.indexes_sql()).await?) == Order::Sequence {
             return Ok(false);
         }
-        let columns = session.rows(&self.sql.sequence_columns.bind(&name)).await?;
+        let columns = session.rows(&self.sql.sequence_columns.bind(&self.table.catalog_name(""))).await?;
         let (mut has_column, mut needs_default) = (false, false);
         for column in &columns {
             match get::<String>(column, "name")?.as_str() {
@@ -47,20 +60,23 @@ impl Inner {
                     let text = format!(
                         "adding sequence: it needs the name `seq` and the table's only AUTO_INCREMENT column, but {} \
                          has a column `{other}` of its own; change or drop that column",
-                        self.table
+                        self.table.name
                     );
                     return Err(Error::new(ErrorKind::ForeignTable, text).into());
                 }
             }
         }
-        tracing::warn!(table = %self.table, "adding a sequence; producers and relays wait until the table is copied");
+        tracing::warn!(table = %self.table.name, "adding a sequence; producers and relays wait until the table is copied");
         if session.server().is_mariadb {
             // A row may have been stored with invalid JSON.
             session.query("SET SESSION check_constraint_checks = 0").await?;
         }
         if !has_column {
             session
-                .query(&format!("ALTER TABLE {} ADD COLUMN seq BIGINT NULL COMMENT '{COMMENT}'", self.table))
+                .query(&format!(
+                    "ALTER TABLE {} ADD COLUMN seq BIGINT NULL COMMENT '{COMMENT}'",
+                    self.table.name
+                ))
                 .await?;
         }
         self.number_rows(session).await?;
@@ -70,7 +86,7 @@ impl Inner {
         ];
         changes.extend(SEQUENCE_INDEXES.map(|(name, columns)| format!("ADD INDEX {name} ({columns})")));
         changes.extend(needs_default.then(|| format!("MODIFY id BINARY(16) NOT NULL DEFAULT {NEW_ID}")));
-        session.query(&format!("ALTER TABLE {} {}", self.table, changes.join(", "))).await?;
+        session.query(&format!("ALTER TABLE {} {}", self.table.name, changes.join(", "))).await?;
         Ok(true)
     }
 

@@ -2,28 +2,39 @@
 //! nothing at all.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
+use posthaste::internal::truncate::truncate_error;
 use posthaste::{
     BeginAttempt, Error, ErrorKind, Lane, Outcome, RecordRef, RelayId, SettleReport, SettleRequest,
     Settlement,
 };
-use uuid::Uuid;
 
-use crate::connection::session::{Purpose, ResultSet, Session, get};
-use crate::error::{DEADLOCK, Failure, OUT_OF_RANGE, WITHOUT_CHECKS};
-use crate::store::handle::{Inner, MAX_ATTEMPTS};
+use crate::connection::{Purpose, ResultSet, Session, get};
+use crate::error::{DEADLOCK, Failure, MAX_ATTEMPTS, OUT_OF_RANGE, WITHOUT_CHECKS};
+use crate::table::Table;
+use crate::table::sql::statements;
 use crate::table::value::{
-    Literal, bytes, created_ts, delay, int, lane, list, null, stored_attempts, text, uuid,
+    Literal, created_ts, delay, int, lane, list, null, primary_key, stored_attempts, text, uuid,
 };
 
 const OPERATION: &str = "settling";
-/// The most characters of an error text that are kept.
-const MAX_ERROR_CHARS: usize = 1024;
 /// How many rows one statement names. MariaDB makes a join of a list of a thousand, and MySQL gives up on an index for lists
 /// of many thousands.
 const MAX_ROWS_PER_STATEMENT: usize = 500;
 
-impl Inner {
+statements! { struct Sql { fence, current_tokens, begin_attempt, mark_processed, delete_settled, apply_outcomes } }
+
+pub(crate) struct Settler {
+    table: Arc<Table>,
+    sql: Sql,
+}
+
+impl Settler {
+    pub(crate) fn new(table: &Arc<Table>) -> Self {
+        Self { table: table.clone(), sql: Sql::new(&table.name) }
+    }
+
     pub(crate) async fn settle(&self, request: &SettleRequest) -> Result<SettleReport, Error> {
         if request.settlements.is_empty() {
             return Ok(SettleReport::default());
@@ -35,7 +46,7 @@ impl Inner {
         // It is done again after a deadlock, and without the outcomes of lanes that are not ours.
         while !remaining.is_empty() {
             attempts += 1;
-            let mut session = self.session(Purpose::Settle, OPERATION).await?;
+            let mut session = self.table.session(Purpose::Settle, OPERATION).await?;
             let settled = self.settle_in(&mut session, request, &mut report, &mut remaining).await;
             match session.finish(settled).await {
                 Ok(true) => break,
@@ -47,7 +58,7 @@ impl Inner {
                     ));
                 }
                 Err(failure) if failure.code() == Some(DEADLOCK) && attempts < MAX_ATTEMPTS => {}
-                Err(failure) => return Err(self.error(OPERATION, failure)),
+                Err(failure) => return Err(self.table.error(OPERATION, failure)),
             }
         }
         let tokens = |it: &Settlement| (it.record.lane, it.record.token);
@@ -75,7 +86,7 @@ impl Inner {
             report.gone = remaining.len().saturating_sub(applied);
             return Ok(true);
         }
-        let held = self.held(session, request.relay, &lanes).await?;
+        let held = self.current_tokens(session, request.relay, &lanes).await?;
         remaining.retain(|it| held.contains(&(it.record.lane, it.record.token)));
         Ok(false)
     }
@@ -115,7 +126,7 @@ impl Inner {
     }
 
     /// Which of these lanes are the relay's now, with their tokens. Locks nothing.
-    async fn held(
+    async fn current_tokens(
         &self,
         session: &mut Session,
         relay: RelayId,
@@ -134,7 +145,7 @@ impl Inner {
             settlements.iter().copied().partition(|it| it.outcome == Outcome::Processed);
         let statement = if delete_processed { &self.sql.delete_settled } else { &self.sql.mark_processed };
         let processed_batches = processed.chunks(MAX_ROWS_PER_STATEMENT).map(|chunk| {
-            let rows = list(chunk.iter().map(|it| row(*it.record.id.as_uuid())));
+            let rows = list(chunk.iter().map(|it| primary_key(*it.record.id.as_uuid())));
             statement.bind(&[("rows", rows)]) + ";"
         });
         let rest = others
@@ -145,9 +156,9 @@ impl Inner {
 
     pub(crate) async fn begin_attempt(&self, attempt: &BeginAttempt) -> Result<bool, Error> {
         let operation = "recording an attempt";
-        let mut session = self.session(Purpose::Settle, operation).await?;
+        let mut session = self.table.session(Purpose::Settle, operation).await?;
         let begun = self.begin_attempt_in(&mut session, attempt).await;
-        session.finish(begun).await.map_err(|failure| self.error(operation, failure))
+        self.table.finish(session, operation, begun).await
     }
 
     async fn begin_attempt_in(&self, session: &mut Session, attempt: &BeginAttempt) -> Result<bool, Failure> {
@@ -160,19 +171,14 @@ impl Inner {
             ("id", uuid(*id.as_uuid())),
             ("created_ts", int(created_ts(*id.as_uuid()))),
         ]);
-        let done = self.fenced(session, attempt.relay, &[(lane, token)].into(), &[begin + ";"]).await?;
-        Ok(done == Some(1))
+        let matched = self.fenced(session, attempt.relay, &[(lane, token)].into(), &[begin + ";"]).await?;
+        Ok(matched == Some(1))
     }
 }
 
 fn applied(results: &[ResultSet]) -> usize {
     let changed: u64 = results.iter().map(|result| result.affected).sum();
     usize::try_from(changed).unwrap_or_default()
-}
-
-/// A row by its whole primary key.
-pub(crate) fn row(id: Uuid) -> Literal {
-    Literal::raw(format!("({},{})", bytes(id.as_bytes()).as_sql(), created_ts(id)))
 }
 
 /// Outcomes as a table: the first row names the columns and gives them their types.
@@ -185,10 +191,14 @@ fn outcomes(settlements: &[&Settlement]) -> Literal {
         let (kind, attempts, wait, error) = match &settlement.outcome {
             Outcome::Processed => (1, None, 0, None),
             Outcome::Retry { after, attempts, error } => {
-                (2, Some(*attempts), delay(*after), Some(cut(error)))
+                (2, Some(*attempts), delay(*after), Some(truncate_error(error)))
             }
-            Outcome::Dead { attempts, error, park: false } => (3, Some(*attempts), 0, Some(cut(error))),
-            Outcome::Dead { attempts, error, park: true } => (4, Some(*attempts), 0, Some(cut(error))),
+            Outcome::Dead { attempts, error, park: false } => {
+                (3, Some(*attempts), 0, Some(truncate_error(error)))
+            }
+            Outcome::Dead { attempts, error, park: true } => {
+                (4, Some(*attempts), 0, Some(truncate_error(error)))
+            }
             Outcome::Released { attempts } => (5, Some(*attempts), 0, None),
         };
         let id = *settlement.record.id.as_uuid();
@@ -204,10 +214,4 @@ fn outcomes(settlements: &[&Settlement]) -> Literal {
         sql.push_str(list(values).as_sql());
     }
     Literal::raw(sql)
-}
-
-/// The part of an error text that is kept.
-fn cut(error: &str) -> &str {
-    let end = error.char_indices().nth(MAX_ERROR_CHARS).map_or(error.len(), |(at, _)| at);
-    &error[..end]
 }

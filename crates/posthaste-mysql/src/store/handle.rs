@@ -1,100 +1,30 @@
-//! The store: what the relay asks of MySQL or MariaDB.
+//! [`MySqlStore`] and its inherent methods.
 
 use std::fmt;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU16};
 use std::time::Duration;
 
-use async_trait::async_trait;
-use mysql_async::Row;
-use posthaste::dialect::{Selection, refused_outcome};
-use posthaste::{
-    BeginAttempt, Error, ErrorKind, FetchRequest, Fetched, Inbox, LeaseRequest, Leases, Outbox, Page,
-    ReadRequest, RelayId, RelayReport, SettleReport, SettleRequest, Store, UpkeepReport, UpkeepRequest,
-    Waker,
-};
+use posthaste::dialect::warn_about_locked_rows;
+use posthaste::{Error, Inbox, Migration, Outbox, Waker};
 
-use crate::connection::session::{Connections, Purpose, Session};
-use crate::connection::target::Target;
-use crate::error::Failure;
-use crate::maintenance::retention::Purger;
-use crate::options::MySqlOptions;
-use crate::read::pending::Cooldown;
-use crate::read::watermark::Watermarks;
-use crate::table::order::OrderCache;
-use crate::table::sql::Sql;
-use crate::table::value::{Literal, text};
-use posthaste::dialect::MySqlTable;
+use crate::maintenance::{Cleanup, CleanupReport, PartitionPlan, PartitionReport, repeat_until};
+use crate::options::{MySqlOptions, Partition};
+use crate::schema::INBOX;
+use crate::store::jobs::Jobs;
 
 /// An outbox in MySQL 8.0 or MariaDB 10.6 or later. Clones share a connection pool.
 ///
 /// The store connects on demand and reconnects after a server restart or failover.
 #[derive(Clone)]
-pub struct MySqlStore(pub(crate) Arc<Inner>);
-
-/// What the clones of a store share.
-pub(crate) struct Inner {
-    pub(crate) options: MySqlOptions,
-    pub(crate) table: MySqlTable,
-    /// The database that the table lies in.
-    pub(crate) database: String,
-    pub(crate) sql: Sql,
-    pub(crate) connections: Connections,
-    pub(crate) waker: Waker,
-    outbox: Outbox,
-    inbox: Inbox,
-    pub(crate) purger: Purger,
-    /// The number of lanes in the table's definition; 0 until it is loaded.
-    pub(crate) lane_count: AtomicU16,
-    /// Whether the last read found about a record for each lane, or more, and no key had a scheduled row.
-    pub(crate) reads_find_much: AtomicBool,
-    /// Whether a relay has leased lanes for named destinations. A lease for the default one excludes all others.
-    pub(crate) may_share_lanes: AtomicBool,
-    pub(crate) walks_rest: Cooldown,
-    pub(crate) order_cache: OrderCache,
-    pub(crate) watermarks: Watermarks,
-    /// Whether a multi-primary cluster was looked for, and the result logged or handed to a caller.
-    pub(crate) has_warned: AtomicBool,
-}
+pub struct MySqlStore(pub(super) Arc<Jobs>);
 
 impl MySqlStore {
     /// Creates a store that connects on first use.
     ///
     /// # Errors
-    /// [`ErrorKind::InvalidInput`] if a setting is invalid.
+    /// [`ErrorKind::InvalidInput`](posthaste::ErrorKind::InvalidInput) if a setting is invalid.
     pub fn new(options: MySqlOptions) -> Result<Self, Error> {
-        check(&options)?;
-        let target = Target::parse(&options.url)?;
-        let table = MySqlTable::parse(&options.table)?;
-        let database = table.database().unwrap_or(&target.database).to_owned();
-        let waker = Waker::default();
-        let outbox = Outbox::new(&options.table)?;
-        let outbox = outbox.with_rules(options.rules.clone()).with_waker(waker.clone());
-        let inbox = Inbox::new(&options.table)?;
-        Ok(Self(Arc::new(Inner {
-            sql: Sql::new(&table),
-            connections: Connections::new(
-                target,
-                options.connections,
-                options.connect_timeout,
-                // The server gives up first, so that the connection can be kept.
-                options.statement_timeout.mul_f64(0.75),
-            ),
-            waker,
-            outbox,
-            inbox,
-            purger: Purger::default(),
-            lane_count: AtomicU16::default(),
-            reads_find_much: AtomicBool::new(false),
-            may_share_lanes: AtomicBool::new(false),
-            walks_rest: Cooldown::default(),
-            order_cache: OrderCache::default(),
-            watermarks: Watermarks::default(),
-            has_warned: AtomicBool::new(false),
-            database,
-            table,
-            options,
-        })))
+        Ok(Self(Arc::new(Jobs::new(options)?)))
     }
 
     /// Creates a store and connects immediately to verify the URL, the credentials, the server version and the layout
@@ -107,9 +37,7 @@ impl MySqlStore {
     /// This method is cancel safe.
     pub async fn connect(options: MySqlOptions) -> Result<Self, Error> {
         let store = Self::new(options)?;
-        let mut session = store.0.session(Purpose::Other, "connecting").await?;
-        let looked = store.0.check_table(&mut session).await;
-        session.finish(looked).await.map_err(|failure| store.0.error("connecting", failure))?;
+        store.0.catalog.check("connecting").await?;
         Ok(store)
     }
 
@@ -121,7 +49,7 @@ impl MySqlStore {
     /// # Cancel safety
     /// This method is cancel safe.
     pub async fn client(&self) -> Result<mysql_async::Conn, Error> {
-        self.0.connections.start().await.map_err(|failure| self.0.error("connecting", failure))
+        self.0.table.connections.client().await.map_err(|failure| self.0.table.error("connecting", failure))
     }
 
     /// Returns a producer for this outbox, usable with any supported driver. Its receipts wake this store's in-process
@@ -154,119 +82,157 @@ impl MySqlStore {
     pub fn waker(&self) -> &Waker {
         &self.0.waker
     }
+
+    /// Migrates only the inbox, for a consumer that has no outbox.
+    ///
+    /// # Errors
+    /// See [`Admin::migrate`](posthaste::Admin::migrate).
+    ///
+    /// # Cancel safety
+    /// Cancelling may leave the migration incomplete. The next run completes it.
+    pub async fn migrate_inbox(&self) -> Result<Vec<Migration>, Error> {
+        self.0.schema.migrate(&[INBOX]).await
+    }
+
+    /// Returns the `ALTER TABLE` clauses that a migration would apply to adopt an existing outbox table. Empty if the
+    /// table is missing or needs no change.
+    ///
+    /// The migration tries `ALGORITHM=INSTANT`, then `INPLACE, LOCK=NONE`. Adding an index reads the whole table. A
+    /// clause that copies the table and blocks producers, as on partitioned MariaDB tables, is marked with a comment
+    /// and logs a warning before it runs.
+    ///
+    /// # Errors
+    /// [`ErrorKind::ForeignTable`](posthaste::ErrorKind::ForeignTable) if the table cannot be adopted, or a database error.
+    ///
+    /// # Cancel safety
+    /// This method is cancel safe.
+    pub async fn changes_to_adopt(&self) -> Result<Vec<String>, Error> {
+        self.0.schema.changes().await
+    }
+
+    /// Whether payloads are stored in MySQL's `JSON` type, which reorders keys and rounds long numbers. MariaDB stores JSON
+    /// unchanged.
+    ///
+    /// # Errors
+    /// [`ErrorKind::Unavailable`](posthaste::ErrorKind::Unavailable) if the server cannot be reached.
+    pub async fn rewrites_payloads(&self) -> Result<bool, Error> {
+        self.0.schema.rewrites_payloads().await
+    }
+
+    /// The statement that creates the procedure `<table>_enqueue`, for other migration tools. It contains semicolons and must
+    /// be sent whole. [`migration_sql`](posthaste::Admin::migration_sql) does not include it.
+    pub fn enqueue_procedure_sql(&self) -> String {
+        self.0.procedure.repeatable_sql()
+    }
+
+    /// The statements that apply [`Addition::RELAY_HEALTH`](posthaste::Addition::RELAY_HEALTH), for other migration tools. They need one connection, and can be
+    /// run again. [`migration_sql`](posthaste::Admin::migration_sql) does not include them.
+    pub fn relay_health_sql(&self) -> String {
+        self.0.relay_health.repeatable_sql()
+    }
+
+    /// Deletes up to `limit` inbox entries older than `older_than`, oldest first, and returns the count. Keep entries
+    /// until the latest possible redelivery, including redrives.
+    ///
+    /// # Errors
+    /// If the database is unavailable, the inbox table is missing, or the user lacks privileges.
+    ///
+    /// # Cancel safety
+    /// Completed deletions are not rolled back.
+    pub async fn purge_inbox(&self, older_than: Duration, limit: usize) -> Result<usize, Error> {
+        Ok(self.0.maintenance.purge_inbox(older_than, limit).await?.rows)
+    }
+
+    /// Runs one pass that deletes expired processed messages, and optionally dead letters, oldest first. It never
+    /// deletes pending messages or dead letters that park a key. Only one instance runs at a time. Locked rows are
+    /// skipped, with a warning in the log.
+    ///
+    /// Requires SELECT and DELETE on the outbox.
+    ///
+    /// # Errors
+    /// [`ErrorKind::InvalidInput`](posthaste::ErrorKind::InvalidInput) if the retention is zero or the lock name is not 1 to 64 characters long, or a
+    /// database error.
+    ///
+    /// # Cancel safety
+    /// Completed deletions are not rolled back.
+    pub async fn clean_up(&self, cleanup: &Cleanup) -> Result<CleanupReport, Error> {
+        let (report, locked) = self.clean_up_counting_locked(cleanup).await?;
+        warn_about_locked_rows(locked, 0, 0);
+        Ok(report)
+    }
+
+    /// Like [`clean_up`](Self::clean_up), but returns the number of locked messages instead of logging it.
+    #[doc(hidden)]
+    pub async fn clean_up_counting_locked(&self, cleanup: &Cleanup) -> Result<(CleanupReport, usize), Error> {
+        self.0.maintenance.clean_up(cleanup).await
+    }
+
+    /// Runs a pass now and then periodically until `stop` completes. Later failures are logged and retried.
+    ///
+    /// # Errors
+    /// The errors of [`clean_up`](Self::clean_up), in the first pass only.
+    ///
+    /// # Cancel safety
+    /// Completed deletions are not rolled back.
+    pub async fn clean_up_until(
+        &self,
+        cleanup: &Cleanup,
+        every: Duration,
+        stop: impl Future<Output = ()>,
+    ) -> Result<(), Error> {
+        repeat_until(every, stop, ["cleaned up", "retention cleanup failed"], || self.clean_up(cleanup)).await
+    }
+
+    /// Creates future partitions by splitting the last one, and drops expired ones if a retention is set. Only one
+    /// instance runs at a time.
+    ///
+    /// If any expired partition contains a pending message, none is dropped. The check and the drop run under one write
+    /// lock, so no message can be inserted between them. A change waits at most one second for its lock. A split that
+    /// would copy many rows is postponed; see [`PartitionPlan::allow_blocking`].
+    ///
+    /// Requires SELECT, ALTER, CREATE and INSERT on the outbox. Retention also requires DROP and LOCK TABLES.
+    ///
+    /// # Errors
+    /// [`ErrorKind::InvalidInput`](posthaste::ErrorKind::InvalidInput) if a setting is invalid or the outbox is not partitioned by `RANGE (created_ts)`
+    /// with a `MAXVALUE` partition, or a database error.
+    ///
+    /// # Cancel safety
+    /// Each change is atomic.
+    pub async fn maintain_partitions(&self, plan: &PartitionPlan) -> Result<PartitionReport, Error> {
+        self.0.partitioner.maintain(plan).await
+    }
+
+    /// Runs a pass now and then periodically until `stop` completes. Later failures are logged and retried.
+    ///
+    /// # Errors
+    /// The errors of [`maintain_partitions`](Self::maintain_partitions), in the first pass only.
+    ///
+    /// # Cancel safety
+    /// Each change is atomic.
+    pub async fn maintain_partitions_until(
+        &self,
+        plan: &PartitionPlan,
+        every: Duration,
+        stop: impl Future<Output = ()>,
+    ) -> Result<(), Error> {
+        let messages = ["partition maintenance finished", "partition maintenance failed"];
+        repeat_until(every, stop, messages, || self.maintain_partitions(plan)).await
+    }
+
+    /// Returns the interval of the newest partition, or `None` if there is only the catch-all partition.
+    ///
+    /// # Errors
+    /// See [`maintain_partitions`](Self::maintain_partitions).
+    ///
+    /// # Cancel safety
+    /// This method is cancel safe.
+    pub async fn partitioned_by(&self) -> Result<Option<Partition>, Error> {
+        self.0.partitioner.current_interval().await
+    }
 }
 
 impl fmt::Debug for MySqlStore {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("MySqlStore").field("table", &self.0.table.to_string()).finish_non_exhaustive()
-    }
-}
-
-fn check(options: &MySqlOptions) -> Result<(), Error> {
-    let invalid = |text: &str| Err(Error::new(ErrorKind::InvalidInput, text));
-    if !(1..=1_024).contains(&options.lanes) {
-        return invalid("lanes must be 1 to 1024");
-    }
-    if options.connections == 0 {
-        return invalid("connections is 0; it must be at least 1");
-    }
-    let timeouts = [options.connect_timeout, options.statement_timeout, options.migration_timeout];
-    if timeouts.iter().any(|timeout| timeout.as_millis() == 0 || timeout.as_millis() > i32::MAX as u128) {
-        return invalid(
-            "connect_timeout, statement_timeout and migration_timeout must be from 1 ms to 24 days",
-        );
-    }
-    Ok(())
-}
-
-impl Inner {
-    /// How long a step may take.
-    pub(crate) fn limit(&self) -> Duration {
-        self.options.statement_timeout
-    }
-
-    /// The values that name the outbox in a query of `information_schema`.
-    pub(crate) fn table_name(&self) -> [(&'static str, Literal); 2] {
-        [("database", text(&self.database)), ("table", text(&self.table.derived("")))]
-    }
-
-    pub(crate) fn error(&self, operation: &str, failure: Failure) -> Error {
-        let grants = format!(
-            "SELECT, UPDATE and DELETE on {}, and the relay's privileges on its side tables",
-            self.table
-        );
-        failure.into_error(operation, &grants)
-    }
-
-    /// Takes a connection.
-    pub(crate) async fn session(&self, purpose: Purpose, operation: &str) -> Result<Session, Error> {
-        let session = self.connections.session(purpose, self.limit()).await;
-        session.map_err(|failure| self.error(operation, failure))
-    }
-
-    /// Runs one statement, as a transaction of its own.
-    pub(crate) async fn run(&self, purpose: Purpose, operation: &str, sql: &str) -> Result<Vec<Row>, Error> {
-        let mut session = self.session(purpose, operation).await?;
-        let rows = session.rows(sql).await;
-        session.finish(rows).await.map_err(|failure| self.error(operation, failure))
-    }
-
-    /// Runs one statement that changes rows, as a transaction of its own. Returns how many it found.
-    pub(crate) async fn change(&self, purpose: Purpose, operation: &str, sql: &str) -> Result<u64, Error> {
-        let mut session = self.session(purpose, operation).await?;
-        let changed = session.query(sql).await;
-        let changed = changed.map(|results| results.first().map_or(0, |result| result.affected));
-        session.finish(changed).await.map_err(|failure| self.error(operation, failure))
-    }
-}
-
-/// How often one of our transactions is run again that lost against another one.
-pub(crate) const MAX_ATTEMPTS: usize = 4;
-
-#[async_trait]
-impl Store for MySqlStore {
-    async fn lease(&self, request: &LeaseRequest) -> Result<Leases, Error> {
-        self.0.lease(request, None).await
-    }
-
-    async fn renew(&self, request: &LeaseRequest, report: &RelayReport) -> Result<Leases, Error> {
-        self.0.lease(request, Some(report)).await
-    }
-
-    async fn leave(&self, relay: RelayId) -> Result<(), Error> {
-        self.0.leave(relay).await
-    }
-
-    async fn read(&self, request: &ReadRequest) -> Result<Page, Error> {
-        Ok(self.0.fetch(&Selection::read(request)).await?.page)
-    }
-
-    async fn fetch(&self, request: &FetchRequest) -> Result<Fetched, Error> {
-        self.0.fetch(&Selection::fetch(request)).await
-    }
-
-    async fn begin_attempt(&self, attempt: &BeginAttempt) -> Result<bool, Error> {
-        self.0.begin_attempt(attempt).await.map_err(refused_outcome)
-    }
-
-    async fn settle(&self, request: &SettleRequest) -> Result<SettleReport, Error> {
-        self.0.settle(request).await.map_err(refused_outcome)
-    }
-
-    async fn upkeep(&self, request: &UpkeepRequest) -> Result<UpkeepReport, Error> {
-        self.0.upkeep(request).await
-    }
-
-    async fn paused(&self) -> Result<Vec<String>, Error> {
-        self.0.paused().await
-    }
-
-    /// Does nothing: MySQL has no way to call another connection.
-    async fn set_idle(&self, _relay: RelayId, _idle: bool) -> Result<(), Error> {
-        Ok(())
-    }
-
-    async fn rung(&self) {
-        self.0.waker.woken().await;
+        f.debug_struct("MySqlStore").field("table", &self.0.table.name.to_string()).finish_non_exhaustive()
     }
 }

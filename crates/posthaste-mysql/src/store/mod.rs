@@ -1,2 +1,10 @@
-pub(crate) mod admin;
-pub(crate) mod handle;
+//! The public store. It builds the jobs (`jobs.rs`) and delegates to them: `handle.rs` has the type and its own methods,
+//! and `relay.rs`, `admin.rs` and `ops.rs` implement its traits.
+
+mod admin;
+mod handle;
+mod jobs;
+mod ops;
+mod relay;
+
+pub use handle::MySqlStore;

@@ -1,3 +1,95 @@
+//! One outbox's tables: their names, and the means to run statements on them.
+//!
+//! `sql.rs` fills in the statement templates, `value.rs` encodes values, and `order.rs` supplies the column that orders
+//! the rows. The SQL files here are those that several jobs use.
+
 pub(crate) mod order;
 pub(crate) mod sql;
 pub(crate) mod value;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use mysql_async::Row;
+use posthaste::Error;
+use posthaste::dialect::MySqlTable;
+
+use crate::connection::{Connections, Purpose, Session};
+use crate::error::Failure;
+use crate::table::sql::statements;
+use crate::table::value::{Literal, text};
+
+statements! { pub(crate) struct SharedSql { indexes, clock, bump_revisions } }
+
+/// The names of an outbox and the connections that reach it. It has no mutable state.
+pub(crate) struct Table {
+    pub(crate) name: MySqlTable,
+    /// The database that contains the table.
+    pub(crate) database: String,
+    pub(crate) connections: Arc<Connections>,
+    /// The time limit for one statement or short transaction.
+    pub(crate) timeout: Duration,
+    pub(crate) sql: SharedSql,
+}
+
+impl Table {
+    pub(crate) fn new(name: MySqlTable, connections: Arc<Connections>, timeout: Duration) -> Self {
+        let database = name.database().unwrap_or(&connections.target().database).to_owned();
+        Self { sql: SharedSql::new(&name), name, database, connections, timeout }
+    }
+
+    /// The values that identify a side table in `information_schema`, or the outbox itself for an empty suffix.
+    pub(crate) fn catalog_name(&self, suffix: &str) -> [(&'static str, Literal); 2] {
+        [("database", text(&self.database)), ("table", text(&self.name.derived(suffix)))]
+    }
+
+    /// The query that lists the outbox's indexes.
+    pub(crate) fn indexes_sql(&self) -> String {
+        self.sql.indexes.bind(&self.catalog_name(""))
+    }
+
+    /// Maps a failure, naming the operation and the privileges that a relay needs.
+    pub(crate) fn error(&self, operation: &str, failure: Failure) -> Error {
+        let grants = format!(
+            "SELECT, UPDATE and DELETE on {}, and the relay's privileges on its side tables",
+            self.name
+        );
+        failure.into_error(operation, &grants)
+    }
+
+    /// Borrows a connection from the pool.
+    pub(crate) async fn session(&self, purpose: Purpose, operation: &str) -> Result<Session, Error> {
+        let session = self.connections.session(purpose, self.timeout).await;
+        session.map_err(|failure| self.error(operation, failure))
+    }
+
+    /// Ends a session with [`Session::finish`], and maps the failure.
+    pub(crate) async fn finish<T>(
+        &self,
+        session: Session,
+        operation: &str,
+        result: Result<T, Failure>,
+    ) -> Result<T, Error> {
+        session.finish(result).await.map_err(|failure| self.error(operation, failure))
+    }
+
+    /// Runs one statement in its own transaction, and returns its rows.
+    pub(crate) async fn query(
+        &self,
+        purpose: Purpose,
+        operation: &str,
+        sql: &str,
+    ) -> Result<Vec<Row>, Error> {
+        let mut session = self.session(purpose, operation).await?;
+        let rows = session.rows(sql).await;
+        self.finish(session, operation, rows).await
+    }
+
+    /// Runs one statement in its own transaction, and returns the number of rows that it matched.
+    pub(crate) async fn execute(&self, purpose: Purpose, operation: &str, sql: &str) -> Result<u64, Error> {
+        let mut session = self.session(purpose, operation).await?;
+        let changed = session.query(sql).await;
+        let changed = changed.map(|results| results.first().map_or(0, |result| result.affected));
+        self.finish(session, operation, changed).await
+    }
+}

@@ -1,15 +1,15 @@
-//! What orders an outbox's rows. All reads share their statements, and take the column from here.
+//! The column that orders an outbox's rows. All reads share their statements, and take the column from here.
 
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use mysql_async::Row;
 use posthaste::{Error, Position};
 use tokio::time::Instant;
 
-use crate::connection::session::{Purpose, Session, get};
+use crate::connection::{Purpose, Session, get};
 use crate::error::Failure;
-use crate::store::handle::Inner;
+use crate::table::Table;
 use crate::table::sql::Statement;
 use crate::table::value::{Literal, bytes, int, time};
 
@@ -82,11 +82,41 @@ impl Order {
     }
 }
 
-/// The order as last loaded, and when that was.
-#[derive(Default)]
-pub(crate) struct OrderCache(Mutex<(Order, Option<Instant>)>);
+/// Loads the outbox's order from its indexes, and caches it for [`RELOAD_INTERVAL`].
+pub(crate) struct OrderCache {
+    table: Arc<Table>,
+    /// The last loaded order, and when it was loaded.
+    cached: Mutex<(Order, Option<Instant>)>,
+}
 
 impl OrderCache {
+    pub(crate) fn new(table: &Arc<Table>) -> Self {
+        Self { table: table.clone(), cached: Mutex::default() }
+    }
+
+    /// The outbox's order, for a caller without a session.
+    pub(crate) async fn get(&self, operation: &str) -> Result<Order, Error> {
+        if let Some(order) = self.current() {
+            return Ok(order);
+        }
+        let mut session = self.table.session(Purpose::Other, operation).await?;
+        let order = self.get_in(&mut session).await;
+        self.table.finish(session, operation, order).await
+    }
+
+    pub(crate) async fn get_in(&self, session: &mut Session) -> Result<Order, Failure> {
+        if let Some(order) = self.current() {
+            return Ok(order);
+        }
+        let indexes = session.rows(&self.table.indexes_sql()).await?;
+        let mut cache = self.lock();
+        // Otherwise the table is missing, which the next statement reports, or MariaDB could not open it at once.
+        if !indexes.is_empty() {
+            *cache = (Order::decode(&indexes), Some(Instant::now()));
+        }
+        Ok(cache.0)
+    }
+
     pub(crate) fn expire(&self) {
         self.lock().1 = None;
     }
@@ -97,31 +127,6 @@ impl OrderCache {
     }
 
     fn lock(&self) -> MutexGuard<'_, (Order, Option<Instant>)> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-}
-
-impl Inner {
-    /// The outbox's order, for a caller without a session.
-    pub(crate) async fn order(&self, operation: &str) -> Result<Order, Error> {
-        if let Some(order) = self.order_cache.current() {
-            return Ok(order);
-        }
-        let mut session = self.session(Purpose::Other, operation).await?;
-        let order = self.order_in(&mut session).await;
-        session.finish(order).await.map_err(|failure| self.error(operation, failure))
-    }
-
-    pub(crate) async fn order_in(&self, session: &mut Session) -> Result<Order, Failure> {
-        if let Some(order) = self.order_cache.current() {
-            return Ok(order);
-        }
-        let indexes = session.rows(&self.sql.indexes.bind(&self.table_name())).await?;
-        let mut cache = self.order_cache.lock();
-        // Otherwise the table is missing, which the next statement reports, or MariaDB could not open it at once.
-        if !indexes.is_empty() {
-            *cache = (Order::decode(&indexes), Some(Instant::now()));
-        }
-        Ok(cache.0)
+        self.cached.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

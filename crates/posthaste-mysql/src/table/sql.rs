@@ -1,134 +1,36 @@
-//! The statements, and how values get into them.
+//! Statement templates and value binding.
 //!
-//! MySQL has no arrays, and a prepared statement costs a round trip of its own and cannot be sent together with others. So
-//! values are bound here: each is written as a number, as a hexadecimal literal, or as a list of these (see `value.rs`). No
-//! setting of the session changes how they are read, and nothing in a value can end it.
+//! MySQL has no arrays, and a prepared statement costs an extra round trip and cannot be batched with others. Values are
+//! therefore bound on the client, as numbers, hexadecimal literals or lists of these (see `value.rs`). No session setting
+//! changes how those are parsed, and no value can escape from its literal.
+
+use posthaste::dialect::MySqlTable;
+use posthaste::internal::sql::expand;
 
 use crate::table::value::Literal;
-use posthaste::dialect::MySqlTable;
 
+/// The maximum number of arms in one UNION.
+pub(crate) const MAX_ARMS: usize = 128;
+
+/// Declares a struct of statements. Each field is read from the `.sql` file of the same name beside the invoking file.
 macro_rules! statements {
-    ($($name:ident = $path:literal),* $(,)?) => {
-        /// Every statement of this crate, for one table.
-        #[derive(Debug)]
-        pub(crate) struct Sql {
-            $(pub(crate) $name: Statement,)*
+    ($vis:vis struct $set:ident { $($name:ident),* $(,)? }) => {
+        $vis struct $set {
+            $($vis $name: $crate::table::sql::Statement,)*
         }
 
-        impl Sql {
-            pub(crate) fn new(table: &MySqlTable) -> Self {
+        impl $set {
+            $vis fn new(table: &posthaste::dialect::MySqlTable) -> Self {
                 Self {
-                    $($name: Statement::new(table, include_str!(concat!("../", $path, ".sql"))),)*
+                    $($name: $crate::table::sql::Statement::new(table, include_str!(concat!(stringify!($name), ".sql"))),)*
                 }
-            }
-
-            /// The statements with their names, for tests that look at all of them.
-            #[cfg(test)]
-            pub(crate) fn all(&self) -> Vec<(&'static str, &Statement)> {
-                vec![$((stringify!($name), &self.$name)),*]
             }
         }
     };
 }
+pub(crate) use statements;
 
-statements! {
-    table_status = "schema/table_status",
-    columns = "schema/columns",
-    indexes = "table/indexes",
-    table_engines = "schema/table_engines",
-    applied_migrations = "schema/applied_migrations",
-    record_migration = "schema/record_migration",
-    find_procedure = "schema/find_procedure",
-    procedure_grants = "schema/procedure_grants",
-    lane_expression = "schema/lane_expression",
-    check_lanes = "schema/check_lanes",
-    restore_lanes = "schema/restore_lanes",
-    statement_binlog = "maintenance/statement_binlog",
-    json_part = "read/rows/json_part",
-    dead_letter_unreadable = "read/rows/dead_letter_unreadable",
-    lane_counts = "lease/lane_counts",
-    owned_lanes = "lease/owned_lanes",
-    live_relays = "lease/live_relays",
-    registered_destinations = "lease/registered_destinations",
-    register_destination = "lease/register_destination",
-    create_lane_rows = "lease/create_lane_rows",
-    renew = "lease/renew",
-    release_lanes = "lease/release_lanes",
-    lock_owned_lanes = "lease/lock_owned_lanes",
-    free_lanes = "lease/acquire/free_lanes",
-    lock_free_lanes = "lease/acquire/lock_free_lanes",
-    assert_still_free = "lease/acquire/assert_still_free",
-    acquire_lanes = "lease/acquire/acquire_lanes",
-    lane_tokens = "lease/acquire/lane_tokens",
-    release_all_lanes = "lease/release_all_lanes",
-    delete_relay = "lease/delete_relay",
-    paused_destinations = "lease/paused_destinations",
-    begin_snapshot = "read/rows/begin_snapshot",
-    probe_lanes = "read/snapshot/probe_lanes",
-    clock = "table/clock",
-    any_scheduled = "read/snapshot/any_scheduled",
-    lane_revisions = "read/snapshot/lane_revisions",
-    ready_entries = "read/snapshot/ready_entries",
-    load_rows = "read/rows/load_rows",
-    due_by_time = "read/snapshot/due_by_time",
-    scheduled_by_key = "read/snapshot/scheduled_by_key",
-    key_charsets = "read/snapshot/key_charsets",
-    load_payloads = "read/rows/load_payloads",
-    repair_created_ts = "read/snapshot/repair_created_ts",
-    revisions = "read/revisions",
-    pending_entries = "read/pending_entries",
-    shared_lanes = "read/shared_lanes",
-    last_sequence = "read/last_sequence",
-    sequence_reused = "read/sequence_reused",
-    open_tables = "read/open_tables",
-    sequence_columns = "schema/sequence_columns",
-    sequence_batch_end = "schema/sequence_batch_end",
-    sequence_backfill = "schema/sequence_backfill",
-    fence = "settle/fence",
-    current_tokens = "settle/current_tokens",
-    begin_attempt = "settle/begin_attempt",
-    mark_processed = "settle/mark_processed",
-    delete_settled = "settle/delete_settled",
-    apply_outcomes = "settle/apply_outcomes",
-    acquire_lease = "maintenance/acquire_lease",
-    settled_rows = "maintenance/settled_rows",
-    delete_expired = "maintenance/delete_expired",
-    expired_keys = "maintenance/expired_keys",
-    delete_stopped_relays = "maintenance/delete_stopped_relays",
-    expired_inbox_entries = "maintenance/expired_inbox_entries",
-    search = "ops/search",
-    search_bound = "ops/search_bound",
-    count_enqueued = "ops/stats/count_enqueued",
-    cancel = "ops/repair/cancel",
-    retry = "ops/repair/retry",
-    replay = "ops/repair/replay",
-    delete_processed = "ops/repair/delete_processed",
-    fence_old_relays = "ops/repair/fence_old_relays",
-    show = "ops/show",
-    dead_letters = "ops/dead_letters",
-    lock_lanes = "ops/repair/lock_lanes",
-    lock_rows = "ops/repair/lock_rows",
-    bump_revisions = "table/bump_revisions",
-    redrive = "ops/repair/redrive",
-    discard = "ops/repair/discard",
-    renew_with_report = "lease/renew_with_report",
-    count_processed = "ops/stats/count_processed",
-    count_ready = "ops/stats/count_ready",
-    count_scheduled = "ops/stats/count_scheduled",
-    count_dead = "ops/stats/count_dead",
-    oldest_due = "ops/stats/oldest_due",
-    lanes = "ops/stats/lanes",
-    relays = "ops/stats/relays",
-    destinations = "ops/destinations",
-    set_paused = "ops/set_paused",
-    list_partitions = "maintenance/partitions/list_partitions",
-    partition_has_pending = "maintenance/partitions/partition_has_pending",
-    partition_size = "maintenance/partitions/partition_size",
-    delete_keys = "maintenance/delete_keys",
-    delete_inbox_entries = "maintenance/delete_inbox_entries",
-}
-
-/// A statement with the table's names filled in, and places for values.
+/// A statement with its table names filled in, and placeholders for values.
 #[derive(Debug)]
 pub(crate) struct Statement(Vec<Piece>);
 
@@ -138,7 +40,7 @@ enum Piece {
     Value(String),
 }
 
-/// Parts that several statements share, by their placeholder: `{blocker:t}` is `blocker.sql` for the row `t`.
+/// Fragments that several statements share: `{blocker:t}` expands to `blocker.sql` for the table alias `t`.
 const FRAGMENTS: [(&str, &str); 5] = [
     ("entry", include_str!("fragments/entry.sql")),
     ("blocker", include_str!("fragments/blocker.sql")),
@@ -148,12 +50,12 @@ const FRAGMENTS: [(&str, &str); 5] = [
 ];
 
 impl Statement {
-    /// Takes a template. Comment lines are left out; `{outbox}` and `{outbox_<suffix>}` stand for a table, `:name` for a
-    /// value.
+    /// Parses a template. Comment lines are removed. `{outbox}` and `{outbox_<suffix>}` stand for a table, and `:name` for
+    /// a value.
     pub(crate) fn new(table: &MySqlTable, template: &str) -> Self {
         let mut pieces = Vec::new();
         let mut text = String::new();
-        let template = with_parts(&without_comments(template));
+        let template = expand(template, &FRAGMENTS);
         let mut rest = template.as_str();
         while let Some(at) = rest.find(['{', ':']) {
             let (before, after) = rest.split_at(at);
@@ -183,10 +85,10 @@ impl Statement {
         Self(pieces)
     }
 
-    /// The statement with its values. A value may occur more than once.
+    /// Returns the statement with its values. A placeholder may occur more than once.
     ///
     /// # Panics
-    /// Where a value is missing: a fault of this crate, which each use of the statement would show.
+    /// If a value is missing. That is a bug in this crate, which any use of the statement would reveal.
     pub(crate) fn bind(&self, values: &[(&str, Literal)]) -> String {
         self.bind_all(&[values])
     }
@@ -213,36 +115,35 @@ impl Statement {
     }
 }
 
-fn without_comments(template: &str) -> String {
-    let is_code = |line: &&str| !line.trim_start().starts_with("--") && !line.is_empty();
-    template.lines().filter(is_code).collect::<Vec<_>>().join("\n")
-}
-
-fn with_parts(template: &str) -> String {
-    let mut whole = template.to_owned();
-    for _ in 0..2 {
-        for (name, part) in FRAGMENTS {
-            let start = format!("{{{name}:");
-            while let Some((before, after)) = whole.split_once(&start) {
-                let (row, after) = after.split_once('}').unwrap_or((after, ""));
-                let part = without_comments(part).replace("{row}", row);
-                whole = format!("{before}{part}{after}");
-            }
-        }
-    }
-    whole
-}
-
 #[cfg(test)]
 mod tests {
+    use std::path::{Path, PathBuf};
+
     use super::*;
     use crate::table::value::{int, text};
+
+    fn sql_files(folder: &Path) -> Vec<PathBuf> {
+        let paths = std::fs::read_dir(folder).unwrap().map(|entry| entry.unwrap().path());
+        let (folders, mut files): (Vec<_>, Vec<_>) = paths.partition(|path| path.is_dir());
+        files.retain(|path| path.extension().is_some_and(|extension| extension == "sql"));
+        files.extend(
+            folders.iter().filter(|path| !path.ends_with("migrations")).flat_map(|path| sql_files(path)),
+        );
+        files
+    }
 
     #[test]
     fn every_statement_has_a_comment_and_is_filled_in() {
         let table = MySqlTable::parse("app.events").unwrap();
-        for (name, statement) in Sql::new(&table).all() {
-            for piece in &statement.0 {
+        let mut files = sql_files(&Path::new(env!("CARGO_MANIFEST_DIR")).join("src"));
+        // The procedure is not a `Statement`.
+        files.retain(|path| !path.ends_with("enqueue_procedure.sql"));
+        assert!(files.len() > 100, "{files:?}");
+        for path in files {
+            let (name, template) = (path.display(), std::fs::read_to_string(&path).unwrap());
+            assert!(template.starts_with("-- "), "{name} does not start with a comment");
+            let template = template.replace("{row}", "t").replace("'+00:00'", "'UTC'");
+            for piece in &Statement::new(&table, &template).0 {
                 if let Piece::Text(text) = piece {
                     assert!(!text.contains(['{', '}', ':']), "{name} has a placeholder left: {text}");
                     assert!(!text.contains("--"), "{name} is sent without its comments: {text}");

@@ -1,9 +1,15 @@
-//! Between Rust's values and the database's.
+//! Conversion between Rust values and SQL values.
 
+use std::collections::BTreeSet;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
+use jiff::SignedDuration;
+use jiff::civil::{DateTime, datetime};
 use posthaste::{Lane, MAX_DELAY, Position};
 use uuid::Uuid;
+
+/// The Unix epoch in UTC, which is the time zone of every session.
+pub(crate) const EPOCH: DateTime = datetime(1970, 1, 1, 0, 0, 0, 0);
 
 /// A value as it is written in a statement: a number, a hexadecimal literal, or a list or a condition made of these.
 #[derive(Debug, Clone)]
@@ -65,38 +71,19 @@ pub(crate) fn after_id(id: Uuid) -> Literal {
     Literal(format!("id {sign} {}", uuid(id).as_sql()))
 }
 
-/// A time of the session's zone, which is UTC.
+pub(crate) fn lane_list(lanes: &BTreeSet<Lane>) -> Literal {
+    list(lanes.iter().map(|lane| int(lane.0)))
+}
+
+/// The full primary key of an outbox row, as a row constructor.
+pub(crate) fn primary_key(id: Uuid) -> Literal {
+    Literal(format!("({},{})", uuid(id).as_sql(), created_ts(id)))
+}
+
+/// A timestamp in UTC, from microseconds since the Unix epoch.
 pub(crate) fn time(micros: i64) -> Literal {
-    let (seconds, fraction) = (micros.div_euclid(1_000_000), micros.rem_euclid(1_000_000));
-    let (days, second) = (seconds.div_euclid(86_400), seconds.rem_euclid(86_400));
-    let (year, month, day) = date(days);
-    let (hour, minute, second) = (second / 3_600, second / 60 % 60, second % 60);
-    Literal(format!(
-        "TIMESTAMP'{year:04}-{month:02}-{day:02} {hour:02}:{minute:02}:{second:02}.{fraction:06}'"
-    ))
-}
-
-/// The date so many days after 1970-01-01, in the Gregorian calendar.
-pub(crate) fn date(days: i64) -> (i64, i64, i64) {
-    // Years are counted from March, so that the day that comes and goes is their last.
-    let days = days + 719_468;
-    let era = days.div_euclid(146_097);
-    let of_era = days.rem_euclid(146_097);
-    let year = (of_era - of_era / 1_460 + of_era / 36_524 - of_era / 146_096) / 365;
-    let of_year = of_era - (365 * year + year / 4 - year / 100);
-    let from_march = (5 * of_year + 2) / 153;
-    let day = of_year - (153 * from_march + 2) / 5 + 1;
-    let month = if from_march < 10 { from_march + 3 } else { from_march - 9 };
-    (year + era * 400 + i64::from(month <= 2), month, day)
-}
-
-/// How many days after 1970-01-01 a date is.
-pub(crate) fn days(year: i64, month: i64, day: i64) -> i64 {
-    let year = if month <= 2 { year - 1 } else { year };
-    let (era, of_era) = (year.div_euclid(400), year.rem_euclid(400));
-    let from_march = (month + 9) % 12;
-    let of_year = (153 * from_march + 2) / 5 + day - 1;
-    era * 146_097 + of_era * 365 + of_era / 4 - of_era / 100 + of_year - 719_468
+    let time = EPOCH.saturating_add(SignedDuration::from_micros(micros));
+    Literal(format!("TIMESTAMP'{} {:.6}'", time.date(), time.time()))
 }
 
 /// A hexadecimal literal. A page and a settle have thousands, so no formatter is asked for each digit.
@@ -189,14 +176,5 @@ mod tests {
     fn lists_are_never_empty() {
         assert_eq!(list([]).as_sql(), "NULL");
         assert_eq!(list([int(1), bytes(b"\x0a")]).as_sql(), "1,X'0A'");
-    }
-
-    proptest::proptest! {
-        #[test]
-        fn dates_come_back(day in 0_i64..2_932_896) {
-            let (year, month, of_month) = date(day);
-            proptest::prop_assert_eq!(days(year, month, of_month), day);
-            proptest::prop_assert!((1..=12).contains(&month) && (1..=31).contains(&of_month));
-        }
     }
 }

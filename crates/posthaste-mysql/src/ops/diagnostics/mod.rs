@@ -1,20 +1,20 @@
 //! Health checks for MySQL and MariaDB.
 
+use std::sync::Arc;
 use std::time::Duration;
 
-use async_trait::async_trait;
 use mysql_async::Row;
 use posthaste::dialect::MySqlTable;
 use posthaste::dialect::checks::{self, Encryption, Routine, Schema};
-use posthaste::{Diagnose, DiagnoseOptions, Finding};
+use posthaste::{Admin, DiagnoseOptions, Finding};
 use posthaste_connect::Verification;
 
-use crate::connection::session::{Purpose, first, get};
+use crate::connection::{Purpose, first, get};
 use crate::error::Failure;
-use crate::schema::enqueue_procedure::Procedure;
-use crate::store::handle::{Inner, MySqlStore};
+use crate::maintenance::{Partitioner, Warnings};
+use crate::schema::{Catalog, EnqueueProcedure, Procedure};
+use crate::table::Table;
 use crate::table::order::Order;
-use crate::table::sql::Statement;
 use crate::table::value::duration;
 
 const OPERATION: &str = "checking the database";
@@ -36,51 +36,6 @@ const GLOBAL_PRIVILEGE_NEEDED: u16 = 1227;
 const MAX_HISTORY_LENGTH: i64 = 1_000_000;
 /// The largest `max_allowed_packet` that servers accept.
 const MAX_PACKET: usize = 1 << 30;
-
-#[async_trait]
-impl Diagnose for MySqlStore {
-    async fn diagnose(&self, options: &DiagnoseOptions) -> Vec<Finding> {
-        let checker = Checker(&self.0);
-        let server = match checker.server().await {
-            Ok(server) => server,
-            Err(failure) => return vec![checks::failed("connection", &self.0.error("connecting", failure))],
-        };
-        let or_incomplete = |check, result: Result<Finding, Failure>| match result {
-            Ok(finding) => finding,
-            Err(failure) if failure.code() == Some(GLOBAL_PRIVILEGE_NEEDED) => {
-                let fix =
-                    format!("run `GRANT PROCESS ON *.* TO {}`, or check as an administrator", server.account);
-                Finding::info(check, "not checked: it needs the PROCESS privilege", fix)
-            }
-            Err(failure) => checks::incomplete(check, &self.0.error(OPERATION, failure)),
-        };
-        let schema = Schema::load(self).await;
-        let mut findings =
-            vec![server.connection(), or_incomplete("tls", checker.tls().await), schema.version()];
-        findings.push(checks::or_incomplete(
-            "single_writer",
-            self.0.multi_primary().await.map(|it| checks::single_writer(it.as_deref())),
-        ));
-        if !schema.may_be_current() {
-            return findings;
-        }
-        match checker.tables(&schema, &server.account).await {
-            Ok(tables) => findings.extend(tables),
-            Err(failure) => findings.push(or_incomplete("privileges", Err(failure))),
-        }
-        findings.push(or_incomplete("enqueue_function", checker.procedure().await));
-        findings.push(checks::or_incomplete("binlog", self.0.statement_binlog().await.map(binlog)));
-        findings.push(or_incomplete("transactions", checker.transactions(options.max_transaction_age).await));
-        findings.push(or_incomplete("vacuum", checker.history().await));
-        findings.push(or_incomplete("partitions", checker.partitions().await));
-        findings.push(server.packet_limit(self.0.options.rules.max_payload_bytes));
-        findings.push(or_incomplete("ordering", checker.ordering().await));
-        findings.push(or_incomplete("payload", checker.payload().await));
-        findings.push(checks::relay_health(self).await);
-        findings.extend(checks::delivery(self).await);
-        findings
-    }
-}
 
 fn binlog(warning: Option<String>) -> Finding {
     match warning {
@@ -127,18 +82,82 @@ impl Server {
     }
 }
 
-struct Checker<'a>(&'a Inner);
+pub(crate) struct Diagnostics {
+    table: Arc<Table>,
+    catalog: Arc<Catalog>,
+    procedure: Arc<EnqueueProcedure>,
+    partitioner: Arc<Partitioner>,
+    warnings: Arc<Warnings>,
+    max_payload_bytes: usize,
+}
 
-impl Checker<'_> {
-    async fn rows(&self, sql: &str) -> Result<Vec<Row>, Failure> {
-        let mut session = self.0.connections.session(Purpose::Other, self.0.limit()).await?;
-        let rows = session.rows(sql).await;
-        session.finish(rows).await
+impl Diagnostics {
+    pub(crate) fn new(
+        table: &Arc<Table>,
+        catalog: &Arc<Catalog>,
+        procedure: &Arc<EnqueueProcedure>,
+        partitioner: &Arc<Partitioner>,
+        warnings: &Arc<Warnings>,
+        max_payload_bytes: usize,
+    ) -> Self {
+        Self {
+            table: table.clone(),
+            catalog: catalog.clone(),
+            procedure: procedure.clone(),
+            partitioner: partitioner.clone(),
+            warnings: warnings.clone(),
+            max_payload_bytes,
+        }
     }
 
-    /// Runs a query of `information_schema` for the outbox.
-    async fn describe(&self, statement: &Statement) -> Result<Vec<Row>, Failure> {
-        self.rows(&statement.bind(&self.0.table_name())).await
+    /// Runs all checks. Those that all stores share query `admin`.
+    pub(crate) async fn diagnose(&self, admin: &dyn Admin, options: &DiagnoseOptions) -> Vec<Finding> {
+        let server = match self.server().await {
+            Ok(server) => server,
+            Err(failure) => {
+                return vec![checks::failed("connection", &self.table.error("connecting", failure))];
+            }
+        };
+        let or_incomplete = |check, result: Result<Finding, Failure>| match result {
+            Ok(finding) => finding,
+            Err(failure) if failure.code() == Some(GLOBAL_PRIVILEGE_NEEDED) => {
+                let fix =
+                    format!("run `GRANT PROCESS ON *.* TO {}`, or check as an administrator", server.account);
+                Finding::info(check, "not checked: it needs the PROCESS privilege", fix)
+            }
+            Err(failure) => checks::incomplete(check, &self.table.error(OPERATION, failure)),
+        };
+        let schema = Schema::load(admin).await;
+        let mut findings =
+            vec![server.connection(), or_incomplete("tls", self.tls().await), schema.version()];
+        findings.push(checks::or_incomplete(
+            "single_writer",
+            self.warnings.multi_primary().await.map(|it| checks::single_writer(it.as_deref())),
+        ));
+        if !schema.may_be_current() {
+            return findings;
+        }
+        match self.tables(&schema, &server.account).await {
+            Ok(tables) => findings.extend(tables),
+            Err(failure) => findings.push(or_incomplete("privileges", Err(failure))),
+        }
+        findings.push(or_incomplete("enqueue_function", self.procedure().await));
+        findings.push(checks::or_incomplete("binlog", self.warnings.statement_binlog().await.map(binlog)));
+        findings.push(or_incomplete("transactions", self.transactions(options.max_transaction_age).await));
+        findings.push(or_incomplete("vacuum", self.history().await));
+        findings.push(or_incomplete("partitions", self.partitions().await));
+        findings.push(server.packet_limit(self.max_payload_bytes));
+        findings.push(or_incomplete("ordering", self.ordering().await));
+        findings.push(or_incomplete("payload", self.payload().await));
+        findings.push(checks::relay_health(admin).await);
+        findings.extend(checks::delivery(admin).await);
+        findings
+    }
+
+    async fn rows(&self, sql: &str) -> Result<Vec<Row>, Failure> {
+        let mut session = self.table.connections.session(Purpose::Other, self.table.timeout).await?;
+        let rows = session.rows(sql).await;
+        session.finish(rows).await
     }
 
     async fn server(&self) -> Result<Server, Failure> {
@@ -154,7 +173,7 @@ impl Checker<'_> {
     }
 
     async fn tls(&self) -> Result<Finding, Failure> {
-        let target = &self.0.connections.target;
+        let target = self.table.connections.target();
         let cipher: String = first(&self.rows("SHOW SESSION STATUS LIKE 'Ssl_cipher'").await?, "Value")?;
         let encryption = match target.tls.options().verification {
             _ if cipher.is_empty() => Encryption::None,
@@ -169,8 +188,8 @@ impl Checker<'_> {
     async fn tables(&self, schema: &Schema, account: &str) -> Result<[Finding; 2], Failure> {
         let (mut tables, mut privileges) = (Vec::new(), Vec::new());
         for (suffix, column, needed) in TABLES {
-            let (name, table) = (self.0.table.derived(suffix), self.0.table.qualified(suffix));
-            let mut lacks = Vec::new();
+            let (name, table) = (self.table.name.derived(suffix), self.table.name.qualified(suffix));
+            let mut missing = Vec::new();
             for &privilege in needed {
                 let statement = match privilege {
                     "INSERT" => format!("INSERT IGNORE INTO {table} ({column}) SELECT 0 FROM DUAL"),
@@ -182,14 +201,14 @@ impl Checker<'_> {
                     continue;
                 };
                 match failure.code() {
-                    Some(code) if ACCESS_DENIED.contains(&code) => lacks.push(privilege),
+                    Some(code) if ACCESS_DENIED.contains(&code) => missing.push(privilege),
                     Some(NO_SUCH_TABLE) => tables.push(name.clone()),
                     _ => return Err(failure),
                 }
             }
-            if !lacks.is_empty() {
-                let (database, name) = (identifier(&self.0.database), identifier(&name));
-                privileges.push(format!("{} ON {database}.{name}", lacks.join(", ")));
+            if !missing.is_empty() {
+                let (database, name) = (identifier(&self.table.database), identifier(&name));
+                privileges.push(format!("{} ON {database}.{name}", missing.join(", ")));
             }
         }
         tables.dedup();
@@ -198,15 +217,15 @@ impl Checker<'_> {
 
     async fn procedure(&self) -> Result<Finding, Failure> {
         let check = "enqueue_function";
-        let name = format!("the procedure {}", identifier(&self.0.table.derived("enqueue")));
-        let mut session = self.0.connections.session(Purpose::Other, self.0.limit()).await?;
-        let found = self.0.procedure(&mut session).await;
+        let name = format!("the procedure {}", identifier(&self.table.name.derived("enqueue")));
+        let mut session = self.table.connections.session(Purpose::Other, self.table.timeout).await?;
+        let found = self.procedure.find(&mut session).await;
         let state = match session.finish(found).await? {
             Procedure::Known(state) => Some(state),
             Procedure::Unreadable => None,
             // The server checks the privilege first. A procedure that the user could run would have been listed.
             Procedure::Unlisted => {
-                match self.rows(&format!("CALL {}()", self.0.table.qualified("enqueue"))).await {
+                match self.rows(&format!("CALL {}()", self.table.name.qualified("enqueue"))).await {
                     Err(failure) if failure.code() == Some(NO_SUCH_ROUTINE) => Some(Routine::Missing),
                     Err(failure) if failure.is_fatal() => return Err(failure),
                     _ => None,
@@ -243,16 +262,16 @@ impl Checker<'_> {
     }
 
     async fn partitions(&self) -> Result<Finding, Failure> {
-        if first::<Option<String>>(&self.describe(&self.0.sql.list_partitions).await?, "name")?.is_none() {
+        if first::<Option<String>>(&self.rows(&self.partitioner.list_sql()).await?, "name")?.is_none() {
             return Ok(checks::partitions(None));
         }
-        let mut session = self.0.session(Purpose::Other, OPERATION).await?;
-        let ahead = self.0.partitions_ahead(&mut session).await;
+        let mut session = self.table.session(Purpose::Other, OPERATION).await?;
+        let ahead = self.partitioner.lookahead(&mut session).await;
         Ok(checks::partitions(Some(session.finish(ahead).await?)))
     }
 
     async fn ordering(&self) -> Result<Finding, Failure> {
-        if Order::decode(&self.describe(&self.0.sql.indexes).await?) == Order::Sequence {
+        if Order::decode(&self.rows(&self.table.indexes_sql()).await?) == Order::Sequence {
             return Ok(Finding::ok("ordering", "messages are ordered by a server-assigned sequence"));
         }
         Ok(Finding::info(
@@ -266,7 +285,7 @@ impl Checker<'_> {
 
     /// MariaDB reports its JSON type as `longtext`, and keeps the text.
     async fn payload(&self) -> Result<Finding, Failure> {
-        let mut columns = self.describe(&self.0.sql.columns).await?;
+        let mut columns = self.rows(&self.catalog.columns_sql("")).await?;
         columns.retain(|column| get::<String>(column, "name").is_ok_and(|name| name == "payload"));
         if first::<String>(&columns, "type")? != "json" {
             return Ok(Finding::ok("payload", "payloads are stored unchanged"));

@@ -1,44 +1,89 @@
 //! Counts of messages, and the state of relays and destinations.
 
+use std::sync::Arc;
+
 use mysql_async::Row;
-use posthaste::{Count, DestinationInfo, Error, RelayInfo, Stats};
+use posthaste::dialect::{processed_count, rows_to_examine};
+use posthaste::ops::store::Enqueued;
+use posthaste::{Count, Error, RelayInfo, Stats};
+use uuid::Uuid;
 
-use crate::connection::session::{Purpose, first, get, get_uuid};
+use crate::connection::{Purpose, first, get, get_uuid};
 use crate::error::Failure;
-use crate::read::snapshot::schedule::MAX_ARMS;
-use crate::store::handle::Inner;
-use crate::table::order::Order;
-use crate::table::value::{Literal, duration, int, limit, list};
+use crate::ops::destinations::Destinations;
+use crate::table::Table;
+use crate::table::order::{Order, OrderCache};
+use crate::table::sql::{MAX_ARMS, statements};
+use crate::table::value::{Literal, duration, int, limit, list, uuid};
 
-const COUNTING: &str = "counting";
+const OPERATION: &str = "counting";
 /// How many rows of a lane are searched, at least, for one that is not blocked.
 const MIN_LANE_ROWS: usize = 100;
+/// Ids are counted this long after their creation, so that their transactions have usually committed.
+const COUNT_LAG_MILLIS: i64 = 1_000;
 
-impl Inner {
+statements! {
+    struct Sql { lanes, relays, count_ready, count_scheduled, count_dead, oldest_due, count_processed, count_enqueued }
+}
+
+pub(crate) struct Statistics {
+    table: Arc<Table>,
+    sql: Sql,
+    order: Arc<OrderCache>,
+    destinations: Arc<Destinations>,
+}
+
+impl Statistics {
+    pub(crate) fn new(table: &Arc<Table>, order: &Arc<OrderCache>, destinations: &Arc<Destinations>) -> Self {
+        Self {
+            table: table.clone(),
+            sql: Sql::new(&table.name),
+            order: order.clone(),
+            destinations: destinations.clone(),
+        }
+    }
+
     pub(crate) async fn stats(&self, cap: Option<u64>) -> Result<Stats, Error> {
-        let lanes = self.run(Purpose::Other, COUNTING, &self.sql.lanes.text()).await?;
-        let relays = self.run(Purpose::Other, COUNTING, &self.sql.relays.text()).await?;
-        let destinations = self.run(Purpose::Other, COUNTING, &self.sql.destinations.text()).await?;
+        let lanes = self.table.query(Purpose::Other, OPERATION, &self.sql.lanes.text()).await?;
+        let relays = self.table.query(Purpose::Other, OPERATION, &self.sql.relays.text()).await?;
+        let destinations = self.destinations.list(OPERATION).await?;
         let max_rows =
             cap.map_or(usize::MAX, |cap| usize::try_from(cap).unwrap_or(usize::MAX).saturating_add(1));
-        let error = |failure| self.error(COUNTING, failure);
+        let error = |failure| self.table.error(OPERATION, failure);
         let all: Vec<i64> =
             lanes.iter().map(|row| get(row, "lane")).collect::<Result<_, _>>().map_err(error)?;
         let order_by = ("order_by", Literal::raw(String::new()));
         let values = [("lanes", list(all.iter().copied().map(int))), ("limit", limit(max_rows)), order_by];
-        let (order, sql, mut results) = (self.order(COUNTING).await?, &self.sql, Vec::new());
+        let (order, sql, mut results) = (self.order.get(OPERATION).await?, &self.sql, Vec::new());
         for statement in [&sql.count_ready, &sql.count_scheduled, &sql.count_dead, &sql.oldest_due] {
-            results.push(self.run(Purpose::Other, COUNTING, &order.bind(statement, &values)).await?);
+            results.push(self.table.query(Purpose::Other, OPERATION, &order.bind(statement, &values)).await?);
         }
         if first::<usize>(&results[0], "looked_at").map_err(error)? == max_rows {
             results.push(self.lane_heads(order, all, max_rows).await?);
         }
         let stats = decode_stats(cap, &results, &lanes).and_then(|stats| {
             let relays = relays.iter().map(decode_relay).collect::<Result<_, _>>()?;
-            let destinations = destinations.iter().map(decode_destination).collect::<Result<_, _>>()?;
             Ok(Stats { relays, destinations, ..stats })
         });
         stats.map_err(error)
+    }
+
+    pub(crate) async fn count_processed(&self, cap: Option<u64>) -> Result<Count, Error> {
+        let sql = self.sql.count_processed.bind(&[("limit", int(rows_to_examine(cap)))]);
+        let rows = self.table.query(Purpose::Other, OPERATION, &sql).await?;
+        let processed = first(&rows, "processed").map_err(|failure| self.table.error(OPERATION, failure))?;
+        Ok(processed_count(cap, processed, processed))
+    }
+
+    /// Counts the messages enqueued since `mark`, which is a time in milliseconds.
+    pub(crate) async fn count_enqueued(&self, mark: Option<i64>) -> Result<Enqueued, Error> {
+        let error = |failure| self.table.error(OPERATION, failure);
+        let clock = self.table.query(Purpose::Other, OPERATION, &self.table.sql.clock.text()).await?;
+        let until = first::<i64>(&clock, "now").map_err(error)? / 1_000 - COUNT_LAG_MILLIS;
+        let id_at = |millis: i64| uuid(Uuid::from_u128(u128::try_from(millis).unwrap_or(0) << 80));
+        let range = [("low", id_at(mark.unwrap_or(until))), ("high", id_at(until))];
+        let rows = self.table.query(Purpose::Other, OPERATION, &self.sql.count_enqueued.bind(&range)).await?;
+        Ok(Enqueued::new(first(&rows, "total").map_err(error)?, until))
     }
 
     /// Finds the age of each lane's oldest deliverable row. Lanes that start with a blocked row share `budget` more rows, so
@@ -62,7 +107,7 @@ impl Inner {
         let mut found = Vec::new();
         for lanes in lanes.chunks(MAX_ARMS) {
             let sql = lanes.iter().map(arm).collect::<Vec<_>>().join(" UNION ALL ");
-            found.extend(self.run(Purpose::Other, COUNTING, &sql).await?);
+            found.extend(self.table.query(Purpose::Other, OPERATION, &sql).await?);
         }
         Ok(found)
     }
@@ -110,14 +155,5 @@ fn decode_relay(row: &Row) -> Result<RelayInfo, Failure> {
         lease_left: (left > 0).then(|| duration(left)),
         destinations: destinations.split(',').map(str::to_owned).collect(),
         unrouted: get(row, "unrouted")?,
-    })
-}
-
-fn decode_destination(row: &Row) -> Result<DestinationInfo, Failure> {
-    Ok(DestinationInfo {
-        name: get(row, "name")?,
-        paused_for: get::<Option<i64>>(row, "paused_for")?.map(duration),
-        relays: get(row, "relays")?,
-        lanes: get(row, "lanes")?,
     })
 }

@@ -2,14 +2,17 @@
 
 use bytes::Bytes;
 use mysql_async::Row;
+use mysql_async::consts::ColumnType;
 use mysql_async::prelude::FromValue;
 use posthaste::dialect::{LoadedRow, headers_from_json, key_from_bytes};
 use posthaste::{Error, Key, MessageId, Position, Record};
 use uuid::Uuid;
 
 use crate::error::Failure;
-use crate::read::rows::large_json::{is_json, mark_truncated};
 use crate::table::value::{attempts, created_ts, lane, lossy, position, system_time};
+
+/// The header that marks a record as truncated until it is reloaded. A producer that sets it only causes a reload.
+pub(crate) const TRUNCATED_MARKER: &str = "\0truncated";
 
 /// A row of rows.sql.
 #[derive(Debug)]
@@ -97,7 +100,9 @@ pub(crate) fn decode_row(mut row: Row) -> Result<PendingRow, Failure> {
     };
     let lost_payload = !tombstone && bytes == Some(0) && is_json(&row, 13);
     if lost_payload || (headers.is_some_and(|json| json.is_empty()) && is_json(&row, 8)) {
-        mark_truncated(&mut decoded);
+        // `large_json.rs` reloads the row. Its size is unknown, so it gets a page to itself.
+        decoded.record.headers.insert(TRUNCATED_MARKER.to_owned(), String::new());
+        decoded.bytes = usize::MAX / 4;
     }
     Ok(decoded)
 }
@@ -109,4 +114,9 @@ pub(crate) fn take<T: FromValue>(row: &mut Row, index: usize) -> Result<T, Failu
 fn unreadable(index: usize) -> Failure {
     let text = format!("reading: the database returned an unreadable value in column {index}");
     Failure::Mapped(Error::new(posthaste::ErrorKind::Database, text))
+}
+
+/// Whether a column has MySQL's JSON type, whose values are never empty.
+pub(crate) fn is_json(row: &Row, column: usize) -> bool {
+    row.columns_ref().get(column).is_some_and(|it| it.column_type() == ColumnType::MYSQL_TYPE_JSON)
 }

@@ -5,41 +5,40 @@
 //! the document is read along its structure and put together here.
 
 use std::ops::Range;
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use mysql_async::Row;
-use mysql_async::consts::ColumnType;
 use posthaste::dialect::headers_from_json;
 use posthaste::{Error, ErrorKind, MessageId, Page, Record};
 use serde_json::value::RawValue;
 use tokio::time::Instant;
 
-use crate::connection::session::{Session, get};
+use crate::connection::{Session, get};
 use crate::error::Failure;
-use crate::read::rows::decode::PendingRow;
-use crate::store::handle::Inner;
+use crate::read::rows::decode::{TRUNCATED_MARKER, is_json};
+use crate::table::Table;
+use crate::table::sql::statements;
 use crate::table::value::{Literal, int, list, text, uuid};
 
-/// The header that marks a record as truncated until it is reloaded. A producer that sets it only causes a reload.
-const MARKER: &str = "\0truncated";
 /// Maximum time for one document.
 const MAX_DURATION: Duration = Duration::from_mins(1);
 /// Maximum size of the paths in one statement.
 const MAX_PATH_BYTES: usize = 64 * 1024;
 
-/// Whether a column has MySQL's JSON type, whose values are never empty.
-pub(crate) fn is_json(row: &Row, column: usize) -> bool {
-    row.columns_ref().get(column).is_some_and(|it| it.column_type() == ColumnType::MYSQL_TYPE_JSON)
+statements! { struct Sql { json_part, dead_letter_unreadable } }
+
+pub(crate) struct LargeJson {
+    table: Arc<Table>,
+    sql: Sql,
 }
 
-/// Marks a row for [`Inner::reload_truncated`]. Its size is unknown, so it gets a page to itself.
-pub(crate) fn mark_truncated(read: &mut PendingRow) {
-    read.record.headers.insert(MARKER.to_owned(), String::new());
-    read.bytes = usize::MAX / 4;
-}
+impl LargeJson {
+    pub(crate) fn new(table: &Arc<Table>) -> Self {
+        Self { table: table.clone(), sql: Sql::new(&table.name) }
+    }
 
-impl Inner {
     /// Completes the marked records of a page. One that cannot be read is dead-lettered and reported as gone.
     pub(crate) async fn reload_truncated(
         &self,
@@ -47,12 +46,12 @@ impl Inner {
         mut page: Page,
     ) -> Result<Page, Failure> {
         let mut unreadable = Vec::new();
-        for record in page.records.iter_mut().filter(|record| record.headers.contains_key(MARKER)) {
+        for record in page.records.iter_mut().filter(|record| record.headers.contains_key(TRUNCATED_MARKER)) {
             match self.reload(session, record).await {
                 Err(Failure::Mapped(error)) if error.kind() == ErrorKind::PayloadTooLarge => {
                     let values = [("id", uuid(*record.id.as_uuid())), ("error", text(&error.to_string()))];
                     let dead = self.sql.dead_letter_unreadable.bind(&values);
-                    let revise = self.sql.bump_revisions.bind(&[("lanes", int(record.lane.0))]);
+                    let revise = self.table.sql.bump_revisions.bind(&[("lanes", int(record.lane.0))]);
                     session.query(&format!("START TRANSACTION;{revise};{dead};COMMIT")).await?;
                     tracing::error!(id = %record.id, %error, "message dead-lettered");
                     unreadable.push(record.id);
@@ -82,7 +81,7 @@ impl Inner {
     ) -> Result<Option<Vec<u8>>, Failure> {
         let deadline = Instant::now() + MAX_DURATION;
         let mut reader = DocumentReader {
-            store: self,
+            source: self,
             session,
             id,
             column,
@@ -104,7 +103,7 @@ impl Inner {
 
 /// Rebuilds the text of one document, with the same spacing as MySQL.
 struct DocumentReader<'a> {
-    store: &'a Inner,
+    source: &'a LargeJson,
     session: &'a mut Session,
     id: MessageId,
     column: &'static str,
@@ -218,12 +217,12 @@ impl DocumentReader<'_> {
     }
 
     async fn select(&mut self, expression: String) -> Result<Row, Failure> {
-        self.session.set_time_limit(self.store.limit());
+        self.session.set_time_limit(self.source.table.timeout);
         if Instant::now() > self.deadline {
             return Err(self.too_large());
         }
         let values = [("expression", Literal::raw(expression)), ("id", uuid(*self.id.as_uuid()))];
-        let row = self.session.rows(&self.store.sql.json_part.bind(&values)).await?.pop();
+        let row = self.session.rows(&self.source.sql.json_part.bind(&values)).await?.pop();
         row.ok_or_else(|| {
             Error::new(ErrorKind::Conflict, "a message was deleted while it was being read").into()
         })

@@ -5,11 +5,12 @@ use std::collections::HashMap;
 use ::bytes::Bytes;
 use posthaste::{Key, Keys, MessageId, ReadRequest};
 
-use crate::connection::session::{ResultSet, Session, get_uuid};
+use crate::connection::{ResultSet, Session, get_uuid};
 use crate::error::Failure;
 use crate::read::rows::decode::{PendingRow, RowId, decode_row, take};
-use crate::store::handle::Inner;
+use crate::table::Table;
 use crate::table::order::Order;
+use crate::table::sql::statements;
 use crate::table::value::{Literal, bytes, created_ts, int, limit, list, uuid};
 
 /// How many rows one statement names. MariaDB makes a join of a list of a thousand values, and each row has two.
@@ -19,9 +20,24 @@ const MAX_INLINE_PAYLOAD: usize = 16 * 1024;
 
 pub(crate) type Rows = HashMap<RowId, PendingRow>;
 
-impl Inner {
+statements! { struct Sql { begin_snapshot, load_rows, load_payloads } }
+
+pub(crate) struct RowLoader {
+    sql: Sql,
+}
+
+impl RowLoader {
+    pub(crate) fn new(table: &Table) -> Self {
+        Self { sql: Sql::new(&table.name) }
+    }
+
+    /// The statements that start a read-only snapshot.
+    pub(crate) fn begin_snapshot(&self) -> String {
+        self.sql.begin_snapshot.text()
+    }
+
     /// The statements that load rows. Unless the rows are `prefiltered` by key and blocker, the server does that.
-    pub(crate) fn row_lookups(
+    pub(crate) fn lookups(
         &self,
         order: Order,
         request: &ReadRequest,
@@ -33,7 +49,7 @@ impl Inner {
             order.bind(
                 &self.sql.load_rows,
                 &[
-                    ("rows", list(chunk.iter().map(primary_key))),
+                    ("rows", list(chunk.iter().map(stored_primary_key))),
                     ("max_payload", limit((request.max_bytes / rows.len()).min(MAX_INLINE_PAYLOAD))),
                     ("wanted", wanted.clone()),
                     ("with_blocker", int(!prefiltered)),
@@ -63,7 +79,7 @@ impl Inner {
     }
 }
 
-/// Decodes the results of [`Inner::row_lookups`].
+/// Decodes the results of [`RowLoader::lookups`].
 pub(crate) fn decode_rows(results: impl IntoIterator<Item = ResultSet>) -> Result<Rows, Failure> {
     let rows = results.into_iter().flat_map(|result| result.rows);
     rows.map(|row| decode_row(row).map(|decoded| (decoded.id(), decoded))).collect()
@@ -96,7 +112,7 @@ fn wanted(keys: &Keys) -> Literal {
     ))
 }
 
-fn primary_key(row: &RowId) -> Literal {
+fn stored_primary_key(row: &RowId) -> Literal {
     let id = bytes(&row.position.minor.to_be_bytes());
     Literal::raw(format!("({},{})", id.as_sql(), row.created_ts))
 }

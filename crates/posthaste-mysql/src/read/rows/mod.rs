@@ -1,3 +1,5 @@
-pub(crate) mod decode;
-pub(crate) mod large_json;
-pub(crate) mod loader;
+//! Loads rows by primary key (`loader.rs`), decodes them (`decode.rs`), and reloads truncated JSON (`large_json.rs`).
+
+pub(super) mod decode;
+pub(super) mod large_json;
+pub(super) mod loader;

@@ -3,24 +3,37 @@
 //! If rows may be blocked or excluded, the entries come with their keys, so that such rows are skipped without being loaded.
 
 use std::collections::{HashMap, HashSet};
-use std::sync::atomic::Ordering;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use mysql_async::Row;
 use posthaste::dialect::{DueSearch, PageBuilder, Selection};
-use posthaste::{Fetched, Key, Keys, Lane, MessageId, Position, ReadRequest};
+use posthaste::{Fetched, Key, Keys, Lane, MessageId, Position, Reached, ReadRequest};
 use uuid::Uuid;
 
-use crate::connection::session::{Session, get, missing_result};
+use crate::connection::{Session, get, missing_result};
 use crate::error::Failure;
 use crate::read::rows::decode::{RowId, take};
-use crate::read::rows::loader::{Rows, decode_rows};
-use crate::read::snapshot::schedule::{Cursor, MAX_ARMS, Schedule};
-use crate::store::handle::Inner;
+use crate::read::rows::loader::{RowLoader, Rows, decode_rows};
+use crate::read::snapshot::schedule::{Cursor, Schedule, ScheduleSql};
+use crate::read::snapshot::uncommitted::UncommittedCheck;
+use crate::table::Table;
 use crate::table::order::Order;
+use crate::table::sql::{MAX_ARMS, statements};
 use crate::table::value::{Literal, int, lane, limit, list, uuid};
 
 const KEY_COLUMNS: &str =
     ", t.aggregate_type, t.aggregate_id, CRC32(t.aggregate_id) + 31 * CRC32(t.aggregate_type) AS hash";
+
+statements! { struct Sql { any_scheduled, probe_lanes, lane_revisions, ready_entries, repair_created_ts } }
+
+pub(crate) struct SnapshotScanner {
+    sql: Sql,
+    schedule_sql: ScheduleSql,
+    rows: Arc<RowLoader>,
+    /// Whether the last read returned at least as many records as it scanned lanes, and no key had a scheduled row.
+    is_busy: AtomicBool,
+}
 
 /// One query for the entries of ready rows.
 struct Listing {
@@ -56,9 +69,18 @@ pub(crate) struct Snapshot {
     pub(crate) listed: Vec<(usize, Position)>,
 }
 
-impl Inner {
+impl SnapshotScanner {
+    pub(crate) fn new(table: &Table, rows: &Arc<RowLoader>) -> Self {
+        Self {
+            sql: Sql::new(&table.name),
+            schedule_sql: ScheduleSql::new(&table.name),
+            rows: rows.clone(),
+            is_busy: AtomicBool::new(false),
+        }
+    }
+
     /// Reads a page, and leaves the COMMIT to the caller. Reads again if it had to repair the `created_ts` of a row.
-    pub(crate) async fn read_snapshot(
+    pub(crate) async fn read(
         &self,
         session: &mut Session,
         order: Order,
@@ -74,6 +96,17 @@ impl Inner {
             .query(&self.sql.repair_created_ts.bind(&[("ids", list(mismatched_ids.drain(..).map(uuid)))]))
             .await?;
         self.read_once(session, order, selection, &mut mismatched_ids).await
+    }
+
+    /// Prepares the search for uncommitted rows in the ranges that [`read`](Self::read) has scanned.
+    pub(crate) fn uncommitted_check(
+        &self,
+        order: Order,
+        request: &ReadRequest,
+        reached: &[Reached],
+        listed: &[(usize, Position)],
+    ) -> UncommittedCheck {
+        UncommittedCheck::new(&self.sql.ready_entries, order, request, reached, listed)
     }
 
     async fn read_once(
@@ -97,7 +130,7 @@ impl Inner {
         listing.with_keys |= has_blockers;
 
         let (mut search, may_be_due) = (DueSearch::new(selection), !scheduled.is_empty());
-        let mut schedule = Schedule::new(&self.sql, order, session, scheduled);
+        let mut schedule = Schedule::new(&self.schedule_sql, order, session, scheduled);
         if may_be_due {
             search.run(&mut schedule).await?;
         }
@@ -109,8 +142,8 @@ impl Inner {
         }
         listing.scans.truncate(MAX_ARMS);
 
-        let mut reader = PageLoader {
-            store: self,
+        let mut loader = PageLoader {
+            scanner: self,
             order,
             selection,
             schedule,
@@ -120,14 +153,14 @@ impl Inner {
             mismatched_ids,
             listed: Vec::new(),
         };
-        reader.load_due().await?;
-        let scans = reader.scan(&listing, entries).await?;
-        if reader.page.is_short() && listing.limit < scan_limit {
-            reader.scan(&Listing { scans, limit: scan_limit - listing.limit, with_keys: true }, None).await?;
+        loader.load_due().await?;
+        let scans = loader.scan(&listing, entries).await?;
+        if loader.page.is_short() && listing.limit < scan_limit {
+            loader.scan(&Listing { scans, limit: scan_limit - listing.limit, with_keys: true }, None).await?;
         }
-        let ((fetched, deferred), listed) = (reader.search.finish(reader.page), reader.listed);
+        let ((fetched, deferred), listed) = (loader.search.finish(loader.page), loader.listed);
         let is_busy = !has_blockers && fetched.page.records.len() >= request.scans.len();
-        self.reads_find_much.store(is_busy, Ordering::Relaxed);
+        self.is_busy.store(is_busy, Ordering::Relaxed);
         Ok(Snapshot { fetched, deferred, listed })
     }
 
@@ -139,10 +172,10 @@ impl Inner {
         request: &ReadRequest,
         listing: &Listing,
     ) -> Result<Overview, Failure> {
-        let probes = request.scans.len() > MAX_ARMS || !self.reads_find_much.load(Ordering::Relaxed);
+        let probes = request.scans.len() > MAX_ARMS || !self.is_busy.load(Ordering::Relaxed);
         let sql = &self.sql;
         let lanes = [("lanes", list(request.scans.iter().map(|scan| int(scan.lane.0))))];
-        let mut statements = vec![sql.begin_snapshot.text(), sql.any_scheduled.text()];
+        let mut statements = vec![self.rows.begin_snapshot(), sql.any_scheduled.text()];
         if probes {
             statements.push(sql.probe_lanes.bind(&lanes));
         } else {
@@ -183,7 +216,7 @@ impl Inner {
 }
 
 struct PageLoader<'a> {
-    store: &'a Inner,
+    scanner: &'a SnapshotScanner,
     order: Order,
     selection: &'a Selection<'a>,
     schedule: Schedule<'a>,
@@ -201,7 +234,7 @@ impl PageLoader<'_> {
             return Ok(Rows::new());
         }
         self.mismatched_ids.extend(ids.iter().filter_map(RowId::id_if_mismatched));
-        let lookups = self.store.row_lookups(self.order, self.selection.read, ids, true).join(";");
+        let lookups = self.scanner.rows.lookups(self.order, self.selection.read, ids, true).join(";");
         decode_rows(self.schedule.session().query(&lookups).await?)
     }
 
@@ -225,7 +258,7 @@ impl PageLoader<'_> {
             None => {
                 self.schedule
                     .session()
-                    .rows(&self.store.listing(self.order, self.selection.read, listing))
+                    .rows(&self.scanner.listing(self.order, self.selection.read, listing))
                     .await?
             }
         };

@@ -6,19 +6,19 @@ use mysql_async::Row;
 use posthaste::dialect::{DueBatch, DueEntry, DueRange, KeyRange, ScheduleIndex, ScheduledRow};
 use posthaste::{Key, Lane, Position};
 
-use crate::connection::session::{Session, first, missing_result};
+use crate::connection::{Session, first, missing_result};
 use crate::error::Failure;
 use crate::read::rows::decode::{RowId, decode_key, take};
 use crate::table::order::Order;
-use crate::table::sql::Sql;
+use crate::table::sql::{MAX_ARMS, statements};
 use crate::table::value::{Literal, int, lane, limit, list, text};
 
-/// The maximum number of arms in one UNION.
-pub(crate) const MAX_ARMS: usize = 128;
 /// The maximum number of keys in one list. MariaDB turns a list of 1,000 values into a join.
 const MAX_KEYS: usize = 512;
 /// Ranges up to this limit share a scan, because planning an arm for each would cost more than reading their rows.
 const SHORT_RANGE: usize = 8;
+
+statements! { pub(super) struct ScheduleSql { due_by_time, scheduled_by_key, key_charsets } }
 
 /// The `next_attempt_at` and position of a row.
 pub(crate) type Cursor = (String, Position);
@@ -31,8 +31,8 @@ struct HashedRow {
     row: ScheduledRow<RowId>,
 }
 
-pub(crate) struct Schedule<'a> {
-    sql: &'a Sql,
+pub(super) struct Schedule<'a> {
+    sql: &'a ScheduleSql,
     order: Order,
     session: &'a mut Session,
     /// The lanes that have pending scheduled rows.
@@ -42,16 +42,21 @@ pub(crate) struct Schedule<'a> {
 }
 
 impl<'a> Schedule<'a> {
-    pub(crate) fn new(sql: &'a Sql, order: Order, session: &'a mut Session, lanes: HashSet<Lane>) -> Self {
+    pub(super) fn new(
+        sql: &'a ScheduleSql,
+        order: Order,
+        session: &'a mut Session,
+        lanes: HashSet<Lane>,
+    ) -> Self {
         Self { sql, order, session, lanes, hashes: HashMap::new() }
     }
 
-    pub(crate) fn session(&mut self) -> &mut Session {
+    pub(super) fn session(&mut self) -> &mut Session {
         self.session
     }
 
     /// Decodes a key, and remembers the hash in the column after it.
-    pub(crate) fn key(&mut self, row: &mut Row) -> Result<Key, Failure> {
+    pub(super) fn key(&mut self, row: &mut Row) -> Result<Key, Failure> {
         let key = decode_key(row)?;
         self.hashes.extend(take::<Option<u64>>(row, 6)?.map(|hash| (key.clone(), hash)));
         Ok(key)

@@ -4,12 +4,11 @@ use std::collections::HashSet;
 
 use posthaste::{Position, Reached, ReadRequest};
 
-use crate::connection::session::ResultSet;
+use crate::connection::ResultSet;
 use crate::error::Failure;
 use crate::read::rows::decode::{RowId, take};
-use crate::read::snapshot::schedule::MAX_ARMS;
 use crate::table::order::Order;
-use crate::table::sql::Sql;
+use crate::table::sql::{MAX_ARMS, Statement};
 use crate::table::value::{Literal, int, limit};
 
 /// A lane with fewer ready rows is cheaper to scan again than to check.
@@ -25,7 +24,7 @@ pub(crate) struct UncommittedCheck {
 
 impl UncommittedCheck {
     pub(crate) fn new(
-        sql: &Sql,
+        ready_entries: &Statement,
         order: Order,
         request: &ReadRequest,
         reached: &[Reached],
@@ -40,24 +39,15 @@ impl UncommittedCheck {
             if reached.end && scan.after.is_none() && visible[index].len() < MIN_ROWS {
                 uncommitted[index] = Some(Position::START);
             } else if reached.end || reached.position.is_some() {
-                arms.push(
-                    order.bind(
-                        &sql.ready_entries,
-                        &[
-                            ("scan", limit(index)),
-                            ("key_columns", Literal::raw(String::new())),
-                            ("lane", int(scan.lane.0)),
-                            (
-                                "range",
-                                order.between(
-                                    scan.after,
-                                    if reached.end { scan.until } else { reached.position },
-                                ),
-                            ),
-                            ("limit", limit(visible[index].len() + 1)),
-                        ],
-                    ),
-                );
+                let until = if reached.end { scan.until } else { reached.position };
+                let values = [
+                    ("scan", limit(index)),
+                    ("key_columns", Literal::raw(String::new())),
+                    ("lane", int(scan.lane.0)),
+                    ("range", order.between(scan.after, until)),
+                    ("limit", limit(visible[index].len() + 1)),
+                ];
+                arms.push(order.bind(ready_entries, &values));
             }
         }
         let index_scan = |arms: &[String]| {

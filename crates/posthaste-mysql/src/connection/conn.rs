@@ -1,0 +1,151 @@
+//! One connection: its session settings, and multi-statement queries.
+
+use std::time::Duration;
+
+use mysql_async::prelude::Queryable;
+use mysql_async::{Conn, Row};
+use posthaste::{Error, ErrorKind};
+use tokio::time::Instant;
+
+use crate::connection::open::open;
+use crate::connection::target::Target;
+use crate::error::Failure;
+
+const DISCONNECT_TIMEOUT: Duration = Duration::from_secs(1);
+
+pub(super) struct Connection {
+    conn: Option<Conn>,
+    pub(super) server: Server,
+    pub(super) used_at: Instant,
+}
+
+/// The server's product and version.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct Server {
+    pub(crate) is_mariadb: bool,
+    pub(crate) version: (u16, u16),
+}
+
+/// The result of one statement.
+#[derive(Debug)]
+pub(crate) struct ResultSet {
+    pub(crate) rows: Vec<Row>,
+    /// The number of rows that the statement matched, whether or not it changed them.
+    pub(crate) affected: u64,
+}
+
+impl Connection {
+    /// Connects, checks the server's version and applies the session settings.
+    pub(super) async fn open(
+        target: &Target,
+        limit: Duration,
+        lock_timeout: Duration,
+    ) -> Result<Self, Failure> {
+        let conn = open(target, limit).await?;
+        let server = Server { is_mariadb: false, version: (0, 0) };
+        let mut connection = Self { conn: Some(conn), server, used_at: Instant::now() };
+        let set_up = tokio::time::timeout(limit, async {
+            let version = connection.query("SELECT VERSION()").await?.pop();
+            let version = version.and_then(|mut result| result.rows.pop()).and_then(|mut row| row.take(0));
+            connection.server = Server::parse(&version.unwrap_or_else(String::new))?;
+            connection.query(&session_settings(lock_timeout)).await?;
+            Ok::<_, Failure>(())
+        });
+        set_up.await.unwrap_or(Err(Failure::TimedOut))?;
+        Ok(connection)
+    }
+
+    /// Sends statements in one round trip, and returns the result of each.
+    pub(super) async fn query(&mut self, sql: &str) -> Result<Vec<ResultSet>, mysql_async::Error> {
+        let conn = self.conn.as_mut().ok_or(mysql_async::DriverError::ConnectionClosed)?;
+        let (mut results, mut result) = (Vec::new(), conn.query_iter(sql).await?);
+        loop {
+            // A result without rows is already complete. Collecting it advances to the next, and reports that one's error.
+            let (has_rows, is_last) = (!result.columns_ref().is_empty(), result.is_empty());
+            let affected = if has_rows { 0 } else { result.affected_rows() };
+            let rows = result.collect::<Row>().await?;
+            results.push(ResultSet { rows: if has_rows { rows } else { Vec::new() }, affected });
+            if is_last {
+                return Ok(results);
+            }
+            if result.is_empty() {
+                // If the driver has advanced, it is at the last result, which has no rows, or holds a pending error.
+                let affected = result.affected_rows();
+                result.collect::<Row>().await?;
+                if !has_rows {
+                    results.push(ResultSet { rows: Vec::new(), affected });
+                }
+                return Ok(results);
+            }
+        }
+    }
+}
+
+impl Drop for Connection {
+    /// Closes the connection even if a statement is running. The driver would wait for that without a time limit.
+    fn drop(&mut self) {
+        if let (Some(conn), Ok(runtime)) = (self.conn.take(), tokio::runtime::Handle::try_current()) {
+            runtime.spawn(async move {
+                if let Ok(Err(error)) = tokio::time::timeout(DISCONNECT_TIMEOUT, conn.disconnect()).await {
+                    let error = Failure::from(error).into_error("disconnecting", "");
+                    tracing::debug!(%error, "a database connection closed with an error");
+                }
+            });
+        }
+    }
+}
+
+/// The server's `wait_timeout`. A relay that freezes or loses its network during a transaction holds locks that keep other
+/// relays from acquiring its lanes, and by default the server would wait for hours.
+pub(super) fn idle_timeout(lock_timeout: Duration) -> Duration {
+    Duration::from_secs(lock_timeout.mul_f64(2.0).as_secs().max(1) + 1)
+}
+
+/// The settings of every session, regardless of the server's defaults. Times are in UTC. Strict mode prevents silent
+/// truncation. READ COMMITTED takes no gap locks. The network timeouts close a connection that stalls while it sends a
+/// statement or receives a result.
+fn session_settings(lock_timeout: Duration) -> String {
+    let (seconds, idle_timeout) = (lock_timeout.as_secs().max(1), idle_timeout(lock_timeout).as_secs());
+    format!(
+        "SET SESSION TRANSACTION ISOLATION LEVEL READ COMMITTED; SET NAMES utf8mb4; \
+         SET SESSION time_zone = '+00:00', SESSION autocommit = 1, \
+         SESSION sql_mode = 'STRICT_ALL_TABLES,NO_ENGINE_SUBSTITUTION,ERROR_FOR_DIVISION_BY_ZERO', \
+         SESSION wait_timeout = {idle_timeout}, SESSION net_read_timeout = 10, SESSION net_write_timeout = 10, \
+         SESSION sql_safe_updates = 0, SESSION sql_select_limit = DEFAULT, \
+         SESSION innodb_lock_wait_timeout = {seconds}, SESSION lock_wait_timeout = {seconds}"
+    )
+}
+
+impl Server {
+    /// Parses a version such as `8.4.2` or `10.11.6-MariaDB-1`, and rejects unsupported ones.
+    fn parse(version: &str) -> Result<Self, Failure> {
+        let is_mariadb = version.contains("MariaDB");
+        let mut numbers =
+            version.split(|it: char| !it.is_ascii_digit()).map(|part| part.parse().unwrap_or(0));
+        let server = Self { is_mariadb, version: (numbers.next().unwrap_or(0), numbers.next().unwrap_or(0)) };
+        let (minimum, name) = if is_mariadb { ((10, 6), "MariaDB 10.6") } else { ((8, 0), "MySQL 8.0") };
+        if server.version < minimum {
+            let text = format!("the server is {version:?}; posthaste works with {name} and later");
+            return Err(Error::new(ErrorKind::InvalidInput, text).into());
+        }
+        Ok(server)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn server_version_is_parsed_and_checked() {
+        let mysql = Server::parse("8.0.36-0ubuntu0.22.04.1").unwrap();
+        assert_eq!(mysql, Server { is_mariadb: false, version: (8, 0) });
+        let mariadb = Server::parse("10.11.6-MariaDB-0+deb12u1").unwrap();
+        assert_eq!(mariadb, Server { is_mariadb: true, version: (10, 11) });
+        for old in ["5.7.44-log", "10.5.22-MariaDB", "strange"] {
+            let error = Server::parse(old).unwrap_err().into_error("connecting", "");
+            assert_eq!(error.kind(), ErrorKind::InvalidInput, "{old}");
+            assert!(error.to_string().contains("and later"), "{error}");
+        }
+    }
+}

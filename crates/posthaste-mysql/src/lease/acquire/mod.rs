@@ -1,0 +1,130 @@
+//! Acquires lanes that have no owner, or whose owner's lease has expired.
+
+use std::collections::BTreeSet;
+
+use mysql_async::Row;
+use posthaste::{DEFAULT_DESTINATION, Hold, Lane, LeaseRequest};
+
+use crate::connection::{Session, missing_result};
+use crate::error::{Failure, LOCK_NOT_AVAILABLE, OUT_OF_RANGE};
+use crate::lease::lanes::{Lanes, decode_lanes, lane_condition};
+use crate::table::Table;
+use crate::table::sql::statements;
+use crate::table::value::{Literal, lane_list, uuid};
+
+statements! { struct Sql { free_lanes, lock_free_lanes, assert_still_free, acquire_lanes, lane_tokens } }
+
+/// The facts that decide which lanes a relay may acquire.
+pub(super) struct Quota {
+    /// The ids of the relays whose lease has not expired, including this one.
+    pub(super) live: Literal,
+    /// For each destination, how many lanes the relay should hold.
+    pub(super) shares: Vec<usize>,
+    pub(super) rows_per_lane: usize,
+}
+
+/// The relay's lanes after an acquisition.
+pub(super) struct Acquired {
+    pub(super) held: Vec<Row>,
+    /// The rows whose previous owner's lease had expired.
+    pub(super) expired: Lanes,
+}
+
+impl Acquired {
+    pub(super) fn is_from_expired(&self, lane: Lane, name: &str) -> bool {
+        let mut rows = self.expired.iter().filter(|(_, lanes)| lanes.contains(&lane));
+        rows.any(|(other, _)| other == name || [other, name].contains(&DEFAULT_DESTINATION))
+    }
+}
+
+pub(super) struct Acquirer {
+    sql: Sql,
+}
+
+impl Acquirer {
+    pub(super) fn new(table: &Table) -> Self {
+        Self { sql: Sql::new(&table.name) }
+    }
+
+    /// The lanes to take: for each destination as many as its share has room for, of those that seem to be free.
+    pub(super) async fn choose(
+        &self,
+        session: &mut Session,
+        request: &LeaseRequest,
+        quota: &Quota,
+        held: &Lanes,
+    ) -> Result<Lanes, Failure> {
+        let capacity =
+            |(name, share): (&String, &usize)| share.saturating_sub(held.get(name).map_or(0, BTreeSet::len));
+        let capacity: Vec<_> = request.destinations.iter().zip(&quota.shares).map(capacity).collect();
+        if capacity.iter().all(|capacity| *capacity == 0) {
+            return Ok(Lanes::new());
+        }
+        let free = self.sql.free_lanes.bind(&[("live", quota.live.clone())]);
+        let free = decode_lanes(&session.rows(&free).await?)?;
+        let rows = |lane: &Lane| free.values().filter(|lanes| lanes.contains(lane)).count();
+        let mut wanted = Lanes::new();
+        for (destination, (name, capacity)) in request.destinations.iter().zip(capacity).enumerate() {
+            let is_free = |lane: &&Lane| {
+                let all_rows_free = name != DEFAULT_DESTINATION || rows(lane) >= quota.rows_per_lane;
+                let is_released = request.give_back.contains(&Hold { lane: **lane, destination });
+                all_rows_free
+                    && !is_released
+                    && free.get(DEFAULT_DESTINATION).is_some_and(|lanes| lanes.contains(lane))
+            };
+            let lanes: BTreeSet<_> =
+                free.get(name).into_iter().flatten().filter(is_free).take(capacity).copied().collect();
+            if !lanes.is_empty() {
+                wanted.insert(name.clone(), lanes);
+            }
+        }
+        Ok(wanted)
+    }
+
+    /// Takes lanes. `None`: one of them is not free after all, or somebody else is at it, so none was taken.
+    pub(super) async fn acquire(
+        &self,
+        session: &mut Session,
+        request: &LeaseRequest,
+        wanted: &Lanes,
+    ) -> Result<Option<Acquired>, Failure> {
+        let lanes: BTreeSet<_> = wanted.values().flatten().copied().collect();
+        let conflicting = if wanted.contains_key(DEFAULT_DESTINATION) {
+            Literal::raw(format!("lane IN ({})", lane_list(&lanes).as_sql()))
+        } else {
+            let default_rows = (DEFAULT_DESTINATION.to_owned(), lanes);
+            lane_condition(&wanted.clone().into_iter().chain([default_rows]).collect())
+        };
+        let values = [
+            ("relay", uuid(request.relay.0)),
+            ("conflicting", conflicting),
+            ("wanted", lane_condition(wanted)),
+        ];
+        let sql = [
+            &self.sql.lock_free_lanes,
+            &self.sql.assert_still_free,
+            &self.sql.acquire_lanes,
+            &self.sql.lane_tokens,
+        ];
+        let sql = sql.map(|statement| statement.bind(&values)).join(";");
+        let mut results = match session.query(&format!("START TRANSACTION;{sql};COMMIT")).await {
+            Ok(results) => results,
+            Err(failure)
+                if failure
+                    .code()
+                    .is_some_and(|code| code == OUT_OF_RANGE || LOCK_NOT_AVAILABLE.contains(&code)) =>
+            {
+                session.query("ROLLBACK").await?;
+                return Ok(None);
+            }
+            Err(failure) => return Err(failure),
+        };
+        if results.len() < 5 {
+            return Err(missing_result());
+        }
+        let held = results.swap_remove(4).rows;
+        let mut expired = results.swap_remove(1).rows;
+        expired.retain(|row| row.get("expired").unwrap_or(false));
+        Ok(Some(Acquired { held, expired: decode_lanes(&expired)? }))
+    }
+}

@@ -1,0 +1,34 @@
+//! Sets of rows of the lane table.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use mysql_async::Row;
+use posthaste::Lane;
+
+use crate::connection::get;
+use crate::error::Failure;
+use crate::table::value::{Literal, bytes, lane, lane_list};
+
+/// Lanes, grouped by destination.
+pub(super) type Lanes = BTreeMap<String, BTreeSet<Lane>>;
+
+pub(super) fn decode_lanes(rows: &[Row]) -> Result<Lanes, Failure> {
+    let mut lanes = Lanes::new();
+    for row in rows {
+        lanes.entry(get(row, "destination")?).or_default().insert(lane(get(row, "lane")?));
+    }
+    Ok(lanes)
+}
+
+/// The condition that a row of the table of lanes is one of these: by the whole primary key, so that no other is locked.
+pub(super) fn lane_condition(lanes: &Lanes) -> Literal {
+    let condition = |(name, lanes): (&String, &BTreeSet<Lane>)| {
+        format!(
+            "(lane IN ({}) AND destination = {})",
+            lane_list(lanes).as_sql(),
+            bytes(name.as_bytes()).as_sql()
+        )
+    };
+    let conditions: Vec<_> = lanes.iter().map(condition).collect();
+    Literal::raw(if conditions.is_empty() { "FALSE".to_owned() } else { conditions.join(" OR ") })
+}

@@ -1,0 +1,207 @@
+//! Decides which partitions to create and which to drop.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use jiff::SignedDuration;
+use jiff::civil::Date;
+
+use crate::options::Partition;
+use crate::table::value::EPOCH;
+
+const DAY: i64 = 86_400;
+
+/// Settings for partition maintenance.
+///
+/// ```
+/// use std::time::Duration;
+/// use posthaste_mysql::{Partition, PartitionPlan};
+///
+/// let plan = PartitionPlan::new(Partition::Day).retention(Some(Duration::from_hours(168)));
+/// assert_eq!(plan.lookahead, Duration::from_hours(30 * 24));
+/// ```
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct PartitionPlan {
+    /// The time range covered by each new partition.
+    pub every: Partition,
+    /// How far in advance to create partitions. Default: 30 days for daily partitions, 90 for monthly.
+    pub lookahead: Duration,
+    /// How long to keep a partition after its range ends. Default: `None`, which keeps it forever.
+    pub retention: Option<Duration>,
+    /// The name of the advisory lock that prevents concurrent runs, 1 to 64 characters. Default:
+    /// `outbox:partitions:<table>`.
+    pub lock_name: Option<String>,
+    /// Whether to split the last partition even if it holds more than 10,000 rows or 16 MiB of payloads. Producers wait
+    /// while its rows are copied. Default: `false`, which postpones the split.
+    pub allow_blocking: bool,
+}
+
+impl PartitionPlan {
+    /// Creates a default plan for daily or monthly partitions.
+    pub fn new(every: Partition) -> Self {
+        let ahead = match every {
+            Partition::Day => 30,
+            Partition::Month => 90,
+        };
+        let lookahead = Duration::from_hours(ahead * 24);
+        Self { every, lookahead, retention: None, lock_name: None, allow_blocking: false }
+    }
+
+    /// Sets how far in advance to create partitions.
+    pub fn lookahead(mut self, lookahead: Duration) -> Self {
+        self.lookahead = lookahead;
+        self
+    }
+
+    /// Sets how long to keep a partition after its range ends. `None` keeps it forever.
+    pub fn retention(mut self, retention: Option<Duration>) -> Self {
+        self.retention = retention;
+        self
+    }
+
+    /// Sets the name of the advisory lock that prevents concurrent runs.
+    pub fn lock_name(mut self, name: impl Into<String>) -> Self {
+        self.lock_name = Some(name.into());
+        self
+    }
+
+    /// Sets whether to split the last partition however long that blocks producers.
+    pub fn allow_blocking(mut self, allow: bool) -> Self {
+        self.allow_blocking = allow;
+        self
+    }
+}
+
+/// The result of one partition maintenance run. The next run retries postponed changes.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+pub struct PartitionReport {
+    /// Whether this call acquired the advisory lock. If not, it changed nothing.
+    pub ours: bool,
+    /// Partitions created.
+    pub created: Vec<String>,
+    /// Partitions dropped.
+    pub dropped: Vec<String>,
+    /// Expired partitions that contain unfinished messages. If there are any, no partition is dropped.
+    pub kept: Vec<String>,
+    /// Changes postponed because of a lock timeout, `create` or `drop`, or [`BLOCKING_SPLIT`](Self::BLOCKING_SPLIT).
+    pub postponed: Vec<String>,
+}
+
+impl PartitionReport {
+    /// The entry in [`postponed`](Self::postponed) for a split that needs [`PartitionPlan::allow_blocking`].
+    pub const BLOCKING_SPLIT: &'static str = "split";
+}
+
+/// The existing partitions of an outbox.
+#[derive(Debug, Default, PartialEq, Eq)]
+pub(super) struct Partitions {
+    /// Names and upper bounds, in ascending order. Bounds are seconds since the Unix epoch.
+    pub(super) bounded: Vec<(String, i64)>,
+    /// The name of the `MAXVALUE` partition.
+    pub(super) last: String,
+    /// The server's time.
+    pub(super) now: i64,
+}
+
+impl Partitions {
+    /// The interval of the newest bounded partition.
+    pub(super) fn interval(&self) -> Option<Partition> {
+        let (_, upper) = self.bounded.last()?;
+        let lower = self.bounded.len().checked_sub(2).map(|index| self.bounded[index].1);
+        let is_day = match lower {
+            Some(lower) => upper - lower <= DAY,
+            None => date(*upper).day() != 1,
+        };
+        Some(if is_day { Partition::Day } else { Partition::Month })
+    }
+
+    /// How far into the future the bounded partitions reach.
+    pub(super) fn lookahead(&self) -> Duration {
+        let end = self.bounded.last().map_or(self.now, |(_, upper)| self.now.max(*upper));
+        Duration::from_secs(end.abs_diff(self.now))
+    }
+
+    /// The names and upper bounds of the partitions that a plan needs and that do not exist.
+    pub(super) fn missing(&self, plan: &PartitionPlan) -> Vec<(String, i64)> {
+        let ahead = i64::try_from(plan.lookahead.as_secs()).unwrap_or(i64::MAX / 4).min(100 * 366 * DAY);
+        let last_end = self.bounded.last().map_or(i64::MIN, |(_, upper)| *upper);
+        let names: BTreeSet<_> = self.bounded.iter().map(|(name, _)| name.to_ascii_lowercase()).collect();
+        let mut missing = Vec::new();
+        let mut day = date(self.now);
+        loop {
+            let month = format!("p{:04}{:02}", day.year(), day.month());
+            let (name, last_day) = match plan.every {
+                Partition::Day => (format!("{month}{:02}", day.day()), day),
+                Partition::Month => (month, day.last_of_month()),
+            };
+            let end = last_day.duration_since(EPOCH.date()).as_secs() + DAY;
+            if end > last_end && !names.contains(&name) {
+                missing.push((name, end));
+            }
+            if end >= self.now + ahead {
+                return missing;
+            }
+            day = date(end);
+        }
+    }
+
+    /// The partitions whose range ended at least the retention period ago.
+    pub(super) fn expired(&self, plan: &PartitionPlan) -> Vec<String> {
+        let Some(retention) = plan.retention else { return Vec::new() };
+        let oldest = self.now.saturating_sub(i64::try_from(retention.as_secs()).unwrap_or(i64::MAX));
+        let expired = self.bounded.iter().take_while(|(_, upper)| *upper <= oldest);
+        expired.map(|(name, _)| name.clone()).collect()
+    }
+}
+
+/// The date in UTC of a time in seconds since the Unix epoch.
+fn date(seconds: i64) -> Date {
+    EPOCH.saturating_add(SignedDuration::from_secs(seconds)).date()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// 2024-02-28 13:00.
+    const NOW: i64 = 1_709_125_200;
+
+    fn existing(bounded: &[(&str, i64)]) -> Partitions {
+        let bounded = bounded.iter().map(|(name, upper)| ((*name).to_owned(), *upper)).collect();
+        Partitions { bounded, last: "pmax".into(), now: NOW }
+    }
+
+    #[test]
+    fn daily_partitions_cover_the_lookahead() {
+        let plan = PartitionPlan::new(Partition::Day).lookahead(Duration::from_hours(48));
+        let missing = existing(&[]).missing(&plan);
+        let expected =
+            [("p20240228", 1_709_164_800), ("p20240229", 1_709_251_200), ("p20240301", 1_709_337_600)];
+        assert_eq!(missing, expected.map(|(name, end)| (name.to_owned(), end)));
+        let some = existing(&[("p20240227", 1_709_078_400), ("p20240229", 1_709_251_200)]);
+        assert_eq!(
+            some.missing(&plan),
+            [("p20240301".to_owned(), 1_709_337_600)],
+            "only the last partition is split"
+        );
+        assert_eq!(some.interval(), Some(Partition::Month), "two days long");
+    }
+
+    #[test]
+    fn monthly_partitions_follow_the_calendar() {
+        let plan = PartitionPlan::new(Partition::Month).lookahead(Duration::from_hours(320 * 24));
+        let names: Vec<_> = existing(&[]).missing(&plan).into_iter().map(|(name, _)| name).collect();
+        assert_eq!(names.first().map(String::as_str), Some("p202402"));
+        assert_eq!(names.last().map(String::as_str), Some("p202501"));
+        assert_eq!(names.len(), 12);
+    }
+
+    #[test]
+    fn partitions_expire_after_the_retention() {
+        let plan = PartitionPlan::new(Partition::Day).retention(Some(Duration::from_hours(24)));
+        let all = existing(&[("a", NOW - 2 * DAY), ("b", NOW - DAY), ("c", NOW - DAY + 1)]);
+        assert_eq!(all.expired(&plan), ["a", "b"]);
+        assert_eq!(all.expired(&plan.retention(None)), Vec::<String>::new());
+    }
+}

@@ -1,0 +1,158 @@
+//! Operators' changes to batches of messages.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use posthaste::ops::store::{Target, unsupported};
+use posthaste::ops::{Action, CANCELLED};
+use posthaste::{Error, Lane, Waker};
+use uuid::Uuid;
+
+use crate::connection::{Purpose, Session, get, get_uuid};
+use crate::error::{DEADLOCK, Failure, MAX_ATTEMPTS, WITHOUT_CHECKS};
+use crate::lease::Leaser;
+use crate::table::Table;
+use crate::table::sql::statements;
+use crate::table::value::{Literal, int, lane, lane_list, list, primary_key, text};
+
+/// How many lanes get a new revision in one round trip.
+const LANES_PER_ROUND_TRIP: usize = 32;
+
+statements! {
+    struct Sql { lock_lanes, lock_rows, cancel, retry, replay, redrive, discard, delete_processed, fence_old_relays }
+}
+
+#[derive(Clone, Copy)]
+pub(super) enum Change {
+    Redrive,
+    Discard,
+    /// Deletes as a discard does, and waits for no lock on a row.
+    Purge,
+    Cancel,
+    Retry,
+    Replay,
+    DeleteProcessed,
+}
+
+pub(crate) struct Repairer {
+    table: Arc<Table>,
+    sql: Sql,
+    waker: Waker,
+}
+
+impl Repairer {
+    pub(crate) fn new(table: &Arc<Table>, waker: &Waker) -> Self {
+        Self { table: table.clone(), sql: Sql::new(&table.name), waker: waker.clone() }
+    }
+
+    pub(crate) async fn repair(&self, action: Action, targets: &[Target]) -> Result<u64, Error> {
+        let change = match action {
+            Action::Cancel => Change::Cancel,
+            Action::Retry => Change::Retry,
+            Action::Replay => Change::Replay,
+            Action::Redrive => Change::Redrive,
+            Action::Discard => Change::Discard,
+            Action::Purge => Change::DeleteProcessed,
+            _ => return Err(unsupported(action.as_str())),
+        };
+        let batch: Vec<_> = targets.iter().map(|target| (*target.id.as_uuid(), target.lane)).collect();
+        self.change_batch("changing messages", &batch, &Literal::raw("TRUE".to_owned()), change).await
+    }
+
+    /// Increments each lane's revision in its own transaction, which holds no lock while it waits and so cannot deadlock.
+    pub(crate) async fn end_backoff(&self, leaser: &Leaser) -> Result<(), Error> {
+        let operation = "ending backoffs";
+        let total = leaser.lane_count(operation).await?;
+        let revise = |lane: u16| self.table.sql.bump_revisions.bind(&[("lanes", list([int(lane)]))]);
+        for statements in (0..total).map(revise).collect::<Vec<_>>().chunks(LANES_PER_ROUND_TRIP) {
+            self.table.execute(Purpose::Other, operation, &statements.join(";")).await?;
+        }
+        self.waker.wake();
+        Ok(())
+    }
+
+    /// Applies a change, in one transaction, to those rows of a batch that meet a condition. Returns their number.
+    pub(super) async fn change_batch(
+        &self,
+        operation: &str,
+        batch: &[(Uuid, Lane)],
+        condition: &Literal,
+        change: Change,
+    ) -> Result<u64, Error> {
+        if batch.is_empty() {
+            return Ok(0);
+        }
+        let mut attempts = 0;
+        loop {
+            attempts += 1;
+            let mut session = self.table.session(Purpose::Other, operation).await?;
+            let changed = self.change_in(&mut session, batch, condition, change).await;
+            match session.finish(changed).await {
+                Err(failure) if failure.code() == Some(DEADLOCK) && attempts < MAX_ATTEMPTS => {}
+                changed => {
+                    self.waker.wake();
+                    return changed.map_err(|failure| self.table.error(operation, failure));
+                }
+            }
+        }
+    }
+
+    /// Locks the lanes, then the rows, as a settle does, and changes the rows that are still eligible.
+    async fn change_in(
+        &self,
+        session: &mut Session,
+        batch: &[(Uuid, Lane)],
+        condition: &Literal,
+        change: Change,
+    ) -> Result<u64, Failure> {
+        let (eligible, statement) = match change {
+            Change::Redrive => ("t.status = -1", &self.sql.redrive),
+            Change::Discard | Change::Purge => ("t.status = -1", &self.sql.discard),
+            Change::Cancel => ("t.status = 0", &self.sql.cancel),
+            Change::Retry => ("t.status = 0 AND t.next_attempt_at > NOW(6)", &self.sql.retry),
+            Change::Replay => ("t.status = 1", &self.sql.replay),
+            Change::DeleteProcessed => ("t.status = 1", &self.sql.delete_processed),
+        };
+        let affects_relays = !matches!(change, Change::DeleteProcessed);
+        let lanes: BTreeSet<_> = batch.iter().map(|(_, lane)| *lane).filter(|_| affects_relays).collect();
+        let lock_lanes = self.sql.lock_lanes.bind(&[("lanes", lane_list(&lanes))]);
+        let rows = list(batch.iter().map(|(id, _)| primary_key(*id)));
+        let skip = if matches!(change, Change::Purge) { "SKIP LOCKED" } else { "" };
+        let skip = Literal::raw(skip.to_owned());
+        let eligible = Literal::raw(eligible.to_owned());
+        let values =
+            [("rows", rows), ("eligible", eligible), ("condition", condition.clone()), ("skip", skip)];
+        let lock_rows = self.sql.lock_rows.bind(&values);
+        let locked = session.rows_at(&format!("START TRANSACTION;{lock_lanes};{lock_rows}"), 2).await?;
+        let (mut ids, mut revised, mut fenced) = (Vec::new(), BTreeSet::new(), BTreeSet::new());
+        for locked in &locked {
+            ids.push(get_uuid(locked, "id")?);
+            let lane = lane(get(locked, "lane")?);
+            if !matches!(change, Change::Discard | Change::Purge | Change::DeleteProcessed)
+                || get::<bool>(locked, "parks")?
+            {
+                revised.insert(lane);
+            }
+            if matches!(change, Change::Cancel) && !get::<bool>(locked, "waits")? {
+                fenced.insert(lane);
+            }
+        }
+        if ids.is_empty() {
+            session.query("COMMIT").await?;
+            return Ok(0);
+        }
+        let change = statement
+            .bind(&[("rows", list(ids.iter().map(|id| primary_key(*id)))), ("error", text(CANCELLED))]);
+        let mut revise = self.table.sql.bump_revisions.bind(&[("lanes", lane_list(&revised))]);
+        if !fenced.is_empty() {
+            revise = format!("{revise};{}", self.sql.fence_old_relays.bind(&[("lanes", lane_list(&fenced))]));
+        }
+        let results = match session.query(&format!("{change};{revise};COMMIT")).await {
+            Err(failure) if failure.is_invalid_stored_json() => {
+                session.query(&format!("{WITHOUT_CHECKS}{change};{revise};COMMIT")).await?
+            }
+            results => results?,
+        };
+        Ok(results.first().map_or(0, |result| result.affected))
+    }
+}

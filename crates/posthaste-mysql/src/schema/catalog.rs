@@ -1,0 +1,118 @@
+//! Reads the definitions of an outbox's tables from `information_schema`, and rejects unusable tables.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use posthaste::dialect::MySqlTable;
+use posthaste::{Error, ErrorKind};
+
+use crate::connection::{Purpose, Session, get};
+use crate::error::Failure;
+use crate::schema::layout::{self, Definition};
+use crate::table::Table;
+use crate::table::sql::statements;
+use crate::table::value::{list, text};
+
+/// The side tables, each with a column by which it is told from a table of somebody else's.
+const SIDE_TABLES: [(&str, &str); 6] = [
+    ("migrations", "version"),
+    ("lane", "token"),
+    ("relay", "leased_until"),
+    ("destination", "number"),
+    ("key", "idempotency_key"),
+    ("inbox", "message_id"),
+];
+
+statements! { struct Sql { table_status, table_engines, columns } }
+
+pub(crate) struct Catalog {
+    table: Arc<Table>,
+    sql: Sql,
+}
+
+impl Catalog {
+    pub(crate) fn new(table: &Arc<Table>) -> Self {
+        Self { table: table.clone(), sql: Sql::new(&table.name) }
+    }
+
+    /// The query that lists the columns of a side table, or of the outbox itself for an empty suffix.
+    pub(crate) fn columns_sql(&self, suffix: &str) -> String {
+        self.sql.columns.bind(&self.table.catalog_name(suffix))
+    }
+
+    /// Runs [`check_table`](Self::check_table) on a pooled connection.
+    pub(crate) async fn check(&self, operation: &str) -> Result<(), Error> {
+        let mut session = self.table.session(Purpose::Other, operation).await?;
+        let checked = self.check_table(&mut session).await;
+        self.table.finish(session, operation, checked).await
+    }
+
+    /// Refuses a table that is there and cannot be worked with.
+    pub(crate) async fn check_table(&self, session: &mut Session) -> Result<(), Failure> {
+        self.side_tables(session).await?;
+        let Some(definition) = self.definition(session).await? else { return Ok(()) };
+        Ok(definition.check(&self.table.name)?)
+    }
+
+    /// What stands under the outbox's name.
+    pub(super) async fn definition(&self, session: &mut Session) -> Result<Option<Definition>, Failure> {
+        let status = self.sql.table_status.bind(&self.table.catalog_name(""));
+        let mut results = Vec::new();
+        for sql in [status, self.columns_sql(""), self.table.indexes_sql()] {
+            results.push(session.rows(&sql).await?);
+        }
+        let Some(table) = results[0].first() else { return Ok(None) };
+        let pairs = |rows: &[mysql_async::Row], second: &str| {
+            rows.iter()
+                .map(|row| Ok((get(row, "name")?, get(row, second)?)))
+                .collect::<Result<Vec<_>, Failure>>()
+        };
+        Ok(Some(Definition {
+            engine: get::<Option<String>>(table, "engine")?.unwrap_or_default(),
+            is_partitioned_mariadb: session.server().is_mariadb
+                && get::<Option<bool>>(table, "partitioned")?.unwrap_or_default(),
+            columns: pairs(&results[1], "type")?,
+            indexes: pairs(&results[2], "columns")?,
+        }))
+    }
+
+    /// The names of the side tables that are there. Each must be of an engine that knows transactions and locks of rows.
+    pub(super) async fn side_tables(&self, session: &mut Session) -> Result<BTreeSet<String>, Failure> {
+        let names = SIDE_TABLES.map(|(suffix, _)| self.table.name.derived(suffix));
+        let tables = list(names.iter().map(|name| text(name)));
+        let sql =
+            self.sql.table_engines.bind(&[("database", text(&self.table.database)), ("tables", tables)]);
+        let mut existing = BTreeSet::new();
+        for row in session.rows(&sql).await? {
+            let (name, engine): (String, Option<String>) = (get(&row, "name")?, get(&row, "engine")?);
+            layout::check_engine(&MySqlTable::quote(&name), engine.as_deref().unwrap_or_default())?;
+            existing.insert(name);
+        }
+        Ok(existing)
+    }
+
+    /// Refuses side tables that are not ours, before a migration stumbles over them.
+    pub(super) async fn check_side_tables(
+        &self,
+        session: &mut Session,
+        existing: &BTreeSet<String>,
+    ) -> Result<(), Failure> {
+        for (suffix, column) in SIDE_TABLES {
+            let name = self.table.name.derived(suffix);
+            if existing.contains(&name) {
+                let columns = session.rows(&self.columns_sql(suffix)).await?;
+                if !columns.iter().any(|row| get::<String>(row, "name").is_ok_and(|it| it == column)) {
+                    return Err(foreign_side_table(&name).into());
+                }
+            }
+        }
+        Ok(())
+    }
+}
+
+/// A side table of somebody else's.
+pub(super) fn foreign_side_table(name: &str) -> Error {
+    let name = MySqlTable::quote(name);
+    let text = format!("{name} was not created by posthaste; choose another name");
+    Error::new(ErrorKind::ForeignTable, text)
+}

@@ -1,0 +1,58 @@
+//! The relay's interface to the store.
+
+use async_trait::async_trait;
+use posthaste::dialect::{Selection, refused_outcome};
+use posthaste::{
+    BeginAttempt, Error, FetchRequest, Fetched, LeaseRequest, Leases, Page, ReadRequest, RelayId,
+    RelayReport, SettleReport, SettleRequest, Store, UpkeepReport, UpkeepRequest,
+};
+
+use crate::store::handle::MySqlStore;
+
+#[async_trait]
+impl Store for MySqlStore {
+    async fn lease(&self, request: &LeaseRequest) -> Result<Leases, Error> {
+        self.0.leaser.lease(request, None).await
+    }
+
+    async fn renew(&self, request: &LeaseRequest, report: &RelayReport) -> Result<Leases, Error> {
+        self.0.leaser.lease(request, Some(report)).await
+    }
+
+    async fn leave(&self, relay: RelayId) -> Result<(), Error> {
+        self.0.leaser.leave(relay).await
+    }
+
+    async fn read(&self, request: &ReadRequest) -> Result<Page, Error> {
+        Ok(self.0.reader.fetch(&Selection::read(request)).await?.page)
+    }
+
+    async fn fetch(&self, request: &FetchRequest) -> Result<Fetched, Error> {
+        self.0.reader.fetch(&Selection::fetch(request)).await
+    }
+
+    async fn begin_attempt(&self, attempt: &BeginAttempt) -> Result<bool, Error> {
+        self.0.settler.begin_attempt(attempt).await.map_err(refused_outcome)
+    }
+
+    async fn settle(&self, request: &SettleRequest) -> Result<SettleReport, Error> {
+        self.0.settler.settle(request).await.map_err(refused_outcome)
+    }
+
+    async fn upkeep(&self, request: &UpkeepRequest) -> Result<UpkeepReport, Error> {
+        self.0.maintenance.run(request).await
+    }
+
+    async fn paused(&self) -> Result<Vec<String>, Error> {
+        self.0.leaser.paused().await
+    }
+
+    /// Does nothing: MySQL has no way to call another connection.
+    async fn set_idle(&self, _relay: RelayId, _idle: bool) -> Result<(), Error> {
+        Ok(())
+    }
+
+    async fn rung(&self) {
+        self.0.waker.woken().await;
+    }
+}
