@@ -1,18 +1,18 @@
-//! What the driver reports, as [`Error`]: by error number, never by text.
+//! Maps the driver's errors to [`Error`], by error number and never by text.
 
 use mysql_async::{DriverError, Error as Driver, IoError};
 use posthaste::dialect::{mysql_breaks_connection, mysql_error};
 use posthaste::driver::DriverError as Reported;
 use posthaste::{Error, ErrorKind};
 
-/// Why a step did not succeed.
+/// A failed database call, before it is mapped to the public error type.
 #[derive(Debug)]
 pub(crate) enum Failure {
     /// The driver or the server reported an error.
     Driver(Driver),
-    /// It took longer than it may.
+    /// The time limit expired.
     TimedOut,
-    /// It is an error of this crate already.
+    /// An error that needs no mapping.
     Mapped(Error),
 }
 
@@ -29,8 +29,8 @@ impl From<Error> for Failure {
 }
 
 impl Failure {
-    /// As an error of the public interface. `doing` says what failed, as in "settling"; `grants` which rights that
-    /// needs.
+    /// Converts to the public error type. `operation` names what failed, such as "settling", and `grants` the
+    /// privileges that it needs.
     pub(crate) fn into_error(self, operation: &str, grants: &str) -> Error {
         match self {
             Self::Driver(error) => map(operation, grants, error),
@@ -42,7 +42,7 @@ impl Failure {
         }
     }
 
-    /// Whether a connection on which this happened should not be used any more.
+    /// Whether the connection must be closed after this failure.
     pub(crate) fn is_fatal(&self) -> bool {
         match self {
             Self::Mapped(_) => false,
@@ -66,7 +66,7 @@ impl Failure {
             if error.code == 4025 && [".payload`", ".headers`"].iter().any(|name| error.message.contains(name)))
     }
 
-    /// The number of the server's error.
+    /// The server's error number.
     pub(crate) fn code(&self) -> Option<u16> {
         match self {
             Self::Driver(Driver::Server(error)) => Some(error.code),
@@ -83,12 +83,12 @@ const STATEMENT_BINLOG: u16 = 1665;
 pub(crate) const DEADLOCK: u16 = 1213;
 /// Maximum number of attempts at a transaction that ends in a deadlock.
 pub(crate) const MAX_ATTEMPTS: usize = 4;
-/// What the fence fails with.
+/// The error with which `fence.sql` and `assert_still_free.sql` abort a round trip.
 pub(crate) const OUT_OF_RANGE: u16 = 1690;
-/// A lock that is not waited for: 3572 on MySQL, 1205 on MariaDB.
+/// The error of `NOWAIT`: 3572 on MySQL, 1205 on MariaDB.
 pub(crate) const LOCK_NOT_AVAILABLE: [u16; 2] = [3572, 1205];
 
-/// Maps an error of the driver. What the driver itself says of TLS is told apart here, all else by the core.
+/// Maps a driver error. I/O, TLS and trigger errors are classified here, and all others by the core crate.
 fn map(operation: &str, grants: &str, source: Driver) -> Error {
     let (kind, text) = match &source {
         Driver::Io(IoError::Io(error)) => {
@@ -100,7 +100,7 @@ fn map(operation: &str, grants: &str, source: Driver) -> Error {
         Driver::Driver(DriverError::NoClientSslFlagFromServer) => {
             (ErrorKind::InvalidInput, "the server offers no TLS, which ssl-mode requires".to_owned())
         }
-        // A trigger chooses its error number, so that says nothing about the server.
+        // A trigger chooses its own error number, so the number does not indicate the server's state.
         Driver::Server(error) if error.state.starts_with("45") => {
             let refused = mysql_error(operation, grants, source.into());
             return Error::new(ErrorKind::Database, refused.to_string());

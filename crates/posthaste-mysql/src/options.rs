@@ -138,7 +138,7 @@ impl MySqlOptions {
 }
 
 impl fmt::Debug for MySqlOptions {
-    /// Leaves the URL out, which may hold a password.
+    /// Omits the URL, which may contain a password.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("MySqlOptions")
             .field("table", &self.table)

@@ -1,4 +1,4 @@
-//! Opens a connection, with or without TLS as `ssl-mode` says.
+//! Opens a driver connection, with or without TLS according to `ssl-mode`.
 
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
@@ -12,7 +12,7 @@ use super::tunnel;
 use crate::connection::target::Target;
 use crate::error::Failure;
 
-/// Also the answer to a plaintext login of a user with `REQUIRE SSL`.
+/// Also returned for a plaintext login of a user with `REQUIRE SSL`.
 const ACCESS_DENIED: u16 = 1045;
 const SECURE_TRANSPORT_REQUIRED: u16 = 3159;
 

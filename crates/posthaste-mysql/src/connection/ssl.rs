@@ -92,7 +92,7 @@ pub(crate) fn configure(parameters: &mut Parameters, is_local: bool) -> Result<(
     }
     options.verification = match mode {
         VerifyCa if options.ca_file.is_some() => Verification::Chain,
-        // Anybody can get a certificate from a public CA, so only the name proves anything.
+        // Anyone can get a certificate from a public CA, so the host name must be verified too.
         VerifyCa | VerifyIdentity => Verification::Full,
         Disabled | OnDemand | Preferred | Required => Verification::None,
     };

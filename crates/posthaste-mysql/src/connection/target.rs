@@ -1,4 +1,4 @@
-//! A MySQL URL or Go DSN, interpreted.
+//! Interprets a MySQL URL or Go DSN.
 
 use std::fmt;
 use std::net::IpAddr;
@@ -73,11 +73,11 @@ impl Target {
             .pass(parameters.take("password").or_else(|| std::env::var("MYSQL_PWD").ok()))
             .db_name(Some(&database))
             .enable_cleartext_plugin(cleartext)
-            // Left to itself, the driver would leave the connection it was given for a Unix socket.
+            // By default the driver would switch from the given address to a Unix socket.
             .prefer_socket(false)
             .tcp_keepalive(Some(Duration::from_secs(30)))
             .tcp_nodelay(true)
-            // Rows that a settle finds count, whether it changes them or not.
+            // A settle counts the rows that it matches, whether or not it changes them.
             .client_found_rows(true)
             // A stored row can be larger than the server's current limit, which applies only to what it receives.
             .max_allowed_packet(Some(1 << 30));
@@ -177,7 +177,7 @@ mod tests {
             "mysql://ann:Geh3im@db.example:3311/shop?ssl-mode=REQUIRED",
             "mariadb://us%40er:Geh3im@[::1]/d?socket=%2Ftmp%2Fs&ssl-mode=verify_ca&ssl-ca=/no/such/file",
         ];
-        // Damage may have put it where the name of an option stands, which may be quoted.
+        // A mutation may have moved the password to the position of an option name, which errors may quote.
         let is_in_userinfo = |url: &str| {
             url.matches("Geh3im").count() == 1
                 && url.split('?').next().is_some_and(|authority| authority.contains(":Geh3im@"))

@@ -1,9 +1,9 @@
-//! TLS with our own configuration, for what the driver's cannot do.
+//! A TLS tunnel, for configurations that the driver does not support.
 //!
 //! `mysql_async` takes neither a certificate verifier nor a stream. It always checks the host name, rejects the
 //! certificates that MySQL generates for itself, and does not encrypt Unix sockets. On a socket it does send the TLS
-//! request, though, and then continues in plaintext. So the driver connects to a single-use socket in this process,
-//! and this module does the handshake with the server and copies bytes in both directions.
+//! request, though, and then continues in plaintext. So the driver connects to a single-use socket in this process, and
+//! this module does the handshake with the server and copies bytes in both directions.
 
 use std::io;
 
@@ -37,7 +37,7 @@ where
         let mut driver = socket.accept().await?;
         driver.write_all(&read_packet(&mut server).await?).await?;
         let request = read_packet(&mut driver).await?;
-        // Anything else could be a login, which must not leave unencrypted.
+        // Anything else could be a login, which must not be sent unencrypted.
         if request.len() != TLS_REQUEST_BYTES {
             return Err(io::Error::other("the MySQL driver did not request TLS").into());
         }

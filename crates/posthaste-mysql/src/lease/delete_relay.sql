@@ -1,2 +1,2 @@
--- Removes the relay from the table of relays.
+-- Removes the relay from the relay table, which ends its lease.
 DELETE FROM {outbox_relay} WHERE id = :relay

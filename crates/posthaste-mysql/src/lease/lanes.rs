@@ -20,7 +20,8 @@ pub(super) fn decode_lanes(rows: &[Row]) -> Result<Lanes, Failure> {
     Ok(lanes)
 }
 
-/// The condition that a row of the table of lanes is one of these: by the whole primary key, so that no other is locked.
+/// The condition that a row of the lane table is in the set. It uses the full primary key, so that no other row is
+/// locked.
 pub(super) fn lane_condition(lanes: &Lanes) -> Literal {
     let condition = |(name, lanes): (&String, &BTreeSet<Lane>)| {
         format!(

@@ -1,4 +1,4 @@
-//! Renews and ends a relay's lease, and reads what relays and operators have published for relays.
+//! Renews and ends a relay's lease, and reads relay reports and paused destinations.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -23,7 +23,7 @@ use crate::table::value::{bytes, duration, int, lane, list, lossy, micros, null,
 
 const UNKNOWN_COLUMN: u16 = 1054;
 const OPERATION: &str = "renewing the lease";
-/// The most characters of a relay's name that are kept.
+/// Maximum length of a relay's stored name.
 const MAX_NAME_CHARS: usize = 1_000;
 
 statements! {
@@ -70,8 +70,8 @@ impl Leaser {
         self.may_share_lanes.clone()
     }
 
-    /// Renews the lease, and takes free lanes: two transactions, each of one round trip, so that no lock of theirs waits for
-    /// this process. Before each go reads that lock nothing.
+    /// Renews the lease and acquires free lanes. Each is a transaction of one round trip, so no lock is held while the
+    /// server waits for this process. The reads that prepare each transaction keep no locks.
     pub(crate) async fn lease(
         &self,
         request: &LeaseRequest,
@@ -141,7 +141,7 @@ impl Leaser {
         Ok(Leases { lanes, shares: state.quota.shares, total: state.total })
     }
 
-    /// Looks at what a renewal has to know, and notes destinations that no relay served before.
+    /// Reads the state that a renewal needs, and registers destinations that no relay has served before.
     async fn load_state(
         &self,
         session: &mut Session,
@@ -183,7 +183,7 @@ impl Leaser {
         Ok(LeaseState { own, quota, total, has_reports })
     }
 
-    /// Gives everything back.
+    /// Ends the lease, and releases all of the relay's lanes.
     pub(crate) async fn leave(&self, relay: RelayId) -> Result<(), Error> {
         let operation = "releasing lanes";
         let mut attempts = 0;
@@ -209,7 +209,7 @@ impl Leaser {
         Ok(())
     }
 
-    /// The names of the destinations that are paused. It shares the connection of leases, which nothing holds up for long.
+    /// The names of the paused destinations. It uses the lease connection, which is never busy for long.
     pub(crate) async fn paused(&self) -> Result<Vec<String>, Error> {
         let operation = "reading paused destinations";
         let rows = self.table.query(Purpose::Lease, operation, &self.sql.paused_destinations.text()).await?;
@@ -231,7 +231,7 @@ impl Leaser {
     }
 }
 
-/// What of its own a relay gives back.
+/// The lanes that the request releases and that the relay holds.
 fn lanes_to_release(request: &LeaseRequest, own: &Lanes) -> Lanes {
     let mut lanes = Lanes::new();
     for hold in &request.give_back {

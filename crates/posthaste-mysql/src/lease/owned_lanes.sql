@@ -1,3 +1,3 @@
--- Which lanes the relay seems to hold. Locks nothing: the next statement locks these by the primary key, in order, so that
--- no scan ever waits for the lanes of others.
+-- The lanes that the relay appears to hold. Locks nothing: a later statement locks them by primary key, in order, so
+-- that no scan ever waits for other relays' lanes.
 SELECT lane, destination FROM {outbox_lane} WHERE owner = :relay AND lane >= 0

@@ -1,2 +1,2 @@
--- Which of these destinations a relay served before.
+-- Those of the destinations that are registered.
 SELECT name FROM {outbox_destination} WHERE name IN (:names)

@@ -1,4 +1,4 @@
-//! Cleaning up an outbox by itself, without a relay: by a role that may read and delete, and nothing else.
+//! Retention cleanup without a relay, for a role that may only read and delete.
 
 use std::time::Duration;
 
@@ -10,9 +10,9 @@ use crate::maintenance::lock::{check_lock_name, release_lock, take_lock};
 use crate::maintenance::retention::{DEAD, Deleter, PROCESSED};
 use crate::table::Table;
 
-/// How many messages a pass deletes at most, if nothing is said.
+/// The default maximum number of messages to delete per pass.
 const DEFAULT_LIMIT: usize = 10_000;
-/// How long a pass may take.
+/// The time limit for one pass.
 const MAX_DURATION: Duration = Duration::from_hours(1);
 const OPERATION: &str = "cleaning up";
 

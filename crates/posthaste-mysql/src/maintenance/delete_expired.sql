@@ -1,6 +1,6 @@
--- Deletes what settled_rows.sql found, if it is still so. Rows that somebody has locked are left for the next time: a DELETE
--- waits for locks, a SELECT need not. The LIMIT, which is above the size of a batch, keeps MySQL from merging the two: with
--- a single row it would then lock `o` first, and wait.
+-- Deletes the rows that settled_rows.sql found, if they are still settled and expired. Locked rows are left for the
+-- next run: a DELETE waits for locks, but a SELECT can skip them. The LIMIT, which exceeds the batch size, keeps MySQL
+-- from merging the two. With a single row it would otherwise lock `o` first, and wait.
 DELETE o FROM (
     SELECT t.id, t.created_ts FROM {outbox} t FORCE INDEX (PRIMARY)
     WHERE (t.id, t.created_ts) IN (:rows) AND t.status = :status

@@ -1,4 +1,4 @@
--- Deletes entries of the inbox by primary key, but for those that somebody has locked, as delete_expired.sql does.
+-- Deletes inbox entries by primary key, skipping locked rows as delete_expired.sql does.
 DELETE i FROM (
     SELECT t.consumer, t.message_id FROM {outbox_inbox} t FORCE INDEX (PRIMARY)
     WHERE (t.consumer, t.message_id) IN (:entries) AND t.seen_at < NOW(6) - INTERVAL :age MICROSECOND

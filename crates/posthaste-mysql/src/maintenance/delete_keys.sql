@@ -1,4 +1,4 @@
--- Deletes idempotency keys by primary key, but for those that somebody has locked, as delete_expired.sql does.
+-- Deletes idempotency keys by primary key, skipping locked rows as delete_expired.sql does.
 DELETE k FROM (
     SELECT t.idempotency_key FROM {outbox_key} t FORCE INDEX (PRIMARY)
     WHERE t.idempotency_key IN (:keys) AND t.created_at < NOW(6) - INTERVAL :age MICROSECOND

@@ -16,13 +16,14 @@ pub(super) fn check_lock_name(name: &str) -> Result<(), Error> {
     Err(Error::new(ErrorKind::InvalidInput, text))
 }
 
-/// Takes a lock that ends with the connection, unless somebody has it.
+/// Tries to take a lock that lasts until the connection closes. Returns `false` if another session holds it.
 pub(super) async fn take_lock(session: &mut Session, name: &str) -> Result<bool, Failure> {
     let lock = format!("SELECT GET_LOCK({}, 0) AS locked", text(name).as_sql());
     Ok(first::<Option<i64>>(&session.rows(&lock).await?, "locked")? == Some(1))
 }
 
-/// Releases the lock and closes the session. Closing alone releases it a moment later, when the next call may have found it taken.
+/// Releases the lock and closes the session. Closing alone releases it a moment later, so the next call could find it
+/// taken.
 pub(super) async fn release_lock(mut session: Session, name: &str) {
     let release = format!("DO RELEASE_LOCK({})", text(name).as_sql());
     // If this fails, the lock ends with the connection.

@@ -16,11 +16,10 @@ use crate::table::value::{Literal, after_id, bytes, int, limit, list, micros, pr
 
 const OPERATION: &str = "tidying up";
 const PURGING: &str = "purging";
-/// How many rows are looked at for each that may be deleted.
+/// How many rows are examined for each row that may be deleted.
 const SCAN_FACTOR: usize = 4;
 /// How many rows one step of [`Deleter::purge_all`] examines.
 const SCAN_LIMIT: usize = 2_000;
-/// How many rows one statement deletes.
 const MAX_ROWS_PER_STATEMENT: usize = 500;
 pub(super) const PROCESSED: i8 = 1;
 pub(super) const DEAD: i8 = -1;
@@ -32,11 +31,11 @@ statements! {
     }
 }
 
-/// A stretch of settled rows that was looked through.
+/// A scanned range of settled rows.
 struct SettledRange {
-    /// Those that are old enough, and whether each parks its key.
+    /// The expired rows, and whether each parks its key.
     expired: Vec<(Uuid, bool)>,
-    /// The last that was looked at, unless there is nothing behind it.
+    /// The last row examined, or `None` at the end of the table.
     last: Option<Uuid>,
 }
 
@@ -62,7 +61,7 @@ impl Retention for Deleter {
         let SettledRange { expired, last } = self.scan(PROCESSED, after, older_than, scan_limit).await?;
         let ids: Vec<_> = expired.iter().map(|(id, _)| *id).collect();
         let deleted = self.delete_settled(PROCESSED, &ids, older_than, max_rows).await?;
-        // Where the limit cuts it short, the walk goes on behind what was tried.
+        // If the limit was reached first, the next scan continues after the last row tried.
         let tried = &ids[..deleted.rows + deleted.locked];
         Ok((deleted, if tried.len() < ids.len() { tried.last().copied() } else { last }))
     }
@@ -125,7 +124,7 @@ impl Deleter {
         Ok(deleted)
     }
 
-    /// Looks through settled rows behind an id.
+    /// Examines up to `max_rows` settled rows after an id.
     async fn scan(
         &self,
         status: i8,
@@ -152,8 +151,8 @@ impl Deleter {
         Ok(range)
     }
 
-    /// Deletes up to `most` settled rows by primary key, in small transactions, if they are still settled and old enough.
-    /// Locked rows do not use up the limit.
+    /// Deletes up to `max_rows` rows by primary key, in small transactions, if they are still settled and expired.
+    /// Locked rows do not count towards the limit.
     async fn delete_settled(
         &self,
         status: i8,
@@ -175,7 +174,7 @@ impl Deleter {
         Ok(deleted)
     }
 
-    /// Runs a statement that deletes those of `expired` rows that are not locked.
+    /// Runs a statement that deletes up to `expired` rows, skipping locked ones.
     async fn delete(&self, expired: usize, sql: &str) -> Result<Deleted, Error> {
         let rows = self.table.execute(Purpose::Other, PURGING, sql).await?;
         Ok(Deleted::out_of(expired, usize::try_from(rows).unwrap_or(expired).min(expired)))

@@ -15,7 +15,7 @@ use crate::table::Table;
 use crate::table::sql::statements;
 use crate::table::value::{Literal, after_id, lane, limit, list, lossy, micros, uuid};
 
-/// How many rows a page of a walk has, and so how many are mended in one transaction.
+/// The number of rows in a page, and so the most that one transaction changes.
 const PAGE_SIZE: usize = 500;
 
 statements! { struct Sql { dead_letters } }
@@ -45,7 +45,7 @@ impl DeadLetters {
         self.change_selection("discarding", selection, mode, Change::Discard).await
     }
 
-    /// Deletes dead rows that were given up longer ago than an age.
+    /// Deletes up to `max_rows` messages that were dead-lettered more than `older_than` ago.
     pub(crate) async fn purge(&self, older_than: Duration, max_rows: usize) -> Result<Deleted, Error> {
         let age = micros(older_than);
         let condition = Literal::raw(format!(
@@ -72,7 +72,7 @@ impl DeadLetters {
         Ok(self.change_matching(operation, &condition, glob, mode, change).await?.0)
     }
 
-    /// Returns how many rows were changed, and how many were tried.
+    /// Changes the matching dead letters, oldest first. Returns how many were changed, and how many were tried.
     async fn change_matching(
         &self,
         operation: &str,
@@ -100,7 +100,7 @@ impl DeadLetters {
                 }
             };
             let Some(last) = last.filter(|_| !is_truncated) else {
-                // Somebody else may have mended some of the page: go on behind it.
+                // Another session may have changed some of these rows, so continue after the last one tried.
                 match dead.last().filter(|_| is_truncated && changed < max_rows) {
                     Some(dead) => after = dead.id,
                     None => break,
@@ -112,7 +112,7 @@ impl DeadLetters {
         Ok((changed, tried))
     }
 
-    /// A page of dead rows that match, and the last one looked at unless there are no more.
+    /// The matching rows of one page, and the last row examined unless there are no more.
     async fn page(
         &self,
         operation: &str,

@@ -1,4 +1,4 @@
--- The destinations, with their live relays and the lanes that these hold for each.
+-- The destinations, each with its number of live relays and of lanes that they hold for it.
 SELECT d.name, TIMESTAMPDIFF(MICROSECOND, d.paused_at, NOW(6)) AS paused_for,
        (SELECT COUNT(*) FROM {outbox_relay} r WHERE r.leased_until > NOW(6) AND FIND_IN_SET(d.name, r.destinations)) AS relays,
        (SELECT COUNT(*) FROM {outbox_lane} l WHERE l.destination = d.name AND l.lane >= 0

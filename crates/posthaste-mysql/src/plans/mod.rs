@@ -1,4 +1,4 @@
-//! Every hot statement takes its index, whatever the table holds and whatever the statistics say of it.
+//! Checks that every hot statement uses its index, regardless of the table's contents and statistics.
 #![allow(clippy::unwrap_used, reason = "a test may panic")]
 
 use mysql_async::prelude::Queryable;
@@ -130,7 +130,7 @@ fn statements(order: Order) -> Vec<(&'static str, String, &'static [&'static str
     all
 }
 
-/// Whether a statement locks what it looks at.
+/// Whether a statement locks the rows that it examines.
 fn locks(name: &str) -> bool {
     [
         "mark_processed",
@@ -159,8 +159,8 @@ async fn check(conn: &mut Conn, order: Order, state: &str) {
             };
             seen += 1;
             let (access, key) = (text(row, "type").unwrap_or_default(), text(row, "key").unwrap_or_default());
-            // A walk along the primary key is what a list of everything is. And where a table is empty this very moment (the
-            // server counts rows as they come), a read may as well walk the index that it is told to take.
+            // Listing everything is a scan of the primary key. And if the table is empty at this moment (the server
+            // keeps its row count current), a read may as well scan the whole forced index.
             let may_scan = name == "list" || (state == "an empty" && !locks(name));
             let is_sound = ["range", "ref", "eq_ref", "const"].contains(&access.as_str())
                 || (may_scan && access == "index");
@@ -174,7 +174,7 @@ async fn check(conn: &mut Conn, order: Order, state: &str) {
                 "{version}, {state}: {name} {extra}"
             );
         }
-        // Where the optimizer sees at once that there is nothing, it has no plan.
+        // There is no plan if the optimizer can tell that no row matches.
         assert!(seen > 0 || state == "an empty", "{version}, {state} table: {name} has no plan: {plan:?}");
     }
 }
@@ -213,7 +213,7 @@ async fn hot_statements_use_their_indexes_on_empty_and_full_tables() {
         check(&mut conn, order, "an unanalyzed").await;
         conn.query_drop("ANALYZE TABLE outbox").await.unwrap();
         check(&mut conn, order, "a small").await;
-        // Each server has a name of its own for it.
+        // MySQL and MariaDB have different names for this limit.
         conn.query_drop("SET SESSION cte_max_recursion_depth = 1000000").await.ok();
         conn.query_drop("SET SESSION max_recursive_iterations = 1000000").await.ok();
         conn.query_drop(

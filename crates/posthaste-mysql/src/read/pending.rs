@@ -1,9 +1,12 @@
-//! Reading where little is pending: all of it is found by one walk along the ready index, instead of a look into each lane.
+//! The read path for few pending rows: one scan of the ready index finds them all, instead of one probe per lane.
 //!
-//! A walk has no snapshot. So the server looks at the entries of the index alone; for a snapshot it goes back to old versions of a
-//! row for each entry that somebody's old snapshot keeps alive. What a walk finds is only the way to the rows, which are then read
-//! in one snapshot. That may show a row whose predecessor came behind the walk's back, so another walk follows: if it finds
-//! anything new in front of a row, all is read again.
+//! The index scan runs at READ UNCOMMITTED, so the server reads only the index entries. In a snapshot it would look up
+//! an old row version for every entry that another transaction's old snapshot keeps alive.
+//!
+//! The scan yields only primary keys. The rows are then loaded in one snapshot, which leaves out uncommitted rows. That
+//! snapshot may contain a row whose predecessor was inserted into a part of the index that the scan had already passed.
+//! A second scan therefore follows the snapshot. If it finds a new entry before a loaded row of the same lane, the rows
+//! are loaded again, using the entries of the second scan.
 
 use std::collections::{HashMap, HashSet};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -25,11 +28,11 @@ use crate::table::order::Order;
 use crate::table::sql::statements;
 use crate::table::value::{lane, limit};
 
-/// The most entries of a walk. Where there are more, the lanes are looked into.
+/// The limit of an index scan. If it is reached, the read takes the snapshot path.
 const MAX_ENTRIES: usize = 1_024;
-/// How long no walk is tried after one that was in vain.
+/// How long this path is skipped after it found too many entries or shared lanes, or used up its attempts.
 const COOLDOWN: Duration = Duration::from_secs(1);
-/// How often all is read again because something came in front of what was read.
+/// How many times the rows are loaded while earlier rows keep appearing.
 const MAX_ATTEMPTS: usize = 3;
 
 statements! { struct Sql { revisions, pending_entries, shared_lanes } }
@@ -56,20 +59,19 @@ enum State {
     Due,
 }
 
-/// What a walk found in the stretch of a scan.
+/// The ready entries in the range that one scan of the request covers.
 struct ScanRange<'e> {
     entries: Vec<&'e Entry>,
-    /// More stands there than may be looked at.
+    /// Whether the range has more than `max_scanned` entries.
     is_truncated: bool,
-    /// The lane has a ready entry before the scan's start.
+    /// Whether the lane has a ready entry before the scan's start.
     skips_rows: bool,
 }
 
-/// What the walks showed.
 pub(crate) struct PendingPage {
     pub(crate) fetched: Fetched,
     pub(crate) deferred: Vec<MessageId>,
-    /// Whether a scan starts after a ready row. Otherwise each has seen its lane from the start.
+    /// Whether any scan starts after a ready row. Otherwise each has seen its lane from the start.
     pub(crate) skips_rows: bool,
 }
 
@@ -83,15 +85,15 @@ impl PendingScanner {
         }
     }
 
-    /// Returns a page, if little is pending and nothing is due.
+    /// Returns a page if few rows are pending and none is due. `None` means that the snapshot path must be used.
     pub(crate) async fn read(
         &self,
         session: &mut Session,
         order: Order,
         selection: &Selection<'_>,
     ) -> Result<Option<PendingPage>, Failure> {
-        // A walk misses a row that another relay is just rescheduling or parking, so it needs the lanes to itself. The
-        // caller of a read says whether it shares them; a fetch relies on the lane table.
+        // The index scan can miss a row that another relay is rescheduling or parking at that moment, so it needs
+        // exclusive lanes. The caller of a read states whether it shares them; a fetch checks the lane table.
         let request = selection.read;
         if (request.name_blocked && !selection.takes_runs) || self.is_cooling_down() {
             return Ok(None);
@@ -145,13 +147,13 @@ impl PendingScanner {
         Ok(None)
     }
 
-    /// Two statements: the first says how the second reads.
+    /// Two statements: the first sets the isolation level of the second.
     fn index_scan(&self, order: Order) -> String {
         let index_scan = order.bind(&self.sql.pending_entries, &[("limit", limit(MAX_ENTRIES))]);
         format!("SET TRANSACTION ISOLATION LEVEL READ UNCOMMITTED;{index_scan}")
     }
 
-    /// Reads rows in one snapshot, and then walks once more.
+    /// Loads rows in one snapshot, and then scans the index again in the same round trip.
     async fn load_and_rescan(
         &self,
         session: &mut Session,
@@ -186,14 +188,15 @@ fn needs_search(selection: &Selection<'_>, entry: &Entry) -> bool {
         && selection.read.scans.iter().any(|scan| scan.lane == entry.lane && scan.due != DueRecords::Skip)
 }
 
-/// Whether a row needs repair, has been rescheduled since the walk, or follows an admitted row and so has an unknown blocker.
+/// Whether a row needs repair, has been rescheduled since the index scan, or follows an admitted row and so has an
+/// unknown blocker.
 fn needs_snapshot(selection: &Selection<'_>, rows: &Rows) -> bool {
     let admitted: HashSet<_> = selection.admitted.iter().map(|position| position.minor).collect();
     let follows_admitted = |row: &PendingRow| row.blocker.is_some_and(|id| admitted.contains(&id.as_u128()));
     rows.iter().any(|(id, row)| id.id_if_mismatched().is_some() || !row.is_ready || follows_admitted(row))
 }
 
-/// Whether anything that came between two walks stands in front of a row, in its lane.
+/// Whether an entry that only the second index scan found precedes a loaded row of its lane.
 fn misses_earlier_row(rows: &Rows, before: &[Entry], rescanned: &[Entry]) -> bool {
     let known: HashSet<_> = before.iter().map(|entry| entry.id.position.minor).collect();
     let mut first: HashMap<Lane, Position> = HashMap::new();
@@ -219,7 +222,7 @@ fn entry(mut row: Row) -> Result<Entry, Failure> {
     Ok(Entry { lane: lane(take(&mut row, 0)?), id: RowId::decode(&mut row)?, state })
 }
 
-/// The ready entries in the stretch of each scan, in order, as many as may be looked at.
+/// The ready entries in the range of each scan, in position order, up to `max_scanned`.
 fn ranges<'e>(request: &ReadRequest, entries: &'e [Entry]) -> Vec<ScanRange<'e>> {
     let mut by_lane: HashMap<Lane, Vec<&Entry>> = HashMap::new();
     for entry in entries.iter().filter(|entry| entry.state == State::Ready) {
@@ -240,7 +243,7 @@ fn ranges<'e>(request: &ReadRequest, entries: &'e [Entry]) -> Vec<ScanRange<'e>>
     request.scans.iter().map(range).collect()
 }
 
-/// An entry without a row is excluded, not committed yet, or settled by now.
+/// Adds the ranges to the page. An entry without a row is excluded, not yet committed, or already settled.
 fn fill(page: &mut PageBuilder<'_>, ranges: &[ScanRange<'_>], mut rows: Rows) {
     for (scan, range) in ranges.iter().enumerate() {
         for Entry { id, .. } in &range.entries {

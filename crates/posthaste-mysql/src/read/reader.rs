@@ -80,7 +80,8 @@ impl Reader {
         selection: &Selection<'_>,
     ) -> Result<Option<(Fetched, Vec<MessageId>)>, Failure> {
         let Some(page) = self.pending.read(session, order, selection).await? else { return Ok(None) };
-        // A reused number stays evident, so it is looked for only when a cursor hides a row. A clock catches up again.
+        // A reused sequence number stays detectable, so it is checked only when a cursor hides a row. A clock that went
+        // back catches up again, so it is checked whenever a scan resumes.
         let needs_check = if order == Order::Sequence { page.skips_rows } else { resumes(selection) };
         if needs_check && let Some(check) = self.watermarks.rewind_check(order) {
             let result = session.query(&check.sql).await?.pop().ok_or_else(missing_result)?;

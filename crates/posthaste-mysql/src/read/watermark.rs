@@ -1,9 +1,8 @@
-//! The horizon and the visibility watermarks, which let the relay read past a backlog once instead of at every poll
-//! (ADR 0041).
+//! The horizon and the visibility watermarks, which let the relay read past a backlog once instead of at every poll.
 //!
-//! A statement takes its positions before it inserts its rows. Once no statement has the table open, the positions taken
-//! so far are *sealed*: their rows exist or never will. A lane's watermark then follows its scans up to the first
-//! uncommitted row.
+//! A statement takes its positions before it inserts its rows. Once no statement has the table open, the positions
+//! taken so far are *sealed*: their rows exist or never will. A lane's watermark then follows its scans, up to the
+//! sealed position and before the first uncommitted row.
 
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -38,8 +37,8 @@ pub(crate) struct Horizon {
     read_at: i64,
 }
 
-/// Asks whether positions up to an earlier horizon are being taken again, as after `TRUNCATE` or a failover. It must follow
-/// the read that it vouches for.
+/// Checks whether positions up to an earlier horizon are being taken again, as after `TRUNCATE` or a failover. It must
+/// run after the read that it validates.
 pub(crate) struct RewindCheck {
     pub(crate) sql: String,
     order: Order,
@@ -58,7 +57,7 @@ impl RewindCheck {
 
 #[derive(Default)]
 struct State {
-    /// The connection epoch and the kind of position for which the other fields hold.
+    /// The connection epoch and the kind of position for which the other fields are valid.
     scope: Option<(u32, Order)>,
     resets: u32,
     horizon: Option<Horizon>,
@@ -73,7 +72,8 @@ impl State {
         *self = Self { scope: self.scope, resets, ..Self::default() };
     }
 
-    /// Advances the watermarks by what a snapshot showed, and reports them.
+    /// Advances the watermarks over the ranges that a snapshot scanned, and reports them. A scan that starts after its
+    /// lane's watermark leaves rows unexamined in between, so it does not advance it.
     fn advance(&mut self, request: &ReadRequest, fetched: &mut Fetched) {
         let results = fetched.page.reached.iter_mut().zip(&fetched.uncommitted);
         for (scan, (reached, uncommitted)) in request.scans.iter().zip(results) {
@@ -88,7 +88,8 @@ impl State {
     }
 }
 
-/// Only fetches use this, and they run one at a time because they share a connection.
+/// The horizon and the watermarks of one outbox. Only fetches use them, and those run one at a time because they share
+/// a connection.
 pub(crate) struct Watermarks {
     table: Arc<Table>,
     sql: Sql,
@@ -124,7 +125,7 @@ impl Watermarks {
         state.advance(request, fetched);
     }
 
-    /// How often positions have lost their meaning within an epoch. It is part of every lane's revision.
+    /// How many times positions have become invalid within an epoch. It is part of every lane's revision.
     pub(crate) fn resets(&self) -> u32 {
         self.lock().resets
     }
@@ -139,7 +140,7 @@ impl Watermarks {
             // A producer may have set `created_at` from a clock that is ahead, which must not look like a rewind.
             let (major, read_at) = (last("seq")?, last("created")?.max(first(&clock.rows, "now")?));
             let horizon = Horizon { major, read_at };
-            // Deleting the newest rows does not give their numbers back.
+            // Deleting the newest rows does not free their numbers.
             let horizon = self.lock().horizon.filter(|known| known.major >= major).unwrap_or(horizon);
             (horizon, horizon.major)
         } else {

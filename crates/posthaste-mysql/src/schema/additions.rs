@@ -1,4 +1,4 @@
-//! Optional schema additions (ADR 0040). Indexes are built without blocking writes.
+//! Optional schema additions. Indexes are built without blocking writes.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,2 +1,2 @@
--- Which migrations were applied.
+-- The versions of the applied migrations.
 SELECT version FROM {outbox_migrations} ORDER BY version

@@ -13,7 +13,7 @@ use crate::table::Table;
 use crate::table::sql::statements;
 use crate::table::value::{list, text};
 
-/// The side tables, each with a column by which it is told from a table of somebody else's.
+/// The side tables, each with a column that distinguishes it from an unrelated table of the same name.
 const SIDE_TABLES: [(&str, &str); 6] = [
     ("migrations", "version"),
     ("lane", "token"),
@@ -47,14 +47,14 @@ impl Catalog {
         self.table.finish(session, operation, checked).await
     }
 
-    /// Refuses a table that is there and cannot be worked with.
+    /// Rejects an existing table that cannot be used.
     pub(crate) async fn check_table(&self, session: &mut Session) -> Result<(), Failure> {
         self.side_tables(session).await?;
         let Some(definition) = self.definition(session).await? else { return Ok(()) };
         Ok(definition.check(&self.table.name)?)
     }
 
-    /// What stands under the outbox's name.
+    /// The definition of the table or view with the outbox's name, if there is one.
     pub(super) async fn definition(&self, session: &mut Session) -> Result<Option<Definition>, Failure> {
         let status = self.sql.table_status.bind(&self.table.catalog_name(""));
         let mut results = Vec::new();
@@ -76,7 +76,7 @@ impl Catalog {
         }))
     }
 
-    /// The names of the side tables that are there. Each must be of an engine that knows transactions and locks of rows.
+    /// The names of the existing side tables. Each must use an engine with transactions and row locks.
     pub(super) async fn side_tables(&self, session: &mut Session) -> Result<BTreeSet<String>, Failure> {
         let names = SIDE_TABLES.map(|(suffix, _)| self.table.name.derived(suffix));
         let tables = list(names.iter().map(|name| text(name)));
@@ -91,7 +91,7 @@ impl Catalog {
         Ok(existing)
     }
 
-    /// Refuses side tables that are not ours, before a migration stumbles over them.
+    /// Rejects unrelated tables that have the name of a side table, before a migration fails on them.
     pub(super) async fn check_side_tables(
         &self,
         session: &mut Session,
@@ -110,7 +110,7 @@ impl Catalog {
     }
 }
 
-/// A side table of somebody else's.
+/// The error for an unrelated table that has the name of a side table.
 pub(super) fn foreign_side_table(name: &str) -> Error {
     let name = MySqlTable::quote(name);
     let text = format!("{name} was not created by posthaste; choose another name");

@@ -18,10 +18,10 @@ const ALREADY_EXISTS: u16 = 1304;
 /// MySQL has this clause from 8.0.29 on.
 const IF_NOT_EXISTS: &str = "/*!80029 IF NOT EXISTS */ /*M! IF NOT EXISTS */ ";
 
-/// What a user can find out about the procedure.
+/// The state of the procedure, as far as the user can see it.
 pub(crate) enum Procedure {
     Known(Routine),
-    /// It is ours, but the user may not read its body.
+    /// Posthaste created it, but the user may not read its body.
     Unreadable,
     /// It does not exist, or the user has no privilege on it.
     Unlisted,

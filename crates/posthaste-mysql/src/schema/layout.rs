@@ -1,4 +1,4 @@
-//! What the outbox looks like, and what an outbox that somebody else made lacks.
+//! The definition of an outbox, and the changes that adopt a table created by another library.
 
 use posthaste::{Error, ErrorKind};
 
@@ -6,8 +6,7 @@ use crate::options::{MySqlOptions, Payload};
 use crate::table::value::text;
 use posthaste::dialect::MySqlTable;
 
-/// The columns that are ours, with which an outbox of velmie's is completed: each has a default, so that who does not know
-/// them goes on writing.
+/// The columns that are added to a velmie/outbox table. Each has a default, so existing producers keep working.
 const COLUMNS: [(&str, &str); 7] = [
     ("next_attempt_at", "DATETIME(6) NULL"),
     ("parked", "BOOLEAN NOT NULL DEFAULT FALSE"),
@@ -27,12 +26,12 @@ const COLUMNS: [(&str, &str); 7] = [
     ),
 ];
 
-/// The seconds of the time in the id, as part of the primary key. MariaDB partitions an outbox of velmie's by `created_at`, with a
-/// primary key that has no room for it: there it is added, and rows are found by their ids alone.
+/// The time in the id in seconds, normally part of the primary key. On MariaDB, velmie/outbox partitions by
+/// `created_at` and has no such column. There it is added outside the primary key, and rows are found by id alone.
 const CREATED_TS: (&str, &str) =
     ("created_ts", "BIGINT GENERATED ALWAYS AS (CONV(SUBSTR(HEX(id), 1, 12), 16, 10) DIV 1000) VIRTUAL");
 
-/// What a change is marked with for which the server copies the table.
+/// The comment on a change for which the server copies the table.
 const COPY_MARKER: &str = "/* copies the whole table */";
 
 /// A UUID v7. The counter from `UUID_SHORT` makes the ids of one statement ascend, so that lists show them in order.
@@ -56,7 +55,7 @@ const INDEXES: [(&str, &str); 3] = [
     ("posthaste_held", "held_key, created_at, id"),
 ];
 
-/// The columns without which a table is no outbox, and how their types begin.
+/// The columns that every outbox must have, and the accepted prefixes of their types.
 const EXPECTED: [(&str, &[&str]); 13] = [
     ("id", &["binary(16)"]),
     ("aggregate_type", &["varchar"]),
@@ -90,7 +89,7 @@ pub(crate) fn outbox(table: &MySqlTable, options: &MySqlOptions) -> String {
         Payload::Binary => "LONGBLOB",
     };
     let lanes: Vec<_> = (-1..i32::from(options.lanes)).map(|lane| format!("({lane})")).collect();
-    // Names come last: one that looks like a placeholder is left alone.
+    // Names are filled in last, so that one that looks like a placeholder is not replaced.
     let template = [
         ("{new_id}", NEW_ID),
         ("{payload}", payload),
@@ -104,7 +103,7 @@ pub(crate) fn outbox(table: &MySqlTable, options: &MySqlOptions) -> String {
     with_names(table, &template)
 }
 
-/// The released first migration, with the current definition in place of its outbox table (ADR 0016).
+/// The released first migration, with the current definition in place of its outbox table.
 fn first_migration() -> String {
     let paragraphs = include_str!("../migrations/0001_outbox.sql").split("\n\n");
     let current = include_str!("../migrations/outbox_table.sql").trim_end();
@@ -114,12 +113,12 @@ fn first_migration() -> String {
         .join("\n\n")
 }
 
-/// The statements that make an inbox.
+/// The statements that create an inbox.
 pub(crate) fn inbox(table: &MySqlTable) -> String {
     with_names(table, include_str!("../migrations/0002_inbox.sql"))
 }
 
-/// The statements that give the lanes of an outbox their destinations.
+/// The statements that add destinations to an outbox's lanes.
 pub(crate) fn destinations(table: &MySqlTable) -> String {
     with_names(table, include_str!("../migrations/0003_destinations.sql"))
 }
@@ -169,11 +168,11 @@ fn with_names(table: &MySqlTable, template: &str) -> String {
     sql
 }
 
-/// The statements of a script, without comments that no server runs.
+/// Splits a script into statements, and removes its comment lines. Executable comments are kept.
 pub(crate) fn statements(script: &str) -> Vec<String> {
     let is_code = |line: &&str| !line.trim_start().starts_with("-- ") && line.trim() != "--";
     let code: Vec<_> = script.lines().filter(is_code).collect();
-    // No name ends a line with a semicolon, nor does any other part of a statement.
+    // Only the end of a statement has a semicolon at the end of a line.
     let statements = code.join("\n");
     statements
         .split(";\n")
@@ -186,7 +185,7 @@ fn columns(lanes: u16) -> impl Iterator<Item = (&'static str, String)> {
     COLUMNS.iter().map(move |(name, definition)| (*name, definition.replace("{lanes}", &lanes.to_string())))
 }
 
-/// Refuses a table of an engine that knows no transactions.
+/// Rejects a table whose engine has no transactions.
 pub(crate) fn check_engine(table: &str, engine: &str) -> Result<(), Error> {
     if engine.eq_ignore_ascii_case("InnoDB") {
         return Ok(());
@@ -202,20 +201,20 @@ pub(crate) fn check_engine(table: &str, engine: &str) -> Result<(), Error> {
     Err(Error::new(ErrorKind::ForeignTable, text))
 }
 
-/// What a table that is there has.
+/// The definition of an existing table.
 #[derive(Debug, Default)]
 pub(crate) struct Definition {
     pub(crate) engine: String,
-    /// Whether it is a partitioned table of MariaDB's, which copies it to add a generated column.
+    /// Whether it is a partitioned table on MariaDB, which copies the table to add a generated column.
     pub(crate) is_partitioned_mariadb: bool,
     /// Names and types, in lower case.
     pub(crate) columns: Vec<(String, String)>,
-    /// Names, and the columns they are on.
+    /// Names, and the indexed columns.
     pub(crate) indexes: Vec<(String, String)>,
 }
 
 impl Definition {
-    /// Whether the table can be an outbox: with `InnoDB`, and the columns of velmie's.
+    /// Checks that the table can be an outbox: it uses `InnoDB` and has the columns of velmie/outbox.
     pub(crate) fn check(&self, table: &MySqlTable) -> Result<(), Error> {
         let refused = |text: String| Err(Error::new(ErrorKind::ForeignTable, text));
         check_engine(&table.to_string(), &self.engine)?;
@@ -239,7 +238,7 @@ impl Definition {
         Ok(())
     }
 
-    /// Whether it has all that is ours.
+    /// Whether it has all of Posthaste's columns and indexes.
     pub(crate) fn is_complete(&self) -> bool {
         self.missing_columns().next().is_none() && self.missing_indexes().next().is_none()
     }
@@ -254,7 +253,7 @@ impl Definition {
         INDEXES.iter().filter(|(name, _)| !self.indexes.iter().any(|(index, _)| index == name))
     }
 
-    /// The changes that complete it, each to be made in the first of the ways that the server takes.
+    /// The `ALTER TABLE` clauses that add the missing columns and indexes, one statement each.
     pub(crate) fn changes(&self, lanes: u16) -> Vec<String> {
         let column = |(name, definition): &(&str, &str)| {
             format!("ADD COLUMN {name} {}", definition.replace("{lanes}", &lanes.to_string()))
@@ -264,7 +263,7 @@ impl Definition {
         let (copied, others): (Vec<_>, Vec<_>) = self.missing_columns().partition(is_copied);
         let mut changes: Vec<_> = others.into_iter().map(column).collect();
         if !copied.is_empty() {
-            // Together, so that it is copied once.
+            // One statement, so that the table is copied only once.
             let columns: Vec<_> = copied.into_iter().map(column).collect();
             changes.push(format!("{} {COPY_MARKER}", columns.join(", ")));
         }

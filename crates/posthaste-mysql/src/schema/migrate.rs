@@ -1,7 +1,7 @@
-//! The schema: what it is brought to, and how far it is.
+//! Finds and applies pending migrations.
 //!
-//! DDL here is not part of a transaction. So every statement can be run again, what is missing is found by looking, and a
-//! migration is noted only when all of it is done: one that was cut off anywhere is repeated.
+//! MySQL's DDL is not transactional. Every statement is therefore repeatable, missing parts are found by inspecting the
+//! tables, and a migration is recorded only when it is complete. An interrupted migration is run again.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -28,21 +28,21 @@ const DESTINATIONS: i64 = 3;
 const NEWEST: i64 = DESTINATIONS;
 const OPERATION: &str = "migrating";
 const CHECKING: &str = "checking the schema";
-/// How long a migration may take in all: a large table takes long to get an index.
+/// The time limit for all migrations together. Indexing a large table takes a long time.
 const MAX_DURATION: Duration = Duration::from_hours(24);
 
 /// Every migration of this version.
 pub(crate) const ALL: [i64; 3] = [OUTBOX, INBOX, DESTINATIONS];
 
-/// What lets a settle change a row where it stands (ADR 0016). The outbox works without it.
+/// The row format that lets a settle update a row in place. The outbox works without it.
 const ROW_FORMAT: &str = " ROW_FORMAT=REDUNDANT";
 
-/// The ways in which a table can be changed, the gentlest first.
+/// The algorithms of `ALTER TABLE`, least disruptive first.
 const ALGORITHMS: [&str; 3] = ["ALGORITHM=INSTANT", "ALGORITHM=INPLACE, LOCK=NONE", "ALGORITHM=COPY"];
 
 statements! { struct Sql { applied_migrations, record_migration } }
 
-/// How far a schema is.
+/// The migration state of a schema.
 struct State {
     versions: Vec<i64>,
     /// Those of `versions` that were deleted from the history.
@@ -80,7 +80,7 @@ impl Schema {
         }
     }
 
-    /// All migrations, as they are for these options.
+    /// All migrations, rendered for the store's options.
     pub(crate) fn migrations(&self) -> Vec<Migration> {
         let recorded = |version, name: &str, sql: String| {
             let sql = format!("{sql}\n{};\n", self.record_sql(version, name));
@@ -102,15 +102,15 @@ impl Schema {
         let mut session = session.map_err(|failure| self.migration_error(failure))?;
         let migrated = self.migrate_in(&mut session, wanted).await;
         self.order.expire();
-        // The connection is closed, and with it the lock is given back.
+        // Dropping the session closes the connection, which releases the lock.
         migrated.map_err(|failure| self.migration_error(failure))
     }
 
-    /// Under a lock of this outbox's, which ends with the connection.
+    /// Migrates under an advisory lock for this outbox, which is held until the connection closes.
     async fn migrate_in(&self, session: &mut Session, wanted: &[i64]) -> Result<Vec<Migration>, Failure> {
         let name = format!("{}.{}", self.table.database, self.table.name.derived(""));
         let seconds = self.options.migration_timeout.as_secs().max(1);
-        // A hash, as names of locks are short.
+        // The name is hashed because lock names are limited in length.
         let lock = format!(
             "SELECT GET_LOCK(CONCAT('posthaste:', LEFT(SHA2({}, 256), 50)), {seconds}) AS locked",
             text(&name).as_sql()
@@ -149,9 +149,9 @@ impl Schema {
         }
         for statement in statements {
             match session.query(&statement).await {
-                // 1060: the column is there already, by a migration that was cut off.
+                // 1060: an interrupted migration has already added the column.
                 Err(failure) if failure.code() == Some(1060) => {}
-                // 1118: in pages below 16 kB a row of this format has no room.
+                // 1118: a row of this format does not fit in pages smaller than 16 kB.
                 Err(failure) if failure.code() == Some(1118) && statement.contains(ROW_FORMAT) => {
                     session.query(&statement.replace(ROW_FORMAT, "")).await?;
                 }
@@ -167,7 +167,7 @@ impl Schema {
         Ok(())
     }
 
-    /// Adds what an outbox lacks that somebody else made, or a migration that was cut off.
+    /// Adds the columns and indexes that are missing from an adopted table, or after an interrupted migration.
     async fn adopt(&self, session: &mut Session) -> Result<(), Failure> {
         let Some(definition) = self.catalog.definition(session).await? else { return Ok(()) };
         definition.check(&self.table.name)?;
@@ -177,7 +177,8 @@ impl Schema {
         Ok(())
     }
 
-    /// Makes one change in the gentlest way that the server takes, and says so before it copies the table.
+    /// Applies one change with the least disruptive algorithm that the server accepts. Warns before it copies the
+    /// table.
     async fn alter(&self, session: &mut Session, change: &str) -> Result<(), Failure> {
         for algorithm in ALGORITHMS {
             let statement = format!("ALTER TABLE {} {change}, {algorithm}", self.table.name);
@@ -187,10 +188,10 @@ impl Schema {
                 tracing::info!(statement, "adopting the outbox table");
             }
             match session.query(&statement).await {
-                // 1845, 1846: not in this way; 1221: not with this statement.
+                // 1845, 1846: the algorithm is not supported; 1221: not for this statement.
                 Err(failure)
                     if algorithm != ALGORITHMS[2] && matches!(failure.code(), Some(1845 | 1846 | 1221)) => {}
-                // 1060, 1061: it is there already, by a migration that was cut off.
+                // 1060, 1061: an interrupted migration has already added the column or index.
                 Err(failure) if matches!(failure.code(), Some(1060 | 1061)) => return Ok(()),
                 other => return other.map(drop),
             }
@@ -205,7 +206,7 @@ impl Schema {
             Err(failure) if failure.code() == Some(1054) => {
                 return Err(foreign_side_table(&self.table.name.derived("migrations")).into());
             }
-            // It is not there. Who may not see it is told so instead.
+            // The table does not exist. A user without privileges on it gets a different error.
             Err(failure) if failure.code() == Some(1146) => {
                 if let Some(name) = existing.first() {
                     return Err(foreign_side_table(name).into());
@@ -224,8 +225,8 @@ impl Schema {
         check_version(versions.iter().max().copied().unwrap_or_default())?;
         let is_complete = |outbox: &Option<Definition>| outbox.as_ref().is_some_and(Definition::is_complete);
         if versions.contains(&OUTBOX) && !is_complete(&outbox) {
-            // MariaDB's information_schema leaves out a table that the server cannot open at once (warning 1684).
-            // This waits for it; that it is not there is told below.
+            // MariaDB's information_schema omits a table that the server cannot open at once (warning 1684). This waits
+            // until it can be opened. A missing table is reported below.
             let _ = session.query(&format!("SELECT 1 FROM {} LIMIT 0", self.table.name)).await;
             outbox = self.catalog.definition(session).await?;
         }
@@ -291,7 +292,7 @@ impl Schema {
         Ok(migrations)
     }
 
-    /// What a migration would change about an outbox that is there: the changes themselves.
+    /// The `ALTER TABLE` clauses that a migration would apply to an existing outbox table.
     pub(crate) async fn changes(&self) -> Result<Vec<String>, Error> {
         let mut session = self.table.session(Purpose::Other, CHECKING).await?;
         let state = self.state(&mut session).await;
@@ -310,7 +311,7 @@ impl Schema {
     }
 }
 
-/// Checks that the newest migration is one that this version knows.
+/// Checks that this program knows the newest applied migration.
 pub(crate) fn check_version(version: i64) -> Result<(), Error> {
     if version <= NEWEST {
         return Ok(());

@@ -16,9 +16,9 @@ use crate::table::order::{Order, RELOAD_INTERVAL};
 use crate::table::sql::statements;
 use crate::table::value::{limit, uuid};
 
-/// The rows that one transaction numbers.
+/// The number of rows that one transaction numbers.
 const BATCH_SIZE: usize = 2_000;
-/// The comment that marks the column of an interrupted conversion as ours.
+/// The column comment that identifies the `seq` left by an interrupted conversion.
 const COMMENT: &str = "posthaste";
 
 statements! { struct Sql { sequence_columns, sequence_batch_end, sequence_backfill } }

@@ -1,5 +1,5 @@
--- Writes down what became of records whatever it is. The outcomes come first and each finds its row by the primary key.
--- kind 1 processed, 2 retry, 3 dead, 4 dead and parking its key, 5 released. The lanes are locked.
+-- Records outcomes of any kind. The join starts with the outcomes, and finds each row by primary key. fence.sql has
+-- locked the lanes. kind: 1 processed, 2 retry, 3 dead, 4 dead and parking its key, 5 released.
 UPDATE (:outcomes) v STRAIGHT_JOIN {outbox} o FORCE INDEX (PRIMARY) ON o.id = v.id AND o.created_ts = v.created_ts
 SET o.status = CASE v.kind WHEN 1 THEN 1 WHEN 3 THEN -1 WHEN 4 THEN -1 ELSE 0 END,
     o.attempt_count = COALESCE(v.attempts, o.attempt_count),

@@ -1,3 +1,3 @@
--- Deletes processed records, as mark_processed.sql marks them. The form for several tables takes an index hint.
+-- Deletes processed records instead of marking them. Only the multi-table form of DELETE accepts an index hint.
 DELETE o FROM {outbox} o FORCE INDEX (PRIMARY)
 WHERE (o.id, o.created_ts) IN (:rows) AND o.status = 0

@@ -1,5 +1,5 @@
--- Locks these lanes until the end of the transaction, so that nobody takes one meanwhile, and fails with error 1690 unless all of
--- them are the relay's under these tokens: what stands behind it in the same round trip is then not run.
+-- Locks these lanes until the end of the transaction, so that no relay can acquire one meanwhile. Fails with error 1690
+-- unless the relay holds all of them with these tokens, which aborts the later statements of the same round trip.
 SELECT 18446744073709551615 + (COUNT(*) <> :count) AS fenced FROM {outbox_lane} FORCE INDEX (PRIMARY)
 WHERE lane IN (:lanes) AND owner = :relay AND (lane, token) IN (:held)
 LOCK IN SHARE MODE

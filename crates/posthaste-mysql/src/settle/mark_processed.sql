@@ -1,4 +1,4 @@
--- Marks records as processed: whole primary keys, in their order, so that each is found by itself and no other row is
--- touched, whatever the optimizer thinks of the table. The lanes are locked.
+-- Marks records as processed. Full primary keys in ascending order make each row a separate lookup, so no other row is
+-- touched, regardless of the table's statistics. fence.sql has locked the lanes.
 UPDATE {outbox} FORCE INDEX (PRIMARY) SET status = 1, next_attempt_at = NULL, processed_at = NOW(6)
 WHERE (id, created_ts) IN (:rows) AND status = 0

@@ -1,5 +1,7 @@
-//! Writing down what became of records, in one round trip: nothing stays locked while this process does something else, or
-//! nothing at all.
+//! Records attempts and outcomes.
+//!
+//! Each transaction is one round trip, so nothing stays locked while this process is busy or frozen. It starts with
+//! `fence.sql`, which aborts the rest unless the relay still holds the lanes.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -19,8 +21,7 @@ use crate::table::value::{
 };
 
 const OPERATION: &str = "settling";
-/// How many rows one statement names. MariaDB makes a join of a list of a thousand, and MySQL gives up on an index for lists
-/// of many thousands.
+/// MariaDB turns a list of 1,000 values into a join, and MySQL stops using an index for lists of many thousands.
 const MAX_ROWS_PER_STATEMENT: usize = 500;
 
 statements! { struct Sql { fence, current_tokens, begin_attempt, mark_processed, delete_settled, apply_outcomes } }
@@ -43,7 +44,7 @@ impl Settler {
         let mut remaining: Vec<_> = request.settlements.iter().collect();
         remaining.sort_unstable_by_key(|it| it.record.id);
         let mut attempts = 0;
-        // It is done again after a deadlock, and without the outcomes of lanes that are not ours.
+        // Retries after a deadlock, and after dropping the outcomes of lanes that the relay has lost.
         while !remaining.is_empty() {
             attempts += 1;
             let mut session = self.table.session(Purpose::Settle, OPERATION).await?;
@@ -76,7 +77,7 @@ impl Settler {
         report: &mut SettleReport,
         remaining: &mut Vec<&Settlement>,
     ) -> Result<bool, Failure> {
-        // The id is part of a position and names the row: a position that names another id is of no record.
+        // A position includes the row's id. One that has a different id matches no record.
         let is_record = |it: &&&Settlement| it.record.position.minor == it.record.id.as_uuid().as_u128();
         let settlements: Vec<_> = remaining.iter().filter(is_record).copied().collect();
         let statements = self.statements(&settlements, request.delete_processed);
@@ -91,8 +92,8 @@ impl Settler {
         Ok(false)
     }
 
-    /// Runs statements in one transaction and one round trip, if the relay holds all these lanes under these tokens. Returns
-    /// how many rows they found; nothing was done where one lane is not the relay's.
+    /// Runs statements in one transaction and one round trip, if the relay holds all these lanes with these tokens.
+    /// Returns the number of rows matched, or `None`, without any change, if it has lost a lane.
     async fn fenced(
         &self,
         session: &mut Session,
@@ -125,7 +126,7 @@ impl Settler {
         }
     }
 
-    /// Which of these lanes are the relay's now, with their tokens. Locks nothing.
+    /// Those of the lanes that the relay holds, with their current tokens. Locks nothing.
     async fn current_tokens(
         &self,
         session: &mut Session,
@@ -139,7 +140,7 @@ impl Settler {
         rows.iter().map(|row| Ok((lane(get(row, "lane")?), get(row, "token")?))).collect()
     }
 
-    /// The statements that write outcomes, each with its semicolon: what was processed at once, and the rest.
+    /// The statements that write outcomes, each with its semicolon: first the processed records, then the others.
     fn statements(&self, settlements: &[&Settlement], delete_processed: bool) -> Vec<String> {
         let (processed, others): (Vec<_>, Vec<_>) =
             settlements.iter().copied().partition(|it| it.outcome == Outcome::Processed);
@@ -181,7 +182,7 @@ fn applied(results: &[ResultSet]) -> usize {
     usize::try_from(changed).unwrap_or_default()
 }
 
-/// Outcomes as a table: the first row names the columns and gives them their types.
+/// The outcomes as a derived table. Its first row only sets the names and types of the columns.
 fn outcomes(settlements: &[&Settlement]) -> Literal {
     let mut sql = String::from(
         "SELECT X'00000000000000000000000000000000' AS id, -1 AS created_ts, \

@@ -46,7 +46,7 @@ impl Admin for MySqlStore {
         self.0.statistics.stats(cap).await
     }
 
-    /// Lists in order of the ids, which hold the time at which they were made.
+    /// Lists in id order. An id begins with its creation time.
     async fn list(&self, filter: &ListFilter) -> Result<Vec<MessageInfo>, Error> {
         ops::store::list(self, filter).await
     }

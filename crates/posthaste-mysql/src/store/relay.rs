@@ -47,7 +47,7 @@ impl Store for MySqlStore {
         self.0.leaser.paused().await
     }
 
-    /// Does nothing: MySQL has no way to call another connection.
+    /// Does nothing: MySQL cannot notify another connection.
     async fn set_idle(&self, _relay: RelayId, _idle: bool) -> Result<(), Error> {
         Ok(())
     }

@@ -1,2 +1,2 @@
--- Tells the lanes' relays to read them from their start.
+-- Increments the revisions of lanes, which makes their relays read them from the start.
 UPDATE {outbox_lane} FORCE INDEX (PRIMARY) SET revision = revision + 1 WHERE lane IN (:lanes) AND destination = 'default'

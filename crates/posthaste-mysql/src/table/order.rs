@@ -94,7 +94,7 @@ impl OrderCache {
         Self { table: table.clone(), cached: Mutex::default() }
     }
 
-    /// The outbox's order, for a caller without a session.
+    /// Returns the order, and borrows a connection if it must be reloaded.
     pub(crate) async fn get(&self, operation: &str) -> Result<Order, Error> {
         if let Some(order) = self.current() {
             return Ok(order);

@@ -11,7 +11,7 @@ use uuid::Uuid;
 /// The Unix epoch in UTC, which is the time zone of every session.
 pub(crate) const EPOCH: DateTime = datetime(1970, 1, 1, 0, 0, 0, 0);
 
-/// A value as it is written in a statement: a number, a hexadecimal literal, or a list or a condition made of these.
+/// A value as SQL text: a number, a hexadecimal literal, or a list or condition built from these.
 #[derive(Debug, Clone)]
 pub(crate) struct Literal(String);
 
@@ -20,7 +20,7 @@ impl Literal {
         &self.0
     }
 
-    /// SQL made from literals.
+    /// Wraps SQL that consists only of constants, quoted identifiers and other literals.
     pub(crate) fn raw(sql: String) -> Self {
         Self(sql)
     }
@@ -36,7 +36,7 @@ pub(crate) fn int(value: impl Into<i128>) -> Literal {
 
 /// A number of rows.
 pub(crate) fn limit(limit: usize) -> Literal {
-    // Room is left for statements that look one row further.
+    // The cap leaves headroom for statements that read one more row.
     int(i64::try_from(limit).unwrap_or(i64::MAX).min(i64::MAX / 4))
 }
 
@@ -48,7 +48,7 @@ pub(crate) fn uuid(value: Uuid) -> Literal {
     bytes(value.as_bytes())
 }
 
-/// A text in UTF-8, whatever the character set of the session.
+/// A UTF-8 string, regardless of the session's character set.
 pub(crate) fn text(value: &str) -> Literal {
     hex("_utf8mb4 ", value.as_bytes())
 }
@@ -65,7 +65,8 @@ pub(crate) fn list(values: impl IntoIterator<Item = Literal>) -> Literal {
     if sql.is_empty() { null() } else { Literal(sql) }
 }
 
-/// The condition that a row stands behind an id in the order of ids. The nil id is the start: a row may have it.
+/// The condition that a row's id is greater than `id`. The nil id means the start, and is included because a row may
+/// have it.
 pub(crate) fn after_id(id: Uuid) -> Literal {
     let sign = if id.is_nil() { ">=" } else { ">" };
     Literal(format!("id {sign} {}", uuid(id).as_sql()))
@@ -86,7 +87,7 @@ pub(crate) fn time(micros: i64) -> Literal {
     Literal(format!("TIMESTAMP'{} {:.6}'", time.date(), time.time()))
 }
 
-/// A hexadecimal literal. A page and a settle have thousands, so no formatter is asked for each digit.
+/// A hexadecimal literal. A page or a settle has thousands, so this avoids calling a formatter for each digit.
 fn hex(prefix: &str, bytes: &[u8]) -> Literal {
     const DIGITS: &[u8; 16] = b"0123456789ABCDEF";
     let mut hex = String::with_capacity(prefix.len() + bytes.len() * 2 + 3);
@@ -99,7 +100,7 @@ fn hex(prefix: &str, bytes: &[u8]) -> Literal {
     Literal(hex)
 }
 
-/// Microseconds, rounded up. What is longer than a thousand years is a thousand years.
+/// Microseconds, rounded up and capped at a thousand years.
 pub(crate) fn micros(duration: Duration) -> i64 {
     const MAX_DURATION: Duration = Duration::from_hours(1_000 * 366 * 24);
     let duration = duration.min(MAX_DURATION);
@@ -111,17 +112,17 @@ pub(crate) fn delay(duration: Duration) -> i64 {
     micros(duration.min(MAX_DELAY))
 }
 
-/// Microseconds that came from the database.
+/// Decodes a duration in microseconds.
 pub(crate) fn duration(micros: i64) -> Duration {
     Duration::from_micros(u64::try_from(micros).unwrap_or_default())
 }
 
-/// A time that came from the database as microseconds since 1970.
+/// Decodes a time in microseconds since the Unix epoch.
 pub(crate) fn system_time(micros: i64) -> SystemTime {
     UNIX_EPOCH + duration(micros)
 }
 
-/// Text that a producer wrote. The servers accept sequences that are not UTF-8, such as surrogates.
+/// Decodes a string that a producer wrote. The servers accept sequences that are not UTF-8, such as surrogates.
 pub(crate) fn lossy(stored: Vec<u8>) -> String {
     String::from_utf8(stored).unwrap_or_else(|error| String::from_utf8_lossy(error.as_bytes()).into_owned())
 }
@@ -143,7 +144,7 @@ pub(crate) fn stored_attempts(attempts: u32) -> i32 {
     i32::try_from(attempts).unwrap_or(i32::MAX)
 }
 
-/// The whole seconds of the time in an id, as the table's `created_ts` has them.
+/// The time in an id in whole seconds, as stored in `created_ts`.
 pub(crate) fn created_ts(id: Uuid) -> i64 {
     let millis = u64::try_from(id.as_u128() >> 80).unwrap_or_default();
     i64::try_from(millis / 1_000).unwrap_or_default()

@@ -46,7 +46,7 @@ impl Acquirer {
         Self { sql: Sql::new(&table.name) }
     }
 
-    /// The lanes to take: for each destination as many as its share has room for, of those that seem to be free.
+    /// Chooses lanes that appear to be free, for each destination up to the relay's share.
     pub(super) async fn choose(
         &self,
         session: &mut Session,
@@ -81,7 +81,8 @@ impl Acquirer {
         Ok(wanted)
     }
 
-    /// Takes lanes. `None`: one of them is not free after all, or somebody else is at it, so none was taken.
+    /// Acquires all of the lanes or none. Returns `None` if one of them has an owner after all, or another transaction
+    /// has locked it.
     pub(super) async fn acquire(
         &self,
         session: &mut Session,

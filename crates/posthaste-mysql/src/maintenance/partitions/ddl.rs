@@ -17,9 +17,9 @@ use crate::table::sql::statements;
 use crate::table::value::{Literal, limit};
 
 const OPERATION: &str = "maintaining partitions";
-/// How long a change may wait for its lock, and so how long it may make others wait behind it.
+/// How long a change may wait for its lock. Other sessions queue behind it for that time.
 const LOCK_TIMEOUT: Duration = Duration::from_secs(1);
-/// How long all changes together may take.
+/// The time limit for all changes together.
 const MAX_DURATION: Duration = Duration::from_hours(1);
 /// A split copies the last partition and blocks producers meanwhile. These limits keep that to a fraction of a second.
 const MAX_COPIED_ROWS: usize = 10_000;
@@ -61,7 +61,7 @@ impl Partitioner {
     /// Creates the first partitions of a new outbox, if it is partitioned.
     pub(crate) async fn create_first(&self) -> Result<(), Error> {
         if let Some(every) = self.interval {
-            // The usual name is shared by outboxes of this name in all databases of the server.
+            // The default lock name is shared by outboxes of this name in all databases of the server.
             let name = self.table.name.hash_in(&self.table.database);
             let plan = PartitionPlan::new(every).lock_name(format!("posthaste:first:{name:08x}"));
             self.maintain(&plan).await?;
@@ -78,7 +78,7 @@ impl Partitioner {
                 "retention is zero; leave it out to keep all partitions",
             ));
         }
-        // The connection is closed in the end, and all locks with it.
+        // Closing the connection at the end releases all locks.
         let session = self.table.connections.dedicated(MAX_DURATION, LOCK_TIMEOUT).await;
         let drops = plan.retention.is_some();
         let mut session = session.map_err(|failure| self.error(failure, drops))?;
@@ -129,7 +129,7 @@ impl Partitioner {
             || first::<u64>(&size, "bytes")? > MAX_COPIED_BYTES)
     }
 
-    /// Splits the last partition, which holds nothing as long as this is done in time.
+    /// Splits the last partition, which is empty as long as maintenance runs on time.
     async fn split(
         &self,
         session: &mut Session,
@@ -149,14 +149,14 @@ impl Partitioner {
         session.query(&split).await.map(drop)
     }
 
-    /// Drops partitions behind a fence: nobody writes into the table between the look and the drop.
+    /// Drops partitions under a write lock, so that no row is written between the check and the drop.
     async fn drop_expired(
         &self,
         session: &mut Session,
         expired: Vec<String>,
         report: &mut PartitionReport,
     ) -> Result<(), Failure> {
-        // A look beforehand, so that producers are not made to wait for nothing.
+        // A first check without the lock avoids blocking producers needlessly.
         report.kept = self.unfinished(session, &expired).await?;
         if !report.kept.is_empty() {
             return Ok(());
@@ -178,7 +178,7 @@ impl Partitioner {
         Ok(())
     }
 
-    /// Those of the partitions that hold something that is neither processed nor dead.
+    /// The partitions that contain a row that is neither processed nor dead.
     async fn unfinished(&self, session: &mut Session, partitions: &[String]) -> Result<Vec<String>, Failure> {
         let mut kept = Vec::new();
         for name in partitions {
@@ -202,7 +202,7 @@ impl Partitioner {
             let column = |name| get::<Option<String>>(row, name);
             let by = (column("method")?.unwrap_or_default(), column("expression")?.unwrap_or_default());
             let expression = by.1.replace(['`', ' '], "").to_ascii_lowercase();
-            // Both are seconds since 1970; the second is what MariaDB takes for an outbox of velmie's.
+            // Both are seconds since 1970. velmie/outbox uses the second on MariaDB.
             let is_by_time = ["created_ts", "unix_timestamp(created_at)"].contains(&expression.as_str());
             if by.0 != "RANGE" || !is_by_time || column("subpartitions")?.is_some() {
                 let text = format!(
@@ -234,7 +234,7 @@ impl Partitioner {
     }
 }
 
-/// Whether a change was done; `false`: somebody held the table for too long.
+/// Whether a change completed. `false` means a lock wait timeout.
 fn completed(change: Result<(), Failure>) -> Result<bool, Failure> {
     match change {
         Ok(()) => Ok(true),

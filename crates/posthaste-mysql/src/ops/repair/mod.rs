@@ -26,7 +26,7 @@ statements! {
 pub(super) enum Change {
     Redrive,
     Discard,
-    /// Deletes as a discard does, and waits for no lock on a row.
+    /// Like `Discard`, but skips locked rows.
     Purge,
     Cancel,
     Retry,

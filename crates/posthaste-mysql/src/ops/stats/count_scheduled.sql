@@ -1,4 +1,4 @@
--- Of the rows that are held back, at most so many: how many there are, are blocked, and are due.
+-- Of a limited number of scheduled rows: how many there are, how many are blocked, and how many are due.
 SELECT COUNT(*) AS looked_at, COALESCE(SUM(h.blocker IS NOT NULL), 0) AS blocked,
        COALESCE(SUM(h.due AND h.blocker IS NULL), 0) AS due
 FROM (SELECT {blocker:t} AS blocker, t.next_attempt_at <= NOW(6) AS due FROM {outbox} t FORCE INDEX (posthaste_ready)

@@ -1,3 +1,3 @@
--- All that a read looks at is seen in one snapshot. It takes no lock, and ends with the read.
+-- Starts the snapshot in which a read sees all of its rows. It takes no row locks, and ends with the read.
 SET TRANSACTION ISOLATION LEVEL REPEATABLE READ;
 START TRANSACTION WITH CONSISTENT SNAPSHOT, READ ONLY

@@ -1,4 +1,4 @@
-//! Rows that a read brought, as the page takes them.
+//! Decodes the rows and index entries of a read.
 
 use bytes::Bytes;
 use mysql_async::Row;
@@ -20,10 +20,10 @@ pub(crate) struct PendingRow {
     pub(crate) record: Record,
     /// The size of the payload.
     pub(crate) bytes: usize,
-    /// Whether the payload was left out.
+    /// Whether the payload was omitted, to be loaded later.
     deferred: bool,
     pub(crate) is_ready: bool,
-    /// The first scheduled row of the key, if it is earlier and was asked for.
+    /// The first scheduled row of the key, if it is earlier and the statement looked it up.
     pub(crate) blocker: Option<Uuid>,
     created_ts: i64,
 }
@@ -84,7 +84,7 @@ pub(crate) fn decode_row(mut row: Row) -> Result<PendingRow, Failure> {
         payload: payload.filter(|_| !tombstone).map(Bytes::from),
         content_type: take::<Option<_>>(&mut row, 7)?.map(lossy),
         headers: headers_from_json(headers.as_deref().unwrap_or(b"{}")),
-        // An empty one would make one message of many.
+        // An empty key would make unrelated messages look like duplicates.
         idempotency_key: idempotency_key.filter(|key| !key.is_empty()).map(key_from_bytes),
         attempts: attempts(take(&mut row, 10)?),
         enqueued_at: system_time(take(&mut row, 15)?),

@@ -1,8 +1,8 @@
-//! Reading JSON columns whose text is longer than `max_allowed_packet`.
+//! Reads JSON columns whose text is longer than `max_allowed_packet`.
 //!
-//! MySQL stores JSON in a binary form, and the text that it prints can be longer than the text that was inserted. Past the
-//! limit it returns an empty string and only a warning. Every conversion to text has that limit, `SUBSTRING` included, so
-//! the document is read along its structure and put together here.
+//! MySQL stores JSON in a binary form, and the text that it prints can be longer than the text that was inserted. Past
+//! the limit it returns an empty string and only a warning. Every conversion to text has that limit, `SUBSTRING`
+//! included, so the document is read element by element and reassembled here.
 
 use std::ops::Range;
 use std::sync::Arc;

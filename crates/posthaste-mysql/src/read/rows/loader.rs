@@ -1,4 +1,4 @@
-//! Reading rows of which the places are known.
+//! Loads rows by primary key.
 
 use std::collections::HashMap;
 
@@ -13,9 +13,10 @@ use crate::table::order::Order;
 use crate::table::sql::statements;
 use crate::table::value::{Literal, bytes, created_ts, int, limit, list, uuid};
 
-/// How many rows one statement names. MariaDB makes a join of a list of a thousand values, and each row has two.
+/// MariaDB turns a list of 1,000 values into a join, and each row has two.
 const MAX_ROWS_PER_STATEMENT: usize = 499;
-/// The largest payload that comes with its row. Larger ones are read by themselves, when it is clear that they fit into the page.
+/// The largest payload that is loaded with its row. Larger ones are loaded separately, once they are known to fit in
+/// the page.
 const MAX_INLINE_PAYLOAD: usize = 16 * 1024;
 
 pub(crate) type Rows = HashMap<RowId, PendingRow>;
@@ -59,7 +60,7 @@ impl RowLoader {
         rows.chunks(MAX_ROWS_PER_STATEMENT).map(lookup).collect()
     }
 
-    /// Reads payloads that were left out. Of a record that is not there any more there is none: somebody settled it.
+    /// Loads deferred payloads. A message whose row is gone has been settled, and is missing from the result.
     pub(crate) async fn read_payloads(
         &self,
         session: &mut Session,
@@ -85,7 +86,7 @@ pub(crate) fn decode_rows(results: impl IntoIterator<Item = ResultSet>) -> Resul
     rows.map(|row| decode_row(row).map(|decoded| (decoded.id(), decoded))).collect()
 }
 
-/// Rows by their ids, and the stretch of `created_ts` in which they lie, by which partitions are left out.
+/// The ids of messages, and the range of their `created_ts` for partition pruning.
 fn ids_and_time_range(messages: &[MessageId]) -> (Literal, Literal, Literal) {
     let ids = || messages.iter().map(|id| *id.as_uuid());
     let times = || ids().map(created_ts);
@@ -93,8 +94,8 @@ fn ids_and_time_range(messages: &[MessageId]) -> (Literal, Literal, Literal) {
     (list(ids().map(uuid)), int(from), int(until))
 }
 
-/// The condition that a row's key is asked for, by which payloads are spared. It may say so of too many or too few where a
-/// column is in another character set: what counts is decided later.
+/// The condition that a row's key is requested, which avoids loading other payloads. It may match too many or too few
+/// rows if a column has another character set; the page builder makes the final decision.
 fn wanted(keys: &Keys) -> Literal {
     let (Keys::Except(listed) | Keys::Only(listed)) = keys;
     if listed.is_empty() {

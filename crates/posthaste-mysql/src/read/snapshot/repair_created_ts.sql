@@ -1,5 +1,6 @@
--- Gives rows the created_ts of their ids, by which a settle finds them. On MariaDB it is a plain column, which is left wrong by a
--- trigger that makes ids, or by a producer that writes it. Where that makes one of two rows of the same id, the other is given up.
+-- Sets created_ts to the time in the id, by which a settle finds a row. On MariaDB it is a plain column, which a
+-- trigger that generates ids, or a producer that writes it, can leave wrong. If the correction would duplicate the
+-- primary key of another row with the same id, the row is dead-lettered instead.
 UPDATE IGNORE {outbox} FORCE INDEX (PRIMARY) SET created_ts = CONV(SUBSTR(HEX(id), 1, 12), 16, 10) DIV 1000
 WHERE id IN (:ids);
 UPDATE {outbox} FORCE INDEX (PRIMARY)

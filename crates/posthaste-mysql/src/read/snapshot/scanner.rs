@@ -44,14 +44,14 @@ struct Listing {
     with_keys: bool,
 }
 
-/// What the first round trip returns.
+/// The results of the first round trip.
 struct Overview {
     revisions: Vec<(Lane, i64)>,
     /// The lanes known to have no ready row, and those that have a pending scheduled row.
     empty: HashSet<Lane>,
     scheduled: HashSet<Lane>,
     has_blockers: bool,
-    /// The result of the first listing, if it was sent along.
+    /// The result of the first listing, if it was part of that round trip.
     entries: Option<Vec<Row>>,
 }
 
@@ -61,7 +61,7 @@ struct Entry {
     key: Option<Key>,
 }
 
-/// What a snapshot showed.
+/// The result of reading one snapshot.
 pub(crate) struct Snapshot {
     pub(crate) fetched: Fetched,
     pub(crate) deferred: Vec<MessageId>,
@@ -270,7 +270,7 @@ impl PageLoader<'_> {
         entries.sort_by_key(|entry| (entry.scan, entry.id.position));
         self.listed.extend(entries.iter().map(|entry| (entry.scan, entry.id.position)));
         let mut rest = &entries[..];
-        // Batches grow, for the case that most rows are skipped.
+        // Batches double in size, in case most rows are skipped.
         let mut size = self.selection.lookahead();
         while !rest.is_empty() {
             let end =

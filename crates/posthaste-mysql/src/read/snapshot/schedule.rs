@@ -73,7 +73,7 @@ impl<'a> Schedule<'a> {
         Ok(found)
     }
 
-    /// Has the server hash the keys that came from the request and not from a row.
+    /// Asks the server for the hashes of keys that came from the request and not from a row.
     async fn hash_keys(&mut self, ranges: &[KeyRange]) -> Result<(), Failure> {
         let keys: Vec<_> =
             ranges.iter().map(|it| &it.key).filter(|key| !self.hashes.contains_key(key)).collect();

@@ -14,7 +14,8 @@ use crate::table::value::{Literal, int, limit};
 /// A lane with fewer ready rows is cheaper to scan again than to check.
 const MIN_ROWS: usize = 256;
 
-/// Computes [`Fetched::uncommitted`](posthaste::Fetched::uncommitted) by walking the index after the snapshot has ended.
+/// Computes [`Fetched::uncommitted`](posthaste::Fetched::uncommitted) by scanning the index at READ UNCOMMITTED after
+/// the snapshot has ended. An entry that the snapshot did not show counts as uncommitted.
 pub(crate) struct UncommittedCheck {
     pub(crate) statements: Vec<String>,
     /// For each scan, the rows that the snapshot showed.

@@ -1,8 +1,9 @@
--- The earliest row that holds back a row's key and stands before it, by one probe into the index of what is held back. Keys
--- are compared as bytes, whatever the collation of the columns; the number is only the way to them. A subquery in the
--- select list is always run as it stands: as EXISTS it could become a join that starts at the wrong end. MySQL sees the order
--- of the index only where all of it is asked for, and sorts otherwise. Whether anything at all is held back is asked once for the
--- whole statement, and mostly nothing is.
+-- The id of the earliest scheduled or parked row that has the same key as a row and precedes it, found by one probe of
+-- posthaste_held. The hash only narrows the search: keys are compared as bytes, regardless of the columns' collation.
+--
+-- A subquery in the select list is always executed as written, whereas EXISTS could become a join that starts with the
+-- wrong table. MySQL uses the index order only if ORDER BY names all of its columns, and sorts otherwise. The check for
+-- any such row at all runs once per statement, and usually finds none.
 CASE WHEN (SELECT 1 FROM {outbox} b FORCE INDEX (posthaste_held) WHERE b.held_key >= 0 LIMIT 1)
       AND OCTET_LENGTH({row}.aggregate_id) > 0 THEN (
     SELECT b.id FROM {outbox} b FORCE INDEX (posthaste_held)

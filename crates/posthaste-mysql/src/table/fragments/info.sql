@@ -1,4 +1,4 @@
--- What a list shows of the row t, with the id of the row of its key that blocks it. Times are microseconds since 1970.
+-- The columns that a list shows for the row t, and the id of the row that blocks it. Times are microseconds since 1970.
 t.id, t.status, t.event_type, t.aggregate_type, t.aggregate_id, t.attempt_count,
 CAST(UNIX_TIMESTAMP(t.created_at) * 1000000 AS SIGNED) AS created, :major AS major,
 CASE WHEN t.status = 0 THEN TIMESTAMPDIFF(MICROSECOND, '1970-01-01', t.next_attempt_at) END AS waits_until,
