@@ -21,7 +21,7 @@ const BATCH_SIZE: usize = 2_000;
 /// The column comment that identifies the `seq` left by an interrupted conversion.
 const COMMENT: &str = "posthaste";
 
-statements! { struct Sql { sequence_columns, sequence_batch_end, sequence_backfill } }
+statements! { struct Sql { affected_columns, sequence_batch_end, sequence_backfill } }
 
 pub(super) struct SequenceConverter {
     table: Arc<Table>,
@@ -50,7 +50,7 @@ impl SequenceConverter {
         if Order::decode(&session.rows(&self.table.indexes_sql()).await?) == Order::Sequence {
             return Ok(false);
         }
-        let columns = session.rows(&self.sql.sequence_columns.bind(&self.table.catalog_name(""))).await?;
+        let columns = session.rows(&self.sql.affected_columns.bind(&self.table.catalog_name(""))).await?;
         let (mut has_column, mut needs_default) = (false, false);
         for column in &columns {
             match get::<String>(column, "name")?.as_str() {
