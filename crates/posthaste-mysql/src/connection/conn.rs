@@ -13,6 +13,7 @@ use crate::error::Failure;
 
 const DISCONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 
+/// A driver connection with the store's session settings.
 pub(super) struct Connection {
     conn: Option<Conn>,
     pub(super) server: Server,
@@ -60,7 +61,8 @@ impl Connection {
         let conn = self.conn.as_mut().ok_or(mysql_async::DriverError::ConnectionClosed)?;
         let (mut results, mut result) = (Vec::new(), conn.query_iter(sql).await?);
         loop {
-            // A result without rows is already complete. Collecting it advances to the next, and reports that one's error.
+            // A result without rows is already complete. Collecting it advances to the next, and reports that one's
+            // error.
             let (has_rows, is_last) = (!result.columns_ref().is_empty(), result.is_empty());
             let affected = if has_rows { 0 } else { result.affected_rows() };
             let rows = result.collect::<Row>().await?;
@@ -95,8 +97,8 @@ impl Drop for Connection {
     }
 }
 
-/// The server's `wait_timeout`. A relay that freezes or loses its network during a transaction holds locks that keep other
-/// relays from acquiring its lanes, and by default the server would wait for hours.
+/// The server's `wait_timeout`. A relay that freezes or loses its network during a transaction holds locks that keep
+/// other relays from acquiring its lanes, and by default the server would wait for hours.
 pub(super) fn idle_timeout(lock_timeout: Duration) -> Duration {
     Duration::from_secs(lock_timeout.mul_f64(2.0).as_secs().max(1) + 1)
 }

@@ -11,6 +11,7 @@ use crate::connection::conn::{Connection, idle_timeout};
 use crate::connection::target::Target;
 use crate::error::Failure;
 
+/// The settings with which connections are opened.
 pub(super) struct MySqlConnector {
     pub(super) target: Target,
     /// Incremented when a connection finds its server read-only. That retires all connections, because they lead to the
@@ -20,6 +21,7 @@ pub(super) struct MySqlConnector {
     pub(super) lock_timeout: Duration,
 }
 
+/// The failover state of one pool slot.
 #[derive(Default)]
 pub(super) struct SlotState {
     /// The epoch in which the slot's connection was opened.

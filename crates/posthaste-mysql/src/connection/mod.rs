@@ -1,7 +1,7 @@
 //! The store's connections. They know no table, so outboxes can share them.
 //!
-//! `target.rs` and `ssl.rs` interpret the URL, `open.rs` and `tunnel.rs` negotiate TLS, and `conn.rs` configures the server
-//! session. `connector.rs` plugs that into the shared pool, from which each call borrows a [`Session`].
+//! `target.rs` and `ssl.rs` interpret the URL, `open.rs` and `tunnel.rs` negotiate TLS, and `conn.rs` configures the
+//! server session. `connector.rs` plugs that into the shared pool, from which each call borrows a [`Session`].
 
 mod conn;
 mod connector;
@@ -48,8 +48,8 @@ impl Connections {
         &self.0.connector().target
     }
 
-    /// Borrows the connection for a purpose, and opens it if necessary. All work on it must end within `limit`, plus any
-    /// time that the URL allows for connecting.
+    /// Borrows the connection for a purpose, and opens it if necessary. All work on it must end within `limit`, plus
+    /// any time that the URL allows for connecting.
     pub(crate) async fn session(&self, purpose: Purpose, limit: Duration) -> Result<Session, Failure> {
         Ok(Session::new(self.0.checkout(purpose, limit).await?, self.0.connector().epoch.clone()))
     }

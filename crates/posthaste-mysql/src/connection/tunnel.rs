@@ -105,7 +105,7 @@ impl LocalSocket {
         Ok(Self { listener: UnixListener::bind(&path)?, path })
     }
 
-    /// Accepts only this process: another one could log in with our client certificate.
+    /// Accepts only this process: another one could log in with this client's certificate.
     async fn accept(self) -> io::Result<UnixStream> {
         let own_credentials = UnixStream::pair()?.0.peer_cred()?;
         loop {

@@ -43,6 +43,7 @@ struct LeaseState {
     has_reports: bool,
 }
 
+/// Maintains the leases of the store's relays.
 pub(crate) struct Leaser {
     table: Arc<Table>,
     sql: Sql,
@@ -64,8 +65,8 @@ impl Leaser {
         }
     }
 
-    /// The flag that is set once a relay leases lanes for named destinations. A lease for the default destination excludes
-    /// all others.
+    /// The flag that is set once a relay leases lanes for named destinations. A lease for the default destination
+    /// excludes all others.
     pub(crate) fn may_share_lanes(&self) -> Arc<AtomicBool> {
         self.may_share_lanes.clone()
     }

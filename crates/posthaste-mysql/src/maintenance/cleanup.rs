@@ -91,9 +91,9 @@ pub(super) async fn run(
         |failure: Failure| failure.into_error(OPERATION, &format!("SELECT and DELETE on {}", table.name));
     // The lock ends with this connection.
     let mut session = table.connections.dedicated(MAX_DURATION, table.timeout).await.map_err(error)?;
-    let ours = take_lock(&mut session, &name).await.map_err(error)?;
+    let is_locked = take_lock(&mut session, &name).await.map_err(error)?;
     let (mut processed, mut dead) = (Deleted::default(), Deleted::default());
-    if ours {
+    if is_locked {
         let limit = if cleanup.limit == 0 { DEFAULT_LIMIT } else { cleanup.limit };
         processed = deleter.purge_all(PROCESSED, cleanup.retention, limit).await?;
         if cleanup.include_dead {
@@ -101,6 +101,6 @@ pub(super) async fn run(
         }
     }
     release_lock(session, &name).await;
-    let report = CleanupReport { ours, processed: processed.rows as u64, dead: dead.rows as u64 };
+    let report = CleanupReport { ours: is_locked, processed: processed.rows as u64, dead: dead.rows as u64 };
     Ok((report, processed.locked + dead.locked))
 }

@@ -1,8 +1,9 @@
 //! Deleting expired data, and managing partitions.
 //!
-//! `retention.rs` has the statements that delete expired rows. Relays run them through [`Maintenance::run`], one relay at a
-//! time, and `cleanup.rs` runs them without a relay. `partitions/` creates and drops partitions. `cleanup.rs` and
-//! `partitions/` exclude concurrent runs with `lock.rs`, and repeat with `periodic.rs`. `warnings.rs` checks server settings.
+//! `retention.rs` has the statements that delete expired rows. Relays run them through [`Maintenance::run`], one relay
+//! at a time, and `cleanup.rs` runs them without a relay. `partitions/` creates and drops partitions. `cleanup.rs` and
+//! `partitions/` exclude concurrent runs with `lock.rs`, and repeat with `periodic.rs`. `warnings.rs` checks server
+//! settings.
 
 mod cleanup;
 mod lock;
@@ -26,6 +27,7 @@ use self::retention::Deleter;
 pub(crate) use self::warnings::Warnings;
 use crate::table::Table;
 
+/// The retention cleanup of one outbox.
 pub(crate) struct Maintenance {
     table: Arc<Table>,
     deleter: Deleter,

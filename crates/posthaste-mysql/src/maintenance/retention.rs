@@ -39,6 +39,7 @@ struct SettledRange {
     last: Option<Uuid>,
 }
 
+/// Runs the retention statements.
 pub(super) struct Deleter {
     table: Arc<Table>,
     sql: Sql,
@@ -104,8 +105,8 @@ impl Deleter {
         Self { table: table.clone(), sql: Sql::new(&table.name) }
     }
 
-    /// Deletes up to `max_rows` expired rows with a status, scanning the whole table in id order if necessary. Dead letters
-    /// that park a key are kept.
+    /// Deletes up to `max_rows` expired rows with a status, scanning the whole table in id order if necessary. Dead
+    /// letters that park a key are kept.
     pub(super) async fn purge_all(
         &self,
         status: i8,

@@ -15,6 +15,7 @@ const OPERATION: &str = "checking the server";
 
 statements! { struct Sql { statement_binlog } }
 
+/// Detects statement-based logging and multi-primary clusters.
 pub(crate) struct Warnings {
     table: Arc<Table>,
     sql: Sql,

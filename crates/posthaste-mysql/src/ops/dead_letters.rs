@@ -15,7 +15,7 @@ use crate::table::Table;
 use crate::table::sql::statements;
 use crate::table::value::{Literal, after_id, lane, limit, list, lossy, micros, uuid};
 
-/// The number of rows in a page, and so the most that one transaction changes.
+/// The number of rows in a page, which is also the limit for one transaction.
 const PAGE_SIZE: usize = 500;
 
 statements! { struct Sql { dead_letters } }
@@ -26,6 +26,7 @@ struct DeadLetter {
     event_type: String,
 }
 
+/// Pages through dead letters, and passes each page to the [`Repairer`].
 pub(crate) struct DeadLetters {
     table: Arc<Table>,
     sql: Sql,

@@ -37,6 +37,7 @@ const MAX_ATTEMPTS: usize = 3;
 
 statements! { struct Sql { revisions, pending_entries, shared_lanes } }
 
+/// Reads a page with one index scan for all lanes.
 pub(crate) struct PendingScanner {
     sql: Sql,
     rows: Arc<RowLoader>,

@@ -18,6 +18,7 @@ use crate::table::order::{Order, OrderCache};
 
 const OPERATION: &str = "reading";
 
+/// Reads pages for the relay.
 pub(crate) struct Reader {
     table: Arc<Table>,
     order: Arc<OrderCache>,

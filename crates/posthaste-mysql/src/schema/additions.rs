@@ -39,6 +39,7 @@ const LOCK_TIMEOUT: Duration = Duration::from_secs(1);
 const MAX_ATTEMPTS: u32 = 5;
 const RETRY_DELAY: Duration = Duration::from_secs(1);
 
+/// Lists and applies the optional additions.
 pub(crate) struct Additions {
     table: Arc<Table>,
     schema: Arc<Schema>,

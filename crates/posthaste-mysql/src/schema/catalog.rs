@@ -25,6 +25,7 @@ const SIDE_TABLES: [(&str, &str); 6] = [
 
 statements! { struct Sql { table_status, table_engines, columns } }
 
+/// Inspects the tables that exist.
 pub(crate) struct Catalog {
     table: Arc<Table>,
     sql: Sql,

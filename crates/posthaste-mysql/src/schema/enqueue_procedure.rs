@@ -29,6 +29,7 @@ pub(crate) enum Procedure {
 
 statements! { struct Sql { find_procedure, procedure_grants } }
 
+/// Inspects, installs and repairs the procedure.
 pub(crate) struct EnqueueProcedure {
     table: Arc<Table>,
     sql: Sql,

@@ -72,8 +72,8 @@ const EXPECTED: [(&str, &[&str]); 13] = [
     ("created_ts", &["bigint"]),
 ];
 
-/// The statements that create an outbox and its side tables. Its generated columns are stored, which makes settles cheaper.
-/// An adopted table gets them as virtual columns, which avoids a copy.
+/// The statements that create an outbox and its side tables. Its generated columns are stored, which makes settles
+/// cheaper. An adopted table gets them as virtual columns, which avoids a copy.
 pub(crate) fn outbox(table: &MySqlTable, options: &MySqlOptions) -> String {
     let stored = |definition: String| definition.replace("VIRTUAL", "STORED");
     let columns: Vec<_> = columns(options.lanes)

@@ -50,6 +50,7 @@ struct State {
     outbox: Option<Definition>,
 }
 
+/// Migrates one outbox.
 pub(crate) struct Schema {
     table: Arc<Table>,
     sql: Sql,
@@ -245,7 +246,8 @@ impl Schema {
         Ok(State { versions, unrecorded, outbox })
     }
 
-    /// The migration that restores missing rows, if there are any. `unrecorded` are applied versions that the history lacks.
+    /// The migration that restores missing rows, if there are any. `unrecorded` are applied versions that the history
+    /// lacks.
     async fn repair(
         &self,
         session: &mut Session,

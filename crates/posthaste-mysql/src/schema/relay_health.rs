@@ -14,6 +14,7 @@ use crate::table::Table;
 const LOCK_TIMEOUT: Duration = Duration::from_secs(1);
 const DUPLICATE_COLUMN: u16 = 1060;
 
+/// Detects and adds the report column.
 pub(crate) struct RelayHealth {
     table: Arc<Table>,
     catalog: Arc<Catalog>,

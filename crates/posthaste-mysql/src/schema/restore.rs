@@ -14,6 +14,7 @@ const TABLE_ACCESS_DENIED: u16 = 1142;
 
 statements! { struct Sql { lane_expression, check_lanes, restore_lanes } }
 
+/// Compares the lane table with the lane count in the outbox's definition.
 pub(crate) struct LaneRows {
     table: Arc<Table>,
     sql: Sql,

@@ -23,6 +23,7 @@ const COMMENT: &str = "posthaste";
 
 statements! { struct Sql { affected_columns, sequence_batch_end, sequence_backfill } }
 
+/// Adds the `seq` column to an existing outbox.
 pub(super) struct SequenceConverter {
     table: Arc<Table>,
     sql: Sql,

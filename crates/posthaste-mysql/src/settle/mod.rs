@@ -26,6 +26,7 @@ const MAX_ROWS_PER_STATEMENT: usize = 500;
 
 statements! { struct Sql { fence, current_tokens, begin_attempt, mark_processed, delete_settled, apply_outcomes } }
 
+/// Writes attempts and outcomes for the relay that holds their lanes.
 pub(crate) struct Settler {
     table: Arc<Table>,
     sql: Sql,

@@ -13,8 +13,8 @@ use crate::store::handle::MySqlStore;
 
 #[async_trait]
 impl Admin for MySqlStore {
-    /// Also adds the missing columns and indexes to a velmie/outbox table, and creates the first partitions of a partitioned
-    /// one. If it is interrupted, run it again.
+    /// Also adds the missing columns and indexes to a velmie/outbox table, and creates the first partitions of a
+    /// partitioned one. If it is interrupted, run it again.
     async fn migrate(&self) -> Result<Vec<Migration>, Error> {
         let applied = self.0.schema.migrate(&ALL).await?;
         if !applied.is_empty() {

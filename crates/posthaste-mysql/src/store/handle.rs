@@ -102,7 +102,8 @@ impl MySqlStore {
     /// and logs a warning before it runs.
     ///
     /// # Errors
-    /// [`ErrorKind::ForeignTable`](posthaste::ErrorKind::ForeignTable) if the table cannot be adopted, or a database error.
+    /// [`ErrorKind::ForeignTable`](posthaste::ErrorKind::ForeignTable) if the table cannot be adopted, or a database
+    /// error.
     ///
     /// # Cancel safety
     /// This method is cancel safe.
@@ -110,8 +111,8 @@ impl MySqlStore {
         self.0.schema.changes().await
     }
 
-    /// Whether payloads are stored in MySQL's `JSON` type, which reorders keys and rounds long numbers. MariaDB stores JSON
-    /// unchanged.
+    /// Whether payloads are stored in MySQL's `JSON` type, which reorders keys and rounds long numbers. MariaDB stores
+    /// JSON unchanged.
     ///
     /// # Errors
     /// [`ErrorKind::Unavailable`](posthaste::ErrorKind::Unavailable) if the server cannot be reached.
@@ -119,14 +120,15 @@ impl MySqlStore {
         self.0.schema.rewrites_payloads().await
     }
 
-    /// The statement that creates the procedure `<table>_enqueue`, for other migration tools. It contains semicolons and must
-    /// be sent whole. [`migration_sql`](posthaste::Admin::migration_sql) does not include it.
+    /// The statement that creates the procedure `<table>_enqueue`, for other migration tools. It contains semicolons
+    /// and must be sent whole. [`migration_sql`](posthaste::Admin::migration_sql) does not include it.
     pub fn enqueue_procedure_sql(&self) -> String {
         self.0.procedure.repeatable_sql()
     }
 
-    /// The statements that apply [`Addition::RELAY_HEALTH`](posthaste::Addition::RELAY_HEALTH), for other migration tools. They need one connection, and can be
-    /// run again. [`migration_sql`](posthaste::Admin::migration_sql) does not include them.
+    /// The statements that apply [`Addition::RELAY_HEALTH`](posthaste::Addition::RELAY_HEALTH), for other migration
+    /// tools. They need one connection, and can be run again. [`migration_sql`](posthaste::Admin::migration_sql) does
+    /// not include them.
     pub fn relay_health_sql(&self) -> String {
         self.0.relay_health.repeatable_sql()
     }
@@ -150,8 +152,8 @@ impl MySqlStore {
     /// Requires SELECT and DELETE on the outbox.
     ///
     /// # Errors
-    /// [`ErrorKind::InvalidInput`](posthaste::ErrorKind::InvalidInput) if the retention is zero or the lock name is not 1 to 64 characters long, or a
-    /// database error.
+    /// [`ErrorKind::InvalidInput`](posthaste::ErrorKind::InvalidInput) if the retention is zero or the lock name is not
+    /// 1 to 64 characters long, or a database error.
     ///
     /// # Cancel safety
     /// Completed deletions are not rolled back.
@@ -193,8 +195,8 @@ impl MySqlStore {
     /// Requires SELECT, ALTER, CREATE and INSERT on the outbox. Retention also requires DROP and LOCK TABLES.
     ///
     /// # Errors
-    /// [`ErrorKind::InvalidInput`](posthaste::ErrorKind::InvalidInput) if a setting is invalid or the outbox is not partitioned by `RANGE (created_ts)`
-    /// with a `MAXVALUE` partition, or a database error.
+    /// [`ErrorKind::InvalidInput`](posthaste::ErrorKind::InvalidInput) if a setting is invalid or the outbox is not
+    /// partitioned by `RANGE (created_ts)` with a `MAXVALUE` partition, or a database error.
     ///
     /// # Cancel safety
     /// Each change is atomic.

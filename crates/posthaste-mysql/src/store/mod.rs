@@ -1,5 +1,5 @@
-//! The public store. It builds the jobs (`jobs.rs`) and delegates to them: `handle.rs` has the type and its own methods,
-//! and `relay.rs`, `admin.rs` and `ops.rs` implement its traits.
+//! The public store. It builds the jobs (`jobs.rs`) and delegates to them: `handle.rs` has the type and its own
+//! methods, and `relay.rs`, `admin.rs` and `ops.rs` implement its traits.
 
 mod admin;
 mod handle;

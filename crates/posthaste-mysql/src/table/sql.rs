@@ -1,8 +1,8 @@
 //! Statement templates and value binding.
 //!
-//! MySQL has no arrays, and a prepared statement costs an extra round trip and cannot be batched with others. Values are
-//! therefore bound on the client, as numbers, hexadecimal literals or lists of these (see `value.rs`). No session setting
-//! changes how those are parsed, and no value can escape from its literal.
+//! MySQL has no arrays, and a prepared statement costs an extra round trip and cannot be batched with others. Values
+//! are therefore bound on the client, as numbers, hexadecimal literals or lists of these (see `value.rs`). No session
+//! setting changes how those are parsed, and no value can escape from its literal.
 
 use posthaste::dialect::MySqlTable;
 use posthaste::internal::sql::expand;
@@ -50,8 +50,8 @@ const FRAGMENTS: [(&str, &str); 5] = [
 ];
 
 impl Statement {
-    /// Parses a template. Comment lines are removed. `{outbox}` and `{outbox_<suffix>}` stand for a table, and `:name` for
-    /// a value.
+    /// Parses a template. Comment lines are removed. `{outbox}` and `{outbox_<suffix>}` stand for a table, and `:name`
+    /// for a value.
     pub(crate) fn new(table: &MySqlTable, template: &str) -> Self {
         let mut pieces = Vec::new();
         let mut text = String::new();

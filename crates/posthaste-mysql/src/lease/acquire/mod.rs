@@ -37,6 +37,7 @@ impl Acquired {
     }
 }
 
+/// Chooses free lanes and acquires them.
 pub(super) struct Acquirer {
     sql: Sql,
 }

@@ -27,6 +27,7 @@ const MAX_COPIED_BYTES: u64 = 16 << 20;
 
 statements! { struct Sql { list_partitions, partition_has_pending, partition_size } }
 
+/// Applies partition plans to one outbox.
 pub(crate) struct Partitioner {
     table: Arc<Table>,
     sql: Sql,

@@ -82,6 +82,7 @@ impl Server {
     }
 }
 
+/// Runs the checks of `posthaste doctor`.
 pub(crate) struct Diagnostics {
     table: Arc<Table>,
     catalog: Arc<Catalog>,

@@ -34,6 +34,7 @@ pub(super) enum Change {
     DeleteProcessed,
 }
 
+/// Changes messages under their lanes' locks, and wakes the in-process relays.
 pub(crate) struct Repairer {
     table: Arc<Table>,
     sql: Sql,
@@ -59,7 +60,8 @@ impl Repairer {
         self.change_batch("changing messages", &batch, &Literal::raw("TRUE".to_owned()), change).await
     }
 
-    /// Increments each lane's revision in its own transaction, which holds no lock while it waits and so cannot deadlock.
+    /// Increments each lane's revision in its own transaction, which holds no lock while it waits and so cannot
+    /// deadlock.
     pub(crate) async fn end_backoff(&self, leaser: &Leaser) -> Result<(), Error> {
         let operation = "ending backoffs";
         let total = leaser.lane_count(operation).await?;

@@ -86,8 +86,8 @@ impl Statistics {
         Ok(Enqueued::new(first(&rows, "total").map_err(error)?, until))
     }
 
-    /// Finds the age of each lane's oldest deliverable row. Lanes that start with a blocked row share `budget` more rows, so
-    /// that the cost does not grow with a blocked backlog.
+    /// Finds the age of each lane's oldest deliverable row. Lanes that start with a blocked row share `budget` more
+    /// rows, so that the cost does not grow with a blocked backlog.
     async fn lane_heads(&self, order: Order, lanes: Vec<i64>, budget: usize) -> Result<Vec<Row>, Error> {
         let mut heads = self.lane_starts(order, &lanes, 1).await?;
         let is_blocked = |row: &&Row| matches!(get(row, "blocked"), Ok(1));

@@ -29,6 +29,7 @@ const MAX_PATH_BYTES: usize = 64 * 1024;
 
 statements! { struct Sql { json_part, dead_letter_unreadable } }
 
+/// Reloads JSON values that the server truncated.
 pub(crate) struct LargeJson {
     table: Arc<Table>,
     sql: Sql,

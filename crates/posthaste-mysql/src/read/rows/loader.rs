@@ -23,6 +23,7 @@ pub(crate) type Rows = HashMap<RowId, PendingRow>;
 
 statements! { struct Sql { begin_snapshot, load_rows, load_payloads } }
 
+/// Builds and runs the statements that load rows and payloads.
 pub(crate) struct RowLoader {
     sql: Sql,
 }

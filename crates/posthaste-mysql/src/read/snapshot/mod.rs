@@ -1,7 +1,7 @@
 //! The read path for a backlog or for due rows.
 //!
-//! `scanner.rs` builds the page in one snapshot, and uses `schedule.rs` to find due and blocking rows. After the snapshot,
-//! `uncommitted.rs` finds the rows that it could not see.
+//! `scanner.rs` builds the page in one snapshot, and uses `schedule.rs` to find due and blocking rows. After the
+//! snapshot, `uncommitted.rs` finds the rows that it could not see.
 
 pub(super) mod scanner;
 pub(super) mod schedule;

@@ -1,6 +1,7 @@
 //! Reads a page lane by lane in one snapshot: first index entries, then the rows that the page needs.
 //!
-//! If rows may be blocked or excluded, the entries come with their keys, so that such rows are skipped without being loaded.
+//! If rows may be blocked or excluded, the entries come with their keys, so that such rows are skipped without being
+//! loaded.
 
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
@@ -27,6 +28,7 @@ const KEY_COLUMNS: &str =
 
 statements! { struct Sql { any_scheduled, probe_lanes, lane_revisions, ready_entries, repair_created_ts } }
 
+/// Reads a page lane by lane in one snapshot.
 pub(crate) struct SnapshotScanner {
     sql: Sql,
     schedule_sql: ScheduleSql,
