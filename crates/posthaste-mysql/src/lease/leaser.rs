@@ -17,9 +17,8 @@ use crate::error::{DEADLOCK, Failure, MAX_ATTEMPTS};
 use crate::lease::acquire::{Acquired, Acquirer, Quota};
 use crate::lease::lanes::{Lanes, decode_lanes, lane_condition};
 use crate::schema::{Catalog, LaneRows, check_version};
-use crate::table::Table;
-use crate::table::sql::statements;
 use crate::table::value::{bytes, duration, int, lane, list, lossy, micros, null, text, uuid};
+use crate::table::{Table, statements};
 
 const UNKNOWN_COLUMN: u16 = 1054;
 const OPERATION: &str = "renewing the lease";

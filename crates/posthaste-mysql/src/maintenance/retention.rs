@@ -10,9 +10,8 @@ use posthaste::{Error, RelayId};
 use uuid::Uuid;
 
 use crate::connection::{Purpose, get, get_uuid};
-use crate::table::Table;
-use crate::table::sql::statements;
 use crate::table::value::{Literal, after_id, bytes, int, limit, list, micros, primary_key, uuid};
+use crate::table::{Table, statements};
 
 const OPERATION: &str = "tidying up";
 const PURGING: &str = "purging";

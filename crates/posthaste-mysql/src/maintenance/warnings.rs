@@ -8,8 +8,7 @@ use posthaste::Error;
 use posthaste::dialect::checks::multi_primary_warning;
 
 use crate::connection::{Purpose, get};
-use crate::table::Table;
-use crate::table::sql::statements;
+use crate::table::{Table, statements};
 
 const OPERATION: &str = "checking the server";
 

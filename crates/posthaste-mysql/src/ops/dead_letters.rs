@@ -11,9 +11,8 @@ use uuid::Uuid;
 use crate::connection::{Purpose, get, get_uuid};
 use crate::error::Failure;
 use crate::ops::repair::{Change, Repairer};
-use crate::table::Table;
-use crate::table::sql::statements;
 use crate::table::value::{Literal, after_id, lane, limit, list, lossy, micros, uuid};
+use crate::table::{Table, statements};
 
 /// The number of rows in a page, which is also the limit for one transaction.
 const PAGE_SIZE: usize = 500;
@@ -67,8 +66,8 @@ impl DeadLetters {
     ) -> Result<u64, Error> {
         let (condition, glob) = match selection {
             DeadSelection::Ids(ids) => (has_id_in(ids), None),
-            DeadSelection::EventType(glob) => (Literal::raw("TRUE".to_owned()), Some(glob)),
-            DeadSelection::All => (Literal::raw("TRUE".to_owned()), None),
+            DeadSelection::EventType(glob) => (Literal::raw("TRUE"), Some(glob)),
+            DeadSelection::All => (Literal::raw("TRUE"), None),
         };
         Ok(self.change_matching(operation, &condition, glob, mode, change).await?.0)
     }

@@ -7,9 +7,8 @@ use posthaste::{DestinationInfo, Error, unknown_destination};
 
 use crate::connection::{Purpose, get};
 use crate::error::Failure;
-use crate::table::Table;
-use crate::table::sql::statements;
 use crate::table::value::{bytes, duration, int};
+use crate::table::{Table, statements};
 
 statements! { struct Sql { destinations, set_paused } }
 

@@ -11,10 +11,8 @@ use uuid::Uuid;
 use crate::connection::{Purpose, Session, get, get_uuid};
 use crate::error::Failure;
 use crate::read::LargeJson;
-use crate::table::Table;
-use crate::table::order::OrderCache;
-use crate::table::sql::statements;
 use crate::table::value::{attempts, lane, lossy, system_time, uuid};
+use crate::table::{OrderCache, Table, statements};
 
 statements! { struct Sql { show } }
 

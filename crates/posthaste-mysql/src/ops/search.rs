@@ -13,10 +13,8 @@ use uuid::Uuid;
 use crate::connection::{Purpose, get, get_uuid};
 use crate::error::Failure;
 use crate::ops::inspect::decode_info;
-use crate::table::Table;
-use crate::table::order::OrderCache;
-use crate::table::sql::statements;
 use crate::table::value::{Literal, bytes, lane, limit, list, micros, text, time, uuid};
+use crate::table::{OrderCache, Table, statements};
 
 const OPERATION: &str = "listing";
 
@@ -54,13 +52,13 @@ impl Searcher {
 pub(crate) fn values(request: &ScanRequest, bound: Option<Uuid>) -> [(&'static str, Literal); 8] {
     let ((index, source), (low, high)) = (source(request), request.id_range(bound));
     [
-        ("index", Literal::raw(index.to_owned())),
+        ("index", Literal::raw(index)),
         ("source", Literal::raw(source)),
         ("conditions", Literal::raw(conditions(request))),
         ("low", uuid(low)),
         ("high", uuid(high)),
         ("start", uuid(request.start_id())),
-        ("direction", Literal::raw(if request.descending { "DESC" } else { "ASC" }.to_owned())),
+        ("direction", Literal::raw(if request.descending { "DESC" } else { "ASC" })),
         ("offset", limit(request.rows.saturating_sub(1))),
     ]
 }

@@ -8,11 +8,10 @@ use uuid::Uuid;
 
 use crate::options::MySqlOptions;
 use crate::schema::layout;
-use crate::table::order::Order;
-use crate::table::sql::Statement;
 use crate::table::value::{
     Literal, after_id, created_ts, int, limit, list, position, primary_key, time, uuid,
 };
+use crate::table::{Order, Statement};
 use posthaste::dialect::MySqlTable;
 
 const URLS: [(&str, &str); 2] = [
@@ -32,7 +31,7 @@ fn load(path: &str) -> Statement {
 
 /// The hot statements with values, and the indexes that each may use on the outbox.
 fn statements(order: Order) -> Vec<(&'static str, String, &'static [&'static str])> {
-    let raw = |sql: &str| Literal::raw(sql.to_owned());
+    let raw = |sql: &str| Literal::raw(sql);
     let lanes = ("lanes", list((0..64).map(int)));
     let named = [("ids", list(ids().into_iter().map(uuid))), ("from", int(0)), ("until", int(i64::MAX / 2))];
     let rows = ("rows", list(ids().into_iter().map(primary_key)));

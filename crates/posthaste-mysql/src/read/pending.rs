@@ -23,10 +23,8 @@ use crate::error::Failure;
 use crate::read::rows::decode::{PendingRow, RowId, take};
 use crate::read::rows::loader::{RowLoader, Rows, decode_rows};
 use crate::read::snapshot::schedule::Cursor;
-use crate::table::Table;
-use crate::table::order::Order;
-use crate::table::sql::statements;
 use crate::table::value::{lane, limit};
+use crate::table::{Order, Table, statements};
 
 /// The limit of an index scan. If it is reached, the read takes the snapshot path.
 const MAX_ENTRIES: usize = 1_024;

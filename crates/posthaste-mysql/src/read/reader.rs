@@ -13,8 +13,7 @@ use crate::read::rows::large_json::LargeJson;
 use crate::read::rows::loader::RowLoader;
 use crate::read::snapshot::scanner::{Snapshot, SnapshotScanner};
 use crate::read::watermark::Watermarks;
-use crate::table::Table;
-use crate::table::order::{Order, OrderCache};
+use crate::table::{Order, OrderCache, Table};
 
 const OPERATION: &str = "reading";
 

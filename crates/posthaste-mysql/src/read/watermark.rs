@@ -15,10 +15,8 @@ use tokio::time::Instant;
 
 use crate::connection::{Session, first, get, missing_result};
 use crate::error::Failure;
-use crate::table::Table;
-use crate::table::order::Order;
-use crate::table::sql::statements;
 use crate::table::value::{Literal, int, time};
+use crate::table::{Order, Table, statements};
 
 /// `SHOW OPEN TABLES` briefly locks the server's table cache, so it is not run at every fetch.
 const SEAL_INTERVAL: Duration = Duration::from_millis(250);

@@ -11,8 +11,7 @@ use crate::schema::enqueue_procedure::EnqueueProcedure;
 use crate::schema::migrate::Schema;
 use crate::schema::relay_health::RelayHealth;
 use crate::schema::sequence::SequenceConverter;
-use crate::table::Table;
-use crate::table::order::Order;
+use crate::table::{Order, Table};
 
 struct Index {
     addition: &'static str,

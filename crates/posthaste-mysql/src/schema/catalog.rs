@@ -9,9 +9,8 @@ use posthaste::{Error, ErrorKind};
 use crate::connection::{Purpose, Session, get};
 use crate::error::Failure;
 use crate::schema::layout::{self, Definition};
-use crate::table::Table;
-use crate::table::sql::statements;
 use crate::table::value::{list, text};
+use crate::table::{Table, statements};
 
 /// The side tables, each with a column that distinguishes it from an unrelated table of the same name.
 const SIDE_TABLES: [(&str, &str); 6] = [

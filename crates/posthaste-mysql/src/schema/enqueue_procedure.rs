@@ -9,9 +9,8 @@ use posthaste::{Addition, Error, ErrorKind};
 
 use crate::connection::{Purpose, Session, first, get};
 use crate::error::Failure;
-use crate::table::Table;
-use crate::table::sql::statements;
 use crate::table::value::{Literal, text};
+use crate::table::{Table, statements};
 
 const TEMPLATE: &str = include_str!("enqueue_procedure.sql");
 const ALREADY_EXISTS: u16 = 1304;

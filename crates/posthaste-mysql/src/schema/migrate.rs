@@ -16,10 +16,8 @@ use crate::schema::catalog::{Catalog, foreign_side_table};
 use crate::schema::enqueue_procedure::EnqueueProcedure;
 use crate::schema::layout::{self, Definition};
 use crate::schema::restore::LaneRows;
-use crate::table::Table;
-use crate::table::order::OrderCache;
-use crate::table::sql::statements;
 use crate::table::value::{int, text};
+use crate::table::{OrderCache, Table, statements};
 
 const OUTBOX: i64 = 1;
 pub(crate) const INBOX: i64 = 2;

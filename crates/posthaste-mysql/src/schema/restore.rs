@@ -5,9 +5,8 @@ use std::sync::atomic::{AtomicU16, Ordering};
 
 use crate::connection::{Session, first};
 use crate::error::Failure;
-use crate::table::Table;
-use crate::table::sql::statements;
 use crate::table::value::{Literal, int};
+use crate::table::{Table, statements};
 
 /// The user lacks a privilege on a table.
 const TABLE_ACCESS_DENIED: u16 = 1142;

@@ -11,10 +11,8 @@ use uuid::Uuid;
 use crate::connection::{Session, get, get_uuid};
 use crate::error::Failure;
 use crate::schema::layout::{NEW_ID, SEQUENCE_INDEXES};
-use crate::table::Table;
-use crate::table::order::{Order, RELOAD_INTERVAL};
-use crate::table::sql::statements;
 use crate::table::value::{limit, uuid};
+use crate::table::{Order, RELOAD_INTERVAL, Table, statements};
 
 /// The number of rows that one transaction numbers.
 const BATCH_SIZE: usize = 2_000;

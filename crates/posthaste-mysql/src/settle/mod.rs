@@ -14,11 +14,10 @@ use posthaste::{
 
 use crate::connection::{Purpose, ResultSet, Session, get};
 use crate::error::{DEADLOCK, Failure, MAX_ATTEMPTS, OUT_OF_RANGE, WITHOUT_CHECKS};
-use crate::table::Table;
-use crate::table::sql::statements;
 use crate::table::value::{
     Literal, created_ts, delay, int, lane, list, null, primary_key, stored_attempts, text, uuid,
 };
+use crate::table::{Table, statements};
 
 const OPERATION: &str = "settling";
 /// MariaDB turns a list of 1,000 values into a join, and MySQL stops using an index for lists of many thousands.

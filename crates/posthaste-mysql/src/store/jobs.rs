@@ -14,8 +14,7 @@ use crate::options::MySqlOptions;
 use crate::read::{LargeJson, Reader};
 use crate::schema::{Additions, Catalog, EnqueueProcedure, LaneRows, RelayHealth, Schema};
 use crate::settle::Settler;
-use crate::table::Table;
-use crate::table::order::OrderCache;
+use crate::table::{OrderCache, Table};
 
 /// The state that the clones of a store share.
 pub(super) struct Jobs {

@@ -3,8 +3,8 @@
 //! `sql.rs` fills in the statement templates, `value.rs` encodes values, and `order.rs` supplies the column that orders
 //! the rows. The SQL files here are those that several jobs use.
 
-pub(crate) mod order;
-pub(crate) mod sql;
+mod order;
+mod sql;
 pub(crate) mod value;
 
 use std::sync::Arc;
@@ -14,9 +14,10 @@ use mysql_async::Row;
 use posthaste::Error;
 use posthaste::dialect::MySqlTable;
 
+pub(crate) use self::order::{Order, OrderCache, RELOAD_INTERVAL};
+pub(crate) use self::sql::{MAX_ARMS, Statement, statements};
 use crate::connection::{Connections, Purpose, Session};
 use crate::error::Failure;
-use crate::table::sql::statements;
 use crate::table::value::{Literal, text};
 
 statements! { pub(crate) struct SharedSql { indexes, clock, bump_revisions } }

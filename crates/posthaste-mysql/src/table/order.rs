@@ -52,7 +52,7 @@ impl Order {
             Self::Sequence => "t.seq",
         };
         let order_values = [("order", self.column()), ("major", major)];
-        statement.bind_all(&[values, &order_values.map(|(name, sql)| (name, Literal::raw(sql.to_owned())))])
+        statement.bind_all(&[values, &order_values.map(|(name, sql)| (name, Literal::raw(sql)))])
     }
 
     /// The condition that the row `t` is after one position and not after another, in the form that the range optimizer
@@ -71,7 +71,7 @@ impl Order {
         let major = match (self, position.major) {
             (Self::Sequence, major) => int(major),
             // Time 0 stands for the zero date.
-            (Self::Time, 0) => Literal::raw("'0000-00-00 00:00:00'".to_owned()),
+            (Self::Time, 0) => Literal::raw("'0000-00-00 00:00:00'"),
             (Self::Time, major @ 1..=MAX_TIMESTAMP) => time(major),
             // The column cannot hold this time, so all rows are on one side of it.
             (Self::Time, major) => return ((major < 0) == (by_major == ">")).to_string(),

@@ -16,13 +16,13 @@ pub(crate) const MAX_ARMS: usize = 128;
 macro_rules! statements {
     ($vis:vis struct $set:ident { $($name:ident),* $(,)? }) => {
         $vis struct $set {
-            $($vis $name: $crate::table::sql::Statement,)*
+            $($vis $name: $crate::table::Statement,)*
         }
 
         impl $set {
             $vis fn new(table: &posthaste::dialect::MySqlTable) -> Self {
                 Self {
-                    $($name: $crate::table::sql::Statement::new(table, include_str!(concat!(stringify!($name), ".sql"))),)*
+                    $($name: $crate::table::Statement::new(table, include_str!(concat!(stringify!($name), ".sql"))),)*
                 }
             }
         }

@@ -21,8 +21,8 @@ impl Literal {
     }
 
     /// Wraps SQL that consists only of constants, quoted identifiers and other literals.
-    pub(crate) fn raw(sql: String) -> Self {
-        Self(sql)
+    pub(crate) fn raw(sql: impl Into<String>) -> Self {
+        Self(sql.into())
     }
 }
 

@@ -8,9 +8,8 @@ use posthaste::{DEFAULT_DESTINATION, Hold, Lane, LeaseRequest};
 use crate::connection::{Session, missing_result};
 use crate::error::{Failure, LOCK_NOT_AVAILABLE, OUT_OF_RANGE};
 use crate::lease::lanes::{Lanes, decode_lanes, lane_condition};
-use crate::table::Table;
-use crate::table::sql::statements;
 use crate::table::value::{Literal, lane_list, uuid};
+use crate::table::{Table, statements};
 
 statements! { struct Sql { free_lanes, lock_free_lanes, assert_still_free, acquire_lanes, lane_tokens } }
 

@@ -12,9 +12,8 @@ use crate::maintenance::lock::{check_lock_name, release_lock, take_lock};
 use crate::maintenance::partitions::plan::{PartitionPlan, PartitionReport, Partitions};
 use crate::options::Partition;
 use crate::schema::Catalog;
-use crate::table::Table;
-use crate::table::sql::statements;
 use crate::table::value::{Literal, limit};
+use crate::table::{Table, statements};
 
 const OPERATION: &str = "maintaining partitions";
 /// How long a change may wait for its lock. Other sessions queue behind it for that time.

@@ -13,9 +13,8 @@ use crate::connection::{Purpose, first, get};
 use crate::error::Failure;
 use crate::maintenance::{Partitioner, Warnings};
 use crate::schema::{Catalog, EnqueueProcedure, Procedure};
-use crate::table::Table;
-use crate::table::order::Order;
 use crate::table::value::duration;
+use crate::table::{Order, Table};
 
 const OPERATION: &str = "checking the database";
 /// The suffix of each table, one of its columns, and the privileges that a relay needs on it.

@@ -11,9 +11,8 @@ use uuid::Uuid;
 use crate::connection::{Purpose, Session, get, get_uuid};
 use crate::error::{DEADLOCK, Failure, MAX_ATTEMPTS, WITHOUT_CHECKS};
 use crate::lease::Leaser;
-use crate::table::Table;
-use crate::table::sql::statements;
 use crate::table::value::{Literal, int, lane, lane_list, list, primary_key, text};
+use crate::table::{Table, statements};
 
 /// How many lanes get a new revision in one round trip.
 const LANES_PER_ROUND_TRIP: usize = 32;
@@ -57,7 +56,7 @@ impl Repairer {
             _ => return Err(unsupported(action.as_str())),
         };
         let batch: Vec<_> = targets.iter().map(|target| (*target.id.as_uuid(), target.lane)).collect();
-        self.change_batch("changing messages", &batch, &Literal::raw("TRUE".to_owned()), change).await
+        self.change_batch("changing messages", &batch, &Literal::raw("TRUE"), change).await
     }
 
     /// Increments each lane's revision in its own transaction, which holds no lock while it waits and so cannot
@@ -120,8 +119,8 @@ impl Repairer {
         let lock_lanes = self.sql.lock_lanes.bind(&[("lanes", lane_list(&lanes))]);
         let rows = list(batch.iter().map(|(id, _)| primary_key(*id)));
         let skip = if matches!(change, Change::Purge) { "SKIP LOCKED" } else { "" };
-        let skip = Literal::raw(skip.to_owned());
-        let eligible = Literal::raw(eligible.to_owned());
+        let skip = Literal::raw(skip);
+        let eligible = Literal::raw(eligible);
         let values =
             [("rows", rows), ("eligible", eligible), ("condition", condition.clone()), ("skip", skip)];
         let lock_rows = self.sql.lock_rows.bind(&values);

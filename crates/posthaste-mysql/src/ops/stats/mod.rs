@@ -11,10 +11,8 @@ use uuid::Uuid;
 use crate::connection::{Purpose, first, get, get_uuid};
 use crate::error::Failure;
 use crate::ops::destinations::Destinations;
-use crate::table::Table;
-use crate::table::order::{Order, OrderCache};
-use crate::table::sql::{MAX_ARMS, statements};
 use crate::table::value::{Literal, duration, int, limit, list, uuid};
+use crate::table::{MAX_ARMS, Order, OrderCache, Table, statements};
 
 const OPERATION: &str = "counting";
 /// How many rows of a lane are searched, at least, for one that is not blocked.
@@ -52,7 +50,7 @@ impl Statistics {
         let error = |failure| self.table.error(OPERATION, failure);
         let all: Vec<i64> =
             lanes.iter().map(|row| get(row, "lane")).collect::<Result<_, _>>().map_err(error)?;
-        let order_by = ("order_by", Literal::raw(String::new()));
+        let order_by = ("order_by", Literal::raw(""));
         let values = [("lanes", list(all.iter().copied().map(int))), ("limit", limit(max_rows)), order_by];
         let (order, sql, mut results) = (self.order.get(OPERATION).await?, &self.sql, Vec::new());
         for statement in [&sql.count_ready, &sql.count_scheduled, &sql.count_dead, &sql.oldest_due] {

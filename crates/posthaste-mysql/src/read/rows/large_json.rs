@@ -18,9 +18,8 @@ use tokio::time::Instant;
 use crate::connection::{Session, get};
 use crate::error::Failure;
 use crate::read::rows::decode::{TRUNCATED_MARKER, is_json};
-use crate::table::Table;
-use crate::table::sql::statements;
 use crate::table::value::{Literal, int, list, text, uuid};
+use crate::table::{Table, statements};
 
 /// Maximum time for one document.
 const MAX_DURATION: Duration = Duration::from_mins(1);

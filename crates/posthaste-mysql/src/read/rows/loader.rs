@@ -8,10 +8,8 @@ use posthaste::{Key, Keys, MessageId, ReadRequest};
 use crate::connection::{ResultSet, Session, get_uuid};
 use crate::error::Failure;
 use crate::read::rows::decode::{PendingRow, RowId, decode_row, take};
-use crate::table::Table;
-use crate::table::order::Order;
-use crate::table::sql::statements;
 use crate::table::value::{Literal, bytes, created_ts, int, limit, list, uuid};
+use crate::table::{Order, Table, statements};
 
 /// MariaDB turns a list of 1,000 values into a join, and each row has two.
 const MAX_ROWS_PER_STATEMENT: usize = 499;
@@ -100,7 +98,7 @@ fn ids_and_time_range(messages: &[MessageId]) -> (Literal, Literal, Literal) {
 fn wanted(keys: &Keys) -> Literal {
     let (Keys::Except(listed) | Keys::Only(listed)) = keys;
     if listed.is_empty() {
-        return Literal::raw("TRUE".to_owned());
+        return Literal::raw("TRUE");
     }
     let pair = |key: &Key| {
         let (aggregate_type, id) =

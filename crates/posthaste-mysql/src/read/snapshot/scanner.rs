@@ -18,10 +18,8 @@ use crate::read::rows::decode::{RowId, take};
 use crate::read::rows::loader::{RowLoader, Rows, decode_rows};
 use crate::read::snapshot::schedule::{Cursor, Schedule, ScheduleSql};
 use crate::read::snapshot::uncommitted::UncommittedCheck;
-use crate::table::Table;
-use crate::table::order::Order;
-use crate::table::sql::{MAX_ARMS, statements};
 use crate::table::value::{Literal, int, lane, limit, list, uuid};
+use crate::table::{MAX_ARMS, Order, Table, statements};
 
 const KEY_COLUMNS: &str =
     ", t.aggregate_type, t.aggregate_id, CRC32(t.aggregate_id) + 31 * CRC32(t.aggregate_type) AS hash";
@@ -203,10 +201,7 @@ impl SnapshotScanner {
                 &self.sql.ready_entries,
                 &[
                     ("scan", limit(scan)),
-                    (
-                        "key_columns",
-                        Literal::raw(if listing.with_keys { KEY_COLUMNS } else { "" }.to_owned()),
-                    ),
+                    ("key_columns", Literal::raw(if listing.with_keys { KEY_COLUMNS } else { "" })),
                     ("lane", int(request.scans[scan].lane.0)),
                     ("range", order.between(after, request.scans[scan].until)),
                     ("limit", limit(listing.limit)),

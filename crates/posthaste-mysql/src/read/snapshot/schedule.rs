@@ -9,9 +9,8 @@ use posthaste::{Key, Lane, Position};
 use crate::connection::{Session, first, missing_result};
 use crate::error::Failure;
 use crate::read::rows::decode::{RowId, decode_key, take};
-use crate::table::order::Order;
-use crate::table::sql::{MAX_ARMS, statements};
 use crate::table::value::{Literal, int, lane, limit, list, text};
+use crate::table::{MAX_ARMS, Order, statements};
 
 /// The maximum number of keys in one list. MariaDB turns a list of 1,000 values into a join.
 const MAX_KEYS: usize = 512;

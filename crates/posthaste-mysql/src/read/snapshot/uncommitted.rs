@@ -7,9 +7,8 @@ use posthaste::{Position, Reached, ReadRequest};
 use crate::connection::ResultSet;
 use crate::error::Failure;
 use crate::read::rows::decode::{RowId, take};
-use crate::table::order::Order;
-use crate::table::sql::{MAX_ARMS, Statement};
 use crate::table::value::{Literal, int, limit};
+use crate::table::{MAX_ARMS, Order, Statement};
 
 /// A lane with fewer ready rows is cheaper to scan again than to check.
 const MIN_ROWS: usize = 256;
@@ -43,7 +42,7 @@ impl UncommittedCheck {
                 let until = if reached.end { scan.until } else { reached.position };
                 let values = [
                     ("scan", limit(index)),
-                    ("key_columns", Literal::raw(String::new())),
+                    ("key_columns", Literal::raw("")),
                     ("lane", int(scan.lane.0)),
                     ("range", order.between(scan.after, until)),
                     ("limit", limit(visible[index].len() + 1)),
