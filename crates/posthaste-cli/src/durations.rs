@@ -22,7 +22,7 @@ pub(crate) fn parse_wait(text: &str) -> Result<Duration, String> {
         let needs_unit = format!("needs a unit, as in {trimmed}s (units: ms, s, m, h, d)");
         return if number == 0.0 { Ok(Duration::ZERO) } else { Err(needs_unit) };
     }
-    posthaste::text::parse_duration(trimmed)
+    posthaste::internal::text::parse_duration(trimmed)
         .ok_or_else(|| "is not a duration; write it as 500ms, 30s, 5m, 12h, 7d or \"1h 30m\"".to_owned())
 }
 

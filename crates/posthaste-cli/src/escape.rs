@@ -3,7 +3,7 @@
 use std::borrow::Cow;
 use std::fmt::Write as _;
 
-use posthaste::text::is_invisible;
+use posthaste::internal::text::is_invisible;
 
 /// Escapes every invisible character, as in `\n` and `\u{202e}`.
 pub(crate) fn printable(text: &str) -> String {

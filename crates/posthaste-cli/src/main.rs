@@ -31,8 +31,8 @@ use std::process::ExitCode;
 use clap::error::{ContextValue, ErrorKind};
 use clap::parser::ValueSource;
 use clap::{ArgMatches, CommandFactory, FromArgMatches};
+use posthaste::internal::text::is_invisible;
 use posthaste::ops::Action;
-use posthaste::text::is_invisible;
 use posthaste_connect::redact;
 
 use crate::cli::{Cli, Command};
@@ -42,7 +42,7 @@ use crate::database::{Settings, Target, has_password};
 use crate::failure::{Failure, MAX_MESSAGE_BYTES, note, sanitize, warn};
 
 fn main() -> ExitCode {
-    posthaste::text::redirect_warnings(warnings::add);
+    posthaste::internal::text::redirect_warnings(warnings::add);
     let code = parse().map_or_else(|code| code, execute);
     warnings::print_as_text();
     code

@@ -3,7 +3,7 @@
 use std::str::FromStr;
 use std::time::Duration;
 
-use posthaste::text::parse_duration;
+use posthaste::internal::text::parse_duration;
 use posthaste::{Error, MAX_DELAY};
 
 use crate::url::{contains_address, is_name};

@@ -69,14 +69,10 @@ mod publisher;
 mod record;
 mod recovery;
 mod relay;
-mod retention;
 mod retry;
 mod store;
-mod stored_report;
 #[cfg(feature = "opentelemetry-0_33")]
 mod telemetry;
-#[doc(hidden)]
-pub mod text;
 mod validate;
 mod wake;
 
@@ -142,8 +138,6 @@ pub mod driver {
 /// them.
 pub mod dialect {
     pub use crate::diagnostics::checks;
-    #[doc(hidden)]
-    pub use crate::outbox::postgres_trigger_error;
     pub use crate::outbox::{
         MySqlTable, PostgresTable, SQLITE_SCHEMA, SqliteTable, headers_from_json, key_from_bytes, literal,
         mysql_breaks_connection, mysql_error, postgres_error, postgres_statements, quote, sqlite_code,
@@ -153,11 +147,5 @@ pub mod dialect {
         DueBatch, DueEntry, DueRange, DueSearch, KeyRange, LoadedRow, PageBuilder, ScheduleIndex,
         ScheduledRow, Selection, fill_payloads, may_be_encoded,
     };
-    #[doc(hidden)]
-    pub use crate::recovery::refused_outcome;
     pub use crate::recovery::{RESTORE_MIGRATION, ReturnedIds, missing_rows, revision_in_epoch};
-    #[doc(hidden)]
-    pub use crate::retention::{Deleted, processed_count, rows_to_examine, warn_about_locked_rows};
-    #[doc(hidden)]
-    pub use crate::stored_report::{LiveRelay, encode_report, shares};
 }

@@ -88,7 +88,7 @@ fn state() -> impl TypedValueParser<Value = StateFilter> {
 }
 
 fn time(text: &str) -> Result<SystemTime, Error> {
-    parse_time(text, SystemClock.now()).inspect(|_| posthaste::text::warn_about_months(text))
+    parse_time(text, SystemClock.now()).inspect(|_| posthaste::internal::text::warn_about_months(text))
 }
 
 /// The time limit of a search.

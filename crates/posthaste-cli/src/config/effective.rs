@@ -4,7 +4,7 @@ use std::any::TypeId;
 use std::io;
 
 use clap::{Arg, ArgMatches, Command};
-use posthaste::text::is_invisible;
+use posthaste::internal::text::is_invisible;
 use posthaste_connect::redact_url;
 
 use super::destination::{self, Destination};

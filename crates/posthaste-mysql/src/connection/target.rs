@@ -123,7 +123,8 @@ fn connect_timeout(parameters: &mut Parameters) -> Result<Option<Duration>, Erro
     // Without a unit it is another driver's query timeout.
     let go = parameters.take("timeout").filter(|text| text.parse::<u64>().is_err());
     let malformed = || invalid("timeout must be a duration such as 10s");
-    let go = go.map(|text| posthaste::text::parse_duration(&text).ok_or_else(malformed)).transpose()?;
+    let go =
+        go.map(|text| posthaste::internal::text::parse_duration(&text).ok_or_else(malformed)).transpose()?;
     Ok(counted.or(go).filter(|timeout| !timeout.is_zero()).map(|timeout| timeout.min(MAX)))
 }
 

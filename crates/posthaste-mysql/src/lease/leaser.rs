@@ -6,7 +6,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use mysql_async::Row;
-use posthaste::dialect::{LiveRelay, encode_report, missing_rows, shares};
+use posthaste::dialect::missing_rows;
+use posthaste::internal::stored_report::{LiveRelay, encode_report, shares};
 use posthaste::internal::truncate::truncate_chars;
 use posthaste::{
     DEFAULT_DESTINATION, Error, LaneLease, LeaseRequest, Leases, RelayId, RelayReport, StoredReport,

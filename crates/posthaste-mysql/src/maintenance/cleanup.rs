@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use posthaste::dialect::Deleted;
+use posthaste::internal::retention::Deleted;
 use posthaste::{Error, ErrorKind};
 
 use crate::error::Failure;

@@ -15,8 +15,8 @@ mod warnings;
 use std::sync::Arc;
 use std::time::Duration;
 
-use posthaste::dialect::Deleted;
 use posthaste::internal::maintenance::{Purger, Retention};
+use posthaste::internal::retention::Deleted;
 use posthaste::{Error, UpkeepReport, UpkeepRequest};
 
 pub use self::cleanup::{Cleanup, CleanupReport};

@@ -4,8 +4,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use posthaste::dialect::Deleted;
 use posthaste::internal::maintenance::Retention;
+use posthaste::internal::retention::Deleted;
 use posthaste::{Error, RelayId};
 use uuid::Uuid;
 

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use mysql_async::Row;
-use posthaste::dialect::Deleted;
+use posthaste::internal::retention::Deleted;
 use posthaste::{DeadSelection, Error, Glob, Lane, MessageId, Mode};
 use uuid::Uuid;
 

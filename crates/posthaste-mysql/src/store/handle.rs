@@ -4,7 +4,7 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
-use posthaste::dialect::warn_about_locked_rows;
+use posthaste::internal::retention::warn_about_locked_rows;
 use posthaste::{Error, Inbox, Migration, Outbox, Waker};
 
 use crate::maintenance::{Cleanup, CleanupReport, PartitionPlan, PartitionReport, repeat_until};

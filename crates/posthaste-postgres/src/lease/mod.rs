@@ -8,7 +8,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use posthaste::dialect::{LiveRelay, encode_report, missing_rows, shares};
+use posthaste::dialect::missing_rows;
+use posthaste::internal::stored_report::{LiveRelay, encode_report, shares};
 use posthaste::{Error, Hold, LaneLease, LeaseRequest, Leases, RelayId, RelayReport, StoredReport};
 use tokio_postgres::error::SqlState;
 use tokio_postgres::types::Type;

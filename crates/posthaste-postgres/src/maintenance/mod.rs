@@ -10,8 +10,8 @@ mod warnings;
 use std::sync::Arc;
 use std::time::Duration;
 
-use posthaste::dialect::Deleted;
 use posthaste::internal::maintenance::{Purger, Retention};
+use posthaste::internal::retention::Deleted;
 use posthaste::{Error, UpkeepReport, UpkeepRequest};
 #[cfg(test)]
 pub(crate) use retention::Sql;

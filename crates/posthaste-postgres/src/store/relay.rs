@@ -1,7 +1,8 @@
 //! The relay's interface.
 
 use async_trait::async_trait;
-use posthaste::dialect::{Selection, refused_outcome};
+use posthaste::dialect::Selection;
+use posthaste::internal::refused_outcome;
 use posthaste::{
     BeginAttempt, Error, FetchRequest, Fetched, LeaseRequest, Leases, Page, ReadRequest, RelayId,
     RelayReport, SettleReport, SettleRequest, Store, UpkeepReport, UpkeepRequest,

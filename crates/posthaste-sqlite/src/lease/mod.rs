@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use posthaste::dialect::{LiveRelay, encode_report, shares};
+use posthaste::internal::stored_report::{LiveRelay, encode_report, shares};
 use posthaste::{
     DEFAULT_DESTINATION, Error, Hold, LaneLease, LeaseRequest, Leases, RelayId, RelayReport, StoredReport,
 };

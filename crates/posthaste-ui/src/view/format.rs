@@ -3,7 +3,7 @@
 use std::time::{Duration, SystemTime};
 
 use posthaste::Count;
-use posthaste::text::is_invisible;
+use posthaste::internal::text::is_invisible;
 
 pub(crate) fn number(value: u64) -> String {
     if value < 1_000 { value.to_string() } else { format!("{},{:03}", number(value / 1_000), value % 1_000) }

@@ -3,8 +3,8 @@
 use axum::http::StatusCode;
 use axum::response::{Html, IntoResponse, Response};
 use maud::{DOCTYPE, Markup, Render, html};
+use posthaste::internal::text::months_warning;
 use posthaste::ops::{Cause, parse_time};
-use posthaste::text::months_warning;
 use posthaste::{Error, ErrorKind};
 
 use super::{Tone, badge, format, notice};

@@ -7,7 +7,7 @@ use async_trait::async_trait;
 use uuid::Uuid;
 
 use crate::error::Error;
-use crate::retention::{Deleted, warn_about_locked_rows};
+use crate::internal::retention::{Deleted, warn_about_locked_rows};
 use crate::store::{RelayId, UpkeepReport, UpkeepRequest};
 
 /// The statements of a retention cleanup. Each deletes at most `limit` rows, and skips locked rows.

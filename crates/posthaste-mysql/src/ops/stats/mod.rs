@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use mysql_async::Row;
-use posthaste::dialect::{processed_count, rows_to_examine};
+use posthaste::internal::retention::{processed_count, rows_to_examine};
 use posthaste::ops::store::Enqueued;
 use posthaste::{Count, Error, RelayInfo, Stats};
 use uuid::Uuid;

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use posthaste::dialect::Deleted;
+use posthaste::internal::retention::Deleted;
 use posthaste::ops::Action;
 use posthaste::{DeadSelection, Error, Mode};
 use tokio_postgres::Row;

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use posthaste::dialect::{processed_count, rows_to_examine};
+use posthaste::internal::retention::{processed_count, rows_to_examine};
 use posthaste::ops::store::Enqueued;
 use posthaste::{Count, DestinationInfo, Error, RelayInfo, Stats};
 use tokio_postgres::Row;
