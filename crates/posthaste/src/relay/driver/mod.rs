@@ -13,6 +13,7 @@ mod tasks;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::future::BoxFuture;
 use tokio::task::JoinSet;
 
 use self::event_loop::EventLoop;
@@ -26,7 +27,13 @@ use crate::store::RelayId;
 
 const LEAVE_TIMEOUT: Duration = Duration::from_secs(5);
 
-pub(super) async fn run(shared: Arc<Shared>, goal: Goal) -> Result<Summary, Error> {
+/// Runs a relay. A future is compiled in each crate that polls it, so this one is boxed to compile it here, once.
+#[inline(never)]
+pub(super) fn run(shared: Arc<Shared>, goal: Goal) -> BoxFuture<'static, Result<Summary, Error>> {
+    Box::pin(run_tasks(shared, goal))
+}
+
+async fn run_tasks(shared: Arc<Shared>, goal: Goal) -> Result<Summary, Error> {
     let relay = RelayId::random();
     let heartbeat = Arc::new(Heartbeat::new(relay));
     match heartbeat.renew(&shared).await {
