@@ -66,5 +66,5 @@ unsupported_tests() {
   type -P systemd-analyze >/dev/null || skip the_unit_is_understood_by_systemd "systemd-analyze is not installed"
   mkdir -p "$scratch/mount"
   { mount -t tmpfs -o size=1m tmpfs "$scratch/mount" && umount "$scratch/mount"; } 2>/dev/null ||
-    skip a_full_disk_is_waited_for "this user cannot mount a file system"
+    skip relay_waits_while_the_disk_is_full "this user cannot mount a file system"
 }
