@@ -28,21 +28,20 @@ def paths(code: str, start: int) -> Iterator[Module]:
     """Expands the path or `use` tree that begins at an offset."""
     path: Module = ()
     groups: list[Module] = []
-    expects_name = True
+    previous = "::"
     for match in TOKEN.finditer(code, start):
         token = match[1]
-        if token == "::":
-            expects_name = True
-        elif token == "{" and expects_name:
+        if (token.isidentifier() or token == "*") and previous in ("::", "{", ","):
+            path = (*path, token)
+        elif token == "{" and previous == "::":
             groups.append(path)
-        elif token.isidentifier() and expects_name:
-            path, expects_name = (*path, token), False
-        elif not groups:
-            break
-        elif token in ",}":
-            yield path
-            path, expects_name = groups[-1] if token == "," else groups.pop(), token == ","
-    yield path
+        elif token != "::" and (not groups or token in ",}"):
+            if previous not in ",}":
+                yield path
+            if not groups:
+                return
+            path = groups[-1] if token == "," else groups.pop()
+        previous = token
 
 
 def resolve(path: Module, origin: Module, modules: set[Module]) -> Module | None:
