@@ -3,19 +3,18 @@
 //! Each transaction is one round trip, so nothing stays locked while this process is busy or frozen. It starts with
 //! `fence.sql`, which aborts the rest unless the relay still holds the lanes.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use posthaste::internal::truncate::truncate_error;
+use posthaste::internal::settle::{Tokens, encode, report, tokens};
 use posthaste::{
     BeginAttempt, Error, ErrorKind, Lane, Outcome, RecordRef, RelayId, SettleReport, SettleRequest,
     Settlement,
 };
 
-use crate::connection::{Purpose, ResultSet, Session, get};
+use crate::connection::{Purpose, Session, get};
 use crate::error::{DEADLOCK, Failure, MAX_ATTEMPTS, OUT_OF_RANGE, WITHOUT_CHECKS};
 use crate::table::value::{
-    Literal, created_ts, delay, int, lane, list, null, primary_key, stored_attempts, text, uuid,
+    Literal, created_ts, int, lane, list, null, primary_key, stored_attempts, text, uuid,
 };
 use crate::table::{Table, statements};
 
@@ -37,59 +36,46 @@ impl Settler {
     }
 
     pub(crate) async fn settle(&self, request: &SettleRequest) -> Result<SettleReport, Error> {
-        if request.settlements.is_empty() {
-            return Ok(SettleReport::default());
-        }
-        let mut report = SettleReport::default();
-        let mut remaining: Vec<_> = request.settlements.iter().collect();
-        remaining.sort_unstable_by_key(|it| it.record.id);
-        let mut attempts = 0;
+        let (mut held, mut attempts) = (tokens(&request.settlements), 0);
         // Retries after a deadlock, and after dropping the outcomes of lanes that the relay has lost.
-        while !remaining.is_empty() {
+        while !held.is_empty() {
             attempts += 1;
             let mut session = self.table.session(Purpose::Settle, OPERATION).await?;
-            let settled = self.settle_in(&mut session, request, &mut report, &mut remaining).await;
+            let settled = self.settle_in(&mut session, request, &mut held).await;
             match session.finish(settled).await {
-                Ok(true) => break,
-                Ok(false) if attempts < 2 * MAX_ATTEMPTS => {}
-                Ok(false) => {
-                    return Err(Error::new(
-                        ErrorKind::Unavailable,
-                        "settling: lane ownership keeps changing",
-                    ));
+                Ok(Some(applied)) => return Ok(report(&request.settlements, applied, &held)),
+                Ok(None) if attempts < 2 * MAX_ATTEMPTS => {}
+                Ok(None) => {
+                    let text = "settling: lane ownership keeps changing";
+                    return Err(Error::new(ErrorKind::Unavailable, text));
                 }
                 Err(failure) if failure.code() == Some(DEADLOCK) && attempts < MAX_ATTEMPTS => {}
                 Err(failure) => return Err(self.table.error(OPERATION, failure)),
             }
         }
-        let tokens = |it: &Settlement| (it.record.lane, it.record.token);
-        let remaining: BTreeSet<_> = remaining.into_iter().map(tokens).collect();
-        report.stale = request.settlements.len() - report.applied - report.gone;
-        let all: BTreeSet<_> = request.settlements.iter().map(tokens).collect();
-        report.stale_tokens = all.difference(&remaining).copied().collect();
-        Ok(report)
+        Ok(report(&request.settlements, 0, &held))
     }
 
+    /// Writes the outcomes of the `held` lanes, and returns the number applied. If the relay has lost any of those
+    /// lanes, it writes nothing, removes them from `held` and returns `None`.
     async fn settle_in(
         &self,
         session: &mut Session,
         request: &SettleRequest,
-        report: &mut SettleReport,
-        remaining: &mut Vec<&Settlement>,
-    ) -> Result<bool, Failure> {
-        // A position includes the row's id. One that has a different id matches no record.
-        let is_record = |it: &&&Settlement| it.record.position.minor == it.record.id.as_uuid().as_u128();
-        let settlements: Vec<_> = remaining.iter().filter(is_record).copied().collect();
+        held: &mut Tokens,
+    ) -> Result<Option<usize>, Failure> {
+        let mut settlements: Vec<_> = request.settlements.iter().collect();
+        settlements.retain(|it| held.contains(&(it.record.lane, it.record.token)) && is_valid(&it.record));
+        settlements.sort_unstable_by_key(|it| it.record.id);
         let statements = self.statements(&settlements, request.delete_processed);
-        let lanes = remaining.iter().map(|it| (it.record.lane, it.record.token)).collect();
-        if let Some(applied) = self.fenced(session, request.relay, &lanes, &statements).await? {
-            report.applied = applied;
-            report.gone = remaining.len().saturating_sub(applied);
-            return Ok(true);
+        let applied = self.fenced(session, request.relay, held, &statements).await?;
+        if applied.is_none() {
+            let values = [("relay", uuid(request.relay.0)), ("lanes", lanes_of(held))];
+            let rows = session.rows(&self.sql.current_tokens.bind(&values)).await?;
+            let current = rows.iter().map(|row| Ok((lane(get(row, "lane")?), get(row, "token")?)));
+            *held = &*held & &current.collect::<Result<Tokens, Failure>>()?;
         }
-        let held = self.current_tokens(session, request.relay, &lanes).await?;
-        remaining.retain(|it| held.contains(&(it.record.lane, it.record.token)));
-        Ok(false)
+        Ok(applied)
     }
 
     /// Runs statements in one transaction and one round trip, if the relay holds all these lanes with these tokens.
@@ -98,13 +84,13 @@ impl Settler {
         &self,
         session: &mut Session,
         relay: RelayId,
-        lanes: &BTreeSet<(Lane, i64)>,
+        lanes: &Tokens,
         statements: &[String],
     ) -> Result<Option<usize>, Failure> {
         let pair = |(lane, token): &(Lane, i64)| Literal::raw(format!("({},{token})", lane.0));
         let fence = self.sql.fence.bind(&[
             ("relay", uuid(relay.0)),
-            ("lanes", list(lanes.iter().map(|(lane, _)| int(lane.0)))),
+            ("lanes", lanes_of(lanes)),
             ("held", list(lanes.iter().map(pair))),
             ("count", int(lanes.len() as u64)),
         ]);
@@ -117,27 +103,13 @@ impl Settler {
                 .await;
         }
         match result {
-            Ok(results) => Ok(Some(applied(&results))),
+            Ok(results) => Ok(Some(results.iter().map(|it| usize::try_from(it.affected).unwrap_or(0)).sum())),
             Err(failure) if failure.code() == Some(OUT_OF_RANGE) => {
                 session.query("ROLLBACK").await?;
                 Ok(None)
             }
             Err(failure) => Err(failure),
         }
-    }
-
-    /// Those of the lanes that the relay holds, with their current tokens. Locks nothing.
-    async fn current_tokens(
-        &self,
-        session: &mut Session,
-        relay: RelayId,
-        lanes: &BTreeSet<(Lane, i64)>,
-    ) -> Result<BTreeSet<(Lane, i64)>, Failure> {
-        let lanes = list(lanes.iter().map(|(lane, _)| int(lane.0)));
-        let rows = session
-            .rows(&self.sql.current_tokens.bind(&[("relay", uuid(relay.0)), ("lanes", lanes)]))
-            .await?;
-        rows.iter().map(|row| Ok((lane(get(row, "lane")?), get(row, "token")?))).collect()
     }
 
     /// The statements that write outcomes, each with its semicolon: first the processed records, then the others.
@@ -163,8 +135,8 @@ impl Settler {
     }
 
     async fn begin_attempt_in(&self, session: &mut Session, attempt: &BeginAttempt) -> Result<bool, Failure> {
-        let RecordRef { id, position, lane, token } = attempt.record;
-        if position.minor != id.as_uuid().as_u128() {
+        let RecordRef { id, lane, token, .. } = attempt.record;
+        if !is_valid(&attempt.record) {
             return Ok(false);
         }
         let begin = self.sql.begin_attempt.bind(&[
@@ -177,9 +149,13 @@ impl Settler {
     }
 }
 
-fn applied(results: &[ResultSet]) -> usize {
-    let changed: u64 = results.iter().map(|result| result.affected).sum();
-    usize::try_from(changed).unwrap_or_default()
+/// A position includes the row's id. One that has a different id matches no record.
+fn is_valid(record: &RecordRef) -> bool {
+    record.position.minor == record.id.as_uuid().as_u128()
+}
+
+fn lanes_of(tokens: &Tokens) -> Literal {
+    list(tokens.iter().map(|(lane, _)| int(lane.0)))
 }
 
 /// The outcomes as a derived table. Its first row only sets the names and types of the columns.
@@ -189,28 +165,10 @@ fn outcomes(settlements: &[&Settlement]) -> Literal {
          0 AS kind, 0 AS attempts, 0 AS wait, _utf8mb4'' AS error",
     );
     for settlement in settlements {
-        let (kind, attempts, wait, error) = match &settlement.outcome {
-            Outcome::Processed => (1, None, 0, None),
-            Outcome::Retry { after, attempts, error } => {
-                (2, Some(*attempts), delay(*after), Some(truncate_error(error)))
-            }
-            Outcome::Dead { attempts, error, park: false } => {
-                (3, Some(*attempts), 0, Some(truncate_error(error)))
-            }
-            Outcome::Dead { attempts, error, park: true } => {
-                (4, Some(*attempts), 0, Some(truncate_error(error)))
-            }
-            Outcome::Released { attempts } => (5, Some(*attempts), 0, None),
-        };
+        let (kind, attempts, wait, error) = encode(&settlement.outcome);
+        let (attempts, error) = (attempts.map_or_else(null, int), error.map_or_else(null, text));
         let id = *settlement.record.id.as_uuid();
-        let values = [
-            uuid(id),
-            int(created_ts(id)),
-            int(kind),
-            attempts.map_or_else(null, |attempts| int(stored_attempts(attempts))),
-            int(wait),
-            error.map_or_else(null, text),
-        ];
+        let values = [uuid(id), int(created_ts(id)), int(kind), attempts, int(wait), error];
         sql.push_str(" UNION ALL SELECT ");
         sql.push_str(list(values).as_sql());
     }

@@ -1,11 +1,12 @@
 //! Conversion between Rust values and SQL values.
 
 use std::collections::BTreeSet;
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::{SystemTime, UNIX_EPOCH};
 
 use jiff::SignedDuration;
 use jiff::civil::{DateTime, datetime};
-use posthaste::{Lane, MAX_DELAY, Position};
+pub(crate) use posthaste::internal::value::{duration, micros, stored_attempts};
+use posthaste::{Lane, Position};
 use uuid::Uuid;
 
 /// The Unix epoch in UTC, which is the time zone of every session.
@@ -100,23 +101,6 @@ fn hex(prefix: &str, bytes: &[u8]) -> Literal {
     Literal(hex)
 }
 
-/// Microseconds, rounded up and capped at a thousand years.
-pub(crate) fn micros(duration: Duration) -> i64 {
-    const MAX_DURATION: Duration = Duration::from_hours(1_000 * 366 * 24);
-    let duration = duration.min(MAX_DURATION);
-    i64::try_from(duration.as_nanos().div_ceil(1_000)).unwrap_or(i64::MAX)
-}
-
-/// Microseconds of a delay or a backoff, at most ten years.
-pub(crate) fn delay(duration: Duration) -> i64 {
-    micros(duration.min(MAX_DELAY))
-}
-
-/// Decodes a duration in microseconds.
-pub(crate) fn duration(micros: i64) -> Duration {
-    Duration::from_micros(u64::try_from(micros).unwrap_or_default())
-}
-
 /// Decodes a time in microseconds since the Unix epoch.
 pub(crate) fn system_time(micros: i64) -> SystemTime {
     UNIX_EPOCH + duration(micros)
@@ -140,10 +124,6 @@ pub(crate) fn attempts(attempts: i64) -> u32 {
     u32::try_from(attempts).unwrap_or_default()
 }
 
-pub(crate) fn stored_attempts(attempts: u32) -> i32 {
-    i32::try_from(attempts).unwrap_or(i32::MAX)
-}
-
 /// The time in an id in whole seconds, as stored in `created_ts`.
 pub(crate) fn created_ts(id: Uuid) -> i64 {
     let millis = u64::try_from(id.as_u128() >> 80).unwrap_or_default();
@@ -153,13 +133,6 @@ pub(crate) fn created_ts(id: Uuid) -> i64 {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn durations_are_rounded_up() {
-        assert_eq!(micros(Duration::from_nanos(1)), 1);
-        assert_eq!(micros(Duration::from_nanos(1_000)), 1);
-        assert_eq!(micros(Duration::MAX), 31_622_400_000 * 1_000_000);
-    }
 
     #[test]
     fn times_are_written_in_utc() {

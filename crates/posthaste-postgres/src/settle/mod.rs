@@ -5,16 +5,16 @@
 
 mod batch;
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use posthaste::{BeginAttempt, Error, ErrorKind, RecordRef, SettleReport, SettleRequest};
-use tokio_postgres::types::{ToSql, Type};
+use posthaste::internal::settle::report;
+use posthaste::{BeginAttempt, Error, ErrorKind, Outcome, RecordRef, SettleReport, SettleRequest};
+use tokio_postgres::types::Type;
 
 use self::batch::Batch;
 use crate::connection::{Params, Purpose};
 use crate::read::CtidCache;
-use crate::table::value::{count, sequence, stored_attempts, stored_lane};
+use crate::table::value::{count, lane, sequence, stored_attempts, stored_lane};
 use crate::table::{Table, statements};
 
 statements! {
@@ -55,7 +55,7 @@ impl Settler {
     }
 
     /// Fails if the server skipped rows without an error. Reported as gone, they would be published again and again.
-    async fn check_gone(&self, batch: &Batch<'_>) -> Result<(), Error> {
+    async fn check_gone(&self, batch: &Batch) -> Result<(), Error> {
         let params: Params<'_> = &[
             (&batch.ids, Type::UUID_ARRAY),
             (&batch.positions, Type::INT8_ARRAY),
@@ -74,9 +74,9 @@ impl Settler {
     }
 
     /// Settles the records by `ctid`, if all were processed and all are cached. Returns the number found.
-    async fn settle_by_ctid(&self, request: &SettleRequest, batch: &Batch<'_>) -> Result<usize, Error> {
+    async fn settle_by_ctid(&self, request: &SettleRequest, batch: &Batch) -> Result<usize, Error> {
         let ctids = self.ctids.take(&batch.positions);
-        let Some(ctids) = ctids.filter(|_| batch.all_were_processed()) else { return Ok(0) };
+        let Some(ctids) = ctids.filter(|_| all_processed(request)) else { return Ok(0) };
         let params: Params<'_> = &[
             (&request.relay.0, Type::UUID),
             (&batch.fence_lanes, Type::INT2_ARRAY),
@@ -88,8 +88,8 @@ impl Settler {
         self.table.execute(Purpose::Settle, OPERATION, sql, params).await
     }
 
-    async fn settle_by_id(&self, request: &SettleRequest, batch: &Batch<'_>) -> Result<SettleReport, Error> {
-        let mut params: Vec<(&(dyn ToSql + Sync), Type)> = vec![
+    async fn settle_by_id(&self, request: &SettleRequest, batch: &Batch) -> Result<SettleReport, Error> {
+        let params: Params<'_> = &[
             (&request.relay.0, Type::UUID),
             (&batch.fence_lanes, Type::INT2_ARRAY),
             (&batch.fence_tokens, Type::INT8_ARRAY),
@@ -97,24 +97,21 @@ impl Settler {
             (&batch.positions, Type::INT8_ARRAY),
             (&batch.lanes, Type::INT2_ARRAY),
             (&batch.tokens, Type::INT8_ARRAY),
+            (&batch.outcomes, Type::INT2_ARRAY),
+            (&batch.delays, Type::INT8_ARRAY),
+            (&batch.attempts, Type::INT4_ARRAY),
+            (&batch.errors, Type::TEXT_ARRAY),
         ];
-        let all_were_processed = batch.all_were_processed();
-        let sql = match (request.delete_processed, all_were_processed) {
-            (true, _) => &self.sql.settle_delete,
-            (false, true) => &self.sql.settle_processed,
-            (false, false) => &self.sql.settle,
+        let (sql, params) = match (request.delete_processed, all_processed(request)) {
+            (true, _) => (&self.sql.settle_delete, params),
+            (false, true) => (&self.sql.settle_processed, &params[..7]),
+            (false, false) => (&self.sql.settle, params),
         };
-        if request.delete_processed || !all_were_processed {
-            params.push((&batch.outcomes, Type::INT2_ARRAY));
-            params.push((&batch.delays, Type::INT8_ARRAY));
-            params.push((&batch.attempts, Type::INT4_ARRAY));
-            params.push((&batch.errors, Type::TEXT_ARRAY));
-        }
-        let row = self.table.query_one(Purpose::Settle, OPERATION, sql, &params).await?;
+        let row = self.table.query_one(Purpose::Settle, OPERATION, sql, params).await?;
         let lanes: Vec<i16> = row.get::<_, Option<_>>("lanes").unwrap_or_default();
         let tokens: Vec<i64> = row.get::<_, Option<_>>("tokens").unwrap_or_default();
-        let held: BTreeSet<_> = lanes.into_iter().zip(tokens).collect();
-        Ok(batch.report(count(row.get("applied")), &held))
+        let held = lanes.into_iter().map(lane).zip(tokens).collect();
+        Ok(report(&request.settlements, count(row.get("applied")), &held))
     }
 
     pub(crate) async fn begin_attempt(&self, attempt: &BeginAttempt) -> Result<bool, Error> {
@@ -132,4 +129,8 @@ impl Settler {
         let sql = &self.sql.begin_attempt;
         Ok(!self.table.query(Purpose::Settle, "recording an attempt", sql, params).await?.is_empty())
     }
+}
+
+fn all_processed(request: &SettleRequest) -> bool {
+    request.settlements.iter().all(|settlement| settlement.outcome == Outcome::Processed)
 }

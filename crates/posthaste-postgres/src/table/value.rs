@@ -5,7 +5,8 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use bytes::BytesMut;
 use posthaste::dialect::key_from_bytes;
-use posthaste::{BoxError, Lane, MAX_DELAY, Position};
+pub(crate) use posthaste::internal::value::{duration, micros, stored_attempts};
+use posthaste::{BoxError, Lane, Position};
 use tokio_postgres::types::{FromSql, IsNull, ToSql, Type, to_sql_checked};
 
 /// A text column that a producer wrote. In an `SQL_ASCII` database it may hold any bytes.
@@ -55,23 +56,6 @@ pub(crate) fn time(stored: SystemTime) -> SystemTime {
     stored.clamp(UNIX_EPOCH, UNIX_EPOCH + Duration::from_secs(253_402_300_799))
 }
 
-/// Microseconds, rounded up and capped at a thousand years.
-pub(crate) fn micros(duration: Duration) -> i64 {
-    const MAX_DURATION: Duration = Duration::from_hours(1_000 * 366 * 24);
-    let duration = duration.min(MAX_DURATION);
-    i64::try_from(duration.as_nanos().div_ceil(1_000)).unwrap_or(i64::MAX)
-}
-
-/// Microseconds of a delay or a backoff, at most ten years.
-pub(crate) fn delay(duration: Duration) -> i64 {
-    micros(duration.min(MAX_DELAY))
-}
-
-/// Converts microseconds from the database. A negative value becomes zero.
-pub(crate) fn duration(micros: i64) -> Duration {
-    Duration::from_micros(u64::try_from(micros).unwrap_or_default())
-}
-
 pub(crate) fn lane(lane: i16) -> Lane {
     Lane(u16::try_from(lane).unwrap_or_default())
 }
@@ -99,20 +83,4 @@ pub(crate) fn limit(limit: usize) -> i64 {
 
 pub(crate) fn attempts(attempts: i32) -> u32 {
     u32::try_from(attempts).unwrap_or_default()
-}
-
-pub(crate) fn stored_attempts(attempts: u32) -> i32 {
-    i32::try_from(attempts).unwrap_or(i32::MAX)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn times_are_rounded_up() {
-        assert_eq!(micros(Duration::from_nanos(1)), 1);
-        assert_eq!(micros(Duration::from_nanos(1_000)), 1);
-        assert_eq!(micros(Duration::MAX), 31_622_400_000 * 1_000_000);
-    }
 }

@@ -3,16 +3,16 @@
 //! Each write first checks the lane's token, in the same transaction, so a relay that lost the lane changes nothing.
 //! Rows are matched by position and id, because positions can be reused.
 
-use std::collections::hash_map::{Entry, HashMap};
 use std::sync::Arc;
 
+use posthaste::internal::settle::{Tokens, report, tokens};
 use posthaste::internal::truncate::truncate_error;
-use posthaste::{BeginAttempt, Error, Outcome, RecordRef, SettleReport, SettleRequest, Settlement};
+use posthaste::{BeginAttempt, Error, Lane, Outcome, RecordRef, SettleReport, SettleRequest, Settlement};
 use rusqlite::types::ToSqlOutput;
 use rusqlite::{ToSql, params};
 use uuid::fmt::Hyphenated;
 
-use crate::connection::{Session, Statement};
+use crate::connection::Session;
 use crate::table::value::message_id;
 use crate::table::{Table, Transaction, statements};
 
@@ -41,29 +41,38 @@ impl Settler {
         settlements.sort_unstable_by_key(|settlement| settlement.record.position);
         let (relay, deletes) = (request.relay.to_string(), request.delete_processed);
         self.table.write(session, "settling messages", |tx| {
-            let processed =
+            let mut processed =
                 tx.prepare(if deletes { &self.sql.delete_pending } else { &self.sql.mark_processed })?;
-            let mut writer = OutcomeWriter { tx, sql: &self.sql, processed, deletes };
-            let (mut report, mut checked_tokens) = (SettleReport::default(), HashMap::new());
-            for settlement in settlements {
-                let record = &settlement.record;
-                let token = (record.lane, record.token);
-                let owns_lane = match checked_tokens.entry(token) {
-                    Entry::Occupied(entry) => *entry.get(),
-                    Entry::Vacant(entry) => *entry.insert(self.owns_lane(tx, &relay, record)?),
-                };
-                if !owns_lane {
-                    report.stale += 1;
-                    report.stale_tokens.push(token);
-                } else if write_row(tx, record, |id| writer.write(settlement, id))? {
-                    report.applied += 1;
-                } else {
-                    report.gone += 1;
-                }
+            let (mut held, mut applied) = (Tokens::new(), 0);
+            for token in tokens(&request.settlements) {
+                held.extend(self.owns_lane(tx, &relay, token)?.then_some(token));
             }
-            report.stale_tokens.sort_unstable();
-            report.stale_tokens.dedup();
-            Ok(report)
+            settlements.retain(|it| held.contains(&(it.record.lane, it.record.token)));
+            for Settlement { record, outcome } in settlements {
+                let (seq, now) = (record.position.major, tx.now.millis);
+                let is_applied = write_row(tx, record, |id| match outcome {
+                    Outcome::Processed if deletes => processed.execute(params![seq, id]),
+                    // The common case is a row that is not scheduled.
+                    Outcome::Processed => match processed.execute(params![seq, id, now])? {
+                        0 => tx.execute(&self.sql.mark_scheduled_processed, params![seq, id, now]),
+                        changed => Ok(changed),
+                    },
+                    Outcome::Retry { after, attempts, error } => {
+                        let values = params![seq, id, attempts, truncate_error(error), tx.now.plus(*after)];
+                        tx.execute(&self.sql.schedule_retry, values)
+                    }
+                    Outcome::Dead { attempts, error, park } => {
+                        let values =
+                            params![seq, id, now, attempts, truncate_error(error), park.then_some(now)];
+                        tx.execute(&self.sql.mark_dead, values)
+                    }
+                    Outcome::Released { attempts } => {
+                        tx.execute(&self.sql.set_attempts, params![seq, id, attempts])
+                    }
+                })?;
+                applied += usize::from(is_applied);
+            }
+            Ok(report(&request.settlements, applied, &held))
         })
     }
 
@@ -71,7 +80,7 @@ impl Settler {
     pub(crate) fn begin_attempt(&self, session: &mut Session, attempt: &BeginAttempt) -> Result<bool, Error> {
         let record = &attempt.record;
         self.table.write(session, "beginning an attempt", |tx| {
-            if !self.owns_lane(tx, &attempt.relay.to_string(), record)? {
+            if !self.owns_lane(tx, &attempt.relay.to_string(), (record.lane, record.token))? {
                 return Ok(false);
             }
             write_row(tx, record, |id| {
@@ -80,42 +89,10 @@ impl Settler {
         })
     }
 
-    /// Whether the relay still owns the record's lane under the record's token.
-    fn owns_lane(&self, tx: &Transaction<'_>, relay: &str, record: &RecordRef) -> rusqlite::Result<bool> {
-        tx.prepare(&self.sql.check_token)?.exists(params![record.lane.0, relay, record.token])
-    }
-}
-
-/// Writes the outcomes of one request.
-struct OutcomeWriter<'a> {
-    tx: &'a Transaction<'a>,
-    sql: &'a Sql,
-    /// The statement for the common case: a processed row that is not scheduled.
-    processed: Statement<'a>,
-    deletes: bool,
-}
-
-impl OutcomeWriter<'_> {
-    /// Writes one outcome. Returns the number of rows changed.
-    fn write(&mut self, settlement: &Settlement, id: &dyn ToSql) -> rusqlite::Result<usize> {
-        let Self { tx, sql, processed, deletes } = self;
-        let (seq, now) = (settlement.record.position.major, tx.now.millis);
-        match &settlement.outcome {
-            Outcome::Processed if *deletes => processed.execute(params![seq, id]),
-            Outcome::Processed => match processed.execute(params![seq, id, now])? {
-                0 => tx.execute(&sql.mark_scheduled_processed, params![seq, id, now]),
-                changed => Ok(changed),
-            },
-            Outcome::Retry { after, attempts, error } => {
-                let values = params![seq, id, attempts, truncate_error(error), tx.now.plus(*after)];
-                tx.execute(&sql.schedule_retry, values)
-            }
-            Outcome::Dead { attempts, error, park } => {
-                let values = params![seq, id, now, attempts, truncate_error(error), park.then_some(now)];
-                tx.execute(&sql.mark_dead, values)
-            }
-            Outcome::Released { attempts } => tx.execute(&sql.set_attempts, params![seq, id, attempts]),
-        }
+    /// Whether the relay still owns a lane under this token.
+    fn owns_lane(&self, tx: &Transaction<'_>, relay: &str, token: (Lane, i64)) -> rusqlite::Result<bool> {
+        let (Lane(lane), token) = token;
+        tx.prepare(&self.sql.check_token)?.exists(params![lane, relay, token])
     }
 }
 

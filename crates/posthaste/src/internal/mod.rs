@@ -3,10 +3,12 @@
 pub mod backoff;
 pub mod maintenance;
 pub mod retention;
+pub mod settle;
 pub mod sql;
 pub mod stored_report;
 pub mod text;
 pub mod truncate;
+pub mod value;
 
 pub use crate::outbox::postgres_trigger_error;
 pub use crate::recovery::refused_outcome;
