@@ -1,11 +1,273 @@
-//! Lane leases: which relay holds which lane, for which destination, and until when.
+//! Leases: which relay holds which lane, for which destination, and until when.
 //!
 //! The lease is the relay's row in the relay table. A lane has one row per destination, with an owner and a fencing
-//! token. `leaser.rs` renews and releases, `acquire/` acquires free lanes, and `lanes.rs` has the sets of lanes that
-//! both use.
+//! token. `acquire/` acquires free lanes, and `lanes.rs` has the sets of lanes that it shares with this file.
 
 mod acquire;
 mod lanes;
-mod leaser;
 
-pub(crate) use leaser::Leaser;
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use mysql_async::Row;
+use posthaste::dialect::missing_rows;
+use posthaste::internal::stored_report::{LiveRelay, encode_report, shares};
+use posthaste::internal::truncate::truncate_chars;
+use posthaste::{
+    DEFAULT_DESTINATION, Error, LaneLease, LeaseRequest, Leases, RelayId, RelayReport, StoredReport,
+};
+
+use crate::connection::{Purpose, Session, first, get, get_uuid};
+use crate::error::{DEADLOCK, Failure, MAX_ATTEMPTS};
+use crate::lease::acquire::{Acquired, Acquirer, Quota};
+use crate::lease::lanes::{Lanes, decode_lanes, lane_condition};
+use crate::schema::{Catalog, LaneRows, check_version};
+use crate::table::value::{bytes, duration, int, lane, list, lossy, micros, null, text, uuid};
+use crate::table::{Table, statements};
+
+const UNKNOWN_COLUMN: u16 = 1054;
+const OPERATION: &str = "renewing the lease";
+/// Maximum length of a relay's stored name.
+const MAX_NAME_CHARS: usize = 1_000;
+
+statements! {
+    struct Sql {
+        lane_counts, owned_lanes, live_relays, registered_destinations, register_destination, create_lane_rows, renew,
+        renew_with_report, release_lanes, lock_owned_lanes, release_all_lanes, delete_relay, paused_destinations,
+    }
+}
+
+/// The state that is read before a renewal.
+struct LeaseState {
+    /// The lanes that the relay holds.
+    own: Lanes,
+    quota: Quota,
+    total: usize,
+    /// Whether the relay table has the column for reports.
+    has_reports: bool,
+}
+
+/// Maintains the leases of the store's relays.
+pub(crate) struct Leaser {
+    table: Arc<Table>,
+    sql: Sql,
+    catalog: Arc<Catalog>,
+    lane_rows: Arc<LaneRows>,
+    acquirer: Acquirer,
+    may_share_lanes: Arc<AtomicBool>,
+}
+
+impl Leaser {
+    pub(crate) fn new(table: &Arc<Table>, catalog: &Arc<Catalog>, lane_rows: &Arc<LaneRows>) -> Self {
+        Self {
+            table: table.clone(),
+            sql: Sql::new(&table.name),
+            catalog: catalog.clone(),
+            lane_rows: lane_rows.clone(),
+            acquirer: Acquirer::new(table),
+            may_share_lanes: Arc::default(),
+        }
+    }
+
+    /// The flag that is set once a relay leases lanes for named destinations. A lease for the default destination
+    /// excludes all others.
+    pub(crate) fn may_share_lanes(&self) -> Arc<AtomicBool> {
+        self.may_share_lanes.clone()
+    }
+
+    /// Renews the lease and acquires free lanes. Each is a transaction of one round trip, so no lock is held while the
+    /// server waits for this process. The reads that prepare each transaction keep no locks.
+    pub(crate) async fn lease(
+        &self,
+        request: &LeaseRequest,
+        report: Option<&RelayReport>,
+    ) -> Result<Leases, Error> {
+        self.may_share_lanes.fetch_or(request.destinations != [DEFAULT_DESTINATION], Ordering::Relaxed);
+        let limit = self.table.timeout.min((request.duration / 2).max(Duration::from_millis(100)));
+        let mut attempts = 0;
+        loop {
+            attempts += 1;
+            let session = self.table.connections.session(Purpose::Lease, limit).await;
+            let mut session = session.map_err(|failure| self.table.error(OPERATION, failure))?;
+            let leased = self.renew(&mut session, request, report).await;
+            match session.finish(leased).await {
+                Err(failure) if failure.code() == Some(DEADLOCK) && attempts < MAX_ATTEMPTS => {}
+                // The column for reports may have been dropped just now.
+                Err(failure) if failure.code() == Some(UNKNOWN_COLUMN) && attempts == 1 => {}
+                leased => return leased.map_err(|failure| self.table.error(OPERATION, failure)),
+            }
+        }
+    }
+
+    async fn renew(
+        &self,
+        session: &mut Session,
+        request: &LeaseRequest,
+        report: Option<&RelayReport>,
+    ) -> Result<Leases, Failure> {
+        session.require_primary();
+        if session.is_new() {
+            self.catalog.check_table(session).await?;
+        }
+        if self.lane_rows.count() == 0 {
+            self.lane_rows.load_count(session).await?;
+        }
+        let state = self.load_state(session, request, report).await?;
+        let relay_id = ("relay", uuid(request.relay.0));
+        let json = report.and_then(|report| encode_report(report, request.duration));
+        let renew = if state.has_reports { &self.sql.renew_with_report } else { &self.sql.renew };
+        let renew = renew.bind(&[
+            ("report", json.map_or_else(null, |json| bytes(json.as_bytes()))),
+            relay_id.clone(),
+            ("name", text(truncate_chars(&request.name, MAX_NAME_CHARS))),
+            ("duration", int(micros(request.duration))),
+            ("destinations", bytes(request.destinations.join(",").as_bytes())),
+            ("unrouted", int(i64::try_from(request.unrouted).unwrap_or(i64::MAX))),
+        ]);
+        let release = self.sql.release_lanes.bind(&[
+            relay_id.clone(),
+            ("assignments", lane_condition(&lanes_to_release(request, &state.own))),
+        ]);
+        let held = self.sql.lock_owned_lanes.bind(&[relay_id, ("assignments", lane_condition(&state.own))]);
+        let held = session.rows_at(&format!("START TRANSACTION;{renew};{release};{held};COMMIT"), 3).await?;
+        let wanted = self.acquirer.choose(session, request, &state.quota, &decode_lanes(&held)?).await?;
+        let acquired =
+            if wanted.is_empty() { None } else { self.acquirer.acquire(session, request, &wanted).await? };
+        let acquired = acquired.unwrap_or(Acquired { held, expired: Lanes::new() });
+        let mut lanes = Vec::with_capacity(acquired.held.len());
+        for row in &acquired.held {
+            let (lane, name) = (lane(get(row, "lane")?), get::<String>(row, "destination")?);
+            if let Some(destination) = request.destinations.iter().position(|it| *it == name) {
+                let is_new = wanted.get(&name).is_some_and(|lanes| lanes.contains(&lane));
+                let from_expired = is_new && acquired.is_from_expired(lane, &name);
+                lanes.push(LaneLease { lane, destination, token: get(row, "token")?, from_expired });
+            }
+        }
+        Ok(Leases { lanes, shares: state.quota.shares, total: state.total })
+    }
+
+    /// Reads the state that a renewal needs, and registers destinations that no relay has served before.
+    async fn load_state(
+        &self,
+        session: &mut Session,
+        request: &LeaseRequest,
+        report: Option<&RelayReport>,
+    ) -> Result<LeaseState, Failure> {
+        let own = self.sql.owned_lanes.bind(&[("relay", uuid(request.relay.0))]);
+        let names = list(request.destinations.iter().map(|name| bytes(name.as_bytes())));
+        let names = self.sql.registered_destinations.bind(&[("names", names)]);
+        let (counts, live) = (self.sql.lane_counts.text(), self.sql.live_relays.text());
+        let check = self.lane_rows.check_sql(self.lane_rows.count());
+        let mut results = session.query(&format!("{counts};{own};{live};{names};{check}")).await?.into_iter();
+        let mut next = || results.next().map(|result| result.rows).unwrap_or_default();
+        let (counts, own, live, names) = (next(), decode_lanes(&next())?, next(), next());
+        let missing = || missing_rows(&self.table.name.to_string());
+        check_version(first::<Option<i64>>(&counts, "version")?.ok_or_else(missing)?)?;
+        if first(&next(), "missing")? {
+            // The table may have been recreated with fewer lanes.
+            self.lane_rows.forget_count();
+            return Err(missing().into());
+        }
+        let names: BTreeSet<String> =
+            names.iter().map(|row| get(row, "name")).collect::<Result<_, Failure>>()?;
+        let new: BTreeSet<_> = request.destinations.iter().filter(|name| !names.contains(*name)).collect();
+        if !new.is_empty() {
+            let register = new
+                .iter()
+                .map(|name| self.sql.register_destination.bind(&[("name", bytes(name.as_bytes()))]) + ";");
+            let names = list(new.iter().map(|name| bytes(name.as_bytes())));
+            let (register, create) =
+                (register.collect::<String>(), self.sql.create_lane_rows.bind(&[("names", names)]));
+            session.query(&format!("START TRANSACTION;{register}{create};COMMIT")).await?;
+        }
+        let ids = live.iter().filter_map(|row| get_uuid(row, "id").ok()).chain([request.relay.0]);
+        let (total, has_reports) = (first(&counts, "total")?, has_reports(&live));
+        let shares = shares(request, report.filter(|_| has_reports), total, &live_relays(&live)?);
+        let quota =
+            Quota { live: list(ids.map(uuid)), shares, rows_per_lane: first(&counts, "rows_of_lane")? };
+        Ok(LeaseState { own, quota, total, has_reports })
+    }
+
+    /// Ends the lease, and releases all of the relay's lanes.
+    pub(crate) async fn leave(&self, relay: RelayId) -> Result<(), Error> {
+        let operation = "releasing lanes";
+        let mut attempts = 0;
+        loop {
+            attempts += 1;
+            let mut session = self.table.session(Purpose::Lease, operation).await?;
+            let left = self.leave_in(&mut session, relay).await;
+            match session.finish(left).await {
+                Err(failure) if failure.code() == Some(DEADLOCK) && attempts < MAX_ATTEMPTS => {}
+                left => return left.map_err(|failure| self.table.error(operation, failure)),
+            }
+        }
+    }
+
+    async fn leave_in(&self, session: &mut Session, relay: RelayId) -> Result<(), Failure> {
+        let relay_id = ("relay", uuid(relay.0));
+        let own = self.sql.owned_lanes.bind(std::slice::from_ref(&relay_id));
+        let own = decode_lanes(&session.rows(&own).await?)?;
+        let release =
+            self.sql.release_all_lanes.bind(&[relay_id.clone(), ("assignments", lane_condition(&own))]);
+        let delete = self.sql.delete_relay.bind(&[relay_id]);
+        session.query(&format!("START TRANSACTION;{delete};{release};COMMIT")).await?;
+        Ok(())
+    }
+
+    /// The names of the paused destinations. It uses the lease connection, which is never busy for long.
+    pub(crate) async fn paused(&self) -> Result<Vec<String>, Error> {
+        let operation = "reading paused destinations";
+        let rows = self.table.query(Purpose::Lease, operation, &self.sql.paused_destinations.text()).await?;
+        let names = rows.iter().map(|row| get(row, "name")).collect::<Result<_, _>>();
+        names.map_err(|failure| self.table.error(operation, failure))
+    }
+
+    /// The number of lanes in the lane table.
+    pub(crate) async fn lane_count(&self, operation: &str) -> Result<u16, Error> {
+        let rows = self.table.query(Purpose::Other, operation, &self.sql.lane_counts.text()).await?;
+        first(&rows, "total").map_err(|failure| self.table.error(operation, failure))
+    }
+
+    pub(crate) async fn relay_reports(&self) -> Result<Vec<StoredReport>, Error> {
+        let operation = "reading the relays' reports";
+        let rows = self.table.query(Purpose::Other, operation, &self.sql.live_relays.text()).await?;
+        let relays = live_relays(&rows).map_err(|failure| self.table.error(operation, failure))?;
+        Ok(relays.iter().filter_map(LiveRelay::stored_report).collect())
+    }
+}
+
+/// The lanes that the request releases and that the relay holds.
+fn lanes_to_release(request: &LeaseRequest, own: &Lanes) -> Lanes {
+    let mut lanes = Lanes::new();
+    for hold in &request.give_back {
+        if let Some(name) = request.destinations.get(hold.destination)
+            && own.get(name).is_some_and(|lanes| lanes.contains(&hold.lane))
+        {
+            lanes.entry(name.clone()).or_default().insert(hold.lane);
+        }
+    }
+    lanes
+}
+
+/// Whether the rows of `live_relays.sql` have the column for reports.
+fn has_reports(rows: &[Row]) -> bool {
+    rows.first().is_some_and(|row| row.columns_ref().iter().any(|column| column.name_ref() == b"report"))
+}
+
+/// Reads the rows of `live_relays.sql`.
+fn live_relays(rows: &[Row]) -> Result<Vec<LiveRelay>, Failure> {
+    let mut relays = Vec::new();
+    for row in rows {
+        let Some(lease_left) = get(row, "lease_left")? else { continue };
+        relays.push(LiveRelay {
+            id: get_uuid(row, "id")?.to_string(),
+            name: lossy(get(row, "name")?),
+            destinations: get::<String>(row, "destinations")?.split(',').map(str::to_owned).collect(),
+            lease_left: duration(lease_left),
+            report: get(row, "report").ok().flatten(),
+        });
+    }
+    Ok(relays)
+}
