@@ -3,16 +3,14 @@
 
 use mysql_async::prelude::Queryable;
 use mysql_async::{Conn, Opts, OptsBuilder, Row};
+use posthaste::dialect::MySqlTable;
 use posthaste::ops::store::{ScanRequest, Source};
 use uuid::Uuid;
 
 use crate::options::MySqlOptions;
 use crate::schema::layout;
-use crate::table::value::{
-    Literal, after_id, created_ts, int, limit, list, position, primary_key, time, uuid,
-};
+use crate::table::value::{Literal, after_id, created_ts, int, list, position, primary_key, time, uuid};
 use crate::table::{Order, Statement};
-use posthaste::dialect::MySqlTable;
 
 const URLS: [(&str, &str); 2] = [
     ("POSTHASTE_TEST_MYSQL", "mysql://root@127.0.0.1:33069/mysql"),
@@ -29,118 +27,80 @@ fn load(path: &str) -> Statement {
     Statement::new(&MySqlTable::parse("outbox").unwrap(), &template)
 }
 
+/// The statements that lock the rows that they examine. Each must use the primary key.
+const LOCKING: [&str; 7] = [
+    "settle/mark_processed",
+    "settle/delete_settled",
+    "settle/apply_outcomes",
+    "settle/begin_attempt",
+    "maintenance/delete_expired",
+    "ops/repair/redrive",
+    "ops/repair/discard",
+];
+
+/// A typical value for each placeholder.
+fn values(order: Order) -> Vec<(&'static str, Literal)> {
+    let outcome = |id| {
+        let (created_ts, id) = (created_ts(id), uuid(id));
+        let rest = "2 AS kind, 1 AS attempts, 5 AS wait, 'x' AS error";
+        format!("SELECT {} AS id, {created_ts} AS created_ts, {rest}", id.as_sql())
+    };
+    let outcomes = ids().into_iter().map(outcome).collect::<Vec<_>>().join(" UNION ALL ");
+    let mut values = vec![
+        ("lanes", list((0..64).map(int))),
+        ("ids", list(ids().into_iter().map(uuid))),
+        ("rows", list(ids().into_iter().map(primary_key))),
+        ("id", uuid(ids()[0])),
+        ("created_ts", int(created_ts(ids()[0]))),
+        ("range", order.between(Some(position(1, Uuid::nil())), None)),
+        ("after", after_id(Uuid::nil())),
+        ("until", int(i64::MAX / 2)),
+        ("max_payload", int(16_384)),
+        ("key_columns", Literal::raw("")),
+        ("hashes", Literal::raw("1, 2")),
+        ("wanted", Literal::raw("TRUE")),
+        ("outcomes", Literal::raw(outcomes)),
+    ];
+    values.extend(["scan", "from"].map(|name| (name, int(0))));
+    values.extend(["with_blocker", "attempts", "status", "age"].map(|name| (name, int(1))));
+    values
+}
+
 /// The hot statements with values, and the indexes that each may use on the outbox.
 fn statements(order: Order) -> Vec<(&'static str, String, &'static [&'static str])> {
-    let raw = |sql: &str| Literal::raw(sql);
-    let lanes = ("lanes", list((0..64).map(int)));
-    let named = [("ids", list(ids().into_iter().map(uuid))), ("from", int(0)), ("until", int(i64::MAX / 2))];
-    let rows = ("rows", list(ids().into_iter().map(primary_key)));
-    let arms = |arm: &Statement| {
-        let arm = |lane| {
-            order.bind(
-                arm,
-                &[
-                    ("scan", int(0)),
-                    ("lane", int(lane)),
-                    ("limit", limit(100)),
-                    ("range", order.between(Some(position(1, Uuid::nil())), None)),
-                    ("key_columns", raw("")),
-                    ("hashes", raw("1, 2")),
-                ],
-            )
-        };
-        raw(&(0..64).map(arm).collect::<Vec<_>>().join(" UNION ALL "))
+    let values = values(order);
+    let bind = |path, lane: i32, limit: i32| {
+        order.bind(&load(path), &[&values[..], &[("lane", int(lane)), ("limit", int(limit))]].concat())
     };
-    let (largest, all) = (("max_payload", limit(16_384)), ("wanted", raw("TRUE")));
-    let wanted = [rows.clone(), largest, all, ("with_blocker", int(1))];
-    let outcomes = ids().into_iter().map(|id| {
-        format!(
-            "SELECT {} AS id, {} AS created_ts, 2 AS kind, 1 AS attempts, 5 AS wait, 'x' AS error",
-            uuid(id).as_sql(),
-            created_ts(id)
-        )
-    });
-    let outcomes = raw(&outcomes.collect::<Vec<_>>().join(" UNION ALL "));
-    let retention =
-        [("status", int(1)), ("after", after_id(Uuid::nil())), ("age", int(1)), ("limit", limit(1_000))];
+    let one = |path, limit, indexes: &'static [_]| (path, bind(path, 0, limit), indexes);
+    let arms = |path, indexes: &'static [_]| {
+        (path, (0..64).map(|lane| bind(path, lane, 100)).collect::<Vec<_>>().join(" UNION ALL "), indexes)
+    };
     let scan_of = |source| {
         let mut request = ScanRequest::default();
         request.source = source;
         order.bind(&load("ops/search"), &crate::ops::search::values(&request, Some(ids()[7])))
     };
-    let one = ids()[0];
-    let mut all: Vec<(_, _, &[&str])> = vec![
-        (
-            "probe_lanes",
-            load("read/snapshot/probe_lanes").bind(std::slice::from_ref(&lanes)),
-            &["posthaste_ready"],
-        ),
-        ("any_scheduled", load("read/snapshot/any_scheduled").text(), &["posthaste_held"]),
-        ("lane_revisions", load("read/snapshot/lane_revisions").bind(&[lanes]), &["posthaste_ready"]),
-        (
-            "ready_entries",
-            arms(&load("read/snapshot/ready_entries")).as_sql().to_owned(),
-            &["posthaste_ready"],
-        ),
-        ("due_by_time", arms(&load("read/snapshot/due_by_time")).as_sql().to_owned(), &["posthaste_ready"]),
-        (
-            "scheduled_by_key",
-            arms(&load("read/snapshot/scheduled_by_key")).as_sql().to_owned(),
-            &["posthaste_held"],
-        ),
-        ("load_payloads", load("read/rows/load_payloads").bind(&named), &["PRIMARY"]),
-        (
-            "pending_entries",
-            order.bind(&load("read/pending_entries"), &[("limit", limit(4_096))]),
-            &["posthaste_ready"],
-        ),
-        ("load_rows", order.bind(&load("read/rows/load_rows"), &wanted), &["PRIMARY", "posthaste_held"]),
-        ("mark_processed", load("settle/mark_processed").bind(std::slice::from_ref(&rows)), &["PRIMARY"]),
-        ("delete_settled", load("settle/delete_settled").bind(std::slice::from_ref(&rows)), &["PRIMARY"]),
-        ("apply_outcomes", load("settle/apply_outcomes").bind(&[("outcomes", outcomes)]), &["PRIMARY"]),
-        (
-            "begin_attempt",
-            load("settle/begin_attempt").bind(&[
-                ("attempts", int(1)),
-                ("id", uuid(one)),
-                ("created_ts", int(created_ts(one))),
-            ]),
-            &["PRIMARY"],
-        ),
-        ("settled_rows", load("maintenance/settled_rows").bind(&retention), &["idx_status_id"]),
-        (
-            "delete_expired",
-            load("maintenance/delete_expired").bind(&[
-                rows.clone(),
-                retention[0].clone(),
-                retention[2].clone(),
-            ]),
-            &["PRIMARY"],
-        ),
-        ("redrive", load("ops/repair/redrive").bind(std::slice::from_ref(&rows)), &["PRIMARY"]),
-        ("discard", load("ops/repair/discard").bind(&[rows]), &["PRIMARY"]),
+    let mut all = vec![
+        one("read/snapshot/probe_lanes", 0, &["posthaste_ready"]),
+        one("read/snapshot/any_scheduled", 0, &["posthaste_held"]),
+        one("read/snapshot/lane_revisions", 0, &["posthaste_ready"]),
+        arms("read/snapshot/ready_entries", &["posthaste_ready"]),
+        arms("read/snapshot/due_by_time", &["posthaste_ready"]),
+        arms("read/snapshot/scheduled_by_key", &["posthaste_held"]),
+        one("read/rows/load_payloads", 0, &["PRIMARY"]),
+        one("read/pending_entries", 4_096, &["posthaste_ready"]),
+        one("read/rows/load_rows", 0, &["PRIMARY", "posthaste_held"]),
+        one("maintenance/settled_rows", 1_000, &["idx_status_id"]),
         ("list", scan_of(Source::All), &["PRIMARY", "posthaste_held"]),
         ("list dead", scan_of(Source::Dead), &["idx_status_id", "posthaste_held"]),
     ];
+    all.extend(LOCKING.map(|path| one(path, 0, &["PRIMARY"])));
     if order == Order::Sequence {
         let reused = load("read/sequence_reused").bind(&[("seq", int(100)), ("since", time(1))]);
         all.push(("sequence_reused", reused.rsplit(';').next().unwrap().to_owned(), &["posthaste_seq"]));
     }
     all
-}
-
-/// Whether a statement locks the rows that it examines.
-fn locks(name: &str) -> bool {
-    [
-        "mark_processed",
-        "delete_settled",
-        "apply_outcomes",
-        "begin_attempt",
-        "delete_expired",
-        "redrive",
-        "discard",
-    ]
-    .contains(&name)
 }
 
 async fn check(conn: &mut Conn, order: Order, state: &str) {
@@ -149,18 +109,15 @@ async fn check(conn: &mut Conn, order: Order, state: &str) {
     for (name, statement, indexes) in statements(order) {
         let plan: Vec<Row> = conn.query(format!("{explain} {statement}")).await.unwrap();
         let text = |row: &Row, column: &str| row.get::<Option<String>, _>(column).flatten();
+        let is_outbox = |table: &String| ["t", "o", "b", "w", "outbox"].contains(&table.as_str());
         let mut seen = 0;
         for row in &plan {
-            let Some(table) =
-                text(row, "table").filter(|it| ["t", "o", "b", "w", "outbox"].contains(&it.as_str()))
-            else {
-                continue;
-            };
+            let Some(table) = text(row, "table").filter(is_outbox) else { continue };
             seen += 1;
             let (access, key) = (text(row, "type").unwrap_or_default(), text(row, "key").unwrap_or_default());
             // Listing everything is a scan of the primary key. And if the table is empty at this moment (the server
             // keeps its row count current), a read may as well scan the whole forced index.
-            let may_scan = name == "list" || (state == "an empty" && !locks(name));
+            let may_scan = name == "list" || (state == "an empty" && !LOCKING.contains(&name));
             let is_sound = ["range", "ref", "eq_ref", "const"].contains(&access.as_str())
                 || (may_scan && access == "index");
             assert!(

@@ -11,11 +11,27 @@ use uuid::Uuid;
 
 use crate::connection::Begin;
 use crate::ops::{dead_letters, destinations, inspect, repair, search, stats};
-use crate::options::PostgresOptions;
+use crate::options::{Partition, PostgresOptions};
 use crate::store::PostgresStore;
 use crate::{lease, maintenance, read, settle, wake};
 
-pub(super) type Values = Vec<(Box<dyn ToSql + Sync + Send>, Type)>;
+/// A parameter whose SQL type follows from its Rust type.
+pub(super) trait Param: ToSql + Sync {
+    fn ty(&self) -> Type;
+}
+
+impl<T: ToSql + Sync> Param for T {
+    fn ty(&self) -> Type {
+        let numbers =
+            [Type::INT2, Type::INT4, Type::INT8, Type::INT2_ARRAY, Type::INT4_ARRAY, Type::INT8_ARRAY];
+        let scalars = [Type::BOOL, Type::TEXT, Type::BYTEA, Type::UUID, Type::TIMESTAMPTZ];
+        let arrays =
+            [Type::BOOL_ARRAY, Type::TEXT_ARRAY, Type::UUID_ARRAY, Type::TID_ARRAY, Type::TIMESTAMPTZ_ARRAY];
+        numbers.into_iter().chain(scalars).chain(arrays).find(T::accepts).unwrap()
+    }
+}
+
+pub(super) type Values<'a> = &'a [&'a dyn Param];
 
 /// Generous, because these tests check plans and not speed.
 const TIMEOUT: Duration = Duration::from_secs(300);
@@ -33,20 +49,16 @@ pub(super) struct Fixture {
 }
 
 impl Fixture {
-    pub(super) async fn new() -> Self {
-        Self::with_options(|options| options).await
-    }
-
-    pub(super) async fn with_options(options: impl FnOnce(PostgresOptions) -> PostgresOptions) -> Self {
+    pub(super) async fn new(partition: Option<Partition>) -> Self {
         let url = std::env::var("POSTHASTE_TEST_POSTGRES")
             .unwrap_or_else(|_| "postgres://postgres@127.0.0.1:5432/test".to_owned());
-        let (client, connection) = match tokio_postgres::connect(&url, NoTls).await {
-            Ok(connected) => connected,
-            Err(error) => panic!("no PostgreSQL at {url}: {error}"),
-        };
+        let connected = tokio_postgres::connect(&url, NoTls).await;
+        let (client, connection) =
+            connected.unwrap_or_else(|error| panic!("no PostgreSQL at {url}: {error}"));
         tokio::spawn(connection);
         let schema = format!("posthaste_test_{}", Uuid::new_v4().simple());
-        let options = options(PostgresOptions::new(url).table(format!("{schema}.outbox")));
+        let options = PostgresOptions::new(url).table(format!("{schema}.outbox"));
+        let options = partition.into_iter().fold(options, PostgresOptions::partition);
         let table = PostgresTable::parse(&options.table).unwrap();
         let store = PostgresStore::new(options.statement_timeout(TIMEOUT)).unwrap();
         store.migrate().await.unwrap();
@@ -89,40 +101,44 @@ impl Fixture {
         self.client.batch_execute(&sql.replace("{}", &format!("{}.", self.schema))).await.unwrap();
     }
 
-    async fn explain(&self, begin: &str, sql: &str, params: &Values) -> String {
+    /// Inserts pending messages with 20,000 different keys.
+    pub(super) async fn insert(&self, rows: i64) {
+        let insert = "INSERT INTO {}outbox (event_type, aggregate_type, aggregate_id, payload)
+            SELECT 'order.created', 'order', (n % 20000)::text, convert_to(repeat('x', 100), 'UTF8')";
+        self.execute(&format!("{insert} FROM generate_series(1, {rows}) n")).await;
+    }
+
+    /// Runs and explains a statement in a transaction that is rolled back.
+    async fn explain(&self, begin: &str, sql: &str, params: Values<'_>) -> String {
         self.client.batch_execute(begin).await.unwrap();
-        let params: Vec<_> =
-            params.iter().map(|(value, ty)| (value.as_ref() as &(dyn ToSql + Sync), ty.clone())).collect();
-        let explain = format!("EXPLAIN (ANALYZE, BUFFERS) {sql}");
-        let rows = self.client.query_typed(&explain, &params).await.unwrap();
+        let params: Vec<_> = params.iter().map(|value| (*value as _, Param::ty(*value))).collect();
+        let rows =
+            self.client.query_typed(&format!("EXPLAIN (ANALYZE, BUFFERS) {sql}"), &params).await.unwrap();
         self.client.batch_execute("ROLLBACK").await.unwrap();
         rows.iter().map(|row| row.get::<_, String>(0)).collect::<Vec<_>>().join("\n")
     }
 
     /// Explains the generic plan, which a prepared statement uses.
-    pub(super) async fn explain_generic(&self, begin: &str, sql: &str, params: &Values) -> String {
-        let mut literals = Vec::new();
-        for (value, ty) in params {
-            let quoted = "SELECT quote_nullable($1::text)";
-            let row = self.client.query_typed_one(quoted, &[(value.as_ref(), ty.clone())]).await.unwrap();
+    pub(super) async fn explain_generic(&self, begin: &str, sql: &str, params: Values<'_>) -> String {
+        let (mut types, mut literals) = (Vec::new(), Vec::new());
+        for &value in params {
+            let (quoted, ty) = ("SELECT quote_nullable($1::text)", value.ty());
+            let row = self.client.query_typed_one(quoted, &[(value, ty.clone())]).await.unwrap();
             literals.push(format!("{}::{}", row.get::<_, String>(0), ty.name()));
+            types.push(ty.name().to_owned());
         }
-        let types: Vec<_> = params.iter().map(|(_, ty)| ty.name()).collect();
-        let list = |parts: &[String]| {
-            if parts.is_empty() { String::new() } else { format!("({})", parts.join(", ")) }
-        };
-        let types = list(&types.iter().map(ToString::to_string).collect::<Vec<_>>());
+        let list = |parts: Vec<String>| format!("({})", parts.join(", "));
+        let [types, literals] =
+            if params.is_empty() { [String::new(), String::new()] } else { [types, literals].map(list) };
         let prepare =
             format!("{begin}; SET LOCAL plan_cache_mode = force_generic_plan; PREPARE plan {types} AS {sql}");
-        self.client.batch_execute(&prepare).await.unwrap();
-        let explain = format!("EXPLAIN (ANALYZE, BUFFERS) EXECUTE plan {}", list(&literals));
-        let rows = self.client.query_typed(&explain, &[]).await.unwrap();
-        self.client.batch_execute("ROLLBACK; DEALLOCATE plan").await.unwrap();
-        rows.iter().map(|row| row.get::<_, String>(0)).collect::<Vec<_>>().join("\n")
+        let plan = self.explain(&prepare, &format!("EXECUTE plan {literals}"), &[]).await;
+        self.execute("DEALLOCATE plan").await;
+        plan
     }
 
     /// Checks that one of the store's statements scans no large table, and reads few pages.
-    pub(super) async fn check(&self, state: &str, name: &str, params: &Values, max_buffers: u64) {
+    pub(super) async fn check(&self, state: &str, name: &str, params: Values<'_>, max_buffers: u64) {
         self.check_with(&self.begin, state, name, &self.sql[name], params, max_buffers).await;
     }
 
@@ -133,7 +149,7 @@ impl Fixture {
         state: &str,
         name: &str,
         sql: &str,
-        params: &Values,
+        params: Values<'_>,
         max_buffers: u64,
     ) {
         let max_buffers = max_buffers * self.tables;
@@ -169,12 +185,7 @@ fn check_plan(state: &str, name: &str, plan: &str, max_buffers: u64) {
 /// The number of pages that the whole statement touched.
 pub(super) fn buffers(plan: &str) -> u64 {
     let line = plan.lines().find(|line| line.trim_start().starts_with("Buffers: shared")).unwrap_or_default();
-    let number = |word: &str| -> u64 {
-        line.split(word)
-            .nth(1)
-            .and_then(|rest| rest.split(' ').next())
-            .and_then(|it| it.parse().ok())
-            .unwrap_or(0)
-    };
-    number("hit=") + number("read=")
+    let counts = line.split([' ', ',']).filter_map(|word| word.split_once('='));
+    let number = |name| counts.clone().find(|it| it.0 == name).map_or(0, |it| it.1.parse().unwrap());
+    number("hit") + number("read")
 }

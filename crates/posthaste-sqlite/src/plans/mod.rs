@@ -7,95 +7,75 @@ use rusqlite::Connection;
 use crate::ops::search;
 use crate::schema;
 
-/// Statement templates and their expected plans.
-fn expected() -> Vec<(&'static str, &'static [&'static str])> {
-    const BY_SEQ: &[&str] = &["SEARCH outbox USING INTEGER PRIMARY KEY (rowid=?)"];
-    vec![
-        (include_str!("../table/schema_version.sql"), &["SEARCH outbox_migrations"]),
-        (
-            include_str!("../read/scan_unscheduled.sql"),
-            &["SEARCH outbox USING INDEX outbox_ready (status=? AND rowid>? AND rowid<?)"],
-        ),
-        (
-            include_str!("../read/due_by_time.sql"),
-            &[
-                "MERGE (UNION ALL)",
-                "LEFT",
-                "SEARCH outbox USING INDEX outbox_waiting (next_attempt_at=? AND rowid>?)",
-                "RIGHT",
-                "SEARCH outbox USING INDEX outbox_waiting (next_attempt_at>? AND next_attempt_at<?)",
-            ],
-        ),
-        (
-            include_str!("../read/scheduled_by_key.sql"),
-            &[
-                "SEARCH outbox USING INDEX outbox_held (aggregate_type=? AND aggregate_id=? AND rowid>?)",
-                "SCALAR SUBQUERY 1",
-                "SEARCH outbox USING INTEGER PRIMARY KEY (rowid=?)",
-                "SCALAR SUBQUERY 2",
-                "SEARCH outbox USING INTEGER PRIMARY KEY (rowid=?)",
-            ],
-        ),
-        (include_str!("../read/load_row.sql"), BY_SEQ),
-        (
-            include_str!("../table/has_blockers.sql"),
-            &["SCAN CONSTANT ROW", "SCALAR SUBQUERY 1", "SCAN outbox USING INDEX outbox_held"],
-        ),
-        (
-            include_str!("../ops/inspect/first_blocker.sql"),
-            &["SEARCH outbox USING INDEX outbox_held (aggregate_type=? AND aggregate_id=? AND rowid<?)"],
-        ),
-        (include_str!("../settle/mark_processed.sql"), BY_SEQ),
-        (include_str!("../settle/mark_scheduled_processed.sql"), BY_SEQ),
-        (include_str!("../settle/delete_pending.sql"), BY_SEQ),
-        (include_str!("../settle/schedule_retry.sql"), BY_SEQ),
-        (include_str!("../settle/mark_dead.sql"), BY_SEQ),
-        (include_str!("../settle/set_attempts.sql"), BY_SEQ),
-        (
-            include_str!("../maintenance/scan_range.sql"),
-            &["SEARCH outbox USING INTEGER PRIMARY KEY (rowid>?)"],
-        ),
-        (include_str!("../table/delete_processed.sql"), BY_SEQ),
-        (include_str!("../maintenance/delete_dead.sql"), BY_SEQ),
-        (include_str!("../ops/dead_letters/redrive.sql"), BY_SEQ),
-        (include_str!("../ops/dead_letters/discard.sql"), BY_SEQ),
-        (
-            include_str!("../ops/stats/oldest_unscheduled.sql"),
-            &["SEARCH outbox USING INDEX outbox_ready (status=?)"],
-        ),
-        (
-            include_str!("../ops/stats/unscheduled_rows.sql"),
-            &["SEARCH outbox USING INDEX outbox_ready (status=?)"],
-        ),
-        (
-            include_str!("../ops/stats/scheduled_rows.sql"),
-            &["SEARCH outbox USING INDEX outbox_waiting (next_attempt_at>?)"],
-        ),
-        (include_str!("../ops/repair/cancel.sql"), BY_SEQ),
-        (include_str!("../ops/repair/retry.sql"), BY_SEQ),
-        (include_str!("../ops/repair/replay.sql"), BY_SEQ),
-        (
-            include_str!("../ops/search/scan_all.sql"),
-            &["SEARCH outbox USING INTEGER PRIMARY KEY (rowid>? AND rowid<?)"],
-        ),
-        (
-            include_str!("../ops/dead_letters/list_dead.sql"),
-            &["SEARCH outbox USING INDEX outbox_dead (status=? AND rowid>?)"],
-        ),
-        (include_str!("../ops/inspect/find_by_id.sql"), &["SEARCH outbox USING INDEX outbox_id (id=?)"]),
-    ]
+const BY_SEQ: &str = "SEARCH outbox USING INTEGER PRIMARY KEY (rowid=?)";
+const READY: &str = "SEARCH outbox USING INDEX outbox_ready (status=?)";
+
+/// Statements, by their paths in `src`, and their expected plans.
+const EXPECTED: &[(&str, &[&str])] = &[
+    ("table/schema_version", &["SEARCH outbox_migrations"]),
+    ("read/scan_unscheduled", &["SEARCH outbox USING INDEX outbox_ready (status=? AND rowid>? AND rowid<?)"]),
+    (
+        "read/due_by_time",
+        &[
+            "MERGE (UNION ALL)",
+            "LEFT",
+            "SEARCH outbox USING INDEX outbox_waiting (next_attempt_at=? AND rowid>?)",
+            "RIGHT",
+            "SEARCH outbox USING INDEX outbox_waiting (next_attempt_at>? AND next_attempt_at<?)",
+        ],
+    ),
+    (
+        "read/scheduled_by_key",
+        &[
+            "SEARCH outbox USING INDEX outbox_held (aggregate_type=? AND aggregate_id=? AND rowid>?)",
+            "SCALAR SUBQUERY 1",
+            BY_SEQ,
+            "SCALAR SUBQUERY 2",
+            BY_SEQ,
+        ],
+    ),
+    ("read/load_row", &[BY_SEQ]),
+    (
+        "table/has_blockers",
+        &["SCAN CONSTANT ROW", "SCALAR SUBQUERY 1", "SCAN outbox USING INDEX outbox_held"],
+    ),
+    (
+        "ops/inspect/first_blocker",
+        &["SEARCH outbox USING INDEX outbox_held (aggregate_type=? AND aggregate_id=? AND rowid<?)"],
+    ),
+    ("settle/mark_processed", &[BY_SEQ]),
+    ("settle/mark_scheduled_processed", &[BY_SEQ]),
+    ("settle/delete_pending", &[BY_SEQ]),
+    ("settle/schedule_retry", &[BY_SEQ]),
+    ("settle/mark_dead", &[BY_SEQ]),
+    ("settle/set_attempts", &[BY_SEQ]),
+    ("maintenance/scan_range", &["SEARCH outbox USING INTEGER PRIMARY KEY (rowid>?)"]),
+    ("table/delete_processed", &[BY_SEQ]),
+    ("maintenance/delete_dead", &[BY_SEQ]),
+    ("ops/dead_letters/redrive", &[BY_SEQ]),
+    ("ops/dead_letters/discard", &[BY_SEQ]),
+    ("ops/stats/oldest_unscheduled", &[READY]),
+    ("ops/stats/unscheduled_rows", &[READY]),
+    ("ops/stats/scheduled_rows", &["SEARCH outbox USING INDEX outbox_waiting (next_attempt_at>?)"]),
+    ("ops/repair/cancel", &[BY_SEQ]),
+    ("ops/repair/retry", &[BY_SEQ]),
+    ("ops/repair/replay", &[BY_SEQ]),
+    ("ops/search/scan_all", &["SEARCH outbox USING INTEGER PRIMARY KEY (rowid>? AND rowid<?)"]),
+    ("ops/dead_letters/list_dead", &["SEARCH outbox USING INDEX outbox_dead (status=? AND rowid>?)"]),
+    ("ops/inspect/find_by_id", &["SEARCH outbox USING INDEX outbox_id (id=?)"]),
+];
+
+fn explain(connection: &Connection, statement: &str) -> Vec<String> {
+    let mut explained = connection.prepare(&format!("EXPLAIN QUERY PLAN {statement}")).unwrap();
+    let lines = explained.raw_query().mapped(|row| row.get::<_, String>(3));
+    lines.map(|line| line.unwrap().replace("main.", "").replace("COVERING ", "")).collect()
 }
 
 fn assert_plans(connection: &Connection, state: &str) {
-    for (template, expected) in expected() {
-        let statement = table().fill(template);
-        let mut explained = connection.prepare(&format!("EXPLAIN QUERY PLAN {statement}")).unwrap();
-        let plan: Vec<String> = explained
-            .raw_query()
-            .mapped(|row| row.get::<_, String>(3))
-            .map(|line| line.unwrap().replace("main.", "").replace("COVERING ", ""))
-            .collect();
-        assert_eq!(plan, expected, "{state}: {statement}");
+    for (path, expected) in EXPECTED {
+        let template =
+            std::fs::read_to_string(format!("{}/src/{path}.sql", env!("CARGO_MANIFEST_DIR"))).unwrap();
+        assert_eq!(explain(connection, &table().fill(&template)), *expected, "{state}: {path}");
     }
 }
 
@@ -122,8 +102,7 @@ const FILL: &str = "
 
 #[test]
 fn an_empty_table_is_searched_by_index() {
-    let connection = migrated();
-    assert_plans(&connection, "empty");
+    assert_plans(&migrated(), "empty");
 }
 
 #[test]
@@ -167,10 +146,7 @@ fn pending_rows_are_listed_from_both_their_indexes() {
     let connection = migrated();
     connection.execute_batch(FILL).unwrap();
     let [edge, _] = search::queries(&search::Sql::new(&table()), &Source::Pending, true);
-    let explained = format!("EXPLAIN QUERY PLAN {edge}");
-    let mut explained = connection.prepare(&explained).unwrap();
-    let plan: Vec<String> = explained.raw_query().mapped(|row| row.get(3)).map(Result::unwrap).collect();
-    let plan = plan.join("\n");
+    let plan = explain(&connection, &edge).join("\n");
     assert!(plan.contains("outbox_ready (status=? AND rowid>? AND rowid<?)"), "{plan}");
     assert!(plan.contains("outbox_waiting"), "{plan}");
     assert_eq!(plan.matches("USE TEMP B-TREE").count(), 1, "only the waiting rows are sorted: {plan}");
