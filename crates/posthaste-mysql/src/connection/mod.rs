@@ -38,10 +38,8 @@ impl Connections {
         connect_timeout: Duration,
         lock_timeout: Duration,
     ) -> Self {
-        Self(Pool::new(
-            MySqlConnector { target, epoch: Arc::default(), connect_timeout, lock_timeout },
-            count,
-        ))
+        let connector = MySqlConnector { target, epoch: Arc::default(), connect_timeout, lock_timeout };
+        Self(Pool::new(connector, count))
     }
 
     pub(crate) fn target(&self) -> &Target {

@@ -89,10 +89,8 @@ impl Session {
     }
 
     async fn send(&mut self, sql: &str) -> Result<Vec<ResultSet>, Failure> {
-        match tokio::time::timeout_at(self.checkout.deadline, self.checkout.connection.query(sql)).await {
-            Ok(result) => Ok(result?),
-            Err(_elapsed) => Err(Failure::TimedOut),
-        }
+        let result = tokio::time::timeout_at(self.checkout.deadline, self.checkout.connection.query(sql));
+        Ok(result.await.map_err(|_elapsed| Failure::TimedOut)??)
     }
 
     /// Sends statements, and returns the rows of the one at `index`.

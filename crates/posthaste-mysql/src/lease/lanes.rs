@@ -24,11 +24,8 @@ pub(super) fn decode_lanes(rows: &[Row]) -> Result<Lanes, Failure> {
 /// locked.
 pub(super) fn lane_condition(lanes: &Lanes) -> Literal {
     let condition = |(name, lanes): (&String, &BTreeSet<Lane>)| {
-        format!(
-            "(lane IN ({}) AND destination = {})",
-            lane_list(lanes).as_sql(),
-            bytes(name.as_bytes()).as_sql()
-        )
+        let (lanes, name) = (lane_list(lanes), bytes(name.as_bytes()));
+        format!("(lane IN ({}) AND destination = {})", lanes.as_sql(), name.as_sql())
     };
     let conditions: Vec<_> = lanes.iter().map(condition).collect();
     Literal::raw(if conditions.is_empty() { "FALSE".to_owned() } else { conditions.join(" OR ") })

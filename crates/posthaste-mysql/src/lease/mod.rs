@@ -21,7 +21,7 @@ use posthaste::{
 
 use crate::connection::{Purpose, Session, first, get, get_uuid};
 use crate::error::{DEADLOCK, Failure, MAX_ATTEMPTS};
-use crate::lease::acquire::{Acquired, Acquirer, Quota};
+use crate::lease::acquire::{Acquirer, LeaseState};
 use crate::lease::lanes::{Lanes, decode_lanes, lane_condition};
 use crate::schema::{Catalog, LaneRows, check_version};
 use crate::table::value::{bytes, duration, int, lane, list, lossy, micros, null, text, uuid};
@@ -37,16 +37,6 @@ statements! {
         lane_counts, owned_lanes, live_relays, registered_destinations, register_destination, create_lane_rows, renew,
         renew_with_report, release_lanes, lock_owned_lanes, release_all_lanes, delete_relay, paused_destinations,
     }
-}
-
-/// The state that is read before a renewal.
-struct LeaseState {
-    /// The lanes that the relay holds.
-    own: Lanes,
-    quota: Quota,
-    total: usize,
-    /// Whether the relay table has the column for reports.
-    has_reports: bool,
 }
 
 /// Maintains the leases of the store's relays.
@@ -66,7 +56,7 @@ impl Leaser {
             sql: Sql::new(&table.name),
             catalog: catalog.clone(),
             lane_rows: lane_rows.clone(),
-            acquirer: Acquirer::new(table),
+            acquirer: Acquirer::new(&table.name),
             may_share_lanes: Arc::default(),
         }
     }
@@ -126,26 +116,26 @@ impl Leaser {
             ("destinations", bytes(request.destinations.join(",").as_bytes())),
             ("unrouted", int(i64::try_from(request.unrouted).unwrap_or(i64::MAX))),
         ]);
-        let release = self.sql.release_lanes.bind(&[
-            relay_id.clone(),
-            ("assignments", lane_condition(&lanes_to_release(request, &state.own))),
-        ]);
+        let released = ("assignments", lane_condition(&lanes_to_release(request, &state.own)));
+        let release = self.sql.release_lanes.bind(&[relay_id.clone(), released]);
         let held = self.sql.lock_owned_lanes.bind(&[relay_id, ("assignments", lane_condition(&state.own))]);
         let held = session.rows_at(&format!("START TRANSACTION;{renew};{release};{held};COMMIT"), 3).await?;
-        let wanted = self.acquirer.choose(session, request, &state.quota, &decode_lanes(&held)?).await?;
+        let wanted = self.acquirer.choose(session, request, &state, &decode_lanes(&held)?).await?;
         let acquired =
             if wanted.is_empty() { None } else { self.acquirer.acquire(session, request, &wanted).await? };
-        let acquired = acquired.unwrap_or(Acquired { held, expired: Lanes::new() });
-        let mut lanes = Vec::with_capacity(acquired.held.len());
-        for row in &acquired.held {
+        let (held, expired) = acquired.unwrap_or((held, Lanes::new()));
+        let mut lanes = Vec::with_capacity(held.len());
+        for row in &held {
             let (lane, name) = (lane(get(row, "lane")?), get::<String>(row, "destination")?);
             if let Some(destination) = request.destinations.iter().position(|it| *it == name) {
                 let is_new = wanted.get(&name).is_some_and(|lanes| lanes.contains(&lane));
-                let from_expired = is_new && acquired.is_from_expired(lane, &name);
+                let conflicts = |other: &str| other == name || [other, &name].contains(&DEFAULT_DESTINATION);
+                let from_expired =
+                    is_new && expired.iter().any(|(other, lanes)| lanes.contains(&lane) && conflicts(other));
                 lanes.push(LaneLease { lane, destination, token: get(row, "token")?, from_expired });
             }
         }
-        Ok(Leases { lanes, shares: state.quota.shares, total: state.total })
+        Ok(Leases { lanes, shares: state.shares, total: state.total })
     }
 
     /// Reads the state that a renewal needs, and registers destinations that no relay has served before.
@@ -174,20 +164,17 @@ impl Leaser {
             names.iter().map(|row| get(row, "name")).collect::<Result<_, Failure>>()?;
         let new: BTreeSet<_> = request.destinations.iter().filter(|name| !names.contains(*name)).collect();
         if !new.is_empty() {
-            let register = new
-                .iter()
-                .map(|name| self.sql.register_destination.bind(&[("name", bytes(name.as_bytes()))]) + ";");
-            let names = list(new.iter().map(|name| bytes(name.as_bytes())));
-            let (register, create) =
-                (register.collect::<String>(), self.sql.create_lane_rows.bind(&[("names", names)]));
+            let names = new.iter().map(|name| bytes(name.as_bytes()));
+            let register = |name| self.sql.register_destination.bind(&[("name", name)]) + ";";
+            let register: String = names.clone().map(register).collect();
+            let create = self.sql.create_lane_rows.bind(&[("names", list(names))]);
             session.query(&format!("START TRANSACTION;{register}{create};COMMIT")).await?;
         }
         let ids = live.iter().filter_map(|row| get_uuid(row, "id").ok()).chain([request.relay.0]);
         let (total, has_reports) = (first(&counts, "total")?, has_reports(&live));
         let shares = shares(request, report.filter(|_| has_reports), total, &live_relays(&live)?);
-        let quota =
-            Quota { live: list(ids.map(uuid)), shares, rows_per_lane: first(&counts, "rows_of_lane")? };
-        Ok(LeaseState { own, quota, total, has_reports })
+        let rows_per_lane = first(&counts, "rows_of_lane")?;
+        Ok(LeaseState { own, total, has_reports, live: list(ids.map(uuid)), shares, rows_per_lane })
     }
 
     /// Ends the lease, and releases all of the relay's lanes.
@@ -206,12 +193,10 @@ impl Leaser {
     }
 
     async fn leave_in(&self, session: &mut Session, relay: RelayId) -> Result<(), Failure> {
-        let relay_id = ("relay", uuid(relay.0));
-        let own = self.sql.owned_lanes.bind(std::slice::from_ref(&relay_id));
-        let own = decode_lanes(&session.rows(&own).await?)?;
-        let release =
-            self.sql.release_all_lanes.bind(&[relay_id.clone(), ("assignments", lane_condition(&own))]);
-        let delete = self.sql.delete_relay.bind(&[relay_id]);
+        let relay = || ("relay", uuid(relay.0));
+        let own = decode_lanes(&session.rows(&self.sql.owned_lanes.bind(&[relay()])).await?)?;
+        let release = self.sql.release_all_lanes.bind(&[relay(), ("assignments", lane_condition(&own))]);
+        let delete = self.sql.delete_relay.bind(&[relay()]);
         session.query(&format!("START TRANSACTION;{delete};{release};COMMIT")).await?;
         Ok(())
     }

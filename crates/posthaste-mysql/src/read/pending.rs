@@ -38,7 +38,7 @@ statements! { struct Sql { revisions, pending_entries, shared_lanes } }
 /// Reads a page with one index scan for all lanes.
 pub(crate) struct PendingScanner {
     sql: Sql,
-    rows: Arc<RowLoader>,
+    rows: RowLoader,
     /// Whether a relay of this store has leased lanes for named destinations.
     may_share_lanes: Arc<AtomicBool>,
     cooldown_until: Mutex<Option<Instant>>,
@@ -75,10 +75,10 @@ pub(crate) struct PendingPage {
 }
 
 impl PendingScanner {
-    pub(crate) fn new(table: &Table, rows: &Arc<RowLoader>, may_share_lanes: Arc<AtomicBool>) -> Self {
+    pub(crate) fn new(table: &Table, may_share_lanes: Arc<AtomicBool>) -> Self {
         Self {
             sql: Sql::new(&table.name),
-            rows: rows.clone(),
+            rows: RowLoader::new(&table.name),
             may_share_lanes,
             cooldown_until: Mutex::default(),
         }
@@ -94,7 +94,8 @@ impl PendingScanner {
         // The index scan can miss a row that another relay is rescheduling or parking at that moment, so it needs
         // exclusive lanes. The caller of a read states whether it shares them; a fetch checks the lane table.
         let request = selection.read;
-        if (request.name_blocked && !selection.takes_runs) || self.is_cooling_down() {
+        let is_cooling_down = self.cooldown_until().is_some_and(|until| Instant::now() < until);
+        if (request.name_blocked && !selection.takes_runs) || is_cooling_down {
             return Ok(None);
         }
         let mut statements = vec![self.sql.revisions.text(), self.index_scan(order)];
@@ -164,15 +165,11 @@ impl PendingScanner {
         let mut sql = lookups.join(";");
         // A single statement has a snapshot of its own.
         if lookups.len() > 1 {
-            sql = format!("{};{sql};COMMIT", self.rows.begin_snapshot());
+            sql = format!("{};{sql};COMMIT", self.rows.begin_snapshot.text());
         }
         let mut results = session.query(&format!("{sql};{}", self.index_scan(order))).await?;
         let rescanned = entries(results.pop().ok_or_else(missing_result)?)?;
         Ok((decode_rows(results)?, rescanned))
-    }
-
-    fn is_cooling_down(&self) -> bool {
-        self.cooldown_until().is_some_and(|until| Instant::now() < until)
     }
 
     fn cooldown_until(&self) -> MutexGuard<'_, Option<Instant>> {

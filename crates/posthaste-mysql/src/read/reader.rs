@@ -12,6 +12,7 @@ use crate::read::pending::PendingScanner;
 use crate::read::rows::large_json::LargeJson;
 use crate::read::rows::loader::RowLoader;
 use crate::read::snapshot::scanner::{Snapshot, SnapshotScanner};
+use crate::read::snapshot::uncommitted::UncommittedCheck;
 use crate::read::watermark::Watermarks;
 use crate::table::{Order, OrderCache, Table};
 
@@ -24,7 +25,7 @@ pub(crate) struct Reader {
     pending: PendingScanner,
     snapshots: SnapshotScanner,
     watermarks: Watermarks,
-    rows: Arc<RowLoader>,
+    rows: RowLoader,
     large_json: Arc<LargeJson>,
 }
 
@@ -35,14 +36,13 @@ impl Reader {
         large_json: &Arc<LargeJson>,
         may_share_lanes: Arc<AtomicBool>,
     ) -> Self {
-        let rows = Arc::new(RowLoader::new(table));
         Self {
             table: table.clone(),
             order: order.clone(),
-            pending: PendingScanner::new(table, &rows, may_share_lanes),
-            snapshots: SnapshotScanner::new(table, &rows),
+            pending: PendingScanner::new(table, may_share_lanes),
+            snapshots: SnapshotScanner::new(table),
             watermarks: Watermarks::new(table),
-            rows,
+            rows: RowLoader::new(&table.name),
             large_json: large_json.clone(),
         }
     }
@@ -109,8 +109,8 @@ impl Reader {
             self.snapshots.read(session, order, selection).await?;
 
         // The checks that must follow the snapshot share the round trip of its COMMIT.
-        let uncommitted =
-            horizon.map(|_| self.snapshots.uncommitted_check(order, request, &fetched.page.reached, &listed));
+        let uncommitted = horizon
+            .map(|_| UncommittedCheck::new(&self.snapshots, order, request, &fetched.page.reached, &listed));
         let rewind = self.watermarks.rewind_check(order).filter(|_| horizon.is_some() || resumes(selection));
         let mut statements = vec!["COMMIT"];
         statements.extend(uncommitted.iter().flat_map(|check| &check.statements).map(String::as_str));

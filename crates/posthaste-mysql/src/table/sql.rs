@@ -14,7 +14,8 @@ pub(crate) const MAX_ARMS: usize = 128;
 
 /// Declares a struct of statements. Each field is read from the `.sql` file of the same name beside the invoking file.
 macro_rules! statements {
-    ($vis:vis struct $set:ident { $($name:ident),* $(,)? }) => {
+    ($(#[$doc:meta])* $vis:vis struct $set:ident { $($name:ident),* $(,)? }) => {
+        $(#[$doc])*
         $vis struct $set {
             $($vis $name: $crate::table::Statement,)*
         }

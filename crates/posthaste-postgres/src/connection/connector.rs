@@ -10,7 +10,6 @@ use tokio_postgres::{Client, Statement};
 
 use super::direct::is_direct_to_primary;
 use super::open::open_client;
-use super::settings::session_settings;
 use super::target::Target;
 use crate::error::Failure;
 
@@ -40,19 +39,9 @@ pub(super) struct SlotState {
 }
 
 pub(super) struct PostgresConnector {
-    target: Target,
+    pub(super) target: Target,
     /// The `SET` commands for a direct connection.
-    settings: String,
-}
-
-impl PostgresConnector {
-    pub(super) fn new(target: Target, statement_timeout: Duration) -> Self {
-        Self { target, settings: session_settings(statement_timeout) }
-    }
-
-    pub(super) fn target(&self) -> &Target {
-        &self.target
-    }
+    pub(super) settings: String,
 }
 
 impl Connector for PostgresConnector {

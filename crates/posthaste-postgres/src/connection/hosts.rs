@@ -46,15 +46,10 @@ impl Server {
             ));
         }
         let address = has_address.then(|| address.parse()).transpose();
-        Ok(Self {
-            host: host.to_owned(),
-            address: address.map_err(|_| invalid("hostaddr must be an IP address"))?,
-            port: if port.is_empty() {
-                5432
-            } else {
-                port.parse().map_err(|_| invalid("its port is invalid"))?
-            },
-        })
+        let address = address.map_err(|_| invalid("hostaddr must be an IP address"))?;
+        let port =
+            if port.is_empty() { 5432 } else { port.parse().map_err(|_| invalid("its port is invalid"))? };
+        Ok(Self { host: host.to_owned(), address, port })
     }
 
     pub(crate) fn is_socket(&self) -> bool {
@@ -69,45 +64,29 @@ impl Server {
     }
 }
 
-/// The values of `target_session_attrs`.
-#[derive(Clone, Copy)]
-pub(super) enum SessionAttrs {
-    Any,
-    ReadWrite,
-    ReadOnly,
-    Primary,
-    Standby,
-    PreferPrimary,
-    PreferStandby,
+/// The value of `target_session_attrs`.
+#[derive(Clone, Copy, Default)]
+pub(super) struct SessionAttrs {
+    /// A query that returns true on a matching server. Without one, every server matches.
+    pub(super) query: Option<&'static str>,
+    /// Whether any server is acceptable if none matches.
+    pub(super) is_preference: bool,
 }
 
 impl SessionAttrs {
     pub(crate) fn take(parameters: &mut Parameters) -> Result<Self, Error> {
+        let require = |query| Self { query: Some(query), is_preference: false };
+        let primary = require("SELECT NOT pg_catalog.pg_is_in_recovery()");
+        let standby = require("SELECT pg_catalog.pg_is_in_recovery()");
         let choices = [
-            ("any", Self::Any),
-            ("read-write", Self::ReadWrite),
-            ("read-only", Self::ReadOnly),
-            ("primary", Self::Primary),
-            ("standby", Self::Standby),
-            ("prefer-primary", Self::PreferPrimary),
-            ("prefer-standby", Self::PreferStandby),
+            ("any", Self::default()),
+            ("read-write", require("SELECT pg_catalog.current_setting('transaction_read_only') = 'off'")),
+            ("read-only", require("SELECT pg_catalog.current_setting('transaction_read_only') = 'on'")),
+            ("primary", primary),
+            ("standby", standby),
+            ("prefer-primary", Self { is_preference: true, ..primary }),
+            ("prefer-standby", Self { is_preference: true, ..standby }),
         ];
-        Ok(parameters.take_choice("target_session_attrs", &choices)?.unwrap_or(Self::Any))
-    }
-
-    /// A query that returns true on a matching server.
-    pub(crate) fn query(self) -> Option<&'static str> {
-        match self {
-            Self::Any => None,
-            Self::ReadWrite => Some("SELECT pg_catalog.current_setting('transaction_read_only') = 'off'"),
-            Self::ReadOnly => Some("SELECT pg_catalog.current_setting('transaction_read_only') = 'on'"),
-            Self::Primary | Self::PreferPrimary => Some("SELECT NOT pg_catalog.pg_is_in_recovery()"),
-            Self::Standby | Self::PreferStandby => Some("SELECT pg_catalog.pg_is_in_recovery()"),
-        }
-    }
-
-    /// Whether any server is acceptable if none matches.
-    pub(crate) fn is_preference(self) -> bool {
-        matches!(self, Self::PreferPrimary | Self::PreferStandby)
+        Ok(parameters.take_choice("target_session_attrs", &choices)?.unwrap_or_default())
     }
 }

@@ -43,8 +43,9 @@ pub(crate) struct Connections {
 
 impl Connections {
     pub(crate) fn new(target: Target, size: usize, statement_timeout: Duration) -> Self {
+        let settings = settings::session_settings(statement_timeout);
         Self {
-            pool: Pool::new(PostgresConnector::new(target, statement_timeout), size),
+            pool: Pool::new(PostgresConnector { target, settings }, size),
             statement_timeout,
             begin_read: Begin::read(statement_timeout),
             begin_write: Begin::write(statement_timeout),
@@ -52,7 +53,7 @@ impl Connections {
     }
 
     pub(crate) fn target(&self) -> &Target {
-        self.pool.connector().target()
+        &self.pool.connector().target
     }
 
     pub(crate) fn begin_read(&self) -> &Begin {

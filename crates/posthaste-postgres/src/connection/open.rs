@@ -55,7 +55,7 @@ pub(crate) async fn open(target: &Target) -> Result<Connected, Failure> {
             });
             match timeout(target.connect_timeout, attempt).await.unwrap_or(Err(Failure::TimedOut)) {
                 Ok((true, connected)) => return Ok(connected),
-                Ok((false, connected)) if target.session_attrs.is_preference() => {
+                Ok((false, connected)) if target.session_attrs.is_preference => {
                     second_choice.get_or_insert(Box::new(connected));
                 }
                 Ok((false, _)) => {
@@ -161,7 +161,7 @@ fn explain(config: &Config, error: tokio_postgres::Error) -> Failure {
 }
 
 async fn is_suitable((client, connection): &mut Connected, wanted: SessionAttrs) -> Result<bool, Failure> {
-    let Some(query) = wanted.query() else { return Ok(true) };
+    let Some(query) = wanted.query else { return Ok(true) };
     tokio::select! {
         result = client.simple_query(query) => {
             Ok(result?.iter().any(|it| matches!(it, SimpleQueryMessage::Row(row) if row.get(0) == Some("t"))))

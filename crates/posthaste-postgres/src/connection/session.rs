@@ -43,10 +43,8 @@ impl Session {
         &self,
         step: impl Future<Output = Result<T, E>>,
     ) -> Result<T, Failure> {
-        match tokio::time::timeout_at(self.0.deadline, step).await {
-            Ok(result) => result.map_err(Into::into),
-            Err(_elapsed) => Err(Failure::TimedOut),
-        }
+        let result = tokio::time::timeout_at(self.0.deadline, step).await;
+        result.map_err(|_elapsed| Failure::TimedOut)?.map_err(Into::into)
     }
 
     /// Runs statements in order, in one round trip, and returns the rows of the last. They form one transaction, except

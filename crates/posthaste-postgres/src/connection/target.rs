@@ -47,9 +47,15 @@ impl Target {
         defaults::apply(&mut parameters)?;
         let servers = Server::list(&mut parameters)?;
         let mut config = startup(&mut parameters);
-        configure_tcp(&mut parameters, &mut config, io_timeout)?;
+        config.tcp_user_timeout(io_timeout).keepalives_retries(3);
+        config.keepalives(parameters.take_integer::<i32>("keepalives")? != Some(0));
+        // The system counts these in whole seconds.
+        let second = Duration::from_secs(1);
+        config.keepalives_idle(io_timeout.max(second)).keepalives_interval((io_timeout / 3).max(second));
         let (mode, tls) = ssl::configure(&mut parameters, &mut config, &servers)?;
-        let requested = positive(&mut parameters, "connect_timeout")?.map(Duration::from_secs);
+        // Zero or less means "not set".
+        let seconds = parameters.take_integer::<i32>("connect_timeout")?.filter(|seconds| *seconds > 0);
+        let requested = seconds.map(|seconds| Duration::from_secs(seconds.unsigned_abs().into()));
         let connect_timeout = requested.unwrap_or(default_timeout);
         let extra_time = match (requested, servers.len()) {
             (None, 1) => Duration::ZERO,
@@ -93,29 +99,6 @@ fn startup(parameters: &mut Parameters) -> Config {
     let name = parameters.take("application_name").or(parameters.take("fallback_application_name"));
     config.application_name(name.as_deref().unwrap_or("posthaste"));
     config
-}
-
-fn configure_tcp(
-    parameters: &mut Parameters,
-    config: &mut Config,
-    io_timeout: Duration,
-) -> Result<(), Error> {
-    config.tcp_user_timeout(io_timeout);
-    config.keepalives(parameters.take_integer::<i32>("keepalives")? != Some(0));
-    // The system counts these in whole seconds.
-    let second = Duration::from_secs(1);
-    config.keepalives_idle(io_timeout.max(second));
-    config.keepalives_interval((io_timeout / 3).max(second));
-    config.keepalives_retries(3);
-    Ok(())
-}
-
-/// Takes an integer for which zero or less means "not set".
-fn positive(parameters: &mut Parameters, name: &str) -> Result<Option<u64>, Error> {
-    Ok(parameters
-        .take_integer::<i32>(name)?
-        .filter(|value| *value > 0)
-        .map(|value| value.unsigned_abs().into()))
 }
 
 #[cfg(test)]

@@ -93,10 +93,8 @@ impl Leaser {
     }
 
     pub(crate) async fn relay_reports(&self) -> Result<Vec<StoredReport>, Error> {
-        let rows = self
-            .table
-            .query(Purpose::Other, "reading the relays' reports", &self.sql.live_relays, &[])
-            .await?;
+        let sql = &self.sql.live_relays;
+        let rows = self.table.query(Purpose::Other, "reading the relays' reports", sql, &[]).await?;
         Ok(rows.iter().filter_map(|row| to_live_relay(row).stored_report()).collect())
     }
 
@@ -176,9 +174,7 @@ impl Leaser {
             self.has_reports.store(row.get("has_reports"), Ordering::Relaxed);
         }
         if !held.iter().all(|row| row.get("is_registered")) {
-            client
-                .execute_typed(&self.sql.register_destinations, &[(destinations, Type::TEXT_ARRAY)])
-                .await?;
+            client.execute_typed(&self.sql.register_destinations, &lock[1..]).await?;
         }
         Ok((held, live.iter().map(to_live_relay).collect()))
     }
@@ -218,12 +214,8 @@ impl Leaser {
         committed?;
         let lease = |row: &Row| {
             let hold @ Hold { lane, destination } = to_hold(request, row)?;
-            Some(LaneLease {
-                lane,
-                destination,
-                token: row.get("token"),
-                from_expired: from_expired.contains(&hold),
-            })
+            let from_expired = from_expired.contains(&hold);
+            Some(LaneLease { lane, destination, token: row.get("token"), from_expired })
         };
         Ok(lanes.iter().filter_map(lease).collect())
     }

@@ -51,8 +51,8 @@ mod column {
     pub(super) const CTID: usize = 16;
 }
 
-/// The result of one statement.
-pub(super) struct Decoded<'a> {
+/// The result of one statement, decoded row by row.
+pub(super) struct Decoder<'a> {
     pub(super) page: PageBuilder<'a>,
     /// The `ctid` of each loaded row, by position.
     pub(super) ctids: Vec<(i64, Ctid)>,
@@ -67,12 +67,8 @@ pub(super) struct Decoded<'a> {
     /// The visibility watermark and the epoch, which the caller derives from the rest.
     pub(super) watermark: Option<i64>,
     pub(super) epoch: u32,
-}
-
-pub(super) struct Decoder<'s, 'a> {
-    rewinds: &'s Mutex<Rewinds>,
+    rewinds: &'a Mutex<Rewinds>,
     selection: &'a Selection<'a>,
-    decoded: Decoded<'a>,
     /// The number of ready rows of each scan.
     counts: Vec<usize>,
     /// The scan and position of the last ready row.
@@ -80,15 +76,13 @@ pub(super) struct Decoder<'s, 'a> {
     failed: Option<Error>,
 }
 
-impl<'s, 'a> Decoder<'s, 'a> {
+impl<'a> Decoder<'a> {
     pub(super) fn new(
-        rewinds: &'s Mutex<Rewinds>,
+        rewinds: &'a Mutex<Rewinds>,
         selection: &'a Selection<'a>,
         page: PageBuilder<'a>,
     ) -> Self {
-        let mut evidence = Evidence::default();
-        evidence.watermark = lock(rewinds).watermark();
-        let decoded = Decoded {
+        Self {
             page,
             ctids: Vec::new(),
             has_scheduled: false,
@@ -96,14 +90,11 @@ impl<'s, 'a> Decoder<'s, 'a> {
             is_short: false,
             rows: 0,
             last_read: None,
-            evidence,
+            evidence: Evidence { watermark: lock(rewinds).watermark, ..Evidence::default() },
             watermark: None,
             epoch: 0,
-        };
-        Self {
             rewinds,
             selection,
-            decoded,
             counts: vec![0; selection.read.scans.len()],
             last: None,
             failed: None,
@@ -117,22 +108,19 @@ impl<'s, 'a> Decoder<'s, 'a> {
     }
 
     fn decode(&mut self, row: &Row) -> Result<(), Error> {
-        let decoded = &mut self.decoded;
         match row.get(column::KIND) {
-            kind::REVISION => {
-                decoded.page.set_revision(lane(row.get(column::LANE)), row.get(column::REVISION));
-            }
-            kind::HAS_SCHEDULED => decoded.has_scheduled = true,
-            kind::NEEDS_SEARCH => decoded.needs_search = true,
+            kind::REVISION => self.page.set_revision(lane(row.get(column::LANE)), row.get(column::REVISION)),
+            kind::HAS_SCHEDULED => self.has_scheduled = true,
+            kind::NEEDS_SEARCH => self.needs_search = true,
             kind::SERVER => {
-                decoded.evidence.server = Some((row.get(column::REVISION), row.get(column::CREATED_AT)));
+                self.evidence.server = Some((row.get(column::REVISION), row.get(column::CREATED_AT)))
             }
             kind::BLOCKER | kind::DUE if self.last.is_some() => return Err(out_of_order()),
-            kind::BLOCKER => decoded.page.block(key_of(row), Position::from_sequence(row.get(column::SEQ))),
+            kind::BLOCKER => self.page.block(key_of(row), Position::from_sequence(row.get(column::SEQ))),
             kind::DUE => {
                 self.observe(row);
                 let loaded = self.load(row, lane(row.get(column::LANE)), key_of(row));
-                self.decoded.page.add_due(loaded);
+                self.page.add_due(loaded);
             }
             kind => self.ready(row, kind == kind::WANTED)?,
         }
@@ -141,9 +129,9 @@ impl<'s, 'a> Decoder<'s, 'a> {
 
     fn observe(&mut self, row: &Row) -> i64 {
         let seq = row.get(column::SEQ);
-        self.decoded.rows += 1;
-        self.decoded.last_read = self.decoded.last_read.max(Some(seq));
-        self.decoded.evidence.check_row(seq, row.get(column::CREATED_AT));
+        self.rows += 1;
+        self.last_read = self.last_read.max(Some(seq));
+        self.evidence.check_row(seq, row.get(column::CREATED_AT));
         seq
     }
 
@@ -154,7 +142,7 @@ impl<'s, 'a> Decoder<'s, 'a> {
         }
         self.counts[number] += 1;
         let (scan, position) = (self.selection.read.scans[number], Position::from_sequence(seq));
-        let page = &mut self.decoded.page;
+        let page = &mut self.page;
         // Rows before the start of the scan only serve to detect rewinds.
         if !page.is_open(number) || Some(seq) <= scan.after.map(sequence) {
             return Ok(());
@@ -170,7 +158,7 @@ impl<'s, 'a> Decoder<'s, 'a> {
         let key = key_of(row);
         if page.visit(number, position, &key) && is_complete {
             let loaded = self.load(row, scan.lane, key);
-            self.decoded.page.push(number, loaded);
+            self.page.push(number, loaded);
         }
         Ok(())
     }
@@ -178,24 +166,24 @@ impl<'s, 'a> Decoder<'s, 'a> {
     fn load(&mut self, row: &Row, lane: Lane, key: Key) -> LoadedRow {
         let record = to_record(row, lane, key);
         let ctid = row.get::<_, Option<Ctid>>(column::CTID);
-        self.decoded.ctids.extend(ctid.map(|ctid| (sequence(record.position), ctid)));
+        self.ctids.extend(ctid.map(|ctid| (sequence(record.position), ctid)));
         let sent = record.payload.as_ref().map(Bytes::len);
         let size = row.get::<_, Option<i32>>(column::SIZE).and_then(|size| usize::try_from(size).ok());
         LoadedRow::new(record, sent.or(size).unwrap_or(0), sent.is_none() && size.is_some())
     }
 
     /// Ends the scans that neither of the statement's limits cut short.
-    pub(super) fn finish(mut self, ranges: &[Range], total_limit: usize) -> Result<Decoded<'a>, Error> {
+    pub(super) fn finish(mut self, ranges: &[Range], total_limit: usize) -> Result<Self, Error> {
         if let Some(error) = self.failed {
             return Err(error);
         }
         let is_truncated = self.counts.iter().sum::<usize>() >= total_limit;
         let complete = self.last.filter(|_| is_truncated).map_or(self.counts.len(), |(scan, _)| scan);
         for scan in (0..complete).filter(|scan| self.counts[*scan] < ranges[*scan].limit) {
-            self.decoded.page.end(scan);
+            self.page.end(scan);
         }
-        self.decoded.is_short = is_truncated && self.decoded.page.is_short();
-        Ok(self.decoded)
+        self.is_short = is_truncated && self.page.is_short();
+        Ok(self)
     }
 }
 

@@ -52,7 +52,6 @@ mod tests {
     use posthaste::{DueRecords, Keys, Lane, Position};
 
     use super::*;
-    use crate::read::rewind::{Evidence, Rewinds};
 
     /// The start and limit of scans `(after, until)` that may examine 32 rows each.
     fn ranges_of(scans: &[(i64, Option<i64>)], watermark: Option<i64>) -> Vec<(i64, usize)> {
@@ -72,10 +71,8 @@ mod tests {
             max_scanned: 32,
             name_blocked: false,
         };
-        let (mut rewinds, mut evidence) = (Rewinds::default(), Evidence::default());
-        evidence.server = Some((0, SystemTime::UNIX_EPOCH));
-        rewinds.set_watermark(watermark, &evidence);
-        ranges(&request, rewinds.watermark()).iter().map(|range| (range.after, range.limit)).collect()
+        let watermark = watermark.map(|position| Watermark { position, since: SystemTime::UNIX_EPOCH });
+        ranges(&request, watermark).iter().map(|range| (range.after, range.limit)).collect()
     }
 
     #[test]

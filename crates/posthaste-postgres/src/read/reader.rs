@@ -12,11 +12,11 @@ use tokio_postgres::types::Type;
 use uuid::Uuid;
 
 use super::ctid_cache::CtidCache;
-use super::page::{Decoded, Decoder, payload_of};
+use super::page::{Decoder, payload_of};
 use super::ranges::{Range, ranges};
 use super::rewind::{OVERLAP, Rewinds, lock};
 use super::schedule::{self, Cursor, Schedule, Timestamp};
-use super::watermark::{LockSnapshot, WatermarkTracker};
+use super::watermark::LockSnapshot;
 use crate::connection::{Params, Purpose, Query, Session};
 use crate::schema::Sequence;
 use crate::table::value::{limit, sequence, sequences, stored_lane};
@@ -36,7 +36,6 @@ pub(crate) struct Reader {
     schedule_sql: schedule::Sql,
     sequence: Arc<Sequence>,
     ctids: Arc<CtidCache>,
-    watermark: WatermarkTracker,
     rewinds: Mutex<Rewinds>,
     /// Whether any row may have been scheduled at the last read.
     expects_scheduled: AtomicBool,
@@ -62,7 +61,6 @@ impl Reader {
             table,
             sequence,
             ctids: Arc::default(),
-            watermark: WatermarkTracker::default(),
             rewinds: Mutex::default(),
             expects_scheduled: AtomicBool::default(),
             expects_due: AtomicBool::default(),
@@ -125,7 +123,6 @@ impl Reader {
     async fn read_session(&self) -> Result<Session, Error> {
         let session = self.table.session(Purpose::Read, OPERATION).await?;
         if session.is_new() {
-            self.watermark.reset();
             lock(&self.rewinds).restart();
         }
         Ok(session)
@@ -133,21 +130,17 @@ impl Reader {
 
     async fn search(&self, plan: &mut Plan<'_>) -> Result<(), Error> {
         let session = self.read_session().await?;
-        let mut schedule = Schedule::new(
-            &self.schedule_sql,
-            self.table.connections().begin_read(),
-            &session,
-            plan.selection,
-        );
+        let begin = self.table.connections().begin_read();
+        let mut schedule = Schedule::new(&self.schedule_sql, begin, &session, plan.selection);
         let result = plan.search.run(&mut schedule).await;
-        self.expects_due.store(schedule.saw_rows(), Ordering::Relaxed);
+        self.expects_due.store(schedule.saw_rows, Ordering::Relaxed);
         (plan.has_searched, plan.expects_scheduled) = (true, true);
         self.table.finish(session, OPERATION, result)
     }
 
-    async fn read_page<'a>(&self, plan: &Plan<'a>) -> Result<Decoded<'a>, Error> {
+    async fn read_page<'a>(&'a self, plan: &Plan<'a>) -> Result<Decoder<'a>, Error> {
         let request = plan.selection.read;
-        let ranges = ranges(request, lock(&self.rewinds).watermark());
+        let ranges = ranges(request, lock(&self.rewinds).watermark);
         let (after, scan_limits): (Vec<_>, Vec<_>) =
             ranges.iter().map(|range| (range.after, limit(range.limit))).unzip();
         let (mut lanes, mut until, mut due_since) = (Vec::new(), Vec::new(), Vec::new());
@@ -191,11 +184,11 @@ impl Reader {
 
     /// Runs the page's statement. When a lock snapshot is due, the same round trip takes it first.
     async fn execute<'a>(
-        &self,
+        &'a self,
         plan: &Plan<'a>,
         ranges: &[Range],
         query: Query<'_>,
-    ) -> Result<Decoded<'a>, Error> {
+    ) -> Result<Decoder<'a>, Error> {
         let session = self.read_session().await?;
         let now = Instant::now();
         let mut decoder = Decoder::new(&self.rewinds, plan.selection, plan.search.page());
@@ -203,7 +196,7 @@ impl Reader {
         let params: Params<'_> = &[(&table, Type::TEXT)];
         // The watermark depends on this order: the sequence, then the lock holders, then the page.
         let snapshot_queries = [(self.sequence.last_issued_sql(), params), (&self.sql.lock_holders, params)];
-        let takes_snapshot = self.watermark.is_snapshot_due(now);
+        let takes_snapshot = lock(&self.rewinds).tracker.is_snapshot_due(now);
         let before = if takes_snapshot { &snapshot_queries[..] } else { &[] };
         let begin = self.table.connections().begin_read();
         let result = session.stream(begin, before, query, |row| decoder.add(&row)).await;
@@ -212,16 +205,15 @@ impl Reader {
             let mut read = decoder.finish(ranges, plan.total_limit)?;
             let (snapshot, mut rewinds) = (LockSnapshot::from_results(&results), lock(&self.rewinds));
             read.evidence.check_sequence(snapshot.last_issued);
-            if rewinds.detect(&read.evidence) {
-                self.watermark.reset();
-            } else if takes_snapshot {
-                self.watermark.record_snapshot(&snapshot, read.last_read, now);
+            let is_rewound = rewinds.detect(&read.evidence);
+            if takes_snapshot && !is_rewound {
+                rewinds.tracker.record_snapshot(&snapshot, read.last_read, now);
             }
-            self.watermark.count_rows(read.rows);
+            rewinds.tracker.count_rows(read.rows);
             // Read the watermark now: a later one would come from a lock snapshot that is newer than this page.
-            read.watermark = self.watermark.position();
+            read.watermark = rewinds.tracker.position;
             rewinds.set_watermark(read.watermark, &read.evidence);
-            read.epoch = rewinds.epoch();
+            read.epoch = rewinds.epoch;
             Ok(read)
         });
         self.table.finish(session, OPERATION, result)
@@ -244,10 +236,8 @@ impl Reader {
     /// Loads the payloads that were left out because of their size.
     async fn load_payloads(&self, page: &mut Page, deferred: &[MessageId]) -> Result<(), Error> {
         let ids: Vec<_> = deferred.iter().map(|id| *id.as_uuid()).collect();
-        let rows = self
-            .table
-            .query(Purpose::Read, OPERATION, &self.sql.payloads, &[(&ids, Type::UUID_ARRAY)])
-            .await?;
+        let params: Params<'_> = &[(&ids, Type::UUID_ARRAY)];
+        let rows = self.table.query(Purpose::Read, OPERATION, &self.sql.payloads, params).await?;
         let rows: HashMap<_, _> = rows.iter().map(|row| (MessageId::from_stored(row.get(0)), row)).collect();
         fill_payloads(page, deferred, |id| payload_of(rows.get(&id)?, 1));
         Ok(())

@@ -11,6 +11,8 @@ use std::time::{Duration, SystemTime};
 use posthaste::dialect::ReturnedIds;
 use tokio::time::Instant;
 
+use super::watermark::WatermarkTracker;
+
 /// How many positions below the watermark are scanned again.
 pub(super) const OVERLAP: u8 = 16;
 /// Minimum time between two warnings about duplicate positions.
@@ -19,8 +21,8 @@ const WARNING_INTERVAL: Duration = Duration::from_mins(1);
 /// A position up to which no row should appear any more, and the server's time when that became known.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Watermark {
-    position: i64,
-    since: SystemTime,
+    pub(super) position: i64,
+    pub(super) since: SystemTime,
 }
 
 impl Watermark {
@@ -46,7 +48,7 @@ pub(super) struct Evidence {
     /// A number that identifies the server process and the table's file, and the server's time.
     pub(super) server: Option<(i64, SystemTime)>,
     /// Whether the watermark was contradicted.
-    contradicted: bool,
+    pub(super) contradicted: bool,
 }
 
 impl Evidence {
@@ -72,25 +74,18 @@ pub(super) fn lock(rewinds: &Mutex<Rewinds>) -> MutexGuard<'_, Rewinds> {
 #[derive(Debug, Default)]
 pub(super) struct Rewinds {
     pub(super) returned: ReturnedIds,
-    epoch: u32,
+    pub(super) tracker: WatermarkTracker,
+    pub(super) epoch: u32,
     identity: Option<i64>,
-    watermark: Option<Watermark>,
+    pub(super) watermark: Option<Watermark>,
     warned_at: Option<Instant>,
 }
 
 impl Rewinds {
-    pub(super) fn epoch(&self) -> u32 {
-        self.epoch
-    }
-
-    pub(super) fn watermark(&self) -> Option<Watermark> {
-        self.watermark
-    }
-
-    /// Starts a new epoch, unless nothing was read in this one.
+    /// Discards the watermark, and starts a new epoch unless nothing was read in this one.
     pub(super) fn restart(&mut self) {
         self.epoch = self.epoch.wrapping_add(self.identity.take().is_some().into());
-        self.watermark = None;
+        (self.watermark, self.tracker) = (None, WatermarkTracker::default());
     }
 
     /// Returns whether positions may have moved backwards, and if so starts a new epoch.
@@ -120,4 +115,12 @@ impl Rewinds {
         }
         is_due
     }
+}
+
+#[test]
+fn restart_discards_the_watermark() {
+    let mut rewinds = Rewinds::default();
+    rewinds.tracker.position = Some(7);
+    rewinds.restart();
+    assert_eq!(rewinds.tracker.position, None);
 }

@@ -101,7 +101,7 @@ pub(super) struct Schedule<'a> {
     selection: &'a Selection<'a>,
     /// The stored bytes of keys that are not UTF-8.
     undecodable: HashMap<Key, [Vec<u8>; 2]>,
-    saw_rows: bool,
+    pub(super) saw_rows: bool,
 }
 
 impl<'a> Schedule<'a> {
@@ -112,10 +112,6 @@ impl<'a> Schedule<'a> {
         selection: &'a Selection<'a>,
     ) -> Self {
         Self { sql, begin, session, selection, undecodable: HashMap::new(), saw_rows: false }
-    }
-
-    pub(super) fn saw_rows(&self) -> bool {
-        self.saw_rows
     }
 
     /// Runs a statement and splits its rows by the range that the first column names.
@@ -184,11 +180,9 @@ impl ScheduleIndex for Schedule<'_> {
     async fn by_time(&mut self, ranges: &[DueRange<Cursor>]) -> Result<Vec<DueBatch<Cursor, Uuid>>, Failure> {
         let (lanes, limits): (Vec<_>, Vec<_>) =
             ranges.iter().map(|range| (stored_lane(range.lane), limit(range.limit) + 1)).collect();
-        let (times, after, grouped): (Vec<_>, Vec<_>, Vec<_>) = ranges
-            .iter()
-            .map(Cursor::start_of)
-            .map(|it| (it.time, it.after, it.pass == Pass::Grouped))
-            .collect();
+        let starts = ranges.iter().map(Cursor::start_of);
+        let (times, after, grouped): (Vec<_>, Vec<_>, Vec<_>) =
+            starts.map(|it| (it.time, it.after, it.pass == Pass::Grouped)).collect();
         let excluded = sequences(&self.selection.read.in_hand);
         let params: Params<'_> = &[
             (&lanes, Type::INT2_ARRAY),

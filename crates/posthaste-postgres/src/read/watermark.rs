@@ -9,7 +9,6 @@
 //! Readers, and transactions on other tables, do not take this lock and so do not delay the watermark.
 
 use std::collections::{BTreeSet, VecDeque};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use tokio::time::Instant;
@@ -24,12 +23,10 @@ const MAX_CANDIDATES: usize = 16;
 
 /// Derives the watermark from lock snapshots, which must be recorded in the order in which they were taken.
 #[derive(Debug, Default)]
-pub(super) struct WatermarkTracker(Mutex<State>);
-
-#[derive(Debug, Default)]
-struct State {
+pub(super) struct WatermarkTracker {
     last_snapshot_at: Option<Instant>,
-    watermark: Option<i64>,
+    /// The watermark for a read that started after the last lock snapshot.
+    pub(super) position: Option<i64>,
     /// In ascending order of position.
     candidates: VecDeque<Candidate>,
     /// The number of rows that reads have returned since the last lock snapshot.
@@ -65,59 +62,40 @@ impl LockSnapshot {
 impl WatermarkTracker {
     /// Whether the next read should take a lock snapshot.
     pub(super) fn is_snapshot_due(&self, now: Instant) -> bool {
-        let state = self.state();
-        let interval = if state.rows < ROWS_PER_SNAPSHOT { MAX_INTERVAL } else { MIN_INTERVAL };
-        state.last_snapshot_at.is_none_or(|at| state.rows > 0 && now - at >= interval)
+        let interval = if self.rows < ROWS_PER_SNAPSHOT { MAX_INTERVAL } else { MIN_INTERVAL };
+        self.last_snapshot_at.is_none_or(|at| self.rows > 0 && now - at >= interval)
     }
 
     /// Counts the rows that a read returned, including those that it skipped.
-    pub(super) fn count_rows(&self, rows: usize) {
-        let mut state = self.state();
-        state.rows = state.rows.saturating_add(rows);
-    }
-
-    /// Discards all state, because the server or its sequence may have changed.
-    pub(super) fn reset(&self) {
-        *self.state() = State::default();
-    }
-
-    /// The watermark for a read that started after the last lock snapshot.
-    pub(super) fn position(&self) -> Option<i64> {
-        self.state().watermark
+    pub(super) fn count_rows(&mut self, rows: usize) {
+        self.rows = self.rows.saturating_add(rows);
     }
 
     /// Records a lock snapshot that was taken just before a read. `last_read` is the highest position that the read
     /// returned, which is the candidate if the sequence's value is unknown.
-    pub(super) fn record_snapshot(&self, snapshot: &LockSnapshot, last_read: Option<i64>, now: Instant) {
-        let mut state = self.state();
-        (state.last_snapshot_at, state.rows) = (Some(now), 0);
+    pub(super) fn record_snapshot(&mut self, snapshot: &LockSnapshot, last_read: Option<i64>, now: Instant) {
+        (self.last_snapshot_at, self.rows) = (Some(now), 0);
         if let Some(position) = snapshot.last_issued {
-            state.add_candidate(position, Some(snapshot.holders.clone()));
+            self.add_candidate(position, Some(snapshot.holders.clone()));
         }
-        for candidate in &mut state.candidates {
+        for candidate in &mut self.candidates {
             // The position was issued before this snapshot, so only these holders can still commit a row up to it.
             let holders = candidate.holders.get_or_insert_with(|| snapshot.holders.clone());
             holders.retain(|holder| snapshot.holders.contains(holder));
         }
         let is_final = |candidate: &Candidate| candidate.holders.as_ref().is_some_and(BTreeSet::is_empty);
-        while state.candidates.front().is_some_and(is_final) {
-            let first = state.candidates.pop_front();
-            state.watermark = state.watermark.max(first.map(|first| first.position));
+        while self.candidates.front().is_some_and(is_final) {
+            let first = self.candidates.pop_front();
+            self.position = self.position.max(first.map(|first| first.position));
         }
         if let Some(position) = last_read.filter(|_| snapshot.last_issued.is_none()) {
             // This position may have been issued after the snapshot, so its holders must come from the next one.
-            state.add_candidate(position, None);
+            self.add_candidate(position, None);
         }
     }
 
-    fn state(&self) -> MutexGuard<'_, State> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-}
-
-impl State {
     fn add_candidate(&mut self, position: i64, holders: Option<BTreeSet<String>>) {
-        let last = self.candidates.back().map(|last| last.position).max(self.watermark);
+        let last = self.candidates.back().map(|last| last.position).max(self.position);
         if last.is_none_or(|last| position > last) && self.candidates.len() < MAX_CANDIDATES {
             self.candidates.push_back(Candidate { position, holders });
         }
@@ -132,50 +110,56 @@ mod tests {
         LockSnapshot { last_issued, holders: holders.iter().map(ToString::to_string).collect() }
     }
 
-    fn record(tracker: &WatermarkTracker, last_issued: i64, holders: &[&str]) -> Option<i64> {
+    fn record(tracker: &mut WatermarkTracker, last_issued: i64, holders: &[&str]) -> Option<i64> {
         tracker.record_snapshot(&snapshot(Some(last_issued), holders), None, Instant::now());
-        tracker.position()
+        tracker.position
     }
 
     #[test]
     fn watermark_advances_when_earlier_lock_holders_end() {
-        let tracker = WatermarkTracker::default();
-        assert_eq!(record(&tracker, 10, &["a"]), None);
-        assert_eq!(record(&tracker, 20, &["a", "b"]), None);
-        assert_eq!(record(&tracker, 30, &["b", "c"]), Some(10), "a has ended; b began after 10 was issued");
-        assert_eq!(record(&tracker, 40, &["c"]), Some(20));
-        assert_eq!(record(&tracker, 50, &["d"]), Some(40));
-        assert_eq!(record(&tracker, 60, &[]), Some(60), "without holders, every issued position is final");
+        let mut tracker = WatermarkTracker::default();
+        assert_eq!(record(&mut tracker, 10, &["a"]), None);
+        assert_eq!(record(&mut tracker, 20, &["a", "b"]), None);
+        assert_eq!(
+            record(&mut tracker, 30, &["b", "c"]),
+            Some(10),
+            "a has ended; b began after 10 was issued"
+        );
+        assert_eq!(record(&mut tracker, 40, &["c"]), Some(20));
+        assert_eq!(record(&mut tracker, 50, &["d"]), Some(40));
+        assert_eq!(
+            record(&mut tracker, 60, &[]),
+            Some(60),
+            "without holders, every issued position is final"
+        );
     }
 
     #[test]
     fn long_transaction_stalls_the_watermark() {
-        let tracker = WatermarkTracker::default();
-        assert_eq!(record(&tracker, 5, &[]), Some(5));
+        let mut tracker = WatermarkTracker::default();
+        assert_eq!(record(&mut tracker, 5, &[]), Some(5));
         for position in 6..100 {
-            assert_eq!(record(&tracker, position, &["old"]), Some(5));
+            assert_eq!(record(&mut tracker, position, &["old"]), Some(5));
         }
-        assert!(record(&tracker, 100, &["new"]) > Some(5), "the old transaction has ended");
-        assert_eq!(record(&tracker, 101, &[]), Some(101));
+        assert!(record(&mut tracker, 100, &["new"]) > Some(5), "the old transaction has ended");
+        assert_eq!(record(&mut tracker, 101, &[]), Some(101));
     }
 
     #[test]
     fn watermark_follows_reads_if_sequence_is_unreadable() {
-        let tracker = WatermarkTracker::default();
-        let record = |last_read, holders: &[&str]| {
+        let mut tracker = WatermarkTracker::default();
+        let mut record = |last_read, holders: &[&str]| {
             tracker.record_snapshot(&snapshot(None, holders), last_read, Instant::now());
-            tracker.position()
+            tracker.position
         };
         assert_eq!(record(Some(7), &[]), None, "7 was read after the lock snapshot");
         assert_eq!(record(Some(7), &["a"]), None);
         assert_eq!(record(Some(9), &[]), Some(7));
-        tracker.reset();
-        assert_eq!(tracker.position(), None);
     }
 
     /// Simulates reads 25 ms apart with these row counts. Returns the indexes of those that take a lock snapshot.
     fn snapshots(rows: impl IntoIterator<Item = usize>) -> Vec<u32> {
-        let (tracker, start, mut snapshots) = (WatermarkTracker::default(), Instant::now(), Vec::new());
+        let (mut tracker, start, mut snapshots) = (WatermarkTracker::default(), Instant::now(), Vec::new());
         for (read, rows) in (0..).zip(rows) {
             let now = start + Duration::from_millis(25) * read;
             if tracker.is_snapshot_due(now) {
@@ -205,7 +189,7 @@ mod tests {
         /// below a reported watermark.
         #[test]
         fn no_row_appears_below_the_watermark(steps in proptest::collection::vec(0_u8..14, 1..300)) {
-            let tracker = WatermarkTracker::default();
+            let mut tracker = WatermarkTracker::default();
             let (mut last_issued, mut begun) = (0, 0);
             let mut open: Vec<(String, Vec<i64>)> = Vec::new();
             // The sequence's value when the snapshot began. More positions may be drawn before it lists the holders.
@@ -224,7 +208,7 @@ mod tests {
                     7..9 if !open.is_empty() => {
                         let (_, numbers) = open.swap_remove(usize::from(step) % open.len());
                         for number in numbers {
-                            proptest::prop_assert!(tracker.position().is_none_or(|mark| mark < number));
+                            proptest::prop_assert!(tracker.position.is_none_or(|mark| mark < number));
                         }
                     }
                     9..11 => sampled = Some(last_issued),

@@ -114,13 +114,8 @@ impl Listener {
 
     /// Tests whether notifications arrive, using a separate listener and waker.
     pub(super) async fn probe(&self) -> Result<bool, Error> {
-        let probe = Self::new(
-            self.table.clone(),
-            self.flag.clone(),
-            self.target.clone(),
-            self.timeout,
-            Waker::default(),
-        );
+        let Self { table, flag, target, timeout, .. } = self;
+        let probe = Self::new(table.clone(), flag.clone(), target.clone(), *timeout, Waker::default());
         let received = async {
             while !probe.is_listening() {
                 probe.waker.woken().await;
@@ -168,7 +163,7 @@ impl Listener {
         let channel = self.table.name().channel();
         self.execute(client, &format!("LISTEN {}", quote(&channel))).await?;
         let params = [(&channel as _, Type::TEXT), (&test_payload as _, Type::TEXT)];
-        self.table.query(Purpose::Other, "calling", "SELECT pg_notify($1, $2)", &params).await?;
+        self.table.query(Purpose::Other, "notifying", "SELECT pg_notify($1, $2)", &params).await?;
         if tokio::time::timeout(TEST_TIMEOUT, test_received.notified()).await.is_err() {
             return Ok(NotDelivered);
         }

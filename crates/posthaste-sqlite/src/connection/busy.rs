@@ -27,36 +27,22 @@ pub fn fair_busy_timeout(connection: &mut Connection, timeout: Duration) -> rusq
 /// only since 0.41), so it cannot capture its timeout.
 fn handler_for(timeout: Duration) -> fn(i32) -> bool {
     let millis = u64::try_from(timeout.as_millis()).unwrap_or(u64::MAX).max(1);
-    let claim = |(assigned, _): &&Handler| {
+    let claim = |assigned: &AtomicU64| {
         let previous = assigned.compare_exchange(0, millis, Ordering::Relaxed, Ordering::Relaxed);
         previous.is_ok() || previous == Err(millis)
     };
     // If all handlers are assigned, use the one with the nearest timeout.
-    let distance = |(assigned, _): &&Handler| assigned.load(Ordering::Relaxed).abs_diff(millis);
-    let handler = HANDLERS.iter().find(claim).or_else(|| HANDLERS.iter().min_by_key(distance));
-    handler.map_or(wait::<0>, |(_, handler)| *handler)
+    let distance = |handler: &usize| TIMEOUTS[*handler].load(Ordering::Relaxed).abs_diff(millis);
+    let handler = TIMEOUTS.iter().position(claim).or_else(|| (0..TIMEOUTS.len()).min_by_key(distance));
+    HANDLERS[handler.unwrap_or(0)]
 }
 
-/// A timeout in milliseconds (0 if unassigned), and the busy handler that applies it.
-type Handler = (AtomicU64, fn(i32) -> bool);
+/// The timeout of each handler in milliseconds, or 0 if it is unassigned.
+static TIMEOUTS: [AtomicU64; 16] = [const { AtomicU64::new(0) }; 16];
 
-static HANDLERS: [Handler; 16] = [
-    (AtomicU64::new(0), wait::<0>),
-    (AtomicU64::new(0), wait::<1>),
-    (AtomicU64::new(0), wait::<2>),
-    (AtomicU64::new(0), wait::<3>),
-    (AtomicU64::new(0), wait::<4>),
-    (AtomicU64::new(0), wait::<5>),
-    (AtomicU64::new(0), wait::<6>),
-    (AtomicU64::new(0), wait::<7>),
-    (AtomicU64::new(0), wait::<8>),
-    (AtomicU64::new(0), wait::<9>),
-    (AtomicU64::new(0), wait::<10>),
-    (AtomicU64::new(0), wait::<11>),
-    (AtomicU64::new(0), wait::<12>),
-    (AtomicU64::new(0), wait::<13>),
-    (AtomicU64::new(0), wait::<14>),
-    (AtomicU64::new(0), wait::<15>),
+const HANDLERS: [fn(i32) -> bool; 16] = [
+    wait::<0>, wait::<1>, wait::<2>, wait::<3>, wait::<4>, wait::<5>, wait::<6>, wait::<7>, wait::<8>,
+    wait::<9>, wait::<10>, wait::<11>, wait::<12>, wait::<13>, wait::<14>, wait::<15>,
 ];
 
 thread_local! {
@@ -65,7 +51,7 @@ thread_local! {
 }
 
 fn wait<const HANDLER: usize>(attempt: i32) -> bool {
-    let limit = HANDLERS.get(HANDLER).map_or(0, |(millis, _)| millis.load(Ordering::Relaxed));
+    let limit = TIMEOUTS[HANDLER].load(Ordering::Relaxed);
     retry_if(attempt, |waited| waited < Duration::from_millis(limit))
 }
 

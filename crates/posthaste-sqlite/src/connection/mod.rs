@@ -75,7 +75,8 @@ impl Connections {
         operation: impl Future<Output = Result<T, Error>>,
     ) -> Result<T, Error> {
         let value = operation.await?;
-        if self.general.run(|session| Ok(session.take_has_written())).await.unwrap_or_default() {
+        let has_written = self.general.run(|session| Ok(std::mem::take(&mut session.has_written)));
+        if has_written.await.unwrap_or_default() {
             self.checkpoint().await;
         }
         Ok(value)

@@ -29,7 +29,8 @@ pub(crate) struct Session {
     is_immutable: bool,
     journal_mode_checked: bool,
     retry_truncate_at: Option<Instant>,
-    has_written: bool,
+    /// Whether a write has committed since the last checkpoint was requested.
+    pub(super) has_written: bool,
 }
 
 impl Session {
@@ -84,7 +85,6 @@ impl Session {
     ) -> Result<T, Error> {
         self.check_writable(operation)?;
         let value = self.transaction(TransactionBehavior::Immediate, operation, work)?;
-        self.has_written = true;
         if !self.journal_mode_checked {
             self.enable_wal();
         }
@@ -103,9 +103,7 @@ impl Session {
         self.check_writable(operation)?;
         // Other connections may have prevented a switch of the journal mode, so the next write checks it again.
         self.journal_mode_checked = false;
-        let value = self.transaction(TransactionBehavior::Immediate, operation, work)?;
-        self.has_written = true;
-        Ok(value)
+        self.transaction(TransactionBehavior::Immediate, operation, work)
     }
 
     /// Fails on a read-only file. SQLite itself fails only if a statement changes something.
@@ -128,12 +126,8 @@ impl Session {
         let transaction = self.connection.transaction_with_behavior(behavior).map_err(map_error)?;
         let value = work(&transaction)?;
         transaction.commit().map_err(map_error)?;
+        self.has_written |= matches!(behavior, TransactionBehavior::Immediate);
         Ok(value)
-    }
-
-    /// Returns whether a write has committed since the last call.
-    pub(super) fn take_has_written(&mut self) -> bool {
-        std::mem::take(&mut self.has_written)
     }
 
     pub(crate) fn enable_wal(&mut self) {

@@ -26,12 +26,10 @@ impl ConnectionThread {
     pub(super) fn start(settings: Arc<Settings>) -> Result<Self, Error> {
         let (tasks, queue) = mpsc::channel();
         let worker = Worker { settings, session: None };
-        thread::Builder::new().name("posthaste-sqlite".to_owned()).spawn(|| worker.serve(queue)).map_err(
-            |source| {
-                Error::new(ErrorKind::Unavailable, "cannot start the database connection thread")
-                    .with_source(source)
-            },
-        )?;
+        let spawned =
+            thread::Builder::new().name("posthaste-sqlite".to_owned()).spawn(|| worker.serve(queue));
+        let text = "cannot start the database connection thread";
+        spawned.map_err(|source| Error::new(ErrorKind::Unavailable, text).with_source(source))?;
         Ok(Self { tasks })
     }
 
@@ -101,6 +99,7 @@ impl Worker {
 #[cfg(test)]
 mod tests {
     use std::cell::RefCell;
+    use std::task::{Context, Waker};
     use std::time::Duration;
 
     use rusqlite::Connection;
@@ -110,14 +109,18 @@ mod tests {
     use crate::connection::SessionLocal;
     use crate::options::SqliteOptions;
 
-    fn settings(directory: &TempDir, options: SqliteOptions) -> Arc<Settings> {
-        Arc::new(Settings::new(&directory.path().join("test.db"), &options.create(true)).unwrap())
+    /// A worker for a new database. The database is deleted when the directory is dropped.
+    fn worker(options: SqliteOptions) -> (TempDir, Worker) {
+        let directory = tempfile::tempdir().unwrap();
+        let settings = Settings::new(&directory.path().join("test.db"), &options.create(true)).unwrap();
+        (directory, Worker { settings: Arc::new(settings), session: None })
     }
 
-    async fn start(directory: &TempDir, options: SqliteOptions) -> ConnectionThread {
-        let thread = ConnectionThread::start(settings(directory, options)).unwrap();
+    async fn start(options: SqliteOptions) -> (TempDir, ConnectionThread) {
+        let (directory, worker) = worker(options);
+        let thread = ConnectionThread::start(worker.settings).unwrap();
         thread.run(|session| execute(session.connection(), "CREATE TABLE items (n)")).await.unwrap();
-        thread
+        (directory, thread)
     }
 
     fn execute(connection: &Connection, sql: &str) -> Result<(), Error> {
@@ -133,8 +136,7 @@ mod tests {
 
     #[tokio::test]
     async fn panic_fails_the_operation_but_not_the_thread() {
-        let directory = tempfile::tempdir().unwrap();
-        let thread = start(&directory, SqliteOptions::default()).await;
+        let (_directory, thread) = start(SqliteOptions::default()).await;
         let panicking = thread.run(|session| {
             session.write::<()>("testing", |connection| {
                 execute(connection, "INSERT INTO items VALUES (1)")?;
@@ -148,8 +150,7 @@ mod tests {
 
     #[tokio::test]
     async fn endless_query_is_interrupted_at_the_time_limit() {
-        let directory = tempfile::tempdir().unwrap();
-        let thread = start(&directory, SqliteOptions::default().time_limit(Duration::from_secs(3))).await;
+        let (_directory, thread) = start(SqliteOptions::default().time_limit(Duration::from_secs(3))).await;
         let endless =
             "WITH RECURSIVE n AS (SELECT 1 AS x UNION ALL SELECT x + 1 FROM n) SELECT count(*) FROM n";
         let error = query(&thread, endless).await.unwrap_err();
@@ -160,8 +161,7 @@ mod tests {
 
     #[test]
     fn operation_that_expired_in_the_queue_is_not_started() {
-        let directory = tempfile::tempdir().unwrap();
-        let mut worker = Worker { settings: settings(&directory, SqliteOptions::default()), session: None };
+        let (_directory, mut worker) = worker(SqliteOptions::default());
         let queued_at = real_now().checked_sub(Duration::from_mins(1)).unwrap();
         let error = worker.run(queued_at, |_| Ok(())).unwrap_err();
         assert_eq!(error.kind(), ErrorKind::Unavailable);
@@ -170,8 +170,7 @@ mod tests {
 
     #[test]
     fn session_local_value_is_reset_when_the_file_is_reopened() {
-        let directory = tempfile::tempdir().unwrap();
-        let mut worker = Worker { settings: settings(&directory, SqliteOptions::default()), session: None };
+        let (_directory, mut worker) = worker(SqliteOptions::default());
         let value = SessionLocal::new();
         value.set(worker.start_operation(real_now()).unwrap(), Some(7));
         assert_eq!(value.get(worker.start_operation(real_now()).unwrap()), Some(7));
@@ -181,19 +180,12 @@ mod tests {
 
     #[tokio::test]
     async fn abandoned_operation_runs_to_completion() {
-        let directory = tempfile::tempdir().unwrap();
-        let thread = start(&directory, SqliteOptions::default()).await;
-        {
-            let mut abandoned = Box::pin(thread.run(|session| {
-                session.write("testing", |connection| execute(connection, "INSERT INTO items VALUES (1)"))
-            }));
-            // The first poll queues the operation.
-            std::future::poll_fn(|context| {
-                let _ = abandoned.as_mut().poll(context);
-                std::task::Poll::Ready(())
-            })
-            .await;
-        }
+        let (_directory, thread) = start(SqliteOptions::default()).await;
+        let insert = |connection: &Connection| execute(connection, "INSERT INTO items VALUES (1)");
+        let mut abandoned = Box::pin(thread.run(move |session| session.write("testing", insert)));
+        // The first poll queues the operation.
+        let _ = abandoned.as_mut().poll(&mut Context::from_waker(Waker::noop()));
+        drop(abandoned);
         assert_eq!(query(&thread, "SELECT count(*) FROM items").await.unwrap(), 1);
     }
 
@@ -201,18 +193,12 @@ mod tests {
     async fn thread_exits_when_the_last_handle_is_dropped() {
         thread_local!(static ON_EXIT: RefCell<Option<mpsc::Sender<()>>> = const { RefCell::new(None) });
 
-        let directory = tempfile::tempdir().unwrap();
-        let thread = Arc::new(start(&directory, SqliteOptions::default()).await);
+        let (_directory, thread) = start(SqliteOptions::default()).await;
+        let thread = Arc::new(thread);
         let other = Arc::clone(&thread);
         // The sender is dropped when the thread exits.
         let (alive, exited) = mpsc::channel();
-        thread
-            .run(|_| {
-                ON_EXIT.set(Some(alive));
-                Ok(())
-            })
-            .await
-            .unwrap();
+        thread.run(|_| Ok(ON_EXIT.replace(Some(alive)))).await.unwrap();
         drop(thread);
         assert_eq!(query(&other, "SELECT 7").await.unwrap(), 7);
         assert_eq!(exited.try_recv(), Err(mpsc::TryRecvError::Empty));

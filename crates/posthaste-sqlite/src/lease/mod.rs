@@ -46,7 +46,7 @@ impl Leaser {
             let unrouted = i64::try_from(request.unrouted).unwrap_or(i64::MAX);
             let values = params![relay, request.name, until, tx.now.millis, destinations, unrouted];
             tx.execute(&self.sql.renew_lease, values)?;
-            let has_reports = self.table.catalog().has_report_column(tx.connection())?;
+            let has_reports = self.table.catalog().has_report_column(tx.connection)?;
             if has_reports {
                 let json = report.and_then(|report| encode_report(report, request.duration));
                 tx.execute(&self.sql.store_report, params![relay, json])?;

@@ -72,7 +72,11 @@ impl Reader {
             };
             fetch.run()
         })?;
-        rewinds.record_returned(&fetched.page.records);
+        fetched
+            .page
+            .records
+            .iter()
+            .for_each(|record| rewinds.returned.insert(record.position.major, record.id));
         Ok(fetched)
     }
 }
@@ -109,7 +113,7 @@ impl Fetch<'_, '_> {
         let (mut fetched, _) = self.search.finish(page);
         let last = fetched.page.records.last().map(|record| record.position);
         for reached in &mut fetched.page.reached {
-            reached.revision = revision_in_epoch(revision, self.rewinds.epoch());
+            reached.revision = revision_in_epoch(revision, self.rewinds.epoch);
             // SQLite has one writer at a time, so no row can commit before a position in this snapshot.
             reached.firm = reached.position.max(last);
         }

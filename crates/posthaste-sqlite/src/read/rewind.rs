@@ -3,8 +3,8 @@
 //! Each read remembers the highest position and its message id. Positions were reused if the next read finds a lower
 //! highest position, or another message at that position.
 
+use posthaste::MessageId;
 use posthaste::dialect::{ReturnedIds, SqliteTable};
-use posthaste::{MessageId, Record};
 use rusqlite::params;
 use rusqlite::types::ValueRef;
 
@@ -17,21 +17,17 @@ statements! { highest_position }
 pub(super) struct Rewinds {
     table: SqliteTable,
     sql: Sql,
-    epoch: u32,
+    /// The number of rewinds so far.
+    pub(super) epoch: u32,
     highest: i64,
     highest_id: Option<MessageId>,
-    returned: ReturnedIds,
+    pub(super) returned: ReturnedIds,
 }
 
 impl Rewinds {
     pub(super) fn new(table: &SqliteTable) -> Self {
         let (sql, returned) = (Sql::new(table), ReturnedIds::default());
         Self { table: table.clone(), sql, epoch: 0, highest: 0, highest_id: None, returned }
-    }
-
-    /// The number of rewinds so far.
-    pub(super) fn epoch(&self) -> u32 {
-        self.epoch
     }
 
     /// Compares the snapshot of a read with that of the previous one.
@@ -47,12 +43,6 @@ impl Rewinds {
         }
         (self.highest, self.highest_id) = (highest, highest_id);
         Ok(())
-    }
-
-    pub(super) fn record_returned(&mut self, records: &[Record]) {
-        for record in records {
-            self.returned.insert(record.position.major, record.id);
-        }
     }
 
     /// Whether the row at a position that the relay excludes is not the message that the relay has buffered.

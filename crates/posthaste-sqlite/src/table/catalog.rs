@@ -14,17 +14,13 @@ statements! { find_object, has_column, schema_version }
 
 /// The installed schema of one outbox.
 pub(crate) struct Catalog {
-    name: SqliteTable,
+    pub(super) name: SqliteTable,
     sql: Sql,
 }
 
 impl Catalog {
     pub(super) fn new(name: SqliteTable) -> Self {
         Self { sql: Sql::new(&name), name }
-    }
-
-    pub(super) fn name(&self) -> &SqliteTable {
-        &self.name
     }
 
     /// Fails unless the schema has the version that this crate needs.

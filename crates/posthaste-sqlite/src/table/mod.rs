@@ -43,7 +43,7 @@ impl Table {
     }
 
     pub(crate) fn name(&self) -> &SqliteTable {
-        self.catalog.name()
+        &self.catalog.name
     }
 
     pub(crate) fn catalog(&self) -> &Catalog {
@@ -83,7 +83,7 @@ impl Table {
         work: impl FnOnce(&Transaction<'_>) -> rusqlite::Result<T>,
     ) -> Result<T, Error> {
         self.catalog.check(connection)?;
-        let transaction = Transaction::new(connection, &self.sql, time::Now::new(self.clock.now()));
+        let transaction = Transaction { connection, sql: &self.sql, now: time::Now::new(self.clock.now()) };
         work(&transaction).map_err(|source| error::map(operation, source))
     }
 }

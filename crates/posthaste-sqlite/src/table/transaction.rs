@@ -11,21 +11,13 @@ statements! { bump_revision, create_lane, delete_processed, has_blockers, pendin
 
 /// An open transaction in which the schema version has been checked.
 pub(crate) struct Transaction<'a> {
-    connection: &'a Connection,
-    sql: &'a Sql,
+    pub(crate) connection: &'a Connection,
+    pub(super) sql: &'a Sql,
     /// Read from the clock after the transaction began.
     pub(crate) now: Now,
 }
 
 impl<'a> Transaction<'a> {
-    pub(super) fn new(connection: &'a Connection, sql: &'a Sql, now: Now) -> Self {
-        Self { connection, sql, now }
-    }
-
-    pub(crate) fn connection(&self) -> &Connection {
-        self.connection
-    }
-
     pub(crate) fn prepare(&self, sql: &str) -> rusqlite::Result<Statement<'a>> {
         prepare(self.connection, sql)
     }

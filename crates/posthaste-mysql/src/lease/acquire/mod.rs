@@ -8,13 +8,21 @@ use posthaste::{DEFAULT_DESTINATION, Hold, Lane, LeaseRequest};
 use crate::connection::{Session, missing_result};
 use crate::error::{Failure, LOCK_NOT_AVAILABLE, OUT_OF_RANGE};
 use crate::lease::lanes::{Lanes, decode_lanes, lane_condition};
+use crate::table::statements;
 use crate::table::value::{Literal, lane_list, uuid};
-use crate::table::{Table, statements};
 
-statements! { struct Sql { free_lanes, lock_free_lanes, assert_still_free, acquire_lanes, lane_tokens } }
+statements! {
+    /// Chooses free lanes and acquires them.
+    pub(super) struct Acquirer { free_lanes, lock_free_lanes, assert_still_free, acquire_lanes, lane_tokens }
+}
 
-/// The facts that decide which lanes a relay may acquire.
-pub(super) struct Quota {
+/// The state that is read before a renewal.
+pub(super) struct LeaseState {
+    /// The lanes that the relay holds.
+    pub(super) own: Lanes,
+    pub(super) total: usize,
+    /// Whether the relay table has the column for reports.
+    pub(super) has_reports: bool,
     /// The ids of the relays whose lease has not expired, including this one.
     pub(super) live: Literal,
     /// For each destination, how many lanes the relay should hold.
@@ -22,51 +30,28 @@ pub(super) struct Quota {
     pub(super) rows_per_lane: usize,
 }
 
-/// The relay's lanes after an acquisition.
-pub(super) struct Acquired {
-    pub(super) held: Vec<Row>,
-    /// The rows whose previous owner's lease had expired.
-    pub(super) expired: Lanes,
-}
-
-impl Acquired {
-    pub(super) fn is_from_expired(&self, lane: Lane, name: &str) -> bool {
-        let mut rows = self.expired.iter().filter(|(_, lanes)| lanes.contains(&lane));
-        rows.any(|(other, _)| other == name || [other, name].contains(&DEFAULT_DESTINATION))
-    }
-}
-
-/// Chooses free lanes and acquires them.
-pub(super) struct Acquirer {
-    sql: Sql,
-}
-
 impl Acquirer {
-    pub(super) fn new(table: &Table) -> Self {
-        Self { sql: Sql::new(&table.name) }
-    }
-
     /// Chooses lanes that appear to be free, for each destination up to the relay's share.
     pub(super) async fn choose(
         &self,
         session: &mut Session,
         request: &LeaseRequest,
-        quota: &Quota,
+        state: &LeaseState,
         held: &Lanes,
     ) -> Result<Lanes, Failure> {
         let capacity =
             |(name, share): (&String, &usize)| share.saturating_sub(held.get(name).map_or(0, BTreeSet::len));
-        let capacity: Vec<_> = request.destinations.iter().zip(&quota.shares).map(capacity).collect();
+        let capacity: Vec<_> = request.destinations.iter().zip(&state.shares).map(capacity).collect();
         if capacity.iter().all(|capacity| *capacity == 0) {
             return Ok(Lanes::new());
         }
-        let free = self.sql.free_lanes.bind(&[("live", quota.live.clone())]);
+        let free = self.free_lanes.bind(&[("live", state.live.clone())]);
         let free = decode_lanes(&session.rows(&free).await?)?;
         let rows = |lane: &Lane| free.values().filter(|lanes| lanes.contains(lane)).count();
         let mut wanted = Lanes::new();
         for (destination, (name, capacity)) in request.destinations.iter().zip(capacity).enumerate() {
             let is_free = |lane: &&Lane| {
-                let all_rows_free = name != DEFAULT_DESTINATION || rows(lane) >= quota.rows_per_lane;
+                let all_rows_free = name != DEFAULT_DESTINATION || rows(lane) >= state.rows_per_lane;
                 let is_released = request.give_back.contains(&Hold { lane: **lane, destination });
                 all_rows_free
                     && !is_released
@@ -81,14 +66,14 @@ impl Acquirer {
         Ok(wanted)
     }
 
-    /// Acquires all of the lanes or none. Returns `None` if one of them has an owner after all, or another transaction
-    /// has locked it.
+    /// Acquires all of the lanes or none. Returns the rows that the relay then holds, and those whose previous lease had
+    /// expired. Returns `None` if one of the lanes has an owner after all, or another transaction has locked it.
     pub(super) async fn acquire(
         &self,
         session: &mut Session,
         request: &LeaseRequest,
         wanted: &Lanes,
-    ) -> Result<Option<Acquired>, Failure> {
+    ) -> Result<Option<(Vec<Row>, Lanes)>, Failure> {
         let lanes: BTreeSet<_> = wanted.values().flatten().copied().collect();
         let conflicting = if wanted.contains_key(DEFAULT_DESTINATION) {
             Literal::raw(format!("lane IN ({})", lane_list(&lanes).as_sql()))
@@ -101,24 +86,15 @@ impl Acquirer {
             ("conflicting", conflicting),
             ("wanted", lane_condition(wanted)),
         ];
-        let sql = [
-            &self.sql.lock_free_lanes,
-            &self.sql.assert_still_free,
-            &self.sql.acquire_lanes,
-            &self.sql.lane_tokens,
-        ];
+        let sql = [&self.lock_free_lanes, &self.assert_still_free, &self.acquire_lanes, &self.lane_tokens];
         let sql = sql.map(|statement| statement.bind(&values)).join(";");
+        let is_taken = |code| code == OUT_OF_RANGE || LOCK_NOT_AVAILABLE.contains(&code);
         let mut results = match session.query(&format!("START TRANSACTION;{sql};COMMIT")).await {
-            Ok(results) => results,
-            Err(failure)
-                if failure
-                    .code()
-                    .is_some_and(|code| code == OUT_OF_RANGE || LOCK_NOT_AVAILABLE.contains(&code)) =>
-            {
+            Err(failure) if failure.code().is_some_and(is_taken) => {
                 session.query("ROLLBACK").await?;
                 return Ok(None);
             }
-            Err(failure) => return Err(failure),
+            results => results?,
         };
         if results.len() < 5 {
             return Err(missing_result());
@@ -126,6 +102,6 @@ impl Acquirer {
         let held = results.swap_remove(4).rows;
         let mut expired = results.swap_remove(1).rows;
         expired.retain(|row| row.get("expired").unwrap_or(false));
-        Ok(Some(Acquired { held, expired: decode_lanes(&expired)? }))
+        Ok(Some((held, decode_lanes(&expired)?)))
     }
 }

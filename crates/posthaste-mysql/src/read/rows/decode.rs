@@ -14,7 +14,7 @@ use crate::table::value::{attempts, created_ts, lane, lossy, position, system_ti
 /// The header that marks a record as truncated until it is reloaded. A producer that sets it only causes a reload.
 pub(crate) const TRUNCATED_MARKER: &str = "\0truncated";
 
-/// A row of rows.sql.
+/// A row of `load_rows.sql`.
 #[derive(Debug)]
 pub(crate) struct PendingRow {
     pub(crate) record: Record,
@@ -25,14 +25,9 @@ pub(crate) struct PendingRow {
     pub(crate) is_ready: bool,
     /// The first scheduled row of the key, if it is earlier and the statement looked it up.
     pub(crate) blocker: Option<Uuid>,
-    created_ts: i64,
 }
 
 impl PendingRow {
-    pub(crate) fn id(&self) -> RowId {
-        RowId { position: self.record.position, created_ts: self.created_ts }
-    }
-
     pub(crate) fn loaded(self) -> LoadedRow {
         LoadedRow::new(self.record, self.bytes, self.deferred)
     }
@@ -67,8 +62,8 @@ fn decode_uuid(id: &[u8]) -> Result<Uuid, Failure> {
     Uuid::from_slice(id).map_err(|_| unreadable(2))
 }
 
-pub(crate) fn decode_row(mut row: Row) -> Result<PendingRow, Failure> {
-    let RowId { position, created_ts } = RowId::decode(&mut row)?;
+pub(crate) fn decode_row(mut row: Row) -> Result<(RowId, PendingRow), Failure> {
+    let id @ RowId { position, .. } = RowId::decode(&mut row)?;
     let headers: Option<Vec<u8>> = take(&mut row, 8)?;
     let idempotency_key: Option<Vec<u8>> = take(&mut row, 9)?;
     let tombstone: bool = take(&mut row, 11)?;
@@ -95,7 +90,6 @@ pub(crate) fn decode_row(mut row: Row) -> Result<PendingRow, Failure> {
         deferred: !tombstone && record.payload.is_none(),
         is_ready: take(&mut row, 0)?,
         blocker: blocker.as_deref().map(decode_uuid).transpose()?,
-        created_ts,
         record,
     };
     let lost_payload = !tombstone && bytes == Some(0) && is_json(&row, 13);
@@ -104,7 +98,7 @@ pub(crate) fn decode_row(mut row: Row) -> Result<PendingRow, Failure> {
         decoded.record.headers.insert(TRUNCATED_MARKER.to_owned(), String::new());
         decoded.bytes = usize::MAX / 4;
     }
-    Ok(decoded)
+    Ok((id, decoded))
 }
 
 pub(crate) fn take<T: FromValue>(row: &mut Row, index: usize) -> Result<T, Failure> {

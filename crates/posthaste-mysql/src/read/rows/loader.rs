@@ -9,7 +9,7 @@ use crate::connection::{ResultSet, Session, get_uuid};
 use crate::error::Failure;
 use crate::read::rows::decode::{PendingRow, RowId, decode_row, take};
 use crate::table::value::{Literal, bytes, created_ts, int, limit, list, uuid};
-use crate::table::{Order, Table, statements};
+use crate::table::{Order, statements};
 
 /// MariaDB turns a list of 1,000 values into a join, and each row has two.
 const MAX_ROWS_PER_STATEMENT: usize = 499;
@@ -19,23 +19,12 @@ const MAX_INLINE_PAYLOAD: usize = 16 * 1024;
 
 pub(crate) type Rows = HashMap<RowId, PendingRow>;
 
-statements! { struct Sql { begin_snapshot, load_rows, load_payloads } }
-
-/// Builds and runs the statements that load rows and payloads.
-pub(crate) struct RowLoader {
-    sql: Sql,
+statements! {
+    /// Builds and runs the statements that load rows and payloads.
+    pub(crate) struct RowLoader { begin_snapshot, load_rows, load_payloads }
 }
 
 impl RowLoader {
-    pub(crate) fn new(table: &Table) -> Self {
-        Self { sql: Sql::new(&table.name) }
-    }
-
-    /// The statements that start a read-only snapshot.
-    pub(crate) fn begin_snapshot(&self) -> String {
-        self.sql.begin_snapshot.text()
-    }
-
     /// The statements that load rows. Unless the rows are `prefiltered` by key and blocker, the server does that.
     pub(crate) fn lookups(
         &self,
@@ -46,15 +35,13 @@ impl RowLoader {
     ) -> Vec<String> {
         let wanted = if prefiltered { int(1) } else { wanted(&request.keys) };
         let lookup = |chunk: &[RowId]| {
-            order.bind(
-                &self.sql.load_rows,
-                &[
-                    ("rows", list(chunk.iter().map(stored_primary_key))),
-                    ("max_payload", limit((request.max_bytes / rows.len()).min(MAX_INLINE_PAYLOAD))),
-                    ("wanted", wanted.clone()),
-                    ("with_blocker", int(!prefiltered)),
-                ],
-            )
+            let values = [
+                ("rows", list(chunk.iter().map(stored_primary_key))),
+                ("max_payload", limit((request.max_bytes / rows.len()).min(MAX_INLINE_PAYLOAD))),
+                ("wanted", wanted.clone()),
+                ("with_blocker", int(!prefiltered)),
+            ];
+            order.bind(&self.load_rows, &values)
         };
         rows.chunks(MAX_ROWS_PER_STATEMENT).map(lookup).collect()
     }
@@ -67,12 +54,14 @@ impl RowLoader {
     ) -> Result<HashMap<u128, Bytes>, Failure> {
         let mut payloads = HashMap::new();
         for chunk in messages.chunks(MAX_ROWS_PER_STATEMENT) {
-            let (ids, from, until) = ids_and_time_range(chunk);
-            let sql = self.sql.load_payloads.bind(&[("ids", ids), ("from", from), ("until", until)]);
+            let ids = || chunk.iter().map(|id| *id.as_uuid());
+            // The range of `created_ts` lets the server prune partitions.
+            let times = || ids().map(created_ts);
+            let [from, until] = [times().min(), times().max()].map(|time| int(time.unwrap_or_default()));
+            let sql =
+                self.load_payloads.bind(&[("ids", list(ids().map(uuid))), ("from", from), ("until", until)]);
             for mut row in session.rows(&sql).await? {
-                let id = get_uuid(&row, "id")?;
-                let payload: Vec<u8> = take(&mut row, 1)?;
-                payloads.insert(id.as_u128(), Bytes::from(payload));
+                payloads.insert(get_uuid(&row, "id")?.as_u128(), take::<Vec<u8>>(&mut row, 1)?.into());
             }
         }
         Ok(payloads)
@@ -81,16 +70,7 @@ impl RowLoader {
 
 /// Decodes the results of [`RowLoader::lookups`].
 pub(crate) fn decode_rows(results: impl IntoIterator<Item = ResultSet>) -> Result<Rows, Failure> {
-    let rows = results.into_iter().flat_map(|result| result.rows);
-    rows.map(|row| decode_row(row).map(|decoded| (decoded.id(), decoded))).collect()
-}
-
-/// The ids of messages, and the range of their `created_ts` for partition pruning.
-fn ids_and_time_range(messages: &[MessageId]) -> (Literal, Literal, Literal) {
-    let ids = || messages.iter().map(|id| *id.as_uuid());
-    let times = || ids().map(created_ts);
-    let (from, until) = (times().min().unwrap_or_default(), times().max().unwrap_or_default());
-    (list(ids().map(uuid)), int(from), int(until))
+    results.into_iter().flat_map(|result| result.rows).map(decode_row).collect()
 }
 
 /// The condition that a row's key is requested, which avoids loading other payloads. It may match too many or too few

@@ -5,4 +5,4 @@
 
 pub(super) mod scanner;
 pub(super) mod schedule;
-mod uncommitted;
+pub(super) mod uncommitted;

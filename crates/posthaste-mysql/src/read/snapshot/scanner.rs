@@ -4,12 +4,11 @@
 //! loaded.
 
 use std::collections::{HashMap, HashSet};
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use mysql_async::Row;
 use posthaste::dialect::{DueSearch, PageBuilder, Selection};
-use posthaste::{Fetched, Key, Keys, Lane, MessageId, Position, Reached, ReadRequest};
+use posthaste::{Fetched, Key, Keys, Lane, MessageId, Position, ReadRequest};
 use uuid::Uuid;
 
 use crate::connection::{Session, get, missing_result};
@@ -17,7 +16,6 @@ use crate::error::Failure;
 use crate::read::rows::decode::{RowId, take};
 use crate::read::rows::loader::{RowLoader, Rows, decode_rows};
 use crate::read::snapshot::schedule::{Cursor, Schedule, ScheduleSql};
-use crate::read::snapshot::uncommitted::UncommittedCheck;
 use crate::table::value::{Literal, int, lane, limit, list, uuid};
 use crate::table::{MAX_ARMS, Order, Table, statements};
 
@@ -30,7 +28,7 @@ statements! { struct Sql { any_scheduled, probe_lanes, lane_revisions, ready_ent
 pub(crate) struct SnapshotScanner {
     sql: Sql,
     schedule_sql: ScheduleSql,
-    rows: Arc<RowLoader>,
+    rows: RowLoader,
     /// Whether the last read returned at least as many records as it scanned lanes, and no key had a scheduled row.
     is_busy: AtomicBool,
 }
@@ -70,11 +68,11 @@ pub(crate) struct Snapshot {
 }
 
 impl SnapshotScanner {
-    pub(crate) fn new(table: &Table, rows: &Arc<RowLoader>) -> Self {
+    pub(crate) fn new(table: &Table) -> Self {
         Self {
             sql: Sql::new(&table.name),
             schedule_sql: ScheduleSql::new(&table.name),
-            rows: rows.clone(),
+            rows: RowLoader::new(&table.name),
             is_busy: AtomicBool::new(false),
         }
     }
@@ -92,21 +90,9 @@ impl SnapshotScanner {
             return Ok(found);
         }
         session.query("COMMIT").await?;
-        session
-            .query(&self.sql.repair_created_ts.bind(&[("ids", list(mismatched_ids.drain(..).map(uuid)))]))
-            .await?;
+        let ids = list(mismatched_ids.drain(..).map(uuid));
+        session.query(&self.sql.repair_created_ts.bind(&[("ids", ids)])).await?;
         self.read_once(session, order, selection, &mut mismatched_ids).await
-    }
-
-    /// Prepares the search for uncommitted rows in the ranges that [`read`](Self::read) has scanned.
-    pub(crate) fn uncommitted_check(
-        &self,
-        order: Order,
-        request: &ReadRequest,
-        reached: &[Reached],
-        listed: &[(usize, Position)],
-    ) -> UncommittedCheck {
-        UncommittedCheck::new(&self.sql.ready_entries, order, request, reached, listed)
     }
 
     async fn read_once(
@@ -175,7 +161,7 @@ impl SnapshotScanner {
         let probes = request.scans.len() > MAX_ARMS || !self.is_busy.load(Ordering::Relaxed);
         let sql = &self.sql;
         let lanes = [("lanes", list(request.scans.iter().map(|scan| int(scan.lane.0))))];
-        let mut statements = vec![self.rows.begin_snapshot(), sql.any_scheduled.text()];
+        let mut statements = vec![self.rows.begin_snapshot.text(), sql.any_scheduled.text()];
         if probes {
             statements.push(sql.probe_lanes.bind(&lanes));
         } else {
@@ -197,18 +183,29 @@ impl SnapshotScanner {
 
     fn listing(&self, order: Order, request: &ReadRequest, listing: &Listing) -> String {
         let arm = |&(scan, after): &(usize, Option<Position>)| {
-            order.bind(
-                &self.sql.ready_entries,
-                &[
-                    ("scan", limit(scan)),
-                    ("key_columns", Literal::raw(if listing.with_keys { KEY_COLUMNS } else { "" })),
-                    ("lane", int(request.scans[scan].lane.0)),
-                    ("range", order.between(after, request.scans[scan].until)),
-                    ("limit", limit(listing.limit)),
-                ],
-            )
+            let range = order.between(after, request.scans[scan].until);
+            self.arm(order, (scan, request.scans[scan].lane), range, listing.limit, listing.with_keys)
         };
         listing.scans.iter().map(arm).collect::<Vec<_>>().join(" UNION ALL ")
+    }
+
+    /// The query for the ready entries of one scan, which is given by its index and lane.
+    pub(super) fn arm(
+        &self,
+        order: Order,
+        scan: (usize, Lane),
+        range: Literal,
+        max: usize,
+        keys: bool,
+    ) -> String {
+        let values = [
+            ("scan", limit(scan.0)),
+            ("key_columns", Literal::raw(if keys { KEY_COLUMNS } else { "" })),
+            ("lane", int(scan.1.0)),
+            ("range", range),
+            ("limit", limit(max)),
+        ];
+        order.bind(&self.sql.ready_entries, &values)
     }
 }
 
@@ -232,7 +229,7 @@ impl PageLoader<'_> {
         }
         self.mismatched_ids.extend(ids.iter().filter_map(RowId::id_if_mismatched));
         let lookups = self.scanner.rows.lookups(self.order, self.selection.read, ids, true).join(";");
-        decode_rows(self.schedule.session().query(&lookups).await?)
+        decode_rows(self.schedule.session.query(&lookups).await?)
     }
 
     async fn load_due(&mut self) -> Result<(), Failure> {
@@ -253,10 +250,8 @@ impl PageLoader<'_> {
             Some(rows) => rows,
             None if listing.scans.is_empty() => Vec::new(),
             None => {
-                self.schedule
-                    .session()
-                    .rows(&self.scanner.listing(self.order, self.selection.read, listing))
-                    .await?
+                let sql = self.scanner.listing(self.order, self.selection.read, listing);
+                self.schedule.session.rows(&sql).await?
             }
         };
         let mut entries = Vec::with_capacity(rows.len());

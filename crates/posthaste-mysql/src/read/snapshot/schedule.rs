@@ -33,7 +33,7 @@ struct HashedRow {
 pub(super) struct Schedule<'a> {
     sql: &'a ScheduleSql,
     order: Order,
-    session: &'a mut Session,
+    pub(super) session: &'a mut Session,
     /// The lanes that have pending scheduled rows.
     lanes: HashSet<Lane>,
     /// The `held_key` of each key seen so far.
@@ -48,10 +48,6 @@ impl<'a> Schedule<'a> {
         lanes: HashSet<Lane>,
     ) -> Self {
         Self { sql, order, session, lanes, hashes: HashMap::new() }
-    }
-
-    pub(super) fn session(&mut self) -> &mut Session {
-        self.session
     }
 
     /// Decodes a key, and remembers the hash in the column after it.
@@ -85,11 +81,8 @@ impl<'a> Schedule<'a> {
         let crc =
             |part: &str, charset: &str| format!("CRC32(CONVERT({} USING {charset}))", text(part).as_sql());
         let hash = |key: &&Key| {
-            format!(
-                "{} + 31 * {} AS h",
-                crc(key.aggregate_id(), &id_charset),
-                crc(key.aggregate_type(), &type_charset)
-            )
+            let id = crc(key.aggregate_id(), &id_charset);
+            format!("{id} + 31 * {} AS h", crc(key.aggregate_type(), &type_charset))
         };
         for keys in keys.chunks(MAX_KEYS) {
             let sql = format!("SELECT {}", keys.iter().map(hash).collect::<Vec<_>>().join(","));
@@ -102,15 +95,10 @@ impl<'a> Schedule<'a> {
     }
 
     fn arm(&self, number: usize, hashes: &[u64], after: Option<Position>, max_rows: usize) -> String {
-        self.order.bind(
-            &self.sql.scheduled_by_key,
-            &[
-                ("scan", limit(number)),
-                ("hashes", list(hashes.iter().copied().map(int))),
-                ("range", self.order.between(after, None)),
-                ("limit", limit(max_rows)),
-            ],
-        )
+        let (hashes, range) = (list(hashes.iter().copied().map(int)), self.order.between(after, None));
+        let values =
+            [("scan", limit(number)), ("hashes", hashes), ("range", range), ("limit", limit(max_rows))];
+        self.order.bind(&self.sql.scheduled_by_key, &values)
     }
 
     /// Reads all scheduled rows of keys that have few. Stops once the keys turn out to have many.
@@ -149,18 +137,10 @@ impl ScheduleIndex for Schedule<'_> {
     ) -> Result<Vec<DueBatch<Cursor, RowId>>, Failure> {
         let mut arms = Vec::new();
         for (number, range) in ranges.iter().enumerate().filter(|(_, it)| self.lanes.contains(&it.lane)) {
-            arms.push(self.order.bind(
-                &self.sql.due_by_time,
-                &[
-                    ("scan", limit(number)),
-                    ("lane", int(range.lane.0)),
-                    (
-                        "range",
-                        range.after.as_ref().map_or_else(|| int(1), |after| after_cursor(self.order, after)),
-                    ),
-                    ("limit", limit(range.limit)),
-                ],
-            ));
+            let after = range.after.as_ref().map_or_else(|| int(1), |after| after_cursor(self.order, after));
+            let (scan, lane, limit) = (limit(number), int(range.lane.0), limit(range.limit));
+            let values = [("scan", scan), ("lane", lane), ("range", after), ("limit", limit)];
+            arms.push(self.order.bind(&self.sql.due_by_time, &values));
         }
         let (found, mut batches) = (self.union(&arms, ranges.len()).await?, Vec::new());
         for (range, rows) in ranges.iter().zip(found) {

@@ -7,8 +7,8 @@ use posthaste::{Position, Reached, ReadRequest};
 use crate::connection::ResultSet;
 use crate::error::Failure;
 use crate::read::rows::decode::{RowId, take};
-use crate::table::value::{Literal, int, limit};
-use crate::table::{MAX_ARMS, Order, Statement};
+use crate::read::snapshot::scanner::SnapshotScanner;
+use crate::table::{MAX_ARMS, Order};
 
 /// A lane with fewer ready rows is cheaper to scan again than to check.
 const MIN_ROWS: usize = 256;
@@ -24,7 +24,7 @@ pub(crate) struct UncommittedCheck {
 
 impl UncommittedCheck {
     pub(crate) fn new(
-        ready_entries: &Statement,
+        scanner: &SnapshotScanner,
         order: Order,
         request: &ReadRequest,
         reached: &[Reached],
@@ -40,14 +40,8 @@ impl UncommittedCheck {
                 uncommitted[index] = Some(Position::START);
             } else if reached.end || reached.position.is_some() {
                 let until = if reached.end { scan.until } else { reached.position };
-                let values = [
-                    ("scan", limit(index)),
-                    ("key_columns", Literal::raw("")),
-                    ("lane", int(scan.lane.0)),
-                    ("range", order.between(scan.after, until)),
-                    ("limit", limit(visible[index].len() + 1)),
-                ];
-                arms.push(order.bind(ready_entries, &values));
+                let range = order.between(scan.after, until);
+                arms.push(scanner.arm(order, (index, scan.lane), range, visible[index].len() + 1, false));
             }
         }
         let index_scan = |arms: &[String]| {
