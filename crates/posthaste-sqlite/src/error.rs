@@ -28,33 +28,22 @@ pub(crate) fn extended_code(error: &rusqlite::Error) -> Option<i32> {
     }
 }
 
-/// The underlying driver error, if there is one.
-fn driver_error(error: &Error) -> Option<&rusqlite::Error> {
-    std::error::Error::source(error)?.downcast_ref()
+/// The primary result code of the underlying driver error, if there is one.
+fn primary_code(error: &Error) -> Option<i32> {
+    Some(extended_code(std::error::Error::source(error)?.downcast_ref()?)? & 0xff)
 }
 
 /// Whether a statement does not match the schema, for example because a table or column is missing.
 pub(crate) fn is_schema_mismatch(error: &Error) -> bool {
-    driver_error(error).and_then(extended_code).is_some_and(|code| code & 0xff == ffi::SQLITE_ERROR)
+    primary_code(error) == Some(ffi::SQLITE_ERROR)
 }
 
 /// Whether the connection that reported the error must be closed.
 pub(crate) fn is_fatal(error: &Error) -> bool {
-    if error.kind() == ErrorKind::ReadOnly {
-        return true;
-    }
-    let Some(code) = driver_error(error).and_then(extended_code) else { return false };
-    matches!(
-        code & 0xff,
-        ffi::SQLITE_IOERR
-            | ffi::SQLITE_CORRUPT
-            | ffi::SQLITE_NOTADB
-            | ffi::SQLITE_CANTOPEN
-            | ffi::SQLITE_FULL
-            | ffi::SQLITE_NOMEM
-            | ffi::SQLITE_PROTOCOL
-            | ffi::SQLITE_INTERNAL
-    )
+    let file = [ffi::SQLITE_IOERR, ffi::SQLITE_CORRUPT, ffi::SQLITE_NOTADB, ffi::SQLITE_CANTOPEN];
+    let other = [ffi::SQLITE_FULL, ffi::SQLITE_NOMEM, ffi::SQLITE_PROTOCOL, ffi::SQLITE_INTERNAL];
+    error.kind() == ErrorKind::ReadOnly
+        || primary_code(error).is_some_and(|code| file.contains(&code) || other.contains(&code))
 }
 
 /// Maps a failure to open the database file, with the cause from the file system if there is one.
@@ -132,7 +121,7 @@ mod tests {
     fn driver_error_is_the_source() {
         let error = map("testing", rusqlite::Error::SqliteFailure(ffi::Error::new(ffi::SQLITE_FULL), None));
         assert_eq!(error.to_string(), "testing: the disk is full");
-        assert!(driver_error(&error).is_some());
+        assert_eq!(primary_code(&error), Some(ffi::SQLITE_FULL));
         assert!(is_fatal(&error));
         assert!(!is_schema_mismatch(&error));
     }

@@ -1,6 +1,5 @@
 //! Interprets a MySQL URL or Go DSN.
 
-use std::fmt;
 use std::net::IpAddr;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
@@ -29,7 +28,7 @@ const IGNORED: &str = "
     defaultFetchSize tinyInt1isBit nullCatalogMeansCurrent createDatabaseIfNotExist supportBigNumbers
     bigNumberStrings decimalNumbers tcpKeepAlive tcpNoDelay prefer_socket serverVersion permitMysqlScheme";
 
-/// A database to connect to.
+/// A database to connect to. It does not implement `Debug`, because the driver's settings hold the password.
 #[derive(Clone)]
 pub(crate) struct Target {
     /// The driver's settings, without TLS.
@@ -84,13 +83,6 @@ impl Target {
         let connect_timeout = connect_timeout(&mut parameters)?;
         parameters.finish(IGNORED)?;
         Ok(Self { opts: builder.into(), database, mode, tls, needs_tunnel: Arc::default(), connect_timeout })
-    }
-}
-
-impl fmt::Debug for Target {
-    /// Omits the driver's settings, which hold the password.
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Target").field("database", &self.database).finish_non_exhaustive()
     }
 }
 
@@ -166,7 +158,7 @@ mod tests {
             "mysql://u:secret@h/d?sslmode=require",
             "mysql://u:secret@h/d?socket=%zz",
         ] {
-            let error = Target::parse(url).unwrap_err();
+            let error = Target::parse(url).err().unwrap();
             assert_eq!(error.kind(), posthaste::ErrorKind::InvalidInput, "{url}");
             assert!(!format!("{error:?} {error}").contains("secret"), "{error:?}");
         }

@@ -171,7 +171,9 @@ impl Leaser {
             session.query(&format!("START TRANSACTION;{register}{create};COMMIT")).await?;
         }
         let ids = live.iter().filter_map(|row| get_uuid(row, "id").ok()).chain([request.relay.0]);
-        let (total, has_reports) = (first(&counts, "total")?, has_reports(&live));
+        let total = first(&counts, "total")?;
+        let has_reports =
+            live.first().is_some_and(|row| row.columns_ref().iter().any(|it| it.name_ref() == b"report"));
         let shares = shares(request, report.filter(|_| has_reports), total, &live_relays(&live)?);
         let rows_per_lane = first(&counts, "rows_of_lane")?;
         Ok(LeaseState { own, total, has_reports, live: list(ids.map(uuid)), shares, rows_per_lane })
@@ -234,11 +236,6 @@ fn lanes_to_release(request: &LeaseRequest, own: &Lanes) -> Lanes {
         }
     }
     lanes
-}
-
-/// Whether the rows of `live_relays.sql` have the column for reports.
-fn has_reports(rows: &[Row]) -> bool {
-    rows.first().is_some_and(|row| row.columns_ref().iter().any(|column| column.name_ref() == b"report"))
 }
 
 /// Reads the rows of `live_relays.sql`.

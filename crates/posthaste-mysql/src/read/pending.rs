@@ -13,7 +13,6 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use mysql_async::Row;
 use posthaste::dialect::{DueSearch, PageBuilder, Selection};
 use posthaste::{DueRecords, Fetched, Lane, MessageId, Position, ReadRequest, Scan};
 use tokio::time::Instant;
@@ -206,16 +205,15 @@ fn misses_earlier_row(rows: &Rows, before: &[Entry], rescanned: &[Entry]) -> boo
 }
 
 fn entries(index_scan: ResultSet) -> Result<Vec<Entry>, Failure> {
-    index_scan.rows.into_iter().map(entry).collect()
-}
-
-fn entry(mut row: Row) -> Result<Entry, Failure> {
-    let state = match take::<i64>(&mut row, 4)? {
-        0 => State::Ready,
-        1 => State::Waiting,
-        _ => State::Due,
+    let entry = |mut row| {
+        let state = match take::<i64>(&mut row, 4)? {
+            0 => State::Ready,
+            1 => State::Waiting,
+            _ => State::Due,
+        };
+        Ok(Entry { lane: lane(take(&mut row, 0)?), id: RowId::decode(&mut row)?, state })
     };
-    Ok(Entry { lane: lane(take(&mut row, 0)?), id: RowId::decode(&mut row)?, state })
+    index_scan.rows.into_iter().map(entry).collect()
 }
 
 /// The ready entries in the range of each scan, in position order, up to `max_scanned`.

@@ -130,22 +130,18 @@ impl Settler {
     pub(crate) async fn begin_attempt(&self, attempt: &BeginAttempt) -> Result<bool, Error> {
         let operation = "recording an attempt";
         let mut session = self.table.session(Purpose::Settle, operation).await?;
-        let begun = self.begin_attempt_in(&mut session, attempt).await;
-        self.table.finish(session, operation, begun).await
-    }
-
-    async fn begin_attempt_in(&self, session: &mut Session, attempt: &BeginAttempt) -> Result<bool, Failure> {
         let RecordRef { id, lane, token, .. } = attempt.record;
-        if !is_valid(&attempt.record) {
-            return Ok(false);
-        }
         let begin = self.sql.begin_attempt.bind(&[
             ("attempts", int(stored_attempts(attempt.attempts))),
             ("id", uuid(*id.as_uuid())),
             ("created_ts", int(created_ts(*id.as_uuid()))),
         ]);
-        let matched = self.fenced(session, attempt.relay, &[(lane, token)].into(), &[begin + ";"]).await?;
-        Ok(matched == Some(1))
+        let matched = if is_valid(&attempt.record) {
+            self.fenced(&mut session, attempt.relay, &[(lane, token)].into(), &[begin + ";"]).await
+        } else {
+            Ok(None)
+        };
+        Ok(self.table.finish(session, operation, matched).await? == Some(1))
     }
 }
 

@@ -33,12 +33,10 @@ pub(crate) use statements;
 
 /// A statement with its table names filled in, and placeholders for values.
 #[derive(Debug)]
-pub(crate) struct Statement(Vec<Piece>);
-
-#[derive(Debug)]
-enum Piece {
-    Text(String),
-    Value(String),
+pub(crate) struct Statement {
+    /// The text before each placeholder, and that placeholder's name.
+    parts: Vec<(String, String)>,
+    tail: String,
 }
 
 /// Fragments that several statements share: `{blocker:t}` expands to `blocker.sql` for the table alias `t`.
@@ -54,7 +52,7 @@ impl Statement {
     /// Parses a template. Comment lines are removed. `{outbox}` and `{outbox_<suffix>}` stand for a table, and `:name`
     /// for a value.
     pub(crate) fn new(table: &MySqlTable, template: &str) -> Self {
-        let mut pieces = Vec::new();
+        let mut parts = Vec::new();
         let mut text = String::new();
         let template = expand(template, &FRAGMENTS);
         let mut rest = template.as_str();
@@ -75,15 +73,12 @@ impl Statement {
                 if name.is_empty() {
                     text.push(':');
                 } else {
-                    pieces.push(Piece::Text(std::mem::take(&mut text)));
-                    pieces.push(Piece::Value(name.to_owned()));
+                    parts.push((std::mem::take(&mut text), name.to_owned()));
                 }
                 rest = after;
             }
         }
-        text.push_str(rest);
-        pieces.push(Piece::Text(text));
-        Self(pieces)
+        Self { parts, tail: text + rest }
     }
 
     /// Returns the statement with its values. A placeholder may occur more than once.
@@ -97,17 +92,12 @@ impl Statement {
     /// Like [`bind`](Self::bind), with several lists of values.
     pub(crate) fn bind_all(&self, values: &[&[(&str, Literal)]]) -> String {
         let mut sql = String::new();
-        for piece in &self.0 {
-            match piece {
-                Piece::Text(text) => sql.push_str(text),
-                Piece::Value(name) => {
-                    let value = values.iter().copied().flatten().find(|(candidate, _)| candidate == name);
-                    let value = value.unwrap_or_else(|| unreachable!("the value :{name} is missing"));
-                    sql.push_str(value.1.as_sql());
-                }
-            }
+        for (text, name) in &self.parts {
+            let value = values.iter().copied().flatten().find(|(candidate, _)| candidate == name);
+            let value = value.unwrap_or_else(|| unreachable!("the value :{name} is missing"));
+            sql.extend([text, value.1.as_sql()]);
         }
-        sql
+        sql + &self.tail
     }
 
     /// A statement without values.
@@ -123,20 +113,17 @@ mod tests {
     use super::*;
     use crate::table::value::{int, text};
 
-    fn sql_files(folder: &Path) -> Vec<PathBuf> {
-        let paths = std::fs::read_dir(folder).unwrap().map(|entry| entry.unwrap().path());
-        let (folders, mut files): (Vec<_>, Vec<_>) = paths.partition(|path| path.is_dir());
-        files.retain(|path| path.extension().is_some_and(|extension| extension == "sql"));
-        files.extend(
-            folders.iter().filter(|path| !path.ends_with("migrations")).flat_map(|path| sql_files(path)),
-        );
-        files
+    fn sql_files(path: PathBuf) -> Vec<PathBuf> {
+        if path.is_dir() && !path.ends_with("migrations") {
+            return path.read_dir().unwrap().flat_map(|entry| sql_files(entry.unwrap().path())).collect();
+        }
+        path.extension().is_some_and(|extension| extension == "sql").then_some(path).into_iter().collect()
     }
 
     #[test]
     fn every_statement_has_a_comment_and_is_filled_in() {
         let table = MySqlTable::parse("app.events").unwrap();
-        let mut files = sql_files(&Path::new(env!("CARGO_MANIFEST_DIR")).join("src"));
+        let mut files = sql_files(Path::new(env!("CARGO_MANIFEST_DIR")).join("src"));
         // The procedure is not a `Statement`.
         files.retain(|path| !path.ends_with("enqueue_procedure.sql"));
         assert!(files.len() > 100, "{files:?}");
@@ -144,11 +131,10 @@ mod tests {
             let (name, template) = (path.display(), std::fs::read_to_string(&path).unwrap());
             assert!(template.starts_with("-- "), "{name} does not start with a comment");
             let template = template.replace("{row}", "t").replace("'+00:00'", "'UTC'");
-            for piece in &Statement::new(&table, &template).0 {
-                if let Piece::Text(text) = piece {
-                    assert!(!text.contains(['{', '}', ':']), "{name} has a placeholder left: {text}");
-                    assert!(!text.contains("--"), "{name} is sent without its comments: {text}");
-                }
+            let Statement { parts, tail } = Statement::new(&table, &template);
+            for text in parts.into_iter().map(|(text, _)| text).chain([tail]) {
+                assert!(!text.contains(['{', '}', ':']), "{name} has a placeholder left: {text}");
+                assert!(!text.contains("--"), "{name} is sent without its comments: {text}");
             }
         }
     }

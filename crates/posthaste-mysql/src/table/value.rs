@@ -37,8 +37,7 @@ pub(crate) fn int(value: impl Into<i128>) -> Literal {
 
 /// A number of rows.
 pub(crate) fn limit(limit: usize) -> Literal {
-    // The cap leaves headroom for statements that read one more row.
-    int(i64::try_from(limit).unwrap_or(i64::MAX).min(i64::MAX / 4))
+    int(posthaste::internal::value::limit(limit))
 }
 
 pub(crate) fn bytes(value: &[u8]) -> Literal {

@@ -16,7 +16,7 @@ use tokio_postgres::tls::MakeTlsConnect;
 use tokio_postgres::{Client, Config, Connection, SimpleQueryMessage, Socket};
 use tokio_postgres_rustls::MakeRustlsConnect;
 
-use super::hosts::{Server, SessionAttrs};
+use super::hosts::Server;
 use super::passfile;
 use super::ssl::SslMode;
 use super::target::Target;
@@ -51,7 +51,7 @@ pub(crate) async fn open(target: &Target) -> Result<Connected, Failure> {
         for address in addresses {
             let attempt = Box::pin(async {
                 let mut connected = log_in(target, server, address).await?;
-                Ok((is_suitable(&mut connected, target.session_attrs).await?, connected))
+                Ok((is_suitable(&mut connected, target.session_attrs.query).await?, connected))
             });
             match timeout(target.connect_timeout, attempt).await.unwrap_or(Err(Failure::TimedOut)) {
                 Ok((true, connected)) => return Ok(connected),
@@ -160,8 +160,8 @@ fn explain(config: &Config, error: tokio_postgres::Error) -> Failure {
     error.into()
 }
 
-async fn is_suitable((client, connection): &mut Connected, wanted: SessionAttrs) -> Result<bool, Failure> {
-    let Some(query) = wanted.query else { return Ok(true) };
+async fn is_suitable((client, connection): &mut Connected, query: Option<&str>) -> Result<bool, Failure> {
+    let Some(query) = query else { return Ok(true) };
     tokio::select! {
         result = client.simple_query(query) => {
             Ok(result?.iter().any(|it| matches!(it, SimpleQueryMessage::Row(row) if row.get(0) == Some("t"))))

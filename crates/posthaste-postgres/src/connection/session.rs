@@ -76,11 +76,8 @@ impl Session {
                 for_each_row(client, prepared.get(n), *query, |row| rows.push(row)).await?;
                 Ok::<_, tokio_postgres::Error>(rows)
             }));
-            let begin = if prepared.is_empty() {
-                Some(begin.with_settings.as_str())
-            } else {
-                begin.direct(queries.len())
-            };
+            let is_direct = !prepared.is_empty();
+            let begin = if is_direct { begin.direct(queries.len()) } else { Some(&*begin.with_settings) };
             let (started, results, count, committed) = tokio::join!(
                 biased;
                 execute(client, begin),

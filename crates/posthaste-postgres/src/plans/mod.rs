@@ -3,7 +3,8 @@
 mod cases;
 mod fixture;
 
-use posthaste::{DueRecords, Keys, Lane, ReadRequest, Scan, Store};
+use posthaste::{ReadRequest, Store};
+use posthaste_testkit::helpers::read_request;
 use uuid::Uuid;
 
 use self::cases::{check_all, check_search, check_side_tables, fetch_params, lanes, pending};
@@ -12,18 +13,7 @@ use crate::options::Partition;
 use crate::read::Ctid;
 
 fn all_lanes() -> ReadRequest {
-    ReadRequest {
-        scans: (0..64)
-            .map(|lane| Scan { lane: Lane(lane), after: None, until: None, due: DueRecords::All })
-            .collect(),
-        keys: Keys::Except(Vec::new()),
-        in_hand: Vec::new(),
-        max_rows: 1_024,
-        max_per_key: 64,
-        max_bytes: 1 << 26,
-        max_scanned: 256,
-        name_blocked: false,
-    }
+    ReadRequest { max_per_key: 64, max_scanned: 256, ..read_request(64, 1_024, 1 << 26) }
 }
 
 #[tokio::test]

@@ -66,11 +66,8 @@ impl CtidCache {
     /// Removes the entries for these positions. Returns them only if all were present.
     pub(crate) fn take(&self, positions: &[i64]) -> Option<Vec<Ctid>> {
         let mut generations = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        let mut take = |position| {
-            let old = generations.old.remove(position);
-            generations.young.remove(position).or(old)
-        };
-        let ctids: Vec<_> = positions.iter().filter_map(&mut take).collect();
+        let Generations { young, old } = &mut *generations;
+        let ctids: Vec<_> = positions.iter().filter_map(|it| young.remove(it).or(old.remove(it))).collect();
         (ctids.len() == positions.len()).then_some(ctids)
     }
 }

@@ -113,7 +113,7 @@ impl<'a> Decoder<'a> {
             kind::HAS_SCHEDULED => self.has_scheduled = true,
             kind::NEEDS_SEARCH => self.needs_search = true,
             kind::SERVER => {
-                self.evidence.server = Some((row.get(column::REVISION), row.get(column::CREATED_AT)))
+                self.evidence.server = Some((row.get(column::REVISION), row.get(column::CREATED_AT)));
             }
             kind::BLOCKER | kind::DUE if self.last.is_some() => return Err(out_of_order()),
             kind::BLOCKER => self.page.block(key_of(row), Position::from_sequence(row.get(column::SEQ))),

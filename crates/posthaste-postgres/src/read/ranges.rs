@@ -49,7 +49,8 @@ pub(super) fn ranges(request: &ReadRequest, watermark: Option<Watermark>) -> Vec
 mod tests {
     use std::time::SystemTime;
 
-    use posthaste::{DueRecords, Keys, Lane, Position};
+    use posthaste::{DueRecords, Lane, Position};
+    use posthaste_testkit::helpers::read_request;
 
     use super::*;
 
@@ -61,16 +62,7 @@ mod tests {
             until: until.map(Position::from_sequence),
             due: DueRecords::Skip,
         };
-        let request = ReadRequest {
-            scans: scans.iter().map(scan).collect(),
-            keys: Keys::Except(Vec::new()),
-            in_hand: Vec::new(),
-            max_rows: 100,
-            max_per_key: 100,
-            max_bytes: 100,
-            max_scanned: 32,
-            name_blocked: false,
-        };
+        let request = ReadRequest { scans: scans.iter().map(scan).collect(), ..read_request(0, 32, 100) };
         let watermark = watermark.map(|position| Watermark { position, since: SystemTime::UNIX_EPOCH });
         ranges(&request, watermark).iter().map(|range| (range.after, range.limit)).collect()
     }

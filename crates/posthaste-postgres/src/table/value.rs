@@ -5,7 +5,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use bytes::BytesMut;
 use posthaste::dialect::key_from_bytes;
-pub(crate) use posthaste::internal::value::{duration, micros, stored_attempts};
+pub(crate) use posthaste::internal::value::{duration, limit, micros, stored_attempts};
 use posthaste::{BoxError, Lane, Position};
 use tokio_postgres::types::{FromSql, IsNull, ToSql, Type, to_sql_checked};
 
@@ -74,11 +74,6 @@ pub(crate) fn stored_lane(lane: Lane) -> i16 {
 
 pub(crate) fn count(count: i64) -> usize {
     usize::try_from(count).unwrap_or_default()
-}
-
-pub(crate) fn limit(limit: usize) -> i64 {
-    // The cap prevents overflow in statements that read one extra row.
-    i64::try_from(limit).unwrap_or(i64::MAX).min(i64::MAX / 4)
 }
 
 pub(crate) fn attempts(attempts: i32) -> u32 {

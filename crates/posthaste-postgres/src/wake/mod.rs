@@ -14,15 +14,15 @@ pub(crate) use flag::IdleFlag;
 pub(crate) use flag::Sql;
 pub(crate) use listener::Listener;
 use posthaste::{Error, RelayId};
-use tokio::task::JoinHandle;
+use tokio::task::JoinSet;
 
 /// The idle state of one store's relays, and the task that listens for them.
 pub(crate) struct Notifier {
     is_enabled: bool,
     flag: Arc<IdleFlag>,
     listener: Arc<Listener>,
-    /// Started when a relay first becomes idle.
-    task: Mutex<Option<JoinHandle<()>>>,
+    /// Started when a relay first becomes idle, and aborted on drop.
+    task: Mutex<JoinSet<()>>,
 }
 
 impl Notifier {
@@ -45,7 +45,10 @@ impl Notifier {
         }
         let was_idle = self.listener.set_idle(relay, idle);
         if idle {
-            self.start_listening();
+            let mut task = self.task.lock().unwrap_or_else(PoisonError::into_inner);
+            if task.is_empty() || task.try_join_next().is_some() {
+                task.spawn(self.listener.clone().run());
+            }
         }
         // Notifications are useless until the listener is ready. It then sets the flag for all idle relays itself.
         if self.is_listening() || (!idle && was_idle) {
@@ -62,20 +65,5 @@ impl Notifier {
     /// Tests whether a relay would receive notifications, without affecting a running listener.
     pub(crate) async fn probe(&self) -> Result<bool, Error> {
         self.listener.probe().await
-    }
-
-    fn start_listening(&self) {
-        let mut task = self.task.lock().unwrap_or_else(PoisonError::into_inner);
-        if task.as_ref().is_none_or(JoinHandle::is_finished) {
-            *task = Some(tokio::spawn(self.listener.clone().run()));
-        }
-    }
-}
-
-impl Drop for Notifier {
-    fn drop(&mut self) {
-        if let Some(task) = self.task.get_mut().unwrap_or_else(PoisonError::into_inner) {
-            task.abort();
-        }
     }
 }

@@ -69,18 +69,15 @@ impl Limits {
         value
     }
 
-    fn may_wait(&self, waited: Duration) -> bool {
-        micros(waited) < self.lock_timeout.load(Ordering::Relaxed) && !self.is_expired()
-    }
-
     fn is_expired(&self) -> bool {
         micros(self.base.elapsed()) >= self.deadline.load(Ordering::Relaxed)
     }
 }
 
 fn on_busy(attempt: i32) -> bool {
-    LIMITS.with_borrow(|limits| {
-        limits.as_ref().is_some_and(|limits| retry_if(attempt, |waited| limits.may_wait(waited)))
+    let Some(limits) = LIMITS.with_borrow(Clone::clone) else { return false };
+    retry_if(attempt, |waited| {
+        micros(waited) < limits.lock_timeout.load(Ordering::Relaxed) && !limits.is_expired()
     })
 }
 

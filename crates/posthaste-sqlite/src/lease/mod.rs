@@ -58,7 +58,11 @@ impl Leaser {
                 tx.execute(&self.sql.register_destination, [name])?;
                 tx.create_lane(LANE.0.into(), name)?;
             }
-            let mut owners = Owners::load(tx, &self.sql)?;
+            let rows = tx.all(&self.sql.lane_owners, [], |row| {
+                let is_live = row.get::<_, Option<i64>>(3)?.is_some_and(|until| until > tx.now.millis);
+                Ok((row.get(0)?, LaneRow { owner: row.get(1)?, token: row.get(2)?, is_live }))
+            })?;
+            let mut owners = Owners { tx, sql: &self.sql, rows: rows.into_iter().collect() };
             let mut lanes = Vec::new();
             for (destination, name) in request.destinations.iter().enumerate() {
                 let is_owner = owners.rows.get(name).is_some_and(|row| row.owner.as_ref() == Some(&relay));
@@ -132,15 +136,7 @@ struct Owners<'a> {
     rows: BTreeMap<String, LaneRow>,
 }
 
-impl<'a> Owners<'a> {
-    fn load(tx: &'a Transaction<'a>, sql: &'a Sql) -> rusqlite::Result<Self> {
-        let rows = tx.all(&sql.lane_owners, [], |row| {
-            let is_live = row.get::<_, Option<i64>>(3)?.is_some_and(|until| until > tx.now.millis);
-            Ok((row.get(0)?, LaneRow { owner: row.get(1)?, token: row.get(2)?, is_live }))
-        })?;
-        Ok(Self { tx, sql, rows: rows.into_iter().collect() })
-    }
-
+impl Owners<'_> {
     /// Acquires the lane for a destination, and returns whether it was taken over from an expired lease. Returns `None`
     /// if a live owner conflicts. The default destination conflicts with every other one.
     fn acquire(&mut self, destination: &str, relay: &str) -> rusqlite::Result<Option<bool>> {

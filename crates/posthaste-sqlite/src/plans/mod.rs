@@ -71,7 +71,9 @@ fn explain(connection: &Connection, statement: &str) -> Vec<String> {
     lines.map(|line| line.unwrap().replace("main.", "").replace("COVERING ", "")).collect()
 }
 
-fn assert_plans(connection: &Connection, state: &str) {
+/// Runs `change`, and then checks every plan.
+fn assert_plans(connection: &Connection, change: &str, state: &str) {
+    connection.execute_batch(change).unwrap();
     for (path, expected) in EXPECTED {
         let template =
             std::fs::read_to_string(format!("{}/src/{path}.sql", env!("CARGO_MANIFEST_DIR"))).unwrap();
@@ -102,43 +104,31 @@ const FILL: &str = "
 
 #[test]
 fn an_empty_table_is_searched_by_index() {
-    assert_plans(&migrated(), "empty");
+    assert_plans(&migrated(), "", "empty");
 }
 
 #[test]
 fn a_table_that_was_analysed_while_it_was_empty_is_searched_by_index() {
     let connection = migrated();
-    connection
-        .execute_batch("INSERT INTO outbox (event_type) VALUES ('e'); DELETE FROM outbox; ANALYZE")
-        .unwrap();
-    assert_plans(&connection, "analysed while empty");
-    connection.execute_batch(FILL).unwrap();
-    assert_plans(&connection, "filled after the analysis");
+    let analyse = "INSERT INTO outbox (event_type) VALUES ('e'); DELETE FROM outbox; ANALYZE";
+    assert_plans(&connection, analyse, "analysed while empty");
+    assert_plans(&connection, FILL, "filled after the analysis");
 }
 
 #[test]
 fn a_full_table_is_searched_by_index() {
     let connection = migrated();
-    connection.execute_batch(FILL).unwrap();
-    assert_plans(&connection, "filled");
-    connection.execute_batch("ANALYZE").unwrap();
-    assert_plans(&connection, "filled and analysed");
+    assert_plans(&connection, FILL, "filled");
+    assert_plans(&connection, "ANALYZE", "filled and analysed");
 }
 
 #[test]
 fn misleading_statistics_do_not_change_plans() {
-    let connection = migrated();
-    connection.execute_batch(FILL).unwrap();
-    connection.execute_batch("ANALYZE").unwrap();
-    connection
-        .execute_batch(
-            "DELETE FROM sqlite_stat4;
-             UPDATE sqlite_stat1 SET stat = '1 1 1 1' WHERE idx IS NULL;
-             UPDATE sqlite_stat1 SET stat = '1000000 1000000 1000000 1000000' WHERE idx IS NOT NULL;
-             ANALYZE sqlite_schema",
-        )
-        .unwrap();
-    assert_plans(&connection, "misleading statistics");
+    let mislead = "ANALYZE; DELETE FROM sqlite_stat4;
+        UPDATE sqlite_stat1 SET stat = '1 1 1 1' WHERE idx IS NULL;
+        UPDATE sqlite_stat1 SET stat = '1000000 1000000 1000000 1000000' WHERE idx IS NOT NULL;
+        ANALYZE sqlite_schema";
+    assert_plans(&migrated(), &format!("{FILL}; {mislead}"), "misleading statistics");
 }
 
 #[test]

@@ -1,7 +1,6 @@
 //! Scans of the two indexes of scheduled rows.
 
 use std::collections::HashMap;
-use std::future::ready;
 
 use posthaste::dialect::{
     DueBatch, DueEntry, DueRange, KeyRange, ScheduleIndex, ScheduledRow, key_from_bytes,
@@ -62,8 +61,18 @@ impl<'s> Schedule<'s> {
         }
         Ok(DueBatch::new(entries, true))
     }
+}
 
-    fn scheduled(&self, ranges: &[KeyRange]) -> rusqlite::Result<Vec<Vec<ScheduledRow<()>>>> {
+impl ScheduleIndex for Schedule<'_> {
+    type Cursor = Cursor;
+    type RowId = ();
+    type Error = rusqlite::Error;
+
+    async fn by_time(&mut self, ranges: &[DueRange<Cursor>]) -> rusqlite::Result<Vec<DueBatch<Cursor, ()>>> {
+        ranges.iter().map(|range| self.due(range)).collect()
+    }
+
+    async fn by_key(&mut self, ranges: &[KeyRange]) -> rusqlite::Result<Vec<Vec<ScheduledRow<()>>>> {
         let mut statement = self.tx.prepare(&self.sql.scheduled_by_key)?;
         let decode = |row: &Row<'_>| {
             Ok(ScheduledRow::new((), LANE, Position::from_sequence(row.get(0)?), row.get(1)?))
@@ -82,24 +91,4 @@ impl<'s> Schedule<'s> {
 /// Decodes part of a key so that different byte strings stay different.
 fn key_part(value: ValueRef<'_>) -> String {
     key_from_bytes(value.as_bytes().unwrap_or_default().to_vec())
-}
-
-impl ScheduleIndex for Schedule<'_> {
-    type Cursor = Cursor;
-    type RowId = ();
-    type Error = rusqlite::Error;
-
-    fn by_time(
-        &mut self,
-        ranges: &[DueRange<Cursor>],
-    ) -> impl Future<Output = rusqlite::Result<Vec<DueBatch<Cursor, ()>>>> {
-        ready(ranges.iter().map(|range| self.due(range)).collect())
-    }
-
-    fn by_key(
-        &mut self,
-        ranges: &[KeyRange],
-    ) -> impl Future<Output = rusqlite::Result<Vec<Vec<ScheduledRow<()>>>>> {
-        ready(self.scheduled(ranges))
-    }
 }

@@ -22,8 +22,8 @@ pub fn report(settlements: &[Settlement], applied: usize, held: &Tokens) -> Sett
     SettleReport { applied, stale, gone: (settlements.len() - stale).saturating_sub(applied), stale_tokens }
 }
 
-/// An outcome as the settle statements of PostgreSQL and MySQL take it: its code, the number of attempts, the backoff in
-/// microseconds (at most ten years), and the truncated error.
+/// An outcome as the settle statements of PostgreSQL and MySQL take it: its code, the number of attempts, the backoff
+/// in microseconds (at most ten years), and the truncated error.
 pub fn encode(outcome: &Outcome) -> (i16, Option<i32>, i64, Option<&str>) {
     let (code, attempts, delay, error) = match outcome {
         Outcome::Processed => return (1, None, 0, None),

@@ -13,6 +13,11 @@ pub fn duration(micros: i64) -> Duration {
     Duration::from_micros(u64::try_from(micros).unwrap_or_default())
 }
 
+/// A number of rows. The cap prevents overflow in statements that read one extra row.
+pub fn limit(limit: usize) -> i64 {
+    i64::try_from(limit).unwrap_or(i64::MAX).min(i64::MAX / 4)
+}
+
 /// A number of attempts, capped at the column's maximum.
 pub fn stored_attempts(attempts: u32) -> i32 {
     i32::try_from(attempts).unwrap_or(i32::MAX)

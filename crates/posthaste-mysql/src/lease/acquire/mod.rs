@@ -66,8 +66,8 @@ impl Acquirer {
         Ok(wanted)
     }
 
-    /// Acquires all of the lanes or none. Returns the rows that the relay then holds, and those whose previous lease had
-    /// expired. Returns `None` if one of the lanes has an owner after all, or another transaction has locked it.
+    /// Acquires all of the lanes or none. Returns the rows that the relay then holds, and those whose previous lease
+    /// had expired. Returns `None` if one of the lanes has an owner after all, or another transaction has locked it.
     pub(super) async fn acquire(
         &self,
         session: &mut Session,

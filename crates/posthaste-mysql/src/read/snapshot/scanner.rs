@@ -139,7 +139,10 @@ impl SnapshotScanner {
             mismatched_ids,
             listed: Vec::new(),
         };
-        loader.load_due().await?;
+        let due: Vec<_> = loader.search.chosen().map(|(id, ..)| id).collect();
+        for row in loader.load(&due).await?.into_values() {
+            loader.page.add_due(row.loaded());
+        }
         let scans = loader.scan(&listing, entries).await?;
         if loader.page.is_short() && listing.limit < scan_limit {
             loader.scan(&Listing { scans, limit: scan_limit - listing.limit, with_keys: true }, None).await?;
@@ -230,14 +233,6 @@ impl PageLoader<'_> {
         self.mismatched_ids.extend(ids.iter().filter_map(RowId::id_if_mismatched));
         let lookups = self.scanner.rows.lookups(self.order, self.selection.read, ids, true).join(";");
         decode_rows(self.schedule.session.query(&lookups).await?)
-    }
-
-    async fn load_due(&mut self) -> Result<(), Failure> {
-        let ids: Vec<_> = self.search.chosen().map(|(id, ..)| id).collect();
-        for row in self.load(&ids).await?.into_values() {
-            self.page.add_due(row.loaded());
-        }
-        Ok(())
     }
 
     /// Adds the rows of a listing to the page. Returns the scans that could continue, and from where.
