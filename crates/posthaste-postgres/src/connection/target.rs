@@ -7,9 +7,10 @@ use posthaste::Error;
 use posthaste_connect::{ConnectionString, Engine, Parameters, Tls, invalid};
 use tokio_postgres::Config;
 
+use super::defaults;
+use super::dialects;
 use super::hosts::{Server, SessionAttrs};
 use super::ssl::{self, SslMode};
-use super::{defaults, dialects};
 
 /// A database to connect to.
 #[derive(Clone)]
