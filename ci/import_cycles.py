@@ -9,11 +9,12 @@ import sys
 from collections import defaultdict
 from collections.abc import Iterator
 from graphlib import CycleError, TopologicalSorter
+from itertools import pairwise
 from pathlib import Path
 
 Module = tuple[str, ...]
 
-NOT_CODE = re.compile(r'//[^\n]*|r(#+)".*?"\1|\'\\?"\'|"(?:\\.|[^"\\])*"|^#\[cfg\(test\)\]\nmod \w+ \{.*?^\}', re.DOTALL | re.MULTILINE)
+NOT_CODE = re.compile(r'(?ms)//[^\n]*|r(#+)".*?"\1|\'\\?"\'|"(?:\\.|[^"\\])*"|^#\[cfg\(test\)\]\nmod \w+ \{.*?^\}')
 REEXPORT = re.compile(r"^pub(?:\([^)]*\))? use (?!crate::|super::)[^;]*;", re.MULTILINE)
 PATH_START = re.compile(r"(?<![\w:])\w+(?=::)")
 TOKEN = re.compile(r"\s*(\w+|::|\S)")
@@ -75,7 +76,7 @@ def cycles(source: Path) -> Iterator[str]:
             TopologicalSorter(graph).prepare()
         except CycleError as error:
             cycle = error.args[1][::-1]
-            yield ", ".join(f"{graph[a][b]} imports {'::'.join(b) or 'the crate root'}" for a, b in zip(cycle, cycle[1:], strict=False))
+            yield ", ".join(f"{graph[a][b]} imports {'::'.join(b) or 'the crate root'}" for a, b in pairwise(cycle))
 
 
 if __name__ == "__main__":
