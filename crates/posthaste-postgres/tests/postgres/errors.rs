@@ -70,11 +70,13 @@ async fn foreign_table_is_not_modified() {
     assert_error(fixture.store.pending_migrations().await, ErrorKind::ForeignTable, "another name");
     fixture.schema.execute("CREATE TABLE {}outbox_migrations (id int)").await;
     assert_error(fixture.store.migrate().await, ErrorKind::ForeignTable, "another name");
-    let count: i64 = fixture
-        .schema
-        .value("SELECT count(*) FROM information_schema.columns WHERE table_schema = 'x'")
-        .await;
-    assert_eq!(count, 0);
+    let columns = format!(
+        "SELECT string_agg(concat(table_name, '.', column_name, ' ', data_type), ', ' ORDER BY table_name) \
+         FROM information_schema.columns WHERE table_schema = '{}'",
+        fixture.schema.name
+    );
+    let columns: String = fixture.schema.value(&columns).await;
+    assert_eq!(columns, "outbox.id integer, outbox_migrations.id integer");
 }
 
 #[tokio::test]
