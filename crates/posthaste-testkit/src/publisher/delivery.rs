@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use posthaste::{Key, MessageId, Record};
+use posthaste::{Key, Record};
 
 use super::fixture::PublisherFixture;
 use super::support::{
@@ -46,12 +46,8 @@ pub async fn payloads_arrive_byte_for_byte(f: &dyn PublisherFixture) {
 
 pub async fn a_json_payload_is_not_rewritten(f: &dyn PublisherFixture) {
     let text = r#"{ "b":1,"a":1.0, "a":2 ,"surrogate":"\ud800" }"#;
-    let json = Record {
-        payload: Some(Bytes::from_static(text.as_bytes())),
-        content_type: Some(posthaste::JSON.into()),
-        ..record("json")
-    };
-    deliver(f, json).await;
+    let (payload, content_type) = (Some(text.into()), Some(posthaste::JSON.into()));
+    deliver(f, Record { payload, content_type, ..record("json") }).await;
     assert_eq!(payloads(f).await, [text]);
 }
 
@@ -127,15 +123,13 @@ pub async fn event_type_key_and_content_type_arrive(f: &dyn PublisherFixture) {
 }
 
 pub async fn headers_arrive(f: &dyn PublisherFixture) {
-    let headers: BTreeMap<_, _> = [
+    let headers = [
         ("tenant", "acme"),
         ("empty", ""),
         ("traceparent", "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01"),
         ("long", &"x".repeat(2_000)),
-    ]
-    .into_iter()
-    .map(|(name, value)| (name.to_owned(), value.to_owned()))
-    .collect();
+    ];
+    let headers = BTreeMap::from(headers.map(|(name, value)| (name.to_owned(), value.to_owned())));
     deliver(f, Record { headers: headers.clone(), ..record("r") }).await;
     if f.capabilities().headers {
         assert_eq!(only_arrival(f).await.headers, headers);
@@ -179,8 +173,7 @@ pub async fn strange_text_arrives_or_is_refused(f: &dyn PublisherFixture) {
 
 /// A record without a key, content type or headers arrives.
 pub async fn a_bare_record_arrives(f: &dyn PublisherFixture) {
-    let bare = Record { aggregate: Key::new("", ""), content_type: None, ..record("bare") };
-    deliver(f, bare).await;
+    deliver(f, Record { aggregate: Key::new("", ""), content_type: None, ..record("bare") }).await;
     let arrival = only_arrival(f).await;
     assert_eq!(arrival.payload.as_deref(), Some(&b"bare"[..]));
     if f.capabilities().headers {
@@ -189,11 +182,12 @@ pub async fn a_bare_record_arrives(f: &dyn PublisherFixture) {
 }
 
 pub async fn many_records_at_once_arrive_once_each(f: &dyn PublisherFixture) {
+    let mut expected = Vec::new();
     for round in 0..3 {
-        deliver_at_once(f, records(&format!("round {round} no. "), 200)).await;
+        let records = records(&format!("round {round} no. "), 200);
+        expected.extend(labels(&records));
+        deliver_at_once(f, records).await;
     }
-    let mut expected: Vec<_> =
-        (0..3).flat_map(|round| labels(&records(&format!("round {round} no. "), 200))).collect();
     expected.sort_unstable();
     assert_eq!(sorted_payloads(f).await, expected);
 }
@@ -202,7 +196,6 @@ pub async fn many_records_at_once_arrive_once_each(f: &dyn PublisherFixture) {
 pub async fn the_order_within_a_key_is_kept(f: &dyn PublisherFixture) {
     let (keys, each) = (20, 15);
     let of_key = |key: usize, n: usize| Record {
-        id: MessageId::generate(),
         aggregate: Key::new("thing", &key.to_string()),
         ..record(&format!("{key}/{n:02}"))
     };

@@ -1,6 +1,5 @@
 //! Tests for outages, rejected records and cancelled publishes.
 
-use std::future::Future;
 use std::pin::pin;
 use std::sync::Arc;
 use std::task::{Context, Waker};
@@ -90,14 +89,9 @@ pub async fn what_is_in_flight_when_the_destination_breaks_down_ends_in_time(f: 
         f.heal().await;
         let arrived = payloads(f).await;
         for (record, result) in records.iter().zip(results) {
+            let label = record.aggregate.aggregate_id().to_owned();
             match result {
-                Ok(()) => {
-                    let label = record.aggregate.aggregate_id();
-                    assert!(
-                        arrived.iter().any(|payload| payload == label),
-                        "{label} was confirmed but did not arrive"
-                    );
-                }
+                Ok(()) => assert!(arrived.contains(&label), "{label} was confirmed but did not arrive"),
                 Err(error) => assert_eq!(error.class(), FailureClass::Unavailable, "{error:?}"),
             }
         }
@@ -109,14 +103,10 @@ pub async fn what_is_in_flight_when_the_destination_breaks_down_ends_in_time(f: 
 pub async fn a_record_that_is_refused_is_to_blame_itself(f: &dyn PublisherFixture) {
     let spoiled = f.spoil(record("a secret payload")).await;
     for _ in 0..2 {
-        let error = publish(f, spoiled.clone()).await;
-        let Err(error) = error else { panic!("a record that the destination refuses must not be Ok") };
+        let error = publish(f, spoiled.clone()).await.expect_err("the destination refuses the record");
         assert_record_error(&error);
-        assert!(
-            !error.reason().contains("secret"),
-            "the reason is stored and shown, so it must not hold the payload: {}",
-            error.reason()
-        );
+        let reason = error.reason();
+        assert!(!reason.contains("secret"), "the stored reason must not hold the payload: {reason}");
     }
     assert!(f.arrived().await.is_empty(), "a refused record does not arrive");
 }

@@ -30,9 +30,8 @@ pub async fn a_relay_delivers_past_a_broken_target(f: &dyn PublisherFixture) {
     let mut transaction = store.begin();
     for (event_type, keys) in [(BROKEN, 1_000), (HEALTHY, HEALTHY_KEYS)] {
         for key in 0..keys {
-            transaction
-                .enqueue(&Message::new(event_type).aggregate(event_type, key).text("x"))
-                .expect("a valid message");
+            let message = Message::new(event_type).aggregate(event_type, key).text("x");
+            transaction.enqueue(&message).expect("a valid message");
         }
     }
     transaction.commit();

@@ -115,9 +115,7 @@ pub fn run<F: PublisherFixture>(
 mod tests {
     #[test]
     fn every_behaviour_is_in_the_suite() {
-        let sources =
-            [include_str!("delivery.rs"), include_str!("failure.rs"), include_str!("partial_failure.rs")];
-        crate::run::assert_complete(include_str!("suite.rs"), &sources);
+        crate::run::assert_complete("publisher", &["survives_restart"]);
     }
 
     mod in_memory {

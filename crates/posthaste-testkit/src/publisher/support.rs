@@ -5,9 +5,10 @@ use std::sync::Arc;
 use std::time::{Duration, UNIX_EPOCH};
 
 use bytes::Bytes;
-use posthaste::{FailureClass, Key, Lane, MessageId, Position, PublishError, Publisher, Record};
+use posthaste::{FailureClass, Key, Lane, MessageId, Position, PublishError, Record};
 
 use super::fixture::{Arrival, PublisherFixture};
+use crate::run::run_concurrently;
 
 /// How long to wait for something that must happen.
 pub(super) const DEADLINE: Duration = Duration::from_mins(2);
@@ -37,25 +38,21 @@ pub(super) fn records(prefix: &str, count: usize) -> Vec<Record> {
 }
 
 /// Publishes, and panics if the publisher exceeds its time limit.
-pub(super) async fn publish(f: &dyn PublisherFixture, record: Record) -> Result<(), PublishError> {
-    publish_to(f.publisher(), record, f.time_limit()).await
-}
-
-async fn publish_to(
-    publisher: Arc<dyn Publisher>,
+pub(super) fn publish(
+    f: &dyn PublisherFixture,
     record: Record,
-    limit: Duration,
-) -> Result<(), PublishError> {
-    let publish = publisher.publish(Arc::new(record));
-    let result = tokio::time::timeout(limit * 2 + MARGIN, publish).await;
-    result.unwrap_or_else(|_| panic!("a publish must end within {limit:?}, whatever the destination does"))
+) -> impl Future<Output = Result<(), PublishError>> + use<> {
+    let (publisher, limit) = (f.publisher(), f.time_limit());
+    async move {
+        let result = tokio::time::timeout(limit * 2 + MARGIN, publisher.publish(Arc::new(record))).await;
+        result
+            .unwrap_or_else(|_| panic!("a publish must end within {limit:?}, whatever the destination does"))
+    }
 }
 
 /// Publishes a record that must arrive.
 pub(super) async fn deliver(f: &dyn PublisherFixture, record: Record) {
-    if let Err(error) = publish(f, record).await {
-        panic!("a publish failed: {error:?}");
-    }
+    publish(f, record).await.expect("a publish failed");
 }
 
 /// Publishes records concurrently, and returns the results in the same order.
@@ -63,15 +60,7 @@ pub(super) async fn publish_at_once(
     f: &dyn PublisherFixture,
     records: Vec<Record>,
 ) -> Vec<Result<(), PublishError>> {
-    let tasks: Vec<_> = records
-        .into_iter()
-        .map(|record| tokio::spawn(publish_to(f.publisher(), record, f.time_limit())))
-        .collect();
-    let mut results = Vec::new();
-    for task in tasks {
-        results.push(task.await.unwrap_or_else(|error| panic!("a publish panicked: {error}")));
-    }
-    results
+    run_concurrently(records.into_iter().map(|record| publish(f, record))).await
 }
 
 /// Publishes records that must all arrive.
@@ -83,8 +72,9 @@ pub(super) async fn deliver_at_once(f: &dyn PublisherFixture, records: Vec<Recor
 
 /// The payloads that arrived, as text.
 pub(super) async fn payloads(f: &dyn PublisherFixture) -> Vec<String> {
-    let arrived = f.arrived().await;
-    arrived.iter().map(text).collect()
+    let text =
+        |arrival: &Arrival| String::from_utf8_lossy(arrival.payload.as_deref().unwrap_or_default()).into();
+    f.arrived().await.iter().map(text).collect()
 }
 
 /// The payloads that arrived, sorted and including duplicates.
@@ -92,11 +82,6 @@ pub(super) async fn sorted_payloads(f: &dyn PublisherFixture) -> Vec<String> {
     let mut payloads = payloads(f).await;
     payloads.sort_unstable();
     payloads
-}
-
-fn text(arrival: &Arrival) -> String {
-    let payload = arrival.payload.as_deref().unwrap_or_default();
-    String::from_utf8_lossy(payload).into_owned()
 }
 
 /// The only record that arrived.

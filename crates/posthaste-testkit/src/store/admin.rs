@@ -1,10 +1,11 @@
 //! Tests for listing and showing messages.
 
-use posthaste::{Glob, ListFilter, MessageInfo, Outcome, State};
+use posthaste::{Glob, ListFilter, MessageId, MessageInfo, Outcome, State};
 
 use super::fixture::StoreFixture;
 use super::support::{
-    LONG, Relay, dead, enqueue, enqueue_all, find, find_now, keyed, ok, read_all, retry, show, unkeyed,
+    LONG, Relay, dead, delayed, enqueue, enqueue_and_wait, enqueue_many, find, find_now, keyed, ok, read_all,
+    retry, show, unkeyed,
 };
 
 fn any() -> ListFilter {
@@ -23,7 +24,7 @@ fn types(infos: &[MessageInfo]) -> Vec<&str> {
 async fn one_of_each(f: &dyn StoreFixture) {
     for message in [
         unkeyed("ready"),
-        keyed("a", "waiting").delay(LONG),
+        delayed("a", "waiting"),
         keyed("a", "blocked"),
         keyed("b", "dead"),
         unkeyed("processed"),
@@ -52,8 +53,7 @@ pub async fn a_list_can_be_of_one_state(f: &dyn StoreFixture) {
 }
 
 pub async fn what_is_due_is_listed_as_ready(f: &dyn StoreFixture) {
-    enqueue(f, &[keyed("a", "due").delay(LONG), keyed("a", "blocked")]).await;
-    f.advance(LONG).await;
+    enqueue_and_wait(f, &[delayed("a", "due"), keyed("a", "blocked")]).await;
     assert_eq!(types(&list(f, &ListFilter { state: Some(State::Ready), ..any() }).await), ["due"]);
     assert_eq!(types(&list(f, &ListFilter { state: Some(State::Waiting), ..any() }).await), ["blocked"]);
 }
@@ -92,7 +92,7 @@ pub async fn a_list_is_bounded_and_has_the_oldest_first(f: &dyn StoreFixture) {
 
 /// The limit applies to matching messages, not to scanned ones.
 pub async fn a_list_finds_a_match_behind_many_others(f: &dyn StoreFixture) {
-    enqueue_all(f, &(0..300).map(|_| unkeyed("hay")).collect::<Vec<_>>()).await;
+    enqueue_many(f, (0..300).map(|_| unkeyed("hay"))).await;
     enqueue(f, &[unkeyed("needle").delay(LONG)]).await;
     let by_type = ListFilter { event_type: Some(Glob::new("need*")), limit: 1, ..any() };
     assert_eq!(types(&list(f, &by_type).await), ["needle"]);
@@ -120,7 +120,7 @@ pub async fn a_listed_message_says_what_became_of_it(f: &dyn StoreFixture) {
 /// Showing an unknown id returns `None`.
 pub async fn a_message_that_is_not_there_is_not_shown(f: &dyn StoreFixture) {
     enqueue(f, &[unkeyed("l1")]).await;
-    assert_eq!(ok(f.admin().show(posthaste::MessageId::generate()).await, "show"), None);
+    assert_eq!(ok(f.admin().show(MessageId::generate()).await, "show"), None);
 }
 
 /// `blocked_by` identifies the earlier message that blocks a message.
@@ -143,8 +143,7 @@ pub async fn a_message_says_whom_it_waits_for(f: &dyn StoreFixture) {
 
 pub async fn a_dead_message_that_was_skipped_blocks_nobody(f: &dyn StoreFixture) {
     let ids = enqueue(f, &[keyed("a", "a1"), keyed("a", "a2")]).await;
-    let relay = Relay::join(f).await;
-    relay.settle_now(f, "a1", dead(false)).await;
+    Relay::join(f).await.settle_now(f, "a1", dead(false)).await;
     let details = show(f, ids[1]).await;
     assert_eq!((details.blocked_by, details.info.state), (None, State::Ready));
 }

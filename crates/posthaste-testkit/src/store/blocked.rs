@@ -6,8 +6,8 @@ use posthaste::{Blocked, Keys, Outcome, Position, ReadRequest, Record};
 
 use super::fixture::StoreFixture;
 use super::support::{
-    LONG, Relay, dead, enqueue, everything, find_now, in_lane, key, keyed, keys_in_one_lane, labels, read,
-    read_all, retry, unkeyed,
+    LONG, Relay, dead, delayed, enqueue, enqueue_and_join, enqueue_and_read, everything, find_now, in_lane,
+    key, keyed, keys_in_one_lane, labels, read, retry, unkeyed,
 };
 
 fn with_blocked(request: ReadRequest) -> ReadRequest {
@@ -16,7 +16,7 @@ fn with_blocked(request: ReadRequest) -> ReadRequest {
 
 /// The blocked records that a read reports, by key and position.
 async fn blocked(f: &dyn StoreFixture, request: ReadRequest) -> BTreeSet<(String, Position)> {
-    let page = read(&f.store(), &request).await;
+    let page = read(f, &request).await;
     let reported = |blocked: &Blocked| (blocked.key.aggregate_id().to_owned(), blocked.position);
     let set: BTreeSet<_> = page.blocked.iter().map(reported).collect();
     assert_eq!(set.len(), page.blocked.len(), "each is reported once: {:?}", page.blocked);
@@ -29,15 +29,15 @@ fn positions(records: &[&Record]) -> BTreeSet<(String, Position)> {
 }
 
 /// Enqueues `count` messages of a key, and reads them before any is scheduled.
-async fn enqueue_and_read(f: &dyn StoreFixture, key: &str, count: usize) -> Vec<Record> {
-    let labels: Vec<_> = (1..=count).map(|number| format!("{key}{number}")).collect();
-    enqueue(f, &labels.iter().map(|label| keyed(key, label)).collect::<Vec<_>>()).await;
-    read_all(f).await.into_iter().filter(|record| record.aggregate.aggregate_id() == key).collect()
+async fn enqueue_key(f: &dyn StoreFixture, key: &str, count: usize) -> Vec<Record> {
+    let messages: Vec<_> = (1..=count).map(|number| keyed(key, &format!("{key}{number}"))).collect();
+    let records = enqueue_and_read(f, &messages).await;
+    records.into_iter().filter(|record| record.aggregate.aggregate_id() == key).collect()
 }
 
 /// With `name_blocked`, a read reports the first blocked record of each key.
 pub async fn the_first_blocked_record_of_each_key_is_named_if_asked_for(f: &dyn StoreFixture) {
-    let (a, b) = (enqueue_and_read(f, "a", 3).await, enqueue_and_read(f, "b", 2).await);
+    let (a, b) = (enqueue_key(f, "a", 3).await, enqueue_key(f, "b", 2).await);
     enqueue(f, &[keyed("c", "c1"), unkeyed("l1").delay(LONG), unkeyed("l2")]).await;
     assert!(blocked(f, with_blocked(everything(f))).await.is_empty(), "no key is blocked");
     let relay = Relay::join(f).await;
@@ -45,16 +45,15 @@ pub async fn the_first_blocked_record_of_each_key_is_named_if_asked_for(f: &dyn 
     relay.settle(&b[0], retry(LONG)).await;
     assert!(blocked(f, everything(f)).await.is_empty(), "blocked records were not requested");
     assert_eq!(blocked(f, with_blocked(everything(f))).await, positions(&[&a[1], &b[1]]));
-    let page = read(&f.store(), &with_blocked(in_lane(f, a[0].lane))).await;
+    let page = read(f, &with_blocked(in_lane(f, a[0].lane))).await;
     let found = page.blocked.iter().find(|blocked| blocked.key == key("a"));
     assert_eq!(found.map(|blocked| (blocked.lane, blocked.position)), Some((a[1].lane, a[1].position)));
 }
 
 /// A delayed or parked record blocks its key, and a skipped dead letter does not.
 pub async fn whatever_holds_a_key_back_blocks_it(f: &dyn StoreFixture) {
-    let (a, b) = (enqueue_and_read(f, "a", 2).await, enqueue_and_read(f, "b", 2).await);
-    enqueue(f, &[keyed("c", "c1").delay(LONG), keyed("c", "c2")]).await;
-    let relay = Relay::join(f).await;
+    let (a, b) = (enqueue_key(f, "a", 2).await, enqueue_key(f, "b", 2).await);
+    let relay = enqueue_and_join(f, &[delayed("c", "c1"), keyed("c", "c2")]).await;
     relay.settle(&a[0], dead(true)).await;
     relay.settle(&b[0], dead(false)).await;
     let reported = blocked(f, with_blocked(everything(f))).await;
@@ -70,7 +69,7 @@ pub async fn whatever_holds_a_key_back_blocks_it(f: &dyn StoreFixture) {
 
 /// Excluded positions and filtered keys are not reported as blocked.
 pub async fn what_is_in_hand_or_of_other_keys_is_not_named(f: &dyn StoreFixture) {
-    let (a, b) = (enqueue_and_read(f, "a", 3).await, enqueue_and_read(f, "b", 2).await);
+    let (a, b) = (enqueue_key(f, "a", 3).await, enqueue_key(f, "b", 2).await);
     let relay = Relay::join(f).await;
     relay.settle(&a[0], retry(LONG)).await;
     relay.settle(&b[0], retry(LONG)).await;
@@ -85,9 +84,9 @@ pub async fn what_is_in_hand_or_of_other_keys_is_not_named(f: &dyn StoreFixture)
 /// Only records within the scanned range are reported as blocked.
 pub async fn what_was_not_looked_at_is_not_named(f: &dyn StoreFixture) {
     let keys = keys_in_one_lane(f, 3).await;
-    let first = enqueue_and_read(f, &keys[0], 2).await;
-    let between = enqueue_and_read(f, &keys[1], 1).await;
-    let last = enqueue_and_read(f, &keys[2], 2).await;
+    let first = enqueue_key(f, &keys[0], 2).await;
+    let between = enqueue_key(f, &keys[1], 1).await;
+    let last = enqueue_key(f, &keys[2], 2).await;
     let relay = Relay::join(f).await;
     relay.settle(&first[0], retry(LONG)).await;
     relay.settle(&last[0], retry(LONG)).await;
@@ -96,7 +95,7 @@ pub async fn what_was_not_looked_at_is_not_named(f: &dyn StoreFixture) {
     for bounded in
         [ReadRequest { max_scanned: 2, ..lane.clone() }, ReadRequest { max_rows: 1, ..lane.clone() }]
     {
-        let page = read(&f.store(), &bounded).await;
+        let page = read(f, &bounded).await;
         assert_eq!(labels(&page.records).len(), 1, "{page:?}");
         let reached = page.reached[0].position;
         assert!(page.blocked.iter().all(|blocked| Some(blocked.position) <= reached), "{page:?}");
@@ -109,12 +108,12 @@ pub async fn what_was_not_looked_at_is_not_named(f: &dyn StoreFixture) {
 
 /// A record is reported as blocked until its predecessor is settled.
 pub async fn a_record_is_named_until_the_one_before_it_is_settled(f: &dyn StoreFixture) {
-    let a = enqueue_and_read(f, "a", 2).await;
+    let a = enqueue_key(f, "a", 2).await;
     let relay = Relay::join(f).await;
     relay.settle(&a[0], retry(LONG)).await;
     f.advance(LONG).await;
     assert_eq!(blocked(f, with_blocked(everything(f))).await.len(), 1);
     relay.settle(&find_now(f, "a1").await, Outcome::Processed).await;
-    let page = read(&f.store(), &with_blocked(everything(f))).await;
+    let page = read(f, &with_blocked(everything(f))).await;
     assert!(page.blocked.is_empty() && labels(&page.records) == ["a2"], "{page:?}");
 }

@@ -3,15 +3,17 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use posthaste::{ErrorKind, Key, MAX_NAME_CHARS, Message, Record};
+use posthaste::{ErrorKind, Key, MAX_NAME_CHARS, Message, MessageId, Record};
 
 use super::fixture::{Payloads, StoreFixture};
-use super::support::{enqueue, enqueue_all, find, find_now, keyed, ok, read_all, refused, show, unkeyed};
+use super::support::{
+    begin_with, bytes, enqueue, enqueue_all, find, find_now, keyed, labels, read_all, refused, show, unkeyed,
+};
 
 /// Enqueues messages singly and in a batch, and checks that each is returned unchanged.
 async fn check_round_trip(f: &dyn StoreFixture, messages: &[Message]) {
     let again: Vec<_> =
-        messages.iter().map(|message| message.clone().with_id(posthaste::MessageId::generate())).collect();
+        messages.iter().map(|message| message.clone().with_id(MessageId::generate())).collect();
     enqueue(f, messages).await;
     enqueue_all(f, &again).await;
     let records = read_all(f).await;
@@ -29,8 +31,7 @@ async fn check_bytes(f: &dyn StoreFixture, messages: &[Message]) {
         check_round_trip(f, messages).await;
         return;
     }
-    let mut transaction = f.begin().await;
-    ok(transaction.enqueue(&unkeyed("before")).await, "enqueue");
+    let mut transaction = begin_with(f, &unkeyed("before")).await;
     for payload in [&b""[..], b"x", b"\0", b"\xff\xfe", b"{\"a\":1", b"\"\xff\""] {
         let message = Message::new("no JSON").payload(payload);
         refused(transaction.enqueue(&message).await, ErrorKind::InvalidMessage, "a payload that is not JSON");
@@ -38,7 +39,7 @@ async fn check_bytes(f: &dyn StoreFixture, messages: &[Message]) {
         refused(transaction.enqueue_all(&batch).await, ErrorKind::InvalidMessage, "the same in a batch");
     }
     transaction.commit().await;
-    assert_eq!(super::support::labels(&read_all(f).await), ["before"], "the transaction stays usable");
+    assert_eq!(labels(&read_all(f).await), ["before"], "the transaction stays usable");
 }
 
 #[track_caller]
@@ -105,7 +106,7 @@ pub async fn a_payload_of_a_mebibyte_comes_out_as_it_went_in(f: &dyn StoreFixtur
     let mut payload = vec![0; 1024 * 1024];
     fastrand::Rng::with_seed(1).fill(&mut payload);
     check_bytes(f, &[Message::new("large").payload(payload)]).await;
-    let text = super::support::bytes(1024 * 1024);
+    let text = bytes(1024 * 1024);
     enqueue(f, &[Message::new("large text").payload(text.clone())]).await;
     assert_eq!(find_now(f, "large text").await.payload.as_deref(), Some(text.as_bytes()));
 }
@@ -164,12 +165,13 @@ const UNUSUAL: [&str; 9] = [
 
 /// Non-ASCII text, quotes and SQL syntax are stored unchanged in every field.
 pub async fn strange_text_comes_out_as_it_went_in(f: &dyn StoreFixture) {
-    let messages = UNUSUAL.map(|text| {
-        Message::new(text).aggregate(text, text).content_type(text).header(text, text).content_type(text)
-    });
-    check_round_trip(f, &messages).await;
+    let message = |text| Message::new(text).aggregate(text, text).content_type(text).header(text, text);
+    check_round_trip(f, &UNUSUAL.map(message)).await;
     if f.payloads() == Payloads::AnyBytes {
-        check_round_trip_of_text(f).await;
+        let ids = enqueue_all(f, &UNUSUAL.map(|text| Message::new("text").text(text))).await;
+        for (id, text) in ids.iter().zip(UNUSUAL) {
+            assert_eq!(show(f, *id).await.payload.as_deref(), Some(text.as_bytes()));
+        }
     }
     let with_keys = UNUSUAL.map(|text| Message::new("with a key").idempotency_key(text));
     enqueue_all(f, &with_keys).await;
@@ -177,13 +179,6 @@ pub async fn strange_text_comes_out_as_it_went_in(f: &dyn StoreFixture) {
     for message in &with_keys {
         let record = records.iter().find(|record| record.id == message.id());
         assert_eq!(record.and_then(|it| it.idempotency_key.as_deref()), message.idempotency_key_str());
-    }
-}
-
-async fn check_round_trip_of_text(f: &dyn StoreFixture) {
-    let ids = enqueue_all(f, &UNUSUAL.map(|text| Message::new("text").text(text))).await;
-    for (id, text) in ids.iter().zip(UNUSUAL) {
-        assert_eq!(show(f, *id).await.payload.as_deref(), Some(text.as_bytes()));
     }
 }
 

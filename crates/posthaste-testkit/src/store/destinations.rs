@@ -4,12 +4,16 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use posthaste::{
-    BeginAttempt, DEFAULT_DESTINATION, Hold, Lane, LaneLease, LeaseRequest, Leases, Outcome, Record,
-    RecordRef, RelayId, SettleRequest, Settlement, Store,
+    BeginAttempt, DEFAULT_DESTINATION, Hold, Lane, LaneLease, LeaseRequest, Leases, Outcome, Record, RelayId,
+    SettleRequest, Settlement, Store,
 };
 
 use super::fixture::StoreFixture;
-use super::support::{LONG, check_sum, enqueue, keyed, keys_in_one_lane, ok, read_all};
+use super::support::{
+    LONG, all_lanes, check_sum, enqueue_and_read, fair_share, keyed, keys_in_one_lane, ok, read_all,
+};
+use crate::helpers::record_ref;
+use crate::run::run_concurrently;
 
 /// A relay that serves some destinations.
 pub(super) struct RoutedRelay {
@@ -70,6 +74,11 @@ impl RoutedRelay {
         self.leases.lanes.iter().map(hold).collect()
     }
 
+    #[track_caller]
+    fn assert_from_expired(&self, expected: bool, reason: &str) {
+        assert!(self.leases.lanes.iter().all(|lease| lease.from_expired == expected), "{reason}");
+    }
+
     /// The lanes that it holds for the destination at this index.
     fn held(&self, destination: usize) -> BTreeSet<Lane> {
         let leases = self.leases.lanes.iter().filter(|lease| lease.destination == destination);
@@ -85,10 +94,8 @@ impl RoutedRelay {
 
     /// Settles records with the given tokens, and returns the stale tokens.
     async fn settle(&self, records: &[(&Record, i64)]) -> Vec<(Lane, i64)> {
-        let settlement = |(record, token): &(&Record, i64)| {
-            let (id, position, lane, token) = (record.id, record.position, record.lane, *token);
-            Settlement { record: RecordRef { id, position, lane, token }, outcome: Outcome::Processed }
-        };
+        let settlement =
+            |&(record, token)| Settlement { record: record_ref(record, token), outcome: Outcome::Processed };
         let settlements = records.iter().map(settlement).collect();
         let request = SettleRequest { relay: self.id, delete_processed: false, settlements };
         let report = ok(self.store.settle(&request).await, "settle");
@@ -98,19 +105,9 @@ impl RoutedRelay {
     }
 
     async fn begin_attempt(&self, record: &Record, token: i64) -> bool {
-        let (id, position, lane) = (record.id, record.position, record.lane);
-        let record = RecordRef { id, position, lane, token };
-        let attempt = BeginAttempt { relay: self.id, record, attempts: 1 };
+        let attempt = BeginAttempt { relay: self.id, record: record_ref(record, token), attempts: 1 };
         ok(self.store.begin_attempt(&attempt).await, "begin_attempt")
     }
-}
-
-fn all_lanes(f: &dyn StoreFixture) -> BTreeSet<Lane> {
-    (0..f.lanes()).map(Lane).collect()
-}
-
-fn share(f: &dyn StoreFixture, relays: usize) -> usize {
-    usize::from(f.lanes()).div_ceil(relays)
 }
 
 pub async fn relays_of_different_destinations_hold_the_same_lanes(f: &dyn StoreFixture) {
@@ -119,15 +116,16 @@ pub async fn relays_of_different_destinations_hold_the_same_lanes(f: &dyn StoreF
     audit.renew().await;
     for relay in [&audit, &rabbit] {
         assert_eq!(relay.held(0), all_lanes(f));
-        assert_eq!(relay.leases.shares, [share(f, 1)], "relays of other destinations do not count");
-        assert!(relay.leases.lanes.iter().all(|lease| !lease.from_expired), "the lanes had no owner");
+        assert_eq!(relay.leases.shares, [fair_share(f, 1)], "relays of other destinations do not count");
+        relay.assert_from_expired(false, "the lanes had no owner");
     }
 }
 
 pub async fn a_relay_takes_lanes_for_each_of_its_destinations(f: &dyn StoreFixture) {
     let both = RoutedRelay::join(f, &["audit", "rabbit"]).await;
     assert_eq!((both.held(0), both.held(1)), (all_lanes(f), all_lanes(f)));
-    assert_eq!((both.leases.shares.clone(), both.leases.total), (vec![share(f, 1); 2], share(f, 1)));
+    assert_eq!(both.leases.shares, [fair_share(f, 1); 2]);
+    assert_eq!(both.leases.total, fair_share(f, 1));
     let mail = RoutedRelay::join(f, &["mail", "rabbit"]).await;
     assert_eq!(mail.held(0), all_lanes(f), "the other relay does not serve mail");
     assert_eq!(mail.held(1), BTreeSet::new(), "the other relay holds the lanes for rabbit");
@@ -163,11 +161,11 @@ pub async fn lanes_are_shared_by_the_relays_of_a_destination(f: &dyn StoreFixtur
     let mut audit = RoutedRelay::join(f, &["audit"]).await;
     assert_eq!(audit.held(0), BTreeSet::new());
     both.renew().await;
-    assert_eq!(both.leases.shares, [share(f, 2), share(f, 1)], "only audit has a second relay");
+    assert_eq!(both.leases.shares, [fair_share(f, 2), fair_share(f, 1)], "only audit has a second relay");
     both.shrink().await;
     audit.renew().await;
     assert_eq!(both.held(1), all_lanes(f));
-    assert_eq!(both.held(0).len(), share(f, 2));
+    assert_eq!(both.held(0).len(), fair_share(f, 2));
     let rest = all_lanes(f).difference(&both.held(0)).copied().collect();
     assert_eq!(audit.held(0), rest, "each lane has one owner per destination");
 }
@@ -176,10 +174,8 @@ pub async fn the_default_destination_excludes_all_others(f: &dyn StoreFixture) {
     let default_relay = RoutedRelay::join(f, &[DEFAULT_DESTINATION]).await;
     let (mut audit, mut rabbit) =
         (RoutedRelay::join(f, &["audit"]).await, RoutedRelay::join(f, &["rabbit"]).await);
-    assert!(
-        audit.leases.lanes.is_empty() && rabbit.leases.lanes.is_empty(),
-        "the default destination covers all messages"
-    );
+    let holds = audit.leases.lanes.len() + rabbit.leases.lanes.len();
+    assert_eq!(holds, 0, "the default destination covers all messages");
     default_relay.leave().await;
     audit.renew().await;
     rabbit.renew().await;
@@ -200,9 +196,9 @@ pub async fn relays_of_the_default_destination_count_in_all_shares(f: &dyn Store
     let rabbit = RoutedRelay::join(f, &["rabbit"]).await;
     default_relay.renew().await;
     audit.renew().await;
-    assert_eq!(default_relay.leases.shares, [share(f, 3)], "it shares the lanes with all relays");
-    assert_eq!(audit.leases.shares, [share(f, 2)], "relays of other destinations do not count");
-    assert_eq!(rabbit.leases.shares, [share(f, 2)]);
+    assert_eq!(default_relay.leases.shares, [fair_share(f, 3)], "it shares the lanes with all relays");
+    assert_eq!(audit.leases.shares, [fair_share(f, 2)], "relays of other destinations do not count");
+    assert_eq!(rabbit.leases.shares, [fair_share(f, 2)]);
 }
 
 /// Lanes move from the default destination to named ones as they are released, as in a rolling deployment.
@@ -213,12 +209,9 @@ pub async fn lanes_pass_from_the_default_destination_to_others_as_they_are_given
     default_relay.shrink().await;
     both.renew().await;
     let released: BTreeSet<_> = all_lanes(f).difference(&default_relay.held(0)).copied().collect();
-    assert_eq!(released.len(), share(f, 1) - share(f, 2));
+    assert_eq!(released.len(), fair_share(f, 1) - fair_share(f, 2));
     assert_eq!((both.held(0), both.held(1)), (released.clone(), released));
-    assert!(
-        both.leases.lanes.iter().all(|lease| !lease.from_expired),
-        "the lanes were released and did not expire"
-    );
+    both.assert_from_expired(false, "the lanes were released and did not expire");
     default_relay.leave().await;
     both.renew().await;
     assert_eq!((both.held(0), both.held(1)), (all_lanes(f), all_lanes(f)));
@@ -226,15 +219,14 @@ pub async fn lanes_pass_from_the_default_destination_to_others_as_they_are_given
 
 /// Taking over an expired lane revokes every conflicting assignment.
 pub async fn who_takes_a_lane_over_ends_every_hold_in_its_way(f: &dyn StoreFixture) {
-    enqueue(f, &[keyed("a", "a1"), keyed("a", "a2")]).await;
-    let records = read_all(f).await;
+    let records = enqueue_and_read(f, &[keyed("a", "a1"), keyed("a", "a2")]).await;
     let (first, lane) = (&records[0], records[0].lane);
     let mut default_relay = RoutedRelay::join(f, &[DEFAULT_DESTINATION]).await;
     let old = default_relay.token(lane, 0);
     f.advance(LONG * 2).await;
     let audit = RoutedRelay::join(f, &["audit"]).await;
     assert_eq!(audit.held(0), all_lanes(f));
-    assert!(audit.leases.lanes.iter().all(|lease| lease.from_expired), "the previous lease expired");
+    audit.assert_from_expired(true, "the previous lease expired");
     assert!(!default_relay.begin_attempt(first, old).await, "the old relay has lost the whole lane");
     assert_eq!(default_relay.settle(&[(first, old)]).await, [(lane, old)]);
     default_relay.renew().await;
@@ -245,7 +237,7 @@ pub async fn who_takes_a_lane_over_ends_every_hold_in_its_way(f: &dyn StoreFixtu
     f.advance(LONG * 2).await;
     let default_relay = RoutedRelay::join(f, &[DEFAULT_DESTINATION]).await;
     assert_eq!(default_relay.held(0), all_lanes(f));
-    assert!(default_relay.leases.lanes.iter().all(|lease| lease.from_expired), "the previous leases expired");
+    default_relay.assert_from_expired(true, "the previous leases expired");
     for relay in [audit, rabbit] {
         let token = relay.token(lane, 0);
         assert_eq!(relay.settle(&[(first, token)]).await, [(lane, token)]);
@@ -254,22 +246,18 @@ pub async fn who_takes_a_lane_over_ends_every_hold_in_its_way(f: &dyn StoreFixtu
 }
 
 pub async fn lanes_of_an_expired_lease_are_taken_over_for_their_destination(f: &dyn StoreFixture) {
-    enqueue(f, &[keyed("a", "a1"), keyed("a", "a2")]).await;
-    let records = read_all(f).await;
+    let records = enqueue_and_read(f, &[keyed("a", "a1"), keyed("a", "a2")]).await;
     let lane = records[0].lane;
     let both = RoutedRelay::join(f, &["audit", "rabbit"]).await;
     f.advance(LONG * 2).await;
     let audit = RoutedRelay::join(f, &["audit"]).await;
     assert_eq!(audit.held(0), all_lanes(f));
-    assert!(audit.leases.lanes.iter().all(|lease| lease.from_expired), "the previous lease expired");
+    audit.assert_from_expired(true, "the previous lease expired");
     let (lost, kept) = (both.token(lane, 0), both.token(lane, 1));
     assert!(audit.token(lane, 0) > lost, "a new owner has a new token");
     assert_eq!(both.settle(&[(&records[0], lost)]).await, [(lane, lost)]);
-    assert_eq!(
-        both.settle(&[(&records[0], kept)]).await,
-        [],
-        "the lane was not taken over for the other destination"
-    );
+    let stale = both.settle(&[(&records[0], kept)]).await;
+    assert_eq!(stale, [], "the lane was not taken over for the other destination");
 }
 
 /// Leaving releases the lanes of all destinations.
@@ -278,10 +266,7 @@ pub async fn leaving_gives_back_all_destinations(f: &dyn StoreFixture) {
     both.leave().await;
     let next = RoutedRelay::join(f, &["rabbit", "audit"]).await;
     assert_eq!((next.held(0), next.held(1)), (all_lanes(f), all_lanes(f)));
-    assert!(
-        next.leases.lanes.iter().all(|lease| !lease.from_expired),
-        "the lanes were released and did not expire"
-    );
+    next.assert_from_expired(false, "the lanes were released and did not expire");
 }
 
 /// A released lane is not leased again by the same call.
@@ -302,9 +287,8 @@ pub async fn giving_back_what_there_is_not_does_nothing(f: &dyn StoreFixture) {
     let mut rabbit = RoutedRelay::join(f, &["rabbit", "audit"]).await;
     let foreign: Vec<_> = all_lanes(f).into_iter().map(|lane| Hold { lane, destination: 1 }).collect();
     rabbit.release(&foreign).await;
-    rabbit
-        .release(&[Hold { lane: Lane(0), destination: 2 }, Hold { lane: Lane(9_999), destination: 0 }])
-        .await;
+    let unknown = [Hold { lane: Lane(0), destination: 2 }, Hold { lane: Lane(9_999), destination: 0 }];
+    rabbit.release(&unknown).await;
     assert_eq!(rabbit.held(0), all_lanes(f));
     audit.renew().await;
     assert_eq!(audit.leases.lanes, before.lanes, "a relay can release only its own lanes");
@@ -312,8 +296,7 @@ pub async fn giving_back_what_there_is_not_does_nothing(f: &dyn StoreFixture) {
 
 pub async fn settles_and_attempts_are_fenced_by_the_token_of_their_destination(f: &dyn StoreFixture) {
     let keys = keys_in_one_lane(f, 2).await;
-    enqueue(f, &[keyed(&keys[0], "m1"), keyed(&keys[1], "m2")]).await;
-    let records = read_all(f).await;
+    let records = enqueue_and_read(f, &[keyed(&keys[0], "m1"), keyed(&keys[1], "m2")]).await;
     let lane = records[0].lane;
     let mut both = RoutedRelay::join(f, &["audit", "rabbit"]).await;
     let (audit, rabbit) = (both.token(lane, 0), both.token(lane, 1));
@@ -338,7 +321,7 @@ pub async fn names_are_compared_exactly(f: &dyn StoreFixture) {
     for (mut relay, name) in relays.into_iter().zip(names) {
         relay.renew().await;
         assert_eq!(relay.held(0), all_lanes(f), "{name} is a separate destination");
-        assert_eq!(relay.leases.shares, [share(f, 1)], "{name} is served by one relay");
+        assert_eq!(relay.leases.shares, [fair_share(f, 1)], "{name} is served by one relay");
         assert!(ok(f.admin().set_paused(name, true).await, "set_paused"), "{name} was not paused before");
     }
 }
@@ -358,26 +341,19 @@ pub async fn many_destinations_are_no_trouble(f: &dyn StoreFixture) {
 
 /// Concurrent lease calls never assign a lane twice for one destination.
 pub async fn relays_of_any_destinations_that_lease_at_once_never_hold_the_same(f: &dyn StoreFixture) {
-    let (store, second) = (f.store(), f.second().await);
+    let stores = [f.store(), f.second().await];
     let kinds =
         [&["audit"][..], &["audit", "rabbit"], &[DEFAULT_DESTINATION], &["rabbit"], &["rabbit", "audit"]];
     for _ in 0..5 {
-        let lease = |(number, kind): (usize, &&[&str])| {
-            let mut relay =
-                RoutedRelay::on(if number % 2 == 0 { store.clone() } else { second.clone() }, kind);
-            tokio::spawn(async move {
-                relay.renew().await;
-                relay.shrink().await;
-                relay.renew().await;
-                relay
-            })
+        let lease = async |mut relay: RoutedRelay| {
+            relay.renew().await;
+            relay.shrink().await;
+            relay.renew().await;
+            relay
         };
-        let tasks: Vec<_> = kinds.iter().enumerate().map(lease).collect();
+        let tasks = (0..kinds.len()).map(|n| lease(RoutedRelay::on(stores[n % 2].clone(), kinds[n])));
+        let mut relays = run_concurrently(tasks).await;
         let mut held = BTreeSet::new();
-        let mut relays = Vec::new();
-        for task in tasks {
-            relays.push(task.await.unwrap_or_else(|error| panic!("a relay's task failed: {error}")));
-        }
         // Renew to get the current assignments, which only the relay's own calls can have changed.
         for relay in &mut relays {
             relay.renew().await;

@@ -10,8 +10,8 @@ use posthaste::{FetchRequest, Fetched, Keys, ReadRequest};
 use super::fetch::{Model, limited};
 use super::fixture::StoreFixture;
 use super::support::{
-    LONG, Relay, VERY_LONG, enqueue, enqueue_all, everything, fetch, find_now, key, keyed, keys_in_one_lane,
-    labels, retry, unkeyed,
+    LONG, Relay, VERY_LONG, delayed, enqueue, enqueue_all, everything, fetch, find_now, key, keyed,
+    keys_in_one_lane, labels, retry, unkeyed,
 };
 
 /// Advances the request's cursors. Returns whether the scans and searches are complete.
@@ -65,8 +65,8 @@ pub async fn one_search_with_small_pages_misses_nothing(f: &dyn StoreFixture) {
 pub async fn the_search_passes_blocked_records_with_the_same_due_time(f: &dyn StoreFixture) {
     let keys = keys_in_one_lane(f, 2).await;
     enqueue(f, &[keyed(&keys[0], "head").delay(VERY_LONG)]).await;
-    let mut messages: Vec<_> = (0..6_000).map(|_| keyed(&keys[0], "blocked").delay(LONG)).collect();
-    messages.extend((0..40).map(|_| keyed(&keys[1], "free").delay(LONG)));
+    let mut messages: Vec<_> = (0..6_000).map(|_| delayed(&keys[0], "blocked")).collect();
+    messages.extend((0..40).map(|_| delayed(&keys[1], "free")));
     messages.extend((0..100).map(|_| unkeyed("free").delay(LONG)));
     enqueue_all(f, &messages).await;
     f.advance(LONG).await;
@@ -84,7 +84,7 @@ pub async fn the_search_passes_blocked_records_with_the_same_due_time(f: &dyn St
 
 pub async fn a_complete_search_resumes_with_what_has_become_due(f: &dyn StoreFixture) {
     let keys = keys_in_one_lane(f, 2).await;
-    enqueue(f, &[keyed(&keys[0], "first").delay(LONG), keyed(&keys[1], "second")]).await;
+    enqueue(f, &[delayed(&keys[0], "first"), keyed(&keys[1], "second")]).await;
     f.advance(LONG * 2).await;
     let mut request = FetchRequest::new(everything(f));
     let fetched = fetch(f, &request).await;

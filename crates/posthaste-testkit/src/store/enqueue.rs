@@ -2,15 +2,13 @@
 
 use std::time::Duration;
 
-use posthaste::{Error, ErrorKind, MAX_DELAY, Message, MessageId, Outcome, SettleRequest, State};
+use posthaste::{Error, ErrorKind, MAX_DELAY, Message, MessageId, Outcome, State};
 
 use super::fixture::StoreFixture;
 use super::support::{
-    Relay, bytes, enqueue, enqueue_all, find_now, keyed, label_set, labels, ok, read_all, refused, show,
-    unkeyed,
+    NOTHING, begin_with, bytes, enqueue, enqueue_all, enqueue_and_join, enqueue_many, find_now, keyed,
+    label_set, labels, ok, read_all, refused, show, unkeyed,
 };
-
-const NOTHING: [&str; 0] = [];
 
 fn once(label: &str) -> Message {
     unkeyed(label).idempotency_key("once")
@@ -43,21 +41,15 @@ pub async fn enqueueing_nothing_is_no_trouble(f: &dyn StoreFixture) {
 }
 
 pub async fn a_batch_of_5000_is_enqueued(f: &dyn StoreFixture) {
-    let messages: Vec<_> = (0..5_000).map(|n| keyed("a", &format!("m{n:04}"))).collect();
-    let ids = enqueue_all(f, &messages).await;
+    let ids = enqueue_many(f, (0..5_000).map(|n| keyed("a", &format!("m{n:04}")))).await;
     let records = read_all(f).await;
-    assert_eq!(
-        records.iter().map(|record| record.id).collect::<Vec<_>>(),
-        ids,
-        "all messages are read in order"
-    );
+    assert_eq!(records.iter().map(|record| record.id).collect::<Vec<_>>(), ids, "all are read in order");
 }
 
 /// A batch must be split by size as well as by message count.
 pub async fn a_batch_of_large_messages_is_enqueued(f: &dyn StoreFixture) {
     let message = |n: usize| keyed("a", &format!("m{n:02}")).payload(bytes(1024 * 1024));
-    let messages: Vec<_> = (0..24).map(message).collect();
-    let ids = enqueue_all(f, &messages).await;
+    let ids = enqueue_many(f, (0..24).map(message)).await;
     let records = read_all(f).await;
     assert_eq!(records.iter().map(|record| record.id).collect::<Vec<_>>(), ids);
 }
@@ -91,8 +83,7 @@ fn invalid_messages() -> Vec<(&'static str, Message, ErrorKind)> {
 
 /// Validation runs before any statement is sent, so the transaction remains usable.
 pub async fn a_message_that_breaks_a_rule_is_refused(f: &dyn StoreFixture) {
-    let mut transaction = f.begin().await;
-    ok(transaction.enqueue(&unkeyed("before")).await, "enqueue");
+    let mut transaction = begin_with(f, &unkeyed("before")).await;
     for (what, message, kind) in invalid_messages() {
         refused(transaction.enqueue(&message).await, kind, what);
     }
@@ -113,8 +104,7 @@ pub async fn a_batch_with_a_message_that_breaks_a_rule_enqueues_nothing(f: &dyn 
 }
 
 pub async fn an_idempotency_key_is_enqueued_once_in_a_transaction(f: &dyn StoreFixture) {
-    let mut transaction = f.begin().await;
-    ok(transaction.enqueue(&once("first")).await, "enqueue");
+    let mut transaction = begin_with(f, &once("first")).await;
     refused(transaction.enqueue(&once("second")).await, ErrorKind::DuplicateKey, "the key again");
     ok(transaction.enqueue(&unkeyed("other")).await, "enqueue after a duplicate");
     transaction.commit().await;
@@ -123,8 +113,7 @@ pub async fn an_idempotency_key_is_enqueued_once_in_a_transaction(f: &dyn StoreF
 
 pub async fn an_idempotency_key_that_is_committed_is_refused(f: &dyn StoreFixture) {
     enqueue(f, &[once("first")]).await;
-    let mut transaction = f.begin().await;
-    ok(transaction.enqueue(&unkeyed("before")).await, "enqueue");
+    let mut transaction = begin_with(f, &unkeyed("before")).await;
     refused(transaction.enqueue(&once("second")).await, ErrorKind::DuplicateKey, "the key again");
     ok(transaction.enqueue(&unkeyed("after")).await, "enqueue after a duplicate");
     transaction.commit().await;
@@ -132,9 +121,7 @@ pub async fn an_idempotency_key_that_is_committed_is_refused(f: &dyn StoreFixtur
 }
 
 pub async fn an_idempotency_key_that_was_rolled_back_is_free(f: &dyn StoreFixture) {
-    let mut transaction = f.begin().await;
-    ok(transaction.enqueue(&once("first")).await, "enqueue");
-    transaction.rollback().await;
+    begin_with(f, &once("first")).await.rollback().await;
     enqueue(f, &[once("second")]).await;
     assert_eq!(labels(&read_all(f).await), ["second"]);
 }
@@ -147,21 +134,16 @@ pub async fn a_batch_with_a_duplicate_key_enqueues_nothing(f: &dyn StoreFixture)
     refused(transaction.enqueue_all(&committed).await, ErrorKind::DuplicateKey, "an existing key");
     let within = [with_key("x"), with_key("y"), with_key("x")];
     refused(transaction.enqueue_all(&within).await, ErrorKind::DuplicateKey, "a key twice in a batch");
-    ok(
-        transaction.enqueue_all(&[with_key("x"), with_key("y")]).await,
-        "the keys of refused batches are free",
-    );
+    ok(transaction.enqueue_all(&["x", "y"].map(with_key)).await, "the keys of refused batches are free");
     transaction.commit().await;
     assert_eq!(label_set(&read_all(f).await), ["first", "x", "y"].into());
 }
 
 /// A key must still be detected as a duplicate after its message is deleted.
 pub async fn an_idempotency_key_outlives_its_message(f: &dyn StoreFixture) {
-    enqueue(f, &[once("first")]).await;
-    let relay = Relay::join(f).await;
+    let relay = enqueue_and_join(f, &[once("first")]).await;
     let record = find_now(f, "first").await;
-    let request = SettleRequest { delete_processed: true, ..relay.request(&[(&record, Outcome::Processed)]) };
-    assert_eq!(ok(f.store().settle(&request).await, "settle").applied, 1);
+    assert_eq!(relay.settle_deleting(&[(&record, Outcome::Processed)]).await.applied, 1);
     let mut transaction = f.begin().await;
     refused(transaction.enqueue(&once("second")).await, ErrorKind::DuplicateKey, "the key again");
 }
@@ -186,8 +168,7 @@ pub async fn two_open_transactions_do_not_both_enqueue_a_key(f: &dyn StoreFixtur
     }
     for commits in [true, false] {
         let key = format!("key {commits}");
-        let mut first = f.begin().await;
-        ok(first.enqueue(&unkeyed("first").idempotency_key(key.as_str())).await, "enqueue");
+        let first = begin_with(f, &unkeyed("first").idempotency_key(key.as_str())).await;
         let mut second = f.begin().await;
         let task = tokio::spawn(async move {
             // The enqueue may wait for the first transaction or fail immediately.
@@ -229,8 +210,8 @@ pub async fn an_id_is_enqueued_once(f: &dyn StoreFixture) {
     ok(transaction.enqueue(&own).await, "enqueue after a duplicate");
     let again = unkeyed("again").with_id(own.id());
     refused(transaction.enqueue(&again).await, ErrorKind::DuplicateId, "an id of the same transaction");
-    let duplicates = [unkeyed("twin"), unkeyed("twin")].map(|message| message.with_id(MessageId::generate()));
-    let duplicates = [duplicates[0].clone(), duplicates[1].clone().with_id(duplicates[0].id())];
+    let id = MessageId::generate();
+    let duplicates = [unkeyed("twin").with_id(id), unkeyed("twin").with_id(id)];
     refused(transaction.enqueue_all(&duplicates).await, ErrorKind::DuplicateId, "an id twice in a batch");
     transaction.commit().await;
     assert_eq!(label_set(&read_all(f).await), ["first", "own"].into(), "the transaction stays usable");
@@ -254,10 +235,8 @@ pub async fn a_retried_transaction_finds_out_that_it_was_committed(f: &dyn Store
     enqueue(f, std::slice::from_ref(&message)).await;
     let mut transaction = f.begin().await;
     let error = transaction.enqueue(&message).await.err().map(|error| error.kind());
-    assert!(
-        matches!(error, Some(ErrorKind::DuplicateKey | ErrorKind::DuplicateId)),
-        "the repeated message must be a duplicate, but got {error:?}"
-    );
+    let is_duplicate = matches!(error, Some(ErrorKind::DuplicateKey | ErrorKind::DuplicateId));
+    assert!(is_duplicate, "the repeated message must be a duplicate, but got {error:?}");
     transaction.commit().await;
     assert_eq!(labels(&read_all(f).await), ["m"]);
 }

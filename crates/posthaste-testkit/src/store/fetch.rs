@@ -10,8 +10,8 @@ use posthaste::{
 
 use super::fixture::StoreFixture;
 use super::support::{
-    LONG, Relay, bytes, dead, enqueue, enqueue_all, everything, fetch, key, keyed, ok, read, read_all, retry,
-    unkeyed,
+    LONG, Relay, bytes, dead, enqueue, enqueue_many, everything, fetch, key, keyed, ok, read, read_all,
+    retry, unkeyed,
 };
 
 #[derive(Debug, Clone, Copy, PartialEq)]
@@ -34,7 +34,7 @@ impl Model {
                 if n.is_multiple_of(7) { unkeyed("m") } else { keyed(&rng.u8(..keys).to_string(), "m") };
             message.payload(bytes(rng.usize(2..60)))
         };
-        enqueue_all(f, &(0..300).map(message).collect::<Vec<_>>()).await;
+        enqueue_many(f, (0..300).map(message)).await;
         let state = |record| match rng.u8(..60) {
             0 => (record, State::Parked),
             1..3 => (record, State::Waiting),
@@ -162,7 +162,7 @@ pub async fn random_requests_keep_order_and_account_for_every_row(f: &dyn StoreF
         let request = model.request(f, &mut Rng::with_seed(seed));
         model.check(&request, &fetch(f, &request).await.page);
         // The default method returns this page.
-        model.check(&request, &read(&f.store(), &request.read).await);
+        model.check(&request, &read(f, &request.read).await);
     }
 }
 

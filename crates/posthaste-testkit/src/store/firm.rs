@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use posthaste::{Lane, MessageId, Page, Position, ReadRequest, Record};
 
 use super::fixture::{FixtureTransaction, StoreFixture};
-use super::support::{enqueue, everything, find, find_now, keyed, ok, read, read_all, unkeyed};
+use super::support::{begin_with, enqueue, everything, find, find_now, keyed, ok, read, read_all, unkeyed};
 
 /// The highest watermark reported for each lane, and the records seen so far.
 #[derive(Default)]
@@ -19,7 +19,7 @@ struct Watermarks {
 impl Watermarks {
     /// Reads everything, and checks that each new record is after its lane's watermark.
     async fn check(&mut self, f: &dyn StoreFixture) {
-        let page = read(&f.store(), &everything(f)).await;
+        let page = read(f, &everything(f)).await;
         for record in &page.records {
             if self.seen.insert(record.id) {
                 assert_after(record, self.positions.get(&record.lane).copied());
@@ -28,7 +28,7 @@ impl Watermarks {
         self.record_watermarks(&everything(f), &page);
         // A read that stops early must report valid watermarks too.
         let bounded = ReadRequest { max_rows: 1, max_scanned: 1, ..everything(f) };
-        let page = read(&f.store(), &bounded).await;
+        let page = read(f, &bounded).await;
         self.record_watermarks(&bounded, &page);
     }
 
@@ -44,12 +44,8 @@ impl Watermarks {
 
 #[track_caller]
 fn assert_after(record: &Record, watermark: Option<Position>) {
-    assert!(
-        watermark < Some(record.position),
-        "{} appeared at {:?}, although an earlier read reported the watermark {watermark:?}",
-        record.event_type,
-        record.position
-    );
+    let Record { event_type, position, .. } = record;
+    assert!(watermark < Some(*position), "{event_type} appeared at {position:?}, not after {watermark:?}");
 }
 
 /// The watermark stays before the records of an open transaction.
@@ -60,8 +56,7 @@ pub async fn what_an_open_transaction_enqueued_is_not_firm(f: &dyn StoreFixture)
     let mut watermark = Watermarks::default();
     enqueue(f, &[keyed("a", "before")]).await;
     watermark.check(f).await;
-    let mut slow = f.begin().await;
-    ok(slow.enqueue(&keyed("a", "slow")).await, "enqueue");
+    let slow = begin_with(f, &keyed("a", "slow")).await;
     watermark.check(f).await;
     for n in 0..3 {
         enqueue(f, &[keyed("a", &format!("fast{n}")), unkeyed("fast")]).await;
@@ -127,7 +122,7 @@ pub async fn what_is_in_hand_does_not_change_what_is_firm(f: &dyn StoreFixture) 
     let (a1, a2) = (find_now(f, "a1").await, find_now(f, "a2").await);
     let mut watermark = Watermarks::default();
     let in_hand = ReadRequest { in_hand: vec![a1.position, a2.position], ..everything(f) };
-    watermark.record_watermarks(&in_hand, &read(&f.store(), &in_hand).await);
+    watermark.record_watermarks(&in_hand, &read(f, &in_hand).await);
     watermark.seen.extend([a1.id, a2.id]);
     enqueue(f, &[keyed("a", "a3")]).await;
     watermark.check(f).await;

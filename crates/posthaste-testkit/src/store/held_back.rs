@@ -2,28 +2,23 @@
 
 use std::time::Duration;
 
-use posthaste::{DueRecords, Outcome, Position, ReadRequest, Record, Scan};
+use posthaste::{DueRecords, Keys, Lane, Outcome, Position, ReadRequest, Record, Scan};
 
 use super::fixture::StoreFixture;
 use super::support::{
-    LONG, Relay, VERY_LONG, bytes, dead, enqueue, everything, find, find_now, in_lane, key, keyed,
-    keys_in_one_lane, label_set, labels, labels_of, read, read_all, retry, unkeyed,
+    LONG, NOTHING, Relay, VERY_LONG, bytes, dead, delayed, enqueue, enqueue_and_find, enqueue_and_join,
+    enqueue_and_read, enqueue_and_wait, everything, find, find_now, in_lane, key, keyed, keys_in_one_lane,
+    label_set, labels, labels_of, read, read_all, read_labels, retry, scan, scanning, show, unkeyed,
 };
 
-const NOTHING: [&str; 0] = [];
-
-/// A request for all ready records, and for the due records that `due` selects.
-fn with_due(f: &dyn StoreFixture, due: DueRecords) -> ReadRequest {
-    let all = everything(f);
-    ReadRequest { scans: all.scans.iter().map(|scan| Scan { due, ..*scan }).collect(), ..all }
-}
-
+/// Reads all ready records, and the due records that `due` selects.
 async fn read_with(f: &dyn StoreFixture, due: DueRecords) -> Vec<Record> {
-    read(&f.store(), &with_due(f, due)).await.records
+    let scans = (0..f.lanes()).map(|lane| Scan { due, ..scan(Lane(lane)) }).collect();
+    read(f, &scanning(f, scans)).await.records
 }
 
 pub async fn a_delayed_message_is_not_read_before_its_time(f: &dyn StoreFixture) {
-    enqueue(f, &[unkeyed("later").delay(LONG), keyed("a", "a1").delay(LONG), unkeyed("now")]).await;
+    enqueue(f, &[unkeyed("later").delay(LONG), delayed("a", "a1"), unkeyed("now")]).await;
     assert_eq!(labels(&read_all(f).await), ["now"]);
     f.advance(LONG / 2).await;
     assert_eq!(labels(&read_all(f).await), ["now"], "half of the delay has elapsed");
@@ -33,44 +28,34 @@ pub async fn a_delayed_message_is_not_read_before_its_time(f: &dyn StoreFixture)
 
 /// A due record has `held_back` set.
 pub async fn a_due_record_says_that_it_was_held_back(f: &dyn StoreFixture) {
-    enqueue(f, &[unkeyed("later").delay(LONG), unkeyed("now")]).await;
-    f.advance(LONG).await;
+    enqueue_and_wait(f, &[unkeyed("later").delay(LONG), unkeyed("now")]).await;
     let records = read_all(f).await;
     assert!(find(&records, "later").held_back);
     assert!(!find(&records, "now").held_back);
 }
 
 pub async fn later_records_of_a_delayed_ones_key_wait_for_it(f: &dyn StoreFixture) {
-    enqueue(f, &[keyed("a", "a1"), keyed("a", "a2").delay(LONG), keyed("a", "a3")]).await;
-    enqueue(f, &[keyed("a", "a4"), keyed("b", "b1")]).await;
-    assert_eq!(
-        label_set(&read_all(f).await),
-        ["a1", "b1"].into(),
-        "a2 keeps its position and blocks a3 and a4"
-    );
-    let page = read(&f.store(), &in_lane(f, find_now(f, "a1").await.lane)).await;
+    enqueue(f, &[keyed("a", "a1"), delayed("a", "a2"), keyed("a", "a3")]).await;
+    let records = enqueue_and_read(f, &[keyed("a", "a4"), keyed("b", "b1")]).await;
+    assert_eq!(label_set(&records), ["a1", "b1"].into(), "a2 keeps its position and blocks a3 and a4");
+    let page = read(f, &in_lane(f, find_now(f, "a1").await.lane)).await;
     assert!(page.reached[0].end, "blocked records are skipped");
 }
 
 pub async fn later_records_wait_until_the_due_one_is_settled(f: &dyn StoreFixture) {
-    enqueue(f, &[keyed("a", "a1").delay(LONG), keyed("a", "a2"), keyed("a", "a3")]).await;
-    let relay = Relay::join(f).await;
+    let relay = enqueue_and_join(f, &[delayed("a", "a1"), keyed("a", "a2"), keyed("a", "a3")]).await;
     f.advance(LONG).await;
     let records = read_all(f).await;
     assert_eq!(labels(&records), ["a1"], "a1 is due, and not settled yet");
     let in_hand = ReadRequest { in_hand: vec![records[0].position], ..everything(f) };
-    assert_eq!(
-        labels(&read(&f.store(), &in_hand).await.records),
-        NOTHING,
-        "also while a1 is being published"
-    );
+    assert_eq!(read_labels(f, &in_hand).await, NOTHING, "also while a1 is being published");
     relay.settle(&records[0], Outcome::Processed).await;
     assert_eq!(labels(&read_all(f).await), ["a2", "a3"], "a1 no longer blocks its key");
 }
 
 pub async fn later_records_wait_for_a_retry(f: &dyn StoreFixture) {
-    enqueue(f, &[keyed("a", "a1"), keyed("a", "a2"), keyed("b", "b1"), unkeyed("l1")]).await;
-    let relay = Relay::join(f).await;
+    let relay =
+        enqueue_and_join(f, &[keyed("a", "a1"), keyed("a", "a2"), keyed("b", "b1"), unkeyed("l1")]).await;
     relay.settle_now(f, "a1", retry(LONG)).await;
     assert_eq!(label_set(&read_all(f).await), ["b1", "l1"].into(), "a1 is scheduled and blocks only a2");
     f.advance(LONG).await;
@@ -85,7 +70,7 @@ pub async fn later_records_wait_for_a_retry(f: &dyn StoreFixture) {
 }
 
 pub async fn a_second_delayed_record_waits_for_the_first(f: &dyn StoreFixture) {
-    enqueue(f, &[keyed("a", "a1").delay(LONG * 2), keyed("a", "a2").delay(LONG), keyed("a", "a3")]).await;
+    enqueue(f, &[keyed("a", "a1").delay(LONG * 2), delayed("a", "a2"), keyed("a", "a3")]).await;
     let relay = Relay::join(f).await;
     f.advance(LONG + LONG / 2).await;
     assert_eq!(labels(&read_all(f).await), NOTHING, "a2 is due, but a1 comes before it");
@@ -98,7 +83,7 @@ pub async fn a_second_delayed_record_waits_for_the_first(f: &dyn StoreFixture) {
 }
 
 pub async fn earlier_records_do_not_wait_for_a_later_delayed_one(f: &dyn StoreFixture) {
-    enqueue(f, &[keyed("a", "a1"), keyed("a", "a2"), keyed("a", "a3").delay(LONG)]).await;
+    enqueue(f, &[keyed("a", "a1"), keyed("a", "a2"), delayed("a", "a3")]).await;
     assert_eq!(labels(&read_all(f).await), ["a1", "a2"]);
     f.advance(LONG).await;
     let records = read_all(f).await;
@@ -110,16 +95,14 @@ pub async fn earlier_records_do_not_wait_for_a_later_delayed_one(f: &dyn StoreFi
 pub async fn records_without_a_key_wait_for_nobody(f: &dyn StoreFixture) {
     enqueue(f, &[unkeyed("l1").delay(LONG), unkeyed("l2")]).await;
     let type_only = |label: &str| unkeyed(label).aggregate("thing", "");
-    enqueue(f, &[type_only("t1").delay(LONG), type_only("t2"), type_only("t3")]).await;
-    let relay = Relay::join(f).await;
+    let relay = enqueue_and_join(f, &[type_only("t1").delay(LONG), type_only("t2"), type_only("t3")]).await;
     assert_eq!(label_set(&read_all(f).await), ["l2", "t2", "t3"].into());
     relay.settle_now(f, "t2", dead(true)).await;
     assert_eq!(label_set(&read_all(f).await), ["l2", "t3"].into(), "an unkeyed dead letter parks nothing");
 }
 
 pub async fn a_dead_record_can_park_its_key(f: &dyn StoreFixture) {
-    enqueue(f, &[keyed("a", "a1"), keyed("a", "a2"), keyed("b", "b1")]).await;
-    let relay = Relay::join(f).await;
+    let relay = enqueue_and_join(f, &[keyed("a", "a1"), keyed("a", "a2"), keyed("b", "b1")]).await;
     relay.settle_now(f, "a1", dead(true)).await;
     assert_eq!(labels(&read_all(f).await), ["b1"], "a2 waits for a1 to be redriven or discarded");
     f.advance(VERY_LONG).await;
@@ -130,16 +113,14 @@ pub async fn a_dead_record_can_park_its_key(f: &dyn StoreFixture) {
 
 /// A dead letter that does not park its key blocks nothing.
 pub async fn a_dead_record_can_let_its_key_go_on(f: &dyn StoreFixture) {
-    enqueue(f, &[keyed("a", "a1"), keyed("a", "a2"), keyed("a", "a3")]).await;
-    let relay = Relay::join(f).await;
+    let relay = enqueue_and_join(f, &[keyed("a", "a1"), keyed("a", "a2"), keyed("a", "a3")]).await;
     relay.settle_now(f, "a1", dead(false)).await;
     assert_eq!(labels(&read_all(f).await), ["a2", "a3"]);
 }
 
 /// A scheduled record that is dead-lettered without parking unblocks its key.
 pub async fn a_record_that_was_held_back_can_die_and_let_its_key_go_on(f: &dyn StoreFixture) {
-    enqueue(f, &[keyed("a", "a1").delay(LONG), keyed("a", "a2")]).await;
-    let relay = Relay::join(f).await;
+    let relay = enqueue_and_join(f, &[delayed("a", "a1"), keyed("a", "a2")]).await;
     f.advance(LONG).await;
     relay.settle_now(f, "a1", dead(false)).await;
     assert_eq!(labels(&read_all(f).await), ["a2"], "the delay ended with the record");
@@ -147,8 +128,7 @@ pub async fn a_record_that_was_held_back_can_die_and_let_its_key_go_on(f: &dyn S
 
 /// A scheduled record that is dead-lettered with parking keeps its key blocked.
 pub async fn a_record_that_was_held_back_can_die_and_park_its_key(f: &dyn StoreFixture) {
-    enqueue(f, &[keyed("a", "a1").delay(LONG), keyed("a", "a2")]).await;
-    let relay = Relay::join(f).await;
+    let relay = enqueue_and_join(f, &[delayed("a", "a1"), keyed("a", "a2")]).await;
     f.advance(LONG).await;
     relay.settle_now(f, "a1", dead(true)).await;
     assert_eq!(labels(&read_all(f).await), NOTHING);
@@ -157,18 +137,16 @@ pub async fn a_record_that_was_held_back_can_die_and_park_its_key(f: &dyn StoreF
 /// Blocked records do not count towards the limits of a page.
 pub async fn blocked_records_can_fill_no_page(f: &dyn StoreFixture) {
     let keys = keys_in_one_lane(f, 2).await;
-    enqueue(f, &[keyed(&keys[0], "head").delay(LONG)]).await;
+    enqueue(f, &[delayed(&keys[0], "head")]).await;
     let blocked: Vec<_> = (0..50).map(|n| keyed(&keys[0], &format!("blocked{n}"))).collect();
     enqueue(f, &blocked).await;
     enqueue(f, &[keyed(&keys[1], "free")]).await;
-    let request = ReadRequest { max_rows: 2, max_bytes: 5, ..everything(f) };
-    assert_eq!(labels(&read(&f.store(), &request).await.records), ["free"]);
+    assert_eq!(read_labels(f, &ReadRequest { max_rows: 2, max_bytes: 5, ..everything(f) }).await, ["free"]);
 }
 
 pub async fn due_records_are_read_only_if_asked_for(f: &dyn StoreFixture) {
-    enqueue(f, &[keyed("a", "a1").delay(LONG), keyed("a", "a2"), unkeyed("l1").delay(LONG), unkeyed("l2")])
-        .await;
-    f.advance(LONG).await;
+    let messages = [delayed("a", "a1"), keyed("a", "a2"), unkeyed("l1").delay(LONG), unkeyed("l2")];
+    enqueue_and_wait(f, &messages).await;
     assert_eq!(labels(&read_with(f, DueRecords::Skip).await), ["l2"], "a due record still blocks its key");
     assert_eq!(label_set(&read_with(f, DueRecords::All).await), ["a1", "l1", "l2"].into());
 }
@@ -177,8 +155,7 @@ pub async fn due_records_are_read_only_if_asked_for(f: &dyn StoreFixture) {
 pub async fn due_records_with_a_key_can_be_asked_for_up_to_a_position(f: &dyn StoreFixture) {
     let keys = keys_in_one_lane(f, 3).await;
     let delayed = |n: usize| keyed(&keys[n], &format!("k{n}")).delay(LONG);
-    enqueue(f, &[delayed(0), delayed(1), delayed(2)]).await;
-    f.advance(LONG).await;
+    enqueue_and_wait(f, &[delayed(0), delayed(1), delayed(2)]).await;
     let records = read_all(f).await;
     assert_eq!(labels(&records), ["k0", "k1", "k2"]);
     let up_to = |position| read_with(f, DueRecords::UpTo(position));
@@ -191,8 +168,7 @@ pub async fn due_records_with_a_key_can_be_asked_for_up_to_a_position(f: &dyn St
 /// `DueRecords::UpTo` does not limit unkeyed records.
 pub async fn due_records_without_a_key_are_read_wherever_they_stand(f: &dyn StoreFixture) {
     let type_only = unkeyed("t1").aggregate("thing", "").delay(LONG);
-    enqueue(f, &[unkeyed("l1").delay(LONG), type_only, keyed("a", "a1").delay(LONG)]).await;
-    f.advance(LONG).await;
+    enqueue_and_wait(f, &[unkeyed("l1").delay(LONG), type_only, delayed("a", "a1")]).await;
     let records = read_with(f, DueRecords::UpTo(Position::START)).await;
     assert_eq!(label_set(&records), ["l1", "t1"].into());
 }
@@ -200,15 +176,12 @@ pub async fn due_records_without_a_key_are_read_wherever_they_stand(f: &dyn Stor
 /// Due records are returned even if they are outside the scanned range.
 pub async fn due_records_are_read_outside_of_the_stretch(f: &dyn StoreFixture) {
     let keys = keys_in_one_lane(f, 2).await;
-    enqueue(f, &[keyed(&keys[0], "due").delay(LONG), keyed(&keys[1], "x1"), keyed(&keys[1], "x2")]).await;
-    f.advance(LONG).await;
+    enqueue_and_wait(f, &[delayed(&keys[0], "due"), keyed(&keys[1], "x1"), keyed(&keys[1], "x2")]).await;
     let x1 = find_now(f, "x1").await;
     let scan = |due| Scan { lane: x1.lane, after: Some(x1.position), until: None, due };
-    for (due, expected) in
-        [(DueRecords::All, vec!["due", "x2"]), (DueRecords::UpTo(x1.position), vec!["due", "x2"])]
-    {
-        let page = read(&f.store(), &ReadRequest { scans: vec![scan(due)], ..everything(f) }).await;
-        assert_eq!(labels(&page.records), expected, "{due:?}");
+    for due in [DueRecords::All, DueRecords::UpTo(x1.position)] {
+        let page = read(f, &scanning(f, vec![scan(due)])).await;
+        assert_eq!(labels(&page.records), ["due", "x2"], "{due:?}");
         assert!(page.reached[0].position > Some(x1.position), "a due record does not move the cursor back");
     }
 }
@@ -217,37 +190,30 @@ pub async fn due_records_are_read_of_the_scanned_lanes_only(f: &dyn StoreFixture
     if f.lanes() == 1 {
         return;
     }
-    let delayed: Vec<_> = (0..usize::from(f.lanes()) * 2)
-        .map(|n| keyed(&format!("k{n}"), &format!("m{n}")).delay(LONG))
-        .collect();
-    enqueue(f, &delayed).await;
-    f.advance(LONG).await;
+    let message = |n| keyed(&format!("k{n}"), &format!("m{n}")).delay(LONG);
+    let delayed: Vec<_> = (0..usize::from(f.lanes()) * 2).map(message).collect();
+    enqueue_and_wait(f, &delayed).await;
     let all = read_all(f).await;
     assert_eq!(all.len(), delayed.len());
     let lane = all[0].lane;
     let expected = all.iter().filter(|record| record.lane == lane).map(|record| record.event_type.as_str());
-    assert_eq!(label_set(&read(&f.store(), &in_lane(f, lane)).await.records), expected.collect());
+    assert_eq!(label_set(&read(f, &in_lane(f, lane)).await.records), expected.collect());
 }
 
 /// Due records at excluded positions are skipped.
 pub async fn due_records_in_hand_are_passed_over(f: &dyn StoreFixture) {
-    enqueue(f, &[unkeyed("l1").delay(LONG), unkeyed("l2").delay(LONG)]).await;
-    f.advance(LONG).await;
+    enqueue_and_wait(f, &[unkeyed("l1").delay(LONG), unkeyed("l2").delay(LONG)]).await;
     let l1 = find_now(f, "l1").await;
-    let request = ReadRequest { in_hand: vec![l1.position], ..everything(f) };
-    assert_eq!(labels(&read(&f.store(), &request).await.records), ["l2"]);
+    assert_eq!(read_labels(f, &ReadRequest { in_hand: vec![l1.position], ..everything(f) }).await, ["l2"]);
 }
 
 /// The key filter applies to due records.
 pub async fn the_choice_of_keys_holds_for_due_records(f: &dyn StoreFixture) {
-    use posthaste::Keys;
-    enqueue(f, &[keyed("a", "a1").delay(LONG), keyed("b", "b1").delay(LONG), unkeyed("l1").delay(LONG)])
-        .await;
-    f.advance(LONG).await;
+    enqueue_and_wait(f, &[delayed("a", "a1"), delayed("b", "b1"), unkeyed("l1").delay(LONG)]).await;
     let except = ReadRequest { keys: Keys::Except(vec![key("a")]), ..everything(f) };
-    assert_eq!(label_set(&read(&f.store(), &except).await.records), ["b1", "l1"].into());
+    assert_eq!(label_set(&read(f, &except).await.records), ["b1", "l1"].into());
     let only = ReadRequest { keys: Keys::Only(vec![key("a")]), ..everything(f) };
-    assert_eq!(labels(&read(&f.store(), &only).await.records), ["a1"]);
+    assert_eq!(read_labels(f, &only).await, ["a1"]);
 }
 
 /// Otherwise many retries could starve new records.
@@ -257,17 +223,17 @@ pub async fn due_records_take_at_most_half_of_a_page(f: &dyn StoreFixture) {
     }
     f.advance(LONG).await;
     for (max_rows, due) in [(1, 1), (2, 1), (4, 2), (6, 3)] {
-        let page = read(&f.store(), &ReadRequest { max_rows, ..everything(f) }).await;
+        let page = read(f, &ReadRequest { max_rows, ..everything(f) }).await;
         let held_back = page.records.iter().filter(|record| record.held_back).count();
         assert_eq!((page.records.len(), held_back), (max_rows, due), "of a page of {max_rows}");
     }
 }
 
 pub async fn due_records_count_towards_the_bytes_of_a_page(f: &dyn StoreFixture) {
-    enqueue(f, &[unkeyed("due").payload(bytes(100)).delay(LONG), unkeyed("ready").payload(bytes(100))]).await;
-    f.advance(LONG).await;
+    enqueue_and_wait(f, &[unkeyed("due").delay(LONG), unkeyed("ready")].map(|it| it.payload(bytes(100))))
+        .await;
     for (max_bytes, expected) in [(1, 1), (199, 1), (200, 2)] {
-        let page = read(&f.store(), &ReadRequest { max_bytes, ..everything(f) }).await;
+        let page = read(f, &ReadRequest { max_bytes, ..everything(f) }).await;
         assert_eq!(page.records.len(), expected, "records of 100 bytes in {max_bytes}");
     }
 }
@@ -275,43 +241,37 @@ pub async fn due_records_count_towards_the_bytes_of_a_page(f: &dyn StoreFixture)
 /// The relay admits a due record only if the scan has passed its position.
 pub async fn a_due_record_that_fills_a_page_does_not_end_its_scan(f: &dyn StoreFixture) {
     let large = keyed("a", "a1").payload(bytes(100)).delay(LONG);
-    enqueue(f, &[large, keyed("a", "a2").payload(bytes(100))]).await;
-    f.advance(LONG).await;
-    let page = read(&f.store(), &ReadRequest { max_bytes: 100, ..everything(f) }).await;
+    enqueue_and_wait(f, &[large, keyed("a", "a2").payload(bytes(100))]).await;
+    let page = read(f, &ReadRequest { max_bytes: 100, ..everything(f) }).await;
     assert_eq!(labels(&page.records), ["a1"]);
     assert!(page.reached.iter().all(|reached| reached.end), "the blocked records are skipped");
 }
 
 /// Due records are read in order of due time.
 pub async fn what_has_been_due_for_longest_is_read_first(f: &dyn StoreFixture) {
-    enqueue(
-        f,
-        &[unkeyed("third").delay(LONG * 3), unkeyed("first").delay(LONG), unkeyed("second").delay(LONG * 2)],
-    )
-    .await;
+    let delayed = |label, factor| unkeyed(label).delay(LONG * factor);
+    enqueue(f, &[delayed("third", 3), delayed("first", 1), delayed("second", 2)]).await;
     f.advance(LONG * 4).await;
-    let page = read(&f.store(), &ReadRequest { max_rows: 2, ..everything(f) }).await;
+    let page = read(f, &ReadRequest { max_rows: 2, ..everything(f) }).await;
     assert_eq!(labels(&page.records), ["first"]);
-    let page = read(&f.store(), &ReadRequest { max_rows: 4, ..everything(f) }).await;
+    let page = read(f, &ReadRequest { max_rows: 4, ..everything(f) }).await;
     assert_eq!(label_set(&page.records), ["first", "second"].into());
 }
 
 pub async fn a_due_record_is_read_once_in_a_page(f: &dyn StoreFixture) {
-    enqueue(f, &[keyed("a", "a1"), keyed("a", "a2").delay(LONG), keyed("a", "a3")]).await;
-    f.advance(LONG).await;
+    enqueue_and_wait(f, &[keyed("a", "a1"), delayed("a", "a2"), keyed("a", "a3")]).await;
     let all = read_all(f).await;
     assert_eq!(labels(&all), ["a1", "a2"]);
     let lane = all[0].lane;
     let scan = |after, until| Scan { lane, after, until, due: DueRecords::All };
     let scans = vec![scan(None, Some(all[0].position)), scan(Some(all[0].position), None)];
-    let page = read(&f.store(), &ReadRequest { scans, ..everything(f) }).await;
+    let page = read(f, &scanning(f, scans)).await;
     assert_eq!(labels(&page.records), ["a1", "a2"], "the record is returned once for two scans of its lane");
 }
 
 /// `available_at` delays a message until that time.
 pub async fn available_at_holds_a_message_back(f: &dyn StoreFixture) {
-    enqueue(f, &[unkeyed("now")]).await;
-    let now = find_now(f, "now").await.enqueued_at;
+    let now = enqueue_and_find(f, &[unkeyed("now")]).await.enqueued_at;
     enqueue(f, &[keyed("a", "past").available_at(now - LONG)]).await;
     enqueue(f, &[keyed("b", "future").available_at(now + VERY_LONG), keyed("b", "b2")]).await;
     assert_eq!(label_set(&read_all(f).await), ["now", "past"].into(), "a time in the past causes no delay");
@@ -320,12 +280,10 @@ pub async fn available_at_holds_a_message_back(f: &dyn StoreFixture) {
 }
 
 pub async fn a_delay_is_kept_to_the_millisecond(f: &dyn StoreFixture) {
-    let delays = [1, 999, 1_500, 86_400_001].map(Duration::from_millis);
-    for delay in delays {
+    for delay in [1, 999, 1_500, 86_400_001].map(Duration::from_millis) {
         let id = enqueue(f, &[unkeyed("delayed").delay(delay)]).await[0];
-        let info = super::support::show(f, id).await.info;
-        let until =
-            info.next_attempt_at.unwrap_or_else(|| panic!("a delayed message has a next attempt time"));
+        let info = show(f, id).await.info;
+        let until = info.next_attempt_at.expect("a delayed message has a next attempt time");
         let kept = until.duration_since(info.enqueued_at).unwrap_or_default();
         assert!(kept >= delay, "{delay:?} became {kept:?}: never shorter");
         assert!(kept < delay + Duration::from_millis(5), "{delay:?} became {kept:?}: not rounded to seconds");

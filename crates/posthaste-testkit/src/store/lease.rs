@@ -5,14 +5,11 @@ use std::collections::BTreeSet;
 use posthaste::{Lane, LaneLease, LeaseRequest, RelayId};
 
 use super::fixture::StoreFixture;
-use super::support::{LONG, Relay, VERY_LONG, ok};
+use super::support::{LONG, Relay, VERY_LONG, all_lanes, enqueue, fair_share, ok, read_all, stats, unkeyed};
+use crate::run::run_concurrently;
 
-fn all_lanes(f: &dyn StoreFixture) -> BTreeSet<Lane> {
-    (0..f.lanes()).map(Lane).collect()
-}
-
-fn ceil_share(f: &dyn StoreFixture, relays: usize) -> usize {
-    usize::from(f.lanes()).div_ceil(relays)
+fn total_held(relays: &[Relay]) -> usize {
+    relays.iter().map(|relay| relay.held().len()).sum()
 }
 
 #[track_caller]
@@ -21,12 +18,6 @@ fn assert_disjoint(relays: &[&Relay]) {
     for lane in relays.iter().flat_map(|relay| relay.held()) {
         assert!(seen.insert(lane), "{lane:?} is held by two relays");
     }
-}
-
-/// Releases the lanes that exceed the relay's share, as a real relay does when others join.
-async fn shrink(relay: &mut Relay, share: usize) {
-    let excess: Vec<_> = relay.held().into_iter().skip(share).collect();
-    relay.release(&excess).await;
 }
 
 pub async fn the_first_relay_takes_all_lanes(f: &dyn StoreFixture) {
@@ -49,25 +40,21 @@ pub async fn a_second_relay_gets_nothing_that_is_held(f: &dyn StoreFixture) {
     let mut second = Relay::on(f.store());
     let leases = second.renew().await;
     assert!(leases.lanes.is_empty(), "the first one holds all of them");
-    assert_eq!(leases.shares, [ceil_share(f, 2)], "two relays are registered");
+    assert_eq!(leases.shares, [fair_share(f, 2)], "two relays are registered");
     let leases = first.renew().await;
     assert_eq!(leases.lanes.len(), usize::from(f.lanes()), "a renewal keeps lanes that exceed the share");
-    assert_eq!(leases.shares, [ceil_share(f, 2)], "the first one learns that there are two");
+    assert_eq!(leases.shares, [fair_share(f, 2)], "the first one learns that there are two");
 }
 
 /// A second relay gets its share once the first releases lanes.
 pub async fn a_second_relay_gets_its_share_when_the_first_gives_back(f: &dyn StoreFixture) {
     let mut first = Relay::join(f).await;
     let mut second = Relay::join(f).await;
-    let share = first.renew().await.shares[0];
-    shrink(&mut first, share).await;
+    let share = first.rebalance().await;
     assert_eq!(first.held().len(), share);
     let leases = second.renew().await;
     assert_eq!(second.held().len(), usize::from(f.lanes()) - share);
-    assert!(
-        leases.lanes.iter().all(|lease| !lease.from_expired),
-        "the lanes were released and did not expire"
-    );
+    assert!(leases.lanes.iter().all(|it| !it.from_expired), "the lanes were released and did not expire");
     assert_disjoint(&[&first, &second]);
 }
 
@@ -77,7 +64,7 @@ pub async fn nobody_takes_more_than_its_share(f: &dyn StoreFixture) {
     let all: Vec<_> = first.held().into_iter().collect();
     first.release(&all).await;
     second.renew().await;
-    assert_eq!(second.held().len(), ceil_share(f, 2), "all lanes are free, but another relay is registered");
+    assert_eq!(second.held().len(), fair_share(f, 2), "all lanes are free, but another relay is registered");
     first.renew().await;
     assert_disjoint(&[&first, &second]);
     assert_eq!(first.held().len() + second.held().len(), usize::from(f.lanes()));
@@ -87,14 +74,12 @@ pub async fn three_relays_share_all_lanes(f: &dyn StoreFixture) {
     let mut relays = [Relay::join(f).await, Relay::join(f).await, Relay::join(f).await];
     for _ in 0..3 {
         for relay in &mut relays {
-            let share = relay.renew().await.shares[0];
-            assert_eq!(share, ceil_share(f, 3), "lanes / 3, rounded up");
-            shrink(relay, share).await;
+            assert_eq!(relay.rebalance().await, fair_share(f, 3), "lanes / 3, rounded up");
         }
     }
     let held: Vec<_> = relays.iter().map(|relay| relay.held().len()).collect();
     assert_eq!(held.iter().sum::<usize>(), usize::from(f.lanes()), "every lane has an owner: {held:?}");
-    assert!(held.iter().all(|held| *held <= ceil_share(f, 3)), "no relay exceeds its share: {held:?}");
+    assert!(held.iter().all(|held| *held <= fair_share(f, 3)), "no relay exceeds its share: {held:?}");
     assert_disjoint(&relays.iter().collect::<Vec<_>>());
 }
 
@@ -106,16 +91,11 @@ pub async fn more_relays_than_lanes_stand_by(f: &dyn StoreFixture) {
     }
     for _ in 0..2 {
         for relay in &mut relays {
-            let share = relay.renew().await.shares[0];
-            shrink(relay, share).await;
+            relay.rebalance().await;
         }
     }
     assert!(relays.iter().all(|relay| relay.held().len() <= 1), "one lane each at most");
-    assert_eq!(
-        relays.iter().map(|relay| relay.held().len()).sum::<usize>(),
-        lanes,
-        "every lane has an owner"
-    );
+    assert_eq!(total_held(&relays), lanes, "every lane has an owner");
 }
 
 pub async fn lanes_are_free_at_once_when_their_relay_leaves(f: &dyn StoreFixture) {
@@ -137,8 +117,7 @@ pub async fn leaving_twice_or_without_having_joined_does_nothing(f: &dyn StoreFi
     let second = Relay::join(f).await;
     first.leave().await;
     Relay::on(f.store()).leave().await;
-    let mut again = Relay { id: second.id, ..Relay::on(f.store()) };
-    again.renew().await;
+    let again = Relay { id: second.id, ..Relay::on(f.store()) }.renewed().await;
     assert_eq!(again.lanes, second.lanes, "the others keep what they hold");
 }
 
@@ -164,11 +143,8 @@ pub async fn a_lane_is_from_expired_only_in_the_call_that_took_it(f: &dyn StoreF
     let taken = second.lanes.clone();
     second.renew().await;
     for lease in second.lanes.values() {
-        assert_eq!(
-            *lease,
-            LaneLease { from_expired: false, ..taken[&lease.lane] },
-            "a renewal clears from_expired"
-        );
+        let expected = LaneLease { from_expired: false, ..taken[&lease.lane] };
+        assert_eq!(*lease, expected, "a renewal clears from_expired");
     }
 }
 
@@ -189,9 +165,7 @@ pub async fn a_renewal_moves_the_end(f: &dyn StoreFixture) {
         f.advance(LONG * 3 / 4).await;
         first.renew().await;
     }
-    let mut second = Relay::on(f.store());
-    second.renew().await;
-    assert!(second.held().is_empty(), "the first one renewed its lease in time");
+    assert!(Relay::join(f).await.held().is_empty(), "the first one renewed its lease in time");
 }
 
 pub async fn a_renewal_can_shorten_a_lease(f: &dyn StoreFixture) {
@@ -218,7 +192,7 @@ pub async fn a_late_renewal_does_not_get_back_lanes_that_were_taken(f: &dyn Stor
     let second = Relay::join(f).await;
     let leases = first.renew().await;
     assert!(leases.lanes.is_empty(), "the second one holds them");
-    assert_eq!(leases.shares, [ceil_share(f, 2)]);
+    assert_eq!(leases.shares, [fair_share(f, 2)]);
     assert_eq!(second.held(), all_lanes(f));
 }
 
@@ -247,11 +221,9 @@ pub async fn lanes_of_others_cannot_be_given_back(f: &dyn StoreFixture) {
 }
 
 pub async fn live_relays_are_counted_by_the_databases_clock(f: &dyn StoreFixture) {
-    let mut short = Relay::on(f.store());
-    short.duration = LONG / 8;
-    short.renew().await;
+    Relay { duration: LONG / 8, ..Relay::on(f.store()) }.renew().await;
     let mut steady = Relay::join(f).await;
-    assert_eq!(steady.renew().await.shares, [ceil_share(f, 2)]);
+    assert_eq!(steady.renew().await.shares, [fair_share(f, 2)]);
     f.advance(LONG / 4).await;
     let leases = steady.renew().await;
     assert_eq!(leases.shares, [usize::from(f.lanes())], "the other relay's lease has expired");
@@ -264,20 +236,10 @@ pub async fn two_relays_that_lease_at_once_never_hold_the_same_lane(f: &dyn Stor
         stores.push(f.second().await);
     }
     for round in 0..10 {
-        let relays: Vec<_> = stores
-            .iter()
-            .map(|store| {
-                let mut relay = Relay::on(store.clone());
-                tokio::spawn(async move {
-                    let taken = relay.renew().await.lanes;
-                    relay.renew().await;
-                    (relay, taken)
-                })
-            })
-            .collect();
+        let lease = async |mut relay: Relay| (relay.renew().await.lanes, relay.renewed().await);
+        let tasks = stores.iter().map(|store| lease(Relay::on(store.clone())));
         let (mut joined, mut taken) = (Vec::new(), BTreeSet::new());
-        for relay in relays {
-            let (relay, lanes) = relay.await.unwrap_or_else(|error| panic!("a relay's task failed: {error}"));
+        for (lanes, relay) in run_concurrently(tasks).await {
             for lease in lanes {
                 assert!(taken.insert(lease.lane), "in round {round}, two relays leased {:?}", lease.lane);
             }
@@ -288,8 +250,7 @@ pub async fn two_relays_that_lease_at_once_never_hold_the_same_lane(f: &dyn Stor
             relay.renew().await;
         }
         assert_disjoint(&joined.iter().collect::<Vec<_>>());
-        let held: usize = joined.iter().map(|relay| relay.held().len()).sum();
-        assert_eq!(held, usize::from(f.lanes()), "in round {round} every lane has an owner");
+        assert_eq!(total_held(&joined), usize::from(f.lanes()), "in round {round} every lane has an owner");
         for relay in joined {
             relay.leave().await;
         }
@@ -298,11 +259,9 @@ pub async fn two_relays_that_lease_at_once_never_hold_the_same_lane(f: &dyn Stor
 
 pub async fn another_store_on_the_database_sees_the_same_leases(f: &dyn StoreFixture) {
     let mut first = Relay::join(f).await;
-    let mut other = Relay::on(f.second().await);
-    other.renew().await;
+    let mut other = Relay::on(f.second().await).renewed().await;
     assert!(other.held().is_empty(), "the lanes are held by a relay of another process");
-    let share = first.renew().await.shares[0];
-    shrink(&mut first, share).await;
+    first.rebalance().await;
     other.renew().await;
     assert_disjoint(&[&first, &other]);
     assert_eq!(first.held().len() + other.held().len(), usize::from(f.lanes()));
@@ -358,19 +317,17 @@ pub async fn being_idle_changes_nothing_else(f: &dyn StoreFixture) {
         assert_eq!(relay.lanes, before);
     }
     ok(f.store().set_idle(RelayId::random(), true).await, "set_idle of a relay that never joined");
-    super::support::enqueue(f, &[super::support::unkeyed("l1")]).await;
-    assert_eq!(super::support::read_all(f).await.len(), 1);
+    enqueue(f, &[unkeyed("l1")]).await;
+    assert_eq!(read_all(f).await.len(), 1);
     relay.leave().await;
     ok(f.store().set_idle(relay.id, false).await, "set_idle of a relay that left");
-    let stats = ok(f.admin().stats(None).await, "stats");
+    let stats = stats(f).await;
     assert!(stats.relays.is_empty(), "set_idle does not register a relay: {stats:?}");
 }
 
 /// The maximum lease duration is accepted.
 pub async fn the_longest_lease_is_no_trouble(f: &dyn StoreFixture) {
-    let mut relay = Relay::on(f.store());
-    relay.duration = posthaste::MAX_DELAY;
-    relay.renew().await;
+    Relay { duration: posthaste::MAX_DELAY, ..Relay::on(f.store()) }.renew().await;
     f.advance(VERY_LONG * 100).await;
     assert!(Relay::join(f).await.held().is_empty());
 }

@@ -1,14 +1,19 @@
 //! Tests for redrive, discard and purge.
 
+use std::sync::Arc;
 use std::time::Duration;
 
-use posthaste::{DeadSelection, ErrorKind, Glob, Lane, MessageId, Mode, Outcome, Purge, Purged, State};
+use posthaste::{
+    Admin, DeadSelection, ErrorKind, Glob, Lane, MessageId, Mode, Outcome, Purge, Purged, State,
+};
 
 use super::fixture::StoreFixture;
 use super::support::{
-    LONG, Relay, dead, dead_letter, enqueue, everything, exists, find, find_now, keyed, label_set, labels,
-    labels_of, ok, read, read_all, refused, retry, show, unkeyed,
+    LONG, Relay, dead, dead_letter, enqueue, enqueue_and_find, enqueue_and_join, everything, exists, find,
+    find_now, keyed, label_set, labels, labels_of, ok, read, read_all, refused, retry, show, show_all,
+    unkeyed, with_outcome,
 };
+use crate::run::run_concurrently;
 
 const ALL: Mode = Mode::UpTo(1_000);
 /// The smallest age used in purges. Everything settled before the last `advance` is older.
@@ -22,6 +27,10 @@ async fn discard(f: &dyn StoreFixture, selection: &DeadSelection, mode: Mode) ->
     ok(f.admin().discard(selection, mode).await, "discard")
 }
 
+async fn purge(f: &dyn StoreFixture, older_than: Duration, include_dead: bool, limit: usize) -> Purged {
+    ok(f.admin().purge(&Purge { older_than, include_dead, limit }).await, "purge")
+}
+
 /// Enqueues unkeyed messages and dead-letters them.
 async fn dead_messages(f: &dyn StoreFixture, labels: &[&str]) -> Vec<MessageId> {
     let mut ids = Vec::new();
@@ -33,11 +42,7 @@ async fn dead_messages(f: &dyn StoreFixture, labels: &[&str]) -> Vec<MessageId> 
 }
 
 async fn states(f: &dyn StoreFixture, ids: &[MessageId]) -> Vec<State> {
-    let mut states = Vec::new();
-    for id in ids {
-        states.push(show(f, *id).await.info.state);
-    }
-    states
+    show_all(f, ids.to_vec()).await.iter().map(|details| details.info.state).collect()
 }
 
 /// A redrive makes a message ready and resets its attempts.
@@ -48,13 +53,9 @@ pub async fn a_redriven_message_starts_anew(f: &dyn StoreFixture) {
     assert_eq!((info.state, info.attempts), (State::Ready, 0));
     assert_eq!((info.settled_at, info.next_attempt_at), (None, None));
     let record = find_now(f, "l1").await;
-    assert_eq!(
-        (record.id, record.attempts, record.held_back),
-        (id, 0, false),
-        "the same message is ready immediately"
-    );
-    let relay = Relay::join(f).await;
-    relay.settle(&record, Outcome::Processed).await;
+    let found = (record.id, record.attempts, record.held_back);
+    assert_eq!(found, (id, 0, false), "the same message is ready immediately");
+    Relay::join(f).await.settle(&record, Outcome::Processed).await;
 }
 
 pub async fn dead_messages_are_selected_by_id(f: &dyn StoreFixture) {
@@ -112,19 +113,14 @@ async fn live_messages(f: &dyn StoreFixture) -> Vec<MessageId> {
 /// Buffered messages are pending, so redrive and discard must not affect them.
 pub async fn only_the_dead_are_redriven_or_discarded(f: &dyn StoreFixture) {
     let ids = live_messages(f).await;
-    let mut before = Vec::new();
-    for id in &ids {
-        before.push(show(f, *id).await);
-    }
+    let before = show_all(f, ids.clone()).await;
     for selection in
         [DeadSelection::All, DeadSelection::Ids(ids.clone()), DeadSelection::EventType(Glob::new("*"))]
     {
         assert_eq!(redrive(f, &selection, ALL).await, 0, "redrive {selection:?}");
         assert_eq!(discard(f, &selection, ALL).await, 0, "discard {selection:?}");
     }
-    for (id, before) in ids.iter().zip(before) {
-        assert_eq!(show(f, *id).await, before, "the message is unchanged");
-    }
+    assert_eq!(show_all(f, ids).await, before, "the messages are unchanged");
 }
 
 pub async fn a_dry_run_counts_and_touches_nothing(f: &dyn StoreFixture) {
@@ -158,36 +154,20 @@ pub async fn the_largest_bounds_of_mending_are_no_trouble(f: &dyn StoreFixture) 
     let unknown = (0..20_000).map(|_| MessageId::generate());
     let among_many = DeadSelection::Ids(unknown.chain([ids[0]]).collect());
     assert_eq!(redrive(f, &among_many, unlimited).await, 1);
-    assert_eq!(
-        discard(f, &DeadSelection::Ids(vec![ids[1], ids[1]]), unlimited).await,
-        1,
-        "a repeated id counts once"
-    );
-    let purge = |older_than| Purge { older_than, include_dead: true, limit: usize::MAX };
-    let purged = ok(f.admin().purge(&purge(Duration::MAX)).await, "purge");
-    assert_eq!(purged, Purged::default(), "nothing is that old");
+    let repeated = DeadSelection::Ids(vec![ids[1], ids[1]]);
+    assert_eq!(discard(f, &repeated, unlimited).await, 1, "a repeated id counts once");
+    assert_eq!(purge(f, Duration::MAX, true, usize::MAX).await, Purged::default(), "nothing is that old");
     f.advance(LONG).await;
-    assert_eq!(ok(f.admin().purge(&purge(MIN_AGE)).await, "purge").dead, 1);
+    assert_eq!(purge(f, MIN_AGE, true, usize::MAX).await.dead, 1);
 }
 
 pub async fn two_redrives_at_once_redrive_each_message_once(f: &dyn StoreFixture) {
     let many: Vec<_> = (0..60).map(|n| keyed(&format!("k{n}"), "m")).collect();
-    enqueue(f, &many).await;
-    let relay = Relay::join(f).await;
-    let records = read_all(f).await;
-    let settled: Vec<_> = records.iter().map(|record| (record, dead(false))).collect();
-    relay.try_settle(&settled).await;
-    let tasks: Vec<_> = (0..4)
-        .map(|_| {
-            let admin = f.admin();
-            tokio::spawn(async move { admin.redrive(&DeadSelection::All, Mode::UpTo(40)).await })
-        })
-        .collect();
-    let mut sum = 0;
-    for task in tasks {
-        let count = task.await.unwrap_or_else(|error| panic!("the task failed: {error}"));
-        sum += ok(count, "redrive");
-    }
+    let relay = enqueue_and_join(f, &many).await;
+    relay.try_settle(&with_outcome(&read_all(f).await, &dead(false))).await;
+    let task = async |admin: Arc<dyn Admin>| admin.redrive(&DeadSelection::All, Mode::UpTo(40)).await;
+    let counts = run_concurrently((0..4).map(|_| task(f.admin()))).await;
+    let mut sum: u64 = counts.into_iter().map(|count| ok(count, "redrive")).sum();
     sum += redrive(f, &DeadSelection::All, ALL).await;
     assert_eq!(sum, 60, "each message is counted by exactly one redrive");
     assert_eq!(read_all(f).await.len(), 60);
@@ -225,16 +205,14 @@ pub async fn a_discard_under_park_lets_the_key_go_on(f: &dyn StoreFixture) {
 pub async fn a_redrive_after_a_skip_touches_no_other_message(f: &dyn StoreFixture) {
     enqueue(f, &[keyed("a", "a1"), keyed("a", "a2")]).await;
     dead_letter(f, "a1", false).await;
-    let relay = Relay::join(f).await;
-    relay.settle_now(f, "a2", Outcome::Processed).await;
+    Relay::join(f).await.settle_now(f, "a2", Outcome::Processed).await;
     enqueue(f, &[keyed("a", "a3")]).await;
     assert_eq!(redrive(f, &DeadSelection::All, ALL).await, 1);
     assert_eq!(labels_of(&read_all(f).await, "a"), ["a1", "a3"], "the message keeps its position");
 }
 
 async fn revisions(f: &dyn StoreFixture) -> Vec<i64> {
-    let page = read(&f.store(), &everything(f)).await;
-    page.reached.iter().map(|reached| reached.revision).collect()
+    read(f, &everything(f)).await.reached.iter().map(|reached| reached.revision).collect()
 }
 
 /// Checks that only this lane's revision has changed.
@@ -242,10 +220,7 @@ async fn revisions(f: &dyn StoreFixture) -> Vec<i64> {
 fn assert_only_changed(before: &[i64], after: &[i64], lane: Lane, action: &str) {
     for (n, (before, after)) in before.iter().zip(after).enumerate() {
         if n == usize::from(lane.0) {
-            assert_ne!(
-                before, after,
-                "{action} unblocks or restores records of {lane:?}, so its revision must change"
-            );
+            assert_ne!(before, after, "{action} unblocks or restores records of {lane:?}");
         } else {
             assert_eq!(before, after, "{action} touched only {lane:?}, not lane {n}");
         }
@@ -255,8 +230,7 @@ fn assert_only_changed(before: &[i64], after: &[i64], lane: Lane, action: &str) 
 /// Redriving, discarding or purging a parked record changes the revision. This tells a relay that skipped records are
 /// unblocked, before it reads a later record of their key.
 pub async fn mending_a_parked_key_changes_its_lanes_revision(f: &dyn StoreFixture) {
-    enqueue(f, &[keyed("a", "a1"), keyed("a", "a2")]).await;
-    let lane = find_now(f, "a1").await.lane;
+    let lane = enqueue_and_find(f, &[keyed("a", "a1"), keyed("a", "a2")]).await.lane;
     let all = DeadSelection::All;
     dead_letter(f, "a1", true).await;
     let before = revisions(f).await;
@@ -274,16 +248,14 @@ pub async fn mending_a_parked_key_changes_its_lanes_revision(f: &dyn StoreFixtur
     dead_letter(f, "a2", true).await;
     f.advance(LONG).await;
     let before = revisions(f).await;
-    let purge = Purge { older_than: MIN_AGE, include_dead: true, limit: 10 };
-    assert_eq!(ok(f.admin().purge(&purge).await, "purge").dead, 1);
+    assert_eq!(purge(f, MIN_AGE, true, 10).await.dead, 1);
     assert_only_changed(&before, &revisions(f).await, lane, "a purge");
 }
 
 /// A redriven message is before the relay's cursor.
 pub async fn any_redrive_changes_its_lanes_revision(f: &dyn StoreFixture) {
     for (message, label) in [(keyed("a", "a1"), "a1"), (unkeyed("l1"), "l1")] {
-        enqueue(f, &[message]).await;
-        let lane = find_now(f, label).await.lane;
+        let lane = enqueue_and_find(f, &[message]).await.lane;
         dead_letter(f, label, false).await;
         let before = revisions(f).await;
         assert_eq!(redrive(f, &DeadSelection::All, ALL).await, 1);
@@ -300,8 +272,7 @@ pub async fn nothing_else_changes_a_revision(f: &dyn StoreFixture) {
     assert_eq!(discard(f, &DeadSelection::All, ALL).await, 2, "neither a1 nor l1 parks a key");
     dead_letter(f, "a2", true).await;
     f.advance(LONG).await;
-    let purge = Purge { older_than: MIN_AGE, include_dead: false, limit: 10 };
-    assert_eq!(ok(f.admin().purge(&purge).await, "purge").processed, 1);
+    assert_eq!(purge(f, MIN_AGE, false, 10).await.processed, 1);
     assert_eq!(revisions(f).await, before, "no record was unblocked or restored");
 }
 
@@ -310,18 +281,11 @@ pub async fn a_purge_deletes_what_was_settled_long_ago(f: &dyn StoreFixture) {
     let processed = live[4];
     let dead = dead_messages(f, &["dead"]).await[0];
     f.advance(LONG).await;
-    let purge = Purge { older_than: LONG * 2, include_dead: true, limit: 100 };
-    assert_eq!(ok(f.admin().purge(&purge).await, "purge"), Purged::default(), "nothing is old enough");
+    assert_eq!(purge(f, LONG * 2, true, 100).await, Purged::default(), "nothing is old enough");
     f.advance(LONG * 2).await;
-    let only_processed = Purge { include_dead: false, ..purge.clone() };
-    let purged = ok(f.admin().purge(&only_processed).await, "purge");
-    assert_eq!(purged, Purged { processed: 1, dead: 0 });
-    assert!(
-        !exists(f, processed).await && exists(f, dead).await,
-        "dead letters are kept unless they are included"
-    );
-    let purged = ok(f.admin().purge(&purge).await, "purge");
-    assert_eq!(purged, Purged { processed: 0, dead: 1 });
+    assert_eq!(purge(f, LONG * 2, false, 100).await, Purged { processed: 1, dead: 0 });
+    assert!(!exists(f, processed).await && exists(f, dead).await, "dead letters are kept unless included");
+    assert_eq!(purge(f, LONG * 2, true, 100).await, Purged { processed: 0, dead: 1 });
     assert!(!exists(f, dead).await);
     for id in &live[..4] {
         assert!(exists(f, *id).await, "nothing that is pending is ever purged");
@@ -344,16 +308,12 @@ pub async fn a_purge_of_no_age_is_refused(f: &dyn StoreFixture) {
 
 pub async fn a_purge_is_bounded(f: &dyn StoreFixture) {
     dead_messages(f, &["d1", "d2", "d3"]).await;
-    enqueue(f, &(0..6).map(|n| unkeyed(&format!("p{n}"))).collect::<Vec<_>>()).await;
-    let relay = Relay::join(f).await;
-    let records = read_all(f).await;
-    let settled: Vec<_> = records.iter().map(|record| (record, Outcome::Processed)).collect();
-    assert_eq!(relay.try_settle(&settled).await.applied, 6);
+    let relay = enqueue_and_join(f, &(0..6).map(|n| unkeyed(&format!("p{n}"))).collect::<Vec<_>>()).await;
+    assert_eq!(relay.try_settle(&with_outcome(&read_all(f).await, &Outcome::Processed)).await.applied, 6);
     f.advance(LONG).await;
-    let purge = Purge { older_than: MIN_AGE, include_dead: true, limit: 4 };
     let mut steps = Vec::new();
     for _ in 0..5 {
-        let purged = ok(f.admin().purge(&purge).await, "purge");
+        let purged = purge(f, MIN_AGE, true, 4).await;
         steps.push(purged.processed + purged.dead);
     }
     assert_eq!(steps, [4, 4, 1, 0, 0], "the limit applies to both kinds together");
@@ -364,7 +324,6 @@ pub async fn a_purge_of_a_parking_message_lets_its_key_go_on(f: &dyn StoreFixtur
     enqueue(f, &[keyed("a", "a1"), keyed("a", "a2"), unkeyed("l1")]).await;
     dead_letter(f, "a1", true).await;
     f.advance(LONG).await;
-    let purge = Purge { older_than: MIN_AGE, include_dead: true, limit: 10 };
-    assert_eq!(ok(f.admin().purge(&purge).await, "purge").dead, 1);
+    assert_eq!(purge(f, MIN_AGE, true, 10).await.dead, 1);
     assert_eq!(label_set(&read_all(f).await), ["a2", "l1"].into());
 }

@@ -85,24 +85,17 @@ pub async fn what_is_paused_is_paused_since_the_first_time(f: &dyn StoreFixture)
 }
 
 pub async fn a_destination_that_no_relay_served_is_refused(f: &dyn StoreFixture) {
-    refused(
-        f.admin().set_paused("audit", true).await,
-        ErrorKind::InvalidInput,
-        "pausing before any relay ran",
-    );
+    let result = f.admin().set_paused("audit", true).await;
+    refused(result, ErrorKind::InvalidInput, "pausing before any relay ran");
     RoutedRelay::join(f, &["mail", "rabbit"]).await.leave().await;
     for (name, is_paused) in
         [("rabit", true), ("rabbi", false), ("", true), ("mail,rabbit", true), ("'%", true)]
     {
-        let Err(error) = f.admin().set_paused(name, is_paused).await else {
-            panic!("{name:?} must be refused")
-        };
+        let error =
+            f.admin().set_paused(name, is_paused).await.expect_err(&format!("{name:?} must be refused"));
         assert_eq!(error.kind(), ErrorKind::InvalidInput, "{error:?}");
         let text = error.to_string();
-        assert!(
-            text.contains("mail") && text.contains("rabbit"),
-            "the error lists the known destinations: {text}"
-        );
+        assert!(text.contains("mail") && text.contains("rabbit"), "it lists the known names: {text}");
     }
     assert!(paused(f).await.is_empty());
 }
@@ -112,12 +105,8 @@ pub async fn destinations_are_shown_with_their_relays_and_lanes(f: &dyn StoreFix
     let lanes = usize::from(f.lanes());
     let both = RoutedRelay::join(f, &["rabbit", "audit"]).await;
     let second = RoutedRelay::join(f, &["audit"]).await;
-    let info = |name: &str, relays, lanes| DestinationInfo {
-        name: name.to_owned(),
-        paused_for: None,
-        relays,
-        lanes,
-    };
+    let info =
+        |name: &str, relays, lanes| DestinationInfo { name: name.into(), paused_for: None, relays, lanes };
     assert_eq!(destinations(f).await, [info("audit", 2, lanes), info("rabbit", 1, lanes)], "by name");
     both.leave().await;
     assert_eq!(destinations(f).await, [info("audit", 1, 0), info("rabbit", 0, 0)]);
@@ -141,12 +130,9 @@ pub async fn relays_are_shown_with_their_destinations_and_what_has_no_route(f: &
         found.unwrap_or_else(|| panic!("relay {id} must be shown: {stats:?}"))
     };
     let lanes = usize::from(f.lanes());
-    assert_eq!(shown(&routed).destinations, ["rabbit", "audit"], "the relay's order is kept");
-    assert_eq!(
-        (shown(&routed).unrouted, shown(&routed).lanes),
-        (7, lanes),
-        "a lane held for two destinations counts once"
-    );
-    assert_eq!(shown(&default_relay).destinations, [DEFAULT_DESTINATION]);
-    assert_eq!((shown(&default_relay).unrouted, stats.lanes_leased), (0, lanes));
+    let (routed, default_relay) = (shown(&routed), shown(&default_relay));
+    assert_eq!(routed.destinations, ["rabbit", "audit"], "the relay's order is kept");
+    assert_eq!((routed.unrouted, routed.lanes), (7, lanes), "a lane held for two destinations counts once");
+    assert_eq!(default_relay.destinations, [DEFAULT_DESTINATION]);
+    assert_eq!((default_relay.unrouted, stats.lanes_leased), (0, lanes));
 }

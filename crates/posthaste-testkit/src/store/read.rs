@@ -6,14 +6,14 @@ use posthaste::{DueRecords, Keys, Lane, Message, Outcome, Page, Position, ReadRe
 
 use super::fixture::StoreFixture;
 use super::support::{
-    LONG, Relay, bytes, enqueue, enqueue_all, everything, in_lane, key, keyed, keys_in_one_lane, label_set,
-    labels, labels_of, read, read_all, scan, unkeyed,
+    Relay, bytes, dead, delayed, enqueue, enqueue_all, enqueue_many, everything, in_lane, key, keyed,
+    keys_in_one_lane, label_set, labels, labels_of, read, read_all, read_from, read_labels, scan, scanning,
+    unkeyed,
 };
 
 /// Enqueues `count` messages of key "a", which are all in one lane, and reads them.
 async fn sequence(f: &dyn StoreFixture, count: usize) -> Vec<Record> {
-    let messages: Vec<_> = (1..=count).map(|n| keyed("a", &format!("a{n}"))).collect();
-    enqueue_all(f, &messages).await;
+    enqueue_many(f, (1..=count).map(|n| keyed("a", &format!("a{n}")))).await;
     let records = read_all(f).await;
     assert_eq!(records.len(), count);
     records
@@ -24,7 +24,7 @@ fn range(lane: Lane, after: Option<Position>, until: Option<Position>) -> Scan {
 }
 
 pub async fn an_empty_lane_is_read_to_its_end(f: &dyn StoreFixture) {
-    let page = read(&f.store(), &everything(f)).await;
+    let page = read(f, &everything(f)).await;
     assert!(page.records.is_empty());
     for reached in page.reached {
         assert_eq!(reached.position, None, "no record was scanned");
@@ -35,7 +35,7 @@ pub async fn an_empty_lane_is_read_to_its_end(f: &dyn StoreFixture) {
 /// A complete scan reports its last position and the end of the lane.
 pub async fn a_read_to_the_end_says_how_far_it_came(f: &dyn StoreFixture) {
     let records = sequence(f, 3).await;
-    let page = read(&f.store(), &in_lane(f, records[0].lane)).await;
+    let page = read(f, &in_lane(f, records[0].lane)).await;
     assert_eq!(page.reached[0].position, Some(records[2].position), "the last scanned position");
     assert!(page.reached[0].end);
 }
@@ -53,8 +53,8 @@ pub async fn after_is_exclusive_and_until_is_inclusive(f: &dyn StoreFixture) {
         (Some(Position::START), at(1), &["a1"]),
     ];
     for (after, until, expected) in cases {
-        let request = ReadRequest { scans: vec![range(records[0].lane, after, until)], ..everything(f) };
-        let page = read(&f.store(), &request).await;
+        let request = scanning(f, vec![range(records[0].lane, after, until)]);
+        let page = read(f, &request).await;
         assert_eq!(labels(&page.records), expected, "after {after:?} until {until:?}");
         assert!(page.reached[0].end, "the range was read to its end, after {after:?} until {until:?}");
         assert_eq!(page.reached[0].position, page.records.last().map(|record| record.position));
@@ -66,11 +66,9 @@ pub async fn a_stretch_may_begin_and_end_where_no_record_stands(f: &dyn StoreFix
     let records = sequence(f, 3).await;
     let relay = Relay::join(f).await;
     relay.settle(&records[1], Outcome::Processed).await;
-    let middle = Some(records[1].position);
-    for (scan, expected) in
-        [(range(records[0].lane, middle, None), ["a3"]), (range(records[0].lane, None, middle), ["a1"])]
-    {
-        let page = read(&f.store(), &ReadRequest { scans: vec![scan], ..everything(f) }).await;
+    let (lane, middle) = (records[0].lane, Some(records[1].position));
+    for (scan, expected) in [(range(lane, middle, None), ["a3"]), (range(lane, None, middle), ["a1"])] {
+        let page = read(f, &scanning(f, vec![scan])).await;
         assert_eq!(labels(&page.records), expected);
         assert!(page.reached[0].end);
     }
@@ -78,15 +76,14 @@ pub async fn a_stretch_may_begin_and_end_where_no_record_stands(f: &dyn StoreFix
 
 pub async fn only_the_lanes_asked_for_are_read(f: &dyn StoreFixture) {
     let many = usize::from(f.lanes()) * 4;
-    enqueue_all(f, &(0..many).map(|n| keyed(&format!("k{n}"), &format!("m{n}"))).collect::<Vec<_>>()).await;
+    enqueue_many(f, (0..many).map(|n| keyed(&format!("k{n}"), &format!("m{n}")))).await;
     let all = read_all(f).await;
     let lanes: Vec<_> = (0..f.lanes()).filter(|lane| lane % 2 == 0).map(Lane).collect();
-    let request = ReadRequest { scans: lanes.iter().map(|lane| scan(*lane)).collect(), ..everything(f) };
+    let request = scanning(f, lanes.iter().map(|lane| scan(*lane)).collect());
     let expected: BTreeSet<_> =
         all.iter().filter(|it| lanes.contains(&it.lane)).map(|it| it.event_type.as_str()).collect();
-    assert_eq!(label_set(&read(&f.store(), &request).await.records), expected);
-    let none = ReadRequest { scans: Vec::new(), ..everything(f) };
-    assert!(read(&f.store(), &none).await.records.is_empty(), "no lanes, no records");
+    assert_eq!(label_set(&read(f, &request).await.records), expected);
+    assert!(read(f, &scanning(f, Vec::new())).await.records.is_empty(), "no lanes, no records");
 }
 
 /// A relay reads after its cursor and from the start of the lane in one request.
@@ -95,7 +92,7 @@ pub async fn two_stretches_of_one_lane_are_read_in_one_request(f: &dyn StoreFixt
     let at = |n: usize| Some(records[n - 1].position);
     let lane = records[0].lane;
     let scans = vec![range(lane, at(4), None), range(lane, None, at(2))];
-    let page = read(&f.store(), &ReadRequest { scans, ..everything(f) }).await;
+    let page = read(f, &scanning(f, scans)).await;
     assert_eq!(labels(&page.records), ["a1", "a2", "a5", "a6"]);
     assert_eq!(page.reached[0].position, at(6), "progress is reported in the order of the scans");
     assert_eq!(page.reached[1].position, at(2));
@@ -106,10 +103,9 @@ pub async fn what_is_in_hand_is_passed_over(f: &dyn StoreFixture) {
     let records = sequence(f, 5).await;
     let in_hand = [1, 3, 4].map(|n: usize| records[n].position).to_vec();
     let request = ReadRequest { in_hand, ..everything(f) };
-    assert_eq!(labels(&read(&f.store(), &request).await.records), ["a1", "a3"]);
+    assert_eq!(read_labels(f, &request).await, ["a1", "a3"]);
     let in_hand: Vec<_> = records.iter().map(|record| record.position).collect();
-    let request = ReadRequest { in_hand, ..in_lane(f, records[0].lane) };
-    let page = read(&f.store(), &request).await;
+    let page = read(f, &ReadRequest { in_hand, ..in_lane(f, records[0].lane) }).await;
     assert!(page.records.is_empty(), "every position is excluded");
     assert_eq!(page.reached[0].position, Some(records[4].position), "skipped records count as scanned");
     assert!(page.reached[0].end);
@@ -120,12 +116,8 @@ pub async fn keys_can_be_left_out(f: &dyn StoreFixture) {
     enqueue(f, &[keyed("a", "a1"), keyed("b", "b1"), unkeyed("l"), keyed("c", "c1"), keyed("a", "a2")]).await;
     enqueue(f, &[keyed("", "type alone")]).await;
     let keys = Keys::Except(vec![key("a"), key("c"), key("unheard of"), key("")]);
-    let page = read(&f.store(), &ReadRequest { keys, ..everything(f) }).await;
-    assert_eq!(
-        label_set(&page.records),
-        ["b1", "l", "type alone"].into(),
-        "unkeyed records are never excluded"
-    );
+    let records = read(f, &ReadRequest { keys, ..everything(f) }).await.records;
+    assert_eq!(label_set(&records), ["b1", "l", "type alone"].into(), "unkeyed records are never excluded");
 }
 
 /// `Keys::Only` selects keys.
@@ -133,25 +125,24 @@ pub async fn keys_can_be_singled_out(f: &dyn StoreFixture) {
     enqueue(f, &[keyed("a", "a1"), keyed("b", "b1"), unkeyed("l"), keyed("c", "c1"), keyed("a", "a2")]).await;
     enqueue(f, &[keyed("", "type alone")]).await;
     let keys = Keys::Only(vec![key("a"), key("c"), key("unheard of"), key("")]);
-    let page = read(&f.store(), &ReadRequest { keys, ..everything(f) }).await;
+    let page = read(f, &ReadRequest { keys, ..everything(f) }).await;
     assert_eq!(label_set(&page.records), ["a1", "a2", "c1"].into(), "unkeyed records are never selected");
     assert_eq!(labels_of(&page.records, "a"), ["a1", "a2"]);
     let none = ReadRequest { keys: Keys::Only(Vec::new()), ..everything(f) };
-    assert!(read(&f.store(), &none).await.records.is_empty(), "an empty selection reads nothing");
+    assert!(read(f, &none).await.records.is_empty(), "an empty selection reads nothing");
 }
 
 pub async fn a_key_of_another_type_is_another_key(f: &dyn StoreFixture) {
     enqueue(f, &[keyed("a", "thing"), unkeyed("other").aggregate("other", "a")]).await;
     let except = ReadRequest { keys: Keys::Except(vec![key("a")]), ..everything(f) };
-    assert_eq!(labels(&read(&f.store(), &except).await.records), ["other"]);
+    assert_eq!(read_labels(f, &except).await, ["other"]);
     let only = ReadRequest { keys: Keys::Only(vec![key("a")]), ..everything(f) };
-    assert_eq!(labels(&read(&f.store(), &only).await.records), ["thing"]);
+    assert_eq!(read_labels(f, &only).await, ["thing"]);
 }
 
 pub async fn max_rows_ends_a_page(f: &dyn StoreFixture) {
     let records = sequence(f, 5).await;
-    let request = ReadRequest { max_rows: 2, ..in_lane(f, records[0].lane) };
-    let page = read(&f.store(), &request).await;
+    let page = read(f, &ReadRequest { max_rows: 2, ..in_lane(f, records[0].lane) }).await;
     assert_eq!(labels(&page.records), ["a1", "a2"]);
     assert_eq!(page.reached[0].position, Some(records[1].position));
     assert!(!page.reached[0].end, "there is more");
@@ -162,23 +153,22 @@ pub async fn max_rows_counts_what_is_returned_not_what_is_passed_over(f: &dyn St
     let records = sequence(f, 6).await;
     let in_hand = [0, 1, 3].map(|n: usize| records[n].position).to_vec();
     let request = ReadRequest { max_rows: 2, in_hand, ..in_lane(f, records[0].lane) };
-    assert_eq!(labels(&read(&f.store(), &request).await.records), ["a3", "a5"]);
+    assert_eq!(read_labels(f, &request).await, ["a3", "a5"]);
 }
 
 /// The scans of a request share one page. Once it is full, the remaining scans report no progress.
 pub async fn max_rows_holds_for_all_scans_together(f: &dyn StoreFixture) {
-    enqueue_all(f, &(0..20).map(|n| keyed(&format!("k{n}"), &format!("m{n}"))).collect::<Vec<_>>()).await;
-    let page = read(&f.store(), &ReadRequest { max_rows: 3, ..everything(f) }).await;
+    enqueue_many(f, (0..20).map(|n| keyed(&format!("k{n}"), &format!("m{n}")))).await;
+    let page = read(f, &ReadRequest { max_rows: 3, ..everything(f) }).await;
     assert_eq!(page.records.len(), 3, "there are 20");
     assert!(page.reached.iter().any(|reached| !reached.end), "there is more: {:?}", page.reached);
 }
 
 pub async fn max_bytes_ends_a_page(f: &dyn StoreFixture) {
-    let messages: Vec<_> = (1..=4).map(|n| keyed("a", &format!("a{n}")).payload(bytes(100))).collect();
-    enqueue_all(f, &messages).await;
+    enqueue_many(f, (1..=4).map(|n| keyed("a", &format!("a{n}")).payload(bytes(100)))).await;
     let records = read_all(f).await;
     for (max_bytes, expected) in [(100, 1), (199, 1), (200, 2), (250, 2), (300, 3), (400, 4)] {
-        let page = read(&f.store(), &ReadRequest { max_bytes, ..in_lane(f, records[0].lane) }).await;
+        let page = read(f, &ReadRequest { max_bytes, ..in_lane(f, records[0].lane) }).await;
         assert_eq!(page.records.len(), expected, "records of 100 bytes in {max_bytes}");
         assert_eq!(page.reached[0].position, Some(records[expected - 1].position));
         assert_eq!(page.reached[0].end, expected == 4, "whether there is more, at {max_bytes}");
@@ -187,47 +177,42 @@ pub async fn max_bytes_ends_a_page(f: &dyn StoreFixture) {
 
 pub async fn a_page_holds_at_least_one_record_however_large(f: &dyn StoreFixture) {
     enqueue(f, &[keyed("a", "a1").payload(bytes(5_000)), keyed("a", "a2")]).await;
-    let page = read(&f.store(), &ReadRequest { max_bytes: 1, ..everything(f) }).await;
-    assert_eq!(labels(&page.records), ["a1"]);
+    assert_eq!(read_labels(f, &ReadRequest { max_bytes: 1, ..everything(f) }).await, ["a1"]);
 }
 
 pub async fn a_large_record_waits_for_the_next_page(f: &dyn StoreFixture) {
-    let large = || bytes(5_000);
-    enqueue(f, &[keyed("a", "a1"), keyed("a", "a2").payload(large()), keyed("a", "a3")]).await;
+    enqueue(f, &[keyed("a", "a1"), keyed("a", "a2").payload(bytes(5_000)), keyed("a", "a3")]).await;
     let request = ReadRequest { max_bytes: 1_000, ..everything(f) };
-    let first = read(&f.store(), &request).await;
+    let first = read(f, &request).await;
     assert_eq!(labels(&first.records), ["a1"], "the later small record must not overtake it");
     let lane = first.records[0].lane;
     let scans = vec![range(lane, Some(first.records[0].position), None)];
-    assert_eq!(labels(&read(&f.store(), &ReadRequest { scans, ..request }).await.records), ["a2"]);
+    assert_eq!(read_labels(f, &ReadRequest { scans, ..request }).await, ["a2"]);
 }
 
 /// Skipped records do not count towards `max_bytes`.
 pub async fn records_that_are_passed_over_take_no_bytes(f: &dyn StoreFixture) {
-    let messages: Vec<_> = (1..=4).map(|n| keyed("a", &format!("a{n}")).payload(bytes(100))).collect();
-    enqueue_all(f, &messages).await;
+    enqueue_many(f, (1..=4).map(|n| keyed("a", &format!("a{n}")).payload(bytes(100)))).await;
     let in_hand: Vec<_> = read_all(f).await.iter().take(2).map(|record| record.position).collect();
-    let page = read(&f.store(), &ReadRequest { max_bytes: 200, in_hand, ..everything(f) }).await;
-    assert_eq!(labels(&page.records), ["a3", "a4"]);
+    assert_eq!(read_labels(f, &ReadRequest { max_bytes: 200, in_hand, ..everything(f) }).await, ["a3", "a4"]);
 }
 
 pub async fn tombstones_take_no_bytes(f: &dyn StoreFixture) {
     let tombstone = |label: &str| Message::new(label).aggregate("thing", "a");
     enqueue(f, &[tombstone("a1"), tombstone("a2"), tombstone("a3")]).await;
-    let page = read(&f.store(), &ReadRequest { max_bytes: 1, ..everything(f) }).await;
-    assert_eq!(labels(&page.records), ["a1", "a2", "a3"]);
+    assert_eq!(read_labels(f, &ReadRequest { max_bytes: 1, ..everything(f) }).await, ["a1", "a2", "a3"]);
 }
 
 pub async fn max_scanned_ends_a_scan(f: &dyn StoreFixture) {
     let records = sequence(f, 6).await;
     let in_hand: Vec<_> = records[..4].iter().map(|record| record.position).collect();
     let request = ReadRequest { max_scanned: 3, in_hand, ..in_lane(f, records[0].lane) };
-    let page = read(&f.store(), &request).await;
+    let page = read(f, &request).await;
     assert!(page.records.is_empty(), "the first three are excluded");
     assert_eq!(page.reached[0].position, Some(records[2].position), "three records were scanned");
     assert!(!page.reached[0].end, "there is more");
     let scans = vec![range(records[0].lane, page.reached[0].position, None)];
-    let next = read(&f.store(), &ReadRequest { scans, ..request }).await;
+    let next = read(f, &ReadRequest { scans, ..request }).await;
     assert_eq!(labels(&next.records), ["a5", "a6"], "the scan resumes after its cursor");
     assert_eq!(next.reached[0].position, Some(records[5].position));
 }
@@ -237,25 +222,21 @@ pub async fn max_scanned_counts_for_each_scan(f: &dyn StoreFixture) {
     let lane = records[0].lane;
     let middle = Some(records[2].position);
     let scans = vec![range(lane, None, middle), range(lane, middle, None)];
-    let page = read(&f.store(), &ReadRequest { max_scanned: 2, scans, ..everything(f) }).await;
+    let page = read(f, &ReadRequest { max_scanned: 2, scans, ..everything(f) }).await;
     assert_eq!(labels(&page.records), ["a1", "a2", "a4", "a5"]);
 }
 
 /// A read must not scan delayed, processed or dead records, of which there can be millions.
 pub async fn records_that_are_not_ready_are_not_looked_at(f: &dyn StoreFixture) {
     let keys = keys_in_one_lane(f, 2).await;
-    let many: Vec<_> = (0..30).map(|n| keyed(&keys[0], &format!("x{n}"))).collect();
-    enqueue_all(f, &many).await;
+    enqueue_many(f, (0..30).map(|n| keyed(&keys[0], &format!("x{n}")))).await;
     let relay = Relay::join(f).await;
     let records = read_all(f).await;
-    let outcome = |n: usize| {
-        if n.is_multiple_of(2) { Outcome::Processed } else { super::support::dead(false) }
-    };
+    let outcome = |n: usize| if n.is_multiple_of(2) { Outcome::Processed } else { dead(false) };
     let settled: Vec<_> = records.iter().enumerate().map(|(n, record)| (record, outcome(n))).collect();
     assert_eq!(relay.try_settle(&settled).await.applied, 30);
-    enqueue_all(f, &[keyed(&keys[0], "delayed").delay(LONG), keyed(&keys[1], "ready")]).await;
-    let request = ReadRequest { max_scanned: 1, ..in_lane(f, records[0].lane) };
-    let page = read(&f.store(), &request).await;
+    enqueue_all(f, &[delayed(&keys[0], "delayed"), keyed(&keys[1], "ready")]).await;
+    let page = read(f, &ReadRequest { max_scanned: 1, ..in_lane(f, records[0].lane) }).await;
     assert_eq!(labels(&page.records), ["ready"]);
     assert_eq!(page.reached[0].position, Some(page.records[0].position));
 }
@@ -265,7 +246,7 @@ async fn read_in_pages(f: &dyn StoreFixture, bounds: &ReadRequest) -> Vec<Record
     let mut scans: Vec<_> = (0..f.lanes()).map(|lane| range(Lane(lane), None, None)).collect();
     let mut records = Vec::new();
     for _ in 0..2_000 {
-        let page = read(&f.store(), &ReadRequest { scans: scans.clone(), ..bounds.clone() }).await;
+        let page = read(f, &ReadRequest { scans: scans.clone(), ..bounds.clone() }).await;
         records.extend(page.records);
         for (scan, reached) in scans.iter_mut().zip(&page.reached) {
             assert!(reached.position.is_none_or(|at| Some(at) > scan.after), "a scan advances");
@@ -283,18 +264,13 @@ async fn read_in_pages(f: &dyn StoreFixture, bounds: &ReadRequest) -> Vec<Record
 
 /// Paging through all lanes returns each record once, for any limits.
 pub async fn a_walk_by_pages_sees_each_record_once(f: &dyn StoreFixture) {
-    let messages: Vec<_> = (0..120)
-        .map(|n| {
-            if n % 3 == 0 {
-                unkeyed(&format!("l{n}"))
-            } else {
-                keyed(&format!("k{}", n % 7), &format!("m{n}"))
-            }
-        })
-        .collect();
-    enqueue_all(f, &messages).await;
+    let message = |n| match n % 3 {
+        0 => unkeyed(&format!("l{n}")),
+        _ => keyed(&format!("k{}", n % 7), &format!("m{n}")),
+    };
+    enqueue_many(f, (0..120).map(message)).await;
     let expected = labels_sorted(&read_all(f).await);
-    assert_eq!(expected.len(), messages.len());
+    assert_eq!(expected.len(), 120);
     let all = everything(f);
     for bounds in [
         ReadRequest { max_rows: 1, ..all.clone() },
@@ -304,8 +280,7 @@ pub async fn a_walk_by_pages_sees_each_record_once(f: &dyn StoreFixture) {
         ReadRequest { max_bytes: 1, ..all.clone() },
         ReadRequest { max_bytes: 20, max_rows: 50, ..all.clone() },
     ] {
-        let read = read_in_pages(f, &bounds).await;
-        assert_eq!(labels_sorted(&read), expected, "with {bounds:?}");
+        assert_eq!(labels_sorted(&read_in_pages(f, &bounds).await), expected, "with {bounds:?}");
     }
 }
 
@@ -317,18 +292,18 @@ fn labels_sorted(records: &[Record]) -> Vec<String> {
 
 pub async fn a_read_changes_nothing(f: &dyn StoreFixture) {
     sequence(f, 3).await;
-    enqueue(f, &[unkeyed("l1"), keyed("b", "b1").delay(LONG)]).await;
-    let first = read(&f.store(), &everything(f)).await;
-    let second = read(&f.store(), &everything(f)).await;
+    enqueue(f, &[unkeyed("l1"), delayed("b", "b1")]).await;
+    let first = read(f, &everything(f)).await;
+    let second = read(f, &everything(f)).await;
     assert_eq!(without_watermarks(first), without_watermarks(second), "a read removes nothing");
 }
 
 /// Another process reads the same table.
 pub async fn another_store_on_the_database_reads_the_same(f: &dyn StoreFixture) {
     sequence(f, 3).await;
-    enqueue(f, &[unkeyed("l1"), keyed("b", "b1").delay(LONG), keyed("b", "b2")]).await;
+    enqueue(f, &[unkeyed("l1"), delayed("b", "b1"), keyed("b", "b2")]).await;
     let second = f.second().await;
-    let (remote, local) = (read(&second, &everything(f)).await, read(&f.store(), &everything(f)).await);
+    let (remote, local) = (read_from(&second, &everything(f)).await, read(f, &everything(f)).await);
     assert_eq!(without_watermarks(remote), without_watermarks(local));
 }
 
@@ -347,9 +322,9 @@ pub async fn long_lists_of_positions_and_keys_are_no_trouble(f: &dyn StoreFixtur
     let mut keys: Vec<_> = (0..2_000).map(|n| key(&format!("unheard of {n}"))).collect();
     keys.push(key("b"));
     let except = ReadRequest { in_hand: in_hand.clone(), keys: Keys::Except(keys.clone()), ..everything(f) };
-    assert_eq!(label_set(&read(&f.store(), &except).await.records), ["a1", "a3", "a4", "l1"].into());
+    assert_eq!(label_set(&read(f, &except).await.records), ["a1", "a3", "a4", "l1"].into());
     let only = ReadRequest { in_hand, keys: Keys::Only(keys), ..everything(f) };
-    assert_eq!(labels(&read(&f.store(), &only).await.records), ["b1"]);
+    assert_eq!(read_labels(f, &only).await, ["b1"]);
 }
 
 /// The largest limits are accepted.
@@ -358,5 +333,5 @@ pub async fn the_largest_bounds_are_no_trouble(f: &dyn StoreFixture) {
     let max = usize::MAX;
     let request =
         ReadRequest { max_rows: max, max_per_key: max, max_bytes: max, max_scanned: max, ..everything(f) };
-    assert_eq!(labels(&read(&f.store(), &request).await.records), ["a1", "a2", "a3"]);
+    assert_eq!(read_labels(f, &request).await, ["a1", "a2", "a3"]);
 }

@@ -5,10 +5,10 @@ use posthaste::{DueRecords, FetchRequest, Keys, Outcome, ReadRequest, Record, Re
 use uuid::Uuid;
 
 use super::fixture::StoreFixture;
-use super::search::{check, every_state, filter, operations, with_reversed_ids};
+use super::search::{by_key, check, every_state, filter, operations, with_reversed_ids};
 use super::support::{
-    LONG, Relay, VERY_LONG, dead, enqueue, everything, fetch, find_now, key, keyed, labels_of, ok, read_all,
-    retry, show,
+    LONG, Relay, VERY_LONG, dead, delayed, enqueue, everything, fetch, find_now, keyed, labels_of, ok,
+    read_all, retry, show,
 };
 
 async fn plan(f: &dyn StoreFixture, action: Action, filter: Filter) -> Plan {
@@ -49,7 +49,7 @@ pub async fn a_plan_selects_what_is_eligible_and_changes_nothing(f: &dyn StoreFi
 
 pub async fn cancelling_releases_no_selected_message_and_can_be_undone(f: &dyn StoreFixture) {
     let ids = every_state(f).await;
-    let mut cancel = plan(f, Action::Cancel, filter(|it| it.aggregate = Some(key("a")))).await;
+    let mut cancel = plan(f, Action::Cancel, by_key("a")).await;
     while !cancel.is_finished() {
         assert_eq!(ok(cancel.apply_batch(1).await, "apply_batch"), 1);
         assert!(labels_of(&read_all(f).await, "a").is_empty());
@@ -115,10 +115,8 @@ pub async fn a_repair_applies_once_and_changes_the_revision(f: &dyn StoreFixture
 
 pub async fn a_late_settle_does_not_undo_a_cancellation_and_old_relays_are_fenced(f: &dyn StoreFixture) {
     for (id, gone_and_stale) in [(RelayId::random(), (1, 0)), (RelayId(Uuid::new_v4()), (0, 1))] {
-        let ids =
-            enqueue(f, &[keyed("a", "first"), keyed("a", "second"), keyed("a", "delayed").delay(LONG)]).await;
-        let mut relay = Relay { id, ..Relay::on(f.store()) };
-        relay.renew().await;
+        let ids = enqueue(f, &[keyed("a", "first"), keyed("a", "second"), delayed("a", "delayed")]).await;
+        let relay = Relay { id, ..Relay::on(f.store()) }.renewed().await;
         apply(f, Action::Cancel, Filter::by_ids([ids[2]])).await;
         relay.settle_now(f, "first", Outcome::Processed).await;
         let record = find_now(f, "second").await;

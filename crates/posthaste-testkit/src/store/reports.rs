@@ -10,7 +10,7 @@ use posthaste::{
 };
 
 use super::fixture::StoreFixture;
-use super::support::{LONG, Relay, enqueue, everything, ok, read, read_all, unkeyed};
+use super::support::{LONG, Relay, enqueue_and_join, everything, ok, read, read_all, unkeyed};
 
 fn report(reach: Reach, text: &str) -> RelayReport {
     let mut outage = Outage::default();
@@ -57,11 +57,9 @@ pub async fn a_report_is_stored_until_the_lease_ends(f: &dyn StoreFixture) {
             return;
         }
         let stored = reports(f).await;
-        let [stored] = &stored[..] else { panic!("only one relay has reported: {stored:?}") };
-        assert_eq!(
-            (&stored.relay, &stored.name, &stored.report),
-            (&request.relay.to_string(), &request.name, &sent)
-        );
+        let [only] = &stored[..] else { panic!("only one relay has reported: {stored:?}") };
+        assert_eq!((&only.relay, &only.name), (&request.relay.to_string(), &request.name));
+        assert_eq!(only.report, sent);
     }
     f.advance(LONG / 2).await;
     let age = reports(f).await[0].age;
@@ -79,11 +77,8 @@ pub async fn renewal_accepts_any_report_text(f: &dyn StoreFixture) {
     assert_eq!(reports(f).await[0].report, report(Reach::Failing, odd));
     renew(f, &request, &report(Reach::Unreachable, &"\u{1F980}".repeat(100_000))).await;
     let stored = reports(f).await.remove(0).report.destinations.remove(0);
-    assert_eq!(
-        (stored.reach, stored.failing_targets),
-        (Reach::Unreachable, 11),
-        "only strings and lists may be truncated"
-    );
+    let kept = (stored.reach, stored.failing_targets);
+    assert_eq!(kept, (Reach::Unreachable, 11), "only strings and lists may be truncated");
 }
 
 pub async fn lanes_go_to_a_relay_that_can_deliver(f: &dyn StoreFixture) {
@@ -100,12 +95,9 @@ pub async fn lanes_go_to_a_relay_that_can_deliver(f: &dyn StoreFixture) {
     assert_eq!(renew(f, &broken, &down).await.lanes, [], "it takes no free lane");
     assert_eq!(renew(f, &healthy, &up).await.lanes.len(), lanes);
     assert_eq!(renew(f, &broken, &up).await.shares, [lanes.div_ceil(2)], "it has recovered");
-    Relay::on(f.store()).renew().await;
-    assert_eq!(
-        renew(f, &broken, &down).await.shares,
-        [lanes.div_ceil(3)],
-        "a relay without reports takes no more"
-    );
+    Relay::join(f).await;
+    let shares = renew(f, &broken, &down).await.shares;
+    assert_eq!(shares, [lanes.div_ceil(3)], "a relay without reports takes no more");
 }
 
 pub async fn ending_backoffs_changes_every_revision_during_renewals(f: &dyn StoreFixture) {
@@ -114,7 +106,7 @@ pub async fn ending_backoffs_changes_every_revision_during_renewals(f: &dyn Stor
     if !stores_reports(f).await {
         return;
     }
-    let revisions = async || read(&f.store(), &everything(f)).await.reached;
+    let revisions = async || read(f, &everything(f)).await.reached;
     for lease in held.iter().rev().take(5) {
         let before = revisions().await;
         let request =
@@ -122,15 +114,12 @@ pub async fn ending_backoffs_changes_every_revision_during_renewals(f: &dyn Stor
         let admin = f.admin();
         let (ended, _) = tokio::join!(admin.end_backoff(), renew(f, &request, &up));
         ok(ended, "end_backoff");
-        assert!(
-            before.iter().zip(revisions().await).all(|(before, after)| before.revision != after.revision)
-        );
+        assert!(before.iter().zip(revisions().await).all(|(old, new)| old.revision != new.revision));
     }
 }
 
 pub async fn processed_messages_are_counted_up_to_a_cap(f: &dyn StoreFixture) {
-    enqueue(f, &["a", "b", "c", "d"].map(unkeyed)).await;
-    let relay = Relay::join(f).await;
+    let relay = enqueue_and_join(f, &["a", "b", "c", "d"].map(unkeyed)).await;
     for record in &read_all(f).await[1..] {
         relay.settle(record, Outcome::Processed).await;
     }

@@ -1,9 +1,12 @@
 //! Tests for migrations. They start from an unmigrated database.
 
-use posthaste::{DeadSelection, ErrorKind, Mode};
+use std::sync::Arc;
+
+use posthaste::{Admin, DeadSelection, ErrorKind, Mode, RelayId};
 
 use super::fixture::StoreFixture;
-use super::support::{Relay, enqueue, everything, labels, ok, read_all, refused, unkeyed};
+use super::support::{Relay, enqueue, enqueue_and_join, everything, labels, ok, read_all, refused, unkeyed};
+use crate::run::run_concurrently;
 
 pub async fn migrations_are_pending_until_they_are_applied(f: &dyn StoreFixture) {
     let admin = f.admin();
@@ -16,28 +19,18 @@ pub async fn migrations_are_pending_until_they_are_applied(f: &dyn StoreFixture)
 pub async fn migrating_again_does_nothing(f: &dyn StoreFixture) {
     let admin = f.admin();
     ok(admin.migrate().await, "migrate");
-    enqueue(f, &[unkeyed("l1")]).await;
-    let relay = Relay::join(f).await;
+    let relay = enqueue_and_join(f, &[unkeyed("l1")]).await;
     assert_eq!(ok(admin.migrate().await, "migrate again"), []);
     assert_eq!(labels(&read_all(f).await), ["l1"], "existing messages are kept");
-    let mut again = Relay { id: relay.id, ..Relay::on(f.store()) };
-    again.renew().await;
+    let again = Relay { id: relay.id, ..Relay::on(f.store()) }.renewed().await;
     assert_eq!(again.lanes, relay.lanes, "existing leases are kept");
 }
 
 /// Concurrent calls of `migrate` apply each migration once.
 pub async fn migrating_at_once_from_many_places_applies_each_migration_once(f: &dyn StoreFixture) {
-    let tasks: Vec<_> = (0..6)
-        .map(|_| {
-            let admin = f.admin();
-            tokio::spawn(async move { admin.migrate().await })
-        })
-        .collect();
-    let mut applied = Vec::new();
-    for task in tasks {
-        let result = task.await.unwrap_or_else(|error| panic!("the task failed: {error}"));
-        applied.extend(ok(result, "migrate"));
-    }
+    let task = async |admin: Arc<dyn Admin>| admin.migrate().await;
+    let results = run_concurrently((0..6).map(|_| task(f.admin()))).await;
+    let mut applied: Vec<_> = results.into_iter().flat_map(|result| ok(result, "migrate")).collect();
     applied.sort_by_key(|migration| migration.version);
     assert_eq!(applied, f.admin().migration_sql());
     enqueue(f, &[unkeyed("l1")]).await;
@@ -62,7 +55,7 @@ pub async fn an_outbox_that_was_never_migrated_says_so(f: &dyn StoreFixture) {
     }
     let (store, admin, kind) = (f.store(), f.admin(), ErrorKind::NotMigrated);
     refused(store.read(&everything(f)).await, kind, "read");
-    refused(store.leave(posthaste::RelayId::random()).await, kind, "leave");
+    refused(store.leave(RelayId::random()).await, kind, "leave");
     refused(admin.stats(None).await, kind, "stats");
     refused(admin.redrive(&DeadSelection::All, Mode::UpTo(1)).await, kind, "redrive");
     let mut transaction = f.begin().await;

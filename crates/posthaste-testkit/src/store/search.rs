@@ -6,7 +6,9 @@ use posthaste::ops::{Cause, Entry, Filter, Operations, Search, StateFilter};
 use posthaste::{Addition, Glob, MessageId, Outcome};
 
 use super::fixture::StoreFixture;
-use super::support::{LONG, Relay, VERY_LONG, dead, enqueue, key, keyed, ok, retry, show, unkeyed};
+use super::support::{
+    Relay, VERY_LONG, dead, enqueue, enqueue_and_wait, key, keyed, ok, retry, show, unkeyed,
+};
 
 /// Operations that scan a few rows per step, so that small tables need several steps.
 pub(super) fn operations(f: &dyn StoreFixture) -> Operations {
@@ -17,6 +19,10 @@ pub(super) fn filter(set: impl FnOnce(&mut Filter)) -> Filter {
     let mut filter = Filter::default();
     set(&mut filter);
     filter
+}
+
+pub(super) fn by_key(id: &str) -> Filter {
+    filter(|it| it.aggregate = Some(key(id)))
 }
 
 /// One message in each situation, labelled by it.
@@ -54,10 +60,8 @@ async fn all_pages(operations: &Operations, filter: &Filter, newest_first: bool)
         let page = ok(operations.search(&search).await, "search");
         timeouts += usize::from(page.timed_out);
         assert!(page.messages.len() <= 2);
-        assert!(
-            !page.messages.is_empty() || search.after.is_none() || timeouts > 0,
-            "a cursor promises more"
-        );
+        let may_be_empty = search.after.is_none() || timeouts > 0;
+        assert!(may_be_empty || !page.messages.is_empty(), "a cursor promises more");
         labels.extend(page.messages.into_iter().map(|entry| entry.info.event_type));
         let Some(next) = page.next else { return (labels, timeouts) };
         search.after = Some(ok(next.to_string().parse(), "parsing a cursor"));
@@ -85,7 +89,7 @@ pub async fn every_condition_pages_in_both_directions(f: &dyn StoreFixture) {
         (state(StateFilter::Processed), "sent"),
         (Filter::by_ids([ids[8], ids[0], ids[3], ids[0], MessageId::generate()]), "sent parked ready"),
         (Filter::by_ids([]), ""),
-        (filter(|it| it.aggregate = Some(key("a"))), "sent delayed blocked.1"),
+        (by_key("a"), "sent delayed blocked.1"),
         (filter(|it| (it.aggregate, it.state) = (Some(key("A")), Some(StateFilter::Dead))), "parked"),
         (filter(|it| it.event_type = Some(Glob::new("d?*d"))), "delayed dead"),
         (filter(|it| it.event_type = Some(Glob::new("DEAD"))), ""),
@@ -100,20 +104,18 @@ pub async fn every_condition_pages_in_both_directions(f: &dyn StoreFixture) {
 }
 
 pub async fn since_is_inclusive_and_until_is_exclusive(f: &dyn StoreFixture) {
-    enqueue(f, &[unkeyed("old")]).await;
-    f.advance(LONG).await;
+    enqueue_and_wait(f, &[unkeyed("old")]).await;
     let at = show(f, enqueue(f, &[unkeyed("new")]).await[0]).await.info.enqueued_at;
     check(&operations(f), &filter(|it| it.since = Some(at)), "new").await;
     check(&operations(f), &filter(|it| it.until = Some(at)), "old").await;
-    check(&operations(f), &filter(|it| it.until = Some(at + Duration::from_hours(100_000_000))), "old new")
-        .await;
+    let far = at + Duration::from_hours(100_000_000);
+    check(&operations(f), &filter(|it| it.until = Some(far)), "old new").await;
 }
 
 pub async fn a_search_that_times_out_can_be_continued(f: &dyn StoreFixture) {
     every_state(f).await;
     let zero_timeout = operations(f).with_time_limit(Duration::ZERO);
-    let (labels, timeouts) =
-        all_pages(&zero_timeout, &filter(|it| it.aggregate = Some(key("a "))), false).await;
+    let (labels, timeouts) = all_pages(&zero_timeout, &by_key("a "), false).await;
     assert_eq!(labels, ["ready"]);
     assert!(timeouts > 0);
 }
@@ -129,8 +131,7 @@ pub(super) async fn with_reversed_ids(f: &dyn StoreFixture) {
 
 pub async fn a_key_is_listed_in_publishing_order(f: &dyn StoreFixture) {
     with_reversed_ids(f).await;
-    check(&operations(f).with_scan_rows(100), &filter(|it| it.aggregate = Some(key("a"))), "m1 m2 m3 m4 m5")
-        .await;
+    check(&operations(f).with_scan_rows(100), &by_key("a"), "m1 m2 m3 m4 m5").await;
 }
 
 pub async fn explanations_and_rankings_name_the_cause(f: &dyn StoreFixture) {
@@ -162,10 +163,8 @@ pub async fn explanations_and_rankings_name_the_cause(f: &dyn StoreFixture) {
     let keys: Vec<_> = keys.into_iter().map(|item| (item.key, item.blocked, item.finding.cause)).collect();
     assert_eq!(keys, [(key("A"), 2, Parked), (key("a"), 1, Delayed)]);
     let groups = ok(operations.dead_letters(&Filter::default(), 9).await, "dead_letters").items;
-    assert_eq!(
-        groups.iter().map(|group| (&*group.error, group.count, group.example)).collect::<Vec<_>>(),
-        [("given up", 2, ids[3])]
-    );
+    let groups: Vec<_> = groups.iter().map(|group| (&*group.error, group.count, group.example)).collect();
+    assert_eq!(groups, [("given up", 2, ids[3])]);
 }
 
 pub async fn enqueued_messages_are_counted(f: &dyn StoreFixture) {
@@ -186,13 +185,10 @@ pub async fn enqueued_messages_are_counted(f: &dyn StoreFixture) {
 pub async fn optional_indexes_avoid_scanning(f: &dyn StoreFixture) {
     every_state(f).await;
     let zero_timeout = operations(f).with_time_limit(Duration::ZERO);
+    let by_idempotency_key = filter(|it| it.idempotency_key = Some("it's 100%_ü".into()));
     for (index, filter, expected) in [
-        (Addition::AGGREGATE_INDEX, filter(|it| it.aggregate = Some(key("none"))), ""),
-        (
-            Addition::IDEMPOTENCY_KEY_INDEX,
-            filter(|it| it.idempotency_key = Some("it's 100%_ü".into())),
-            "sent",
-        ),
+        (Addition::AGGREGATE_INDEX, by_key("none"), ""),
+        (Addition::IDEMPOTENCY_KEY_INDEX, by_idempotency_key, "sent"),
     ] {
         let search = Search::new(filter);
         assert_eq!(ok(zero_timeout.search(&search).await, "search").suggested_index, Some(index));
@@ -200,10 +196,5 @@ pub async fn optional_indexes_avoid_scanning(f: &dyn StoreFixture) {
         assert!(!ok(zero_timeout.search(&search).await, "search").timed_out);
         check(&zero_timeout, &search.filter, expected).await;
     }
-    check(
-        &operations(f).with_scan_rows(1),
-        &filter(|it| it.aggregate = Some(key("a"))),
-        "sent delayed blocked.1",
-    )
-    .await;
+    check(&operations(f).with_scan_rows(1), &by_key("a"), "sent delayed blocked.1").await;
 }

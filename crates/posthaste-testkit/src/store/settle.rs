@@ -2,15 +2,13 @@
 
 use std::time::Duration;
 
-use posthaste::{Message, Outcome, Record, SettleRequest, State};
+use posthaste::{Message, MessageInfo, Outcome, State};
 
 use super::fixture::StoreFixture;
 use super::support::{
-    LONG, Relay, check_sum, dead, enqueue, enqueue_all, exists, find, find_now, keyed, label_set, labels, ok,
-    read_all, retry, show, unkeyed,
+    LONG, NOTHING, Relay, check_sum, dead, delayed, enqueue, enqueue_all, enqueue_and_join, enqueue_many,
+    exists, find, find_now, keyed, label_set, labels, read_all, retry, show, stats, unkeyed,
 };
-
-const NOTHING: [&str; 0] = [];
 
 fn outcomes() -> [(&'static str, Outcome, State); 5] {
     [
@@ -36,9 +34,7 @@ pub async fn every_outcome_leads_to_its_state(f: &dyn StoreFixture) {
             let records = read_all(f).await;
             let record = records.iter().find(|record| record.id == id);
             let record = record.unwrap_or_else(|| panic!("{name} must be readable"));
-            let mut renewed = Relay { id: relay.id, ..Relay::on(f.store()) };
-            renewed.renew().await;
-            renewed.settle(record, outcome).await;
+            Relay { id: relay.id, ..Relay::on(f.store()) }.renewed().await.settle(record, outcome).await;
             let info = show(f, id).await.info;
             assert_eq!(info.state, state, "{name}, scheduled: {was_scheduled}");
             let is_settled = matches!(state, State::Processed | State::Dead);
@@ -51,8 +47,7 @@ pub async fn every_outcome_leads_to_its_state(f: &dyn StoreFixture) {
 }
 
 pub async fn a_processed_record_is_not_read_again(f: &dyn StoreFixture) {
-    enqueue(f, &[keyed("a", "a1"), keyed("a", "a2"), unkeyed("l1")]).await;
-    let relay = Relay::join(f).await;
+    let relay = enqueue_and_join(f, &[keyed("a", "a1"), keyed("a", "a2"), unkeyed("l1")]).await;
     relay.settle_now(f, "a1", Outcome::Processed).await;
     relay.settle_now(f, "l1", Outcome::Processed).await;
     assert_eq!(labels(&read_all(f).await), ["a2"]);
@@ -74,8 +69,7 @@ pub async fn a_retry_keeps_its_attempts_and_its_error(f: &dyn StoreFixture) {
 }
 
 pub async fn a_retry_waits_from_when_it_is_settled(f: &dyn StoreFixture) {
-    enqueue(f, &[unkeyed("l1")]).await;
-    let mut relay = Relay::join(f).await;
+    let mut relay = enqueue_and_join(f, &[unkeyed("l1")]).await;
     let record = find_now(f, "l1").await;
     f.advance(LONG * 2).await;
     relay.renew().await;
@@ -88,8 +82,7 @@ pub async fn a_retry_waits_from_when_it_is_settled(f: &dyn StoreFixture) {
 }
 
 pub async fn a_retry_without_delay_is_due_at_once(f: &dyn StoreFixture) {
-    enqueue(f, &[keyed("a", "a1"), keyed("a", "a2")]).await;
-    let relay = Relay::join(f).await;
+    let relay = enqueue_and_join(f, &[keyed("a", "a1"), keyed("a", "a2")]).await;
     relay.settle_now(f, "a1", retry(Duration::ZERO)).await;
     let records = read_all(f).await;
     assert_eq!(labels(&records), ["a1"], "a1 is due again and still blocks a2");
@@ -99,16 +92,14 @@ pub async fn a_retry_without_delay_is_due_at_once(f: &dyn StoreFixture) {
 /// Deleting processed records must not affect how other outcomes are persisted.
 pub async fn a_relay_that_deletes_keeps_what_holds_its_keys_back(f: &dyn StoreFixture) {
     for (name, ..) in outcomes() {
-        enqueue(f, &[keyed(name, name).delay(LONG), keyed(name, &format!("behind {name}"))]).await;
+        enqueue(f, &[delayed(name, name), keyed(name, &format!("behind {name}"))]).await;
     }
     f.advance(LONG).await;
     let (relay, records) = (Relay::join(f).await, read_all(f).await);
     let settled: Vec<_> =
         outcomes().into_iter().map(|(name, outcome, _)| (find(&records, name), outcome)).collect();
-    let request = SettleRequest { delete_processed: true, ..relay.request(&settled) };
-    assert_eq!(ok(f.store().settle(&request).await, "settle").applied, settled.len());
-    let readable = ["behind processed", "behind skipped", "released"];
-    assert_eq!(label_set(&read_all(f).await), readable.into());
+    assert_eq!(relay.settle_deleting(&settled).await.applied, settled.len());
+    assert_eq!(label_set(&read_all(f).await), ["behind processed", "behind skipped", "released"].into());
     f.advance(LONG).await;
     let readable = ["behind processed", "behind skipped", "released", "retry"];
     assert_eq!(label_set(&read_all(f).await), readable.into());
@@ -153,11 +144,8 @@ pub async fn a_dead_record_keeps_its_attempts_and_its_error(f: &dyn StoreFixture
     relay.settle_now(f, "l1", Outcome::Dead { attempts: 5, error: "too large".into(), park: false }).await;
     relay.settle_now(f, "a1", Outcome::Dead { attempts: 1, error: "refused".into(), park: true }).await;
     for (id, attempts, error) in [(ids[0], 5, "too large"), (ids[1], 1, "refused")] {
-        let info = show(f, id).await.info;
-        assert_eq!(
-            (info.state, info.attempts, info.last_error.as_deref()),
-            (State::Dead, attempts, Some(error))
-        );
+        let MessageInfo { state, attempts: kept, last_error, .. } = show(f, id).await.info;
+        assert_eq!((state, kept, last_error.as_deref()), (State::Dead, attempts, Some(error)));
     }
     f.advance(LONG).await;
     assert_eq!(labels(&read_all(f).await), NOTHING, "a dead letter is not retried automatically");
@@ -180,18 +168,10 @@ pub async fn an_error_text_is_cut_to_1024_characters(f: &dyn StoreFixture) {
 /// An error message that the database cannot store must not fail the whole batch.
 pub async fn any_error_text_can_be_settled(f: &dyn StoreFixture) {
     let texts = ["", "with a \0 in it", "'quoted' \\ $1 ? %s", "\u{FFFD}\u{202E}", "line\r\nbreak"];
-    let messages: Vec<_> = (0..texts.len()).map(|n| unkeyed(&format!("l{n}"))).collect();
-    let ids = enqueue_all(f, &messages).await;
-    let records = read_all(f).await;
-    let relay = Relay::join(f).await;
-    let settled: Vec<_> = texts
-        .iter()
-        .zip(&messages)
-        .map(|(text, message)| {
-            let outcome = Outcome::Retry { after: LONG, attempts: 1, error: (*text).to_owned() };
-            (find(&records, message.event_type()), outcome)
-        })
-        .collect();
+    let ids = enqueue_many(f, (0..texts.len()).map(|n| unkeyed(&format!("l{n}")))).await;
+    let (records, relay) = (read_all(f).await, Relay::join(f).await);
+    let outcome = |n: usize| Outcome::Retry { after: LONG, attempts: 1, error: texts[n].to_owned() };
+    let settled: Vec<_> = (0..texts.len()).map(|n| (find(&records, &format!("l{n}")), outcome(n))).collect();
     assert_eq!(relay.try_settle(&settled).await.applied, texts.len());
     for (text, id) in texts.iter().zip(ids) {
         let error = show(f, id).await.info.last_error.unwrap_or_default();
@@ -202,8 +182,7 @@ pub async fn any_error_text_can_be_settled(f: &dyn StoreFixture) {
 }
 
 pub async fn a_released_record_is_ready_as_before(f: &dyn StoreFixture) {
-    enqueue(f, &[keyed("a", "a1"), keyed("a", "a2")]).await;
-    let relay = Relay::join(f).await;
+    let relay = enqueue_and_join(f, &[keyed("a", "a1"), keyed("a", "a2")]).await;
     let record = find_now(f, "a1").await;
     assert!(relay.begin_attempt(&record, 1).await);
     relay.settle(&record, Outcome::Released { attempts: 0 }).await;
@@ -214,8 +193,7 @@ pub async fn a_released_record_is_ready_as_before(f: &dyn StoreFixture) {
 
 /// Releasing a scheduled record leaves it scheduled.
 pub async fn a_released_record_that_was_held_back_stays_so(f: &dyn StoreFixture) {
-    enqueue(f, &[keyed("a", "a1").delay(LONG), keyed("a", "a2")]).await;
-    let relay = Relay::join(f).await;
+    let relay = enqueue_and_join(f, &[delayed("a", "a1"), keyed("a", "a2")]).await;
     f.advance(LONG).await;
     relay.settle_now(f, "a1", Outcome::Released { attempts: 0 }).await;
     let records = read_all(f).await;
@@ -234,14 +212,13 @@ pub async fn processed_records_can_be_deleted_at_once(f: &dyn StoreFixture) {
         (find(&records, "dead"), dead(false)),
         (find(&records, "released"), Outcome::Released { attempts: 1 }),
     ];
-    let request = SettleRequest { delete_processed: true, ..relay.request(&settled) };
-    let report = ok(f.store().settle(&request).await, "settle");
+    let report = relay.settle_deleting(&settled).await;
     assert_eq!(report.applied, 4, "{report:?}");
     assert!(!exists(f, ids[0]).await, "the processed one is deleted");
     for id in &ids[1..] {
         assert!(exists(f, *id).await, "no other record is deleted");
     }
-    let report = ok(f.store().settle(&request).await, "settle again");
+    let report = relay.settle_deleting(&settled).await;
     assert!(report.gone >= 1, "the deleted one is gone: {report:?}");
     assert_eq!(report.stale, 0, "{report:?}");
     check_sum(&report, 4);
@@ -249,12 +226,10 @@ pub async fn processed_records_can_be_deleted_at_once(f: &dyn StoreFixture) {
 
 /// Deleting a processed record unblocks its key.
 pub async fn deleting_a_processed_record_lets_its_key_go_on(f: &dyn StoreFixture) {
-    enqueue(f, &[keyed("a", "a1").delay(LONG), keyed("a", "a2")]).await;
-    let relay = Relay::join(f).await;
+    let relay = enqueue_and_join(f, &[delayed("a", "a1"), keyed("a", "a2")]).await;
     f.advance(LONG).await;
     let record = find_now(f, "a1").await;
-    let request = SettleRequest { delete_processed: true, ..relay.request(&[(&record, Outcome::Processed)]) };
-    assert_eq!(ok(f.store().settle(&request).await, "settle").applied, 1);
+    assert_eq!(relay.settle_deleting(&[(&record, Outcome::Processed)]).await.applied, 1);
     assert_eq!(labels(&read_all(f).await), ["a2"]);
 }
 
@@ -262,14 +237,12 @@ pub async fn deleting_a_processed_record_lets_its_key_go_on(f: &dyn StoreFixture
 pub async fn settling_nothing_is_no_trouble(f: &dyn StoreFixture) {
     let id = enqueue(f, &[unkeyed("l1")]).await[0];
     let relay = Relay::join(f).await;
-    let report = relay.try_settle(&[]).await;
-    assert_eq!(report, posthaste::SettleReport::default());
+    assert_eq!(relay.try_settle(&[]).await, posthaste::SettleReport::default());
     assert_eq!(show(f, id).await.info.state, State::Ready, "the record is unchanged");
 }
 
 pub async fn settling_touches_no_other_record(f: &dyn StoreFixture) {
-    let messages: Vec<_> = (0..30).map(|n| keyed(&format!("k{}", n % 5), &format!("m{n:02}"))).collect();
-    enqueue_all(f, &messages).await;
+    enqueue_many(f, (0..30).map(|n| keyed(&format!("k{}", n % 5), &format!("m{n:02}")))).await;
     let records = read_all(f).await;
     let relay = Relay::join(f).await;
     let settled: Vec<_> = records.iter().step_by(3).map(|record| (record, Outcome::Processed)).collect();
@@ -281,15 +254,10 @@ pub async fn settling_touches_no_other_record(f: &dyn StoreFixture) {
 
 pub async fn each_record_of_a_batch_has_its_own_outcome(f: &dyn StoreFixture) {
     let cases: Vec<_> = outcomes().into_iter().cycle().take(50).collect();
-    let messages: Vec<_> = (0..cases.len()).map(|n| unkeyed(&format!("m{n}"))).collect();
-    let ids = enqueue_all(f, &messages).await;
-    let records = read_all(f).await;
-    let relay = Relay::join(f).await;
-    let settled: Vec<_> = cases
-        .iter()
-        .zip(&messages)
-        .map(|((_, outcome, _), message)| (find(&records, message.event_type()), outcome.clone()))
-        .collect();
+    let ids = enqueue_many(f, (0..cases.len()).map(|n| unkeyed(&format!("m{n}")))).await;
+    let (records, relay) = (read_all(f).await, Relay::join(f).await);
+    let settlement = |n: usize| (find(&records, &format!("m{n}")), cases[n].1.clone());
+    let settled: Vec<_> = (0..cases.len()).map(settlement).collect();
     assert_eq!(relay.try_settle(&settled).await.applied, cases.len());
     for ((name, _, state), id) in cases.iter().zip(ids) {
         assert_eq!(show(f, id).await.info.state, *state, "{name}");
@@ -297,8 +265,7 @@ pub async fn each_record_of_a_batch_has_its_own_outcome(f: &dyn StoreFixture) {
 }
 
 pub async fn a_batch_of_5000_is_settled(f: &dyn StoreFixture) {
-    let messages: Vec<_> = (0..5_000).map(|n| keyed(&format!("k{}", n % 100), "m")).collect();
-    enqueue_all(f, &messages).await;
+    enqueue_many(f, (0..5_000).map(|n| keyed(&format!("k{}", n % 100), "m"))).await;
     let records = read_all(f).await;
     assert_eq!(records.len(), 5_000);
     let relay = Relay::join(f).await;
@@ -307,10 +274,9 @@ pub async fn a_batch_of_5000_is_settled(f: &dyn StoreFixture) {
         1 => dead(false),
         _ => Outcome::Processed,
     };
-    let settled: Vec<(&Record, Outcome)> =
-        records.iter().enumerate().map(|(n, record)| (record, outcome(n))).collect();
+    let settled: Vec<_> = records.iter().enumerate().map(|(n, record)| (record, outcome(n))).collect();
     let report = relay.try_settle(&settled).await;
     assert_eq!((report.applied, report.stale, report.gone), (5_000, 0, 0));
-    let stats = ok(f.admin().stats(None).await, "stats");
+    let stats = stats(f).await;
     assert_eq!((stats.ready.count, stats.waiting.count, stats.dead.count), (0, 1_250, 1_250));
 }

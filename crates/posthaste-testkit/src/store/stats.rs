@@ -5,11 +5,10 @@ use std::time::Duration;
 use posthaste::{Count, Outcome, Stats};
 
 use super::fixture::StoreFixture;
-use super::support::{LONG, Relay, dead, enqueue, enqueue_all, find, keyed, ok, read_all, retry, unkeyed};
-
-async fn stats(f: &dyn StoreFixture) -> Stats {
-    ok(f.admin().stats(None).await, "stats")
-}
+use super::support::{
+    LONG, Relay, dead, delayed, enqueue, enqueue_and_join, enqueue_and_wait, enqueue_many, find, keyed, ok,
+    read_all, retry, stats, unkeyed, with_outcome,
+};
 
 fn exactly(count: u64) -> Count {
     Count { count, capped: false }
@@ -35,14 +34,13 @@ pub async fn each_state_is_counted(f: &dyn StoreFixture) {
         keyed("a", "ready too"),
         unkeyed("delayed").delay(LONG),
         unkeyed("failing"),
-        keyed("b", "delayed head").delay(LONG),
+        delayed("b", "delayed head"),
         keyed("b", "blocked"),
         keyed("b", "blocked too"),
         unkeyed("dead"),
         unkeyed("processed"),
     ];
-    enqueue(f, &messages).await;
-    let relay = Relay::join(f).await;
+    let relay = enqueue_and_join(f, &messages).await;
     let records = read_all(f).await;
     relay.settle(find(&records, "failing"), retry(LONG)).await;
     relay.settle(find(&records, "dead"), dead(false)).await;
@@ -55,7 +53,7 @@ pub async fn each_state_is_counted(f: &dyn StoreFixture) {
 }
 
 pub async fn what_is_due_counts_as_ready(f: &dyn StoreFixture) {
-    enqueue(f, &[unkeyed("l1").delay(LONG), keyed("a", "a1").delay(LONG), keyed("a", "a2")]).await;
+    enqueue(f, &[unkeyed("l1").delay(LONG), delayed("a", "a1"), keyed("a", "a2")]).await;
     assert_eq!(counts(&stats(f).await), [0, 3, 1, 0]);
     f.advance(LONG).await;
     assert_eq!(counts(&stats(f).await), [2, 1, 1, 0], "a2 still waits until a1 is settled");
@@ -63,8 +61,8 @@ pub async fn what_is_due_counts_as_ready(f: &dyn StoreFixture) {
 
 /// The later messages of a parked key count as blocked.
 pub async fn what_waits_behind_a_parked_key_counts_as_blocked(f: &dyn StoreFixture) {
-    enqueue(f, &[keyed("a", "a1"), keyed("a", "a2"), keyed("a", "a3").delay(LONG), keyed("b", "b1")]).await;
-    let relay = Relay::join(f).await;
+    let messages = [keyed("a", "a1"), keyed("a", "a2"), delayed("a", "a3"), keyed("b", "b1")];
+    let relay = enqueue_and_join(f, &messages).await;
     relay.settle_now(f, "a1", dead(true)).await;
     assert_eq!(counts(&stats(f).await), [1, 2, 2, 1]);
     relay.settle_now(f, "b1", dead(false)).await;
@@ -76,22 +74,14 @@ pub async fn counts_stop_at_the_cap(f: &dyn StoreFixture) {
     let ready = (0..8).map(|n| unkeyed(&format!("ready{n}")));
     let delayed = (0..7).map(|n| unkeyed(&format!("delayed{n}")).delay(LONG));
     let dying = (0..6).map(|n| unkeyed(&format!("dying{n}")));
-    enqueue_all(f, &ready.collect::<Vec<_>>()).await;
-    let backlog = ok(f.admin().stats(Some(5)).await, "stats");
-    assert_eq!(
-        [backlog.waiting, backlog.blocked],
-        [exactly(0); 2],
-        "nothing can block the uncounted messages"
-    );
-    enqueue_all(f, &delayed.chain(dying).collect::<Vec<_>>()).await;
+    enqueue_many(f, ready).await;
+    let Stats { waiting, blocked, .. } = ok(f.admin().stats(Some(5)).await, "stats");
+    assert_eq!([waiting, blocked], [exactly(0); 2], "nothing can block the uncounted messages");
+    enqueue_many(f, delayed.chain(dying)).await;
     let relay = Relay::join(f).await;
     let records = read_all(f).await;
-    let dying: Vec<_> = records
-        .iter()
-        .filter(|record| record.event_type.starts_with("dying"))
-        .map(|record| (record, dead(false)))
-        .collect();
-    relay.try_settle(&dying).await;
+    let dying = records.iter().filter(|record| record.event_type.starts_with("dying"));
+    relay.try_settle(&with_outcome(dying, &dead(false))).await;
     let capped = ok(f.admin().stats(Some(5)).await, "stats");
     let five = Count { count: 5, capped: true };
     assert_eq!([capped.ready, capped.waiting, capped.dead], [five; 3]);
@@ -104,18 +94,13 @@ pub async fn counts_stop_at_the_cap(f: &dyn StoreFixture) {
 #[track_caller]
 fn assert_age(stats: &Stats, age: Duration) {
     let found = stats.oldest_ready_age.unwrap_or_else(|| panic!("a message is ready: {stats:?}"));
-    let slack = Duration::from_mins(1);
-    assert!(
-        found + slack >= age && found <= age + slack,
-        "the oldest has been ready for {age:?}, not {found:?}"
-    );
+    let tolerance = Duration::from_mins(1);
+    assert!(found.abs_diff(age) <= tolerance, "the oldest has been ready for {age:?}, not {found:?}");
 }
 
 pub async fn the_age_is_that_of_the_oldest_ready_message(f: &dyn StoreFixture) {
-    enqueue(f, &[unkeyed("old")]).await;
-    f.advance(LONG).await;
-    enqueue(f, &[unkeyed("young")]).await;
-    f.advance(LONG).await;
+    enqueue_and_wait(f, &[unkeyed("old")]).await;
+    enqueue_and_wait(f, &[unkeyed("young")]).await;
     assert_age(&stats(f).await, LONG * 2);
     let relay = Relay::join(f).await;
     relay.settle_now(f, "old", Outcome::Processed).await;
@@ -126,8 +111,8 @@ pub async fn the_age_is_that_of_the_oldest_ready_message(f: &dyn StoreFixture) {
 
 /// A message that is not due yet does not count towards lag.
 pub async fn what_waits_has_no_age(f: &dyn StoreFixture) {
-    enqueue(f, &[unkeyed("delayed").delay(LONG * 4), keyed("a", "a1"), keyed("a", "a2")]).await;
-    let relay = Relay::join(f).await;
+    let relay =
+        enqueue_and_join(f, &[unkeyed("delayed").delay(LONG * 4), keyed("a", "a1"), keyed("a", "a2")]).await;
     relay.settle_now(f, "a1", dead(true)).await;
     f.advance(LONG * 3).await;
     assert_eq!(stats(f).await.oldest_ready_age, None, "delayed, dead, and blocked");
@@ -138,9 +123,7 @@ pub async fn what_waits_has_no_age(f: &dyn StoreFixture) {
 pub async fn lanes_and_relays_are_shown(f: &dyn StoreFixture) {
     let mut first = Relay::join(f).await;
     let second = Relay::join(f).await;
-    let share = first.renew().await.shares[0];
-    let excess: Vec<_> = first.held().into_iter().skip(share).collect();
-    first.release(&excess).await;
+    let share = first.rebalance().await;
     let stats = stats(f).await;
     assert_eq!(stats.lanes_leased, share, "released lanes have no owner");
     assert_eq!(stats.relays.len(), 2);
@@ -164,7 +147,6 @@ pub async fn lanes_of_an_expired_relay_are_not_leased(f: &dyn StoreFixture) {
 }
 
 pub async fn a_relay_that_left_is_not_shown(f: &dyn StoreFixture) {
-    let relay = Relay::join(f).await;
-    relay.leave().await;
+    Relay::join(f).await.leave().await;
     assert!(stats(f).await.relays.is_empty());
 }

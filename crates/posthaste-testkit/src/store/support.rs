@@ -7,16 +7,17 @@ use std::time::Duration;
 use posthaste::{
     BeginAttempt, Error, ErrorKind, FetchRequest, Fetched, Hold, Key, Lane, LaneLease, LeaseRequest, Leases,
     Message, MessageDetails, MessageId, Outcome, Page, Position, ReadRequest, Record, RecordRef, RelayId,
-    Scan, SettleReport, SettleRequest, Settlement, Store,
+    Scan, SettleReport, SettleRequest, Settlement, Stats, Store,
 };
 
-use super::fixture::StoreFixture;
+use super::fixture::{FixtureTransaction, StoreFixture};
 use crate::helpers::{read_request, record_ref};
 
 /// A duration that does not expire during a slow test.
 pub(super) const LONG: Duration = Duration::from_mins(30);
 /// Much longer than [`LONG`].
 pub(super) const VERY_LONG: Duration = Duration::from_hours(6);
+pub(super) const NOTHING: [&str; 0] = [];
 
 /// An unkeyed message. Its event type is a label that identifies it in tests.
 pub(super) fn unkeyed(label: &str) -> Message {
@@ -31,6 +32,11 @@ pub(super) fn bytes(count: usize) -> String {
 /// A message with a key.
 pub(super) fn keyed(key: &str, label: &str) -> Message {
     unkeyed(label).aggregate("thing", key)
+}
+
+/// A message with a key and a delay of [`LONG`].
+pub(super) fn delayed(key: &str, label: &str) -> Message {
+    keyed(key, label).delay(LONG)
 }
 
 /// The key of [`keyed`].
@@ -57,6 +63,42 @@ pub(super) async fn enqueue_all(f: &dyn StoreFixture, messages: &[Message]) -> V
     ids
 }
 
+/// Like [`enqueue_all`], for generated messages.
+pub(super) async fn enqueue_many(
+    f: &dyn StoreFixture,
+    messages: impl Iterator<Item = Message>,
+) -> Vec<MessageId> {
+    enqueue_all(f, &messages.collect::<Vec<_>>()).await
+}
+
+pub(super) async fn enqueue_and_read(f: &dyn StoreFixture, messages: &[Message]) -> Vec<Record> {
+    enqueue(f, messages).await;
+    read_all(f).await
+}
+
+/// Enqueues messages, and returns the record of the first, which must be readable.
+pub(super) async fn enqueue_and_find(f: &dyn StoreFixture, messages: &[Message]) -> Record {
+    find(&enqueue_and_read(f, messages).await, messages[0].event_type()).clone()
+}
+
+pub(super) async fn enqueue_and_join(f: &dyn StoreFixture, messages: &[Message]) -> Relay {
+    enqueue(f, messages).await;
+    Relay::join(f).await
+}
+
+/// Enqueues messages, and advances the time by [`LONG`].
+pub(super) async fn enqueue_and_wait(f: &dyn StoreFixture, messages: &[Message]) {
+    enqueue(f, messages).await;
+    f.advance(LONG).await;
+}
+
+/// Enqueues a message in a new transaction, which stays open.
+pub(super) async fn begin_with(f: &dyn StoreFixture, message: &Message) -> Box<dyn FixtureTransaction> {
+    let mut transaction = f.begin().await;
+    ok(transaction.enqueue(message).await, "enqueue");
+    transaction
+}
+
 /// Unwraps a result that must be a success.
 #[track_caller]
 pub(super) fn ok<T>(result: Result<T, Error>, what: &str) -> T {
@@ -79,7 +121,12 @@ pub(super) fn everything(f: &dyn StoreFixture) -> ReadRequest {
 
 /// Like [`everything`], for one lane.
 pub(super) fn in_lane(f: &dyn StoreFixture, lane: Lane) -> ReadRequest {
-    ReadRequest { scans: vec![scan(lane)], ..everything(f) }
+    scanning(f, vec![scan(lane)])
+}
+
+/// Like [`everything`], for these scans.
+pub(super) fn scanning(f: &dyn StoreFixture, scans: Vec<Scan>) -> ReadRequest {
+    ReadRequest { scans, ..everything(f) }
 }
 
 /// A scan of a whole lane, including due records.
@@ -87,11 +134,29 @@ pub(super) fn scan(lane: Lane) -> Scan {
     Scan { lane, after: None, until: None, due: posthaste::DueRecords::All }
 }
 
+pub(super) fn all_lanes(f: &dyn StoreFixture) -> BTreeSet<Lane> {
+    (0..f.lanes()).map(Lane).collect()
+}
+
+/// The number of lanes per relay, rounded up.
+pub(super) fn fair_share(f: &dyn StoreFixture, relays: usize) -> usize {
+    usize::from(f.lanes()).div_ceil(relays)
+}
+
+pub(super) async fn read(f: &dyn StoreFixture, request: &ReadRequest) -> Page {
+    read_from(&f.store(), request).await
+}
+
 /// Reads, and checks the invariants of the page.
-pub(super) async fn read(store: &Arc<dyn Store>, request: &ReadRequest) -> Page {
+pub(super) async fn read_from(store: &Arc<dyn Store>, request: &ReadRequest) -> Page {
     let page = ok(store.read(request).await, "read");
     check_page(request, &page);
     page
+}
+
+/// The labels of the records that a read returns, in their order.
+pub(super) async fn read_labels(f: &dyn StoreFixture, request: &ReadRequest) -> Vec<String> {
+    read(f, request).await.records.into_iter().map(|record| record.event_type).collect()
 }
 
 /// Fetches, and checks the invariants of the result.
@@ -104,7 +169,7 @@ pub(super) async fn fetch(f: &dyn StoreFixture, request: &FetchRequest) -> Fetch
 
 /// Reads everything that can be read.
 pub(super) async fn read_all(f: &dyn StoreFixture) -> Vec<Record> {
-    read(&f.store(), &everything(f)).await.records
+    read(f, &everything(f)).await.records
 }
 
 #[track_caller]
@@ -116,11 +181,8 @@ fn check_page(request: &ReadRequest, page: &Page) {
         let scans: Vec<_> = request.scans.iter().filter(|scan| scan.lane == record.lane).collect();
         assert!(!scans.is_empty(), "{} is in {:?}, which was not requested", record.event_type, record.lane);
         assert!(!request.in_hand.contains(&record.position), "{} was excluded", record.event_type);
-        assert!(
-            record.held_back || scans.iter().any(|scan| contains(scan, record.position)),
-            "{} is outside the requested range",
-            record.event_type
-        );
+        let is_in_range = scans.iter().any(|scan| contains(scan, record.position));
+        assert!(record.held_back || is_in_range, "{} is outside the requested range", record.event_type);
         let before = last.insert(record.lane, record.position);
         assert!(
             before < Some(record.position),
@@ -167,6 +229,18 @@ pub(super) async fn show(f: &dyn StoreFixture, id: MessageId) -> MessageDetails 
     ok(f.admin().show(id).await, "show").unwrap_or_else(|| panic!("message {id} must exist"))
 }
 
+pub(super) async fn stats(f: &dyn StoreFixture) -> Stats {
+    ok(f.admin().stats(None).await, "stats")
+}
+
+pub(super) async fn show_all(f: &dyn StoreFixture, ids: Vec<MessageId>) -> Vec<MessageDetails> {
+    let mut all = Vec::new();
+    for id in ids {
+        all.push(show(f, id).await);
+    }
+    all
+}
+
 /// Whether a message exists.
 pub(super) async fn exists(f: &dyn StoreFixture, id: MessageId) -> bool {
     ok(f.admin().show(id).await, "show").is_some()
@@ -176,13 +250,10 @@ pub(super) async fn exists(f: &dyn StoreFixture, id: MessageId) -> bool {
 pub(super) async fn keys_in_one_lane(f: &dyn StoreFixture, count: usize) -> Vec<String> {
     // By the pigeonhole principle, some lane gets `count` of these keys.
     let probes = usize::from(f.lanes()) * (count - 1) + 1;
-    let messages: Vec<_> = (0..probes).map(|n| keyed(&format!("k{n}"), "probe")).collect();
-    enqueue_all(f, &messages).await;
+    enqueue_many(f, (0..probes).map(|n| keyed(&format!("k{n}"), "probe"))).await;
     let records = read_all(f).await;
     let relay = Relay::join(f).await;
-    let settlements: Vec<_> = records.iter().map(|record| (record, Outcome::Processed)).collect();
-    let request = SettleRequest { delete_processed: true, ..relay.request(&settlements) };
-    ok(f.store().settle(&request).await, "settle");
+    relay.settle_deleting(&with_outcome(&records, &Outcome::Processed)).await;
     relay.leave().await;
     let mut by_lane: BTreeMap<Lane, Vec<String>> = BTreeMap::new();
     for record in &records {
@@ -210,9 +281,20 @@ impl Relay {
 
     /// Creates a relay and leases the available lanes.
     pub(super) async fn join(f: &dyn StoreFixture) -> Self {
-        let mut relay = Self::on(f.store());
-        relay.renew().await;
-        relay
+        Self::on(f.store()).renewed().await
+    }
+
+    pub(super) async fn renewed(mut self) -> Self {
+        self.renew().await;
+        self
+    }
+
+    /// Renews the lease, releases the lanes that exceed the share as a real relay does, and returns the share.
+    pub(super) async fn rebalance(&mut self) -> usize {
+        let share = self.renew().await.shares[0];
+        let excess: Vec<_> = self.held().into_iter().skip(share).collect();
+        self.release(&excess).await;
+        share
     }
 
     pub(super) async fn renew(&mut self) -> Leases {
@@ -265,6 +347,12 @@ impl Relay {
         report
     }
 
+    /// Settles with `delete_processed`.
+    pub(super) async fn settle_deleting(&self, outcomes: &[(&Record, Outcome)]) -> SettleReport {
+        let request = SettleRequest { delete_processed: true, ..self.request(outcomes) };
+        ok(self.store.settle(&request).await, "settle")
+    }
+
     /// Settles one record, which must succeed.
     pub(super) async fn settle(&self, record: &Record, outcome: Outcome) {
         let report = self.try_settle(&[(record, outcome.clone())]).await;
@@ -286,6 +374,13 @@ impl Relay {
 pub(super) fn check_sum(report: &SettleReport, settlements: usize) {
     let sum = report.applied + report.stale + report.gone;
     assert_eq!(sum, settlements, "applied, stale and gone must add up to the settlements: {report:?}");
+}
+
+pub(super) fn with_outcome<'a>(
+    records: impl IntoIterator<Item = &'a Record>,
+    outcome: &Outcome,
+) -> Vec<(&'a Record, Outcome)> {
+    records.into_iter().map(|record| (record, outcome.clone())).collect()
 }
 
 pub(super) fn retry(after: Duration) -> Outcome {

@@ -1,26 +1,22 @@
 //! Tests for retention cleanup and the maintenance lease.
 
+use std::sync::Arc;
 use std::time::Duration;
 
-use posthaste::{ErrorKind, MessageId, Outcome, RelayId, UpkeepReport, UpkeepRequest};
+use posthaste::{ErrorKind, MessageId, Outcome, RelayId, Store, UpkeepReport, UpkeepRequest};
 
 use super::fixture::StoreFixture;
 use super::support::{
-    LONG, Relay, VERY_LONG, dead, enqueue, enqueue_all, exists, find, keyed, ok, read_all, refused, retry,
-    unkeyed,
+    LONG, Relay, VERY_LONG, dead, enqueue, enqueue_many, exists, find, keyed, ok, read_all, refused, retry,
+    stats, unkeyed, with_outcome,
 };
+use crate::helpers::maintenance_request;
+use crate::run::run_concurrently;
 
 const DAY: Duration = Duration::from_hours(24);
 
 fn request(relay: RelayId) -> UpkeepRequest {
-    UpkeepRequest {
-        relay,
-        lease: LONG,
-        keep_processed: Some(DAY),
-        keep_keys: Some(DAY),
-        keep_inbox: Some(DAY),
-        limit: 1_000,
-    }
+    maintenance_request(relay, LONG, Some(DAY), 1_000)
 }
 
 async fn maintain(f: &dyn StoreFixture, request: &UpkeepRequest) -> UpkeepReport {
@@ -29,16 +25,11 @@ async fn maintain(f: &dyn StoreFixture, request: &UpkeepRequest) -> UpkeepReport
 
 /// Enqueues messages and settles them all as processed.
 async fn processed(f: &dyn StoreFixture, count: usize) -> Vec<MessageId> {
-    let messages: Vec<_> = (0..count).map(|n| keyed(&format!("k{n}"), "done")).collect();
-    let ids = enqueue_all(f, &messages).await;
+    let ids = enqueue_many(f, (0..count).map(|n| keyed(&format!("k{n}"), "done"))).await;
     let relay = Relay::join(f).await;
     let records = read_all(f).await;
-    let settled: Vec<_> = records
-        .iter()
-        .filter(|record| record.event_type == "done")
-        .map(|record| (record, Outcome::Processed))
-        .collect();
-    assert_eq!(relay.try_settle(&settled).await.applied, count);
+    let done = records.iter().filter(|record| record.event_type == "done");
+    assert_eq!(relay.try_settle(&with_outcome(done, &Outcome::Processed)).await.applied, count);
     relay.leave().await;
     ids
 }
@@ -100,23 +91,11 @@ pub async fn what_is_not_processed_is_never_purged_by_upkeep(f: &dyn StoreFixtur
 pub async fn processed_records_can_be_kept_for_ever(f: &dyn StoreFixture) {
     let ids = processed(f, 3).await;
     f.advance(DAY * 1_000).await;
-    let keep = UpkeepRequest {
-        keep_processed: None,
-        keep_keys: None,
-        keep_inbox: None,
-        ..request(RelayId::random())
-    };
-    let report = maintain(f, &keep).await;
-    assert_eq!(report, UpkeepReport { ours: true, ..UpkeepReport::default() });
+    let keep = maintenance_request(RelayId::random(), LONG, None, 1_000);
+    assert_eq!(maintain(f, &keep).await, UpkeepReport { ours: true, ..UpkeepReport::default() });
     assert_eq!(count_of(f, &ids).await, 3);
-    let max = Some(Duration::MAX);
-    let longer =
-        UpkeepRequest { keep_processed: max, keep_keys: max, keep_inbox: max, limit: usize::MAX, ..keep };
-    assert_eq!(
-        maintain(f, &longer).await.purged,
-        0,
-        "the longest retention and the largest limit are accepted"
-    );
+    let max = maintenance_request(keep.relay, LONG, Some(Duration::MAX), usize::MAX);
+    assert_eq!(maintain(f, &max).await.purged, 0, "the longest retention and the largest limit are accepted");
 }
 
 /// Cleanup respects its limit, and reports whether more rows remain.
@@ -124,20 +103,17 @@ pub async fn a_purge_is_bounded_and_says_that_there_is_more(f: &dyn StoreFixture
     let ids = processed(f, 25).await;
     f.advance(DAY + LONG).await;
     let request = UpkeepRequest { limit: 10, ..request(RelayId::random()) };
-    let mut purged = Vec::new();
-    for _ in 0..3 {
+    for expected in [(10, true), (10, true), (5, false)] {
         let report = maintain(f, &request).await;
-        purged.push((report.purged, report.more));
+        assert_eq!((report.purged, report.more), expected);
     }
-    assert_eq!(purged, [(10, true), (10, true), (5, false)]);
     assert_eq!(count_of(f, &ids).await, 0);
     assert!(!maintain(f, &request).await.more);
 }
 
 /// A purge scans a bounded number of records, so retained ones must not use up that limit.
 pub async fn many_records_that_stay_hide_none_that_may_go(f: &dyn StoreFixture) {
-    let waiting: Vec<_> = (0..2_500).map(|_| unkeyed("waiting").delay(DAY * 1_000)).collect();
-    enqueue_all(f, &waiting).await;
+    enqueue_many(f, (0..2_500).map(|_| unkeyed("waiting").delay(DAY * 1_000))).await;
     processed(f, 3).await;
     f.advance(DAY + LONG).await;
     let request = UpkeepRequest { limit: 10, ..request(RelayId::random()) };
@@ -185,15 +161,9 @@ pub async fn the_upkeep_is_free_at_once_when_its_relay_leaves(f: &dyn StoreFixtu
 /// Exactly one of two concurrent relays gets the maintenance lease.
 pub async fn the_upkeep_of_two_relays_at_once_is_one_relays(f: &dyn StoreFixture) {
     for _ in 0..5 {
-        let tasks: Vec<_> = [f.store(), f.second().await]
-            .into_iter()
-            .map(|store| tokio::spawn(async move { store.upkeep(&request(RelayId::random())).await }))
-            .collect();
-        let mut owners = 0;
-        for task in tasks {
-            let report = task.await.unwrap_or_else(|error| panic!("the task failed: {error}"));
-            owners += usize::from(ok(report, "upkeep").ours);
-        }
+        let task = async |store: Arc<dyn Store>| store.upkeep(&request(RelayId::random())).await;
+        let reports = run_concurrently([f.store(), f.second().await].map(task)).await;
+        let owners: usize = reports.into_iter().map(|report| usize::from(ok(report, "upkeep").ours)).sum();
         assert_eq!(owners, 1, "exactly one relay runs maintenance");
         f.advance(LONG * 2).await;
     }
@@ -204,7 +174,7 @@ pub async fn the_upkeep_holds_no_lane(f: &dyn StoreFixture) {
     assert!(maintain(f, &request(RelayId::random())).await.ours);
     let relay = Relay::join(f).await;
     assert_eq!(relay.held().len(), usize::from(f.lanes()), "all lanes are free");
-    let stats = ok(f.admin().stats(None).await, "stats");
+    let stats = stats(f).await;
     assert_eq!((stats.lanes_total, stats.lanes_leased), (usize::from(f.lanes()), usize::from(f.lanes())));
 }
 
@@ -224,16 +194,13 @@ pub async fn old_idempotency_keys_are_purged(f: &dyn StoreFixture) {
 }
 
 pub async fn the_purge_of_keys_is_bounded(f: &dyn StoreFixture) {
-    let messages: Vec<_> = (0..25).map(|n| unkeyed("l").idempotency_key(format!("key {n}"))).collect();
-    enqueue_all(f, &messages).await;
+    enqueue_many(f, (0..25).map(|n| unkeyed("l").idempotency_key(format!("key {n}")))).await;
     f.advance(DAY + LONG).await;
     let request = UpkeepRequest { limit: 10, ..request(RelayId::random()) };
-    let mut purged = Vec::new();
-    for _ in 0..3 {
+    for expected in [(10, true), (10, true), (5, false)] {
         let report = maintain(f, &request).await;
-        purged.push((report.keys_purged, report.more));
+        assert_eq!((report.keys_purged, report.more), expected);
     }
-    assert_eq!(purged, [(10, true), (10, true), (5, false)]);
 }
 
 pub async fn idempotency_keys_can_be_kept_for_ever(f: &dyn StoreFixture) {
@@ -251,12 +218,9 @@ pub async fn relays_that_died_long_ago_are_forgotten_and_their_lanes_free(f: &dy
     let dead = Relay::join(f).await;
     f.advance(DAY * 30).await;
     assert!(maintain(f, &request(RelayId::random())).await.ours);
-    let stats = ok(f.admin().stats(None).await, "stats");
-    let dead_id = dead.id.to_string();
-    assert!(
-        stats.relays.iter().all(|relay| relay.id != dead_id),
-        "the expired relay is deregistered: {stats:?}"
-    );
+    let stats = stats(f).await;
+    let id = dead.id.to_string();
+    assert!(stats.relays.iter().all(|relay| relay.id != id), "the expired relay is deregistered: {stats:?}");
     let next = Relay::join(f).await;
     assert_eq!(next.held().len(), usize::from(f.lanes()));
     for lease in next.lanes.values() {
@@ -270,7 +234,7 @@ pub async fn a_relay_that_died_just_now_is_still_shown(f: &dyn StoreFixture) {
     let relay = Relay::join(f).await;
     f.advance(LONG * 2).await;
     assert!(maintain(f, &request(RelayId::random())).await.ours);
-    let stats = ok(f.admin().stats(None).await, "stats");
+    let stats = stats(f).await;
     let id = relay.id.to_string();
     let shown = stats.relays.iter().find(|relay| relay.id == id);
     assert_eq!(shown.map(|relay| relay.lease_left), Some(None), "an operator can see that the lease expired");
@@ -278,12 +242,9 @@ pub async fn a_relay_that_died_just_now_is_still_shown(f: &dyn StoreFixture) {
 
 /// Maintenance does not deregister a relay whose lease is valid.
 pub async fn live_relays_are_not_forgotten(f: &dyn StoreFixture) {
-    let mut relay = Relay::on(f.store());
-    relay.duration = DAY * 60;
-    relay.renew().await;
+    Relay { duration: DAY * 60, ..Relay::on(f.store()) }.renew().await;
     f.advance(DAY * 30).await;
     assert!(maintain(f, &request(RelayId::random())).await.ours);
-    let other = Relay::join(f).await;
-    assert!(other.held().is_empty(), "its lease is still valid");
+    assert!(Relay::join(f).await.held().is_empty(), "its lease is still valid");
     f.advance(VERY_LONG).await;
 }
