@@ -202,9 +202,7 @@ mod tests {
         checker.published(messages[1].id());
         checker.published(messages[2].id());
         let found = checker.check();
-        assert_eq!(
-            (found.leaked.as_slice(), found.unknown.as_slice()),
-            (&[messages[1].id()][..], &[messages[2].id()][..])
-        );
+        assert_eq!(found.leaked, [messages[1].id()]);
+        assert_eq!(found.unknown, [messages[2].id()]);
     }
 }

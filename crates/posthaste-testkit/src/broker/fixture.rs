@@ -67,10 +67,8 @@ impl<B: Broker> BrokerFixture<B> {
             assert_fails(&*publisher, record.clone(), FailureClass::Unavailable, "").await;
             self.proxy.set(Fault::Delay(Duration::from_millis(2)));
             assert_recovers(&*publisher, record.clone()).await;
-            assert!(
-                self.arrived().await.iter().any(|arrival| arrival.payload == record.payload),
-                "{fault:?}"
-            );
+            let arrived = self.arrived().await;
+            assert!(arrived.iter().any(|arrival| arrival.payload == record.payload), "{fault:?}");
         }
     }
 }

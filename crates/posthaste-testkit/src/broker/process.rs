@@ -3,8 +3,8 @@
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 
+use crate::shared::Shared;
 use crate::wait::eventually;
 
 /// A server with a temporary working directory. Dropping it kills the server and deletes the directory.
@@ -13,7 +13,7 @@ pub struct ServerProcess {
     command: Vec<String>,
     ready_message: &'static str,
     directory: PathBuf,
-    child: Mutex<Option<Child>>,
+    child: Shared<Option<Child>>,
 }
 
 impl ServerProcess {
@@ -25,7 +25,7 @@ impl ServerProcess {
         let directory = std::env::temp_dir().join(format!("posthaste-{}", uuid::Uuid::new_v4()));
         fs::create_dir(&directory).expect("a temporary directory");
         let command = command.split_whitespace().map(str::to_owned).collect();
-        Self { command, ready_message, directory, child: Mutex::default() }
+        Self { command, ready_message, directory, child: Shared::default() }
     }
 
     /// The working directory, which survives restarts.
@@ -48,9 +48,10 @@ impl ServerProcess {
             .stdout(output.try_clone().expect("a file descriptor"))
             .stderr(output)
             .spawn();
-        *self.child() = Some(child.unwrap_or_else(|error| panic!("cannot run {program}: {error}")));
+        *self.child.lock() = Some(child.unwrap_or_else(|error| panic!("cannot run {program}: {error}")));
         eventually(|| async {
-            let is_running = self.child().as_mut().is_some_and(|child| matches!(child.try_wait(), Ok(None)));
+            let is_running =
+                self.child.lock().as_mut().is_some_and(|child| matches!(child.try_wait(), Ok(None)));
             let text = fs::read_to_string(&log).unwrap_or_default();
             assert!(is_running, "{program} exited:\n{text}");
             if text.contains(self.ready_message) { Ok(()) } else { Err(text) }
@@ -60,7 +61,7 @@ impl ServerProcess {
 
     /// Kills the server with `SIGKILL`.
     pub fn kill(&self) {
-        if let Some(mut child) = self.child().take() {
+        if let Some(mut child) = self.child.lock().take() {
             // An error means that it has exited already.
             let _ = child.kill().and_then(|()| child.wait());
         }
@@ -87,13 +88,9 @@ impl ServerProcess {
 
     /// Returns the process id.
     fn signal(&self, name: &str) -> String {
-        let id = self.child().as_ref().expect("a running server").id().to_string();
+        let id = self.child.lock().as_ref().expect("a running server").id().to_string();
         assert!(Command::new("kill").args(["-s", name, &id]).status().is_ok_and(|status| status.success()));
         id
-    }
-
-    fn child(&self) -> MutexGuard<'_, Option<Child>> {
-        self.child.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

@@ -67,7 +67,8 @@ impl Gate {
     /// Waits until the gate admits the caller.
     pub async fn pass(&self) {
         let mut changes = self.0.subscribe();
-        let _waiting = Waiting::new(self);
+        self.0.send_modify(|state| state.waiting += 1);
+        let _waiting = Waiting(self);
         loop {
             let _ = changes.wait_for(|state| state.open || state.tickets > 0).await;
             if self.take_ticket() {
@@ -91,13 +92,6 @@ impl Gate {
 /// Counts a waiter until it is dropped, including by cancellation.
 struct Waiting<'a>(&'a Gate);
 
-impl<'a> Waiting<'a> {
-    fn new(gate: &'a Gate) -> Self {
-        gate.0.send_modify(|state| state.waiting += 1);
-        Self(gate)
-    }
-}
-
 impl Drop for Waiting<'_> {
     fn drop(&mut self) {
         self.0.0.send_modify(|state| state.waiting -= 1);
@@ -108,15 +102,14 @@ impl Drop for Waiting<'_> {
 mod tests {
     use super::*;
 
+    fn spawn_waiter(gate: Gate) -> tokio::task::JoinHandle<()> {
+        tokio::spawn(async move { gate.pass().await })
+    }
+
     #[tokio::test]
     async fn closed_gate_admits_the_given_number_of_waiters() {
         let gate = Gate::closed();
-        let tasks: Vec<_> = (0..5)
-            .map(|_| {
-                let gate = gate.clone();
-                tokio::spawn(async move { gate.pass().await })
-            })
-            .collect();
+        let tasks: Vec<_> = (0..5).map(|_| spawn_waiter(gate.clone())).collect();
         gate.until_waiting(5).await;
         gate.let_through(2);
         while gate.waiting() > 3 {
@@ -133,10 +126,7 @@ mod tests {
     #[tokio::test]
     async fn cancelled_waiter_is_no_longer_counted() {
         let gate = Gate::closed();
-        let task = tokio::spawn({
-            let gate = gate.clone();
-            async move { gate.pass().await }
-        });
+        let task = spawn_waiter(gate.clone());
         gate.until_waiting(1).await;
         task.abort();
         assert!(task.await.unwrap_err().is_cancelled());

@@ -1,6 +1,5 @@
 //! A log of publish calls and their results.
 
-use std::future::Future;
 use std::sync::Arc;
 
 use posthaste::{FailureClass, Key, Lane, MessageId, Position, PublishError, Record};
@@ -30,6 +29,12 @@ pub struct Call {
     pub began: Instant,
     /// The result and end time, or `None` while the call is in flight.
     pub end: Option<(End, Instant)>,
+}
+
+impl Call {
+    fn is_published(&self) -> bool {
+        matches!(self.end, Some((End::Published, _)))
+    }
 }
 
 /// How a call ended.
@@ -64,17 +69,10 @@ impl PublishLog {
 
     /// The ids of the published records, in completion order.
     pub fn published(&self) -> Vec<MessageId> {
-        let mut published: Vec<_> = self
-            .0
-            .borrow()
-            .iter()
-            .filter_map(|call| match call.end {
-                Some((End::Published, at)) => Some((at, call.id)),
-                _ => None,
-            })
-            .collect();
-        published.sort_by_key(|(at, _)| *at);
-        published.into_iter().map(|(_, id)| id).collect()
+        let mut calls = self.calls();
+        calls.retain(Call::is_published);
+        calls.sort_by_key(|call| call.end.map(|(_, at)| at));
+        calls.iter().map(|call| call.id).collect()
     }
 
     /// The number of calls in flight.
@@ -100,8 +98,7 @@ impl PublishLog {
 
     /// Waits until `count` calls have succeeded.
     pub async fn until_published(&self, count: usize) {
-        let is_published = |call: &&Call| matches!(call.end, Some((End::Published, _)));
-        self.until(|calls| calls.iter().filter(is_published).count() >= count).await;
+        self.until(|calls| calls.iter().filter(|call| call.is_published()).count() >= count).await;
     }
 
     /// Records the start of a call.
@@ -127,9 +124,7 @@ impl PublishLog {
     fn end(&self, number: usize, end: End) {
         let at = Instant::now();
         self.0.send_modify(|calls| {
-            if let Some(call) = calls.get_mut(number - 1) {
-                call.end.get_or_insert((end, at));
-            }
+            calls[number - 1].end.get_or_insert((end, at));
         });
     }
 }

@@ -1,13 +1,14 @@
 //! A publisher that follows a script.
 
 use std::collections::{BTreeMap, VecDeque};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use async_trait::async_trait;
 use posthaste::{FailureClass, MessageId, PublishError, Publisher, Record};
 
 use super::gate::Gate;
 use super::log::PublishLog;
+use crate::shared::Shared;
 
 /// A publisher that follows a script and logs every call. By default every publish succeeds. Clones share the script
 /// and the log.
@@ -24,7 +25,7 @@ use super::log::PublishLog;
 /// ```
 #[derive(Debug, Clone, Default)]
 pub struct ScriptedPublisher {
-    script: Arc<Mutex<Script>>,
+    script: Shared<Script>,
     log: PublishLog,
 }
 
@@ -61,31 +62,27 @@ struct Script {
 impl ScriptedPublisher {
     /// Queues one step for each publish of this record. The other rules apply once the steps are used up.
     pub fn on(&self, id: MessageId, steps: impl IntoIterator<Item = Step>) {
-        self.script().by_id.entry(id).or_default().extend(steps);
+        self.script.lock().by_id.entry(id).or_default().extend(steps);
     }
 
     /// Sets the step for this record after those of [`on`](Self::on) are used up.
     pub fn always(&self, id: MessageId, step: Step) {
-        self.script().always.insert(id, step);
+        self.script.lock().always.insert(id, step);
     }
 
     /// Sets the step for the nth call, counting from 1. Rules for a specific record take precedence.
     pub fn on_call(&self, number: usize, step: Step) {
-        self.script().by_call.insert(number, step);
+        self.script.lock().by_call.insert(number, step);
     }
 
     /// Sets the default step.
     pub fn otherwise(&self, step: Step) {
-        self.script().otherwise = Some(step);
+        self.script.lock().otherwise = Some(step);
     }
 
     /// The call log.
     pub fn log(&self) -> &PublishLog {
         &self.log
-    }
-
-    fn script(&self) -> MutexGuard<'_, Script> {
-        self.script.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -119,7 +116,7 @@ async fn perform(mut step: Step) -> Result<(), PublishError> {
 impl Publisher for ScriptedPublisher {
     async fn publish(&self, record: Arc<Record>) -> Result<(), PublishError> {
         let call = self.log.begin(&record);
-        let step = self.script().next(record.id, call.number);
+        let step = self.script.lock().next(record.id, call.number);
         call.follow(perform(step)).await
     }
 }

@@ -31,20 +31,16 @@ pub async fn ends_in_time<F: NetworkFixture>(fault: Fault) {
             let result = operation.run(&fixture, relay).await;
             let elapsed = started.elapsed();
             worst = if elapsed > worst.0 { (elapsed, operation) } else { worst };
-            let error = result.expect_err(&format!("{operation:?} on {connection}, under {fault:?}"));
-            let kind = error.kind();
-            assert_eq!(
-                kind,
-                ErrorKind::Unavailable,
-                "{operation:?} on {connection}, under {fault:?}: {error:?}"
-            );
+            let case = format!("{operation:?} on {connection}, under {fault:?}");
+            let error = result.expect_err(&case);
+            assert_eq!(error.kind(), ErrorKind::Unavailable, "{case}: {error:?}");
         }
         fixture.proxy().heal();
         run_until_ok(&fixture, relay, operation).await;
     }
+    let (elapsed, operation) = worst;
     eprintln!(
-        "{fault:?}: the slowest operation was {:?} at {:?}, with a timeout of {SHORT:?}",
-        worst.1, worst.0
+        "{fault:?}: the slowest operation was {operation:?} at {elapsed:?}, with a timeout of {SHORT:?}"
     );
     assert_no_leaked_sessions(&fixture).await;
 }
@@ -98,13 +94,11 @@ async fn assert_notified(fixture: &impl NetworkFixture) {
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
     };
-    let notified = async {
-        tokio::select! {
-            () = store.rung() => {}
-            () = produce => {}
-        }
-    };
-    assert!(tokio::time::timeout(Duration::from_mins(1), notified).await.is_ok(), "no notification arrived");
+    tokio::select! {
+        biased;
+        () = store.rung() => {}
+        _ = tokio::time::timeout(Duration::from_mins(1), produce) => panic!("no notification arrived"),
+    }
 }
 
 async fn run_until_ok(fixture: &impl NetworkFixture, relay: RelayId, operation: Operation) {

@@ -1,7 +1,7 @@
 //! An in-memory destination.
 
 use std::collections::BTreeSet;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
@@ -9,6 +9,7 @@ use posthaste::{MessageId, PublishError, Publisher, Record};
 use tokio::sync::watch;
 
 use super::fixture::{Arrival, Capabilities, Outage, PublisherFixture};
+use crate::shared::Shared;
 
 /// An in-memory destination that stores published records, and can simulate outages and rejections. Clones share state.
 ///
@@ -24,7 +25,7 @@ use super::fixture::{Arrival, Capabilities, Outage, PublisherFixture};
 /// ```
 #[derive(Debug, Clone)]
 pub struct MemoryDestination {
-    state: Arc<Mutex<State>>,
+    state: Shared<State>,
     outage: Arc<watch::Sender<Option<Outage>>>,
     time_limit: Duration,
 }
@@ -38,7 +39,7 @@ struct State {
 impl Default for MemoryDestination {
     /// Creates a destination with a publish timeout of 100 ms.
     fn default() -> Self {
-        let (state, outage) = (Arc::default(), Arc::new(watch::Sender::new(None)));
+        let (state, outage) = (Shared::default(), Arc::new(watch::Sender::new(None)));
         Self { state, outage, time_limit: Duration::from_millis(100) }
     }
 }
@@ -46,7 +47,7 @@ impl Default for MemoryDestination {
 impl MemoryDestination {
     /// The published records, in arrival order.
     pub fn records(&self) -> Vec<Arc<Record>> {
-        self.state().records.clone()
+        self.state.lock().records.clone()
     }
 
     /// Begins an outage, or ends one with `None`.
@@ -56,11 +57,7 @@ impl MemoryDestination {
 
     /// Makes every later publish of this record fail.
     pub fn refuse(&self, id: MessageId) {
-        self.state().refused.insert(id);
-    }
-
-    fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock().refused.insert(id);
     }
 
     /// Waits for a silent outage to end, up to the timeout.
@@ -81,7 +78,7 @@ impl Publisher for MemoryDestination {
         // Yield, so that concurrent publishes interleave as they do on a network.
         tokio::task::yield_now().await;
         self.respond().await?;
-        let mut state = self.state();
+        let mut state = self.state.lock();
         if state.refused.contains(&record.id) {
             return Err(PublishError::rejected("destination refuses this record"));
         }

@@ -187,18 +187,10 @@ impl Profile {
     }
 
     fn random(weather: Weather, rng: &mut Rng) -> Self {
+        use Watermark::{Absent, Exact, Lagging, Lost, Scanned};
         let fetch = pick(rng, &[Fetch::Default, Fetch::WithoutHorizon, Fetch::WithHorizon]);
         Self {
-            watermark: pick(
-                rng,
-                &[
-                    Watermark::Exact,
-                    Watermark::Scanned,
-                    Watermark::Lagging,
-                    Watermark::Absent,
-                    Watermark::Lost,
-                ],
-            ),
+            watermark: pick(rng, &[Exact, Scanned, Lagging, Absent, Lost]),
             fetch,
             short_pages: rng.bool(),
             due_scan: (fetch != Fetch::Default && rng.bool()).then_some(8),

@@ -19,6 +19,7 @@ use tokio::time::Instant;
 use super::config::{Config, Fetch, Profile, Watermark};
 use super::oracle::Oracle;
 use super::sequence::Sequence;
+use crate::helpers::settle_one;
 use crate::shared::Shared;
 use crate::{FixtureTransaction, VirtualClock};
 
@@ -29,7 +30,7 @@ type DueOrder = (Option<SystemTime>, Position);
 
 #[derive(Clone)]
 pub(super) struct Database {
-    store: MemoryStore,
+    pub(super) store: MemoryStore,
     profile: Profile,
     keeps_processed: bool,
     clock: VirtualClock,
@@ -124,25 +125,14 @@ impl Database {
             scanned: 0,
         });
         let store = MemoryStore::new(config.lanes).with_clock(clock);
-        Self {
-            store,
-            profile: config.profile,
-            keeps_processed: config.repairs,
-            clock,
-            start: Instant::now(),
-            oracle,
-            state,
-        }
+        let (profile, keeps_processed) = (config.profile, config.repairs);
+        Self { store, profile, keeps_processed, clock, start: Instant::now(), oracle, state }
     }
 
     fn note_owner(&self, relay: RelayId, leases: &Leases) {
         for lease in &leases.lanes {
             self.state.lock().lanes[usize::from(lease.lane.0)].owner = Some((relay, lease.token));
         }
-    }
-
-    pub(super) fn admin(&self) -> MemoryStore {
-        self.store.clone()
     }
 
     pub(super) fn begin(&self) -> Box<dyn FixtureTransaction> {
@@ -187,9 +177,8 @@ impl Database {
     async fn delete(&self, position: Position) -> bool {
         let Some(Row { id, lane, .. }) = self.state.lock().rows.get(&position).copied() else { return true };
         let Some((relay, token)) = self.state.lock().lanes[usize::from(lane.0)].owner else { return false };
-        let settlement =
-            Settlement { record: RecordRef { id, position, lane, token }, outcome: Outcome::Processed };
-        let request = SettleRequest { relay, delete_processed: true, settlements: vec![settlement] };
+        let settle = settle_one(relay, RecordRef { id, position, lane, token }, Outcome::Processed);
+        let request = SettleRequest { delete_processed: true, ..settle };
         let deleted = self.store.settle(&request).await.is_ok_and(|report| report.applied == 1);
         if deleted {
             self.state.lock().remove(position);

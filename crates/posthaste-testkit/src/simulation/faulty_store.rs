@@ -64,9 +64,7 @@ impl FaultyStore {
     }
 
     fn track(&self, page: &mut Page) {
-        if !page.records.is_empty() {
-            self.oracle.lock().count_page();
-        }
+        self.oracle.lock().pages += usize::from(!page.records.is_empty());
         if !self.config.real_time {
             page.records.iter_mut().for_each(|record| MemoryMeter::track(&self.meter, record));
         }
@@ -150,13 +148,8 @@ fn describe(request: &ReadRequest, page: &Page) -> String {
             DueRecords::All => "+due".to_owned(),
         };
         let stop = if reached.end { "end".to_owned() } else { show(reached.position) };
-        format!(
-            "L{}r{}({},{}]{due}>{stop}",
-            scan.lane.0,
-            reached.revision,
-            show(scan.after),
-            show(scan.until)
-        )
+        let (lane, after, until) = (scan.lane.0, show(scan.after), show(scan.until));
+        format!("L{lane}r{}({after},{until}]{due}>{stop}", reached.revision)
     });
     let (filter, keys) = match &request.keys {
         Keys::Only(keys) => ("only", keys),

@@ -67,7 +67,7 @@ pub fn simulate_scenario(scenario: Scenario, seed: u64) -> Result<(), String> {
 pub fn check_replay(weather: Weather, seed: u64) -> Result<(), String> {
     let run = || on_virtual_time(Config::random(weather, seed), random_run::run);
     let (first, second) = (run()?, run()?);
-    first.oracle().history().compare(second.oracle().history())
+    first.oracle().history.compare(&second.oracle().history)
 }
 
 /// Runs a scenario on a real database, in real time. It checks order and counts, but not durations.

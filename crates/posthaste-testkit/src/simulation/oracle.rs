@@ -102,15 +102,16 @@ pub(super) struct Oracle {
     /// The pending and parked messages.
     queues: BTreeMap<Stream, BTreeSet<usize>>,
     in_flight: Vec<Publish>,
-    health: Vec<Health>,
+    pub(super) health: Vec<Health>,
     /// The destinations that acknowledged a message since the last progress check.
     active: BTreeSet<usize>,
-    delivered: usize,
-    refusals: usize,
-    pages: usize,
+    pub(super) delivered: usize,
+    pub(super) refusals: usize,
+    /// The number of reads that returned records.
+    pub(super) pages: usize,
     duplicates: usize,
     disruptions: u32,
-    history: History,
+    pub(super) history: History,
     violation: Option<String>,
 }
 
@@ -136,10 +137,6 @@ impl Oracle {
 
     pub(super) fn log(&mut self, text: String) {
         self.history.push(None, text);
-    }
-
-    pub(super) fn history(&self) -> &History {
-        &self.history
     }
 
     /// Records a violation that involves `messages`. Only the first is reported.
@@ -242,10 +239,6 @@ impl Oracle {
     pub(super) fn set_health(&mut self, destination: usize, health: Health) {
         self.health[destination] = health;
         self.log(format!("destination {} is {health:?}", DESTINATIONS[destination]));
-    }
-
-    pub(super) fn health(&self, destination: usize) -> Health {
-        self.health[destination]
     }
 
     /// The target of a message, if destinations have any. A key's messages have different ones.
@@ -406,12 +399,9 @@ impl Oracle {
             State::Removed | State::Cancelled(_) => other.rank.is_none(),
             _ => false,
         };
+        let mut overlapping = self.entries.iter().take(entry.overlaps_until);
         self.health.iter().any(|health| *health != Health::Up)
-            && self
-                .entries
-                .iter()
-                .take(entry.overlaps_until)
-                .any(|other| other.stream == entry.stream && self.is_impaired(other) && may_precede(other))
+            && overlapping.any(|it| it.stream == entry.stream && self.is_impaired(it) && may_precede(it))
     }
 
     /// Whether nothing is deliverable, now or after a short delay.
@@ -423,34 +413,14 @@ impl Oracle {
         !self.in_flight.is_empty()
     }
 
-    pub(super) fn refusals(&self) -> usize {
-        self.refusals
-    }
-
-    pub(super) fn count_page(&mut self) {
-        self.pages += 1;
-    }
-
-    /// The number of reads that returned records.
-    pub(super) fn pages(&self) -> usize {
-        self.pages
-    }
-
-    pub(super) fn delivered(&self) -> usize {
-        self.delivered
-    }
-
     /// The number of messages delivered before this one, once it is delivered.
     pub(super) fn rank(&self, number: usize) -> Option<usize> {
         self.entry(number).rank
     }
 
     pub(super) fn dead(&self) -> Vec<MessageId> {
-        self.entries
-            .iter()
-            .filter(|entry| matches!(entry.state, State::Dead | State::Cancelled(_)))
-            .map(|entry| entry.id)
-            .collect()
+        let is_dead = |entry: &&Entry| matches!(entry.state, State::Dead | State::Cancelled(_));
+        self.entries.iter().filter(is_dead).map(|entry| entry.id).collect()
     }
 
     pub(super) fn pending(&self) -> usize {

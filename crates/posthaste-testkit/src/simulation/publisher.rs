@@ -44,7 +44,7 @@ impl Drop for Guard<'_> {
 
 impl FaultyPublisher {
     fn health(&self) -> Health {
-        self.oracle.lock().health(self.destination)
+        self.oracle.lock().health[self.destination]
     }
 }
 

@@ -123,15 +123,8 @@ fn join(world: &World, destination: usize, rng: &mut Rng) -> RunningRelay {
 }
 
 fn random_health(world: &World, rng: &mut Rng) -> Health {
-    let all = [
-        Health::Up,
-        Health::Paused,
-        Health::Slow,
-        Health::Down,
-        Health::Full,
-        Health::PartlyDown,
-        Health::PartlyDown,
-    ];
+    use Health::{Down, Full, PartlyDown, Paused, Slow, Up};
+    let all = [Up, Paused, Slow, Down, Full, PartlyDown, PartlyDown];
     pick(rng, if world.config.weather == Weather::Calm { &all[..3] } else { &all })
 }
 

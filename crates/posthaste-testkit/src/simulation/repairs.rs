@@ -58,7 +58,7 @@ pub(super) async fn at_random(world: &World) {
 }
 
 fn expect_delivered(world: &World, expected: usize) -> Result<(), String> {
-    let delivered = world.oracle().delivered();
+    let delivered = world.oracle().delivered;
     if delivered == expected { Ok(()) } else { Err(format!("{delivered} deliveries instead of {expected}")) }
 }
 
@@ -88,7 +88,7 @@ pub(super) async fn cancel_buffered(world: &World) -> Result<(), String> {
         repair(world, Action::Cancel, ONE_BATCH, |_| true).await;
         sleep(wait).await;
         world.set_health(0, Health::Up).await;
-        let before = world.oracle().delivered();
+        let before = world.oracle().delivered;
         world.enqueue([Spec::keyed(0)]).await;
         world.quiesce().await;
         expect_delivered(world, before + 1)?;

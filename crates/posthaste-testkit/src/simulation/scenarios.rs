@@ -110,15 +110,12 @@ async fn delayed_backlog(world: &World) -> Result<(), String> {
             world.drain().await.map(|()| start.elapsed())
         };
         let undelayed = drain(Duration::ZERO).await?;
-        let pages = world.oracle().pages();
+        let pages = world.oracle().pages;
         let delayed = drain(DELAY).await?;
         if reads_runs {
             check_time(world, &format!("time to drain {keys} delayed keys"), delayed, undelayed * 4)?;
-            check_limit(
-                &format!("pages read for {keys} delayed keys"),
-                &(world.oracle().pages() - pages),
-                &(count / 2),
-            )?;
+            let pages = world.oracle().pages - pages;
+            check_limit(&format!("pages read for {keys} delayed keys"), &pages, &(count / 2))?;
         }
     }
     check_scan_cost(world, 10)
@@ -162,7 +159,7 @@ async fn retry_before_backlog(world: &World) -> Result<(), String> {
     world.set_health(0, Health::Full).await;
     let retry = world.enqueue([Spec::keyed(OTHER_KEY)]).await[0];
     let relay = world.start();
-    world.until(|oracle| oracle.refusals() > 0).await;
+    world.until(|oracle| oracle.refusals > 0).await;
     world.stop(relay).await?;
     world.set_health(0, Health::Up).await;
     world.enqueue((0..window * 10).map(Spec::keyed)).await;
@@ -230,9 +227,9 @@ async fn vanishing_rows(world: &World) -> Result<(), String> {
 async fn new_key(world: &World) -> Result<(), String> {
     let (relay, window) = (world.start(), world.config.window_rows);
     for keys in [1, world.config.in_flight, world.config.in_flight + 1] {
-        let warm = world.oracle().delivered() + window / 2;
+        let warm = world.oracle().delivered + window / 2;
         world.enqueue((0..window * 12).map(|n| Spec::keyed(n % keys))).await;
-        world.until(|oracle| oracle.delivered() >= warm).await;
+        world.until(|oracle| oracle.delivered >= warm).await;
         let new = world.enqueue([Spec::keyed(OTHER_KEY)]).await[0];
         world.quiesce().await;
         let waited = world.oracle().rank(new).unwrap_or(usize::MAX) - warm;
@@ -268,7 +265,7 @@ fn check_scan_cost(world: &World, rows_per_delivery: usize) -> Result<(), String
         // Without a watermark, polls have to start at the beginning of the lane.
         Watermark::Absent | Watermark::Lost => rows_per_delivery * 10,
     };
-    let cost = world.database().rows_scanned() / world.oracle().delivered().max(1);
+    let cost = world.database().rows_scanned() / world.oracle().delivered.max(1);
     check_limit("rows scanned per delivery", &cost, &limit)
 }
 

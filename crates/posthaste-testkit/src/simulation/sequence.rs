@@ -59,12 +59,8 @@ impl Sequence {
         let records = page.records.iter_mut().chain(&mut page.gone).map(|record| &mut record.position);
         let blocked = page.blocked.iter_mut().map(|blocked| &mut blocked.position);
         let reached = page.reached.iter_mut().flat_map(|scan| scan.position.iter_mut().chain(&mut scan.firm));
-        for position in records
-            .chain(blocked)
-            .chain(reached)
-            .chain(&mut fetched.horizon)
-            .chain(fetched.uncommitted.iter_mut().flatten())
-        {
+        let horizons = fetched.horizon.iter_mut().chain(fetched.uncommitted.iter_mut().flatten());
+        for position in records.chain(blocked).chain(reached).chain(horizons) {
             let external = self.assigned.partition_point(|internal| *internal <= position.major);
             position.major = i64::try_from(external).unwrap_or(i64::MAX);
         }

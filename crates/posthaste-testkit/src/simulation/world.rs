@@ -71,7 +71,7 @@ impl World {
         let database = Database::new(&config, oracle.clone(), rng.fork());
         Self {
             store: Arc::new(database.clone()),
-            admin: Arc::new(database.admin()),
+            admin: Arc::new(database.store.clone()),
             ids: IdGenerator::new(VirtualClock::start(), config.seed),
             rng: Shared::new(rng),
             relays_started: Shared::new(0),
@@ -122,8 +122,8 @@ impl World {
             let mut oracle = self.oracle();
             oracle.check_progress(CHECK_INTERVAL);
             oracle.verdict()?;
-            idle = if oracle.delivered() == delivered { idle + CHECK_INTERVAL } else { Duration::ZERO };
-            delivered = oracle.delivered();
+            idle = if oracle.delivered == delivered { idle + CHECK_INTERVAL } else { Duration::ZERO };
+            delivered = oracle.delivered;
         }
         Err(format!("the run neither ended nor delivered a message for {DEADLINE:?}"))
     }
