@@ -14,7 +14,7 @@ use posthaste::Error;
 use sha2::{Digest, Sha256};
 use subtle::ConstantTimeEq;
 
-use crate::invalid_input;
+use crate::query::invalid_input;
 
 const SECURITY_HEADERS: [(&str, &str); 6] = [
     (
@@ -24,7 +24,7 @@ const SECURITY_HEADERS: [(&str, &str); 6] = [
     ),
     ("cache-control", "no-store"),
     ("cross-origin-resource-policy", "same-origin"),
-    // With `no-referrer`, browsers would send `Origin: null` with our own forms.
+    // With `no-referrer`, browsers would send `Origin: null` with the dashboard's own forms.
     ("referrer-policy", "same-origin"),
     ("x-content-type-options", "nosniff"),
     ("x-frame-options", "DENY"),
@@ -165,7 +165,7 @@ fn has_credentials(request: &Request, username: &str, password: &str) -> bool {
         .and_then(|value| value.split_once(' '))
         .filter(|(scheme, _)| scheme.eq_ignore_ascii_case("basic"))
         .and_then(|(_, encoded)| STANDARD.decode(encoded.trim()).ok())
-        .is_some_and(|given| Sha256::digest(given)[..].ct_eq(&expected[..]).into())
+        .is_some_and(|actual| Sha256::digest(actual)[..].ct_eq(&expected[..]).into())
 }
 
 /// Pages cannot forge either header. Browsers send `Sec-Fetch-Site` only over HTTPS and to loopback addresses.

@@ -1,18 +1,14 @@
 //! Runs and logs changes. Each has its own task, so closing the tab neither interrupts it nor loses its log line.
 
-use std::collections::VecDeque;
-use std::sync::{Mutex, PoisonError};
-use std::time::SystemTime;
-
 use posthaste::Error;
 use posthaste::ops::{Action, Repair, shell_quote};
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
 use crate::context::Context;
+use crate::history::Progress;
 use crate::view::format::counted;
 
-pub(crate) const HISTORY_LENGTH: usize = 50;
 const BATCH_ROWS: usize = 500;
 
 pub(crate) enum Change {
@@ -96,29 +92,11 @@ impl Change {
             }
         }
     }
-}
 
-#[derive(Clone)]
-pub(crate) struct Progress {
-    pub(crate) command: String,
-    pub(crate) user: String,
-    pub(crate) started_at: SystemTime,
-    /// The path of the page that shows the effect.
-    pub(crate) subject: String,
-    pub(crate) changed: u64,
-    pub(crate) total: u64,
-    /// A summary or an error, once the change has ended.
-    pub(crate) outcome: Option<Result<String, String>>,
-}
-
-/// The most recent changes, newest first.
-#[derive(Default)]
-pub(crate) struct Changes(Mutex<VecDeque<watch::Receiver<Progress>>>);
-
-impl Changes {
-    pub(crate) fn start(&self, cx: Context, change: Change, subject: String) -> JoinHandle<()> {
-        let (progress, receiver) = watch::channel(Progress {
-            command: change.command(),
+    /// Applies the change in a new task. `subject` is the path of the page that shows its effect.
+    pub(crate) fn start(self, cx: Context, subject: String) -> JoinHandle<()> {
+        let progress = cx.app.changes.add(Progress {
+            command: self.command(),
             user: cx.user.clone(),
             started_at: cx.now,
             subject,
@@ -126,21 +104,13 @@ impl Changes {
             total: 0,
             outcome: None,
         });
-        let mut recent = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        recent.push_front(receiver);
-        recent.truncate(HISTORY_LENGTH);
         tokio::spawn(async move {
-            let outcome = change.apply(&cx, &progress).await.map_err(|error| error.to_string());
+            let outcome = self.apply(&cx, &progress).await.map_err(|error| error.to_string());
             let message = if outcome.is_ok() { "dashboard change" } else { "dashboard change failed" };
-            log(&cx, &change, progress.borrow().changed, outcome.as_ref().err(), message);
+            log(&cx, &self, progress.borrow().changed, outcome.as_ref().err(), message);
             cx.app.sampler.refresh().await;
             progress.send_modify(|progress| progress.outcome = Some(outcome));
         })
-    }
-
-    pub(crate) fn recent(&self) -> Vec<Progress> {
-        let recent = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        recent.iter().map(|progress| progress.borrow().clone()).collect()
     }
 }
 

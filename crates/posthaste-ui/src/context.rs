@@ -1,4 +1,4 @@
-//! The state shared by all requests, and what a page knows about its own.
+//! The state shared by all requests, and the context of one request.
 
 use std::convert::Infallible;
 use std::net::SocketAddr;
@@ -10,8 +10,8 @@ use axum::http::request::Parts;
 use posthaste::ops::{Operations, format_aggregate};
 use posthaste::{Admin, Clock, Key, MessageId, SystemClock};
 
-use crate::User;
-use crate::changes::Changes;
+use crate::access::User;
+use crate::history::Changes;
 use crate::query::Query;
 use crate::sampler::Sampler;
 
@@ -47,7 +47,7 @@ pub(crate) struct Context {
 }
 
 impl Context {
-    /// The URL of a path below the mount point. It is relative, because a proxy may add a prefix that we cannot see.
+    /// The URL of a path below the mount point. It is relative, because a proxy may add a prefix that the server cannot see.
     pub(crate) fn url(&self, path: impl AsRef<str>) -> String {
         format!("{}{}", self.root, path.as_ref())
     }

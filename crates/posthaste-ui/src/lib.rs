@@ -20,6 +20,7 @@
 mod access;
 mod changes;
 mod context;
+mod history;
 mod pages;
 mod query;
 mod rates;
@@ -32,12 +33,13 @@ use std::time::Duration;
 
 use axum::{Router, middleware};
 use posthaste::ops::{Operations, shell_quote};
-use posthaste::{Admin, Error, ErrorKind, Route};
+use posthaste::{Admin, Error, Route};
 
 pub use self::access::User;
 use self::access::{Access, Auth};
-use self::changes::Changes;
 use self::context::{App, Settings};
+use self::history::Changes;
+use self::query::invalid_input;
 use self::sampler::Sampler;
 
 /// Builder of the dashboard's router.
@@ -130,8 +132,8 @@ impl Dashboard {
     /// Builds the router, and starts a task that samples the database until the router and its clones are dropped.
     ///
     /// # Errors
-    /// [`ErrorKind::InvalidInput`] for empty credentials, a malformed host, a host without authentication, or a refresh
-    /// interval out of range.
+    /// [`ErrorKind::InvalidInput`](posthaste::ErrorKind::InvalidInput) for empty credentials, a malformed host, a host
+    /// without authentication, or a refresh interval out of range.
     ///
     /// # Panics
     /// Outside a Tokio runtime.
@@ -151,8 +153,4 @@ impl fmt::Debug for Dashboard {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Dashboard").field("settings", &self.settings).finish_non_exhaustive()
     }
-}
-
-fn invalid_input(message: impl Into<String>) -> Error {
-    Error::new(ErrorKind::InvalidInput, message)
 }

@@ -16,7 +16,6 @@ use axum::http::StatusCode;
 use axum::http::header::CONTENT_TYPE;
 use axum::response::Response;
 use axum::routing::get;
-use posthaste::Error;
 
 use crate::context::{App, Context};
 use crate::view::layout::Page;
@@ -47,8 +46,4 @@ pub(crate) fn router(app: Arc<App>) -> Router {
 
 async fn not_found(cx: Context) -> Response {
     Page::problem(StatusCode::NOT_FOUND, "Page not found", "There is no page at this address.").respond(&cx)
-}
-
-fn respond(cx: &Context, page: Result<Page, Error>) -> Response {
-    page.unwrap_or_else(|error| Page::error(&error)).respond(cx)
 }

@@ -7,10 +7,8 @@ use std::time::SystemTime;
 use axum::http::Uri;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use posthaste::ops::{Filter, Search, parse_aggregate, parse_time};
-use posthaste::{Error, Glob, MessageId};
+use posthaste::{Error, ErrorKind, Glob, MessageId};
 use uuid::Uuid;
-
-use crate::invalid_input;
 
 const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'/').remove(b':');
 
@@ -95,4 +93,8 @@ fn set(filter: &mut Filter, name: &str, value: &str, now: SystemTime) -> Result<
         _ => return Err(invalid_input("unknown parameter")),
     }
     Ok(())
+}
+
+pub(crate) fn invalid_input(message: impl Into<String>) -> Error {
+    Error::new(ErrorKind::InvalidInput, message)
 }

@@ -9,13 +9,11 @@ use posthaste::Error;
 use posthaste::ops::{Action, Repair};
 use tokio::time::timeout;
 
-use super::respond;
 use crate::changes::Change;
 use crate::context::Context;
-use crate::invalid_input;
-use crate::query::Query;
+use crate::query::{Query, invalid_input};
 use crate::view::format::{clamped, counted};
-use crate::view::layout::Page;
+use crate::view::layout::{Page, respond};
 use crate::view::{Tone, card, command, empty, messages, notice};
 
 const DRY_RUN_TIMEOUT: Duration = Duration::from_secs(60);
@@ -77,7 +75,7 @@ pub(super) async fn submit(cx: Context) -> Response {
     }
     let subject = proposal.subject(&cx);
     // The activity page reports the outcome, whether or not the change has ended.
-    let _ = timeout(RESULT_WAIT, cx.app.changes.start(cx.clone(), proposal.change, subject)).await;
+    let _ = timeout(RESULT_WAIT, proposal.change.start(cx.clone(), subject)).await;
     Redirect::to(&cx.url("activity")).into_response()
 }
 

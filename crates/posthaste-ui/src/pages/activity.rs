@@ -3,8 +3,8 @@
 use axum::response::Response;
 use maud::{Markup, html};
 
-use crate::changes::{HISTORY_LENGTH, Progress};
 use crate::context::Context;
+use crate::history::{HISTORY_LENGTH, Progress};
 use crate::view::format::number;
 use crate::view::layout::Page;
 use crate::view::{Tone, badge, command, empty, time};

@@ -8,11 +8,10 @@ use maud::{Markup, html};
 use posthaste::ops::Entry;
 use posthaste::{Error, MessageDetails, State};
 
-use super::respond;
 use crate::context::Context;
 use crate::query::parse_id;
 use crate::view::format::timestamp;
-use crate::view::layout::Page;
+use crate::view::layout::{Page, respond};
 use crate::view::{card, command, empty, messages, payload, time};
 
 pub(super) async fn show(cx: Context) -> Response {

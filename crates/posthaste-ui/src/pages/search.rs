@@ -44,7 +44,7 @@ async fn results(cx: &Context) -> Result<Page, Error> {
 }
 
 /// An idempotency key can look like an id or a key, so those are chosen only if they may exist. If the lookup fails,
-/// the page that we redirect to reports the error.
+/// the target of the redirect reports the error.
 pub(super) async fn find(cx: Context) -> Redirect {
     let text = cx.query.get("q").unwrap_or_default().trim();
     let mut search = Search::new(Filter::default());

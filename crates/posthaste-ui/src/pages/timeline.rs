@@ -5,11 +5,10 @@ use maud::{Markup, html};
 use posthaste::ops::{Entry, format_aggregate};
 use posthaste::{Error, State};
 
-use super::respond;
 use crate::context::Context;
-use crate::invalid_input;
+use crate::query::invalid_input;
 use crate::view::format::{counted, excerpt};
-use crate::view::layout::Page;
+use crate::view::layout::{Page, respond};
 use crate::view::{action, card, command, empty, messages, time};
 
 pub(super) async fn show(cx: Context) -> Response {

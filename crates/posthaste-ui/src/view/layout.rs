@@ -85,6 +85,11 @@ impl Page {
     }
 }
 
+/// Responds with a page, or with the error that prevented it.
+pub(crate) fn respond(cx: &Context, page: Result<Page, Error>) -> Response {
+    page.unwrap_or_else(|error| Page::error(&error)).respond(cx)
+}
+
 /// Spells out invisible characters in all text. Attributes keep them, so that a form submits the value that it was given.
 /// maud escapes `<` and `>` everywhere else, so they delimit tags.
 fn with_visible_text(html: &str) -> String {
