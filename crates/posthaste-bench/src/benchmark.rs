@@ -102,9 +102,9 @@ impl Benchmark {
         let relay_url = network.as_ref().map_or_else(|| database.url(), |network| network.url.clone());
         let mut has_server_cpu = true;
         for repeat in 0..load.repeats.get() {
-            let backend = database.create_backend(load, &relay_url).await?;
+            let (backend, name) = database.create_backend(load, &relay_url).await?;
             has_server_cpu &= backend.server_cpu().is_some();
-            self.reporter.status(&format!("working in {}", backend.name()));
+            self.reporter.status(&format!("working in {name}"));
             let trial = Trial::new(self, &*backend, self.generator.clone());
             // Alternating the order cancels out a drift in the machine's speed.
             let work =
@@ -118,7 +118,7 @@ impl Benchmark {
             removed?;
             server = version;
             runs.push(run);
-            backends.push(backend.name().to_owned());
+            backends.push(name);
         }
         let mut median =
             Run::median(&runs).ok_or_else(|| Error::failed("a result is not a finite number"))?;

@@ -9,6 +9,7 @@
 mod backend;
 mod benchmark;
 mod cost;
+mod database;
 mod degraded;
 mod error;
 mod gauge;
@@ -28,9 +29,9 @@ mod suite;
 mod table;
 mod trial;
 
-pub use backend::Database;
 pub use benchmark::{Benchmark, Destination, PUBLISH_TIMEOUT};
 pub use cost::{Cost, RateCost, Usage};
+pub use database::Database;
 pub use degraded::Degraded;
 pub use error::Error;
 pub use gauge::Gauge;

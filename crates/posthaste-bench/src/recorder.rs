@@ -7,8 +7,10 @@ use async_trait::async_trait;
 use posthaste::{PublishError, Publisher, Record};
 use tokio::time::Instant;
 
+use crate::degraded::fails;
 use crate::generator::number_of;
-use crate::{Benchmark, Latency, Ledger, Reporter};
+use crate::trial::Trial;
+use crate::{Degraded, Latency, Ledger, Reporter};
 
 /// Forwards each message to the benchmark's destination, if it has one, and records the delivery in the ledger.
 pub(crate) struct Recorder {
@@ -17,16 +19,20 @@ pub(crate) struct Recorder {
     reporter: Arc<dyn Reporter>,
     durations: Mutex<Vec<Duration>>,
     first_failure: Once,
+    /// Whether some messages fail their first attempt, for [`Degraded::Failing`].
+    injects_failures: bool,
 }
 
 impl Recorder {
-    pub(crate) fn new(ledger: Arc<Ledger>, benchmark: &Benchmark) -> Arc<Self> {
+    pub(crate) fn new(ledger: Arc<Ledger>, trial: &Trial<'_>) -> Arc<Self> {
+        let benchmark = trial.benchmark;
         Arc::new(Self {
             ledger,
             destination: benchmark.destination.as_ref().map(|destination| destination.publisher.clone()),
             reporter: benchmark.reporter.clone(),
             durations: Mutex::default(),
             first_failure: Once::new(),
+            injects_failures: trial.load().degraded == Some(Degraded::Failing),
         })
     }
 
@@ -40,6 +46,9 @@ impl Recorder {
 impl Publisher for Recorder {
     async fn publish(&self, record: Arc<Record>) -> Result<(), PublishError> {
         let number = number_of(record.payload.as_deref().unwrap_or_default());
+        if self.injects_failures && record.attempts == 0 && fails(number) {
+            return Err(PublishError::failed("failure injected by the benchmark"));
+        }
         if let Some(destination) = &self.destination {
             let started = Instant::now();
             destination.publish(record).await.inspect_err(|error| {

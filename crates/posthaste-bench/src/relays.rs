@@ -3,14 +3,20 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use posthaste::{Relay, RelayHandle, Retain, Summary};
+use posthaste::{
+    Destination, PublishError, Relay, RelayBuilder, RelayHandle, Retain, RetryPolicy, Summary, publish_fn,
+};
 use tokio::task::JoinSet;
 use tokio::time::sleep;
 
+use crate::degraded::{BACKLOG_TYPE, DEGRADED, DELAY};
 use crate::error::join_all;
+use crate::generator::EVENT_TYPE;
 use crate::recorder::Recorder;
 use crate::trial::Trial;
-use crate::{Error, PUBLISH_TIMEOUT};
+use crate::{Degraded, Error, PUBLISH_TIMEOUT};
+
+const HEALTHY: &str = "healthy";
 
 /// Relays that are ready to start, each with its own connections.
 pub(crate) struct Relays {
@@ -78,9 +84,16 @@ fn build(trial: &Trial<'_>, recorder: Arc<Recorder>) -> Result<Relay, Error> {
         .publish_timeout(PUBLISH_TIMEOUT * 2)
         .max_in_flight(load.in_flight.get())
         .retain(if load.delete { Retain::DeleteOnSettle } else { Retain::Forever });
+    let route = |builder: RelayBuilder, second| {
+        let builder = builder.destination(Destination::new(HEALTHY, recorder.clone())).destination(second);
+        builder.route(EVENT_TYPE, HEALTHY).route(BACKLOG_TYPE, DEGRADED)
+    };
+    let outage = |_| async { Err::<(), _>(PublishError::unavailable("outage injected by the benchmark")) };
     builder = match load.degraded {
-        Some(case) => case.configure(builder, recorder),
-        None => builder.publisher(recorder),
+        Some(Degraded::Paused) => route(builder, Destination::new(DEGRADED, recorder.clone())),
+        Some(Degraded::Unavailable) => route(builder, Destination::new(DEGRADED, publish_fn(outage))),
+        Some(Degraded::Failing) => builder.publisher(recorder).retry(RetryPolicy::fixed(DELAY)),
+        _ => builder.publisher(recorder),
     };
     // If the lease expired on a saturated machine, the repeated publishes would invalidate the run.
     if trial.benchmark.destination.is_some() && load.relays.get() == 1 {

@@ -5,7 +5,7 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use crate::backend::Counters;
+use crate::backend::{Counters, growth};
 use crate::{Latency, Load, RateCost, RoundTrip};
 
 /// The result of a benchmark.
@@ -115,9 +115,7 @@ impl Run {
 
     /// Adds the growth of the server's counters. A counter that was reset in between is omitted.
     pub(crate) fn with_server_cost(self, before: &Counters, after: &Counters) -> Self {
-        let growth = |counter: fn(&Counters) -> Option<u64>| {
-            Some(counter(after)?.checked_sub(counter(before)?)? as f64)
-        };
+        let growth = |counter: fn(&Counters) -> Option<u64>| growth(counter(before), counter(after));
         let per_message = |counter| growth(counter).map(|total| self.per_message(total));
         Self {
             database_cpu_seconds: growth(|it| it.cpu_micros).map(|micros| micros / 1e6),

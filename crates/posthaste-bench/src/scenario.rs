@@ -1,11 +1,7 @@
 //! The scenarios, and the baselines that each is compared with.
 
 mod baseline;
-mod destination;
-mod drain;
-mod enqueue;
-mod idle;
-mod mixed;
+mod outbox;
 pub(crate) mod server_load;
 pub(crate) mod stand_in;
 
@@ -14,9 +10,6 @@ use std::time::Duration;
 use crate::backend::Table;
 use crate::trial::Trial;
 use crate::{Error, Gauge, Generator, Run};
-
-/// The name and throughput of each baseline.
-type Baselines = Vec<(String, f64)>;
 
 /// What a benchmark measures.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -71,10 +64,10 @@ impl Scenario {
 
     async fn measure(self, trial: &Trial<'_>, baselines_first: bool) -> Result<Run, Error> {
         match self {
-            Self::Enqueue => enqueue::run(trial, Table::Outbox).await,
-            Self::Drain => drain::run(trial).await,
-            Self::Mixed => mixed::run(trial).await,
-            Self::Idle(duration) => idle::run(trial, duration).await,
+            Self::Enqueue => outbox::enqueue(trial, Table::Outbox).await,
+            Self::Drain => outbox::drain(trial).await,
+            Self::Mixed => outbox::mixed(trial).await,
+            Self::Idle(duration) => outbox::idle(trial, duration).await,
             Self::ServerLoad(duration) => Box::pin(server_load::run(trial, duration, baselines_first)).await,
             Self::Baseline => {
                 let gauge = Gauge::start();
@@ -86,14 +79,15 @@ impl Scenario {
         }
     }
 
-    async fn baselines(self, trial: &Trial<'_>) -> Result<Baselines, Error> {
+    /// Returns the name and throughput of each baseline.
+    async fn baselines(self, trial: &Trial<'_>) -> Result<Vec<(String, f64)>, Error> {
         let load = trial.load();
         Ok(match (self, &trial.benchmark.destination) {
             _ if !trial.benchmark.baselines || load.degraded.is_some() => Vec::new(),
             (Self::Drain, _) if load.velmie_stand_in => stand_in::run(trial).await?,
             (Self::Drain, None) => vec![baseline::update(trial).await?],
             (Self::Drain, Some(to)) => {
-                vec![baseline::update(trial).await?, destination::run(trial, &to.baseline).await?]
+                vec![baseline::update(trial).await?, baseline::publish(trial, &to.baseline).await?]
             }
             // At a fixed rate, throughput measures nothing.
             (Self::Mixed, _) if load.rate.is_some() => Vec::new(),

@@ -14,7 +14,7 @@ use tokio::process::Command;
 use tokio::time::Instant;
 
 pub use self::plan::Plan;
-use self::results::{Entry, Header, Results};
+use self::results::{Entry, Header, Results, write_file};
 use crate::gauge::machine;
 use crate::{Database, Error, Report, Reporter};
 
@@ -128,8 +128,4 @@ async fn run_process(
     let stderr = String::from_utf8_lossy(&stderr);
     let error = stderr.lines().find_map(|line| line.strip_prefix("error: ")).unwrap_or(stderr.trim());
     Ok(Err(if error.is_empty() { status.to_string() } else { error.to_owned() }))
-}
-
-fn write_file(path: &Path, text: &str) -> Result<(), Error> {
-    std::fs::write(path, text).map_err(|error| Error::file(path, error))
 }

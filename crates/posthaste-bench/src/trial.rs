@@ -2,10 +2,12 @@
 
 use std::cell::Cell;
 use std::sync::Arc;
+use std::time::Duration;
 
-use posthaste::Message;
+use posthaste::{LeaseRequest, Message, RelayId};
 
 use crate::backend::{Backend, Count, OpenTransaction, Table};
+use crate::degraded::{DEGRADED, DELAY};
 use crate::{Benchmark, Degraded, Error, Generator, Load, Writer, watch};
 
 /// After this many rows, a checkpoint keeps their dirty pages from being flushed during the measurement.
@@ -89,8 +91,16 @@ impl<'a> Trial<'a> {
             open.push(self.backend.open_transaction(&mut self.generator.rows(0, load.backlog())).await?);
         }
         self.fill(measured).await?;
-        if let Some(case) = load.degraded {
-            case.prepare(self.backend).await?;
+        if load.degraded == Some(Degraded::Paused) {
+            // Only a destination that a relay has served can be paused.
+            let (store, relay) = (self.backend.store()?, RelayId::random());
+            let request = LeaseRequest::new(relay, Duration::from_mins(1));
+            store.lease(&LeaseRequest { destinations: vec![DEGRADED.to_owned()], ..request }).await?;
+            store.leave(relay).await?;
+            store.set_paused(DEGRADED, true).await?;
+        }
+        if load.degraded.is_some() {
+            tokio::time::sleep(DELAY).await;
         }
         if load.hold_snapshot {
             open.push(self.backend.open_transaction(&mut std::iter::empty()).await?);

@@ -11,12 +11,12 @@ use posthaste_connect::with_database;
 use posthaste_mysql::{MySqlOptions, MySqlStore, Payload};
 use tokio::sync::Mutex;
 
-use super::{Activity, AdminStore, Backend, Batches, Count, Counters, OpenTransaction, Table};
+use super::{AdminStore, Backend, Batches, Count, Counters, OpenTransaction, Table};
 use crate::latency::micros;
 use crate::server_cpu::cpu_with_children;
 use crate::{Error, Layout, Load, Partition, Writer};
 
-pub(super) struct MySqlBackend {
+pub(crate) struct MySqlBackend {
     name: String,
     options: MySqlOptions,
     relay_options: MySqlOptions,
@@ -29,19 +29,19 @@ pub(super) struct MySqlBackend {
 }
 
 impl MySqlBackend {
-    pub(super) async fn create(url: &str, relay_url: &str, name: String, load: &Load) -> Result<Self, Error> {
+    pub(crate) async fn create(url: &str, relay_url: &str, name: &str, load: &Load) -> Result<Self, Error> {
         let mut conn = connect(&MySqlOptions::new(url)).await?;
-        let mut options = MySqlOptions::new(with_database(url, &name));
+        let mut options = MySqlOptions::new(with_database(url, name));
         options.payload = if load.layout == Some(Layout::Binary) { Payload::Binary } else { Payload::Json };
         options.partition = load.partition.map(|partition| match partition {
             Partition::Day => posthaste_mysql::Partition::Day,
             Partition::Month => posthaste_mysql::Partition::Month,
         });
         let mut relay_options = options.clone();
-        relay_options.url = with_database(relay_url, &name);
+        relay_options.url = with_database(relay_url, name);
         let server = server_pid(&mut conn).await;
-        let backend =
-            Self { name, options, relay_options, conn: Mutex::new(conn), cursor: Mutex::default(), server };
+        let (name, conn) = (name.to_owned(), Mutex::new(conn));
+        let backend = Self { name, options, relay_options, conn, cursor: Mutex::default(), server };
         // Clearing a table may have to wait for the rollback of a large transaction.
         backend.execute("SET SESSION lock_wait_timeout = 600").await?;
         backend.execute("CREATE DATABASE {db} DEFAULT CHARACTER SET utf8mb4").await?;
@@ -106,10 +106,6 @@ async fn server_pid(conn: &mut Conn) -> Option<u32> {
 
 #[async_trait]
 impl Backend for MySqlBackend {
-    fn name(&self) -> &str {
-        &self.name
-    }
-
     fn mysql_options(&self) -> Option<[&MySqlOptions; 2]> {
         Some([&self.options, &self.relay_options])
     }
@@ -200,8 +196,8 @@ impl Backend for MySqlBackend {
             cpu_micros: self.server_cpu(),
             log_bytes: self.status(&["Innodb_os_log_written"]).await?,
             statements: self.first::<Option<u64>>(statements).await?.flatten(),
-            transactions: None,
             dead_rows: updated.zip(deleted).map(|(updated, deleted)| updated + deleted),
+            ..Counters::default()
         })
     }
 
@@ -209,7 +205,7 @@ impl Backend for MySqlBackend {
         ["mysqld", "mariadbd"].iter().find_map(|name| cpu_with_children(self.server?, name)).map(micros)
     }
 
-    async fn activity(&self) -> Result<Activity, Error> {
+    async fn activity(&self) -> Result<Counters, Error> {
         // It fails without a binary log, or without the privilege.
         let files = self.conn.lock().await.query::<Row, _>("SHOW BINARY LOGS").await.ok();
         let binlog_bytes =
@@ -218,7 +214,7 @@ impl Backend for MySqlBackend {
         let own: Option<(String, u64)> = self.first("SHOW SESSION STATUS LIKE 'Questions'").await?;
         let all = self.status(&["Questions"]).await?;
         let statements = all.zip(own).and_then(|(all, (_, own))| all.checked_sub(own));
-        Ok(Activity { statements, log_bytes, binlog_bytes })
+        Ok(Counters { log_bytes, statements, binlog_bytes, ..Counters::default() })
     }
 
     async fn open_transaction(&self, batches: Batches<'_>) -> Result<OpenTransaction, Error> {

@@ -11,7 +11,7 @@ use tokio::time::{Instant, sleep};
 use tokio_postgres::types::ToSql;
 use tokio_postgres::{Client, IsolationLevel, Statement};
 
-use super::{Activity, AdminStore, Backend, Batches, Count, Counters, OpenTransaction, Table};
+use super::{AdminStore, Backend, Batches, Count, Counters, OpenTransaction, Table};
 use crate::latency::micros;
 use crate::server_cpu::{cpu_with_children, parent_of};
 use crate::{Error, Load, Partition, Writer};
@@ -38,7 +38,7 @@ const TRANSACTIONS: &str =
     "SELECT xact_commit + xact_rollback FROM pg_stat_database WHERE datname = current_database()";
 const NO_TIMEOUTS: &str = "SET statement_timeout = 0; SET idle_in_transaction_session_timeout = 0";
 
-pub(super) struct PostgresBackend {
+pub(crate) struct PostgresBackend {
     name: String,
     options: PostgresOptions,
     relay_options: PostgresOptions,
@@ -51,7 +51,7 @@ pub(super) struct PostgresBackend {
 }
 
 impl PostgresBackend {
-    pub(super) async fn create(url: &str, relay_url: &str, name: String, load: &Load) -> Result<Self, Error> {
+    pub(crate) async fn create(url: &str, relay_url: &str, name: &str, load: &Load) -> Result<Self, Error> {
         let mut options = PostgresOptions::new(without_schema(url)).table(format!("{name}.outbox"));
         options.partition = load.partition.map(|partition| match partition {
             Partition::Day => posthaste_postgres::Partition::Day,
@@ -64,7 +64,7 @@ impl PostgresBackend {
         let sql = "SELECT pg_backend_pid(), to_regclass('pg_stat_statements') IS NOT NULL";
         let row = client.query_one(sql, &[]).await.map_err(Error::query)?;
         let backend = Self {
-            name,
+            name: name.to_owned(),
             options,
             relay_options,
             unprepared: load.unprepared,
@@ -133,10 +133,6 @@ fn without_schema(url: &str) -> String {
 
 #[async_trait]
 impl Backend for PostgresBackend {
-    fn name(&self) -> &str {
-        &self.name
-    }
-
     async fn version(&self) -> Result<String, Error> {
         let row = self.client.query_one("SHOW server_version", &[]).await.map_err(Error::query)?;
         Ok(format!("PostgreSQL {}", row.get::<_, &str>(0).split_whitespace().next().unwrap_or_default()))
@@ -204,18 +200,19 @@ impl Backend for PostgresBackend {
         let dead_rows = self.dead_rows(rows_written).await?;
         let [log_bytes, transactions] = self.numbers(&format!("{WAL_BYTES}, ({TRANSACTIONS})")).await?;
         let statements = self.statements("query LIKE '%{schema}%'").await;
-        Ok(Counters { cpu_micros: self.server_cpu(), log_bytes, statements, transactions, dead_rows })
+        let cpu_micros = self.server_cpu();
+        Ok(Counters { cpu_micros, log_bytes, statements, transactions, dead_rows, binlog_bytes: None })
     }
 
     fn server_cpu(&self) -> Option<u64> {
         cpu_with_children(self.server?, "postgres").map(micros)
     }
 
-    async fn activity(&self) -> Result<Activity, Error> {
+    async fn activity(&self) -> Result<Counters, Error> {
         let condition = "dbid = (SELECT oid FROM pg_database WHERE datname = current_database()) \
                          AND query !~ 'pg_stat_statements|pg_wal_lsn_diff'";
         let ([log_bytes], statements) = (self.numbers(WAL_BYTES).await?, self.statements(condition).await);
-        Ok(Activity { statements, log_bytes, binlog_bytes: None })
+        Ok(Counters { log_bytes, statements, ..Counters::default() })
     }
 
     async fn transactions(&self) -> Result<Option<u64>, Error> {

@@ -20,27 +20,23 @@ const CREATE_BARE: &str = "CREATE TABLE bare (id BLOB NOT NULL PRIMARY KEY, even
 const INSERT_BARE: &str = "INSERT INTO bare (id, event_type, aggregate_type, aggregate_id, created_at, content_type, payload) \
                            VALUES (?1, ?2, ?3, ?4, 1700000000000, ?5, ?6)";
 
-pub(super) struct SqliteBackend {
+pub(crate) struct SqliteBackend {
     path: PathBuf,
-    name: String,
     outbox: Outbox,
     connection: Mutex<Connection>,
 }
 
 impl SqliteBackend {
-    pub(super) fn create(path: &Path) -> Result<Self, Error> {
-        let name = path.display().to_string();
+    pub(crate) fn create(path: &Path) -> Result<Self, Error> {
         if path.exists() {
             let hint = "name a new file; the benchmark creates and removes it";
-            return Err(Error::InvalidInput(
-                format!("{name} already exists, and may contain an outbox"),
-                Some(hint),
-            ));
+            let text = format!("{} already exists, and may contain an outbox", path.display());
+            return Err(Error::InvalidInput(text, Some(hint)));
         }
         let open = || {
             let outbox = SqliteStore::open(path, SqliteOptions::default().create(true))?.outbox();
             let connection = Mutex::new(connect(path).map_err(Error::query)?);
-            Ok(Self { path: path.to_owned(), name, outbox, connection })
+            Ok(Self { path: path.to_owned(), outbox, connection })
         };
         open().or_else(|error| remove(path).and(Err(error)))
     }
@@ -75,10 +71,6 @@ fn remove(path: &Path) -> Result<(), Error> {
 
 #[async_trait]
 impl Backend for SqliteBackend {
-    fn name(&self) -> &str {
-        &self.name
-    }
-
     async fn version(&self) -> Result<String, Error> {
         Ok(format!("SQLite {}", rusqlite::version()))
     }
@@ -170,15 +162,13 @@ impl Writer for SqliteWriter {
 }
 
 fn insert(connection: &Connection, message: &Message) -> rusqlite::Result<()> {
-    connection
-        .prepare_cached(INSERT_BARE)?
-        .execute(params![
-            message.id().as_uuid().as_bytes(),
-            message.event_type(),
-            message.aggregate_type(),
-            message.aggregate_id(),
-            message.content_type_str(),
-            message.payload_bytes().map(AsRef::<[u8]>::as_ref),
-        ])
-        .map(drop)
+    connection.prepare_cached(INSERT_BARE)?.execute(params![
+        message.id().as_uuid().as_bytes(),
+        message.event_type(),
+        message.aggregate_type(),
+        message.aggregate_id(),
+        message.content_type_str(),
+        message.payload_bytes().map(AsRef::<[u8]>::as_ref),
+    ])?;
+    Ok(())
 }

@@ -1,9 +1,15 @@
-//! The throughput of the database without an outbox.
+//! The throughput of the database and of the destination without an outbox.
 
 use std::cell::Cell;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
-use super::enqueue;
+use posthaste::{Clock, Key, Lane, Message, Position, Publisher, Record, SystemClock};
+
+use super::outbox::enqueue;
 use crate::backend::Table;
+use crate::error::join_all;
 use crate::trial::Trial;
 use crate::{Error, Gauge};
 
@@ -11,7 +17,7 @@ const ROWS_PER_STATEMENT: u32 = 1_000;
 
 /// Inserts the messages into a plain table.
 pub(super) async fn insert(trial: &Trial<'_>) -> Result<(String, f64), Error> {
-    Ok(("bare INSERT".to_owned(), enqueue::run(trial, Table::Bare).await?.per_second))
+    Ok(("bare INSERT".to_owned(), enqueue(trial, Table::Bare).await?.per_second))
 }
 
 /// Marks or deletes the rows of a full outbox without reading, ordering or fencing them.
@@ -29,4 +35,47 @@ pub(super) async fn update(trial: &Trial<'_>) -> Result<(String, f64), Error> {
     let per_second = gauge.stop(marked.get()).per_second;
     trial.backend.clear().await?;
     Ok((format!("server-side {} loop", if load.delete { "DELETE" } else { "UPDATE" }), per_second))
+}
+
+/// Publishes the messages with the relay's concurrency, but without a relay or a database.
+pub(super) async fn publish(
+    trial: &Trial<'_>,
+    publisher: &Arc<dyn Publisher>,
+) -> Result<(String, f64), Error> {
+    let (total, next, gauge) = (trial.generator.deliverable(), Arc::<AtomicU64>::default(), Gauge::start());
+    let workers = (0..trial.load().in_flight.get()).map(|_| {
+        let (publisher, generator, next) = (publisher.clone(), trial.generator.clone(), next.clone());
+        async move {
+            while let number = next.fetch_add(1, Relaxed)
+                && number < total
+            {
+                publisher.publish(Arc::new(record(&generator.message(number)))).await.map_err(|error| {
+                    let hint = "lower --in-flight, or skip the baselines with --no-baseline";
+                    Error::Failed(format!("the destination's baseline failed: {error}"), Some(hint))
+                })?;
+            }
+            Ok::<_, Error>(())
+        }
+    });
+    trial
+        .watch(total, "published (baseline)", || next.load(Relaxed).min(total), join_all(workers.collect()))
+        .await?;
+    Ok(("confirmed publishes by the same client".to_owned(), gauge.stop(total).per_second))
+}
+
+fn record(message: &Message) -> Record {
+    Record {
+        id: message.id(),
+        lane: Lane(0),
+        position: Position::START,
+        event_type: message.event_type().to_owned(),
+        aggregate: Key::new(message.aggregate_type(), message.aggregate_id()),
+        payload: message.payload_bytes().cloned(),
+        content_type: message.content_type_str().map(str::to_owned),
+        headers: BTreeMap::new(),
+        idempotency_key: None,
+        attempts: 0,
+        enqueued_at: SystemClock.now(),
+        held_back: false,
+    }
 }

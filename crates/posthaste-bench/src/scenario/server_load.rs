@@ -7,7 +7,7 @@ use std::time::Duration;
 use tokio::time::{Instant, sleep, sleep_until};
 
 use super::stand_in;
-use crate::backend::{Activity, Table};
+use crate::backend::{Counters, Table, growth};
 use crate::producers::produce_and_keep;
 use crate::recorder::Recorder;
 use crate::relays::Relays;
@@ -100,7 +100,7 @@ impl Phase {
                 System::Posthaste => {
                     let work = produce(trial.writers(Table::Outbox).await?);
                     let usage = if self.has_relay {
-                        let relays = Relays::new(trial, &Recorder::new(ledger.clone(), trial.benchmark))?;
+                        let relays = Relays::new(trial, &Recorder::new(ledger.clone(), trial))?;
                         relays.start_and_run_during(work).await?
                     } else {
                         work.await?
@@ -147,7 +147,7 @@ impl Phase {
             after_messages(trial.load().messages()).await;
             let (process, cpu_after) = (gauge.stop(ledger.committed() - committed), backend.server_cpu());
             let (after, seconds) = (backend.activity().await?, counted_from.elapsed().as_secs_f64());
-            let per_second = |counter: fn(&Activity) -> Option<u64>| {
+            let per_second = |counter: fn(&Counters) -> Option<u64>| {
                 Some(growth(counter(&before), counter(&after))? / seconds)
             };
             Ok(Usage {
@@ -164,9 +164,4 @@ impl Phase {
         let producers = produce_and_keep(writers, Assignment::Shared, &trial.generator, ledger);
         Ok(tokio::try_join!(producers, sample)?.1)
     }
-}
-
-/// The growth of a counter, unless it is missing or was reset.
-fn growth(before: Option<u64>, after: Option<u64>) -> Option<f64> {
-    Some(after?.checked_sub(before?)? as f64)
 }

@@ -15,7 +15,6 @@ use posthaste_mysql::MySqlOptions;
 use tokio::task::JoinSet;
 use tokio::time::sleep;
 
-use super::Baselines;
 use crate::backend::mysql::{begin, connect, payload_type, values};
 use crate::error::join_all;
 use crate::generator::number_of;
@@ -89,7 +88,7 @@ async fn poll(mut conn: Conn, ledger: Arc<Ledger>, stop: Arc<AtomicBool>) -> Res
 }
 
 /// Fills and drains the stand-in's table once for each setting.
-pub(super) async fn run(trial: &Trial<'_>) -> Result<Baselines, Error> {
+pub(super) async fn run(trial: &Trial<'_>) -> Result<Vec<(String, f64)>, Error> {
     let ([_, options], messages, mut baselines) = (options(trial)?, trial.load().messages(), Vec::new());
     for (workers, batch) in SETTINGS {
         let mut table = create_table(trial).await?;

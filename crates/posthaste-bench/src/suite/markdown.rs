@@ -5,8 +5,7 @@ use std::path::Path;
 
 use super::chart::Chart;
 use super::plan::{GROUPS, Group, Metric};
-use super::results::{Entry, Header};
-use super::write_file;
+use super::results::{Entry, Header, write_file};
 use crate::{Error, markdown_table};
 
 /// Returns the report, and writes its charts to `directory`.

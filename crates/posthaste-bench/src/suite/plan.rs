@@ -147,13 +147,7 @@ pub(super) fn points(plan: Plan, is_sqlite: bool) -> Vec<Point> {
         let line =
             format!("{command} --keys {keys} --messages {messages} --warm-up {warm_up} --repeats {repeats}");
         let (id, arguments) = (format!("{group}/{series}/{x}"), line.split(' ').map(str::to_owned).collect());
-        points.push(Point {
-            id,
-            group: group.to_owned(),
-            series: series.to_owned(),
-            x: x.to_string(),
-            arguments,
-        });
+        points.push(Point { id, group: group.into(), series: series.into(), x: x.to_string(), arguments });
     };
     for &x in scale.producers {
         add("enqueue", "1 per transaction", x, scale.single, "enqueue --producers {x}");

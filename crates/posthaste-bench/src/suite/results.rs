@@ -96,6 +96,10 @@ impl Results {
     }
 }
 
+pub(super) fn write_file(path: &Path, text: &str) -> Result<(), Error> {
+    fs::write(path, text).map_err(|error| Error::file(path, error))
+}
+
 #[cfg(test)]
 mod tests {
     use super::super::plan::points;
