@@ -24,7 +24,7 @@ use clap::{ArgMatches, Command};
 use self::file::{Entry, File};
 use self::routing::Routing;
 use crate::destinations::missing_feature;
-use crate::failure::Failure;
+use crate::failure::{ExitError, Failure};
 
 pub(crate) use self::destination::{Backoff, Destination, DestinationArgs};
 pub(crate) use self::effective::Configuration;
@@ -35,13 +35,13 @@ pub(crate) use self::sources::Sources;
 pub(crate) fn parse(
     command: &Command,
     arguments: &[OsString],
-) -> Result<(ArgMatches, Configuration), ParseError> {
-    let parse = |command: Command| command.try_get_matches_from(arguments).map_err(ParseError::Usage);
+) -> Result<(ArgMatches, Configuration), ExitError> {
+    let parse = |command: Command| command.try_get_matches_from(arguments).map_err(ExitError::Usage);
     let mut matches = parse(command.clone())?;
     let (mut entries, mut in_file) = (Vec::new(), Vec::new());
     if let Some(path) = matches.get_one::<PathBuf>("config").filter(|path| !path.as_os_str().is_empty()) {
-        let file = File::read(path).map_err(ParseError::Config)?;
-        entries = file.entries().map_err(ParseError::Config)?;
+        let file = File::read(path)?;
+        entries = file.entries()?;
         let values = defaults::check(&file, &entries, command)
             .map_err(|failure| explain(failure, arguments, &entries))?;
         in_file.extend(values.iter().map(|value| value.key.option));
@@ -55,20 +55,12 @@ pub(crate) fn parse(
 }
 
 /// A build does not know the keys of a destination that it lacks, so a missing feature is reported first.
-fn explain(failure: Failure, arguments: &[OsString], entries: &[Entry]) -> ParseError {
+fn explain(failure: Failure, arguments: &[OsString], entries: &[Entry]) -> Failure {
     let variables = std::env::vars_os().filter(|(name, _)| name.to_string_lossy().starts_with("POSTHASTE_"));
     let values = arguments.iter().cloned().chain(variables.map(|(_, value)| value));
     let mut texts = values
         .filter_map(|text| text.into_string().ok())
         .chain(entries.iter().map(|entry| entry.value.text()));
     let missing = texts.find_map(|text| missing_feature(text.split_once("://")?.0.rsplit('=').next()?));
-    ParseError::Config(missing.unwrap_or(failure))
-}
-
-/// An error in the command line or the configuration.
-pub(crate) enum ParseError {
-    /// An invalid option, on the command line or in its variable.
-    Usage(clap::Error),
-    /// An invalid file, destination, route or variable name.
-    Config(Failure),
+    missing.unwrap_or(failure)
 }

@@ -11,13 +11,13 @@ mod sqlite;
 mod url;
 
 use posthaste::dialect::{RESTORE_MIGRATION, missing_rows};
-use posthaste::{Error, ErrorKind, Migration};
+use posthaste::{Admin, Error, ErrorKind, Migration};
 
-pub(crate) use self::extras::{CleanupOutcome, CleanupRequest, Extras, PartitionOutcome, PartitionRequest};
+pub(crate) use self::extras::{Extras, PartitionRequest};
 pub(crate) use self::handle::Database;
-pub(crate) use self::producer::Tally;
-use self::settings::Kind;
+pub(crate) use self::producer::{Inputs, Submission};
 pub(crate) use self::settings::{Layout, ListenArgs, Period, SchemaArgs, Settings};
+use self::settings::{MYSQL, POSTGRES, SQLITE};
 pub(crate) use self::url::{DatabaseUrl, has_password};
 use crate::failure::Failure;
 
@@ -33,8 +33,11 @@ impl Target {
     /// Opens a database whose tables are up to date.
     pub(crate) async fn open(&self) -> Result<Database, Failure> {
         let database = self.connect(false)?;
-        self.check_migrated(&database).await?;
-        Ok(database)
+        match database.admin.pending_migrations().await?.as_slice() {
+            [] => Ok(database),
+            [only] if only.name == RESTORE_MIGRATION => Err(missing_rows(&self.table).into()),
+            pending => Err(not_migrated(&self.table, pending).into()),
+        }
     }
 
     /// As [`open`](Self::open), for a producer. If the user may not read the schema version, the check is skipped and
@@ -48,14 +51,6 @@ impl Target {
             }
             Err(error) if error.kind() != ErrorKind::PermissionDenied => Err(error.into()),
             Ok(_) | Err(_) => Ok(database),
-        }
-    }
-
-    async fn check_migrated(&self, database: &Database) -> Result<(), Error> {
-        match database.admin.pending_migrations().await?.as_slice() {
-            [] => Ok(()),
-            [only] if only.name == RESTORE_MIGRATION => Err(missing_rows(&self.table)),
-            pending => Err(not_migrated(&self.table, pending)),
         }
     }
 
@@ -84,8 +79,8 @@ impl Target {
     pub(crate) fn migrations(&self) -> Result<Vec<Migration>, Failure> {
         match self.url.as_deref().map(DatabaseUrl::parse).transpose()? {
             None | Some(DatabaseUrl::Sqlite(_)) => {
-                self.settings.check_supported(Kind::Sqlite)?;
-                sqlite::migrations(&self.table)
+                self.settings.check_supported(SQLITE)?;
+                Ok(sqlite::unopened(&self.table)?.migration_sql())
             }
             // The stores connect lazily.
             Some(_) => Ok(self.connect(false)?.admin.migration_sql()),
@@ -94,8 +89,8 @@ impl Target {
 
     /// The script that creates an SQLite outbox.
     pub(crate) fn sqlite_script(&self) -> Result<String, Failure> {
-        self.settings.check_supported(Kind::Sqlite)?;
-        sqlite::script(&self.table)
+        self.settings.check_supported(SQLITE)?;
+        Ok(sqlite::unopened(&self.table)?.schema_script()?)
     }
 
     fn require_url(&self) -> Result<&str, Failure> {
@@ -110,15 +105,15 @@ impl Target {
     fn connect(&self, create: bool) -> Result<Database, Failure> {
         match DatabaseUrl::parse(self.require_url()?)? {
             DatabaseUrl::Sqlite(path) => {
-                self.settings.check_supported(Kind::Sqlite)?;
+                self.settings.check_supported(SQLITE)?;
                 sqlite::open(&path, &self.table, create)
             }
             DatabaseUrl::Postgres(url) => {
-                self.settings.check_supported(Kind::Postgres)?;
+                self.settings.check_supported(POSTGRES)?;
                 postgres::open(&url, &self.table, &self.settings)
             }
             DatabaseUrl::MySql(url) => {
-                self.settings.check_supported(Kind::MySql)?;
+                self.settings.check_supported(MYSQL)?;
                 mysql::open(&url, &self.table, &self.settings)
             }
         }

@@ -7,7 +7,8 @@ mod scenario;
 mod shop;
 
 pub(crate) use self::audit::Audit;
-pub(crate) use self::scenario::{Outcome, Parameters, Scenario};
+pub(crate) use self::producers::Parameters;
+pub(crate) use self::scenario::{Outcome, Scenario};
 pub(crate) use self::shop::Shop;
 
 use std::hash::{DefaultHasher, Hash, Hasher};

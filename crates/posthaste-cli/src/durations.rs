@@ -7,7 +7,7 @@ use posthaste::MAX_DELAY;
 /// Parses a positive duration. The error is a message for the user.
 pub(crate) fn parse(text: &str) -> Result<Duration, String> {
     match parse_wait(text)? {
-        Duration::ZERO => Err(ZERO.into()),
+        Duration::ZERO => Err("must be greater than zero".into()),
         duration => Ok(duration),
     }
 }
@@ -84,8 +84,6 @@ pub(crate) fn human(duration: Duration) -> String {
         format!("{}{} {}{}", large.0, large.1, small.0, small.1)
     }
 }
-
-const ZERO: &str = "must be greater than zero";
 
 #[cfg(test)]
 mod tests {

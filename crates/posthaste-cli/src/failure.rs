@@ -20,36 +20,38 @@ pub(crate) struct Failure {
     is_transient: bool,
 }
 
-const FAILED: u8 = 1;
-const BAD_INPUT: u8 = 2;
 /// Longer messages are truncated.
 pub(crate) const MAX_MESSAGE_BYTES: usize = 1_500;
 
 impl Failure {
+    fn new(code: u8, message: String) -> Self {
+        Self { code, location: None, message, hint: None, is_transient: false }
+    }
+
     /// An operational failure: exit code 1.
     pub(crate) fn failed(message: impl Into<String>) -> Self {
-        Self { code: FAILED, location: None, message: message.into(), hint: None, is_transient: false }
+        Self::new(1, message.into())
     }
 
     /// Invalid usage or input: exit code 2.
     pub(crate) fn bad_input(message: impl Into<String>) -> Self {
-        Self { code: BAD_INPUT, location: None, message: message.into(), hint: None, is_transient: false }
+        Self::new(2, message.into())
     }
 
     /// A failure that has already been reported: exit code 1.
     pub(crate) fn silent() -> Self {
-        Self { code: FAILED, location: None, message: String::new(), hint: None, is_transient: false }
-    }
-
-    /// The reader closed stdout. This is not an error: no message, and exit code 0.
-    fn broken_pipe() -> Self {
-        Self { code: 0, location: None, message: String::new(), hint: None, is_transient: false }
+        Self::failed("")
     }
 
     /// Adds a suggested fix.
     pub(crate) fn hint(mut self, hint: impl Into<String>) -> Self {
         self.hint = Some(hint.into());
         self
+    }
+
+    /// Replaces the hint with the nearest name of a `kind` of thing, if there is one.
+    pub(crate) fn suggest(self, kind: &str, nearest: Option<impl std::fmt::Display>) -> Self {
+        Self { hint: nearest.map(|name| format!("the nearest {kind} is {name}")).or(self.hint), ..self }
     }
 
     /// Adds a location, as in `line 7: …`, unless there already is one.
@@ -100,6 +102,19 @@ impl Failure {
     }
 }
 
+/// The reason why the program ends without completing a command.
+pub(crate) enum ExitError {
+    /// An invalid option, on the command line or in its variable, or a request for help or the version.
+    Usage(clap::Error),
+    Failed(Failure),
+}
+
+impl From<Failure> for ExitError {
+    fn from(failure: Failure) -> Self {
+        Self::Failed(failure)
+    }
+}
+
 /// Writes the line `label: text` to stderr, without passwords. Write errors are ignored.
 pub(crate) fn diagnostic(label: &str, text: &str) {
     let _ = writeln!(io::stderr(), "{label}: {}", sanitize(text));
@@ -140,40 +155,33 @@ impl From<posthaste::Error> for Failure {
             return failure
                 .hint("send a reference to the data instead, or raise max_allowed_packet on the server");
         }
-        match hint_for(error.kind()) {
-            // The store's message may already include more specific advice.
-            Some(hint)
-                if !["posthaste migrate", "this takes", "this requires"]
-                    .iter()
-                    .any(|phrase| failure.message.contains(phrase)) =>
-            {
-                failure.hint(hint)
-            }
-            _ => failure,
+        // The store's message may already include more specific advice.
+        let phrases = ["posthaste migrate", "this takes", "this requires"];
+        if !phrases.iter().any(|phrase| failure.message.contains(phrase)) {
+            failure.hint = hint_for(error.kind()).map(str::to_owned);
         }
+        failure
     }
 }
 
 fn hint_for(kind: ErrorKind) -> Option<&'static str> {
-    match kind {
-        ErrorKind::PayloadTooLarge => {
-            Some("send a reference to the data instead, or raise --max-payload-bytes")
-        }
+    Some(match kind {
+        ErrorKind::PayloadTooLarge => "send a reference to the data instead, or raise --max-payload-bytes",
         ErrorKind::DuplicateKey => {
-            Some("the message was enqueued before; if this was a retry, no action is needed")
+            "the message was enqueued before; if this was a retry, no action is needed"
         }
-        ErrorKind::NotMigrated => Some("run `posthaste migrate` (with the same --database-url and --table)"),
-        ErrorKind::SchemaTooNew => Some("upgrade this program; a newer version has migrated the table"),
-        ErrorKind::ForeignTable => Some("choose another name with --table"),
-        ErrorKind::PermissionDenied => Some(
-            "check the user's name, password and privileges; for SQLite, check the permissions of the file and its directory",
-        ),
-        ErrorKind::ReadOnly => Some(
-            "connect to a writable primary; for SQLite, check the permissions of the file and its directory",
-        ),
-        ErrorKind::Conflict => Some("the command conflicted with another transaction; run the command again"),
-        _ => None,
-    }
+        ErrorKind::NotMigrated => "run `posthaste migrate` (with the same --database-url and --table)",
+        ErrorKind::SchemaTooNew => "upgrade this program; a newer version has migrated the table",
+        ErrorKind::ForeignTable => "choose another name with --table",
+        ErrorKind::PermissionDenied => {
+            "check the user's name, password and privileges; for SQLite, check the permissions of the file and its directory"
+        }
+        ErrorKind::ReadOnly => {
+            "connect to a writable primary; for SQLite, check the permissions of the file and its directory"
+        }
+        ErrorKind::Conflict => "the command conflicted with another transaction; run the command again",
+        _ => return None,
+    })
 }
 
 /// Joins an error with the sources that add information. The store's message already includes PostgreSQL's.
@@ -195,7 +203,8 @@ fn with_sources(error: &dyn StdError) -> String {
 impl From<io::Error> for Failure {
     fn from(error: io::Error) -> Self {
         if error.kind() == io::ErrorKind::BrokenPipe {
-            Self::broken_pipe()
+            // The reader closed stdout, which is not an error.
+            Self::new(0, String::new())
         } else {
             Self::failed(format!("the output cannot be written: {error}"))
         }

@@ -22,14 +22,16 @@ pub(crate) type FaultCheck = Box<dyn Fn() -> Option<String> + Send + Sync>;
 pub(crate) struct Health {
     phase: Mutex<Phase>,
     idle_poll: Duration,
-    checks: Mutex<Vec<(String, FaultCheck)>>,
 }
 
 enum Phase {
     /// Holds the reason why the relay is not running yet.
     Starting(String),
-    Running(RelayHandle),
-    Stopping(RelayHandle),
+    Running {
+        relay: RelayHandle,
+        checks: Vec<(String, FaultCheck)>,
+        stopping: bool,
+    },
 }
 
 /// The response of `/readyz`.
@@ -82,8 +84,7 @@ struct Destination {
 
 impl Health {
     pub(crate) fn new(idle_poll: Duration) -> Self {
-        let phase = Phase::Starting("starting".to_owned());
-        Self { phase: Mutex::new(phase), idle_poll, checks: Mutex::default() }
+        Self { phase: Mutex::new(Phase::Starting("starting".to_owned())), idle_poll }
     }
 
     /// Records why the relay is not running yet.
@@ -93,15 +94,13 @@ impl Health {
 
     /// Records that the relay is running, with a fault check for each destination.
     pub(crate) fn running(&self, relay: RelayHandle, checks: Vec<(String, FaultCheck)>) {
-        *self.checks.lock().unwrap_or_else(PoisonError::into_inner) = checks;
-        *self.phase() = Phase::Running(relay);
+        *self.phase() = Phase::Running { relay, checks, stopping: false };
     }
 
     /// Records that shutdown has begun.
     pub(crate) fn stopping(&self) {
-        let mut phase = self.phase();
-        if let Phase::Running(relay) = &*phase {
-            *phase = Phase::Stopping(relay.clone());
+        if let Phase::Running { stopping, .. } = &mut *self.phase() {
+            *stopping = true;
         }
     }
 
@@ -110,26 +109,24 @@ impl Health {
         match &*self.phase() {
             Phase::Starting(_) => true,
             // The age is `None` before the first iteration and after the last.
-            Phase::Running(relay) | Phase::Stopping(relay) => {
-                relay.snapshot().last_turn.is_none_or(|ago| ago < STUCK_TIMEOUT)
-            }
+            Phase::Running { relay, .. } => relay.snapshot().last_turn.is_none_or(|ago| ago < STUCK_TIMEOUT),
         }
     }
 
     /// Whether the relay can publish, and the reasons if it cannot.
     pub(crate) fn readiness(&self) -> Readiness {
-        let (snapshot, stopping) = match &*self.phase() {
+        let phase = self.phase();
+        let (snapshot, checks, stopping) = match &*phase {
             Phase::Starting(reason) => {
                 return Readiness { ready: false, reasons: vec![reason.clone()], details: None };
             }
-            Phase::Running(relay) => (relay.snapshot(), false),
-            Phase::Stopping(relay) => (relay.snapshot(), true),
+            Phase::Running { relay, checks, stopping } => (relay.snapshot(), checks, *stopping),
         };
         let mut reasons = reasons(&snapshot, self.idle_poll);
         if stopping {
             reasons.push("stopping".to_owned());
         }
-        for (name, check) in &*self.checks.lock().unwrap_or_else(PoisonError::into_inner) {
+        for (name, check) in checks {
             reasons.extend(check().map(|fault| format!("destination {name}: {}", redact(&fault))));
         }
         Readiness { ready: reasons.is_empty(), reasons, details: Some(Details::new(&snapshot)) }
@@ -143,19 +140,18 @@ impl Health {
 /// The reasons why a relay is not ready.
 fn reasons(snapshot: &Snapshot, idle_poll: Duration) -> Vec<String> {
     let mut reasons = Vec::new();
-    let mut add = |text: String| reasons.push(text);
     if snapshot.last_turn.is_none_or(|ago| ago > 2 * MAX_ITERATION_INTERVAL) {
-        add("the relay's event loop is not running".to_owned());
+        reasons.push("the relay's event loop is not running".to_owned());
     }
     if snapshot.lease_left.is_none() {
-        add("no lease: the database did not respond in time".to_owned());
+        reasons.push("no lease: the database did not respond in time".to_owned());
     }
     // A busy relay may stop reading, so only an idle one is checked.
     let in_flight: usize = snapshot.destinations.iter().map(|destination| destination.in_flight).sum();
     let is_idle = snapshot.queued + snapshot.unsettled + in_flight == 0;
     let max_read_age = 2 * idle_poll.max(MAX_ITERATION_INTERVAL);
     if snapshot.lanes_held > 0 && is_idle && snapshot.last_read.is_none_or(|ago| ago > max_read_age) {
-        add("no successful read for two poll intervals".to_owned());
+        reasons.push("no successful read for two poll intervals".to_owned());
     }
     if !snapshot.ready {
         reasons.extend(snapshot.store_error.as_deref().map(redact));

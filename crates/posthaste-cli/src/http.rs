@@ -13,7 +13,7 @@ use hyper::server::conn::http1;
 use hyper_util::rt::{TokioIo, TokioTimer};
 use hyper_util::service::TowerToHyperService;
 use tokio::net::{TcpListener, TcpStream};
-use tokio::task::{AbortHandle, JoinHandle};
+use tokio::task::{AbortHandle, JoinSet};
 
 pub(crate) use self::endpoints::{Endpoints, serve};
 use crate::failure::Failure;
@@ -33,8 +33,8 @@ pub(crate) struct Limits {
 
 /// A running server. It stops accepting connections when dropped.
 pub(crate) struct Server {
-    address: SocketAddr,
-    task: JoinHandle<()>,
+    pub(crate) address: SocketAddr,
+    _task: JoinSet<()>,
 }
 
 impl Server {
@@ -42,17 +42,7 @@ impl Server {
         let failed = |error| Failure::failed(format!("cannot listen on {address}: {error}"));
         let listener = TcpListener::bind(address).await.map_err(failed)?;
         let address = listener.local_addr().map_err(failed)?;
-        Ok(Self { address, task: tokio::spawn(accept(listener, router, limits)) })
-    }
-
-    pub(crate) fn address(&self) -> SocketAddr {
-        self.address
-    }
-}
-
-impl Drop for Server {
-    fn drop(&mut self) {
-        self.task.abort();
+        Ok(Self { address, _task: JoinSet::from_iter([accept(listener, router, limits)]) })
     }
 }
 

@@ -28,7 +28,7 @@ mod warnings;
 
 use std::process::ExitCode;
 
-use clap::error::{ContextValue, ErrorKind};
+use clap::error::ContextValue;
 use clap::parser::ValueSource;
 use clap::{ArgMatches, CommandFactory, FromArgMatches};
 use posthaste::internal::text::is_invisible;
@@ -37,44 +37,44 @@ use posthaste_connect::redact;
 
 use crate::cli::{Cli, Command};
 use crate::commands::config::ConfigCommand;
-use crate::config::{Configuration, ParseError};
+use crate::config::Configuration;
 use crate::database::{Settings, Target, has_password};
-use crate::failure::{Failure, MAX_MESSAGE_BYTES, note, sanitize, warn};
+use crate::failure::{ExitError, Failure, MAX_MESSAGE_BYTES, note, sanitize, warn};
 
 fn main() -> ExitCode {
     posthaste::internal::text::redirect_warnings(warnings::add);
-    let code = parse().map_or_else(|code| code, execute);
+    let code = match run() {
+        Ok(()) => ExitCode::SUCCESS,
+        Err(ExitError::Usage(error)) => usage_error(&error),
+        Err(ExitError::Failed(failure)) => failure.report(),
+    };
     warnings::print_as_text();
     code
 }
 
-fn execute(Parsed { cli, config, with_password }: Parsed) -> ExitCode {
+fn run() -> Result<(), ExitError> {
+    let arguments: Vec<_> = std::env::args_os().collect();
+    let (matches, config) = config::parse(&Cli::command(), &arguments)?;
+    let mut cli = Cli::from_arg_matches(&matches).map_err(ExitError::Usage)?;
+    cli.resolve(&config.sources)?;
     if config.sources.get("log_format").is_none_or(|format| format.text != "json") {
         warnings::print_as_text();
     }
-    for (_, option, variable) in URL_OPTIONS.iter().filter(|(id, ..)| with_password.contains(id)) {
-        let text = format!(
+    for (_, option, variable) in URL_OPTIONS.iter().filter(|(id, ..)| shows_password(&matches, id)) {
+        warn(&format!(
             "the password in {option} can be seen by other users of this machine; set {variable} instead"
-        );
-        warn(&text);
+        ));
     }
     let target =
         Target { url: cli.global.database_url, table: cli.global.table, settings: Settings::default() };
-    match run(&target, cli.command, &config) {
-        Ok(()) => ExitCode::SUCCESS,
-        Err(failure) => failure.report(),
-    }
-}
-
-fn run(target: &Target, command: Command, config: &Configuration) -> Result<(), Failure> {
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .enable_all()
         .build()
         .map_err(|error| Failure::failed(format!("cannot start the runtime's threads: {error}")))?;
-    let result = runtime.block_on(dispatch(target, command, config));
+    let result = runtime.block_on(dispatch(&target, cli.command, &config));
     // A thread that is blocked writing to a pipe must not delay the exit.
     runtime.shutdown_background();
-    result
+    Ok(result?)
 }
 
 async fn dispatch(target: &Target, command: Command, config: &Configuration) -> Result<(), Failure> {
@@ -116,28 +116,6 @@ const URL_OPTIONS: [(&str, &str, &str); 4] = [
     ("bench_to", "--to", "POSTHASTE_BENCH_TO"),
 ];
 
-/// The parsed command line.
-struct Parsed {
-    cli: Cli,
-    config: Configuration,
-    /// The ids of the options that have a password on the command line.
-    with_password: Vec<&'static str>,
-}
-
-fn parse() -> Result<Parsed, ExitCode> {
-    let arguments: Vec<_> = std::env::args_os().collect();
-    let (matches, config) = match config::parse(&Cli::command(), &arguments) {
-        Ok(parsed) => parsed,
-        Err(ParseError::Usage(error)) => return Err(usage_error(&error)),
-        Err(ParseError::Config(failure)) => return Err(failure.report()),
-    };
-    let mut cli = Cli::from_arg_matches(&matches).map_err(|error| usage_error(&error))?;
-    cli.resolve(&config.sources).map_err(|failure| failure.report())?;
-    let ids = URL_OPTIONS.iter().map(|(id, ..)| *id);
-    let with_password = ids.filter(|id| shows_password(&matches, id)).collect();
-    Ok(Parsed { cli, config, with_password })
-}
-
 /// Whether an option is set on the command line and contains a password.
 fn shows_password(matches: &ArgMatches, id: &str) -> bool {
     // An error means that this command has no such option.
@@ -149,24 +127,15 @@ fn shows_password(matches: &ArgMatches, id: &str) -> bool {
 
 /// Prints help, the version or a usage error. The error quotes the invalid argument, which may contain a password.
 fn usage_error(error: &clap::Error) -> ExitCode {
-    match error.kind() {
-        ErrorKind::DisplayHelp | ErrorKind::DisplayVersion => {
-            let _ = error.print();
-            ExitCode::SUCCESS
-        }
-        _ if error.context().any(|(_, value)| is_unprintable(value)) => {
-            note(&sanitize(&error.to_string()));
-            ExitCode::from(2)
-        }
-        _ if has_password(&error.to_string()) => {
-            note(redact(&error.to_string()).trim_end());
-            ExitCode::from(2)
-        }
-        _ => {
-            let _ = error.print();
-            ExitCode::from(2)
-        }
+    let (is_help, text) = (!error.use_stderr(), error.to_string());
+    if !is_help && error.context().any(|(_, value)| is_unprintable(value)) {
+        note(&sanitize(&text));
+    } else if !is_help && has_password(&text) {
+        note(redact(&text).trim_end());
+    } else {
+        let _ = error.print();
     }
+    if is_help { ExitCode::SUCCESS } else { ExitCode::from(2) }
 }
 
 fn is_unprintable(value: &ContextValue) -> bool {

@@ -8,12 +8,14 @@ mod state;
 mod table;
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use posthaste::{Event, Observer};
 use prometheus_client::encoding::prometheus_text;
 use prometheus_client::registry::Registry;
 
 use self::events::EventMetrics;
+pub(crate) use self::state::Running;
 use self::state::State;
 pub(crate) use self::table::TableStats;
 
@@ -24,21 +26,30 @@ pub(crate) const CONTENT_TYPE: &str = prometheus_text::CONTENT_TYPE;
 pub(crate) struct Metrics {
     registry: Registry,
     events: EventMetrics,
-    pub(crate) state: State,
+    state: Arc<State>,
 }
 
 impl Metrics {
     /// Registers every metric family, with initial samples for `destinations`.
     pub(crate) fn new(destinations: &[String]) -> Self {
-        let state = State::default();
+        let state = Arc::new(State::default());
         let mut registry = Registry::with_prefix("posthaste");
         let events = EventMetrics::new(destinations, &mut registry);
         registry.register_collector(Box::new(state.clone()));
         Self { registry, events, state }
     }
 
-    /// Encodes all metrics in the Prometheus text format.
-    pub(crate) fn text(&self) -> Result<String, std::fmt::Error> {
+    /// Adds the metrics of the relay and its table, once it is running.
+    pub(crate) fn attach(&self, running: Running) {
+        self.state.running.get_or_init(|| running);
+    }
+
+    /// Encodes all metrics in the Prometheus text format. `ready` is the result of `/readyz`.
+    pub(crate) async fn scrape(&self, ready: bool) -> Result<String, std::fmt::Error> {
+        self.state.ready.store(ready, Ordering::Relaxed);
+        if let Some(running) = self.state.running.get() {
+            running.table.refresh().await;
+        }
         let mut text = String::with_capacity(16 * 1024);
         prometheus_text::encode(&mut text, &self.registry)?;
         Ok(text)

@@ -184,10 +184,7 @@ impl<R: BufRead> Reader<R> {
     }
 
     fn next_input(&mut self) -> Result<Option<Input>, Failure> {
-        loop {
-            if !self.read_line()? {
-                return Ok(None);
-            }
+        while self.read_line()? {
             let line = Some(self.line);
             // Any line can start with a byte order mark, because files get concatenated.
             let text = decode_text(&self.buffer).map_err(|error| {
@@ -203,6 +200,7 @@ impl<R: BufRead> Reader<R> {
             });
             return checked.map_err(|failure| failure.at_line(line));
         }
+        Ok(None)
     }
 
     /// Reads the next line into the buffer; `false` at the end of the input.

@@ -49,12 +49,7 @@ impl Output {
 
     /// Writes human-readable text. Invisible characters other than line feeds are escaped.
     pub(crate) fn line(&mut self, text: impl std::fmt::Display) -> io::Result<()> {
-        self.script(&printable_lines(&text.to_string()))
-    }
-
-    /// Writes source code for another program, unchanged.
-    pub(crate) fn script(&mut self, text: &str) -> io::Result<()> {
-        writeln!(self.stdout, "{text}")
+        writeln!(self.stdout, "{}", printable_lines(&text.to_string()))
     }
 
     /// Writes one JSON object on one line.
@@ -69,14 +64,23 @@ impl Output {
         self.stdout.write_all(text.as_bytes())
     }
 
-    pub(crate) fn flush(&mut self) -> io::Result<()> {
-        self.stdout.flush()
-    }
-
     /// Flushes the output. Every command must call it, so that a full disk is reported.
     pub(crate) fn finish(mut self) -> io::Result<()> {
         self.stdout.flush()
     }
+}
+
+/// Prints text as [`Output::line`] does, and flushes it.
+pub(crate) fn print_line(text: impl std::fmt::Display) -> io::Result<()> {
+    let mut output = Output::new();
+    output.line(text)?;
+    output.finish()
+}
+
+/// Prints source code for another program, without escaping it.
+pub(crate) fn print_script(text: &str) -> io::Result<()> {
+    writeln!(io::stdout(), "{}", text.trim_end())?;
+    io::stdout().flush()
 }
 
 /// Whether to use colours on a stream: on a terminal, unless `NO_COLOR` is set or the terminal is dumb.
@@ -172,9 +176,13 @@ pub(crate) fn non_empty(text: &str) -> Option<&str> {
     (!text.is_empty()).then_some(text)
 }
 
-/// `1 message`, `2 messages`.
+/// A count with its noun: `1 run`, `2 runs`.
+pub(crate) fn counted(count: u64, noun: &str) -> String {
+    format!("{count} {noun}{}", if count == 1 { "" } else { "s" })
+}
+
 pub(crate) fn messages(count: u64) -> String {
-    format!("{count} {}", if count == 1 { "message" } else { "messages" })
+    counted(count, "message")
 }
 
 #[cfg(test)]

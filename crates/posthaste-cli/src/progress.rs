@@ -12,12 +12,10 @@ use crate::failure::note;
 pub(crate) struct Progress {
     total: u64,
     label: &'static str,
-    display: Display,
-}
-
-enum Display {
-    Bar(ProgressBar),
-    Lines { last: Instant },
+    /// It is drawn only on a terminal.
+    bar: ProgressBar,
+    /// The time of the last line, or `None` on a terminal.
+    last_line: Option<Instant>,
 }
 
 const LINE_INTERVAL: Duration = Duration::from_secs(1);
@@ -25,36 +23,25 @@ const LINE_INTERVAL: Duration = Duration::from_secs(1);
 impl Progress {
     /// Starts an indicator for `total` items. `label` is a past participle such as "redriven".
     pub(crate) fn new(total: u64, label: &'static str) -> Self {
-        let display = if io::stderr().is_terminal() {
-            let bar = ProgressBar::new(total).with_message(label);
-            if let Ok(style) =
-                ProgressStyle::with_template("{bar:30} {pos}/{len} {msg}  {elapsed}, about {eta} left")
-            {
-                bar.set_style(style);
-            }
-            Display::Bar(bar)
-        } else {
-            Display::Lines { last: Instant::now() }
-        };
-        Self { total, label, display }
+        let bar = ProgressBar::new(total).with_message(label);
+        let template = "{bar:30} {pos}/{len} {msg}  {elapsed}, about {eta} left";
+        if let Ok(style) = ProgressStyle::with_template(template) {
+            bar.set_style(style);
+        }
+        Self { total, label, bar, last_line: (!io::stderr().is_terminal()).then(Instant::now) }
     }
 
     /// Sets the number of completed items.
     pub(crate) fn set(&mut self, done: u64) {
-        match &mut self.display {
-            Display::Bar(bar) => bar.set_position(done),
-            Display::Lines { last } if last.elapsed() >= LINE_INTERVAL => {
-                *last = Instant::now();
-                note(&format!("{done} of {} {}", self.total, self.label));
-            }
-            Display::Lines { .. } => {}
+        self.bar.set_position(done);
+        if self.last_line.is_some_and(|last| last.elapsed() >= LINE_INTERVAL) {
+            self.last_line = Some(Instant::now());
+            note(&format!("{done} of {} {}", self.total, self.label));
         }
     }
 
     /// Removes the bar. The command prints its result to stdout.
     pub(crate) fn finish(self) {
-        if let Display::Bar(bar) = self.display {
-            bar.finish_and_clear();
-        }
+        self.bar.finish_and_clear();
     }
 }

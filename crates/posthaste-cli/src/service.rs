@@ -1,36 +1,26 @@
 //! Notifications to the service manager (systemd's `Type=notify`). They have no effect without one.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use sd_notify::NotifyState;
-use tokio::task::JoinHandle;
+use tokio::task::JoinSet;
 
 use crate::health::Health;
 
-/// The task that pings the watchdog while the relay is alive. Dropping it stops the task.
-pub(crate) struct Watchdog(Option<JoinHandle<()>>);
-
-impl Drop for Watchdog {
-    fn drop(&mut self) {
-        if let Some(task) = &self.0 {
-            task.abort();
-        }
-    }
-}
-
-/// Reports that startup is complete, even if the database is still unavailable, and starts pinging any watchdog.
-pub(crate) fn ready(health: Arc<Health>) -> Watchdog {
+/// Reports that startup is complete, even if the database is still unavailable, and starts pinging any watchdog
+/// while the relay is alive. Dropping the result stops the pings.
+pub(crate) fn ready(health: Arc<Health>) -> JoinSet<()> {
     notify(&[NotifyState::Ready]);
-    Watchdog(sd_notify::watchdog_enabled().map(|interval| {
-        tokio::spawn(async move {
-            loop {
-                if health.is_alive() {
-                    notify(&[NotifyState::Watchdog]);
-                }
-                tokio::time::sleep(interval / 2).await;
+    let ping = |interval: Duration| async move {
+        loop {
+            if health.is_alive() {
+                notify(&[NotifyState::Watchdog]);
             }
-        })
-    }))
+            tokio::time::sleep(interval / 2).await;
+        }
+    };
+    sd_notify::watchdog_enabled().map(ping).into_iter().collect()
 }
 
 /// Sets the human-readable status.

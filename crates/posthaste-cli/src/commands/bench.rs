@@ -16,7 +16,7 @@ use crate::config::{Configuration, Destination};
 use crate::database::{DatabaseUrl, Target};
 use crate::destinations::BenchmarkClients;
 use crate::failure::Failure;
-use crate::output::Output;
+use crate::output::{Output, print_line};
 use crate::shutdown::StopRequests;
 
 pub(crate) fn run<'a>(target: &'a Target, args: Args, config: &'a Configuration) -> CommandFuture<'a> {
@@ -87,9 +87,7 @@ async fn run_suite(database: &Database, suite: &Suite) -> Result<(), Failure> {
         .map_err(|error| Failure::failed(format!("cannot find this program: {error}")))?;
     let mut requests = StopRequests::listen()?;
     let report = suite.run(&program, database, &Stderr { quiet: false }, requests.next()).await?;
-    let mut output = Output::new();
-    output.line(report.display())?;
-    Ok(output.finish()?)
+    Ok(print_line(report.display())?)
 }
 
 fn database(target: &Target) -> Result<Database, Failure> {
@@ -110,7 +108,7 @@ fn database(target: &Target) -> Result<Database, Failure> {
 
 /// Connects to a destination. Returns its name in reports and its publishers.
 async fn connect(to: &str, config: &Configuration) -> Result<(&'static str, BenchmarkClients), Failure> {
-    let without_settings = Destination::default();
+    let without_settings = Destination::unnamed();
     let destination = config.routing.unnamed.as_ref().unwrap_or(&without_settings);
     let name = destination.kind(to)?.schemes[0];
     let queue = format!("posthaste-bench-{}", uuid::Uuid::new_v4().simple());

@@ -2,13 +2,16 @@
 
 use std::time::Duration;
 
+use posthaste_mysql::{Cleanup, CleanupReport};
+use tokio::time::sleep;
+
 use super::CommandFuture;
 use super::repair::report::skipped_as_locked;
-use crate::database::{CleanupOutcome, CleanupRequest, Extras, Target};
-use crate::durations;
+use crate::database::{Extras, Target};
+use crate::durations::{self, human};
 use crate::failure::{Failure, warn};
 use crate::logging::LogArgs;
-use crate::output::{Output, messages};
+use crate::output::{messages, print_line};
 use crate::shutdown::StopRequests;
 
 #[derive(Debug, clap::Args)]
@@ -53,63 +56,49 @@ Examples:
   posthaste cleanup --retention 30d --include-dead --limit 100000 --once
   posthaste cleanup --retention 7d --check-every 10m --lock-name shop:cleanup";
 
+const MYSQL_ONLY: &str = "cleanup is for MySQL";
+const ALTERNATIVE: &str = "`posthaste purge` and a relay's --retain delete old messages";
+
 pub(crate) fn run(target: &Target, args: Args) -> CommandFuture<'_> {
     Box::pin(async move {
         args.logs.start();
         let mut requests = StopRequests::listen()?;
         // The user may lack the privileges to check the schema version.
-        let database = target.open_unchecked()?;
-        let Some(extras) = database.extras else {
-            return Err(Failure::bad_input("cleanup is for MySQL")
-                .hint("`posthaste purge` and a relay's --retain delete old messages here"));
+        let store = match target.open_unchecked()?.extras {
+            Some(Extras::MySql(store)) => store,
+            Some(Extras::Postgres(_)) => {
+                return Err(Failure::bad_input(format!("{MYSQL_ONLY}; on PostgreSQL {ALTERNATIVE}")));
+            }
+            None => return Err(Failure::bad_input(MYSQL_ONLY).hint(format!("{ALTERNATIVE} here"))),
         };
-        let request = CleanupRequest {
-            retention: args.retention,
-            limit: args.limit,
-            include_dead: args.include_dead,
-            lock_name: args.lock_name.clone(),
-        };
+        let mut cleanup = Cleanup::new(args.retention).limit(args.limit).include_dead(args.include_dead);
+        cleanup.lock_name = args.lock_name;
         // An error in the first run ends the command. Later errors are retried.
-        let mut outcome = extras.clean_up(&request).await?;
-        loop {
-            print(&outcome, &args)?;
-            if args.once {
-                return if outcome.lock_acquired {
-                    Ok(())
-                } else {
-                    Err(Failure::failed("another instance is running a cleanup").hint("run it again"))
-                };
-            }
-            tokio::select! {
-                biased;
-                () = requests.next() => return Ok(()),
-                () = tokio::time::sleep(args.check_every) => {}
-            }
-            outcome = tokio::select! {
-                biased;
-                // Cancelling is safe: the batches that were committed stay deleted.
-                () = requests.next() => return Ok(()),
-                outcome = clean_up(extras.as_ref(), &request, &args) => outcome,
-            };
+        let (report, locked) = store.clean_up_counting_locked(&cleanup).await?;
+        print(report, locked, args.once)?;
+        if args.once && !report.ours {
+            return Err(Failure::failed("another instance is running a cleanup").hint("run it again"));
         }
+        while !args.once && requests.unless_stopped(sleep(args.check_every)).await.is_some() {
+            // Cancelling is safe: the batches that were committed stay deleted.
+            match requests.unless_stopped(store.clean_up_counting_locked(&cleanup)).await {
+                Some(Ok((report, locked))) => print(report, locked, false)?,
+                Some(Err(error)) => warn(&format!("{error}; trying again in {}", human(args.check_every))),
+                None => break,
+            }
+        }
+        Ok(())
     })
 }
 
-async fn clean_up(extras: &dyn Extras, request: &CleanupRequest, args: &Args) -> CleanupOutcome {
-    extras.clean_up(request).await.unwrap_or_else(|error| {
-        warn(&format!("{error}; trying again in {}", durations::human(args.check_every)));
-        CleanupOutcome::default()
-    })
-}
-
-fn print(outcome: &CleanupOutcome, args: &Args) -> Result<(), Failure> {
-    let mut output = Output::new();
-    let total = outcome.processed + outcome.dead;
-    if outcome.lock_acquired && (args.once || total > 0) {
-        output.line(format_args!("deleted {} ({} dead)", messages(total), outcome.dead))?;
+/// `locked` counts the expired messages that another transaction had locked.
+fn print(report: CleanupReport, locked: usize, is_once: bool) -> Result<(), Failure> {
+    let total = report.processed + report.dead;
+    if report.ours && (is_once || total > 0) {
+        print_line(format_args!("deleted {} ({} dead)", messages(total), report.dead))?;
     }
-    if outcome.locked > 0 {
-        output.line(skipped_as_locked(outcome.locked))?;
+    if locked > 0 {
+        print_line(skipped_as_locked(locked as u64))?;
     }
-    Ok(output.finish()?)
+    Ok(())
 }

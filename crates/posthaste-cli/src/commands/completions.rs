@@ -4,7 +4,7 @@ use clap::Command;
 use clap_complete::Shell;
 
 use crate::failure::Failure;
-use crate::output::Output;
+use crate::output::print_script;
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = EXAMPLES)]
@@ -24,7 +24,5 @@ pub(crate) fn run(args: &Args, mut cli: Command) -> Result<(), Failure> {
     // The generator panics on a write error, such as a closed pipe.
     let mut script = Vec::new();
     clap_complete::generate(args.shell, &mut cli, "posthaste", &mut script);
-    let mut output = Output::new();
-    output.script(String::from_utf8_lossy(&script).trim_end())?;
-    Ok(output.finish()?)
+    Ok(print_script(&String::from_utf8_lossy(&script))?)
 }

@@ -13,7 +13,7 @@ use super::ui::ServerArgs;
 use crate::demo::{Audit, Outcome, Parameters, Scenario, Shop};
 use crate::failure::Failure;
 use crate::numbers::{at_least_one_u64, probability};
-use crate::output::{Output, Style, Table, messages};
+use crate::output::{Output, Style, Table, counted, messages, print_line};
 use crate::shutdown::StopRequests;
 
 #[derive(Debug, clap::Args)]
@@ -80,21 +80,20 @@ pub(crate) fn run(args: Args) -> CommandFuture<'static> {
             seed: args.seed,
         };
         let scenario = Scenario::create(path.clone(), parameters).await?;
-        let mut output = Output::new();
-        output.line(format_args!(
+        print_line(format_args!(
             "{} over {} keys from {} producers, while {}% of the deliveries fail (seed {})",
             messages(parameters.messages),
             parameters.keys,
-            scenario.producers(),
+            parameters.producers(),
             parameters.fail * 100.0,
             parameters.seed
         ))?;
         if args.keep {
-            output.line(format_args!("database: {}", path.display()))?;
+            print_line(format_args!("database: {}", path.display()))?;
         }
-        output.flush()?;
         let outcome = scenario.run().await?;
         let audit = Audit::new(&outcome.evidence);
+        let mut output = Output::new();
         report(&mut output, &audit, &outcome)?;
         report_dead(&mut output, &outcome.dead, args.keep.then_some(path.as_path()))?;
         output.finish()?;
@@ -111,10 +110,10 @@ async fn run_with_dashboard(args: &Args, path: &Path) -> Result<(), Failure> {
         .refresh_interval(Duration::from_secs(1))
         .cli_option("--database-url", format!("sqlite:{}", path.display()));
     let _server = args.server.serve(dashboard).await?;
-    let mut output = Output::new();
-    output.line(format_args!("database: {}", path.display()))?;
-    output.line("Find out why order/7 is stuck, redrive the dead letters, or watch `search` recover from its outage. Ctrl-C stops the demo.")?;
-    output.finish()?;
+    print_line(format_args!("database: {}", path.display()))?;
+    print_line(
+        "Find out why order/7 is stuck, redrive the dead letters, or watch `search` recover from its outage. Ctrl-C stops the demo.",
+    )?;
     shop.run_until(signals.next()).await
 }
 
@@ -146,10 +145,6 @@ fn report(output: &mut Output, audit: &Audit, outcome: &Outcome) -> io::Result<(
     ))
 }
 
-fn attempts(count: u32) -> String {
-    format!("after {count} {}", if count == 1 { "attempt" } else { "attempts" })
-}
-
 /// Prints the dead letters and the commands that redrive them.
 fn report_dead(output: &mut Output, dead: &[MessageInfo], database: Option<&Path>) -> io::Result<()> {
     const MAX_SHOWN: usize = 5;
@@ -161,7 +156,7 @@ fn report_dead(output: &mut Output, dead: &[MessageInfo], database: Option<&Path
         table.row(vec![
             (format!("  {}", message.id), Style::Plain),
             (format!("{}/{}", message.aggregate_type, message.aggregate_id), Style::Plain),
-            (attempts(message.attempts), Style::Plain),
+            (format!("after {}", counted(message.attempts.into(), "attempt")), Style::Plain),
             (message.last_error.clone().unwrap_or_default(), Style::Faint),
         ]);
     }

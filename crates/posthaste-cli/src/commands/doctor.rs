@@ -12,7 +12,7 @@ use crate::config::Configuration;
 use crate::database::Target;
 use crate::durations;
 use crate::failure::Failure;
-use crate::output::{Output, Style, Table};
+use crate::output::{Output, Style, Table, counted};
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = EXAMPLES)]
@@ -98,8 +98,8 @@ async fn destinations(settings: &RelayArgs, config: &Configuration) -> Vec<Findi
     plan.diagnose().await
 }
 
-fn count(findings: &[Finding], severity: Severity) -> usize {
-    findings.iter().filter(|finding| finding.severity == severity).count()
+fn count(findings: &[Finding], severity: Severity) -> u64 {
+    findings.iter().filter(|finding| finding.severity == severity).count() as u64
 }
 
 fn print(findings: &[Finding], json: bool) -> std::io::Result<()> {
@@ -114,13 +114,8 @@ fn print(findings: &[Finding], json: bool) -> std::io::Result<()> {
             &json!({ "ok": errors == 0, "errors": errors, "warnings": warnings, "findings": findings }),
         )?;
     } else {
-        let plural = |count| if count == 1 { "" } else { "s" };
         output.table(&table(findings))?;
-        output.line(format_args!(
-            "\n{errors} error{}, {warnings} warning{}",
-            plural(errors),
-            plural(warnings)
-        ))?;
+        output.line(format_args!("\n{}, {}", counted(errors, "error"), counted(warnings, "warning")))?;
     }
     output.finish()
 }

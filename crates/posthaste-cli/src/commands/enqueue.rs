@@ -11,12 +11,12 @@ use posthaste::{Message, MessageId, Rules};
 use posthaste_connect::decode_text;
 
 use super::CommandFuture;
-use crate::database::{Tally, Target};
+use crate::database::{Inputs, Submission, Target};
 use crate::durations;
 use crate::failure::{Failure, note};
 use crate::ndjson::{Headers, Input, Reader};
 use crate::numbers::at_least_one;
-use crate::output::Output;
+use crate::output::{counted, print_line};
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = EXAMPLES)]
@@ -88,7 +88,7 @@ struct Single {
     delay: Option<Duration>,
 
     /// The message's id, a UUID of version 7 [default: a new one]
-    #[arg(long, value_name = "UUID", value_parser = new_id, allow_hyphen_values = true)]
+    #[arg(long, value_name = "UUID", allow_hyphen_values = true)]
     id: Option<MessageId>,
 }
 
@@ -128,39 +128,31 @@ pub(crate) fn run(target: &Target, args: Args) -> CommandFuture<'_> {
             .max_payload_bytes(args.max_payload_bytes.get())
             .validate_payload(!args.no_validate_payload)
             .validate_headers(!args.no_validate_headers);
-        let mut tally = Tally::new(args.skip_duplicates);
-        let event_type = args.event_type.unwrap_or_default();
-        match args.ndjson {
-            Some(source) => enqueue_many(target, &source, &rules, &mut tally).await?,
-            None => enqueue_one(target, event_type, args.single, &rules, &mut tally).await?,
+        let (inputs, id): (Inputs, _) = if let Some(source) = &args.ndjson {
+            // Validate before the transaction begins, so that invalid input sends no SQL and a slow source holds no lock.
+            let mut file = validate(source, &rules)?;
+            file.rewind().map_err(|error| cannot_read(source, &error))?;
+            (Box::new(Reader::new(BufReader::new(file), rules.clone())), None)
+        } else {
+            let message = message(args.event_type.unwrap_or_default(), args.single, rules.max_payload_bytes)?;
+            rules.check(&message)?;
+            let id = message.id();
+            (Box::new(std::iter::once(Ok(Input { message, line: None }))), Some(id))
+        };
+        let skip_duplicates = args.skip_duplicates;
+        let mut submission = Submission { inputs, rules, skip_duplicates, enqueued: 0, skipped: 0 };
+        let database = target.open_to_enqueue().await?;
+        database.producer.enqueue_all(&mut submission).await?;
+        match id {
+            None => print_line(submission.enqueued)?,
+            Some(id) if submission.enqueued > 0 => print_line(id)?,
+            Some(_) => {}
         }
-        match tally.skipped {
-            0 => {}
-            1 => note("skipped 1 duplicate"),
-            count => note(&format!("skipped {count} duplicates")),
+        if submission.skipped > 0 {
+            note(&format!("skipped {}", counted(submission.skipped as u64, "duplicate")));
         }
         Ok(())
     })
-}
-
-async fn enqueue_one(
-    target: &Target,
-    event_type: String,
-    args: Single,
-    rules: &Rules,
-    tally: &mut Tally,
-) -> Result<(), Failure> {
-    let message = message(event_type, args, rules.max_payload_bytes)?;
-    rules.check(&message)?;
-    let id = message.id();
-    let database = target.open_to_enqueue().await?;
-    let input = Input { message, line: None };
-    database.producer.enqueue_all(&mut std::iter::once(Ok(input)), rules, tally).await?;
-    let mut output = Output::new();
-    if tally.enqueued > 0 {
-        output.line(id)?;
-    }
-    Ok(output.finish()?)
 }
 
 fn message(event_type: String, args: Single, max_payload_bytes: usize) -> Result<Message, Failure> {
@@ -198,23 +190,6 @@ fn message(event_type: String, args: Single, max_payload_bytes: usize) -> Result
         message = message.delay(delay);
     }
     Ok(message)
-}
-
-async fn enqueue_many(
-    target: &Target,
-    source: &Path,
-    rules: &Rules,
-    tally: &mut Tally,
-) -> Result<(), Failure> {
-    // Validate before the transaction begins, so that invalid input sends no SQL and a slow source holds no lock.
-    let mut file = validate(source, rules)?;
-    file.rewind().map_err(|error| cannot_read(source, &error))?;
-    let database = target.open_to_enqueue().await?;
-    let mut reader = Reader::new(BufReader::new(&file), rules.clone());
-    database.producer.enqueue_all(&mut reader, rules, tally).await?;
-    let mut output = Output::new();
-    output.line(tally.enqueued)?;
-    Ok(output.finish()?)
 }
 
 /// Validates every line and returns a file to read them from again. Stdin and pipes are copied to a temporary file as
@@ -314,10 +289,6 @@ fn header(text: &str) -> Result<(String, String), String> {
         Some((name, value)) if !name.is_empty() => Ok((name.to_owned(), value.to_owned())),
         _ => Err("must be NAME=VALUE, as in tenant=acme".into()),
     }
-}
-
-fn new_id(text: &str) -> Result<MessageId, String> {
-    text.parse().map_err(|error: posthaste::Error| error.to_string())
 }
 
 #[cfg(test)]

@@ -3,6 +3,7 @@
 use std::io;
 use std::num::NonZeroUsize;
 
+use posthaste::MessageInfo;
 use posthaste::ops::{
     BlockingKey, Cause, Explanation, Filter, Finding, Operations, Ranking, Search, format_aggregate,
     shell_quote,
@@ -156,13 +157,7 @@ fn print_outbox(
     for BlockingKey { key, blocked, blocker, finding, .. } in &keys.items {
         let aggregate = format_aggregate(key);
         if json {
-            output.json(&json!({
-                "aggregate": aggregate,
-                "blocked": blocked,
-                "cause": finding.cause.as_str(),
-                "findings": [finding_json(finding)],
-                "blocker": InfoJson::new(&blocker.info),
-            }))?;
+            output.json(&blocking_json(Some(&aggregate), *blocked, finding, Some(&blocker.info)))?;
         } else {
             output.line(format_args!("{}: {} blocked", printable(&aggregate), messages(*blocked)))?;
             output.table(&findings_table(std::slice::from_ref(finding)))?;
@@ -174,13 +169,7 @@ fn print_outbox(
     if json {
         // Programs treat every line as a stuck message, which these two causes do not imply.
         for finding in outbox.iter().filter(|it| ![Cause::NoRelay, Cause::Unreported].contains(&it.cause)) {
-            output.json(&json!({
-                "aggregate": null,
-                "blocked": 0,
-                "cause": finding.cause.as_str(),
-                "findings": [finding_json(finding)],
-                "blocker": null,
-            }))?;
+            output.json(&blocking_json(None, 0, finding, None))?;
         }
     } else if !outbox.is_empty() {
         output.line("relays and destinations:")?;
@@ -189,6 +178,16 @@ fn print_outbox(
     output.finish()?;
     note_omitted(&keys, "keys");
     Ok(())
+}
+
+fn blocking_json(key: Option<&str>, blocked: u64, finding: &Finding, head: Option<&MessageInfo>) -> Value {
+    json!({
+        "aggregate": key,
+        "blocked": blocked,
+        "cause": finding.cause.as_str(),
+        "findings": [finding_json(finding)],
+        "blocker": head.map(InfoJson::new),
+    })
 }
 
 fn finding_json(finding: &Finding) -> Value {

@@ -3,9 +3,9 @@
 use posthaste::{Addition, Admin, Migration};
 
 use super::CommandFuture;
-use crate::database::{Database, DatabaseUrl, Layout, SchemaArgs, Settings, Target};
+use crate::database::{Database, DatabaseUrl, Extras, Layout, SchemaArgs, Settings, Target};
 use crate::failure::{Failure, diagnostic, note, warn};
-use crate::output::Output;
+use crate::output::{print_line, print_script};
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = EXAMPLES)]
@@ -136,7 +136,10 @@ fn print(
             let mut migrations = target.migrations()?;
             schema.retain_selected(&mut migrations);
             for migration in &migrations {
-                let sql = extras.repeatable_sql(migration);
+                let sql = match &extras {
+                    Extras::Postgres(store) => store.repeatable_sql(migration),
+                    Extras::MySql(_) => migration.sql.clone(),
+                };
                 scripts.push(format!("-- {}: {}\n{}\n", migration.version, migration.name, sql.trim_end()));
             }
             if !schema.inbox_only {
@@ -158,9 +161,7 @@ fn print(
             }
         }
     }
-    let mut output = Output::new();
-    output.script(scripts.join("\n").trim_end())?;
-    Ok(output.finish()?)
+    Ok(print_script(&scripts.join("\n"))?)
 }
 
 async fn check(target: &Target, additions: &[String]) -> Result<(), Failure> {
@@ -176,8 +177,8 @@ async fn check(target: &Target, additions: &[String]) -> Result<(), Failure> {
 async fn migrate(target: &Target, additions: &[String]) -> Result<(), Failure> {
     let schema = &target.settings.schema;
     let database = target.open_or_create()?;
-    if let Some(extras) = database.extras.as_ref().filter(|_| !schema.inbox_only) {
-        print_adoption_changes(&target.table, &extras.changes_to_adopt().await?);
+    if let Some(Extras::MySql(store)) = database.extras.as_ref().filter(|_| !schema.inbox_only) {
+        print_adoption_changes(&target.table, &store.changes_to_adopt().await?);
     }
     let automatic = if schema.inbox_only { Vec::new() } else { AUTOMATIC.map(str::to_owned).to_vec() };
     // Migrating also applies these, after which `add` could not detect that they were missing.
@@ -225,8 +226,8 @@ async fn report_additions(database: &Database, missing: &[String], was_current: 
             Err(error) => warn(&format!("{error}. The tables are ready; {impact}")),
         }
     }
-    if let Some(extras) = &database.extras
-        && extras.rewrites_payloads().await.unwrap_or_default()
+    if let Some(Extras::MySql(store)) = &database.extras
+        && store.rewrites_payloads().await.unwrap_or_default()
     {
         diagnostic("note", JSON_LAYOUT_NOTE);
     }
@@ -275,13 +276,6 @@ fn describe(state: &str, migrations: &[Migration]) -> Vec<String> {
     migrations.iter().map(|migration| format!("{state} {}: {}", migration.version, migration.name)).collect()
 }
 
-fn report(lines: &[String]) -> Result<(), Failure> {
-    let mut output = Output::new();
-    for line in lines {
-        output.line(line)?;
-    }
-    if lines.is_empty() {
-        output.line("up to date")?;
-    }
-    Ok(output.finish()?)
+fn report(lines: &[String]) -> std::io::Result<()> {
+    print_line(if lines.is_empty() { "up to date".to_owned() } else { lines.join("\n") })
 }

@@ -2,10 +2,11 @@
 
 use std::time::Duration;
 
-use posthaste_mysql::PartitionReport;
+use posthaste_postgres::PartitionReport;
+use tokio::time::sleep;
 
 use super::CommandFuture;
-use crate::database::{Extras, PartitionOutcome, PartitionRequest, Period, Target};
+use crate::database::{Extras, PartitionRequest, Period, Target};
 use crate::durations::{self, OrForever};
 use crate::failure::{Failure, warn};
 use crate::logging::LogArgs;
@@ -87,22 +88,17 @@ pub(crate) fn run(target: &Target, args: Args) -> CommandFuture<'_> {
             "partitions are for PostgreSQL and MySQL; elsewhere `posthaste purge` and --retain delete old messages",
         ));
         };
-        let plan = plan(extras.as_ref(), &args).await?;
+        let plan = plan(&extras, &args).await?;
         let mut is_first = true;
-        loop {
-            let pass = tokio::select! {
-                biased;
-                // Cancelling is safe, because each change is atomic.
-                () = requests.next() => return Ok(()),
-                pass = extras.maintain_partitions(&plan) => pass,
-            };
+        // Cancelling is safe, because each change is atomic.
+        while let Some(pass) = requests.unless_stopped(extras.maintain_partitions(&plan)).await {
             let report = match pass {
                 Ok(report) => report,
                 // An error in the first run ends the command. Later errors are retried.
                 Err(error) if is_first => return Err(error.into()),
                 Err(error) => {
                     warn(&format!("{error}; trying again in {}", durations::human(args.check_every)));
-                    PartitionOutcome::default()
+                    PartitionReport::default()
                 }
             };
             is_first = false;
@@ -115,16 +111,15 @@ pub(crate) fn run(target: &Target, args: Args) -> CommandFuture<'_> {
             }
             let is_done = report.postponed.is_empty();
             let pause = if is_done { args.check_every } else { args.check_every.min(RETRY_DELAY) };
-            tokio::select! {
-                biased;
-                () = requests.next() => return Ok(()),
-                () = tokio::time::sleep(pause) => {}
+            if requests.unless_stopped(sleep(pause)).await.is_none() {
+                break;
             }
         }
+        Ok(())
     })
 }
 
-async fn plan(extras: &dyn Extras, args: &Args) -> Result<PartitionRequest, Failure> {
+async fn plan(extras: &Extras, args: &Args) -> Result<PartitionRequest, Failure> {
     let existing = extras.partitioned_by().await?;
     let Some(period) = args.partition.or(existing) else {
         return Err(Failure::bad_input("the table has no partition from which to infer the period")
@@ -140,7 +135,7 @@ async fn plan(extras: &dyn Extras, args: &Args) -> Result<PartitionRequest, Fail
     })
 }
 
-fn print(report: &PartitionOutcome, is_once: bool) -> Result<(), Failure> {
+fn print(report: &PartitionReport, is_once: bool) -> Result<(), Failure> {
     let mut output = Output::new();
     let parts = [
         ("created", &report.created, ""),
@@ -153,17 +148,17 @@ fn print(report: &PartitionOutcome, is_once: bool) -> Result<(), Failure> {
             output.line(format_args!("{verb} {name}{reason}"))?;
         }
     }
-    if is_once && *report == PartitionOutcome::default() {
+    if is_once && *report == PartitionReport::default() {
         output.line("nothing to do")?;
     }
     Ok(output.finish()?)
 }
 
-fn needs_blocking(report: &PartitionOutcome) -> bool {
-    report.postponed.iter().any(|change| change == PartitionReport::BLOCKING_SPLIT)
+fn needs_blocking(report: &PartitionReport) -> bool {
+    report.postponed.iter().any(|change| change == posthaste_mysql::PartitionReport::BLOCKING_SPLIT)
 }
 
-fn postponed(report: &PartitionOutcome) -> Failure {
+fn postponed(report: &PartitionReport) -> Failure {
     if needs_blocking(report) {
         return Failure::failed(BLOCKING_SPLIT).hint(ALLOW_BLOCKING);
     }

@@ -2,7 +2,6 @@
 
 mod args;
 mod destination;
-mod implicit_stdout;
 mod monitor;
 mod start;
 
@@ -18,6 +17,7 @@ pub(crate) use self::destination::Plan;
 use self::monitor::Monitor;
 use super::CommandFuture;
 use crate::config::Configuration;
+use crate::confirm::{ask, is_interactive};
 use crate::database::Target;
 use crate::durations::human;
 use crate::escape::printable;
@@ -45,7 +45,7 @@ async fn publish(
     let plan = Plan::new(settings, config)?;
     // Before signals are handled, so that Ctrl-C ends the prompt.
     if !config.has_destination() {
-        implicit_stdout::confirm()?;
+        confirm_stdout()?;
     }
     let mut requests = StopRequests::listen()?;
     let monitor = Monitor::start(&settings.http, settings.limits.idle_poll, &plan.names()).await?;
@@ -93,6 +93,18 @@ async fn publish(
             .hint("unwritten messages are still in the table, and no attempt was counted")),
         None => shutdown.check(&summary),
     }
+}
+
+/// Guards against consuming an outbox by accident: asks on an interactive terminal, and logs a warning anywhere else.
+fn confirm_stdout() -> Result<(), Failure> {
+    let warning = "no destination is set: messages will be written to stdout and marked as published";
+    let hint = "set a destination with --to, or confirm this one with --to stdout";
+    if !is_interactive() {
+        tracing::warn!("{warning}; {hint}");
+    } else if !ask(&format!("warning: {warning}\nContinue?")) {
+        return Err(Failure::failed("cancelled; no message was published").hint(hint));
+    }
+    Ok(())
 }
 
 /// Two-stage shutdown: the first signal drains in-flight messages, and the second abandons them.
@@ -150,15 +162,10 @@ async fn run_relay(relay: Relay, until: &ExitArgs) -> Result<Summary, Error> {
         relay.run_once().await
     } else if until.drain {
         relay.drain().await
+    } else if let Some(time) = until.for_time {
+        relay.run_until(tokio::time::sleep(time).boxed()).await
     } else {
-        let timer = until.for_time.map(tokio::time::sleep);
-        let time_limit = async {
-            match timer {
-                Some(timer) => timer.await,
-                None => std::future::pending().await,
-            }
-        };
-        relay.run_until(time_limit).await
+        relay.run_until(std::future::pending().boxed()).await
     }
 }
 

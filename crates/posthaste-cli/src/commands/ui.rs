@@ -15,7 +15,7 @@ use crate::durations;
 use crate::failure::Failure;
 use crate::http::{Limits, Server};
 use crate::logging::LogArgs;
-use crate::output::Output;
+use crate::output::print_line;
 use crate::shutdown::StopRequests;
 
 /// Browsers keep several connections open, and send the cookies of every other application on the same host.
@@ -152,9 +152,7 @@ impl ServerArgs {
         let server = Server::start(self.listen, router, LIMITS)
             .await
             .map_err(|failure| failure.hint("choose another address with --listen"))?;
-        let mut output = Output::new();
-        output.line(format_args!("dashboard: http://{}/", server.address()))?;
-        output.finish()?;
+        print_line(format_args!("dashboard: http://{}/", server.address))?;
         Ok(server)
     }
 }

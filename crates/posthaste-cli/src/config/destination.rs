@@ -2,7 +2,7 @@
 //!
 //! They are parsed like a command's options. The file's values are defaults, which variables and then `--set` override.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::BTreeMap;
 use std::num::{NonZeroU32, NonZeroUsize};
 use std::time::Duration;
 
@@ -122,13 +122,9 @@ fn unknown_key(name: &str, key: &str, failure: impl FnOnce(String) -> Failure) -
     }
     let tables = destination_keys::tables().map(|(table, _)| table.to_owned());
     let known: Vec<_> = keys(name).into_iter().chain(tables).collect();
-    match nearest(key.split('.').next().unwrap_or(key), known.iter().map(String::as_str)) {
-        Some(key) if destination_keys::tables().any(|(name, _)| name == key) => {
-            failure.hint(format!("the nearest key is {table}.{key}.NAME"))
-        }
-        Some(key) => failure.hint(format!("the nearest key is {table}.{key}")),
-        None => failure,
-    }
+    let nearest = nearest(key.split('.').next().unwrap_or(key), known.iter().map(String::as_str));
+    let suffix = if destination_keys::tables().any(|(name, _)| Some(name) == nearest) { ".NAME" } else { "" };
+    failure.suggest("key", nearest.map(|key| format!("{table}.{key}{suffix}")))
 }
 
 fn table(name: &str) -> String {
@@ -141,17 +137,13 @@ pub(super) fn variable(name: &str, key: &str) -> String {
     format!("{DESTINATION_VARIABLE}{}", suffix.to_uppercase().replace(['-', '.'], "_"))
 }
 
-impl Default for Destination {
-    fn default() -> Self {
-        Self {
-            name: DEFAULT_DESTINATION.to_owned(),
-            args: DestinationArgs::default(),
-            sources: Sources::default(),
-        }
-    }
-}
-
 impl Destination {
+    /// The destination that `--to` names, without settings.
+    pub(crate) fn unnamed() -> Self {
+        let name = DEFAULT_DESTINATION.to_owned();
+        Self { name, args: DestinationArgs::default(), sources: Sources::default() }
+    }
+
     /// Merges the file's entries, the environment, and the keys and values of `--set`.
     pub(super) fn load(name: &str, entries: &[Entry], sets: &[(String, String)]) -> Result<Self, Failure> {
         let in_file: BTreeMap<_, _> = entries
@@ -184,7 +176,7 @@ impl Destination {
         values.extend(keys.into_iter().filter_map(|key| {
             SourcedValue::find(&matches, &key, in_file.contains_key(&key)).map(|value| (key, value))
         }));
-        let sources = Sources::for_destination(name, values);
+        let sources = Sources { values, destination: Some(name.to_owned()) };
         let mut args = DestinationArgs::default();
         if name != DEFAULT_DESTINATION {
             args = DestinationArgs::from_arg_matches(&matches).map_err(invalid)?;
@@ -200,7 +192,7 @@ impl Destination {
 
     /// The variables that this destination reads.
     pub(super) fn variables(&self) -> impl Iterator<Item = String> {
-        let set = self.sources.all().into_keys().map(str::to_owned);
+        let set = self.sources.values.keys().cloned();
         keys(&self.name).into_iter().chain(set).map(|key| variable(&self.name, &key))
     }
 
@@ -209,15 +201,12 @@ impl Destination {
         let table = table(&self.name);
         let origin = if self.name == DEFAULT_DESTINATION { "--to".to_owned() } else { format!("{table}.to") };
         let kind = destinations::find_kind(to, &origin)?;
-        for key in self.sources.all().into_keys().filter(|key| !accepts(kind, key)) {
+        for key in self.sources.values.keys().filter(|key| !accepts(kind, key)) {
             let owners: Vec<_> =
                 destinations::kinds().filter(|kind| accepts(kind, key)).map(|kind| kind.name).collect();
             if !owners.is_empty() {
-                let text = format!(
-                    "{table}.{key} is for {}, but the destination is {}",
-                    owners.join(" or "),
-                    kind.name
-                );
+                let owners = owners.join(" or ");
+                let text = format!("{table}.{key} is for {owners}, but the destination is {}", kind.name);
                 return Err(Failure::bad_input(text));
             }
         }
@@ -228,7 +217,7 @@ impl Destination {
     pub(crate) fn configure(&self, to: &str, publish_timeout: Duration) -> Result<Box<dyn Config>, Failure> {
         let kind = self.kind(to)?;
         let mut settings = Parameters::default();
-        for (key, value) in self.sources.all() {
+        for (key, value) in &self.sources.values {
             if accepts(kind, key) && !self.sources.is_overridden(key) {
                 settings.push(key, &value.text);
             }
@@ -247,8 +236,8 @@ fn table_entries(
     name: &str,
     in_file: &BTreeMap<String, String>,
     sets: &[(String, String)],
-) -> HashMap<String, SourcedValue> {
-    let mut entries = HashMap::new();
+) -> BTreeMap<String, SourcedValue> {
+    let mut entries = BTreeMap::new();
     let mut add = |key: &str, text: &str, source| {
         if destination_keys::table_entry(key).is_some() {
             entries.insert(key.to_ascii_lowercase(), SourcedValue { text: text.to_owned(), source });
@@ -260,11 +249,8 @@ fn table_entries(
         for (variable, text) in std::env::vars_os() {
             // `TABLE_file` is a setting of its own.
             if let Some(key) = variable.to_string_lossy().strip_prefix(&prefix).filter(|key| *key != "FILE") {
-                add(
-                    &format!("{table}.{}", key.replace('_', separator)),
-                    &text.to_string_lossy(),
-                    Source::Environment,
-                );
+                let key = format!("{table}.{}", key.replace('_', separator));
+                add(&key, &text.to_string_lossy(), Source::Environment);
             }
         }
     }

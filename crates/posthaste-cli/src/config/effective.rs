@@ -65,7 +65,7 @@ impl Configuration {
 }
 
 fn print_routing(output: &mut Output, routing: &Routing) -> io::Result<()> {
-    if let Some(unnamed) = routing.unnamed.as_ref().filter(|unnamed| !unnamed.sources.all().is_empty()) {
+    if let Some(unnamed) = routing.unnamed.as_ref().filter(|unnamed| !unnamed.sources.values.is_empty()) {
         output.line("\n[destination]")?;
         print_destination(output, unnamed)?;
     }
@@ -91,14 +91,10 @@ fn print_destination(output: &mut Output, destination: &Destination) -> io::Resu
             output.line(line)?;
         }
     }
-    for (key, value) in destination.sources.all() {
+    for (key, value) in &destination.sources.values {
         if let Some((table, entry)) = table_entry(key) {
-            let text = format_value(&Arg::new(key.to_owned()), &value.text);
-            output.line(format_args!(
-                "{table}.{} = {text}  # {}",
-                quoted_key(entry),
-                value.source.as_str()
-            ))?;
+            let text = format_value(&Arg::new(key.clone()), &value.text);
+            output.line(format_args!("{table}.{} = {text}  # {}", quoted_key(entry), value.source.name()))?;
         }
     }
     Ok(())
@@ -110,7 +106,7 @@ fn setting(name: &str, option: &Arg, sources: &Sources) -> Option<String> {
     let value = sources.get(id)?;
     let is_comment = sources.is_overridden(id) || SIGNIFICANT_WHEN_SET.contains(&id) && !sources.is_set(id);
     let prefix = if is_comment { "# " } else { "" };
-    Some(format!("{prefix}{name} = {}  # {}", format_value(option, &value.text), value.source.as_str()))
+    Some(format!("{prefix}{name} = {}  # {}", format_value(option, &value.text), value.source.name()))
 }
 
 /// A value as TOML of the option's type, without passwords.

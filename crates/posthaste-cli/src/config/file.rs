@@ -1,6 +1,5 @@
 //! Parses the TOML file into entries with byte offsets. Errors give a line and column, and never quote a value.
 
-use std::ops::Range;
 use std::path::Path;
 
 use posthaste_connect::read_text_file;
@@ -75,7 +74,7 @@ impl File {
     /// All entries, in file order.
     pub(crate) fn entries(&self) -> Result<Vec<Entry>, Failure> {
         let table = DeTable::parse(&self.text).map_err(|error| {
-            let offset = error.span().map_or(0, |span: Range<usize>| span.start);
+            let offset = error.span().map_or(0, |span| span.start);
             self.error_at(offset, error.message())
         })?;
         let mut entries = Vec::new();
@@ -95,11 +94,8 @@ impl File {
             let key_offset = key.span().start;
             match value.get_ref() {
                 DeValue::Table(table) if *path == ["routes"] && is_unordered(table) => {
-                    let failure = self.error_at(
-                        key_offset,
-                        "routes must be an array of tables, because their order matters",
-                    );
-                    return Err(failure.hint("start each route with [[routes]]"));
+                    let text = "routes must be an array of tables, because their order matters";
+                    return Err(self.error_at(key_offset, text).hint("start each route with [[routes]]"));
                 }
                 DeValue::Table(table) => self.collect_entries(path, table, entries)?,
                 DeValue::Array(array)
@@ -107,10 +103,8 @@ impl File {
                 {
                     for (index, item) in array.iter().enumerate() {
                         let DeValue::Table(table) = item.get_ref() else {
-                            return Err(self.error_at(
-                                item.span().start,
-                                &format!("{} mixes tables and values", path.join(".")),
-                            ));
+                            let text = format!("{} mixes tables and values", path.join("."));
+                            return Err(self.error_at(item.span().start, &text));
                         };
                         path.push(index.to_string());
                         self.collect_entries(path, table, entries)?;
@@ -167,11 +161,8 @@ impl File {
     /// The error for an unknown key, with a suggestion.
     pub(crate) fn unknown_key<'a>(&self, entry: &Entry, known: impl IntoIterator<Item = &'a str>) -> Failure {
         let name = entry.name();
-        let failure = self.error_at(entry.key_offset, &format!("there is no key {name}"));
-        match nearest(&name, known) {
-            Some(nearest) => failure.hint(format!("the nearest key is {nearest}")),
-            None => failure,
-        }
+        self.error_at(entry.key_offset, &format!("there is no key {name}"))
+            .suggest("key", nearest(&name, known))
     }
 }
 

@@ -127,10 +127,10 @@ impl Routing {
             if !names().any(|name| name == route.to) {
                 let failure =
                     Failure::bad_input(format!("a route refers to {}, which is not a destination", route.to));
-                return Err(match nearest(&route.to, names()) {
-                    Some(nearest) => failure.hint(format!("the nearest destination is {nearest}")),
-                    None => failure.hint("define it in a [destinations.NAME] table"),
-                });
+                let nearest = nearest(&route.to, names());
+                return Err(failure
+                    .hint("define it in a [destinations.NAME] table")
+                    .suggest("destination", nearest));
             }
         }
         if self.routes.is_empty() && self.destinations.len() > 1 {
@@ -185,21 +185,15 @@ fn sets(matches: &ArgMatches) -> Result<BTreeMap<String, Vec<(String, String)>>,
 
 /// `--route EVENT_TYPE[@AGGREGATE_TYPE]=DESTINATION`.
 fn command_line_routes(matches: &ArgMatches) -> Result<Vec<Route>, Failure> {
-    option_values(matches, "route")
-        .into_iter()
-        .map(|text| {
-            let (pattern, to) = text.rsplit_once('=').ok_or_else(|| {
-                Failure::bad_input(
-                    "--route is written EVENT_TYPE=DESTINATION or EVENT_TYPE@AGGREGATE_TYPE=DESTINATION",
-                )
-            })?;
-            let (event_type, aggregate_type) = match pattern.split_once('@') {
-                Some((event_type, aggregate_type)) => (event_type, Some(aggregate_type.to_owned())),
-                None => (pattern, None),
-            };
-            Ok(Route { event_type: Some(event_type.to_owned()), aggregate_type, to: to.trim().to_owned() })
-        })
-        .collect()
+    let mut routes = Vec::new();
+    for text in option_values(matches, "route") {
+        let usage = "--route is written EVENT_TYPE=DESTINATION or EVENT_TYPE@AGGREGATE_TYPE=DESTINATION";
+        let (pattern, to) = text.rsplit_once('=').ok_or_else(|| Failure::bad_input(usage))?;
+        let mut patterns = pattern.splitn(2, '@').map(str::to_owned);
+        let (event_type, aggregate_type) = (patterns.next(), patterns.next());
+        routes.push(Route { event_type, aggregate_type, to: to.trim().to_owned() });
+    }
+    Ok(routes)
 }
 
 fn option_values(matches: &ArgMatches, option: &str) -> Vec<String> {

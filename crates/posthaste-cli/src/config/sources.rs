@@ -1,6 +1,6 @@
 //! The value and source of each setting, and secrets that are read from files.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::BTreeMap;
 
 use clap::ArgMatches;
 use clap::parser::ValueSource;
@@ -20,7 +20,7 @@ pub(crate) enum Source {
 }
 
 impl Source {
-    pub(crate) fn as_str(self) -> &'static str {
+    pub(crate) fn name(self) -> &'static str {
         match self {
             Self::Default => "default",
             Self::File => "file",
@@ -40,9 +40,10 @@ pub(crate) struct SourcedValue {
 /// The values of all settings that have one, by option.
 #[derive(Debug, Default)]
 pub(crate) struct Sources {
-    values: HashMap<String, SourcedValue>,
+    /// Includes empty values.
+    pub(super) values: BTreeMap<String, SourcedValue>,
     /// The destination that the values belong to, if any.
-    destination: Option<String>,
+    pub(super) destination: Option<String>,
 }
 
 impl Sources {
@@ -55,18 +56,8 @@ impl Sources {
         Self { values: KEYS.iter().filter_map(value).collect(), destination: None }
     }
 
-    /// The values of a destination.
-    pub(super) fn for_destination(name: &str, values: HashMap<String, SourcedValue>) -> Self {
-        Self { values, destination: Some(name.to_owned()) }
-    }
-
     pub(crate) fn get(&self, option: &str) -> Option<&SourcedValue> {
         self.values.get(option).filter(|sourced| !sourced.text.is_empty())
-    }
-
-    /// Every value, empty ones included.
-    pub(super) fn all(&self) -> BTreeMap<&str, &SourcedValue> {
-        self.values.iter().map(|(key, value)| (key.as_str(), value)).collect()
     }
 
     /// Whether the user set the option, as opposed to leaving it at its default.
@@ -92,7 +83,7 @@ impl Sources {
         }
         let path = self.name(file_option);
         if own == file.source {
-            let text = format!("{} and {path} are both given ({})", self.name(option), own.as_str());
+            let text = format!("{} and {path} are both given ({})", self.name(option), own.name());
             return Err(Failure::bad_input(text).hint("remove one of them"));
         }
         let secret =

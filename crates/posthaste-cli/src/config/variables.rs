@@ -18,15 +18,10 @@ pub(super) fn check(command: &Command, matches: &ArgMatches, routing: &Routing) 
     // Destinations are for relays only; other commands may run in the same environment without their file.
     let has_destinations = matches!(matches.subcommand_name(), Some("relay" | "config" | "doctor"));
     let names = std::env::vars_os().filter_map(|(name, _)| name.into_string().ok());
-    let mut unknown: Vec<_> = names
+    let unknown = names
         .filter(|name| name.starts_with(PREFIX) && !is_foreign(name) && !known.contains(name))
-        .filter(|name| has_destinations || !name.starts_with(DESTINATION_VARIABLE))
-        .collect();
-    unknown.sort_unstable();
-    match unknown.first() {
-        Some(name) => Err(unknown_variable(name, &known, routing)),
-        None => Ok(()),
-    }
+        .filter(|name| has_destinations || !name.starts_with(DESTINATION_VARIABLE));
+    unknown.min().map_or(Ok(()), |name| Err(unknown_variable(&name, &known, routing)))
 }
 
 /// The variables of all options of all commands.
@@ -53,10 +48,7 @@ fn unknown_variable(name: &str, known: &[String], routing: &Routing) -> Failure 
         return failure
             .hint(format!("there are no destinations in [destinations]{}", nearest.unwrap_or_default()));
     }
-    match nearest {
-        Some(nearest) => failure.hint(format!("the nearest variable is {nearest}")),
-        None => failure,
-    }
+    failure.suggest("variable", nearest)
 }
 
 #[cfg(test)]

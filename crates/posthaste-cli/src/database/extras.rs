@@ -1,48 +1,72 @@
 //! Operations that only PostgreSQL and MySQL support.
 
+use std::sync::Arc;
 use std::time::Duration;
 
-use async_trait::async_trait;
-use posthaste::{Error, Migration};
+use posthaste::{Error, ErrorKind, Migration};
+use posthaste_mysql::{self as mysql, MySqlStore};
+use posthaste_postgres::{self as postgres, PartitionReport, PostgresStore};
+use tokio::time::{Instant, sleep};
 
 use super::settings::Period;
 use crate::durations::OrForever;
 
-/// Partitions, a standalone inbox, SQL scripts and other features that SQLite lacks.
-#[async_trait]
-pub(crate) trait Extras: Send + Sync {
-    /// Migrates only the inbox.
-    async fn migrate_inbox(&self) -> Result<Vec<Migration>, Error>;
+/// A store with partitions, a standalone inbox, SQL scripts and other features that SQLite lacks.
+pub(crate) enum Extras {
+    Postgres(Arc<PostgresStore>),
+    MySql(Arc<MySqlStore>),
+}
 
-    /// The `ALTER TABLE` clauses that a migration would apply to adopt an existing table.
-    async fn changes_to_adopt(&self) -> Result<Vec<String>, Error>;
+impl Extras {
+    /// Migrates only the inbox.
+    pub(crate) async fn migrate_inbox(&self) -> Result<Vec<Migration>, Error> {
+        match self {
+            Self::Postgres(store) => store.migrate_inbox().await,
+            Self::MySql(store) => store.migrate_inbox().await,
+        }
+    }
 
     /// The partition period, or `None` if there is no partition yet.
-    async fn partitioned_by(&self) -> Result<Option<Period>, Error>;
+    pub(crate) async fn partitioned_by(&self) -> Result<Option<Period>, Error> {
+        Ok(match self {
+            Self::Postgres(store) => store.partitioned_by().await?.map(|period| match period {
+                postgres::Partition::Day => Period::Day,
+                postgres::Partition::Month => Period::Month,
+            }),
+            Self::MySql(store) => store.partitioned_by().await?.map(|period| match period {
+                mysql::Partition::Day => Period::Day,
+                mysql::Partition::Month => Period::Month,
+            }),
+        })
+    }
 
     /// Creates future partitions and drops expired ones.
-    async fn maintain_partitions(&self, request: &PartitionRequest) -> Result<PartitionOutcome, Error>;
-
-    /// Whether producers can wake the relay, or `None` if this database has no notifications.
-    fn is_listening(&self) -> Option<bool>;
-
-    /// Deletes old messages, under a lock that serializes instances.
-    async fn clean_up(&self, request: &CleanupRequest) -> Result<CleanupOutcome, Error>;
-
-    /// A migration's SQL in a form that can be run again.
-    fn repeatable_sql(&self, migration: &Migration) -> String {
-        migration.sql.clone()
+    pub(crate) async fn maintain_partitions(
+        &self,
+        request: &PartitionRequest,
+    ) -> Result<PartitionReport, Error> {
+        match self {
+            Self::Postgres(store) => maintain_postgres(store, request).await,
+            Self::MySql(store) => maintain_mysql(store, request).await,
+        }
     }
 
     /// A repeatable script that applies `relay-health`.
-    fn relay_health_script(&self) -> String;
+    pub(crate) fn relay_health_script(&self) -> String {
+        match self {
+            Self::Postgres(store) => store.relay_health_sql(),
+            Self::MySql(store) => store.relay_health_sql(),
+        }
+    }
 
     /// A script for the database's command-line client that creates `<table>_enqueue`.
-    fn enqueue_function_script(&self) -> String;
-
-    /// Whether the server changes the bytes of payloads.
-    async fn rewrites_payloads(&self) -> Result<bool, Error> {
-        Ok(false)
+    pub(crate) fn enqueue_function_script(&self) -> String {
+        match self {
+            Self::Postgres(store) => store.enqueue_function_sql(),
+            Self::MySql(store) => {
+                format!("DELIMITER //\n{} //\nDELIMITER ;\n", store.enqueue_procedure_sql())
+            }
+        }
     }
 }
 
@@ -57,31 +81,39 @@ pub(crate) struct PartitionRequest {
     pub(crate) allow_blocking: bool,
 }
 
-/// The result of partition maintenance.
-#[derive(Debug, Clone, PartialEq, Eq, Default)]
-pub(crate) struct PartitionOutcome {
-    pub(crate) created: Vec<String>,
-    pub(crate) dropped: Vec<String>,
-    pub(crate) kept: Vec<String>,
-    pub(crate) postponed: Vec<String>,
+async fn maintain_postgres(
+    store: &PostgresStore,
+    request: &PartitionRequest,
+) -> Result<PartitionReport, Error> {
+    if request.lock_name.is_some() {
+        let text = "--lock-name is for MySQL; on PostgreSQL the lock is derived from the table name";
+        return Err(Error::new(ErrorKind::InvalidInput, text));
+    }
+    if request.allow_blocking {
+        return Err(Error::new(ErrorKind::InvalidInput, "--allow-blocking is for MySQL; remove it"));
+    }
+    let mut plan = postgres::PartitionPlan::new(request.period.postgres()).include_dead(request.include_dead);
+    plan.lookahead = request.lookahead.unwrap_or(plan.lookahead);
+    plan.retention = request.retention.map_or(plan.retention, |retention| retention.0);
+    store.maintain_partitions(&plan).await
 }
 
-/// The parameters of a cleanup.
-#[derive(Debug, Clone)]
-pub(crate) struct CleanupRequest {
-    pub(crate) retention: Duration,
-    pub(crate) limit: usize,
-    pub(crate) include_dead: bool,
-    pub(crate) lock_name: Option<String>,
-}
-
-/// The result of a cleanup.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub(crate) struct CleanupOutcome {
-    /// False if another instance held the lock.
-    pub(crate) lock_acquired: bool,
-    pub(crate) processed: u64,
-    pub(crate) dead: u64,
-    /// Expired messages that another transaction had locked.
-    pub(crate) locked: u64,
+async fn maintain_mysql(store: &MySqlStore, request: &PartitionRequest) -> Result<PartitionReport, Error> {
+    let mut plan = mysql::PartitionPlan::new(request.period.mysql());
+    plan.lookahead = request.lookahead.unwrap_or(plan.lookahead);
+    plan.retention = request.retention.map_or(plan.retention, |retention| retention.0);
+    plan.lock_name.clone_from(&request.lock_name);
+    plan.allow_blocking = request.allow_blocking;
+    // Wait for another maintainer: its plan may differ from this one.
+    let deadline = Instant::now() + Duration::from_mins(1);
+    let mut report = store.maintain_partitions(&plan).await?;
+    while !report.ours && Instant::now() < deadline {
+        sleep(Duration::from_millis(200)).await;
+        report = store.maintain_partitions(&plan).await?;
+    }
+    let mysql::PartitionReport { ours: lock_acquired, created, dropped, kept, mut postponed } = report;
+    if !lock_acquired {
+        postponed.push("everything".to_owned());
+    }
+    Ok(PartitionReport { created, dropped, kept, postponed })
 }

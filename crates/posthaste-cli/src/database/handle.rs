@@ -16,13 +16,13 @@ pub(crate) struct Database {
     pub(crate) diagnostics: Arc<dyn Diagnose>,
     pub(crate) producer: Arc<dyn Producer>,
     /// `None` for SQLite.
-    pub(crate) extras: Option<Arc<dyn Extras>>,
+    pub(crate) extras: Option<Extras>,
 }
 
 impl Database {
     pub(super) fn new<S: Store + Admin + Diagnose + Producer + 'static>(
         store: Arc<S>,
-        extras: Option<Arc<dyn Extras>>,
+        extras: Option<Extras>,
     ) -> Self {
         Self { admin: store.clone(), diagnostics: store.clone(), producer: store.clone(), store, extras }
     }
@@ -37,16 +37,10 @@ impl Database {
     /// Checks that the user may write, without changing anything. Errors that a relay retries are ignored.
     pub(crate) async fn check_writable(&self) -> Result<(), Failure> {
         // An unknown relay has no lanes to release, but the call still starts a write.
-        match self.store.leave(RelayId::random()).await {
-            Err(error)
-                if matches!(
-                    error.kind(),
-                    ErrorKind::Unavailable | ErrorKind::Conflict | ErrorKind::Database
-                ) =>
-            {
-                Ok(())
-            }
-            result => Ok(result?),
+        let Err(error) = self.store.leave(RelayId::random()).await else { return Ok(()) };
+        match error.kind() {
+            ErrorKind::Unavailable | ErrorKind::Conflict | ErrorKind::Database => Ok(()),
+            _ => Err(error.into()),
         }
     }
 }

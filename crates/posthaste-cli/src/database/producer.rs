@@ -10,22 +10,18 @@ use crate::failure::Failure;
 use crate::ndjson::Input;
 
 const CHUNK_MESSAGES: usize = 1_000;
+pub(super) const WRITE_FAILED: &str = "the messages cannot be written";
 
 /// Enqueues the messages of `posthaste enqueue`.
 #[async_trait]
 pub(crate) trait Producer: Send + Sync {
-    /// Enqueues messages in one transaction, and counts them in `tally`. After an error, which names the message's input
-    /// line, nothing is enqueued.
-    async fn enqueue_all(
-        &self,
-        inputs: &mut Inputs<'_>,
-        rules: &Rules,
-        tally: &mut Tally,
-    ) -> Result<(), Failure>;
+    /// Enqueues the messages in one transaction. After an error, which names the message's input line, nothing is
+    /// enqueued.
+    async fn enqueue_all(&self, submission: &mut Submission) -> Result<(), Failure>;
 }
 
 /// A stream of parsed messages.
-pub(crate) type Inputs<'a> = dyn Iterator<Item = Result<Input, Failure>> + Send + 'a;
+pub(crate) type Inputs = Box<dyn Iterator<Item = Result<Input, Failure>> + Send>;
 
 /// The timeout and error classification for the calls of one database driver.
 pub(super) struct Driver {
@@ -39,13 +35,8 @@ impl Driver {
         &self,
         call: impl Future<Output = Result<T, E>>,
     ) -> Result<T, Failure> {
-        self.with_timeout(call).await?.map_err(|error| {
-            redacted_failure(&(self.classify)(
-                "the messages cannot be written",
-                "the producer's privileges",
-                error.into(),
-            ))
-        })
+        let classify = |error: E| (self.classify)(WRITE_FAILED, "the producer's privileges", error.into());
+        self.with_timeout(call).await?.map_err(|error| redacted_failure(&classify(error)))
     }
 
     /// Runs a commit, whose outcome is unknown if it fails.
@@ -60,10 +51,7 @@ impl Driver {
 
     pub(super) async fn with_timeout<T>(&self, call: impl Future<Output = T>) -> Result<T, Error> {
         tokio::time::timeout(self.timeout, call).await.map_err(|_elapsed| {
-            Error::new(
-                ErrorKind::Unavailable,
-                "the messages cannot be written: the database did not answer in time",
-            )
+            Error::new(ErrorKind::Unavailable, format!("{WRITE_FAILED}: the database did not answer in time"))
         })
     }
 }
@@ -75,32 +63,27 @@ pub(super) struct Chunk {
     pub(super) lines: Vec<Option<u64>>,
 }
 
-impl Chunk {
+/// The messages of one transaction, and the counts of their outcomes.
+pub(crate) struct Submission {
+    pub(crate) inputs: Inputs,
+    pub(crate) rules: Rules,
+    pub(crate) skip_duplicates: bool,
+    pub(crate) enqueued: usize,
+    pub(crate) skipped: usize,
+}
+
+impl Submission {
     /// Reads messages until their payloads reach `max_bytes`. Returns `None` at the end of the input.
-    pub(super) fn take(inputs: &mut Inputs<'_>, max_bytes: usize) -> Result<Option<Self>, Failure> {
-        let mut chunk = Self::default();
+    pub(super) fn next_chunk(&mut self, max_bytes: usize) -> Result<Option<Chunk>, Failure> {
+        let mut chunk = Chunk::default();
         let mut bytes = 0;
         while chunk.messages.len() < CHUNK_MESSAGES && bytes < max_bytes {
-            let Some(input) = inputs.next() else { break };
-            let Input { message, line } = input?;
+            let Some(Input { message, line }) = self.inputs.next().transpose()? else { break };
             bytes += message.payload_bytes().map_or(0, bytes::Bytes::len);
             chunk.messages.push(message);
             chunk.lines.push(line);
         }
         Ok((!chunk.messages.is_empty()).then_some(chunk))
-    }
-}
-
-/// Counts the messages of a transaction, and decides whether a duplicate ends it.
-pub(crate) struct Tally {
-    skip_duplicates: bool,
-    pub(crate) enqueued: usize,
-    pub(crate) skipped: usize,
-}
-
-impl Tally {
-    pub(crate) fn new(skip_duplicates: bool) -> Self {
-        Self { skip_duplicates, enqueued: 0, skipped: 0 }
     }
 
     /// Records the result for one message. After an error, the caller must roll back.

@@ -8,6 +8,10 @@ use posthaste::Migration;
 use crate::failure::Failure;
 use crate::numbers::lanes;
 
+pub(super) const SQLITE: &str = "SQLite";
+pub(super) const POSTGRES: &str = "PostgreSQL";
+pub(super) const MYSQL: &str = "MySQL";
+
 /// Database-specific settings, and the relay's lease.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Settings {
@@ -78,20 +82,18 @@ pub(crate) enum Layout {
     Binary,
 }
 
-/// The kinds of database.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Kind {
-    Sqlite,
-    Postgres,
-    MySql,
-}
-
-impl Kind {
-    fn as_str(self) -> &'static str {
+impl Period {
+    pub(super) fn postgres(self) -> posthaste_postgres::Partition {
         match self {
-            Self::Sqlite => "SQLite",
-            Self::Postgres => "PostgreSQL",
-            Self::MySql => "MySQL",
+            Self::Day => posthaste_postgres::Partition::Day,
+            Self::Month => posthaste_postgres::Partition::Month,
+        }
+    }
+
+    pub(super) fn mysql(self) -> posthaste_mysql::Partition {
+        match self {
+            Self::Day => posthaste_mysql::Partition::Day,
+            Self::Month => posthaste_mysql::Partition::Month,
         }
     }
 }
@@ -120,15 +122,14 @@ impl Settings {
     }
 
     /// Rejects settings that a database does not support.
-    pub(super) fn check_supported(&self, database: Kind) -> Result<(), Failure> {
-        if database != Kind::Sqlite && self.lease.is_some_and(|lease| lease < Duration::from_millis(2)) {
+    pub(super) fn check_supported(&self, database: &str) -> Result<(), Failure> {
+        if database != SQLITE && self.lease.is_some_and(|lease| lease < Duration::from_millis(2)) {
             return Err(Failure::bad_input(
                 "lease must be at least 2ms, because queries time out after half of it",
             ));
         }
         let (schema, listen) = (&self.schema, &self.listen);
-        let (both, postgres, mysql) =
-            (&[Kind::Postgres, Kind::MySql][..], &[Kind::Postgres][..], &[Kind::MySql][..]);
+        let (both, postgres, mysql) = (&[POSTGRES, MYSQL][..], &[POSTGRES][..], &[MYSQL][..]);
         let options = [
             ("--partition", schema.partition.is_some(), both),
             ("--payload", schema.payload.is_some(), mysql),
@@ -138,13 +139,12 @@ impl Settings {
             ("--listen-url (or POSTHASTE_LISTEN_URL)", listen.url().is_some(), postgres),
             ("--no-listen", listen.no_listen, postgres),
         ];
-        let Some((option, _, kinds)) =
-            options.iter().find(|(_, is_set, kinds)| *is_set && !kinds.contains(&database))
-        else {
-            return Ok(());
-        };
-        let kinds: Vec<_> = kinds.iter().map(|kind| kind.as_str()).collect();
-        let text = format!("{option} is for {}; the database is {}", kinds.join(" and "), database.as_str());
-        Err(Failure::bad_input(text).hint("remove the option"))
+        for (option, is_set, supported) in options {
+            if is_set && !supported.contains(&database) {
+                let text = format!("{option} is for {}; the database is {database}", supported.join(" and "));
+                return Err(Failure::bad_input(text).hint("remove the option"));
+            }
+        }
+        Ok(())
     }
 }

@@ -5,12 +5,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use posthaste::{Admin, Error, ErrorKind, Migration, Rules};
+use posthaste::{Error, ErrorKind};
 use posthaste_sqlite::{SqliteOptions, SqliteStore};
 use rusqlite::{Connection, ErrorCode, OpenFlags, TransactionBehavior};
 
 use super::handle::Database;
-use super::producer::{Inputs, Producer, Tally};
+use super::producer::{Producer, Submission, WRITE_FAILED};
 use crate::failure::Failure;
 use crate::ndjson::Input;
 
@@ -26,47 +26,28 @@ pub(super) fn open(path: &Path, table: &str, create: bool) -> Result<Database, F
     Ok(Database::new(Arc::new(store), None))
 }
 
-pub(super) fn migrations(table: &str) -> Result<Vec<Migration>, Failure> {
-    Ok(unopened(table)?.migration_sql())
-}
-
-pub(super) fn script(table: &str) -> Result<String, Failure> {
-    Ok(unopened(table)?.schema_script()?)
-}
-
-/// A store opens its file at the first operation.
-fn unopened(table: &str) -> Result<SqliteStore, Error> {
+/// A store for generating SQL. It would open its file only at the first operation.
+pub(super) fn unopened(table: &str) -> Result<SqliteStore, Error> {
     SqliteStore::open("outbox.db", SqliteOptions::default().table(table))
 }
 
 #[async_trait]
 impl Producer for SqliteStore {
-    async fn enqueue_all(
-        &self,
-        inputs: &mut Inputs<'_>,
-        rules: &Rules,
-        tally: &mut Tally,
-    ) -> Result<(), Failure> {
-        tokio::task::block_in_place(|| enqueue_blocking(self, inputs, rules, tally))?;
+    async fn enqueue_all(&self, submission: &mut Submission) -> Result<(), Failure> {
+        tokio::task::block_in_place(|| enqueue_blocking(self, submission))?;
         self.checkpoint().await;
         Ok(())
     }
 }
 
-fn enqueue_blocking(
-    store: &SqliteStore,
-    inputs: &mut Inputs<'_>,
-    rules: &Rules,
-    tally: &mut Tally,
-) -> Result<(), Failure> {
-    let outbox = store.outbox().with_rules(rules.clone());
+fn enqueue_blocking(store: &SqliteStore, submission: &mut Submission) -> Result<(), Failure> {
+    let outbox = store.outbox().with_rules(submission.rules.clone());
     let flags = OpenFlags::SQLITE_OPEN_READ_WRITE | OpenFlags::SQLITE_OPEN_NO_MUTEX;
     let mut connection = Connection::open_with_flags(store.path(), flags).map_err(failed)?;
     connection.busy_timeout(BUSY_TIMEOUT).map_err(failed)?;
     let tx = connection.transaction_with_behavior(TransactionBehavior::Immediate).map_err(failed)?;
-    for input in inputs {
-        let Input { message, line } = input?;
-        tally.record(outbox.enqueue(&tx, &message), line)?;
+    while let Some(Input { message, line }) = submission.inputs.next().transpose()? {
+        submission.record(outbox.enqueue(&tx, &message), line)?;
     }
     tx.commit().map_err(failed)
 }
@@ -80,5 +61,5 @@ fn failed(error: rusqlite::Error) -> Failure {
         }
         _ => ErrorKind::Unavailable,
     };
-    Error::new(kind, "the messages cannot be written").with_source(error).into()
+    Error::new(kind, WRITE_FAILED).with_source(error).into()
 }

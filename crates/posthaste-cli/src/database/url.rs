@@ -56,19 +56,13 @@ fn is_scheme(text: &str) -> bool {
 
 fn sqlite_path(rest: &str) -> Result<PathBuf, Failure> {
     let path = rest.strip_prefix("//").unwrap_or(rest);
-    if path.is_empty() {
-        return Err(Failure::bad_input("the SQLite URL names no file").hint(EXAMPLE));
-    }
-    if path == ":memory:" {
-        return Err(Failure::bad_input(
-            "an in-memory SQLite database is lost when the command exits; name a file",
-        )
-        .hint(EXAMPLE));
-    }
-    if path.contains('?') {
-        return Err(Failure::bad_input("a SQLite URL takes a path and no query parameters").hint(EXAMPLE));
-    }
-    Ok(PathBuf::from(path))
+    let problem = match path {
+        "" => "the SQLite URL names no file",
+        ":memory:" => "an in-memory SQLite database is lost when the command exits; name a file",
+        _ if path.contains('?') => "a SQLite URL takes a path and no query parameters",
+        _ => return Ok(PathBuf::from(path)),
+    };
+    Err(Failure::bad_input(problem).hint(EXAMPLE))
 }
 
 /// Whether a URL contains a password.

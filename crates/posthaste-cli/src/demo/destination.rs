@@ -39,7 +39,7 @@ impl Destination {
 
     /// Accepts a message, or fails. Most failures are retryable; the others are rejections or never complete.
     pub(crate) async fn deliver(self, record: Arc<Record>) -> Result<(), PublishError> {
-        let _in_flight = InFlight::begin(&self, &record.aggregate);
+        let _in_flight = self.begin(&record.aggregate);
         let input = (record.aggregate.aggregate_id(), record.payload.as_deref(), record.attempt());
         // Simulate the asynchronous response of a network.
         tokio::task::yield_now().await;
@@ -60,6 +60,14 @@ impl Destination {
         (std::mem::take(&mut log.deliveries), log.overlaps)
     }
 
+    fn begin<'a>(&'a self, key: &'a Key) -> InFlight<'a> {
+        let log = &mut *self.log();
+        let in_flight = log.in_flight.entry(key.clone()).or_default();
+        log.overlaps += u64::from(*in_flight > 0);
+        *in_flight += 1;
+        InFlight { destination: self, key }
+    }
+
     fn log(&self) -> MutexGuard<'_, Log> {
         self.log.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -68,25 +76,12 @@ impl Destination {
 /// A guard that counts a delivery as in flight until it is dropped.
 struct InFlight<'a> {
     destination: &'a Destination,
-    key: Key,
-}
-
-impl<'a> InFlight<'a> {
-    fn begin(destination: &'a Destination, key: &Key) -> Self {
-        let mut log = destination.log();
-        let in_flight = log.in_flight.entry(key.clone()).or_default();
-        *in_flight += 1;
-        if *in_flight > 1 {
-            log.overlaps += 1;
-        }
-        drop(log);
-        Self { destination, key: key.clone() }
-    }
+    key: &'a Key,
 }
 
 impl Drop for InFlight<'_> {
     fn drop(&mut self) {
-        if let Some(in_flight) = self.destination.log().in_flight.get_mut(&self.key) {
+        if let Some(in_flight) = self.destination.log().in_flight.get_mut(self.key) {
             *in_flight -= 1;
         }
     }

@@ -5,8 +5,8 @@ use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use posthaste::{Error, Message, MessageId, Outbox};
-use rusqlite::{Connection, TransactionBehavior, params};
+use posthaste::{Message, MessageId, Outbox};
+use rusqlite::{Connection, TransactionBehavior};
 use tokio::time::Instant;
 
 use super::seeded_fraction;
@@ -22,17 +22,22 @@ pub(crate) const ORDERS_TABLE: &str = "
 
 /// The probability that a transaction is rolled back and repeated.
 const ROLLBACK_PROBABILITY: f64 = 0.05;
+const MAX_PRODUCERS: u64 = 4;
 
-/// The workload of one producer.
+/// The parameters of a demo run.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Plan {
+pub(crate) struct Parameters {
     pub(crate) messages: u64,
     pub(crate) keys: u64,
+    pub(crate) fail: f64,
     pub(crate) seed: u64,
-    /// This producer's index. Each key belongs to one producer, because overlapping transactions of one key have no
-    /// defined order.
-    pub(crate) producer: u64,
-    pub(crate) producers: u64,
+}
+
+impl Parameters {
+    /// The number of producer threads.
+    pub(crate) fn producers(&self) -> u64 {
+        self.keys.min(MAX_PRODUCERS)
+    }
 }
 
 /// A message that was committed.
@@ -51,28 +56,28 @@ pub(crate) struct Produced {
     pub(crate) rolled_back: HashSet<MessageId>,
 }
 
-/// Produces this producer's share of the messages.
+/// Produces one producer's share of the messages. Each key belongs to one producer, because overlapping transactions
+/// of one key have no defined order.
 pub(crate) fn produce(
     database: &Path,
     outbox: &Outbox,
-    plan: Plan,
+    parameters: Parameters,
+    thread: u64,
     stop: &AtomicBool,
 ) -> Result<Produced, Failure> {
     let mut connection = connect(database).map_err(failed)?;
     let mut produced = Produced::default();
-    for index in (0..plan.messages).filter(|index| index % plan.keys % plan.producers == plan.producer) {
+    let Parameters { messages, keys, seed, .. } = parameters;
+    for index in (0..messages).filter(|index| index % keys % parameters.producers() == thread) {
         if stop.load(Ordering::Relaxed) {
             break;
         }
-        let (key, number) = (index % plan.keys, index / plan.keys);
-        if seeded_fraction(plan.seed, ("roll back", index)) < ROLLBACK_PROBABILITY {
-            let order = Order::new(key, number)?;
-            order.place(&mut connection, outbox, false)?;
-            produced.rolled_back.insert(order.message.id());
+        let (key, number) = (index % keys, index / keys);
+        if seeded_fraction(seed, ("roll back", index)) < ROLLBACK_PROBABILITY {
+            produced.rolled_back.insert(place_order(&mut connection, outbox, key, number, false)?);
         }
-        let order = Order::new(key, number)?;
-        order.place(&mut connection, outbox, true)?;
-        produced.committed.push(Committed { id: order.message.id(), key, at: Instant::now() });
+        let id = place_order(&mut connection, outbox, key, number, true)?;
+        produced.committed.push(Committed { id, key, at: Instant::now() });
     }
     Ok(produced)
 }
@@ -85,40 +90,29 @@ pub(super) fn connect(database: &Path) -> rusqlite::Result<Connection> {
     Ok(connection)
 }
 
-struct Order {
+/// Writes an order and its message in one transaction.
+fn place_order(
+    connection: &mut Connection,
+    outbox: &Outbox,
     customer: u64,
     number: u64,
-    message: Message,
-}
-
-impl Order {
-    fn new(customer: u64, number: u64) -> Result<Self, Error> {
-        let event = serde_json::json!({ "customer": customer, "number": number, "total": "12.50" });
-        let message = Message::new("order.placed").aggregate("customer", customer).json(&event)?;
-        Ok(Self { customer, number, message })
+    commit: bool,
+) -> Result<MessageId, Failure> {
+    let event = serde_json::json!({ "customer": customer, "number": number, "total": "12.50" });
+    let message = Message::new("order.placed").aggregate("customer", customer).json(&event)?;
+    let [customer, number] = [customer, number].map(|value| i64::try_from(value).unwrap_or(i64::MAX));
+    let tx = connection.transaction_with_behavior(TransactionBehavior::Immediate).map_err(failed)?;
+    tx.prepare_cached("INSERT INTO orders (message_id, customer, number) VALUES (?1, ?2, ?3)")
+        .and_then(|mut insert| insert.execute((message.id().to_string(), customer, number)))
+        .map_err(failed)?;
+    let receipt = outbox.enqueue(&tx, &message)?;
+    if commit {
+        tx.commit().map_err(failed)?;
+        receipt.wake();
+    } else {
+        tx.rollback().map_err(failed)?;
     }
-
-    /// Writes the order and its message in one transaction.
-    fn place(&self, connection: &mut Connection, outbox: &Outbox, commit: bool) -> Result<(), Failure> {
-        let tx = connection.transaction_with_behavior(TransactionBehavior::Immediate).map_err(failed)?;
-        tx.prepare_cached("INSERT INTO orders (message_id, customer, number) VALUES (?1, ?2, ?3)")
-            .and_then(|mut insert| {
-                insert.execute(params![
-                    self.message.id().to_string(),
-                    i64::try_from(self.customer).unwrap_or(i64::MAX),
-                    i64::try_from(self.number).unwrap_or(i64::MAX)
-                ])
-            })
-            .map_err(failed)?;
-        let receipt = outbox.enqueue(&tx, &self.message)?;
-        if commit {
-            tx.commit().map_err(failed)?;
-            receipt.wake();
-        } else {
-            tx.rollback().map_err(failed)?;
-        }
-        Ok(())
-    }
+    Ok(message.id())
 }
 
 #[expect(clippy::needless_pass_by_value, reason = "it is passed to `map_err`")]

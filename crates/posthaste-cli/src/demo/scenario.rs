@@ -7,8 +7,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use posthaste::{
-    Admin, ListFilter, MessageId, MessageInfo, Outbox, Relay, RelayHandle, RetryPolicy, State, Summary,
-    publish_fn,
+    Admin, ListFilter, MessageId, MessageInfo, Relay, RelayHandle, RetryPolicy, State, Summary, publish_fn,
 };
 use posthaste_sqlite::{SqliteOptions, SqliteStore};
 use rusqlite::Connection;
@@ -17,31 +16,20 @@ use tokio::time::{Instant, interval};
 
 use super::audit::Evidence;
 use super::destination::Destination;
-use super::producers::{ORDERS_TABLE, Plan, Produced, failed, produce};
+use super::producers::{ORDERS_TABLE, Parameters, Produced, failed, produce};
 use crate::failure::Failure;
 use crate::progress::Progress;
 use crate::shutdown::StopRequests;
 
-const PRODUCERS: u64 = 4;
 /// The time without progress after which the demo stops waiting.
 const STALL_TIMEOUT: Duration = Duration::from_secs(20);
 const PUBLISH_TIMEOUT: Duration = Duration::from_millis(100);
-
-/// The parameters of a demo run.
-#[derive(Debug, Clone, Copy)]
-pub(crate) struct Parameters {
-    pub(crate) messages: u64,
-    pub(crate) keys: u64,
-    pub(crate) fail: f64,
-    pub(crate) seed: u64,
-}
 
 /// The database and destination of a demo run.
 pub(crate) struct Scenario {
     parameters: Parameters,
     path: PathBuf,
     store: SqliteStore,
-    outbox: Outbox,
     destination: Destination,
 }
 
@@ -59,14 +47,8 @@ impl Scenario {
         let store = SqliteStore::open(&path, SqliteOptions::default().create(true))?;
         store.migrate().await?;
         Connection::open(&path).and_then(|database| database.execute_batch(ORDERS_TABLE)).map_err(failed)?;
-        let outbox = store.outbox();
         let destination = Destination::new(parameters.seed, parameters.fail);
-        Ok(Self { parameters, path, store, outbox, destination })
-    }
-
-    /// The number of producer threads.
-    pub(crate) fn producers(&self) -> u64 {
-        self.parameters.keys.min(PRODUCERS)
+        Ok(Self { parameters, path, store, destination })
     }
 
     /// Runs until every committed message is published or dead.
@@ -76,12 +58,9 @@ impl Scenario {
         let relay = tokio::spawn(relay.run_until(std::future::pending()));
         let result = self.until_settled(&handle).await;
         handle.stop();
-        let summary = match relay.await {
-            Ok(summary) => summary?,
-            Err(panic) => return Err(Failure::failed(format!("the relay ended early: {panic}"))),
-        };
-        let produced = result?;
-        self.evidence(produced, summary).await
+        let summary =
+            relay.await.map_err(|panic| Failure::failed(format!("the relay ended early: {panic}")))??;
+        self.evidence(result?, summary).await
     }
 
     fn relay(&self) -> Result<Relay, Failure> {
@@ -100,10 +79,14 @@ impl Scenario {
     async fn until_settled(&self, relay: &RelayHandle) -> Result<Vec<Produced>, Failure> {
         let mut requests = StopRequests::listen()?;
         let stop = Arc::new(AtomicBool::new(false));
-        let mut producers = self.start_producers(&stop);
+        let (mut producers, parameters) = (JoinSet::new(), self.parameters);
+        for producer in 0..parameters.producers() {
+            let (path, outbox, stop) = (self.path.clone(), self.store.outbox(), stop.clone());
+            producers.spawn_blocking(move || produce(&path, &outbox, parameters, producer, &stop));
+        }
         let mut produced = Vec::new();
         let mut progress = Progress::new(self.parameters.messages, "published");
-        let mut completion = Completion::new(self.parameters.messages);
+        let (mut last_settled, mut progressed_at) = (0, Instant::now());
         let mut ticks = interval(Duration::from_millis(20));
         let result = loop {
             tokio::select! {
@@ -116,7 +99,13 @@ impl Scenario {
                 _ = ticks.tick() => {
                     let summary = relay.summary();
                     progress.set(summary.published);
-                    if completion.is_finished(&summary, producers.is_empty()) {
+                    let settled = summary.published + summary.dead;
+                    if settled != last_settled || !producers.is_empty() {
+                        (last_settled, progressed_at) = (settled, Instant::now());
+                    }
+                    // The audit reports a stall as lost messages.
+                    let is_stalled = progressed_at.elapsed() > STALL_TIMEOUT;
+                    if is_stalled || producers.is_empty() && settled >= parameters.messages {
                         break Ok(());
                     }
                 }
@@ -126,18 +115,6 @@ impl Scenario {
         progress.finish();
         while producers.join_next().await.is_some() {}
         result.map(|()| produced)
-    }
-
-    fn start_producers(&self, stop: &Arc<AtomicBool>) -> JoinSet<Result<Produced, Failure>> {
-        let producers = self.producers();
-        let mut running = JoinSet::new();
-        for producer in 0..producers {
-            let Parameters { messages, keys, seed, .. } = self.parameters;
-            let plan = Plan { messages, keys, seed, producer, producers };
-            let (path, outbox, stop) = (self.path.clone(), self.outbox.clone(), stop.clone());
-            running.spawn_blocking(move || produce(&path, &outbox, plan, &stop));
-        }
-        running
     }
 
     async fn evidence(&self, produced: Vec<Produced>, summary: Summary) -> Result<Outcome, Failure> {
@@ -169,29 +146,4 @@ fn read_orders(path: &Path) -> rusqlite::Result<HashSet<MessageId>> {
         })
     })
     .collect()
-}
-
-/// Detects that a run has completed or stalled.
-struct Completion {
-    messages: u64,
-    settled: u64,
-    progressed_at: Instant,
-}
-
-impl Completion {
-    fn new(messages: u64) -> Self {
-        Self { messages, settled: 0, progressed_at: Instant::now() }
-    }
-
-    /// Whether the producers have finished, and every message is settled or progress has stalled. The audit reports a
-    /// stall as lost messages.
-    fn is_finished(&mut self, summary: &Summary, producers_ended: bool) -> bool {
-        let settled = summary.published + summary.dead;
-        let now = Instant::now();
-        if settled != self.settled || !producers_ended {
-            (self.settled, self.progressed_at) = (settled, now);
-        }
-        let all = producers_ended && settled >= self.messages;
-        all || now.duration_since(self.progressed_at) > STALL_TIMEOUT
-    }
 }

@@ -40,7 +40,7 @@ pub(crate) async fn serve(address: SocketAddr, endpoints: Endpoints) -> Result<S
         .with_state(Arc::new(endpoints));
     let server =
         Server::start(address, router, LIMITS).await.map_err(|failure| failure.hint("see --http"))?;
-    tracing::info!(address = %server.address(), "serving /livez, /readyz and /metrics");
+    tracing::info!(address = %server.address, "serving /livez, /readyz and /metrics");
     Ok(server)
 }
 
@@ -60,10 +60,7 @@ async fn readiness(State(endpoints): State<Arc<Endpoints>>) -> Result<impl IntoR
 }
 
 async fn scrape(State(endpoints): State<Arc<Endpoints>>) -> Result<impl IntoResponse, StatusCode> {
-    endpoints.metrics.state.set_ready(endpoints.health.readiness().ready);
-    if let Some(table) = endpoints.metrics.state.table() {
-        table.refresh().await;
-    }
-    let text = endpoints.metrics.text().map_err(|_| StatusCode::INTERNAL_SERVER_ERROR)?;
+    let ready = endpoints.health.readiness().ready;
+    let text = endpoints.metrics.scrape(ready).await.map_err(|_| StatusCode::INTERNAL_SERVER_ERROR)?;
     Ok(([(CONTENT_TYPE, metrics::CONTENT_TYPE)], text))
 }

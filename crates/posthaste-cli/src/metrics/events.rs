@@ -27,7 +27,6 @@ pub(super) struct EventMetrics {
     task_restarts: Counters<Label>,
     upkeep_runs: Counters<Label>,
     upkeep_deleted: Counters<Label>,
-    clock: SystemClock,
 }
 
 impl EventMetrics {
@@ -71,7 +70,6 @@ impl EventMetrics {
                 "Retention cleanup runs, by whether this relay held the maintenance lease",
             ),
             upkeep_deleted: counters(registry, "upkeep_deleted", "Rows deleted by retention cleanup"),
-            clock: SystemClock,
         };
         // Export zero counts from the start.
         for operation in ["lease", "read", "settle", "upkeep", "leave", "begin attempt", "set idle"] {
@@ -95,7 +93,7 @@ impl EventMetrics {
     pub(super) fn record(&self, event: &Event<'_>) {
         match event {
             Event::Published { destination, record, took } => {
-                let end_to_end = self.clock.now().duration_since(record.enqueued_at).unwrap_or_default();
+                let end_to_end = SystemClock.now().duration_since(record.enqueued_at).unwrap_or_default();
                 self.messages.published(destination, &record.event_type, *took, end_to_end);
             }
             Event::Retried { destination, record, .. } => {

@@ -1,7 +1,7 @@
 //! Message metrics by destination and event type, with bounded cardinality.
 
 use std::collections::HashMap;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
 use prometheus_client::encoding::EncodeLabelSet;
@@ -114,12 +114,8 @@ impl Messages {
         });
     }
 
-    fn destinations(&self) -> MutexGuard<'_, HashMap<String, DestinationMetrics>> {
-        self.destinations.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     fn with_destination<T>(&self, destination: &str, update: impl FnOnce(&mut DestinationMetrics) -> T) -> T {
-        let mut destinations = self.destinations();
+        let mut destinations = self.destinations.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some(metrics) = destinations.get_mut(destination) {
             return update(metrics);
         }

@@ -1,7 +1,8 @@
 //! Metrics that are read from the relay at each scrape.
 
 use std::fmt;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use posthaste::{DestinationReport, DestinationState, Reach, RelayHandle, Snapshot};
@@ -13,43 +14,17 @@ use super::table::TableStats;
 use crate::database::Extras;
 
 /// The collector of relay and table metrics.
-#[derive(Clone, Default)]
-pub(crate) struct State(Arc<Mutex<Inner>>);
-
 #[derive(Default)]
-struct Inner {
-    relay: Option<RelayHandle>,
-    table: Option<Arc<TableStats>>,
-    extras: Option<Arc<dyn Extras>>,
-    ready: bool,
+pub(super) struct State {
+    pub(super) running: OnceLock<Running>,
+    pub(super) ready: AtomicBool,
 }
 
-impl State {
-    /// Attaches the relay once it is running.
-    pub(crate) fn set_relay(
-        &self,
-        relay: RelayHandle,
-        table: Arc<TableStats>,
-        extras: Option<Arc<dyn Extras>>,
-    ) {
-        let mut inner = self.inner();
-        inner.relay = Some(relay);
-        inner.table = Some(table);
-        inner.extras = extras;
-    }
-
-    /// Records the result of `/readyz`.
-    pub(crate) fn set_ready(&self, ready: bool) {
-        self.inner().ready = ready;
-    }
-
-    pub(crate) fn table(&self) -> Option<Arc<TableStats>> {
-        self.inner().table.clone()
-    }
-
-    fn inner(&self) -> std::sync::MutexGuard<'_, Inner> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
+/// The sources of metrics that exist once the relay is running.
+pub(crate) struct Running {
+    pub(crate) relay: RelayHandle,
+    pub(crate) table: Arc<TableStats>,
+    pub(crate) extras: Option<Extras>,
 }
 
 impl fmt::Debug for State {
@@ -60,25 +35,21 @@ impl fmt::Debug for State {
 
 impl Collector for State {
     fn encode(&self, encoder: DescriptorEncoder<'_>) -> fmt::Result {
-        let (relay, table, listening, ready) = {
-            let inner = self.inner();
-            let listening = inner.extras.as_ref().and_then(|extras| extras.is_listening());
-            (inner.relay.clone(), inner.table.clone(), listening, inner.ready)
+        let (running, ready) = (self.running.get(), self.ready.load(Ordering::Relaxed));
+        let listening = match running.and_then(|running| running.extras.as_ref()) {
+            Some(Extras::Postgres(store)) => Some(store.is_listening().into()),
+            _ => None,
         };
         let mut encoder = Encoder(encoder);
         encoder.gauge("ready", "Whether /readyz reports ready", Some(ready.into()))?;
-        encoder.gauge(
-            "listening",
-            "Whether producers can wake the relay; if not, it polls",
-            listening.map(f64::from),
-        )?;
+        encoder.gauge("listening", "Whether producers can wake the relay; if not, it polls", listening)?;
         let version = (vec![("version", env!("CARGO_PKG_VERSION"))], 1.0);
         encoder.gauges("build_info", "The version of this program", &mut std::iter::once(version))?;
-        let snapshot = relay.as_ref().map(RelayHandle::snapshot);
+        let snapshot = running.map(|running| running.relay.snapshot());
         encode_relay(&mut encoder, snapshot.as_ref())?;
         encode_destinations(&mut encoder, snapshot.as_ref())?;
         encode_reports(&mut encoder, snapshot.as_ref())?;
-        super::table::encode(&mut encoder, table.as_deref())
+        super::table::encode(&mut encoder, running.map(|running| &*running.table))
     }
 }
 

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use posthaste::ops::capped_stats;
 use posthaste::{Admin, DestinationInfo, Stats};
-use tokio::sync::watch;
+use tokio::sync::SetOnce;
 use tokio::time::Instant;
 
 use super::encoder::Encoder;
@@ -22,11 +22,11 @@ pub(crate) struct TableStats {
     admin: Arc<dyn Admin>,
     interval: Duration,
     cache: Mutex<Cache>,
-    /// The number of completed counts, including failed ones.
-    completed: watch::Sender<u64>,
+    /// Set when the first count has completed or failed.
+    first_count: SetOnce<()>,
 }
 
-#[derive(Default)]
+#[derive(Clone, Default)]
 struct Cache {
     stats: Option<(Stats, Instant)>,
     started_at: Option<Instant>,
@@ -36,51 +36,39 @@ struct Cache {
 
 impl TableStats {
     pub(crate) fn new(admin: Arc<dyn Admin>, interval: Duration) -> Arc<Self> {
-        Arc::new(Self { admin, interval, cache: Mutex::default(), completed: watch::Sender::new(0) })
+        Arc::new(Self { admin, interval, cache: Mutex::default(), first_count: SetOnce::new() })
     }
 
     /// Starts a count if one is due. Waits briefly if there are no statistics yet.
     pub(crate) async fn refresh(self: &Arc<Self>) {
-        let mut completed = self.completed.subscribe();
-        let should_start = {
+        {
             let (mut cache, now) = (self.cache(), Instant::now());
             let is_due = cache.started_at.is_none_or(|started_at| now - started_at >= self.interval);
-            let should_start = is_due && !cache.in_progress;
-            if should_start {
+            if is_due && !cache.in_progress {
                 cache.in_progress = true;
                 cache.started_at = Some(now);
+                tokio::spawn(self.clone().count());
             }
-            should_start
-        };
-        if should_start {
-            tokio::spawn(self.clone().count());
         }
         if self.cache().stats.is_none() {
             // After a timeout, the scrape is answered without statistics.
-            let _ =
-                tokio::time::timeout(FIRST_SAMPLE_TIMEOUT, completed.wait_for(|completed| *completed > 0))
-                    .await;
+            let _ = tokio::time::timeout(FIRST_SAMPLE_TIMEOUT, self.first_count.wait()).await;
         }
     }
 
     async fn count(self: Arc<Self>) {
         // Twice the cap is enough for exact counts while no state exceeds it.
         let result = capped_stats(&*self.admin, CAP, 2 * CAP).await;
-        {
-            let mut cache = self.cache();
-            cache.in_progress = false;
-            match result {
-                Ok(stats) => cache.stats = Some((stats, Instant::now())),
-                Err(error) => {
-                    cache.failures += 1;
-                    tracing::debug!(
-                        error = &error as &dyn std::error::Error,
-                        "cannot collect table statistics"
-                    );
-                }
+        let mut cache = self.cache();
+        cache.in_progress = false;
+        match result {
+            Ok(stats) => cache.stats = Some((stats, Instant::now())),
+            Err(error) => {
+                cache.failures += 1;
+                tracing::debug!(error = &error as &dyn std::error::Error, "cannot collect table statistics");
             }
         }
-        self.completed.send_modify(|completed| *completed += 1);
+        let _ = self.first_count.set(());
     }
 
     fn cache(&self) -> MutexGuard<'_, Cache> {
@@ -90,11 +78,8 @@ impl TableStats {
 
 /// Encodes the statistics. Until the first count completes, the families have no samples.
 pub(super) fn encode(encoder: &mut Encoder<'_>, table: Option<&TableStats>) -> fmt::Result {
-    let cache = table.map(|table| {
-        let cache = table.cache();
-        (cache.stats.clone(), cache.failures)
-    });
-    let stats = cache.as_ref().and_then(|(stats, _)| stats.as_ref());
+    let cache = table.map(|table| table.cache().clone());
+    let stats = cache.as_ref().and_then(|cache| cache.stats.as_ref());
     let sample = |value: fn(&Stats) -> f64| stats.map(|(stats, _)| value(stats));
     let counts = stats.map(|(stats, _)| {
         [("ready", stats.ready), ("waiting", stats.waiting), ("blocked", stats.blocked), ("dead", stats.dead)]
@@ -126,7 +111,7 @@ pub(super) fn encode(encoder: &mut Encoder<'_>, table: Option<&TableStats>) -> f
     encoder.counter(
         "figures_failures",
         "Failed attempts to collect table statistics",
-        cache.map(|(_, failures)| failures),
+        cache.map(|cache| cache.failures),
     )
 }
 

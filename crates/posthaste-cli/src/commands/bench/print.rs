@@ -6,7 +6,7 @@ use clap::ValueEnum;
 use posthaste_bench::{Cost, RateCost, Report, Reporter, RoundTrip, Run, Usage, group_digits};
 
 use crate::failure::{note, warn};
-use crate::output::{Output, Style, Table};
+use crate::output::{Output, Style, Table, counted};
 use crate::progress::Progress;
 
 /// Shows warnings on stderr, and progress unless `quiet`.
@@ -33,8 +33,7 @@ impl Reporter for Stderr {
 
 pub(super) fn report(output: &mut Output, report: &Report) -> io::Result<()> {
     let Report { benchmark, server, load, median: run, runs, .. } = report;
-    let plural = if runs.len() == 1 { "" } else { "s" };
-    output.line(format_args!("{benchmark} on {server}, median of {} run{plural}", runs.len()))?;
+    output.line(format_args!("{benchmark} on {server}, median of {}", counted(runs.len() as u64, "run")))?;
     let mut table = Table::new();
     if let Some(case) = load.degraded.as_ref().and_then(ValueEnum::to_possible_value) {
         let backlog =

@@ -32,25 +32,21 @@ struct Planned {
 impl Plan {
     /// Validates the settings without connecting.
     pub(crate) fn new(settings: &RelayArgs, config: &Configuration) -> Result<Self, Failure> {
-        let plan = match &config.routing.unnamed {
-            Some(only) => Self { destinations: vec![Planned::new(only, settings)?], routes: Vec::new() },
-            None => Self::with_named_destinations(settings, config)?,
-        };
+        let routing = &config.routing;
+        if routing.unnamed.is_none() && config.has_to() {
+            return Err(
+                Failure::bad_input("relay.to and [destinations] are both set").hint("remove one of them")
+            );
+        }
+        let all = routing.unnamed.iter().chain(&routing.destinations);
+        let destinations =
+            all.map(|destination| Planned::new(destination, settings)).collect::<Result<_, _>>()?;
+        let plan = Self { destinations, routes: routing.relay_routes() };
         plan.check_serve(&settings.routing.serve)?;
         if plan.served().filter(|(planned, _)| is_stdout(planned.kind)).count() > 1 {
             return Err(Failure::bad_input("only one destination can be stdout"));
         }
         Ok(plan)
-    }
-
-    fn with_named_destinations(settings: &RelayArgs, config: &Configuration) -> Result<Self, Failure> {
-        if config.has_to() {
-            let failure = Failure::bad_input("relay.to and [destinations] are both set");
-            return Err(failure.hint("remove one of them"));
-        }
-        let routing = &config.routing;
-        let destinations = routing.destinations.iter().map(|destination| Planned::new(destination, settings));
-        Ok(Self { destinations: destinations.collect::<Result<_, _>>()?, routes: routing.relay_routes() })
     }
 
     fn check_serve(&self, serve: &[String]) -> Result<(), Failure> {
@@ -59,10 +55,9 @@ impl Plan {
         let is_unknown = |name: &&String| !name.is_empty() && !names().any(|known| known == *name);
         let Some(unknown) = serve.iter().find(is_unknown) else { return Ok(()) };
         let failure = Failure::bad_input(format!("relay.serve names {unknown}, which is not a destination"));
-        Err(match nearest(unknown, names().filter(|name| *name != DEFAULT_DESTINATION)) {
-            Some(nearest) => failure.hint(format!("the nearest destination is {nearest}")),
-            None => failure.hint("define it as [destinations.NAME] in the --config file, or omit --serve"),
-        })
+        let hint = "define it as [destinations.NAME] in the --config file, or omit --serve";
+        let nearest = nearest(unknown, names().filter(|name| *name != DEFAULT_DESTINATION));
+        Err(failure.hint(hint).suggest("destination", nearest))
     }
 
     fn served(&self) -> impl Iterator<Item = (&Planned, &dyn Config)> {

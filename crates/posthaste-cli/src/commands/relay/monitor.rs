@@ -5,14 +5,15 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use posthaste::{RelayBuilder, RelayHandle};
+use tokio::task::JoinSet;
 
 use crate::database::Database;
 use crate::durations;
 use crate::failure::Failure;
 use crate::health::{FaultCheck, Health};
 use crate::http::{self, Endpoints, Server};
-use crate::metrics::{Metrics, MetricsObserver, TableStats};
-use crate::service::{self, Watchdog};
+use crate::metrics::{Metrics, MetricsObserver, Running, TableStats};
+use crate::service;
 
 /// Options of the health and metrics server.
 #[derive(Debug, clap::Args)]
@@ -39,7 +40,7 @@ pub(super) struct Monitor {
     metrics: Option<Arc<Metrics>>,
     count_every: Duration,
     _server: Option<Server>,
-    _watchdog: Watchdog,
+    _watchdog: JoinSet<()>,
 }
 
 impl Monitor {
@@ -77,7 +78,7 @@ impl Monitor {
     pub(super) fn running(&self, relay: &RelayHandle, database: Database, checks: Vec<(String, FaultCheck)>) {
         if let Some(metrics) = &self.metrics {
             let table = TableStats::new(database.admin, self.count_every);
-            metrics.state.set_relay(relay.clone(), table, database.extras);
+            metrics.attach(Running { relay: relay.clone(), table, extras: database.extras });
         }
         self.health.running(relay.clone(), checks);
         service::status("running");

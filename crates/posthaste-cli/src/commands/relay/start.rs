@@ -21,12 +21,9 @@ pub(super) async fn open(
 ) -> Result<Option<Database>, Failure> {
     let mut retries = 0;
     loop {
-        let failure = tokio::select! {
-            opened = open_once(target) => match opened {
-                Ok(database) => return Ok(Some(database)),
-                Err(failure) => failure,
-            },
-            () = requests.next() => return Ok(None),
+        let failure = match requests.unless_stopped(open_once(target)).await.transpose() {
+            Ok(database) => return Ok(database),
+            Err(failure) => failure,
         };
         if !wait || !failure.is_transient() {
             return Err(failure);
@@ -34,9 +31,8 @@ pub(super) async fn open(
         let delay = exponential(MIN_RETRY_DELAY, retries, MAX_RETRY_DELAY);
         tracing::warn!(reason = failure.text(), retry_in = ?delay, "the database cannot be reached; trying again");
         monitor.waiting(&format!("waiting for the database: {}", failure.text()));
-        tokio::select! {
-            () = tokio::time::sleep(delay) => {}
-            () = requests.next() => return Ok(None),
+        if requests.unless_stopped(tokio::time::sleep(delay)).await.is_none() {
+            return Ok(None);
         }
         retries = retries.saturating_add(1);
     }

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, HashMap};
 use std::io::{self, Write};
 use std::sync::atomic::{AtomicU8, Ordering};
-use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+use std::sync::{Arc, Mutex, PoisonError};
 use std::thread;
 use std::time::Duration;
 
@@ -12,7 +12,7 @@ use posthaste::{MessageId, PublishError, Publisher, Record};
 use posthaste_connect::DefaultContentType;
 use serde::Serialize;
 use tokio::sync::mpsc::{self, UnboundedReceiver, UnboundedSender};
-use tokio::sync::{Notify, oneshot};
+use tokio::sync::{SetOnce, oneshot};
 
 use crate::destinations::kind::Client;
 use crate::output::{PayloadFields, non_empty, timestamp};
@@ -27,35 +27,8 @@ pub(crate) struct StdoutPublisher {
     default_content_type: DefaultContentType,
     /// Lines whose publish was cancelled while they were being written.
     in_doubt: Mutex<HashMap<MessageId, Ticket>>,
-    termination: Arc<Termination>,
-}
-
-/// The write error that stopped the writer, if any.
-#[derive(Default)]
-struct Termination {
-    reason: OnceLock<String>,
-    changed: Notify,
-}
-
-impl Termination {
-    /// Waits until the writer stops, and returns the reason.
-    async fn wait(&self) -> &str {
-        loop {
-            match self.reason.get() {
-                Some(reason) => return reason,
-                None => self.changed.notified().await,
-            }
-        }
-    }
-
-    fn set(&self, error: &io::Error) {
-        let reason = match error.kind() {
-            io::ErrorKind::BrokenPipe => "stdout was closed by its reader".to_owned(),
-            _ => format!("stdout cannot be written: {error}"),
-        };
-        let _ = self.reason.set(reason);
-        self.changed.notify_one();
-    }
+    /// The reason why the writer stopped.
+    termination: Arc<SetOnce<String>>,
 }
 
 /// A line that is queued for the writer.
@@ -90,9 +63,9 @@ impl StdoutPublisher {
         default_content_type: DefaultContentType,
     ) -> io::Result<Self> {
         let (lines, receiver) = mpsc::unbounded_channel();
-        let termination = Arc::new(Termination::default());
-        let writer = Writer { output, lines: receiver, termination: termination.clone() };
-        thread::Builder::new().name("stdout".into()).spawn(move || writer.run())?;
+        let termination = Arc::new(SetOnce::new());
+        let reason = termination.clone();
+        thread::Builder::new().name("stdout".into()).spawn(move || write_lines(output, receiver, &reason))?;
         Ok(Self { lines, timeout, default_content_type, in_doubt: Mutex::default(), termination })
     }
 
@@ -133,7 +106,7 @@ impl Publisher for StdoutPublisher {
 #[async_trait]
 impl Client for StdoutPublisher {
     async fn terminated(&self) -> String {
-        self.termination.wait().await.to_owned()
+        self.termination.wait().await.clone()
     }
 }
 
@@ -167,39 +140,34 @@ impl Drop for Waiting<'_> {
     }
 }
 
-/// The writer's thread.
-struct Writer<W> {
-    output: W,
-    lines: UnboundedReceiver<Line>,
-    termination: Arc<Termination>,
-}
-
 /// The approximate size of one write.
 const BATCH_BYTES: usize = 256 * 1024;
 
-impl<W: Write> Writer<W> {
-    fn run(mut self) {
-        let mut batch = Vec::with_capacity(BATCH_BYTES);
-        let mut waiting = Vec::new();
-        while let Some(line) = self.lines.blocking_recv() {
-            let mut next = Some(line);
-            while let Some(line) = next {
-                if try_transition(&line.status, TAKEN) {
-                    batch.extend_from_slice(&line.text);
-                    waiting.push(line.written);
-                }
-                next = if batch.len() < BATCH_BYTES { self.lines.try_recv().ok() } else { None };
+/// Writes batches of lines until the publisher is dropped or the output fails.
+fn write_lines(mut output: impl Write, mut lines: UnboundedReceiver<Line>, termination: &SetOnce<String>) {
+    let mut batch = Vec::with_capacity(BATCH_BYTES);
+    let mut waiting = Vec::new();
+    while let Some(line) = lines.blocking_recv() {
+        let mut next = Some(line);
+        while let Some(line) = next {
+            if try_transition(&line.status, TAKEN) {
+                batch.extend_from_slice(&line.text);
+                waiting.push(line.written);
             }
-            if let Err(error) = write_and_flush(&mut self.output, &batch) {
-                self.termination.set(&error);
-                return;
-            }
-            for written in waiting.drain(..) {
-                // Sending fails if the relay has abandoned the publish.
-                let _ = written.send(());
-            }
-            batch.clear();
+            next = if batch.len() < BATCH_BYTES { lines.try_recv().ok() } else { None };
         }
+        if let Err(error) = write_and_flush(&mut output, &batch) {
+            let _ = termination.set(match error.kind() {
+                io::ErrorKind::BrokenPipe => "stdout was closed by its reader".to_owned(),
+                _ => format!("stdout cannot be written: {error}"),
+            });
+            return;
+        }
+        for written in waiting.drain(..) {
+            // Sending fails if the relay has abandoned the publish.
+            let _ = written.send(());
+        }
+        batch.clear();
     }
 }
 
@@ -220,19 +188,17 @@ fn write_and_flush(output: &mut impl Write, mut bytes: &[u8]) -> io::Result<()> 
 
 fn wait_or_fail(error: io::Error) -> io::Result<()> {
     match error.kind() {
-        io::ErrorKind::Interrupted => Ok(()),
-        io::ErrorKind::WouldBlock => {
-            thread::park_timeout(Duration::from_millis(1));
-            Ok(())
-        }
-        _ => Err(error),
+        io::ErrorKind::Interrupted => {}
+        io::ErrorKind::WouldBlock => thread::park_timeout(Duration::from_millis(1)),
+        _ => return Err(error),
     }
+    Ok(())
 }
 
 /// The JSON of a record. Absent values are null, except that at most one of `payload` and `payload_base64` appears.
 #[derive(Serialize)]
 struct RecordJson<'a> {
-    id: MessageIdText,
+    id: std::fmt::Arguments<'a>,
     idempotency_key: Option<&'a str>,
     event_type: &'a str,
     aggregate_type: Option<&'a str>,
@@ -245,18 +211,9 @@ struct RecordJson<'a> {
     payload: PayloadFields<'a>,
 }
 
-/// Serializes an id without allocating a `String`.
-struct MessageIdText(MessageId);
-
-impl Serialize for MessageIdText {
-    fn serialize<S: serde::Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        serializer.collect_str(&self.0)
-    }
-}
-
 fn render(record: &Record) -> serde_json::Result<Vec<u8>> {
     let line = RecordJson {
-        id: MessageIdText(record.id),
+        id: format_args!("{}", record.id),
         idempotency_key: record.idempotency_key.as_deref(),
         event_type: &record.event_type,
         aggregate_type: non_empty(record.aggregate.aggregate_type()),
@@ -331,13 +288,8 @@ mod tests {
         let (written_sender, written) = std_mpsc::channel();
         let (started_sender, started) = mpsc::unbounded_channel();
         let gate = Gate { may_write, written: written_sender, started: started_sender };
-        Fixture {
-            publisher: StdoutPublisher::start(gate, Duration::from_mins(1), DefaultContentType::default())
-                .unwrap(),
-            open,
-            written,
-            started,
-        }
+        let publisher = StdoutPublisher::start(gate, Duration::from_mins(1), DefaultContentType::default());
+        Fixture { publisher: publisher.unwrap(), open, written, started }
     }
 
     #[test]
