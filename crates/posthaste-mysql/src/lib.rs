@@ -17,6 +17,7 @@ mod settle;
 mod store;
 mod table;
 
-pub use maintenance::{Cleanup, CleanupReport, PartitionPlan, PartitionReport};
+pub use maintenance::cleanup::{Cleanup, CleanupReport};
+pub use maintenance::partitions::{PartitionPlan, PartitionReport};
 pub use options::{MySqlOptions, Partition, Payload};
 pub use store::MySqlStore;

@@ -78,39 +78,11 @@ impl PostgresOptions {
         }
     }
 
+    posthaste::server_option_setters!(Partition);
+
     /// Sets the name of the outbox table: `table` or `schema.table`.
     pub fn table(mut self, table: impl Into<String>) -> Self {
         self.table = table.into();
-        self
-    }
-
-    /// Sets the number of lanes in a new outbox.
-    pub fn lanes(mut self, lanes: u16) -> Self {
-        self.lanes = lanes;
-        self
-    }
-
-    /// Sets the maximum pool size.
-    pub fn connections(mut self, connections: usize) -> Self {
-        self.connections = connections;
-        self
-    }
-
-    /// Sets the connection timeout.
-    pub fn connect_timeout(mut self, timeout: Duration) -> Self {
-        self.connect_timeout = timeout;
-        self
-    }
-
-    /// Sets the timeout for one statement or short transaction.
-    pub fn statement_timeout(mut self, timeout: Duration) -> Self {
-        self.statement_timeout = timeout;
-        self
-    }
-
-    /// Sets the lock timeout for migrations.
-    pub fn migration_timeout(mut self, timeout: Duration) -> Self {
-        self.migration_timeout = timeout;
         self
     }
 
@@ -123,18 +95,6 @@ impl PostgresOptions {
     /// Sets the URL of the `LISTEN` connection.
     pub fn listen_url(mut self, url: impl Into<String>) -> Self {
         self.listen_url = Some(url.into());
-        self
-    }
-
-    /// Sets the validation rules applied at enqueue.
-    pub fn rules(mut self, rules: Rules) -> Self {
-        self.rules = rules;
-        self
-    }
-
-    /// Sets the partition interval of a new outbox.
-    pub fn partition(mut self, partition: Partition) -> Self {
-        self.partition = Some(partition);
         self
     }
 

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use posthaste::internal::retention::Deleted;
+use posthaste::internal::maintenance::Deleted;
 use posthaste::{Error, ErrorKind};
 
 use crate::error::Failure;
@@ -76,7 +76,7 @@ pub struct CleanupReport {
 }
 
 /// Runs one pass. Also returns the number of locked rows that it skipped.
-pub(super) async fn run(
+pub(crate) async fn run(
     table: &Table,
     deleter: &Deleter,
     cleanup: &Cleanup,

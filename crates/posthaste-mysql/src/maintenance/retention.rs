@@ -4,16 +4,18 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use posthaste::internal::maintenance::Retention;
-use posthaste::internal::retention::Deleted;
+use mysql_async::Row;
+use posthaste::internal::maintenance::{Deleted, Retention};
 use posthaste::{Error, RelayId};
 use uuid::Uuid;
 
 use crate::connection::{Purpose, get, get_uuid};
+use crate::error::Failure;
+use crate::maintenance::warnings::Warnings;
 use crate::table::value::{Literal, after_id, bytes, int, limit, list, micros, primary_key, uuid};
-use crate::table::{Table, statements};
+use crate::table::{Statement, Table, statements};
 
-const OPERATION: &str = "tidying up";
+const OPERATION: &str = "running maintenance";
 const PURGING: &str = "purging";
 /// How many rows are examined for each row that may be deleted.
 const SCAN_FACTOR: usize = 4;
@@ -39,9 +41,10 @@ struct SettledRange {
 }
 
 /// Runs the retention statements.
-pub(super) struct Deleter {
+pub(crate) struct Deleter {
     table: Arc<Table>,
     sql: Sql,
+    warnings: Arc<Warnings>,
 }
 
 #[async_trait]
@@ -67,41 +70,33 @@ impl Retention for Deleter {
     }
 
     async fn purge_keys(&self, older_than: Duration, max_rows: usize) -> Result<Deleted, Error> {
-        let age = ("age", int(micros(older_than)));
-        let select = self.sql.expired_keys.bind(&[age.clone(), ("limit", limit(max_rows))]);
-        let mut keys = Vec::new();
-        for row in self.table.query(Purpose::Other, PURGING, &select).await? {
-            let key: Vec<u8> =
-                get(&row, "idempotency_key").map_err(|failure| self.table.error(PURGING, failure))?;
-            keys.push(bytes(&key));
-        }
-        self.delete_by_key(&keys, |keys| self.sql.delete_keys.bind(&[("keys", keys), age.clone()])).await
+        let statements = [&self.sql.expired_keys, &self.sql.delete_keys];
+        let key = |row: &Row| Ok(bytes(&get::<Vec<u8>>(row, "idempotency_key")?));
+        self.delete_oldest(statements, key, older_than, max_rows).await
     }
 
     async fn purge_inbox(&self, older_than: Duration, max_rows: usize) -> Result<Deleted, Error> {
-        let age = ("age", int(micros(older_than)));
-        let select = self.sql.expired_inbox_entries.bind(&[age.clone(), ("limit", limit(max_rows))]);
-        let mut entries = Vec::new();
-        for row in self.table.query(Purpose::Other, PURGING, &select).await? {
-            let column =
-                |name| get::<Vec<u8>>(&row, name).map_err(|failure| self.table.error(PURGING, failure));
-            let (consumer, message) = (bytes(&column("consumer")?), bytes(&column("message_id")?));
-            entries.push(Literal::raw(format!("({},{})", consumer.as_sql(), message.as_sql())));
-        }
-        self.delete_by_key(&entries, |entries| {
-            self.sql.delete_inbox_entries.bind(&[("entries", entries), age.clone()])
-        })
-        .await
+        let statements = [&self.sql.expired_inbox_entries, &self.sql.delete_inbox_entries];
+        let key = |row: &Row| {
+            let column = |name| get::<Vec<u8>>(row, name).map(|value| bytes(&value));
+            Ok(Literal::raw(format!("({},{})", column("consumer")?.as_sql(), column("message_id")?.as_sql())))
+        };
+        self.delete_oldest(statements, key, older_than, max_rows).await
     }
 
     async fn purge_relays(&self) -> Result<(), Error> {
         self.table.execute(Purpose::Other, OPERATION, &self.sql.delete_stopped_relays.text()).await.map(drop)
     }
+
+    async fn log_warnings(&self) -> Result<(), Error> {
+        self.warnings.log_multi_primary().await;
+        Ok(())
+    }
 }
 
 impl Deleter {
-    pub(super) fn new(table: &Arc<Table>) -> Self {
-        Self { table: table.clone(), sql: Sql::new(&table.name) }
+    pub(crate) fn new(table: &Arc<Table>, warnings: &Arc<Warnings>) -> Self {
+        Self { table: table.clone(), sql: Sql::new(&table.name), warnings: warnings.clone() }
     }
 
     /// Deletes up to `max_rows` expired rows with a status, scanning the whole table in id order if necessary. Dead
@@ -180,15 +175,23 @@ impl Deleter {
         Ok(Deleted::out_of(expired, usize::try_from(rows).unwrap_or(expired).min(expired)))
     }
 
-    /// Deletes rows of a side table by primary key, in small transactions.
-    async fn delete_by_key(
+    /// Finds the expired rows of a side table, and deletes them by their primary `key`, in small transactions.
+    async fn delete_oldest(
         &self,
-        keys: &[Literal],
-        statement: impl Fn(Literal) -> String,
+        [select, delete]: [&Statement; 2],
+        key: fn(&Row) -> Result<Literal, Failure>,
+        older_than: Duration,
+        max_rows: usize,
     ) -> Result<Deleted, Error> {
+        let age = ("age", int(micros(older_than)));
+        let select = select.bind(&[age.clone(), ("limit", limit(max_rows))]);
+        let rows = self.table.query(Purpose::Other, PURGING, &select).await?;
+        let keys = rows.iter().map(key).collect::<Result<Vec<_>, _>>();
         let mut deleted = Deleted::default();
-        for chunk in keys.chunks(MAX_ROWS_PER_STATEMENT) {
-            let sql = statement(list(chunk.iter().cloned()));
+        for chunk in
+            keys.map_err(|failure| self.table.error(PURGING, failure))?.chunks(MAX_ROWS_PER_STATEMENT)
+        {
+            let sql = delete.bind(&[("keys", list(chunk.iter().cloned())), age.clone()]);
             deleted += self.delete(chunk.len(), &sql).await?;
         }
         Ok(deleted)

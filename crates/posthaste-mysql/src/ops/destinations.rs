@@ -1,9 +1,8 @@
 //! Lists, pauses and resumes destinations.
 
-use std::sync::Arc;
-
 use mysql_async::Row;
-use posthaste::{DestinationInfo, Error, unknown_destination};
+use posthaste::internal::ops::check_destination;
+use posthaste::{DestinationInfo, Error};
 
 use crate::connection::{Purpose, get};
 use crate::error::Failure;
@@ -12,34 +11,21 @@ use crate::table::{Table, statements};
 
 statements! { struct Sql { destinations, set_paused } }
 
-pub(crate) struct Destinations {
-    table: Arc<Table>,
-    sql: Sql,
+pub(super) async fn list(table: &Table, operation: &str) -> Result<Vec<DestinationInfo>, Error> {
+    let rows = table.query(Purpose::Other, operation, &Sql::new(&table.name).destinations.text()).await?;
+    let destinations = rows.iter().map(decode_destination).collect::<Result<_, _>>();
+    destinations.map_err(|failure| table.error(operation, failure))
 }
 
-impl Destinations {
-    pub(crate) fn new(table: &Arc<Table>) -> Self {
-        Self { table: table.clone(), sql: Sql::new(&table.name) }
-    }
-
-    pub(super) async fn list(&self, operation: &str) -> Result<Vec<DestinationInfo>, Error> {
-        let rows = self.table.query(Purpose::Other, operation, &self.sql.destinations.text()).await?;
-        let destinations = rows.iter().map(decode_destination).collect::<Result<_, _>>();
-        destinations.map_err(|failure| self.table.error(operation, failure))
-    }
-
-    /// Returns whether the destination's state changed.
-    pub(crate) async fn set_paused(&self, destination: &str, paused: bool) -> Result<bool, Error> {
-        let operation = "pausing";
-        let values = [("name", bytes(destination.as_bytes())), ("paused", int(u8::from(paused)))];
-        let changed =
-            self.table.execute(Purpose::Other, operation, &self.sql.set_paused.bind(&values)).await? > 0;
-        let known: Vec<_> = self.list(operation).await?.into_iter().map(|it| it.name).collect();
-        if !known.iter().any(|name| name == destination) {
-            return Err(unknown_destination(destination, &known));
-        }
-        Ok(changed)
-    }
+/// Returns whether the destination's state changed.
+pub(crate) async fn set_paused(table: &Table, destination: &str, paused: bool) -> Result<bool, Error> {
+    let operation = "pausing";
+    let values = [("name", bytes(destination.as_bytes())), ("paused", int(u8::from(paused)))];
+    let changed =
+        table.execute(Purpose::Other, operation, &Sql::new(&table.name).set_paused.bind(&values)).await? > 0;
+    let known: Vec<_> = list(table, operation).await?.into_iter().map(|it| it.name).collect();
+    check_destination(destination, &known)?;
+    Ok(changed)
 }
 
 fn decode_destination(row: &Row) -> Result<DestinationInfo, Failure> {

@@ -1,10 +1,8 @@
 //! Bounded searches for operators, in id order.
 
-use std::sync::Arc;
-use std::time::{SystemTime, UNIX_EPOCH};
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use mysql_async::Row;
-use posthaste::dialect::key_from_bytes;
 use posthaste::ops::Entry;
 use posthaste::ops::store::{ScanPage, ScanRequest, Source};
 use posthaste::{Error, MessageId};
@@ -12,7 +10,7 @@ use uuid::Uuid;
 
 use crate::connection::{Purpose, get, get_uuid};
 use crate::error::Failure;
-use crate::ops::inspect::decode_info;
+use crate::ops::inspect::{blocked_by, decode_info, idempotency_key};
 use crate::table::value::{Literal, bytes, lane, limit, list, micros, text, time, uuid};
 use crate::table::{OrderCache, Table, statements};
 
@@ -20,32 +18,22 @@ const OPERATION: &str = "listing";
 
 statements! { struct Sql { search, search_bound } }
 
-pub(crate) struct Searcher {
-    table: Arc<Table>,
-    sql: Sql,
-    order: Arc<OrderCache>,
-}
-
-impl Searcher {
-    pub(crate) fn new(table: &Arc<Table>, order: &Arc<OrderCache>) -> Self {
-        Self { table: table.clone(), sql: Sql::new(&table.name), order: order.clone() }
+pub(crate) async fn scan(
+    table: &Table,
+    order: &OrderCache,
+    request: &ScanRequest,
+) -> Result<ScanPage, Error> {
+    let error = |failure| table.error(OPERATION, failure);
+    let (sql, mut bound) = (Sql::new(&table.name), None);
+    if !matches!(request.source, Source::Ids(_)) {
+        let rows =
+            table.query(Purpose::Other, OPERATION, &sql.search_bound.bind(&values(request, None))).await?;
+        bound = rows.first().map(|row| get_uuid(row, "id")).transpose().map_err(error)?;
     }
-
-    pub(crate) async fn scan(&self, request: &ScanRequest) -> Result<ScanPage, Error> {
-        let error = |failure| self.table.error(OPERATION, failure);
-        let mut bound = None;
-        if !matches!(request.source, Source::Ids(_)) {
-            let rows = self
-                .table
-                .query(Purpose::Other, OPERATION, &self.sql.search_bound.bind(&values(request, None)))
-                .await?;
-            bound = rows.first().map(|row| get_uuid(row, "id")).transpose().map_err(error)?;
-        }
-        let sql = self.order.get(OPERATION).await?.bind(&self.sql.search, &values(request, bound));
-        let rows = self.table.query(Purpose::Other, OPERATION, &sql).await?;
-        let entries = rows.iter().map(decode_entry).collect::<Result<_, _>>().map_err(error)?;
-        Ok(ScanPage::by_id(request, entries, bound))
-    }
+    let sql = order.get(OPERATION).await?.bind(&sql.search, &values(request, bound));
+    let rows = table.query(Purpose::Other, OPERATION, &sql).await?;
+    let entries = rows.iter().map(decode_entry).collect::<Result<_, _>>().map_err(error)?;
+    Ok(ScanPage::by_id(request, entries, bound))
 }
 
 /// The values of `search.sql` and `search_bound.sql`.
@@ -68,15 +56,12 @@ fn source(request: &ScanRequest) -> (&'static str, String) {
     match (&request.source, &request.aggregate, &request.idempotency_key) {
         (Source::Pending, ..) => ("idx_status_id", "t.status = 0".to_owned()),
         (Source::Dead, ..) => ("idx_status_id", "t.status = -1".to_owned()),
-        (Source::Ids(ids), ..) => {
-            ("PRIMARY", format!("t.id IN ({})", list(ids.iter().map(|id| uuid(*id.as_uuid()))).as_sql()))
-        }
+        (Source::Ids(ids), ..) => ("PRIMARY", has_id_in(ids)),
         (Source::AggregateIndex, Some(key), _) => {
             let (kind, id) = (text(key.aggregate_type()), text(key.aggregate_id()));
-            (
-                "posthaste_by_aggregate",
-                format!("t.aggregate_type = {} AND t.aggregate_id = {}", kind.as_sql(), id.as_sql()),
-            )
+            let condition =
+                format!("t.aggregate_type = {} AND t.aggregate_id = {}", kind.as_sql(), id.as_sql());
+            ("posthaste_by_aggregate", condition)
         }
         (Source::IdempotencyKeyIndex, _, Some(key)) => ("posthaste_by_idempotency_key", has_key(key)),
         _ => ("PRIMARY", "TRUE".to_owned()),
@@ -88,10 +73,8 @@ fn conditions(request: &ScanRequest) -> String {
     let utf8 = |column: &str| format!("CAST(CONVERT(t.{column} USING utf8mb4) AS BINARY)");
     let equals = |column, value: &str| format!("{} = {}", utf8(column), bytes(value.as_bytes()).as_sql());
     let created = |operator: &str, at: SystemTime| {
-        format!(
-            "t.created_at {operator} {}",
-            time(micros(at.duration_since(UNIX_EPOCH).unwrap_or_default())).as_sql()
-        )
+        let at = time(micros(at.duration_since(UNIX_EPOCH).unwrap_or_default()));
+        format!("t.created_at {operator} {}", at.as_sql())
     };
     let conditions = [
         Some(if request.only_processed { "t.status = 1" } else { "TRUE" }.to_owned()),
@@ -99,14 +82,23 @@ fn conditions(request: &ScanRequest) -> String {
         request.aggregate.as_ref().map(|key| equals("aggregate_id", key.aggregate_id())),
         request.aggregate.as_ref().map(|key| equals("aggregate_type", key.aggregate_type())),
         request.idempotency_key.as_deref().map(has_key),
-        request.event_type_part.as_ref().map(|part| format!("INSTR({}, {}) > 0", utf8("event_type"), bytes(part.as_bytes()).as_sql())),
+        request
+            .event_type_part
+            .as_ref()
+            .map(|part| format!("INSTR({}, {}) > 0", utf8("event_type"), bytes(part.as_bytes()).as_sql())),
         request.since.map(|at| created(">=", at)),
         request.until.map(|at| created("<=", at)),
-        request.older_than.map(micros).map(|age| {
-            format!("t.status <> 0 AND COALESCE(t.processed_at, t.updated_at) < NOW(6) - INTERVAL {age} MICROSECOND")
-        }),
+        request.older_than.map(|age| format!("t.status <> 0 AND {}", is_older_than(age))),
     ];
     conditions.into_iter().flatten().collect::<Vec<_>>().join(" AND ")
+}
+
+pub(super) fn has_id_in(ids: &[MessageId]) -> String {
+    format!("t.id IN ({})", list(ids.iter().map(|id| uuid(*id.as_uuid()))).as_sql())
+}
+
+pub(super) fn is_older_than(age: Duration) -> String {
+    format!("COALESCE(t.processed_at, t.updated_at) < NOW(6) - INTERVAL {} MICROSECOND", micros(age))
 }
 
 /// Consumers see a binary key as `0x` and hexadecimal digits, so such a key can be stored in either form.
@@ -115,18 +107,14 @@ fn has_key(key: &str) -> String {
         (0..hex.len()).step_by(2).map(|at| u8::from_str_radix(hex.get(at..at + 2)?, 16).ok()).collect()
     };
     let binary: Option<Vec<u8>> = key.strip_prefix("0x").and_then(decode);
-    format!(
-        "t.idempotency_key IN ({})",
-        list([key.as_bytes()].into_iter().chain(binary.as_deref()).map(bytes)).as_sql()
-    )
+    let forms = list([key.as_bytes()].into_iter().chain(binary.as_deref()).map(bytes));
+    format!("t.idempotency_key IN ({})", forms.as_sql())
 }
 
 fn decode_entry(row: &Row) -> Result<Entry, Failure> {
-    let binary = |column| get::<Option<Vec<u8>>>(row, column);
     let mut entry = Entry::new(decode_info(row)?, lane(get(row, "lane")?), get(row, "major")?);
-    entry.idempotency_key = binary("idempotency_key")?.filter(|key| !key.is_empty()).map(key_from_bytes);
-    entry.blocked_by =
-        binary("blocked_by")?.and_then(|id| Uuid::from_slice(&id).ok()).map(MessageId::from_stored);
+    entry.idempotency_key = idempotency_key(row)?;
+    entry.blocked_by = blocked_by(row)?;
     entry.is_delayed = get(row, "waits")?;
     entry.parks_key = get::<Option<bool>>(row, "parks")?.unwrap_or(false);
     Ok(entry)

@@ -7,30 +7,23 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use posthaste::dialect::RESTORE_MIGRATION;
+use posthaste::internal::schema::{ALL_VERSIONS, DESTINATIONS, INBOX, NEWEST, OUTBOX, check_version};
 use posthaste::{Error, ErrorKind, Migration};
 
 use crate::connection::{Purpose, Session, first, get};
 use crate::error::Failure;
 use crate::options::MySqlOptions;
 use crate::schema::catalog::{Catalog, foreign_side_table};
-use crate::schema::enqueue_procedure::EnqueueProcedure;
+use crate::schema::enqueue_procedure;
 use crate::schema::layout::{self, Definition};
 use crate::schema::restore::LaneRows;
 use crate::table::value::{int, text};
 use crate::table::{OrderCache, Table, statements};
 
-const OUTBOX: i64 = 1;
-pub(crate) const INBOX: i64 = 2;
-const DESTINATIONS: i64 = 3;
-/// The newest migration that this version knows.
-const NEWEST: i64 = DESTINATIONS;
 const OPERATION: &str = "migrating";
 const CHECKING: &str = "checking the schema";
 /// The time limit for all migrations together. Indexing a large table takes a long time.
 const MAX_DURATION: Duration = Duration::from_hours(24);
-
-/// Every migration of this version.
-pub(crate) const ALL: [i64; 3] = [OUTBOX, INBOX, DESTINATIONS];
 
 /// The row format that lets a settle update a row in place. The outbox works without it.
 const ROW_FORMAT: &str = " ROW_FORMAT=REDUNDANT";
@@ -55,7 +48,6 @@ pub(crate) struct Schema {
     options: MySqlOptions,
     catalog: Arc<Catalog>,
     lane_rows: Arc<LaneRows>,
-    procedure: Arc<EnqueueProcedure>,
     order: Arc<OrderCache>,
 }
 
@@ -65,7 +57,6 @@ impl Schema {
         options: MySqlOptions,
         catalog: &Arc<Catalog>,
         lane_rows: &Arc<LaneRows>,
-        procedure: &Arc<EnqueueProcedure>,
         order: &Arc<OrderCache>,
     ) -> Self {
         Self {
@@ -74,7 +65,6 @@ impl Schema {
             options,
             catalog: catalog.clone(),
             lane_rows: lane_rows.clone(),
-            procedure: procedure.clone(),
             order: order.clone(),
         }
     }
@@ -132,7 +122,7 @@ impl Schema {
         }
         // Never an error: the caller must learn which migrations were applied, to create the first partitions.
         if wanted.contains(&OUTBOX)
-            && let Err(error) = self.procedure.add_in(session).await
+            && let Err(error) = enqueue_procedure::add_in(&self.table, session).await
         {
             tracing::warn!(%error, "installing the enqueue procedure failed; only SQL producers use it");
         }
@@ -218,7 +208,7 @@ impl Schema {
             rows => rows?,
         };
         let mut versions: Vec<i64> = rows.iter().map(|row| get(row, "version")).collect::<Result<_, _>>()?;
-        if versions.len() < ALL.len() {
+        if versions.len() < ALL_VERSIONS.len() {
             self.catalog.check_side_tables(session, &existing).await?;
         }
         check_version(versions.iter().max().copied().unwrap_or_default())?;
@@ -238,7 +228,7 @@ impl Schema {
             && is_complete(&outbox)
             && existing.contains(&self.table.name.derived("destination"))
         {
-            unrecorded.extend(ALL.into_iter().filter(|version| !versions.contains(version)));
+            unrecorded.extend(ALL_VERSIONS.into_iter().filter(|version| !versions.contains(version)));
             versions.extend(&unrecorded);
         }
         Ok(State { versions, unrecorded, outbox })
@@ -309,15 +299,4 @@ impl Schema {
         let definition = self.catalog.definition(&mut session).await.map_err(error)?.unwrap_or_default();
         Ok(definition.columns.iter().any(|(name, kind)| name == "payload" && kind == "json"))
     }
-}
-
-/// Checks that this program knows the newest applied migration.
-pub(crate) fn check_version(version: i64) -> Result<(), Error> {
-    if version <= NEWEST {
-        return Ok(());
-    }
-    let text = format!(
-        "the tables have schema version {version}, but this program supports versions up to {NEWEST}; upgrade it"
-    );
-    Err(Error::new(ErrorKind::SchemaTooNew, text))
 }

@@ -4,18 +4,16 @@
 //! `restore.rs` for deleted lane rows. `additions.rs` applies the optional additions, of which `enqueue_procedure.rs`,
 //! `relay_health.rs` and `sequence.rs` implement one each.
 
-mod additions;
+pub(crate) mod additions;
 mod catalog;
-mod enqueue_procedure;
+pub(crate) mod enqueue_procedure;
 pub(crate) mod layout;
 mod migrate;
-mod relay_health;
+pub(crate) mod relay_health;
 mod restore;
 mod sequence;
 
-pub(crate) use additions::Additions;
 pub(crate) use catalog::Catalog;
-pub(crate) use enqueue_procedure::{EnqueueProcedure, Procedure};
-pub(crate) use migrate::{ALL, INBOX, Schema, check_version};
-pub(crate) use relay_health::RelayHealth;
+pub(crate) use migrate::Schema;
+pub(crate) use posthaste::internal::schema::check_version;
 pub(crate) use restore::LaneRows;

@@ -1,26 +1,33 @@
-//! The operator's interface to the store.
+//! The operator's interface, and the health checks.
 
 use async_trait::async_trait;
+use posthaste::internal::schema::ALL_VERSIONS;
 use posthaste::ops::store::{Enqueued, ScanPage, ScanRequest, Target};
 use posthaste::ops::{self, Action};
 use posthaste::{
-    Admin, DeadSelection, Error, ListFilter, MessageDetails, MessageId, MessageInfo, Migration, Mode, Purge,
-    PurgeReport, Purged, Stats,
+    Admin, DeadSelection, Diagnose, DiagnoseOptions, Error, Finding, ListFilter, MessageDetails, MessageId,
+    MessageInfo, Migration, Mode, Purge, PurgeReport, Purged, Stats,
 };
 
-use crate::schema::ALL;
+use crate::maintenance::partitions;
+use crate::ops::diagnostics::Diagnostics;
+use crate::ops::repair::Change;
+use crate::ops::{dead_letters, destinations, inspect, search, stats};
+use crate::schema::{additions, relay_health};
 use crate::store::handle::MySqlStore;
+use crate::store::jobs::Jobs;
 
 #[async_trait]
 impl Admin for MySqlStore {
     /// Also adds the missing columns and indexes to a velmie/outbox table, and creates the first partitions of a
     /// partitioned one. If it is interrupted, run it again.
     async fn migrate(&self) -> Result<Vec<Migration>, Error> {
-        let applied = self.0.schema.migrate(&ALL).await?;
-        if !applied.is_empty() {
-            self.0.partitioner.create_first().await?;
+        let Jobs { table, catalog, schema, options, .. } = &*self.0;
+        let applied = schema.migrate(&ALL_VERSIONS).await?;
+        if let Some(every) = options.partition.filter(|_| !applied.is_empty()) {
+            partitions::create_first(table, catalog, every).await?;
         }
-        if let Err(error) = self.0.relay_health.add().await {
+        if let Err(error) = relay_health::add(table, catalog, options.migration_timeout).await {
             tracing::warn!(%error, "relay-health was not added; relays work without it");
         }
         Ok(applied)
@@ -31,11 +38,11 @@ impl Admin for MySqlStore {
     }
 
     async fn additions(&self) -> Result<Vec<posthaste::Addition>, Error> {
-        self.0.additions.list().await
+        additions::list(&self.0.table, &self.0.catalog).await
     }
 
     async fn apply_addition(&self, name: &str) -> Result<bool, Error> {
-        self.0.additions.apply(name).await
+        additions::apply(self, &self.0.table, &self.0.catalog, self.0.options.migration_timeout, name).await
     }
 
     fn migration_sql(&self) -> Vec<Migration> {
@@ -43,7 +50,7 @@ impl Admin for MySqlStore {
     }
 
     async fn stats(&self, cap: Option<u64>) -> Result<Stats, Error> {
-        self.0.statistics.stats(cap).await
+        stats::stats(&self.0.table, &self.0.order, cap).await
     }
 
     /// Lists in id order. An id begins with its creation time.
@@ -52,15 +59,15 @@ impl Admin for MySqlStore {
     }
 
     async fn show(&self, id: MessageId) -> Result<Option<MessageDetails>, Error> {
-        self.0.inspector.show(id).await
+        inspect::show(&self.0.table, &self.0.order, &self.0.large_json, id).await
     }
 
     async fn redrive(&self, selection: &DeadSelection, mode: Mode) -> Result<u64, Error> {
-        self.0.dead_letters.redrive(selection, mode).await
+        dead_letters::apply(&self.0.repairer, Change::Redrive, selection, mode).await
     }
 
     async fn discard(&self, selection: &DeadSelection, mode: Mode) -> Result<u64, Error> {
-        self.0.dead_letters.discard(selection, mode).await
+        dead_letters::apply(&self.0.repairer, Change::Discard, selection, mode).await
     }
 
     async fn purge(&self, purge: &Purge) -> Result<Purged, Error> {
@@ -69,15 +76,12 @@ impl Admin for MySqlStore {
 
     async fn purge_with_report(&self, purge: &Purge) -> Result<PurgeReport, Error> {
         purge.check()?;
-        let processed = self.0.maintenance.purge_processed(purge.older_than, purge.limit).await?;
-        let left = if purge.include_dead { purge.limit - processed.rows } else { 0 };
-        let dead = self.0.dead_letters.purge(purge.older_than, left).await?;
-        let purged = Purged { processed: processed.rows as u64, dead: dead.rows as u64 };
-        Ok(PurgeReport::new(purged, (processed.locked + dead.locked) as u64))
+        let purge_dead = |limit| dead_letters::purge(&self.0.repairer, purge.older_than, limit);
+        self.0.maintenance.purge(purge, purge_dead).await
     }
 
     async fn scan_messages(&self, request: &ScanRequest) -> Result<ScanPage, Error> {
-        self.0.searcher.scan(request).await
+        search::scan(&self.0.table, &self.0.order, request).await
     }
 
     async fn repair_messages(&self, action: Action, targets: &[Target]) -> Result<u64, Error> {
@@ -85,7 +89,7 @@ impl Admin for MySqlStore {
     }
 
     async fn count_enqueued(&self, mark: Option<i64>) -> Result<Enqueued, Error> {
-        self.0.statistics.count_enqueued(mark).await
+        stats::count_enqueued(&self.0.table, mark).await
     }
 
     async fn end_backoff(&self) -> Result<(), Error> {
@@ -97,14 +101,23 @@ impl Admin for MySqlStore {
     }
 
     async fn count_processed(&self, cap: Option<u64>) -> Result<Option<posthaste::Count>, Error> {
-        self.0.statistics.count_processed(cap).await.map(Some)
+        stats::count_processed(&self.0.table, cap).await.map(Some)
     }
 
     async fn set_paused(&self, destination: &str, paused: bool) -> Result<bool, Error> {
-        self.0.destinations.set_paused(destination, paused).await
+        destinations::set_paused(&self.0.table, destination, paused).await
     }
 
     async fn warnings(&self) -> Result<Vec<String>, Error> {
         self.0.warnings.all().await
+    }
+}
+
+#[async_trait]
+impl Diagnose for MySqlStore {
+    async fn diagnose(&self, options: &DiagnoseOptions) -> Vec<Finding> {
+        let Jobs { table, catalog, warnings, .. } = &*self.0;
+        let max_payload_bytes = self.0.options.rules.max_payload_bytes;
+        Diagnostics { table, catalog, warnings, max_payload_bytes }.run(self, options).await
     }
 }

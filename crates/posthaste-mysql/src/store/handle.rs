@@ -4,12 +4,15 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
-use posthaste::internal::retention::warn_about_locked_rows;
+use posthaste::internal::maintenance::{Retention, warn_about_locked_rows};
+use posthaste::internal::schema::INBOX;
 use posthaste::{Error, Inbox, Migration, Outbox, Waker};
 
-use crate::maintenance::{Cleanup, CleanupReport, PartitionPlan, PartitionReport, repeat_until};
+use crate::maintenance::cleanup::{self, Cleanup, CleanupReport};
+use crate::maintenance::partitions::{self, PartitionPlan, PartitionReport};
+use crate::maintenance::repeat_until;
 use crate::options::{MySqlOptions, Partition};
-use crate::schema::INBOX;
+use crate::schema::{enqueue_procedure, relay_health};
 use crate::store::jobs::Jobs;
 
 /// An outbox in MySQL 8.0 or MariaDB 10.6 or later. Clones share a connection pool.
@@ -123,14 +126,14 @@ impl MySqlStore {
     /// The statement that creates the procedure `<table>_enqueue`, for other migration tools. It contains semicolons
     /// and must be sent whole. [`migration_sql`](posthaste::Admin::migration_sql) does not include it.
     pub fn enqueue_procedure_sql(&self) -> String {
-        self.0.procedure.repeatable_sql()
+        enqueue_procedure::repeatable_sql(&self.0.table)
     }
 
     /// The statements that apply [`Addition::RELAY_HEALTH`](posthaste::Addition::RELAY_HEALTH), for other migration
     /// tools. They need one connection, and can be run again. [`migration_sql`](posthaste::Admin::migration_sql) does
     /// not include them.
     pub fn relay_health_sql(&self) -> String {
-        self.0.relay_health.repeatable_sql()
+        relay_health::repeatable_sql(&self.0.table)
     }
 
     /// Deletes up to `limit` inbox entries older than `older_than`, oldest first, and returns the count. Keep entries
@@ -142,7 +145,7 @@ impl MySqlStore {
     /// # Cancel safety
     /// Completed deletions are not rolled back.
     pub async fn purge_inbox(&self, older_than: Duration, limit: usize) -> Result<usize, Error> {
-        Ok(self.0.maintenance.purge_inbox(older_than, limit).await?.rows)
+        Ok(self.0.maintenance.retention.purge_inbox(older_than, limit).await?.rows)
     }
 
     /// Runs one pass that deletes expired processed messages, and optionally dead letters, oldest first. It never
@@ -166,7 +169,7 @@ impl MySqlStore {
     /// Like [`clean_up`](Self::clean_up), but returns the number of locked messages instead of logging it.
     #[doc(hidden)]
     pub async fn clean_up_counting_locked(&self, cleanup: &Cleanup) -> Result<(CleanupReport, usize), Error> {
-        self.0.maintenance.clean_up(cleanup).await
+        cleanup::run(&self.0.table, &self.0.maintenance.retention, cleanup).await
     }
 
     /// Runs a pass now and then periodically until `stop` completes. Later failures are logged and retried.
@@ -201,7 +204,7 @@ impl MySqlStore {
     /// # Cancel safety
     /// Each change is atomic.
     pub async fn maintain_partitions(&self, plan: &PartitionPlan) -> Result<PartitionReport, Error> {
-        self.0.partitioner.maintain(plan).await
+        partitions::maintain(&self.0.table, &self.0.catalog, plan).await
     }
 
     /// Runs a pass now and then periodically until `stop` completes. Later failures are logged and retried.
@@ -229,7 +232,7 @@ impl MySqlStore {
     /// # Cancel safety
     /// This method is cancel safe.
     pub async fn partitioned_by(&self) -> Result<Option<Partition>, Error> {
-        self.0.partitioner.current_interval().await
+        partitions::current_interval(&self.0.table, &self.0.catalog).await
     }
 }
 

@@ -3,16 +3,17 @@
 use std::sync::Arc;
 
 use posthaste::dialect::MySqlTable;
+use posthaste::internal::maintenance::Maintenance;
 use posthaste::{Error, Inbox, Outbox, Waker};
 use posthaste_connect::pool::check_options;
 
 use crate::connection::{Connections, Target};
 use crate::lease::Leaser;
-use crate::maintenance::{Maintenance, Partitioner, Warnings};
-use crate::ops::{DeadLetters, Destinations, Diagnostics, Inspector, Repairer, Searcher, Statistics};
+use crate::maintenance::{Deleter, Warnings};
+use crate::ops::repair::Repairer;
 use crate::options::MySqlOptions;
 use crate::read::{LargeJson, Reader};
-use crate::schema::{Additions, Catalog, EnqueueProcedure, LaneRows, RelayHealth, Schema};
+use crate::schema::{Catalog, LaneRows, Schema};
 use crate::settle::Settler;
 use crate::table::{OrderCache, Table};
 
@@ -23,46 +24,28 @@ pub(super) struct Jobs {
     pub(super) outbox: Outbox,
     pub(super) inbox: Inbox,
     pub(super) catalog: Arc<Catalog>,
-    pub(super) schema: Arc<Schema>,
-    pub(super) procedure: Arc<EnqueueProcedure>,
-    pub(super) relay_health: Arc<RelayHealth>,
-    pub(super) additions: Additions,
+    pub(super) schema: Schema,
+    pub(super) options: MySqlOptions,
+    pub(super) order: Arc<OrderCache>,
+    pub(super) large_json: Arc<LargeJson>,
     pub(super) leaser: Leaser,
     pub(super) reader: Reader,
     pub(super) settler: Settler,
-    pub(super) maintenance: Maintenance,
-    pub(super) partitioner: Arc<Partitioner>,
+    pub(super) maintenance: Maintenance<Deleter>,
     pub(super) warnings: Arc<Warnings>,
-    pub(super) statistics: Statistics,
-    pub(super) inspector: Inspector,
-    pub(super) searcher: Searcher,
-    pub(super) repairer: Arc<Repairer>,
-    pub(super) dead_letters: DeadLetters,
-    pub(super) destinations: Arc<Destinations>,
-    pub(super) diagnostics: Diagnostics,
+    pub(super) repairer: Repairer,
 }
 
 impl Jobs {
     pub(super) fn new(options: MySqlOptions) -> Result<Self, Error> {
         let MySqlOptions { connect_timeout, statement_timeout, migration_timeout, .. } = options;
-        check_options(
-            options.lanes,
-            options.connections,
-            [connect_timeout, statement_timeout, migration_timeout],
-        )?;
+        let timeouts = [connect_timeout, statement_timeout, migration_timeout];
+        check_options(options.lanes, options.connections, timeouts)?;
         // The server times out first, so that the connection can be kept.
         let lock_timeout = statement_timeout.mul_f64(0.75);
-        let connections = Connections::new(
-            Target::parse(&options.url)?,
-            options.connections,
-            connect_timeout,
-            lock_timeout,
-        );
-        let table = Arc::new(Table::new(
-            MySqlTable::parse(&options.table)?,
-            Arc::new(connections),
-            statement_timeout,
-        ));
+        let (target, name) = (Target::parse(&options.url)?, MySqlTable::parse(&options.table)?);
+        let connections = Connections::new(target, options.connections, connect_timeout, lock_timeout);
+        let table = Arc::new(Table::new(name, Arc::new(connections), statement_timeout));
         let waker = Waker::default();
         let outbox = Outbox::new(&options.table)?.with_rules(options.rules.clone()).with_waker(waker.clone());
         let inbox = Inbox::new(&options.table)?;
@@ -70,39 +53,25 @@ impl Jobs {
         let order = Arc::new(OrderCache::new(&table));
         let catalog = Arc::new(Catalog::new(&table));
         let lane_rows = Arc::new(LaneRows::new(&table));
-        let procedure = Arc::new(EnqueueProcedure::new(&table, migration_timeout));
-        let relay_health = Arc::new(RelayHealth::new(&table, &catalog, migration_timeout));
         let leaser = Leaser::new(&table, &catalog, &lane_rows);
         let large_json = Arc::new(LargeJson::new(&table));
-        let partitioner = Arc::new(Partitioner::new(&table, &catalog, options.partition));
         let warnings = Arc::new(Warnings::new(&table));
-        let repairer = Arc::new(Repairer::new(&table, &waker));
-        let destinations = Arc::new(Destinations::new(&table));
-        let max_payload = options.rules.max_payload_bytes;
-        let schema = Arc::new(Schema::new(&table, options, &catalog, &lane_rows, &procedure, &order));
         Ok(Self {
-            additions: Additions::new(&table, &schema, &procedure, &relay_health),
             reader: Reader::new(&table, &order, &large_json, leaser.may_share_lanes()),
             settler: Settler::new(&table),
-            maintenance: Maintenance::new(&table, &warnings),
-            statistics: Statistics::new(&table, &order, &destinations),
-            inspector: Inspector::new(&table, &order, &large_json),
-            searcher: Searcher::new(&table, &order),
-            dead_letters: DeadLetters::new(&table, &repairer),
-            diagnostics: Diagnostics::new(&table, &catalog, &procedure, &partitioner, &warnings, max_payload),
+            maintenance: Maintenance::new(Deleter::new(&table, &warnings)),
+            repairer: Repairer::new(&table, &waker),
+            schema: Schema::new(&table, options.clone(), &catalog, &lane_rows, &order),
             table,
             waker,
             outbox,
             inbox,
             catalog,
-            schema,
-            procedure,
-            relay_health,
+            options,
+            order,
+            large_json,
             leaser,
-            partitioner,
             warnings,
-            repairer,
-            destinations,
         })
     }
 }

@@ -1,10 +1,9 @@
 //! The public store. It builds the jobs (`jobs.rs`) and delegates to them: `handle.rs` has the type and its own
-//! methods, and `relay.rs`, `admin.rs` and `ops.rs` implement its traits.
+//! methods, and `relay.rs` and `admin.rs` implement its traits.
 
 mod admin;
 mod handle;
 mod jobs;
-mod ops;
 mod relay;
 
 pub use handle::MySqlStore;

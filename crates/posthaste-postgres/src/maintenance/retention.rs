@@ -4,12 +4,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use posthaste::internal::maintenance::Retention;
-use posthaste::internal::retention::Deleted;
+use posthaste::internal::maintenance::{Deleted, Retention};
 use posthaste::{Error, RelayId};
 use tokio_postgres::types::Type;
 use uuid::Uuid;
 
+use super::warnings::Warnings;
 use crate::connection::{Params, Purpose};
 use crate::table::value::{self, count, micros};
 use crate::table::{Table, statements};
@@ -17,29 +17,25 @@ use crate::wake::IdleFlag;
 
 statements! { acquire_lease, purge_processed, purge_keys, purge_inbox, purge_relays }
 
-const CLEANING: &str = "tidying up";
+const OPERATION: &str = "running maintenance";
 const PURGING: &str = "purging";
 /// The number of rows to examine for each one that may be deleted.
 const EXAMINED_PER_DELETED: usize = 10;
 const MIN_EXAMINED: usize = 1_000;
 
-pub(super) struct PostgresRetention {
+pub(crate) struct Deleter {
     table: Arc<Table>,
     sql: Sql,
     idle_flag: Arc<IdleFlag>,
+    warnings: Arc<Warnings>,
 }
 
-impl PostgresRetention {
-    pub(super) fn new(table: Arc<Table>, idle_flag: Arc<IdleFlag>) -> Self {
-        Self { sql: Sql::new(table.name()), table, idle_flag }
+impl Deleter {
+    pub(crate) fn new(table: Arc<Table>, idle_flag: Arc<IdleFlag>, warnings: Arc<Warnings>) -> Self {
+        Self { sql: Sql::new(table.name()), table, idle_flag, warnings }
     }
 
-    async fn purge_side_table(
-        &self,
-        sql: &str,
-        older_than: Duration,
-        limit: usize,
-    ) -> Result<Deleted, Error> {
+    async fn delete_oldest(&self, sql: &str, older_than: Duration, limit: usize) -> Result<Deleted, Error> {
         let params: Params<'_> = &[(&micros(older_than), Type::INT8), (&value::limit(limit), Type::INT8)];
         let row = self.table.query_one(Purpose::Other, PURGING, sql, params).await?;
         Ok(Deleted::out_of(count(row.get("expired")), count(row.get("deleted"))))
@@ -47,10 +43,10 @@ impl PostgresRetention {
 }
 
 #[async_trait]
-impl Retention for PostgresRetention {
+impl Retention for Deleter {
     async fn acquire_lease(&self, relay: RelayId, duration: Duration) -> Result<bool, Error> {
         let params: Params<'_> = &[(&relay.0, Type::UUID), (&micros(duration), Type::INT8)];
-        Ok(!self.table.query(Purpose::Other, CLEANING, &self.sql.acquire_lease, params).await?.is_empty())
+        Ok(!self.table.query(Purpose::Other, OPERATION, &self.sql.acquire_lease, params).await?.is_empty())
     }
 
     async fn purge_range(
@@ -73,15 +69,19 @@ impl Retention for PostgresRetention {
     }
 
     async fn purge_keys(&self, older_than: Duration, limit: usize) -> Result<Deleted, Error> {
-        self.purge_side_table(&self.sql.purge_keys, older_than, limit).await
+        self.delete_oldest(&self.sql.purge_keys, older_than, limit).await
     }
 
     async fn purge_inbox(&self, older_than: Duration, limit: usize) -> Result<Deleted, Error> {
-        self.purge_side_table(&self.sql.purge_inbox, older_than, limit).await
+        self.delete_oldest(&self.sql.purge_inbox, older_than, limit).await
     }
 
     async fn purge_relays(&self) -> Result<(), Error> {
-        self.table.query(Purpose::Other, CLEANING, &self.sql.purge_relays, &[]).await?;
-        self.idle_flag.refresh(CLEANING).await
+        self.table.query(Purpose::Other, OPERATION, &self.sql.purge_relays, &[]).await?;
+        self.idle_flag.refresh(OPERATION).await
+    }
+
+    async fn log_warnings(&self) -> Result<(), Error> {
+        self.warnings.log().await
     }
 }

@@ -7,43 +7,29 @@ use posthaste::Error;
 use posthaste::dialect::checks::multi_primary_warning;
 
 use crate::connection::Purpose;
-use crate::schema::{Schema, Sequence};
+use crate::schema::{Sequence, missing_wake_row};
 use crate::table::{Table, statements};
 
 statements! { other_writers }
 
 pub(crate) struct Warnings {
     table: Arc<Table>,
-    sql: Sql,
-    schema: Arc<Schema>,
     sequence: Arc<Sequence>,
     /// The warning from resolving the search path.
-    search_path: Option<String>,
+    pub(crate) search_path: Option<String>,
     /// Whether the setup warnings were logged or returned to a caller.
     has_reported: AtomicBool,
 }
 
 impl Warnings {
-    pub(crate) fn new(
-        table: Arc<Table>,
-        schema: Arc<Schema>,
-        sequence: Arc<Sequence>,
-        search_path: Option<String>,
-    ) -> Self {
-        Self {
-            sql: Sql::new(table.name()),
-            table,
-            schema,
-            sequence,
-            search_path,
-            has_reported: AtomicBool::default(),
-        }
+    pub(crate) fn new(table: Arc<Table>, sequence: Arc<Sequence>, search_path: Option<String>) -> Self {
+        Self { table, sequence, search_path, has_reported: AtomicBool::default() }
     }
 
     pub(crate) async fn all(&self) -> Result<Vec<String>, Error> {
         let mut warnings = Vec::from_iter(self.sequence.check_lag().await?);
         // An error is ignored, because a monitoring role may lack the privilege.
-        if let Ok(Some(problem)) = self.schema.missing_wake_row("checking the wake table").await {
+        if let Ok(Some(problem)) = missing_wake_row(&self.table, "checking the wake table").await {
             warnings.push(format!("{problem}; run `posthaste migrate` to restore it"));
         }
         warnings.extend(self.setup().await);
@@ -64,13 +50,9 @@ impl Warnings {
         Ok(())
     }
 
-    pub(crate) fn search_path(&self) -> Option<&str> {
-        self.search_path.as_deref()
-    }
-
     pub(crate) async fn multi_primary(&self) -> Result<Option<String>, Error> {
-        let signs =
-            self.table.query(Purpose::Other, "checking replication", &self.sql.other_writers, &[]).await?;
+        let sql = Sql::new(self.table.name()).other_writers;
+        let signs = self.table.query(Purpose::Other, "checking replication", &sql, &[]).await?;
         Ok(signs.first().map(|row| multi_primary_warning(row.get("sign"))))
     }
 

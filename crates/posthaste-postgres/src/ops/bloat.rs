@@ -23,15 +23,10 @@ pub(super) enum Scanned {
     Bitmap(Vec<Row>),
 }
 
-/// Both statements together take no longer than the store's timeout.
-pub(super) async fn query(
-    table: &Table,
-    operation: &str,
-    by_index: Query<'_>,
-    by_bitmap: Query<'_>,
-) -> Result<Scanned, Error> {
-    let (session, begin) =
-        (table.session(Purpose::Other, operation).await?, table.connections().begin_write());
+/// Runs the statement for an index scan, then if necessary the one for a bitmap scan, within the store's timeout.
+pub(super) async fn query(table: &Table, operation: &str, queries: [Query<'_>; 2]) -> Result<Scanned, Error> {
+    let ([by_index, by_bitmap], begin) = (queries, table.connections().begin_write());
+    let session = table.session(Purpose::Other, operation).await?;
     let scanned = match session.run(begin, &[(SHORT_TIMEOUT, &[]), by_index]).await {
         Err(Failure::Driver(error)) if error.code() == Some(&SqlState::QUERY_CANCELED) => {
             // The timeout can also interrupt the COMMIT, which leaves the transaction open.

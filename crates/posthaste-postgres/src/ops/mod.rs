@@ -1,5 +1,5 @@
-//! Operators' calls, one job each. They use a connection other than those of leases, reads and settles, if the pool is
-//! large enough.
+//! Operators' calls. They keep no state, and use a connection other than those of leases, reads and settles, if the
+//! pool is large enough.
 //!
 //! `stats/`, `inspect/`, `search/` and `diagnostics/` read. `repair/` changes messages, `dead_letters/` pages through
 //! the dead ones to repair them, and `destinations/` pauses delivery. `bloat.rs` is a fallback for queries on pending

@@ -3,15 +3,16 @@
 use std::sync::Arc;
 
 use posthaste::dialect::quote;
+use posthaste::internal::schema::OUTBOX;
 use posthaste::{Error, ErrorKind, Migration};
 use tokio_postgres::Client;
 use tokio_postgres::error::SqlState;
 use tokio_postgres::types::Type;
 
 use super::lock::MigrationLock;
-use super::restore::{Restorer, Scope};
+use super::restore::{self, Scope};
 use super::row_security::RowSecurity;
-use super::scripts::{self, OUTBOX, check_version};
+use super::scripts::{self, check_version};
 use super::wake_trigger;
 use crate::connection::Purpose;
 use crate::error::Failure;
@@ -41,21 +42,13 @@ struct Catalog {
     can_read_lanes: bool,
 }
 
-/// The applied migrations.
-#[derive(Default)]
-struct Applied {
-    versions: Vec<i64>,
-    /// Those of `versions` that were deleted from the history.
-    unrecorded: Vec<i64>,
-}
-
 /// The migrations of one outbox.
 pub(crate) struct Schema {
     table: Arc<Table>,
     sql: Sql,
     options: Arc<PostgresOptions>,
     lock: MigrationLock,
-    restorer: Restorer,
+    row_security: Arc<RowSecurity>,
 }
 
 impl Schema {
@@ -65,8 +58,7 @@ impl Schema {
         lock: MigrationLock,
         row_security: Arc<RowSecurity>,
     ) -> Self {
-        let restorer = Restorer::new(table.clone(), row_security);
-        Self { sql: Sql::new(table.name()), table, options, lock, restorer }
+        Self { sql: Sql::new(table.name()), table, options, lock, row_security }
     }
 
     /// Applies the pending migrations among `versions`, in one transaction.
@@ -90,23 +82,15 @@ impl Schema {
         })
     }
 
-    /// A warning if the wake table lacks its row, which [`migrate`](Self::migrate) restores.
-    pub(crate) async fn missing_wake_row(&self, operation: &str) -> Result<Option<String>, Error> {
-        let is_missing = self.restorer.is_wake_row_missing(operation).await?;
-        Ok(is_missing
-            .then(|| format!("{} is empty, so relays only poll", self.table.name().qualified("wake"))))
-    }
-
     async fn apply(&self, client: &Client, versions: &[i64]) -> Result<Vec<Migration>, Failure> {
         self.lock.begin(client).await?;
         let catalog = self.catalog(client).await?;
         if !catalog.has_schema {
             client.batch_execute(&format!("CREATE SCHEMA {}", self.quoted_schema())).await?;
         }
-        let applied = self.applied(client, &catalog).await?;
-        let (mut missing, unrecorded) = self.missing_and_unrecorded(&catalog, &applied);
+        let (mut missing, unrecorded) = self.missing_and_unrecorded(client, &catalog).await?;
         missing.retain(|migration| versions.contains(&migration.version));
-        if applied.versions.contains(&OUTBOX) {
+        if catalog.has_table {
             let millis = self.lock.timeout_millis().min(IN_USE_LOCK_TIMEOUT_MILLIS);
             client.batch_execute(&format!("SET LOCAL lock_timeout = {millis}")).await?;
         }
@@ -119,7 +103,8 @@ impl Schema {
         }
         let checks_lanes = versions.contains(&OUTBOX) && self.catalog(client).await?.can_read_lanes;
         let scope = if checks_lanes { Scope::All } else { Scope::History };
-        if let Some(restore) = self.restorer.migration(client, &unrecorded, scope).await? {
+        let restore = restore::migration(&self.table, &self.row_security, client, &unrecorded, scope);
+        if let Some(restore) = restore.await? {
             client.batch_execute(&restore.sql).await?;
             missing.push(restore);
         }
@@ -133,41 +118,18 @@ impl Schema {
     async fn find_pending(&self, client: &Client) -> Result<Vec<Migration>, Failure> {
         client.batch_execute(&self.table.connections().begin_write().with_settings).await?;
         let catalog = self.catalog(client).await?;
-        let applied = self.applied(client, &catalog).await?;
-        let (mut missing, unrecorded) = self.missing_and_unrecorded(&catalog, &applied);
+        let (mut missing, unrecorded) = self.missing_and_unrecorded(client, &catalog).await?;
         let scope = if missing.is_empty() && catalog.can_read_lanes { Scope::Lanes } else { Scope::History };
-        missing.extend(self.restorer.migration(client, &unrecorded, scope).await?);
+        missing
+            .extend(restore::migration(&self.table, &self.row_security, client, &unrecorded, scope).await?);
         client.batch_execute("COMMIT").await?;
         Ok(missing)
     }
 
-    /// The migrations to apply, and the applied ones that the history lacks.
-    fn missing_and_unrecorded(
-        &self,
-        catalog: &Catalog,
-        applied: &Applied,
-    ) -> (Vec<Migration>, Vec<Migration>) {
-        let all = scripts::migrations(self.table.name(), &self.options).into_iter();
-        let (mut unrecorded, mut missing): (Vec<_>, Vec<_>) =
-            all.partition(|it| applied.versions.contains(&it.version));
-        unrecorded.retain(|migration| applied.unrecorded.contains(&migration.version));
-        if self.options.wake_trigger && applied.versions.contains(&OUTBOX) && !catalog.has_wake_trigger {
-            let sql = wake_trigger::sql(self.table.name());
-            missing.push(Migration { version: OUTBOX, name: "wake trigger".to_owned(), sql });
-        }
-        (missing, unrecorded)
-    }
-
     async fn catalog(&self, client: &Client) -> Result<Catalog, Failure> {
-        let names = ["", "migrations", "inbox"].map(|suffix| self.table.name().qualified(suffix));
+        let [table, history, inbox] = ["", "migrations", "inbox"].map(|it| self.table.name().qualified(it));
         let (schema, trigger) = (self.quoted_schema(), self.table.name().derived("call"));
-        let params = [
-            (&names[0] as _, Type::TEXT),
-            (&names[1] as _, Type::TEXT),
-            (&names[2] as _, Type::TEXT),
-            (&schema as _, Type::TEXT),
-            (&trigger as _, Type::TEXT),
-        ];
+        let params = [&table, &history, &inbox, &schema, &trigger].map(|name| (name as _, Type::TEXT));
         let rows = client.query_typed(&self.sql.schema_state, &params).await?;
         let row = rows.first().ok_or_else(|| Failure::no_row(MIGRATING))?;
         Ok(Catalog {
@@ -182,25 +144,37 @@ impl Schema {
         })
     }
 
-    /// Reads the history, and checks it against the catalog.
-    async fn applied(&self, client: &Client, catalog: &Catalog) -> Result<Applied, Failure> {
+    /// Reads the history, and checks it against the catalog. Returns the migrations to apply, and the applied ones that
+    /// were deleted from the history.
+    async fn missing_and_unrecorded(
+        &self,
+        client: &Client,
+        catalog: &Catalog,
+    ) -> Result<(Vec<Migration>, Vec<Migration>), Failure> {
+        let all = scripts::migrations(self.table.name(), &self.options);
         if !catalog.has_history {
             let has_tables = catalog.has_table || catalog.has_inbox;
-            return if has_tables { Err(self.foreign_table()) } else { Ok(Applied::default()) };
+            return if has_tables { Err(self.foreign_table()) } else { Ok((all, Vec::new())) };
         }
         let rows = client.query_typed(&self.sql.history, &[]).await.map_err(|error| match error.code() {
             Some(&SqlState::UNDEFINED_COLUMN) => self.foreign_table(),
             _ => error.into(),
         })?;
-        let mut versions: Vec<i64> = rows.iter().map(|row| row.get("version")).collect();
-        let unrecorded: Vec<_> =
-            catalog.present.iter().copied().filter(|it| !versions.contains(it)).collect();
-        versions.extend(&unrecorded);
+        let recorded: Vec<i64> = rows.iter().map(|row| row.get("version")).collect();
+        let versions = [&recorded[..], &catalog.present].concat();
         check_version(versions.iter().max().copied())?;
         if versions.contains(&OUTBOX) != catalog.has_table || catalog.has_table != catalog.is_outbox {
             return Err(self.foreign_table());
         }
-        Ok(Applied { versions, unrecorded })
+        let (unrecorded, mut missing): (_, Vec<_>) = all
+            .into_iter()
+            .filter(|it| !recorded.contains(&it.version))
+            .partition(|it| catalog.present.contains(&it.version));
+        if self.options.wake_trigger && catalog.has_table && !catalog.has_wake_trigger {
+            let sql = wake_trigger::sql(self.table.name());
+            missing.push(Migration { version: OUTBOX, name: "wake trigger".to_owned(), sql });
+        }
+        Ok((missing, unrecorded))
     }
 
     fn foreign_table(&self) -> Failure {

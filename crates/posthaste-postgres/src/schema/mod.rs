@@ -17,5 +17,6 @@ pub(crate) mod wake_trigger;
 
 pub(crate) use lock::MigrationLock;
 pub(crate) use migrator::Schema;
+pub(crate) use restore::missing_wake_row;
 pub(crate) use row_security::RowSecurity;
 pub(crate) use sequence::Sequence;

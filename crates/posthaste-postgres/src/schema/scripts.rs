@@ -1,17 +1,12 @@
-//! The schema versions, and the SQL of their migrations. Nothing here needs a connection.
+//! The SQL of the migrations. Nothing here needs a connection.
 
 use posthaste::dialect::{PostgresTable, literal};
+use posthaste::internal::schema::{self, DESTINATIONS, INBOX, OUTBOX};
 use posthaste::{Error, ErrorKind, Migration};
 
 use super::wake_trigger;
 use crate::options::PostgresOptions;
 use crate::table::sql::dollar_quote;
-
-pub(super) const OUTBOX: i64 = 1;
-pub(crate) const INBOX: i64 = 2;
-const DESTINATIONS: i64 = 3;
-pub(super) const NEWEST: i64 = DESTINATIONS;
-pub(crate) const ALL_VERSIONS: [i64; 3] = [OUTBOX, INBOX, DESTINATIONS];
 
 /// The storage parameters of the outbox or a partition. The first migration explains them.
 pub(crate) const STORAGE: &str =
@@ -62,17 +57,6 @@ pub(crate) fn repeatable(table: &PostgresTable, Migration { version, sql, .. }: 
 
 /// Checks that this program supports the newest applied migration.
 pub(crate) fn check_version(version: Option<i64>) -> Result<(), Error> {
-    match version {
-        Some(version) if version > NEWEST => {
-            let text = format!(
-                "the tables have schema version {version}, but this program supports versions up to {NEWEST}; \
-                 upgrade it"
-            );
-            Err(Error::new(ErrorKind::SchemaTooNew, text))
-        }
-        Some(_) => Ok(()),
-        None => {
-            Err(Error::new(ErrorKind::NotMigrated, "the outbox has no migrations; run `posthaste migrate`"))
-        }
-    }
+    let text = "the outbox has no migrations; run `posthaste migrate`";
+    schema::check_version(version.ok_or_else(|| Error::new(ErrorKind::NotMigrated, text))?)
 }

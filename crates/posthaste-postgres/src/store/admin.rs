@@ -1,16 +1,21 @@
-//! The operator's interface.
+//! The operator's interface, and the health checks.
 
 use async_trait::async_trait;
+use posthaste::dialect::checks;
+use posthaste::internal::schema::ALL_VERSIONS;
 use posthaste::ops::store::{Enqueued, ScanPage, ScanRequest, Target};
 use posthaste::ops::{self, Action};
 use posthaste::{
-    Addition, Admin, Count, DeadSelection, Error, ListFilter, MessageDetails, MessageId, MessageInfo,
-    Migration, Mode, Purge, PurgeReport, Purged, Stats, StoredReport,
+    Addition, Admin, Count, DeadSelection, Diagnose, DiagnoseOptions, Error, Finding, ListFilter,
+    MessageDetails, MessageId, MessageInfo, Migration, Mode, Purge, PurgeReport, Purged, Stats, StoredReport,
 };
 
 use super::handle::PostgresStore;
+use super::jobs::Jobs;
 use crate::maintenance::partitions::PartitionPlan;
-use crate::schema::scripts::{self, ALL_VERSIONS};
+use crate::ops::diagnostics::Diagnostics;
+use crate::ops::{dead_letters, destinations, inspect, repair, search, stats};
+use crate::schema::{additions, scripts};
 
 #[async_trait]
 impl Admin for PostgresStore {
@@ -21,7 +26,7 @@ impl Admin for PostgresStore {
         if let Some(every) = self.options().partition.filter(|_| !applied.is_empty()) {
             self.maintain_partitions(&PartitionPlan::new(every).retention(None)).await?;
         }
-        jobs.additions.apply_defaults().await?;
+        additions::apply_defaults(&jobs.table, jobs.lock).await?;
         Ok(applied)
     }
 
@@ -30,11 +35,12 @@ impl Admin for PostgresStore {
     }
 
     async fn additions(&self) -> Result<Vec<Addition>, Error> {
-        self.jobs().await?.additions.list().await
+        additions::list(self.table().await?).await
     }
 
     async fn apply_addition(&self, name: &str) -> Result<bool, Error> {
-        self.jobs().await?.additions.apply(name).await
+        let jobs = self.jobs().await?;
+        additions::apply(self, &jobs.table, jobs.lock, name).await
     }
 
     fn migration_sql(&self) -> Vec<Migration> {
@@ -42,7 +48,8 @@ impl Admin for PostgresStore {
     }
 
     async fn stats(&self, cap: Option<u64>) -> Result<Stats, Error> {
-        self.jobs().await?.statistics.stats(cap).await
+        let jobs = self.jobs().await?;
+        stats::stats(&jobs.table, &jobs.row_security, cap).await
     }
 
     /// Lists in order of enqueueing. A list of processed messages or of all states is in order of id, which starts with
@@ -52,15 +59,15 @@ impl Admin for PostgresStore {
     }
 
     async fn show(&self, id: MessageId) -> Result<Option<MessageDetails>, Error> {
-        self.jobs().await?.inspector.show(id).await
+        inspect::show(self.table().await?, id).await
     }
 
     async fn redrive(&self, selection: &DeadSelection, mode: Mode) -> Result<u64, Error> {
-        self.jobs().await?.dead_letters.redrive(selection, mode).await
+        dead_letters::apply(self.table().await?, self.waker(), Action::Redrive, selection, mode).await
     }
 
     async fn discard(&self, selection: &DeadSelection, mode: Mode) -> Result<u64, Error> {
-        self.jobs().await?.dead_letters.discard(selection, mode).await
+        dead_letters::apply(self.table().await?, self.waker(), Action::Discard, selection, mode).await
     }
 
     async fn purge(&self, purge: &Purge) -> Result<Purged, Error> {
@@ -70,27 +77,25 @@ impl Admin for PostgresStore {
     async fn purge_with_report(&self, purge: &Purge) -> Result<PurgeReport, Error> {
         purge.check()?;
         let jobs = self.jobs().await?;
-        let processed = jobs.maintenance.purge_processed(purge.older_than, purge.limit).await?;
-        let remaining = if purge.include_dead { purge.limit - processed.rows } else { 0 };
-        let dead = jobs.dead_letters.purge(purge.older_than, remaining).await?;
-        let purged = Purged { processed: processed.rows as u64, dead: dead.rows as u64 };
-        Ok(PurgeReport::new(purged, (processed.locked + dead.locked) as u64))
+        let purge_dead = |limit| dead_letters::purge(&jobs.table, self.waker(), purge.older_than, limit);
+        jobs.maintenance.purge(purge, purge_dead).await
     }
 
     async fn scan_messages(&self, request: &ScanRequest) -> Result<ScanPage, Error> {
-        self.jobs().await?.searcher.scan(request).await
+        search::scan(self.table().await?, request).await
     }
 
     async fn repair_messages(&self, action: Action, targets: &[Target]) -> Result<u64, Error> {
-        self.jobs().await?.repairer.repair(action, targets).await
+        repair::repair(self.table().await?, self.waker(), action, targets).await
     }
 
     async fn count_enqueued(&self, mark: Option<i64>) -> Result<Enqueued, Error> {
-        self.jobs().await?.statistics.count_enqueued(mark).await
+        let jobs = self.jobs().await?;
+        stats::count_enqueued(&jobs.table, &jobs.sequence, mark).await
     }
 
     async fn end_backoff(&self) -> Result<(), Error> {
-        self.jobs().await?.repairer.end_backoff().await
+        repair::end_backoff(self.table().await?, self.waker()).await
     }
 
     async fn relay_reports(&self) -> Result<Vec<StoredReport>, Error> {
@@ -98,14 +103,26 @@ impl Admin for PostgresStore {
     }
 
     async fn count_processed(&self, cap: Option<u64>) -> Result<Option<Count>, Error> {
-        self.jobs().await?.statistics.count_processed(cap).await
+        stats::count_processed(self.table().await?, cap).await
     }
 
     async fn set_paused(&self, destination: &str, paused: bool) -> Result<bool, Error> {
-        self.jobs().await?.destinations.set_paused(destination, paused).await
+        destinations::set_paused(self.table().await?, destination, paused).await
     }
 
     async fn warnings(&self) -> Result<Vec<String>, Error> {
         self.jobs().await?.warnings.all().await
+    }
+}
+
+#[async_trait]
+impl Diagnose for PostgresStore {
+    async fn diagnose(&self, options: &DiagnoseOptions) -> Vec<Finding> {
+        match self.jobs().await {
+            Ok(Jobs { table, row_security, sequence, notifier, warnings, .. }) => {
+                Diagnostics { table, row_security, sequence, notifier, warnings }.run(self, options).await
+            }
+            Err(error) => vec![checks::failed("connection", &error)],
+        }
     }
 }

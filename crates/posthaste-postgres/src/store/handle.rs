@@ -7,12 +7,14 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use posthaste::dialect::PostgresTable;
+use posthaste::internal::maintenance::Retention;
+use posthaste::internal::schema::INBOX;
 use posthaste::{Error, Inbox, Migration, Outbox, Waker};
 use posthaste_connect::pool::check_options;
 
 use super::jobs::Jobs;
 use crate::connection::{Connections, Purpose, Target};
-use crate::maintenance::partitions::{PartitionPlan, PartitionReport, run_periodically};
+use crate::maintenance::partitions::{self, PartitionPlan, PartitionReport, run_periodically};
 use crate::options::{Partition, PostgresOptions};
 use crate::schema::additions::{enqueue_function, relay_health};
 use crate::schema::{scripts, search_path};
@@ -57,10 +59,9 @@ impl PostgresStore {
         };
         let connections = Arc::new(Connections::new(target, options.connections, statement));
         let waker = Waker::default();
+        let outbox = Outbox::new(&name.to_string())?.with_rules(options.rules.clone());
         let store = Self(Arc::new(Shared {
-            outbox: Outbox::new(&name.to_string())?
-                .with_rules(options.rules.clone())
-                .with_waker(waker.clone()),
+            outbox: outbox.with_waker(waker.clone()),
             inbox: Inbox::new(&name.to_string())?,
             configured: Table::new(name.clone(), connections),
             options: Arc::new(options),
@@ -99,7 +100,7 @@ impl PostgresStore {
     /// # Cancel safety
     /// This method is cancel safe.
     pub async fn client(&self) -> Result<tokio_postgres::Client, Error> {
-        let table = &self.jobs().await?.table;
+        let table = self.table().await?;
         table.connections().dedicated().await.map_err(|failure| table.error("connecting", failure))
     }
 
@@ -136,7 +137,7 @@ impl PostgresStore {
     /// # Cancel safety
     /// The migration is atomic.
     pub async fn migrate_inbox(&self) -> Result<Vec<Migration>, Error> {
-        self.jobs().await?.schema.migrate(&[scripts::INBOX]).await
+        self.jobs().await?.schema.migrate(&[INBOX]).await
     }
 
     /// Deletes up to `limit` inbox entries older than `older_than`, oldest first, and returns the count. Keep entries
@@ -148,7 +149,7 @@ impl PostgresStore {
     /// # Cancel safety
     /// The deletion is atomic.
     pub async fn purge_inbox(&self, older_than: Duration, limit: usize) -> Result<usize, Error> {
-        Ok(self.jobs().await?.maintenance.purge_inbox(older_than, limit).await?.rows)
+        Ok(self.jobs().await?.maintenance.retention.purge_inbox(older_than, limit).await?.rows)
     }
 
     /// The SQL that creates the function `<table>_enqueue`, for other migration tools.
@@ -181,7 +182,13 @@ impl PostgresStore {
     /// # Cancel safety
     /// Each change is atomic.
     pub async fn maintain_partitions(&self, plan: &PartitionPlan) -> Result<PartitionReport, Error> {
-        self.jobs().await?.partitions.maintain(plan, &AtomicBool::new(false)).await
+        partitions::maintain(
+            self.table().await?,
+            plan,
+            self.options().migration_timeout,
+            &AtomicBool::new(false),
+        )
+        .await
     }
 
     /// Runs [`maintain_partitions`](Self::maintain_partitions) now and every
@@ -222,8 +229,8 @@ impl PostgresStore {
         stop: impl Future<Output = ()>,
         on_result: impl FnMut(Result<&PartitionReport, &Error>) -> ControlFlow<()>,
     ) -> Result<(), Error> {
-        let stopping = AtomicBool::new(false);
-        let run = || async { self.jobs().await?.partitions.maintain(plan, &stopping).await };
+        let (timeout, stopping) = (self.options().migration_timeout, AtomicBool::new(false));
+        let run = || async { partitions::maintain(self.table().await?, plan, timeout, &stopping).await };
         run_periodically(plan.check_every, stop, &stopping, run, on_result).await
     }
 
@@ -235,7 +242,7 @@ impl PostgresStore {
     /// # Cancel safety
     /// This method is cancel safe.
     pub async fn partitioned_by(&self) -> Result<Option<Partition>, Error> {
-        self.jobs().await?.partitions.interval().await
+        partitions::interval(self.table().await?).await
     }
 
     pub(super) fn options(&self) -> &PostgresOptions {
@@ -256,6 +263,10 @@ impl PostgresStore {
             }
             self.build_jobs(name, warning)
         }))
+    }
+
+    pub(super) async fn table(&self) -> Result<&Table, Error> {
+        Ok(&self.jobs().await?.table)
     }
 
     /// The table's name for SQL that is generated without a connection.

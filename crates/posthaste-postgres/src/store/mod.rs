@@ -6,7 +6,6 @@
 mod admin;
 mod handle;
 mod jobs;
-mod ops;
 mod relay;
 
 pub use handle::PostgresStore;

@@ -40,7 +40,7 @@ impl Maintenance {
     /// Runs one bounded step of the cleanup, unless another relay holds the maintenance lease.
     pub(crate) fn run(&self, session: &mut Session, request: &UpkeepRequest) -> Result<UpkeepReport, Error> {
         let (mut cursor, limit) = (self.cursor.get(session), request.limit);
-        let report = self.table.write(session, "upkeep", |tx| {
+        let report = self.table.write(session, "running maintenance", |tx| {
             let mut report =
                 UpkeepReport { ours: self.acquire_lease(tx, request)?, ..UpkeepReport::default() };
             if !report.ours {
@@ -86,7 +86,7 @@ impl Maintenance {
             while found.rows.len() < limit {
                 let rest = Purge { older_than, include_dead, limit: limit - found.rows.len() };
                 let search = connections.run(Purpose::General, self, move |this, session| {
-                    this.table.read(session, "looking for messages to purge", |tx| {
+                    this.table.read(session, "finding messages to purge", |tx| {
                         this.retention.find(tx, after, until, &rest)
                     })
                 });

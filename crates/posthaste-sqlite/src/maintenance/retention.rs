@@ -107,7 +107,7 @@ mod tests {
     use super::*;
     use crate::connection::{Connections, Purpose, Settings};
     use crate::options::SqliteOptions;
-    use crate::schema::Schema;
+    use crate::schema;
     use crate::table::Table;
 
     #[tokio::test]
@@ -117,9 +117,8 @@ mod tests {
         let settings = Settings::new(&directory.path().join("outbox.db"), &options).unwrap();
         let connections = Arc::new(Connections::start(settings).unwrap());
         let table = Arc::new(Table::new(connections, SqliteTable::new("outbox").unwrap(), options.clock));
-        let schema = Schema::new(Arc::clone(&table));
         let purged = table.connections().run(Purpose::General, &table, move |table, session| {
-            schema.migrate(session)?;
+            schema::migrate(table, session)?;
             table.write(session, "testing", |tx| {
                 let insert = "INSERT INTO outbox (event_type, status, status_at)
                     VALUES ('e', 0, 1), ('e', 0, 1), ('e', 1, 1), ('e', -1, 1)";

@@ -16,77 +16,57 @@ const TABLES: [&str; 7] = ["", "migrations", "key", "relay", "lane", "inbox", "d
 const INDEXES: [&str; 5] = ["id", "ready", "waiting", "held", "dead"];
 const MAX_FREE_MIB: i64 = 64;
 
-pub(crate) struct Diagnostics {
-    table: Arc<Table>,
+/// Checks the file, and runs the checks that all stores share through `store`.
+pub(crate) async fn run(table: &Arc<Table>, store: &dyn Admin) -> Vec<Finding> {
+    let connections = table.connections();
+    let inspect =
+        connections.run(Purpose::General, table, |table, session| File::inspect(table, session.connection()));
+    let file = match inspect.await {
+        Ok(file) => file,
+        Err(error) => return vec![checks::failed("connection", &error)],
+    };
+    let path = connections.settings().path.display();
+    let schema = Schema::load(store).await;
+    let name = format!("SQLite {}, {path}", rusqlite::version());
+    let mut findings = vec![Finding::ok("connection", name), schema.version()];
+    if schema.may_be_current() {
+        findings.extend([schema.side_tables(&file.missing_tables), checks::indexes(&file.missing_indexes)]);
+        findings.extend(write_access(table).await);
+        findings.extend([file.journal(), file.vacuum()]);
+        findings.push(checks::relay_health(store).await);
+        findings.extend(checks::delivery(store).await);
+    }
+    findings
 }
 
-impl Diagnostics {
-    pub(crate) fn new(table: Arc<Table>) -> Self {
-        Self { table }
-    }
-
-    /// Checks the file, and runs the checks that all stores share through `store`.
-    pub(crate) async fn run(&self, store: &dyn Admin) -> Vec<Finding> {
-        let connections = self.table.connections();
-        let inspect = connections
-            .run(Purpose::General, &self.table, |table, session| File::inspect(table, session.connection()));
-        let file = match inspect.await {
-            Ok(file) => file,
-            Err(error) => return vec![checks::failed("connection", &error)],
-        };
-        let path = connections.settings().path.display();
-        let schema = Schema::load(store).await;
-        let mut findings = vec![
-            Finding::ok("connection", format!("SQLite {}, {path}", rusqlite::version())),
-            schema.version(),
-        ];
-        if schema.may_be_current() {
-            findings
-                .extend([schema.side_tables(&file.missing_tables), checks::indexes(&file.missing_indexes)]);
-            findings.extend(self.write_access().await);
-            findings.extend([file.journal(), file.vacuum()]);
-            findings.push(checks::relay_health(store).await);
-            findings.extend(checks::delivery(store).await);
+/// SQLite lists no transactions. A long writer shows as a busy lock, and a long reader as a growing log.
+async fn write_access(table: &Arc<Table>) -> Vec<Finding> {
+    let connections = table.connections();
+    let settings = connections.settings();
+    let end_transaction = "end the open transaction in the program that uses the file";
+    let lock =
+        connections.run(Purpose::General, table, |_, session| session.write_schema(OPERATION, |_| Ok(())));
+    match lock.await {
+        Ok(()) => {}
+        Err(error) if error.kind() == ErrorKind::Unavailable => {
+            let message = format!("cannot take the write lock: {error}");
+            return vec![Finding::warning("transactions", message, end_transaction)];
         }
-        findings
-    }
-
-    /// SQLite lists no transactions. A long writer shows as a busy lock, and a long reader as a growing log.
-    async fn write_access(&self) -> Vec<Finding> {
-        let connections = self.table.connections();
-        let settings = connections.settings();
-        let end_transaction = "end the open transaction in the program that uses the file";
-        let lock = connections
-            .run(Purpose::General, &self.table, |_, session| session.write_schema(OPERATION, |_| Ok(())));
-        match lock.await {
-            Ok(()) => {}
-            Err(error) if error.kind() == ErrorKind::Unavailable => {
-                return vec![Finding::warning(
-                    "transactions",
-                    format!("cannot take the write lock: {error}"),
-                    end_transaction,
-                )];
-            }
-            Err(error) => {
-                let fix =
-                    "give this user write access to the file, its -wal and -shm files, and their directory";
-                return vec![Finding::error("privileges", error.to_string(), fix)];
-            }
+        Err(error) => {
+            let fix = "give this user write access to the file, its -wal and -shm files, and their directory";
+            return vec![Finding::error("privileges", error.to_string(), fix)];
         }
-        let log_bytes = settings.wal_size();
-        let transactions = if log_bytes > settings.wal_limit.saturating_mul(2) {
-            let message =
-                format!("the write-ahead log has {} MiB; a reader may block checkpoints", log_bytes >> 20);
-            Finding::warning(
-                "transactions",
-                message,
-                format!("{end_transaction}, then run `PRAGMA wal_checkpoint(TRUNCATE)`"),
-            )
-        } else {
-            Finding::ok("transactions", "the write lock is available")
-        };
-        vec![Finding::ok("privileges", "the file is writable"), transactions]
     }
+    let log_bytes = settings.wal_size();
+    let transactions = if log_bytes > settings.wal_limit.saturating_mul(2) {
+        let message =
+            format!("the write-ahead log has {} MiB; a reader may block checkpoints", log_bytes >> 20);
+        let fix = format!("{end_transaction}, then run `PRAGMA wal_checkpoint(TRUNCATE)`");
+        Finding::warning("transactions", message, fix)
+    } else {
+        Finding::ok("transactions", "the write lock is available")
+    };
+    vec![Finding::ok("privileges", "the file is writable"), transactions]
 }
 
 /// The state of the database file.

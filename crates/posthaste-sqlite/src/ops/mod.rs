@@ -1,19 +1,11 @@
-//! Operators' calls, one job per module.
+//! Operators' calls.
 //!
 //! `inspect` finds and decodes single messages for `search`, `stats`, `dead_letters` and `repair`.
 
-mod dead_letters;
-mod destinations;
-mod diagnostics;
-mod inspect;
-mod repair;
+pub(crate) mod dead_letters;
+pub(crate) mod destinations;
+pub(crate) mod diagnostics;
+pub(crate) mod inspect;
+pub(crate) mod repair;
 pub(crate) mod search;
-mod stats;
-
-pub(crate) use dead_letters::{DeadLetterAction, DeadLetters};
-pub(crate) use destinations::Destinations;
-pub(crate) use diagnostics::Diagnostics;
-pub(crate) use inspect::Inspector;
-pub(crate) use repair::Repair;
-pub(crate) use search::Search;
-pub(crate) use stats::Statistics;
+pub(crate) mod stats;

@@ -4,6 +4,7 @@
 
 use std::sync::Arc;
 
+use posthaste::internal::schema::LISTING;
 use posthaste::{Addition, Error};
 use rusqlite::Connection;
 
@@ -13,7 +14,6 @@ use crate::table::Table;
 
 pub(super) const ADD_REPORT_COLUMN: &str = "ALTER TABLE main.{outbox_relay} ADD COLUMN report TEXT";
 
-const LISTING: &str = "listing schema additions";
 const ADDING_INDEX: &str = "adding an index";
 const ADDING_RELAY_HEALTH: &str = "adding relay-health";
 
@@ -37,14 +37,15 @@ const INDEXES: [Index; 2] = [
     },
 ];
 
-pub(super) fn list(table: &Table, connection: &Connection) -> Result<Vec<Addition>, Error> {
+pub(crate) fn list(table: &Table, connection: &Connection) -> Result<Vec<Addition>, Error> {
     let describe = |index: &Index| Ok(Addition::new(index.addition, has_index(table, connection, index)?));
     let has_reports =
         table.catalog().has_report_column(connection).map_err(|source| error::map(LISTING, source))?;
     INDEXES.iter().map(describe).chain([Ok(Addition::new(Addition::RELAY_HEALTH, has_reports))]).collect()
 }
 
-pub(super) fn apply(table: &Table, session: &mut Session, name: &str) -> Result<bool, Error> {
+/// Returns `false` if the addition is already installed.
+pub(crate) fn apply(table: &Table, session: &mut Session, name: &str) -> Result<bool, Error> {
     let index = INDEXES.iter().find(|index| index.addition == name);
     if index.is_none() && name != Addition::RELAY_HEALTH {
         let supported = [&INDEXES.map(|index| index.addition)[..], &[Addition::RELAY_HEALTH]].concat();

@@ -1,25 +1,25 @@
-//! [`Admin`] for SQLite.
+//! The operator's interface, and the health checks.
 
 use async_trait::async_trait;
 use posthaste::ops::store::{Enqueued, ScanPage, ScanRequest, Target};
 use posthaste::ops::{self, Action};
 use posthaste::{
-    Addition, Admin, Count, DeadSelection, Error, ErrorKind, ListFilter, MessageDetails, MessageId,
-    MessageInfo, Migration, Mode, Purge, Purged, Stats, StoredReport,
+    Addition, Admin, Count, DeadSelection, Diagnose, DiagnoseOptions, Error, ErrorKind, Finding, ListFilter,
+    MessageDetails, MessageId, MessageInfo, Migration, Mode, Purge, Purged, Stats, StoredReport,
 };
 
 use super::handle::SqliteStore;
-use crate::ops::DeadLetterAction::{Discard, Redrive};
-use crate::schema;
+use crate::ops::{destinations, diagnostics, repair, search};
+use crate::schema::{self, additions};
 
 #[async_trait]
 impl Admin for SqliteStore {
     async fn migrate(&self) -> Result<Vec<Migration>, Error> {
-        self.run_checkpointed(|jobs, session| jobs.schema.migrate(session)).await
+        self.run_checkpointed(|jobs, session| schema::migrate(&jobs.table, session)).await
     }
 
     async fn pending_migrations(&self) -> Result<Vec<Migration>, Error> {
-        match self.run(|jobs, session| jobs.schema.pending(session.connection())).await {
+        match self.run(|jobs, session| schema::pending(&jobs.table, session.connection())).await {
             // The file does not exist yet.
             Err(error) if error.kind() == ErrorKind::NotMigrated => Ok(self.migration_sql()),
             pending => pending,
@@ -27,12 +27,12 @@ impl Admin for SqliteStore {
     }
 
     async fn additions(&self) -> Result<Vec<Addition>, Error> {
-        self.run(|jobs, session| jobs.schema.additions(session.connection())).await
+        self.run(|jobs, session| additions::list(&jobs.table, session.connection())).await
     }
 
     async fn apply_addition(&self, name: &str) -> Result<bool, Error> {
         let name = name.to_owned();
-        self.run_checkpointed(move |jobs, session| jobs.schema.apply_addition(session, &name)).await
+        self.run_checkpointed(move |jobs, session| additions::apply(&jobs.table, session, &name)).await
     }
 
     fn migration_sql(&self) -> Vec<Migration> {
@@ -52,11 +52,11 @@ impl Admin for SqliteStore {
     }
 
     async fn redrive(&self, selection: &DeadSelection, mode: Mode) -> Result<u64, Error> {
-        self.connections().checkpointed(self.jobs.dead_letters.apply(Redrive, selection, mode)).await
+        self.connections().checkpointed(self.jobs.dead_letters.apply(Action::Redrive, selection, mode)).await
     }
 
     async fn discard(&self, selection: &DeadSelection, mode: Mode) -> Result<u64, Error> {
-        self.connections().checkpointed(self.jobs.dead_letters.apply(Discard, selection, mode)).await
+        self.connections().checkpointed(self.jobs.dead_letters.apply(Action::Discard, selection, mode)).await
     }
 
     async fn purge(&self, request: &Purge) -> Result<Purged, Error> {
@@ -66,12 +66,15 @@ impl Admin for SqliteStore {
 
     async fn scan_messages(&self, request: &ScanRequest) -> Result<ScanPage, Error> {
         let request = request.clone();
-        self.run(move |jobs, session| jobs.search.scan(session, &request)).await
+        self.run(move |jobs, session| search::scan(&jobs.table, &jobs.inspector, session, &request)).await
     }
 
     async fn repair_messages(&self, action: Action, targets: &[Target]) -> Result<u64, Error> {
         let targets = targets.to_vec();
-        self.run_checkpointed(move |jobs, session| jobs.repair.apply(session, action, &targets)).await
+        self.run_checkpointed(move |jobs, session| {
+            repair::apply(&jobs.table, &jobs.inspector, &jobs.dead_letters, session, action, &targets)
+        })
+        .await
     }
 
     async fn count_enqueued(&self, mark: Option<i64>) -> Result<Enqueued, Error> {
@@ -79,7 +82,7 @@ impl Admin for SqliteStore {
     }
 
     async fn end_backoff(&self) -> Result<(), Error> {
-        self.run_checkpointed(|jobs, session| jobs.repair.end_backoff(session)).await?;
+        self.run_checkpointed(|jobs, session| repair::end_backoff(&jobs.table, session)).await?;
         self.waker.wake();
         Ok(())
     }
@@ -94,6 +97,16 @@ impl Admin for SqliteStore {
 
     async fn set_paused(&self, destination: &str, paused: bool) -> Result<bool, Error> {
         let name = destination.to_owned();
-        self.run_checkpointed(move |jobs, session| jobs.destinations.set_paused(session, &name, paused)).await
+        self.run_checkpointed(move |jobs, session| {
+            destinations::set_paused(&jobs.table, session, &name, paused)
+        })
+        .await
+    }
+}
+
+#[async_trait]
+impl Diagnose for SqliteStore {
+    async fn diagnose(&self, _: &DiagnoseOptions) -> Vec<Finding> {
+        diagnostics::run(&self.jobs.table, self).await
     }
 }

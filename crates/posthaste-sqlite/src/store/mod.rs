@@ -3,7 +3,6 @@
 mod admin;
 mod handle;
 mod jobs;
-mod ops;
 mod relay;
 
 pub use handle::SqliteStore;

@@ -52,6 +52,15 @@ pub fn incomplete(check: &'static str, error: &Error) -> Finding {
     Finding::warning(check, format!("not checked: {error}"), fix)
 }
 
+/// Checks that the server, which `name` describes, accepts writes.
+#[doc(hidden)]
+pub fn connection(name: String, is_read_only: bool, fix: &str) -> Finding {
+    if is_read_only {
+        return Finding::error("connection", format!("{name} is read-only, and a relay must write"), fix);
+    }
+    Finding::ok("connection", name)
+}
+
 /// How a connection is protected.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
@@ -161,9 +170,13 @@ pub fn multi_primary_warning(sign: &str) -> String {
 
 /// Checks the number of primaries, given a [`multi_primary_warning`] or none.
 #[doc(hidden)]
-pub fn single_writer(warning: Option<&str>) -> Finding {
+pub fn single_writer(warning: Result<Option<String>, Error>) -> Finding {
     let check = "single_writer";
-    match warning.and_then(|warning| warning.rsplit_once("; ")) {
+    let warning = match warning {
+        Ok(warning) => warning.unwrap_or_default(),
+        Err(error) => return incomplete(check, &error),
+    };
+    match warning.rsplit_once("; ") {
         Some((message, fix)) => Finding::warning(check, message, fix),
         None => Finding::ok(check, "no sign of a multi-primary cluster"),
     }

@@ -2,7 +2,9 @@
 
 pub mod backoff;
 pub mod maintenance;
-pub mod retention;
+pub mod ops;
+mod options;
+pub mod schema;
 pub mod settle;
 pub mod sql;
 pub mod stored_report;

@@ -1,6 +1,5 @@
 //! Health checks for MySQL and MariaDB.
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use mysql_async::Row;
@@ -11,8 +10,9 @@ use posthaste_connect::Verification;
 
 use crate::connection::{Purpose, first, get};
 use crate::error::Failure;
-use crate::maintenance::{Partitioner, Warnings};
-use crate::schema::{Catalog, EnqueueProcedure, Procedure};
+use crate::maintenance::{Warnings, partitions};
+use crate::schema::Catalog;
+use crate::schema::enqueue_procedure::{self, Procedure};
 use crate::table::value::duration;
 use crate::table::{Order, Table};
 
@@ -54,12 +54,7 @@ struct Server {
 impl Server {
     fn connection(&self) -> Finding {
         let product = if self.version.contains("MariaDB") { "MariaDB" } else { "MySQL" };
-        let name = format!("{product} {}", self.version);
-        if self.is_read_only {
-            let message = format!("{name} is read-only, and a relay must write");
-            return Finding::error("connection", message, "connect to the primary");
-        }
-        Finding::ok("connection", name)
+        checks::connection(format!("{product} {}", self.version), self.is_read_only, "connect to the primary")
     }
 
     fn packet_limit(&self, max_payload: usize) -> Finding {
@@ -73,45 +68,22 @@ impl Server {
             "run `SET GLOBAL max_allowed_packet = {}`, change the server's configuration to match, and reconnect",
             needed.max(64 << 20)
         );
-        Finding::warning(
-            "packet_limit",
-            format!("{message}; a payload of {max_payload} bytes may not fit"),
-            fix,
-        )
+        let message = format!("{message}; a payload of {max_payload} bytes may not fit");
+        Finding::warning("packet_limit", message, fix)
     }
 }
 
 /// Runs the checks of `posthaste doctor`.
-pub(crate) struct Diagnostics {
-    table: Arc<Table>,
-    catalog: Arc<Catalog>,
-    procedure: Arc<EnqueueProcedure>,
-    partitioner: Arc<Partitioner>,
-    warnings: Arc<Warnings>,
-    max_payload_bytes: usize,
+pub(crate) struct Diagnostics<'a> {
+    pub(crate) table: &'a Table,
+    pub(crate) catalog: &'a Catalog,
+    pub(crate) warnings: &'a Warnings,
+    pub(crate) max_payload_bytes: usize,
 }
 
-impl Diagnostics {
-    pub(crate) fn new(
-        table: &Arc<Table>,
-        catalog: &Arc<Catalog>,
-        procedure: &Arc<EnqueueProcedure>,
-        partitioner: &Arc<Partitioner>,
-        warnings: &Arc<Warnings>,
-        max_payload_bytes: usize,
-    ) -> Self {
-        Self {
-            table: table.clone(),
-            catalog: catalog.clone(),
-            procedure: procedure.clone(),
-            partitioner: partitioner.clone(),
-            warnings: warnings.clone(),
-            max_payload_bytes,
-        }
-    }
-
+impl Diagnostics<'_> {
     /// Runs all checks. Those that all stores share query `admin`.
-    pub(crate) async fn diagnose(&self, admin: &dyn Admin, options: &DiagnoseOptions) -> Vec<Finding> {
+    pub(crate) async fn run(&self, admin: &dyn Admin, options: &DiagnoseOptions) -> Vec<Finding> {
         let server = match self.server().await {
             Ok(server) => server,
             Err(failure) => {
@@ -130,10 +102,7 @@ impl Diagnostics {
         let schema = Schema::load(admin).await;
         let mut findings =
             vec![server.connection(), or_incomplete("tls", self.tls().await), schema.version()];
-        findings.push(checks::or_incomplete(
-            "single_writer",
-            self.warnings.multi_primary().await.map(|it| checks::single_writer(it.as_deref())),
-        ));
+        findings.push(checks::single_writer(self.warnings.multi_primary().await));
         if !schema.may_be_current() {
             return findings;
         }
@@ -219,7 +188,7 @@ impl Diagnostics {
         let check = "enqueue_function";
         let name = format!("the procedure {}", identifier(&self.table.name.derived("enqueue")));
         let mut session = self.table.connections.session(Purpose::Other, self.table.timeout).await?;
-        let found = self.procedure.find(&mut session).await;
+        let found = enqueue_procedure::find(self.table, &mut session).await;
         let state = match session.finish(found).await? {
             Procedure::Known(state) => Some(state),
             Procedure::Unreadable => None,
@@ -232,13 +201,11 @@ impl Diagnostics {
                 }
             }
         };
-        Ok(state.map_or_else(
-            || {
-                let fix = "run `posthaste doctor` as the user who ran the migration";
-                Finding::info(check, format!("not checked: this user may not read {name}"), fix)
-            },
-            |state| checks::routine(check, &name, state),
-        ))
+        let fix = "run `posthaste doctor` as the user who ran the migration";
+        Ok(match state {
+            Some(state) => checks::routine(check, &name, state),
+            None => Finding::info(check, format!("not checked: this user may not read {name}"), fix),
+        })
     }
 
     async fn transactions(&self, max_age: Duration) -> Result<Finding, Failure> {
@@ -262,11 +229,11 @@ impl Diagnostics {
     }
 
     async fn partitions(&self) -> Result<Finding, Failure> {
-        if first::<Option<String>>(&self.rows(&self.partitioner.list_sql()).await?, "name")?.is_none() {
+        if first::<Option<String>>(&self.rows(&partitions::list_sql(self.table)).await?, "name")?.is_none() {
             return Ok(checks::partitions(None));
         }
         let mut session = self.table.session(Purpose::Other, OPERATION).await?;
-        let ahead = self.partitioner.lookahead(&mut session).await;
+        let ahead = partitions::lookahead(self.table, self.catalog, &mut session).await;
         Ok(checks::partitions(Some(session.finish(ahead).await?)))
     }
 

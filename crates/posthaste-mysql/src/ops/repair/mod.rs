@@ -22,7 +22,7 @@ statements! {
 }
 
 #[derive(Clone, Copy)]
-pub(super) enum Change {
+pub(crate) enum Change {
     Redrive,
     Discard,
     /// Like `Discard`, but skips locked rows.
@@ -35,7 +35,7 @@ pub(super) enum Change {
 
 /// Changes messages under their lanes' locks, and wakes the in-process relays.
 pub(crate) struct Repairer {
-    table: Arc<Table>,
+    pub(super) table: Arc<Table>,
     sql: Sql,
     waker: Waker,
 }
@@ -118,8 +118,7 @@ impl Repairer {
         let lanes: BTreeSet<_> = batch.iter().map(|(_, lane)| *lane).filter(|_| affects_relays).collect();
         let lock_lanes = self.sql.lock_lanes.bind(&[("lanes", lane_list(&lanes))]);
         let rows = list(batch.iter().map(|(id, _)| primary_key(*id)));
-        let skip = if matches!(change, Change::Purge) { "SKIP LOCKED" } else { "" };
-        let skip = Literal::raw(skip);
+        let skip = Literal::raw(if matches!(change, Change::Purge) { "SKIP LOCKED" } else { "" });
         let eligible = Literal::raw(eligible);
         let values =
             [("rows", rows), ("eligible", eligible), ("condition", condition.clone()), ("skip", skip)];

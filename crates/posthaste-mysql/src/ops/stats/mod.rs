@@ -1,16 +1,14 @@
 //! Counts of messages, and the state of relays and destinations.
 
-use std::sync::Arc;
-
 use mysql_async::Row;
-use posthaste::internal::retention::{processed_count, rows_to_examine};
+use posthaste::internal::ops::{message_counts, processed_count, rows_to_examine};
 use posthaste::ops::store::Enqueued;
 use posthaste::{Count, Error, RelayInfo, Stats};
 use uuid::Uuid;
 
 use crate::connection::{Purpose, first, get, get_uuid};
 use crate::error::Failure;
-use crate::ops::destinations::Destinations;
+use crate::ops::destinations;
 use crate::table::value::{Literal, duration, int, limit, list, uuid};
 use crate::table::{MAX_ARMS, Order, OrderCache, Table, statements};
 
@@ -24,107 +22,82 @@ statements! {
     struct Sql { lanes, relays, count_ready, count_scheduled, count_dead, oldest_due, count_processed, count_enqueued }
 }
 
-pub(crate) struct Statistics {
-    table: Arc<Table>,
-    sql: Sql,
-    order: Arc<OrderCache>,
-    destinations: Arc<Destinations>,
+pub(crate) async fn stats(table: &Table, order: &OrderCache, cap: Option<u64>) -> Result<Stats, Error> {
+    let sql = Sql::new(&table.name);
+    let lanes = query(table, &sql.lanes.text()).await?;
+    let relays = query(table, &sql.relays.text()).await?;
+    let destinations = destinations::list(table, OPERATION).await?;
+    let max_rows = cap.map_or(usize::MAX, |cap| usize::try_from(cap).unwrap_or(usize::MAX).saturating_add(1));
+    let error = |failure| table.error(OPERATION, failure);
+    let all: Vec<i64> = lanes.iter().map(|row| get(row, "lane")).collect::<Result<_, _>>().map_err(error)?;
+    let order_by = ("order_by", Literal::raw(""));
+    let values = [("lanes", list(all.iter().copied().map(int))), ("limit", limit(max_rows)), order_by];
+    let (order, mut results) = (order.get(OPERATION).await?, Vec::new());
+    for statement in [&sql.count_ready, &sql.count_scheduled, &sql.count_dead, &sql.oldest_due] {
+        results.push(query(table, &order.bind(statement, &values)).await?);
+    }
+    if first::<usize>(&results[0], "looked_at").map_err(error)? == max_rows {
+        results.push(lane_heads(table, order, all, max_rows).await?);
+    }
+    let stats = decode_stats(cap, &results, &lanes).and_then(|stats| {
+        let relays = relays.iter().map(decode_relay).collect::<Result<_, _>>()?;
+        Ok(Stats { relays, destinations, ..stats })
+    });
+    stats.map_err(error)
 }
 
-impl Statistics {
-    pub(crate) fn new(table: &Arc<Table>, order: &Arc<OrderCache>, destinations: &Arc<Destinations>) -> Self {
-        Self {
-            table: table.clone(),
-            sql: Sql::new(&table.name),
-            order: order.clone(),
-            destinations: destinations.clone(),
-        }
-    }
+pub(crate) async fn count_processed(table: &Table, cap: Option<u64>) -> Result<Count, Error> {
+    let sql = Sql::new(&table.name).count_processed.bind(&[("limit", int(rows_to_examine(cap)))]);
+    let rows = query(table, &sql).await?;
+    let processed = first(&rows, "processed").map_err(|failure| table.error(OPERATION, failure))?;
+    Ok(processed_count(cap, processed, processed))
+}
 
-    pub(crate) async fn stats(&self, cap: Option<u64>) -> Result<Stats, Error> {
-        let lanes = self.table.query(Purpose::Other, OPERATION, &self.sql.lanes.text()).await?;
-        let relays = self.table.query(Purpose::Other, OPERATION, &self.sql.relays.text()).await?;
-        let destinations = self.destinations.list(OPERATION).await?;
-        let max_rows =
-            cap.map_or(usize::MAX, |cap| usize::try_from(cap).unwrap_or(usize::MAX).saturating_add(1));
-        let error = |failure| self.table.error(OPERATION, failure);
-        let all: Vec<i64> =
-            lanes.iter().map(|row| get(row, "lane")).collect::<Result<_, _>>().map_err(error)?;
-        let order_by = ("order_by", Literal::raw(""));
-        let values = [("lanes", list(all.iter().copied().map(int))), ("limit", limit(max_rows)), order_by];
-        let (order, sql, mut results) = (self.order.get(OPERATION).await?, &self.sql, Vec::new());
-        for statement in [&sql.count_ready, &sql.count_scheduled, &sql.count_dead, &sql.oldest_due] {
-            results.push(self.table.query(Purpose::Other, OPERATION, &order.bind(statement, &values)).await?);
-        }
-        if first::<usize>(&results[0], "looked_at").map_err(error)? == max_rows {
-            results.push(self.lane_heads(order, all, max_rows).await?);
-        }
-        let stats = decode_stats(cap, &results, &lanes).and_then(|stats| {
-            let relays = relays.iter().map(decode_relay).collect::<Result<_, _>>()?;
-            Ok(Stats { relays, destinations, ..stats })
-        });
-        stats.map_err(error)
-    }
+/// Counts the messages enqueued since `mark`, which is a time in milliseconds.
+pub(crate) async fn count_enqueued(table: &Table, mark: Option<i64>) -> Result<Enqueued, Error> {
+    let error = |failure| table.error(OPERATION, failure);
+    let clock = query(table, &table.sql.clock.text()).await?;
+    let until = first::<i64>(&clock, "now").map_err(error)? / 1_000 - COUNT_LAG_MILLIS;
+    let id_at = |millis: i64| uuid(Uuid::from_u128(u128::try_from(millis).unwrap_or(0) << 80));
+    let range = [("low", id_at(mark.unwrap_or(until))), ("high", id_at(until))];
+    let rows = query(table, &Sql::new(&table.name).count_enqueued.bind(&range)).await?;
+    Ok(Enqueued::new(first(&rows, "total").map_err(error)?, until))
+}
 
-    pub(crate) async fn count_processed(&self, cap: Option<u64>) -> Result<Count, Error> {
-        let sql = self.sql.count_processed.bind(&[("limit", int(rows_to_examine(cap)))]);
-        let rows = self.table.query(Purpose::Other, OPERATION, &sql).await?;
-        let processed = first(&rows, "processed").map_err(|failure| self.table.error(OPERATION, failure))?;
-        Ok(processed_count(cap, processed, processed))
-    }
+/// Finds the age of each lane's oldest deliverable row. Lanes that start with a blocked row share `budget` more
+/// rows, so that the cost does not grow with a blocked backlog.
+async fn lane_heads(table: &Table, order: Order, lanes: Vec<i64>, budget: usize) -> Result<Vec<Row>, Error> {
+    let mut heads = lane_starts(table, order, &lanes, 1).await?;
+    let is_blocked = |row: &&Row| matches!(get(row, "blocked"), Ok(1));
+    let blocked: Vec<i64> = heads.iter().filter(is_blocked).filter_map(|row| get(row, "lane").ok()).collect();
+    let rows = (budget / blocked.len().max(1)).max(MIN_LANE_ROWS);
+    heads.extend(lane_starts(table, order, &blocked, rows).await?);
+    Ok(heads)
+}
 
-    /// Counts the messages enqueued since `mark`, which is a time in milliseconds.
-    pub(crate) async fn count_enqueued(&self, mark: Option<i64>) -> Result<Enqueued, Error> {
-        let error = |failure| self.table.error(OPERATION, failure);
-        let clock = self.table.query(Purpose::Other, OPERATION, &self.table.sql.clock.text()).await?;
-        let until = first::<i64>(&clock, "now").map_err(error)? / 1_000 - COUNT_LAG_MILLIS;
-        let id_at = |millis: i64| uuid(Uuid::from_u128(u128::try_from(millis).unwrap_or(0) << 80));
-        let range = [("low", id_at(mark.unwrap_or(until))), ("high", id_at(until))];
-        let rows = self.table.query(Purpose::Other, OPERATION, &self.sql.count_enqueued.bind(&range)).await?;
-        Ok(Enqueued::new(first(&rows, "total").map_err(error)?, until))
+async fn lane_starts(table: &Table, order: Order, lanes: &[i64], rows: usize) -> Result<Vec<Row>, Error> {
+    let order_by = Literal::raw(format!("ORDER BY t.{}, t.id", order.column()));
+    let count_ready = Sql::new(&table.name).count_ready;
+    let arm = |lane: &i64| {
+        let values = [("lanes", int(*lane)), ("limit", limit(rows)), ("order_by", order_by.clone())];
+        order.bind(&count_ready, &values)
+    };
+    let mut found = Vec::new();
+    for lanes in lanes.chunks(MAX_ARMS) {
+        let sql = lanes.iter().map(arm).collect::<Vec<_>>().join(" UNION ALL ");
+        found.extend(query(table, &sql).await?);
     }
+    Ok(found)
+}
 
-    /// Finds the age of each lane's oldest deliverable row. Lanes that start with a blocked row share `budget` more
-    /// rows, so that the cost does not grow with a blocked backlog.
-    async fn lane_heads(&self, order: Order, lanes: Vec<i64>, budget: usize) -> Result<Vec<Row>, Error> {
-        let mut heads = self.lane_starts(order, &lanes, 1).await?;
-        let is_blocked = |row: &&Row| matches!(get(row, "blocked"), Ok(1));
-        let blocked: Vec<i64> =
-            heads.iter().filter(is_blocked).filter_map(|row| get(row, "lane").ok()).collect();
-        let rows = (budget / blocked.len().max(1)).max(MIN_LANE_ROWS);
-        heads.extend(self.lane_starts(order, &blocked, rows).await?);
-        Ok(heads)
-    }
-
-    async fn lane_starts(&self, order: Order, lanes: &[i64], rows: usize) -> Result<Vec<Row>, Error> {
-        let order_by = Literal::raw(format!("ORDER BY t.{}, t.id", order.column()));
-        let arm = |lane: &i64| {
-            let values = [("lanes", int(*lane)), ("limit", limit(rows)), ("order_by", order_by.clone())];
-            order.bind(&self.sql.count_ready, &values)
-        };
-        let mut found = Vec::new();
-        for lanes in lanes.chunks(MAX_ARMS) {
-            let sql = lanes.iter().map(arm).collect::<Vec<_>>().join(" UNION ALL ");
-            found.extend(self.table.query(Purpose::Other, OPERATION, &sql).await?);
-        }
-        Ok(found)
-    }
+async fn query(table: &Table, sql: &str) -> Result<Vec<Row>, Error> {
+    table.query(Purpose::Other, OPERATION, sql).await
 }
 
 fn decode_stats(cap: Option<u64>, results: &[Vec<Row>], lanes: &[Row]) -> Result<Stats, Failure> {
     let number = |result: usize, column: &str| first::<u64>(&results[result], column);
-    let is_partial = |examined: u64| cap.is_some_and(|cap| examined > cap);
-    let capped = |count: u64, partial: bool| Count {
-        count: count.min(cap.unwrap_or(u64::MAX)),
-        capped: partial || cap.is_some_and(|cap| count > cap),
-    };
-    let (ready, ready_blocked) = (number(0, "looked_at")?, number(0, "blocked")?);
-    let (scheduled, scheduled_blocked, due) =
-        (number(1, "looked_at")?, number(1, "blocked")?, number(1, "due")?);
-    let partial = is_partial(ready) || is_partial(scheduled);
-    let dead = number(2, "dead")?;
-    // Only a scheduled or dead row can block others.
-    let may_wait = partial && scheduled + dead > 0;
+    let unscheduled = [number(0, "looked_at")?, number(0, "blocked")?];
+    let scheduled = [number(1, "looked_at")?, number(1, "blocked")?];
     let ages = results[..1].iter().chain(&results[3..]).flatten().map(|row| get(row, "age"));
     let ages: Vec<Option<i64>> = ages.collect::<Result<_, _>>()?;
     let mut leased = 0;
@@ -132,14 +105,10 @@ fn decode_stats(cap: Option<u64>, results: &[Vec<Row>], lanes: &[Row]) -> Result
         leased += usize::from(get::<bool>(row, "leased")?);
     }
     Ok(Stats {
-        ready: capped(ready - ready_blocked + due, partial),
-        waiting: capped(ready_blocked + scheduled - due, may_wait),
-        blocked: capped(ready_blocked + scheduled_blocked, may_wait),
-        dead: capped(dead, false),
         oldest_ready_age: ages.into_iter().flatten().max().map(duration),
         lanes_total: lanes.len(),
         lanes_leased: leased,
-        ..Stats::default()
+        ..message_counts(cap, unscheduled, scheduled, number(1, "due")?, number(2, "dead")?)
     })
 }
 

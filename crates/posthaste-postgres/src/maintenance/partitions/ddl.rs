@@ -1,6 +1,5 @@
 //! Creates or drops one partition, without blocking producers for long.
 
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
@@ -39,35 +38,23 @@ pub(super) enum Outcome {
     Postponed,
 }
 
-pub(super) struct Ddl {
-    table: Arc<Table>,
+pub(super) struct Ddl<'a> {
+    pub(super) table: &'a Table,
     /// The maximum wait for other maintainers.
-    timeout: Duration,
+    pub(super) timeout: Duration,
+    /// Set when no further change should start.
+    pub(super) stopping: &'a AtomicBool,
 }
 
-impl Ddl {
-    pub(super) fn new(table: Arc<Table>, timeout: Duration) -> Self {
-        Self { table, timeout }
-    }
-
-    /// The key of the advisory lock that serializes maintainers.
-    pub(super) fn lock_key(&self) -> i64 {
-        self.table.name().lock_key().wrapping_add(1)
-    }
-
+impl Ddl<'_> {
     /// Makes one change as soon as no other maintainer is making one.
-    pub(super) async fn apply(
-        &self,
-        name: &str,
-        change: Change,
-        stopping: &AtomicBool,
-    ) -> Result<Outcome, Error> {
+    pub(super) async fn apply(&self, name: &str, change: Change) -> Result<Outcome, Error> {
         let deadline = Instant::now() + self.timeout;
         loop {
             if let Some(outcome) = self.try_apply(name, change).await? {
                 return Ok(outcome);
             }
-            if stopping.load(Ordering::Relaxed) || Instant::now() >= deadline {
+            if self.stopping.load(Ordering::Relaxed) || Instant::now() >= deadline {
                 return Ok(Outcome::Postponed);
             }
             tokio::time::sleep(RETRY_INTERVAL).await;
@@ -81,7 +68,7 @@ impl Ddl {
             let client = session.client();
             client.batch_execute(&self.table.connections().begin_write().with_settings).await?;
             client.batch_execute(&format!("SET LOCAL lock_timeout = {LOCK_TIMEOUT_MILLIS}")).await?;
-            let lock = format!("SELECT pg_try_advisory_xact_lock({})", self.lock_key());
+            let lock = format!("SELECT pg_try_advisory_xact_lock({})", lock_key(self.table));
             let has_lock = query_bool(client, &lock).await?;
             let outcome = match change {
                 _ if !has_lock => None,
@@ -185,9 +172,8 @@ impl Ddl {
         if query_bool(client, &must_keep).await? {
             return Ok(Outcome::Kept);
         }
-        client
-            .batch_execute(&format!("LOCK TABLE ONLY {outbox}, {partition} IN ACCESS EXCLUSIVE MODE"))
-            .await?;
+        let lock = format!("LOCK TABLE ONLY {outbox}, {partition} IN ACCESS EXCLUSIVE MODE");
+        client.batch_execute(&lock).await?;
         if query_bool(client, &must_keep).await? {
             return Ok(Outcome::Kept);
         }
@@ -204,6 +190,11 @@ impl Ddl {
     fn qualified(&self, partition: &str) -> String {
         format!("{}.{}", quote(self.table.name().schema()), quote(partition))
     }
+}
+
+/// The key of the advisory lock that serializes maintainers.
+pub(super) fn lock_key(table: &Table) -> i64 {
+    table.name().lock_key().wrapping_add(1)
 }
 
 async fn exists(client: &Client, table: &str) -> Result<bool, Failure> {

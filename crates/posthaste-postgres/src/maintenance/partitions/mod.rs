@@ -7,7 +7,6 @@ mod ddl;
 mod periodic;
 mod plan;
 
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
@@ -18,7 +17,7 @@ use tokio_postgres::Row;
 use tokio_postgres::types::Type;
 use uuid::Uuid;
 
-use self::ddl::{Change, Ddl, OPERATION, Outcome};
+use self::ddl::{Change, Ddl, OPERATION, Outcome, lock_key};
 use self::plan::{IdRange, Layout};
 use crate::connection::{Params, Purpose};
 use crate::options::Partition;
@@ -31,138 +30,127 @@ statements! { list_partitions, upcoming_periods, missed_period, split_point; fra
 /// partitions.
 const MAX_MOVED_ROWS: i64 = 100_000;
 
-pub(crate) struct Partitions {
-    table: Arc<Table>,
-    sql: Sql,
-    ddl: Ddl,
+/// Makes all changes that are due, until `stopping` is set. `timeout` limits the wait for another maintainer's change.
+pub(crate) async fn maintain(
+    table: &Table,
+    plan: &PartitionPlan,
+    timeout: Duration,
+    stopping: &AtomicBool,
+) -> Result<PartitionReport, Error> {
+    let ddl = Ddl { table, timeout, stopping };
+    let mut report = PartitionReport::default();
+    let mut layout = load_layout(table).await?;
+    let unit = match plan.every {
+        Partition::Day => "day",
+        Partition::Month => "month",
+    };
+    let upcoming = upcoming_periods(table, unit, plan.lookahead).await?;
+    // Rows that were inserted while no maintainer ran are in the default partition, and may be of any age.
+    let (mut from, until) = (Uuid::nil(), upcoming.first().map_or(Uuid::max(), |first| first.lower));
+    while let Some(missed) = missed_period(table, unit, from, until).await? {
+        cover(&ddl, &missed, &mut layout, &mut report).await?;
+        from = missed.upper;
+    }
+    for period in &upcoming {
+        if !layout.is_expired(period, plan) {
+            cover(&ddl, period, &mut layout, &mut report).await?;
+        }
+    }
+    for name in layout.expired(plan) {
+        if stopping.load(Ordering::Relaxed) {
+            break;
+        }
+        match ddl.apply(&name, Change::Drop { include_dead: plan.include_dead }).await? {
+            Outcome::Applied => report.dropped.push(name),
+            Outcome::NotNeeded => {}
+            Outcome::Kept => report.kept.push(name),
+            Outcome::Postponed => report.postponed.push(name),
+        }
+    }
+    Ok(report)
 }
 
-impl Partitions {
-    /// `timeout` limits the wait for another maintainer's change.
-    pub(crate) fn new(table: Arc<Table>, timeout: Duration) -> Self {
-        Self { sql: Sql::new(table.name()), ddl: Ddl::new(table.clone(), timeout), table }
-    }
+/// The interval of the newest partition.
+pub(crate) async fn interval(table: &Table) -> Result<Option<Partition>, Error> {
+    Ok(load_layout(table).await?.newest_interval())
+}
 
-    /// Makes all changes that are due, until `stopping` is set.
-    pub(crate) async fn maintain(
-        &self,
-        plan: &PartitionPlan,
-        stopping: &AtomicBool,
-    ) -> Result<PartitionReport, Error> {
-        let mut report = PartitionReport::default();
-        let mut layout = self.layout().await?;
-        let unit = match plan.every {
-            Partition::Day => "day",
-            Partition::Month => "month",
-        };
-        let upcoming = self.upcoming_periods(unit, plan.lookahead).await?;
-        // Rows that were inserted while no maintainer ran are in the default partition, and may be of any age.
-        let (mut from, until) = (Uuid::nil(), upcoming.first().map_or(Uuid::max(), |first| first.lower));
-        while let Some(missed) = self.missed_period(unit, from, until).await? {
-            self.cover(&missed, &mut layout, &mut report, stopping).await?;
-            from = missed.upper;
+/// How far into the future partitions exist without a gap, or `None` if the outbox is not partitioned.
+pub(crate) async fn time_covered(table: &Table) -> Result<Option<Duration>, Error> {
+    match load_layout(table).await {
+        Err(error) if error.kind() == ErrorKind::InvalidInput => Ok(None),
+        layout => Ok(Some(layout?.time_covered())),
+    }
+}
+
+async fn load_layout(table: &Table) -> Result<Layout, Error> {
+    let (name, sql) = (table.name(), Sql::new(table.name()).list_partitions);
+    let rows = inspect(table, &sql, &[(&name.qualified(""), Type::TEXT)]).await?;
+    let Some(first) = rows.first() else {
+        let text = format!("{OPERATION}: {name} is missing; run `posthaste migrate`");
+        return Err(Error::new(ErrorKind::NotMigrated, text));
+    };
+    if !first.get::<_, bool>("partitioned") {
+        let text =
+            format!("{name} is not partitioned; partitioning must be chosen when the outbox is created");
+        return Err(Error::new(ErrorKind::InvalidInput, text));
+    }
+    let partition = |row: &Row| {
+        let bounds = row.get::<_, Option<&str>>("bounds")?;
+        IdRange::from_bounds(row.get("name"), bounds)
+    };
+    Ok(Layout { partitions: rows.iter().filter_map(partition).collect(), now: first.get("now") })
+}
+
+async fn upcoming_periods(table: &Table, unit: &str, lookahead: Duration) -> Result<Vec<IdRange>, Error> {
+    let params: Params<'_> = &[(&unit, Type::TEXT), (&micros(lookahead), Type::INT8)];
+    let sql = Sql::new(table.name()).upcoming_periods;
+    Ok(table.query(Purpose::Other, OPERATION, &sql, params).await?.iter().map(to_period).collect())
+}
+
+/// The first period between two ids that has rows in the default partition.
+async fn missed_period(table: &Table, unit: &str, from: Uuid, until: Uuid) -> Result<Option<IdRange>, Error> {
+    let params: Params<'_> = &[(&unit, Type::TEXT), (&from, Type::UUID), (&until, Type::UUID)];
+    Ok(inspect(table, &Sql::new(table.name()).missed_period, params).await?.first().map(to_period))
+}
+
+/// Creates the partitions that a period lacks.
+async fn cover(
+    ddl: &Ddl<'_>,
+    period: &IdRange,
+    layout: &mut Layout,
+    report: &mut PartitionReport,
+) -> Result<(), Error> {
+    let Ddl { table, stopping, .. } = ddl;
+    while let Some((lower, gap_end)) = layout.first_gap(period) {
+        if stopping.load(Ordering::Relaxed) {
+            break;
         }
-        for period in &upcoming {
-            if !layout.is_expired(period, plan) {
-                self.cover(period, &mut layout, &mut report, stopping).await?;
+        let params: Params<'_> =
+            &[(&lower, Type::UUID), (&gap_end, Type::UUID), (&MAX_MOVED_ROWS, Type::INT8)];
+        let split = inspect(table, &Sql::new(table.name()).split_point, params).await?;
+        let upper = split.first().map_or(gap_end, |row| row.get("id"));
+        let name = table.name().derived(&period.partition_suffix(lower));
+        match ddl.apply(&name, Change::Create { lower, upper }).await? {
+            Outcome::Applied => {
+                report.created.push(name.clone());
+                layout.partitions.push(IdRange { name, lower, upper });
             }
-        }
-        for name in layout.expired(plan) {
-            if stopping.load(Ordering::Relaxed) {
+            // Another maintainer created it. The next run sees its bounds.
+            Outcome::NotNeeded | Outcome::Kept => break,
+            Outcome::Postponed => {
+                report.postponed.push(name);
                 break;
             }
-            match self.ddl.apply(&name, Change::Drop { include_dead: plan.include_dead }, stopping).await? {
-                Outcome::Applied => report.dropped.push(name),
-                Outcome::NotNeeded => {}
-                Outcome::Kept => report.kept.push(name),
-                Outcome::Postponed => report.postponed.push(name),
-            }
-        }
-        Ok(report)
-    }
-
-    /// The interval of the newest partition.
-    pub(crate) async fn interval(&self) -> Result<Option<Partition>, Error> {
-        Ok(self.layout().await?.newest_interval())
-    }
-
-    /// How far into the future partitions exist without a gap, or `None` if the outbox is not partitioned.
-    pub(crate) async fn time_covered(&self) -> Result<Option<Duration>, Error> {
-        match self.layout().await {
-            Err(error) if error.kind() == ErrorKind::InvalidInput => Ok(None),
-            layout => Ok(Some(layout?.time_covered())),
         }
     }
+    Ok(())
+}
 
-    async fn layout(&self) -> Result<Layout, Error> {
-        let table = self.table.name();
-        let rows = self.inspect(&self.sql.list_partitions, &[(&table.qualified(""), Type::TEXT)]).await?;
-        let Some(first) = rows.first() else {
-            let text = format!("{OPERATION}: {table} is missing; run `posthaste migrate`");
-            return Err(Error::new(ErrorKind::NotMigrated, text));
-        };
-        if !first.get::<_, bool>("partitioned") {
-            let text =
-                format!("{table} is not partitioned; partitioning must be chosen when the outbox is created");
-            return Err(Error::new(ErrorKind::InvalidInput, text));
-        }
-        let partition = |row: &Row| {
-            let bounds = row.get::<_, Option<&str>>("bounds")?;
-            IdRange::from_bounds(row.get("name"), bounds)
-        };
-        Ok(Layout::new(rows.iter().filter_map(partition).collect(), first.get("now")))
-    }
-
-    async fn upcoming_periods(&self, unit: &str, lookahead: Duration) -> Result<Vec<IdRange>, Error> {
-        let params: Params<'_> = &[(&unit, Type::TEXT), (&micros(lookahead), Type::INT8)];
-        let rows = self.table.query(Purpose::Other, OPERATION, &self.sql.upcoming_periods, params).await?;
-        Ok(rows.iter().map(to_period).collect())
-    }
-
-    /// The first period between two ids that has rows in the default partition.
-    async fn missed_period(&self, unit: &str, from: Uuid, until: Uuid) -> Result<Option<IdRange>, Error> {
-        let params: Params<'_> = &[(&unit, Type::TEXT), (&from, Type::UUID), (&until, Type::UUID)];
-        Ok(self.inspect(&self.sql.missed_period, params).await?.first().map(to_period))
-    }
-
-    /// Creates the partitions that a period lacks.
-    async fn cover(
-        &self,
-        period: &IdRange,
-        layout: &mut Layout,
-        report: &mut PartitionReport,
-        stopping: &AtomicBool,
-    ) -> Result<(), Error> {
-        while let Some((lower, gap_end)) = layout.first_gap(period) {
-            if stopping.load(Ordering::Relaxed) {
-                break;
-            }
-            let params: Params<'_> =
-                &[(&lower, Type::UUID), (&gap_end, Type::UUID), (&MAX_MOVED_ROWS, Type::INT8)];
-            let split = self.inspect(&self.sql.split_point, params).await?;
-            let upper = split.first().map_or(gap_end, |row| row.get("id"));
-            let name = self.table.name().derived(&period.partition_suffix(lower));
-            match self.ddl.apply(&name, Change::Create { lower, upper }, stopping).await? {
-                Outcome::Applied => {
-                    report.created.push(name.clone());
-                    layout.add(IdRange { name, lower, upper });
-                }
-                // Another maintainer created it. The next run sees its bounds.
-                Outcome::NotNeeded | Outcome::Kept => break,
-                Outcome::Postponed => {
-                    report.postponed.push(name);
-                    break;
-                }
-            }
-        }
-        Ok(())
-    }
-
-    /// Runs a query between other maintainers' changes, so that its table locks never postpone one.
-    async fn inspect(&self, sql: &str, params: Params<'_>) -> Result<Vec<Row>, Error> {
-        let lock = format!("SELECT pg_advisory_xact_lock_shared({})", self.ddl.lock_key());
-        self.table.run(Purpose::Other, OPERATION, &[(&lock, &[]), (sql, params)]).await
-    }
+/// Runs a query between other maintainers' changes, so that its table locks never postpone one.
+async fn inspect(table: &Table, sql: &str, params: Params<'_>) -> Result<Vec<Row>, Error> {
+    let lock = format!("SELECT pg_advisory_xact_lock_shared({})", lock_key(table));
+    table.run(Purpose::Other, OPERATION, &[(&lock, &[]), (sql, params)]).await
 }
 
 fn to_period(row: &Row) -> IdRange {

@@ -29,8 +29,7 @@ pub struct PartitionPlan {
     pub retention: Option<Duration>,
     /// Whether partitions that contain dead letters may be dropped. Default: `false`.
     pub include_dead: bool,
-    /// Interval between runs of [`PostgresStore::keep_partitions`](crate::PostgresStore::keep_partitions). Default: 1
-    /// h.
+    /// Interval between runs of [`keep_partitions`](crate::PostgresStore::keep_partitions). Default: 1 h.
     pub check_every: Duration,
 }
 
@@ -113,20 +112,12 @@ impl IdRange {
 
 /// The existing partitions, without the default one.
 pub(super) struct Layout {
-    partitions: Vec<IdRange>,
+    pub(super) partitions: Vec<IdRange>,
     /// The server's time in milliseconds.
-    now: i64,
+    pub(super) now: i64,
 }
 
 impl Layout {
-    pub(super) fn new(partitions: Vec<IdRange>, now: i64) -> Self {
-        Self { partitions, now }
-    }
-
-    pub(super) fn add(&mut self, partition: IdRange) {
-        self.partitions.push(partition);
-    }
-
     /// The bounds of the first part of a period that no partition covers.
     pub(super) fn first_gap(&self, period: &IdRange) -> Option<(Uuid, Uuid)> {
         let mut lower = period.lower;
@@ -192,8 +183,8 @@ mod tests {
             upper: Uuid::from_u128(upper),
         };
         let gap = |partitions: &[(u128, u128)]| {
-            let gap = Layout::new(partitions.iter().map(range).collect(), 0).first_gap(&range(&(10, 20)));
-            gap.map(|(lower, upper)| (lower.as_u128(), upper.as_u128()))
+            let layout = Layout { partitions: partitions.iter().map(range).collect(), now: 0 };
+            layout.first_gap(&range(&(10, 20))).map(|(lower, upper)| (lower.as_u128(), upper.as_u128()))
         };
         assert_eq!(gap(&[]), Some((10, 20)));
         assert_eq!(gap(&[(0, 10), (20, 30)]), Some((10, 20)));

@@ -1,8 +1,6 @@
 //! Health checks for PostgreSQL.
 
-use std::time::Duration;
-
-use posthaste::dialect::checks::{self, Encryption, or_incomplete};
+use posthaste::dialect::checks::{self, Encryption, incomplete, or_incomplete};
 use posthaste::dialect::quote;
 use posthaste::{Admin, DiagnoseOptions, Error, ErrorKind, Finding};
 use posthaste_connect::Verification;
@@ -11,10 +9,9 @@ use tokio_postgres::types::Type;
 
 use crate::connection::{Params, Purpose, Server, SslMode, is_direct_to_primary};
 use crate::error::Failure;
-use crate::maintenance::Warnings;
-use crate::maintenance::partitions::Partitions;
-use crate::schema::additions::Additions;
-use crate::schema::{RowSecurity, Schema, Sequence, wake_trigger};
+use crate::maintenance::{Warnings, partitions};
+use crate::schema::additions::enqueue_function;
+use crate::schema::{RowSecurity, Sequence, missing_wake_row, wake_trigger};
 use crate::table::Table;
 use crate::table::value::duration;
 use crate::wake::Notifier;
@@ -36,12 +33,9 @@ const INDEXES: [&str; 4] = ["ready", "waiting", "held_back", "dead"];
 /// The jobs that the checks consult. The checks have no state of their own.
 pub(crate) struct Diagnostics<'a> {
     pub(crate) table: &'a Table,
-    pub(crate) schema: &'a Schema,
-    pub(crate) additions: &'a Additions,
     pub(crate) row_security: &'a RowSecurity,
     pub(crate) sequence: &'a Sequence,
     pub(crate) notifier: &'a Notifier,
-    pub(crate) partitions: &'a Partitions,
     pub(crate) warnings: &'a Warnings,
 }
 
@@ -52,32 +46,30 @@ impl Diagnostics<'_> {
             Err(error) => return vec![checks::failed("connection", &error)],
         };
         let role = server.get("role");
+        let name = format!("PostgreSQL {}", server.get::<_, &str>("version"));
+        let fix = "connect to the primary, with default_transaction_read_only off";
+        let connection = checks::connection(name, server.get("read_only"), fix);
         let schema = checks::Schema::load(admin).await;
-        let mut findings =
-            vec![connection(&server), or_incomplete("tls", self.tls(&server).await), schema.version()];
-        findings.extend(self.search_path());
-        findings.push(or_incomplete(
-            "single_writer",
-            self.warnings.multi_primary().await.map(|it| checks::single_writer(it.as_deref())),
-        ));
+        let mut findings = vec![connection, or_incomplete("tls", self.tls(&server).await), schema.version()];
+        let search_path = self.warnings.search_path.as_ref().and_then(|warning| warning.rsplit_once("; "));
+        findings.extend(search_path.map(|(message, fix)| Finding::warning("search_path", message, fix)));
+        findings.push(checks::single_writer(self.warnings.multi_primary().await));
         if !schema.may_be_current() {
             return findings;
         }
         match self.relations(&schema, role).await {
             Ok(relations) => findings.extend(relations),
-            Err(error) => findings.push(checks::incomplete("privileges", &error)),
+            Err(error) => findings.push(incomplete("privileges", &error)),
         }
         let routines = Box::pin(self.routines()).await;
-        findings
-            .extend(routines.unwrap_or_else(|error| vec![checks::incomplete("enqueue_function", &error)]));
+        findings.extend(routines.unwrap_or_else(|error| vec![incomplete("enqueue_function", &error)]));
         findings.push(or_incomplete("sequence", self.sequence(role).await));
         findings.push(or_incomplete("row_security", self.row_security().await));
         findings.push(or_incomplete("wake_up", Box::pin(self.wake_up()).await));
-        findings
-            .push(or_incomplete("transactions", self.transactions(options.max_transaction_age, role).await));
+        findings.push(or_incomplete("transactions", self.transactions(options, role).await));
         findings.push(or_incomplete("vacuum", self.vacuum().await));
-        findings
-            .push(or_incomplete("partitions", self.partitions.time_covered().await.map(checks::partitions)));
+        let time_covered = partitions::time_covered(self.table).await;
+        findings.push(or_incomplete("partitions", time_covered.map(checks::partitions)));
         findings.push(checks::relay_health(admin).await);
         findings.extend(checks::delivery(admin).await);
         findings
@@ -144,16 +136,11 @@ impl Diagnostics<'_> {
         Ok([schema.side_tables(&tables), checks::indexes(&indexes), checks::privileges(role, &privileges)])
     }
 
-    fn search_path(&self) -> Option<Finding> {
-        let (message, fix) = self.warnings.search_path()?.rsplit_once("; ")?;
-        Some(Finding::warning("search_path", message, fix))
-    }
-
     async fn routines(&self) -> Result<Vec<Finding>, Error> {
         let session = self.table.session(Purpose::Other, OPERATION).await?;
         let findings = session.within(async {
             let name = format!("the function {}", self.table.name().qualified("enqueue"));
-            let state = self.additions.enqueue_function_state(session.client()).await?;
+            let state = enqueue_function::state(self.table, session.client()).await?;
             let mut findings = vec![checks::routine("enqueue_function", &name, state)];
             if let Some(function) = wake_trigger::find_function(self.table.name(), session.client()).await? {
                 let name = format!("the trigger function {}", function.name);
@@ -171,19 +158,13 @@ impl Diagnostics<'_> {
         let name: &str = sequence.get("name");
         if sequence.get("is_unordered") {
             let message = format!("{name} caches values or counts down, which breaks the order within a key");
-            return Ok(Finding::error(
-                check,
-                message,
-                format!("run `ALTER SEQUENCE {name} CACHE 1 INCREMENT 1`"),
-            ));
+            let fix = format!("run `ALTER SEQUENCE {name} CACHE 1 INCREMENT 1`");
+            return Ok(Finding::error(check, message, fix));
         }
         if !sequence.get::<_, bool>("is_readable") {
             let message = format!("{role} cannot read {name} to check whether it lags behind the table");
-            return Ok(Finding::warning(
-                check,
-                message,
-                format!("run `GRANT SELECT ON SEQUENCE {name} TO {role}`"),
-            ));
+            let fix = format!("run `GRANT SELECT ON SEQUENCE {name} TO {role}`");
+            return Ok(Finding::warning(check, message, fix));
         }
         Ok(match self.sequence.check_lag().await? {
             Some(lag) => checks::from_message(check, &lag, "advance the sequence with setval"),
@@ -216,7 +197,7 @@ impl Diagnostics<'_> {
         if !self.notifier.is_enabled() {
             return Ok(Finding::ok(check, "disabled; relays poll"));
         }
-        if let Some(message) = self.schema.missing_wake_row(OPERATION).await? {
+        if let Some(message) = missing_wake_row(self.table, OPERATION).await? {
             return Ok(Finding::warning(check, message, "run `posthaste migrate`"));
         }
         let problem = match self.notifier.probe().await {
@@ -230,7 +211,8 @@ impl Diagnostics<'_> {
         Ok(Finding::warning(check, format!("{problem}, so relays only poll"), fix))
     }
 
-    async fn transactions(&self, max_age: Duration, role: &str) -> Result<Finding, Error> {
+    async fn transactions(&self, options: &DiagnoseOptions, role: &str) -> Result<Finding, Error> {
+        let max_age = options.max_transaction_age;
         let open = self.rows(include_str!("transactions.sql"), &[]).await?;
         let age = |row: &Row| row.get::<_, Option<i64>>("age").map(duration);
         if let Some(oldest) = open.first()
@@ -240,11 +222,8 @@ impl Diagnostics<'_> {
         }
         if open.iter().any(|row| age(row).is_none()) {
             let message = format!("{role} cannot see the age of other roles' open transactions");
-            return Ok(Finding::info(
-                "transactions",
-                message,
-                format!("run `GRANT pg_read_all_stats TO {role}`"),
-            ));
+            let fix = format!("run `GRANT pg_read_all_stats TO {role}`");
+            return Ok(Finding::info("transactions", message, fix));
         }
         Ok(Finding::ok("transactions", format!("none is older than {max_age:?}")))
     }
@@ -253,15 +232,11 @@ impl Diagnostics<'_> {
         for table in self.rows(include_str!("vacuum.sql"), &[]).await? {
             let (name, dead): (&str, i64) = (table.get("name"), table.get("dead"));
             let (problem, fix) = if !table.get::<_, bool>("table_enabled") {
-                (
-                    format!("autovacuum is disabled for {name}"),
-                    format!("run `ALTER TABLE {name} RESET (autovacuum_enabled)`"),
-                )
+                let fix = format!("run `ALTER TABLE {name} RESET (autovacuum_enabled)`");
+                (format!("autovacuum is disabled for {name}"), fix)
             } else if table.get("is_overdue") {
-                (
-                    format!("{name} has {dead} dead row versions and no recent vacuum"),
-                    format!("run `VACUUM (ANALYZE) {name}`"),
-                )
+                let fix = format!("run `VACUUM (ANALYZE) {name}`");
+                (format!("{name} has {dead} dead row versions and no recent vacuum"), fix)
             } else if !table.get::<_, bool>("server_enabled") {
                 let fix = "run `ALTER SYSTEM SET autovacuum = on`, then `SELECT pg_reload_conf()`";
                 ("autovacuum is disabled on the server".to_owned(), fix.to_owned())
@@ -272,13 +247,4 @@ impl Diagnostics<'_> {
         }
         Ok(Finding::ok("vacuum", "autovacuum is enabled and not overdue"))
     }
-}
-
-fn connection(server: &Row) -> Finding {
-    let name = format!("PostgreSQL {}", server.get::<_, &str>("version"));
-    if server.get("read_only") {
-        let fix = "connect to the primary, with default_transaction_read_only off";
-        return Finding::error("connection", format!("{name} is read-only, and a relay must write"), fix);
-    }
-    Finding::ok("connection", name)
 }

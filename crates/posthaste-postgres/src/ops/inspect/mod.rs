@@ -1,10 +1,9 @@
 //! Shows single messages, and decodes the columns that lists share with them.
 
-use std::sync::Arc;
-
 use bytes::Bytes;
 use posthaste::dialect::headers_from_json;
-use posthaste::{Error, MessageDetails, MessageId, MessageInfo, State};
+use posthaste::internal::ops::state;
+use posthaste::{Error, MessageDetails, MessageId, MessageInfo};
 use tokio_postgres::Row;
 use tokio_postgres::types::Type;
 use uuid::Uuid;
@@ -15,35 +14,18 @@ use crate::table::{Table, statements};
 
 statements! { show }
 
-pub(crate) struct Inspector {
-    table: Arc<Table>,
-    sql: Sql,
-}
-
-impl Inspector {
-    pub(crate) fn new(table: Arc<Table>) -> Self {
-        Self { sql: Sql::new(table.name()), table }
-    }
-
-    pub(crate) async fn show(&self, id: MessageId) -> Result<Option<MessageDetails>, Error> {
-        let params: Params<'_> = &[(id.as_uuid(), Type::UUID)];
-        let rows = self.table.query(Purpose::Other, "showing a message", &self.sql.show, params).await?;
-        Ok(rows.first().map(to_details))
-    }
+pub(crate) async fn show(table: &Table, id: MessageId) -> Result<Option<MessageDetails>, Error> {
+    let params: Params<'_> = &[(id.as_uuid(), Type::UUID)];
+    let rows = table.query(Purpose::Other, "showing a message", &Sql::new(table.name()).show, params).await?;
+    Ok(rows.first().map(to_details))
 }
 
 /// Decodes the columns of `info_columns.sql`.
 pub(super) fn to_info(row: &Row) -> MessageInfo {
     let blocked = row.get::<_, Option<Uuid>>("blocked_by").is_some();
-    let state = match row.get::<_, i16>("status") {
-        0 if blocked || row.get("is_delayed") => State::Waiting,
-        0 => State::Ready,
-        1 => State::Processed,
-        _ => State::Dead,
-    };
     MessageInfo {
         id: MessageId::from_stored(row.get("id")),
-        state,
+        state: state(row.get::<_, i16>("status").into(), blocked || row.get("is_delayed")),
         event_type: text(row.get("event_type")),
         aggregate_type: text(row.get("aggregate_type")),
         aggregate_id: text(row.get("aggregate_id")),

@@ -1,6 +1,5 @@
 //! Changes batches of messages for an operator. Each change wakes the relays in this process.
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use posthaste::ops::store::{Target, unsupported};
@@ -15,69 +14,45 @@ use crate::table::{Table, statements};
 
 statements! { change_state, redrive, discard, purge_dead, delete_processed, end_backoff }
 
-pub(crate) struct Repairer {
-    table: Arc<Table>,
-    sql: Sql,
-    waker: Waker,
+pub(crate) async fn repair(
+    table: &Table,
+    waker: &Waker,
+    action: Action,
+    targets: &[Target],
+) -> Result<u64, Error> {
+    let rows = targets.iter().map(|target| (*target.id.as_uuid(), stored_lane(target.lane))).unzip();
+    apply(table, waker, "changing messages", action, &rows, None).await
 }
 
-impl Repairer {
-    pub(crate) fn new(table: Arc<Table>, waker: Waker) -> Self {
-        Self { sql: Sql::new(table.name()), table, waker }
-    }
+/// Locks the lanes and applies an action to the messages. Returns the number changed. With `older_than`, a discard
+/// deletes only messages of that age, and skips locked ones.
+pub(super) async fn apply(
+    table: &Table,
+    waker: &Waker,
+    operation: &str,
+    action: Action,
+    (ids, lanes): &(Vec<Uuid>, Vec<i16>),
+    older_than: Option<Duration>,
+) -> Result<u64, Error> {
+    let (sql, name, age) = (Sql::new(table.name()), action.as_str(), older_than.map(micros));
+    let purge: Params<'_> = &[(ids, Type::UUID_ARRAY), (lanes, Type::INT2_ARRAY), (&age, Type::INT8)];
+    let params: Params<'_> =
+        &[purge[0].clone(), purge[1].clone(), (&name, Type::TEXT), (&CANCELLED, Type::TEXT)];
+    let (sql, params) = match action {
+        Action::Cancel | Action::Retry | Action::Replay => (&sql.change_state, params),
+        Action::Redrive => (&sql.redrive, &params[..2]),
+        Action::Discard if age.is_some() => (&sql.purge_dead, purge),
+        Action::Discard => (&sql.discard, &params[..2]),
+        Action::Purge => (&sql.delete_processed, &params[..1]),
+        _ => return Err(unsupported(name)),
+    };
+    let row = table.query_one(Purpose::Other, operation, sql, params).await?;
+    waker.wake();
+    Ok(count(row.get(0)) as u64)
+}
 
-    pub(crate) async fn repair(&self, action: Action, targets: &[Target]) -> Result<u64, Error> {
-        let (ids, lanes): (Vec<_>, Vec<_>) =
-            targets.iter().map(|target| (*target.id.as_uuid(), stored_lane(target.lane))).unzip();
-        self.apply("changing messages", action, &ids, &lanes).await
-    }
-
-    /// Locks the lanes and applies an action to the messages. Returns the number changed.
-    pub(super) async fn apply(
-        &self,
-        operation: &str,
-        action: Action,
-        ids: &[Uuid],
-        lanes: &[i16],
-    ) -> Result<u64, Error> {
-        let name = action.as_str();
-        let params: Params<'_> = &[
-            (&ids, Type::UUID_ARRAY),
-            (&lanes, Type::INT2_ARRAY),
-            (&name, Type::TEXT),
-            (&CANCELLED, Type::TEXT),
-        ];
-        let (sql, params) = match action {
-            Action::Cancel | Action::Retry | Action::Replay => (&self.sql.change_state, params),
-            Action::Redrive => (&self.sql.redrive, &params[..2]),
-            Action::Discard => (&self.sql.discard, &params[..2]),
-            Action::Purge => (&self.sql.delete_processed, &params[..1]),
-            _ => return Err(unsupported(name)),
-        };
-        self.change(operation, sql, params).await
-    }
-
-    /// Discards those of the dead letters that are older than `older_than`, and skips locked ones.
-    pub(super) async fn purge_dead(
-        &self,
-        operation: &str,
-        ids: &[Uuid],
-        lanes: &[i16],
-        older_than: Duration,
-    ) -> Result<u64, Error> {
-        let params: Params<'_> =
-            &[(&ids, Type::UUID_ARRAY), (&lanes, Type::INT2_ARRAY), (&micros(older_than), Type::INT8)];
-        self.change(operation, &self.sql.purge_dead, params).await
-    }
-
-    pub(crate) async fn end_backoff(&self) -> Result<(), Error> {
-        self.change("ending backoffs", &self.sql.end_backoff, &[]).await.map(drop)
-    }
-
-    /// Runs a statement that returns a count.
-    async fn change(&self, operation: &str, sql: &str, params: Params<'_>) -> Result<u64, Error> {
-        let row = self.table.query_one(Purpose::Other, operation, sql, params).await?;
-        self.waker.wake();
-        Ok(count(row.get(0)) as u64)
-    }
+pub(crate) async fn end_backoff(table: &Table, waker: &Waker) -> Result<(), Error> {
+    table.query_one(Purpose::Other, "ending backoffs", &Sql::new(table.name()).end_backoff, &[]).await?;
+    waker.wake();
+    Ok(())
 }

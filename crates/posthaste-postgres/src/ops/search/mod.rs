@@ -3,8 +3,6 @@
 //! A step takes two statements. An `edge_*` statement finds where the step ends, and a `scan_*` statement returns the
 //! matching rows up to there.
 
-use std::sync::Arc;
-
 use posthaste::ops::Entry;
 use posthaste::ops::store::{ScanPage, ScanRequest, Source};
 use posthaste::{Error, Key, MessageId};
@@ -28,36 +26,21 @@ const OPERATION: &str = "listing";
 /// A bitmap scan costs the same for any number of rows, so its steps are always large.
 const BITMAP_ROWS: usize = 32_000;
 
-pub(crate) struct Searcher {
-    table: Arc<Table>,
-    sql: Sql,
-}
-
-impl Searcher {
-    pub(crate) fn new(table: Arc<Table>) -> Self {
-        Self { sql: Sql::new(table.name()), table }
-    }
-
-    pub(crate) async fn scan(&self, request: &ScanRequest) -> Result<ScanPage, Error> {
-        let (sql, aggregate) = (&self.sql, request.aggregate.as_ref());
-        let scan = Scan {
-            table: &self.table,
-            sql,
-            request,
-            aggregate_type: aggregate.map(Key::aggregate_type),
-            aggregate_id: aggregate.map(Key::aggregate_id),
-        };
-        match &request.source {
-            Source::Pending => scan.pending().await,
-            Source::Dead => {
-                let edge = scan.edge(&sql.edge_dead, request.start_sequence(), Type::INT8).await?;
-                scan.by_sequence(edge, &sql.scan_dead).await
-            }
-            Source::AggregateIndex => scan.by_id(&sql.edge_aggregate, &sql.scan_aggregate).await,
-            Source::IdempotencyKeyIndex => scan.lookup(&sql.scan_idempotency_key, &[]).await,
-            Source::Ids(ids) => scan.lookup(&sql.scan_ids, ids).await,
-            _ => scan.by_id(&sql.edge_all, &sql.scan_all).await,
+pub(crate) async fn scan(table: &Table, request: &ScanRequest) -> Result<ScanPage, Error> {
+    let (sql, aggregate) = (&Sql::new(table.name()), request.aggregate.as_ref());
+    let (aggregate_type, aggregate_id) =
+        (aggregate.map(Key::aggregate_type), aggregate.map(Key::aggregate_id));
+    let scan = Scan { table, sql, request, aggregate_type, aggregate_id };
+    match &request.source {
+        Source::Pending => scan.pending().await,
+        Source::Dead => {
+            let edge = scan.edge(&sql.edge_dead, request.start_sequence(), Type::INT8).await?;
+            scan.by_sequence(edge, &sql.scan_dead).await
         }
+        Source::AggregateIndex => scan.by_id(&sql.edge_aggregate, &sql.scan_aggregate).await,
+        Source::IdempotencyKeyIndex => scan.lookup(&sql.scan_idempotency_key, &[]).await,
+        Source::Ids(ids) => scan.lookup(&sql.scan_ids, ids).await,
+        _ => scan.by_id(&sql.edge_all, &sql.scan_all).await,
     }
 }
 
@@ -80,14 +63,8 @@ impl Scan<'_> {
         ];
         let by_bitmap: Params<'_> =
             &[by_index[0].clone(), (&limit(BITMAP_ROWS), Type::INT8), by_index[2].clone()];
-        match bloat::query(
-            self.table,
-            OPERATION,
-            (&sql.edge_pending, by_index),
-            (&sql.bitmap_pending, by_bitmap),
-        )
-        .await?
-        {
+        let queries = [(sql.edge_pending.as_str(), by_index), (&sql.bitmap_pending, by_bitmap)];
+        match bloat::query(self.table, OPERATION, queries).await? {
             Scanned::Index(rows) => {
                 self.by_sequence(rows.first().and_then(|row| row.get(0)), &sql.scan_pending).await
             }

@@ -1,10 +1,9 @@
 //! The SQL function `<table>_enqueue`, for producers in other languages.
 
-use std::sync::Arc;
-
+use posthaste::Error;
 use posthaste::dialect::checks::Routine;
 use posthaste::dialect::{PostgresTable, quote};
-use posthaste::{Error, ErrorKind};
+use posthaste::internal::schema::{LISTING, foreign_routine};
 use tokio_postgres::types::Type;
 use tokio_postgres::{Client, Row};
 
@@ -33,17 +32,8 @@ const OVERLOADS: [(Type, &str, &str, &str); 4] = [
 pub(crate) fn sql(table: &PostgresTable) -> String {
     // Each overload is complete, because a call from one to another would be resolved by name.
     let overloads = OVERLOADS.map(|(payload_type, default, payload, content_type)| {
-        let text = || Type::TEXT;
-        let arguments = [
-            text(),
-            payload_type.clone(),
-            text(),
-            Type::ANYCOMPATIBLE,
-            Type::JSONB,
-            text(),
-            text(),
-            Type::INTERVAL,
-        ];
+        let (text, any) = (&Type::TEXT, &Type::ANYCOMPATIBLE);
+        let arguments = [text, &payload_type, text, any, &Type::JSONB, text, text, &Type::INTERVAL];
         include_str!("enqueue_function.sql")
             .replace("{payload_type}", &format!("{}{default}", payload_type.name()))
             .replace("{argument_types}", &arguments.map(|it| it.oid().to_string()).join(" "))
@@ -55,84 +45,69 @@ pub(crate) fn sql(table: &PostgresTable) -> String {
     table.fill_names(&template, 0)
 }
 
-pub(super) struct EnqueueFunction {
-    table: Arc<Table>,
-    lock: MigrationLock,
+pub(super) async fn is_applied(table: &Table) -> Result<bool, Error> {
+    let session = table.session(Purpose::Other, LISTING).await?;
+    let state = session.within(state(table, session.client())).await;
+    session.finish(state).map(works).map_err(|failure| failure.into_error(LISTING, "SELECT on pg_proc"))
 }
 
-impl EnqueueFunction {
-    pub(super) fn new(table: Arc<Table>, lock: MigrationLock) -> Self {
-        Self { table, lock }
-    }
+/// Installs, repairs or updates the function. Returns `false` if it worked already.
+pub(super) async fn apply(table: &Table, lock: MigrationLock) -> Result<bool, Error> {
+    let added = async {
+        let session = table.connections().session(Purpose::Other, lock.session_limit()).await?;
+        // After an error the session is dropped, which rolls its transaction back.
+        let added = session.within(create_overloads(table, lock, session.client())).await?;
+        session.finish(Ok(added))
+    };
+    added.await.map_err(|failure| {
+        let table = table.name();
+        let operation = format!("creating the function {}", table.qualified("enqueue"));
+        failure.into_error(&operation, &format!("CREATE on the schema {}", quote(table.schema())))
+    })
+}
 
-    pub(super) async fn is_applied(&self, operation: &str) -> Result<bool, Error> {
-        let session = self.table.session(Purpose::Other, operation).await?;
-        let state = session.within(self.state(session.client())).await;
-        session.finish(state).map(works).map_err(|failure| failure.into_error(operation, "SELECT on pg_proc"))
+async fn create_overloads(table: &Table, lock: MigrationLock, client: &Client) -> Result<bool, Failure> {
+    lock.begin(client).await?;
+    let state = state(table, client).await?;
+    // More overloads could capture the calls of the user's function, or make them ambiguous.
+    if state == Routine::Foreign {
+        return Err(foreign_routine(&table.name().qualified("enqueue")).into());
     }
-
-    /// Installs, repairs or updates the function. Returns `false` if it worked already.
-    pub(super) async fn apply(&self) -> Result<bool, Error> {
-        let added = async {
-            let session = self.table.connections().session(Purpose::Other, self.lock.session_limit()).await?;
-            // After an error the session is dropped, which rolls its transaction back.
-            let added = session.within(self.create_overloads(session.client())).await?;
-            session.finish(Ok(added))
-        };
-        added.await.map_err(|failure| {
-            let table = self.table.name();
-            let operation = format!("creating the function {}", table.qualified("enqueue"));
-            failure.into_error(&operation, &format!("CREATE on the schema {}", quote(table.schema())))
-        })
-    }
-
-    async fn create_overloads(&self, client: &Client) -> Result<bool, Failure> {
-        self.lock.begin(client).await?;
-        let state = self.state(client).await?;
-        // More overloads could capture the calls of the user's function, or make them ambiguous.
-        if state == Routine::Foreign {
-            let text = format!(
-                "{} exists and was not created by posthaste; rename it, then run `posthaste migrate`",
-                self.table.name().qualified("enqueue")
-            );
-            return Err(Error::new(ErrorKind::ForeignTable, text).into());
+    if state != Routine::Current {
+        let created = client.batch_execute(&sql(table.name())).await;
+        // The role may not own the function. That is no error if the installed one works: COMMIT rolls back.
+        if !works(state) {
+            created?;
         }
-        if state != Routine::Current {
-            let created = client.batch_execute(&sql(self.table.name())).await;
-            // The role may not own the function. That is no error if the installed one works: COMMIT rolls back.
-            if !works(state) {
-                created?;
-            }
-        }
-        client.batch_execute("COMMIT").await?;
-        Ok(!works(state))
     }
+    client.batch_execute("COMMIT").await?;
+    Ok(!works(state))
+}
 
-    pub(super) async fn state(&self, client: &Client) -> Result<Routine, Failure> {
-        let (schema, name) = (self.table.name().schema(), self.table.name().derived("enqueue"));
-        let rows = client.query_typed(FIND_OVERLOADS, &[(&schema, Type::TEXT), (&name, Type::TEXT)]).await?;
-        let states: Vec<_> =
-            rows.iter().filter(|row| row.get("is_overload")).map(|row| self.overload_state(row)).collect();
-        let is_complete = states.len() >= OVERLOADS.len();
-        let worst =
-            [Routine::Broken, Routine::Moved, Routine::Outdated].into_iter().find(|it| states.contains(it));
-        Ok(match worst {
-            Some(Routine::Broken) => Routine::Broken,
-            _ if !is_complete && rows.len() > states.len() => Routine::Foreign,
-            _ if !is_complete => Routine::Missing,
-            // Released overloads call each other, so they are updated together or not at all.
-            Some(Routine::Outdated) if rows.iter().any(|row| row.get("is_customized")) => Routine::Current,
-            _ => worst.unwrap_or(Routine::Current),
-        })
-    }
+pub(crate) async fn state(table: &Table, client: &Client) -> Result<Routine, Failure> {
+    let (schema, name) = (table.name().schema(), table.name().derived("enqueue"));
+    let rows = client.query_typed(FIND_OVERLOADS, &[(&schema, Type::TEXT), (&name, Type::TEXT)]).await?;
+    let states: Vec<_> =
+        rows.iter().filter(|row| row.get("is_overload")).map(|row| overload_state(table, row)).collect();
+    let is_complete = states.len() >= OVERLOADS.len();
+    let worst =
+        [Routine::Broken, Routine::Moved, Routine::Outdated].into_iter().find(|it| states.contains(it));
+    Ok(match worst {
+        Some(Routine::Broken) => Routine::Broken,
+        _ if !is_complete && rows.len() > states.len() => Routine::Foreign,
+        _ if !is_complete => Routine::Missing,
+        // Released overloads call each other, so they are updated together or not at all.
+        Some(Routine::Outdated) if rows.iter().any(|row| row.get("is_customized")) => Routine::Current,
+        _ => worst.unwrap_or(Routine::Current),
+    })
+}
 
-    fn overload_state(&self, row: &Row) -> Routine {
-        // Released overloads only call the one for `bytea`.
-        let call = format!("RETURN {}(", self.table.name().qualified("enqueue"));
-        let is_wrapper = row.get::<_, &str>("body").contains(&call);
-        let target = if is_wrapper { call } else { format!("INSERT INTO {} (", self.table.name()) };
-        routine_state(row, "posthaste installation", &target)
-    }
+fn overload_state(table: &Table, row: &Row) -> Routine {
+    // Released overloads only call the one for `bytea`.
+    let call = format!("RETURN {}(", table.name().qualified("enqueue"));
+    let is_wrapper = row.get::<_, &str>("body").contains(&call);
+    let target = if is_wrapper { call } else { format!("INSERT INTO {} (", table.name()) };
+    routine_state(row, "posthaste installation", &target)
 }
 
 fn works(state: Routine) -> bool {

@@ -1,9 +1,8 @@
 //! The addition `relay-health`: a column in which relays store their reports.
 
-use std::sync::Arc;
-
 use posthaste::Error;
 use posthaste::dialect::PostgresTable;
+use posthaste::internal::schema::LISTING;
 use tokio_postgres::types::Type;
 
 use crate::connection::Purpose;
@@ -19,35 +18,24 @@ pub(crate) fn sql(table: &PostgresTable) -> String {
     format!("ALTER TABLE {} ADD COLUMN IF NOT EXISTS report text;\n", table.qualified("relay"))
 }
 
-pub(super) struct RelayHealth {
-    table: Arc<Table>,
+pub(super) async fn is_applied(table: &Table) -> Result<bool, Error> {
+    let relays = table.name().qualified("relay");
+    Ok(!table.query(Purpose::Other, LISTING, HAS_COLUMN, &[(&relays, Type::TEXT)]).await?.is_empty())
 }
 
-impl RelayHealth {
-    pub(super) fn new(table: Arc<Table>) -> Self {
-        Self { table }
+/// Returns `false`, without taking a lock, if the column exists. The inner error is the server's rejection, such as a
+/// lock timeout. The outer one is a failure to reach the server.
+pub(super) async fn apply(table: &Table) -> Result<Result<bool, Error>, Error> {
+    if is_applied(table).await? {
+        return Ok(Ok(false));
     }
-
-    pub(super) async fn is_applied(&self, operation: &str) -> Result<bool, Error> {
-        let relays = self.table.name().qualified("relay");
-        Ok(!self
-            .table
-            .query(Purpose::Other, operation, HAS_COLUMN, &[(&relays, Type::TEXT)])
-            .await?
-            .is_empty())
-    }
-
-    /// The inner error is the server's rejection, such as a lock timeout. The outer one is a failure to reach it.
-    pub(super) async fn add_column(&self) -> Result<Result<(), Error>, Error> {
-        let operation = "adding relay-health";
-        let session = self.table.session(Purpose::Other, operation).await?;
-        // Statements that are sent together are one transaction.
-        let sql = format!("{LOCK_TIMEOUT}; {}", sql(self.table.name()));
-        let added = session.within(session.client().batch_execute(&sql)).await;
-        let Err(failure) = session.finish(added) else { return Ok(Ok(())) };
-        let is_rejection = matches!(&failure, Failure::Driver(error) if error.code().is_some());
-        let error =
-            failure.into_error(operation, &format!("ownership of {}", self.table.name().qualified("relay")));
-        if is_rejection { Ok(Err(error)) } else { Err(error) }
-    }
+    let operation = "adding relay-health";
+    let session = table.session(Purpose::Other, operation).await?;
+    // Statements that are sent together are one transaction.
+    let sql = format!("{LOCK_TIMEOUT}; {}", sql(table.name()));
+    let added = session.within(session.client().batch_execute(&sql)).await;
+    let Err(failure) = session.finish(added) else { return Ok(Ok(true)) };
+    let is_rejection = matches!(&failure, Failure::Driver(error) if error.code().is_some());
+    let error = failure.into_error(operation, &format!("ownership of {}", table.name().qualified("relay")));
+    if is_rejection { Ok(Err(error)) } else { Err(error) }
 }

@@ -3,10 +3,11 @@
 use std::collections::HashSet;
 use std::sync::Arc;
 
-use posthaste::{DeadSelection, Error, Glob, MessageId, Mode};
+use posthaste::ops::Action;
+use posthaste::{DeadSelection, Error, MessageId, Mode};
 
 use super::inspect::Inspector;
-use crate::connection::{Purpose, Session};
+use crate::connection::Purpose;
 use crate::table::value::text;
 use crate::table::{DEAD, Table, Transaction, statements};
 
@@ -14,12 +15,6 @@ use crate::table::{DEAD, Table, Transaction, statements};
 const MAX_BATCH: u64 = 10_000;
 
 statements! { list_dead, event_type, redrive, discard }
-
-#[derive(Debug, Clone, Copy)]
-pub(crate) enum DeadLetterAction {
-    Redrive,
-    Discard,
-}
 
 pub(crate) struct DeadLetters {
     table: Arc<Table>,
@@ -35,22 +30,28 @@ impl DeadLetters {
     /// Redrives or discards the selected messages in batches, oldest first. A dry run only counts them.
     pub(crate) async fn apply(
         self: &Arc<Self>,
-        action: DeadLetterAction,
+        action: Action,
         selection: &DeadSelection,
         mode: Mode,
     ) -> Result<u64, Error> {
         let connections = self.table.connections();
         let Mode::UpTo(limit) = mode else {
             let selection = selection.clone();
-            return connections
-                .run(Purpose::General, self, move |this, session| this.count(session, &selection))
-                .await;
+            let found = connections.run(Purpose::General, self, move |this, session| {
+                this.table.read(session, "counting dead messages", |tx| {
+                    this.find(tx, &selection, i64::MIN, u64::MAX)
+                })
+            });
+            return Ok(found.await?.len() as u64);
         };
         let (mut total, mut after) = (0, i64::MIN);
         while total < limit {
             let (selection, batch_size) = (selection.clone(), (limit - total).min(MAX_BATCH));
             let batch = connections.run(Purpose::General, self, move |this, session| {
-                this.apply_batch(session, action, &selection, after, batch_size)
+                this.table.write(session, "changing dead messages", |tx| {
+                    let found = this.find(tx, &selection, after, batch_size)?;
+                    this.change(tx, action, &found).map(|()| found)
+                })
             });
             let changed = batch.await?;
             total += changed.len() as u64;
@@ -72,36 +73,16 @@ impl DeadLetters {
         tx.first(&self.sql.discard, [seq], |row| row.get(0))
     }
 
-    fn count(&self, session: &mut Session, selection: &DeadSelection) -> Result<u64, Error> {
-        self.table.read(session, "counting dead messages", |tx| {
-            Ok(self.find(tx, selection, i64::MIN, u64::MAX)?.len() as u64)
-        })
-    }
-
-    /// Changes the first selected messages after a position in one transaction, and returns their positions.
-    fn apply_batch(
-        &self,
-        session: &mut Session,
-        action: DeadLetterAction,
-        selection: &DeadSelection,
-        after: i64,
-        limit: u64,
-    ) -> Result<Vec<i64>, Error> {
-        self.table.write(session, "changing dead messages", |tx| {
-            let found = self.find(tx, selection, after, limit)?;
-            // A redriven row, or a row of an unparked key, may be before the relay's cursor.
-            let mut needs_rescan = false;
-            for &seq in &found {
-                needs_rescan |= match action {
-                    DeadLetterAction::Redrive => self.redrive(tx, seq)?,
-                    DeadLetterAction::Discard => self.discard(tx, seq)? == Some(true),
-                };
-            }
-            if needs_rescan {
-                tx.bump_revision()?;
-            }
-            Ok(found)
-        })
+    fn change(&self, tx: &Transaction<'_>, action: Action, positions: &[i64]) -> rusqlite::Result<()> {
+        // A redriven row, or a row of an unparked key, may be before the relay's cursor.
+        let mut needs_rescan = false;
+        for &seq in positions {
+            needs_rescan |= match action {
+                Action::Redrive => self.redrive(tx, seq)?,
+                _ => self.discard(tx, seq)? == Some(true),
+            };
+        }
+        if needs_rescan { tx.bump_revision() } else { Ok(()) }
     }
 
     /// The positions of the selected dead messages after a position, oldest first.
@@ -112,11 +93,28 @@ impl DeadLetters {
         after: i64,
         limit: u64,
     ) -> rusqlite::Result<Vec<i64>> {
-        match selection {
-            DeadSelection::Ids(ids) => self.find_by_id(tx, ids, after, limit),
-            DeadSelection::EventType(glob) => self.scan(tx, Some(glob), after, limit),
-            DeadSelection::All => self.scan(tx, None, after, limit),
+        let glob = match selection {
+            DeadSelection::Ids(ids) => return self.find_by_id(tx, ids, after, limit),
+            DeadSelection::EventType(glob) => Some(glob),
+            DeadSelection::All => None,
+        };
+        let mut statement = tx.prepare(&self.sql.list_dead)?;
+        let mut event_type = tx.prepare(&self.sql.event_type)?;
+        let mut rows = statement.query([after])?;
+        let mut found = Vec::new();
+        while (found.len() as u64) < limit
+            && let Some(row) = rows.next()?
+        {
+            let seq = row.get(0)?;
+            let is_selected = match glob {
+                Some(glob) => event_type.query_row([seq], |row| Ok(glob.matches(&text(row.get_ref(0)?))))?,
+                None => true,
+            };
+            if is_selected {
+                found.push(seq);
+            }
         }
+        Ok(found)
     }
 
     fn find_by_id(
@@ -137,32 +135,6 @@ impl DeadLetters {
         found.sort_unstable();
         found.dedup();
         found.truncate(usize::try_from(limit).unwrap_or(usize::MAX));
-        Ok(found)
-    }
-
-    fn scan(
-        &self,
-        tx: &Transaction<'_>,
-        glob: Option<&Glob>,
-        after: i64,
-        limit: u64,
-    ) -> rusqlite::Result<Vec<i64>> {
-        let mut statement = tx.prepare(&self.sql.list_dead)?;
-        let mut event_type = tx.prepare(&self.sql.event_type)?;
-        let mut rows = statement.query([after])?;
-        let mut found = Vec::new();
-        while (found.len() as u64) < limit
-            && let Some(row) = rows.next()?
-        {
-            let seq = row.get(0)?;
-            let is_selected = match glob {
-                Some(glob) => event_type.query_row([seq], |row| Ok(glob.matches(&text(row.get_ref(0)?))))?,
-                None => true,
-            };
-            if is_selected {
-                found.push(seq);
-            }
-        }
         Ok(found)
     }
 }

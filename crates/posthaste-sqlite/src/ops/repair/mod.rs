@@ -1,7 +1,5 @@
 //! Repairs of individual messages: cancel, retry, replay, redrive, discard and purge.
 
-use std::sync::Arc;
-
 use posthaste::Error;
 use posthaste::ops::store::{Target, unsupported};
 use posthaste::ops::{Action, CANCELLED};
@@ -13,62 +11,49 @@ use crate::table::{Table, statements};
 
 statements! { cancel, retry, replay, fence_old_relays }
 
-pub(crate) struct Repair {
-    table: Arc<Table>,
-    sql: Sql,
-    inspector: Arc<Inspector>,
-    dead_letters: Arc<DeadLetters>,
+/// Applies an action to one batch in one transaction. Returns the number of changed messages.
+pub(crate) fn apply(
+    table: &Table,
+    inspector: &Inspector,
+    dead_letters: &DeadLetters,
+    session: &mut Session,
+    action: Action,
+    targets: &[Target],
+) -> Result<u64, Error> {
+    let sql = Sql::new(table.name());
+    table.write(session, "changing messages", |tx| {
+        let (now, mut loader) = (tx.now.millis, inspector.loader(tx)?);
+        let (mut changed, mut needs_rescan, mut needs_fence) = (0, false, false);
+        for &Target { sequence: seq, id, .. } in targets {
+            // Positions are reused after a restore.
+            let Some(entry) = loader.entry(seq)?.filter(|entry| entry.info.id == id) else { continue };
+            let is_changed = match action {
+                Action::Cancel => tx.execute(&sql.cancel, (seq, now, CANCELLED))? > 0,
+                Action::Retry => tx.execute(&sql.retry, [seq, now])? > 0,
+                Action::Replay => tx.execute(&sql.replay, [seq, now])? > 0,
+                Action::Redrive => dead_letters.redrive(tx, seq)?,
+                Action::Discard => dead_letters.discard(tx, seq)?.is_some(),
+                Action::Purge => tx.prepare_delete_processed()?.execute([seq, i64::MAX])? > 0,
+                _ => return Ok(Err(unsupported(action.as_str()))),
+            };
+            if is_changed {
+                changed += 1;
+                needs_rescan |= entry.parks_key || !matches!(action, Action::Discard | Action::Purge);
+                needs_fence |= action == Action::Cancel && !entry.is_delayed;
+            }
+        }
+        if needs_rescan {
+            tx.bump_revision()?;
+        }
+        if needs_fence {
+            tx.execute(&sql.fence_old_relays, [])?;
+        }
+        Ok(Ok(changed))
+    })?
 }
 
-impl Repair {
-    pub(crate) fn new(table: Arc<Table>, inspector: Arc<Inspector>, dead_letters: Arc<DeadLetters>) -> Self {
-        Self { sql: Sql::new(table.name()), table, inspector, dead_letters }
-    }
-
-    /// Applies an action to one batch in one transaction. Returns the number of changed messages.
-    pub(crate) fn apply(
-        &self,
-        session: &mut Session,
-        action: Action,
-        targets: &[Target],
-    ) -> Result<u64, Error> {
-        self.table.write(session, "changing messages", |tx| {
-            let (sql, now, mut loader) = (&self.sql, tx.now.millis, self.inspector.loader(tx)?);
-            let (mut changed, mut needs_rescan, mut needs_fence) = (0, false, false);
-            for &Target { sequence: seq, id, .. } in targets {
-                // Positions are reused after a restore.
-                let Some(entry) = loader.entry(seq)?.filter(|entry| entry.info.id == id) else { continue };
-                let is_changed = match action {
-                    Action::Cancel => tx.execute(&sql.cancel, (seq, now, CANCELLED))? > 0,
-                    Action::Retry => tx.execute(&sql.retry, [seq, now])? > 0,
-                    Action::Replay => tx.execute(&sql.replay, [seq, now])? > 0,
-                    Action::Redrive => self.dead_letters.redrive(tx, seq)?,
-                    Action::Discard => self.dead_letters.discard(tx, seq)?.is_some(),
-                    Action::Purge => tx.prepare_delete_processed()?.execute([seq, i64::MAX])? > 0,
-                    _ => return Ok(Err(unsupported(action.as_str()))),
-                };
-                if is_changed {
-                    changed += 1;
-                    needs_rescan |= entry.parks_key || !matches!(action, Action::Discard | Action::Purge);
-                    needs_fence |= action == Action::Cancel && !entry.is_delayed;
-                }
-            }
-            if needs_rescan {
-                tx.bump_revision()?;
-            }
-            if needs_fence {
-                tx.execute(&sql.fence_old_relays, [])?;
-            }
-            Ok(Ok(changed))
-        })?
-    }
-
-    /// Signals relays to end their backoffs, by changing the revision.
-    pub(crate) fn end_backoff(&self, session: &mut Session) -> Result<(), Error> {
-        #[expect(
-            clippy::redundant_closure_for_method_calls,
-            reason = "the path is not generic over lifetimes"
-        )]
-        self.table.write(session, "ending backoffs", |tx| tx.bump_revision())
-    }
+/// Signals relays to end their backoffs, by changing the revision.
+pub(crate) fn end_backoff(table: &Table, session: &mut Session) -> Result<(), Error> {
+    #[expect(clippy::redundant_closure_for_method_calls, reason = "the path is not generic over lifetimes")]
+    table.write(session, "ending backoffs", |tx| tx.bump_revision())
 }

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use posthaste::internal::retention::{processed_count, rows_to_examine};
+use posthaste::internal::ops::{capped, processed_count, rows_to_examine};
 use posthaste::ops::store::Enqueued;
 use posthaste::{Count, DestinationInfo, Error, RelayInfo, Stats};
 use rusqlite::Row;
@@ -45,24 +45,20 @@ impl Statistics {
             let scheduled =
                 tally(tx.prepare(&self.sql.scheduled_rows)?, cap, blockers.as_mut(), tx.now.millis)?;
             let relays = self.relays(tx)?;
+            let is_partial = unscheduled.capped || scheduled.capped;
+            let is_leased = relays.iter().any(|relay| relay.lease_left.is_some() && relay.lanes > 0);
             // Rows beyond the cap may be blocked, and therefore waiting.
             let waiting_capped = scheduled.capped || (unscheduled.capped && has_blockers);
             let blocked = unscheduled.blocked + scheduled.blocked;
             let oldest = [unscheduled.oldest, scheduled.oldest].into_iter().flatten().min();
             Ok(Stats {
-                ready: count(
-                    unscheduled.ready + scheduled.ready,
-                    unscheduled.capped || scheduled.capped,
-                    cap,
-                ),
-                waiting: count(blocked + scheduled.not_due, waiting_capped, cap),
-                blocked: count(blocked + scheduled.not_due_and_blocked, waiting_capped, cap),
+                ready: capped(unscheduled.ready + scheduled.ready, is_partial, cap),
+                waiting: capped(blocked + scheduled.not_due, waiting_capped, cap),
+                blocked: capped(blocked + scheduled.not_due_and_blocked, waiting_capped, cap),
                 dead: capped_count(tx, &self.sql.count_dead, cap)?,
                 oldest_ready_age: oldest.map(|since| tx.now.since(since)),
                 lanes_total: 1,
-                lanes_leased: usize::from(
-                    relays.iter().any(|relay| relay.lease_left.is_some() && relay.lanes > 0),
-                ),
+                lanes_leased: usize::from(is_leased),
                 relays,
                 destinations: self.destinations(tx)?,
             })
@@ -96,17 +92,13 @@ impl Statistics {
 
     fn relays(&self, tx: &Transaction<'_>) -> rusqlite::Result<Vec<RelayInfo>> {
         tx.all(&self.sql.relays, [], |row| {
+            let destinations: String = row.get(4)?;
             Ok(RelayInfo {
                 id: row.get(0)?,
                 name: row.get(1)?,
                 lanes: row.get::<_, i64>(3)?.try_into().unwrap_or(0),
                 lease_left: tx.now.until(row.get(2)?),
-                destinations: row
-                    .get::<_, String>(4)?
-                    .trim_matches(',')
-                    .split(',')
-                    .map(str::to_owned)
-                    .collect(),
+                destinations: destinations.trim_matches(',').split(',').map(str::to_owned).collect(),
                 unrouted: row.get::<_, i64>(5)?.try_into().unwrap_or(0),
             })
         })
@@ -182,9 +174,5 @@ fn is_blocked(first_blocker: &mut Statement<'_>, row: &Row<'_>) -> rusqlite::Res
 fn capped_count(tx: &Transaction<'_>, sql: &str, cap: u64) -> rusqlite::Result<Count> {
     let limit = i64::try_from(cap.saturating_add(1)).unwrap_or(i64::MAX);
     let counted = tx.prepare(sql)?.query_row([limit], |row| row.get::<_, i64>(0))?;
-    Ok(count(u64::try_from(counted).unwrap_or(0), false, cap))
-}
-
-fn count(counted: u64, capped: bool, cap: u64) -> Count {
-    Count { count: counted.min(cap), capped: capped || counted > cap }
+    Ok(capped(u64::try_from(counted).unwrap_or(0), false, cap))
 }
