@@ -4,7 +4,9 @@
 macro_rules! deadpool_postgres_adapter {
     () => {
         use super::tokio_postgres_0_7::{answer, params};
-        use crate::outbox::{Answer, Dialect, DriverError, OutboxTransaction, Pending, Progress, Step, Work};
+        use crate::outbox::{
+            Answer, Dialect, DriverError, OutboxTransaction, Pending, Progress, Step, Work, run_script,
+        };
 
         impl OutboxTransaction for &Transaction<'_> {
             type Outcome<'a, R: Send + 'a>
@@ -16,15 +18,9 @@ macro_rules! deadpool_postgres_adapter {
             where
                 Self: 'a,
             {
-                let mut script = work.begin(Dialect::Postgres);
-                Box::pin(async move {
-                    loop {
-                        match script.next() {
-                            Progress::Run(step) => script.answer(run(self, &step).await),
-                            Progress::Done(result) => return result,
-                        }
-                    }
-                })
+                Box::pin(
+                    async move { run_script!(work.begin(Dialect::Postgres), |step| run(self, &step).await) },
+                )
             }
         }
 
@@ -50,10 +46,9 @@ macro_rules! deadpool_postgres_adapter {
                 tx.batch_execute(&step.sql).await?;
                 return Ok(Answer::default());
             }
-            let values = params(step);
-            let statement = tx.prepare_typed_cached(&step.sql, &values.types()).await?;
-            let rows = tx.query(&statement, &values.values()).await?;
-            Ok(answer(step, &rows))
+            let (values, types): (Vec<_>, Vec<_>) = params(step).unzip();
+            let statement = tx.prepare_typed_cached(&step.sql, &types).await?;
+            Ok(answer(step, &tx.query(&statement, &values).await?))
         }
     };
 }

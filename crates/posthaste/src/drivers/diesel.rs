@@ -1,6 +1,7 @@
 //! Converts a step into a Diesel query, for both diesel and diesel-async.
 
 use diesel::backend::Backend;
+use diesel::connection::TransactionManagerStatus;
 use diesel::deserialize::{self, FromSql, QueryableByName};
 use diesel::query_builder::{AstPass, Query, QueryFragment, QueryId};
 use diesel::row::NamedRow;
@@ -15,17 +16,11 @@ use crate::outbox::{Answer, Dialect, Step, Value};
 /// A statement with its parameters. Diesel numbers placeholders itself, so the SQL is split at each of them. Unlike
 /// Diesel's `sql_query`, this query is cached as a prepared statement.
 pub struct StepQuery {
-    parts: Vec<Part>,
+    /// Each piece of SQL with the parameter that follows it.
+    parts: Vec<(String, Owned)>,
     end: String,
 }
 
-/// A piece of SQL and the parameter that follows it.
-struct Part {
-    text: String,
-    value: Owned,
-}
-
-#[derive(Clone)]
 enum Owned {
     Text(Option<String>),
     Bytes(Option<Vec<u8>>),
@@ -38,7 +33,7 @@ impl StepQuery {
         while let Some((text, number, after)) = next_placeholder(rest) {
             position = number.unwrap_or(position + 1);
             let value = step.values.get(position - 1).map_or(Owned::Integer(None), Owned::new);
-            parts.push(Part { text: text.to_owned(), value });
+            parts.push((text.to_owned(), value));
             rest = after;
         }
         Self { parts, end: rest.to_owned() }
@@ -83,9 +78,9 @@ where
     Option<i64>: ToSql<Nullable<BigInt>, DB>,
 {
     fn walk_ast<'b>(&'b self, mut pass: AstPass<'_, 'b, DB>) -> QueryResult<()> {
-        for part in &self.parts {
-            pass.push_sql(&part.text);
-            match &part.value {
+        for (text, value) in &self.parts {
+            pass.push_sql(text);
+            match value {
                 Owned::Text(text) => pass.push_bind_param::<Nullable<Text>, _>(text)?,
                 Owned::Bytes(bytes) => pass.push_bind_param::<Nullable<Binary>, _>(bytes)?,
                 Owned::Integer(integer) => pass.push_bind_param::<Nullable<BigInt>, _>(integer)?,
@@ -125,15 +120,19 @@ where
     }
 }
 
-impl Columns {
-    fn get(&self, name: &str) -> Option<i64> {
-        self.0.iter().find(|(column, _)| *column == name)?.1
-    }
+pub(super) fn answer(step: &Step<'_>, rows: &[Columns]) -> Answer {
+    let get = |row: &Columns, name| row.0.iter().find(|(column, _)| column == name)?.1;
+    Answer { row: rows.first().map(|row| step.columns.iter().map(|name| get(row, name)).collect()) }
 }
 
-pub(super) fn answer(step: &Step<'_>, rows: &[Columns]) -> Answer {
-    let read = |row: &Columns| step.columns.iter().map(|name| row.get(name)).collect();
-    Answer { row: rows.first().map(read) }
+pub(super) fn check_transaction(status: &TransactionManagerStatus) -> Result<(), Error> {
+    match status {
+        TransactionManagerStatus::Valid(status) if status.transaction_depth().is_none() => {
+            Err(super::run::no_transaction())
+        }
+        // If the manager is broken, the next statement reports the error.
+        _ => Ok(()),
+    }
 }
 
 /// Finds the dialect from the backend's type name. The names are part of Diesel's API, and comparing them avoids a

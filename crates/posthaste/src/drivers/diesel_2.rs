@@ -2,15 +2,15 @@
 //!
 //! **Audience:** applications.
 
-use diesel::connection::{LoadConnection, TransactionManager, TransactionManagerStatus};
-use diesel::{Connection, RunQueryDsl};
+use diesel::RunQueryDsl;
+use diesel::connection::{LoadConnection, TransactionManager};
+use diesel::query_dsl::methods::{ExecuteDsl, LoadQuery};
 use diesel_2 as diesel;
 
-use super::diesel::{Columns, StepQuery, answer, dialect_of};
+use super::diesel::{Columns, StepQuery, answer, check_transaction, dialect_of};
 use super::diesel_error::driver_error;
-use super::run::no_transaction;
 use crate::error::Error;
-use crate::outbox::{Answer, OutboxTransaction, Progress, Step, Work};
+use crate::outbox::{Answer, OutboxTransaction, Progress, Step, Work, run_script};
 
 /// A Diesel connection inside `connection.transaction(|connection| …)`.
 ///
@@ -22,47 +22,25 @@ pub struct InTransaction<'t, C>(pub &'t mut C);
 impl<C> OutboxTransaction for InTransaction<'_, C>
 where
     C: LoadConnection,
-    StepQuery:
-        for<'q> diesel::query_dsl::LoadQuery<'q, C, Columns> + diesel::query_dsl::methods::ExecuteDsl<C>,
+    StepQuery: for<'q> LoadQuery<'q, C, Columns> + ExecuteDsl<C>,
 {
     type Outcome<'a, R: Send + 'a>
         = Result<R, Error>
     where
         Self: 'a;
 
-    fn perform<'a, R: Send + 'a>(self, work: Work<'a, R>) -> Result<R, Error>
-    where
-        Self: 'a,
-    {
+    fn perform<'a, R: Send + 'a>(self, work: Work<'a, R>) -> Result<R, Error> {
         let dialect = dialect_of::<C::Backend>()?;
-        if !is_in_transaction(self.0) {
-            return Err(no_transaction());
-        }
-        let mut script = work.begin(dialect);
-        loop {
-            match script.next() {
-                Progress::Run(step) => {
-                    script.answer(run(self.0, &step).map_err(|error| driver_error(dialect, error)));
-                }
-                Progress::Done(result) => return result,
-            }
-        }
-    }
-}
-
-fn is_in_transaction<C: Connection>(connection: &mut C) -> bool {
-    match C::TransactionManager::transaction_manager_status_mut(connection) {
-        TransactionManagerStatus::Valid(status) => status.transaction_depth().is_some(),
-        // The next statement reports the error.
-        TransactionManagerStatus::InError => true,
+        check_transaction(C::TransactionManager::transaction_manager_status_mut(self.0))?;
+        run_script!(work.begin(dialect), |step| run(self.0, &step)
+            .map_err(|error| driver_error(dialect, error)))
     }
 }
 
 fn run<C>(connection: &mut C, step: &Step<'_>) -> diesel::QueryResult<Answer>
 where
     C: LoadConnection,
-    StepQuery:
-        for<'q> diesel::query_dsl::LoadQuery<'q, C, Columns> + diesel::query_dsl::methods::ExecuteDsl<C>,
+    StepQuery: for<'q> LoadQuery<'q, C, Columns> + ExecuteDsl<C>,
 {
     if let Some(before) = &step.before {
         connection.batch_execute(before)?;
@@ -73,7 +51,7 @@ where
     }
     let query = StepQuery::new(step);
     if step.columns.is_empty() {
-        query.execute(connection)?;
+        RunQueryDsl::execute(query, connection)?;
         return Ok(Answer::default());
     }
     let rows: Vec<Columns> = query.load(connection)?;

@@ -2,16 +2,13 @@
 //!
 //! **Audience:** applications.
 
-use diesel::connection::TransactionManagerStatus;
-use diesel_2 as diesel;
 use diesel_async::methods::{ExecuteDsl, LoadQuery};
 use diesel_async::{AsyncConnection, TransactionManager};
 use futures_util::TryStreamExt;
 
-use super::diesel::{Columns, StepQuery, answer, dialect_of};
+use super::diesel::{Columns, StepQuery, answer, check_transaction, dialect_of};
 use super::diesel_error::driver_error;
-use super::run::no_transaction;
-use crate::outbox::{Answer, OutboxTransaction, Pending, Progress, Step, Work};
+use crate::outbox::{Answer, OutboxTransaction, Pending, Progress, Step, Work, run_script};
 
 /// A diesel-async connection inside `connection.transaction(async |connection| …)`.
 ///
@@ -36,32 +33,14 @@ where
     {
         Box::pin(async move {
             let dialect = dialect_of::<C::Backend>()?;
-            if !is_in_transaction(self.0) {
-                return Err(no_transaction());
-            }
-            let mut script = work.begin(dialect);
-            loop {
-                match script.next() {
-                    Progress::Run(step) => {
-                        let answer = run(self.0, &step).await;
-                        script.answer(answer.map_err(|error| driver_error(dialect, error)));
-                    }
-                    Progress::Done(result) => return result,
-                }
-            }
+            check_transaction(C::TransactionManager::transaction_manager_status_mut(self.0))?;
+            let classify = |error| driver_error(dialect, error);
+            run_script!(work.begin(dialect), |step| run(self.0, &step).await.map_err(classify))
         })
     }
 }
 
-fn is_in_transaction<C: AsyncConnection>(connection: &mut C) -> bool {
-    match C::TransactionManager::transaction_manager_status_mut(connection) {
-        TransactionManagerStatus::Valid(status) => status.transaction_depth().is_some(),
-        // The next statement reports the error.
-        TransactionManagerStatus::InError => true,
-    }
-}
-
-async fn run<C>(connection: &mut C, step: &Step<'_>) -> diesel::QueryResult<Answer>
+async fn run<C>(connection: &mut C, step: &Step<'_>) -> diesel_2::QueryResult<Answer>
 where
     C: AsyncConnection,
     StepQuery: for<'q> LoadQuery<'q, C, Columns> + ExecuteDsl<C>,

@@ -10,6 +10,7 @@ use mysql_async_0_37 as mysql_async;
 use super::run::no_transaction;
 use crate::outbox::{
     Answer, Dialect, DriverError, ErrorCode, Origin, OutboxTransaction, Pending, Progress, Step, Value, Work,
+    run_script,
 };
 
 /// A connection with an open transaction, for example after a plain `START TRANSACTION`.
@@ -61,15 +62,8 @@ fn is_in_transaction(connection: &Conn) -> bool {
 }
 
 fn perform<'a, R: Send + 'a>(connection: &'a mut (impl Queryable + 'a), work: Work<'a, R>) -> Pending<'a, R> {
-    let mut script = work.begin(Dialect::MySql);
-    Box::pin(async move {
-        loop {
-            match script.next() {
-                Progress::Run(step) => script.answer(run(connection, &step).await.map_err(Into::into)),
-                Progress::Done(result) => return result,
-            }
-        }
-    })
+    let script = work.begin(Dialect::MySql);
+    Box::pin(async move { run_script!(script, |step| run(connection, &step).await.map_err(Into::into)) })
 }
 
 async fn run(connection: &mut impl Queryable, step: &Step<'_>) -> Result<Answer, Error> {

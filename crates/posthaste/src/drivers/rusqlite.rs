@@ -7,7 +7,7 @@ use rusqlite::{Connection, Savepoint, Transaction};
 
 use crate::error::Error;
 use crate::outbox::{
-    Answer, Dialect, DriverError, ErrorCode, OutboxTransaction, Progress, Step, Value, Work,
+    Answer, Dialect, DriverError, ErrorCode, OutboxTransaction, Progress, Step, Value, Work, run_script,
 };
 
 /// A connection with an open transaction. Calls fail with [`ErrorKind::InvalidInput`](crate::ErrorKind::InvalidInput)
@@ -23,10 +23,7 @@ macro_rules! implement {
             where
                 Self: 'a;
 
-            fn perform<'a, R: Send + 'a>(self, work: Work<'a, R>) -> Result<R, Error>
-            where
-                Self: 'a,
-            {
+            fn perform<'a, R: Send + 'a>(self, work: Work<'a, R>) -> Result<R, Error> {
                 perform(&*self, work)
             }
         }
@@ -41,10 +38,7 @@ impl OutboxTransaction for InTransaction<'_> {
     where
         Self: 'a;
 
-    fn perform<'a, R: Send + 'a>(self, work: Work<'a, R>) -> Result<R, Error>
-    where
-        Self: 'a,
-    {
+    fn perform<'a, R: Send + 'a>(self, work: Work<'a, R>) -> Result<R, Error> {
         if self.0.is_autocommit() {
             return Err(super::run::no_transaction());
         }
@@ -53,13 +47,7 @@ impl OutboxTransaction for InTransaction<'_> {
 }
 
 fn perform<R>(connection: &Connection, work: Work<'_, R>) -> Result<R, Error> {
-    let mut script = work.begin(Dialect::Sqlite);
-    loop {
-        match script.next() {
-            Progress::Run(step) => script.answer(run(connection, &step).map_err(Into::into)),
-            Progress::Done(result) => return result,
-        }
-    }
+    run_script!(work.begin(Dialect::Sqlite), |step| run(connection, &step).map_err(Into::into))
 }
 
 fn run(connection: &Connection, step: &Step<'_>) -> rusqlite::Result<Answer> {

@@ -11,6 +11,7 @@ macro_rules! sea_orm_adapter {
         use super::run::unsupported_database;
         use crate::outbox::{
             Answer, Dialect, DriverError, ErrorCode, OutboxTransaction, Pending, Progress, Step, Value, Work,
+            run_script,
         };
 
         impl OutboxTransaction for &DatabaseTransaction {
@@ -27,16 +28,8 @@ macro_rules! sea_orm_adapter {
                     let backend = self.get_database_backend();
                     let dialect =
                         dialect(backend).ok_or_else(|| unsupported_database(&format!("{backend:?}")))?;
-                    let mut script = work.begin(dialect);
-                    loop {
-                        match script.next() {
-                            Progress::Run(step) => {
-                                let answer = run(self, backend, step).await;
-                                script.answer(answer.map_err(|error| driver_error(dialect, error)));
-                            }
-                            Progress::Done(result) => return result,
-                        }
-                    }
+                    let classify = |error| driver_error(dialect, error);
+                    run_script!(work.begin(dialect), |step| run(self, backend, step).await.map_err(classify))
                 })
             }
         }

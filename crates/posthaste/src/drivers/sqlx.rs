@@ -15,6 +15,7 @@ macro_rules! sqlx_adapter {
         use super::run::{dialect_of, no_transaction};
         use crate::outbox::{
             Answer, Dialect, DriverError, ErrorCode, OutboxTransaction, Pending, Progress, Step, Value, Work,
+            run_script,
         };
 
         /// A connection with an open transaction, such as a `&mut PgConnection` passed to a function.
@@ -111,22 +112,12 @@ macro_rules! sqlx_adapter {
         ) -> Pending<'a, R> {
             Box::pin(async move {
                 let dialect = dialect_of(DB::NAME)?;
-                let mut script = work.begin(dialect);
-                loop {
-                    match script.next() {
-                        Progress::Run(step) => {
-                            let answer = DB::run(connection, &step).await;
-                            script.answer(answer.map_err(|error| driver_error(dialect, error)));
-                        }
-                        Progress::Done(result) => return result,
-                    }
-                }
+                let classify = |error| {
+                    let (code, message, constraint) = describe(dialect, &error);
+                    DriverError::new(code, message, error).with_constraint(constraint)
+                };
+                run_script!(work.begin(dialect), |step| DB::run(connection, &step).await.map_err(classify))
             })
-        }
-
-        pub(super) fn driver_error(dialect: Dialect, error: sqlx::Error) -> DriverError {
-            let (code, message, constraint) = describe(dialect, &error);
-            DriverError::new(code, message, error).with_constraint(constraint)
         }
 
         /// Returns the code, the database's message and the violated constraint.

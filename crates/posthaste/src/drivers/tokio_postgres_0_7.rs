@@ -13,7 +13,7 @@ use tokio_postgres_0_7 as tokio_postgres;
 use crate::error::Error;
 use crate::outbox::{
     Answer, Dialect, DriverError, ErrorCode, Origin, Outbox, OutboxTransaction, Pending, Progress, Step,
-    Value, Work, postgres_error,
+    Value, Work, postgres_error, run_script,
 };
 
 impl OutboxTransaction for &Transaction<'_> {
@@ -160,15 +160,10 @@ fn perform<'a, R: Send + 'a>(
     prepared: Option<&'a Prepared>,
     work: Work<'a, R>,
 ) -> Pending<'a, R> {
-    let mut script = work.begin(Dialect::Postgres);
-    Box::pin(async move {
-        loop {
-            match script.next() {
-                Progress::Run(step) => script.answer(run(client, prepared, &step).await.map_err(Into::into)),
-                Progress::Done(result) => return result,
-            }
-        }
-    })
+    let script = work.begin(Dialect::Postgres);
+    Box::pin(
+        async move { run_script!(script, |step| run(client, prepared, &step).await.map_err(Into::into)) },
+    )
 }
 
 async fn run(
@@ -185,11 +180,13 @@ async fn run(
             None => Ok(()),
         }
     };
-    let values = params(step);
     let query = async {
         match prepared.and_then(|prepared| prepared.find(&step.sql)) {
-            Some(statement) => client.query(statement, &values.values()).await,
-            None => client.query_typed(&step.sql, &values.typed()).await,
+            Some(statement) => {
+                let values: Vec<_> = params(step).map(|(value, _)| value).collect();
+                client.query(statement, &values).await
+            }
+            None => client.query_typed(&step.sql, &params(step).collect::<Vec<_>>()).await,
         }
     };
     // The two statements are pipelined in this order.
@@ -206,46 +203,15 @@ pub(super) fn answer(step: &Step<'_>, rows: &[Row]) -> Answer {
     Answer { row: rows.first().map(read) }
 }
 
-/// A step's parameters in the driver's types.
-pub(super) struct Params<'a>(Vec<Param<'a>>);
-
-#[derive(Debug)]
-enum Param<'a> {
-    Text(Option<&'a str>),
-    Bytes(Option<&'a [u8]>),
-    Integer(Option<i64>),
-}
-
-pub(super) fn params<'a>(step: &'a Step<'_>) -> Params<'a> {
-    let param = |value: &'a Value<'_>| match value {
-        Value::Text(text) => Param::Text(text.as_deref()),
-        Value::Bytes(bytes) => Param::Bytes(bytes.as_deref()),
-        Value::Integer(integer) => Param::Integer(*integer),
-    };
-    Params(step.values.iter().map(param).collect())
-}
-
-impl<'a> Params<'a> {
-    fn get(param: &'a Param<'a>) -> (&'a (dyn ToSql + Sync), Type) {
-        match param {
-            Param::Text(text) => (text, Type::TEXT),
-            Param::Bytes(bytes) => (bytes, Type::BYTEA),
-            Param::Integer(integer) => (integer, Type::INT8),
+/// A step's parameters with their types.
+pub(super) fn params<'a>(step: &'a Step<'a>) -> impl Iterator<Item = (&'a (dyn ToSql + Sync), Type)> {
+    step.values.iter().map(|value| -> (&(dyn ToSql + Sync), _) {
+        match value {
+            Value::Text(text) => (text, Type::TEXT),
+            Value::Bytes(bytes) => (bytes, Type::BYTEA),
+            Value::Integer(integer) => (integer, Type::INT8),
         }
-    }
-
-    pub(super) fn typed(&'a self) -> Vec<(&'a (dyn ToSql + Sync), Type)> {
-        self.0.iter().map(Self::get).collect()
-    }
-
-    pub(super) fn values(&'a self) -> Vec<&'a (dyn ToSql + Sync)> {
-        self.0.iter().map(|param| Self::get(param).0).collect()
-    }
-
-    #[cfg(any(feature = "deadpool-postgres-0_14", feature = "deadpool-postgres-0_15"))]
-    pub(super) fn types(&'a self) -> Vec<Type> {
-        self.0.iter().map(|param| Self::get(param).1).collect()
-    }
+    })
 }
 
 impl From<tokio_postgres::Error> for DriverError {

@@ -6,7 +6,7 @@ use async_trait::async_trait;
 
 use super::MemoryStore;
 use super::ops::{repair, scan};
-use super::row::{RowKey, Status};
+use super::row::{Row, RowKey, Status};
 use super::table::Table;
 use crate::admin::{
     Admin, Count, DeadSelection, ListFilter, MessageDetails, MessageInfo, Migration, Mode, Purge, Purged,
@@ -39,11 +39,8 @@ impl Admin for MemoryStore {
 
     async fn count_processed(&self, cap: Option<u64>) -> Result<Option<Count>, Error> {
         let mut count = Count::default();
-        self.table()
-            .rows
-            .values()
-            .filter(|row| row.status == Status::Processed)
-            .for_each(|_| add(&mut count, cap));
+        let table = self.table();
+        table.rows.values().filter(|row| row.status == Status::Processed).for_each(|_| add(&mut count, cap));
         Ok(Some(count))
     }
 
@@ -59,32 +56,20 @@ impl Admin for MemoryStore {
     }
 
     async fn redrive(&self, selection: &DeadSelection, mode: Mode) -> Result<u64, Error> {
-        let mut table = self.table();
-        let row_keys = dead(&table, selection, mode);
-        if mode != Mode::DryRun {
-            for row_key in &row_keys {
-                table.redrive(*row_key);
-            }
-            self.waker.wake();
-        }
-        Ok(row_keys.len() as u64)
+        Ok(self.change_dead(selection, mode, Table::redrive))
     }
 
     async fn discard(&self, selection: &DeadSelection, mode: Mode) -> Result<u64, Error> {
-        let mut table = self.table();
-        let row_keys = dead(&table, selection, mode);
-        if mode != Mode::DryRun {
-            for row_key in &row_keys {
-                table.remove(*row_key);
-            }
-            self.waker.wake();
-        }
-        Ok(row_keys.len() as u64)
+        Ok(self.change_dead(selection, mode, Table::remove))
     }
 
     async fn purge(&self, purge: &Purge) -> Result<Purged, Error> {
         purge.check()?;
-        Ok(purge_settled(&mut self.table(), purge, self.clock.now()))
+        let (mut table, now) = (self.table(), self.clock.now());
+        let processed = table.purge(Status::Processed, purge.older_than, purge.limit, now);
+        let left = if purge.include_dead { purge.limit - processed } else { 0 };
+        let dead = table.purge(Status::Dead, purge.older_than, left, now);
+        Ok(Purged { processed: processed as u64, dead: dead as u64 })
     }
 
     async fn scan_messages(&self, request: &ScanRequest) -> Result<ScanPage, Error> {
@@ -143,32 +128,25 @@ fn stats(table: &Table, cap: Option<u64>, now: SystemTime) -> Stats {
     stats
 }
 
-/// The selected dead rows, oldest first. A dry run has no limit.
-fn dead(table: &Table, selection: &DeadSelection, mode: Mode) -> Vec<RowKey> {
-    let mut row_keys = table.row_keys_by_age();
-    row_keys.retain(|row_key| {
-        let row = &table.rows[row_key];
-        row.status == Status::Dead
-            && match selection {
-                DeadSelection::Ids(ids) => ids.contains(&row.record.id),
-                DeadSelection::EventType(glob) => glob.matches(&row.record.event_type),
-                DeadSelection::All => true,
-            }
-    });
-    if let Mode::UpTo(limit) = mode {
-        row_keys.truncate(usize::try_from(limit).unwrap_or(usize::MAX));
+impl MemoryStore {
+    /// Changes the selected dead rows, oldest first, and returns their number. A dry run has no limit.
+    fn change_dead(&self, selection: &DeadSelection, mode: Mode, change: fn(&mut Table, RowKey)) -> u64 {
+        let is_selected = |row: &Row| match selection {
+            DeadSelection::Ids(ids) => ids.contains(&row.record.id),
+            DeadSelection::EventType(glob) => glob.matches(&row.record.event_type),
+            DeadSelection::All => true,
+        };
+        let mut table = self.table();
+        let mut row_keys = table.oldest_first(|row| row.status == Status::Dead && is_selected(row));
+        if let Mode::UpTo(limit) = mode {
+            row_keys.truncate(usize::try_from(limit).unwrap_or(usize::MAX));
+        }
+        if mode != Mode::DryRun {
+            row_keys.iter().for_each(|row_key| change(&mut table, *row_key));
+            self.waker.wake();
+        }
+        row_keys.len() as u64
     }
-    row_keys
-}
-
-fn purge_settled(table: &mut Table, purge: &Purge, now: SystemTime) -> Purged {
-    let processed = table.settled_before(Status::Processed, purge.older_than, purge.limit, now);
-    let left = if purge.include_dead { purge.limit - processed.len() } else { 0 };
-    let dead = table.settled_before(Status::Dead, purge.older_than, left, now);
-    for row_key in processed.iter().chain(&dead) {
-        table.remove(*row_key);
-    }
-    Purged { processed: processed.len() as u64, dead: dead.len() as u64 }
 }
 
 fn add(count: &mut Count, cap: Option<u64>) {

@@ -9,9 +9,7 @@ use super::row::{Row, Status, deadline};
 use super::table::Table;
 use crate::error::{Error, ErrorKind};
 use crate::message::{Due, Message};
-use crate::outbox::{
-    Answer, Dialect, DriverError, Memory, OutboxTransaction, Pending, Progress, Script, Work,
-};
+use crate::outbox::{Answer, Dialect, Memory, OutboxTransaction, Pending, Progress, Work, run_script};
 use crate::record::{Key, Record};
 use crate::wake::Receipt;
 
@@ -56,12 +54,7 @@ impl MemoryTransaction {
     pub fn enqueue_all(&mut self, messages: &[Message]) -> Result<Vec<Receipt>, Error> {
         messages.iter().try_for_each(|message| self.store.rules.check(message))?;
         let before = self.rows.len();
-        for message in messages {
-            if let Err(error) = self.add(message) {
-                self.undo(before);
-                return Err(error);
-            }
-        }
+        messages.iter().try_for_each(|message| self.add(message)).inspect_err(|_| self.undo(before))?;
         Ok(messages.iter().map(|message| Receipt::new(message.id(), self.store.waker.clone())).collect())
     }
 
@@ -93,24 +86,15 @@ impl MemoryTransaction {
         BlockingMemoryTransaction(self)
     }
 
-    fn run<R>(&mut self, mut script: Script<'_, R>) -> Result<R, Error> {
-        loop {
-            match script.next() {
-                Progress::Run(step) => script.answer(self.execute(step.memory)),
-                Progress::Done(result) => return result,
-            }
-        }
+    fn run<R>(&mut self, work: Work<'_, R>) -> Result<R, Error> {
+        run_script!(work.begin(Dialect::Memory), |step| self.execute(step.memory).map_err(Into::into))
     }
 
-    fn execute(&mut self, request: Option<Memory<'_>>) -> Result<Answer, DriverError> {
+    fn execute(&mut self, request: Option<Memory>) -> Result<Answer, Error> {
         match request {
-            Some(Memory::Enqueue(messages)) => {
-                self.enqueue_all(&messages)?;
-                Ok(Answer::default())
-            }
+            Some(Memory::Enqueue(messages)) => self.enqueue_all(&messages).map(|_| Answer::default()),
             Some(Memory::FirstTime(consumer, id)) => {
-                let is_new = self.first_time(consumer.into_owned(), id)?;
-                Ok(Answer { row: is_new.then(Vec::new) })
+                Ok(Answer { row: self.first_time(consumer, id)?.then(Vec::new) })
             }
             None => Ok(Answer::default()),
         }
@@ -123,23 +107,17 @@ impl MemoryTransaction {
             return Ok(false);
         }
         if !table.open_inbox.insert(seen.clone()) {
-            return Err(Error::new(
-                ErrorKind::Conflict,
-                "another open transaction has recorded the same message in the inbox",
-            ));
+            let text = "another open transaction has recorded the same message in the inbox";
+            return Err(Error::new(ErrorKind::Conflict, text));
         }
-        drop(table);
         self.seen.push(seen);
         Ok(true)
     }
 
     fn add(&mut self, message: &Message) -> Result<(), Error> {
-        let now = self.store.clock.now();
-        let mut table = self.store.table();
+        let (now, mut table) = (self.store.clock.now(), self.store.table());
         reserve(&mut table, message, self.number)?;
-        let row = new_row(&mut table, message, now);
-        drop(table);
-        self.rows.push(row);
+        self.rows.push(new_row(&mut table, message, now));
         Ok(())
     }
 
@@ -173,8 +151,7 @@ impl OutboxTransaction for &mut MemoryTransaction {
     where
         Self: 'a,
     {
-        let script = work.begin(Dialect::Memory);
-        Box::pin(async move { self.run(script) })
+        Box::pin(async move { self.run(work) })
     }
 }
 
@@ -188,11 +165,8 @@ impl OutboxTransaction for BlockingMemoryTransaction<'_> {
     where
         Self: 'a;
 
-    fn perform<'a, R: Send + 'a>(self, work: Work<'a, R>) -> Result<R, Error>
-    where
-        Self: 'a,
-    {
-        self.0.run(work.begin(Dialect::Memory))
+    fn perform<'a, R: Send + 'a>(self, work: Work<'a, R>) -> Result<R, Error> {
+        self.0.run(work)
     }
 }
 

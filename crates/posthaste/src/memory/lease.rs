@@ -76,13 +76,19 @@ impl LeaseTable {
         };
         self.relays.insert(request.relay, renewed);
         for hold in &request.give_back {
-            if let Some(name) = request.destinations.get(hold.destination) {
-                self.release(hold.lane, name, request.relay);
+            if let Some(name) = request.destinations.get(hold.destination)
+                && let Some(held) =
+                    self.lanes.get_mut(usize::from(hold.lane.0)).and_then(|row| row.get_mut(name))
+                && held.owner == Some(request.relay)
+            {
+                held.change_owner(None);
             }
         }
         let (mut lanes, mut shares) = (Vec::new(), Vec::new());
         for (destination, name) in request.destinations.iter().enumerate() {
-            self.register_destination(name);
+            let count = i64::try_from(self.destinations.len()).unwrap_or(i64::MAX);
+            let first_token = count.saturating_mul(TOKENS_PER_DESTINATION);
+            self.destinations.entry(name.clone()).or_insert(Destination { first_token, paused_at: None });
             let share = self.share(request.relay, report.unwrap_or(&RelayReport::default()), name, now);
             let is_free = |lane| !request.give_back.contains(&Hold { lane, destination });
             let from_expired = self.acquire_free_lanes(request.relay, name, share, is_free, now);
@@ -95,25 +101,6 @@ impl LeaseTable {
             shares.push(share);
         }
         Leases { lanes, shares, total: self.lanes.len() }
-    }
-
-    fn release(&mut self, lane: Lane, destination: &str, relay: RelayId) {
-        let row = self.lanes.get_mut(usize::from(lane.0));
-        if let Some(held) = row.and_then(|row| row.get_mut(destination))
-            && held.owner == Some(relay)
-        {
-            held.change_owner(None);
-        }
-    }
-
-    /// Registers a destination unless it is known.
-    fn register_destination(&mut self, destination: &str) {
-        if !self.destinations.contains_key(destination) {
-            let first_token = i64::try_from(self.destinations.len())
-                .unwrap_or(i64::MAX)
-                .saturating_mul(TOKENS_PER_DESTINATION);
-            self.destinations.insert(destination.to_owned(), Destination { first_token, paused_at: None });
-        }
     }
 
     fn share(&self, me: RelayId, report: &RelayReport, destination: &str, now: SystemTime) -> usize {
@@ -248,16 +235,11 @@ impl LeaseTable {
     }
 
     /// Acquires or renews the maintenance lease. Returns `false` if another relay holds it.
-    pub(super) fn acquire_maintenance(
-        &mut self,
-        relay: RelayId,
-        duration: Duration,
-        now: SystemTime,
-    ) -> bool {
+    pub(super) fn acquire_maintenance(&mut self, relay: RelayId, lease: Duration, now: SystemTime) -> bool {
         if self.maintenance_lease.is_some_and(|(holder, until)| holder != relay && until > now) {
             return false;
         }
-        self.maintenance_lease = Some((relay, deadline(now, duration)));
+        self.maintenance_lease = Some((relay, deadline(now, lease)));
         true
     }
 

@@ -4,11 +4,9 @@ mod admin;
 mod enqueue;
 mod fetch;
 mod lease;
-mod maintenance;
 mod ops;
 mod read;
 mod row;
-mod settle;
 mod store;
 mod table;
 
@@ -113,7 +111,7 @@ impl MemoryStore {
     pub fn messages(&self) -> Vec<MessageDetails> {
         let now = self.clock.now();
         let table = self.table();
-        let row_keys = table.row_keys_by_age();
+        let row_keys = table.oldest_first(|_| true);
         let blockers = table.blockers();
         row_keys.iter().map(|row_key| table.details(&table.rows[row_key], &blockers, now)).collect()
     }

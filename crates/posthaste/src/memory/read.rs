@@ -12,7 +12,16 @@ use crate::record::{Key, Position, Record};
 use crate::store::{Blocked, DueRecords, Keys, Page, Reached, ReadRequest, Scan};
 
 pub(super) fn read(table: &Table, request: &ReadRequest, now: SystemTime) -> Page {
-    let mut reader = Reader::new(table, request);
+    let mut reader = Reader {
+        table,
+        request,
+        blockers: table.blockers(),
+        records: Vec::new(),
+        rows: 0,
+        bytes: 0,
+        per_key: BTreeMap::new(),
+        blocked: BTreeMap::new(),
+    };
     let due = reader.due_rows(now);
     let reached = request.scans.iter().map(|scan| reader.scan(scan)).collect();
     reader.take_due(&due);
@@ -36,12 +45,6 @@ struct Reader<'a> {
 }
 
 impl<'a> Reader<'a> {
-    fn new(table: &'a Table, request: &'a ReadRequest) -> Self {
-        let blockers = table.blockers();
-        let (per_key, blocked) = (BTreeMap::new(), BTreeMap::new());
-        Self { table, request, blockers, records: Vec::new(), rows: 0, bytes: 0, per_key, blocked }
-    }
-
     /// Chooses due records, longest due first, and reserves capacity for them.
     fn due_rows(&mut self, now: SystemTime) -> Vec<&'a Row> {
         let is_in_scan = |row: &Row| self.request.scans.iter().any(|scan| requests_due(scan, row));
@@ -49,15 +52,7 @@ impl<'a> Reader<'a> {
         rows.retain(|row| is_in_scan(row) && self.wants(row));
         rows.sort_by_key(|row| (row.next_attempt_at, row.record.position));
         rows.truncate((self.request.max_rows / 2).max(1));
-        let fitting = rows
-            .iter()
-            .take_while(|row| {
-                self.fits(row) && {
-                    self.reserve(row);
-                    true
-                }
-            })
-            .count();
+        let fitting = rows.iter().take_while(|row| self.try_reserve(row)).count();
         rows.truncate(fitting);
         rows
     }
@@ -73,13 +68,12 @@ impl<'a> Reader<'a> {
                 break;
             }
             let taken = self.wants(row) && self.is_within_key_limit(row);
-            if examined == self.request.max_scanned || self.is_full() || taken && !self.fits(row) {
+            if examined == self.request.max_scanned || self.is_full() || taken && !self.try_reserve(row) {
                 return reached;
             }
             reached.position = Some(row_key.1);
             self.report_blocked(row);
             if taken {
-                self.reserve(row);
                 self.take(row, false);
             }
         }
@@ -122,13 +116,14 @@ impl<'a> Reader<'a> {
         self.rows >= self.request.max_rows
     }
 
-    fn fits(&self, row: &Row) -> bool {
-        !self.is_full() && (self.rows == 0 || self.bytes + payload_bytes(row) <= self.request.max_bytes)
-    }
-
-    fn reserve(&mut self, row: &Row) {
-        self.rows += 1;
-        self.bytes += payload_bytes(row);
+    /// Reserves capacity for a row if it fits.
+    fn try_reserve(&mut self, row: &Row) -> bool {
+        let bytes = self.bytes + payload_bytes(row);
+        let fits = !self.is_full() && (self.rows == 0 || bytes <= self.request.max_bytes);
+        if fits {
+            (self.rows, self.bytes) = (self.rows + 1, bytes);
+        }
+        fits
     }
 
     fn take(&mut self, row: &'a Row, held_back: bool) {

@@ -4,15 +4,14 @@ use async_trait::async_trait;
 
 use super::MemoryStore;
 use super::fetch::fetch;
-use super::maintenance::maintain;
 use super::read::read;
-use super::settle::{begin_attempt, settle};
+use super::row::{Status, is_older};
 use crate::error::Error;
 use crate::fetch::{FetchRequest, Fetched};
 use crate::health::RelayReport;
 use crate::store::{
-    BeginAttempt, LeaseRequest, Leases, Page, ReadRequest, RelayId, SettleReport, SettleRequest, Store,
-    UpkeepReport, UpkeepRequest,
+    BeginAttempt, LeaseRequest, Leases, Outcome, Page, ReadRequest, RelayId, SettleReport, SettleRequest,
+    Store, UpkeepReport, UpkeepRequest,
 };
 
 #[async_trait]
@@ -39,15 +38,48 @@ impl Store for MemoryStore {
     }
 
     async fn begin_attempt(&self, attempt: &BeginAttempt) -> Result<bool, Error> {
-        Ok(begin_attempt(&mut self.table(), attempt))
+        let (mut table, record) = (self.table(), &attempt.record);
+        let is_held = table.leases.holds(attempt.relay, record.lane, record.token);
+        let Some(row) = table.pending(record).filter(|_| is_held) else { return Ok(false) };
+        row.record.attempts = attempt.attempts;
+        Ok(true)
     }
 
     async fn settle(&self, request: &SettleRequest) -> Result<SettleReport, Error> {
-        Ok(settle(&mut self.table(), request, self.clock.now()))
+        let (mut table, now, mut report) = (self.table(), self.clock.now(), SettleReport::default());
+        for settlement in &request.settlements {
+            let record = &settlement.record;
+            if !table.leases.holds(request.relay, record.lane, record.token) {
+                report.stale += 1;
+                if !report.stale_tokens.contains(&(record.lane, record.token)) {
+                    report.stale_tokens.push((record.lane, record.token));
+                }
+            } else if let Some(row) = table.pending(record) {
+                row.settle(&settlement.outcome, now);
+                report.applied += 1;
+                if request.delete_processed && settlement.outcome == Outcome::Processed {
+                    table.remove((record.lane, record.position));
+                }
+            } else {
+                report.gone += 1;
+            }
+        }
+        Ok(report)
     }
 
     async fn upkeep(&self, request: &UpkeepRequest) -> Result<UpkeepReport, Error> {
-        Ok(maintain(&mut self.table(), request, self.clock.now()))
+        let (mut table, now, limit) = (self.table(), self.clock.now(), request.limit);
+        if !table.leases.acquire_maintenance(request.relay, request.lease, now) {
+            return Ok(UpkeepReport::default());
+        }
+        table.leases.purge_relays(now);
+        let purged =
+            request.keep_processed.map_or(0, |keep| table.purge(Status::Processed, keep, limit, now));
+        let keys_purged = request.keep_keys.map_or(0, |keep| {
+            table.keys.extract_if(.., |_, enqueued_at| is_older(*enqueued_at, keep, now)).take(limit).count()
+        });
+        let more = purged.max(keys_purged) >= limit;
+        Ok(UpkeepReport { ours: true, purged, keys_purged, inbox_purged: 0, more })
     }
 
     async fn paused(&self) -> Result<Vec<String>, Error> {

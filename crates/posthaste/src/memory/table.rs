@@ -9,6 +9,7 @@ use crate::admin::MessageDetails;
 use crate::id::MessageId;
 use crate::message::Message;
 use crate::record::{Lane, Position};
+use crate::store::RecordRef;
 
 /// The outbox: its messages, its lanes, and its relays.
 #[derive(Default)]
@@ -138,26 +139,17 @@ impl Table {
         }
     }
 
-    /// The rows with this status that were settled more than `age` ago, oldest first.
-    pub(super) fn settled_before(
-        &self,
-        status: Status,
-        age: Duration,
-        limit: usize,
-        now: SystemTime,
-    ) -> Vec<RowKey> {
-        let mut row_keys = self.row_keys_by_age();
-        row_keys.retain(|row_key| {
-            let row = &self.rows[row_key];
-            row.status == status && row.settled_before(age, now)
-        });
+    /// Deletes up to `limit` of the oldest rows with this status that were settled more than `age` ago, and counts them.
+    pub(super) fn purge(&mut self, status: Status, age: Duration, limit: usize, now: SystemTime) -> usize {
+        let mut row_keys = self.oldest_first(|row| row.status == status && row.settled_before(age, now));
         row_keys.truncate(limit);
-        row_keys
+        row_keys.iter().for_each(|row_key| self.remove(*row_key));
+        row_keys.len()
     }
 
-    /// All rows, oldest first.
-    pub(super) fn row_keys_by_age(&self) -> Vec<RowKey> {
-        let mut row_keys: Vec<_> = self.rows.keys().copied().collect();
+    /// The matching rows, oldest first.
+    pub(super) fn oldest_first(&self, matches: impl Fn(&Row) -> bool) -> Vec<RowKey> {
+        let mut row_keys: Vec<_> = self.rows.values().filter(|row| matches(row)).map(Row::row_key).collect();
         row_keys.sort_unstable_by_key(|(_, position)| *position);
         row_keys
     }
@@ -173,9 +165,10 @@ impl Table {
         earliest
     }
 
-    /// The row with this primary key, if it is pending and has this id.
-    pub(super) fn pending(&mut self, row_key: RowKey, id: MessageId) -> Option<&mut Row> {
-        self.rows.get_mut(&row_key).filter(|row| row.record.id == id && row.status == Status::Pending)
+    /// The record's row, if it is still pending.
+    pub(super) fn pending(&mut self, record: &RecordRef) -> Option<&mut Row> {
+        let row = self.rows.get_mut(&(record.lane, record.position));
+        row.filter(|row| row.record.id == record.id && row.status == Status::Pending)
     }
 }
 

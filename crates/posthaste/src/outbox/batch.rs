@@ -42,19 +42,14 @@ pub(super) fn size(message: &Message) -> usize {
 
 /// Rejects a batch that contains an id or an idempotency key twice, as the table would.
 pub(super) fn check_duplicates(messages: &[Message]) -> Result<(), Error> {
-    let mut keys = BTreeSet::new();
-    for (n, key) in
-        messages.iter().enumerate().filter_map(|(n, message)| Some((n, message.idempotency_key_str()?)))
-    {
-        if !keys.insert(key) {
+    let (mut keys, mut ids) = (BTreeSet::new(), BTreeSet::new());
+    for (n, message) in messages.iter().enumerate() {
+        if let Some(key) = message.idempotency_key_str().filter(|key| !keys.insert(*key)) {
             return Err(at(n, duplicate_key(Some(key))));
         }
     }
-    let mut ids = BTreeSet::new();
-    match messages.iter().position(|message| !ids.insert(message.id())) {
-        Some(n) => Err(at(n, duplicate_id(Some(&messages[n])))),
-        None => Ok(()),
-    }
+    let repeated = messages.iter().position(|message| !ids.insert(message.id()));
+    repeated.map_or(Ok(()), |n| Err(at(n, duplicate_id(Some(&messages[n])))))
 }
 
 /// Adds the index of the offending message to an error.

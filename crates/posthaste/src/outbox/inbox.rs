@@ -3,7 +3,8 @@
 use std::fmt;
 use std::sync::Arc;
 
-use super::script::{Dialect, Memory, Work};
+use super::script::{Call, Dialect, Memory, Work};
+use super::trace::TraceContext;
 use super::transaction::OutboxTransaction;
 use super::{Statements, in_memory};
 use crate::clock::{Clock, SystemClock};
@@ -81,16 +82,19 @@ impl Inbox {
         tx.perform(Work::new(move |dialect, io| {
             Box::pin(async move {
                 check(consumer, &id)?;
-                let statements = &self.statements;
+                let (sql, trace) = (&self.statements, TraceContext::default());
                 match dialect {
-                    Dialect::Postgres => statements.postgres()?.first_time(&io, consumer, &id).await,
-                    Dialect::MySql => statements.mysql()?.first_time(&io, consumer, &id).await,
+                    Dialect::Postgres => {
+                        Call { sql: sql.postgres()?, io, trace }.first_time(consumer, id).await
+                    }
+                    Dialect::MySql => Call { sql: sql.mysql()?, io, trace }.first_time(consumer, id).await,
                     Dialect::Sqlite => {
-                        statements.sqlite()?.first_time(&io, consumer, &id, self.clock.now()).await
+                        Call { sql: sql.sqlite()?, io, trace }
+                            .first_time(consumer, id, self.clock.now())
+                            .await
                     }
                     Dialect::Memory => {
-                        let answer = in_memory(&io, Memory::FirstTime(consumer.into(), id)).await?;
-                        Ok(answer.row.is_some())
+                        Ok(in_memory(&io, Memory::FirstTime(consumer.into(), id)).await?.row.is_some())
                     }
                 }
             })

@@ -28,14 +28,14 @@ pub use mysql::{MySqlTable, mysql_breaks_connection, mysql_error};
 pub use postgres::{
     PostgresTable, literal, postgres_error, postgres_statements, postgres_trigger_error, quote,
 };
-pub(crate) use script::Memory;
 pub use script::{Answer, Dialect, Progress, Script, Step, Value, Work};
+pub(crate) use script::{Memory, run_script};
 pub use sqlite::{SQLITE_SCHEMA, SqliteTable, sqlite_code, sqlite_error};
 #[cfg(feature = "opentelemetry-0_33")]
 pub(crate) use trace::{TRACEPARENT, TRACESTATE};
 pub use transaction::{OutboxTransaction, Pending};
 
-use self::script::Io;
+use self::script::{Call, Io};
 use self::trace::TraceContext;
 use crate::clock::{Clock, SystemClock};
 use crate::error::Error;
@@ -173,15 +173,15 @@ impl Outbox {
         Work::new(move |dialect, io| {
             Box::pin(async move {
                 self.rules.check(message)?;
+                let sql = &self.statements;
                 match dialect {
-                    Dialect::Postgres => self.statements.postgres()?.enqueue(&io, message, &trace).await?,
-                    Dialect::MySql => self.statements.mysql()?.enqueue(&io, message, &trace).await?,
+                    Dialect::Postgres => Call { sql: sql.postgres()?, io, trace }.enqueue(message).await?,
+                    Dialect::MySql => Call { sql: sql.mysql()?, io, trace }.enqueue(message).await?,
                     Dialect::Sqlite => {
-                        self.statements.sqlite()?.enqueue(&io, message, &trace, self.clock.now()).await?;
+                        Call { sql: sql.sqlite()?, io, trace }.enqueue(message, self.clock.now()).await?;
                     }
                     Dialect::Memory => {
-                        let message = trace.added_to(message).into_owned();
-                        in_memory(&io, Memory::Enqueue(vec![message].into())).await?;
+                        in_memory(&io, Memory::Enqueue(vec![trace.added_to(message)])).await?;
                     }
                 }
                 Ok(self.receipt(message))
@@ -218,33 +218,26 @@ impl Outbox {
                 for (index, message) in messages.iter().enumerate() {
                     self.rules.check(message).map_err(|error| batch::at(index, error))?;
                 }
-                if !messages.is_empty() {
-                    self.send_all(dialect, &io, messages, &trace).await?;
+                let sql = &self.statements;
+                match dialect {
+                    _ if messages.is_empty() => {}
+                    Dialect::Postgres => {
+                        Call { sql: sql.postgres()?, io, trace }.enqueue_all(messages).await?;
+                    }
+                    Dialect::MySql => Call { sql: sql.mysql()?, io, trace }.enqueue_all(messages).await?,
+                    Dialect::Sqlite => {
+                        Call { sql: sql.sqlite()?, io, trace }
+                            .enqueue_all(messages, self.clock.now())
+                            .await?;
+                    }
+                    Dialect::Memory => {
+                        let messages = messages.iter().map(|message| trace.added_to(message)).collect();
+                        in_memory(&io, Memory::Enqueue(messages)).await?;
+                    }
                 }
                 Ok(messages.iter().map(|message| self.receipt(message)).collect())
             })
         })
-    }
-
-    async fn send_all<'a>(
-        &'a self,
-        dialect: Dialect,
-        io: &Io<'a>,
-        messages: &'a [Message],
-        trace: &TraceContext,
-    ) -> Result<(), Error> {
-        match dialect {
-            Dialect::Postgres => self.statements.postgres()?.enqueue_all(io, messages, trace).await,
-            Dialect::MySql => self.statements.mysql()?.enqueue_all(io, messages, trace).await,
-            Dialect::Sqlite => {
-                self.statements.sqlite()?.enqueue_all(io, messages, trace, self.clock.now()).await
-            }
-            Dialect::Memory => {
-                let messages: Vec<_> =
-                    messages.iter().map(|message| trace.added_to(message).into_owned()).collect();
-                in_memory(io, Memory::Enqueue(messages.into())).await.map(drop)
-            }
-        }
     }
 
     /// Wakes the store's relays in this process. Call it after the commit; otherwise they find the message at their next poll.
@@ -259,7 +252,8 @@ impl Outbox {
     /// The statements worth preparing on a long-lived PostgreSQL connection.
     #[cfg(feature = "tokio-postgres-0_7")]
     pub(crate) fn hot_statements(&self) -> Result<[Arc<str>; 3], Error> {
-        Ok(self.statements.postgres()?.hot())
+        let sql = self.statements.postgres()?;
+        Ok([&sql.enqueue, &sql.enqueue_key, &sql.first_time].map(Arc::clone))
     }
 }
 
@@ -277,12 +271,13 @@ fn assign_id(message: &Message, generate: &GenerateId) -> Result<Message, Error>
     Ok(message.clone().with_id(id))
 }
 
-async fn in_memory<'a>(io: &Io<'a>, memory: Memory<'a>) -> Result<Answer, Error> {
+async fn in_memory(io: &Io<'_>, memory: Memory) -> Result<Answer, Error> {
     let answer = io.run(Step::in_memory(memory)).await;
     answer.map_err(|error| postgres_error("enqueueing", "", error))
 }
 
 /// The statements for each database, built on first use.
+#[derive(Default)]
 struct Statements {
     table: String,
     postgres: OnceLock<postgres::Sql>,
@@ -297,13 +292,7 @@ impl Statements {
         if MySqlTable::parse(table).is_err() && SqliteTable::new(table).is_err() {
             PostgresTable::parse(table)?;
         }
-        Ok(Self {
-            table: table.to_owned(),
-            postgres: OnceLock::new(),
-            mysql: OnceLock::new(),
-            sqlite: OnceLock::new(),
-            redirected: OnceLock::new(),
-        })
+        Ok(Self { table: table.to_owned(), ..Self::default() })
     }
 
     fn redirect_to(&self, other: &Arc<Self>) {

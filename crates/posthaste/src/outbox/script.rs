@@ -10,6 +10,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::{Context, Poll, Waker};
 
 use super::failure::DriverError;
+use super::trace::TraceContext;
 use crate::error::{Error, ErrorKind};
 use crate::message::Message;
 
@@ -115,6 +116,21 @@ impl<'a, R> Script<'a, R> {
     }
 }
 
+/// Runs a script to completion and evaluates to its result. It is a macro so that `$answer` may await.
+/// The caller must import [`Progress`].
+macro_rules! run_script {
+    ($script:expr, |$step:ident| $answer:expr) => {{
+        let mut script = $script;
+        loop {
+            match script.next() {
+                Progress::Run($step) => script.answer($answer),
+                Progress::Done(result) => break result,
+            }
+        }
+    }};
+}
+pub(crate) use run_script;
+
 /// A statement to send to the database.
 ///
 /// **Audience:** driver adapter authors.
@@ -133,14 +149,14 @@ pub struct Step<'a> {
     /// An unprepared statement to run first. A driver may pipeline the two.
     pub before: Option<Arc<str>>,
     /// The request that replaces the SQL for [`Dialect::Memory`].
-    pub(crate) memory: Option<Memory<'a>>,
+    pub(crate) memory: Option<Memory>,
 }
 
 /// A request to an in-memory transaction.
 #[derive(Debug, Clone)]
-pub(crate) enum Memory<'a> {
-    Enqueue(Cow<'a, [Message]>),
-    FirstTime(Cow<'a, str>, String),
+pub(crate) enum Memory {
+    Enqueue(Vec<Message>),
+    FirstTime(String, String),
 }
 
 /// A parameter value. Statements cast it where the database needs another type.
@@ -186,12 +202,7 @@ impl<'a> Step<'a> {
         Self { is_plain: true, ..Self::new(&sql.into(), Vec::new(), &[]) }
     }
 
-    pub(super) fn before(mut self, sql: Option<Arc<str>>) -> Self {
-        self.before = sql;
-        self
-    }
-
-    pub(super) fn in_memory(memory: Memory<'a>) -> Self {
+    pub(super) fn in_memory(memory: Memory) -> Self {
         Self { memory: Some(memory), ..Self::plain("") }
     }
 
@@ -201,10 +212,6 @@ impl<'a> Step<'a> {
             Value::Text(text) => Value::Text(text.map(|text| text.into_owned().into())),
             Value::Bytes(bytes) => Value::Bytes(bytes.map(|bytes| bytes.into_owned().into())),
             Value::Integer(integer) => Value::Integer(integer),
-        });
-        let memory = memory.map(|memory| match memory {
-            Memory::Enqueue(messages) => Memory::Enqueue(messages.into_owned().into()),
-            Memory::FirstTime(consumer, id) => Memory::FirstTime(consumer.into_owned().into(), id),
         });
         Step { sql, values: values.collect(), columns, is_plain, before, memory }
     }
@@ -218,6 +225,13 @@ impl<'a> Value<'a> {
     pub(super) fn bytes(bytes: impl Into<Cow<'a, [u8]>>) -> Self {
         Self::Bytes(Some(bytes.into()))
     }
+}
+
+/// One call of the producer API. Each dialect implements the calls for its own statements, `S`.
+pub(super) struct Call<'a, S> {
+    pub(super) sql: &'a S,
+    pub(super) io: Io<'a>,
+    pub(super) trace: TraceContext,
 }
 
 /// The channel through which a script issues steps and receives their results.
@@ -249,14 +263,8 @@ impl<'a> Io<'a> {
     }
 
     /// Runs a script that borrows the caller's local values, by copying each of its steps.
-    pub(super) async fn run_nested<R>(&self, mut script: Script<'_, R>) -> Result<R, Error> {
-        loop {
-            let step = match script.next() {
-                Progress::Run(step) => step.into_owned(),
-                Progress::Done(result) => return result,
-            };
-            script.answer(self.run(step).await);
-        }
+    pub(super) async fn run_nested<R>(&self, script: Script<'_, R>) -> Result<R, Error> {
+        run_script!(script, |step| self.run(step.into_owned()).await)
     }
 
     fn exchange(&self) -> MutexGuard<'_, Exchange<'a>> {

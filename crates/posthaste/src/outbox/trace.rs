@@ -37,17 +37,9 @@ impl TraceContext {
     }
 
     /// Returns the message with the trace headers added.
-    pub(crate) fn added_to<'a>(&self, message: &'a Message) -> Cow<'a, Message> {
-        match self.add_to(message) {
-            Cow::Borrowed(_) => Cow::Borrowed(message),
-            Cow::Owned(headers) => {
-                let mut message = message.clone();
-                for (name, value) in headers {
-                    message = message.header(name, value);
-                }
-                Cow::Owned(message)
-            }
-        }
+    pub(crate) fn added_to(&self, message: &Message) -> Message {
+        let Cow::Owned(headers) = self.add_to(message) else { return message.clone() };
+        headers.into_iter().fold(message.clone(), |message, (name, value)| message.header(name, value))
     }
 }
 
@@ -64,6 +56,6 @@ mod tests {
         assert_eq!(headers, ["tenant", "traceparent", "tracestate"]);
         let message = message.header(TRACEPARENT, "00-2");
         assert_eq!(trace.add_to(&message).as_ref(), message.headers());
-        assert!(matches!(TraceContext::default().added_to(&message), Cow::Borrowed(_)));
+        assert!(matches!(TraceContext::default().add_to(&message), Cow::Borrowed(_)));
     }
 }

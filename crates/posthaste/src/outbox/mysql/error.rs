@@ -65,24 +65,8 @@ fn without_values(number: u16, message: &str) -> String {
 pub fn mysql_breaks_connection(number: u16) -> bool {
     // 1053: shutting down; 1152, 1153, 1156–1161, 1184: network; 1290, 1792, 1836: became read-only; 1317, 1927:
     // killed; 1880, 1969, 3024: server time limit; 2006, 2013: connection lost; 3169, 4031: killed, idle for too long.
-    matches!(
-        number,
-        1053 | 1152
-            ..=1161
-                | 1184
-                | 1290
-                | 1317
-                | 1792
-                | 1836
-                | 1880
-                | 1927
-                | 1969
-                | 2006
-                | 2013
-                | 3024
-                | 3169
-                | 4031
-    )
+    let others = [1053, 1184, 1290, 1317, 1792, 1836, 1880, 1927, 1969, 2006, 2013, 3024, 3169, 4031];
+    (1152..=1161).contains(&number) || others.contains(&number)
 }
 
 fn describe_number(number: u16, message: &str, grants: &str) -> (ErrorKind, String) {
@@ -152,11 +136,8 @@ fn describe_state(state: &str, message: &str) -> (ErrorKind, String) {
             (Kind::Unavailable, format!("the server is unavailable ({message})"))
         }
         state => {
-            let message = if state == "42000" && message.contains(" command denied to user ") {
-                message
-            } else {
-                WITHHELD
-            };
+            let is_denial = state == "42000" && message.contains(" command denied to user ");
+            let message = if is_denial { message } else { WITHHELD };
             (Kind::Database, format!("the server reported an error (SQLSTATE {state}: {message})"))
         }
     }

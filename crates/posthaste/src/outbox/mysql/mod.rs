@@ -15,7 +15,7 @@ use super::batch::{
 };
 use super::due::{MYSQL_LATEST, due_micros};
 use super::failure::DriverError;
-use super::script::{Io, Step, Value};
+use super::script::{Call, Step, Value};
 use super::trace::TraceContext;
 use crate::error::{Error, ErrorKind};
 use crate::message::Message;
@@ -65,65 +65,51 @@ impl Sql {
             insert_key,
         })
     }
+}
 
-    pub(super) async fn enqueue<'a>(
-        &'a self,
-        io: &Io<'a>,
-        message: &'a Message,
-        trace: &TraceContext,
-    ) -> Result<(), Error> {
-        self.max_chunk_bytes(io, std::slice::from_ref(message)).await?;
+impl<'a> Call<'a, Sql> {
+    pub(super) async fn enqueue(&self, message: &'a Message) -> Result<(), Error> {
+        self.max_chunk_bytes(std::slice::from_ref(message)).await?;
         let key = message.idempotency_key_str();
         if let Some(key) = key {
-            let inserted =
-                io.run(Step::new(&self.enqueue_key, vec![Value::bytes(key.as_bytes())], &[])).await;
-            inserted.map_err(|error| self.insert_error(error, || duplicate_key(Some(key))))?;
+            let step = Step::new(&self.sql.enqueue_key, vec![Value::bytes(key.as_bytes())], &[]);
+            self.io.run(step).await.map_err(|error| self.insert_error(error, || duplicate_key(Some(key))))?;
         }
         let mut values = Vec::with_capacity(VALUES);
-        push(&mut values, message, trace)?;
-        let sql = if is_text(message) { &self.enqueue } else { &self.enqueue_bytes };
-        let Err(error) = io.run(Step::new(sql, values, &[])).await else { return Ok(()) };
+        push(&mut values, message, &self.trace)?;
+        let sql = if is_text(message) { &self.sql.enqueue } else { &self.sql.enqueue_bytes };
+        let Err(error) = self.io.run(Step::new(sql, values, &[])).await else { return Ok(()) };
         if let Some(key) = key.filter(|_| error.is_duplicate()) {
             // The key was new but the id was not, so release the key.
-            let forget = Step::new(&self.forget_key, vec![Value::bytes(key.as_bytes())], &[]);
-            io.run(forget).await.map_err(|error| self.key_not_deleted(error))?;
+            let forget = Step::new(&self.sql.forget_key, vec![Value::bytes(key.as_bytes())], &[]);
+            self.io.run(forget).await.map_err(|error| self.key_not_deleted(error))?;
         }
         Err(self.insert_error(error, || duplicate_id(Some(message))))
     }
 
-    pub(super) async fn enqueue_all<'a>(
-        &'a self,
-        io: &Io<'a>,
-        messages: &'a [Message],
-        trace: &TraceContext,
-    ) -> Result<(), Error> {
+    pub(super) async fn enqueue_all(&self, messages: &'a [Message]) -> Result<(), Error> {
         check_duplicates(messages)?;
-        let limits = ChunkLimits { bytes: self.max_chunk_bytes(io, messages).await?, ..CHUNK };
-        self.plain(io, SAVEPOINT).await?;
+        let limits = ChunkLimits { bytes: self.max_chunk_bytes(messages).await?, ..CHUNK };
+        self.plain(SAVEPOINT).await?;
         for chunk in chunks(messages, limits) {
-            if let Err(error) = self.enqueue_chunk(io, chunk, trace).await {
+            if let Err(error) = self.enqueue_chunk(chunk).await {
                 // Errors are ignored, because a deadlock rolls back the whole transaction, including the savepoint.
-                let _ = self.plain(io, ROLL_BACK).await;
-                let _ = self.plain(io, RELEASE).await;
+                let _ = self.plain(ROLL_BACK).await;
+                let _ = self.plain(RELEASE).await;
                 return Err(error);
             }
         }
-        self.plain(io, RELEASE).await
+        self.plain(RELEASE).await
     }
 
-    async fn enqueue_chunk<'a>(
-        &'a self,
-        io: &Io<'a>,
-        messages: &'a [Message],
-        trace: &TraceContext,
-    ) -> Result<(), Error> {
+    async fn enqueue_chunk(&self, messages: &'a [Message]) -> Result<(), Error> {
         // Sort the keys, so that transactions with the same keys wait for each other instead of deadlocking.
         let mut keys: Vec<_> = messages.iter().filter_map(Message::idempotency_key_str).collect();
         keys.sort_unstable();
         if !keys.is_empty() {
-            let sql = rows(&self.insert_key, KEY_ROW, keys.len());
+            let sql = rows(&self.sql.insert_key, KEY_ROW, keys.len());
             let keys = keys.into_iter().map(|key| Value::bytes(key.as_bytes())).collect();
-            let inserted = io.run(Step::new(&sql, keys, &[])).await;
+            let inserted = self.io.run(Step::new(&sql, keys, &[])).await;
             inserted.map_err(|error| self.insert_error(error, || duplicate_key(None)))?;
         }
         // An outbox without a sequence orders the rows of one statement by id, so start a new statement when the id
@@ -131,38 +117,33 @@ impl Sql {
         for run in messages.chunk_by(|message, next| message.id() < next.id()) {
             let mut values = Vec::with_capacity(run.len() * VALUES);
             for message in run {
-                push(&mut values, message, trace)?;
+                push(&mut values, message, &self.trace)?;
             }
-            let row = if run.iter().all(is_text) { &self.row } else { &self.binary_row };
-            let step = Step::new(&rows(&self.insert, row, run.len()), values, &[]);
-            io.run(step).await.map_err(|error| self.insert_error(error, || duplicate_id(None)))?;
+            let row = if run.iter().all(is_text) { &self.sql.row } else { &self.sql.binary_row };
+            let step = Step::new(&rows(&self.sql.insert, row, run.len()), values, &[]);
+            self.io.run(step).await.map_err(|error| self.insert_error(error, || duplicate_id(None)))?;
         }
         Ok(())
     }
 
-    pub(super) async fn first_time<'a>(
-        &self,
-        io: &Io<'a>,
-        consumer: &'a str,
-        id: &str,
-    ) -> Result<bool, Error> {
-        let values = vec![Value::text(consumer), Value::text(id.to_owned())];
-        match io.run(Step::new(&self.first_time, values, &[])).await {
+    pub(super) async fn first_time(&self, consumer: &'a str, id: String) -> Result<bool, Error> {
+        let values = vec![Value::text(consumer), Value::text(id)];
+        match self.io.run(Step::new(&self.sql.first_time, values, &[])).await {
             Ok(_) => Ok(true),
             Err(error) if error.is_duplicate() => Ok(false),
             Err(error) => {
-                let grants = format!("INSERT on {}", self.table.qualified("inbox"));
+                let grants = format!("INSERT on {}", self.sql.table.qualified("inbox"));
                 Err(mysql_error("recording a message in the inbox", &grants, error))
             }
         }
     }
 
     /// Returns the maximum size of a statement's rows. Rejects a message that exceeds `max_allowed_packet`.
-    async fn max_chunk_bytes(&self, io: &Io<'_>, messages: &[Message]) -> Result<usize, Error> {
+    async fn max_chunk_bytes(&self, messages: &[Message]) -> Result<usize, Error> {
         if messages.iter().map(size).sum::<usize>() <= UNCHECKED_BYTES {
             return Ok(CHUNK.bytes);
         }
-        let answer = io.run(Step::new(&self.max_packet, Vec::new(), &["most"])).await;
+        let answer = self.io.run(Step::new(&self.sql.max_packet, Vec::new(), &["most"])).await;
         let max_packet = answer.map_err(|error| self.error(error))?.count(0);
         let longest = messages.iter().map(size).max().unwrap_or_default() + STATEMENT_OVERHEAD;
         if longest > max_packet {
@@ -174,8 +155,8 @@ impl Sql {
         Ok(CHUNK.bytes.min(max_packet - STATEMENT_OVERHEAD))
     }
 
-    async fn plain(&self, io: &Io<'_>, sql: &str) -> Result<(), Error> {
-        io.run(Step::plain(sql)).await.map(drop).map_err(|error| self.error(error))
+    async fn plain(&self, sql: &str) -> Result<(), Error> {
+        self.io.run(Step::plain(sql)).await.map(drop).map_err(|error| self.error(error))
     }
 
     fn insert_error(&self, error: DriverError, duplicate: impl FnOnce() -> Error) -> Error {
@@ -183,14 +164,14 @@ impl Sql {
     }
 
     fn error(&self, error: DriverError) -> Error {
-        let (table, key) = (self.table.qualified(""), self.table.qualified("key"));
+        let (table, key) = (self.sql.table.qualified(""), self.sql.table.qualified("key"));
         mysql_error("enqueueing", &format!("INSERT on {table} and {key}"), error)
     }
 
     /// The error for an idempotency key that could not be deleted. The case is too rare to require the DELETE privilege
     /// of every producer, and the caller's rollback removes the key too.
     fn key_not_deleted(&self, error: DriverError) -> Error {
-        let key = self.table.qualified("key");
+        let key = self.sql.table.qualified("key");
         let operation = "enqueueing: the message's id was already used, and its idempotency key cannot be deleted; roll back";
         mysql_error(operation, &format!("SELECT and DELETE on {key}"), error)
     }
@@ -238,13 +219,8 @@ fn is_text(message: &Message) -> bool {
 /// The payload as a value that both a JSON and a binary column accept: a string if it is UTF-8. A tombstone's
 /// placeholder must be valid JSON too.
 fn payload(message: &Message) -> Value<'_> {
-    match message.payload_bytes() {
-        None => Value::text("null"),
-        Some(payload) => match std::str::from_utf8(payload) {
-            Ok(text) => Value::text(text),
-            Err(_) => Value::bytes(&payload[..]),
-        },
-    }
+    let Some(payload) = message.payload_bytes() else { return Value::text("null") };
+    std::str::from_utf8(payload).map_or_else(|_| Value::bytes(&payload[..]), Value::text)
 }
 
 #[cfg(test)]

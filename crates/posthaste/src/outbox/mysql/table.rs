@@ -98,19 +98,18 @@ impl std::fmt::Display for MySqlTable {
 }
 
 fn check(name: &str) -> Result<(), Error> {
-    if name.is_empty() {
-        return Err(RULES.invalid(name, "is empty"));
-    }
-    if !RULES.fits(name) {
-        return Err(RULES.invalid(name, "is longer than 64 characters"));
-    }
-    if name.chars().any(|character| character.is_control() || character > '\u{FFFF}') {
-        return Err(RULES.invalid(name, "contains a character that MySQL does not allow in names"));
-    }
-    if name.ends_with(' ') {
-        return Err(RULES.invalid(name, "ends with a space"));
-    }
-    Ok(())
+    let problem = if name.is_empty() {
+        "is empty"
+    } else if !RULES.fits(name) {
+        "is longer than 64 characters"
+    } else if name.chars().any(|character| character.is_control() || character > '\u{FFFF}') {
+        "contains a character that MySQL does not allow in names"
+    } else if name.ends_with(' ') {
+        "ends with a space"
+    } else {
+        return Ok(());
+    };
+    Err(RULES.invalid(name, problem))
 }
 
 #[cfg(test)]
@@ -156,10 +155,8 @@ mod tests {
             all.push(name.lock_name("outbox:partitions:"));
         }
         assert!(all.iter().all(|name| name.chars().count() <= 64), "{all:?}");
-        all.sort_unstable();
-        let count = all.len();
-        all.dedup();
-        assert_eq!(all.len(), count, "two names collide");
+        let distinct: std::collections::BTreeSet<_> = all.iter().collect();
+        assert_eq!(distinct.len(), all.len(), "two names collide");
         let name = MySqlTable::parse("s.a`b").unwrap();
         assert_eq!(name.qualified("lane"), "`s`.`a``b_lane`");
         assert_eq!(name.lock_name("outbox:cleanup:"), "outbox:cleanup:s.a`b");

@@ -19,7 +19,7 @@ pub(super) fn values<'a>(
     trace: &TraceContext,
     with_keys: bool,
 ) -> Result<Vec<Value<'a>>, Error> {
-    let [mut ids, mut delays, mut at, mut starts, mut lengths] = [const { Array::new() }; 5];
+    let [mut ids, mut delays, mut at, mut starts, mut lengths]: [Array; 5] = Default::default();
     let mut payloads = Vec::with_capacity(
         messages.iter().map(|message| message.payload_bytes().map_or(0, bytes::Bytes::len)).sum(),
     );
@@ -64,7 +64,7 @@ fn headers<'a>(messages: &[Message], trace: &TraceContext) -> Result<[Value<'a>;
     {
         return Ok([Value::text(headers_json(first, trace)?), Value::Text(None)]);
     }
-    let mut headers = Array::new();
+    let mut headers = Array::default();
     for message in messages {
         headers.text(Some(&headers_json(message, trace)?));
     }
@@ -72,12 +72,13 @@ fn headers<'a>(messages: &[Message], trace: &TraceContext) -> Result<[Value<'a>;
 }
 
 fn array<'a>(messages: &'a [Message], text: impl Fn(&'a Message) -> Option<&'a str>) -> Value<'static> {
-    let mut array = Array::new();
+    let mut array = Array::default();
     messages.iter().for_each(|message| array.text(text(message)));
     array.finish()
 }
 
 /// An array literal under construction.
+#[derive(Default)]
 struct Array {
     text: String,
     /// Whether any element is not NULL.
@@ -85,10 +86,6 @@ struct Array {
 }
 
 impl Array {
-    const fn new() -> Self {
-        Self { text: String::new(), any: false }
-    }
-
     /// Appends an element that needs no quotes.
     fn number(&mut self, number: impl std::fmt::Display) {
         use std::fmt::Write;
@@ -143,13 +140,13 @@ mod tests {
 
     #[test]
     fn arrays_are_quoted() {
-        let mut array = Array::new();
+        let mut array = Array::default();
         [Some("a"), None, Some(""), Some("NULL"), Some("\"\\{,}'ü\n"), Some("\\\\\"")]
             .into_iter()
             .for_each(|text| array.text(text));
         let expected = "{\"a\",NULL,\"\",\"NULL\",\"\\\"\\\\{,}'ü\n\",\"\\\\\\\\\\\"\"}";
         assert_eq!(array.finish(), Value::text(expected));
-        let mut nothing = Array::new();
+        let mut nothing = Array::default();
         nothing.text(None);
         assert_eq!(nothing.finish(), Value::Text(None));
     }
@@ -166,10 +163,8 @@ mod tests {
     fn values_common_to_all_messages_are_sent_once() {
         let message = |id: &str| Message::new("e").aggregate("order", id).header("tenant", "acme");
         let values = |messages: &[Message]| {
-            values(messages, &TraceContext::default(), false).unwrap()[6..]
-                .iter()
-                .map(shown)
-                .collect::<Vec<_>>()
+            let values = values(messages, &TraceContext::default(), false).unwrap();
+            values[6..].iter().map(shown).collect::<Vec<_>>()
         };
         let same = ["e", "-", "order", "-", "-", "{\"1\",\"2\"}", "-", "-", "{\"tenant\":\"acme\"}", "-"];
         assert_eq!(values(&[message("1"), message("2")]), same);

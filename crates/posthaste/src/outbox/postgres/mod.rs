@@ -8,7 +8,6 @@ use std::borrow::Cow;
 use std::sync::Arc;
 
 pub use error::{postgres_error, postgres_trigger_error};
-
 pub use table::{PostgresTable, literal, quote};
 
 use super::batch::{
@@ -17,7 +16,7 @@ use super::batch::{
 };
 use super::due::{POSTGRES_LATEST, due_micros};
 use super::failure::DriverError;
-use super::script::{Io, Step, Value};
+use super::script::{Call, Step, Value};
 use super::trace::TraceContext;
 use crate::error::Error;
 use crate::message::Message;
@@ -28,12 +27,12 @@ const CHUNK: ChunkLimits = ChunkLimits { messages: 5_000, bytes: 8 * 1024 * 1024
 #[derive(Debug)]
 pub(super) struct Sql {
     table: PostgresTable,
-    enqueue: Arc<str>,
-    enqueue_key: Arc<str>,
+    pub(super) enqueue: Arc<str>,
+    pub(super) enqueue_key: Arc<str>,
     enqueue_all: Arc<str>,
     enqueue_all_keys: Arc<str>,
     forget_key: Arc<str>,
-    first_time: Arc<str>,
+    pub(super) first_time: Arc<str>,
 }
 
 /// The named enqueue statements, for tests of their query plans.
@@ -43,7 +42,15 @@ pub(super) struct Sql {
 /// # Errors
 /// As [`PostgresTable::parse`].
 pub fn postgres_statements(table: &str) -> Result<[(&'static str, Arc<str>); 6], Error> {
-    Ok(Sql::new(table)?.all())
+    let sql = Sql::new(table)?;
+    Ok([
+        ("enqueue", sql.enqueue),
+        ("enqueue_key", sql.enqueue_key),
+        ("enqueue_all", sql.enqueue_all),
+        ("enqueue_all_keys", sql.enqueue_all_keys),
+        ("forget_key", sql.forget_key),
+        ("first_time", sql.first_time),
+    ])
 }
 
 impl Sql {
@@ -60,37 +67,17 @@ impl Sql {
             table,
         })
     }
+}
 
-    fn all(&self) -> [(&'static str, Arc<str>); 6] {
-        [
-            ("enqueue", self.enqueue.clone()),
-            ("enqueue_key", self.enqueue_key.clone()),
-            ("enqueue_all", self.enqueue_all.clone()),
-            ("enqueue_all_keys", self.enqueue_all_keys.clone()),
-            ("forget_key", self.forget_key.clone()),
-            ("first_time", self.first_time.clone()),
-        ]
-    }
-
-    /// The statements worth preparing on a long-lived connection.
-    #[cfg(feature = "tokio-postgres-0_7")]
-    pub(crate) fn hot(&self) -> [Arc<str>; 3] {
-        [&self.enqueue, &self.enqueue_key, &self.first_time].map(Arc::clone)
-    }
-
-    pub(super) async fn enqueue<'a>(
-        &'a self,
-        io: &Io<'a>,
-        message: &'a Message,
-        trace: &TraceContext,
-    ) -> Result<(), Error> {
-        let values = values(message, trace)?;
+impl<'a> Call<'a, Sql> {
+    pub(super) async fn enqueue(&self, message: &'a Message) -> Result<(), Error> {
+        let values = values(message, &self.trace)?;
         let Some(key) = message.idempotency_key_str() else {
-            let answer = io.run(Step::new(&self.enqueue, values, &["messages"])).await;
+            let answer = self.io.run(Step::new(&self.sql.enqueue, values, &["messages"])).await;
             let inserted = answer.map_err(|error| self.error(error))?.count(0);
             return if inserted == 1 { Ok(()) } else { Err(duplicate_id(Some(message))) };
         };
-        let answer = io.run(Step::new(&self.enqueue_key, values, &["messages", "keys"])).await;
+        let answer = self.io.run(Step::new(&self.sql.enqueue_key, values, &["messages", "keys"])).await;
         let answer = answer.map_err(|error| self.error(error))?;
         match (answer.count(0), answer.count(1)) {
             (1, _) => return Ok(()),
@@ -98,47 +85,38 @@ impl Sql {
             _ => {}
         }
         // The key was new but the id was not, so release the key.
-        let forget = Step::new(&self.forget_key, vec![Value::text(key)], &[]);
-        let grants = || format!("SELECT and DELETE on {}", self.table.qualified("key"));
-        io.run(forget)
-            .await
-            .map_err(|error| postgres_error("deleting an idempotency key", &grants(), error))?;
+        let forget = Step::new(&self.sql.forget_key, vec![Value::text(key)], &[]);
+        let grants = || format!("SELECT and DELETE on {}", self.sql.table.qualified("key"));
+        let forgotten = self.io.run(forget).await;
+        forgotten.map_err(|error| postgres_error("deleting an idempotency key", &grants(), error))?;
         Err(duplicate_id(Some(message)))
     }
 
-    pub(super) async fn enqueue_all<'a>(
-        &'a self,
-        io: &Io<'a>,
-        messages: &'a [Message],
-        trace: &TraceContext,
-    ) -> Result<(), Error> {
+    pub(super) async fn enqueue_all(&self, messages: &'a [Message]) -> Result<(), Error> {
         check_duplicates(messages)?;
         // The savepoint is sent together with the first statement.
         let mut savepoint = Some(SAVEPOINT.into());
         for chunk in chunks(messages, CHUNK) {
-            let duplicate = self.enqueue_chunk(io, chunk, trace, savepoint.take()).await?;
-            if let Some(duplicate) = duplicate {
-                self.plain(io, ROLL_BACK).await?;
-                self.plain(io, RELEASE).await?;
+            if let Some(duplicate) = self.enqueue_chunk(chunk, savepoint.take()).await? {
+                self.plain(ROLL_BACK).await?;
+                self.plain(RELEASE).await?;
                 return Err(duplicate);
             }
         }
-        self.plain(io, RELEASE).await
+        self.plain(RELEASE).await
     }
 
     /// Inserts a chunk. Returns `Ok(Some(error))` if it has a duplicate id or key, in which case it must be rolled
     /// back.
-    async fn enqueue_chunk<'a>(
-        &'a self,
-        io: &Io<'a>,
+    async fn enqueue_chunk(
+        &self,
         chunk: &'a [Message],
-        trace: &TraceContext,
-        savepoint: Option<Arc<str>>,
+        before: Option<Arc<str>>,
     ) -> Result<Option<Error>, Error> {
         let keys = chunk.iter().filter(|message| message.idempotency_key_str().is_some()).count();
-        let sql = if keys > 0 { &self.enqueue_all_keys } else { &self.enqueue_all };
-        let step = Step::new(sql, arrays::values(chunk, trace, keys > 0)?, &["messages", "keys"]);
-        match io.run(step.before(savepoint)).await {
+        let sql = if keys > 0 { &self.sql.enqueue_all_keys } else { &self.sql.enqueue_all };
+        let step = Step::new(sql, arrays::values(chunk, &self.trace, keys > 0)?, &["messages", "keys"]);
+        match self.io.run(Step { before, ..step }).await {
             Ok(answer) if answer.count(0) == chunk.len() => Ok(None),
             Ok(answer) if answer.count(1) < keys => Ok(Some(duplicate_key(None))),
             Ok(_) => Ok(Some(duplicate_id(None))),
@@ -147,27 +125,22 @@ impl Sql {
         }
     }
 
-    pub(super) async fn first_time<'a>(
-        &self,
-        io: &Io<'a>,
-        consumer: &'a str,
-        id: &str,
-    ) -> Result<bool, Error> {
-        let values = vec![Value::text(consumer), Value::text(id.to_owned())];
-        let answer = io.run(Step::new(&self.first_time, values, &["first_time"])).await;
-        let grants = || format!("INSERT on {}", self.table.qualified("inbox"));
+    pub(super) async fn first_time(&self, consumer: &'a str, id: String) -> Result<bool, Error> {
+        let values = vec![Value::text(consumer), Value::text(id)];
+        let answer = self.io.run(Step::new(&self.sql.first_time, values, &["first_time"])).await;
+        let grants = || format!("INSERT on {}", self.sql.table.qualified("inbox"));
         let answer =
             answer.map_err(|error| postgres_error("recording a message in the inbox", &grants(), error))?;
         Ok(answer.row.is_some())
     }
 
-    async fn plain(&self, io: &Io<'_>, sql: &str) -> Result<(), Error> {
-        io.run(Step::plain(sql)).await.map(drop).map_err(|error| self.error(error))
+    async fn plain(&self, sql: &str) -> Result<(), Error> {
+        self.io.run(Step::plain(sql)).await.map(drop).map_err(|error| self.error(error))
     }
 
     fn error(&self, error: DriverError) -> Error {
-        let (key, wake) = (self.table.qualified("key"), self.table.qualified("wake"));
-        let grants = format!("INSERT on {} and {key} and SELECT on {wake}", self.table);
+        let (key, wake) = (self.sql.table.qualified("key"), self.sql.table.qualified("wake"));
+        let grants = format!("INSERT on {} and {key} and SELECT on {wake}", self.sql.table);
         postgres_error("enqueueing", &grants, error)
     }
 }
@@ -196,8 +169,7 @@ mod tests {
 
     #[test]
     fn no_statement_has_placeholders_or_comments_left() {
-        let sql = Sql::new("app.events").unwrap();
-        for (_, sql) in sql.all() {
+        for (_, sql) in postgres_statements("app.events").unwrap() {
             assert!(!sql.contains(['{', '}']), "a placeholder is left: {sql}");
             assert!(!sql.contains("--") && sql.contains("\"app\".\"events"), "{sql}");
         }

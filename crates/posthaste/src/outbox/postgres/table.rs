@@ -153,11 +153,6 @@ mod tests {
     use super::*;
     use crate::error::ErrorKind;
 
-    fn parsed(name: &str) -> (String, String) {
-        let name = PostgresTable::parse(name).unwrap();
-        (name.schema, name.table)
-    }
-
     #[test]
     fn table_names_are_parsed_verbatim() {
         let cases = [
@@ -170,7 +165,8 @@ mod tests {
             ("{outbox}", ("public", "{outbox}")),
         ];
         for (name, (schema, table)) in cases {
-            assert_eq!(parsed(name), (schema.to_owned(), table.to_owned()), "{name}");
+            let parsed = PostgresTable::parse(name).unwrap();
+            assert_eq!((parsed.schema(), parsed.table.as_str()), (schema, table), "{name}");
         }
         let in_app = |name: &str| PostgresTable::parse_in(name, "app").unwrap().to_string();
         assert_eq!([in_app("outbox"), in_app("own.outbox")], ["\"app\".\"outbox\"", "\"own\".\"outbox\""]);
@@ -191,10 +187,8 @@ mod tests {
             assert!(name.channel().len() <= 63);
         }
         assert!(all.iter().all(|name| name.len() <= 63), "{all:?}");
-        all.sort_unstable();
-        let count = all.len();
-        all.dedup();
-        assert_eq!(all.len(), count, "two names collide");
+        let distinct: std::collections::BTreeSet<_> = all.iter().collect();
+        assert_eq!(distinct.len(), all.len(), "two names collide");
         assert_eq!(PostgresTable::new("s", "outbox").unwrap().derived("lane"), "outbox_lane");
     }
 

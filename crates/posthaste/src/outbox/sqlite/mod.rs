@@ -13,7 +13,7 @@ pub use table::SqliteTable;
 use self::error::{is_version_mismatch, may_be_schema_error};
 use super::batch::{at, check_duplicates, duplicate_id, duplicate_key, headers_json};
 use super::failure::DriverError;
-use super::script::{Io, Step, Value};
+use super::script::{Call, Step, Value};
 use super::trace::TraceContext;
 use crate::error::{Error, ErrorKind};
 use crate::message::{Due, Message};
@@ -60,153 +60,132 @@ impl Sql {
             table,
         })
     }
+}
 
-    pub(super) async fn enqueue<'a>(
-        &'a self,
-        io: &Io<'a>,
-        message: &'a Message,
-        trace: &TraceContext,
-        now: SystemTime,
-    ) -> Result<(), Error> {
+impl<'a> Call<'a, Sql> {
+    pub(super) async fn enqueue(&self, message: &'a Message, now: SystemTime) -> Result<(), Error> {
         if message.idempotency_key_str().is_none() {
-            return self.insert(io, message, trace, now).await;
+            return self.insert(message, now).await;
         }
-        self.plain(io, SAVEPOINT).await?;
-        let inserted = self.insert(io, message, trace, now).await;
-        self.end(io, inserted).await
+        self.plain(SAVEPOINT).await?;
+        let inserted = self.insert(message, now).await;
+        self.end(inserted).await
     }
 
-    pub(super) async fn enqueue_all<'a>(
-        &'a self,
-        io: &Io<'a>,
-        messages: &'a [Message],
-        trace: &TraceContext,
-        now: SystemTime,
-    ) -> Result<(), Error> {
+    pub(super) async fn enqueue_all(&self, messages: &'a [Message], now: SystemTime) -> Result<(), Error> {
         check_duplicates(messages)?;
-        self.plain(io, SAVEPOINT).await?;
+        self.plain(SAVEPOINT).await?;
         for (chunk, first) in messages.chunks(ROWS).zip((0..).step_by(ROWS)) {
-            let inserted = self.insert_chunk(io, chunk, first, trace, now).await;
+            let inserted = self.insert_chunk(chunk, first, now).await;
             if inserted.is_err() {
-                return self.end(io, inserted).await;
+                return self.end(inserted).await;
             }
         }
-        self.end(io, Ok(())).await
+        self.end(Ok(())).await
     }
 
     /// Inserts a full chunk without idempotency keys in one statement. Otherwise, or after a duplicate, inserts the
     /// messages one at a time.
-    async fn insert_chunk<'a>(
-        &'a self,
-        io: &Io<'a>,
+    async fn insert_chunk(
+        &self,
         messages: &'a [Message],
         first: usize,
-        trace: &TraceContext,
         now: SystemTime,
     ) -> Result<(), Error> {
         if messages.len() == ROWS && messages.iter().all(|message| message.idempotency_key_str().is_none()) {
-            let step = Step::new(&self.enqueue_all, rows(messages, trace, now)?, &[]);
-            match io.run(step).await {
+            let step = Step::new(&self.sql.enqueue_all, rows(messages, &self.trace, now)?, &[]);
+            match self.io.run(step).await {
                 Ok(_) => return Ok(()),
                 // Nothing was inserted. Inserting one at a time identifies the duplicate.
                 Err(error) if error.is_duplicate() => {}
-                Err(error) => return Err(self.explain(io, "enqueueing", error).await),
+                Err(error) => return Err(self.explain("enqueueing", error).await),
             }
         }
         for (index, message) in messages.iter().enumerate() {
-            self.insert(io, message, trace, now).await.map_err(|error| at(first + index, error))?;
+            self.insert(message, now).await.map_err(|error| at(first + index, error))?;
         }
         Ok(())
     }
 
-    pub(super) async fn first_time<'a>(
+    pub(super) async fn first_time(
         &self,
-        io: &Io<'a>,
         consumer: &'a str,
-        id: &str,
+        id: String,
         now: SystemTime,
     ) -> Result<bool, Error> {
-        let values =
-            vec![Value::text(consumer), Value::text(id.to_owned()), Value::Integer(Some(millis(now)))];
-        match io.run(Step::new(&self.first_time, values, &["first_time"])).await {
+        let values = vec![Value::text(consumer), Value::text(id), Value::Integer(Some(millis(now)))];
+        match self.io.run(Step::new(&self.sql.first_time, values, &["first_time"])).await {
             Ok(answer) => Ok(answer.row.is_some()),
-            Err(error) => Err(self.explain(io, "recording a message in the inbox", error).await),
+            Err(error) => Err(self.explain("recording a message in the inbox", error).await),
         }
     }
 
     /// Inserts the idempotency key, if there is one, and the message.
-    async fn insert<'a>(
-        &'a self,
-        io: &Io<'a>,
-        message: &'a Message,
-        trace: &TraceContext,
-        now: SystemTime,
-    ) -> Result<(), Error> {
+    async fn insert(&self, message: &'a Message, now: SystemTime) -> Result<(), Error> {
         if let Some(key) = message.idempotency_key_str() {
             let values = vec![Value::text(key), Value::Integer(Some(millis(now)))];
-            let inserted = io.run(Step::new(&self.enqueue_key, values, &["keys"])).await;
-            match inserted {
+            match self.io.run(Step::new(&self.sql.enqueue_key, values, &["keys"])).await {
                 Ok(answer) if answer.row.is_none() => return Err(duplicate_key(Some(key))),
                 Ok(_) => {}
-                Err(error) => return Err(self.explain(io, "enqueueing", error).await),
+                Err(error) => return Err(self.explain("enqueueing", error).await),
             }
         }
-        match io.run(Step::new(&self.enqueue, values(message, trace, now)?, &[])).await {
+        match self.io.run(Step::new(&self.sql.enqueue, values(message, &self.trace, now)?, &[])).await {
             Ok(_) => Ok(()),
             // The violated index could also belong to a table that a user's trigger writes to.
-            Err(error) if error.is_duplicate() && self.id_exists(io, message).await => {
+            Err(error) if error.is_duplicate() && self.id_exists(message).await => {
                 Err(duplicate_id(Some(message)))
             }
-            Err(error) => Err(self.explain(io, "enqueueing", error).await),
+            Err(error) => Err(self.explain("enqueueing", error).await),
         }
     }
 
     /// Releases the savepoint, after rolling back to it if the insert failed.
-    async fn end(&self, io: &Io<'_>, inserted: Result<(), Error>) -> Result<(), Error> {
+    async fn end(&self, inserted: Result<(), Error>) -> Result<(), Error> {
         if inserted.is_err() {
             // If this fails, SQLite has already rolled back the whole transaction.
-            let _ = self.plain(io, ROLL_BACK).await;
+            let _ = self.plain(ROLL_BACK).await;
         }
-        let released = self.plain(io, RELEASE).await;
+        let released = self.plain(RELEASE).await;
         inserted.and(released)
     }
 
-    async fn plain(&self, io: &Io<'_>, sql: &str) -> Result<(), Error> {
-        io.run(Step::plain(sql)).await.map(drop).map_err(|error| sqlite_error("enqueueing", error))
+    async fn plain(&self, sql: &str) -> Result<(), Error> {
+        self.io.run(Step::plain(sql)).await.map(drop).map_err(|error| sqlite_error("enqueueing", error))
     }
 
     /// Classifies an error, and checks whether a schema mismatch caused it.
-    async fn explain(&self, io: &Io<'_>, operation: &str, error: DriverError) -> Error {
+    async fn explain(&self, operation: &str, error: DriverError) -> Error {
         if !is_version_mismatch(&error) && !may_be_schema_error(&error) {
             return sqlite_error(operation, error);
         }
-        match self.version(io).await {
+        match self.version().await {
             Ok(Some(SQLITE_SCHEMA)) => {}
             Ok(Some(_)) => return self.not_migrated("is older than this version needs"),
             Ok(None) => return self.not_migrated("does not exist"),
             Err(reason) => return reason,
         }
-        match self.name_exists(io, self.table.as_str()).await {
+        match self.name_exists(self.sql.table.as_str()).await {
             Ok(false) => self.not_migrated("does not exist any more, although its side tables do"),
             _ => sqlite_error(operation, error),
         }
     }
 
     /// The schema version, or `None` if the schema does not exist.
-    async fn version(&self, io: &Io<'_>) -> Result<Option<i64>, Error> {
+    async fn version(&self) -> Result<Option<i64>, Error> {
         const OPERATION: &str = "inspecting the schema";
-        match io.run(Step::new(&self.version, Vec::new(), &["version"])).await {
+        match self.io.run(Step::new(&self.sql.version, Vec::new(), &["version"])).await {
             Ok(answer) => match answer.row.and_then(|row| *row.first()?) {
                 Some(version) if version > SQLITE_SCHEMA => Err(self.too_new(version)),
                 Some(version) => Ok(Some(version)),
-                None if self.name_exists(io, &self.table.derived("lane")).await.unwrap_or(false) => {
-                    Err(crate::recovery::missing_rows(self.table.as_str()))
+                None if self.name_exists(&self.sql.table.derived("lane")).await.unwrap_or(false) => {
+                    Err(crate::recovery::missing_rows(self.sql.table.as_str()))
                 }
-                None => Err(foreign(&self.table.derived("migrations"))),
+                None => Err(foreign(&self.sql.table.derived("migrations"))),
             },
             Err(error) if may_be_schema_error(&error) => {
-                for name in [self.table.derived("migrations"), self.table.as_str().to_owned()] {
-                    if self.name_exists(io, &name).await.map_err(|error| sqlite_error(OPERATION, error))? {
+                for name in [self.sql.table.derived("migrations"), self.sql.table.as_str().to_owned()] {
+                    if self.name_exists(&name).await.map_err(|error| sqlite_error(OPERATION, error))? {
                         return Err(foreign(&name));
                     }
                 }
@@ -216,23 +195,24 @@ impl Sql {
         }
     }
 
-    async fn id_exists(&self, io: &Io<'_>, message: &Message) -> bool {
-        let step = Step::new(&self.has_id, vec![Value::text(message.id().to_string())], &["found"]);
-        io.run(step).await.is_ok_and(|answer| answer.row.is_some())
+    async fn id_exists(&self, message: &Message) -> bool {
+        let step = Step::new(&self.sql.has_id, vec![Value::text(message.id().to_string())], &["found"]);
+        self.io.run(step).await.is_ok_and(|answer| answer.row.is_some())
     }
 
-    async fn name_exists(&self, io: &Io<'_>, name: &str) -> Result<bool, DriverError> {
-        let answer = io.run(Step::new(&self.find, vec![Value::text(name.to_owned())], &["found"])).await?;
+    async fn name_exists(&self, name: &str) -> Result<bool, DriverError> {
+        let answer =
+            self.io.run(Step::new(&self.sql.find, vec![Value::text(name.to_owned())], &["found"])).await?;
         Ok(answer.row.is_some())
     }
 
     fn not_migrated(&self, what: &str) -> Error {
-        let text = format!("the outbox {:?} {what}; run `posthaste migrate`", self.table.as_str());
+        let text = format!("the outbox {:?} {what}; run `posthaste migrate`", self.sql.table.as_str());
         Error::new(ErrorKind::NotMigrated, text)
     }
 
     fn too_new(&self, version: i64) -> Error {
-        let table = self.table.as_str();
+        let table = self.sql.table.as_str();
         let text = format!(
             "the schema of {table:?} has version {version}, but this program supports {SQLITE_SCHEMA}: upgrade this program"
         );
