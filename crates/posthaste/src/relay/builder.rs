@@ -64,7 +64,7 @@ impl Relay {
 
     /// A handle to stop the relay and to read its state.
     pub fn handle(&self) -> RelayHandle {
-        RelayHandle::new(self.shared.clone())
+        RelayHandle { shared: self.shared.clone() }
     }
 
     /// Runs until `shutdown` completes. It then finishes and settles what is in flight, within the drain timeout, and
@@ -308,6 +308,7 @@ impl RelayBuilder {
     }
 
     /// Interval between retention cleanups. One relay runs them at a time. Default: 1 min.
+    #[doc(alias = "maintenance_interval")]
     pub fn upkeep_every(mut self, interval: Duration) -> Self {
         self.settings.upkeep_every = interval;
         self
@@ -369,7 +370,9 @@ impl RelayBuilder {
         let Self { store, publisher, destinations, routes, settings, hooks } = self;
         let (destinations, routing) = match publisher {
             Some(publisher) if destinations.is_empty() && routes.is_empty() => {
-                (vec![Destination::only(DEFAULT_DESTINATION, publisher)], Routing::default())
+                let mut only = Destination::elsewhere(DEFAULT_DESTINATION);
+                only.publisher = Some(publisher);
+                (vec![only], Routing::default())
             }
             Some(_) => {
                 let message = "the relay has both a single publisher and destinations or routes: choose one";
@@ -394,23 +397,19 @@ impl RelayBuilder {
 fn check_destinations(destinations: &[Destination], settings: &Settings) -> Result<(), Error> {
     for (index, destination) in destinations.iter().enumerate() {
         destination.check()?;
-        if destinations[..index].iter().any(|other| other.name() == destination.name()) {
-            let name = destination.name();
+        let name = &destination.name;
+        if destinations[..index].iter().any(|other| other.name == *name) {
             return Err(Error::invalid_input(format!("there are two destinations named `{name}`")));
         }
     }
-    let served = destinations.iter().filter(|destination| destination.is_served()).count();
-    if served == 0 {
-        return Err(Error::invalid_input(
-            "the relay serves none of its destinations; at least one needs a publisher",
-        ));
-    }
-    if settings.window_rows < served {
-        return Err(Error::invalid_input(format!(
-            "window_rows is below the number of destinations ({served})"
-        )));
-    }
-    Ok(())
+    let problem = match destinations.iter().filter(|destination| destination.publisher.is_some()).count() {
+        0 => "the relay serves none of its destinations; at least one needs a publisher".to_owned(),
+        served if settings.window_rows < served => {
+            format!("window_rows is below the number of destinations ({served})")
+        }
+        _ => return Ok(()),
+    };
+    Err(Error::invalid_input(problem))
 }
 
 impl std::fmt::Debug for RelayBuilder {

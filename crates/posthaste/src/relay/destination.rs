@@ -35,9 +35,9 @@ const MAX_NAME_CHARS: usize = 64;
 /// ```
 #[must_use]
 pub struct Destination {
-    name: String,
+    pub(super) name: String,
     /// `None`: another relay serves it.
-    publisher: Option<Arc<dyn Publisher>>,
+    pub(super) publisher: Option<Arc<dyn Publisher>>,
     max_in_flight: Option<usize>,
     rate_limit: Option<RateLimit>,
     retry: Option<RetryPolicy>,
@@ -113,57 +113,30 @@ impl Destination {
         self
     }
 
-    /// The only destination of a relay.
-    pub(super) fn only(name: &str, publisher: Arc<dyn Publisher>) -> Self {
-        Self { publisher: Some(publisher), ..Self::elsewhere(name) }
-    }
-
-    pub(super) fn name(&self) -> &str {
-        &self.name
-    }
-
-    pub(super) fn is_served(&self) -> bool {
-        self.publisher.is_some()
-    }
-
     pub(super) fn check(&self) -> Result<(), Error> {
         let name = &self.name;
         let is_allowed = |character: char| character.is_ascii_alphanumeric() || "_-.".contains(character);
-        if name.is_empty() || name.len() > MAX_NAME_CHARS || !name.chars().all(is_allowed) {
-            return Err(Error::invalid_input(format!(
+        let problem = if name.is_empty() || name.len() > MAX_NAME_CHARS || !name.chars().all(is_allowed) {
+            format!(
                 "{name:?} cannot be the name of a destination: it must have 1 to {MAX_NAME_CHARS} letters, digits, `_`, `-` or `.`"
-            )));
-        }
-        if name == DEFAULT_DESTINATION {
-            return Err(Error::invalid_input(format!(
-                "`{name}` is reserved for relays without routes; choose another name"
-            )));
-        }
-        if self.max_in_flight == Some(0) {
-            return Err(Error::invalid_input(format!(
-                "max_in_flight of `{name}` is 0; it must be at least 1"
-            )));
-        }
-        match self.publish_timeout {
-            Some(Duration::ZERO) => {
-                return Err(Error::invalid_input(format!(
-                    "publish_timeout of `{name}` is 0; it must be greater than zero"
-                )));
-            }
-            Some(timeout) if timeout > MAX_DELAY => {
-                return Err(Error::invalid_input(format!(
-                    "publish_timeout of `{name}` is longer than ten years"
-                )));
-            }
-            Some(_) | None => {}
-        }
-        if self.grace_period > Some(MAX_DELAY) {
-            return Err(Error::invalid_input(format!("grace_period of `{name}` is longer than ten years")));
-        }
-        if let Some(limit) = self.rate_limit {
-            limit.check(name)?;
-        }
-        self.retry_for.iter().map(|(_, policy)| policy).chain(&self.retry).try_for_each(RetryPolicy::check)
+            )
+        } else if name == DEFAULT_DESTINATION {
+            format!("`{name}` is reserved for relays without routes; choose another name")
+        } else if self.max_in_flight == Some(0) {
+            format!("max_in_flight of `{name}` is 0; it must be at least 1")
+        } else if self.publish_timeout == Some(Duration::ZERO) {
+            format!("publish_timeout of `{name}` is 0; it must be greater than zero")
+        } else if self.publish_timeout > Some(MAX_DELAY) {
+            format!("publish_timeout of `{name}` is longer than ten years")
+        } else if self.grace_period > Some(MAX_DELAY) {
+            format!("grace_period of `{name}` is longer than ten years")
+        } else if let Some(problem) = self.rate_limit.and_then(RateLimit::problem) {
+            format!("the rate limit of `{name}` {problem}")
+        } else {
+            let policies = self.retry_for.iter().map(|(_, policy)| policy);
+            return policies.chain(&self.retry).try_for_each(RetryPolicy::check);
+        };
+        Err(Error::invalid_input(problem))
     }
 
     /// Fills in the relay's defaults. Returns `None` if the destination is served elsewhere.
@@ -171,6 +144,7 @@ impl Destination {
         let publisher = self.publisher?;
         let publish_timeout = self.publish_timeout.unwrap_or(settings.publish_timeout);
         let is_fixed = self.fixed_concurrency.unwrap_or(settings.fixed_concurrency);
+        let latency_limit = publisher.latency_limit().filter(|_| !is_fixed);
         let config = DestinationConfig {
             name: self.name,
             max_in_flight: self.max_in_flight.unwrap_or(settings.max_in_flight),
@@ -178,10 +152,7 @@ impl Destination {
             retries: settings.retries.with(self.retry, self.retry_for),
             publish_timeout,
             grace_period: self.grace_period.unwrap_or(settings.grace_period),
-            latency_limit: publisher
-                .latency_limit()
-                .filter(|_| !is_fixed)
-                .map(|limit| limit.min(publish_timeout)),
+            latency_limit: latency_limit.map(|limit| limit.min(publish_timeout)),
             targets: Targets(publisher.clone()),
         };
         Some((config, publisher))
@@ -231,17 +202,13 @@ pub(super) struct RateLimit {
 }
 
 impl RateLimit {
-    pub(super) fn check(&self, destination: &str) -> Result<(), Error> {
-        let invalid =
-            |problem: &str| Err(Error::invalid_input(format!("the rate limit of `{destination}` {problem}")));
-        match self {
-            Self { records: 0, .. } => invalid("allows 0 records; pause the destination instead"),
-            Self { per, .. } if per.is_zero() => invalid("needs a period greater than zero"),
-            Self { per, .. } if *per > MAX_DELAY => invalid("has a period longer than ten years"),
-            Self { records, per } if per.as_nanos() < u128::from(*records) => {
-                invalid("allows more than one record per nanosecond")
-            }
-            Self { .. } => Ok(()),
+    fn problem(self) -> Option<&'static str> {
+        match self.per {
+            _ if self.records == 0 => Some("allows 0 records; pause the destination instead"),
+            Duration::ZERO => Some("needs a period greater than zero"),
+            per if per > MAX_DELAY => Some("has a period longer than ten years"),
+            per if per.as_nanos() < self.records.into() => Some("allows more than one record per nanosecond"),
+            _ => None,
         }
     }
 }

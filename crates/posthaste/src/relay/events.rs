@@ -23,6 +23,7 @@ pub enum Event<'a> {
         from_expired: usize,
     },
     /// The relay released lanes, to rebalance or to stop.
+    #[doc(alias = "LanesReleased")]
     LanesGivenBack {
         /// The number of lanes.
         lanes: usize,
@@ -33,6 +34,7 @@ pub enum Event<'a> {
         lanes: usize,
     },
     /// The lease could not be renewed in time; publishing stopped.
+    #[doc(alias = "LeaseExpired")]
     LeaseLapsed,
     /// Records were read.
     Read {
@@ -62,6 +64,7 @@ pub enum Event<'a> {
         after: Duration,
     },
     /// A record was dead-lettered.
+    #[doc(alias = "DeadLettered")]
     Died {
         /// The destination's name.
         destination: &'a str,
@@ -71,6 +74,7 @@ pub enum Event<'a> {
         error: &'a PublishError,
     },
     /// The circuit breaker opened: a destination is unavailable or throttling. This is not an operator pause.
+    #[doc(alias = "CircuitOpened")]
     Paused {
         /// The destination's name.
         destination: &'a str,
@@ -80,6 +84,7 @@ pub enum Event<'a> {
         reason: &'a str,
     },
     /// The circuit breaker closed.
+    #[doc(alias = "CircuitClosed")]
     Resumed {
         /// The destination's name.
         destination: &'a str,
@@ -104,6 +109,7 @@ pub enum Event<'a> {
         task: &'static str,
     },
     /// A retention cleanup step finished.
+    #[doc(alias = "Maintenance")]
     Upkeep {
         /// The rows deleted.
         report: &'a UpkeepReport,
@@ -111,6 +117,8 @@ pub enum Event<'a> {
 }
 
 /// Receives a relay's events, for metrics, logs and tests.
+///
+/// **Audience:** applications.
 ///
 /// Its methods run on the relay's tasks and must not block. A panic is caught and logged.
 pub trait Observer: Send + Sync + 'static {
@@ -149,16 +157,6 @@ pub enum ReleaseReason {
     Throttled,
     /// The relay stopped or lost its lease during the attempt. The destination may have received the message.
     Abandoned,
-}
-
-impl ReleaseReason {
-    pub(super) fn of(class: FailureClass) -> Option<Self> {
-        match class {
-            FailureClass::Unavailable => Some(Self::Unavailable),
-            FailureClass::Throttled { .. } => Some(Self::Throttled),
-            FailureClass::Failed | FailureClass::Rejected => None,
-        }
-    }
 }
 
 /// Where and how often pending messages are counted.

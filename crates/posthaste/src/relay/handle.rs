@@ -8,14 +8,10 @@ use super::snapshot::{Snapshot, Summary};
 /// Stops a relay and reads its state. Clones refer to the same relay.
 #[derive(Clone)]
 pub struct RelayHandle {
-    shared: Arc<Shared>,
+    pub(super) shared: Arc<Shared>,
 }
 
 impl RelayHandle {
-    pub(super) fn new(shared: Arc<Shared>) -> Self {
-        Self { shared }
-    }
-
     /// Stops the relay after it has finished and settled what is in flight.
     pub fn stop(&self) {
         self.shared.request_stop(Stop::Gracefully);

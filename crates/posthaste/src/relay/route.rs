@@ -44,10 +44,6 @@ impl Route {
             && self.aggregate_type.as_ref().is_none_or(|glob| glob.matches(aggregate_type));
         matches.then_some(&self.to)
     }
-
-    fn matches(&self, record: &Record) -> bool {
-        self.destination_for(&record.event_type, record.aggregate.aggregate_type()).is_some()
-    }
 }
 
 /// Where a record goes.
@@ -71,20 +67,15 @@ pub(super) struct Routing {
 impl Routing {
     /// Resolves the routes. The served destinations are indexed in configuration order.
     pub(super) fn new(routes: Vec<Route>, destinations: &[Destination]) -> Result<Self, Error> {
-        let mut served = destinations.iter().filter(|destination| destination.is_served());
-        let resolve = |route: Route| {
-            let mut served = destinations.iter().filter(|destination| destination.is_served());
-            let result = match served.position(|destination| destination.name() == route.to) {
-                Some(number) => Routed::To(number),
-                None if destinations.iter().any(|one| one.name() == route.to) => Routed::Elsewhere,
-                None => return Err(unknown(&route.to, destinations)),
-            };
-            Ok((route, result))
+        let served = || destinations.iter().filter(|destination| destination.publisher.is_some());
+        let resolve = |route: Route| match served().position(|destination| destination.name == route.to) {
+            Some(number) => Ok((route, Routed::To(number))),
+            None if destinations.iter().any(|one| one.name == route.to) => Ok((route, Routed::Elsewhere)),
+            None => Err(unknown(&route.to, destinations)),
         };
         let routes: Vec<_> = routes.into_iter().map(resolve).collect::<Result<_, _>>()?;
-        if let Some(idle) = served.find(|one| routes.iter().all(|(route, _)| route.to != one.name())) {
-            let name = idle.name();
-            return Err(Error::invalid_input(format!("no route refers to the destination `{name}`")));
+        if let Some(idle) = served().find(|one| routes.iter().all(|(route, _)| route.to != one.name)) {
+            return Err(Error::invalid_input(format!("no route refers to the destination `{}`", idle.name)));
         }
         Ok(Self { routes })
     }
@@ -98,13 +89,15 @@ impl Routing {
         if self.routes.is_empty() {
             return Routed::To(0);
         }
-        let found = self.routes.iter().find(|(route, _)| route.matches(record));
+        let (event_type, aggregate_type) = (&record.event_type, record.aggregate.aggregate_type());
+        let found =
+            self.routes.iter().find(|(route, _)| route.destination_for(event_type, aggregate_type).is_some());
         found.map_or(Routed::Unrouted, |(_, routed)| *routed)
     }
 }
 
 fn unknown(to: &str, destinations: &[Destination]) -> Error {
-    let known: Vec<_> = destinations.iter().map(|one| format!("`{}`", one.name())).collect();
+    let known: Vec<_> = destinations.iter().map(|one| format!("`{}`", one.name)).collect();
     let known = known.join(", ");
     Error::invalid_input(format!("a route refers to `{to}`, which is not one of the destinations: {known}"))
 }

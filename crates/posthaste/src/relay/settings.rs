@@ -130,10 +130,8 @@ impl Settings {
             ("window_bytes", self.window_bytes),
             ("settle_batch", self.settle_batch),
         ];
-        for (name, count) in counts {
-            if count == 0 {
-                return Err(Error::invalid_input(format!("{name} is 0; it must be at least 1")));
-            }
+        if let Some((name, _)) = counts.iter().find(|(_, count)| *count == 0) {
+            return Err(Error::invalid_input(format!("{name} is 0; it must be at least 1")));
         }
         let durations = [
             ("lease", self.lease),
@@ -143,46 +141,29 @@ impl Settings {
             ("keep_keys", self.keep_keys),
             ("upkeep_every", self.upkeep_every),
         ];
-        for (name, duration) in durations {
-            if duration.is_zero() {
-                return Err(Error::invalid_input(format!("{name} is 0; it must be greater than zero")));
-            }
+        if let Some((name, _)) = durations.iter().find(|(_, duration)| duration.is_zero()) {
+            return Err(Error::invalid_input(format!("{name} is 0; it must be greater than zero")));
         }
-        for (name, duration) in durations.into_iter().chain([
+        let may_be_zero = [
             ("settle_linger", self.settle_linger.unwrap_or_default()),
             ("poll_interval", self.poll_interval),
             ("grace_period", self.grace_period),
-        ]) {
-            if duration > MAX_DELAY {
-                return Err(Error::invalid_input(format!("{name} is longer than ten years")));
+        ];
+        if let Some((name, _)) =
+            durations.iter().chain(&may_be_zero).find(|(_, duration)| *duration > MAX_DELAY)
+        {
+            return Err(Error::invalid_input(format!("{name} is longer than ten years")));
+        }
+        Err(Error::invalid_input(match (self.retain, self.keep_inbox) {
+            (Retain::For(Duration::ZERO), _) => "retain is 0; use `delete` to keep no processed records",
+            (Retain::For(keep), _) if keep > MAX_DELAY => {
+                "retain is longer than ten years; use `forever` for unlimited retention"
             }
-        }
-        self.check_retain()?;
-        self.check_keep_inbox()?;
-        self.retries.check()
-    }
-
-    fn check_keep_inbox(&self) -> Result<(), Error> {
-        match self.keep_inbox {
-            Some(Duration::ZERO) => {
-                Err(Error::invalid_input("keep_inbox is 0; it must be greater than zero"))
+            (_, Some(Duration::ZERO)) => "keep_inbox is 0; it must be greater than zero",
+            (_, Some(keep)) if keep > MAX_DELAY => {
+                "keep_inbox is longer than ten years; use `forever` (`None` in Rust) for unlimited retention"
             }
-            Some(keep) if keep > MAX_DELAY => {
-                let message = "keep_inbox is longer than ten years; use `forever` (`None` in Rust) for unlimited retention";
-                Err(Error::invalid_input(message))
-            }
-            Some(_) | None => Ok(()),
-        }
-    }
-
-    fn check_retain(&self) -> Result<(), Error> {
-        if self.retain == Retain::For(Duration::ZERO) {
-            return Err(Error::invalid_input("retain is 0; use `delete` to keep no processed records"));
-        }
-        if matches!(self.retain, Retain::For(duration) if duration > MAX_DELAY) {
-            let message = "retain is longer than ten years; use `forever` for unlimited retention";
-            return Err(Error::invalid_input(message));
-        }
-        Ok(())
+            _ => return self.retries.check(),
+        }))
     }
 }

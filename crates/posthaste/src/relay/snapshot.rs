@@ -15,10 +15,12 @@ pub struct Snapshot {
     /// The store's error while settles, reads or lease renewals fail.
     pub store_error: Option<String>,
     /// Time since the last loop iteration, or `None` if the loop is not running. It iterates at least once a second.
+    #[doc(alias = "last_iteration")]
     pub last_turn: Option<Duration>,
     /// Time until the lease expires, or `None` without a lease.
     pub lease_left: Option<Duration>,
     /// The number of times the lease expired before it was renewed.
+    #[doc(alias = "leases_expired")]
     pub leases_lapsed: u64,
     /// The number of lanes lost to other relays after the lease expired.
     pub lanes_lost: u64,

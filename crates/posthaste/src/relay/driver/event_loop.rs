@@ -83,7 +83,11 @@ impl EventLoop {
             let wake_at = self.engine.timeout(now).map_or(now + MAX_SLEEP, |at| at.min(now + MAX_SLEEP));
             tokio::select! {
                 biased;
-                _ = stop.changed() => self.on_stop(*stop.borrow_and_update()),
+                _ = stop.changed() => match *stop.borrow_and_update() {
+                    Stop::No => {}
+                    Stop::Gracefully => self.input(Input::Stop),
+                    Stop::Now => self.input(Input::Abort),
+                },
                 _ = grants.changed() => self.on_grant(grants.borrow_and_update().clone()),
                 result = result_of(&mut self.settling) => self.on_settled(result),
                 result = result_of(&mut self.fetching) => self.on_fetched(result),
@@ -137,7 +141,7 @@ impl EventLoop {
             Action::Publish(attempt) => self.publishing.start(attempt),
             Action::Cancel(ticket, dest) => {
                 self.publishing.cancel(ticket);
-                self.shared.counters.abandoned[dest].add(1);
+                self.shared.counters.by_dest[dest].abandoned.add(1);
                 let destination = &self.shared.config.destinations[dest].name;
                 self.shared.hooks.released(ticket.id, destination, ReleaseReason::Abandoned);
             }
@@ -154,11 +158,8 @@ impl EventLoop {
     }
 
     fn fetch(&mut self, request: FetchRequest) {
-        let span = tracing::debug_span!(
-            "read",
-            lanes = request.read.scans.len(),
-            in_hand = request.read.in_hand.len()
-        );
+        let read = &request.read;
+        let span = tracing::debug_span!("read", lanes = read.scans.len(), in_hand = read.in_hand.len());
         let store = self.shared.store.clone();
         let fetch = async move {
             failpoint::hit(failpoint::BEFORE_READ);
@@ -188,14 +189,6 @@ impl EventLoop {
         self.engine.handle(Instant::now().into_std(), input);
     }
 
-    fn on_stop(&mut self, stop: Stop) {
-        match stop {
-            Stop::No => {}
-            Stop::Gracefully => self.input(Input::Stop),
-            Stop::Now => self.input(Input::Abort),
-        }
-    }
-
     fn on_grant(&mut self, grant: Grant) {
         if let Some(paused) = grant.paused {
             self.input(Input::Paused(paused));
@@ -221,12 +214,12 @@ impl EventLoop {
             let (record, destination) = (&*attempt.record, &shared.config.destinations[attempt.dest].name);
             match &mut result {
                 AttemptResult::Published => {
-                    shared.counters.published[attempt.dest].add(1);
+                    shared.counters.by_dest[attempt.dest].published.add(1);
                     shared.hooks.emit(&Event::Published { destination, record, took });
                     tracing::trace!(id = %record.id, event_type = record.event_type, "published");
                 }
                 AttemptResult::Failed(error) => {
-                    shared.counters.failed[attempt.dest].add(1);
+                    shared.counters.by_dest[attempt.dest].failed.add(1);
                     shared.hooks.failed(record, error);
                 }
                 AttemptResult::NotStarted | AttemptResult::Refused => {}
@@ -240,12 +233,8 @@ impl EventLoop {
             Ok((report, took)) => {
                 self.shared.health().settled_at = Some(Instant::now());
                 self.shared.hooks.emit(&Event::Settled { report, took: *took });
-                tracing::debug!(
-                    applied = report.applied,
-                    stale = report.stale,
-                    gone = report.gone,
-                    "settled"
-                );
+                let SettleReport { applied, stale, gone, .. } = *report;
+                tracing::debug!(applied, stale, gone, "settled");
             }
             // The search for a refused row fails many times in a row.
             Err(error) if error.kind() == ErrorKind::Database && !self.reporter.may_log_refusal() => {

@@ -97,11 +97,7 @@ impl Heartbeat {
         let store = shared.store.clone();
         let paused = store_call(async move { store.paused().await }).await;
         let paused = Some(paused.inspect_err(|error| shared.store_failed("paused", error))?);
-        self.grant.send_if_modified(|grant| {
-            let is_change = grant.paused != paused;
-            grant.paused = paused;
-            is_change
-        });
+        self.grant.send_if_modified(|grant| std::mem::replace(&mut grant.paused, paused) != grant.paused);
         Ok(())
     }
 
@@ -120,17 +116,12 @@ impl Heartbeat {
     }
 
     pub(super) async fn renew(&self, shared: &Shared) -> Result<Leases, Error> {
-        let give_back = std::mem::take(&mut *self.pending_releases());
+        let (give_back, config) = (std::mem::take(&mut *self.pending_releases()), &shared.config);
         let request = LeaseRequest {
             relay: self.relay,
-            name: shared.config.settings.name.clone(),
-            duration: shared.config.settings.lease,
-            destinations: shared
-                .config
-                .destinations
-                .iter()
-                .map(|destination| destination.name.clone())
-                .collect(),
+            name: config.settings.name.clone(),
+            duration: config.settings.lease,
+            destinations: config.destinations.iter().map(|destination| destination.name.clone()).collect(),
             unrouted: shared.health().status.unrouted,
             give_back: give_back.clone(),
         };
@@ -151,7 +142,7 @@ impl Heartbeat {
                 self.grant.send_modify(|grant| {
                     carry_over_expired(&mut leases, &grant.leases, failed_before);
                     grant.leases = leases.clone();
-                    grant.until = Some(sent + shared.config.settings.lease);
+                    grant.until = Some(sent + config.settings.lease);
                 });
                 Ok(leases)
             }

@@ -179,15 +179,10 @@ async fn run_burst(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::relay::config::Config;
-    use crate::relay::events::Hooks;
-    use crate::{BoxError, MemoryStore, publish_fn};
 
     #[tokio::test(start_paused = true)]
     async fn no_attempt_of_a_burst_starts_after_the_lease_expires() {
-        let publisher = Arc::new(publish_fn(async |_| Ok::<_, BoxError>(())));
-        let store = Arc::new(MemoryStore::new(1));
-        let shared = Arc::new(Shared::new(Config::with_window(8), store, vec![publisher], Hooks::default()));
+        let shared = Shared::for_tests();
         let deadline = Instant::now() + Duration::from_micros(1);
         for (wait, is_published) in [(0, true), (1, false)] {
             tokio::time::advance(Duration::from_micros(wait)).await;

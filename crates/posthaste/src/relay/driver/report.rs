@@ -7,6 +7,7 @@ use tokio::time::Instant;
 
 use super::shared::Shared;
 use crate::health::RelayReport;
+use crate::publisher::FailureClass;
 use crate::relay::engine::protocol::{Attempt, Notice};
 use crate::relay::events::{Event, ReleaseReason};
 
@@ -159,17 +160,20 @@ impl Reporter {
                 Event::Retried { destination: name(dest), record, error, after }
             }
             Notice::DeadLettered { attempt: Attempt { dest, ref record, .. }, ref error, attempts } => {
-                counters.dead[dest].add(1);
+                counters.by_dest[dest].dead.add(1);
                 let (id, event_type, reason) = (record.id, &record.event_type, error.reason());
                 tracing::error!(%id, event_type, attempts, reason, "message dead-lettered");
                 Event::Died { destination: name(dest), record, error }
             }
             Notice::Released { id, dest, class } => {
-                return ReleaseReason::of(class)
-                    .into_iter()
-                    .for_each(|reason| shared.hooks.released(id, name(dest), reason));
+                let reason = match class {
+                    FailureClass::Unavailable => ReleaseReason::Unavailable,
+                    FailureClass::Throttled { .. } => ReleaseReason::Throttled,
+                    FailureClass::Failed | FailureClass::Rejected => return,
+                };
+                return shared.hooks.released(id, name(dest), reason);
             }
-            Notice::Stale(dest) => return counters.stale[dest].add(1),
+            Notice::Stale(dest) => return counters.by_dest[dest].stale.add(1),
             Notice::Saturated => {
                 if self.may_log(Condition::Saturation) {
                     let limit = shared.config.settings.limits.deferred_keys;

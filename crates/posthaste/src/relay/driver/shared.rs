@@ -47,12 +47,16 @@ pub(super) struct Counters {
     pub(super) unsettled: Counter,
     pub(super) leases_expired: Counter,
     pub(super) lanes_lost: Counter,
-    /// By destination.
-    pub(super) published: Vec<Counter>,
-    pub(super) failed: Vec<Counter>,
-    pub(super) dead: Vec<Counter>,
-    pub(super) stale: Vec<Counter>,
-    pub(super) abandoned: Vec<Counter>,
+    pub(super) by_dest: Vec<DestinationCounters>,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct DestinationCounters {
+    pub(super) published: Counter,
+    pub(super) failed: Counter,
+    pub(super) dead: Counter,
+    pub(super) stale: Counter,
+    pub(super) abandoned: Counter,
 }
 
 #[derive(Debug, Default)]
@@ -87,23 +91,22 @@ impl Shared {
         publishers: Vec<Arc<dyn Publisher>>,
         hooks: Hooks,
     ) -> Self {
-        let zeros = || publishers.iter().map(|_| Counter::default()).collect();
-        let counters = Counters {
-            published: zeros(),
-            failed: zeros(),
-            dead: zeros(),
-            stale: zeros(),
-            abandoned: zeros(),
-            ..Counters::default()
-        };
+        let by_dest = publishers.iter().map(|_| DestinationCounters::default()).collect();
+        let counters = Counters { by_dest, ..Counters::default() };
         let (settling, health, stop) = (Arc::default(), Mutex::default(), watch::Sender::new(Stop::No));
         Self { config: Arc::new(config), store, publishers, hooks, counters, settling, health, stop }
     }
 
+    #[cfg(test)]
+    pub(super) fn for_tests() -> Arc<Self> {
+        let publisher = Arc::new(crate::publish_fn(async |_| Ok::<_, crate::BoxError>(())));
+        let store = Arc::new(crate::MemoryStore::new(1));
+        Arc::new(Self::new(Config::with_window(8), store, vec![publisher], Hooks::default()))
+    }
+
     pub(super) fn random(&self) -> fastrand::Rng {
-        fastrand::Rng::with_seed(
-            self.config.settings.seed.unwrap_or_else(|| uuid::Uuid::new_v4().as_u64_pair().1),
-        )
+        let seed = self.config.settings.seed.unwrap_or_else(|| uuid::Uuid::new_v4().as_u64_pair().1);
+        fastrand::Rng::with_seed(seed)
     }
 
     pub(super) fn health(&self) -> MutexGuard<'_, Health> {
@@ -138,20 +141,20 @@ impl Shared {
     pub(crate) fn summary(&self) -> Summary {
         let counters = &self.counters;
         Summary {
-            published: counters.published.iter().map(Counter::get).sum(),
+            published: counters.by_dest.iter().map(|dest| dest.published.get()).sum(),
             retried: counters.retried.get(),
-            dead: counters.dead.iter().map(Counter::get).sum(),
-            stale: counters.stale.iter().map(Counter::get).sum(),
-            abandoned: counters.abandoned.iter().map(Counter::get).sum(),
+            dead: counters.by_dest.iter().map(|dest| dest.dead.get()).sum(),
+            stale: counters.by_dest.iter().map(|dest| dest.stale.get()).sum(),
+            abandoned: counters.by_dest.iter().map(|dest| dest.abandoned.get()).sum(),
             unsettled: counters.unsettled.get(),
         }
     }
 
     /// The engine's latest report, brought up to date.
     pub(super) fn report(&self) -> RelayReport {
-        let (health, counters) = (self.health(), &self.counters);
+        let health = self.health();
         let (mut report, age) =
-            (health.report.clone(), health.reported_at.map(|at| at.elapsed()).unwrap_or_default());
+            (health.report.clone(), health.reported_at.map_or(Duration::ZERO, |at| at.elapsed()));
         let advance = |outage: &mut Outage| {
             (outage.duration, outage.retry_in) = (outage.duration + age, outage.retry_in.saturating_sub(age));
         };
@@ -159,8 +162,9 @@ impl Shared {
         for (dest, destination) in report.destinations.iter_mut().enumerate() {
             destination.name.clone_from(&self.config.destinations[dest].name);
             destination.in_flight = health.status.destinations.get(dest).map_or(0, |status| status.in_flight);
-            destination.published = counters.published[dest].get();
-            (destination.failed, destination.dead) = (counters.failed[dest].get(), counters.dead[dest].get());
+            let counters = &self.counters.by_dest[dest];
+            destination.published = counters.published.get();
+            (destination.failed, destination.dead) = (counters.failed.get(), counters.dead.get());
             let of_targets = destination.targets.iter_mut().map(|target| &mut target.outage);
             of_targets.chain(&mut destination.outage).for_each(advance);
         }
@@ -184,8 +188,8 @@ impl Shared {
                 },
                 in_flight: destination.in_flight,
                 last_success: destination.succeeded_at.map(|at| now - at),
-                stale: self.counters.stale[dest].get(),
-                abandoned: self.counters.abandoned[dest].get(),
+                stale: self.counters.by_dest[dest].stale.get(),
+                abandoned: self.counters.by_dest[dest].abandoned.get(),
             });
         let lease_left = status.lease_until.map(|until| until - now).filter(|left| !left.is_zero());
         let checks = [

@@ -54,16 +54,12 @@ where
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::MemoryStore;
-    use crate::relay::config::Config;
-    use crate::relay::events::Hooks;
 
     #[tokio::test(start_paused = true)]
     #[should_panic = "an invariant of the engine is violated: tested"]
     async fn a_violated_invariant_is_not_hidden_by_a_restart() {
-        let shared =
-            Shared::new(Config::with_window(8), Arc::new(MemoryStore::new(1)), Vec::new(), Hooks::default());
-        let task = supervise("loop", Arc::new(shared), async |_| std::panic::panic_any(Violation("tested")));
+        let task =
+            supervise("loop", Shared::for_tests(), async |_| std::panic::panic_any(Violation("tested")));
         let _ = tokio::time::timeout(RESTART_DELAY * 3, task).await;
     }
 }
