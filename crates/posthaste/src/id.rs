@@ -29,13 +29,10 @@ impl MessageId {
     /// [`ErrorKind::InvalidMessage`] if the UUID has another version or variant.
     pub fn new(uuid: Uuid) -> Result<Self, Error> {
         if uuid.get_version() == Some(Version::SortRand) && uuid.get_variant() == Variant::RFC4122 {
-            Ok(Self(uuid))
-        } else {
-            Err(Error::new(
-                ErrorKind::InvalidMessage,
-                format!("id {uuid} is not a UUID of version 7; omit the id to generate one"),
-            ))
+            return Ok(Self(uuid));
         }
+        let message = format!("id {uuid} is not a UUID of version 7; omit the id to generate one");
+        Err(Error::new(ErrorKind::InvalidMessage, message))
     }
 
     /// Wraps a stored UUID of any version. For store adapters.

@@ -2,12 +2,11 @@
 
 use std::borrow::Cow;
 use std::fmt;
-use std::future::Future;
-use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
+use futures_util::future::BoxFuture;
 
 use crate::error::BoxError;
 use crate::record::Record;
@@ -69,7 +68,7 @@ impl<P: Publisher + ?Sized> Publisher for Arc<P> {
     fn publish<'this, 'future>(
         &'this self,
         record: Arc<Record>,
-    ) -> Pin<Box<dyn Future<Output = Result<(), PublishError>> + Send + 'future>>
+    ) -> BoxFuture<'future, Result<(), PublishError>>
     where
         'this: 'future,
         Self: 'future,
@@ -89,9 +88,7 @@ impl<P: Publisher + ?Sized> Publisher for Arc<P> {
         P::latency_limit(self)
     }
 
-    fn probe<'this, 'future>(
-        &'this self,
-    ) -> Pin<Box<dyn Future<Output = Result<(), PublishError>> + Send + 'future>>
+    fn probe<'this, 'future>(&'this self) -> BoxFuture<'future, Result<(), PublishError>>
     where
         'this: 'future,
         Self: 'future,

@@ -81,9 +81,7 @@ impl Key {
     /// Creates a key. Either part may be empty. A key with an empty id imposes no order.
     pub fn new(aggregate_type: &str, aggregate_id: &str) -> Self {
         static HASHER: LazyLock<DefaultHashBuilder> = LazyLock::new(DefaultHashBuilder::default);
-        let mut text = String::with_capacity(aggregate_type.len() + aggregate_id.len());
-        text.push_str(aggregate_type);
-        text.push_str(aggregate_id);
+        let text = [aggregate_type, aggregate_id].concat();
         let hash = HASHER.hash_one((aggregate_type.len(), text.as_str()));
         Self { text: text.into(), id_at: aggregate_type.len(), hash }
     }

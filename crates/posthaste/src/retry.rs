@@ -101,15 +101,12 @@ impl RetryPolicy {
     /// [`ErrorKind::InvalidInput`](crate::ErrorKind::InvalidInput) if the attempt limit is zero or the cap is below the
     /// base delay.
     pub fn check(&self) -> Result<(), Error> {
-        if self.max_attempts == Some(0) {
-            return Err(Error::invalid_input("max attempts is 0; it must be at least 1"));
-        }
-        match self.backoff {
-            Backoff::Exponential { base, cap } if cap < base => {
-                Err(Error::invalid_input("the backoff cap is below the base delay"))
-            }
-            Backoff::Immediate | Backoff::Fixed(_) | Backoff::Exponential { .. } => Ok(()),
-        }
+        let problem = match self.backoff {
+            _ if self.max_attempts == Some(0) => "max attempts is 0; it must be at least 1",
+            Backoff::Exponential { base, cap } if cap < base => "the backoff cap is below the base delay",
+            _ => return Ok(()),
+        };
+        Err(Error::invalid_input(problem))
     }
 }
 
@@ -142,10 +139,8 @@ pub(crate) struct RetryPolicies {
 impl RetryPolicies {
     /// The first policy whose pattern matches, or the default.
     pub(crate) fn of(&self, event_type: &str) -> &RetryPolicy {
-        self.by_event_type
-            .iter()
-            .find_map(|(glob, policy)| glob.matches(event_type).then_some(policy))
-            .unwrap_or(&self.default)
+        let found = self.by_event_type.iter().find(|(glob, _)| glob.matches(event_type));
+        found.map_or(&self.default, |(_, policy)| policy)
     }
 
     /// Applies a destination's overrides. A destination with its own default inherits no policy from the relay.
@@ -158,11 +153,8 @@ impl RetryPolicies {
     }
 
     pub(crate) fn check(&self) -> Result<(), Error> {
-        self.by_event_type
-            .iter()
-            .map(|(_, policy)| policy)
-            .chain([&self.default])
-            .try_for_each(RetryPolicy::check)
+        self.by_event_type.iter().try_for_each(|(_, policy)| policy.check())?;
+        self.default.check()
     }
 }
 

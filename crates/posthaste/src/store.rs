@@ -72,7 +72,7 @@ pub trait Store: Send + Sync + 'static {
     async fn settle(&self, request: &SettleRequest) -> Result<SettleReport, Error>;
 
     /// Runs one bounded maintenance batch, unless another relay holds the maintenance lease. Deletes expired processed
-    /// records, idempotency keys and inbox entries, and relays that have been inactive for 30 days.
+    /// records, idempotency keys and inbox entries, and relays whose lease expired more than a day ago.
     #[doc(alias = "maintenance")]
     async fn upkeep(&self, request: &UpkeepRequest) -> Result<UpkeepReport, Error>;
 

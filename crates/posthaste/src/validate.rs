@@ -95,9 +95,7 @@ impl Rules {
         let mut bytes = 0;
         for (name, value) in headers {
             if name.contains('\0') || value.contains('\0') {
-                return Err(invalid(format!(
-                    "header {name:?} contains a NUL character, which is not allowed"
-                )));
+                return Err(contains_nul(&format!("header {name:?}")));
             }
             bytes += name.len() + value.len();
             if self.validate_headers && (name.is_empty() || name.chars().count() > MAX_NAME_CHARS) {
@@ -114,21 +112,15 @@ impl Rules {
     fn check_payload(&self, message: &Message) -> Result<(), Error> {
         let Some(payload) = message.payload_bytes() else { return Ok(()) };
         if payload.len() > self.max_payload_bytes {
-            let text = format!(
-                "payload has {} bytes, more than the limit of {} (max_payload_bytes)",
-                payload.len(),
-                self.max_payload_bytes
-            );
+            let (bytes, limit) = (payload.len(), self.max_payload_bytes);
+            let text =
+                format!("payload has {bytes} bytes, more than the limit of {limit} (max_payload_bytes)");
             return Err(Error::new(ErrorKind::PayloadTooLarge, text));
         }
         if self.validate_payload && message.content_type_str().is_some_and(is_json) {
             serde_json::from_slice::<IgnoredAny>(payload).map_err(|source| {
-                let text = format!(
-                    "content type is JSON but the payload is not valid JSON (line {}, column {})",
-                    source.line(),
-                    source.column()
-                );
-                invalid(text)
+                let position = format!("line {}, column {}", source.line(), source.column());
+                invalid(format!("content type is JSON but the payload is not valid JSON ({position})"))
             })?;
         }
         Ok(())
@@ -140,10 +132,7 @@ fn check_name(field: &str, value: &str) -> Result<(), Error> {
     if length > MAX_NAME_CHARS {
         return Err(invalid(format!("{field} has {length} characters, more than {MAX_NAME_CHARS}")));
     }
-    if value.contains('\0') {
-        return Err(invalid(format!("{field} contains a NUL character, which is not allowed")));
-    }
-    Ok(())
+    if value.contains('\0') { Err(contains_nul(field)) } else { Ok(()) }
 }
 
 fn check_idempotency_key(key: &str) -> Result<(), Error> {
@@ -152,20 +141,21 @@ fn check_idempotency_key(key: &str) -> Result<(), Error> {
             format!("idempotency_key must have 1 to {MAX_IDEMPOTENCY_KEY_BYTES} bytes, not {}", key.len());
         return Err(invalid(text));
     }
-    if key.contains('\0') {
-        return Err(invalid("idempotency_key contains a NUL character, which is not allowed"));
-    }
-    Ok(())
+    if key.contains('\0') { Err(contains_nul("idempotency_key")) } else { Ok(()) }
+}
+
+fn contains_nul(field: &str) -> Error {
+    invalid(format!("{field} contains a NUL character, which is not allowed"))
 }
 
 /// Whether a content type is JSON, such as `application/json` or `application/cloudevents+json; charset=utf-8`.
 fn is_json(content_type: &str) -> bool {
     let essence = content_type.split(';').next().unwrap_or_default().trim();
     let subtype = essence.rsplit('/').next().unwrap_or_default();
-    subtype.eq_ignore_ascii_case("json")
-        || subtype.len() > 5 && subtype.is_char_boundary(subtype.len() - 5) && {
-            subtype[subtype.len() - 5..].eq_ignore_ascii_case("+json")
-        }
+    match subtype.rsplit_once('+') {
+        Some((name, suffix)) => !name.is_empty() && suffix.eq_ignore_ascii_case("json"),
+        None => subtype.eq_ignore_ascii_case("json"),
+    }
 }
 
 fn invalid(text: impl Into<String>) -> Error {
@@ -205,10 +195,8 @@ mod tests {
         let lenient = Rules::default().validate_payload(false);
         assert!(lenient.check(&with(crate::message::JSON)).is_ok());
         // Valid JSON is accepted even if some other parsers reject it.
-        assert_eq!(
-            kind(&Message::new("e").payload(r#"{"a":"\ud800","a":1.0}"#).content_type("application/json")),
-            None
-        );
+        let unusual = Message::new("e").payload(r#"{"a":"\ud800","a":1.0}"#).content_type("application/json");
+        assert_eq!(kind(&unusual), None);
     }
 
     #[test]

@@ -21,9 +21,8 @@ pub(super) fn blocked(entry: &Entry, blocker: &Entry) -> Finding {
 /// The cause that is recorded in the message's own row.
 fn stored_cause(entry: &Entry) -> Option<Finding> {
     let info = &entry.info;
-    let at = humantime::format_rfc3339_seconds(clamp_time(
-        info.settled_at.or(info.next_attempt_at).unwrap_or(info.enqueued_at),
-    ));
+    let at = info.settled_at.or(info.next_attempt_at).unwrap_or(info.enqueued_at);
+    let at = humantime::format_rfc3339_seconds(clamp_time(at));
     let error = info.last_error.as_ref().map(|error| format!(" Last error: {error}")).unwrap_or_default();
     let (cause, text) = match info.state {
         State::Processed => (Cause::Published, format!("was published at {at}.")),
@@ -63,20 +62,20 @@ impl<'a> Context<'a> {
         if !stats.relays.is_empty() {
             stats.destinations.retain(|destination| is_default(destination) == takes_all);
         }
-        Ok(Self {
-            health: Health::load(admin, &stats).await,
-            stats,
-            routes: if takes_all { &[] } else { routes },
-        })
-    }
-
-    fn is_routed(&self) -> bool {
-        !self.routes.is_empty()
+        let routes = if takes_all { &[] } else { routes };
+        Ok(Self { health: Health::load(admin, &stats).await, stats, routes })
     }
 
     /// Whether a message can wait for an earlier one although the table does not show it.
     pub(super) fn may_hide_blockers(&self) -> bool {
-        self.is_routed() || !self.health.unsettled.is_empty()
+        !self.routes.is_empty() || !self.health.unsettled.is_empty()
+    }
+
+    fn no_relay(&self) -> Option<Finding> {
+        self.stats
+            .relays
+            .is_empty()
+            .then(|| Finding::new(Cause::NoRelay, "No relay is running.", START_RELAY))
     }
 
     /// The causes that are not about one message.
@@ -90,10 +89,7 @@ impl<'a> Context<'a> {
             );
             findings.push(Finding::new(Cause::NoRoute, summary, "list --state ready"));
         }
-        if relays.is_empty() {
-            findings.push(Finding::new(Cause::NoRelay, "No relay is running.", START_RELAY));
-        }
-        findings.extend(self.health.findings());
+        findings.extend(self.no_relay().into_iter().chain(self.health.findings()));
         findings
     }
 
@@ -122,13 +118,10 @@ impl<'a> Context<'a> {
     fn delivery_causes(&self, Entry { info, .. }: &Entry) -> Vec<Finding> {
         let refused = self.health.unsettled.iter().find(|message| message.id == info.id);
         let mut findings = Vec::from_iter(refused.map(unsettled));
-        match self
-            .routes
-            .iter()
-            .find_map(|route| route.destination_for(&info.event_type, &info.aggregate_type))
-        {
+        let mut routes = self.routes.iter();
+        match routes.find_map(|route| route.destination_for(&info.event_type, &info.aggregate_type)) {
             Some(name) => findings.extend(self.destination_causes(name, "")),
-            None if self.is_routed() => {
+            None if !self.routes.is_empty() => {
                 let summary = format!(
                     "There is no route for event type {:?} and aggregate type {:?}. Add one and restart the relay, or cancel the message.",
                     info.event_type, info.aggregate_type
@@ -137,9 +130,7 @@ impl<'a> Context<'a> {
             }
             None => findings.extend(self.possible_causes()),
         }
-        if self.stats.relays.is_empty() {
-            findings.push(Finding::new(Cause::NoRelay, "No relay is running.", START_RELAY));
-        }
+        findings.extend(self.no_relay());
         findings
     }
 
@@ -149,16 +140,11 @@ impl<'a> Context<'a> {
             " Whether that affects this message depends on the routes in the relay's configuration file.";
         let Stats { destinations, relays, .. } = &self.stats;
         let caveat = if destinations.len() > 1 { CAVEAT } else { "" };
-        let mut findings: Vec<_> = destinations
-            .iter()
-            .flat_map(|destination| self.destination_causes(&destination.name, caveat))
-            .collect();
+        let mut findings: Vec<_> =
+            destinations.iter().flat_map(|it| self.destination_causes(&it.name, caveat)).collect();
         if relays.iter().any(|relay| relay.unrouted > 0) {
-            findings.push(Finding::new(
-                Cause::NoRoute,
-                format!("A relay reports messages with no route.{CAVEAT}"),
-                "status",
-            ));
+            let summary = format!("A relay reports messages with no route.{CAVEAT}");
+            findings.push(Finding::new(Cause::NoRoute, summary, "status"));
         }
         findings
     }
@@ -189,18 +175,12 @@ impl<'a> Context<'a> {
         let destination = self.stats.destinations.iter().find(|destination| destination.name == name);
         let mut findings = Vec::new();
         if destination.is_some_and(|destination| destination.paused_for.is_some()) {
-            findings.push(Finding::new(
-                Cause::Paused,
-                format!("Destination {name} is paused.{caveat}"),
-                &resume(name),
-            ));
+            let summary = format!("Destination {name} is paused.{caveat}");
+            findings.push(Finding::new(Cause::Paused, summary, &resume(name)));
         }
         if !self.stats.relays.is_empty() && destination.is_none_or(|destination| destination.relays == 0) {
-            findings.push(Finding::new(
-                Cause::NoRelay,
-                format!("No relay is serving destination {name}.{caveat}"),
-                START_RELAY,
-            ));
+            let summary = format!("No relay is serving destination {name}.{caveat}");
+            findings.push(Finding::new(Cause::NoRelay, summary, START_RELAY));
         }
         findings
     }

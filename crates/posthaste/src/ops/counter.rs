@@ -10,15 +10,11 @@ use crate::{Admin, Error};
 /// PostgreSQL also counts inserts that were rolled back. MySQL misses messages that are already deleted.
 #[non_exhaustive]
 pub struct EnqueueCounter {
-    admin: Arc<dyn Admin>,
-    mark: Option<i64>,
+    pub(super) admin: Arc<dyn Admin>,
+    pub(super) mark: Option<i64>,
 }
 
 impl EnqueueCounter {
-    pub(super) fn new(admin: Arc<dyn Admin>) -> Self {
-        Self { admin, mark: None }
-    }
-
     /// Returns the number of messages enqueued since the last successful poll, or 0 the first time.
     ///
     /// # Errors

@@ -63,12 +63,8 @@ pub(super) async fn key(reader: Reader<'_>, routes: &[Route], key: &Key) -> Resu
         (Cause::Idle, format!("{name} has no pending or dead messages."))
     };
     let commands = vec![Filter { aggregate: Some(key.clone()), ..Filter::default() }.command("list")];
-    Ok(Explanation {
-        message: None,
-        blocker: None,
-        findings: vec![Finding { cause, summary, commands }],
-        timed_out,
-    })
+    let findings = vec![Finding { cause, summary, commands }];
+    Ok(Explanation { message: None, blocker: None, findings, timed_out })
 }
 
 /// A key's first preferred message in a state, or else its first one, and whether the scan timed out.
@@ -88,7 +84,7 @@ async fn first(
             return Ok((best, false));
         }
     }
-    Ok((best, !scanner.is_finished()))
+    Ok((best, !scanner.is_finished))
 }
 
 fn describe(context: &Context<'_>, entry: Entry, blocker: Option<Entry>, timed_out: bool) -> Explanation {

@@ -118,12 +118,9 @@ impl fmt::Display for Incident {
 impl Health {
     /// Reads the reports of the relays in `stats`. If that fails, their state is unknown.
     pub async fn load(admin: &dyn Admin, stats: &Stats) -> Self {
-        match admin.relay_reports().await {
-            Ok(reports) => Self::new(stats, reports, SystemClock.now()),
-            Err(error) => {
-                Self { error: Some(error.to_string()), ..Self::new(stats, Vec::new(), SystemClock.now()) }
-            }
-        }
+        let result = admin.relay_reports().await;
+        let error = result.as_ref().err().map(ToString::to_string);
+        Self { error, ..Self::new(stats, result.unwrap_or_default(), SystemClock.now()) }
     }
 
     /// Combines reports that were read at `now`.
@@ -131,12 +128,9 @@ impl Health {
         let live = stats.relays.iter().filter(|relay| relay.lease_left.is_some());
         let relays: Vec<_> =
             live.map(|relay| (relay, reports.iter().find(|stored| stored.relay == relay.id))).collect();
+        let destinations = stats.destinations.iter().map(|info| DestinationHealth::new(info, &relays, now));
         Self {
-            destinations: stats
-                .destinations
-                .iter()
-                .map(|it| DestinationHealth::new(it, &relays, now))
-                .collect(),
+            destinations: destinations.collect(),
             unsettled: reports.iter().flat_map(|stored| stored.report.unsettled.clone()).collect(),
             is_complete: relays.iter().all(|(_, report)| report.is_some()),
             reports,
@@ -188,19 +182,15 @@ impl Health {
     }
 
     fn unreported(&self) -> Option<Finding> {
-        const UNKNOWN: &str = "the state of the destinations is unknown";
-        match &self.error {
-            _ if self.is_complete => None,
-            Some(error) => Some(Finding::new(Cause::Unreported, format!("{UNKNOWN}: {error}"), "doctor")),
-            None => {
-                let cause = "a relay stores no report, because it is older or the outbox lacks relay-health";
-                Some(Finding::new(
-                    Cause::Unreported,
-                    format!("{UNKNOWN}: {cause}"),
-                    "migrate --add relay-health",
-                ))
-            }
-        }
+        const NO_REPORT: &str =
+            "a relay stores no report, because it is older or the outbox lacks relay-health";
+        let (cause, command) = match &self.error {
+            _ if self.is_complete => return None,
+            Some(error) => (error.as_str(), "doctor"),
+            None => (NO_REPORT, "migrate --add relay-health"),
+        };
+        let summary = format!("the state of the destinations is unknown: {cause}");
+        Some(Finding::new(Cause::Unreported, summary, command))
     }
 }
 
@@ -241,14 +231,12 @@ impl DestinationHealth {
         // If a relay delivers nothing while another does, its failing targets are not evidence against those targets.
         let with_targets =
             || reports.iter().filter(|(.., report)| outage.is_some() || report.outage.is_none());
-        let mut targets: Vec<_> = with_targets()
-            .flat_map(|(_, age, report)| {
-                report
-                    .targets
-                    .iter()
-                    .map(|target| (target.name.clone(), Incident::new(&target.outage, *age, now)))
-            })
-            .collect();
+        let mut targets = Vec::new();
+        for (_, age, report) in with_targets() {
+            targets.extend(
+                report.targets.iter().map(|it| (it.name.clone(), Incident::new(&it.outage, *age, now))),
+            );
+        }
         targets.sort_by(|a, b| (&a.0, a.1.since).cmp(&(&b.0, b.1.since)));
         targets.dedup_by(|a, b| a.0 == b.0);
         let failing_targets =

@@ -30,11 +30,8 @@ pub struct Operations {
 impl Operations {
     /// Operations on a store, with a time limit of 5 seconds.
     pub fn new(admin: Arc<dyn Admin>) -> Self {
-        Self {
-            admin,
-            routes: Arc::default(),
-            limits: Limits { time: Duration::from_secs(5), ..Limits::UNTIMED },
-        }
+        let limits = Limits { time: Duration::from_secs(5), ..Limits::UNTIMED };
+        Self { admin, routes: Arc::default(), limits }
     }
 
     /// Sets the relays' routes, so that an explanation can name a message's destination. The database does not store them.
@@ -116,7 +113,7 @@ impl Operations {
 
     /// Creates a counter for estimating the enqueue rate.
     pub fn enqueue_counter(&self) -> EnqueueCounter {
-        EnqueueCounter::new(self.admin.clone())
+        EnqueueCounter { admin: self.admin.clone(), mark: None }
     }
 
     fn reader(&self) -> Reader<'_> {

@@ -76,7 +76,7 @@ impl Plan {
                 (Filter { state: Some(state), ..repair.filter.clone() }, plan.targets.len());
             let mut scanner = reader.scan(&filter).await?;
             scanner.request.older_than = repair.older_than;
-            while !scanner.is_finished() && plan.targets.len() < limit {
+            while !scanner.is_finished && plan.targets.len() < limit {
                 let mut rows = scanner.step().await?;
                 rows.retain(|(_, entry)| repair.applies_to(entry));
                 rows.sort_unstable_by_key(|(_, entry)| entry.order());
@@ -97,10 +97,8 @@ impl Plan {
 
     fn add(&mut self, entry: Entry, blocked: &mut Blocked) -> Result<(), Error> {
         if self.targets.len() == Self::MAX_MESSAGES {
-            let text = format!(
-                "more than {} messages match; narrow the filter, for example by time",
-                Self::MAX_MESSAGES
-            );
+            let max = Self::MAX_MESSAGES;
+            let text = format!("more than {max} messages match; narrow the filter, for example by time");
             return Err(Error::invalid_input(text));
         }
         self.targets.push(target(&entry));
@@ -181,10 +179,8 @@ impl Plan {
         let messages = |count: u64| format!("{count} message{}", if count == 1 { "" } else { "s" });
         let mut warnings = Vec::new();
         if self.in_flight > 0 {
-            warnings.push(format!(
-                "{} may already be in flight and could still be delivered",
-                messages(self.in_flight)
-            ));
+            let count = messages(self.in_flight);
+            warnings.push(format!("{count} may already be in flight and could still be delivered"));
         }
         if self.still_blocked > 0 {
             let count = messages(self.still_blocked);

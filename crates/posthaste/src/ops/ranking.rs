@@ -105,12 +105,8 @@ pub(super) async fn blocking_keys(
     let mut items: Vec<_> = blockers
         .filter_map(|blocker| {
             let finding = context.findings(&blocker).into_iter().next()?;
-            Some(BlockingKey {
-                key: blocker.aggregate(),
-                blocked: *counts.get(&blocker.info.id)?,
-                finding,
-                blocker,
-            })
+            let blocked = *counts.get(&blocker.info.id)?;
+            Some(BlockingKey { key: blocker.aggregate(), blocked, finding, blocker })
         })
         .collect();
     items.sort_by_key(|item| (Reverse(item.blocked), item.blocker.info.id));

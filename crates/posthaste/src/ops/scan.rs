@@ -72,6 +72,7 @@ impl ScanRequest {
         let is_exact =
             |key: &Key| !key.aggregate_type().contains(LOSSY) && !key.aggregate_id().contains(LOSSY);
         let parts = filter.event_type.iter().flat_map(|glob| glob.as_str().split(['*', '?', LOSSY]));
+        let longest_part = parts.filter(|part| !part.is_empty()).max_by_key(|part| part.len());
         Self {
             source: match filter.state.map(StateFilter::status) {
                 Some(StateFilter::Pending) => Source::Pending,
@@ -84,10 +85,7 @@ impl ScanRequest {
                 || filter.exact_error.as_ref().is_some_and(|text| !text.is_empty()),
             aggregate: filter.aggregate.clone().filter(is_exact),
             idempotency_key: filter.idempotency_key.clone(),
-            event_type_part: parts
-                .filter(|part| !part.is_empty())
-                .max_by_key(|part| part.len())
-                .map(str::to_owned),
+            event_type_part: longest_part.map(str::to_owned),
             since: filter.since.map(clamp_time),
             until: filter.until.map(clamp_time),
             ..Self::default()

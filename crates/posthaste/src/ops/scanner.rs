@@ -110,14 +110,10 @@ pub(super) struct Scanner<'a> {
     pub(super) request: ScanRequest,
     pub(super) missing_index: Option<&'static str>,
     examined: usize,
-    is_finished: bool,
+    pub(super) is_finished: bool,
 }
 
 impl Scanner<'_> {
-    pub(super) fn is_finished(&self) -> bool {
-        self.is_finished
-    }
-
     /// A full step's worth of rows is examined regardless of the time, so that paging advances on a slow connection.
     pub(super) fn can_continue(&self) -> bool {
         let Reader { limits, started, .. } = self.reader;

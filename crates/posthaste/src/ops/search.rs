@@ -107,7 +107,7 @@ pub(super) async fn run(reader: Reader<'_>, search: &Search) -> Result<SearchPag
         }
     }
     let has_more = found.len() > search.limit;
-    let timed_out = !has_more && !scanner.is_finished();
+    let timed_out = !has_more && !scanner.is_finished;
     found.truncate(search.limit);
     let next = match found.last() {
         Some((cursor, _)) if has_more => Some(cursor.clone()),
