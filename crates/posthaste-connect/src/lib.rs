@@ -1,6 +1,8 @@
 //! Connection strings, secret redaction, TLS, templates and message metadata, shared by the stores and destinations of
 //! [Posthaste](posthaste).
 //!
+//! **Audience:** store authors and publisher authors.
+//!
 //! This crate knows syntax and certificates. Each store or destination decides what its parameters mean. No error
 //! quotes a connection string, or any value from one other than a file name.
 

@@ -1,6 +1,8 @@
 //! Webhooks for [Posthaste](posthaste): an HTTP publisher with [Standard Webhooks](https://www.standardwebhooks.com)
 //! signatures and optional CloudEvents headers. `docs/webhooks.md` describes the requests and the failure classes.
 //!
+//! **Audience:** applications.
+//!
 //! ```no_run
 //! # async fn example(store: std::sync::Arc<posthaste::MemoryStore>) -> Result<(), posthaste::Error> {
 //! use posthaste::Relay;

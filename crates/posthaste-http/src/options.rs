@@ -47,9 +47,8 @@ impl HttpOptions {
         let mut options = Self::new(url);
         // An unset variable in a deployment must not silently turn signing off.
         let wants_signature = settings.get("secret").or(settings.get("secret_file")).is_some();
-        options
-            .secrets
-            .extend(settings.take_secret("secret")?.or_else(|| wants_signature.then(|| "".into())));
+        let secret = settings.take_secret("secret")?;
+        options.secrets.extend(secret.or_else(|| wants_signature.then(|| "".into())));
         if let Some(path) = settings.take("headers_file") {
             options.headers =
                 read_headers(&path).map_err(|error| invalid(format!("headers_file: {error}")))?;
@@ -60,13 +59,11 @@ impl HttpOptions {
         if let Some(token) = settings.take_secret("token")? {
             options = options.bearer_token(token);
         }
-        for status in settings.take("unavailable_statuses").unwrap_or_default().split_terminator(',') {
-            let status = status
-                .trim()
-                .parse()
-                .map_err(|_| invalid("unavailable_statuses must be a list of numbers"))?;
-            options = options.unavailable_status(status);
-        }
+        let statuses = settings.take("unavailable_statuses").unwrap_or_default();
+        let statuses: Result<_, _> =
+            statuses.split_terminator(',').map(|status| status.trim().parse()).collect();
+        options.unavailable_statuses =
+            statuses.map_err(|_| invalid("unavailable_statuses must be a list of numbers"))?;
         options.default_content_type = DefaultContentType::take_from(&mut settings)?;
         options.cloud_events = CloudEvents::take_from(&mut settings)?;
         options.tls = TlsOptions::take_from(&mut settings, true)?.unwrap_or_default();

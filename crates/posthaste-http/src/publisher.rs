@@ -102,9 +102,13 @@ impl HttpPublisher {
         }
         current.0.clone()
     }
+}
 
-    async fn post(&self, record: &Record) -> Result<(), PublishError> {
+#[async_trait]
+impl Publisher for HttpPublisher {
+    async fn publish(&self, record: Arc<Record>) -> Result<(), PublishError> {
         let Inner { options, target, headers, .. } = &*self.0;
+        let record = &*options.default_content_type.apply(record);
         let (body, limit) = (record.payload.clone().unwrap_or_default(), options.max_message_bytes);
         if body.len() > limit {
             let reason =
@@ -124,14 +128,6 @@ impl HttpPublisher {
         // The status has decided. A slow or broken body only costs the connection.
         let _ = timeout(BODY_TIMEOUT, discard_body(response)).await;
         result
-    }
-}
-
-#[async_trait]
-impl Publisher for HttpPublisher {
-    async fn publish(&self, record: Arc<Record>) -> Result<(), PublishError> {
-        let record = self.0.options.default_content_type.apply(record);
-        self.post(&record).await
     }
 
     fn target(&self, record: &Record) -> Option<String> {

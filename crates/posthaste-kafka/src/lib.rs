@@ -1,5 +1,7 @@
 //! A Kafka publisher for [Posthaste](posthaste). `docs/kafka.md` describes the mapping, settings and failure classes.
 //!
+//! **Audience:** applications.
+//!
 //! ```no_run
 //! # async fn example(store: std::sync::Arc<posthaste::MemoryStore>) -> Result<(), posthaste::BoxError> {
 //! use posthaste::Relay;

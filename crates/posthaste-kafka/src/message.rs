@@ -54,10 +54,8 @@ impl Mapping {
     pub(crate) fn topic(&self, record: &Record) -> Result<String, PublishError> {
         let topic = self.topic.render(record)?;
         if !is_valid_topic(&topic) {
-            return Err(PublishError::rejected(format!(
-                "invalid topic {:?}: {TOPIC_RULE}",
-                format!("{topic:.100}")
-            )));
+            let start = format!("{topic:.100}");
+            return Err(PublishError::rejected(format!("invalid topic {start:?}: {TOPIC_RULE}")));
         }
         Ok(topic)
     }
@@ -71,10 +69,8 @@ impl Mapping {
             KeyFormat::String => key,
             KeyFormat::Json => serde_json::Value::String(key).to_string(),
             KeyFormat::JsonSchema => {
-                format!(
-                    r#"{{"schema":{{"type":"string","optional":false}},"payload":{}}}"#,
-                    serde_json::Value::String(key)
-                )
+                let key = serde_json::Value::String(key);
+                format!(r#"{{"schema":{{"type":"string","optional":false}},"payload":{key}}}"#)
             }
         }))
     }

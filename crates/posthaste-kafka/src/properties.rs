@@ -120,10 +120,8 @@ impl Properties {
     fn take_sasl(&mut self, parameters: &mut Parameters) -> Result<bool, Error> {
         self.set("sasl.username", parameters.take("user"));
         self.set("sasl.password", parameters.take_secret("password")?);
-        self.set(
-            "sasl.mechanism",
-            parameters.take_choice("sasl_mechanism", &MECHANISMS.map(|name| (name, name)))?,
-        );
+        let mechanism = parameters.take_choice("sasl_mechanism", &MECHANISMS.map(|name| (name, name)))?;
+        self.set("sasl.mechanism", mechanism);
         let uses_sasl = self.values.keys().any(|name| name.starts_with("sasl."));
         if uses_sasl {
             self.values.entry("sasl.mechanism".into()).or_insert_with(|| "PLAIN".into());
@@ -148,7 +146,7 @@ impl Properties {
             config.set(name, value);
         }
         if self.values.contains_key("reconnect.backoff.ms") {
-            // It may exceed our maximum.
+            // It may exceed the maximum in `DEFAULTS`.
             config.remove("reconnect.backoff.max.ms");
         }
         // A missing topic must be reported before the timeout, or it would look like an outage.

@@ -13,7 +13,7 @@ use tokio::sync::oneshot;
 use tokio::time::{sleep, timeout};
 
 use crate::KafkaOptions;
-use crate::producer::{self, Context, Producer};
+use crate::producer::{self, ConnectionError, Context, Producer};
 use crate::route::Route;
 use crate::topics::Topics;
 
@@ -80,11 +80,8 @@ impl KafkaPublisher {
         // librdkafka's own wait blocks a thread and cannot be cancelled.
         let poll = async {
             while producer.client().fetch_cluster_id(Duration::ZERO).is_none() {
-                if let Some(error) = self.0.context.last_error().filter(|error| error.is_security) {
-                    return Err(PublishError::unavailable(format!(
-                        "cannot connect to Kafka: {}",
-                        error.text
-                    )));
+                if let Some(ConnectionError { text, is_security: true }) = self.0.context.last_error() {
+                    return Err(PublishError::unavailable(format!("cannot connect to Kafka: {text}")));
                 }
                 sleep(CONNECTION_POLL_INTERVAL).await;
             }

@@ -38,7 +38,7 @@ impl Route {
         }
     }
 
-    /// The key, if it tells the partition.
+    /// The key, if it determines the partition.
     fn partition_key(&self) -> Option<&str> {
         self.key.as_deref().filter(|_| self.uses_murmur2)
     }

@@ -77,11 +77,8 @@ impl Topic {
     pub(crate) fn refresh(&self, producer: &Arc<Producer>, name: &str, max_age: Duration) {
         let is_due =
             |state: &State| !state.is_looking_up && state.looked_up.is_none_or(|at| at.elapsed() >= max_age);
-        if !is_due(&self.0.borrow())
-            || !self
-                .0
-                .send_if_modified(|state| is_due(state) && !std::mem::replace(&mut state.is_looking_up, true))
-        {
+        let claim = |state: &mut State| is_due(state) && !std::mem::replace(&mut state.is_looking_up, true);
+        if !is_due(&self.0.borrow()) || !self.0.send_if_modified(claim) {
             return;
         }
         let (topic, producer, name, began) =

@@ -12,7 +12,7 @@ use tokio::time::Instant;
 
 use crate::NatsOptions;
 
-/// The client reconnects by itself, also to servers that it has discovered. Without a limit it would go on after it
+/// The client reconnects by itself, also to servers that it has discovered. Without a limit it would continue after it
 /// is dropped, and never read renewed credentials.
 const EXTRA_RECONNECTS: usize = 9;
 const MAX_AGE_AFTER_FAILURE: Duration = Duration::from_secs(30);

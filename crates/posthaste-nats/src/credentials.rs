@@ -28,9 +28,9 @@ impl Credentials {
             parameters.take_secret("nkey")?.map(Self::Nkey),
             parameters.take("credentials_file").map(Self::File),
         ];
-        let mut given = others.into_iter().flatten().chain(login);
-        let credentials = given.next().unwrap_or(Self::None);
-        if given.next().is_some() {
+        let mut configured = others.into_iter().flatten().chain(login);
+        let credentials = configured.next().unwrap_or(Self::None);
+        if configured.next().is_some() {
             return Err(invalid("use only one of user and password, token, nkey and credentials_file"));
         }
         credentials.connect_options()?;

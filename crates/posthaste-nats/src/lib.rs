@@ -1,5 +1,7 @@
 //! A NATS JetStream publisher for [Posthaste](posthaste). `docs/nats.md` describes the mapping, settings and failure classes.
 //!
+//! **Audience:** applications.
+//!
 //! ```no_run
 //! # async fn example(store: std::sync::Arc<posthaste::MemoryStore>) -> Result<(), posthaste::BoxError> {
 //! use posthaste::Relay;

@@ -125,7 +125,7 @@ impl Lookup {
         }
     }
 
-    /// Whether the account has a leaf node connection on this server, in either direction. `None` if it does not say.
+    /// Whether the account has a leaf node connection on this server, in either direction. `None` if that is not reported.
     async fn has_leaf_connections(&self, connection: &Connection) -> Result<Option<bool>, PublishError> {
         let request = connection.request::<serde_json::Value>(ACCOUNT_STATISTICS, Request::new());
         match timeout(self.statistics_timeout, request).await {

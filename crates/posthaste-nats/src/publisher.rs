@@ -99,8 +99,7 @@ impl NatsPublisher {
         let cause = match reply {
             Ok(Response::Ok(ack)) if !ack.stream.is_empty() => {
                 self.0.lookup.acknowledged_by(&ack.domain);
-                check_sequence(&ack)?;
-                return Ok(());
+                return check_sequence(&ack);
             }
             Ok(Response::Err { error }) if error.error_code() == ErrorCode::STREAM_SEALED => {
                 return Err(unroutable(format!("the stream of subject {subject:?} is sealed")));

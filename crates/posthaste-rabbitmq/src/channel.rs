@@ -14,7 +14,7 @@ use posthaste::{FailureClass, PublishError};
 use tokio::sync::mpsc::UnboundedReceiver;
 use tokio::time::{Instant, sleep_until};
 
-use crate::failure::{CHANNEL_CLOSED, Fault, NACKED, NOT_CONFIRMED, UNROUTABLE, classify_close, reply_code};
+use crate::failure::{Fault, NACKED, NOT_CONFIRMED, UNROUTABLE, classify_close, reply_code};
 use crate::in_flight::{InFlight, Outcome, Publish, Request};
 use crate::link::Link;
 
@@ -53,12 +53,9 @@ pub(crate) async fn run(link: Arc<Link>, requests: UnboundedReceiver<Request>) {
         fault = link.ended() => fault,
         () = task.work() => link.ended().await,
     };
-    for mut publish in task.in_flight.take_all() {
-        if fault.caused_by_message() {
-            link.suspects.add(publish.id);
-        }
-        publish.complete(Err(fault.unavailable()));
-    }
+    let lost = task.in_flight.take_all();
+    link.suspects.add_all(lost.iter().filter(|_| fault.caused_by_message).map(|publish| publish.id));
+    fail_all(lost, &fault);
     task.requests.close();
     while let Ok(request) = task.requests.try_recv() {
         refuse(request, &fault);
@@ -143,8 +140,7 @@ impl ChannelTask {
                 continue;
             }
             self.link.record_sent();
-            let settings = &self.link.settings;
-            self.in_flight.send(channel.clone(), settings.exchange.clone(), settings.mandatory, request);
+            self.in_flight.send(channel.clone(), &self.link.settings, request);
         }
         self.in_flight.poll_settled(cx).map(Event::Settled)
     }
@@ -189,15 +185,15 @@ impl ChannelTask {
         let connected = self.link.is_connected();
         // For a publish, 404 can only mean a missing exchange.
         if close_code == Some(404) {
-            self.link.set_exchange_missing();
-            fail_all(&mut lost, &Fault::EXCHANGE_MISSING.with_source(cause));
+            self.link.set_exchange_missing(true);
+            fail_all(lost, &Fault::EXCHANGE_MISSING.with_source(cause));
             return End::Channel;
         }
         let is_channel_error = matches!(close_code, Some(311 | 313 | 403 | 405 | 406)) && connected;
         if is_channel_error {
             match (close_code, lost.as_mut_slice()) {
                 (Some(403), _) if !self.link.take_confirmed_since_refusal() => {
-                    fail_all(&mut lost, &Fault::ACCESS_REFUSED.with_source(cause));
+                    fail_all(lost, &Fault::ACCESS_REFUSED.with_source(cause));
                 }
                 (Some(code), [culprit]) => self.fail_culprit(culprit, code, cause),
                 _ => self.fail_suspects(lost, &Fault::CHANNEL_CLOSED.with_source(cause)),
@@ -205,16 +201,16 @@ impl ChannelTask {
             return End::Channel;
         }
         if close_code.is_none() && connected {
-            fail_all(&mut lost, &Fault::CHANNEL_CLOSED.with_source(cause));
+            fail_all(lost, &Fault::CHANNEL_CLOSED.with_source(cause));
             return End::Channel;
         }
         let fault = Fault::from_connection(cause.clone());
         match (close_code, lost.as_mut_slice()) {
-            (Some(code), [culprit]) if is_only_publish && fault.caused_by_message() => {
+            (Some(code), [culprit]) if is_only_publish && fault.caused_by_message => {
                 self.fail_culprit(culprit, code, cause);
             }
-            _ if fault.caused_by_message() => self.fail_suspects(lost, &fault),
-            _ => fail_all(&mut lost, &fault),
+            _ if fault.caused_by_message => self.fail_suspects(lost, &fault),
+            _ => fail_all(lost, &fault),
         }
         self.link.end(fault);
         End::Link
@@ -225,16 +221,14 @@ impl ChannelTask {
         let (class, reason) = classify_close(code);
         if class == FailureClass::Failed {
             // Its retry could close the channel again, and fail other publishes.
-            self.link.suspects.add(culprit.id);
+            self.link.suspects.add_all([culprit.id]);
         }
         culprit.complete(Err(PublishError::new(class, reason).with_source(cause)));
     }
 
     fn fail_suspects(&self, lost: Vec<Publish>, fault: &Fault) {
-        for mut publish in lost {
-            self.link.suspects.add(publish.id);
-            publish.complete(Err(fault.unavailable()));
-        }
+        self.link.suspects.add_all(lost.iter().map(|publish| publish.id));
+        fail_all(lost, fault);
     }
 
     /// Fails the publishes whose deadline has passed.
@@ -261,17 +255,14 @@ impl ChannelTask {
         if blocked || abandoned < MAX_ABANDONED {
             return None;
         }
-        let mut lost = self.in_flight.take_all();
-        self.link.record_settled(lost.len());
-        for publish in &mut lost {
-            publish.complete(Err(PublishError::unavailable(CHANNEL_CLOSED)));
-        }
+        self.link.record_settled(self.in_flight.len());
+        fail_all(self.in_flight.take_all(), &Fault::CHANNEL_CLOSED);
         Some(End::Channel)
     }
 }
 
-fn fail_all(lost: &mut [Publish], fault: &Fault) {
-    for publish in lost {
+fn fail_all(lost: Vec<Publish>, fault: &Fault) {
+    for mut publish in lost {
         publish.complete(Err(fault.unavailable()));
     }
 }

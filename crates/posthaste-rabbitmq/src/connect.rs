@@ -13,16 +13,10 @@ use crate::topology;
 /// Connects and authenticates. Dropping the socket ends the connection.
 pub(crate) async fn connect(settings: &Settings) -> Result<(Connection, Socket), Fault> {
     let authority = &settings.uri.authority;
-    let (stream, socket) = stream::connect(&authority.host, authority.port, settings.tls.as_ref())
-        .await
-        .map_err(Fault::from_socket)?;
-    Ok((login(settings, stream).await?, socket))
-}
-
-async fn login(settings: &Settings, stream: stream::Stream) -> Result<Connection, Fault> {
-    let name = settings.connection_name.as_str();
+    let connected = stream::connect(&authority.host, authority.port, settings.tls.as_ref()).await;
+    let (stream, socket) = connected.map_err(Fault::from_socket)?;
     let properties = ConnectionProperties::default()
-        .with_connection_name(name.into())
+        .with_connection_name(settings.connection_name.as_str().into())
         .with_client_property("product".into(), "Posthaste".into())
         .with_client_property("version".into(), env!("CARGO_PKG_VERSION").into());
     // lapin may ask for a second stream to retry. It gets none, because the supervisor reconnects from scratch.
@@ -32,15 +26,14 @@ async fn login(settings: &Settings, stream: stream::Stream) -> Result<Connection
         let not_connected = || lapin::Error::from(std::io::Error::from(std::io::ErrorKind::NotConnected));
         stream.map(AsyncTcpStream::Plain).ok_or_else(not_connected)
     };
-    Connection::connector(settings.uri.clone(), stream::runtime(), take_stream, properties)
-        .await
-        .map_err(Fault::from_login)
+    let login = Connection::connector(settings.uri.clone(), stream::runtime(), take_stream, properties);
+    Ok((login.await.map_err(Fault::from_login)?, socket))
 }
 
 /// Declares the topology, or checks the exchange if there is none. Returns `false` if the exchange is missing. It uses a
 /// separate channel, because the broker closes the channel on a refusal.
 pub(crate) async fn prepare_exchange(connection: &Connection, settings: &Settings) -> Result<bool, Fault> {
-    let lost = |error| Fault::from_connection(error);
+    let lost = Fault::from_connection;
     let exchange = &settings.exchange;
     if exchange.as_str().is_empty() && settings.declare.is_none() {
         return Ok(true);

@@ -164,15 +164,14 @@ mod tests {
         let fits = "ä".repeat(127);
         assert!(content(&Record { event_type: fits, ..record() }).is_ok());
         let long = "€".repeat(86);
-        assert!(refusal(&Record { event_type: long.clone(), ..record() }).contains("258 bytes"));
-        assert!(
-            refusal(&Record { content_type: Some(long.clone()), ..record() }).starts_with("content type")
-        );
-        assert!(
-            refusal(&Record { idempotency_key: Some(long.clone()), ..record() }).starts_with("message id")
-        );
-        let headers = BTreeMap::from([(long, "x".to_owned())]);
-        assert!(refusal(&Record { headers, ..record() }).starts_with("header name"));
+        for (record, start) in [
+            (Record { content_type: Some(long.clone()), ..record() }, "content type"),
+            (Record { idempotency_key: Some(long.clone()), ..record() }, "message id"),
+            (Record { headers: [(long.clone(), "x".to_owned())].into(), ..record() }, "header name"),
+        ] {
+            assert!(refusal(&record).starts_with(start), "{start}");
+        }
+        assert!(refusal(&Record { event_type: long, ..record() }).contains("258 bytes"));
         let by_id = Template::parse("routing_key", "{aggregate_type}.{aggregate_id}").unwrap();
         let wide = Record { aggregate: Key::new(&"x".repeat(128), &"y".repeat(128)), ..record() };
         let error = Content::new(&wide, &by_id, true).unwrap_err();

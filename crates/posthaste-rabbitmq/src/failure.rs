@@ -8,15 +8,14 @@ use posthaste::{FailureClass, PublishError};
 pub(crate) const UNROUTABLE: &str = "unroutable";
 pub(crate) const NACKED: &str = "nacked";
 pub(crate) const NOT_CONFIRMED: &str = "not confirmed in time";
-pub(crate) const CHANNEL_CLOSED: &str = "channel closed";
 
 /// A reason why the destination is unavailable.
 #[derive(Debug, Clone)]
 pub(crate) struct Fault {
-    reason: &'static str,
-    source: Option<lapin::Error>,
+    pub(crate) reason: &'static str,
+    pub(crate) source: Option<lapin::Error>,
     /// Whether a message in flight may have caused it.
-    caused_by_message: bool,
+    pub(crate) caused_by_message: bool,
 }
 
 impl Fault {
@@ -27,7 +26,7 @@ impl Fault {
     pub(crate) const TIMEOUT: Self = Self::new("no answer from the broker");
     pub(crate) const NOT_CONNECTED: Self = Self::new("not connected");
     pub(crate) const ACCESS_REFUSED: Self = Self::new("access refused by the broker");
-    pub(crate) const CHANNEL_CLOSED: Self = Self::new(CHANNEL_CLOSED);
+    pub(crate) const CHANNEL_CLOSED: Self = Self::new("channel closed");
     pub(crate) const DECLARATION_REFUSED: Self = Self::new("declaration refused");
 
     const fn new(reason: &'static str) -> Self {
@@ -37,18 +36,6 @@ impl Fault {
     pub(crate) fn with_source(mut self, source: lapin::Error) -> Self {
         self.source = Some(source);
         self
-    }
-
-    pub(crate) fn reason(&self) -> &'static str {
-        self.reason
-    }
-
-    pub(crate) fn source(&self) -> Option<&lapin::Error> {
-        self.source.as_ref()
-    }
-
-    pub(crate) fn caused_by_message(&self) -> bool {
-        self.caused_by_message
     }
 
     /// The error for a record that did not cause the fault.

@@ -24,6 +24,7 @@ use tokio::time::Instant;
 
 use crate::content::Content;
 use crate::returns::{ReturnState, Returns};
+use crate::settings::Settings;
 use crate::wakers::WakerSet;
 
 /// A request to publish one record.
@@ -35,7 +36,7 @@ pub(crate) struct Request {
 }
 
 /// The outcome of a publish.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub(crate) enum Outcome {
     Acked,
     Nacked,
@@ -61,15 +62,7 @@ pub(crate) struct Publish {
 enum Stage {
     Sending(BoxFuture<'static, lapin::Result<PublisherConfirm>>),
     Waiting(PublisherConfirm),
-    Done(Result<Confirm, lapin::Error>),
-}
-
-#[derive(Debug, Clone, Copy)]
-enum Confirm {
-    Ack,
-    Nack,
-    /// The channel is not in confirm mode. This must not count as an ack.
-    NotRequested,
+    Done(Outcome),
 }
 
 impl Publish {
@@ -84,13 +77,9 @@ impl Publish {
     /// The outcome of a settled publish.
     pub(crate) fn outcome(&self) -> Outcome {
         match &self.stage {
-            Stage::Done(Ok(Confirm::Ack)) if self.state.returned => Outcome::Returned,
-            Stage::Done(Ok(Confirm::Ack)) => Outcome::Acked,
-            Stage::Done(Ok(Confirm::Nack)) => Outcome::Nacked,
-            Stage::Done(Err(error)) => Outcome::Lost(error.clone()),
-            Stage::Done(Ok(Confirm::NotRequested)) | Stage::Sending(_) | Stage::Waiting(_) => {
-                Outcome::Lost(lapin::ErrorKind::FutureCompleted.into())
-            }
+            Stage::Done(Outcome::Acked) if self.state.returned => Outcome::Returned,
+            Stage::Done(outcome) => outcome.clone(),
+            Stage::Sending(_) | Stage::Waiting(_) => Outcome::Lost(lapin::ErrorKind::FutureCompleted.into()),
         }
     }
 
@@ -103,30 +92,28 @@ impl Publish {
                 Poll::Pending => return false,
                 Poll::Ready(Ok(confirm)) => self.stage = Stage::Waiting(confirm),
                 Poll::Ready(Err(error)) => {
-                    self.stage = Stage::Done(Err(error));
+                    self.stage = Stage::Done(Outcome::Lost(error));
                     return true;
                 }
             }
         }
         let Stage::Waiting(confirm) = &mut self.stage else { return false };
         let Poll::Ready(result) = Pin::new(confirm).poll(cx) else { return false };
-        self.stage = Stage::Done(result.map(|confirmation| {
-            let confirm = match &confirmation {
-                Confirmation::Ack(_) => Confirm::Ack,
-                Confirmation::Nack(_) => Confirm::Nack,
-                Confirmation::NotRequested => Confirm::NotRequested,
-            };
-            let message = confirmation.take_message();
-            self.state.carried_return = message.is_some();
-            messages.extend(message);
-            confirm
-        }));
+        let (outcome, message) = match result {
+            Ok(Confirmation::Ack(message)) => (Outcome::Acked, message),
+            Ok(Confirmation::Nack(message)) => (Outcome::Nacked, message),
+            // The channel is not in confirm mode. This must not count as an ack.
+            Ok(Confirmation::NotRequested) => (Outcome::Lost(lapin::ErrorKind::FutureCompleted.into()), None),
+            Err(error) => (Outcome::Lost(error), None),
+        };
+        (self.stage, self.state.carried_return) = (Stage::Done(outcome), message.is_some());
+        messages.extend(message);
         true
     }
 
     fn error(&self) -> Option<&lapin::Error> {
         match &self.stage {
-            Stage::Done(Err(error)) => Some(error),
+            Stage::Done(Outcome::Lost(error)) => Some(error),
             _ => None,
         }
     }
@@ -151,21 +138,15 @@ pub(crate) struct InFlight {
 
 impl InFlight {
     /// Adds a publish, which the next poll sends.
-    pub(crate) fn send(
-        &mut self,
-        channel: Arc<Channel>,
-        exchange: ShortString,
-        mandatory: bool,
-        request: Request,
-    ) {
+    pub(crate) fn send(&mut self, channel: Arc<Channel>, settings: &Settings, request: Request) {
         let Content { id, message_id, routing_key, properties, payload, .. } = request.content;
-        let options = BasicPublishOptions { mandatory, ..BasicPublishOptions::default() };
-        let key = routing_key.clone();
+        let options = BasicPublishOptions { mandatory: settings.mandatory, ..BasicPublishOptions::default() };
+        let (exchange, key) = (settings.exchange.clone(), routing_key.clone());
         let sending =
             async move { channel.basic_publish(exchange, key, options, &payload, properties).await }.boxed();
         let state = self.returns.publish();
-        let waker = self.wakers.waker(state.number());
-        self.wakers.mark_woken(state.number());
+        let waker = self.wakers.waker(state.number);
+        self.wakers.mark_woken(state.number);
         self.publishes.push(Publish {
             id,
             sent_at: Instant::now(),
@@ -186,9 +167,7 @@ impl InFlight {
         while let Some(woken) = self.wakers.take_woken() {
             for number in woken {
                 // It may be settled already.
-                if let Ok(index) =
-                    self.publishes.binary_search_by_key(&number, |publish| publish.state.number())
-                {
+                if let Ok(index) = self.publishes.binary_search_by_key(&number, |it| it.state.number) {
                     progressed |= self.publishes[index].poll_confirm(&mut messages);
                 }
             }
@@ -211,7 +190,7 @@ impl InFlight {
             }
             // The channel is lost, so no later confirmation can resolve the uncertainty.
             if let Some(error) = &lost {
-                publish.stage = Stage::Done(Err(error.clone()));
+                publish.stage = Stage::Done(Outcome::Lost(error.clone()));
             }
             lost.is_some()
         };

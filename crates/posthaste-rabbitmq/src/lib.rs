@@ -1,5 +1,7 @@
 //! The RabbitMQ destination for [Posthaste](posthaste). [`RabbitPublisher`] publishes to an exchange with publisher
 //! confirms.
+//!
+//! **Audience:** applications.
 
 mod channel;
 mod connect;

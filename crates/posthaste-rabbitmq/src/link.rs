@@ -55,12 +55,8 @@ impl Link {
     ) -> Result<(Arc<Self>, Vec<UnboundedReceiver<Request>>), Fault> {
         let (connection, socket) = connect(&settings).await?;
         let missing = !prepare_exchange(&connection, &settings).await?;
-        let (mut channels, mut requests) = (Vec::new(), Vec::new());
-        for _ in 0..settings.channels {
-            let (sender, receiver) = unbounded_channel();
-            channels.push(sender);
-            requests.push(receiver);
-        }
+        let (channels, mut requests): (_, Vec<_>) =
+            (0..settings.channels).map(|_| unbounded_channel()).unzip();
         let (isolation_channel, receiver) = unbounded_channel();
         requests.push(receiver);
         let link = Self {
@@ -89,23 +85,17 @@ impl Link {
             channel.confirm_select(ConfirmSelectOptions::default()).await?;
             Ok::<_, lapin::Error>(channel)
         };
-        match timeout(self.settings.connect_timeout, open).await {
-            Ok(Ok(channel)) => Ok(channel),
-            Ok(Err(error)) => Err(Fault::from_connection(error)),
-            Err(_elapsed) => Err(Fault::TIMEOUT),
-        }
+        let opened = timeout(self.settings.connect_timeout, open).await.map_err(|_elapsed| Fault::TIMEOUT)?;
+        opened.map_err(Fault::from_connection)
     }
 
     /// Checks whether a missing exchange exists again, or redeclares the topology if there is one.
     pub(crate) async fn recheck_exchange(&self) {
-        match timeout(self.settings.connect_timeout, prepare_exchange(&self.connection, &self.settings)).await
-        {
-            Ok(Ok(exists)) => {
-                self.exchange_missing
-                    .send_if_modified(|missing| std::mem::replace(missing, !exists) == exists);
-            }
-            Ok(Err(fault)) => self.end(fault),
-            Err(_elapsed) => self.end(Fault::TIMEOUT),
+        let check =
+            timeout(self.settings.connect_timeout, prepare_exchange(&self.connection, &self.settings));
+        match check.await.unwrap_or(Err(Fault::TIMEOUT)) {
+            Ok(exists) => self.set_exchange_missing(!exists),
+            Err(fault) => self.end(fault),
         }
     }
 
@@ -154,8 +144,9 @@ impl Link {
         fault.ok().and_then(|fault| fault.clone()).unwrap_or(Fault::LOST)
     }
 
-    pub(crate) fn set_exchange_missing(&self) {
-        self.exchange_missing.send_if_modified(|missing| !std::mem::replace(missing, true));
+    pub(crate) fn set_exchange_missing(&self, is_missing: bool) {
+        self.exchange_missing
+            .send_if_modified(|missing| std::mem::replace(missing, is_missing) != is_missing);
     }
 
     pub(crate) fn watch_exchange_missing(&self) -> watch::Receiver<bool> {

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use posthaste::{Error, PublishError, Publisher, Record};
+use posthaste_connect::invalid;
 use tokio::runtime::Handle;
 use tokio::sync::{oneshot, watch};
 use tokio::time::{Instant, timeout_at};
@@ -17,8 +18,7 @@ use crate::link::Link;
 use crate::options::RabbitOptions;
 use crate::refusals::Refusals;
 use crate::settings::Settings;
-use crate::supervisor::{State, Supervisor};
-use posthaste_connect::invalid;
+use crate::supervisor::{self, State};
 
 /// Added to the publish timeout as a safety net. The channel's task normally reports a timeout first.
 const TIMEOUT_MARGIN: Duration = Duration::from_millis(500);
@@ -77,7 +77,7 @@ impl RabbitPublisher {
         let settings = Arc::new(options.into_settings()?);
         let (state_sender, state) = watch::channel(State::Connecting);
         let (stop, stop_receiver) = watch::channel(false);
-        runtime.spawn(Supervisor::new(settings.clone(), state_sender, stop_receiver).run());
+        runtime.spawn(supervisor::run(settings.clone(), state_sender, stop_receiver));
         Ok(Self(Arc::new(Inner { settings, refusals, state, stop })))
     }
 
@@ -89,17 +89,17 @@ impl RabbitPublisher {
     /// # Cancel safety
     /// This method is cancel safe.
     pub async fn connected(&self) -> Result<(), PublishError> {
-        let link = self.link().await.map_err(|fault| fault.unavailable())?;
-        link.check().map_err(|fault| fault.unavailable())
+        self.link().await.map(drop).map_err(|fault| fault.unavailable())
     }
 
     /// The known condition that currently prevents publishing, if any: for example, a lost connection, a broker alarm
     /// or a missing exchange.
+    #[doc(alias("error", "fault"))]
     pub fn trouble(&self) -> Option<&'static str> {
         match &*self.0.state.borrow() {
             State::Connecting => Some("connecting"),
-            State::Up(link) => link.check().err().map(|fault| fault.reason()),
-            State::Down(fault) => Some(fault.reason()),
+            State::Up(link) => link.check().err().map(|fault| fault.reason),
+            State::Down(fault) => Some(fault.reason),
             State::Closed => Some("closed"),
         }
     }
@@ -116,12 +116,12 @@ impl RabbitPublisher {
         while state.changed().await.is_ok() {}
     }
 
-    /// Waits until the connection is open or the attempt has failed.
+    /// Waits until the connection is open or the attempt has failed. Fails if a known fault prevents publishing.
     async fn link(&self) -> Result<Arc<Link>, Fault> {
         let mut state = self.0.state.clone();
         let state = state.wait_for(|state| !matches!(state, State::Connecting)).await;
         match state.as_deref() {
-            Ok(State::Up(link)) => Ok(link.clone()),
+            Ok(State::Up(link)) => link.check().map(|()| link.clone()),
             Ok(State::Down(fault)) => Err(fault.clone()),
             Ok(State::Connecting) => Err(Fault::NOT_CONNECTED),
             Ok(State::Closed) | Err(_) => Err(Fault::CLOSED),
@@ -130,12 +130,9 @@ impl RabbitPublisher {
 
     async fn send(&self, content: Content, deadline: Instant) -> Result<(), PublishError> {
         let link = self.link().await.map_err(|fault| fault.unavailable())?;
-        link.check().map_err(|fault| fault.unavailable())?;
         if content.properties_size > link.frame_max() {
-            return Err(PublishError::rejected(format!(
-                "headers exceed the broker's frame size ({})",
-                link.frame_max()
-            )));
+            let reason = format!("headers exceed the broker's frame size ({})", link.frame_max());
+            return Err(PublishError::rejected(reason));
         }
         let is_suspect = link.suspects.contains(content.id);
         let (reply, result) = oneshot::channel();

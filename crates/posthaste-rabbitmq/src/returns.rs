@@ -11,17 +11,11 @@
 /// The return status of one publish.
 #[derive(Debug)]
 pub(crate) struct ReturnState {
-    number: u64,
+    /// Increases in publishing order.
+    pub(crate) number: u64,
     /// Whether its confirmation carried a returned message, which may belong to another publish.
     pub(crate) carried_return: bool,
     pub(crate) returned: bool,
-}
-
-impl ReturnState {
-    /// Increases in publishing order.
-    pub(crate) fn number(&self) -> u64 {
-        self.number
-    }
 }
 
 /// The returns of one channel.

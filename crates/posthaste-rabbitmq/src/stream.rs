@@ -17,15 +17,15 @@ use async_rs::{Runtime, Tokio};
 use futures_core::Stream as AsyncStream;
 use futures_io::{AsyncRead, AsyncWrite};
 use posthaste_connect::Tls;
-use tokio::io::{AsyncRead as _, AsyncWrite as _, ReadBuf};
+use tokio::io::ReadBuf;
 use tokio::net::TcpStream;
-use tokio_rustls::client::TlsStream;
 
-/// A stream to the broker.
-pub(crate) enum Stream {
-    Plain(TcpStream),
-    Tls(Box<TlsStream<TcpStream>>),
-}
+/// A stream to the broker, with the I/O traits that lapin uses.
+pub(crate) struct Stream(Pin<Box<dyn TokioIo>>);
+
+trait TokioIo: tokio::io::AsyncRead + tokio::io::AsyncWrite + Send + Sync {}
+
+impl<T: tokio::io::AsyncRead + tokio::io::AsyncWrite + Send + Sync> TokioIo for T {}
 
 /// A handle that shuts the socket down when dropped, even if lapin still holds the stream.
 #[derive(Debug)]
@@ -52,8 +52,8 @@ pub(crate) async fn connect(host: &str, port: u16, tls: Option<&Tls>) -> io::Res
     let socket = Socket(stream.try_clone()?);
     let stream = TcpStream::from_std(stream)?;
     let stream = match tls {
-        None => Stream::Plain(stream),
-        Some(tls) => Stream::Tls(Box::new(tls.connector().connect(tls.server_name(host)?, stream).await?)),
+        None => Stream(Box::pin(stream)),
+        Some(tls) => Stream(Box::pin(tls.connector().connect(tls.server_name(host)?, stream).await?)),
     };
     Ok((stream, socket))
 }
@@ -99,20 +99,13 @@ impl Reactor for StreamReactor {
 impl AsyncRead for Stream {
     fn poll_read(self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &mut [u8]) -> Poll<io::Result<usize>> {
         let mut buffer = ReadBuf::new(bytes);
-        let read = match self.get_mut() {
-            Self::Plain(stream) => Pin::new(stream).poll_read(cx, &mut buffer),
-            Self::Tls(stream) => Pin::new(stream).poll_read(cx, &mut buffer),
-        };
-        read.map_ok(|()| buffer.filled().len())
+        self.get_mut().0.as_mut().poll_read(cx, &mut buffer).map_ok(|()| buffer.filled().len())
     }
 }
 
 impl AsyncWrite for Stream {
     fn poll_write(self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
-        match self.get_mut() {
-            Self::Plain(stream) => Pin::new(stream).poll_write(cx, bytes),
-            Self::Tls(stream) => Pin::new(stream).poll_write(cx, bytes),
-        }
+        self.get_mut().0.as_mut().poll_write(cx, bytes)
     }
 
     fn poll_write_vectored(
@@ -120,23 +113,14 @@ impl AsyncWrite for Stream {
         cx: &mut Context<'_>,
         slices: &[io::IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
-        match self.get_mut() {
-            Self::Plain(stream) => Pin::new(stream).poll_write_vectored(cx, slices),
-            Self::Tls(stream) => Pin::new(stream).poll_write_vectored(cx, slices),
-        }
+        self.get_mut().0.as_mut().poll_write_vectored(cx, slices)
     }
 
     fn poll_flush(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        match self.get_mut() {
-            Self::Plain(stream) => Pin::new(stream).poll_flush(cx),
-            Self::Tls(stream) => Pin::new(stream).poll_flush(cx),
-        }
+        self.get_mut().0.as_mut().poll_flush(cx)
     }
 
     fn poll_close(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        match self.get_mut() {
-            Self::Plain(stream) => Pin::new(stream).poll_shutdown(cx),
-            Self::Tls(stream) => Pin::new(stream).poll_shutdown(cx),
-        }
+        self.get_mut().0.as_mut().poll_shutdown(cx)
     }
 }

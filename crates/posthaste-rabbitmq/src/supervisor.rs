@@ -33,7 +33,7 @@ pub(crate) enum State {
     Closed,
 }
 
-pub(crate) struct Supervisor {
+struct Supervisor {
     settings: Arc<Settings>,
     state: watch::Sender<State>,
     stop: watch::Receiver<bool>,
@@ -41,32 +41,23 @@ pub(crate) struct Supervisor {
     last_logged: Option<&'static str>,
 }
 
-impl Supervisor {
-    pub(crate) fn new(
-        settings: Arc<Settings>,
-        state: watch::Sender<State>,
-        stop: watch::Receiver<bool>,
-    ) -> Self {
-        Self { settings, state, stop, last_logged: None }
-    }
-
-    /// Runs until the publisher is closed or dropped.
-    pub(crate) async fn run(mut self) {
-        let suspects = Arc::new(Suspects::default());
-        let mut failures: u32 = 0;
-        loop {
-            let was_stable = self.run_connection(&suspects).await;
-            failures = if was_stable { 0 } else { failures.saturating_add(1) };
-            let mut stop = self.stop.clone();
-            tokio::select! {
-                biased;
-                _ = stop.wait_for(|stop| *stop) => break,
-                () = sleep(reconnect_delay(failures, self.settings.reconnect_max)) => {}
-            }
+/// Runs until the publisher is closed or dropped.
+pub(crate) async fn run(settings: Arc<Settings>, state: watch::Sender<State>, stop: watch::Receiver<bool>) {
+    let mut supervisor = Supervisor { settings, state, stop, last_logged: None };
+    let (suspects, mut failures) = (Arc::default(), 0_u32);
+    loop {
+        let was_stable = supervisor.run_connection(&suspects).await;
+        failures = if was_stable { 0 } else { failures.saturating_add(1) };
+        tokio::select! {
+            biased;
+            _ = supervisor.stop.wait_for(|stop| *stop) => break,
+            () = sleep(reconnect_delay(failures, supervisor.settings.reconnect_max)) => {}
         }
-        self.state.send_replace(State::Closed);
     }
+    supervisor.state.send_replace(State::Closed);
+}
 
+impl Supervisor {
     /// Opens one connection and monitors it until it ends. Returns whether it was stable.
     async fn run_connection(&mut self, suspects: &Arc<Suspects>) -> bool {
         let limit = self.settings.connect_timeout;
@@ -87,10 +78,8 @@ impl Supervisor {
         };
         tracing::info!(host = %self.settings.uri.authority.host, "connected to RabbitMQ");
         let opened = Instant::now();
-        let mut channels = JoinSet::new();
-        for requests in requests {
-            channels.spawn(channel::run(link.clone(), requests));
-        }
+        let mut channels: JoinSet<_> =
+            requests.into_iter().map(|queue| channel::run(link.clone(), queue)).collect();
         self.state.send_replace(State::Up(link.clone()));
         let fault = tokio::select! {
             biased;
@@ -108,8 +97,7 @@ impl Supervisor {
         self.state.send_replace(state);
         while channels.join_next().await.is_some() {}
         link.close().await;
-        let stopping = *self.stop.borrow();
-        if !stopping {
+        if !*self.stop.borrow() {
             self.last_logged = None;
             self.log_fault("the connection to RabbitMQ was lost", &fault);
         }
@@ -117,8 +105,8 @@ impl Supervisor {
     }
 
     fn log_fault(&mut self, message: &str, fault: &Fault) {
-        let (host, reason) = (&self.settings.uri.authority.host, fault.reason());
-        let source = fault.source().map(ToString::to_string).unwrap_or_default();
+        let (host, reason) = (&self.settings.uri.authority.host, fault.reason);
+        let source = fault.source.as_ref().map(ToString::to_string).unwrap_or_default();
         if self.last_logged.replace(reason) == Some(reason) {
             tracing::debug!(%host, reason, source, "{message}");
         } else {

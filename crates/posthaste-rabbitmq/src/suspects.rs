@@ -13,13 +13,15 @@ const MAX_SUSPECTS: usize = 10_000;
 pub(crate) struct Suspects(Mutex<HashSet<MessageId>>);
 
 impl Suspects {
-    pub(crate) fn add(&self, id: MessageId) {
+    pub(crate) fn add_all(&self, suspects: impl IntoIterator<Item = MessageId>) {
         let mut ids = self.ids();
-        if ids.len() >= MAX_SUSPECTS {
-            // Most have moved to other relays. A culprit that is published here again becomes a suspect again.
-            ids.clear();
+        for id in suspects {
+            if ids.len() >= MAX_SUSPECTS {
+                // Most have moved to other relays. A culprit that is published here again becomes a suspect again.
+                ids.clear();
+            }
+            ids.insert(id);
         }
-        ids.insert(id);
     }
 
     pub(crate) fn remove(&self, id: MessageId) {

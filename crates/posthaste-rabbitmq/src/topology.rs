@@ -84,7 +84,12 @@ impl Topology {
 
     pub(crate) async fn declare(&self, channel: &Channel, exchange: &ShortString) -> lapin::Result<()> {
         let durable = ExchangeDeclareOptions { durable: true, ..ExchangeDeclareOptions::default() };
-        let kind = self.exchange_type.kind();
+        let kind = match self.exchange_type {
+            ExchangeType::Direct => ExchangeKind::Direct,
+            ExchangeType::Fanout => ExchangeKind::Fanout,
+            ExchangeType::Topic => ExchangeKind::Topic,
+            ExchangeType::Headers => ExchangeKind::Headers,
+        };
         channel.exchange_declare(exchange.clone(), kind, durable, FieldTable::default()).await?;
         for queue in &self.queues {
             let name = short(&queue.name);
@@ -95,10 +100,8 @@ impl Topology {
             let durable = QueueDeclareOptions { durable: true, ..QueueDeclareOptions::default() };
             channel.queue_declare(name.clone(), durable, arguments).await?;
             for key in &queue.bindings {
-                let (key, arguments) = (short(key), FieldTable::default());
-                channel
-                    .queue_bind(name.clone(), exchange.clone(), key, QueueBindOptions::default(), arguments)
-                    .await?;
+                let (options, arguments) = (QueueBindOptions::default(), FieldTable::default());
+                channel.queue_bind(name.clone(), exchange.clone(), short(key), options, arguments).await?;
             }
         }
         Ok(())
@@ -133,15 +136,6 @@ impl ExchangeType {
             "topic" => Some(Self::Topic),
             "headers" => Some(Self::Headers),
             _ => None,
-        }
-    }
-
-    fn kind(self) -> ExchangeKind {
-        match self {
-            Self::Direct => ExchangeKind::Direct,
-            Self::Fanout => ExchangeKind::Fanout,
-            Self::Topic => ExchangeKind::Topic,
-            Self::Headers => ExchangeKind::Headers,
         }
     }
 }

@@ -36,15 +36,10 @@ pub(crate) fn amqp_uri(url: &str, heartbeat: Duration, query: &AMQPQueryString) 
     };
     check_name("the vhost", &vhost)?;
     let port = url.port().unwrap_or(if scheme == AMQPScheme::AMQPS { 5671 } else { 5672 });
-    let query = AMQPQueryString { heartbeat: Some(heartbeat_seconds(heartbeat)?), ..query.clone() };
+    let seconds = u16::try_from(heartbeat.as_secs()).ok().filter(|seconds| *seconds > 0);
+    let seconds = seconds.ok_or_else(|| invalid("heartbeat must be 1 to 65535 s"))?;
+    let query = AMQPQueryString { heartbeat: Some(seconds), ..query.clone() };
     Ok(AMQPUri { scheme, authority: AMQPAuthority { userinfo, host, port }, vhost, query })
-}
-
-fn heartbeat_seconds(heartbeat: Duration) -> Result<u16, Error> {
-    u16::try_from(heartbeat.as_secs())
-        .ok()
-        .filter(|seconds| *seconds > 0)
-        .ok_or_else(|| invalid("heartbeat must be 1 to 65535 s"))
 }
 
 /// Checks that a name fits a short string, whose length AMQP stores in one byte.
@@ -69,10 +64,8 @@ pub(crate) fn parse(text: &str) -> Result<Url, Error> {
 }
 
 fn decode(field: &str, text: &str) -> Result<String, Error> {
-    let bytes = percent_encoding::percent_decode_str(text);
-    let decoded =
-        bytes.decode_utf8().map_err(|_| invalid(format!("the {field} in the RabbitMQ URL is not UTF-8")))?;
-    Ok(decoded.into_owned())
+    let decoded = percent_encoding::percent_decode_str(text).decode_utf8().map(String::from);
+    decoded.map_err(|_| invalid(format!("the {field} in the RabbitMQ URL is not UTF-8")))
 }
 
 pub(crate) fn boolean(name: &str, value: &str) -> Result<bool, Error> {
@@ -93,12 +86,9 @@ mod tests {
         amqp_uri(url, Duration::from_secs(10), &AMQPQueryString::default())
     }
 
-    fn uri_of(url: &str) -> AMQPUri {
-        uri(url).unwrap()
-    }
-
     #[test]
     fn url_components_are_decoded_and_defaulted() {
+        let uri_of = |url| uri(url).unwrap();
         let all = uri_of("amqps://an%40n:se%2Fcr%3Aet@rabbit.internal:7000/%2Fshop");
         assert_eq!((all.scheme, all.authority.port), (AMQPScheme::AMQPS, 7000));
         assert_eq!((all.authority.userinfo.username.as_str(), all.vhost.as_str()), ("an@n", "/shop"));

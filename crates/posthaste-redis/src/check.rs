@@ -63,7 +63,7 @@ async fn try_xadd(
     let mut command = Cmd::new();
     begin_xadd(&mut command, stream, options);
     let error = match connection.query::<Value>(command.arg("0-0").arg("check").arg("")).await {
-        // Another implementation may look at NOMKSTREAM first.
+        // Another implementation may check NOMKSTREAM first.
         Ok(Value::Nil) if !options.create_stream => return Ok(true),
         Ok(_) => return Err(connection.unexpected_reply()),
         Err(error) => error,
@@ -96,11 +96,8 @@ async fn check_type(
         Err(error) if error.code().is_none() => return Err(connection.unavailable(error)),
         Err(error) => {
             let message = format!("cannot verify that key {stream:?} is a stream: {}", describe(error));
-            return Ok(Some(Finding::info(
-                CHECK,
-                message,
-                "grant the user `+type` and read access to the key",
-            )));
+            let fix = "grant the user `+type` and read access to the key";
+            return Ok(Some(Finding::info(CHECK, message, fix)));
         }
     };
     Err(PublishError::unavailable(reason))

@@ -132,7 +132,7 @@ impl Drop for Connection {
     }
 }
 
-/// Whether an ACL forbids the key. Only the text tells that from a forbidden command.
+/// Whether an ACL forbids the key. Only the text distinguishes that from a forbidden command.
 pub(crate) fn is_key_forbidden(error: &RedisError) -> bool {
     error.code() == Some("NOPERM") && error.detail().is_some_and(|text| text.contains("to access"))
 }

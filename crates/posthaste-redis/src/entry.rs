@@ -36,10 +36,8 @@ impl Entry {
     /// An upper bound for the size of the encoded command.
     pub(crate) fn size(&self) -> usize {
         const FRAMING: usize = 16;
-        self.command
-            .args_iter()
-            .map(|arg| if let Arg::Simple(bytes) = arg { bytes.len() + FRAMING } else { 0 })
-            .sum()
+        let size = |arg: Arg<&[u8]>| if let Arg::Simple(bytes) = arg { bytes.len() + FRAMING } else { 0 };
+        self.command.args_iter().map(size).sum()
     }
 
     /// Rejects an entry that exceeds the limit called `setting`.

@@ -1,5 +1,7 @@
 //! A Redis Streams publisher for [Posthaste](posthaste). `docs/redis.md` describes the mapping, settings and failure classes.
 //!
+//! **Audience:** applications.
+//!
 //! ```no_run
 //! # async fn example(store: std::sync::Arc<posthaste::MemoryStore>) -> Result<(), posthaste::BoxError> {
 //! use posthaste::Relay;

@@ -113,9 +113,9 @@ impl RedisOptions {
     #[doc(hidden)]
     pub fn wait_timeout_warning(&self) -> Option<Finding> {
         let (used, publish) = (self.wait_timeout(), self.publish_timeout);
-        let given = self.wait_timeout.filter(|given| *given > used)?;
+        let configured = self.wait_timeout.filter(|configured| *configured > used)?;
         let message = format!(
-            "wait_timeout ({given:?}) is reduced to {used:?}, three quarters of the publish timeout ({publish:?})"
+            "wait_timeout ({configured:?}) is reduced to {used:?}, three quarters of the publish timeout ({publish:?})"
         );
         Some(Finding::warning("destination", message, "lower wait_timeout or raise the publish timeout"))
     }
