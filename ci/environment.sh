@@ -63,7 +63,7 @@ need_client_libraries() {
 unsupported_tests() {
   printf 'none()'
   skip() { echo "skipping $1: $2" >&2; printf ' | test(%s)' "$1"; }
-  type -P systemd-analyze >/dev/null || skip the_unit_is_understood_by_systemd "systemd-analyze is not installed"
+  type -P systemd-analyze >/dev/null || skip the_systemd_unit_is_valid "systemd-analyze is not installed"
   mkdir -p "$scratch/mount"
   { mount -t tmpfs -o size=1m tmpfs "$scratch/mount" && umount "$scratch/mount"; } 2>/dev/null ||
     skip relay_waits_while_the_disk_is_full "this user cannot mount a file system"

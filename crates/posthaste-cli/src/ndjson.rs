@@ -351,7 +351,7 @@ mod tests {
     }
 
     #[test]
-    fn parsing_and_validating_damaged_lines_never_panics() {
+    fn no_damaged_line_panics_in_parsing_or_validation() {
         let valid = [
             r#"{"event_type":"order.created","aggregate_type":"order","aggregate_id":"7","payload":{"b":1,"a":1.0,"a":2}}"#,
             r#"{"event_type":"e","payload_base64":"AAECAw==","content_type":"application/octet-stream","delay":"30s"}"#,

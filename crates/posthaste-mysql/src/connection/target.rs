@@ -165,7 +165,7 @@ mod tests {
     }
 
     #[test]
-    fn malformed_urls_neither_panic_nor_reveal_the_password() {
+    fn no_damaged_url_panics_or_shows_its_password() {
         let valid = [
             "mysql://ann:Geh3im@db.example:3311/shop?ssl-mode=REQUIRED",
             "mariadb://us%40er:Geh3im@[::1]/d?socket=%2Ftmp%2Fs&ssl-mode=verify_ca&ssl-ca=/no/such/file",
