@@ -1,7 +1,7 @@
 //! Operators' calls. Each runs bounded statements on the connection for other purposes, so it does not delay a relay.
 //!
-//! `stats/`, `inspect.rs`, `search.rs` and `diagnostics/` only read. `repair/` changes batches of messages, and
-//! `dead_letters.rs` feeds it the dead letters of a selection. `destinations.rs` pauses and resumes destinations.
+//! `stats/`, `inspect/`, `search/` and `diagnostics/` only read. `repair/` changes batches of messages, and
+//! `dead_letters/` feeds it the dead letters of a selection. `destinations/` pauses and resumes destinations.
 
 pub(crate) mod dead_letters;
 pub(crate) mod destinations;

@@ -79,7 +79,7 @@ fn statements(order: Order) -> Vec<(&'static str, String, &'static [&'static str
     let scan_of = |source| {
         let mut request = ScanRequest::default();
         request.source = source;
-        order.bind(&load("ops/search"), &crate::ops::search::values(&request, Some(ids()[7])))
+        order.bind(&load("ops/search/search"), &crate::ops::search::values(&request, Some(ids()[7])))
     };
     let mut all = vec![
         one("read/snapshot/probe_lanes", 0, &["posthaste_ready"]),
