@@ -88,13 +88,13 @@ impl FaultProxy {
         });
         let (commands, receiver) = mpsc::unbounded_channel();
         let (started, address) = std::sync::mpsc::channel();
-        let of_thread = shared.clone();
+        let thread_shared = shared.clone();
         let thread = std::thread::Builder::new().name("fault-proxy".into()).spawn(move || {
             let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
             runtime.expect("a runtime").block_on(async {
-                let door = Door::new().expect("a port on the loopback interface");
-                let _ = started.send(door.address);
-                run(door, receiver, of_thread).await;
+                let port = Port::new().expect("a port on the loopback interface");
+                let _ = started.send(port.address);
+                run(port, receiver, thread_shared).await;
             });
         });
         let thread = thread.expect("a thread");
@@ -174,15 +174,15 @@ impl std::fmt::Debug for FaultProxy {
     }
 }
 
-/// The port, whether it is listened on or not.
-struct Door {
+/// A reserved port that can start and stop listening.
+struct Port {
     address: SocketAddr,
     /// Bound, and never listening: it keeps the port while connections are refused.
     _keeper: TcpSocket,
     listener: Option<TcpListener>,
 }
 
-impl Door {
+impl Port {
     fn new() -> io::Result<Self> {
         let keeper = socket(SocketAddr::from(([127, 0, 0, 1], 0)))?;
         let address = keeper.local_addr()?;
@@ -218,22 +218,22 @@ fn socket(address: SocketAddr) -> io::Result<TcpSocket> {
     Ok(socket)
 }
 
-async fn run(mut door: Door, mut commands: mpsc::UnboundedReceiver<Command>, shared: Arc<Shared>) {
+async fn run(mut port: Port, mut commands: mpsc::UnboundedReceiver<Command>, shared: Arc<Shared>) {
     loop {
         tokio::select! {
             biased;
             command = commands.recv() => {
                 let Some(Command { fault, done }) = command else { return };
                 if fault == Fault::Refuse {
-                    door.close();
+                    port.close();
                 } else {
-                    door.open().expect("the port is kept");
+                    port.open().expect("the port is kept");
                 }
                 shared.fault.send_replace(fault);
                 let _ = done.send(());
             }
             // An error belongs to a client that is gone already.
-            accepted = door.accept() => if let Ok(client) = accepted {
+            accepted = port.accept() => if let Ok(client) = accepted {
                 shared.accepted.fetch_add(1, Ordering::SeqCst);
                 tokio::spawn(connection::serve(client, shared.clone()));
             }

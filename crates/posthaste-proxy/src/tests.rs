@@ -37,7 +37,7 @@ async fn echo(step: u8) -> Echo {
     Echo { address, got }
 }
 
-async fn bed() -> (Echo, FaultProxy, TcpStream) {
+async fn fixture() -> (Echo, FaultProxy, TcpStream) {
     let echo = echo(1).await;
     let proxy = FaultProxy::start(&echo.address);
     let client = TcpStream::connect(proxy.address()).await.unwrap();
@@ -55,7 +55,7 @@ async fn ask(client: &mut TcpStream, byte: u8) -> std::io::Result<u8> {
 
 #[tokio::test]
 async fn everything_comes_through_and_so_does_the_end() {
-    let (_echo, proxy, mut client) = bed().await;
+    let (_echo, proxy, mut client) = fixture().await;
     for byte in 0..100 {
         assert_eq!(ask(&mut client, byte).await.unwrap(), byte + 1);
     }
@@ -70,7 +70,7 @@ async fn everything_comes_through_and_so_does_the_end() {
 
 #[tokio::test]
 async fn a_blackhole_holds_everything_back_until_it_is_healed() {
-    let (echo, proxy, mut client) = bed().await;
+    let (echo, proxy, mut client) = fixture().await;
     ask(&mut client, 1).await.unwrap();
     proxy.set(Fault::Blackhole);
     client.write_u8(7).await.unwrap();
@@ -86,7 +86,7 @@ async fn a_blackhole_holds_everything_back_until_it_is_healed() {
 
 #[tokio::test]
 async fn mute_lets_the_question_through_and_no_answer() {
-    let (mut echo, proxy, mut client) = bed().await;
+    let (mut echo, proxy, mut client) = fixture().await;
     proxy.set(Fault::Mute);
     client.write_u8(7).await.unwrap();
     timeout(ENOUGH, echo.got.wait_for(|got| got == &[7])).await.unwrap().unwrap();
@@ -97,7 +97,7 @@ async fn mute_lets_the_question_through_and_no_answer() {
 
 #[tokio::test]
 async fn a_reset_ends_connections_and_new_ones() {
-    let (_echo, proxy, mut client) = bed().await;
+    let (_echo, proxy, mut client) = fixture().await;
     ask(&mut client, 1).await.unwrap();
     proxy.set(Fault::Reset);
     assert_eq!(
@@ -114,7 +114,7 @@ async fn a_reset_ends_connections_and_new_ones() {
 
 #[tokio::test]
 async fn refused_connections_are_refused_and_the_port_is_kept() {
-    let (_echo, proxy, mut client) = bed().await;
+    let (_echo, proxy, mut client) = fixture().await;
     for _ in 0..20 {
         ask(&mut client, 1).await.unwrap();
         proxy.set(Fault::Refuse);
@@ -128,7 +128,7 @@ async fn refused_connections_are_refused_and_the_port_is_kept() {
 
 #[tokio::test]
 async fn half_closed_the_client_reads_the_end_and_the_server_notices_nothing() {
-    let (echo, proxy, mut client) = bed().await;
+    let (echo, proxy, mut client) = fixture().await;
     ask(&mut client, 1).await.unwrap();
     proxy.set(Fault::HalfClose);
     assert_eq!(
@@ -147,7 +147,7 @@ async fn half_closed_the_client_reads_the_end_and_the_server_notices_nothing() {
 
 #[tokio::test]
 async fn slow_connections_are_slow_and_lose_nothing() {
-    let (_echo, proxy, mut client) = bed().await;
+    let (_echo, proxy, mut client) = fixture().await;
     for (fault, at_least) in [
         (Fault::Delay(Duration::from_millis(40)), Duration::from_millis(80)),
         (Fault::Throttle(100), Duration::from_millis(20)),
@@ -190,7 +190,7 @@ async fn latency_delays_pipelined_data_only_once() {
 
 #[tokio::test]
 async fn further_connections_go_where_they_are_led() {
-    let (_echo, proxy, mut client) = bed().await;
+    let (_echo, proxy, mut client) = fixture().await;
     // Until then it may still be waiting to be let in.
     assert_eq!(ask(&mut client, 1).await.unwrap(), 2);
     let other = echo(2).await;
@@ -202,7 +202,7 @@ async fn further_connections_go_where_they_are_led() {
 
 #[tokio::test]
 async fn nothing_is_left_of_a_proxy_that_is_dropped() {
-    let (_echo, proxy, mut client) = bed().await;
+    let (_echo, proxy, mut client) = fixture().await;
     ask(&mut client, 1).await.unwrap();
     let address = proxy.address();
     drop(proxy);

@@ -64,7 +64,7 @@ fn create_sql(table: &Table, condition: &str) -> String {
 pub(crate) async fn find(table: &Table, session: &mut Session) -> Result<Procedure, Failure> {
     let find = Sql::new(&table.name).find_procedure.bind(&catalog_name(table));
     let Some(found) = session.rows(&find).await?.pop() else { return Ok(Procedure::Unlisted) };
-    if !get::<bool>(&found, "ours")? {
+    if !get::<bool>(&found, "is_posthaste")? {
         return Ok(Procedure::Known(Routine::Foreign));
     }
     // Unlike information_schema, this shows the body as it was written.

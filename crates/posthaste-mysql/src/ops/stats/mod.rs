@@ -36,7 +36,7 @@ pub(crate) async fn stats(table: &Table, order: &OrderCache, cap: Option<u64>) -
     for statement in [&sql.count_ready, &sql.count_scheduled, &sql.count_dead, &sql.oldest_due] {
         results.push(query(table, &order.bind(statement, &values)).await?);
     }
-    if first::<usize>(&results[0], "looked_at").map_err(error)? == max_rows {
+    if first::<usize>(&results[0], "scanned").map_err(error)? == max_rows {
         results.push(lane_heads(table, order, all, max_rows).await?);
     }
     let stats = decode_stats(cap, &results, &lanes).and_then(|stats| {
@@ -96,8 +96,8 @@ async fn query(table: &Table, sql: &str) -> Result<Vec<Row>, Error> {
 
 fn decode_stats(cap: Option<u64>, results: &[Vec<Row>], lanes: &[Row]) -> Result<Stats, Failure> {
     let number = |result: usize, column: &str| first::<u64>(&results[result], column);
-    let unscheduled = [number(0, "looked_at")?, number(0, "blocked")?];
-    let scheduled = [number(1, "looked_at")?, number(1, "blocked")?];
+    let unscheduled = [number(0, "scanned")?, number(0, "blocked")?];
+    let scheduled = [number(1, "scanned")?, number(1, "blocked")?];
     let ages = results[..1].iter().chain(&results[3..]).flatten().map(|row| get(row, "age"));
     let ages: Vec<Option<i64>> = ages.collect::<Result<_, _>>()?;
     let mut leased = 0;
