@@ -3,7 +3,6 @@
 //!
 //! Requires PostgreSQL 13 or later. No extension or superuser is needed.
 
-// Dependencies point one way: store → ops → maintenance → lease, read, settle, wake → schema → table → connection.
 mod connection;
 mod error;
 mod lease;

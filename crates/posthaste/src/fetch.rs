@@ -36,14 +36,15 @@ impl FetchRequest {
 #[derive(Debug, Clone)]
 #[non_exhaustive]
 pub struct Fetched {
-    /// The records, and the progress of each scan over ready records.
+    /// The records, and the progress of each scan over unscheduled records.
     pub page: Page,
     /// For each scan, the progress of the search for due records.
     pub due: Vec<DueProgress>,
     /// A position such that every record inserted after this fetch took its snapshot has a higher one. It lets the
     /// relay page through a backlog without a visibility watermark. A store that sets it must also fill in `uncommitted`.
     pub horizon: Option<Position>,
-    /// For each scan, a position at or before the first ready record in the scanned range that was inserted but not yet
+    /// For each scan, a position at or before the first unscheduled record in the scanned range that was inserted but
+    /// not yet
     /// visible. `None` if there was no such record.
     pub uncommitted: Vec<Option<Position>>,
 }

@@ -52,9 +52,9 @@ pub trait Store: Send + Sync + 'static {
     /// scheduled record per key at a time. A store that wraps another should forward it.
     ///
     /// - A record may be returned if every earlier scheduled record of its key is in the page or in
-    ///   [`FetchRequest::admitted`]. A ready record that is skipped because this does not hold counts as blocked.
-    /// - `max_per_key` keeps the lowest positions of a key, due and ready together.
-    /// - Due records may fill the part of the page that ready records do not need.
+    ///   [`FetchRequest::admitted`]. An unscheduled record that is skipped because this does not hold counts as blocked.
+    /// - `max_per_key` keeps the lowest positions of a key, due and unscheduled together.
+    /// - Due records may fill the part of the page that unscheduled records do not need.
     /// - The search for due records does bounded work and reports where to resume. It does not move past a record that
     ///   was left out only because the page was full. With [`Keys::Only`] it looks the keys up and uses no cursor.
     async fn fetch(&self, request: &FetchRequest) -> Result<Fetched, Error> {

@@ -5,7 +5,10 @@
 //! A row's *position* is its `seq` (on released and adopted tables, its `created_at`) followed by its id; see
 //! `table/order.rs`. The relay publishes the rows of a key in position order. A statement takes its positions first and
 //! inserts its rows later, and transactions commit in any order. A row can therefore become visible after rows with
-//! higher positions, and a read must not let the relay move past it for good.
+//! higher positions, and a read must not let the relay move past it permanently.
+//!
+//! A scheduled row (delayed, awaiting a retry, or dead and parking its key) blocks the later rows of its key; see
+//! `snapshot/schedule.rs`. An operator's change, such as a redrive, increments the lane's revision.
 //!
 //! A read takes one of two paths. Both load a page's rows in one snapshot.
 //!

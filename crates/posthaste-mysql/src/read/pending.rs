@@ -57,19 +57,19 @@ enum State {
     Due,
 }
 
-/// The ready entries in the range that one scan of the request covers.
+/// The unscheduled entries in the range that one scan of the request covers.
 struct ScanRange<'e> {
     entries: Vec<&'e Entry>,
     /// Whether the range has more than `max_scanned` entries.
     is_truncated: bool,
-    /// Whether the lane has a ready entry before the scan's start.
+    /// Whether the lane has an unscheduled entry before the scan's start.
     skips_rows: bool,
 }
 
 pub(crate) struct PendingPage {
     pub(crate) fetched: Fetched,
     pub(crate) deferred: Vec<MessageId>,
-    /// Whether any scan starts after a ready row. Otherwise each has seen its lane from the start.
+    /// Whether any scan starts after an unscheduled row. Otherwise each has seen its lane from the start.
     pub(crate) skips_rows: bool,
 }
 
@@ -216,7 +216,7 @@ fn entries(index_scan: ResultSet) -> Result<Vec<Entry>, Failure> {
     index_scan.rows.into_iter().map(entry).collect()
 }
 
-/// The ready entries in the range of each scan, in position order, up to `max_scanned`.
+/// The unscheduled entries in the range of each scan, in position order, up to `max_scanned`.
 fn ranges<'e>(request: &ReadRequest, entries: &'e [Entry]) -> Vec<ScanRange<'e>> {
     let mut by_lane: HashMap<Lane, Vec<&Entry>> = HashMap::new();
     for entry in entries.iter().filter(|entry| entry.state == State::Ready) {

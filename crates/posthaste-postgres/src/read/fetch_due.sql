@@ -5,7 +5,8 @@
 -- If the search was omitted, $4 has for each scan the time from which it would have started. If a row is due there, the
 -- statement reports that and reads nothing else.
 --
--- A first pass over the ready rows collects their keys, so that each key takes at most one probe. A probe visits every
+-- A first pass over the unscheduled rows collects their keys, so that each key takes at most one probe. A probe visits
+-- every
 -- partition, so if few rows can block, those are read instead and only their keys are probed. Keys that are blocked
 -- from their first row on get no payloads. Sets of keys pass through arrays, whose small row estimate guarantees a
 -- hashed subplan.

@@ -2,7 +2,7 @@
 //!
 //! # Why no message is missed or reordered
 //!
-//! A message's position is its `seq`, which the `INSERT` draws from a sequence. A scan returns the ready rows of one
+//! A message's position is its `seq`, which the `INSERT` draws from a sequence. A scan returns the unscheduled rows of one
 //! lane in that order. Three things complicate this.
 //!
 //! 1. **Transactions do not commit in the order of their positions.** Position 7 can become visible after a scan has

@@ -18,7 +18,7 @@ mod kind {
     pub(super) const REVISION: i16 = 0;
     /// A scheduled record that is due.
     pub(super) const DUE: i16 = 1;
-    /// A ready record. Any kind not listed here is a skipped ready record, without payload and headers.
+    /// An unscheduled record. Any kind not listed here is a skipped unscheduled record, without payload and headers.
     pub(super) const WANTED: i16 = 2;
     /// Some row may be scheduled.
     pub(super) const HAS_SCHEDULED: i16 = 4;
@@ -69,9 +69,9 @@ pub(super) struct Decoder<'a> {
     pub(super) epoch: u32,
     rewinds: &'a Mutex<Rewinds>,
     selection: &'a Selection<'a>,
-    /// The number of ready rows of each scan.
+    /// The number of unscheduled rows of each scan.
     counts: Vec<usize>,
-    /// The scan and position of the last ready row.
+    /// The scan and position of the last unscheduled row.
     last: Option<(usize, i64)>,
     failed: Option<Error>,
 }

@@ -49,7 +49,7 @@ struct Plan<'a> {
     search: DueSearch<'a, Cursor, Uuid>,
     has_searched: bool,
     expects_scheduled: bool,
-    /// The limit on the ready rows of all scans.
+    /// The limit on the unscheduled rows of all scans.
     total_limit: usize,
 }
 

@@ -1,4 +1,4 @@
--- The ready rows of the scans, one after another. The argument is the condition that the row t is not blocked.
+-- The unscheduled rows of the scans, one after another. The argument is the condition that the row t is not blocked.
 (SELECT CASE WHEN r.wanted THEN 2::smallint ELSE 3::smallint END, s.ord, r.seq, r.id, NULL, r.event_type, r.aggregate_type,
        r.aggregate_id, CASE WHEN r.wanted AND octet_length(r.payload) <= $11 THEN r.payload END,
        CASE WHEN r.wanted AND octet_length(r.payload) > $11 THEN octet_length(r.payload) END, r.content_type,

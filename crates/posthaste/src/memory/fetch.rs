@@ -154,7 +154,7 @@ impl<'a> PageBuilder<'a> {
 
     fn finish(mut self, reached: Vec<Reached>) -> Page {
         self.rows.sort_unstable_by_key(|row| row.row_key());
-        // Ready rows may have pushed later due rows of their key past the limit.
+        // Unscheduled rows may have pushed later due rows of their key past the limit.
         let rows = self.rows.iter().filter(|row| self.is_within_key_limit(row));
         let records = rows
             .map(|row| Record { held_back: row.next_attempt_at.is_some(), ..row.record.clone() })

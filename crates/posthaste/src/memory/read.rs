@@ -57,7 +57,7 @@ impl<'a> Reader<'a> {
         rows
     }
 
-    /// Reads the ready records in a scan's range.
+    /// Reads the unscheduled records in a scan's range.
     fn scan(&mut self, scan: &Scan) -> Reached {
         let revision = self.table.revision(scan.lane);
         let mut reached =

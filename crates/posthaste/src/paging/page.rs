@@ -71,7 +71,7 @@ impl Omitted {
     }
 }
 
-/// A page under construction. Add the due rows first, then visit the ready rows of each scan in order of position.
+/// A page under construction. Add the due rows first, then visit the unscheduled rows of each scan in order of position.
 /// Scans are identified by their index in the request.
 ///
 /// **Audience:** Posthaste's own crates.
@@ -162,7 +162,7 @@ impl<'a> PageBuilder<'a> {
         }
     }
 
-    /// Whether a ready row may be needed. Stores that load rows in batches use it to avoid loading the others.
+    /// Whether an unscheduled row may be needed. Stores that load rows in batches use it to avoid loading the others.
     pub fn wants(&self, position: Position, key: &Key) -> bool {
         self.selection.includes(position, key)
             && self.keys.get(key).is_none_or(|state| {
@@ -170,7 +170,7 @@ impl<'a> PageBuilder<'a> {
             })
     }
 
-    /// Moves a scan past a ready row without examining it. Returns `false` if the scan stops before the row.
+    /// Moves a scan past an unscheduled row without examining it. Returns `false` if the scan stops before the row.
     pub fn skip(&mut self, scan: usize, position: Position) -> bool {
         self.reserve();
         let is_full = self.capacity() == 0;
@@ -183,7 +183,7 @@ impl<'a> PageBuilder<'a> {
         !state.is_stopped
     }
 
-    /// Moves a scan to its next ready row. Returns whether to [`push`](Self::push) that row.
+    /// Moves a scan to its next unscheduled row. Returns whether to [`push`](Self::push) that row.
     pub fn visit(&mut self, scan: usize, position: Position, key: &Key) -> bool {
         if !self.skip(scan, position) || !self.selection.includes(position, key) {
             return false;
@@ -295,7 +295,7 @@ impl<'a> PageBuilder<'a> {
         let omitted = self.take_remaining();
         self.page.records.sort_unstable_by_key(|record| (record.lane, record.position, record.id));
         if has_due {
-            // Ready rows may have pushed later due rows of their key past the limit.
+            // Unscheduled rows may have pushed later due rows of their key past the limit.
             let mut counts = HashMap::<Key, usize>::new();
             self.page.records.retain(|record| {
                 record.key().is_none_or(|key| {

@@ -60,7 +60,7 @@ impl<'a> Selection<'a> {
             })
     }
 
-    /// The number of ready rows to examine at first: a page, plus a margin for skipped rows.
+    /// The number of unscheduled rows to examine at first: a page, plus a margin for skipped rows.
     pub fn lookahead(&self) -> usize {
         self.read.max_rows.saturating_add(self.read.max_rows / 8).saturating_add(64)
     }
@@ -69,7 +69,7 @@ impl<'a> Selection<'a> {
         self.read.max_rows.max(1)
     }
 
-    /// The number of due rows that take precedence over ready rows.
+    /// The number of due rows that take precedence over unscheduled rows.
     pub(super) fn due_share(&self) -> usize {
         (self.read.max_rows / 2).max(1)
     }

@@ -1,4 +1,5 @@
--- The revisions of lanes, and whether each has ready and scheduled rows. Ready rows are at the start of a lane in the index.
+-- The revisions of lanes, and whether each has unscheduled and scheduled rows. Unscheduled rows are at the start of a
+-- lane in the index.
 SELECT l.lane, l.revision,
        (SELECT 1 FROM {outbox} t FORCE INDEX (posthaste_ready)
         WHERE t.status = 0 AND t.lane = l.lane AND t.next_attempt_at IS NULL LIMIT 1) AS ready,

@@ -33,7 +33,7 @@ pub(crate) struct SnapshotScanner {
     is_busy: AtomicBool,
 }
 
-/// One query for the entries of ready rows.
+/// One query for the entries of unscheduled rows.
 struct Listing {
     /// The scans, by their index in the request, and where each starts.
     scans: Vec<(usize, Option<Position>)>,
@@ -45,7 +45,7 @@ struct Listing {
 /// The results of the first round trip.
 struct Overview {
     revisions: Vec<(Lane, i64)>,
-    /// The lanes known to have no ready row, and those that have a pending scheduled row.
+    /// The lanes known to have no unscheduled row, and those that have a pending scheduled row.
     empty: HashSet<Lane>,
     scheduled: HashSet<Lane>,
     has_blockers: bool,
@@ -63,7 +63,7 @@ struct Entry {
 pub(crate) struct Snapshot {
     pub(crate) fetched: Fetched,
     pub(crate) deferred: Vec<MessageId>,
-    /// The ready rows, each with the index of its scan.
+    /// The unscheduled rows, each with the index of its scan.
     pub(crate) listed: Vec<(usize, Position)>,
 }
 
@@ -192,7 +192,7 @@ impl SnapshotScanner {
         listing.scans.iter().map(arm).collect::<Vec<_>>().join(" UNION ALL ")
     }
 
-    /// The query for the ready entries of one scan, which is given by its index and lane.
+    /// The query for the unscheduled entries of one scan, which is given by its index and lane.
     pub(super) fn arm(
         &self,
         order: Order,
@@ -221,7 +221,7 @@ struct PageLoader<'a> {
     page: PageBuilder<'a>,
     has_blockers: bool,
     mismatched_ids: &'a mut Vec<Uuid>,
-    /// The ready rows that the snapshot showed, each with the index of its scan.
+    /// The unscheduled rows that the snapshot showed, each with the index of its scan.
     listed: Vec<(usize, Position)>,
 }
 

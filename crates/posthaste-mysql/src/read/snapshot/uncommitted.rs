@@ -10,7 +10,7 @@ use crate::read::rows::decode::{RowId, take};
 use crate::read::snapshot::scanner::SnapshotScanner;
 use crate::table::{MAX_ARMS, Order};
 
-/// A lane with fewer ready rows is cheaper to scan again than to check.
+/// A lane with fewer unscheduled rows is cheaper to scan again than to check.
 const MIN_ROWS: usize = 256;
 
 /// Computes [`Fetched::uncommitted`](posthaste::Fetched::uncommitted) by scanning the index at READ UNCOMMITTED after

@@ -9,14 +9,14 @@ use crate::record::{Position, Record};
 
 #[derive(Debug, Default)]
 pub(super) struct Exclusions {
-    /// Refused ready rows after the watermark, which every pass of the tail would load.
+    /// Refused unscheduled rows after the watermark, which every pass of the tail would load.
     ready: BTreeSet<Position>,
     /// Refused due rows, which every search would load, by what they wait for.
     due: BTreeMap<Cursor, BTreeSet<Position>>,
 }
 
 impl Exclusions {
-    /// The number of ready rows and of due rows.
+    /// The number of unscheduled rows and of due rows.
     pub(super) fn len(&self) -> (usize, usize) {
         (self.ready.len(), self.due.values().map(BTreeSet::len).sum())
     }

@@ -72,7 +72,7 @@ pub(super) struct Schedule {
     first_lane: Lane,
     /// The rows to scan for each row wanted.
     scan_factor: usize,
-    /// Due rows may have displaced the ready rows from the last page, so the next fetch asks for none.
+    /// Due rows may have displaced the unscheduled rows from the last page, so the next fetch asks for none.
     skips_due: bool,
     /// The lanes that the next fetch reads alone, because they lag behind the others. See [`sparse_lanes`].
     lagging: Vec<Lane>,

@@ -42,7 +42,7 @@ pub(super) struct PageContext<'a> {
     pub(super) horizon: Option<Position>,
     /// A lane with this weight of deferred keys is saturated.
     pub(super) max_deferred: usize,
-    /// The ready rows and the due rows in all exclusion caches.
+    /// The unscheduled rows and the due rows in all exclusion caches.
     pub(super) excluded: (usize, usize),
     pub(super) max_excluded: usize,
     pub(super) max_scanned: usize,
@@ -494,7 +494,8 @@ impl LaneReader {
         context: &mut PageContext<'_>,
     ) -> Result<Placement, Refusal> {
         if let Some(key) = record.key() {
-            // A deferred ready row is left to its cursor. Rescans skip due rows, so one may be taken from the start of a span.
+            // A deferred unscheduled row is left to its cursor. Rescans skip due rows, so one may be taken from the
+            // start of a span.
             let limit = if record.held_back { before(record.position) } else { record.position };
             let earlier = self.deferred.find(key).filter(|(_, span)| span.after < limit);
             if let Some(cursor) = earlier.map(|(cursor, _)| cursor).or_else(|| refused.get(key).copied()) {

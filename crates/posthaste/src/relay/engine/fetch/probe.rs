@@ -25,7 +25,7 @@ struct Progress {
     after: Option<Position>,
     revision: Option<i64>,
     due_after: Option<DueCursor>,
-    /// Skipped while ready rows are being scanned, because due rows could fill every page.
+    /// Skipped while unscheduled rows are being scanned, because due rows could fill every page.
     due: DueRecords,
 }
 

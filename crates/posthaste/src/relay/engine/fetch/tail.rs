@@ -1,4 +1,4 @@
-//! The two cursors that discover a lane's rows: the tail for ready rows, and the search for due rows.
+//! The two cursors that discover a lane's rows: the tail for unscheduled rows, and the search for due rows.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -71,7 +71,7 @@ struct Pass {
     limit: Option<Position>,
 }
 
-/// Reads a lane's ready rows. Its positions are ordered: `finalized <= stable <= covered`.
+/// Reads a lane's unscheduled rows. Its positions are ordered: `finalized <= stable <= covered`.
 ///
 /// Rows can still commit after the watermark, so a scan normally starts there and sees the rest in one snapshot.
 ///
@@ -100,7 +100,7 @@ impl Tail {
         self.stable
     }
 
-    /// Every ready row that was visible up to here is settled, buffered or deferred.
+    /// Every unscheduled row that was visible up to here is settled, buffered or deferred.
     pub(super) fn covered(&self) -> Option<Position> {
         self.covered
     }
