@@ -1,5 +1,7 @@
 //! The benchmark harness behind `posthaste bench`.
 //!
+//! **Audience:** Posthaste's own crates, and people who compare it with other systems.
+//!
 //! A [`Benchmark`] runs one [`Scenario`] under a [`Load`] in a temporary schema, database or file, and compares it with a
 //! baseline: the same work without an outbox. A [`Suite`] runs many benchmarks and writes a report with charts.
 //!
@@ -30,6 +32,7 @@ mod table;
 mod trial;
 
 pub use benchmark::{Benchmark, Destination, PUBLISH_TIMEOUT};
+#[doc(hidden)]
 pub use cost::{Cost, RateCost, Usage};
 pub use database::Database;
 pub use degraded::Degraded;
@@ -42,6 +45,7 @@ pub use load::{Content, Layout, Load, Partition};
 pub use producers::{Assignment, Writer, produce};
 pub use progress::{Reporter, watch};
 pub use report::{Baseline, Report, Run};
+#[doc(hidden)]
 pub use round_trip::RoundTrip;
 pub use scenario::Scenario;
 pub use suite::{Plan, Suite};

@@ -28,6 +28,7 @@ pub struct Report {
     pub poll_interval_ms: Option<f64>,
     /// The simulated round trip to the database, if there was one.
     #[serde(skip_serializing_if = "Option::is_none")]
+    #[doc(hidden)]
     pub round_trip: Option<RoundTrip>,
     /// The reason why the server's CPU time could not be measured.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -85,6 +86,7 @@ pub struct Run {
     pub baselines: Vec<Baseline>,
     /// The resource use at each message rate (load).
     #[serde(skip_serializing_if = "Vec::is_empty", default)]
+    #[doc(hidden)]
     pub rates: Vec<RateCost>,
 }
 

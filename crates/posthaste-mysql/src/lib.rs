@@ -1,6 +1,8 @@
 //! The MySQL and MariaDB store for [Posthaste](posthaste). Relays and administration use [`MySqlStore`]. Producers and
 //! consumers use [`posthaste::Outbox`] and [`posthaste::Inbox`] with their own driver.
 //!
+//! **Audience:** applications.
+//!
 //! Requires MySQL 8.0 or MariaDB 10.6 or later, with `InnoDB`.
 
 mod connection;

@@ -1,6 +1,8 @@
 //! The PostgreSQL store for [Posthaste](posthaste). Relays and administration use [`PostgresStore`]. Producers and
 //! consumers use [`posthaste::Outbox`] and [`posthaste::Inbox`] with their own driver.
 //!
+//! **Audience:** applications.
+//!
 //! Requires PostgreSQL 13 or later. No extension or superuser is needed.
 
 mod connection;

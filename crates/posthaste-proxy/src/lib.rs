@@ -1,4 +1,6 @@
 //! A TCP proxy that injects network faults and latency, for Posthaste's tests and benchmarks.
+//!
+//! **Audience:** Posthaste's own crates. Store and publisher authors use it through `posthaste-testkit`.
 
 mod connection;
 #[cfg(test)]
@@ -130,6 +132,7 @@ impl FaultProxy {
 
     /// Adds a latency to each direction of new connections, as a long network path does. Unlike [`Fault::Delay`], it
     /// does not accumulate over pipelined data or limit the bandwidth, and it can be less than a millisecond.
+    #[doc(hidden)]
     pub fn set_latency(&self, one_way: Duration) {
         *self.shared.latency.lock().unwrap_or_else(PoisonError::into_inner) = one_way;
     }

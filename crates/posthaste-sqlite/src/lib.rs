@@ -1,5 +1,7 @@
 //! The SQLite store for [Posthaste](posthaste). Enqueue messages in a `rusqlite` transaction, and a relay publishes them.
 //!
+//! **Audience:** applications.
+//!
 //! ```rust
 //! use posthaste::{Admin, Message};
 //! use posthaste_sqlite::rusqlite::{Connection, TransactionBehavior};

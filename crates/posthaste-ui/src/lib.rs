@@ -1,5 +1,7 @@
 //! The web dashboard of Posthaste, as an [axum] router. `posthaste ui` serves the same pages.
 //!
+//! **Audience:** applications.
+//!
 //! ```no_run
 //! use std::sync::Arc;
 //!
