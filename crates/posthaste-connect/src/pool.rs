@@ -31,6 +31,11 @@ pub fn check_options(lanes: u16, connections: usize, timeouts: [Duration; 3]) ->
     Err(Error::new(posthaste::ErrorKind::InvalidInput, text))
 }
 
+/// The time limit of a lease call: at most half of the lease, so that a second attempt fits before it expires.
+pub fn lease_time_limit(usual: Duration, lease: Duration) -> Duration {
+    usual.min((lease / 2).max(Duration::from_millis(100)))
+}
+
 /// What a connection is used for. Each purpose has its own connection if the pool is large enough, so that a long read
 /// never delays a lease renewal.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -9,7 +9,6 @@ mod lanes;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::Duration;
 
 use mysql_async::Row;
 use posthaste::dialect::missing_rows;
@@ -18,6 +17,7 @@ use posthaste::internal::truncate::truncate_chars;
 use posthaste::{
     DEFAULT_DESTINATION, Error, LaneLease, LeaseRequest, Leases, RelayId, RelayReport, StoredReport,
 };
+use posthaste_connect::pool::lease_time_limit;
 
 use crate::connection::{Purpose, Session, first, get, get_uuid};
 use crate::error::{DEADLOCK, Failure, MAX_ATTEMPTS};
@@ -75,7 +75,7 @@ impl Leaser {
         report: Option<&RelayReport>,
     ) -> Result<Leases, Error> {
         self.may_share_lanes.fetch_or(request.destinations != [DEFAULT_DESTINATION], Ordering::Relaxed);
-        let limit = self.table.timeout.min((request.duration / 2).max(Duration::from_millis(100)));
+        let limit = lease_time_limit(self.table.timeout, request.duration);
         let mut attempts = 0;
         loop {
             attempts += 1;

@@ -6,11 +6,11 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::Duration;
 
 use posthaste::dialect::missing_rows;
 use posthaste::internal::stored_report::{LiveRelay, encode_report, shares};
 use posthaste::{Error, Hold, LaneLease, LeaseRequest, Leases, RelayId, RelayReport, StoredReport};
+use posthaste_connect::pool::lease_time_limit;
 use tokio_postgres::error::SqlState;
 use tokio_postgres::types::Type;
 use tokio_postgres::{Client, Row};
@@ -63,7 +63,7 @@ impl Leaser {
         report: Option<&RelayReport>,
     ) -> Result<Leases, Error> {
         let connections = self.table.connections();
-        let limit = connections.time_limit().min((request.duration / 2).max(Duration::from_millis(100)));
+        let limit = lease_time_limit(connections.time_limit(), request.duration);
         let leases = async {
             let session = connections.session(Purpose::Lease, limit).await?;
             // After an error the session is dropped, which rolls its transaction back.

@@ -1,6 +1,6 @@
 //! The parts of operators' calls that do not depend on the database.
 
-use crate::admin::{Count, State, Stats, unknown_destination};
+use crate::admin::{Count, Mode, State, Stats, unknown_destination};
 use crate::error::Error;
 
 /// The state of a row with this value in its `status` column.
@@ -57,4 +57,68 @@ pub fn rows_to_examine(cap: Option<u64>) -> i64 {
 /// The count of `processed` messages among `examined` rows.
 pub fn processed_count(cap: Option<u64>, processed: i64, examined: i64) -> Count {
     capped(processed.unsigned_abs(), examined >= rows_to_examine(cap), cap.unwrap_or(u64::MAX))
+}
+
+/// The progress of a redrive, discard or purge through the pages of dead letters. `P` is a row's position.
+pub struct DeadLetterPager<P> {
+    next: Option<P>,
+    mode: Mode,
+    /// The rows that were changed, or that a dry run would change. The store adds the result of each batch.
+    pub changed: u64,
+    /// The rows that were returned in batches.
+    pub tried: usize,
+}
+
+impl<P: Copy> DeadLetterPager<P> {
+    pub fn new(start: P, mode: Mode) -> Self {
+        Self { next: Some(start), mode, changed: 0, tried: 0 }
+    }
+
+    /// How many more rows may be changed.
+    pub fn remaining(&self) -> usize {
+        let Mode::UpTo(limit) = self.mode else { return usize::MAX };
+        usize::try_from(limit.saturating_sub(self.changed)).unwrap_or(usize::MAX)
+    }
+
+    /// The position after which to read the next page, or `None` at the end.
+    pub fn after(&self) -> Option<P> {
+        self.next.filter(|_| self.remaining() > 0)
+    }
+
+    /// Takes a page that was read with the limit `size`, and returns the rows to change. A dry run only counts them.
+    pub fn batch<R>(
+        &mut self,
+        mut page: Vec<(P, R)>,
+        size: usize,
+        matches: impl Fn(&R) -> bool,
+    ) -> Vec<(P, R)> {
+        self.next = page.last().map(|row| row.0).filter(|_| page.len() >= size);
+        page.retain(|row| matches(&row.1));
+        if page.len() > self.remaining() {
+            // Another session may change some of these rows, so continue after the last one tried.
+            page.truncate(self.remaining());
+            self.next = page.last().map(|row| row.0);
+        }
+        if self.mode == Mode::DryRun {
+            self.changed += page.drain(..).len() as u64;
+        }
+        self.tried += page.len();
+        page
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn paging_continues_after_the_last_row_tried() {
+        let mut pager = DeadLetterPager::new(0, Mode::UpTo(2));
+        let page = vec![(1, true), (2, false), (3, true), (4, true)];
+        assert_eq!(pager.batch(page, 10, |matches| *matches), [(1, true), (3, true)]);
+        pager.changed += 1;
+        assert_eq!((pager.after(), pager.remaining()), (Some(3), 1));
+        pager.changed += 1;
+        assert_eq!(pager.after(), None);
+    }
 }

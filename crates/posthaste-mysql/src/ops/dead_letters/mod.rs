@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use mysql_async::Row;
 use posthaste::internal::maintenance::Deleted;
+use posthaste::internal::ops::DeadLetterPager;
 use posthaste::{DeadSelection, Error, Glob, Lane, Mode};
 use uuid::Uuid;
 
@@ -26,8 +27,8 @@ pub(crate) async fn purge(
     max_rows: usize,
 ) -> Result<Deleted, Error> {
     let (condition, mode) = (Literal::raw(is_older_than(older_than)), Mode::UpTo(max_rows as u64));
-    let (rows, found) = change_matching(repairer, "purging", &condition, None, mode, Change::Purge).await?;
-    Ok(Deleted::out_of(found, usize::try_from(rows).unwrap_or(max_rows)))
+    let pager = change_matching(repairer, "purging", &condition, None, mode, Change::Purge).await?;
+    Ok(Deleted::out_of(pager.tried, usize::try_from(pager.changed).unwrap_or(max_rows)))
 }
 
 /// Redrives or discards the selected messages. A dry run only counts them.
@@ -43,10 +44,10 @@ pub(crate) async fn apply(
         DeadSelection::EventType(glob) => (Literal::raw("TRUE"), Some(glob)),
         DeadSelection::All => (Literal::raw("TRUE"), None),
     };
-    Ok(change_matching(repairer, operation, &condition, glob, mode, change).await?.0)
+    Ok(change_matching(repairer, operation, &condition, glob, mode, change).await?.changed)
 }
 
-/// Changes the matching dead letters, oldest first. Returns how many were changed, and how many were tried.
+/// Changes the matching dead letters, oldest first.
 async fn change_matching(
     repairer: &Repairer,
     operation: &str,
@@ -54,33 +55,23 @@ async fn change_matching(
     glob: Option<&Glob>,
     mode: Mode,
     change: Change,
-) -> Result<(u64, usize), Error> {
+) -> Result<DeadLetterPager<Uuid>, Error> {
     let (table, sql) = (&repairer.table, Sql::new(&repairer.table.name).dead_letters);
-    let max_rows = if let Mode::UpTo(max_rows) = mode { max_rows } else { u64::MAX };
-    let (mut changed, mut tried, mut next) = (0, 0, Some(Uuid::nil()));
-    while let Some(after) = next.filter(|_| changed < max_rows) {
+    let mut pager = DeadLetterPager::new(Uuid::nil(), mode);
+    while let Some(after) = pager.after() {
         let values =
             [("after", after_id(after)), ("condition", condition.clone()), ("limit", limit(PAGE_SIZE))];
         let rows = table.query(Purpose::Other, operation, &sql.bind(&values)).await?;
         let page = rows.iter().map(decode).collect::<Result<Vec<_>, _>>();
-        let mut page = page.map_err(|failure| table.error(operation, failure))?;
-        next = page.last().map(|(id, ..)| *id).filter(|_| rows.len() == PAGE_SIZE);
-        page.retain(|(.., event_type)| glob.is_none_or(|glob| glob.matches(event_type)));
-        let remaining = usize::try_from(max_rows - changed).unwrap_or(usize::MAX);
-        let batch: Vec<_> = page.iter().take(remaining).map(|(id, lane, _)| (*id, *lane)).collect();
-        if batch.len() < page.len() {
-            // Another session may change some of these rows, so continue after the last one tried.
-            next = batch.last().map(|(id, _)| *id);
-        }
-        tried += batch.len();
-        changed += match mode {
-            Mode::DryRun => batch.len() as u64,
-            Mode::UpTo(_) => repairer.change_batch(operation, &batch, condition, change).await?,
-        };
+        let page = page.map_err(|failure| table.error(operation, failure))?;
+        let batch =
+            pager.batch(page, PAGE_SIZE, |(_, event_type)| glob.is_none_or(|glob| glob.matches(event_type)));
+        let batch: Vec<_> = batch.into_iter().map(|(id, (lane, _))| (id, lane)).collect();
+        pager.changed += repairer.change_batch(operation, &batch, condition, change).await?;
     }
-    Ok((changed, tried))
+    Ok(pager)
 }
 
-fn decode(row: &Row) -> Result<(Uuid, Lane, String), Failure> {
-    Ok((get_uuid(row, "id")?, lane(get(row, "lane")?), lossy(get(row, "event_type")?)))
+fn decode(row: &Row) -> Result<(Uuid, (Lane, String)), Failure> {
+    Ok((get_uuid(row, "id")?, (lane(get(row, "lane")?), lossy(get(row, "event_type")?))))
 }

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use posthaste::internal::maintenance::Deleted;
+use posthaste::internal::ops::DeadLetterPager;
 use posthaste::ops::Action;
 use posthaste::{DeadSelection, Error, Mode, Waker};
 use tokio_postgres::Row;
@@ -26,20 +27,10 @@ pub(crate) async fn purge(
     older_than: Duration,
     max_rows: usize,
 ) -> Result<Deleted, Error> {
-    let (operation, action, age) = ("purging", Action::Discard, Some(older_than));
-    let (mut deleted, mut next) = (Deleted::default(), Some(i64::MIN));
-    while let Some(after) = next.filter(|_| deleted.rows < max_rows) {
-        let remaining = max_rows - deleted.rows;
-        let mut page;
-        (page, next) = read_page(table, operation, after, None, age, PAGE_ROWS.min(remaining)).await?;
-        page.truncate(remaining);
-        if !page.is_empty() {
-            let rows =
-                repair::apply(table, waker, operation, action, &ids_and_lanes(&page, action), age).await?;
-            deleted += Deleted::out_of(page.len(), usize::try_from(rows).unwrap_or(remaining));
-        }
-    }
-    Ok(deleted)
+    let (mode, age) = (Mode::UpTo(max_rows as u64), Some(older_than));
+    let pager =
+        change_matching(table, waker, "purging", Action::Discard, &DeadSelection::All, mode, age).await?;
+    Ok(Deleted::out_of(pager.tried, usize::try_from(pager.changed).unwrap_or(max_rows)))
 }
 
 /// Redrives or discards the selected messages. A dry run only counts them.
@@ -51,47 +42,45 @@ pub(crate) async fn apply(
     mode: Mode,
 ) -> Result<u64, Error> {
     let operation = if action == Action::Redrive { "redriving" } else { "discarding" };
+    Ok(change_matching(table, waker, operation, action, selection, mode, None).await?.changed)
+}
+
+async fn change_matching(
+    table: &Table,
+    waker: &Waker,
+    operation: &str,
+    action: Action,
+    selection: &DeadSelection,
+    mode: Mode,
+    older_than: Option<Duration>,
+) -> Result<DeadLetterPager<i64>, Error> {
     let (ids, glob): (Option<Vec<_>>, _) = match selection {
         DeadSelection::Ids(ids) => (Some(ids.iter().map(|id| *id.as_uuid()).collect()), None),
         DeadSelection::EventType(glob) => (None, Some(glob)),
         DeadSelection::All => (None, None),
     };
-    let max_rows = if let Mode::UpTo(max_rows) = mode { max_rows } else { u64::MAX };
-    let (mut changed, mut next) = (0, Some(i64::MIN));
-    while let Some(after) = next.filter(|_| changed < max_rows) {
-        let mut page;
-        (page, next) = read_page(table, operation, after, ids.as_deref(), None, PAGE_ROWS).await?;
-        page.retain(|row| glob.is_none_or(|glob| glob.matches(&text(row.get("event_type")))));
-        page.truncate(usize::try_from(max_rows - changed).unwrap_or(usize::MAX));
-        changed += if mode == Mode::DryRun || page.is_empty() {
-            page.len() as u64
-        } else {
-            repair::apply(table, waker, operation, action, &ids_and_lanes(&page, action), None).await?
-        };
+    let (sql, age) = (Sql::new(table.name()).dead_page, older_than.map(micros));
+    let mut pager = DeadLetterPager::new(i64::MIN, mode);
+    while let Some(after) = pager.after() {
+        let size = if glob.is_some() { PAGE_ROWS } else { PAGE_ROWS.min(pager.remaining()) };
+        let params: Params<'_> =
+            &[(&after, Type::INT8), (&limit(size), Type::INT8), (&ids, Type::UUID_ARRAY), (&age, Type::INT8)];
+        let rows = table.query(Purpose::Other, operation, &sql, params).await?;
+        let page = rows.into_iter().map(|row| (row.get("seq"), row)).collect();
+        let batch =
+            pager.batch(page, size, |row| glob.is_none_or(|glob| glob.matches(&text(row.get("event_type")))));
+        if !batch.is_empty() {
+            let targets = ids_and_lanes(&batch, action);
+            pager.changed += repair::apply(table, waker, operation, action, &targets, older_than).await?;
+        }
     }
-    Ok(changed)
-}
-
-/// Reads a page of dead letters. Also returns the position after which to continue, unless the page is the last.
-async fn read_page(
-    table: &Table,
-    operation: &str,
-    after: i64,
-    ids: Option<&[Uuid]>,
-    older_than: Option<Duration>,
-    max_rows: usize,
-) -> Result<(Vec<Row>, Option<i64>), Error> {
-    let (size, age) = (limit(max_rows), older_than.map(micros));
-    let params: Params<'_> =
-        &[(&after, Type::INT8), (&size, Type::INT8), (&ids, Type::UUID_ARRAY), (&age, Type::INT8)];
-    let rows = table.query(Purpose::Other, operation, &Sql::new(table.name()).dead_page, params).await?;
-    let next = rows.last().filter(|_| rows.len() >= max_rows).map(|row| row.get("seq"));
-    Ok((rows, next))
+    Ok(pager)
 }
 
 /// A page's ids, and the lanes whose revision changes: all for a redrive, otherwise those in which a key is unparked.
-fn ids_and_lanes(page: &[Row], action: Action) -> (Vec<Uuid>, Vec<i16>) {
+fn ids_and_lanes(page: &[(i64, Row)], action: Action) -> (Vec<Uuid>, Vec<i16>) {
+    let rows = || page.iter().map(|(_, row)| row);
     let changes_revision = |row: &&Row| action == Action::Redrive || row.get("parks_key");
-    let lanes: BTreeSet<i16> = page.iter().filter(changes_revision).map(|row| row.get("lane")).collect();
-    (page.iter().map(|row| row.get("id")).collect(), Vec::from_iter(lanes))
+    let lanes: BTreeSet<i16> = rows().filter(changes_revision).map(|row| row.get("lane")).collect();
+    (rows().map(|row| row.get("id")).collect(), Vec::from_iter(lanes))
 }
