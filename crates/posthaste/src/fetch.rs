@@ -44,8 +44,7 @@ pub struct Fetched {
     /// relay page through a backlog without a visibility watermark. A store that sets it must also fill in `uncommitted`.
     pub horizon: Option<Position>,
     /// For each scan, a position at or before the first unscheduled record in the scanned range that was inserted but
-    /// not yet
-    /// visible. `None` if there was no such record.
+    /// not yet visible. `None` if there was no such record.
     pub uncommitted: Vec<Option<Position>>,
 }
 

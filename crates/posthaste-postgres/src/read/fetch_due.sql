@@ -6,10 +6,9 @@
 -- statement reports that and reads nothing else.
 --
 -- A first pass over the unscheduled rows collects their keys, so that each key takes at most one probe. A probe visits
--- every
--- partition, so if few rows can block, those are read instead and only their keys are probed. Keys that are blocked
--- from their first row on get no payloads. Sets of keys pass through arrays, whose small row estimate guarantees a
--- hashed subplan.
+-- every partition, so if few rows can block, those are read instead and only their keys are probed. Keys that are
+-- blocked from their first row on get no payloads. Sets of keys pass through arrays, whose small row estimate
+-- guarantees a hashed subplan.
 WITH {schedule_checks:}, missed AS MATERIALIZED (
     SELECT FROM unnest($1, $4) AS s(lane, since) CROSS JOIN LATERAL (
         SELECT FROM {outbox} t

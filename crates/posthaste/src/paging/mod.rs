@@ -2,8 +2,7 @@
 //!
 //! A store wraps the request in a [`Selection`], lets a [`DueSearch`] choose due rows from its [`ScheduleIndex`], and
 //! passes those rows, each key's blocker and the unscheduled rows to a [`PageBuilder`]. Only the builder's input has
-//! to come
-//! from one snapshot.
+//! to come from one snapshot.
 
 mod index;
 mod page;
