@@ -21,7 +21,7 @@ const STATISTICS_TIMEOUT: Duration = Duration::from_secs(2);
 /// How long dropping the schema waits for connections that are being closed.
 const REMOVE_TIMEOUT: Duration = Duration::from_secs(10);
 /// Waits up to a second for the sessions that began after this one to end, which makes them report their statistics. It is
-/// one transaction however long it waits.
+/// one transaction however long it waits. Before PostgreSQL 15, statistics can be 500 ms old, so it also waits for that.
 const AWAIT_DISCONNECTS: &str = "
     DO $$ BEGIN
         FOR attempt IN 1..100 LOOP
@@ -31,7 +31,9 @@ const AWAIT_DISCONNECTS: &str = "
                     AND other.datid = own.datid AND other.usesysid = own.usesysid);
             PERFORM pg_sleep(0.01), pg_stat_clear_snapshot();
         END LOOP;
-        IF to_regproc('pg_stat_force_next_flush') IS NOT NULL THEN PERFORM pg_stat_force_next_flush(); END IF;
+        IF to_regproc('pg_stat_force_next_flush') IS NOT NULL THEN PERFORM pg_stat_force_next_flush();
+        ELSE PERFORM pg_sleep(0.6);
+        END IF;
     END $$";
 const WAL_BYTES: &str = "SELECT pg_wal_lsn_diff(pg_current_wal_lsn(), '0/0')::bigint";
 const TRANSACTIONS: &str =
