@@ -51,6 +51,7 @@
 
 mod addition;
 mod admin;
+mod batch;
 mod clock;
 mod diagnostics;
 mod drivers;
@@ -83,6 +84,7 @@ pub use admin::{
 };
 /// The attribute for implementing [`Publisher`] and the other async traits of this crate.
 pub use async_trait::async_trait;
+pub use batch::{BatchKeys, BatchOutcome, Batching, PublishBatchFn, publish_batch_fn};
 pub use clock::{Clock, ManualClock, SystemClock};
 pub use diagnostics::{Diagnose, DiagnoseOptions, Finding, Severity};
 #[cfg(feature = "diesel-2")]

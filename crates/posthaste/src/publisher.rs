@@ -8,6 +8,7 @@ use std::time::Duration;
 use async_trait::async_trait;
 use futures_util::future::BoxFuture;
 
+use crate::batch::{BatchOutcome, Batching};
 use crate::error::BoxError;
 use crate::record::Record;
 use crate::retry::RetryPolicy;
@@ -26,6 +27,26 @@ use crate::retry::RetryPolicy;
 pub trait Publisher: Send + Sync + 'static {
     /// Publishes one record. The relay calls it concurrently, but never for two records of the same key.
     async fn publish(&self, record: Arc<Record>) -> Result<(), PublishError>;
+
+    /// The batches that [`publish_batch`](Self::publish_batch) takes. The relay asks once, when it is built. With the
+    /// default, `None`, it publishes one record at a time.
+    fn batching(&self) -> Option<Batching> {
+        None
+    }
+
+    /// Publishes records in one request. The records of each key are in order, and no other call has any of their keys.
+    ///
+    /// The relay calls it for two or more records, and [`publish`](Self::publish) for a single one, such as a retry. A
+    /// batch takes one slot of `max_in_flight` and has one publish timeout. The default publishes the records one after
+    /// another, until one fails.
+    async fn publish_batch(&self, records: &[Arc<Record>]) -> BatchOutcome {
+        for (accepted, record) in records.iter().enumerate() {
+            if let Err(error) = self.publish(record.clone()).await {
+                return BatchOutcome::prefix(accepted, Some(error));
+            }
+        }
+        BatchOutcome::Accepted
+    }
 
     /// The failure to report when the relay's publish timeout expires.
     ///
@@ -74,6 +95,22 @@ impl<P: Publisher + ?Sized> Publisher for Arc<P> {
         Self: 'future,
     {
         P::publish(self, record)
+    }
+
+    fn batching(&self) -> Option<Batching> {
+        P::batching(self)
+    }
+
+    fn publish_batch<'this, 'records, 'future>(
+        &'this self,
+        records: &'records [Arc<Record>],
+    ) -> BoxFuture<'future, BatchOutcome>
+    where
+        'this: 'future,
+        'records: 'future,
+        Self: 'future,
+    {
+        P::publish_batch(self, records)
     }
 
     fn timeout_error(&self) -> PublishError {
@@ -329,10 +366,14 @@ where
     E: Into<BoxError>,
 {
     async fn publish(&self, record: Arc<Record>) -> Result<(), PublishError> {
-        (self.0)(record).await.map_err(|error| match error.into().downcast::<PublishError>() {
-            Ok(error) => *error,
-            Err(source) => PublishError::failed(HANDLER_FAILED).with_source(source),
-        })
+        (self.0)(record).await.map_err(|error| handler_error(error.into()))
+    }
+}
+
+pub(crate) fn handler_error(error: BoxError) -> PublishError {
+    match error.downcast::<PublishError>() {
+        Ok(error) => *error,
+        Err(source) => PublishError::failed(HANDLER_FAILED).with_source(source),
     }
 }
 
