@@ -1,0 +1,1 @@
+//! Google Cloud Pub/Sub for Posthaste: a batching publisher with ordering keys.
