@@ -6,9 +6,10 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 
-use crate::error::BoxError;
+use crate::error::{BoxError, Error};
 use crate::publisher::{PublishError, Publisher, handler_error};
 use crate::record::Record;
+use crate::validate::MAX_DELAY;
 
 /// The batches that a publisher takes. See [`Publisher::batching`].
 ///
@@ -56,6 +57,16 @@ impl Batching {
     pub const fn linger(mut self, linger: Duration) -> Self {
         self.linger = linger;
         self
+    }
+
+    pub(crate) fn check(&self, destination: &str) -> Result<(), Error> {
+        let problem = match *self {
+            Self { max_records: 0, .. } => "have a max_records of 0; it must be at least 1",
+            Self { max_bytes: 0, .. } => "have a max_bytes of 0; it must be at least 1",
+            Self { linger, .. } if linger > MAX_DELAY => "linger for longer than ten years",
+            _ => return Ok(()),
+        };
+        Err(Error::invalid_input(format!("the batches of `{destination}` {problem}")))
     }
 }
 

@@ -29,18 +29,22 @@ pub(crate) fn current_headers() -> Vec<(&'static str, String)> {
     headers
 }
 
-/// The span in which a record is published. It links to the enqueue span instead of being its child, because that span
-/// may have ended long ago.
-pub(crate) fn publish_span(record: &Record) -> Span {
+/// The span in which a record is published, with the rest of its batch. It links to each enqueue span instead of being its
+/// child, because that span may have ended long ago.
+pub(crate) fn publish_span<'a>(
+    record: &'a Record,
+    followers: impl ExactSizeIterator<Item = &'a Record>,
+) -> Span {
     let span = tracing::info_span!(
         "publish",
         otel.kind = "producer",
         messaging.system = "posthaste",
         messaging.message.id = %record.id,
+        messaging.batch.message_count = (followers.len() > 0).then(|| followers.len() + 1),
         event_type = record.event_type,
         attempt = record.attempt(),
     );
-    if let Some(enqueued_in) = context_of(&record.headers) {
+    for enqueued_in in std::iter::once(record).chain(followers).filter_map(|it| context_of(&it.headers)) {
         span.add_link(enqueued_in);
     }
     span

@@ -185,7 +185,7 @@ impl RelayBuilder {
         self
     }
 
-    /// Maximum number of concurrent publishes per destination. Default: 256.
+    /// Maximum number of concurrent publishes per destination. A batch counts as one. Default: 256.
     pub fn max_in_flight(mut self, records: usize) -> Self {
         self.settings.max_in_flight = records;
         self
@@ -330,6 +330,8 @@ impl RelayBuilder {
     }
 
     /// Registers a callback for failed publishes. It receives the original error, which is never stored.
+    ///
+    /// For a batch that fails as a whole, it and the [classifier](Self::classify) receive the first record.
     pub fn on_error(mut self, callback: impl Fn(&Record, &PublishError) + Send + Sync + 'static) -> Self {
         self.hooks.on_error = Some(Box::new(callback));
         self
@@ -387,8 +389,11 @@ impl RelayBuilder {
                 (destinations, routing)
             }
         };
-        let (destinations, publishers) =
+        let (destinations, publishers): (Vec<_>, _) =
             destinations.into_iter().filter_map(|one| one.resolve(&settings)).unzip();
+        for one in &destinations {
+            one.batching.map_or(Ok(()), |batching| batching.check(&one.name))?;
+        }
         let shared = Shared::new(Config { settings, destinations, routing }, store, publishers, hooks);
         Ok(Relay { shared: Arc::new(shared) })
     }

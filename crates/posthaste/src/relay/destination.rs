@@ -7,6 +7,7 @@ use std::time::Duration;
 use super::events::guard;
 use super::settings::Settings;
 use crate::admin::Glob;
+use crate::batch::Batching;
 use crate::error::Error;
 use crate::publisher::Publisher;
 use crate::record::Record;
@@ -70,14 +71,14 @@ impl Destination {
         }
     }
 
-    /// Maximum number of concurrent publishes. Default: the relay's.
+    /// Maximum number of concurrent publishes. A batch counts as one. Default: the relay's.
     pub fn max_in_flight(mut self, records: usize) -> Self {
         self.max_in_flight = Some(records);
         self
     }
 
     /// Limits the attempts started per period, retries included. They are spread evenly, in bursts of up to ten
-    /// milliseconds' worth. The limit applies to each relay separately. Default: no limit.
+    /// milliseconds' worth. Each record of a batch counts. The limit applies to each relay separately. Default: no limit.
     pub fn rate_limit(mut self, records: u32, per: Duration) -> Self {
         self.rate_limit = Some(RateLimit { records, per });
         self
@@ -153,6 +154,7 @@ impl Destination {
             publish_timeout,
             grace_period: self.grace_period.unwrap_or(settings.grace_period),
             latency_limit: latency_limit.map(|limit| limit.min(publish_timeout)),
+            batching: publisher.batching(),
             targets: Targets(publisher.clone()),
         };
         Some((config, publisher))
@@ -176,6 +178,7 @@ pub(super) struct DestinationConfig {
     pub(super) grace_period: Duration,
     /// Set if concurrency adapts.
     pub(super) latency_limit: Option<Duration>,
+    pub(super) batching: Option<Batching>,
     pub(super) targets: Targets,
 }
 

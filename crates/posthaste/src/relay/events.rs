@@ -157,6 +157,8 @@ pub enum ReleaseReason {
     Throttled,
     /// The relay stopped or lost its lease during the attempt. The destination may have received the message.
     Abandoned,
+    /// The message's batch failed as a whole, and is sent again in parts.
+    BatchFailed,
 }
 
 /// Where and how often pending messages are counted.

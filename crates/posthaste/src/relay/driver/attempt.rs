@@ -10,7 +10,8 @@ use tracing::Instrument;
 
 use super::shared::Shared;
 use super::tasks::store_call;
-use crate::publisher::{HANDLER_PANICKED, PublishError};
+use crate::batch::{BatchOutcome, no_results};
+use crate::publisher::{HANDLER_PANICKED, PublishError, Publisher};
 use crate::relay::engine::protocol::{Attempt, AttemptResult};
 use crate::relay::failpoint;
 use crate::store::{BeginAttempt, RelayId};
@@ -21,7 +22,7 @@ pub(super) struct Attempted {
     pub(super) took: Duration,
 }
 
-/// Publishes a record within the publish timeout. A panic of the publisher becomes a failure.
+/// Publishes a record or a batch within the publish timeout. A panic of the publisher becomes a failure.
 pub(super) async fn run(shared: Arc<Shared>, relay: RelayId, attempt: Attempt) -> Attempted {
     let began = Instant::now();
     if attempt.suspect
@@ -30,27 +31,41 @@ pub(super) async fn run(shared: Arc<Shared>, relay: RelayId, attempt: Attempt) -
         return Attempted { attempt, result, took: began.elapsed() };
     }
     failpoint::hit(failpoint::BEFORE_PUBLISH);
-    let (record, destination) = (attempt.record.clone(), &shared.config.destinations[attempt.dest]);
+    let (record, destination) = (&attempt.record, &shared.config.destinations[attempt.dest]);
     #[cfg(feature = "opentelemetry-0_33")]
-    let span = crate::telemetry::publish_span(&record);
+    let span = crate::telemetry::publish_span(record, attempt.followers.iter().map(|it| &*it.record));
     #[cfg(not(feature = "opentelemetry-0_33"))]
     let span = tracing::debug_span!(
-        "publish", id = %record.id, event_type = record.event_type, attempt = record.attempt(), destination = destination.name
+        "publish", id = %record.id, event_type = record.event_type, attempt = record.attempt(), destination = destination.name,
+        followers = (!attempt.followers.is_empty()).then_some(attempt.followers.len())
     );
     // The timeout is inside, so that a panic while it drops the future is caught too.
     let publish = async {
         failpoint::hit(failpoint::IN_PUBLISH);
         let publisher = &shared.publishers[attempt.dest];
-        let result = tokio::time::timeout(destination.publish_timeout, publisher.publish(record)).await;
-        result.unwrap_or_else(|_elapsed| Err(publisher.timeout_error()))
+        let result = tokio::time::timeout(destination.publish_timeout, call(&**publisher, &attempt)).await;
+        result.unwrap_or_else(|_elapsed| AttemptResult::Failed(publisher.timeout_error()))
     };
-    let result = match AssertUnwindSafe(publish.instrument(span)).catch_unwind().await {
-        Ok(Ok(())) => AttemptResult::Published,
-        Ok(Err(error)) => AttemptResult::Failed(error),
-        Err(_panic) => AttemptResult::Failed(PublishError::failed(HANDLER_PANICKED)),
-    };
+    let result = AssertUnwindSafe(publish.instrument(span)).catch_unwind().await;
+    let result =
+        result.unwrap_or_else(|_panic| AttemptResult::Failed(PublishError::failed(HANDLER_PANICKED)));
     failpoint::hit(failpoint::AFTER_PUBLISH);
     Attempted { attempt, result, took: began.elapsed() }
+}
+
+async fn call(publisher: &dyn Publisher, attempt: &Attempt) -> AttemptResult {
+    let outcome = if attempt.followers.is_empty() {
+        publisher.publish(attempt.record.clone()).await.into()
+    } else {
+        let records: Vec<_> = attempt.members().map(|member| member.record.clone()).collect();
+        publisher.publish_batch(&records).await
+    };
+    match outcome {
+        BatchOutcome::Accepted => AttemptResult::Published,
+        BatchOutcome::Each(results) if results.is_empty() => AttemptResult::Failed(no_results()),
+        BatchOutcome::Each(results) => AttemptResult::Each(results),
+        BatchOutcome::Failed(error) => AttemptResult::Failed(error),
+    }
 }
 
 /// Checks within the publish timeout whether a destination can be reached.

@@ -10,16 +10,16 @@ use tokio::task::{JoinError, JoinSet};
 use tokio::time::{Instant, sleep_until};
 use tracing::Instrument;
 
-use super::attempt::{self, Attempted};
+use super::attempt;
 use super::heartbeat::{Grant, Heartbeat};
 use super::publish::{Completed, Publishing};
-use super::report::Reporter;
+use super::report::{Reporter, report_results};
 use super::shared::{Shared, Stop};
 use super::tasks::{Call, result_of};
 use crate::error::{Error, ErrorKind};
 use crate::fetch::{FetchRequest, Fetched};
 use crate::relay::engine::Engine;
-use crate::relay::engine::protocol::{Action, AttemptResult, Goal, Input, Notice};
+use crate::relay::engine::protocol::{Action, Goal, Input, Notice};
 use crate::relay::events::{Event, ReleaseReason};
 use crate::relay::failpoint;
 use crate::relay::settings::Retain;
@@ -209,22 +209,10 @@ impl EventLoop {
 
     fn on_attempts(&mut self, first: Result<Completed, JoinError>) {
         let ended = self.publishing.collect(first, |ticket| self.engine.is_in_flight(ticket));
-        let (shared, now) = (&self.shared, Instant::now().into_std());
-        for Attempted { attempt, mut result, took } in ended {
-            let (record, destination) = (&*attempt.record, &shared.config.destinations[attempt.dest].name);
-            match &mut result {
-                AttemptResult::Published => {
-                    shared.counters.by_dest[attempt.dest].published.add(1);
-                    shared.hooks.emit(&Event::Published { destination, record, took });
-                    tracing::trace!(id = %record.id, event_type = record.event_type, "published");
-                }
-                AttemptResult::Failed(error) => {
-                    shared.counters.by_dest[attempt.dest].failed.add(1);
-                    shared.hooks.failed(record, error);
-                }
-                AttemptResult::NotStarted | AttemptResult::Refused => {}
-            }
-            self.engine.handle(now, Input::Attempted(attempt, result));
+        let now = Instant::now().into_std();
+        for mut attempted in ended {
+            report_results(&self.shared, &mut attempted);
+            self.engine.handle(now, Input::Attempted(attempted.attempt, attempted.result));
         }
     }
 

@@ -1,14 +1,16 @@
-//! Turns the engine's notices into log lines, counters and observer events.
+//! Turns the results of attempts and the engine's notices into log lines, counters and observer events.
 
 use std::collections::HashMap;
 use std::time::Duration;
 
 use tokio::time::Instant;
 
+use super::attempt::Attempted;
 use super::shared::Shared;
 use crate::health::RelayReport;
-use crate::publisher::FailureClass;
-use crate::relay::engine::protocol::{Attempt, Notice};
+use crate::publisher::{FailureClass, PublishError};
+use crate::record::Record;
+use crate::relay::engine::protocol::{Attempt, AttemptResult, Notice};
 use crate::relay::events::{Event, ReleaseReason};
 
 /// A lasting condition is logged at most this often.
@@ -21,8 +23,35 @@ enum Condition {
     TargetFailing(usize),
     TargetRecovered(usize),
     UncountedRetry(usize),
+    BatchFailed(usize),
     SettleError,
     Saturation,
+}
+
+/// Also applies the user's classifier. A batch that fails as a whole counts as one failure, of its first record.
+pub(super) fn report_results(shared: &Shared, attempted: &mut Attempted) {
+    let Attempted { ref attempt, ref mut result, took } = *attempted;
+    let (counters, destination) =
+        (&shared.counters.by_dest[attempt.dest], &shared.config.destinations[attempt.dest].name);
+    let published = |record: &Record| {
+        counters.published.add(1);
+        shared.hooks.emit(&Event::Published { destination, record, took });
+        tracing::trace!(id = %record.id, event_type = record.event_type, "published");
+    };
+    let failed = |record: &Record, error: &mut PublishError| {
+        counters.failed.add(1);
+        shared.hooks.failed(record, error);
+    };
+    let records = attempt.members().map(|member| &*member.record);
+    match result {
+        AttemptResult::Published => records.for_each(published),
+        AttemptResult::Failed(error) => failed(&attempt.record, error),
+        AttemptResult::Each(results) => records.zip(results).for_each(|(record, result)| match result {
+            Ok(()) => published(record),
+            Err(error) => failed(record, error),
+        }),
+        AttemptResult::NotStarted | AttemptResult::Refused => {}
+    }
 }
 
 #[derive(Default)]
@@ -84,6 +113,17 @@ impl Reporter {
             {
                 tracing::info!(destination = name(dest), name = target, failing, "a target has recovered");
             }
+            Notice::BatchFailed { dest, records, ref reason }
+                if self.may_log(Condition::BatchFailed(dest)) =>
+            {
+                let destination = name(dest);
+                tracing::warn!(
+                    destination,
+                    records,
+                    reason,
+                    "a batch failed; sending its messages in smaller ones"
+                );
+            }
             Notice::Standby(dest) => {
                 tracing::warn!(
                     destination = name(dest),
@@ -142,6 +182,7 @@ impl Reporter {
             Notice::CircuitClosed(dest) => Event::Resumed { destination: name(dest) },
             Notice::TargetFailing { .. }
             | Notice::TargetRecovered { .. }
+            | Notice::BatchFailed { .. }
             | Notice::Standby(_)
             | Notice::Rejoining(_)
             | Notice::Refused { .. } => return,
@@ -169,7 +210,7 @@ impl Reporter {
                 let reason = match class {
                     FailureClass::Unavailable => ReleaseReason::Unavailable,
                     FailureClass::Throttled { .. } => ReleaseReason::Throttled,
-                    FailureClass::Failed | FailureClass::Rejected => return,
+                    FailureClass::Failed | FailureClass::Rejected => ReleaseReason::BatchFailed,
                 };
                 return shared.hooks.released(id, name(dest), reason);
             }

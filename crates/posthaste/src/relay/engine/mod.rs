@@ -22,7 +22,9 @@ mod tests;
 
 use std::ops::Range;
 use std::sync::Arc;
-use std::time::Instant;
+use std::time::{Duration, Instant};
+
+use hashbrown::HashSet;
 
 use self::backoff::Backoff;
 use self::buffer::Buffer;
@@ -347,9 +349,16 @@ impl Engine {
         self.settler.hurry();
     }
 
+    /// Cancels the attempts of a lane. A batch is cancelled as a whole, and its records of other lanes start again.
     fn cancel_attempts(&mut self, lane: Lane) {
+        let others = self.buffer.batched_with(lane);
         let cancelled = self.buffer.abandon(lane, |_, is_in_flight| is_in_flight);
-        self.actions.extend(cancelled.into_iter().map(|(ticket, dest)| Action::Cancel(ticket, dest)));
+        self.actions
+            .extend(cancelled.iter().chain(&others).map(|&(ticket, dest)| Action::Cancel(ticket, dest)));
+        for (ticket, _) in others {
+            let ticket = self.buffer.renew_ticket(ticket.id);
+            self.requeue(ticket);
+        }
     }
 
     fn forget_old_tokens(&mut self, lane: Lane) {
@@ -500,10 +509,12 @@ impl Engine {
 
     fn start_attempts(&mut self, now: Instant) {
         self.dispatcher.tick(&mut self.buffer, now);
-        while let Some(attempt) = self.dispatcher.start(&mut self.buffer, now) {
-            debug_assert_eq!(
-                self.ownership.active_token(attempt.record.lane, attempt.dest),
-                Some(attempt.token)
+        let may_linger = matches!(self.lifecycle, Lifecycle::Running);
+        while let Some(attempt) = self.dispatcher.start(&mut self.buffer, may_linger, now) {
+            debug_assert!(
+                attempt
+                    .members()
+                    .all(|it| self.ownership.active_token(it.record.lane, it.dest) == Some(it.token))
             );
             let attempts = attempt.record.attempts;
             if self.config.retry_policy(attempt.dest, &attempt.record).is_exhausted(attempts) {
@@ -521,14 +532,12 @@ impl Engine {
         }
         match result {
             AttemptResult::Published => {
-                if self.dispatcher.accepted(&attempt, now) {
-                    self.fetcher.hurry_sweep(now);
-                }
-                self.settle(&attempt, Outcome::Processed, false, now);
-                self.buffer.resume_key(ticket.id);
+                self.on_accepted(&attempt, now);
+                attempt.members().for_each(|member| self.on_published(member, now));
             }
+            AttemptResult::Each(results) => self.on_results(attempt, results, now),
             AttemptResult::Failed(error) => self.on_failure(attempt, error, now),
-            AttemptResult::NotStarted => self.requeue(ticket),
+            AttemptResult::NotStarted => attempt.members().for_each(|member| self.requeue(member.ticket)),
             AttemptResult::Refused => {
                 self.dispatcher.recovery().resolved(ticket);
                 self.buffer.finish(ticket.id);
@@ -538,6 +547,38 @@ impl Engine {
         }
     }
 
+    fn on_accepted(&mut self, request: &Attempt, now: Instant) {
+        if self.dispatcher.accepted(request, now) {
+            self.fetcher.hurry_sweep(now);
+        }
+    }
+
+    fn on_published(&mut self, attempt: &Attempt, now: Instant) {
+        self.dispatcher.health_mut(attempt.dest).published(attempt.ticket.id);
+        self.settle(attempt, Outcome::Processed, false, now);
+        self.buffer.resume_key(attempt.ticket.id);
+    }
+
+    /// Handles a batch whose records have their own results. A key's results count up to its first failure.
+    fn on_results(&mut self, batch: Attempt, results: Vec<Result<(), PublishError>>, now: Instant) {
+        if results.iter().any(Result::is_ok) {
+            self.on_accepted(&batch, now);
+        }
+        let (mut results, mut stopped, mut failures) = (results.into_iter(), HashSet::new(), Vec::new());
+        for attempt in batch.into_members() {
+            let key = attempt.record.key();
+            match results.next().filter(|_| !key.is_some_and(|key| stopped.contains(key))) {
+                Some(Ok(())) => self.on_published(&attempt, now),
+                Some(Err(error)) => {
+                    stopped.extend(key.cloned());
+                    failures.push((attempt, error));
+                }
+                None => self.requeue(attempt.ticket),
+            }
+        }
+        failures.into_iter().for_each(|(attempt, error)| self.on_failure(attempt, error, now));
+    }
+
     fn on_failure(&mut self, mut attempt: Attempt, error: PublishError, now: Instant) {
         let (dest, record) = (attempt.dest, &attempt.record);
         // The publisher may know the target better by now, for example its partition.
@@ -545,27 +586,56 @@ impl Engine {
         let policy = *self.config.retry_policy(dest, record);
         let target = || self.config.destinations[dest].targets.of(record).unwrap_or_default();
         let health = self.dispatcher.health_mut(dest);
-        let (attempts, after, is_awaited) =
-            match health.failed(&attempt, &error, &policy, target, (now, &mut self.random)) {
-                Failure::Requeue => return self.on_outage(&attempt, error.class(), now),
-                Failure::Count(more) => (record.attempts.saturating_add(more), None, false),
-                Failure::Reschedule { after, is_awaited } => (record.attempts, Some(after), is_awaited),
-            };
+        let verdict = health.failed(&attempt, &error, &policy, target, (now, &mut self.random));
+        if !attempt.followers.is_empty() {
+            return self.on_batch_failure(attempt, &error, verdict, now);
+        }
+        let (attempts, after, is_awaited) = match verdict {
+            Failure::Requeue => return self.release(&attempt, error.class(), now),
+            Failure::Count(more) => (record.attempts.saturating_add(more), None, false),
+            Failure::Reschedule { after, is_awaited } => (record.attempts, Some(after), is_awaited),
+        };
         if error.class() == FailureClass::Rejected || policy.is_exhausted(attempts) {
             return self.dead_letter(attempt, error, attempts, now);
         }
         let after = after.unwrap_or_else(|| policy.delay(attempts, &mut self.random));
+        self.retry(attempt, error, attempts, (after, is_awaited), now);
+    }
+
+    /// Returns the records of a batch to their queues. If they are to wait, the first of each key is rescheduled.
+    fn on_batch_failure(&mut self, batch: Attempt, error: &PublishError, verdict: Failure, now: Instant) {
+        let (class, reason, mut keys) = (error.class(), error.reason(), HashSet::new());
+        let (dest, records) = (batch.dest, batch.members().count());
+        self.report(Notice::BatchFailed { dest, records, reason: reason.to_owned() });
+        for attempt in batch.into_members() {
+            let is_first = attempt.record.key().is_none_or(|key| keys.insert(key.clone()));
+            match verdict {
+                Failure::Reschedule { after, is_awaited } if is_first => {
+                    let (error, attempts) =
+                        (PublishError::new(class, reason.to_owned()), attempt.record.attempts);
+                    self.retry(attempt, error, attempts, (after, is_awaited), now);
+                }
+                _ => self.release(&attempt, class, now),
+            }
+        }
+    }
+
+    fn retry(
+        &mut self,
+        attempt: Attempt,
+        error: PublishError,
+        attempts: u32,
+        (after, is_awaited): (Duration, bool),
+        now: Instant,
+    ) {
         let after = after.max(requested_delay(&error).unwrap_or_default()).min(MAX_DELAY);
-        self.settle(
-            &attempt,
-            Outcome::Retry { after, attempts, error: error.reason().to_owned() },
-            is_awaited,
-            now,
-        );
+        let outcome = Outcome::Retry { after, attempts, error: error.reason().to_owned() };
+        self.settle(&attempt, outcome, is_awaited, now);
         self.report(Notice::Retried { attempt, error, after, attempts });
     }
 
-    fn on_outage(&mut self, attempt: &Attempt, class: FailureClass, now: Instant) {
+    /// Ends an attempt that does not count.
+    fn release(&mut self, attempt: &Attempt, class: FailureClass, now: Instant) {
         self.report(Notice::Released { id: attempt.ticket.id, dest: attempt.dest, class });
         if attempt.suspect {
             // An outage costs no attempt, so the one that was persisted in advance is reverted first.

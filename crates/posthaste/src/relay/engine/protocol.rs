@@ -94,7 +94,7 @@ pub(crate) struct Start {
     pub(crate) at: Instant,
 }
 
-/// One attempt to publish a record.
+/// One attempt to publish a record. The first attempt of a batch also stands for the request.
 #[derive(Debug)]
 pub(crate) struct Attempt {
     pub(crate) ticket: Ticket,
@@ -106,6 +106,8 @@ pub(crate) struct Attempt {
     pub(crate) suspect: bool,
     pub(crate) group: Group,
     pub(crate) start: Start,
+    /// The other records of its batch, which have the same start and no followers.
+    pub(crate) followers: Vec<Self>,
 }
 
 impl Attempt {
@@ -114,7 +116,18 @@ impl Attempt {
         let (record, start) =
             (crate::record::test_record(1), Start { number, at: crate::clock::test_instant() });
         let (ticket, group) = (Ticket { id: record.id, serial: number }, Group::default());
-        Self { ticket, record: Arc::new(record), dest: 0, token: 1, suspect: false, group, start }
+        let (record, followers) = (Arc::new(record), Vec::new());
+        Self { ticket, record, dest: 0, token: 1, suspect: false, group, start, followers }
+    }
+
+    /// This attempt and its followers.
+    pub(crate) fn members(&self) -> impl Iterator<Item = &Self> {
+        std::iter::once(self).chain(&self.followers)
+    }
+
+    pub(crate) fn into_members(mut self) -> impl Iterator<Item = Self> {
+        let followers = std::mem::take(&mut self.followers);
+        std::iter::once(self).chain(followers)
     }
 
     pub(crate) fn record_ref(&self) -> RecordRef {
@@ -123,9 +136,12 @@ impl Attempt {
     }
 }
 
+/// The result of an attempt and its followers.
 pub(crate) enum AttemptResult {
     Published,
     Failed(PublishError),
+    /// The results of the first records of a batch; at least one. The others were not sent.
+    Each(Vec<Result<(), PublishError>>),
     /// The publisher was not called.
     NotStarted,
     /// The store refused to persist the attempt: the record is gone, or the lane is lost.
@@ -183,7 +199,12 @@ pub(crate) enum Notice {
         after: Duration,
         attempts: u32,
     },
-    /// An attempt ended without an outcome, because of an outage.
+    BatchFailed {
+        dest: usize,
+        records: usize,
+        reason: String,
+    },
+    /// An attempt ended without an outcome, because of an outage or because its batch failed.
     Released {
         id: MessageId,
         dest: usize,

@@ -1,4 +1,5 @@
-//! The records in memory, in one sorted queue per key. Only the first record of a key can be dispatched.
+//! The records in memory, in one sorted queue per key. Only the first record of a key can be dispatched, and
+//! those behind it can join its batch.
 
 mod quota;
 
@@ -6,7 +7,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::time::Instant;
 
-use hashbrown::HashMap;
+use hashbrown::{HashMap, HashSet};
 
 pub(super) use self::quota::{Capacity, Quota};
 use super::invariant::ensure;
@@ -31,8 +32,26 @@ enum Stage {
     /// First of its key, but waits with its group for its target.
     Held,
     InFlight,
+    /// In flight in the batch of another record, so it takes no slot.
+    Batched,
     /// The attempt has ended. The entry stays until no fetch can return the record any more.
     Finished,
+}
+
+impl Stage {
+    fn is_in_flight(self) -> bool {
+        matches!(self, Self::InFlight | Self::Batched)
+    }
+}
+
+/// A record that has not started.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Waiting<'a> {
+    pub(super) record: &'a Record,
+    pub(super) group: Group,
+    pub(super) is_suspect: bool,
+    /// When it was admitted.
+    pub(super) since: Instant,
 }
 
 /// What is known about a buffered record even after its payload is dropped.
@@ -54,16 +73,26 @@ struct Entry {
     record: Option<Arc<Record>>,
     serial: u64,
     token: i64,
+    admitted_at: Instant,
+    /// The number of its latest [`Start`], which the records of a batch share.
+    request: u64,
     stage: Stage,
     suspect: bool,
     /// Whether its row counts against the quota. See [`Buffer::set_aside`].
     is_counted: bool,
 }
 
+impl Entry {
+    fn waiting(&self) -> Option<Waiting<'_>> {
+        let (record, group) = (self.record.as_deref()?, self.metadata.group);
+        Some(Waiting { record, group, is_suspect: self.suspect, since: self.admitted_at })
+    }
+}
+
 #[derive(Debug)]
 struct KeyQueue {
-    /// The record that is in flight, or whose failure is being persisted.
-    active: Option<MessageId>,
+    /// The records that are in flight in one request, or whose failure is being persisted.
+    active: VecDeque<MessageId>,
     waiting: VecDeque<(Position, MessageId)>,
     /// The destination whose quota counts this key.
     counted_by: usize,
@@ -71,11 +100,18 @@ struct KeyQueue {
 
 impl KeyQueue {
     fn len(&self) -> usize {
-        self.waiting.len() + usize::from(self.active.is_some())
+        self.waiting.len() + self.active.len()
     }
 
     fn ids(&self) -> impl DoubleEndedIterator<Item = MessageId> {
-        self.active.into_iter().chain(self.waiting.iter().map(|(_, id)| *id))
+        self.active.iter().copied().chain(self.waiting.iter().map(|(_, id)| *id))
+    }
+}
+
+/// Removes an id, which is usually at one end.
+fn remove_id(queue: &mut VecDeque<MessageId>, id: MessageId) {
+    if queue.pop_back_if(|last| *last == id).is_none() {
+        queue.iter().position(|other| *other == id).and_then(|index| queue.remove(index));
     }
 }
 
@@ -86,16 +122,16 @@ struct Share {
     ready: VecDeque<MessageId>,
     /// No queue is empty.
     held: BTreeMap<Group, VecDeque<MessageId>>,
+    /// The requests in flight, and the records in them besides the first.
     in_flight: usize,
+    batched: usize,
     in_flight_by_target: HashMap<TargetId, usize>,
 }
 
 impl Share {
     fn leave(&mut self, stage: Stage, id: MessageId, group: Group) {
         let remove = |queue: &mut VecDeque<_>| {
-            if queue.pop_back_if(|last| *last == id).is_none() {
-                queue.iter().position(|other| *other == id).and_then(|index| queue.remove(index));
-            }
+            remove_id(queue, id);
             queue.is_empty()
         };
         match stage {
@@ -106,6 +142,7 @@ impl Share {
                 let count = self.in_flight_by_target.entry(group.target);
                 count.and_replace_entry_with(|_, count| (count > 1).then(|| count - 1));
             }
+            Stage::Batched => self.batched -= 1,
             Stage::Queued | Stage::Held | Stage::Finished => {}
         }
     }
@@ -127,7 +164,14 @@ impl Buffer {
     pub(super) fn new(config: &Config) -> Self {
         let share = |dest| {
             let (ready, held, in_flight_by_target) = Default::default();
-            Share { quota: Quota::new(config, dest), ready, held, in_flight: 0, in_flight_by_target }
+            Share {
+                quota: Quota::new(config, dest),
+                ready,
+                held,
+                in_flight: 0,
+                batched: 0,
+                in_flight_by_target,
+            }
         };
         let shares = (0..config.destinations.len()).map(share).collect();
         let (entries, keys, suspended) = Default::default();
@@ -163,10 +207,16 @@ impl Buffer {
         &self.shares[dest].quota
     }
 
+    /// The number of records in flight.
     pub(super) fn in_flight(&self) -> usize {
-        self.shares.iter().map(|share| share.in_flight).sum()
+        (0..self.shares.len()).map(|dest| self.records_in_flight(dest)).sum()
     }
 
+    pub(super) fn records_in_flight(&self, dest: usize) -> usize {
+        self.shares[dest].in_flight + self.shares[dest].batched
+    }
+
+    /// The number of requests in flight.
     pub(super) fn in_flight_to(&self, dest: usize) -> usize {
         self.shares[dest].in_flight
     }
@@ -183,7 +233,7 @@ impl Buffer {
     pub(super) fn is_in_flight(&self, ticket: Ticket) -> bool {
         self.entries
             .get(&ticket.id)
-            .is_some_and(|entry| entry.serial == ticket.serial && entry.stage == Stage::InFlight)
+            .is_some_and(|entry| entry.serial == ticket.serial && entry.stage.is_in_flight())
     }
 
     pub(super) fn has_ready(&self, dest: usize) -> bool {
@@ -194,6 +244,29 @@ impl Buffer {
         let ready = &self.shares[dest].ready;
         let id = if pick == Pick::Oldest { ready.front() } else { ready.back() }?;
         Some((*id, self.entries[id].metadata.group))
+    }
+
+    pub(super) fn waiting(&self, id: MessageId) -> Option<Waiting<'_>> {
+        self.entries[&id].waiting()
+    }
+
+    /// A ready or held record, and the records of its key that follow it for the same destination and group.
+    pub(super) fn run(&self, id: MessageId) -> impl Iterator<Item = Waiting<'_>> {
+        let Metadata { dest, group, ref key, .. } = self.entries[&id].metadata;
+        let rest = key.iter().flat_map(|key| self.keys[key].ids().skip(1));
+        let entries = std::iter::once(id).chain(rest).map(|id| &self.entries[&id]);
+        entries
+            .take_while(move |it| (it.metadata.dest, it.metadata.group) == (dest, group))
+            .map_while(Entry::waiting)
+    }
+
+    /// The other held and ready records of a record's group, among the oldest `limit` of each queue.
+    pub(super) fn peers(&self, id: MessageId, limit: usize) -> impl Iterator<Item = Waiting<'_>> {
+        let Metadata { dest, group, .. } = self.entries[&id].metadata;
+        let queues = self.shares[dest].held.get(&group).into_iter().chain([&self.shares[dest].ready]);
+        let others =
+            queues.flat_map(move |queue| queue.iter().take(limit)).filter(move |other| **other != id);
+        others.filter_map(|other| self.waiting(*other)).filter(move |other| other.group == group)
     }
 
     /// The held records of each group, oldest first.
@@ -295,16 +368,27 @@ impl Buffer {
         Some(self.entries[&self.keys.get(key)?.ids().next_back()?].metadata.dest)
     }
 
-    pub(super) fn insert(&mut self, record: Record, dest: usize, group: Group, token: i64) {
+    pub(super) fn insert(&mut self, record: Record, dest: usize, group: Group, token: i64, now: Instant) {
         let Record { id, lane, position, held_back: scheduled, .. } = record;
         let metadata =
             Metadata { lane, position, key: record.key().cloned(), dest, group, scheduled, outdated: false };
         self.shares[dest].quota.add(record.size());
         self.serial += 1;
         let (record, serial) = (Some(Arc::new(record)), self.serial);
+        let (admitted_at, request, stage) = (now, 0, Stage::Queued);
         self.entries.insert(
             id,
-            Entry { metadata, record, serial, token, stage: Stage::Queued, suspect: false, is_counted: true },
+            Entry {
+                metadata,
+                record,
+                serial,
+                token,
+                admitted_at,
+                request,
+                stage,
+                suspect: false,
+                is_counted: true,
+            },
         );
         self.enqueue(id);
     }
@@ -314,13 +398,13 @@ impl Buffer {
         let Some(key) = key else { return self.set_stage(id, Stage::Ready) };
         let queue = self.keys.entry(key.clone()).or_insert_with(|| {
             self.shares[dest].quota.add_key();
-            KeyQueue { active: None, waiting: VecDeque::new(), counted_by: dest }
+            KeyQueue { active: VecDeque::new(), waiting: VecDeque::new(), counted_by: dest }
         });
-        queue.active.take_if(|active| *active == id);
+        remove_id(&mut queue.active, id);
         // Not always the end: a transaction can commit after a later one.
         let index = queue.waiting.partition_point(|(other, _)| *other <= position);
         queue.waiting.insert(index, (position, id));
-        if queue.active.is_none() {
+        if queue.active.is_empty() {
             let (first, second) = (queue.waiting[0].1, queue.waiting.get(1).copied());
             if let Some((_, displaced)) = second.filter(|_| index == 0) {
                 self.set_stage(displaced, Stage::Queued);
@@ -354,17 +438,26 @@ impl Buffer {
                     *share.in_flight_by_target.entry(group.target).or_default() += 1;
                 }
             }
+            Stage::Batched => share.batched += 1,
             Stage::Queued | Stage::Finished => {}
         }
     }
 
-    /// Starts a ready or held record.
-    pub(super) fn start(&mut self, id: MessageId, start: Start) -> Option<Attempt> {
-        self.set_stage(id, Stage::InFlight);
-        let entry = &self.entries[&id];
+    /// Starts a ready or held record, with the rest of its batch.
+    pub(super) fn start(&mut self, id: MessageId, followers: &[MessageId], start: Start) -> Option<Attempt> {
+        let first = self.start_one(id, Stage::InFlight, start)?;
+        let followers =
+            followers.iter().filter_map(|id| self.start_one(*id, Stage::Batched, start)).collect();
+        Some(Attempt { followers, ..first })
+    }
+
+    fn start_one(&mut self, id: MessageId, stage: Stage, start: Start) -> Option<Attempt> {
+        self.set_stage(id, stage);
+        let entry = self.entries.get_mut(&id)?;
+        entry.request = start.number;
         if let Some(queue) = entry.metadata.key.as_ref().and_then(|key| self.keys.get_mut(key)) {
-            queue.active = queue.waiting.pop_front().map(|(_, first)| first);
-            debug_assert_eq!(queue.active, Some(id), "only the first record of a key is ready");
+            queue.active.extend(queue.waiting.pop_front().map(|(_, first)| first));
+            debug_assert_eq!(queue.active.back(), Some(&id), "the records of a key start in order");
         }
         let ticket = Ticket { id, serial: entry.serial };
         Some(Attempt {
@@ -375,6 +468,7 @@ impl Buffer {
             start,
             token: entry.token,
             suspect: entry.suspect,
+            followers: Vec::new(),
         })
     }
 
@@ -403,15 +497,14 @@ impl Buffer {
         }
     }
 
-    /// Lets the next record of the key start, if this one has stopped it.
+    /// Lets the next record of the key start, if only this one has stopped it.
     pub(super) fn resume_key(&mut self, id: MessageId) {
         let Some(key) = self.entries.get(&id).and_then(|entry| entry.metadata.key.as_ref()) else { return };
-        let Some(queue) =
-            self.keys.get_mut(key).filter(|queue| queue.active.is_none_or(|active| active == id))
-        else {
+        let Some(queue) = self.keys.get_mut(key) else { return };
+        remove_id(&mut queue.active, id);
+        if !queue.active.is_empty() {
             return;
-        };
-        queue.active = None;
+        }
         if let Some(&(_, next)) = queue.waiting.front() {
             self.promote(next);
         } else {
@@ -469,7 +562,7 @@ impl Buffer {
     ) -> Vec<(Ticket, usize)> {
         let mut found: Vec<_> = (self.entries.iter())
             .filter(|(_, entry)| {
-                entry.metadata.lane == lane && matches(entry.token, entry.stage == Stage::InFlight)
+                entry.metadata.lane == lane && matches(entry.token, entry.stage.is_in_flight())
             })
             .map(|(id, entry)| (Ticket { id: *id, serial: entry.serial }, entry.metadata.dest))
             .collect();
@@ -477,6 +570,29 @@ impl Buffer {
         let cancelled = found.iter().copied().filter(|(ticket, _)| self.is_in_flight(*ticket)).collect();
         found.iter().for_each(|(ticket, _)| self.remove(ticket.id));
         cancelled
+    }
+
+    /// The records of other lanes that are in flight in one batch with a record of this lane.
+    pub(super) fn batched_with(&self, lane: Lane) -> Vec<(Ticket, usize)> {
+        let in_flight = || self.entries.iter().filter(|(_, entry)| entry.stage.is_in_flight());
+        let request = |entry: &Entry| (entry.metadata.dest, entry.request);
+        let requests: HashSet<_> = in_flight()
+            .filter(|(_, entry)| entry.metadata.lane == lane)
+            .map(|(_, entry)| request(entry))
+            .collect();
+        let mut found: Vec<_> = in_flight()
+            .filter(|(_, entry)| entry.metadata.lane != lane && requests.contains(&request(entry)))
+            .map(|(id, entry)| (Ticket { id: *id, serial: entry.serial }, entry.metadata.dest))
+            .collect();
+        found.sort_unstable_by_key(|(ticket, _)| ticket.serial);
+        found
+    }
+
+    /// Gives a record a new ticket, so that a late result of its cancelled attempt is ignored.
+    pub(super) fn renew_ticket(&mut self, id: MessageId) -> Ticket {
+        self.serial += 1;
+        self.entries.entry(id).and_modify(|entry| entry.serial = self.serial);
+        Ticket { id, serial: self.serial }
     }
 
     /// Updates the congestion states. Returns, for each key that takes too much of a congested share, the first record
@@ -530,9 +646,10 @@ impl Buffer {
                 entries().filter(|entry| entry.is_counted).count(),
                 entries().filter_map(|entry| entry.record.as_deref()).map(Record::size).sum(),
             );
-            let lengths = [share.ready.len(), share.held.values().map(VecDeque::len).sum(), share.in_flight];
+            let held = share.held.values().map(VecDeque::len).sum();
+            let lengths = [share.ready.len(), held, share.in_flight, share.batched];
             ensure(
-                lengths == [Stage::Ready, Stage::Held, Stage::InFlight].map(count),
+                lengths == [Stage::Ready, Stage::Held, Stage::InFlight, Stage::Batched].map(count),
                 "the queues match the stages",
             );
         }
@@ -541,7 +658,10 @@ impl Buffer {
             ensure(queue.len() > 0 && is_sorted, "a key's queue is sorted and not empty");
             for (index, id) in queue.ids().enumerate() {
                 let is_queued = self.entries[&id].stage == Stage::Queued;
-                ensure(is_queued == (index > 0), "only a key's first record proceeds");
+                ensure(
+                    is_queued == (index >= queue.active.len().max(1)),
+                    "only a key's first records proceed",
+                );
             }
         }
     }
@@ -555,7 +675,7 @@ mod tests {
 
     #[test]
     fn only_the_earliest_record_of_an_idle_key_is_ready() {
-        let mut buffer = Buffer::new(&Config::with_window(8));
+        let (mut buffer, start) = (Buffer::new(&Config::with_window(8)), Attempt::numbered(1).start);
         for (operation, row, expected) in [
             ("insert", "a3", "a3"),
             ("insert", "b4", "a3 b4"),
@@ -571,8 +691,8 @@ mod tests {
         ] {
             let record = record(row);
             match operation {
-                "insert" => buffer.insert(record, 0, Group::default(), 1),
-                "start" => drop(buffer.start(record.id, Attempt::numbered(1).start)),
+                "insert" => buffer.insert(record, 0, Group::default(), 1, start.at),
+                "start" => drop(buffer.start(record.id, &[], start)),
                 "requeue" => buffer.requeue(record.id, |_, _| Group::default()),
                 "finish" => buffer.finish(record.id),
                 "remove" => buffer.remove(record.id),
@@ -589,13 +709,14 @@ mod tests {
     #[test]
     fn losing_a_lane_removes_its_records_and_invalidates_their_tickets() {
         let (mut buffer, record) = (Buffer::new(&Config::with_window(8)), test_record(1));
-        buffer.insert(record.clone(), 0, Group::default(), 7);
-        let ticket = buffer.start(record.id, Attempt::numbered(1).start).unwrap().ticket;
+        let start = Attempt::numbered(1).start;
+        buffer.insert(record.clone(), 0, Group::default(), 7, start.at);
+        let ticket = buffer.start(record.id, &[], start).unwrap().ticket;
         buffer.finish(ticket.id);
         buffer.reset_lane(Lane(0));
         assert!(buffer.abandon(Lane(0), |_, _| true).is_empty());
         assert_eq!(buffer.len(), 0);
-        buffer.insert(record, 0, Group::default(), 8);
+        buffer.insert(record, 0, Group::default(), 8, start.at);
         assert!(buffer.get(ticket).is_none() && buffer.has_ready(0));
         buffer.check();
     }

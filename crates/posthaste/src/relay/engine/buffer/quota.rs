@@ -100,7 +100,7 @@ impl Quota {
         is_worthwhile.then(|| Capacity { rows, bytes: self.share.bytes - self.bytes })
     }
 
-    fn is_full(&self) -> bool {
+    pub(crate) fn is_full(&self) -> bool {
         self.loaded + self.min_fetch > self.share.rows || self.bytes + self.largest > self.share.bytes
     }
 

@@ -1,6 +1,7 @@
 //! Decides which buffered record starts next.
 
 mod allowance;
+mod batch;
 mod rate_limit;
 mod recovery;
 
@@ -9,9 +10,10 @@ use std::time::Instant;
 
 pub(super) use self::allowance::TARGET_CURSORS;
 use self::allowance::{TargetCursors, allowance};
+use self::batch::Batch;
 use self::rate_limit::RateLimiter;
 use self::recovery::Recovery;
-use super::buffer::{Buffer, Pick};
+use super::buffer::{Buffer, Pick, Waiting};
 use super::health::Health;
 use super::protocol::{Attempt, DestinationStatus, Group, TargetId};
 use crate::id::MessageId;
@@ -26,6 +28,8 @@ struct Gate {
     health: Health,
     cursors: TargetCursors,
     limiter: RateLimiter,
+    /// Until when the next batch waits to fill.
+    lingers_until: Option<Instant>,
 }
 
 #[derive(Debug)]
@@ -39,9 +43,10 @@ impl Dispatcher {
     pub(super) fn new(config: Arc<Config>, now: Instant) -> Self {
         let gates = config.destinations.iter().enumerate().map(|(dest, destination)| Gate {
             paused: None,
-            health: Health::new(dest, destination, now),
+            health: Health::new(dest, destination, config.settings.window_rows, now),
             cursors: TargetCursors::default(),
             limiter: RateLimiter::new(destination.rate_limit),
+            lingers_until: None,
         });
         Self { gates: gates.collect(), recovery: Recovery::default(), config }
     }
@@ -64,28 +69,47 @@ impl Dispatcher {
         }
     }
 
-    /// Starts the next attempt, if one may start.
-    pub(super) fn start(&mut self, buffer: &mut Buffer, now: Instant) -> Option<Attempt> {
+    /// Starts the next attempt, with its batch, if one may start. `may_linger`: more records may still be read.
+    pub(super) fn start(&mut self, buffer: &mut Buffer, may_linger: bool, now: Instant) -> Option<Attempt> {
         if self.recovery.is_isolating(now) {
             return None;
         }
+        let is_collecting = self.recovery.wanted().is_some();
         let mut choose = |suspects_only: bool| {
             (0..self.gates.len()).find_map(|dest| {
                 let is_eligible =
                     self.is_open(dest, buffer, now) && (!suspects_only || buffer.has_suspect(dest));
-                Some((dest, is_eligible.then(|| self.choose(dest, buffer, now))??))
+                let first = is_eligible.then(|| self.choose(dest, buffer, now))??;
+                let batch = self.batch(dest, first, buffer, now);
+                let may_linger = may_linger && !buffer.quota(dest).is_full();
+                let lingers_until = batch.fills_until.filter(|until| may_linger && now < *until);
+                self.gates[dest].lingers_until = lingers_until;
+                lingers_until.is_none().then_some((dest, batch))
             })
         };
-        let (dest, id) =
-            choose(true).or_else(|| self.recovery.wanted().is_none().then(|| choose(false))?)?;
+        let (dest, batch) = choose(true).or_else(|| (!is_collecting).then(|| choose(false))?)?;
         let gate = &mut self.gates[dest];
-        let attempt = buffer.start(id, gate.health.next_start(now))?;
+        let attempt = buffer.start(batch.first, &batch.followers, gate.health.next_start(now))?;
         gate.health.started(&attempt, buffer);
-        gate.limiter.started(now);
-        if attempt.suspect {
-            self.recovery.isolate(attempt.ticket, now);
-        }
+        gate.limiter = batch.limiter;
+        self.recovery.started(&attempt, now);
         Some(attempt)
+    }
+
+    /// The batch that begins with a record. A retry, a probe and a suspect go alone.
+    fn batch(&self, dest: usize, first: MessageId, buffer: &Buffer, now: Instant) -> Batch {
+        let Gate { health, limiter, .. } = &self.gates[dest];
+        let limit_of = |it: Waiting<'_>| {
+            let is_alone = it.record.attempts > 0 || it.group.is_repeat || it.is_suspect;
+            if is_alone { 1 } else { health.batch_limit(it.record.id) }
+        };
+        let batching = self.config.destinations[dest].batching.as_ref();
+        let fill = |batching| {
+            let first = buffer.waiting(first).filter(|it| !health.is_blocked(it.group))?;
+            Some(Batch::fill(first, batching, buffer, limit_of, *limiter, now))
+        };
+        let batch = batching.filter(|_| self.recovery.allows_batches()).and_then(fill);
+        batch.unwrap_or_else(|| Batch::single(first, *limiter, now))
     }
 
     fn is_open(&self, dest: usize, buffer: &Buffer, now: Instant) -> bool {
@@ -120,7 +144,7 @@ impl Dispatcher {
         held.chain(ready).reduce(|first, second| buffer.earlier(first, second))
     }
 
-    /// Records a success. Returns whether rows that wait for a sweep can now be delivered.
+    /// Records a request that succeeded. Returns whether rows that wait for a sweep can now be delivered.
     pub(super) fn accepted(&mut self, attempt: &Attempt, now: Instant) -> bool {
         let gate = &mut self.gates[attempt.dest];
         let has_backlog = gate.health.accepted(attempt, now);
@@ -190,15 +214,16 @@ impl Dispatcher {
 
     pub(super) fn timeouts(&self, buffer: &Buffer, now: Instant) -> impl Iterator<Item = Instant> {
         let gates = self.gates.iter();
+        let own = move |gate: &Gate| gate.limiter.not_before(now).into_iter().chain(gate.lingers_until);
         gates
-            .flat_map(move |gate| gate.health.timeouts(buffer).chain(gate.limiter.not_before(now)))
+            .flat_map(move |gate| gate.health.timeouts(buffer).chain(own(gate)))
             .chain(self.recovery.timeouts())
     }
 
     pub(super) fn status(&self, dest: usize, buffer: &Buffer) -> DestinationStatus {
         DestinationStatus {
             paused: self.is_paused(dest),
-            in_flight: buffer.in_flight_to(dest),
+            in_flight: buffer.records_in_flight(dest),
             succeeded_at: self.gates[dest].health.succeeded_at(),
         }
     }

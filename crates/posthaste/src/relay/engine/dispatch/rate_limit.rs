@@ -7,7 +7,7 @@ use crate::relay::destination::RateLimit;
 /// How far attempts may run ahead of even spacing, because timers have a resolution of a millisecond.
 const SLACK: Duration = Duration::from_millis(10);
 
-#[derive(Debug)]
+#[derive(Debug, Clone, Copy)]
 pub(super) struct RateLimiter {
     spacing: Option<Duration>,
     /// When the next attempt would start with even spacing.
@@ -24,8 +24,16 @@ impl RateLimiter {
         self.next?.checked_sub(SLACK.saturating_sub(self.spacing?)).filter(|at| *at > now)
     }
 
-    pub(super) fn started(&mut self, now: Instant) {
-        self.next = self.spacing.map(|spacing| self.next.map_or(now, |next| next.max(now)) + spacing);
+    /// Takes the first free turn from `earliest` on, and returns its time.
+    pub(super) fn started(&mut self, earliest: Instant) -> Instant {
+        let turn = self.next.map_or(earliest, |next| next.max(earliest));
+        self.next = self.spacing.map(|spacing| turn + spacing);
+        turn
+    }
+
+    /// The time that the limit allots to this many attempts.
+    pub(super) fn duration_of(&self, attempts: usize) -> Duration {
+        self.spacing.unwrap_or_default().saturating_mul(attempts.try_into().unwrap_or(u32::MAX))
     }
 }
 

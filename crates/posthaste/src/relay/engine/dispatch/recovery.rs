@@ -2,13 +2,14 @@
 //!
 //! One of the records that a dead relay had in flight may have killed it. The first records of its lanes are therefore
 //! *suspects*: each is published alone, after its attempt is persisted. A record that kills the process then runs out of
-//! attempts, and no other record does.
+//! attempts, and no other record does. As many records again are published without batches, so that one in the middle of a
+//! run soon becomes the first of its key.
 
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
 use crate::record::Lane;
-use crate::relay::engine::protocol::Ticket;
+use crate::relay::engine::protocol::{Attempt, Ticket};
 
 const MAX_DURATION: Duration = Duration::from_secs(10);
 /// A suspect that takes longer than this no longer delays the others.
@@ -20,13 +21,15 @@ pub(crate) struct Recovery {
     lanes: BTreeSet<Lane>,
     /// How many more suspects to collect.
     wanted: usize,
+    /// How many more records to publish without batches.
+    unbatched: usize,
     /// The suspect that runs alone, and the deadline of its isolation.
     isolated: Option<(Ticket, Instant)>,
 }
 
 impl Recovery {
     pub(crate) fn begin(&mut self, lane: Lane, suspects: usize, now: Instant) {
-        (self.deadline, self.wanted) = (Some(now + MAX_DURATION), suspects);
+        (self.deadline, self.wanted, self.unbatched) = (Some(now + MAX_DURATION), suspects, suspects);
         self.lanes.insert(lane);
     }
 
@@ -49,8 +52,16 @@ impl Recovery {
         self.isolated.is_some_and(|(_, until)| now < until)
     }
 
-    pub(super) fn isolate(&mut self, ticket: Ticket, now: Instant) {
-        self.isolated = Some((ticket, now + MAX_ISOLATION));
+    pub(super) fn allows_batches(&self) -> bool {
+        self.unbatched == 0
+    }
+
+    pub(super) fn started(&mut self, attempt: &Attempt, now: Instant) {
+        if attempt.suspect {
+            self.isolated = Some((attempt.ticket, now + MAX_ISOLATION));
+        } else {
+            self.unbatched = self.unbatched.saturating_sub(1);
+        }
     }
 
     /// Ends the isolation of an attempt whose outcome is persisted.

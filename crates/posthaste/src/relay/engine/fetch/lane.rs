@@ -433,7 +433,7 @@ impl LaneReader {
                         self.deferred.unblock(key);
                     }
                     let id = record.id;
-                    context.buffer.insert(record, dest, group, token);
+                    context.buffer.insert(record, dest, group, token, context.now);
                     if is_held {
                         context.buffer.hold(id);
                     }

@@ -14,7 +14,7 @@ pub(super) struct Evidence {
 }
 
 /// A message's previous failure, as one destination or target judged it.
-#[derive(Debug, Clone, Copy)]
+#[derive(Debug, Clone, Copy, Default)]
 pub(super) struct Failure {
     pub(super) began: u64,
     pub(super) ended: u64,

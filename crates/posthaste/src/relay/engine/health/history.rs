@@ -39,6 +39,11 @@ impl Histories {
         self.messages.insert(id, history);
     }
 
+    /// Ensures that the latest failure of a message is not counted later.
+    pub(super) fn excuse(&mut self, id: MessageId) {
+        self.messages.entry(id).and_modify(|history| history.is_uncounted = false);
+    }
+
     pub(super) fn dead_lettered(&mut self, id: MessageId) {
         self.messages.remove(&id);
     }

@@ -9,6 +9,7 @@ mod concurrency;
 mod evidence;
 mod history;
 mod shedding;
+mod splits;
 mod standby;
 mod targets;
 
@@ -21,6 +22,7 @@ use self::concurrency::Bounds;
 use self::evidence::Failure;
 use self::history::{Histories, History};
 use self::shedding::{Hint, Shedding};
+use self::splits::Splits;
 use self::standby::Standby;
 use self::targets::Targets;
 use super::buffer::{Buffer, Pick};
@@ -52,7 +54,7 @@ const EXPIRY_INTERVAL: Duration = Duration::from_secs(10);
 /// What to do with a record whose publish failed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Verdict {
-    /// It waits in memory for the outage to end.
+    /// It waits in memory for the outage to end, or for a smaller batch.
     Requeue,
     /// The retry policy applies, with this many more attempts counted.
     Count(u32),
@@ -76,6 +78,8 @@ pub(super) struct Health {
     whole: Circuit,
     targets: Targets,
     messages: Histories,
+    splits: Splits,
+    publish_timeout: Duration,
     shedding: Shedding,
     standby: Standby,
     /// Numbers the starts and results.
@@ -90,7 +94,7 @@ pub(super) struct Health {
 }
 
 impl Health {
-    pub(super) fn new(dest: usize, config: &DestinationConfig, now: Instant) -> Self {
+    pub(super) fn new(dest: usize, config: &DestinationConfig, window_rows: usize, now: Instant) -> Self {
         let max = config.max_in_flight;
         let initial = if config.latency_limit.is_some() { INITIAL_CONCURRENCY.min(max) } else { max };
         let bounds = Bounds { initial, max, timeout: config.latency_limit };
@@ -101,6 +105,8 @@ impl Health {
             whole: Circuit::new(bounds, now),
             targets: Targets::new(bounds),
             messages: Histories::default(),
+            splits: Splits::new(window_rows),
+            publish_timeout: config.publish_timeout,
             shedding: Shedding::default(),
             standby: Standby::default(),
             events: 0,
@@ -118,6 +124,11 @@ impl Health {
 
     pub(super) fn has_failed(&self, id: MessageId) -> bool {
         self.messages.get(id).is_some()
+    }
+
+    /// The size of the largest batch that a message may join.
+    pub(super) fn batch_limit(&self, id: MessageId) -> usize {
+        self.splits.limit(id)
     }
 
     pub(super) fn failing_targets(&self) -> usize {
@@ -235,11 +246,16 @@ impl Health {
         self.circuit_mut(target, now).has_swept_rows = true;
     }
 
-    /// Records a success. Returns whether rows that were left to the next sweep can now be delivered.
+    /// Forgets the failures of a message.
+    pub(super) fn published(&mut self, id: MessageId) {
+        self.messages.accepted(id);
+        self.splits.remove(id);
+    }
+
+    /// Records a request that succeeded. Returns whether rows that were left to the next sweep can now be delivered.
     pub(super) fn accepted(&mut self, attempt: &Attempt, now: Instant) -> bool {
         self.events += 1;
         let (target, number, was_down) = (attempt.group.target, self.events, self.are_targets_down());
-        self.messages.accepted(attempt.record.id);
         self.shedding.accepted(attempt);
         self.standby.accepted();
         (self.last_accepted, self.newly_failing) = (Some((target, now)), 0);
@@ -277,6 +293,7 @@ impl Health {
     }
 
     pub(super) fn dead_lettered(&mut self, attempt: &Attempt, now: Instant) {
+        self.splits.remove(attempt.record.id);
         if self.messages.get(attempt.record.id).is_some() {
             self.messages.dead_lettered(attempt.record.id);
             self.explain_outage(attempt.group.target, 1, now);
@@ -292,9 +309,43 @@ impl Health {
     }
 
     /// Records a failure and decides what it means. `name` names the record's target.
+    ///
+    /// A batch is judged like its first record, but that costs no attempt. It is split, to find out whether one of its
+    /// messages is at fault.
     pub(super) fn failed(
         &mut self,
         attempt: &Attempt,
+        error: &PublishError,
+        policy: &RetryPolicy,
+        name: impl FnOnce() -> String,
+        (now, random): (Instant, &mut fastrand::Rng),
+    ) -> Verdict {
+        if attempt.followers.is_empty() {
+            let in_batch = self.splits.explain(&attempt.record);
+            return self.charge((attempt, in_batch), error, policy, name, (now, random));
+        }
+        // Halving a batch that timed out would make the other messages wait for one timeout after another.
+        let is_slow = now - attempt.start.at >= self.publish_timeout / 4;
+        let limit = if is_slow { 1 } else { attempt.members().count().div_ceil(2) };
+        let records = attempt.members().map(|member| &*member.record);
+        self.splits.add(records, limit, error.scope().map(|_| attempt.start.number));
+        let verdict = self.charge((attempt, None), error, policy, name, (now, random));
+        self.messages.excuse(attempt.record.id);
+        // Only a delay that the destination asked for is worth a write.
+        let after = requested_delay(error).max(error.uncounted_retry(policy));
+        match after.filter(|_| verdict != Verdict::Requeue) {
+            Some(after) => {
+                let is_awaited = matches!(verdict, Verdict::Reschedule { is_awaited: true, .. });
+                Verdict::Reschedule { after, is_awaited }
+            }
+            None => Verdict::Requeue,
+        }
+    }
+
+    /// `in_batch` is the start of an earlier batch that failed with this record in it.
+    fn charge(
+        &mut self,
+        (attempt, in_batch): (&Attempt, Option<u64>),
         error: &PublishError,
         policy: &RetryPolicy,
         name: impl FnOnce() -> String,
@@ -322,7 +373,7 @@ impl Health {
                 .map_or(Verdict::Count(1), |after| Verdict::Reschedule { after, is_awaited: false });
         };
 
-        let (mut history, is_blamed) = self.judge(attempt, class, scope, now);
+        let (mut history, is_blamed) = self.judge(attempt, in_batch, class, scope, now);
         let may_be_busy = self.bounds.timeout.is_some()
             && matches!(class, FailureClass::Throttled { .. })
             && error.retry_after().is_none();
@@ -386,13 +437,18 @@ impl Health {
     fn judge(
         &mut self,
         attempt: &Attempt,
+        in_batch: Option<u64>,
         class: FailureClass,
         scope: FailureScope,
         now: Instant,
     ) -> (History, bool) {
         let (target, began, ended) = (attempt.group.target, attempt.start.number, self.events);
         let earlier = self.messages.get(attempt.record.id);
-        let previous = |index: usize| earlier.map(|history| history.latest[index]);
+        let previous = |index: usize| {
+            let own = earlier.map(|history| history.latest[index]);
+            let of_batch = |began| Failure { began, ..own.unwrap_or_default() };
+            in_batch.map(of_batch).or(own)
+        };
         let by_whole = self.whole.evidence.blames(began, previous(0));
         let own = &mut self.circuit_mut(target, now).evidence;
         let by_target = if target == TargetId::NONE { by_whole } else { own.blames(began, previous(1)) };
