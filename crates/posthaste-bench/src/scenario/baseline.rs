@@ -37,7 +37,7 @@ pub(super) async fn update(trial: &Trial<'_>) -> Result<(String, f64), Error> {
     Ok((format!("server-side {} loop", if load.delete { "DELETE" } else { "UPDATE" }), per_second))
 }
 
-/// Publishes the messages with the relay's concurrency, but without a relay or a database.
+/// Publishes the messages one by one with the relay's concurrency, but without a relay or a database.
 pub(super) async fn publish(
     trial: &Trial<'_>,
     publisher: &Arc<dyn Publisher>,

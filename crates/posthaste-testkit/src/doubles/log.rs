@@ -46,7 +46,7 @@ pub enum End {
     Failed(FailureClass),
     /// The publisher panicked.
     Panicked,
-    /// The caller dropped the future before it completed.
+    /// The caller dropped the future before it completed, or the publisher left the record out of its batch.
     Dropped,
 }
 
@@ -143,9 +143,13 @@ impl OpenCall {
         F: Future<Output = Result<(), PublishError>>,
     {
         let result = publish.await;
-        let end = result.as_ref().map_or_else(|error| End::Failed(error.class()), |()| End::Published);
-        self.log.end(self.number, end);
+        self.finish(result.as_ref().copied());
         result
+    }
+
+    pub(super) fn finish(self, result: Result<(), &PublishError>) {
+        self.log
+            .end(self.number, result.map_or_else(|error| End::Failed(error.class()), |()| End::Published));
     }
 }
 

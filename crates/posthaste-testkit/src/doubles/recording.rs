@@ -4,11 +4,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use posthaste::{PublishError, Publisher, Record};
+use posthaste::{BatchOutcome, Batching, PublishError, Publisher, Record};
 
 use super::log::PublishLog;
 
-/// Wraps a publisher and logs every call.
+/// Wraps a publisher and logs every call. A batch is logged as one call for each of its records.
 ///
 /// ```
 /// use posthaste_testkit::{MemoryDestination, RecordingPublisher};
@@ -41,6 +41,23 @@ impl<P: Publisher> Publisher for RecordingPublisher<P> {
     async fn publish(&self, record: Arc<Record>) -> Result<(), PublishError> {
         let call = self.log.begin(&record);
         call.follow(self.inner.publish(record)).await
+    }
+
+    fn batching(&self) -> Option<Batching> {
+        self.inner.batching()
+    }
+
+    async fn publish_batch(&self, records: &[Arc<Record>]) -> BatchOutcome {
+        let calls: Vec<_> = records.iter().map(|record| self.log.begin(record)).collect();
+        let (outcome, calls) = (self.inner.publish_batch(records).await, calls.into_iter());
+        match &outcome {
+            BatchOutcome::Each(results) => {
+                calls.zip(results).for_each(|(call, result)| call.finish(result.as_ref().copied()));
+            }
+            BatchOutcome::Failed(error) => calls.for_each(|call| call.finish(Err(error))),
+            _ => calls.for_each(|call| call.finish(Ok(()))),
+        }
+        outcome
     }
 
     fn timeout_error(&self) -> PublishError {

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use posthaste::{MessageId, PublishError, Publisher, Record};
+use posthaste::{Batching, MessageId, PublishError, Publisher, Record};
 use tokio::sync::watch;
 
 use super::fixture::{Arrival, Capabilities, Outage, PublisherFixture};
@@ -28,6 +28,7 @@ pub struct MemoryDestination {
     state: Shared<State>,
     outage: Arc<watch::Sender<Option<Outage>>>,
     time_limit: Duration,
+    batching: Option<Batching>,
 }
 
 #[derive(Debug, Default)]
@@ -40,11 +41,16 @@ impl Default for MemoryDestination {
     /// Creates a destination with a publish timeout of 100 ms.
     fn default() -> Self {
         let (state, outage) = (Shared::default(), Arc::new(watch::Sender::new(None)));
-        Self { state, outage, time_limit: Duration::from_millis(100) }
+        Self { state, outage, time_limit: Duration::from_millis(100), batching: None }
     }
 }
 
 impl MemoryDestination {
+    /// Takes batches, of which it accepts the records before the first that fails.
+    pub fn with_batching(self, batching: Batching) -> Self {
+        Self { batching: Some(batching), ..self }
+    }
+
     /// The published records, in arrival order.
     pub fn records(&self) -> Vec<Arc<Record>> {
         self.state.lock().records.clone()
@@ -85,11 +91,22 @@ impl Publisher for MemoryDestination {
         state.records.push(record);
         Ok(())
     }
+
+    fn batching(&self) -> Option<Batching> {
+        self.batching
+    }
 }
 
 /// The fixture of [`MemoryDestination`].
 #[derive(Debug, Default)]
 pub struct MemoryDestinationFixture(MemoryDestination);
+
+#[cfg(test)]
+impl MemoryDestinationFixture {
+    pub(super) fn with_batches(keys: posthaste::BatchKeys) -> Self {
+        Self(MemoryDestination::default().with_batching(Batching::new(8, keys)))
+    }
+}
 
 #[async_trait]
 impl PublisherFixture for MemoryDestinationFixture {

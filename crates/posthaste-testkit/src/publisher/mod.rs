@@ -4,6 +4,7 @@
 //! functions that take the fixture, so they can also be called individually.
 #![allow(missing_docs, clippy::missing_panics_doc, reason = "each test is named after what it asserts")]
 
+pub mod batches;
 pub mod delivery;
 pub mod failure;
 mod fixture;

@@ -48,6 +48,13 @@ macro_rules! publisher_conformance {
                     a_dropped_publish_does_no_harm,
                     publishes_dropped_during_an_outage_do_no_harm,
                 }
+                batches {
+                    a_batch_arrives_once_and_in_order,
+                    each_record_of_a_batch_keeps_its_own_fields,
+                    a_refused_record_leaves_no_gap_in_its_key,
+                    an_outage_charges_no_record_of_a_batch,
+                    a_relay_dead_letters_only_the_bad_message_of_a_batch,
+                }
                 partial_failure {
                     broken_target_is_identified_and_its_failure_is_scoped,
                     a_relay_delivers_past_a_broken_target,
@@ -82,7 +89,8 @@ macro_rules! __publisher_tests {
 /// The publish timeout for a test: short only if it causes an outage and waits for publishes to fail.
 #[doc(hidden)]
 pub fn timeout_for(behaviour: &str) -> Duration {
-    const OUTAGES: [&str; 5] = [
+    const OUTAGES: [&str; 6] = [
+        "an_outage_charges_no_record_of_a_batch",
         "while_the_destination_is_down_it_is_unavailable",
         "an_outage_is_noticed_by_many_at_once_in_time",
         "it_works_again_when_the_destination_is_back",
@@ -120,5 +128,24 @@ mod tests {
 
     mod in_memory {
         crate::publisher_conformance!(crate::MemoryDestinationFixture);
+    }
+
+    /// The batch tests on the default `publish_batch`, which a handler can use as it is.
+    #[test]
+    fn the_default_publish_batch_conforms() {
+        use posthaste::BatchKeys::{OnePerKey, OneRun, Runs};
+
+        use crate::publisher::batches::*;
+
+        for keys in [OnePerKey, Runs, OneRun] {
+            let new = || crate::MemoryDestinationFixture::with_batches(keys);
+            crate::run::run(super::TIME_LIMIT, async {
+                a_batch_arrives_once_and_in_order(&new()).await;
+                each_record_of_a_batch_keeps_its_own_fields(&new()).await;
+                a_refused_record_leaves_no_gap_in_its_key(&new()).await;
+                an_outage_charges_no_record_of_a_batch(&new()).await;
+                a_relay_dead_letters_only_the_bad_message_of_a_batch(&new()).await;
+            });
+        }
     }
 }

@@ -43,11 +43,12 @@ pub(super) fn publish(
     record: Record,
 ) -> impl Future<Output = Result<(), PublishError>> + use<> {
     let (publisher, limit) = (f.publisher(), f.time_limit());
-    async move {
-        let result = tokio::time::timeout(limit * 2 + MARGIN, publisher.publish(Arc::new(record))).await;
-        result
-            .unwrap_or_else(|_| panic!("a publish must end within {limit:?}, whatever the destination does"))
-    }
+    async move { within_time_limit(limit, publisher.publish(Arc::new(record))).await }
+}
+
+pub(super) async fn within_time_limit<T>(limit: Duration, publish: impl Future<Output = T>) -> T {
+    let result = tokio::time::timeout(limit * 2 + MARGIN, publish).await;
+    result.unwrap_or_else(|_| panic!("a publish must end within {limit:?}, whatever the destination does"))
 }
 
 /// Publishes a record that must arrive.

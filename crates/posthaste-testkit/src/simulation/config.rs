@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use fastrand::Rng;
-use posthaste::DeadPolicy;
+use posthaste::{BatchKeys, Batching, DeadPolicy};
 
 pub(super) const MAX_ATTEMPTS: u32 = 4;
 /// The destination names, which are also the event types routed to them.
@@ -35,6 +35,7 @@ pub(super) struct Config {
     pub(super) mixed_keys: bool,
     /// The number of targets of each destination. With any, failures have scopes and concurrency adapts.
     pub(super) targets: usize,
+    pub(super) batching: Option<Batching>,
     pub(super) max_payload: usize,
     pub(super) on_dead: DeadPolicy,
     /// Whether an operator cancels, retries and replays. Other runs omit it, because the rescans would hide a stall.
@@ -65,6 +66,7 @@ impl Config {
             mixed_keys: false,
             max_payload: 8,
             targets: 0,
+            batching: None,
             on_dead: DeadPolicy::Skip,
             repairs: false,
             lease: Duration::from_secs(10),
@@ -101,6 +103,13 @@ impl Config {
             publish_ms: pick(rng, &[0, 3, 15]),
             store_ms: pick(rng, &[0, 2, 8]),
             targets: pick(rng, &[0, 0, 1, 3, 7]),
+            batching: rng.bool().then(|| {
+                let keys =
+                    pick(rng, &[BatchKeys::OnePerKey, BatchKeys::Runs, BatchKeys::Runs, BatchKeys::OneRun]);
+                let batching =
+                    Batching::new(pick(rng, &[2, 7, 50]), keys).max_bytes(pick(rng, &[9_000, usize::MAX]));
+                batching.linger(Duration::from_millis(pick(rng, &[0, 0, 40])))
+            }),
         }
     }
 

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use posthaste::ops::Action;
-use posthaste::{MessageId, Outcome, Record, SettleReport, SettleRequest};
+use posthaste::{BatchKeys, MessageId, Outcome, Record, SettleReport, SettleRequest};
 use tokio::time::Instant;
 
 use super::config::{Config, DESTINATIONS, MAX_ATTEMPTS, Weather};
@@ -86,13 +86,15 @@ struct Entry {
     stalled: Duration,
 }
 
-/// One call to a publisher.
+/// One record in a call to a publisher.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Publish {
     relay: usize,
     destination: usize,
     stream: Stream,
     number: usize,
+    /// The first message of its batch.
+    request: usize,
 }
 
 pub(super) struct Oracle {
@@ -254,16 +256,57 @@ impl Oracle {
         }
     }
 
-    pub(super) fn publishing(&mut self, relay: usize, destination: usize, record: &Record) -> Publish {
+    /// Records a call with one record or a batch.
+    pub(super) fn publishing(
+        &mut self,
+        relay: usize,
+        destination: usize,
+        records: &[Arc<Record>],
+    ) -> Vec<Publish> {
+        let request = self.numbers[&records[0].id];
+        if let Some(fault) = self.fault_in_batch(records) {
+            self.fail(&[request], &format!("the batch of #{request} has {fault}"));
+        }
+        records.iter().map(|record| self.publishing_one((relay, destination, request), record)).collect()
+    }
+
+    fn fault_in_batch(&self, records: &[Arc<Record>]) -> Option<&'static str> {
+        records.get(1)?;
+        let Some(batching) = self.config.batching else { return Some("several messages") };
+        let keys: Vec<_> = records.iter().map(|record| record.key()).collect();
+        let repeats_key =
+            (1..keys.len()).any(|index| keys[index].is_some() && keys[..index].contains(&keys[index]));
+        let faults = [
+            (records.len() > batching.max_records, "too many messages"),
+            (
+                records.iter().map(|record| record.size()).sum::<usize>() > batching.max_bytes,
+                "too many bytes",
+            ),
+            (
+                records.iter().any(|record| self.target(record.id) != self.target(records[0].id)),
+                "several targets",
+            ),
+            (records.iter().any(|record| record.attempts > 0), "a retry"),
+            (batching.keys == BatchKeys::OnePerKey && repeats_key, "a key twice"),
+            (batching.keys == BatchKeys::OneRun && keys.iter().any(|key| *key != keys[0]), "several keys"),
+        ];
+        faults.into_iter().find_map(|(applies, fault)| applies.then_some(fault))
+    }
+
+    fn publishing_one(
+        &mut self,
+        (relay, destination, request): (usize, usize, usize),
+        record: &Record,
+    ) -> Publish {
         let number = self.numbers[&record.id];
-        let publish = Publish { relay, destination, stream: self.entry(number).stream, number };
+        let publish = Publish { relay, destination, stream: self.entry(number).stream, number, request };
         self.history.push(Some(number), format!("relay {relay} publishes, attempt {}", record.attempt()));
         let entry = &self.entries[number - 1];
         self.duplicates += usize::from(entry.rank.is_some() && entry.excused_repeats == 0);
         if let Some(fault) = self.fault_in(publish, record) {
             self.fail(&[number], &format!("#{number} was published {fault}"));
         }
-        if let Some(earlier) = self.overtaken_by(number) {
+        if let Some(earlier) = self.overtaken_by(publish) {
             self.fail(&[number, earlier], &format!("#{number} overtook #{earlier}"));
         }
         self.entry_mut(number).stalled = Duration::ZERO;
@@ -273,8 +316,10 @@ impl Oracle {
 
     fn fault_in(&self, publish: Publish, record: &Record) -> Option<&'static str> {
         let (entry, config) = (self.entry(publish.number), &self.config);
-        let own = || self.in_flight.iter().filter(|other| other.relay == publish.relay);
-        let to_destination = own().filter(|other| other.destination == publish.destination).count();
+        let own =
+            || self.in_flight.iter().filter(|it| it.relay == publish.relay && it.request != publish.request);
+        let to_destination =
+            own().filter(|it| it.destination == publish.destination && it.request == it.number).count();
         let excused = self.disruptions as usize * (config.window_rows + config.destinations);
         let is_prompt = !config.real_time && config.weather != Weather::Storm;
         let faults = [
@@ -295,10 +340,12 @@ impl Oracle {
         faults.into_iter().find_map(|(applies, fault)| applies.then_some(fault))
     }
 
-    /// An undelivered message that is ordered before this one. Overlapping transactions have no mutual order.
-    fn overtaken_by(&self, number: usize) -> Option<usize> {
-        let entry = self.entry(number);
-        self.queues.get(&entry.stream)?.range(..number).copied().find(|earlier| {
+    /// An undelivered message that is ordered before this one, and does not precede it in its batch. Overlapping
+    /// transactions have no mutual order.
+    fn overtaken_by(&self, publish: Publish) -> Option<usize> {
+        let (number, entry) = (publish.number, self.entry(publish.number));
+        let is_apart = |number: &usize| !self.in_flight.contains(&Publish { number: *number, ..publish });
+        self.queues.get(&entry.stream)?.range(..number).copied().filter(is_apart).find(|earlier| {
             let earlier = self.entry(*earlier);
             let is_ordered = earlier.transaction == entry.transaction || earlier.overlaps_until < number;
             let follows = |replay: Replay| {
