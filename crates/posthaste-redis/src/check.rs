@@ -49,6 +49,11 @@ pub(crate) async fn run(
         let message = "the user may write to only some of the streams that the template can name";
         findings.push(Finding::info(CHECK, message, "check that its ACL covers the streams that you use"));
     }
+    if options.batch_size > 1 && !connection.has_transactions {
+        let message = "MULTI and EXEC are not usable, so each message of a key takes its own round trip";
+        let fix = "grant the user `+multi` and `+exec` on Redis 6 or later, or set batch_size=1";
+        findings.push(Finding::info(CHECK, message, fix));
+    }
     connection.wait(connection.replication.start(), options).await?;
     Ok(findings)
 }

@@ -8,11 +8,13 @@ use std::time::Duration;
 
 use posthaste::PublishError;
 use redis::aio::MultiplexedConnection;
-use redis::{AsyncConnectionConfig, Cmd, FromRedisValue, RedisConnectionInfo, RedisError, RedisResult};
+use redis::{
+    AsyncConnectionConfig, Cmd, FromRedisValue, Pipeline, RedisConnectionInfo, RedisError, RedisResult, Value,
+};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
 use tokio::task::JoinHandle;
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout};
 
 use crate::RedisOptions;
 use crate::replication::{Replication, Start};
@@ -25,11 +27,34 @@ pub(crate) struct Connection {
     driver: JoinHandle<()>,
     opened: Instant,
     is_discarded: AtomicBool,
+    /// Whether `MULTI` and `EXEC` worked when the connection was opened.
+    pub(crate) has_transactions: bool,
     pub(crate) replication: Replication,
 }
 
 impl Connection {
     pub(crate) async fn open(options: &RedisOptions) -> Result<Self, String> {
+        let mut connection = Self::connect(options).await?;
+        if options.batch_size == 1 {
+            return Ok(connection);
+        }
+        // An empty transaction, because without MULTI the commands of a real one would run singly. HELLO excludes
+        // Redis 5, which refuses MULTI while it is busy or loading.
+        let mut trial = Pipeline::new();
+        trial.cmd("HELLO").arg(2).cmd("MULTI").cmd("EXEC");
+        let replies = timeout(options.publish_timeout / 4, connection.send(&trial)).await;
+        match replies.ok().and_then(Result::ok).as_deref() {
+            Some([hello, Value::Okay, Value::Array(_)]) => {
+                connection.has_transactions = !matches!(hello, Value::ServerError(_));
+            }
+            Some([_, Value::ServerError(_), _]) => {}
+            // The connection may still be in MULTI, or a proxy has closed it.
+            _ => connection = Self::connect(options).await?,
+        }
+        Ok(connection)
+    }
+
+    async fn connect(options: &RedisOptions) -> Result<Self, String> {
         let address = options.host.address(DEFAULT_PORT);
         let connect = async {
             let socket = TcpStream::connect(&address).await?;
@@ -59,6 +84,7 @@ impl Connection {
             driver: tokio::spawn(driver),
             opened: Instant::now(),
             is_discarded: AtomicBool::new(false),
+            has_transactions: false,
             replication: Replication::default(),
         };
         // Without a login, a command as long as XADD gets a protocol error instead of NOAUTH.
@@ -96,6 +122,11 @@ impl Connection {
 
     pub(crate) async fn query<T: FromRedisValue>(&self, command: &Cmd) -> RedisResult<T> {
         command.query_async(&mut self.client.clone()).await
+    }
+
+    /// Returns the reply to each command, including those that are errors.
+    pub(crate) async fn send(&self, pipeline: &Pipeline) -> RedisResult<Vec<Value>> {
+        self.client.clone().send_packed_commands(pipeline, 0, pipeline.len()).await
     }
 
     async fn ping(&self) -> RedisResult<()> {

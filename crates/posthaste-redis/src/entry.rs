@@ -1,5 +1,7 @@
 //! Maps a record to an `XADD` command.
 
+use std::sync::Arc;
+
 use posthaste::{PublishError, Record};
 use posthaste_connect::metadata;
 use redis::{Arg, Cmd, FromRedisValue, Value};
@@ -9,28 +11,32 @@ use crate::RedisOptions;
 const PAYLOAD: &str = "payload";
 
 pub(crate) struct Entry {
+    pub(crate) record: Arc<Record>,
     pub(crate) stream: String,
     pub(crate) command: Cmd,
 }
 
 impl Entry {
-    pub(crate) fn new(record: &Record, options: &RedisOptions) -> Result<Self, PublishError> {
-        metadata::check_reserved(record, |name| name == PAYLOAD)?;
-        let stream = options.stream.render(record)?;
+    pub(crate) fn new(record: Arc<Record>, options: &RedisOptions) -> Result<Self, PublishError> {
+        let record = options.default_content_type.apply(record);
+        metadata::check_reserved(&record, |name| name == PAYLOAD)?;
+        let stream = options.stream.render(&record)?;
         if stream.is_empty() {
             return Err(PublishError::rejected("the stream name is empty"));
         }
         let mut command = Cmd::with_capacity(24 + 2 * record.headers.len(), record.size() + 256);
         begin_xadd(&mut command, &stream, options);
         command.arg("*");
-        for (name, value) in metadata::headers(record).chain(metadata::content_type(record)) {
+        for (name, value) in metadata::headers(&record).chain(metadata::content_type(&record)) {
             command.arg(name).arg(&*value);
         }
         command.arg(&record.headers);
         if let Some(payload) = &record.payload {
             command.arg(PAYLOAD).arg(&payload[..]);
         }
-        Ok(Self { stream, command })
+        let entry = Self { record, stream, command };
+        entry.check_size("max_message_bytes", options.max_message_bytes)?;
+        Ok(entry)
     }
 
     /// An upper bound for the size of the encoded command.

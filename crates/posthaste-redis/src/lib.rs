@@ -13,6 +13,7 @@
 //! # }
 //! ```
 
+mod append;
 mod check;
 mod connection;
 mod entry;

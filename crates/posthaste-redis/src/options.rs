@@ -10,6 +10,8 @@ use posthaste_connect::{
 
 /// Redis's default `proto-max-bulk-len`.
 const DEFAULT_MAX_MESSAGE_BYTES: usize = 512 * 1024 * 1024;
+const DEFAULT_BATCH_SIZE: usize = 256;
+const MAX_BATCH_SIZE: usize = 10_000;
 
 /// Validated settings of a [`RedisPublisher`](crate::RedisPublisher).
 #[derive(Debug, Clone)]
@@ -26,6 +28,7 @@ pub struct RedisOptions {
     pub(crate) replicas: u16,
     wait_timeout: Option<Duration>,
     pub(crate) max_message_bytes: usize,
+    pub(crate) batch_size: usize,
     pub(crate) default_content_type: DefaultContentType,
     pub(crate) publish_timeout: Duration,
 }
@@ -78,12 +81,16 @@ impl RedisOptions {
             max_message_bytes: parameters
                 .take_integer("max_message_bytes")?
                 .map_or(DEFAULT_MAX_MESSAGE_BYTES, std::num::NonZeroUsize::get),
+            batch_size: parameters.take_integer("batch_size")?.unwrap_or(DEFAULT_BATCH_SIZE),
             default_content_type: DefaultContentType::take_from(&mut parameters)?,
             publish_timeout: Duration::from_secs(8),
         };
         parameters.deny_unknown("docs/redis.md")?;
         if options.wait_timeout.is_some() && options.replicas == 0 {
             return Err(invalid("wait_timeout requires wait, the number of replicas"));
+        }
+        if !(1..=MAX_BATCH_SIZE).contains(&options.batch_size) {
+            return Err(invalid("batch_size must be from 1 to 10000; 1 turns batches off"));
         }
         Ok(options)
     }

@@ -1,24 +1,26 @@
-//! Appends entries and classifies the replies.
+//! The publisher.
 
 use std::fmt;
 use std::sync::Arc;
 
-use posthaste::{FailureScope, Finding, PublishError, Publisher, Record, async_trait};
+use posthaste::{BatchKeys, BatchOutcome, Batching, Finding, PublishError, Publisher, Record, async_trait};
 use posthaste_connect::{LazyConnection, UnroutablePolicy};
-use redis::Value;
 use tokio::time::{Instant, timeout_at};
 
-use crate::connection::{Connection, describe, is_key_forbidden};
-use crate::entry::{Entry, is_entry_id};
+use crate::append::Appender;
+use crate::connection::Connection;
+use crate::entry::Entry;
 use crate::{RedisOptions, check};
 
 /// Redis closes the connection when a command exceeds one of these, which would look like an outage.
 const SERVER_LIMITS: [&str; 2] = ["proto-max-bulk-len", "client-query-buffer-limit"];
 /// The lowest value that those limits can have.
 const MIN_SERVER_LIMIT: usize = 1024 * 1024;
+/// Queued commands count towards `client-query-buffer-limit`. A larger entry is sent alone.
+const MAX_BATCH_BYTES: usize = MIN_SERVER_LIMIT / 4;
 
 /// Appends records to Redis streams. A record is published once Redis has replied to `XADD`, and to `WAIT` if
-/// configured. Clones share one pipelined connection.
+/// configured. Consecutive records of a key are appended in one transaction. Clones share one pipelined connection.
 ///
 /// # Cancel safety
 /// A dropped publish may still be appended. It does not affect others.
@@ -70,14 +72,33 @@ impl RedisPublisher {
         })
     }
 
+    /// The entries of the first records that are valid, have one stream and fit, and the error of the next record.
+    fn entries(&self, records: &[Arc<Record>]) -> (Vec<Entry>, Option<PublishError>) {
+        let (mut entries, mut bytes) = (Vec::<Entry>::with_capacity(records.len()), 0);
+        for record in records {
+            let entry = match Entry::new(record.clone(), &self.0.options) {
+                Ok(entry) => entry,
+                Err(error) => return (entries, Some(error)),
+            };
+            bytes += entry.size();
+            if entries.first().is_some_and(|first| first.stream != entry.stream || bytes > MAX_BATCH_BYTES) {
+                break;
+            }
+            entries.push(entry);
+        }
+        (entries, None)
+    }
+
+    /// Returns the results of the first entries, of which at least one was accepted.
     async fn deliver(
         &self,
         connection: Arc<Connection>,
-        record: &Record,
-        entry: &Entry,
-    ) -> Result<(), PublishError> {
-        let (options, start) = (&self.0.options, connection.replication.start());
-        if entry.size() > MIN_SERVER_LIMIT {
+        mut entries: Vec<Entry>,
+    ) -> Result<Vec<Result<(), PublishError>>, PublishError> {
+        let (Shared { options, unroutable, .. }, start) = (&*self.0, connection.replication.start());
+        if let [entry] = &entries[..]
+            && entry.size() > MIN_SERVER_LIMIT
+        {
             for setting in SERVER_LIMITS {
                 entry.check_size(setting, connection.setting(setting).await.unwrap_or(usize::MAX))?;
             }
@@ -86,56 +107,45 @@ impl RedisPublisher {
         if !connection.replication.is_working() {
             connection.wait(start, options).await.inspect_err(|_| connection.discard_if_old())?;
         }
-        self.append(&connection, record, entry).await?;
-        connection.wait(start, options).await
-    }
-
-    async fn append(
-        &self,
-        connection: &Connection,
-        record: &Record,
-        entry: &Entry,
-    ) -> Result<(), PublishError> {
-        let stream = &entry.stream;
-        let unroutable =
-            |cause: &str| self.0.unroutable.error(record, stream, format!("stream {stream:?}: {cause}"));
-        let error = match connection.query(&entry.command).await {
-            Ok(reply) if is_entry_id(&reply) => return Ok(()),
-            Ok(Value::Nil) if !self.0.options.create_stream => {
-                return Err(unroutable("it does not exist, and create_stream is false"));
-            }
-            Ok(_) => return Err(connection.unexpected_reply()),
-            Err(error) => error,
-        };
-        let text = describe(&error);
-        Err(match error.code() {
-            Some("OOM" | "BUSY") => {
-                connection.discard_if_old();
-                PublishError::throttled(None, format!("Redis refuses writes: {text}"))
-            }
-            // Other streams may be in the slots of this node.
-            Some("MOVED" | "ASK" | "CLUSTERDOWN") => {
-                connection.unavailable(&error).with_scope(FailureScope::Target)
-            }
-            Some("WRONGTYPE") => unroutable(&text),
-            _ if is_key_forbidden(&error) => unroutable(&text),
-            Some("ERR") if text.contains("last possible ID") => unroutable(&text),
-            Some("ERR") if text.contains("invalid bulk length") || text.contains("too large") => {
-                connection.discard();
-                PublishError::rejected(format!("message too large: {text}"))
-            }
-            _ => connection.unavailable(&error),
-        })
+        let mut results =
+            Appender { connection: &connection, options, unroutable }.append(&mut entries).await?;
+        if results.iter().all(Result::is_err) {
+            results.swap_remove(0)?;
+        }
+        connection.wait(start, options).await?;
+        Ok(results)
     }
 }
 
 #[async_trait]
 impl Publisher for RedisPublisher {
     async fn publish(&self, record: Arc<Record>) -> Result<(), PublishError> {
-        let record = self.0.options.default_content_type.apply(record);
-        let entry = Entry::new(&record, &self.0.options)?;
-        entry.check_size("max_message_bytes", self.0.options.max_message_bytes)?;
-        self.run(|connection| self.deliver(connection, &record, &entry)).await
+        let entry = Entry::new(record, &self.0.options)?;
+        self.run(|connection| self.deliver(connection, vec![entry])).await.map(drop)
+    }
+
+    fn batching(&self) -> Option<Batching> {
+        let size = self.0.options.batch_size;
+        (size > 1).then(|| Batching::new(size, BatchKeys::Runs).max_bytes(MAX_BATCH_BYTES))
+    }
+
+    async fn publish_batch(&self, records: &[Arc<Record>]) -> BatchOutcome {
+        let (entries, invalid) = self.entries(records);
+        let count = entries.len();
+        if count == 0 {
+            return BatchOutcome::prefix(0, invalid);
+        }
+        match self.run(|connection| self.deliver(connection, entries)).await {
+            Ok(results) if results.len() == records.len() && results.iter().all(Result::is_ok) => {
+                BatchOutcome::Accepted
+            }
+            Ok(mut results) => {
+                results.extend(invalid.filter(|_| results.len() == count).map(Err));
+                BatchOutcome::Each(results)
+            }
+            Err(error) if count == 1 => BatchOutcome::prefix(0, Some(error)),
+            Err(error) => BatchOutcome::Failed(error),
+        }
     }
 
     fn target(&self, record: &Record) -> Option<String> {

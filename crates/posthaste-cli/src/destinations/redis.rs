@@ -25,6 +25,7 @@ const SETTINGS: &[Setting] = &[
     ("wait", Type::Integer),
     ("wait_timeout", Type::Duration),
     ("max_message_bytes", Type::Integer),
+    ("batch_size", Type::Integer),
     ("db", Type::Integer),
     ("user", Type::Text),
     ("password", Type::Secret),

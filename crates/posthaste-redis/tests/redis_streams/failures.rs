@@ -1,7 +1,7 @@
 //! Outages and refused messages.
 
 use posthaste::FailureClass::{Failed, Rejected, Throttled, Unavailable};
-use posthaste::{FailureScope, Publisher, Record};
+use posthaste::{BatchOutcome, FailureScope, Publisher, Record};
 use posthaste_redis::{RedisOptions, RedisPublisher};
 use posthaste_testkit::broker::{
     Broker, BrokerFixture, SHORT_TIMEOUT, assert_fails, assert_recovers, eventually, with_event_type,
@@ -78,7 +78,9 @@ async fn wait_confirms_only_replicated_entries() {
     tasks.join_all().await;
     assert_eq!(replica.arrived().await.len(), 200);
 
-    let publisher = publisher(&primary.url("stream=other&wait=1&wait_timeout=50ms"));
+    let [publisher, batches] =
+        [(); 2].map(|()| publisher(&primary.url("stream=other&wait=1&wait_timeout=50ms")));
+    assert_recovers(&batches, record("replicated")).await;
     assert_recovers(&publisher, record("replicated")).await;
     let before: usize = primary.query("XLEN other");
     link.set(Fault::Blackhole);
@@ -86,6 +88,9 @@ async fn wait_confirms_only_replicated_entries() {
         assert_fails(&publisher, record("r"), Unavailable, "0 of 1 Redis replicas").await;
     }
     assert_eq!(primary.query::<usize>("XLEN other"), before + 1, "retries append no copies");
+    let outcome = batches.publish_batch(&[record("r").into(), record("r").into()]).await;
+    assert!(matches!(&outcome, BatchOutcome::Failed(it) if it.reason().contains("0 of 1")), "{outcome:?}");
+    assert_eq!(primary.query::<usize>("XLEN other"), before + 3, "WAIT follows the transaction");
     link.heal();
     eventually(|| publisher.publish(record("r").into())).await;
 }

@@ -1,6 +1,7 @@
 //! Tests against `redis-server`. Each starts its own.
 #![allow(clippy::unwrap_used, reason = "all of it is tests")]
 
+mod batches;
 mod check;
 mod failures;
 mod security;
