@@ -11,6 +11,7 @@ use reqwest::header::{CONTENT_LENGTH, CONTENT_TYPE, HeaderMap, HeaderName, Heade
 use crate::options::HttpOptions;
 use crate::signature::{self, Signer};
 
+const BATCH_CONTENT_TYPE: &str = "application/cloudevents-batch+json";
 const MAX_HEADERS: usize = 1_000;
 const MAX_HEADER_BYTES: usize = 64 * 1024;
 
@@ -70,6 +71,17 @@ impl Headers {
         Ok(headers)
     }
 
+    /// The headers of a batch. Those of its messages are in the body.
+    pub(crate) fn for_batch(
+        &self,
+        id: &str,
+        body: &[u8],
+        now: SystemTime,
+    ) -> Result<HeaderMap, PublishError> {
+        let headers = HeaderMap::from_iter([(CONTENT_TYPE, HeaderValue::from_static(BATCH_CONTENT_TYPE))]);
+        self.complete(headers, id, body, now).map_err(PublishError::rejected)
+    }
+
     /// Receivers such as `express.json()` ignore the body and still answer 2xx, so nothing else shows the loss.
     fn warn_of_untyped_json(&self, record: &Record) {
         if !self.has_warned_of_json.load(Ordering::Relaxed)
@@ -105,11 +117,23 @@ impl Headers {
         for (name, value) in self.cloud_events.iter().flat_map(|events| events.attributes(record)) {
             set(&format!("ce-{name}"), &percent_encode(&value))?;
         }
-        for (name, value) in self.signer.headers(record, now) {
-            set(name, &value)?;
+        self.complete(headers, &record.message_id(), record.payload.as_deref().unwrap_or_default(), now)
+    }
+
+    /// Adds the headers that every request has.
+    fn complete(
+        &self,
+        mut headers: HeaderMap,
+        id: &str,
+        body: &[u8],
+        now: SystemTime,
+    ) -> Result<HeaderMap, String> {
+        for (name, value) in self.signer.headers(id, body, now) {
+            let (name, value) = parse(name, &value)?;
+            headers.insert(name, value);
         }
         // Some servers require a length even for an empty body.
-        headers.insert(CONTENT_LENGTH, record.payload.as_deref().unwrap_or_default().len().into());
+        headers.insert(CONTENT_LENGTH, body.len().into());
         headers.extend(self.configured.clone());
         Ok(headers)
     }

@@ -1,5 +1,6 @@
 //! Webhooks for [Posthaste](posthaste): an HTTP publisher with [Standard Webhooks](https://www.standardwebhooks.com)
-//! signatures and optional CloudEvents headers. `docs/webhooks.md` describes the requests and the failure classes.
+//! signatures, and optional CloudEvents headers or batches.
+//! `docs/webhooks.md` describes the requests and the failure classes.
 //!
 //! **Audience:** applications.
 //!
@@ -15,6 +16,9 @@
 //! # }
 //! ```
 
+mod batch;
+mod body_limit;
+mod event;
 mod failure;
 mod headers;
 mod options;

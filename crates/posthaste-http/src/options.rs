@@ -2,7 +2,8 @@
 
 use std::time::Duration;
 
-use posthaste::Error;
+use posthaste::internal::text::parse_duration;
+use posthaste::{Error, PublishError, Record};
 use posthaste_connect::{CloudEvents, DefaultContentType, Parameters, Secret, TlsOptions, invalid};
 
 /// The settings of an [`HttpPublisher`](crate::HttpPublisher). `Debug` shows no URL, secret or header value.
@@ -19,6 +20,9 @@ pub struct HttpOptions {
     pub(crate) connect_timeout: Option<Duration>,
     pub(crate) default_content_type: DefaultContentType,
     pub(crate) publish_timeout: Duration,
+    pub(crate) batch_size: Option<usize>,
+    pub(crate) batch_bytes: Option<usize>,
+    pub(crate) batch_linger: Option<Duration>,
 }
 
 impl HttpOptions {
@@ -36,6 +40,9 @@ impl HttpOptions {
             connect_timeout: None,
             default_content_type: DefaultContentType::default(),
             publish_timeout: Duration::from_secs(10),
+            batch_size: None,
+            batch_bytes: None,
+            batch_linger: None,
         }
     }
 
@@ -65,6 +72,13 @@ impl HttpOptions {
         options.unavailable_statuses =
             statuses.map_err(|_| invalid("unavailable_statuses must be a list of numbers"))?;
         options.default_content_type = DefaultContentType::take_from(&mut settings)?;
+        options.batch_size = settings.take_integer("batch_size")?;
+        options.batch_bytes = settings.take_integer("batch_bytes")?;
+        options.batch_linger = settings.take("batch_linger").as_deref().map(parse_linger).transpose()?;
+        // A batch always consists of CloudEvents, so their source applies.
+        if options.batch_size.is_some() {
+            settings.push("cloudevents", "true");
+        }
         options.cloud_events = CloudEvents::take_from(&mut settings)?;
         options.tls = TlsOptions::take_from(&mut settings, true)?.unwrap_or_default();
         options.max_message_bytes = settings.take_integer("max_message_bytes")?.unwrap_or(usize::MAX);
@@ -100,7 +114,7 @@ impl HttpOptions {
         Ok(self)
     }
 
-    /// Adds the `ce-*` headers of CloudEvents binary mode.
+    /// Adds the `ce-*` headers of CloudEvents binary mode. With [`batch_size`](Self::batch_size), only sets the source.
     pub fn cloud_events(mut self, cloud_events: CloudEvents) -> Self {
         self.cloud_events = Some(cloud_events);
         self
@@ -135,6 +149,41 @@ impl HttpOptions {
         self.publish_timeout = timeout;
         self
     }
+
+    /// Posts up to this many messages per request, from 1 to 10,000. Every request is then a JSON array of CloudEvents
+    /// (`application/cloudevents-batch+json`), even if it has one message. Default: the body is one payload.
+    pub fn batch_size(mut self, messages: usize) -> Self {
+        self.batch_size = Some(messages);
+        self
+    }
+
+    /// Limits the body of a batch, to at most 1 GiB. A larger message is sent alone. Default: 1 MiB.
+    pub fn batch_bytes(mut self, bytes: usize) -> Self {
+        self.batch_bytes = Some(bytes);
+        self
+    }
+
+    /// Lets a message wait this long, at most one minute, for its batch to fill. Default: zero.
+    pub fn batch_linger(mut self, linger: Duration) -> Self {
+        self.batch_linger = Some(linger);
+        self
+    }
+
+    /// Rejects a payload that exceeds `max_message_bytes`.
+    pub(crate) fn check_size(&self, record: &Record) -> Result<(), PublishError> {
+        let (size, limit) = (record.payload.as_deref().unwrap_or_default().len(), self.max_message_bytes);
+        if size > limit {
+            let reason = format!("payload is too large: {size} bytes, and max_message_bytes is {limit}");
+            return Err(PublishError::rejected(reason));
+        }
+        Ok(())
+    }
+}
+
+/// As `Parameters::take_duration`, but zero is valid.
+fn parse_linger(text: &str) -> Result<Duration, Error> {
+    let linger = text.trim().parse().ok().map(Duration::from_secs).or_else(|| parse_duration(text));
+    linger.ok_or_else(|| invalid("batch_linger must be a duration, such as 50ms"))
 }
 
 /// Reads lines of the form `Name: value`. Blank lines and `#` comments are skipped.

@@ -4,12 +4,17 @@ use std::fmt;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-use posthaste::{Clock, Error, MAX_DELAY, PublishError, Publisher, Record, SystemClock, async_trait};
+use posthaste::{
+    BatchOutcome, Batching, Clock, Error, MAX_DELAY, PublishError, Publisher, Record, SystemClock,
+    async_trait,
+};
 use posthaste_connect::{Tls, TlsOptions, install_default_provider, invalid};
-use reqwest::{Client, Response, StatusCode, redirect, retry};
+use reqwest::header::HeaderMap;
+use reqwest::{Body, Client, Response, StatusCode, Url, redirect, retry};
 use tokio::net::TcpStream;
 use tokio::time::{Instant, timeout};
 
+use crate::batch::{self, Batch, Batcher};
 use crate::failure;
 use crate::headers::Headers;
 use crate::options::HttpOptions;
@@ -26,13 +31,14 @@ const MAX_POOL_AGE_AFTER_ERROR: Duration = Duration::from_secs(1);
 /// Longer, because one failing path must not keep the others reconnecting.
 const MAX_POOL_AGE_AFTER_STATUS: Duration = Duration::from_secs(5);
 
-/// Posts each record's payload to a URL. A record counts as published on a 2xx response.
+/// Posts each record's payload, or [batches](HttpOptions::batch_size) of records, to a URL.
+/// A record counts as published on a 2xx response.
 ///
 /// Each URL is a [target](Publisher::target) that can fail alone. `docs/webhooks.md` lists the failure classes. Redirects
 /// are not followed. Clones share one pool of HTTP/1.1 connections.
 ///
 /// # Cancel safety
-/// A publish may be dropped at any time. The receiver may still process it; a repeat has the same `webhook-id`.
+/// A publish may be dropped at any time. The receiver may still process it; a repeat has the same message id.
 #[derive(Clone)]
 pub struct HttpPublisher(Arc<Inner>);
 
@@ -40,6 +46,7 @@ struct Inner {
     options: HttpOptions,
     target: Target,
     headers: Headers,
+    batcher: Option<Batcher>,
     tls: Option<Tls>,
     /// The client, and when it was created.
     client: Mutex<(Client, Instant)>,
@@ -66,7 +73,8 @@ impl HttpPublisher {
             _ => return Err(invalid("ca_file, cert_file and key_file need an https:// URL")),
         };
         let client = Mutex::new((build_client(&options, tls.as_ref())?, Instant::now()));
-        Ok(Self(Arc::new(Inner { headers: Headers::new(&options)?, options, target, tls, client })))
+        let (headers, batcher) = (Headers::new(&options)?, Batcher::new(&options)?);
+        Ok(Self(Arc::new(Inner { options, target, headers, batcher, tls, client })))
     }
 
     /// Checks that the server accepts a connection and a TLS handshake. Sends no request.
@@ -102,32 +110,81 @@ impl HttpPublisher {
         }
         current.0.clone()
     }
-}
 
-#[async_trait]
-impl Publisher for HttpPublisher {
-    async fn publish(&self, record: Arc<Record>) -> Result<(), PublishError> {
+    async fn post_payload(&self, record: Arc<Record>) -> Result<(), PublishError> {
         let Inner { options, target, headers, .. } = &*self.0;
         let record = &*options.default_content_type.apply(record);
-        let (body, limit) = (record.payload.clone().unwrap_or_default(), options.max_message_bytes);
-        if body.len() > limit {
-            let reason =
-                format!("payload is too large: {} bytes, and max_message_bytes is {limit}", body.len());
-            return Err(PublishError::rejected(reason));
-        }
+        options.check_size(record)?;
         let (url, headers) = (target.url_for(record)?, headers.for_record(record, SystemClock.now())?);
-        let request = self.client(MAX_POOL_AGE).post(url);
-        let response = request.headers(headers).body(body).send().await;
-        let response = response
-            .map_err(failure::of_request)
-            .inspect_err(|_| drop(self.client(MAX_POOL_AGE_AFTER_ERROR)))?;
-        let result = failure::check_status(&response, &options.unavailable_statuses, SystemClock.now());
+        let response = self.post(url, headers, record.payload.clone().unwrap_or_default().into()).await?;
+        self.check(response).await
+    }
+
+    /// Posts as many of the first records as one request can hold.
+    async fn post_batch(&self, batcher: &Batcher, records: &[Arc<Record>]) -> BatchOutcome {
+        let Inner { options, target, headers, .. } = &*self.0;
+        let Some((first, rest)) = records.split_first() else { return BatchOutcome::Accepted };
+        let Batch { url, body, messages, invalid } = match batcher.fill(first, rest, options, target) {
+            Ok(batch) => batch,
+            Err(error) => return BatchOutcome::prefix(0, Some(error)),
+        };
+        let (sent, bytes) = (messages.len(), body.len());
+        let post = async {
+            let headers = headers.for_batch(&batch::id(&messages), body.as_bytes(), SystemClock.now())?;
+            let response = self.post(url, headers, body.into()).await?;
+            if response.status() == StatusCode::PAYLOAD_TOO_LARGE {
+                batcher.limit.refused(messages, bytes, Instant::now());
+            }
+            self.check(response).await
+        };
+        match post.await {
+            Ok(()) if sent == records.len() => BatchOutcome::Accepted,
+            Ok(()) => BatchOutcome::prefix(sent, invalid),
+            Err(error) if sent == 1 => BatchOutcome::prefix(0, Some(error)),
+            Err(error) => BatchOutcome::Failed(error),
+        }
+    }
+
+    async fn post(&self, url: Url, headers: HeaderMap, body: Body) -> Result<Response, PublishError> {
+        let response = self.client(MAX_POOL_AGE).post(url).headers(headers).body(body).send().await;
+        response.map_err(failure::of_request).inspect_err(|_| drop(self.client(MAX_POOL_AGE_AFTER_ERROR)))
+    }
+
+    async fn check(&self, response: Response) -> Result<(), PublishError> {
+        let result =
+            failure::check_status(&response, &self.0.options.unavailable_statuses, SystemClock.now());
         if result.as_ref().is_err_and(|error| error.scope().is_some()) {
             self.client(MAX_POOL_AGE_AFTER_STATUS);
         }
         // The status has decided. A slow or broken body only costs the connection.
         let _ = timeout(BODY_TIMEOUT, discard_body(response)).await;
         result
+    }
+}
+
+#[async_trait]
+impl Publisher for HttpPublisher {
+    async fn publish(&self, record: Arc<Record>) -> Result<(), PublishError> {
+        match &self.0.batcher {
+            Some(batcher) => self.post_batch(batcher, &[record]).await.into_first(),
+            None => self.post_payload(record).await,
+        }
+    }
+
+    fn batching(&self) -> Option<Batching> {
+        self.0.batcher.as_ref().map(|batcher| batcher.batching).filter(|batching| batching.max_records > 1)
+    }
+
+    async fn publish_batch(&self, records: &[Arc<Record>]) -> BatchOutcome {
+        if let Some(batcher) = &self.0.batcher {
+            return self.post_batch(batcher, records).await;
+        }
+        for (accepted, record) in records.iter().enumerate() {
+            if let Err(error) = self.post_payload(record.clone()).await {
+                return BatchOutcome::prefix(accepted, Some(error));
+            }
+        }
+        BatchOutcome::Accepted
     }
 
     fn target(&self, record: &Record) -> Option<String> {

@@ -5,7 +5,7 @@ use std::time::{SystemTime, UNIX_EPOCH};
 use base64::Engine;
 use base64::engine::general_purpose::{STANDARD, STANDARD_NO_PAD};
 use hmac::{Hmac, KeyInit, Mac};
-use posthaste::{Error, Record};
+use posthaste::Error;
 use posthaste_connect::metadata::percent_encode;
 use posthaste_connect::{Secret, invalid};
 use sha2::Sha256;
@@ -40,11 +40,10 @@ impl Signer {
     }
 
     /// The `webhook-*` headers of an attempt made at `now`.
-    pub(crate) fn headers(&self, record: &Record, now: SystemTime) -> Vec<(&'static str, String)> {
+    pub(crate) fn headers(&self, id: &str, body: &[u8], now: SystemTime) -> Vec<(&'static str, String)> {
         // The signed parts are separated by dots, so the id must not contain one.
-        let id = percent_encode(&record.message_id()).replace('.', "%2E");
+        let id = percent_encode(id).replace('.', "%2E");
         let timestamp = now.duration_since(UNIX_EPOCH).unwrap_or_default().as_secs().to_string();
-        let body = record.payload.as_deref().unwrap_or_default();
         let sign = |key: &Hmac<Sha256>| {
             let mac = key.clone().chain_update(format!("{id}.{timestamp}.")).chain_update(body);
             format!("v1,{}", STANDARD.encode(mac.finalize().into_bytes()))

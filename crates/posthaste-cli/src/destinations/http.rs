@@ -24,6 +24,9 @@ const SETTINGS: &[Setting] = &[
     ("headers_file", Type::Text),
     ("unavailable_statuses", Type::List),
     ("max_message_bytes", Type::Integer),
+    ("batch_size", Type::Integer),
+    ("batch_bytes", Type::Integer),
+    ("batch_linger", Type::Delay),
     ("connect_timeout", Type::Duration),
 ];
 

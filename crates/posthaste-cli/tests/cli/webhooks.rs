@@ -3,6 +3,7 @@
 #[path = "../../../posthaste-http/tests/webhooks/receiver.rs"]
 pub(crate) mod receiver;
 
+mod batches;
 mod outages;
 
 use self::receiver::Receiver;

@@ -16,17 +16,25 @@ use posthaste_testkit::{
 };
 
 use crate::DEADLINE;
-use crate::receiver::{Receiver, Request};
+use crate::receiver::{Event, Receiver, Request};
 
-struct Fixture {
+type Fixture = FixtureOf<false>;
+
+struct FixtureOf<const BATCHES: bool> {
     receiver: Receiver,
     proxy: FaultProxy,
     publisher: Arc<HttpPublisher>,
     timeout: Duration,
 }
 
+impl<const BATCHES: bool> FixtureOf<BATCHES> {
+    fn options(url: String) -> HttpOptions {
+        if BATCHES { HttpOptions::new(url).batch_size(100) } else { HttpOptions::new(url) }
+    }
+}
+
 #[async_trait]
-impl PublisherFixture for Fixture {
+impl<const BATCHES: bool> PublisherFixture for FixtureOf<BATCHES> {
     async fn new() -> Option<Self> {
         Self::with_timeout(DEADLINE).await
     }
@@ -34,7 +42,7 @@ impl PublisherFixture for Fixture {
     async fn with_timeout(timeout: Duration) -> Option<Self> {
         let receiver = Receiver::new();
         let proxy = FaultProxy::start(receiver.address.to_string());
-        let options = HttpOptions::new(format!("http://{}/s3cret", proxy.address())).publish_timeout(timeout);
+        let options = Self::options(format!("http://{}/s3cret", proxy.address())).publish_timeout(timeout);
         Some(Self { receiver, proxy, publisher: Arc::new(HttpPublisher::new(options).unwrap()), timeout })
     }
 
@@ -52,11 +60,16 @@ impl PublisherFixture for Fixture {
 
     async fn with_broken_target(&self) -> Option<Arc<dyn Publisher>> {
         self.receiver.refuse("/broken", 503, None);
-        Some(Arc::new(crate::publisher(HttpOptions::new(self.receiver.url("/{event_type}")))))
+        Some(Arc::new(crate::publisher(Self::options(self.receiver.url("/{event_type}")))))
     }
 
     async fn arrived(&self) -> Vec<Arrival> {
-        self.receiver.requests().into_iter().map(arrival).collect()
+        let requests = self.receiver.requests().into_iter();
+        if BATCHES {
+            requests.flat_map(|request| request.events()).map(arrival_in_batch).collect()
+        } else {
+            requests.map(arrival).collect()
+        }
     }
 
     async fn break_down(&self, outage: Outage) {
@@ -92,7 +105,26 @@ fn arrival(request: Request) -> Arrival {
     }
 }
 
+fn arrival_in_batch(Event { attributes, headers, payload }: Event) -> Arrival {
+    let text = |name| attributes[name].as_str().map(String::from);
+    assert_eq!(attributes["outboxtombstone"] == true, payload.is_none());
+    Arrival {
+        message_id: text("id"),
+        event_type: text("type"),
+        key: text("outboxaggregatetype").zip(text("subject")).map(|(kind, id)| Key::new(&kind, &id)),
+        payload: payload.map(Into::into),
+        content_type: text("datacontenttype"),
+        headers,
+    }
+}
+
 publisher_conformance!(Fixture);
+
+mod in_batches {
+    use super::FixtureOf;
+
+    posthaste_testkit::publisher_conformance!(FixtureOf<true>);
+}
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_receiver_restart_under_load_loses_nothing() {

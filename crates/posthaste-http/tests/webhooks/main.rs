@@ -1,6 +1,7 @@
 //! The webhook publisher against loopback receivers.
 #![allow(clippy::unwrap_used, reason = "test code")]
 
+mod batches;
 mod conformance;
 mod receiver;
 mod reference;

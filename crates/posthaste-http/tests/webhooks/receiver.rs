@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::net::{Ipv4Addr, SocketAddr};
+use std::sync::atomic::{AtomicUsize, Ordering::SeqCst};
 use std::sync::{Arc, Mutex};
 use std::thread::JoinHandle;
 
@@ -9,6 +10,10 @@ use axum::body::Bytes;
 use axum::http::header::RETRY_AFTER;
 use axum::http::{HeaderMap, StatusCode, Uri};
 use axum::routing::post;
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+use serde_json::Value;
+use serde_json::value::RawValue;
 use tokio::net::TcpSocket;
 use tokio::sync::oneshot;
 
@@ -19,25 +24,62 @@ pub(crate) struct Request {
     pub(crate) body: Bytes,
 }
 
+/// An element of a batch.
+#[derive(Debug)]
+pub(crate) struct Event {
+    /// Every member but `data`.
+    pub(crate) attributes: Value,
+    pub(crate) headers: BTreeMap<String, String>,
+    pub(crate) payload: Option<Vec<u8>>,
+}
+
+impl Request {
+    /// Empty unless the request is a batch.
+    pub(crate) fn events(&self) -> Vec<Event> {
+        if self.headers.get("content-type").is_none_or(|it| it != "application/cloudevents-batch+json") {
+            return Vec::new();
+        }
+        let decode = |event: &RawValue| {
+            // `data` is last. A parser would drop the whitespace around it.
+            let members = event.get().strip_suffix('}').unwrap();
+            let (members, json) =
+                members.split_once(",\"data\":").map_or((members, None), |(a, b)| (a, Some(b)));
+            let attributes: Value = serde_json::from_str(&format!("{members}}}")).unwrap();
+            let headers = serde_json::from_str(attributes["outboxheaders"].as_str().unwrap_or("{}")).unwrap();
+            let bytes = attributes["data_base64"].as_str().map(|text| STANDARD.decode(text).unwrap());
+            Event { attributes, headers, payload: json.map(Into::into).or(bytes) }
+        };
+        serde_json::from_slice::<Vec<&RawValue>>(&self.body).unwrap().into_iter().map(decode).collect()
+    }
+}
+
 struct Refusal {
     status: StatusCode,
     headers: HeaderMap,
     count: usize,
 }
 
-/// Stores each POST and answers 204, unless its `reply-status` header asks for a refusal or its path has one.
+/// Stores each POST and answers 204, unless a message's `reply-status` header asks for a refusal or its path has one.
 pub(crate) struct Receiver {
     pub(crate) address: SocketAddr,
     requests: Arc<Mutex<Vec<Request>>>,
     refusals: Arc<Mutex<BTreeMap<String, Refusal>>>,
+    received: Arc<AtomicUsize>,
+    max_body: Arc<AtomicUsize>,
     server: Mutex<Option<(oneshot::Sender<()>, JoinHandle<()>)>>,
 }
 
 impl Receiver {
     pub(crate) fn new() -> Self {
         let address = (Ipv4Addr::LOCALHOST, posthaste_testkit::reserve_port()).into();
-        let receiver =
-            Self { address, requests: Arc::default(), refusals: Arc::default(), server: Mutex::default() };
+        let receiver = Self {
+            address,
+            requests: Arc::default(),
+            refusals: Arc::default(),
+            received: Arc::default(),
+            max_body: Arc::new(usize::MAX.into()),
+            server: Mutex::default(),
+        };
         receiver.start();
         receiver
     }
@@ -48,6 +90,16 @@ impl Receiver {
 
     pub(crate) fn requests(&self) -> Vec<Request> {
         self.requests.lock().unwrap().clone()
+    }
+
+    /// The number of requests, including refused ones.
+    pub(crate) fn received(&self) -> usize {
+        self.received.load(SeqCst)
+    }
+
+    /// Answers larger requests with 413.
+    pub(crate) fn limit_bodies(&self, bytes: usize) {
+        self.max_body.store(bytes, SeqCst);
     }
 
     /// Answers all requests for a path with this status and `Retry-After`.
@@ -68,7 +120,12 @@ impl Receiver {
 
     pub(crate) fn start(&self) {
         let (requests, refusals) = (self.requests.clone(), self.refusals.clone());
+        let (received, max_body) = (self.received.clone(), self.max_body.clone());
         let handler = move |uri: Uri, map: HeaderMap, body: Bytes| async move {
+            received.fetch_add(1, SeqCst);
+            if body.len() > max_body.load(SeqCst) {
+                return (StatusCode::PAYLOAD_TOO_LARGE, HeaderMap::new());
+            }
             if let Some(status) = map.get("reply-status") {
                 return (StatusCode::from_bytes(status.as_bytes()).unwrap(), HeaderMap::new());
             }
@@ -81,7 +138,12 @@ impl Receiver {
                 .keys()
                 .map(|name| (name.to_string(), text(name).collect::<Vec<_>>().join(", ")))
                 .collect();
-            requests.lock().unwrap().push(Request { uri: uri.to_string(), headers, body });
+            let request = Request { uri: uri.to_string(), headers, body };
+            if let Some(status) = request.events().iter().find_map(|event| event.headers.get("reply-status"))
+            {
+                return (status.parse().unwrap(), HeaderMap::new());
+            }
+            requests.lock().unwrap().push(request);
             (StatusCode::NO_CONTENT, HeaderMap::new())
         };
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();

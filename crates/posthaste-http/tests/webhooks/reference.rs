@@ -1,25 +1,33 @@
 //! Requests as the reference Python libraries read them.
 
 use std::process::Command;
+use std::sync::Arc;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use posthaste::{Key, Record};
+use posthaste::{BatchOutcome, Key, Publisher, Record};
 use posthaste_http::{CloudEvents, HttpOptions};
 use posthaste_testkit::record;
 use serde_json::{Value, json};
 
 use crate::receiver::{Receiver, Request};
-use crate::{publish, with_headers};
+use crate::{publish, publisher, with_headers};
+
+fn to_json(request: &Request) -> Value {
+    json!({ "headers": request.headers, "body": request.body.to_vec() })
+}
 
 fn read(request: &Request, secrets: &[String]) -> Value {
+    let request = to_json(request).to_string();
+    let mut arguments = vec![include_str!("reference.py"), &request];
+    arguments.extend(secrets.iter().map(String::as_str));
+    python(&arguments)
+}
+
+/// Runs a script, given as its source and arguments, that prints JSON.
+fn python(arguments: &[&str]) -> Value {
     let python = std::env::var("POSTHASTE_TEST_PYTHON").expect("./test sets POSTHASTE_TEST_PYTHON");
-    let request = json!({ "headers": request.headers, "body": request.body.to_vec() }).to_string();
-    let output = Command::new(python)
-        .args(["-c", include_str!("reference.py"), &request])
-        .args(secrets)
-        .output()
-        .unwrap();
+    let output = Command::new(python).arg("-c").args(arguments).output().unwrap();
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
     serde_json::from_slice(&output.stdout).unwrap()
 }
@@ -63,4 +71,59 @@ async fn the_cloudevents_sdk_reads_every_attribute() {
     let options = HttpOptions::new(receiver.url("/")).cloud_events(CloudEvents::new("/shop").unwrap());
     publish(options, message).await.unwrap();
     assert_eq!(read(&receiver.requests()[0], &[])["event"], expected);
+}
+
+#[tokio::test]
+async fn the_documented_receiver_verifies_reads_and_deduplicates_batches() {
+    let (receiver, secret) = (Receiver::new(), format!("whsec_{}", STANDARD.encode([0xfb; 32])));
+    let trace = "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01";
+    let keyless = |payload: Option<&'static [u8]>| Record {
+        aggregate: Key::new("", ""),
+        payload: payload.map(Into::into),
+        content_type: None,
+        ..record("")
+    };
+    let batch = [
+        Record {
+            aggregate: Key::new("a/b", "\"é\""),
+            payload: Some(r#"{"total":7}"#.into()),
+            content_type: Some(posthaste::JSON.into()),
+            idempotency_key: Some("order.7 é".into()),
+            attempts: 2,
+            ..with_headers(&[("traceparent", trace), ("X-Tenant", "\"é\"\n"), ("id", "1")])
+        },
+        keyless(Some(&[0, 0xff])),
+        keyless(None),
+    ]
+    .map(Arc::new);
+    let options = HttpOptions::new(receiver.url("/")).secret(&secret).batch_size(3);
+    let publisher = publisher(options.cloud_events(CloudEvents::new("/shop").unwrap()));
+    for size in [2, 3] {
+        assert!(matches!(publisher.publish_batch(&batch[..size]).await, BatchOutcome::Accepted));
+    }
+    let mut requests = receiver.requests();
+    requests.push(Request { body: "[]".into(), ..requests[0].clone() });
+
+    let blocks = include_str!("../../../../docs/webhooks.md").split("```python\n");
+    let source = blocks.filter_map(|block| block.split("```").next()).find(|it| it.contains("def receive"));
+    let requests = requests.iter().map(to_json).collect::<Value>().to_string();
+    let result = python(&[include_str!("documented_receiver.py"), source.unwrap(), &secret, &requests]);
+    let event = |index: usize, rest: Value| {
+        let mut event = json!({
+            "specversion": "1.0", "id": batch[index].message_id(), "source": "/shop", "type": "thing.happened",
+            "time": "2026-01-01 00:00:00+00:00", "outboxattempt": 1, "outboxheaders": batch[index].headers,
+        });
+        event.as_object_mut().unwrap().extend(rest.as_object().unwrap().clone());
+        event
+    };
+    let first = json!({
+        "subject": "\"é\"", "partitionkey": "a/b/\"é\"", "outboxaggregatetype": "a/b", "outboxattempt": 3,
+        "traceparent": trace, "datacontenttype": "application/json", "data": { "total": 7 },
+    });
+    let handled = [
+        event(0, first),
+        event(1, json!({ "data": [0, 0xff] })),
+        event(2, json!({ "data": null, "outboxtombstone": true })),
+    ];
+    assert_eq!(result, json!({ "statuses": [204, 204, 401], "handled": handled }));
 }

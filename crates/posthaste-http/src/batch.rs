@@ -1,0 +1,111 @@
+//! Fills the body of a request in the JSON batch format of CloudEvents.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use base64::Engine;
+use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use posthaste::{BatchKeys, Batching, Error, MessageId, PublishError, Record};
+use posthaste_connect::{CloudEvents, invalid};
+use reqwest::Url;
+use sha2::{Digest, Sha256};
+use tokio::time::Instant;
+
+use crate::body_limit::BodyLimit;
+use crate::event;
+use crate::options::HttpOptions;
+use crate::target::Target;
+
+const MAX_SIZE: usize = 10_000;
+const DEFAULT_BYTES: usize = 1 << 20;
+const MAX_BYTES: usize = 1 << 30;
+const MAX_LINGER: Duration = Duration::from_mins(1);
+const DEFAULT_SOURCE: &str = "/posthaste";
+
+pub(crate) struct Batcher {
+    pub(crate) batching: Batching,
+    pub(crate) limit: BodyLimit,
+    cloud_events: CloudEvents,
+}
+
+/// The first records of a batch, as one request.
+pub(crate) struct Batch {
+    pub(crate) url: Url,
+    pub(crate) body: String,
+    pub(crate) messages: Vec<MessageId>,
+    /// Why the next record cannot be sent, if it is invalid.
+    pub(crate) invalid: Option<PublishError>,
+}
+
+impl Batcher {
+    /// Returns `None` unless `batch_size` is set.
+    pub(crate) fn new(options: &HttpOptions) -> Result<Option<Self>, Error> {
+        let Some(size) = options.batch_size else {
+            if options.batch_bytes.is_some() || options.batch_linger.is_some() {
+                return Err(invalid("batch_bytes and batch_linger require batch_size"));
+            }
+            return Ok(None);
+        };
+        let bytes = options.batch_bytes.unwrap_or(DEFAULT_BYTES);
+        let linger = options.batch_linger.unwrap_or_default();
+        Err(invalid(if !(1..=MAX_SIZE).contains(&size) {
+            "batch_size must be from 1 to 10000; remove the setting to send plain requests"
+        } else if !(1..=MAX_BYTES).contains(&bytes) {
+            "batch_bytes must be from 1 to 1073741824 (1 GiB)"
+        } else if linger > MAX_LINGER {
+            "batch_linger must be at most one minute"
+        } else if options.headers.iter().any(|(name, _)| name.eq_ignore_ascii_case("content-type")) {
+            "header content-type cannot be set with batch_size; use default_content_type for the payloads"
+        } else {
+            return Ok(Some(Self {
+                batching: Batching::new(size, BatchKeys::Runs).max_bytes(bytes).linger(linger),
+                limit: BodyLimit::new(bytes),
+                cloud_events: options
+                    .cloud_events
+                    .clone()
+                    .map_or_else(|| CloudEvents::new(DEFAULT_SOURCE), Ok)?,
+            }));
+        }))
+    }
+
+    /// Takes the first record, and the following ones while they are valid, have the same URL and fit.
+    pub(crate) fn fill(
+        &self,
+        first: &Arc<Record>,
+        rest: &[Arc<Record>],
+        options: &HttpOptions,
+        target: &Target,
+    ) -> Result<Batch, PublishError> {
+        let encode = |record: &Arc<Record>| {
+            options.check_size(record)?;
+            let record = options.default_content_type.apply(record.clone());
+            Ok((target.url_for(&record)?, event::encode(&record, &self.cloud_events)?))
+        };
+        let (url, event) = encode(first)?;
+        let mut batch = Batch { url, body: format!("[{event}"), messages: vec![first.id], invalid: None };
+        let limit = self.limit.get(Instant::now());
+        for record in rest {
+            match encode(record) {
+                // A target's name has only a short hash of a header, so two URLs can share it.
+                Ok((url, event))
+                    if url == batch.url && batch.body.len() + event.len() + ",]".len() <= limit =>
+                {
+                    batch.body.extend([",", &event]);
+                    batch.messages.push(record.id);
+                }
+                other => {
+                    batch.invalid = other.err();
+                    break;
+                }
+            }
+        }
+        batch.body.push(']');
+        Ok(batch)
+    }
+}
+
+/// The `webhook-id` of a request, which is the same only for the same messages in the same order.
+pub(crate) fn id(messages: &[MessageId]) -> String {
+    let hash = messages.iter().fold(Sha256::new(), |hash, id| hash.chain_update(format!("{id},")));
+    format!("batch_{}", URL_SAFE_NO_PAD.encode(hash.finalize()))
+}
