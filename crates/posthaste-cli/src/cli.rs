@@ -131,7 +131,7 @@ pub(crate) enum Command {
     Discard(repair::DiscardArgs),
     /// Delete published messages by age or filter
     Purge(purge::Args),
-    /// Delete old messages using only SELECT and DELETE privileges (MySQL)
+    /// Delete old messages periodically, without a relay
     Cleanup(cleanup::Args),
     /// Create future partitions and drop expired ones (PostgreSQL, MySQL)
     Partitions(partitions::Args),

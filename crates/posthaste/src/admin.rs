@@ -95,6 +95,18 @@ pub trait Admin: Send + Sync + 'static {
         Ok(PurgeReport::new(self.purge(purge).await?, 0))
     }
 
+    /// Deletes one batch for a [`Cleaner`](crate::Cleaner), which applications use instead.
+    ///
+    /// Unlike [`purge`](Self::purge), it keeps dead letters that park a key, and deletes fewer messages than the limit only
+    /// if it found no more. Returns `None` if the store serializes cleaners and another one is running. The default
+    /// calls `purge` for processed messages, and does not support dead letters.
+    async fn purge_expired(&self, expiry: &Expiry) -> Result<Option<PurgeReport>, Error> {
+        if expiry.dead {
+            return Err(unsupported("expiring dead letters"));
+        }
+        self.purge_with_report(&expiry.to_purge()?).await.map(Some)
+    }
+
     /// Pauses or resumes a destination. Within a second, relays stop starting publishes; they finish those in flight and
     /// keep their lanes. The setting survives relay restarts. Returns `false` if it was already set.
     ///
@@ -347,6 +359,38 @@ impl Purge {
             return Err(Error::invalid_input("older_than is 0; it must be greater than zero"));
         }
         Ok(())
+    }
+}
+
+/// The parameters of [`Admin::purge_expired`].
+///
+/// **Audience:** store authors.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Expiry {
+    /// The minimum time since a message was settled.
+    pub older_than: Duration,
+    /// Whether to delete dead letters. If so, the store need not search for processed messages.
+    pub dead: bool,
+    /// The maximum number of messages to delete.
+    pub limit: usize,
+    /// The name of the lock, for a store that serializes cleaners.
+    pub lock_name: Option<String>,
+}
+
+impl Expiry {
+    /// Creates a request for processed messages.
+    pub fn new(older_than: Duration, limit: usize) -> Self {
+        Self { older_than, dead: false, limit, lock_name: None }
+    }
+
+    /// The [`Purge`] with the same age and limit.
+    ///
+    /// # Errors
+    /// The errors of [`Purge::check`].
+    pub fn to_purge(&self) -> Result<Purge, Error> {
+        let purge = Purge { older_than: self.older_than, include_dead: self.dead, limit: self.limit };
+        purge.check().map(|()| purge)
     }
 }
 

@@ -14,6 +14,7 @@
 //! - Monitoring: [`Observer`], [`Event`], [`Snapshot`], [`RelayReport`], [`Diagnose`].
 //! - Administration: [`Admin`] for migrations, statistics and pausing; [`ops::Operations`] for searching, explaining and
 //!   repairing messages.
+//! - Retention without a relay: [`Cleaner`], [`CleanerReport`].
 //! - Testing: [`MemoryStore`], [`ManualClock`], [`IdGenerator`].
 //! - Errors: [`Error`], [`ErrorKind`].
 //!
@@ -34,7 +35,7 @@
 //!   [`Position`].
 //! - Fetching scheduled records: [`FetchRequest`], [`Fetched`], [`DueProgress`], [`DueCursor`].
 //! - Settling: [`BeginAttempt`], [`SettleRequest`], [`Settlement`], [`RecordRef`], [`Outcome`], [`SettleReport`].
-//! - Maintenance: [`UpkeepRequest`], [`UpkeepReport`].
+//! - Maintenance: [`UpkeepRequest`], [`UpkeepReport`], [`Expiry`].
 //! - Notifications: [`Waker`].
 //! - Searches and repairs: [`ops::store`].
 //!
@@ -52,6 +53,7 @@
 mod addition;
 mod admin;
 mod batch;
+mod cleaner;
 mod clock;
 mod diagnostics;
 mod drivers;
@@ -79,12 +81,13 @@ mod wake;
 
 pub use addition::Addition;
 pub use admin::{
-    Admin, Count, DeadSelection, DestinationInfo, Glob, ListFilter, MessageDetails, MessageInfo, Migration,
-    Mode, Purge, PurgeReport, Purged, RelayInfo, State, Stats, unknown_destination,
+    Admin, Count, DeadSelection, DestinationInfo, Expiry, Glob, ListFilter, MessageDetails, MessageInfo,
+    Migration, Mode, Purge, PurgeReport, Purged, RelayInfo, State, Stats, unknown_destination,
 };
 /// The attribute for implementing [`Publisher`] and the other async traits of this crate.
 pub use async_trait::async_trait;
 pub use batch::{BatchKeys, BatchOutcome, Batching, PublishBatchFn, publish_batch_fn};
+pub use cleaner::{Cleaner, CleanerReport};
 pub use clock::{Clock, ManualClock, SystemClock};
 pub use diagnostics::{Diagnose, DiagnoseOptions, Finding, Severity};
 #[cfg(feature = "diesel-2")]

@@ -5,6 +5,7 @@ mod admin;
 mod bad_input;
 mod bench;
 mod broker;
+mod cleanup;
 #[path = "../../../posthaste-postgres/tests/postgres/support/cluster.rs"]
 #[allow(dead_code, unreachable_pub, reason = "shared with other test binaries")]
 mod cluster;

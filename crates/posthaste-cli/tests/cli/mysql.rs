@@ -105,8 +105,8 @@ fn options_of_other_databases_are_refused() {
     let sqlite = Fixture::new();
     sqlite.run(&["migrate", "--payload", "binary"]).failed_with(2, &["--payload", "is for MySQL", "hint: "]);
     sqlite
-        .run(&["cleanup", "--retention", "1d", "--once"])
-        .failed_with(2, &["cleanup is for MySQL", "hint: "]);
+        .run(&["cleanup", "--retention", "1d", "--once", "--lock-name", "shop"])
+        .failed_with(2, &["--lock-name", "is for MySQL", "hint: "]);
     fixture.run(&["migrate", "--payload", "text"]).failed_with(2, &["json", "binary"]);
     for bad in ["mysql://u:secret@h", "mysql:h/d", "mysql://u:secret@h/d?sslmode=x"] {
         let result = run_at(bad, &["status"]);

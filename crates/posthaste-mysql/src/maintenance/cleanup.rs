@@ -75,11 +75,12 @@ pub struct CleanupReport {
     pub dead: u64,
 }
 
-/// Runs one pass. Also returns the number of locked rows that it skipped.
+/// Runs one pass. Also returns the number of locked rows that it skipped. `only_dead` omits the processed messages.
 pub(crate) async fn run(
     table: &Table,
     deleter: &Deleter,
     cleanup: &Cleanup,
+    only_dead: bool,
 ) -> Result<(CleanupReport, usize), Error> {
     if cleanup.retention.is_zero() {
         return Err(Error::new(ErrorKind::InvalidInput, "the retention must be greater than zero"));
@@ -95,7 +96,9 @@ pub(crate) async fn run(
     let (mut processed, mut dead) = (Deleted::default(), Deleted::default());
     if is_locked {
         let limit = if cleanup.limit == 0 { DEFAULT_LIMIT } else { cleanup.limit };
-        processed = deleter.purge_all(PROCESSED, cleanup.retention, limit).await?;
+        if !only_dead {
+            processed = deleter.purge_all(PROCESSED, cleanup.retention, limit).await?;
+        }
         if cleanup.include_dead {
             dead = deleter.purge_all(DEAD, cleanup.retention, limit - processed.rows).await?;
         }

@@ -5,10 +5,11 @@ use posthaste::internal::schema::ALL_VERSIONS;
 use posthaste::ops::store::{Enqueued, ScanPage, ScanRequest, Target};
 use posthaste::ops::{self, Action};
 use posthaste::{
-    Admin, DeadSelection, Diagnose, DiagnoseOptions, Error, Finding, ListFilter, MessageDetails, MessageId,
-    MessageInfo, Migration, Mode, Purge, PurgeReport, Purged, Stats,
+    Admin, DeadSelection, Diagnose, DiagnoseOptions, Error, Expiry, Finding, ListFilter, MessageDetails,
+    MessageId, MessageInfo, Migration, Mode, Purge, PurgeReport, Purged, Stats,
 };
 
+use crate::maintenance::cleanup::{self, Cleanup};
 use crate::maintenance::partitions;
 use crate::ops::diagnostics::Diagnostics;
 use crate::ops::repair::Change;
@@ -78,6 +79,19 @@ impl Admin for MySqlStore {
         purge.check()?;
         let purge_dead = |limit| dead_letters::purge(&self.0.repairer, purge.older_than, limit);
         self.0.maintenance.purge(purge, purge_dead).await
+    }
+
+    async fn purge_expired(&self, expiry: &Expiry) -> Result<Option<PurgeReport>, Error> {
+        let Purge { older_than: retention, include_dead, limit } = expiry.to_purge()?;
+        // A `Cleanup` reads a limit of zero as the default.
+        if limit == 0 {
+            return Ok(Some(PurgeReport::default()));
+        }
+        let cleanup = Cleanup { retention, limit, include_dead, lock_name: expiry.lock_name.clone() };
+        let (report, locked) =
+            cleanup::run(&self.0.table, &self.0.maintenance.retention, &cleanup, expiry.dead).await?;
+        let purged = Purged { processed: report.processed, dead: report.dead };
+        Ok(report.ours.then(|| PurgeReport::new(purged, locked as u64)))
     }
 
     async fn scan_messages(&self, request: &ScanRequest) -> Result<ScanPage, Error> {

@@ -161,18 +161,14 @@ impl MySqlStore {
     /// # Cancel safety
     /// Completed deletions are not rolled back.
     pub async fn clean_up(&self, cleanup: &Cleanup) -> Result<CleanupReport, Error> {
-        let (report, locked) = self.clean_up_counting_locked(cleanup).await?;
+        let (report, locked) =
+            cleanup::run(&self.0.table, &self.0.maintenance.retention, cleanup, false).await?;
         warn_about_locked_rows(locked, 0, 0);
         Ok(report)
     }
 
-    /// Like [`clean_up`](Self::clean_up), but returns the number of locked messages instead of logging it.
-    #[doc(hidden)]
-    pub async fn clean_up_counting_locked(&self, cleanup: &Cleanup) -> Result<(CleanupReport, usize), Error> {
-        cleanup::run(&self.0.table, &self.0.maintenance.retention, cleanup).await
-    }
-
     /// Runs a pass now and then periodically until `stop` completes. Later failures are logged and retried.
+    /// [`Cleaner`](posthaste::Cleaner) does the same for every store.
     ///
     /// # Errors
     /// The errors of [`clean_up`](Self::clean_up), in the first pass only.

@@ -6,7 +6,7 @@ use posthaste::internal::schema::ALL_VERSIONS;
 use posthaste::ops::store::{Enqueued, ScanPage, ScanRequest, Target};
 use posthaste::ops::{self, Action};
 use posthaste::{
-    Addition, Admin, Count, DeadSelection, Diagnose, DiagnoseOptions, Error, Finding, ListFilter,
+    Addition, Admin, Count, DeadSelection, Diagnose, DiagnoseOptions, Error, Expiry, Finding, ListFilter,
     MessageDetails, MessageId, MessageInfo, Migration, Mode, Purge, PurgeReport, Purged, Stats, StoredReport,
 };
 
@@ -77,8 +77,23 @@ impl Admin for PostgresStore {
     async fn purge_with_report(&self, purge: &Purge) -> Result<PurgeReport, Error> {
         purge.check()?;
         let jobs = self.jobs().await?;
-        let purge_dead = |limit| dead_letters::purge(&jobs.table, self.waker(), purge.older_than, limit);
+        let age = dead_letters::Age { older_than: purge.older_than, keep_parked: false };
+        let purge_dead = |limit| dead_letters::purge(&jobs.table, self.waker(), age, limit);
         jobs.maintenance.purge(purge, purge_dead).await
+    }
+
+    async fn purge_expired(&self, expiry: &Expiry) -> Result<Option<PurgeReport>, Error> {
+        let Purge { older_than, limit, .. } = expiry.to_purge()?;
+        let jobs = self.jobs().await?;
+        let deleted = if expiry.dead {
+            let age = dead_letters::Age { older_than, keep_parked: true };
+            dead_letters::purge(&jobs.table, self.waker(), age, limit).await?
+        } else {
+            jobs.maintenance.purge_all_processed(older_than, limit).await?
+        };
+        let rows = deleted.rows as u64;
+        let (processed, dead) = if expiry.dead { (0, rows) } else { (rows, 0) };
+        Ok(Some(PurgeReport::new(Purged { processed, dead }, deleted.locked as u64)))
     }
 
     async fn scan_messages(&self, request: &ScanRequest) -> Result<ScanPage, Error> {

@@ -48,7 +48,7 @@ impl Maintenance {
             }
             if let Some(older_than) = request.keep_processed {
                 let purge = Purge { older_than, include_dead: false, limit };
-                let expired = self.retention.find(tx, cursor.unwrap_or(i64::MIN), i64::MAX, &purge)?;
+                let expired = self.retention.find(tx, cursor.unwrap_or(i64::MIN), i64::MAX, &purge, true)?;
                 let purged = self.retention.delete(tx, &expired.rows, older_than)?;
                 cursor = expired.next;
                 report.purged = usize::try_from(purged.processed).unwrap_or(usize::MAX);
@@ -76,7 +76,7 @@ impl Maintenance {
     /// write transaction.
     ///
     /// The search starts at the cursor and wraps around, so that rows that cannot be purged are not scanned repeatedly.
-    pub(crate) async fn purge(self: &Arc<Self>, request: &Purge) -> Result<Purged, Error> {
+    pub(crate) async fn purge(self: &Arc<Self>, request: &Purge, keep_parked: bool) -> Result<Purged, Error> {
         let connections = self.table.connections();
         let Purge { older_than, include_dead, limit } = *request;
         let start = connections.run(Purpose::General, self, |this, session| Ok(this.cursor.get(session)));
@@ -87,7 +87,7 @@ impl Maintenance {
                 let rest = Purge { older_than, include_dead, limit: limit - found.rows.len() };
                 let search = connections.run(Purpose::General, self, move |this, session| {
                     this.table.read(session, "finding messages to purge", |tx| {
-                        this.retention.find(tx, after, until, &rest)
+                        this.retention.find(tx, after, until, &rest, keep_parked)
                     })
                 });
                 let Expired { rows, next } = search.await?;

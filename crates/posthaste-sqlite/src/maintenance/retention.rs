@@ -42,6 +42,7 @@ impl Retention {
         after: i64,
         until: i64,
         purge: &Purge,
+        keep_parked: bool,
     ) -> rusqlite::Result<Expired> {
         if purge.limit == 0 || after >= until {
             return Ok(Expired::default());
@@ -60,7 +61,8 @@ impl Retention {
                 return Ok(Expired { next: None, ..expired });
             }
             expired.next = Some(seq);
-            let is_purgeable = status == PROCESSED || status == DEAD && purge.include_dead;
+            let is_purgeable = status == PROCESSED
+                || status == DEAD && purge.include_dead && !(keep_parked && row.get(4)?);
             if is_purgeable && status_at < cutoff {
                 expired.rows.push((seq, status));
                 if expired.rows.len() >= purge.limit {

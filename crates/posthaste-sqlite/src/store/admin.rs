@@ -4,8 +4,9 @@ use async_trait::async_trait;
 use posthaste::ops::store::{Enqueued, ScanPage, ScanRequest, Target};
 use posthaste::ops::{self, Action};
 use posthaste::{
-    Addition, Admin, Count, DeadSelection, Diagnose, DiagnoseOptions, Error, ErrorKind, Finding, ListFilter,
-    MessageDetails, MessageId, MessageInfo, Migration, Mode, Purge, Purged, Stats, StoredReport,
+    Addition, Admin, Count, DeadSelection, Diagnose, DiagnoseOptions, Error, ErrorKind, Expiry, Finding,
+    ListFilter, MessageDetails, MessageId, MessageInfo, Migration, Mode, Purge, PurgeReport, Purged, Stats,
+    StoredReport,
 };
 
 use super::handle::SqliteStore;
@@ -61,7 +62,13 @@ impl Admin for SqliteStore {
 
     async fn purge(&self, request: &Purge) -> Result<Purged, Error> {
         request.check()?;
-        self.connections().checkpointed(self.jobs.maintenance.purge(request)).await
+        self.connections().checkpointed(self.jobs.maintenance.purge(request, false)).await
+    }
+
+    async fn purge_expired(&self, expiry: &Expiry) -> Result<Option<PurgeReport>, Error> {
+        let request = expiry.to_purge()?;
+        let purged = self.connections().checkpointed(self.jobs.maintenance.purge(&request, true)).await?;
+        Ok(Some(PurgeReport::new(purged, 0)))
     }
 
     async fn scan_messages(&self, request: &ScanRequest) -> Result<ScanPage, Error> {

@@ -11,6 +11,11 @@ use crate::admin::{Purge, PurgeReport, Purged};
 use crate::error::Error;
 use crate::store::{RelayId, UpkeepReport, UpkeepRequest};
 
+/// The rows of each kind that one batch of a cleanup deletes, by default.
+pub(crate) const BATCH_ROWS: usize = 1_000;
+/// The pause between two batches while work remains.
+pub(crate) const BATCH_DELAY: Duration = Duration::from_millis(50);
+
 /// The result of deleting expired rows without waiting for locks.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct Deleted {
@@ -138,6 +143,20 @@ impl<R: Retention> Maintenance<R> {
         let dead = purge_dead(if purge.include_dead { purge.limit - processed.rows } else { 0 }).await?;
         let purged = Purged { processed: processed.rows as u64, dead: dead.rows as u64 };
         Ok(PurgeReport::new(purged, (processed.locked + dead.locked) as u64))
+    }
+
+    /// Deletes up to `limit` expired processed messages, examining the whole table if necessary.
+    ///
+    /// # Errors
+    /// The first error of a statement.
+    pub async fn purge_all_processed(&self, older_than: Duration, limit: usize) -> Result<Deleted, Error> {
+        let (mut deleted, mut next) = (Deleted::default(), Some(Uuid::nil()));
+        while let Some(after) = next.filter(|_| deleted.rows < limit) {
+            let range;
+            (range, next) = self.retention.purge_range(after, older_than, limit - deleted.rows).await?;
+            deleted += range;
+        }
+        Ok(deleted)
     }
 
     async fn purge_processed(&self, older_than: Duration, limit: usize) -> Result<Deleted, Error> {

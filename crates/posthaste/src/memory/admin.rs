@@ -9,8 +9,8 @@ use super::ops::{repair, scan};
 use super::row::{Row, RowKey, Status};
 use super::table::Table;
 use crate::admin::{
-    Admin, Count, DeadSelection, ListFilter, MessageDetails, MessageInfo, Migration, Mode, Purge, Purged,
-    State, Stats,
+    Admin, Count, DeadSelection, Expiry, ListFilter, MessageDetails, MessageInfo, Migration, Mode, Purge,
+    PurgeReport, Purged, State, Stats,
 };
 use crate::error::Error;
 use crate::health::StoredReport;
@@ -70,6 +70,22 @@ impl Admin for MemoryStore {
         let left = if purge.include_dead { purge.limit - processed } else { 0 };
         let dead = table.purge(Status::Dead, purge.older_than, left, now);
         Ok(Purged { processed: processed as u64, dead: dead as u64 })
+    }
+
+    async fn purge_expired(&self, expiry: &Expiry) -> Result<Option<PurgeReport>, Error> {
+        let purge = expiry.to_purge()?;
+        if !expiry.dead {
+            return self.purge_with_report(&purge).await.map(Some);
+        }
+        let (mut table, now) = (self.table(), self.clock.now());
+        let mut expired = table.oldest_first(|row| {
+            row.status == Status::Dead
+                && row.next_attempt_at.is_none()
+                && row.settled_before(purge.older_than, now)
+        });
+        expired.truncate(purge.limit);
+        expired.iter().for_each(|row_key| table.remove(*row_key));
+        Ok(Some(PurgeReport::new(Purged { processed: 0, dead: expired.len() as u64 }, 0)))
     }
 
     async fn scan_messages(&self, request: &ScanRequest) -> Result<ScanPage, Error> {

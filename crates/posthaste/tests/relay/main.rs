@@ -3,6 +3,7 @@
 mod batches;
 mod bounds;
 mod bursts;
+mod cleaner;
 mod crash_recovery;
 mod dead_letters;
 mod degraded;

@@ -20,14 +20,18 @@ statements! { dead_page }
 
 const PAGE_ROWS: usize = 1_000;
 
-/// Deletes up to `max_rows` messages that were dead-lettered more than `older_than` ago. Skips locked rows.
-pub(crate) async fn purge(
-    table: &Table,
-    waker: &Waker,
-    older_than: Duration,
-    max_rows: usize,
-) -> Result<Deleted, Error> {
-    let (mode, age) = (Mode::UpTo(max_rows as u64), Some(older_than));
+/// Which dead letters have expired.
+#[derive(Clone, Copy)]
+pub(crate) struct Age {
+    /// The minimum time since they were dead-lettered.
+    pub(crate) older_than: Duration,
+    /// Whether to keep those that park a key.
+    pub(crate) keep_parked: bool,
+}
+
+/// Deletes up to `max_rows` expired dead letters. Skips locked rows.
+pub(crate) async fn purge(table: &Table, waker: &Waker, age: Age, max_rows: usize) -> Result<Deleted, Error> {
+    let (mode, age) = (Mode::UpTo(max_rows as u64), Some(age));
     let pager =
         change_matching(table, waker, "purging", Action::Discard, &DeadSelection::All, mode, age).await?;
     Ok(Deleted::out_of(pager.tried, usize::try_from(pager.changed).unwrap_or(max_rows)))
@@ -52,8 +56,9 @@ async fn change_matching(
     action: Action,
     selection: &DeadSelection,
     mode: Mode,
-    older_than: Option<Duration>,
+    age: Option<Age>,
 ) -> Result<DeadLetterPager<i64>, Error> {
+    let (older_than, keep_parked) = (age.map(|age| age.older_than), age.is_some_and(|age| age.keep_parked));
     let (ids, glob): (Option<Vec<_>>, _) = match selection {
         DeadSelection::Ids(ids) => (Some(ids.iter().map(|id| *id.as_uuid()).collect()), None),
         DeadSelection::EventType(glob) => (None, Some(glob)),
@@ -62,13 +67,15 @@ async fn change_matching(
     let (sql, age) = (Sql::new(table.name()).dead_page, older_than.map(micros));
     let mut pager = DeadLetterPager::new(i64::MIN, mode);
     while let Some(after) = pager.after() {
-        let size = if glob.is_some() { PAGE_ROWS } else { PAGE_ROWS.min(pager.remaining()) };
+        let size = if glob.is_some() || keep_parked { PAGE_ROWS } else { PAGE_ROWS.min(pager.remaining()) };
         let params: Params<'_> =
             &[(&after, Type::INT8), (&limit(size), Type::INT8), (&ids, Type::UUID_ARRAY), (&age, Type::INT8)];
         let rows = table.query(Purpose::Other, operation, &sql, params).await?;
         let page = rows.into_iter().map(|row| (row.get("seq"), row)).collect();
-        let batch =
-            pager.batch(page, size, |row| glob.is_none_or(|glob| glob.matches(&text(row.get("event_type")))));
+        let batch = pager.batch(page, size, |row| {
+            !(keep_parked && row.get("parks_key"))
+                && glob.is_none_or(|glob| glob.matches(&text(row.get("event_type"))))
+        });
         if !batch.is_empty() {
             let targets = ids_and_lanes(&batch, action);
             pager.changed += repair::apply(table, waker, operation, action, &targets, older_than).await?;

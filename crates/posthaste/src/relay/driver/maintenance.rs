@@ -1,18 +1,14 @@
 //! Retention cleanup, in small steps, by one relay at a time.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use super::shared::Shared;
 use super::tasks::store_call;
+use crate::internal::maintenance::{BATCH_DELAY, BATCH_ROWS};
 use crate::relay::events::Event;
 use crate::relay::failpoint;
 use crate::relay::settings::Retain;
 use crate::store::{RelayId, UpkeepRequest};
-
-const LIMIT: usize = 1_000;
-/// The pause between two steps while work remains.
-const STEP_DELAY: Duration = Duration::from_millis(50);
 
 /// Runs the cleanup periodically until it is aborted.
 pub(super) async fn run(shared: Arc<Shared>, relay: RelayId) {
@@ -23,7 +19,7 @@ pub(super) async fn run(shared: Arc<Shared>, relay: RelayId) {
         let wait = interval / 2 + interval.mul_f64(random.f64()) / 2;
         tokio::time::sleep(wait).await;
         while step(&shared, relay).await {
-            tokio::time::sleep(STEP_DELAY).await;
+            tokio::time::sleep(BATCH_DELAY).await;
         }
     }
 }
@@ -40,7 +36,7 @@ async fn step(shared: &Shared, relay: RelayId) -> bool {
         },
         keep_keys: Some(settings.keep_keys),
         keep_inbox: settings.keep_inbox,
-        limit: LIMIT,
+        limit: BATCH_ROWS,
     };
     failpoint::hit(failpoint::BEFORE_UPKEEP);
     let store = shared.store.clone();
