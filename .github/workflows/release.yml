@@ -1,0 +1,84 @@
+# Builds and checks the release artifacts. For a tag, it attaches them to a draft release. It publishes to no registry.
+name: Release
+
+on:
+  push:
+    tags: ["v[0-9]*"]
+  workflow_dispatch:
+
+permissions: {}
+
+defaults:
+  run:
+    shell: bash
+
+jobs:
+  build:
+    strategy:
+      fail-fast: false
+      matrix:
+        # The container decides the oldest glibc and OpenSSL that the Linux artifacts run with.
+        include:
+          - { name: linux-x86_64, runner: ubuntu-24.04, container: "rust:1-bookworm" }
+          - { name: linux-aarch64, runner: ubuntu-24.04-arm, container: "rust:1-bookworm" }
+          - { name: macos-x86_64, runner: macos-15-intel, container: "" }
+          - { name: macos-arm64, runner: macos-15, container: "" }
+    name: ${{ matrix.name }}
+    runs-on: ${{ matrix.runner }}
+    container: ${{ matrix.container }}
+    timeout-minutes: 90
+    permissions:
+      contents: read
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
+      - name: Check that the tag names the version
+        if: github.ref_type == 'tag'
+        run: grep -qxF "version = \"${GITHUB_REF_NAME#v}\"" Cargo.toml
+      - name: Install the tools for Linux
+        if: runner.os == 'Linux'
+        run: |
+          apt-get update
+          apt-get install -y --no-install-recommends dpkg-dev libssl-dev lintian python3-venv systemd zlib1g-dev
+      - name: Install the tools for macOS
+        if: runner.os == 'macOS'
+        run: brew install openssl@3
+      - name: Install Rust
+        run: rustup toolchain install
+      - name: Build
+        env:
+          DEBFULLNAME: ${{ vars.DEBFULLNAME }}
+          DEBEMAIL: ${{ vars.DEBEMAIL }}
+        run: ops/release/build
+      - name: Install each artifact and run the demo
+        run: ops/release/check target/dist
+      - uses: actions/upload-artifact@v6
+        with:
+          name: ${{ matrix.name }}
+          path: target/dist
+          if-no-files-found: error
+
+  draft:
+    if: github.ref_type == 'tag'
+    needs: build
+    runs-on: ubuntu-24.04
+    timeout-minutes: 10
+    permissions:
+      contents: write
+    steps:
+      - uses: actions/download-artifact@v7
+        with:
+          path: platforms
+      - name: Merge and verify the checksums
+        run: |
+          mkdir dist
+          mv platforms/*/posthaste* dist
+          cat platforms/*/SHA256SUMS >dist/SHA256SUMS
+          cd dist
+          sha256sum --check SHA256SUMS
+      - name: Create a draft release
+        env:
+          GH_TOKEN: ${{ github.token }}
+          GH_REPO: ${{ github.repository }}
+        run: gh release create "$GITHUB_REF_NAME" --draft --verify-tag --title "$GITHUB_REF_NAME" --notes "See CHANGELOG.md." dist/*
