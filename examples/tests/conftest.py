@@ -27,7 +27,7 @@ def on(*kinds):
 
 def run(*command, code=0, **env):
     result = subprocess.run(command, env=os.environ | env, capture_output=True, encoding="utf-8", timeout=300)
-    assert result.returncode == code, result.stderr
+    assert result.returncode == code, result.stdout + result.stderr
     return result
 
 

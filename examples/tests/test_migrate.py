@@ -42,7 +42,7 @@ def test_printed_sql_installs_the_routine(db):
         db.sql(script)
     else:
         tables, procedure = re.fullmatch(r"(.*)DELIMITER //\n(.*) //\nDELIMITER ;\n", script, re.DOTALL).groups()
-        db.sql(*filter(str.strip, tables.split(";\n")), procedure)
+        db.sql(*filter(str.strip, tables.split(";")), procedure)
     db.cli("migrate", "--check", *ADD)
     assert_enqueues(db)
 

@@ -93,6 +93,11 @@ impl Target {
         Ok(sqlite::unopened(&self.table)?.schema_script()?)
     }
 
+    /// The script that drops the outbox from SQLite. It opens no file.
+    pub(crate) fn sqlite_uninstall_script(&self) -> Result<String, Failure> {
+        Ok(sqlite::unopened(&self.table)?.uninstall_sql())
+    }
+
     fn require_url(&self) -> Result<&str, Failure> {
         self.url.as_deref().ok_or_else(|| {
             Failure::bad_input("no database is configured").hint(

@@ -140,19 +140,44 @@ pub(crate) fn unless_column_exists(
     column: &str,
     statement: &str,
 ) -> String {
-    // Only hexadecimal keeps a backslash under every sql_mode.
-    let literal = |it: &str| {
-        if it.contains('\\') { text(it).as_sql().to_owned() } else { format!("'{}'", it.replace('\'', "''")) }
-    };
-    let database = table.database().map_or_else(|| "DATABASE()".to_owned(), literal);
+    let columns = catalog_columns(table, suffix);
+    run_unless(&format!("EXISTS ({columns} AND COLUMN_NAME = '{column}')"), statement)
+}
+
+/// Statements that fail if a table has the outbox's name, but not its columns.
+pub(crate) fn refuse_foreign_table(table: &MySqlTable) -> String {
+    let columns = catalog_columns(table, "");
+    // MySQL cannot prepare SIGNAL. The error about an unknown column shows this text.
+    run_unless(
+        &format!("NOT EXISTS ({columns}) OR EXISTS ({columns} AND COLUMN_NAME = 'held_key')"),
+        "DO `a table has the name of the outbox, but is not a Posthaste outbox`",
+    )
+}
+
+fn catalog_columns(table: &MySqlTable, suffix: &str) -> String {
+    let database = table.database().map_or_else(|| "DATABASE()".to_owned(), script_literal);
     format!(
-        "SET @posthaste_change = IF(EXISTS (SELECT 1 FROM information_schema.COLUMNS\n    \
-         WHERE TABLE_SCHEMA = {database} AND TABLE_NAME = {} AND COLUMN_NAME = '{column}'), 'DO 0',\n    {});\n\
+        "SELECT 1 FROM information_schema.COLUMNS\n    WHERE TABLE_SCHEMA = {database} AND TABLE_NAME = {}",
+        script_literal(&table.derived(suffix))
+    )
+}
+
+fn run_unless(condition: &str, statement: &str) -> String {
+    format!(
+        "SET @posthaste_change = IF({condition}, 'DO 0',\n    {});\n\
          PREPARE posthaste_change FROM @posthaste_change;\nEXECUTE posthaste_change;\n\
          DEALLOCATE PREPARE posthaste_change;\n",
-        literal(&table.derived(suffix)),
-        literal(statement),
+        script_literal(statement),
     )
+}
+
+fn script_literal(value: &str) -> String {
+    // Only hexadecimal keeps a backslash under every sql_mode.
+    if value.contains('\\') {
+        text(value).as_sql().to_owned()
+    } else {
+        format!("'{}'", value.replace('\'', "''"))
+    }
 }
 
 fn with_names(table: &MySqlTable, template: &str) -> String {

@@ -12,7 +12,7 @@ use crate::maintenance::cleanup::{self, Cleanup, CleanupReport};
 use crate::maintenance::partitions::{self, PartitionPlan, PartitionReport};
 use crate::maintenance::repeat_until;
 use crate::options::{MySqlOptions, Partition};
-use crate::schema::{enqueue_procedure, relay_health};
+use crate::schema::{enqueue_procedure, layout, relay_health};
 use crate::store::jobs::Jobs;
 
 /// An outbox in MySQL 8.0 or MariaDB 10.6 or later. Clones share a connection pool.
@@ -134,6 +134,18 @@ impl MySqlStore {
     /// not include them.
     pub fn relay_health_sql(&self) -> String {
         relay_health::repeatable_sql(&self.0.table)
+    }
+
+    /// Statements that fail if another table has the outbox's name. `CREATE TABLE IF NOT EXISTS` would accept it.
+    #[doc(hidden)]
+    pub fn foreign_table_check_sql(&self) -> String {
+        layout::refuse_foreign_table(&self.0.table.name)
+    }
+
+    /// A script that drops the outbox with its messages, side tables and procedure.
+    #[doc(hidden)]
+    pub fn uninstall_sql(&self) -> String {
+        self.foreign_table_check_sql() + &self.0.table.name.fill(include_str!("../schema/uninstall.sql"))
     }
 
     /// Deletes up to `limit` inbox entries older than `older_than`, oldest first, and returns the count. Keep entries

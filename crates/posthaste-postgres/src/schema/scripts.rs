@@ -55,6 +55,12 @@ pub(crate) fn repeatable(table: &PostgresTable, Migration { version, sql, .. }: 
     format!("DO {delimiter}\n{body}\n{delimiter};\n")
 }
 
+/// The script that drops the tables and functions.
+pub(crate) fn uninstall(table: &PostgresTable) -> String {
+    let delimiter = dollar_quote("uninstall", &table.to_string());
+    table.fill(&include_str!("uninstall.sql").replace("$uninstall$", &delimiter), 0)
+}
+
 /// Checks that this program supports the newest applied migration.
 pub(crate) fn check_version(version: Option<i64>) -> Result<(), Error> {
     let text = "the outbox has no migrations; run `posthaste migrate`";

@@ -170,6 +170,12 @@ impl PostgresStore {
         scripts::repeatable(&self.offline_name(), migration)
     }
 
+    /// A script that drops the outbox with its messages, side tables and functions.
+    #[doc(hidden)]
+    pub fn uninstall_sql(&self) -> String {
+        scripts::uninstall(&self.offline_name())
+    }
+
     /// Creates future partitions and drops expired ones, each in its own transaction.
     ///
     /// A change waits at most 300 ms for its lock, so a long-running query postpones it instead of blocking producers.

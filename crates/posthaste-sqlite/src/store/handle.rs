@@ -91,6 +91,12 @@ impl SqliteStore {
         schema::script(self.jobs.table.name()).map_err(|source| error::map("printing the schema", source))
     }
 
+    /// A script that drops the outbox with its messages and side tables.
+    #[doc(hidden)]
+    pub fn uninstall_sql(&self) -> String {
+        self.jobs.table.name().fill(include_str!("../schema/uninstall.sql"))
+    }
+
     pub(super) fn connections(&self) -> &Connections {
         self.jobs.table.connections()
     }

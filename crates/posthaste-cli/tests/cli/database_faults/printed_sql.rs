@@ -1,7 +1,9 @@
 //! `migrate --print`, and the file that `migrate` leaves.
 
+use std::path::Path;
+
 use super::{Db, Engine, mysql_client};
-use crate::mysql_server::KINDS;
+use crate::mysql_server::{KINDS, Kind};
 use crate::operations::doctor::{doctor, fix};
 use crate::support::{Fixture, bare_command, run};
 
@@ -55,6 +57,116 @@ fn the_script_for_sqlite_can_be_repeated_and_names_its_dialect() {
         result.stderr.contains("SQLite") && result.stdout.starts_with("-- The outbox for SQLite"),
         "{result:?}"
     );
+}
+
+/// The directories of `sql/`, and the options that generate them.
+const DIRECTORIES: [(&str, &[&str]); 4] = [
+    ("postgres", &["--database-url", "postgres://localhost/app"]),
+    ("mysql", &["--database-url", "mysql://localhost/app", "--payload", "binary"]),
+    ("mariadb", &["--database-url", "mariadb://localhost/app", "--payload", "binary"]),
+    ("sqlite", &["--database-url", "sqlite:app.db"]),
+];
+
+fn checked_in(directory: &str, name: &str) -> std::path::PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("../../sql/{directory}/{name}.sql"))
+}
+
+#[test]
+fn the_checked_in_files_are_current() {
+    for (directory, options) in DIRECTORIES {
+        for (name, flags) in [("install", &[][..]), ("uninstall", &["--uninstall"])] {
+            let arguments = [&["migrate", "--print", "--portable"], options, flags].concat();
+            let (printed, path) =
+                (run(bare_command(&arguments), b"").succeeded(), checked_in(directory, name));
+            if std::env::var_os("POSTHASTE_TEST_UPDATE_SQL").is_some() {
+                std::fs::write(&path, &printed).unwrap();
+            }
+            assert!(
+                std::fs::read_to_string(path).unwrap() == printed,
+                "sql/{directory}/{name}.sql is outdated; run `POSTHASTE_TEST_UPDATE_SQL=1 ./test checked_in_files_are`"
+            );
+        }
+    }
+}
+
+#[test]
+fn printed_comments_contain_no_semicolon() {
+    for (_, options) in DIRECTORIES {
+        let script = run(bare_command(&[&["migrate", "--print"], options].concat()), b"").succeeded();
+        let comments: Vec<_> = script.lines().filter_map(|line| Some(line.split_once("--")?.1)).collect();
+        assert!(!comments.is_empty());
+        assert_eq!(comments.iter().find(|comment| comment.contains(';')), None);
+    }
+}
+
+/// Installs, uses and uninstalls an outbox twice. `objects` counts what the database contains.
+fn check_files(
+    fixture: &Fixture,
+    directory: &str,
+    apply: impl Fn(&str),
+    enqueue: &str,
+    objects: impl Fn() -> String,
+) {
+    let file = |name| std::fs::read_to_string(checked_in(directory, name)).unwrap();
+    for _ in 0..2 {
+        apply(&file("install"));
+        apply(enqueue);
+        let migrated = fixture.run(&["migrate"]);
+        assert_eq!((migrated.stdout.as_str(), migrated.stderr.as_str()), ("up to date\n", ""));
+        doctor(fixture, "").expect("relay_health", "ok");
+        assert_eq!(fixture.drain().len(), 1);
+        assert_ne!(objects(), "0");
+        apply(&file("uninstall"));
+        assert_eq!(objects(), "0");
+    }
+}
+
+#[test]
+fn the_checked_in_files_work_on_postgres() {
+    let fixture = Fixture::bare_on_postgres().unwrap();
+    let schema = fixture.schema();
+    let apply = |script: &str| drop(schema.raw_sql(&script.replace("public", &schema.name)));
+    check_files(
+        &fixture,
+        "postgres",
+        apply,
+        "SELECT public.outbox_enqueue('e', idempotency_key => 'k')",
+        || {
+            schema.sql("SELECT count(*) FROM pg_depend WHERE refclassid = 'pg_namespace'::regclass AND refobjid = '{}'::regnamespace")
+        },
+    );
+}
+
+#[test]
+fn the_checked_in_files_work_on_mysql_and_mariadb() {
+    for (kind, directory) in [(Kind::MySql, "mysql"), (Kind::MariaDb, "mariadb")] {
+        let fixture = Fixture::bare_on_mysql(kind);
+        let apply = |script: &str| drop(mysql_client(&fixture, script));
+        check_files(
+            &fixture,
+            directory,
+            apply,
+            "CALL outbox_enqueue('e', '1', NULL, NULL, NULL, NULL, 'k', NULL)",
+            || {
+                fixture.mysql().sql(
+                    "SELECT (SELECT COUNT(*) FROM information_schema.TABLES WHERE TABLE_SCHEMA = '{}') \
+                 + (SELECT COUNT(*) FROM information_schema.ROUTINES WHERE ROUTINE_SCHEMA = '{}')",
+                )
+            },
+        );
+    }
+}
+
+#[test]
+fn the_checked_in_files_work_on_sqlite() {
+    let fixture = Fixture::bare();
+    let open = || rusqlite::Connection::open(fixture.database()).unwrap();
+    let apply = |script: &str| open().execute_batch(script).unwrap();
+    check_files(&fixture, "sqlite", apply, "INSERT INTO outbox (event_type) VALUES ('e')", || {
+        // SQLite's own table cannot be dropped.
+        let count = "SELECT CAST(count(*) AS TEXT) FROM sqlite_master WHERE name <> 'sqlite_sequence'";
+        open().query_row(count, [], |row| row.get(0)).unwrap()
+    });
 }
 
 #[test]
