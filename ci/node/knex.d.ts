@@ -1,0 +1,4 @@
+// Only ./test full frameworks installs Knex, and checks the example against its real types.
+declare module "knex" {
+  export type Knex = any;
+}

@@ -1,0 +1,73 @@
+package shop
+
+import (
+	"context"
+	"database/sql"
+	"os"
+	"testing"
+
+	_ "github.com/go-sql-driver/mysql"
+	_ "github.com/lib/pq"
+)
+
+var (
+	ctx     = context.Background()
+	driver  = os.Getenv("DATABASE_DRIVER")
+	payload = `{"note": "it's \"C:\\new\" 100% :name ? 🦀"}`
+)
+
+func check(t *testing.T, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
+func open(t *testing.T) *sql.DB {
+	db, err := sql.Open(driver, os.Getenv("DATABASE_URL"))
+	check(t, err)
+	t.Cleanup(func() { db.Close() })
+	return db
+}
+
+func begin(t *testing.T, db *sql.DB) *sql.Tx {
+	tx, err := db.BeginTx(ctx, nil)
+	check(t, err)
+	return tx
+}
+
+func migrate(t *testing.T, name string) {
+	tx := begin(t, open(t))
+	check(t, RunScript(ctx, tx, name))
+	check(t, tx.Commit())
+}
+
+func TestInstall(t *testing.T) { migrate(t, "install") }
+
+func TestEnqueue(t *testing.T) {
+	db := open(t)
+	tx := begin(t, db)
+	check(t, Enqueue(ctx, tx, driver, "order.created", []byte(payload), "7", "request-1"))
+	check(t, tx.Commit())
+
+	var eventType, stored string
+	check(t, db.QueryRow("SELECT event_type, payload FROM outbox WHERE aggregate_id = '7'").Scan(&eventType, &stored))
+	if eventType != "order.created" || stored != payload {
+		t.Errorf("enqueued %s %s", eventType, stored)
+	}
+}
+
+func TestRollback(t *testing.T) {
+	db := open(t)
+	tx := begin(t, db)
+	check(t, Enqueue(ctx, tx, driver, "order.created", []byte(payload), "8", ""))
+	check(t, tx.Rollback())
+
+	var count int
+	check(t, db.QueryRow("SELECT count(*) FROM outbox WHERE aggregate_id = '8'").Scan(&count))
+	if count != 0 {
+		t.Errorf("%d events survived the rollback", count)
+	}
+}
+
+func TestUninstall(t *testing.T) { migrate(t, "uninstall") }

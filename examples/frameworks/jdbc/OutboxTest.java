@@ -1,0 +1,71 @@
+import static java.nio.charset.StandardCharsets.UTF_8;
+import static org.junit.Assert.assertEquals;
+import static org.junit.Assert.assertNotNull;
+import static org.junit.Assert.assertNull;
+import static org.junit.Assert.assertThrows;
+import static org.junit.Assume.assumeTrue;
+
+import java.sql.Connection;
+import java.sql.DriverManager;
+import java.sql.SQLException;
+import java.util.ArrayList;
+import java.util.List;
+import org.junit.After;
+import org.junit.Before;
+import org.junit.Test;
+
+public class OutboxTest {
+    private static final String JSON = "{\"note\": \"it's \\\"C:\\\\new\\\" 100% :name ? 🦀\"}";
+    private Connection connection;
+
+    @Before
+    public void begin() throws SQLException {
+        connection = DriverManager.getConnection(System.getenv("DATABASE_URL"));
+        connection.setAutoCommit(false);
+    }
+
+    @After
+    public void rollBack() throws SQLException {
+        connection.rollback();
+        connection.close();
+    }
+
+    private List<String> enqueued(long orderId) throws SQLException {
+        var events = new ArrayList<String>();
+        try (var query = connection.prepareStatement("SELECT event_type, payload FROM outbox WHERE aggregate_id = ? ORDER BY seq")) {
+            query.setString(1, Long.toString(orderId));
+            var rows = query.executeQuery();
+            while (rows.next()) events.add(rows.getString(1) + " " + new String(rows.getBytes(2), UTF_8));
+        }
+        return events;
+    }
+
+    @Test
+    public void enqueuesAnEvent() throws SQLException {
+        Outbox.enqueue(connection, "order.created", JSON, 7, "request-1");
+        connection.commit();
+        assertEquals(List.of("order.created " + JSON), enqueued(7));
+    }
+
+    @Test
+    public void aRollbackEnqueuesNothing() throws SQLException {
+        assertNotNull(Outbox.enqueue(connection, "order.created", JSON, 8, null));
+        connection.rollback();
+        assertEquals(List.of(), enqueued(8));
+    }
+
+    @Test
+    public void aRepeatedKeyEnqueuesNothing() throws SQLException {
+        assertNotNull(Outbox.enqueue(connection, "order.created", JSON, 9, "request-2"));
+        assertNull(Outbox.enqueue(connection, "order.created", JSON, 9, "request-2"));
+    }
+
+    @Test
+    public void executeUpdateFailsOnPostgres() throws SQLException {
+        assumeTrue(connection.getMetaData().getDatabaseProductName().equals("PostgreSQL"));
+        try (var statement = connection.prepareStatement("SELECT outbox_enqueue('order.created')")) {
+            var error = assertThrows(SQLException.class, statement::executeUpdate);
+            assertEquals("A result was returned when none was expected.", error.getMessage());
+        }
+    }
+}

@@ -1,0 +1,3 @@
+development: &default
+  url: <%= ENV.fetch("DATABASE_URL") %>
+test: *default

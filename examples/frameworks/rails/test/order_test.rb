@@ -1,0 +1,38 @@
+require_relative "../config/environment"
+require "active_support/testing/autorun"
+
+class OrderTest < ActiveSupport::TestCase
+  include ActiveRecord::TestFixtures
+
+  NOTE = "it's \"C:\\new\" 100% :name ? 🦀"
+
+  def enqueued
+    rows = ActiveRecord::Base.connection.select_all("SELECT event_type, payload FROM outbox ORDER BY seq").cast_values
+    rows.map { |event_type, payload| [event_type, JSON.parse(payload)] }
+  end
+
+  test "enqueues an event" do
+    Order.create!(note: NOTE)
+    assert_equal [["order.created", { "note" => NOTE }]], enqueued
+  end
+
+  test "a rollback enqueues nothing" do
+    Order.transaction(requires_new: true) do
+      Order.create!(note: NOTE)
+      raise ActiveRecord::Rollback
+    end
+    assert_empty enqueued
+  end
+
+  test "the query cache does not swallow a repeated call" do
+    order = Order.create!(note: NOTE)
+    Order.cache { 2.times { Outbox.enqueue("order.viewed", {}, order) } }
+    assert_equal 3, enqueued.size
+  end
+
+  test "a repeated key enqueues nothing" do
+    order = Order.create!(note: NOTE)
+    assert_match(/\A[0-9a-f-]{36}\z/, Outbox.enqueue("order.paid", {}, order, key: "request-1"))
+    assert_nil Outbox.enqueue("order.paid", {}, order, key: "request-1")
+  end
+end

@@ -1,0 +1,221 @@
+"""Runs the projects in examples/frameworks. Each trap is reproduced by taking its cure out of a copy."""
+
+import json
+import os
+import re
+import shutil
+from pathlib import Path
+
+from conftest import ROOT, SERVERS, on, payload_of, run
+from sqlalchemy import inspect
+
+PACKAGES = Path(os.environ["POSTHASTE_TEST_FRAMEWORKS"])
+PYTHON = PACKAGES / "bin/python"
+NOTE = "it's \"C:\\new\" 100% :name ? 🦀"
+JARS = ":".join(f"/usr/share/java/{name}.jar" for name in ["junit4", "hamcrest", "postgresql", "mariadb-java-client"])
+
+
+class Project:
+    """A copy of an example, with the SQL files of the test's database."""
+
+    def __init__(self, db, directory, name, url, **env):
+        self.directory, self.env = directory / "project", {"DATABASE_URL": url, "LC_ALL": "C.UTF-8", **env}
+        shutil.copytree(ROOT / "examples/frameworks" / name, self.directory)
+        shutil.copytree(ROOT / "sql" / db.kind, self.directory / "db/outbox")
+
+    def run(self, *command, code=0, **env):
+        result = run("env", "-C", self.directory, *command, code=code, **self.env | env)
+        return result.stdout + result.stderr
+
+    def without(self, path, cure):
+        """Removes a cure from a file."""
+        file = self.directory / path
+        original = file.read_text("utf-8")
+        assert cure in original
+        file.write_text(original.replace(cure, ""), "utf-8")
+
+
+def assert_installed(db):
+    migrated = db.cli("migrate", "--check", "--add", "enqueue-function", "--add", "relay-health")
+    assert migrated.stdout == "up to date\n"
+
+
+def assert_uninstalled(db):
+    assert [name for name in inspect(db.engine).get_table_names() if name.startswith("outbox")] == []
+
+
+def assert_publishes_the_note(db):
+    [message] = db.drain().values()
+    assert (message["event_type"], message["aggregate_type"]) == ("order.created", "order")
+    assert (json.loads(payload_of(message)), message["content_type"]) == ({"note": NOTE}, "application/json")
+
+
+@on(*SERVERS)
+def test_django(db, tmp_path):
+    project = Project(db, tmp_path, "django", db.plain_url, DJANGO_SETTINGS_MODULE="settings")
+    django = [PYTHON, "-B", "-m", "django"]
+    project.run(*django, "migrate")
+    assert_installed(db)
+    project.run(*django, "shell", "-c", f"from shop.services import create_order; create_order({NOTE!r}, 'k')")
+    assert_publishes_the_note(db)
+    project.run(*django, "migrate", "shop", "0001")
+    assert_uninstalled(db)
+    assert "Ran 4 tests" in project.run(*django, "test", "--noinput")
+
+    project.without("shop/tests/test_orders.py", "    def setUp(self):\n        self.addCleanup(empty_outbox)")
+    assert "FAIL: test_enqueues_the_same_key_in_another_test" in project.run(*django, "test", "--noinput", code=1)
+
+
+@on(*SERVERS)
+def test_alembic(db, tmp_path):
+    project = Project(db, tmp_path, "alembic", db.driver_url)
+    alembic = [PYTHON, "-B", "-m", "alembic"]
+    project.run(*alembic, "upgrade", "head")
+    assert_installed(db)
+    assert "3 passed" in project.run(PYTHON, "-m", "pytest", "-q")
+    assert_publishes_the_note(db)
+    assert "No new upgrade operations detected" in project.run(*alembic, "check")
+
+    project.without("migrations/env.py", ", include_name=include_name")
+    proposed = project.run(*alembic, "check", code=255)
+    assert len(set(re.findall(r"'remove_table', Table\('(\w+)", proposed))) == (8 if db.dialect == "postgres" else 7)
+    project.run(*alembic, "downgrade", "-1")
+    assert_uninstalled(db)
+
+
+@on("mysql", "mariadb")
+def test_mysql_connector(db, tmp_path):
+    db.migrate()
+    project = Project(db, tmp_path, "mysql-connector", db.plain_url)
+    project.run(PYTHON, "enqueue.py", NOTE)
+    assert_publishes_the_note(db)
+
+    connecting = (project.directory / "enqueue.py").read_text("utf-8").split("with connection.cursor()")[0]
+    call = "cursor = connection.cursor()\ncursor.execute(\"CALL outbox_enqueue('e', '1', NULL, NULL, NULL, NULL, NULL, NULL)\")"
+    failure = project.run(PYTHON, "-c", f"{connecting}{call}\nconnection.commit()", NOTE, code=1)
+    assert "Unread result found" in failure
+
+
+@on("mysql", "mariadb")
+def test_sqlalchemy_with_other_mysql_drivers(db, tmp_path):
+    project = Project(db, tmp_path, "alembic", db.driver_url.replace("pymysql", "mysqldb"))
+    project.run(PYTHON, "-m", "alembic", "upgrade", "head")
+    assert "3 passed" in project.run(PYTHON, "-m", "pytest", "-q")
+
+    db.sql("DELETE FROM outbox", "DELETE FROM outbox_key")
+    connector = db.driver_url.replace("pymysql", "mysqlconnector")
+    assert "does not return rows" in project.run(PYTHON, "-m", "pytest", "-qx", code=1, DATABASE_URL=connector)
+    orders = project.directory / "orders.py"
+    callproc = """\
+    arguments = ["order.created", json.dumps({"note": note}), "order", order.id, None, "application/json", request_id, None]
+    session.connection().connection.cursor().callproc("outbox_enqueue", arguments)
+    return order
+"""
+    orders.write_text(orders.read_text("utf-8").split("    verb = ")[0] + callproc, "utf-8")
+    assert "3 passed" in project.run(PYTHON, "-m", "pytest", "-q", DATABASE_URL=connector)
+    assert_publishes_the_note(db)
+
+
+def rails_project(db, tmp_path):
+    url = db.plain_url.replace("mysql://", "mysql2://") + ("?encoding=utf8mb4" if db.dialect == "mysql" else "")
+    return Project(db, tmp_path, "rails", url, RAILS_ENV="test")
+
+
+CREATE_ORDER = ["ruby", "-r./config/environment", "-e", "Order.create!(note: ARGV[0])", NOTE]
+
+
+@on(*SERVERS)
+def test_rails(db, tmp_path):
+    project = rails_project(db, tmp_path)
+    project.run("rake", "db:migrate")
+    assert_installed(db)
+    # This drops the database, and loads schema.rb into a new one.
+    project.run("rake", "db:test:prepare")
+    assert_installed(db)
+    assert "4 runs, 7 assertions, 0 failures, 0 errors" in project.run("ruby", "test/order_test.rb")
+    project.run(*CREATE_ORDER)
+    assert_publishes_the_note(db)
+    project.run("rake", "db:rollback")
+    assert_uninstalled(db)
+    assert "utbox" not in (project.directory / "db/schema.rb").read_text("utf-8")
+
+
+@on(*SERVERS)
+def test_rails_cannot_load_its_own_dump_of_the_outbox(db, tmp_path):
+    project = rails_project(db, tmp_path)
+    initializer = (project.directory / "config/initializers/outbox.rb").read_text("utf-8")
+    project.without("config/initializers/outbox.rb", initializer[initializer.index("ActiveSupport.on_load") :])
+    project.run("rake", "db:migrate")
+    failure = project.run("rake", "db:test:prepare", code=1)
+    assert ("cannot use column reference in DEFAULT expression" if db.dialect == "postgres" else "schema.rb") in failure
+
+
+# Rails would dump MySQL with MariaDB's mysqldump, which is the one installed.
+@on("postgres", "mariadb")
+def test_rails_with_structure_sql(db, tmp_path):
+    project = rails_project(db, tmp_path)
+    initializer = project.directory / "config/initializers/outbox.rb"
+    helpers = initializer.read_text("utf-8").split("ActiveSupport.on_load")[0]
+    initializer.write_text(helpers + "Rails.application.config.active_record.schema_format = :sql\n", "utf-8")
+    project.run("rake", "db:migrate")
+    assert (project.directory / "db/structure.sql").exists()
+    project.run("rake", "db:test:prepare")
+    project.run(*CREATE_ORDER)
+    db.cli("migrate")
+    assert_publishes_the_note(db)
+
+
+@on(*SERVERS)
+def test_knex(db, tmp_path):
+    project = Project(db, tmp_path, "knex", db.plain_url)
+    (project.directory / "node_modules").symlink_to(PACKAGES / "node_modules")
+    knex = ["node_modules/.bin/knex", "--knexfile", "knexfile.mjs"]
+    project.run(*knex, "migrate:latest")
+    assert_installed(db)
+    assert "# pass 2" in project.run("node", "--test", "--test-reporter=tap", "tests/orders.test.mjs")
+    assert_publishes_the_note(db)
+    project.run(*knex, "migrate:down")
+    assert_uninstalled(db)
+    if db.dialect == "mysql":
+        # As one statement, the script needs multipleStatements.
+        (project.directory / "db/outbox/install.sql").write_text(db.migrate("--print").stdout.replace("\n\n", "\n"), "utf-8")
+        assert "error in your SQL syntax" in project.run(*knex, "migrate:latest", code=1)
+
+
+def test_the_knex_example_has_no_type_errors(tmp_path):
+    project = shutil.copytree(ROOT / "examples/frameworks/knex", tmp_path / "project")
+    (project / "node_modules").symlink_to(PACKAGES / "node_modules")
+    checkers = Path(os.environ["POSTHASTE_TEST_NODE_MODULES"])
+    options = "--noEmit --allowJs --checkJs --strict --skipLibCheck --target es2023 --module preserve --types node".split()
+    files = [*project.glob("*.mjs"), *project.glob("migrations/*.mjs")]
+    assert run(checkers / ".bin/tsc", *options, "--typeRoots", checkers / "@types", *files).stdout == ""
+
+
+@on(*SERVERS)
+def test_jdbc(db, tmp_path):
+    scheme = "postgresql" if db.dialect == "postgres" else "mariadb"
+    login = f"user={db.url.username}" + (f"&password={db.url.password}" if db.url.password else "")
+    project = Project(db, tmp_path, "jdbc", f"jdbc:{scheme}://{db.url.host}:{db.url.port}/{db.url.database}?{login}")
+    project.run("javac", "-encoding", "UTF-8", "-cp", JARS, *project.directory.glob("*.java"))
+    java = ["java", "-cp", f"{JARS}:."]
+    project.run(*java, "Migrate", "install")
+    assert_installed(db)
+    assert "OK (4 tests)" in project.run(*java, "org.junit.runner.JUnitCore", "OutboxTest")
+    assert_publishes_the_note(db)
+    project.run(*java, "Migrate", "uninstall")
+    assert_uninstalled(db)
+
+
+@on(*SERVERS)
+def test_go(db, tmp_path):
+    url = db.url
+    dsn = f"{url.username}:{url.password or ''}@tcp({url.host}:{url.port})/{url.database}"
+    # Debian installs Go libraries for builds without modules.
+    go = {"GO111MODULE": "off", "GOPATH": "/usr/share/gocode", "GOFLAGS": "", "CGO_ENABLED": "0", "DATABASE_DRIVER": db.dialect}
+    project = Project(db, tmp_path, "go", f"{db.plain_url}?sslmode=disable" if db.dialect == "postgres" else dsn, **go)
+    assert project.run("gofmt", "-l", ".") == ""
+    assert project.run("go", "test", "-v", "-run", "TestInstall|TestEnqueue|TestRollback").count("--- PASS") == 3
+    assert_installed(db)
+    assert_publishes_the_note(db)
+    project.run("go", "test", "-run", "TestUninstall")
+    assert_uninstalled(db)
