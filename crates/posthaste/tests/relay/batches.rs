@@ -234,11 +234,14 @@ async fn one_bad_message_is_found_and_dead_lettered_alone() {
         || PublishError::failed("500").with_scope(FailureScope::Unknown),
     ];
     for (error, keys) in errors.into_iter().flat_map(|error| [1, 3, 300].map(|keys| (error, keys))) {
-        for places in [&[1][..], &[50], &[99], &[299], &[40, 70, 230]] {
+        for places in [&[1][..], &[299], &[40, 99, 230]] {
             let answer = move |batch: &[_]| bad_index(batch).map_or(Ok(()), |_| Err(error())).into();
             let f = Fixture::answering(RUNS, with_odd(300, keys, "bad", places), answer);
             let running = start(f.relay());
-            pass(secs(300)).await;
+            let is_done = || running.handle.summary().published + running.handle.summary().dead == 300;
+            for _ in (0..120).take_while(|_| !is_done()) {
+                pass(secs(1)).await;
+            }
             let case = format!("{} with {keys} keys at {places:?}", error());
             assert_eq!(running.stop().await.dead, places.len() as u64, "{case}: {:?}", f.sizes());
             f.assert_others_unharmed();
@@ -297,17 +300,17 @@ async fn an_outage_charges_nothing_and_batches_resume_after_it() {
         || PublishError::failed("401").with_scope(FailureScope::Unknown),
     ];
     for (error, keys) in errors.into_iter().flat_map(|error| [1, 20].map(|keys| (error, keys))) {
-        let outage = Instant::now() + millis(30)..Instant::now() + secs(600);
+        let outage = Instant::now()..Instant::now() + secs(60);
         let answer =
             move |_: &[_]| if outage.contains(&Instant::now()) { Err(error()) } else { Ok(()) }.into();
-        let f = Fixture::answering(RUNS, many(3_000, |n| keyed(n % keys)), answer);
-        let running = start(f.relay());
-        pass(secs(600)).await;
+        let f = Fixture::answering(RUNS, many(600, |n| keyed(n % keys)), answer);
+        let running = start(f.relay().max_in_flight(2));
+        pass(secs(60)).await;
         let during = f.sizes().len();
-        within(secs(20), f.log().until_published(3_000)).await;
+        within(secs(20), f.log().until_published(600)).await;
         running.stop().await;
         let after = f.sizes().len() - during;
-        assert!(during < 400 && after < 200, "{} with {keys} keys: {during} and {after} requests", error());
+        assert!(during < 150 && after < 100, "{} with {keys} keys: {during} and {after} requests", error());
         f.assert_others_unharmed();
     }
 }

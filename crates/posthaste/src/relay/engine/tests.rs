@@ -5,6 +5,7 @@ use std::time::Duration;
 use self::Event::*;
 use super::notation::{at, name, number, page, record};
 use super::*;
+use crate::batch::{BatchKeys, Batching};
 use crate::error::ErrorKind;
 use crate::store::{LaneLease, Reached};
 
@@ -102,7 +103,9 @@ impl Harness {
         Some(match action {
             Action::Fetch(request) => format!("fetch after {}", number(request.read.scans[0].after)),
             Action::Publish(attempt) => {
-                let row = name(attempt.record.key(), attempt.record.position);
+                let rows: Vec<_> =
+                    attempt.members().map(|it| name(it.record.key(), it.record.position)).collect();
+                let row = rows.join(" ");
                 let text = format!("{} {row}", if attempt.suspect { "isolate" } else { "publish" });
                 self.attempts.push(attempt);
                 text
@@ -127,7 +130,18 @@ impl Harness {
 
 #[track_caller]
 fn run(table: &[(Event, &str)]) {
+    run_with(None, table);
+}
+
+#[track_caller]
+fn run_batched(table: &[(Event, &str)]) {
+    run_with(Some(Batching::new(4, BatchKeys::Runs)), table);
+}
+
+#[track_caller]
+fn run_with(batching: Option<Batching>, table: &[(Event, &str)]) {
     let (mut config, now) = (Config::with_window(16), crate::clock::test_instant());
+    config.destinations[0].batching = batching;
     config.settings.settle_linger = Some(Duration::ZERO);
     config.settings.limits.check_every_step = true;
     let mut engine = Engine::new(Arc::new(config), Goal::UntilStopped, fastrand::Rng::with_seed(1), now);
@@ -299,5 +313,50 @@ fn a_freeze_during_crash_recovery_settles_and_starts_nothing() {
         (Lease(3), "fetch after 0"),
         // The fetch is the sweep that became due during the freeze.
         (Page("a1"), "fetch after 0, publish a1"),
+    ]);
+}
+
+#[test]
+fn a_failed_batch_is_halved_until_one_record_fails_alone() {
+    run_batched(&[
+        (Lease(1), "fetch after 0"),
+        (Page("a1 a2 a3 b4 c5"), "publish a1 a2 a3 b4, publish c5"),
+        (Reject("a1"), "publish a1 a2, publish b4"),
+        (Reject("a1"), "publish a1"),
+        (Ack("a1"), "publish a2, settle 1 processed with token 1"),
+        (Settled, ""),
+        (Reject("a2"), "settle 2 dead with token 1"),
+        (Settled, "publish a3"),
+    ]);
+}
+
+#[test]
+fn an_outage_of_a_batch_is_probed_with_one_record() {
+    run_batched(&[
+        (Lease(1), "fetch after 0"),
+        (Page("a2 a3 a4"), "publish a2 a3 a4"),
+        (Outage("a2"), ""),
+        (Wait(200), "fetch after 4, publish a2"),
+        (Ack("a2"), "publish a3 a4, settle 2 processed with token 1"),
+    ]);
+}
+
+#[test]
+fn an_expired_lease_cancels_a_batch_and_its_late_result_is_ignored() {
+    run_batched(&[
+        (Lease(1), "fetch after 0"),
+        (Page("a1 a2"), "publish a1 a2"),
+        (Wait(LEASE_MS), "cancel 1, cancel 2"),
+        (Ack("a1"), ""),
+    ]);
+}
+
+#[test]
+fn after_a_crash_a_run_is_not_batched() {
+    run_batched(&[
+        (TakeOver, "fetch after 0"),
+        (Page("a1 a2 a3"), "isolate a1"),
+        (Ack("a1"), "settle 1 processed with token 1"),
+        (Settled, "publish a2"),
     ]);
 }

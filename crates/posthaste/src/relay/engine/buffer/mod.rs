@@ -720,4 +720,22 @@ mod tests {
         assert!(buffer.get(ticket).is_none() && buffer.has_ready(0));
         buffer.check();
     }
+
+    #[test]
+    fn a_batch_is_found_from_any_of_its_lanes_and_a_renewed_ticket_ignores_its_result() {
+        let (mut buffer, start) =
+            (Buffer::new(&Config::with_window(8)), |number| Attempt::numbered(number).start);
+        let [a, b, c] = [("a1", 0), ("b2", 1), ("c3", 0)].map(|(row, lane)| {
+            buffer.insert(Record { lane: Lane(lane), ..record(row) }, 0, Group::default(), 1, start(0).at);
+            record(row).id
+        });
+        let batch = buffer.start(a, &[b], start(1)).unwrap();
+        buffer.start(c, &[], start(2));
+        assert_eq!((buffer.in_flight(), buffer.in_flight_to(0)), (3, 2));
+        assert_eq!(buffer.batched_with(Lane(0)), [(batch.followers[0].ticket, 0)]);
+        assert_eq!(buffer.batched_with(Lane(1)), [(batch.ticket, 0)]);
+        buffer.renew_ticket(a);
+        assert!(!buffer.is_in_flight(batch.ticket));
+        buffer.check();
+    }
 }
