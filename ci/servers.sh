@@ -24,12 +24,12 @@ need_scratch() { # [PARENT]
 
 is_listening() { (: <>"/dev/tcp/127.0.0.1/$1") 2>/dev/null; }
 
-# Prints the first of six free ports. They are below the ephemeral range and that of posthaste_testkit::reserve_port.
+# Prints the first of ten free ports. They are below the ephemeral range and that of posthaste_testkit::reserve_port.
 free_ports() {
   local first port
   while true; do
-    first=$((10000 + RANDOM % 1600 * 6))
-    for port in $(seq $first $((first + 5))); do ! is_listening "$port" || continue 2; done
+    first=$((10000 + RANDOM % 1000 * 10))
+    for port in $(seq $first $((first + 9))); do ! is_listening "$port" || continue 2; done
     echo $first
     return
   done
@@ -94,6 +94,12 @@ need_servers() {
     launch rabbitmq "$scratch/rabbitmq" $((port + 2))
     provide POSTHASTE_TEST_RABBITMQ "amqp://guest:guest@127.0.0.1:$((port + 2))"
   fi
+  # Without Python 3.14 the script says what to install, and only the tests of the cloud destinations fail.
+  if [ -z "${POSTHASTE_TEST_CLOUD:-}" ] && ci/cloud-server installable; then
+    retry_download ci/cloud-server install >/dev/null
+    launch cloud $((port + 6))
+    provide POSTHASTE_TEST_CLOUD "127.0.0.1:$((port + 6))"
+  fi
   [ -n "${POSTHASTE_TEST_POSTGRES:-}" ] || start_postgres $((port + 4))
   if [ -z "${POSTHASTE_TEST_POSTGRES_POOLER:-}" ]; then
     ci/pgbouncer make "$scratch/pgbouncer" $((port + 5)) "$POSTHASTE_TEST_POSTGRES"
@@ -103,6 +109,7 @@ need_servers() {
   await mysql "$port"
   await mariadb $((port + 1))
   await rabbitmq $((port + 2))
+  await cloud $((port + 6))
   for server in "${started_variables[@]}"; do echo "$server=${!server##*@}"; done
   servers_running=yes
 }

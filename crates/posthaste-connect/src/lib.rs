@@ -6,6 +6,8 @@
 //! This crate knows syntax and certificates. Each store or destination decides what its parameters mean. No error
 //! quotes a connection string, or any value from one other than a file name.
 
+#[doc(hidden)]
+pub mod cloud;
 mod cloud_events;
 mod connection_string;
 mod content_type;

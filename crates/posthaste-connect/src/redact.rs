@@ -9,7 +9,8 @@ const HTTP_SCHEMES: &str = "http https";
 /// Schemes in which a user name without a password is a token.
 const TOKEN_SCHEMES: &str = "nats tls redis rediss valkey valkeys";
 const SECRET_SUFFIXES: &str = "password passwd pwd pass passphrase secret token apikey api_key api-key authorization \
-    signature sig seed nkey jwt credentials creds .pem jaas.config oauthbearer.config";
+    signature sig seed nkey jwt credentials creds .pem jaas.config oauthbearer.config \
+    accesskey access_key access-key";
 
 /// Replaces the secrets in URLs, Go DSNs and `keyword=value` strings with `***`. Where the end of a secret is
 /// ambiguous, it removes too much rather than too little.
@@ -148,6 +149,7 @@ mod tests {
         for (text, expected) in [
             ("error: argument 'u:a b@unix(/s)/d' found", "error: argument 'u:***@unix(/s)/d' found"),
             ("u:a@/d", "u:***@/d"),
+            ("sqs://q?secret_access_key=a/b+c&region=r", "sqs://q?secret_access_key=***&region=r"),
             (r"host=h password = 'a \' b' user=u", "host=h password = *** user=u"),
             ("host=h password=a&b user=u", "host=h password=*** user=u"),
             ("jdbc:mysql://h:1/d?password=a'@ b&c&user=u", "jdbc:mysql://h:1/d?password=***&user=u"),
@@ -164,6 +166,7 @@ mod tests {
             "use sqlite:///a.db, postgres://user@host/database or mysql://user@host/database",
             "postgres://h:5432/d?user=ann@example",
             "error: root@tcp(h:1)/d",
+            "sns://arn:aws:sns:eu-west-1:123456789012:events?endpoint=http://localhost:4566",
             "postgres://ann@/d?host=/run",
         ] {
             assert_eq!(redact(text), text);

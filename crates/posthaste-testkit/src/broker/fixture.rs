@@ -27,6 +27,11 @@ pub trait Broker: Send + Sync + 'static {
     /// Everything that the broker has stored, in order.
     async fn arrived(&self) -> Vec<Arrival>;
 
+    /// As [`PublisherFixture::capabilities`].
+    fn capabilities(&self) -> Capabilities {
+        Capabilities::ALL
+    }
+
     /// As [`PublisherFixture::with_broken_target`].
     async fn with_broken_target(&self) -> Option<Arc<dyn Publisher>> {
         None
@@ -88,7 +93,7 @@ impl<B: Broker> PublisherFixture for BrokerFixture<B> {
     }
 
     fn capabilities(&self) -> Capabilities {
-        Capabilities::ALL
+        self.broker.capabilities()
     }
 
     fn time_limit(&self) -> Duration {

@@ -1,8 +1,10 @@
 //! Support for testing a publisher against a broker that the test starts.
 
 mod certificates;
+mod emulator;
 mod fixture;
 mod process;
+mod stub;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -10,8 +12,12 @@ use std::time::Duration;
 use posthaste::{FailureClass, PublishError, Publisher, Record};
 
 pub use self::certificates::create_certificates;
+#[doc(hidden)]
+pub use self::emulator::{Emulated, Received};
 pub use self::fixture::{Broker, BrokerFixture, arrival};
 pub use self::process::ServerProcess;
+#[doc(hidden)]
+pub use self::stub::HttpStub;
 pub use crate::wait::eventually;
 
 /// A publish timeout that does not expire on a slow machine.

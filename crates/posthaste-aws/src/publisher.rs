@@ -1,0 +1,175 @@
+//! Sends batches, and reports the result of each record.
+
+use std::fmt;
+use std::sync::Arc;
+use std::time::Duration;
+
+use posthaste::{BatchOutcome, Batching, Finding, PublishError, Publisher, Record, async_trait};
+use posthaste_connect::LazyConnection;
+use posthaste_connect::cloud::Session;
+use tokio::time::{Instant, timeout_at};
+
+use crate::entry::Entry;
+use crate::failure::Failure;
+use crate::options::AwsOptions;
+use crate::sdk;
+use crate::service::Client;
+
+const CHECK: &str = "destination";
+
+/// Sends records to an SQS queue or an SNS topic, in batches of up to ten with one record per key. A record is published
+/// once the response lists its entry as successful. Clones share their credentials and connections.
+///
+/// # Cancel safety
+/// A dropped publish may still be delivered. A FIFO queue or topic drops a repeat within five minutes.
+#[derive(Clone)]
+#[non_exhaustive]
+#[doc(alias("SqsPublisher", "SnsPublisher"))]
+pub struct AwsPublisher(Arc<Shared>);
+
+struct Shared {
+    options: AwsOptions,
+    /// The queue or topic, for reasons.
+    subject: String,
+    session: LazyConnection<Session<Box<dyn Client>>>,
+}
+
+impl AwsPublisher {
+    /// Creates a publisher, which loads credentials and connects on first use.
+    pub fn new(options: AwsOptions) -> Self {
+        let subject = format!("{} {} {}", options.service.name, options.service.noun, options.resource.name);
+        Self(Arc::new(Shared { options, subject, session: LazyConnection::default() }))
+    }
+
+    /// As [`Publisher::probe`], and also returns risks and what could not be verified.
+    #[doc(hidden)]
+    pub async fn diagnose(&self) -> Result<Vec<Finding>, PublishError> {
+        let Shared { options, subject, .. } = &*self.0;
+        let check = self.run(|session| async move {
+            match session.client.check().await {
+                Err(failure) if failure.is_denied() => Ok(false),
+                result => result.map(|()| true),
+            }
+        });
+        let mut findings = Vec::new();
+        if !check.await? {
+            let message = format!("the credentials are valid, but cannot verify that {subject} exists");
+            let fix = format!("allow {}; publishing does not need that", options.service.check_actions);
+            findings.push(Finding::info(CHECK, message, fix));
+        }
+        if !options.resource.is_fifo() {
+            let message = format!("{subject} is not FIFO, so it keeps no order and drops no duplicates");
+            let fix = format!("if consumers rely on the order of a key, use a FIFO {}", options.service.noun);
+            findings.push(Finding::info(CHECK, message, fix));
+        }
+        Ok(findings)
+    }
+
+    /// Runs a request within the publish timeout.
+    async fn run<T, F: Future<Output = Result<T, Failure>>>(
+        &self,
+        request: impl FnOnce(Arc<Session<Box<dyn Client>>>) -> F,
+    ) -> Result<T, PublishError> {
+        let Shared { options, subject, session } = &*self.0;
+        let deadline = Instant::now() + options.publish_timeout;
+        let open = session.get(Session::is_usable, || async {
+            let config = sdk::load(options).await?;
+            Ok(Session::new((options.service.client)(&config, &options.resource)))
+        });
+        let session = timeout_at(deadline, open)
+            .await
+            .map_err(|_| PublishError::unavailable("timed out loading the AWS region and credentials"))??;
+        let result = match timeout_at(deadline, request(session.clone())).await {
+            Ok(result) => result.map_err(|failure| failure.classify(subject)),
+            Err(_) => Err(self.timeout_error()),
+        };
+        result.inspect_err(|error| session.observe(error))
+    }
+
+    fn entry(&self, index: usize, record: &Arc<Record>) -> Result<Entry, PublishError> {
+        let options = &self.0.options;
+        let record = options.default_content_type.apply(record.clone());
+        let entry = Entry::new(index, &record, options.resource.is_fifo())?;
+        let (size, limit) = (entry.size(), options.max_message_bytes);
+        if size > limit {
+            return Err(PublishError::rejected(format!(
+                "message too large: {size} bytes with its attributes and encoding, but max_message_bytes is {limit}"
+            )));
+        }
+        Ok(entry)
+    }
+
+    /// Encodes the first records that fit in one request. Returns their entries, and for each of those records the reason
+    /// why it has none, if any.
+    fn fill_batch(&self, records: &[Arc<Record>]) -> (Vec<Entry>, Vec<Option<PublishError>>) {
+        let options = &self.0.options;
+        let (mut entries, mut rejections, mut size) = (Vec::<Entry>::new(), Vec::new(), 0);
+        for (index, record) in records.iter().enumerate().take(options.batching.max_records) {
+            match self.entry(index, record) {
+                Ok(entry) => {
+                    size += entry.size();
+                    // A repeat must not be dropped in favour of an entry that then fails.
+                    let is_repeat = entry.deduplication_id.is_some()
+                        && entries.iter().any(|other| other.deduplication_id == entry.deduplication_id);
+                    if size > options.max_message_bytes || is_repeat {
+                        break;
+                    }
+                    entries.push(entry);
+                    rejections.push(None);
+                }
+                Err(error) => rejections.push(Some(error)),
+            }
+        }
+        (entries, rejections)
+    }
+}
+
+#[async_trait]
+impl Publisher for AwsPublisher {
+    async fn publish(&self, record: Arc<Record>) -> Result<(), PublishError> {
+        self.publish_batch(&[record]).await.into_first()
+    }
+
+    fn batching(&self) -> Option<Batching> {
+        Some(self.0.options.batching).filter(|batching| batching.max_records > 1)
+    }
+
+    async fn publish_batch(&self, records: &[Arc<Record>]) -> BatchOutcome {
+        let (entries, rejections) = self.fill_batch(records);
+        let answers = if entries.is_empty() {
+            Vec::new()
+        } else {
+            match self.run(|session| async move { session.client.send(entries).await }).await {
+                Ok(answers) => answers,
+                Err(error) => return BatchOutcome::Failed(error),
+            }
+        };
+        let answer = |index: usize| match answers.iter().find(|(id, _)| id.parse() == Ok(index)) {
+            Some((_, Ok(()))) => Ok(()),
+            Some((_, Err(refusal))) => Err(refusal.classify(&self.0.subject)),
+            None => Err(Failure::UnexpectedResponse.classify(&self.0.subject)),
+        };
+        let results = rejections.into_iter().enumerate();
+        BatchOutcome::Each(
+            results.map(|(index, rejection)| rejection.map_or_else(|| answer(index), Err)).collect(),
+        )
+    }
+
+    fn timeout_error(&self) -> PublishError {
+        PublishError::unavailable(format!("timed out waiting for {}", self.0.subject))
+    }
+
+    fn latency_limit(&self) -> Option<Duration> {
+        Some(self.0.options.publish_timeout)
+    }
+
+    async fn probe(&self) -> Result<(), PublishError> {
+        self.diagnose().await.map(drop)
+    }
+}
+
+impl fmt::Debug for AwsPublisher {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_tuple("AwsPublisher").field(&self.0.subject).finish()
+    }
+}
