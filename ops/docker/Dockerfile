@@ -8,7 +8,7 @@ RUN apt-get update && apt-get install -y --no-install-recommends g++ libssl-dev 
 WORKDIR /src
 # .dockerignore excludes rust-toolchain.toml, which would make rustup download another toolchain.
 COPY . .
-RUN cargo build --release --locked -p posthaste-cli --features kafka
+RUN cargo build --release --locked -p posthaste-cli --features full
 
 FROM debian:bookworm-slim
 RUN apt-get update \

@@ -1,5 +1,7 @@
 //! The kinds of destination. Each has one file here and one line in [`KINDS`], which every command uses.
 
+#[cfg(any(feature = "sns", feature = "sqs"))]
+mod aws;
 #[cfg(feature = "http")]
 mod http;
 #[cfg(feature = "kafka")]
@@ -8,6 +10,8 @@ mod kind;
 #[cfg(feature = "nats")]
 mod nats;
 mod null;
+#[cfg(feature = "pubsub")]
+mod pubsub;
 #[cfg(feature = "rabbitmq")]
 mod rabbitmq;
 #[cfg(feature = "redis")]
@@ -31,13 +35,27 @@ const KINDS: &[Kind] = &[
     nats::KIND,
     #[cfg(feature = "redis")]
     redis::KIND,
+    #[cfg(feature = "sqs")]
+    aws::SQS,
+    #[cfg(feature = "sns")]
+    aws::SNS,
+    #[cfg(feature = "pubsub")]
+    pubsub::KIND,
     stdout::KIND,
     null::KIND,
 ];
 
 /// The start of a URL scheme, and the Cargo feature that provides it.
-const FEATURES: [(&str, &str); 5] =
-    [("amqp", "rabbitmq"), ("http", "http"), ("kafka", "kafka"), ("nats", "nats"), ("redis", "redis")];
+const FEATURES: [(&str, &str); 8] = [
+    ("amqp", "rabbitmq"),
+    ("http", "http"),
+    ("kafka", "kafka"),
+    ("nats", "nats"),
+    ("pubsub", "pubsub"),
+    ("redis", "redis"),
+    ("sns", "sns"),
+    ("sqs", "sqs"),
+];
 
 /// Finds the kind of `to`. Errors name `origin` instead of quoting the value, which may contain a secret.
 pub(crate) fn find_kind(to: &str, origin: &str) -> Result<&'static Kind, Failure> {

@@ -154,6 +154,8 @@ fn is_safe_to_log(metadata: &Metadata<'_>) -> bool {
     let name = metadata.target().split("::").next().unwrap_or_default();
     match name {
         "lapin" | "async_nats" => false,
+        // The AWS SDK warns with the output of a `credential_process`.
+        name if name.starts_with("aws_") => false,
         name if name == "posthaste" || name.starts_with("posthaste_") => true,
         _ => *metadata.level() <= tracing::Level::WARN,
     }

@@ -127,7 +127,10 @@ mod tests {
         let entries = file.entries().unwrap();
         // The sample also describes the kinds of destination that this build leaves out.
         let is_built = |entry: &Entry| {
-            find_kind("kafka://", "").is_ok() || !entry.name().starts_with("destinations.kafka.")
+            ["kafka", "pubsub", "sns", "sqs"].iter().all(|kind| {
+                find_kind(&format!("{kind}://"), "").is_ok()
+                    || !entry.name().starts_with(&format!("destinations.{kind}."))
+            })
         };
         let entries: Vec<_> = entries.into_iter().filter(is_built).collect();
         check(&file, &entries, &Cli::command()).unwrap();

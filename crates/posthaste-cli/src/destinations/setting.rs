@@ -38,6 +38,9 @@ pub(crate) const TLS: &[Setting] =
 pub(crate) const CLOUD_EVENTS: &[Setting] =
     &[("cloudevents", Type::Bool), ("cloudevents_source", Type::Text)];
 
+/// Read by the kinds that publish batches.
+pub(crate) const BATCHES: &[Setting] = &[("batch_size", Type::Integer), ("batch_linger", Type::Delay)];
+
 impl Type {
     pub(crate) fn is_secret(self) -> bool {
         matches!(self, Self::Secret | Self::Secrets | Self::Headers)

@@ -6,6 +6,7 @@ mod bad_input;
 mod bench;
 mod broker;
 mod cleanup;
+mod cloud;
 #[path = "../../../posthaste-postgres/tests/postgres/support/cluster.rs"]
 #[allow(dead_code, unreachable_pub, reason = "shared with other test binaries")]
 mod cluster;
