@@ -33,15 +33,30 @@ pub fn headers(record: &Record) -> impl Iterator<Item = Header<'_>> {
         (ATTEMPT, record.attempt().to_string().into()),
     ];
     let tombstone = record.payload.is_none().then_some((TOMBSTONE, Cow::Borrowed("true")));
-    always.into_iter().chain(key_headers(record)).chain(tombstone)
+    let all = always.into_iter().chain(key_headers(record)).chain(tombstone);
+    all.filter(|(name, _)| !keeps_own(record, name))
 }
 
-/// [`AGGREGATE_KEY`] and [`AGGREGATE_TYPE`], if the record has a key.
+/// [`AGGREGATE_KEY`] and [`AGGREGATE_TYPE`], if the record has a key. A key from an adopted table that has no aggregate
+/// types is sent as it was.
 pub fn key_headers(record: &Record) -> impl Iterator<Item = Header<'_>> {
-    record.key().into_iter().flat_map(|key| {
-        let (kind, id) = (key.aggregate_type(), key.aggregate_id());
-        [(AGGREGATE_KEY, format!("{kind}/{id}").into()), (AGGREGATE_TYPE, kind.into())]
-    })
+    record
+        .key()
+        .into_iter()
+        .flat_map(|key| {
+            let (kind, id) = (key.aggregate_type(), key.aggregate_id());
+            if record.is_adopted() && kind.is_empty() {
+                return [Some((AGGREGATE_KEY, id.into())), None];
+            }
+            [Some((AGGREGATE_KEY, format!("{kind}/{id}").into())), Some((AGGREGATE_TYPE, kind.into()))]
+        })
+        .flatten()
+}
+
+/// Whether a record's own header is sent instead of the publisher's. That is so for rows of an adopted table, whose
+/// producers never had to avoid these names.
+fn keeps_own(record: &Record, name: &str) -> bool {
+    record.is_adopted() && record.headers.keys().any(|own| own.eq_ignore_ascii_case(name))
 }
 
 /// The `content-type` header, unless the record has no content type or sets that header itself.
@@ -59,9 +74,14 @@ pub fn is_reserved(name: &str) -> bool {
 /// Checks that a record's own headers cannot be mistaken for those that the publisher sets.
 ///
 /// # Errors
-/// Rejects a record with a header that [is reserved](is_reserved), or for which `also_reserved` is true.
+/// Rejects a record with a header that [is reserved](is_reserved), or for which `also_reserved` is true. A record
+/// from an adopted table keeps its own `x-outbox-*` headers.
 pub fn check_reserved(record: &Record, also_reserved: impl Fn(&str) -> bool) -> Result<(), PublishError> {
-    match record.headers.keys().find(|name| is_reserved(name) || also_reserved(name)) {
+    match record
+        .headers
+        .keys()
+        .find(|name| (is_reserved(name) && !record.is_adopted()) || also_reserved(name))
+    {
         Some(name) => Err(PublishError::rejected(format!("header {} is reserved", name.escape_debug()))),
         None => Ok(()),
     }

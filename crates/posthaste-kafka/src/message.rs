@@ -63,6 +63,7 @@ impl Mapping {
     pub(crate) fn key(&self, record: &Record) -> Result<Option<String>, PublishError> {
         let key = match &self.key {
             Some(template) => Some(template.render(record)?).filter(|key| !key.is_empty()),
+            None if record.is_adopted() => record.key().map(|key| key.aggregate_id().to_owned()),
             None => record.key().map(|key| format!("{}/{}", key.aggregate_type(), key.aggregate_id())),
         };
         Ok(key.map(|key| match self.key_format {
@@ -76,13 +77,15 @@ impl Mapping {
     }
 
     pub(crate) fn headers(&self, record: &Record) -> Result<OwnedHeaders, PublishError> {
-        metadata::check_reserved(record, |name| self.is_debezium && name == "id")?;
+        let adds_id = self.is_debezium && !(record.is_adopted() && record.headers.contains_key("id"));
+        metadata::check_reserved(record, |name| adds_id && name == "id")?;
         let add = |headers: OwnedHeaders, key: &str, value: &str| {
             headers.insert(Header { key, value: Some(value) })
         };
         let mut headers = OwnedHeaders::new_with_capacity(8 + record.headers.len());
-        if self.is_debezium {
-            headers = add(headers, "id", &record.id.to_string());
+        if adds_id {
+            let id = if record.is_adopted() { record.message_id() } else { record.id.to_string() };
+            headers = add(headers, "id", &id);
         }
         for (name, value) in metadata::headers(record).chain(metadata::content_type(record)) {
             headers = add(headers, name, &value);

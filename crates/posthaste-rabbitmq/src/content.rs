@@ -57,9 +57,15 @@ impl Content {
 
 fn headers(record: &Record) -> Result<FieldTable, PublishError> {
     let mut table = FieldTable::default();
+    // For an adopted table, the attempt is as go-outbox sends it: 32 bits, and replaced by a header of the row.
+    let attempt = match i32::try_from(record.attempt()) {
+        Ok(attempt) if record.is_adopted() => AMQPValue::LongInt(attempt),
+        _ => AMQPValue::LongLongInt(record.attempt().into()),
+    };
+    table.insert(ATTEMPT.into(), attempt);
     for (name, value) in &record.headers {
         match name.as_str() {
-            ATTEMPT | AGGREGATE_KEY | AGGREGATE_TYPE => {
+            ATTEMPT | AGGREGATE_KEY | AGGREGATE_TYPE if !record.is_adopted() => {
                 return Err(PublishError::rejected(format!("header {name} is reserved")));
             }
             // RabbitMQ reads these as lists of additional routing keys, and closes the channel if they are not lists.
@@ -70,7 +76,6 @@ fn headers(record: &Record) -> Result<FieldTable, PublishError> {
         }
         table.insert(short("header name", name.clone())?, long(value));
     }
-    table.insert(ATTEMPT.into(), AMQPValue::LongLongInt(record.attempt().into()));
     for (name, value) in key_headers(record) {
         table.insert(name.into(), long(&value));
     }

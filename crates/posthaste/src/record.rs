@@ -11,6 +11,10 @@ use bytes::Bytes;
 use hashbrown::DefaultHashBuilder;
 
 use crate::id::MessageId;
+use crate::outbox::headers_from_json;
+
+/// The header in which the triggers of `posthaste adopt` store what the outbox's columns cannot hold.
+const ADOPTED: &str = "x-outbox-adopted";
 
 /// A stored message, as passed to a [`Publisher`](crate::Publisher).
 ///
@@ -65,6 +69,48 @@ impl Record {
         let headers: usize = self.headers.iter().map(|(name, value)| name.len() + value.len() + 64).sum();
         size_of::<Self>() + self.payload.as_ref().map_or(0, Bytes::len) + self.event_type.len() + headers
     }
+
+    /// The record with the values that it had in an adopted table, or `None` if it was not forwarded from one. The relay
+    /// orders and routes the stored record, and publishes this one.
+    pub(crate) fn restored(&self) -> Option<Self> {
+        let mut headers = match self.headers.get("headers") {
+            // SQLite stores text that is not UTF-8. The whole object is then read as this one header, and repaired.
+            Some(json) if self.headers.len() == 1 => headers_from_json(json.as_bytes()),
+            _ if self.headers.contains_key(ADOPTED) => self.headers.clone(),
+            _ => return None,
+        };
+        let mut original = headers_from_json(headers.remove(ADOPTED)?.as_bytes());
+        original.remove("from")?;
+        let mut take = |name: &str| original.remove(name);
+        let mut record = Self { headers, ..self.clone() };
+        for name in ["headers", "columns"] {
+            record
+                .headers
+                .extend(take(name).map(|json| headers_from_json(json.as_bytes())).unwrap_or_default());
+        }
+        record.event_type = take("event_type").unwrap_or(record.event_type);
+        record.content_type = take("content_type").or(record.content_type);
+        record.idempotency_key = take("message_id").or(record.idempotency_key);
+        record.payload = take("payload").and_then(|digits| from_hex(&digits)).or(record.payload);
+        let (kind, id) = (take("aggregate_type"), take("aggregate_id"));
+        let (stored_kind, stored_id) = self.aggregate.parts();
+        record.aggregate =
+            Key::new(kind.as_deref().unwrap_or(stored_kind), id.as_deref().unwrap_or(stored_id));
+        record.aggregate.is_adopted = true;
+        Some(record)
+    }
+
+    /// Whether the record was forwarded from a table that `posthaste adopt` adopted. Publishers then keep the
+    /// conventions that its consumers know.
+    #[doc(hidden)]
+    pub fn is_adopted(&self) -> bool {
+        self.aggregate.is_adopted
+    }
+}
+
+fn from_hex(digits: &str) -> Option<Bytes> {
+    let byte = |pair| u8::from_str_radix(str::from_utf8(pair).ok()?, 16).ok();
+    digits.as_bytes().chunks(2).map(byte).collect()
 }
 
 /// An ordering key: the aggregate type and id. Cheap to clone, compare and hash.
@@ -75,6 +121,8 @@ pub struct Key {
     id_at: usize,
     /// Precomputed, because the relay looks up each record's key about a dozen times.
     hash: u64,
+    /// See [`Record::is_adopted`]. It is here because `Record` cannot gain a field. Comparisons ignore it.
+    is_adopted: bool,
 }
 
 impl Key {
@@ -83,7 +131,7 @@ impl Key {
         static HASHER: LazyLock<DefaultHashBuilder> = LazyLock::new(DefaultHashBuilder::default);
         let text = [aggregate_type, aggregate_id].concat();
         let hash = HASHER.hash_one((aggregate_type.len(), text.as_str()));
-        Self { text: text.into(), id_at: aggregate_type.len(), hash }
+        Self { text: text.into(), id_at: aggregate_type.len(), hash, is_adopted: false }
     }
 
     /// The aggregate type, or an empty string.

@@ -187,7 +187,7 @@ pub(super) struct Targets(Arc<dyn Publisher>);
 
 impl Targets {
     pub(super) fn of(&self, record: &Record) -> Option<String> {
-        guard("target", || self.0.target(record))?
+        guard("target", || self.0.target(record.restored().as_ref().unwrap_or(record)))?
     }
 }
 

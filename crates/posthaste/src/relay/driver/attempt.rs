@@ -12,6 +12,7 @@ use super::shared::Shared;
 use super::tasks::store_call;
 use crate::batch::{BatchOutcome, no_results};
 use crate::publisher::{HANDLER_PANICKED, PublishError, Publisher};
+use crate::record::Record;
 use crate::relay::engine::protocol::{Attempt, AttemptResult};
 use crate::relay::failpoint;
 use crate::store::{BeginAttempt, RelayId};
@@ -31,19 +32,22 @@ pub(super) async fn run(shared: Arc<Shared>, relay: RelayId, attempt: Attempt) -
         return Attempted { attempt, result, took: began.elapsed() };
     }
     failpoint::hit(failpoint::BEFORE_PUBLISH);
-    let (record, destination) = (&attempt.record, &shared.config.destinations[attempt.dest]);
+    let restore = |it: &Attempt| it.record.restored().map_or_else(|| it.record.clone(), Arc::new);
+    let (record, followers) = (restore(&attempt), attempt.followers.iter().map(restore).collect::<Vec<_>>());
+    let destination = &shared.config.destinations[attempt.dest];
     #[cfg(feature = "opentelemetry-0_33")]
-    let span = crate::telemetry::publish_span(record, attempt.followers.iter().map(|it| &*it.record));
+    let span = crate::telemetry::publish_span(&record, followers.iter().map(|it| &**it));
     #[cfg(not(feature = "opentelemetry-0_33"))]
     let span = tracing::debug_span!(
         "publish", id = %record.id, event_type = record.event_type, attempt = record.attempt(), destination = destination.name,
-        followers = (!attempt.followers.is_empty()).then_some(attempt.followers.len())
+        followers = (!followers.is_empty()).then_some(followers.len())
     );
     // The timeout is inside, so that a panic while it drops the future is caught too.
     let publish = async {
         failpoint::hit(failpoint::IN_PUBLISH);
         let publisher = &shared.publishers[attempt.dest];
-        let result = tokio::time::timeout(destination.publish_timeout, call(&**publisher, &attempt)).await;
+        let result =
+            tokio::time::timeout(destination.publish_timeout, call(&**publisher, record, followers)).await;
         result.unwrap_or_else(|_elapsed| AttemptResult::Failed(publisher.timeout_error()))
     };
     let result = AssertUnwindSafe(publish.instrument(span)).catch_unwind().await;
@@ -53,12 +57,16 @@ pub(super) async fn run(shared: Arc<Shared>, relay: RelayId, attempt: Attempt) -
     Attempted { attempt, result, took: began.elapsed() }
 }
 
-async fn call(publisher: &dyn Publisher, attempt: &Attempt) -> AttemptResult {
-    let outcome = if attempt.followers.is_empty() {
-        publisher.publish(attempt.record.clone()).await.into()
+async fn call(
+    publisher: &dyn Publisher,
+    first: Arc<Record>,
+    mut followers: Vec<Arc<Record>>,
+) -> AttemptResult {
+    let outcome = if followers.is_empty() {
+        publisher.publish(first).await.into()
     } else {
-        let records: Vec<_> = attempt.members().map(|member| member.record.clone()).collect();
-        publisher.publish_batch(&records).await
+        followers.insert(0, first);
+        publisher.publish_batch(&followers).await
     };
     match outcome {
         BatchOutcome::Accepted => AttemptResult::Published,
