@@ -5,8 +5,8 @@ use std::path::PathBuf;
 use clap::{Parser, Subcommand};
 
 use crate::commands::{
-    bench, cleanup, completions, config, demo, doctor, enqueue, explain, list, migrate, partitions, pause,
-    purge, relay, repair, show, status, ui,
+    adopt, bench, cleanup, completions, config, demo, doctor, enqueue, explain, list, migrate, partitions,
+    pause, purge, relay, repair, show, status, ui,
 };
 use crate::config::Sources;
 use crate::failure::Failure;
@@ -90,6 +90,8 @@ pub(crate) enum Command {
     Demo(demo::Args),
     /// Create or upgrade the tables
     Migrate(migrate::Args),
+    /// Forward an existing outbox table into this outbox, without changing its producers
+    Adopt(Box<adopt::Args>),
     /// Enqueue one message, or many from newline-delimited JSON
     Enqueue(enqueue::Args),
     /// Publish messages until stopped, in order per key

@@ -1,5 +1,6 @@
 //! The commands. Each has one file with its options, help text and implementation.
 
+pub(crate) mod adopt;
 pub(crate) mod bench;
 pub(crate) mod cleanup;
 pub(crate) mod completions;

@@ -98,7 +98,7 @@ impl Target {
         Ok(sqlite::unopened(&self.table)?.uninstall_sql())
     }
 
-    fn require_url(&self) -> Result<&str, Failure> {
+    pub(crate) fn require_url(&self) -> Result<&str, Failure> {
         self.url.as_deref().ok_or_else(|| {
             Failure::bad_input("no database is configured").hint(
                 "set POSTHASTE_DATABASE_URL or --database-url, for example to sqlite:outbox.db, \

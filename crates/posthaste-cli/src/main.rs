@@ -3,6 +3,7 @@
 //! [`cli`] parses the command line, a module of [`commands`] runs the command on a [`database`], and [`output`] prints
 //! the result. [`failure`] defines error messages and exit codes.
 
+mod adopt;
 mod cli;
 mod commands;
 mod config;
@@ -81,6 +82,7 @@ async fn dispatch(target: &Target, command: Command, config: &Configuration) -> 
     match command {
         Command::Demo(args) => commands::demo::run(args).await,
         Command::Migrate(args) => commands::migrate::run(target, args).await,
+        Command::Adopt(args) => commands::adopt::run(target, &args).await,
         Command::Enqueue(args) => commands::enqueue::run(target, args).await,
         Command::Relay(args) => commands::relay::run(target, *args, config).await,
         Command::Config(args) => {

@@ -73,7 +73,13 @@ async fn database(target: &Target, args: &Args) -> Vec<Finding> {
     let mut options = DiagnoseOptions::default();
     options.max_transaction_age = args.max_transaction_age;
     match target.open_unchecked() {
-        Ok(database) => database.diagnostics.diagnose(&options).await,
+        Ok(database) => {
+            let mut findings = database.diagnostics.diagnose(&options).await;
+            if !findings.iter().any(|it| it.check == "connection" && it.severity == Severity::Error) {
+                findings.extend(crate::adopt::diagnose(target).await);
+            }
+            findings
+        }
         Err(failure) => {
             vec![Finding::error("connection", failure.text(), failure.hint_or("correct the database URL"))]
         }

@@ -2,6 +2,7 @@
 #![allow(clippy::unwrap_used, reason = "test code")]
 
 mod admin;
+mod adopt;
 mod bad_input;
 mod bench;
 mod broker;

@@ -104,6 +104,12 @@ impl PostgresStore {
         table.connections().dedicated().await.map_err(|failure| table.error("connecting", failure))
     }
 
+    /// The outbox's name, with the schema that the search path selects.
+    #[doc(hidden)]
+    pub async fn resolved_name(&self) -> Result<PostgresTable, Error> {
+        Ok(self.table().await?.name().clone())
+    }
+
     /// Returns a producer for this outbox, usable with any supported driver. Its receipts wake this store's in-process
     /// relays.
     ///

@@ -1,0 +1,94 @@
+//! What the database's catalog says about a table.
+
+use super::dialect::{Dialect, fill, sql};
+use super::session::{Fault, Name, Row, Session, unquote};
+
+/// The kinds of column that need different conversions.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Kind {
+    Binary,
+    Integer,
+    Time,
+    Json,
+    Other,
+}
+
+#[derive(Debug, Clone)]
+pub(super) struct Column {
+    pub(super) name: String,
+    pub(super) kind: Kind,
+    /// Whether it alone is the primary key.
+    pub(super) is_key: bool,
+    /// Its type on PostgreSQL. On MySQL, the end of a conversion to its character set and collation, if it has them.
+    pub(super) cast: String,
+    /// The text of its constraints.
+    pub(super) rules: String,
+}
+
+pub(super) struct Table {
+    /// Whether it is a transactional table, as opposed to a view, for example.
+    pub(super) is_adoptable: bool,
+    /// Whether a foreign key refers to it.
+    pub(super) is_referenced: bool,
+    pub(super) columns: Vec<Column>,
+}
+
+pub(super) struct Trigger {
+    pub(super) name: String,
+    pub(super) is_enabled: bool,
+    /// The user whose privileges it has.
+    pub(super) owner: String,
+}
+
+impl Table {
+    /// `None` if there is no such table, or MySQL hides it from the user.
+    pub(super) async fn describe(session: &mut Session, name: &Name) -> Result<Option<Self>, Fault> {
+        let dialect = session.dialect;
+        let Some(table) = about(session, sql!(dialect, "table"), name).await?.pop() else { return Ok(None) };
+        let column = |row: Row| Column {
+            name: row[0].clone(),
+            kind: kind(dialect, &row[1]),
+            is_key: is_true(&row[2]),
+            cast: row[3].clone(),
+            rules: row[4].clone(),
+        };
+        let columns = about(session, sql!(dialect, "columns"), name).await?.into_iter().map(column).collect();
+        Ok(Some(Self { is_adoptable: is_true(&table[0]), is_referenced: is_true(&table[1]), columns }))
+    }
+
+    /// The column with this name, or else one that differs only in case and underscores.
+    pub(super) fn column(&self, name: &str) -> Option<&Column> {
+        let (name, fold) = (unquote(name), |name: &str| name.to_lowercase().replace('_', ""));
+        let exact = self.columns.iter().find(|column| column.name == name);
+        exact.or_else(|| self.columns.iter().find(|column| fold(&column.name) == fold(&name)))
+    }
+}
+
+pub(super) async fn triggers(session: &mut Session, name: &Name) -> Result<Vec<Trigger>, Fault> {
+    let trigger =
+        |row: Row| Trigger { name: row[0].clone(), is_enabled: is_true(&row[1]), owner: row[2].clone() };
+    Ok(about(session, sql!(session.dialect, "triggers"), name).await?.into_iter().map(trigger).collect())
+}
+
+async fn about(session: &mut Session, template: &str, name: &Name) -> Result<Vec<Row>, Fault> {
+    let literal = |text| Some(session.dialect.literal(text));
+    let values = vec![("schema", literal(&name.schema)), ("table", literal(&name.table))];
+    session.query(&fill(template, &values).concat()).await
+}
+
+fn is_true(value: &str) -> bool {
+    matches!(value, "t" | "1")
+}
+
+fn kind(dialect: Dialect, name: &str) -> Kind {
+    match name {
+        "bytea" | "binary" | "varbinary" => Kind::Binary,
+        "int2" | "int4" | "int8" | "int" | "tinyint" | "smallint" | "mediumint" | "bigint" => Kind::Integer,
+        "bit" if dialect == Dialect::MySql => Kind::Integer,
+        "date" | "datetime" | "timestamp" | "timestamptz" => Kind::Time,
+        "json" | "jsonb" => Kind::Json,
+        _ if name.ends_with("blob") => Kind::Binary,
+        _ if dialect == Dialect::Sqlite && (name.contains("int") || name.contains("bool")) => Kind::Integer,
+        _ => Kind::Other,
+    }
+}

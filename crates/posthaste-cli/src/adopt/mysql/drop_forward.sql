@@ -1,0 +1,3 @@
+DROP TRIGGER IF EXISTS {mark_trigger};
+
+DROP TRIGGER IF EXISTS {forward_trigger};

@@ -1,0 +1,9 @@
+-- Deletes a row of the adopted table, by its key, when a relay deletes the row's receipt.
+CREATE TRIGGER {prune} AFTER DELETE ON {keys} FOR EACH ROW
+BEGIN
+    -- A changed table must not stop the retention of other keys.
+    DECLARE CONTINUE HANDLER FOR 1054, 1142, 1143, 1146, 1451 BEGIN END;
+    IF LEFT(OLD.idempotency_key, LENGTH({prefix})) = {prefix} THEN
+        DELETE FROM {source} WHERE {expired};
+    END IF;
+END;

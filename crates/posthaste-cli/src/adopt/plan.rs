@@ -1,0 +1,401 @@
+//! A validated adoption, and the SQL that carries it out.
+
+use super::catalog::{Kind, Table, triggers};
+use super::check::{Health, has_routine, health};
+use super::dialect::{Dialect, Values, fill, owned, sql};
+use super::expressions::Expressions;
+use super::mapping::{Columns, Layout, Mapping};
+use super::registry::{Adoption, REGISTRY, hash, is_same};
+use super::session::{Name, Session};
+use crate::database::Target;
+use crate::failure::Failure;
+
+/// The suffixes of the outbox's own tables.
+const OWN: [&str; 9] = ["", "key", "inbox", "lane", "relay", "destination", "wake", "migrations", REGISTRY];
+
+/// What happens to the unsent rows that the table already has.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Backlog {
+    Import,
+    Skip,
+}
+
+pub(crate) struct Plan {
+    /// The adopted table and the outbox, for display.
+    pub(crate) from: String,
+    pub(crate) into: String,
+    pub(crate) backlog: Backlog,
+    /// The number of unsent rows, and how many of them are dead letters.
+    pub(crate) unsent: u64,
+    pub(crate) dead: u64,
+    /// Whether the same triggers are already installed, and work.
+    pub(crate) is_installed: bool,
+    pub(crate) warnings: Vec<String>,
+    /// When to stop the old relay.
+    pub(crate) advice: &'static str,
+    pub(super) adoption: Adoption,
+    dialect: Dialect,
+    values: Values,
+    replaces_routine: bool,
+    /// A condition that finds new rows through an index.
+    recent: &'static str,
+}
+
+impl Plan {
+    /// Inspects the table and the outbox. Changes nothing.
+    pub(crate) async fn new(
+        session: &mut Session,
+        target: &Target,
+        from: &str,
+        mapping: &Mapping,
+        backlog: Option<Backlog>,
+        keep_rows: bool,
+    ) -> Result<Self, Failure> {
+        let (source, table) = find(session, from).await?;
+        target.open().await?;
+        let dialect = session.dialect;
+        let columns = mapping.resolve(&table, dialect).map_err(|failure| failure.at(&source))?;
+        if table.is_referenced && !keep_rows {
+            return Err(Failure::bad_input(format!(
+                "a foreign key refers to {source}, so its rows cannot be deleted safely"
+            ))
+            .hint("pass --keep-rows, and delete old rows yourself"));
+        }
+        let (earlier, others): (Vec<_>, Vec<_>) =
+            Adoption::all(session).await?.into_iter().partition(|it| it.is_of(session, &source));
+        let mut adoption = earlier.first().cloned().unwrap_or_else(|| Adoption::new(session, &source));
+        refuse_other_outbox(session, &source, &adoption).await?;
+        let mut warnings = Vec::new();
+        let expressions = Expressions { dialect, columns: &columns };
+        adoption.has_integer_ids = columns.id.as_ref().is_some_and(|id| id.kind == Kind::Integer);
+        if let Some(prefix) = &mapping.id_prefix {
+            adoption.id_prefix.clone_from(prefix);
+        } else if earlier.is_empty() && adoption.has_integer_ids && others.iter().any(|it| it.has_integer_ids)
+        {
+            let is_namesake = others.iter().any(|other| other.source(session).table == source.table);
+            adoption.id_prefix =
+                format!("{}:", if is_namesake { source.to_string() } else { source.table.clone() });
+            warnings.push(format!(
+                "another adopted table has integer ids, and consumers would take equal ones for duplicates, so these \
+                 begin with {:?}; pass --id-prefix '' to keep them",
+                adoption.id_prefix
+            ));
+        }
+        (adoption.marks_rows, adoption.keeps_rows) = (expressions.is_unsent().is_some(), keep_rows);
+        adoption.columns.clone_from(&columns.used);
+        let mut values = adoption.names(session);
+        values.extend(row_values(session, &expressions, &adoption));
+        values.extend(layout_values(session, &columns, &mut warnings).await?);
+        if values.iter().filter_map(|(_, value)| value.as_ref()).any(|value| value.contains("$posthaste$")) {
+            return Err(Failure::bad_input("names and values must not contain $posthaste$"));
+        }
+        let mut plan = Self {
+            from: source.to_string(),
+            into: session.own("").to_string(),
+            backlog: backlog.unwrap_or(if adoption.marks_rows { Backlog::Import } else { Backlog::Skip }),
+            unsent: 0,
+            dead: 0,
+            is_installed: false,
+            warnings,
+            advice: advice(mapping.layout, adoption.marks_rows),
+            // MySQL cannot replace a function while the trigger calls it.
+            replaces_routine: dialect != Dialect::MySql || !has_routine(session, &adoption).await?,
+            recent: if mapping.has_go_outbox_status() { "NEW.status = 'pending'" } else { "TRUE" },
+            adoption,
+            dialect,
+            values,
+        };
+        plan.adoption.fingerprint = hash(&plan.triggers().concat());
+        let is_working = match earlier.first() {
+            Some(earlier) => !matches!(health(session, earlier).await?, Health::Broken(_)),
+            None => false,
+        };
+        plan.is_installed = is_working && earlier[0] == plan.adoption;
+        plan.survey(session, &columns, mapping.layout).await?;
+        if plan.unsent > 0 {
+            let is_undecided = backlog.is_none() && !plan.adoption.marks_rows;
+            plan.check_backlog(
+                &expressions,
+                is_working,
+                is_undecided.then_some((mapping.layout, earlier.len())),
+            )?;
+        }
+        Ok(plan)
+    }
+
+    /// Counts the backlog, and looks for signs of a mistake.
+    async fn survey(
+        &mut self,
+        session: &mut Session,
+        columns: &Columns,
+        layout: Option<Layout>,
+    ) -> Result<(), Failure> {
+        let counts =
+            "SELECT count(*), count(CASE WHEN {state} = -1 THEN 1 END) FROM {source} AS NEW WHERE {backlog}";
+        let counts = session.query(&self.fill(counts).concat()).await?.concat();
+        [self.unsent, self.dead] = [0, 1].map(|index| counts[index].parse().unwrap_or_default());
+        let sent = self.fill("SELECT 1 FROM {source} AS NEW WHERE {state} = 1 LIMIT 1").concat();
+        if self.unsent > 0 && layout.is_none() && columns.status.is_some() && session.count(&sent).await? == 0
+        {
+            self.warnings
+                .push("no row has the status in --sent-value, so all rows count as unsent".to_owned());
+        }
+        let leased = "SELECT count(*) FROM {source} AS NEW WHERE status = 'pending' AND lease_until > CURRENT_TIMESTAMP";
+        if layout == Some(Layout::GoOutbox)
+            && session.count(&self.fill(leased).concat()).await.is_ok_and(|it| it > 0)
+        {
+            self.warnings.push(
+                "a go-outbox relay holds leases; if it still runs, it can publish those rows too".to_owned(),
+            );
+        }
+        if !columns.key.is_key && !self.adoption.keeps_rows {
+            let name = &columns.key.name;
+            self.warnings.push(format!(
+                "old rows are deleted by {name:?}, which is not the primary key; it needs an index"
+            ));
+        }
+        Ok(())
+    }
+
+    /// `undecided` has the layout and the number of earlier adoptions, if neither the user nor the table tells what was sent.
+    fn check_backlog(
+        &mut self,
+        expressions: &Expressions<'_>,
+        is_working: bool,
+        undecided: Option<(Option<Layout>, usize)>,
+    ) -> Result<(), Failure> {
+        match undecided {
+            Some((None, 0)) => {
+                return Err(Failure::bad_input(format!(
+                    "{} has rows, and nothing tells whether they were sent",
+                    self.from
+                ))
+                .hint(
+                    "pass --status-column or --sent-at-column, --backlog to import all rows, or --no-backlog",
+                ));
+            }
+            Some((_, 1..)) if !is_working => {
+                self.warnings.push(
+                    "rows that were written without the trigger are imported only with --backlog".to_owned(),
+                );
+            }
+            _ => {}
+        }
+        if self.backlog == Backlog::Skip {
+            return Ok(());
+        }
+        if expressions.order().is_none() && expressions.columns.aggregate_id.is_some() {
+            return Err(Failure::bad_input(format!("nothing tells the order of the rows in {}", self.from))
+                .hint("pass --order-column, or --no-backlog"));
+        }
+        if is_working {
+            self.warnings
+                .push("the table is already forwarded, so its backlog follows the newer rows".to_owned());
+        }
+        Ok(())
+    }
+
+    fn fill(&self, template: &str) -> Vec<String> {
+        fill(template, &self.values)
+    }
+
+    fn fill_with(&self, template: &str, values: &[(&'static str, &str)]) -> Vec<String> {
+        let values = values.iter().map(|&(name, value)| (name, Some(value.to_owned())));
+        fill(template, &values.chain(self.values.iter().cloned()).collect())
+    }
+
+    /// On PostgreSQL, keeps others from using a function that has its owner's privileges.
+    fn revoke(&self, placeholder: &str) -> Vec<String> {
+        if self.dialect != Dialect::Postgres {
+            return Vec::new();
+        }
+        let function = self.fill(placeholder).concat();
+        let values = [("function", function.as_str()), ("function_text", &self.dialect.literal(&function))];
+        self.fill_with(include_str!("postgres/revoke.sql"), &values)
+    }
+
+    /// Records the adoption, and creates everything but the triggers on the adopted table.
+    pub(super) fn prepare(&self, session: &Session) -> Vec<String> {
+        let (dialect, mut unfinished) = (self.dialect, self.adoption.clone());
+        unfinished.fingerprint = 0;
+        let mut statements = self.fill(sql!(dialect, "registry"));
+        if self.replaces_routine {
+            statements.extend(self.fill(sql!(dialect, "enqueue")));
+        }
+        statements.extend(self.fill(sql!(dialect, "drop_prune")));
+        if !self.adoption.keeps_rows {
+            statements.extend([self.fill(sql!(dialect, "prune")), self.revoke("{prune}")].concat());
+        }
+        statements.push(unfinished.save(session));
+        statements
+    }
+
+    /// Lists the keys of the backlog in order, as SQL literals. After a first pass, only new rows are left.
+    pub(super) fn list(&self, is_first: bool) -> String {
+        let list =
+            "SELECT {key_literal} FROM {source} AS NEW WHERE {selected} AND {backlog} ORDER BY {order}";
+        self.fill_with(list, &[("selected", if is_first { "TRUE" } else { self.recent })]).concat()
+    }
+
+    /// Imports the rows with these keys, or the whole backlog.
+    pub(super) fn import(&self, keys: Option<&[String]>) -> Vec<String> {
+        let key = self.fill("{key}").concat();
+        let selected = keys.map_or("TRUE".to_owned(), |keys| format!("{key} IN ({})", keys.join(", ")));
+        self.fill_with(sql!(self.dialect, "import"), &[("selected", &selected)])
+    }
+
+    /// Waits for open transactions on the adopted table, and keeps new ones out.
+    pub(super) fn lock(&self) -> Vec<String> {
+        self.fill(match self.dialect {
+            Dialect::Postgres => "LOCK TABLE {source} IN SHARE ROW EXCLUSIVE MODE",
+            Dialect::MySql => "LOCK TABLES {source} WRITE, {source} AS NEW WRITE, {outbox} WRITE, {keys} WRITE, {registry} WRITE",
+            Dialect::Sqlite => "",
+        })
+    }
+
+    pub(super) fn triggers(&self) -> Vec<String> {
+        let (drop, create) = (sql!(self.dialect, "drop_forward"), sql!(self.dialect, "forward"));
+        [self.fill(drop), self.fill(create), self.revoke("{forward}")].concat()
+    }
+
+    /// A script that does everything. Unlike the command, it imports the whole backlog while it holds the lock.
+    pub(crate) fn script(&self, session: &Session) -> String {
+        let dialect = self.dialect;
+        let import = if self.backlog == Backlog::Import { self.import(None) } else { Vec::new() };
+        let statements = [
+            owned(dialect.settings()),
+            session.select_database(),
+            dialect.begin(),
+            self.prepare(session),
+            self.lock(),
+            import,
+            self.triggers(),
+            vec![self.adoption.save(session)],
+            dialect.end("COMMIT"),
+        ];
+        dialect.script(&statements.concat())
+    }
+}
+
+async fn find(session: &mut Session, from: &str) -> Result<(Name, Table), Failure> {
+    let mut is_own = false;
+    for name in session.candidates(from)? {
+        if OWN.iter().any(|suffix| is_same(session.dialect, &session.own(suffix), &name)) {
+            is_own = true;
+        } else if let Some(table) = Table::describe(session, &name).await? {
+            // Forwarding one outbox into another can form a cycle.
+            let has = |column| table.column(column).is_some();
+            if (has("lane") || has("status_at")) && has("next_attempt_at") && has("idempotency_key") {
+                return Err(
+                    Failure::bad_input(format!("{name} is a Posthaste outbox")).hint("run a relay on it")
+                );
+            }
+            if !table.is_adoptable {
+                return Err(Failure::bad_input(format!("{name} is a view, or a table without transactions"))
+                    .hint("name the table that producers write to; on MySQL it must use InnoDB"));
+            }
+            return Ok((name, table));
+        }
+    }
+    Err(if is_own {
+        Failure::bad_input(format!("--from {from} has the name of Posthaste's own outbox or of one of its tables")).hint(
+            "give the outbox another name: run `posthaste migrate --table posthaste_outbox`, and pass that --table \
+             to this and every other command",
+        )
+    } else {
+        Failure::failed(format!("there is no table {from:?}"))
+            .hint("check its schema and its upper and lower case")
+    })
+}
+
+/// Two triggers would publish each row twice.
+async fn refuse_other_outbox(
+    session: &mut Session,
+    source: &Name,
+    adoption: &Adoption,
+) -> Result<(), Failure> {
+    let is_other = |name: &str| {
+        name.starts_with("posthaste_") && name.ends_with("_forward") && name != adoption.object("forward")
+    };
+    match triggers(session, source).await?.iter().find(|trigger| is_other(&trigger.name)) {
+        Some(trigger) => {
+            Err(Failure::bad_input(format!("the trigger {} already forwards {source}", trigger.name))
+                .hint("run `posthaste adopt --undo` with the --table and --from that created it"))
+        }
+        None => Ok(()),
+    }
+}
+
+fn row_values(session: &Session, row: &Expressions<'_>, adoption: &Adoption) -> Values {
+    let (dialect, prefix, key) = (row.dialect, adoption.receipt_prefix(), &row.columns.key);
+    let (receipt, keys) = (row.receipt(&prefix), fill("{keys}", &adoption.names(session)).concat());
+    let column = if dialect == Dialect::Postgres { "key" } else { "idempotency_key" };
+    let has_receipt = format!("EXISTS (SELECT 1 FROM {keys} WHERE {keys}.{column} = {receipt})");
+    vec![
+        ("state", Some(row.state())),
+        ("arguments", Some(row.arguments(&adoption.id_prefix))),
+        ("key", Some(row.of(key))),
+        ("key_name", Some(dialect.quote(&key.name))),
+        ("key_literal", Some(row.key_literal())),
+        ("order", row.order().or(Some(row.of(key)))),
+        ("mark", row.mark("")),
+        ("mark_new", row.mark("NEW.")),
+        ("unsent", row.is_unsent().or(Some("TRUE".to_owned()))),
+        ("backlog", row.is_unsent().or(Some(format!("NOT {has_receipt}")))),
+        ("expired", Some(row.expired(&prefix))),
+        ("receipt", Some(receipt)),
+        ("has_receipt", Some(has_receipt)),
+    ]
+}
+
+/// The values that depend on the layout of a MySQL outbox.
+async fn layout_values(
+    session: &mut Session,
+    columns: &Columns,
+    warnings: &mut Vec<String>,
+) -> Result<Values, Failure> {
+    if session.dialect != Dialect::MySql {
+        return Ok(Vec::new());
+    }
+    let outbox = Table::describe(session, &session.own("")).await?;
+    let column = |name| outbox.as_ref().and_then(|outbox| outbox.column(name));
+    let kind = column("payload").map(|payload| payload.kind);
+    if kind != Some(Kind::Binary)
+        && columns
+            .payload
+            .as_ref()
+            .is_some_and(|it| it.kind == Kind::Binary || kind == Some(Kind::Json) && it.kind != Kind::Json)
+    {
+        warnings.push(
+            "the outbox stores JSON, so other payloads take up to three times the space; \
+             `posthaste migrate --payload binary` creates one that stores bytes"
+                .to_owned(),
+        );
+    }
+    let text = |text: &str| Some(text.to_owned());
+    Ok(vec![
+        ("is_json", Some((kind != Some(Kind::Binary)).to_string())),
+        ("stored_payload", text(if kind == Some(Kind::Binary) { "payload" } else { "stored_text" })),
+        // MariaDB's JSON is text, which it does not change.
+        (
+            "normalized",
+            text(if kind == Some(Kind::Json) {
+                "CAST(CAST(payload_text AS JSON) AS CHAR)"
+            } else {
+                "payload_text"
+            }),
+        ),
+        ("is_ordered_by_time", Some(column("seq").is_none().to_string())),
+    ])
+}
+
+fn advice(layout: Option<Layout>, marks_rows: bool) -> &'static str {
+    if marks_rows {
+        "The old relay must stay stopped from the start of the import. Forwarded rows are marked as sent, so it would not publish them."
+    } else if layout == Some(Layout::Debezium) {
+        "Stop the connector once it has published the rows from before the adoption, and then start the relay. \
+         Until it stops, the connector also publishes forwarded rows, with the same id."
+    } else {
+        "Stop the old relay before the adoption. Forwarded rows cannot be marked as sent, so it would publish them too."
+    }
+}

@@ -1,0 +1,134 @@
+//! The record of each adoption in `<outbox>_adopted`, and the names of the objects that it installs.
+
+use serde::{Deserialize, Serialize};
+
+use super::catalog::Table;
+use super::dialect::{Dialect, Values};
+use super::session::{Fault, Name, Session};
+use crate::failure::Failure;
+
+/// The suffix of the registry's name.
+pub(super) const REGISTRY: &str = "adopted";
+/// The start of every receipt.
+pub(super) const RECEIPT: &str = "posthaste:adopted:";
+
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub(super) struct Adoption {
+    /// The start of the names of its triggers and routines.
+    pub(super) name: String,
+    /// Empty if the table is beside the outbox on MySQL or SQLite, so that a copy of the database refers to itself.
+    schema: String,
+    table: String,
+    /// The columns that the triggers use.
+    pub(super) columns: Vec<String>,
+    /// Distinguishes its receipts from those of an earlier adoption of the table.
+    token: String,
+    pub(super) id_prefix: String,
+    pub(super) has_integer_ids: bool,
+    /// Whether forwarded rows are marked as sent.
+    pub(super) marks_rows: bool,
+    pub(super) keeps_rows: bool,
+    /// A hash of the triggers' SQL, or 0 until they are installed.
+    pub(super) fingerprint: u32,
+}
+
+impl Adoption {
+    pub(super) fn new(session: &Session, source: &Name) -> Self {
+        let outbox = session.own("");
+        let is_local = session.dialect != Dialect::Postgres && source.schema == outbox.schema;
+        let schemas = if is_local { ["", ""] } else { [source.schema.as_str(), outbox.schema.as_str()] };
+        Self {
+            name: format!(
+                "posthaste_{:08x}",
+                hash(&[schemas[0], &source.table, schemas[1], &outbox.table].join("\0"))
+            ),
+            schema: schemas[0].to_owned(),
+            table: source.table.clone(),
+            token: format!("{:08x}", uuid::Uuid::new_v4().as_fields().0),
+            ..Self::default()
+        }
+    }
+
+    pub(super) async fn all(session: &mut Session) -> Result<Vec<Self>, Fault> {
+        let registry = session.own(REGISTRY);
+        if Table::describe(session, &registry).await?.is_none() {
+            return Ok(Vec::new());
+        }
+        let sql = format!("SELECT definition FROM {} ORDER BY name", registry.qualified(session.dialect));
+        let parse = |row: &Vec<String>| {
+            serde_json::from_str(&row[0]).map_err(|_| {
+                Failure::failed(format!("{registry} has a row that `posthaste adopt` did not write")).into()
+            })
+        };
+        session.query(&sql).await?.iter().map(parse).collect()
+    }
+
+    /// The adopted table.
+    pub(super) fn source(&self, session: &Session) -> Name {
+        let schema = if self.schema.is_empty() { session.own("").schema } else { self.schema.clone() };
+        Name { schema, table: self.table.clone() }
+    }
+
+    pub(super) fn is_of(&self, session: &Session, table: &Name) -> bool {
+        is_same(session.dialect, &self.source(session), table)
+    }
+
+    /// The name of one of its triggers or routines.
+    pub(super) fn object(&self, suffix: &str) -> String {
+        format!("{}_{suffix}", self.name)
+    }
+
+    pub(super) fn receipt_prefix(&self) -> String {
+        format!("{RECEIPT}{}:", self.token)
+    }
+
+    /// The statement that records it.
+    pub(super) fn save(&self, session: &Session) -> String {
+        let dialect = session.dialect;
+        let registry = session.own(REGISTRY).qualified(dialect);
+        let definition = dialect.literal(&serde_json::to_string(self).unwrap_or_default());
+        let conflict = if dialect == Dialect::MySql {
+            "ON DUPLICATE KEY UPDATE"
+        } else {
+            "ON CONFLICT (name) DO UPDATE SET"
+        };
+        let name = dialect.literal(&self.name);
+        format!("INSERT INTO {registry} VALUES ({name}, {definition})\n{conflict} definition = {definition}")
+    }
+
+    /// The quoted names for the SQL files.
+    pub(super) fn names(&self, session: &Session) -> Values {
+        let (dialect, home) = (session.dialect, session.own("").schema);
+        let home = if self.schema.is_empty() { "" } else { &home };
+        let name =
+            |schema: &str, table: String| Some(Name { schema: schema.to_owned(), table }.qualified(dialect));
+        vec![
+            ("source", name(&self.schema, self.table.clone())),
+            ("outbox", name(home, session.own("").table)),
+            ("keys", name(home, session.own("key").table)),
+            ("wake", name(home, session.own("wake").table)),
+            ("registry", name(home, session.own(REGISTRY).table)),
+            ("enqueue", name(home, self.object("enqueue"))),
+            ("forward", name(home, self.object("forward"))),
+            ("prune", name(home, self.object("prune"))),
+            ("forward_name", name("", self.object("forward"))),
+            ("prune_name", name("", self.object("prune"))),
+            ("forward_trigger", name(&self.schema, self.object("forward"))),
+            ("mark_trigger", name(&self.schema, self.object("mark"))),
+            ("variable", self.marks_rows.then(|| format!("@{}", dialect.quote(&self.name)))),
+            ("from", Some(dialect.literal(&self.table))),
+            ("prefix", Some(dialect.literal(&self.receipt_prefix()))),
+            ("channel", session.channel().map(|channel| dialect.literal(&channel))),
+        ]
+    }
+}
+
+pub(super) fn is_same(dialect: Dialect, one: &Name, other: &Name) -> bool {
+    one == other || (dialect == Dialect::Sqlite && one.table.eq_ignore_ascii_case(&other.table))
+}
+
+/// The 32-bit FNV-1a hash. Databases store it, so it must never change.
+pub(super) fn hash(text: &str) -> u32 {
+    text.bytes().fold(0x811c_9dc5, |hash, byte| (hash ^ u32::from(byte)).wrapping_mul(0x0100_0193))
+}

@@ -1,0 +1,192 @@
+//! Installs and removes the triggers while producers keep writing.
+
+use std::collections::HashSet;
+use std::time::Duration;
+
+use tokio::time::{Instant, sleep};
+
+use super::catalog::{Table, triggers};
+use super::dialect::{Dialect, fill, owned, sql};
+use super::plan::{Backlog, Plan};
+use super::registry::{Adoption, REGISTRY};
+use super::session::{Fault, Session};
+use crate::failure::Failure;
+use crate::progress::Progress;
+
+/// The rows of one transaction of the import.
+const BATCH_ROWS: usize = 500;
+/// Producers wait for the import of at most this many rows.
+const MAX_LOCKED_ROWS: usize = 2_000;
+/// Producers catch up for this long after a failed attempt to get a lock.
+const RETRY_INTERVAL: Duration = Duration::from_secs(1);
+
+/// Imports the backlog and installs the triggers. Returns the number of imported rows.
+///
+/// The trigger comes last, so that the outbox receives the rows in their order and a running relay can publish them at
+/// once. Each pass imports the rows of one snapshot, which has a key's earlier rows if it has a later one.
+pub(crate) async fn install(session: &mut Session, plan: &Plan, wait: Duration) -> Result<u64, Failure> {
+    if !plan.is_installed {
+        let statements = plan.prepare(session);
+        transact(session, &statements, wait).await?;
+    }
+    let mut progress = Progress::new(plan.unsent, "imported");
+    let result = catch_up(session, plan, wait, &mut progress).await;
+    progress.finish();
+    result
+}
+
+async fn catch_up(
+    session: &mut Session,
+    plan: &Plan,
+    wait: Duration,
+    progress: &mut Progress,
+) -> Result<u64, Failure> {
+    let (mut imported, mut previous, mut deadline) = (0, usize::MAX, None);
+    loop {
+        let keys = backlog(session, plan, deadline.is_none()).await?;
+        for batch in keys.chunks(BATCH_ROWS) {
+            transact(session, &plan.import(Some(batch)), wait).await?;
+            imported += batch.len() as u64;
+            progress.set(imported.min(plan.unsent));
+            if session.dialect == Dialect::Sqlite {
+                // SQLite's writers poll for the lock.
+                sleep(Duration::from_millis(30)).await;
+            }
+        }
+        if plan.is_installed {
+            return Ok(imported);
+        }
+        let is_late = *deadline.get_or_insert(Instant::now() + wait) <= Instant::now();
+        let is_shrinking = keys.len() < std::mem::replace(&mut previous, keys.len());
+        if keys.len() > MAX_LOCKED_ROWS && is_shrinking {
+            continue;
+        }
+        let result = switch(session, plan).await;
+        if !matches!(result, Ok(Some(_))) {
+            roll_back(session).await;
+        }
+        match result {
+            Ok(Some(rows)) => return Ok(imported + rows),
+            Ok(None) if is_late => {
+                return Err(
+                    Failure::failed("producers write faster than the backlog is imported").hint(UNFINISHED)
+                );
+            }
+            Ok(None) => {}
+            Err(fault) if !fault.is_busy() => return Err(fault.into()),
+            Err(_) if is_late => return Err(busy()),
+            Err(_) => sleep(RETRY_INTERVAL).await,
+        }
+    }
+}
+
+/// Under the table's lock, imports the last rows and creates the triggers. Returns `None` if too many rows are left.
+async fn switch(session: &mut Session, plan: &Plan) -> Result<Option<u64>, Fault> {
+    let dialect = session.dialect;
+    session.execute(&[dialect.begin(), plan.lock()].concat()).await?;
+    let keys = backlog(session, plan, false).await?;
+    if keys.len() > MAX_LOCKED_ROWS {
+        return Ok(None);
+    }
+    let import = keys.chunks(BATCH_ROWS).flat_map(|batch| plan.import(Some(batch))).collect();
+    let save = vec![plan.adoption.save(session)];
+    session.execute(&[import, plan.triggers(), save, dialect.end("COMMIT")].concat()).await?;
+    Ok(Some(keys.len() as u64))
+}
+
+async fn backlog(session: &mut Session, plan: &Plan, is_first: bool) -> Result<Vec<String>, Fault> {
+    if plan.backlog == Backlog::Skip {
+        return Ok(Vec::new());
+    }
+    let keys = session.query(&plan.list(is_first)).await?.concat();
+    let mut seen = HashSet::new();
+    if keys.iter().any(|key| key.is_empty() || !seen.insert(key)) {
+        let failure = Failure::failed(format!("rows of {} have no id, or share one", plan.from));
+        return Err(failure
+            .hint("give the table a primary key of one column, and run the command again")
+            .into());
+    }
+    Ok(keys)
+}
+
+/// Runs statements in a transaction, and repeats them while they do not get their locks.
+async fn transact(session: &mut Session, statements: &[String], wait: Duration) -> Result<(), Failure> {
+    let (dialect, deadline) = (session.dialect, Instant::now() + wait);
+    let statements = [dialect.begin(), statements.to_vec(), dialect.end("COMMIT")].concat();
+    while let Err(fault) = session.execute(&statements).await {
+        roll_back(session).await;
+        if !fault.is_busy() {
+            return Err(fault.into());
+        }
+        if Instant::now() >= deadline {
+            return Err(busy());
+        }
+        sleep(RETRY_INTERVAL).await;
+    }
+    Ok(())
+}
+
+async fn roll_back(session: &mut Session) {
+    // It fails if the transaction or the connection has already ended.
+    let _ = session.execute(&session.dialect.end("ROLLBACK")).await;
+}
+
+const UNFINISHED: &str = "nothing is lost; run the command again, or with a longer --wait";
+
+fn busy() -> Failure {
+    Failure::failed("a long transaction holds a lock on the table or the outbox").hint(UNFINISHED)
+}
+
+/// The removal of an adoption.
+pub(crate) struct Undo {
+    pub(crate) from: String,
+    pub(crate) into: String,
+    /// Whether forwarded rows were marked as sent.
+    pub(crate) marks_rows: bool,
+    statements: Vec<String>,
+}
+
+impl Undo {
+    /// Also works if the table or the record of the adoption is gone. Changes nothing.
+    pub(crate) async fn new(session: &mut Session, from: &str) -> Result<Self, Failure> {
+        let (dialect, all) = (session.dialect, Adoption::all(session).await?);
+        for source in session.candidates(from)? {
+            let recorded = all.iter().find(|it| it.is_of(session, &source));
+            let adoption = recorded.cloned().unwrap_or_else(|| Adoption::new(session, &source));
+            let forward = adoption.object("forward");
+            if recorded.is_none() && triggers(session, &source).await?.iter().all(|it| it.name != forward) {
+                continue;
+            }
+            let names = adoption.names(session);
+            let mut statements = fill(sql!(dialect, "drop_forward"), &names);
+            if dialect == Dialect::MySql && Table::describe(session, &source).await?.is_some() {
+                // No row may be written between the two triggers' removal.
+                statements =
+                    [fill("LOCK TABLES {source} WRITE", &names), statements, owned(&["UNLOCK TABLES"])]
+                        .concat();
+            }
+            statements.extend(fill(sql!(dialect, "drop_prune"), &names));
+            statements.extend(fill(sql!(dialect, "drop_enqueue"), &names));
+            let registry = session.own(REGISTRY).qualified(dialect);
+            statements.push(if all.iter().all(|other| other.name == adoption.name) {
+                format!("DROP TABLE IF EXISTS {registry}")
+            } else {
+                format!("DELETE FROM {registry} WHERE name = {}", dialect.literal(&adoption.name))
+            });
+            let (from, into) = (source.to_string(), session.own("").to_string());
+            return Ok(Self { from, into, marks_rows: adoption.marks_rows, statements });
+        }
+        Err(Failure::failed(format!("{from:?} is not adopted by the outbox {}", session.own("")))
+            .hint("`posthaste doctor` lists the adopted tables"))
+    }
+
+    pub(crate) fn script(&self, session: &Session) -> String {
+        let dialect = session.dialect;
+        let start = [owned(dialect.settings()), session.select_database(), dialect.begin()].concat();
+        dialect.script(&[start, self.statements.clone(), dialect.end("COMMIT")].concat())
+    }
+
+    pub(crate) async fn apply(&self, session: &mut Session, wait: Duration) -> Result<(), Failure> {
+        transact(session, &self.statements, wait).await
+    }
+}

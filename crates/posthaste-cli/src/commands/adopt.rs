@@ -1,0 +1,159 @@
+//! `posthaste adopt`: forward an existing outbox table into this outbox.
+
+use std::time::Duration;
+
+use serde_json::{Value, json};
+
+use super::CommandFuture;
+use crate::adopt::{Backlog, Mapping, Plan, Session, Undo, install};
+use crate::database::Target;
+use crate::failure::{Failure, note, warn};
+use crate::output::{Output, counted, print_script};
+use crate::{confirm, durations};
+
+#[derive(Debug, clap::Args)]
+#[command(after_help = EXAMPLES)]
+#[expect(clippy::struct_excessive_bools, reason = "command-line flags")]
+pub(crate) struct Args {
+    /// The table that producers write to, or SCHEMA.TABLE
+    #[arg(long, value_name = "TABLE")]
+    from: String,
+
+    /// Import the unsent rows first [default if the table has a status]
+    #[arg(long)]
+    backlog: bool,
+
+    /// Forward only new rows [default for Debezium]
+    #[arg(long, conflicts_with = "backlog")]
+    no_backlog: bool,
+
+    /// Never delete forwarded rows [default: a relay deletes them after --keep-idempotency-keys]
+    #[arg(long)]
+    keep_rows: bool,
+
+    /// Stop forwarding, and remove the triggers
+    #[arg(long, conflicts_with_all = ["backlog", "no_backlog", "keep_rows"])]
+    undo: bool,
+
+    /// How long to keep trying to lock the table. Each attempt delays producers by about a second at most
+    #[arg(long, value_name = "TIME", default_value = "30s", value_parser = durations::parse_wait)]
+    #[arg(allow_hyphen_values = true)]
+    wait: Duration,
+
+    /// Print the SQL, and change nothing. It connects, to read the table's columns
+    #[arg(long, conflicts_with_all = ["dry_run", "json"])]
+    print: bool,
+
+    /// Print what would change, and change nothing
+    #[arg(long)]
+    dry_run: bool,
+
+    /// Do not ask for confirmation. Without a terminal, the command never asks
+    #[arg(long, short)]
+    yes: bool,
+
+    /// Print the result as one JSON object
+    #[arg(long)]
+    json: bool,
+
+    #[command(flatten)]
+    mapping: Mapping,
+}
+
+const EXAMPLES: &str = "\
+A trigger enqueues each new row in the producer's transaction, so producers need no change. Stop a polling \
+relay first. If the command is interrupted, run it again. See docs/migrating.md.
+
+Examples:
+  posthaste adopt --from outboxevent --layout debezium
+  posthaste adopt --table posthaste_outbox --from outbox --layout go-outbox --dry-run
+  posthaste adopt --from events --id-column id --event-type-column topic --aggregate-id-column account \\
+      --payload-column body --sent-at-column published_at
+  posthaste adopt --from events --undo";
+
+pub(crate) fn run<'a>(target: &'a Target, args: &'a Args) -> CommandFuture<'a> {
+    Box::pin(async move {
+        let mut session = Session::open(target).await?;
+        if args.undo { undo(&mut session, args).await } else { adopt(&mut session, target, args).await }
+    })
+}
+
+async fn adopt(session: &mut Session, target: &Target, args: &Args) -> Result<(), Failure> {
+    let backlog = args.backlog.then_some(Backlog::Import).or(args.no_backlog.then_some(Backlog::Skip));
+    let plan = Plan::new(session, target, &args.from, &args.mapping, backlog, args.keep_rows).await?;
+    plan.warnings.iter().for_each(|warning| warn(warning));
+    if args.print {
+        note(plan.advice);
+        return Ok(print_script(&plan.script(session))?);
+    }
+    let Plan { from, into, advice, .. } = &plan;
+    let (mut imported, dead, skipped) =
+        if plan.backlog == Backlog::Import { (plan.unsent, plan.dead, 0) } else { (0, 0, plan.unsent) };
+    let rows = |imported| match skipped {
+        0 if dead == 0 => counted(imported, "row"),
+        0 => format!("{}, including {}", counted(imported, "row"), counted(dead, "dead letter")),
+        _ => format!("none of its {}", counted(skipped, "existing row")),
+    };
+    let is_change = !plan.is_installed || imported > 0;
+    let text = if !is_change {
+        format!("{from} is already forwarded into {into}")
+    } else if args.dry_run {
+        format!("would forward {from} into {into}, and import {}\n{advice}", rows(imported))
+    } else {
+        ask(
+            args,
+            &format!("{advice}\nThis will forward {from} into {into}, and import {}.", rows(imported)),
+        )?;
+        imported = install(session, &plan, args.wait).await?;
+        format!("forwarding {from} into {into}; imported {}\n{advice}", rows(imported))
+    };
+    let result = json!({
+        "action": "adopt", "from": from, "table": into, "dry_run": args.dry_run, "changed": is_change,
+        "imported": imported, "dead": dead, "skipped": skipped, "advice": advice,
+    });
+    report(args, &text, &result)
+}
+
+async fn undo(session: &mut Session, args: &Args) -> Result<(), Failure> {
+    let undo = Undo::new(session, &args.from).await?;
+    let Undo { from, into, .. } = &undo;
+    let advice = format!(
+        "Messages that were forwarded stay in {into}. To keep their order, let the relay publish them before you start \
+         the old one. {}",
+        if undo.marks_rows {
+            "Their rows are marked as sent."
+        } else {
+            "Their rows are not marked, so an old relay that reads them publishes them again."
+        }
+    );
+    if args.print {
+        note(&advice);
+        return Ok(print_script(&undo.script(session))?);
+    }
+    if !args.dry_run {
+        ask(args, &format!("{advice}\nThis will stop forwarding {from} into {into}."))?;
+        undo.apply(session, args.wait).await?;
+    }
+    let verb = if args.dry_run { "would stop" } else { "stopped" };
+    let result = json!({
+        "action": "undo", "from": from, "table": into, "dry_run": args.dry_run, "changed": true, "advice": advice,
+    });
+    report(args, &format!("{verb} forwarding {from} into {into}\n{advice}"), &result)
+}
+
+fn ask(args: &Args, question: &str) -> Result<(), Failure> {
+    if args.yes || !confirm::is_interactive() || confirm::ask(&format!("{question} Continue?")) {
+        return Ok(());
+    }
+    Err(Failure::failed("not confirmed; nothing was changed").hint("pass --yes to skip the question"))
+}
+
+fn report(args: &Args, text: &str, result: &Value) -> Result<(), Failure> {
+    let mut output = Output::new();
+    if args.json {
+        output.json(result)?;
+    } else {
+        output.line(text)?;
+    }
+    Ok(output.finish()?)
+}

@@ -1,0 +1,208 @@
+//! A producer's connection to any kind of database, and the tables that tests adopt.
+
+use mysql_async::prelude::Queryable;
+use serde_json::Value;
+use tokio::runtime::Runtime;
+use tokio_postgres::{NoTls, SimpleQueryMessage};
+
+use crate::mysql_server::Kind;
+use crate::support::{Fixture, RunResult};
+
+/// The columns of [`Db::create_events`].
+pub(super) const EVENTS: &str = "--from events --id-column id --topic-column topic --key-column account --payload-column body \
+    --headers-column meta --content-type-column mime --available-at-column due --status-column state --sent-value sent \
+    --dead-value dead --error-column error";
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Engine {
+    Sqlite,
+    Postgres,
+    MySql,
+    MariaDb,
+}
+
+/// A migrated outbox.
+pub(super) struct Db {
+    pub(super) engine: Engine,
+    pub(super) fixture: Fixture,
+}
+
+enum Link {
+    Sqlite(rusqlite::Connection),
+    Postgres(tokio_postgres::Client),
+    MySql(mysql_async::Conn),
+}
+
+pub(super) struct Client {
+    link: Link,
+    runtime: Runtime,
+}
+
+impl Db {
+    pub(super) fn new(engine: Engine) -> Self {
+        let db = Self::bare(engine);
+        db.fixture.ok(&["migrate"]);
+        db
+    }
+
+    pub(super) fn bare(engine: Engine) -> Self {
+        let fixture = match engine {
+            Engine::Sqlite => Fixture::bare(),
+            Engine::Postgres => Fixture::bare_on_postgres().unwrap(),
+            Engine::MySql => Fixture::bare_on_mysql(Kind::MySql),
+            Engine::MariaDb => Fixture::bare_on_mysql(Kind::MariaDb),
+        };
+        Self { engine, fixture }
+    }
+
+    pub(super) fn is_mysql(&self) -> bool {
+        matches!(self.engine, Engine::MySql | Engine::MariaDb)
+    }
+
+    pub(super) fn pick<T>(&self, sqlite: T, postgres: T, mysql: T) -> T {
+        match self.engine {
+            Engine::Sqlite => sqlite,
+            Engine::Postgres => postgres,
+            Engine::MySql | Engine::MariaDb => mysql,
+        }
+    }
+
+    pub(super) fn connect(&self) -> Client {
+        self.connect_to(&self.fixture.url())
+    }
+
+    /// A connection with standard SQL's quotes and string literals.
+    pub(super) fn connect_to(&self, url: &str) -> Client {
+        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
+        let (link, setup) = runtime.block_on(async {
+            match self.engine {
+                Engine::Sqlite => {
+                    let connection = rusqlite::Connection::open(self.fixture.database()).unwrap();
+                    (Link::Sqlite(connection), "PRAGMA busy_timeout = 60000".to_owned())
+                }
+                Engine::Postgres => {
+                    let (url, schema) = url.rsplit_once("schema=").unwrap();
+                    let (client, connection) =
+                        tokio_postgres::connect(&url[..url.len() - 1], NoTls).await.unwrap();
+                    tokio::spawn(connection);
+                    (Link::Postgres(client), format!("SET search_path = {schema}"))
+                }
+                Engine::MySql | Engine::MariaDb => {
+                    let options = mysql_async::OptsBuilder::from_opts(url).prefer_socket(false);
+                    let setup = "SET sql_mode = CONCAT(@@sql_mode, ',ANSI_QUOTES,NO_BACKSLASH_ESCAPES')";
+                    (Link::MySql(mysql_async::Conn::new(options).await.unwrap()), setup.to_owned())
+                }
+            }
+        });
+        let mut client = Client { link, runtime };
+        client.execute(&setup);
+        client
+    }
+
+    pub(super) fn sql(&self, sql: &str) {
+        self.connect().execute(sql);
+    }
+
+    pub(super) fn value(&self, sql: &str) -> String {
+        self.connect().value(sql)
+    }
+
+    pub(super) fn run(&self, line: &str) -> RunResult {
+        self.fixture.run(&line.split_whitespace().collect::<Vec<_>>())
+    }
+
+    /// Runs `adopt --json`, which must succeed.
+    pub(super) fn adopt(&self, options: &str) -> Value {
+        serde_json::from_str(&self.run(&format!("adopt --json {options}")).succeeded()).unwrap()
+    }
+
+    /// Creates a home-made outbox with a status.
+    pub(super) fn create_events(&self, name: &str) {
+        let id = self.pick("INTEGER", "bigserial", "BIGINT AUTO_INCREMENT");
+        let time = self.pick("TEXT", "timestamptz", "DATETIME");
+        self.sql(&format!(
+            "CREATE TABLE {name} (id {id} PRIMARY KEY, topic TEXT, account TEXT, body TEXT, meta TEXT, mime TEXT, due {time}, \
+             state VARCHAR(10) DEFAULT 'new', error TEXT)"
+        ));
+    }
+
+    /// Creates the table of Debezium's documentation, under a name that needs quotes.
+    pub(super) fn create_debezium(&self) {
+        let (id, payload) = self.pick(("BLOB", "TEXT"), ("uuid", "jsonb"), ("BINARY(16)", "JSON"));
+        self.sql(&format!(
+            "CREATE TABLE \"Outbox'Event\" (id {id} PRIMARY KEY, aggregatetype VARCHAR(255) NOT NULL, \
+             \"AggregateId\" VARCHAR(255) NOT NULL, type VARCHAR(255) NOT NULL, payload {payload})"
+        ));
+    }
+
+    /// A version 4 UUID as an SQL literal for [`create_debezium`](Self::create_debezium), and as text.
+    pub(super) fn uuid(&self, number: u8) -> (String, String) {
+        let text = format!("ff47e190-0402-4048-bc2c-89dd54343c{number:02x}");
+        let bytes = format!("X'{}'", text.replace('-', ""));
+        (self.pick(bytes.clone(), format!("'{text}'"), bytes), text)
+    }
+}
+
+impl Client {
+    /// Runs statements, and returns the number of rows that the last one affected.
+    #[track_caller]
+    pub(super) fn execute(&mut self, sql: &str) -> u64 {
+        self.try_run(sql, false).unwrap().0
+    }
+
+    /// The first value of a query.
+    #[track_caller]
+    pub(super) fn value(&mut self, sql: &str) -> String {
+        self.try_run(sql, true).unwrap().1
+    }
+
+    /// The id that the driver reports for the last INSERT.
+    pub(super) fn insert_id(&self) -> Option<u64> {
+        match &self.link {
+            Link::Sqlite(connection) => connection.last_insert_rowid().try_into().ok(),
+            Link::MySql(conn) => conn.last_insert_id(),
+            Link::Postgres(_) => None,
+        }
+    }
+
+    pub(super) fn try_run(
+        &mut self,
+        sql: &str,
+        is_query: bool,
+    ) -> Result<(u64, String), posthaste::BoxError> {
+        let (mut affected, mut value) = (0, String::new());
+        match &mut self.link {
+            Link::Sqlite(connection) if is_query => {
+                value = match connection.query_row(sql, [], |row| row.get(0))? {
+                    rusqlite::types::Value::Integer(number) => number.to_string(),
+                    rusqlite::types::Value::Text(text) => text,
+                    other => format!("{other:?}"),
+                };
+            }
+            Link::Sqlite(connection) => {
+                connection.execute_batch(sql)?;
+                affected = connection.changes();
+            }
+            Link::Postgres(client) => {
+                for message in self.runtime.block_on(client.simple_query(sql))? {
+                    match message {
+                        SimpleQueryMessage::Row(row) => row.get(0).unwrap_or_default().clone_into(&mut value),
+                        SimpleQueryMessage::CommandComplete(rows) => affected = rows,
+                        _ => {}
+                    }
+                }
+            }
+            Link::MySql(conn) => {
+                let rows: Vec<mysql_async::Row> = self.runtime.block_on(conn.query(sql))?;
+                value = rows.first().and_then(|row| row.get(0)).unwrap_or_default();
+                affected = conn.affected_rows();
+            }
+        }
+        Ok((affected, value))
+    }
+}
+
+/// The text in one field of each message.
+pub(super) fn field<'a>(messages: &'a [Value], name: &str) -> Vec<&'a str> {
+    messages.iter().map(|message| message[name].as_str().unwrap_or_default()).collect()
+}
