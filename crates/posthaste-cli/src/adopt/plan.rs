@@ -37,6 +37,7 @@ pub(crate) struct Plan {
     dialect: Dialect,
     values: Values,
     replaces_routine: bool,
+    earlier_adoptions: usize,
     /// A condition that finds new rows through an index.
     recent: &'static str,
 }
@@ -100,6 +101,7 @@ impl Plan {
             advice: advice(mapping.layout, adoption.marks_rows),
             // MySQL cannot replace a function while the trigger calls it.
             replaces_routine: dialect != Dialect::MySql || !has_routine(session, &adoption).await?,
+            earlier_adoptions: earlier.len(),
             recent: if mapping.has_go_outbox_status() { "NEW.status = 'pending'" } else { "TRUE" },
             adoption,
             dialect,
@@ -114,11 +116,7 @@ impl Plan {
         plan.survey(session, &columns, mapping.layout).await?;
         if plan.unsent > 0 {
             let is_undecided = backlog.is_none() && !plan.adoption.marks_rows;
-            plan.check_backlog(
-                &expressions,
-                is_working,
-                is_undecided.then_some((mapping.layout, earlier.len())),
-            )?;
+            plan.check_backlog(&expressions, is_working, is_undecided, mapping.layout)?;
         }
         Ok(plan)
     }
@@ -157,15 +155,16 @@ impl Plan {
         Ok(())
     }
 
-    /// `undecided` has the layout and the number of earlier adoptions, if neither the user nor the table tells what was sent.
+    /// `is_undecided` if neither the user nor the table tells what was sent.
     fn check_backlog(
         &mut self,
         expressions: &Expressions<'_>,
         is_working: bool,
-        undecided: Option<(Option<Layout>, usize)>,
+        is_undecided: bool,
+        layout: Option<Layout>,
     ) -> Result<(), Failure> {
-        match undecided {
-            Some((None, 0)) => {
+        match (is_undecided, layout, self.earlier_adoptions) {
+            (true, None, 0) => {
                 return Err(Failure::bad_input(format!(
                     "{} has rows, and nothing tells whether they were sent",
                     self.from
@@ -174,7 +173,7 @@ impl Plan {
                     "pass --status-column or --sent-at-column, --backlog to import all rows, or --no-backlog",
                 ));
             }
-            Some((_, 1..)) if !is_working => {
+            (true, _, 1..) if !is_working => {
                 self.warnings.push(
                     "rows that were written without the trigger are imported only with --backlog".to_owned(),
                 );
@@ -247,6 +246,8 @@ impl Plan {
     /// Waits for open transactions on the adopted table, and keeps new ones out.
     pub(super) fn lock(&self) -> Vec<String> {
         self.fill(match self.dialect {
+            // Dropping a trigger needs this lock. Taking it later could deadlock with a producer that has read the table.
+            Dialect::Postgres if self.earlier_adoptions > 0 => "LOCK TABLE {source} IN ACCESS EXCLUSIVE MODE",
             Dialect::Postgres => "LOCK TABLE {source} IN SHARE ROW EXCLUSIVE MODE",
             Dialect::MySql => "LOCK TABLES {source} WRITE, {source} AS NEW WRITE, {outbox} WRITE, {keys} WRITE, {registry} WRITE",
             Dialect::Sqlite => "",

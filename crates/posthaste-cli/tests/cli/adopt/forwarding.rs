@@ -41,9 +41,10 @@ pub(super) fn debezium_producers_notice_nothing(db: &Db) {
     producer.execute("BEGIN");
     producer.execute(&insert(&[2]));
     producer.execute("ROLLBACK");
-    let skipping = match db.is_mysql() {
-        true => insert(&[9, 3]).replace("INSERT", "INSERT IGNORE"),
-        false => insert(&[9, 3]) + " ON CONFLICT DO NOTHING",
+    let skipping = if db.is_mysql() {
+        insert(&[9, 3]).replace("INSERT", "INSERT IGNORE")
+    } else {
+        insert(&[9, 3]) + " ON CONFLICT DO NOTHING"
     };
     assert_eq!(producer.execute(&skipping), 1);
     // The second round reuses the id.
