@@ -104,7 +104,7 @@ def test_a_name_that_looks_like_syntax(db):
     assert_empty(db)
 
 
-@on(*SERVERS)
+@on(*SERVERS, "sqlite")
 def test_another_table_named_outbox_is_left_alone(db):
     db.sql("CREATE TABLE outbox (id int)", "INSERT INTO outbox VALUES (7)")
     for name in ["install", "uninstall"]:
@@ -113,3 +113,15 @@ def test_another_table_named_outbox_is_left_alone(db):
         assert re.search("not a Posthaste outbox|already exists", str(error.value.orig))
     assert inspect(db.engine).get_table_names() == ["outbox"]
     assert db.sql("SELECT id FROM outbox") == [(7,)]
+
+
+@on(*SERVERS, "sqlite")
+def test_an_adopted_table_must_be_released_before_the_uninstall(db):
+    db.sql(*paragraphs(script(db.kind, "install")), "CREATE TABLE events (id int PRIMARY KEY, body text)")
+    db.cli("adopt", "--from", "events", "--event-type", "e", "--payload-column", "body", "--no-backlog", "--yes")
+    with pytest.raises(DBAPIError, match="a table is adopted"):
+        db.sql(*paragraphs(script(db.kind, "uninstall")))
+    db.sql("INSERT INTO events VALUES (1, 'forwarded')")
+    db.cli("adopt", "--from", "events", "--undo", "--yes")
+    db.sql(*paragraphs(script(db.kind, "uninstall")), "INSERT INTO events VALUES (2, 'kept')")
+    assert inspect(db.engine).get_table_names() == ["events"]

@@ -11,6 +11,16 @@ EXECUTE posthaste_change;
 
 DEALLOCATE PREPARE posthaste_change;
 
+SET @posthaste_change = IF(NOT EXISTS (SELECT 1 FROM information_schema.COLUMNS
+    WHERE TABLE_SCHEMA = DATABASE() AND TABLE_NAME = 'outbox_adopted'), 'DO 0',
+    'DO `a table is adopted, so run posthaste adopt with the undo option first`');
+
+PREPARE posthaste_change FROM @posthaste_change;
+
+EXECUTE posthaste_change;
+
+DEALLOCATE PREPARE posthaste_change;
+
 DROP TABLE IF EXISTS `outbox`;
 
 DROP TABLE IF EXISTS `outbox_lane`, `outbox_relay`, `outbox_destination`, `outbox_key`, `outbox_inbox`, `outbox_migrations`;

@@ -5,6 +5,9 @@ BEGIN
     IF to_regclass(''"public"."outbox"'') IS NOT NULL AND to_regclass(''"public"."outbox_lane"'') IS NULL THEN
         RAISE EXCEPTION ''a table has the name of the outbox, but is not a Posthaste outbox''\x3B
     END IF\x3B
+    IF to_regclass(''"public"."outbox_adopted"'') IS NOT NULL THEN
+        RAISE EXCEPTION ''a table is adopted, so run posthaste adopt with the undo option first''\x3B
+    END IF\x3B
     DROP TABLE IF EXISTS "public"."outbox", "public"."outbox_lane", "public"."outbox_relay", "public"."outbox_destination",
         "public"."outbox_key", "public"."outbox_inbox", "public"."outbox_wake", "public"."outbox_migrations"\x3B
     DROP FUNCTION IF EXISTS "public"."outbox_call"(), "public"."outbox_lane_of"(uuid, text, text, text, jsonb),

@@ -154,6 +154,14 @@ pub(crate) fn refuse_foreign_table(table: &MySqlTable) -> String {
     )
 }
 
+/// Statements that fail if `posthaste adopt` forwards a table, whose INSERTs would fail without the outbox.
+pub(crate) fn refuse_adoptions(table: &MySqlTable) -> String {
+    run_unless(
+        &format!("NOT EXISTS ({})", catalog_columns(table, "adopted")),
+        "DO `a table is adopted, so run posthaste adopt with the undo option first`",
+    )
+}
+
 fn catalog_columns(table: &MySqlTable, suffix: &str) -> String {
     let database = table.database().map_or_else(|| "DATABASE()".to_owned(), script_literal);
     format!(

@@ -145,7 +145,10 @@ impl MySqlStore {
     /// A script that drops the outbox with its messages, side tables and procedure.
     #[doc(hidden)]
     pub fn uninstall_sql(&self) -> String {
-        self.foreign_table_check_sql() + &self.0.table.name.fill(include_str!("../schema/uninstall.sql"))
+        let name = &self.0.table.name;
+        self.foreign_table_check_sql()
+            + &layout::refuse_adoptions(name)
+            + &name.fill(include_str!("../schema/uninstall.sql"))
     }
 
     /// Deletes up to `limit` inbox entries older than `older_than`, oldest first, and returns the count. Keep entries
