@@ -48,7 +48,7 @@ impl Recorder {
     fn record_request(&self, started: Instant, error: Option<&PublishError>) {
         match error {
             Some(error) => {
-                self.first_failure.call_once(|| self.reporter.warn(&format!("a publish failed: {error}")))
+                self.first_failure.call_once(|| self.reporter.warn(&format!("a publish failed: {error}")));
             }
             None => self.durations.lock().unwrap_or_else(PoisonError::into_inner).push(started.elapsed()),
         }

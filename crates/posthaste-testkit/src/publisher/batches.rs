@@ -2,7 +2,9 @@
 
 use std::sync::Arc;
 
-use posthaste::{BatchKeys, BatchOutcome, Batching, FailureClass, MemoryStore, Message, Record, Relay};
+use posthaste::{
+    BatchKeys, BatchOutcome, Batching, FailureClass, MemoryStore, Message, Record, Relay, RetryPolicy, Rules,
+};
 
 use super::fixture::{Outage, PublisherFixture};
 use super::support::{DEADLINE, payloads, record, sorted_payloads, within_time_limit};
@@ -129,7 +131,8 @@ pub async fn a_relay_dead_letters_only_the_bad_message_of_a_batch(f: &dyn Publis
     if batching(f).is_none() {
         return;
     }
-    let (store, mut expected) = (MemoryStore::new(4), Vec::new());
+    let store = MemoryStore::new(4).with_rules(Rules::default().max_payload_bytes(usize::MAX));
+    let mut expected = Vec::new();
     let mut transaction = store.begin();
     for number in 0..MESSAGES {
         let key = format!("k{}", number % 3);
@@ -147,7 +150,7 @@ pub async fn a_relay_dead_letters_only_the_bad_message_of_a_batch(f: &dyn Publis
     }
     transaction.commit();
     let builder = Relay::builder(Arc::new(store.clone())).lease(DEADLINE * 3).publish_timeout(DEADLINE);
-    let builder = builder.retry(posthaste::RetryPolicy::default().max_attempts(1));
+    let builder = builder.retry(RetryPolicy::default().max_attempts(1));
     let relay = builder.publisher(f.publisher()).build().expect("valid settings");
     let summary = relay.drain().await.expect("a relay");
     assert_eq!((summary.published, summary.dead), (MESSAGES as u64 - 1, 1));
