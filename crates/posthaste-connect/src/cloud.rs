@@ -5,8 +5,7 @@ use std::io;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use posthaste::internal::text::parse_duration;
-use posthaste::{Batching, Error, FailureClass, MAX_DELAY, PublishError};
+use posthaste::{Batching, Error, FailureClass, PublishError};
 use tokio::time::Instant;
 
 use crate::connection_string::{MAX_BYTES, decode};
@@ -84,12 +83,7 @@ pub fn take_batching(parameters: &mut Parameters, limits: Batching) -> Result<Ba
     let mut batching = limits;
     batching.max_records =
         take_limit(parameters, "batch_size", limits.max_records)?.unwrap_or(limits.max_records);
-    if let Some(text) = parameters.take("batch_linger") {
-        let linger = text.trim().parse().ok().map(Duration::from_secs).or_else(|| parse_duration(&text));
-        batching.linger = linger.filter(|linger| *linger <= MAX_DELAY).ok_or_else(|| {
-            invalid("batch_linger must be a duration of at most ten years, such as 0 or 20ms")
-        })?;
-    }
+    batching.linger = parameters.take_delay("batch_linger")?.unwrap_or(limits.linger);
     Ok(batching)
 }
 

@@ -87,12 +87,23 @@ impl Parameters {
     /// # Errors
     /// The value is malformed, zero, or longer than ten years.
     pub fn take_duration(&mut self, name: &str) -> Result<Option<Duration>, Error> {
-        let Some(text) = self.take(name) else { return Ok(None) };
-        match text.trim().parse().ok().map(Duration::from_secs).or_else(|| parse_duration(&text)) {
-            Some(duration) if !duration.is_zero() && duration <= MAX_DELAY => Ok(Some(duration)),
+        match self.take_delay(name) {
+            Ok(duration) if duration != Some(Duration::ZERO) => Ok(duration),
             _ => Err(invalid(format!(
                 "{name} must be a positive duration of at most ten years, such as 500ms or 10s"
             ))),
+        }
+    }
+
+    /// As [`take_duration`](Self::take_duration), but zero is valid.
+    ///
+    /// # Errors
+    /// The value is malformed, or longer than ten years.
+    pub fn take_delay(&mut self, name: &str) -> Result<Option<Duration>, Error> {
+        let Some(text) = self.take(name) else { return Ok(None) };
+        match text.trim().parse().ok().map(Duration::from_secs).or_else(|| parse_duration(&text)) {
+            Some(delay) if delay <= MAX_DELAY => Ok(Some(delay)),
+            _ => Err(invalid(format!("{name} must be a duration of at most ten years, such as 0 or 20ms"))),
         }
     }
 

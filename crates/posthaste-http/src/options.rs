@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use posthaste::internal::text::parse_duration;
 use posthaste::{Error, PublishError, Record};
 use posthaste_connect::{CloudEvents, DefaultContentType, Parameters, Secret, TlsOptions, invalid};
 
@@ -74,7 +73,7 @@ impl HttpOptions {
         options.default_content_type = DefaultContentType::take_from(&mut settings)?;
         options.batch_size = settings.take_integer("batch_size")?;
         options.batch_bytes = settings.take_integer("batch_bytes")?;
-        options.batch_linger = settings.take("batch_linger").as_deref().map(parse_linger).transpose()?;
+        options.batch_linger = settings.take_delay("batch_linger")?;
         // A batch always consists of CloudEvents, so their source applies.
         if options.batch_size.is_some() {
             settings.push("cloudevents", "true");
@@ -178,12 +177,6 @@ impl HttpOptions {
         }
         Ok(())
     }
-}
-
-/// As `Parameters::take_duration`, but zero is valid.
-fn parse_linger(text: &str) -> Result<Duration, Error> {
-    let linger = text.trim().parse().ok().map(Duration::from_secs).or_else(|| parse_duration(text));
-    linger.ok_or_else(|| invalid("batch_linger must be a duration, such as 50ms"))
 }
 
 /// Reads lines of the form `Name: value`. Blank lines and `#` comments are skipped.

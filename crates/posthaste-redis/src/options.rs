@@ -29,6 +29,7 @@ pub struct RedisOptions {
     wait_timeout: Option<Duration>,
     pub(crate) max_message_bytes: usize,
     pub(crate) batch_size: usize,
+    pub(crate) batch_linger: Duration,
     pub(crate) default_content_type: DefaultContentType,
     pub(crate) publish_timeout: Duration,
 }
@@ -82,6 +83,7 @@ impl RedisOptions {
                 .take_integer("max_message_bytes")?
                 .map_or(DEFAULT_MAX_MESSAGE_BYTES, std::num::NonZeroUsize::get),
             batch_size: parameters.take_integer("batch_size")?.unwrap_or(DEFAULT_BATCH_SIZE),
+            batch_linger: parameters.take_delay("batch_linger")?.unwrap_or_default(),
             default_content_type: DefaultContentType::take_from(&mut parameters)?,
             publish_timeout: Duration::from_secs(8),
         };

@@ -125,8 +125,9 @@ impl Publisher for RedisPublisher {
     }
 
     fn batching(&self) -> Option<Batching> {
-        let size = self.0.options.batch_size;
-        (size > 1).then(|| Batching::new(size, BatchKeys::Runs).max_bytes(MAX_BATCH_BYTES))
+        let RedisOptions { batch_size: size, batch_linger, .. } = self.0.options;
+        (size > 1)
+            .then(|| Batching::new(size, BatchKeys::Runs).max_bytes(MAX_BATCH_BYTES).linger(batch_linger))
     }
 
     async fn publish_batch(&self, records: &[Arc<Record>]) -> BatchOutcome {

@@ -6,14 +6,14 @@ use posthaste::Error;
 use posthaste_http::{HttpOptions, HttpPublisher};
 
 use super::kind::{Client, Config, Kind, Spec};
-use super::setting::{CLOUD_EVENTS, Setting, TLS, Type};
+use super::setting::{BATCHES, CLOUD_EVENTS, Setting, TLS, Type};
 use crate::failure::Failure;
 
 pub(super) const KIND: Kind = Kind {
     name: "HTTP",
     schemes: &["http", "https"],
     example: "https://host/path",
-    settings: &[SETTINGS, TLS, CLOUD_EVENTS],
+    settings: &[SETTINGS, BATCHES, TLS, CLOUD_EVENTS],
     configure,
 };
 
@@ -24,9 +24,7 @@ const SETTINGS: &[Setting] = &[
     ("headers_file", Type::Text),
     ("unavailable_statuses", Type::List),
     ("max_message_bytes", Type::Integer),
-    ("batch_size", Type::Integer),
     ("batch_bytes", Type::Integer),
-    ("batch_linger", Type::Delay),
     ("connect_timeout", Type::Duration),
 ];
 

@@ -6,14 +6,14 @@ use posthaste::{Error, Finding, PublishError, async_trait};
 use posthaste_redis::{RedisOptions, RedisPublisher};
 
 use super::kind::{Client, Config, Kind, Spec};
-use super::setting::{Setting, TLS, Type};
+use super::setting::{BATCHES, Setting, TLS, Type};
 use crate::failure::Failure;
 
 pub(super) const KIND: Kind = Kind {
     name: "Redis",
     schemes: &["redis", "rediss"],
     example: "redis://host?stream=events",
-    settings: &[SETTINGS, TLS],
+    settings: &[SETTINGS, BATCHES, TLS],
     configure,
 };
 
@@ -25,7 +25,6 @@ const SETTINGS: &[Setting] = &[
     ("wait", Type::Integer),
     ("wait_timeout", Type::Duration),
     ("max_message_bytes", Type::Integer),
-    ("batch_size", Type::Integer),
     ("db", Type::Integer),
     ("user", Type::Text),
     ("password", Type::Secret),

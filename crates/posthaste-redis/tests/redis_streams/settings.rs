@@ -51,6 +51,7 @@ fn invalid_settings_are_named() {
         (",other?stream=s", "one host"),
         ("?stream={nope}", "nope"),
         ("?stream=s&maxlen=0", "maxlen"),
+        ("?stream=s&batch_linger=soon", "batch_linger must be a duration"),
         ("?stream=s&batch_size=0", "1 turns batches off"),
         ("?stream=s&batch_size=10001", "from 1 to 10000"),
         ("?stream=s&wait=-1", "wait"),
