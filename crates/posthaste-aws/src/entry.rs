@@ -46,10 +46,7 @@ impl Entry {
             },
         };
         // A record without a key gets a group of its own, so that it waits for no other.
-        let group = || {
-            let key = record.key().map(|key| format!("{}/{}", key.aggregate_type(), key.aggregate_id()));
-            key.unwrap_or_else(|| record.message_id())
-        };
+        let group = || metadata::aggregate_key(record).unwrap_or_else(|| record.message_id());
         Ok(Self {
             id: index.to_string(),
             body,

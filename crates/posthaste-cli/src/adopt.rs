@@ -8,6 +8,7 @@ mod check;
 mod dialect;
 mod expressions;
 mod mapping;
+mod obstacles;
 mod plan;
 mod registry;
 mod session;

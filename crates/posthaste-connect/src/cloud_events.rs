@@ -5,7 +5,7 @@ use std::time::UNIX_EPOCH;
 
 use posthaste::{Error, Record};
 
-use crate::metadata::Header;
+use crate::metadata::{Header, aggregate_key};
 use crate::{Parameters, invalid};
 
 const DEFAULT_SOURCE: &str = "/posthaste";
@@ -57,8 +57,7 @@ impl CloudEvents {
         }
         if let Some(key) = record.key() {
             attributes.push(("subject", key.aggregate_id().into()));
-            attributes
-                .push(("partitionkey", format!("{}/{}", key.aggregate_type(), key.aggregate_id()).into()));
+            attributes.extend(aggregate_key(record).map(|key| ("partitionkey", key.into())));
         }
         for name in ["traceparent", "tracestate"] {
             attributes.extend(record.headers.get(name).map(|value| (name, value.as_str().into())));

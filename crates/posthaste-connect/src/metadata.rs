@@ -37,20 +37,21 @@ pub fn headers(record: &Record) -> impl Iterator<Item = Header<'_>> {
     all.filter(|(name, _)| !keeps_own(record, name))
 }
 
-/// [`AGGREGATE_KEY`] and [`AGGREGATE_TYPE`], if the record has a key. A key from an adopted table that has no aggregate
-/// types is sent as it was.
+/// [`AGGREGATE_KEY`] and [`AGGREGATE_TYPE`], if the record has them.
 pub fn key_headers(record: &Record) -> impl Iterator<Item = Header<'_>> {
-    record
-        .key()
-        .into_iter()
-        .flat_map(|key| {
-            let (kind, id) = (key.aggregate_type(), key.aggregate_id());
-            if record.is_adopted() && kind.is_empty() {
-                return [Some((AGGREGATE_KEY, id.into())), None];
-            }
-            [Some((AGGREGATE_KEY, format!("{kind}/{id}").into())), Some((AGGREGATE_TYPE, kind.into()))]
-        })
-        .flatten()
+    let key = aggregate_key(record).map(|key| (AGGREGATE_KEY, key.into()));
+    key.into_iter().chain(aggregate_type(record).map(|kind| (AGGREGATE_TYPE, kind.into())))
+}
+
+/// The record's key as `TYPE/ID`. A key from an adopted table that has no aggregate types stays as it was.
+pub fn aggregate_key(record: &Record) -> Option<String> {
+    let id = record.key()?.aggregate_id();
+    Some(aggregate_type(record).map_or_else(|| id.to_owned(), |kind| format!("{kind}/{id}")))
+}
+
+/// The aggregate type of the record's key, unless that is from an adopted table that has none.
+pub fn aggregate_type(record: &Record) -> Option<&str> {
+    Some(record.key()?.aggregate_type()).filter(|kind| !(kind.is_empty() && record.is_adopted()))
 }
 
 /// Whether a record's own header is sent instead of the publisher's. That is so for rows of an adopted table, whose

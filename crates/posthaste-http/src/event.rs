@@ -43,8 +43,8 @@ fn attributes(record: &Record, cloud_events: &CloudEvents) -> Map<String, Value>
         set("datacontenttype", content_type.into());
     }
     set("outboxattempt", i32::try_from(record.attempt()).unwrap_or(i32::MAX).into());
-    if let Some(key) = record.key() {
-        set("outboxaggregatetype", key.aggregate_type().into());
+    if let Some(aggregate_type) = metadata::aggregate_type(record) {
+        set("outboxaggregatetype", aggregate_type.into());
     }
     if record.payload.is_none() {
         set("outboxtombstone", true.into());

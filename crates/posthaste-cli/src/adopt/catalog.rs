@@ -50,7 +50,7 @@ impl Table {
             kind: kind(dialect, &row[1]),
             is_key: is_true(&row[2]),
             cast: row[3].clone(),
-            rules: row[4].clone(),
+            rules: if dialect == Dialect::Sqlite { allowed_values(&row[4], &row[0]) } else { row[4].clone() },
         };
         let columns = about(session, sql!(dialect, "columns"), name).await?.into_iter().map(column).collect();
         Ok(Some(Self { is_adoptable: is_true(&table[0]), is_referenced: is_true(&table[1]), columns }))
@@ -70,10 +70,42 @@ pub(super) async fn triggers(session: &mut Session, name: &Name) -> Result<Vec<T
     Ok(about(session, sql!(session.dialect, "triggers"), name).await?.into_iter().map(trigger).collect())
 }
 
-async fn about(session: &mut Session, template: &str, name: &Name) -> Result<Vec<Row>, Fault> {
+pub(super) async fn about(session: &mut Session, template: &str, name: &Name) -> Result<Vec<Row>, Fault> {
     let literal = |text| Some(session.dialect.literal(text));
     let values = vec![("schema", literal(&name.schema)), ("table", literal(&name.table))];
     session.query(&fill(template, &values).concat()).await
+}
+
+/// The expressions of the CHECK constraints in an SQLite table's definition.
+pub(super) fn checks(definition: &str) -> impl Iterator<Item = &str> {
+    let starts: Vec<_> =
+        definition.to_ascii_lowercase().match_indices("check").map(|(at, word)| at + word.len()).collect();
+    starts.into_iter().filter_map(move |start| {
+        let rest = definition[start..].trim_start().strip_prefix('(')?;
+        let (mut depth, mut is_in_string) = (1, false);
+        let end = rest.find(|character| {
+            match character {
+                '\'' => is_in_string = !is_in_string,
+                '(' if !is_in_string => depth += 1,
+                ')' if !is_in_string => depth -= 1,
+                _ => {}
+            }
+            depth == 0
+        })?;
+        Some(rest[..end].trim())
+    })
+}
+
+/// The values that an SQLite table's definition allows for a column, in the form ` in (…)`.
+fn allowed_values(definition: &str, column: &str) -> String {
+    let list = |check: &str| {
+        let (subject, values) = check.split_once('(')?;
+        let words: Vec<_> = subject.split_whitespace().collect();
+        let is_list = matches!(words[..], [name, operator]
+            if unquote(name).eq_ignore_ascii_case(column) && operator.eq_ignore_ascii_case("in"));
+        is_list.then(|| format!(" in ({}", values.replace('"', "'")))
+    };
+    checks(definition).find_map(list).unwrap_or_default()
 }
 
 fn is_true(value: &str) -> bool {

@@ -5,6 +5,7 @@ use super::check::{Health, has_routine, health};
 use super::dialect::{Dialect, Values, fill, owned, sql};
 use super::expressions::Expressions;
 use super::mapping::{Columns, Layout, Mapping};
+use super::obstacles::Obstacles;
 use super::registry::{Adoption, REGISTRY, hash, is_same};
 use super::session::{Name, Session};
 use crate::database::Target;
@@ -56,12 +57,6 @@ impl Plan {
         target.open().await?;
         let dialect = session.dialect;
         let columns = mapping.resolve(&table, dialect).map_err(|failure| failure.at(&source))?;
-        if table.is_referenced && !keep_rows {
-            return Err(Failure::bad_input(format!(
-                "a foreign key refers to {source}, so its rows cannot be deleted safely"
-            ))
-            .hint("pass --keep-rows, and delete old rows yourself"));
-        }
         let (earlier, others): (Vec<_>, Vec<_>) =
             Adoption::all(session).await?.into_iter().partition(|it| it.is_of(session, &source));
         let mut adoption = earlier.first().cloned().unwrap_or_else(|| Adoption::new(session, &source));
@@ -82,9 +77,18 @@ impl Plan {
                 adoption.id_prefix
             ));
         }
-        (adoption.marks_rows, adoption.keeps_rows) = (expressions.is_unsent().is_some(), keep_rows);
+        // Forgetting the flag when the command is repeated must not delete rows.
+        adoption.keeps_rows |= keep_rows;
+        adoption.marks_rows = expressions.is_unsent().is_some();
         adoption.columns.clone_from(&columns.used);
+        let is_undecided = backlog.is_none() && !adoption.marks_rows;
+        let backlog = backlog.unwrap_or(if adoption.marks_rows { Backlog::Import } else { Backlog::Skip });
+        adoption.imports_backlog |= backlog == Backlog::Import;
+        let obstacles = Obstacles::find(session, &source, &table, &columns).await?;
+        refuse_unsafe(&source, &table, &obstacles, &adoption)?;
+        warnings.extend(obstacles.check_mark(dialect)?);
         let mut values = adoption.names(session);
+        values.push(("if_guarded", obstacles.refuses_mark.map(|_| String::new())));
         values.extend(row_values(session, &expressions, &adoption));
         values.extend(layout_values(session, &columns, &mut warnings).await?);
         if values.iter().filter_map(|(_, value)| value.as_ref()).any(|value| value.contains("$posthaste$")) {
@@ -93,7 +97,7 @@ impl Plan {
         let mut plan = Self {
             from: source.to_string(),
             into: session.own("").to_string(),
-            backlog: backlog.unwrap_or(if adoption.marks_rows { Backlog::Import } else { Backlog::Skip }),
+            backlog,
             unsent: 0,
             dead: 0,
             is_installed: false,
@@ -109,16 +113,33 @@ impl Plan {
         };
         plan.adoption.fingerprint = hash(&plan.triggers().concat());
         let is_working = match earlier.first() {
-            Some(earlier) => !matches!(health(session, earlier).await?, Health::Broken(_)),
+            Some(earlier) => plan.follow(session, earlier).await?,
             None => false,
         };
-        plan.is_installed = is_working && earlier[0] == plan.adoption;
         plan.survey(session, &columns, mapping.layout).await?;
         if plan.unsent > 0 {
-            let is_undecided = backlog.is_none() && !plan.adoption.marks_rows;
             plan.check_backlog(&expressions, is_working, is_undecided, mapping.layout)?;
         }
         Ok(plan)
+    }
+
+    /// Takes an earlier adoption of the table into account. Returns whether its triggers work.
+    async fn follow(&mut self, session: &mut Session, earlier: &Adoption) -> Result<bool, Failure> {
+        let is_working = !matches!(health(session, earlier).await?, Health::Broken(_));
+        let is_finished = is_working && earlier.fingerprint != 0;
+        self.is_installed = is_working && *earlier == self.adoption;
+        // Without a status, a row whose receipt has expired looks unsent.
+        if is_finished && earlier.imports_backlog && !self.adoption.marks_rows {
+            self.backlog = Backlog::Skip;
+        }
+        if is_finished && earlier.fingerprint != self.adoption.fingerprint {
+            let dropped: Vec<_> =
+                earlier.columns.iter().filter(|it| !self.adoption.columns.contains(it)).collect();
+            let detail =
+                if dropped.is_empty() { String::new() } else { format!(", and no longer use {dropped:?}") };
+            self.warnings.push(format!("these options replace those of the earlier adoption{detail}"));
+        }
+        Ok(is_working)
     }
 
     /// Counts the backlog, and looks for signs of a mistake.
@@ -133,10 +154,21 @@ impl Plan {
         let counts = session.query(&self.fill(counts).concat()).await?.concat();
         [self.unsent, self.dead] = [0, 1].map(|index| counts[index].parse().unwrap_or_default());
         let sent = self.fill("SELECT 1 FROM {source} AS NEW WHERE {state} = 1 LIMIT 1").concat();
-        if self.unsent > 0 && layout.is_none() && columns.status.is_some() && session.count(&sent).await? == 0
+        if let Some(status) = columns.status.as_ref().filter(|_| self.unsent > 0 && layout.is_none())
+            && session.count(&sent).await? == 0
         {
-            self.warnings
-                .push("no row has the status in --sent-value, so all rows count as unsent".to_owned());
+            let column = self.dialect.quote(&status.column.name);
+            let sql =
+                self.fill_with("SELECT DISTINCT {column} FROM {source} LIMIT 10", &[("column", &column)]);
+            let found = session.query(&sql.concat()).await?.concat();
+            let problem = format!("no row has the status in --sent-value; the statuses are {found:?}");
+            let is_meant = |found: &String| {
+                status.sent.iter().any(|it| it.eq_ignore_ascii_case(&self.dialect.literal(found)))
+            };
+            if found.iter().any(is_meant) {
+                return Err(Failure::bad_input(problem).hint("match its upper and lower case"));
+            }
+            self.warnings.push(format!("{problem}, so all rows count as unsent"));
         }
         let leased = "SELECT count(*) FROM {source} AS NEW WHERE status = 'pending' AND lease_until > CURRENT_TIMESTAMP";
         if layout == Some(Layout::GoOutbox)
@@ -309,6 +341,27 @@ async fn find(session: &mut Session, from: &str) -> Result<(Name, Table), Failur
     })
 }
 
+fn refuse_unsafe(
+    source: &Name,
+    table: &Table,
+    obstacles: &Obstacles,
+    adoption: &Adoption,
+) -> Result<(), Failure> {
+    if table.is_referenced && !adoption.keeps_rows {
+        return Err(Failure::bad_input(format!(
+            "a foreign key refers to {source}, so its rows cannot be deleted safely"
+        ))
+        .hint("pass --keep-rows, and delete old rows yourself"));
+    }
+    if obstacles.hides_rows && (adoption.marks_rows || adoption.imports_backlog || !adoption.keeps_rows) {
+        return Err(Failure::bad_input(format!(
+            "row-level security can hide rows of {source} from this user, so they would not be imported, marked or deleted"
+        ))
+        .hint("run the command as a role with BYPASSRLS"));
+    }
+    Ok(())
+}
+
 /// Two triggers would publish each row twice.
 async fn refuse_other_outbox(
     session: &mut Session,
@@ -374,7 +427,14 @@ async fn layout_values(
         );
     }
     let text = |text: &str| Some(text.to_owned());
+    let is_too_large = columns.payload.as_ref().filter(|_| kind != Some(Kind::Binary)).map(|payload| {
+        format!(
+            "COALESCE(LENGTH({}) >= @@max_allowed_packet * 0.45, FALSE)",
+            session.dialect.quote(&payload.name)
+        )
+    });
     Ok(vec![
+        ("is_payload_kept", Some(is_too_large.unwrap_or_else(|| "FALSE".to_owned()))),
         ("is_json", Some((kind != Some(Kind::Binary)).to_string())),
         ("stored_payload", text(if kind == Some(Kind::Binary) { "payload" } else { "stored_text" })),
         // MariaDB's JSON is text, which it does not change.

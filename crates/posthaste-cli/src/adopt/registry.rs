@@ -14,6 +14,7 @@ pub(super) const RECEIPT: &str = "posthaste:adopted:";
 
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
+#[expect(clippy::struct_excessive_bools, reason = "the flags are independent")]
 pub(super) struct Adoption {
     /// The start of the names of its triggers and routines.
     pub(super) name: String,
@@ -29,6 +30,8 @@ pub(super) struct Adoption {
     /// Whether forwarded rows are marked as sent.
     pub(super) marks_rows: bool,
     pub(super) keeps_rows: bool,
+    /// Whether the rows from before the adoption are imported.
+    pub(super) imports_backlog: bool,
     /// A hash of the triggers' SQL, or 0 until they are installed.
     pub(super) fingerprint: u32,
 }

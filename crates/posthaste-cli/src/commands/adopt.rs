@@ -121,7 +121,7 @@ async fn undo(session: &mut Session, args: &Args) -> Result<(), Failure> {
         "Messages that were forwarded stay in {into}. To keep their order, let the relay publish them before you start \
          the old one. {}",
         if undo.marks_rows {
-            "Their rows are marked as sent."
+            "Their rows are marked as sent, including those of dead letters and delayed messages."
         } else {
             "Their rows are not marked, so an old relay that reads them publishes them again."
         }

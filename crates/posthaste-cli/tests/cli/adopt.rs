@@ -31,6 +31,8 @@ on_every_database! {
     backlog::an_open_transaction_postpones_the_switch,
     backlog::a_killed_import_under_load_loses_and_reorders_nothing,
     lifecycle::unsuitable_tables_are_refused,
+    lifecycle::a_rule_that_refuses_the_mark_fails_no_insert,
+    lifecycle::a_repeated_adoption_keeps_rows_and_imports_nothing_twice,
     lifecycle::rows_are_deleted_with_their_receipts,
     lifecycle::doctor_reports_a_broken_trigger_and_undo_removes_it,
     lifecycle::the_printed_script_adopts,

@@ -5,7 +5,7 @@ from alembic import context
 from orders import Base
 from sqlalchemy import create_engine
 
-OUTBOX_TABLES = re.compile("outbox(_(lane|relay|destination|key|inbox|wake|migrations))?")
+OUTBOX_TABLES = re.compile("outbox(_(lane|relay|destination|key|inbox|wake|migrations|adopted))?")
 
 
 def include_name(name: str | None, type_: str, parent_names: object) -> bool:

@@ -34,6 +34,83 @@ pub(super) fn unsuitable_tables_are_refused(db: &Db) {
     db.run(&format!("adopt {EVENTS} --keep-rows --table other")).failed_with(2, &["already forwards"]);
 }
 
+pub(super) fn a_rule_that_refuses_the_mark_fails_no_insert(db: &Db) {
+    let create = |name: &str, rule: &str| {
+        let time = db.pick("TEXT", "timestamptz", "DATETIME");
+        db.sql(&format!(
+            "CREATE TABLE {name} (id INT PRIMARY KEY, payload TEXT, state VARCHAR(9) DEFAULT 'NEW', sent_at {time} {rule})"
+        ));
+        format!("adopt --from {name} --event-type e --status-column state --sent-value")
+    };
+    let adopt = create("listed", ", CHECK (state IN ('NEW', 'SENT'))");
+    db.run(&format!("{adopt} DONE")).failed_with(2, &["cannot hold"]);
+    let adopt = create("cased", "");
+    db.sql("INSERT INTO cased (id, state) VALUES (1, 'SENT')");
+    if !db.is_mysql() {
+        db.run(&format!("{adopt} sent")).failed_with(2, &["\"SENT\"", "case"]);
+    }
+    let mut tables = vec![("tied", create("tied", ", CHECK ((state = 'SENT') = (sent_at IS NOT NULL))"))];
+    if !db.is_mysql() {
+        tables.push(("frozen", create("frozen", "")));
+        db.sql(db.pick(
+            "CREATE TRIGGER no_update BEFORE UPDATE ON frozen BEGIN SELECT RAISE(ABORT, 'no'); END",
+            "CREATE FUNCTION no_update() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN RAISE ''no''; END'; \
+             CREATE TRIGGER no_update BEFORE UPDATE ON frozen FOR EACH ROW EXECUTE FUNCTION no_update()",
+            "",
+        ));
+    }
+    for (name, adopt) in &tables {
+        let result = db.run(&format!("{adopt} SENT"));
+        assert!(result.code == db.pick(2, 0, 2) && result.stderr.contains("may refuse"), "{result:?}");
+        db.sql(&format!("INSERT INTO {name} (id) VALUES (1)"));
+    }
+    assert_eq!(db.fixture.drain().len(), db.pick(0, 2, 0));
+    db.run(&format!("{} SENT --sent-at-column sent_at", tables[0].1)).succeeded();
+    db.sql("INSERT INTO tied (id) VALUES (2)");
+    assert_eq!(db.value("SELECT state FROM tied WHERE id = 2"), "SENT");
+}
+
+pub(super) fn a_repeated_adoption_keeps_rows_and_imports_nothing_twice(db: &Db) {
+    db.sql("CREATE TABLE kept (id INT PRIMARY KEY, payload TEXT, tenant TEXT)");
+    db.sql("INSERT INTO kept VALUES (1, '1', 't')");
+    let options = "--from kept --event-type e --backlog";
+    assert_eq!(db.adopt(&format!("{options} --keep-rows --header-column tenant"))["imported"], 1);
+    db.sql("DELETE FROM outbox_key");
+    let result = db.run(&format!("adopt {options}"));
+    assert!(result.code == 0 && result.stderr.contains("no longer use [\"tenant\"]"), "{result:?}");
+    db.sql("INSERT INTO kept VALUES (2, '2', 't')");
+    db.sql("DELETE FROM outbox_key");
+    assert_eq!((db.fixture.drain().len(), db.value("SELECT count(*) FROM kept").as_str()), (2, "2"));
+}
+
+#[test]
+fn postgres_rows_that_a_policy_hides_are_not_skipped_silently() {
+    let db = Db::new(Engine::Postgres);
+    db.create_events("events");
+    let (url, role) = (db.fixture.url(), format!("adopter_{}", uuid::Uuid::new_v4().simple()));
+    let schema = db.value("SELECT current_schema()");
+    db.sql(&format!(
+        "CREATE ROLE {role} LOGIN PASSWORD 'p'; GRANT USAGE ON SCHEMA {schema} TO {role}; \
+         GRANT ALL ON ALL TABLES IN SCHEMA {schema} TO {role}; ALTER TABLE events ENABLE ROW LEVEL SECURITY"
+    ));
+    let url = format!("postgres://{role}:p@{}", url.split_once('@').unwrap().1);
+    let line = format!("adopt --dry-run {EVENTS}");
+    let result = crate::support::run_at(&url, &line.split_whitespace().collect::<Vec<_>>());
+    db.sql(&format!("DROP OWNED BY {role}; DROP ROLE {role}"));
+    result.failed_with(2, &["row-level security", "BYPASSRLS"]);
+}
+
+#[test]
+fn mariadb_keeps_the_row_of_a_payload_that_a_json_outbox_cannot_hold() {
+    let db = Db::new(Engine::MariaDb);
+    db.sql("CREATE TABLE big (id INT PRIMARY KEY, payload LONGTEXT)");
+    db.adopt("--from big --event-type e");
+    db.sql("INSERT INTO big VALUES (1, REPEAT('x', @@max_allowed_packet DIV 2)), (2, 'small'), (3, NULL)");
+    db.sql("DELETE FROM outbox_key");
+    assert_eq!(db.value("SELECT GROUP_CONCAT(id) FROM big"), "1");
+    assert_eq!((db.fixture.drain().len(), db.fixture.list(&["--state", "dead"]).len()), (2, 1));
+}
+
 pub(super) fn rows_are_deleted_with_their_receipts(db: &Db) {
     db.create_events("events");
     db.create_debezium();

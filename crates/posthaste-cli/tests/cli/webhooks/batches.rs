@@ -81,3 +81,20 @@ fn invalid_batch_settings_are_named() {
         fixture.run(&arguments).failed_with(2, &[cause]);
     }
 }
+
+#[test]
+fn an_adopted_row_keeps_its_id_and_its_key() {
+    let (fixture, receiver, key) = (Fixture::new(), Receiver::new(), "k".repeat(255));
+    let db = rusqlite::Connection::open(fixture.database()).unwrap();
+    db.execute_batch("CREATE TABLE events (id INTEGER PRIMARY KEY, account TEXT, payload TEXT)").unwrap();
+    let columns = ["--id-column=id", "--aggregate-id-column=account", "--event-type=e"];
+    fixture.ok(&[&["adopt", "--from=events"][..], &columns].concat());
+    db.execute("INSERT INTO events VALUES (1, ?1, '1'), (2, ?1, '2')", [&key]).unwrap();
+    drain(&fixture, &receiver);
+    let events = receiver.requests()[0].events();
+    assert_eq!(events.len(), 2);
+    for (event, id) in events.iter().zip(["1", "2"]) {
+        assert!(event.attributes["id"] == id && event.attributes["partitionkey"] == *key);
+        assert!(event.attributes["outboxaggregatetype"].is_null());
+    }
+}

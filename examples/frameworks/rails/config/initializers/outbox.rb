@@ -21,6 +21,6 @@ module Outbox
 end
 
 ActiveSupport.on_load(:active_record) do
-  ActiveRecord::SchemaDumper.ignore_tables |= [/\Aoutbox(_(lane|relay|destination|key|inbox|wake|migrations))?\z/]
+  ActiveRecord::SchemaDumper.ignore_tables |= [/\Aoutbox(_(lane|relay|destination|key|inbox|wake|migrations|adopted))?\z/]
   ActiveRecord::SchemaDumper.prepend(Outbox::SchemaDump)
 end
