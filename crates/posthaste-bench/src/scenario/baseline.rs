@@ -60,7 +60,8 @@ pub(super) async fn publish(
     trial
         .watch(total, "published (baseline)", || next.load(Relaxed).min(total), join_all(workers.collect()))
         .await?;
-    Ok(("confirmed publishes by the same client".to_owned(), gauge.stop(total).per_second))
+    let how = if publisher.batching().is_some() { ", without batches" } else { "" };
+    Ok((format!("confirmed publishes by the same client{how}"), gauge.stop(total).per_second))
 }
 
 fn record(message: &Message) -> Record {

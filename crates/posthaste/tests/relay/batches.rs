@@ -207,6 +207,32 @@ async fn lingering_collects_new_messages_and_delays_no_backlog_or_drain() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_batch_that_the_window_cannot_hold_does_not_linger() {
+    for keys in [1, 50] {
+        let batching = Batching::new(1_000, BatchKeys::Runs).linger(secs(60));
+        let f = Fixture::new(batching, many(1_000, |n| keyed(n % keys)));
+        let running = start(f.relay().window_rows(100));
+        within(secs(10), f.log().until_published(975)).await;
+        running.stop().await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_destination_that_cannot_handle_full_batches_gets_smaller_ones() {
+    let errors: [fn() -> PublishError; 2] = [
+        || PublishError::failed("400"),
+        || PublishError::throttled(None, "429").with_scope(FailureScope::Target),
+    ];
+    for error in errors {
+        let answer = move |batch: &[_]| if batch.len() > 20 { Err(error()) } else { Ok(()) }.into();
+        let f = Fixture::answering(RUNS, many(1_500, |_| keyed("a")), answer);
+        drain(f.relay()).await;
+        assert!(f.sizes().iter().filter(|size| **size > 20).count() <= 6, "{}: {:?}", error(), f.sizes());
+        f.assert_others_unharmed();
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_rate_limit_counts_messages_and_one_key_reaches_it() {
     for (keys, rate, linger, max_requests) in [(1, 2_000, 0, 120), (50, 200, 0, 400), (50, 200, 1_000, 6)] {
         let count = rate as usize * 2;

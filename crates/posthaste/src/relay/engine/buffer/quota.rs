@@ -100,7 +100,12 @@ impl Quota {
         is_worthwhile.then(|| Capacity { rows, bytes: self.share.bytes - self.bytes })
     }
 
-    pub(crate) fn is_full(&self) -> bool {
+    /// Whether fetches may be waiting for space. A key's queue is refilled only below a quarter of the share.
+    pub(crate) fn is_crowded(&self) -> bool {
+        self.loaded >= self.share.rows / 4 || self.bytes >= self.share.bytes / 4
+    }
+
+    fn is_full(&self) -> bool {
         self.loaded + self.min_fetch > self.share.rows || self.bytes + self.largest > self.share.bytes
     }
 

@@ -34,7 +34,7 @@ impl Batch {
     pub(super) fn fill(
         first: Waiting<'_>,
         batching: &Batching,
-        buffer: &Buffer,
+        (buffer, dest): (&Buffer, usize),
         limit_of: impl Fn(Waiting<'_>) -> usize,
         mut limiter: RateLimiter,
         now: Instant,
@@ -57,7 +57,7 @@ impl Batch {
 
         let (mut followers, mut bytes) = (Vec::new(), first.record.size());
         let mut limit = max_records.min(limit_of(first));
-        let mut fills_until = Some(first.since + linger);
+        let mut fills_until = (!buffer.quota(dest).is_crowded()).then(|| first.since + linger);
         'runs: for (index, head) in std::iter::once(first).chain(others).enumerate() {
             for next in buffer.run(head.record.id).take(run_length).skip(usize::from(index == 0)) {
                 let (size, own_limit) = (followers.len() + 2, limit_of(next));

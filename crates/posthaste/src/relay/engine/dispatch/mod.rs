@@ -81,7 +81,6 @@ impl Dispatcher {
                     self.is_open(dest, buffer, now) && (!suspects_only || buffer.has_suspect(dest));
                 let first = is_eligible.then(|| self.choose(dest, buffer, now))??;
                 let batch = self.batch(dest, first, buffer, now);
-                let may_linger = may_linger && !buffer.quota(dest).is_full();
                 let lingers_until = batch.fills_until.filter(|until| may_linger && now < *until);
                 self.gates[dest].lingers_until = lingers_until;
                 lingers_until.is_none().then_some((dest, batch))
@@ -106,7 +105,7 @@ impl Dispatcher {
         let batching = self.config.destinations[dest].batching.as_ref();
         let fill = |batching| {
             let first = buffer.waiting(first).filter(|it| !health.is_blocked(it.group))?;
-            Some(Batch::fill(first, batching, buffer, limit_of, *limiter, now))
+            Some(Batch::fill(first, batching, (buffer, dest), limit_of, *limiter, now))
         };
         let batch = batching.filter(|_| self.recovery.allows_batches()).and_then(fill);
         batch.unwrap_or_else(|| Batch::single(first, *limiter, now))

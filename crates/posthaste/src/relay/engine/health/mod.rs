@@ -4,6 +4,7 @@
 //! destination and each target have a [`Circuit`] with a concurrency limit and, during an outage, a breaker.
 
 mod breaker;
+mod ceiling;
 mod circuit;
 mod concurrency;
 mod evidence;
@@ -17,6 +18,7 @@ use std::time::{Duration, Instant};
 
 pub(super) use self::breaker::requested_delay;
 use self::breaker::{Basis, Blocks, Breaker, Trip, backoff};
+use self::ceiling::Ceiling;
 use self::circuit::Circuit;
 use self::concurrency::Bounds;
 use self::evidence::Failure;
@@ -79,6 +81,7 @@ pub(super) struct Health {
     targets: Targets,
     messages: Histories,
     splits: Splits,
+    ceiling: Ceiling,
     publish_timeout: Duration,
     shedding: Shedding,
     standby: Standby,
@@ -106,6 +109,7 @@ impl Health {
             targets: Targets::new(bounds),
             messages: Histories::default(),
             splits: Splits::new(window_rows),
+            ceiling: Ceiling::default(),
             publish_timeout: config.publish_timeout,
             shedding: Shedding::default(),
             standby: Standby::default(),
@@ -128,7 +132,7 @@ impl Health {
 
     /// The size of the largest batch that a message may join.
     pub(super) fn batch_limit(&self, id: MessageId) -> usize {
-        self.splits.limit(id)
+        self.splits.limit(id).min(self.ceiling.limit())
     }
 
     pub(super) fn failing_targets(&self) -> usize {
@@ -256,6 +260,7 @@ impl Health {
     pub(super) fn accepted(&mut self, attempt: &Attempt, now: Instant) -> bool {
         self.events += 1;
         let (target, number, was_down) = (attempt.group.target, self.events, self.are_targets_down());
+        self.ceiling.accepted(attempt.members().count());
         self.shedding.accepted(attempt);
         self.standby.accepted();
         (self.last_accepted, self.newly_failing) = (Some((target, now)), 0);
@@ -320,13 +325,15 @@ impl Health {
         name: impl FnOnce() -> String,
         (now, random): (Instant, &mut fastrand::Rng),
     ) -> Verdict {
-        if attempt.followers.is_empty() {
+        let size = attempt.members().count();
+        self.ceiling.failed(size);
+        if size == 1 {
             let in_batch = self.splits.explain(&attempt.record);
             return self.charge((attempt, in_batch), error, policy, name, (now, random));
         }
         // Halving a batch that timed out would make the other messages wait for one timeout after another.
         let is_slow = now - attempt.start.at >= self.publish_timeout / 4;
-        let limit = if is_slow { 1 } else { attempt.members().count().div_ceil(2) };
+        let limit = if is_slow { 1 } else { size.div_ceil(2) };
         let records = attempt.members().map(|member| &*member.record);
         self.splits.add(records, limit, error.scope().map(|_| attempt.start.number));
         let verdict = self.charge((attempt, None), error, policy, name, (now, random));
