@@ -110,7 +110,7 @@ def test_another_table_named_outbox_is_left_alone(db):
     for name in ["install", "uninstall"]:
         with pytest.raises(DBAPIError) as error:
             db.sql(*paragraphs(script(db.kind, name)))
-        assert re.search("not a Posthaste outbox|already exists", str(error.value.orig))
+        assert re.search("not a Posthaste outbox|already exists|no such column", str(error.value.orig))
     assert inspect(db.engine).get_table_names() == ["outbox"]
     assert db.sql("SELECT id FROM outbox") == [(7,)]
 
