@@ -111,7 +111,9 @@ def test_another_table_named_outbox_is_left_alone(db):
         with pytest.raises(DBAPIError) as error:
             db.sql(*paragraphs(script(db.kind, name)))
         assert re.search("not a Posthaste outbox|already exists|no such column", str(error.value.orig))
-    assert inspect(db.engine).get_table_names() == ["outbox"]
+    # On SQLite, install.sql fails only at the first index.
+    leftovers = ["outbox_migrations"] if db.dialect == "sqlite" else []
+    assert inspect(db.engine).get_table_names() == ["outbox", *leftovers]
     assert db.sql("SELECT id FROM outbox") == [(7,)]
 
 
