@@ -119,7 +119,7 @@ pub use publisher::{FailureClass, FailureScope, PublishError, PublishFn, Publish
 pub use record::{Key, Lane, Position, Record};
 pub use relay::{
     DeadPolicy, Destination, DestinationSnapshot, DestinationState, Event, Observer, Relay, RelayBuilder,
-    RelayHandle, ReleaseReason, Released, Retain, Route, Snapshot, Summary, failpoint,
+    RelayGroup, RelayHandle, ReleaseReason, Released, Retain, Route, Snapshot, Summary, failpoint,
 };
 pub use retry::{Backoff, RetryPolicy};
 pub use store::{

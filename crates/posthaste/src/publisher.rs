@@ -82,6 +82,12 @@ pub trait Publisher: Send + Sync + 'static {
     async fn probe(&self) -> Result<(), PublishError> {
         Ok(())
     }
+
+    /// A number that changes whenever the publisher takes new settings, such as reloaded credentials. Within a second, the
+    /// relay then ends the pauses of the destination and its targets. It is called often, so it must be cheap.
+    fn revision(&self) -> u64 {
+        0
+    }
 }
 
 impl<P: Publisher + ?Sized> Publisher for Arc<P> {
@@ -131,6 +137,10 @@ impl<P: Publisher + ?Sized> Publisher for Arc<P> {
         Self: 'future,
     {
         P::probe(self)
+    }
+
+    fn revision(&self) -> u64 {
+        P::revision(self)
     }
 }
 

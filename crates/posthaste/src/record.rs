@@ -16,6 +16,9 @@ use crate::outbox::headers_from_json;
 /// The header in which the triggers of `posthaste adopt` store what the outbox's columns cannot hold.
 const ADOPTED: &str = "x-outbox-adopted";
 
+/// The name of an outbox. It is a thin pointer, because every record has one.
+pub(crate) type OutboxName = Arc<String>;
+
 /// A stored message, as passed to a [`Publisher`](crate::Publisher).
 ///
 /// **Audience:** applications, publisher authors and store authors.
@@ -64,6 +67,15 @@ impl Record {
         (!self.aggregate.aggregate_id().is_empty()).then_some(&self.aggregate)
     }
 
+    /// The [name of the outbox](crate::RelayBuilder::outbox) that the relay read it from, if that has one.
+    pub fn outbox(&self) -> Option<&str> {
+        self.aggregate.outbox.as_deref().map(String::as_str)
+    }
+
+    pub(crate) fn set_outbox(&mut self, name: &OutboxName) {
+        self.aggregate.outbox = Some(name.clone());
+    }
+
     /// The approximate size in memory, in bytes.
     pub fn size(&self) -> usize {
         let headers: usize = self.headers.iter().map(|(name, value)| name.len() + value.len() + 64).sum();
@@ -94,9 +106,8 @@ impl Record {
         record.payload = take("payload").and_then(|digits| from_hex(&digits)).or(record.payload);
         let (kind, id) = (take("aggregate_type"), take("aggregate_id"));
         let (stored_kind, stored_id) = self.aggregate.parts();
-        record.aggregate =
-            Key::new(kind.as_deref().unwrap_or(stored_kind), id.as_deref().unwrap_or(stored_id));
-        record.aggregate.is_adopted = true;
+        let key = Key::new(kind.as_deref().unwrap_or(stored_kind), id.as_deref().unwrap_or(stored_id));
+        record.aggregate = Key { is_adopted: true, outbox: self.aggregate.outbox.clone(), ..key };
         Some(record)
     }
 
@@ -121,8 +132,10 @@ pub struct Key {
     id_at: usize,
     /// Precomputed, because the relay looks up each record's key about a dozen times.
     hash: u64,
-    /// See [`Record::is_adopted`]. It is here because `Record` cannot gain a field. Comparisons ignore it.
+    /// See [`Record::is_adopted`] and [`Record::outbox`]. They are here because `Record` cannot gain a field. Comparisons
+    /// ignore them.
     is_adopted: bool,
+    outbox: Option<OutboxName>,
 }
 
 impl Key {
@@ -131,7 +144,7 @@ impl Key {
         static HASHER: LazyLock<DefaultHashBuilder> = LazyLock::new(DefaultHashBuilder::default);
         let text = [aggregate_type, aggregate_id].concat();
         let hash = HASHER.hash_one((aggregate_type.len(), text.as_str()));
-        Self { text: text.into(), id_at: aggregate_type.len(), hash, is_adopted: false }
+        Self { text: text.into(), id_at: aggregate_type.len(), hash, is_adopted: false, outbox: None }
     }
 
     /// The aggregate type, or an empty string.

@@ -3,6 +3,7 @@
 mod certificates;
 mod emulator;
 mod fixture;
+mod forward_proxy;
 mod process;
 mod stub;
 
@@ -15,6 +16,8 @@ pub use self::certificates::create_certificates;
 #[doc(hidden)]
 pub use self::emulator::{Emulated, Received};
 pub use self::fixture::{Broker, BrokerFixture, arrival};
+#[doc(hidden)]
+pub use self::forward_proxy::ForwardProxy;
 pub use self::process::ServerProcess;
 #[doc(hidden)]
 pub use self::stub::HttpStub;

@@ -75,4 +75,8 @@ impl<P: Publisher> Publisher for RecordingPublisher<P> {
     async fn probe(&self) -> Result<(), PublishError> {
         self.inner.probe().await
     }
+
+    fn revision(&self) -> u64 {
+        self.inner.revision()
+    }
 }

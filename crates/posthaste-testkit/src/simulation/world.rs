@@ -6,8 +6,8 @@ use std::time::Duration;
 use fastrand::Rng;
 use posthaste::{
     Admin, DEFAULT_DESTINATION, DeadSelection, Destination, Error, Event, IdGenerator, LeaseRequest,
-    MessageId, Mode, Observer, Relay, RelayBuilder, RelayHandle, RelayId, RetryPolicy, Store, Summary,
-    SystemClock,
+    MessageId, Mode, Observer, Relay, RelayBuilder, RelayGroup, RelayHandle, RelayId, RetryPolicy, Store,
+    Summary, SystemClock,
 };
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep};
@@ -306,6 +306,9 @@ impl World {
             .observer(Events { oracle: self.oracle.clone(), relay: number })
             .seed(self.rng().u64(..))
             .simulated(config.limit_divisor());
+        // In a group, a share of the buffer varies with its use. It stays below the oracle's limit for two destinations.
+        let is_grouped = config.seed % 4 == 3 && config.destinations <= 2;
+        let builder = if is_grouped { builder.group(&RelayGroup::new()) } else { builder };
         (number, self.add_routes(builder, number, roles).build().expect("the settings are valid"))
     }
 

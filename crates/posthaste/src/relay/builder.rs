@@ -8,6 +8,7 @@ use super::destination::Destination;
 use super::driver::{self, Shared};
 use super::engine::protocol::Goal;
 use super::events::{Hooks, Observer, Sampling};
+use super::group::{Member, RelayGroup};
 use super::handle::RelayHandle;
 use super::route::{Route, Routing};
 use super::settings::{DeadPolicy, Limits, Retain, Settings};
@@ -15,7 +16,7 @@ use super::snapshot::Summary;
 use crate::admin::{Admin, Glob};
 use crate::error::Error;
 use crate::publisher::{FailureClass, PublishError, Publisher};
-use crate::record::Record;
+use crate::record::{OutboxName, Record};
 use crate::retry::RetryPolicy;
 use crate::store::{DEFAULT_DESTINATION, Store};
 
@@ -59,6 +60,8 @@ impl Relay {
             routes: Vec::new(),
             settings: Settings::default(),
             hooks: Hooks::default(),
+            outbox: None,
+            group: None,
         }
     }
 
@@ -130,6 +133,8 @@ pub struct RelayBuilder {
     routes: Vec<Route>,
     settings: Settings,
     hooks: Hooks,
+    outbox: Option<OutboxName>,
+    group: Option<RelayGroup>,
 }
 
 impl RelayBuilder {
@@ -182,6 +187,18 @@ impl RelayBuilder {
     /// Sets the relay's display name. Default: its process id.
     pub fn name(mut self, name: impl Into<String>) -> Self {
         self.settings.name = name.into();
+        self
+    }
+
+    /// Names the outbox, for [`Record::outbox`] and for `{outbox}` in templates.
+    pub fn outbox(mut self, name: impl Into<String>) -> Self {
+        self.outbox = Some(Arc::new(name.into()));
+        self
+    }
+
+    /// Shares the buffer, the rate limits and the concurrency limits with the relays of other outboxes.
+    pub fn group(mut self, group: &RelayGroup) -> Self {
+        self.group = Some(group.clone());
         self
     }
 
@@ -369,7 +386,7 @@ impl RelayBuilder {
         if self.hooks.sampling.as_ref().is_some_and(|sampling| sampling.interval.is_zero()) {
             return Err(Error::invalid_input("the interval of sample_pending must be greater than zero"));
         }
-        let Self { store, publisher, destinations, routes, settings, hooks } = self;
+        let Self { store, publisher, destinations, routes, settings, hooks, outbox, group } = self;
         let (destinations, routing) = match publisher {
             Some(publisher) if destinations.is_empty() && routes.is_empty() => {
                 let mut only = Destination::elsewhere(DEFAULT_DESTINATION);
@@ -394,7 +411,8 @@ impl RelayBuilder {
         for one in &destinations {
             one.batching.map_or(Ok(()), |batching| batching.check(&one.name))?;
         }
-        let shared = Shared::new(Config { settings, destinations, routing }, store, publishers, hooks);
+        let config = Config { settings, destinations, routing, outbox, member: group.map(Member::new) };
+        let shared = Shared::new(config, store, publishers, hooks);
         Ok(Relay { shared: Arc::new(shared) })
     }
 }

@@ -1,9 +1,10 @@
 //! The validated configuration of a relay.
 
 use super::destination::DestinationConfig;
+use super::group::Member;
 use super::route::Routing;
 use super::settings::Settings;
-use crate::record::Record;
+use crate::record::{OutboxName, Record};
 use crate::retry::RetryPolicy;
 
 #[derive(Debug)]
@@ -12,6 +13,9 @@ pub(crate) struct Config {
     /// The destinations that the relay serves; never empty. Everything else refers to them by index.
     pub(super) destinations: Vec<DestinationConfig>,
     pub(super) routing: Routing,
+    /// The name of the outbox.
+    pub(super) outbox: Option<OutboxName>,
+    pub(super) member: Option<Member>,
 }
 
 impl Config {
@@ -25,6 +29,12 @@ impl Config {
         let publisher = crate::publish_fn(async |_| Ok::<_, crate::BoxError>(()));
         let (destination, _) =
             super::destination::Destination::new("tested", publisher).resolve(&settings).unwrap();
-        Self { settings, destinations: vec![destination], routing: Routing::default() }
+        Self {
+            settings,
+            destinations: vec![destination],
+            routing: Routing::default(),
+            outbox: None,
+            member: None,
+        }
     }
 }

@@ -78,7 +78,8 @@ impl Destination {
     }
 
     /// Limits the attempts started per period, retries included. They are spread evenly, in bursts of up to ten
-    /// milliseconds' worth. Each record of a batch counts. The limit applies to each relay separately. Default: no limit.
+    /// milliseconds' worth. Each record of a batch counts. The limit applies to each relay or
+    /// [group](super::RelayGroup) separately. Default: no limit.
     pub fn rate_limit(mut self, records: u32, per: Duration) -> Self {
         self.rate_limit = Some(RateLimit { records, per });
         self

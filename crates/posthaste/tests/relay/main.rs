@@ -12,6 +12,7 @@ mod destinations;
 mod errors;
 mod failures;
 mod fairness;
+mod groups;
 mod hooks;
 mod idle;
 mod isolation;

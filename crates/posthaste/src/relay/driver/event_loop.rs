@@ -43,6 +43,8 @@ pub(super) struct EventLoop {
     probing: JoinSet<(usize, bool)>,
     /// The deadline of the last renewal that the engine was given.
     granted: Option<Instant>,
+    /// The last revision of each publisher.
+    revisions: Vec<u64>,
 }
 
 impl EventLoop {
@@ -56,6 +58,7 @@ impl EventLoop {
             setting_idle: None,
             probing: JoinSet::new(),
             granted: None,
+            revisions: vec![0; shared.publishers.len()],
             shared,
             relay,
             heartbeat,
@@ -71,7 +74,9 @@ impl EventLoop {
             _ = shared.settling.lock() => {}
             _ = stop.wait_for(|stop| *stop != Stop::No) => {}
         }
+        let mut pauses = shared.pauses.subscribe();
         stop.mark_changed();
+        pauses.mark_changed();
         grants.mark_changed();
         let mut notification = shared.store.rung();
         loop {
@@ -88,6 +93,7 @@ impl EventLoop {
                     Stop::Gracefully => self.input(Input::Stop),
                     Stop::Now => self.input(Input::Abort),
                 },
+                _ = pauses.changed() => self.apply_pauses(),
                 _ = grants.changed() => self.on_grant(grants.borrow_and_update().clone()),
                 result = result_of(&mut self.settling) => self.on_settled(result),
                 result = result_of(&mut self.fetching) => self.on_fetched(result),
@@ -98,6 +104,7 @@ impl EventLoop {
                     notification = next_notification(&*shared.store).await;
                     self.input(Input::Notified);
                 }
+                () = shared.turn() => {}
                 () = sleep_until(wake_at.into()) => {}
             }
         }
@@ -105,6 +112,13 @@ impl EventLoop {
 
     fn step(&mut self, actions: &mut Vec<Action>) -> std::time::Instant {
         let now = Instant::now();
+        for (dest, revision) in
+            self.shared.publishers.iter().map(|publisher| publisher.revision()).enumerate()
+        {
+            if std::mem::replace(&mut self.revisions[dest], revision) != revision {
+                self.engine.handle(now.into_std(), Input::Reconfigured(dest));
+            }
+        }
         self.engine.step(now.into_std(), actions);
         self.update_report(actions, now);
         actions.drain(..).for_each(|action| self.perform(action));
@@ -160,11 +174,17 @@ impl EventLoop {
     fn fetch(&mut self, request: FetchRequest) {
         let read = &request.read;
         let span = tracing::debug_span!("read", lanes = read.scans.len(), in_hand = read.in_hand.len());
-        let store = self.shared.store.clone();
+        let shared = self.shared.clone();
         let fetch = async move {
             failpoint::hit(failpoint::BEFORE_READ);
-            let result = store.fetch(&request).await;
+            let mut result = shared.store.fetch(&request).await;
             failpoint::hit(failpoint::AFTER_READ);
+            if let (Ok(fetched), Some(outbox)) = (&mut result, &shared.config.outbox) {
+                fetched.page.records.iter_mut().for_each(|record| record.set_outbox(outbox));
+            }
+            if result.as_ref().is_ok_and(|fetched| !fetched.page.records.is_empty()) {
+                shared.pauses.catch_up(&shared).await;
+            }
             result
         };
         self.fetching = Some(tokio::spawn(fetch.instrument(span)));
@@ -189,10 +209,13 @@ impl EventLoop {
         self.engine.handle(Instant::now().into_std(), input);
     }
 
-    fn on_grant(&mut self, grant: Grant) {
-        if let Some(paused) = grant.paused {
+    fn apply_pauses(&mut self) {
+        if let Some(paused) = self.shared.pauses.current() {
             self.input(Input::Paused(paused));
         }
+    }
+
+    fn on_grant(&mut self, grant: Grant) {
         // A renewal is applied once: repeating it would bring back a lane that has been lost since.
         if let Some(until) = grant.until.filter(|until| self.granted.replace(*until) != Some(*until)) {
             self.input(Input::Lease(grant.leases, until.into_std()));
@@ -204,6 +227,8 @@ impl EventLoop {
             Ok(_) => self.shared.health().read_at = Some(Instant::now()),
             Err(error) => self.shared.store_failed("read", error),
         }
+        // The fetch may have polled for pauses, and finished before this loop saw the change.
+        self.apply_pauses();
         self.input(Input::Fetched(result.ok()));
     }
 

@@ -1,4 +1,4 @@
-//! Lease renewal and polling for pauses, on their own tasks so that nothing delays them.
+//! Lease renewal, on its own task so that nothing delays it.
 
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
@@ -15,18 +15,14 @@ use crate::store::{Hold, LaneLease, LeaseRequest, Leases, RelayId};
 
 /// The longest time between two attempts to get lanes while the relay has fewer than its share.
 const ACQUIRE_INTERVAL: Duration = Duration::from_secs(1);
-/// The interval between polls for paused destinations, so that a pause takes effect within a second.
-const PAUSE_POLL_INTERVAL: Duration = Duration::from_millis(750);
 
-/// The latest lease and pause state that the store reported.
+/// The latest lease that the store reported.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Grant {
     pub(super) leases: Leases,
     /// Until when records may be published. It is counted on the monotonic clock from before the renewal was sent, so it
     /// is never later than the expiry in the database. `None`: no lease yet.
     pub(super) until: Option<Instant>,
-    /// The destinations that are paused. `None`: not known yet.
-    pub(super) paused: Option<Vec<String>>,
 }
 
 /// The state that the event loop shares with the renewal task.
@@ -82,23 +78,6 @@ impl Heartbeat {
             };
             let _ = tokio::time::timeout(wait, self.renew_now.notified()).await;
         }
-    }
-
-    /// Polls for paused destinations until it is aborted.
-    pub(super) async fn watch_pauses(self: Arc<Self>, shared: Arc<Shared>) {
-        loop {
-            tokio::time::sleep(PAUSE_POLL_INTERVAL).await;
-            // After an error, the last known state still applies.
-            let _ = self.poll_pauses(&shared).await;
-        }
-    }
-
-    pub(super) async fn poll_pauses(&self, shared: &Shared) -> Result<(), Error> {
-        let store = shared.store.clone();
-        let paused = store_call(async move { store.paused().await }).await;
-        let paused = Some(paused.inspect_err(|error| shared.store_failed("paused", error))?);
-        self.grant.send_if_modified(|grant| std::mem::replace(&mut grant.paused, paused) != grant.paused);
-        Ok(())
     }
 
     /// Releases all lanes once the last renewal has completed. The renewal task must have ended.

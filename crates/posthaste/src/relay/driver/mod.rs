@@ -4,6 +4,7 @@ mod attempt;
 mod event_loop;
 mod heartbeat;
 mod maintenance;
+mod pauses;
 mod publish;
 mod report;
 mod sampling;
@@ -15,6 +16,7 @@ use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use tokio::task::JoinSet;
+use tracing::Instrument;
 
 use self::event_loop::EventLoop;
 use self::heartbeat::Heartbeat;
@@ -30,7 +32,8 @@ const LEAVE_TIMEOUT: Duration = Duration::from_secs(5);
 /// Runs a relay. A future is compiled in each crate that polls it, so this one is boxed to compile it here, once.
 #[inline(never)]
 pub(super) fn run(shared: Arc<Shared>, goal: Goal) -> BoxFuture<'static, Result<Summary, Error>> {
-    Box::pin(run_tasks(shared, goal))
+    let span = shared.span();
+    Box::pin(run_tasks(shared, goal).instrument(span))
 }
 
 async fn run_tasks(shared: Arc<Shared>, goal: Goal) -> Result<Summary, Error> {
@@ -40,17 +43,17 @@ async fn run_tasks(shared: Arc<Shared>, goal: Goal) -> Result<Summary, Error> {
         Err(error) if is_fatal(&error) => return Err(error),
         Err(_) => {}
         Ok(_) => {
-            if let Some(error) = heartbeat.poll_pauses(&shared).await.err().filter(is_fatal) {
+            if let Some(error) = shared.pauses.poll(&shared).await.err().filter(is_fatal) {
                 leave(&shared, &heartbeat).await;
                 return Err(error);
             }
         }
     }
     tracing::info!(%relay, name = shared.config.settings.name, "relay started");
-    let (mut background, lease, pauses) = (JoinSet::new(), heartbeat.clone(), heartbeat.clone());
+    let (mut background, lease) = (JoinSet::new(), heartbeat.clone());
     background
         .spawn(supervise("lease", shared.clone(), move |shared| lease.clone().renew_periodically(shared)));
-    background.spawn(supervise("pauses", shared.clone(), move |shared| pauses.clone().watch_pauses(shared)));
+    background.spawn(supervise("pauses", shared.clone(), pauses::run));
     background.spawn(supervise("upkeep", shared.clone(), move |shared| maintenance::run(shared, relay)));
     background.spawn(supervise("sampling", shared.clone(), sampling::run));
     supervise("loop", shared.clone(), |shared| EventLoop::new(shared, relay, heartbeat.clone(), goal).run())

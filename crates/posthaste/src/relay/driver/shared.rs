@@ -7,7 +7,9 @@ use std::time::Duration;
 
 use tokio::sync::watch;
 use tokio::time::Instant;
+use tracing::Span;
 
+use super::pauses::Pauses;
 use crate::error::Error;
 use crate::health::{DestinationReport, Outage, RelayReport};
 use crate::publisher::Publisher;
@@ -78,6 +80,7 @@ pub(crate) struct Shared {
     pub(super) publishers: Vec<Arc<dyn Publisher>>,
     pub(super) hooks: Hooks,
     pub(super) counters: Counters,
+    pub(super) pauses: Pauses,
     /// Locked during a settle, even if the loop that started it has panicked.
     pub(super) settling: Arc<tokio::sync::Mutex<()>>,
     health: Mutex<Health>,
@@ -94,7 +97,8 @@ impl Shared {
         let by_dest = publishers.iter().map(|_| DestinationCounters::default()).collect();
         let counters = Counters { by_dest, ..Counters::default() };
         let (settling, health, stop) = (Arc::default(), Mutex::default(), watch::Sender::new(Stop::No));
-        Self { config: Arc::new(config), store, publishers, hooks, counters, settling, health, stop }
+        let (config, pauses) = (Arc::new(config), Pauses::default());
+        Self { config, store, publishers, hooks, counters, pauses, settling, health, stop }
     }
 
     #[cfg(test)]
@@ -111,6 +115,20 @@ impl Shared {
 
     pub(super) fn health(&self) -> MutexGuard<'_, Health> {
         self.health.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Waits until another relay of the group may have made room for this one. Cancel safe.
+    pub(super) async fn turn(&self) {
+        match &self.config.member {
+            Some(member) => member.wake.notified().await,
+            None => std::future::pending().await,
+        }
+    }
+
+    /// The span of the relay's tasks, which tells the log lines of a group's relays apart.
+    pub(super) fn span(&self) -> Span {
+        let name = self.config.outbox.as_deref().filter(|_| self.config.member.is_some());
+        name.map_or_else(Span::none, |name| tracing::error_span!(parent: None, "relay", outbox = name))
     }
 
     pub(crate) fn request_stop(&self, urgency: Stop) {

@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::task::{JoinError, JoinHandle, JoinSet};
+use tracing::Instrument;
 
 use super::shared::Shared;
 use crate::error::{Error, ErrorKind};
@@ -38,7 +39,7 @@ where
 {
     let mut running = JoinSet::new();
     loop {
-        running.spawn(start(shared.clone()));
+        running.spawn(start(shared.clone()).instrument(shared.span()));
         let Some(Err(error)) = running.join_next().await else { return };
         let Ok(payload) = error.try_into_panic() else { return };
         tracing::error!(task, "a relay task panicked; restarting it");

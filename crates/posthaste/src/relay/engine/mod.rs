@@ -1,7 +1,8 @@
 //! The relay's decisions, as a deterministic state machine without I/O, tasks or a clock.
 //!
 //! The driver passes in what happened with [`Engine::handle`] and performs the actions that [`Engine::step`] returns.
-//! The same seed, inputs and times give the same actions. docs/architecture.md explains why order holds.
+//! The same seed, inputs and times give the same actions, except that the engines of a group also share their limits.
+//! docs/architecture.md explains why order holds.
 
 mod backoff;
 mod buffer;
@@ -27,8 +28,10 @@ use std::time::{Duration, Instant};
 use hashbrown::HashSet;
 
 use self::backoff::Backoff;
+pub(super) use self::buffer::Budget;
 use self::buffer::Buffer;
 use self::dispatch::Dispatcher;
+pub(super) use self::dispatch::Turns;
 use self::drain::Drain;
 use self::fetch::{Fetcher, RowState, Scope, Verdict};
 use self::health::{Verdict as Failure, requested_delay};
@@ -124,6 +127,7 @@ impl Engine {
                     self.fetcher.poll_soon(now);
                 }
             }
+            Input::Reconfigured(dest) => self.dispatcher.health_mut(dest).end_pauses(now),
             Input::Notified => self.fetcher.notify(now),
             Input::Stop => self.stop(now + self.config.settings.drain_timeout),
             Input::Abort => self.stop(now),
@@ -134,7 +138,10 @@ impl Engine {
     pub(super) fn step(&mut self, now: Instant, actions: &mut Vec<Action>) {
         self.expire_lease(now);
         self.update_health(now);
+        // A share grows before it can count as congested, and shrinks before the next fetch can fill it.
+        self.resize_shares(now);
         self.fetcher.reclaim(&mut self.buffer, &mut self.dispatcher, now);
+        self.resize_shares(now);
         self.release_lanes();
         self.start_fetch(now);
         self.advance_lifecycle(now);
@@ -404,6 +411,15 @@ impl Engine {
 
     // Fetching
 
+    /// Renews the shares of a group's buffer. They stay as they are during a fetch, which may fill them.
+    fn resize_shares(&mut self, now: Instant) {
+        if !self.is_fetching {
+            for dest in self.destinations() {
+                self.buffer.quota_mut(dest).resize(!self.dispatcher.is_paused(dest), now);
+            }
+        }
+    }
+
     fn start_fetch(&mut self, now: Instant) {
         if self.is_fetching || self.fetch_backoff.is_waiting(now) || self.ownership.deadline().is_none() {
             return;
@@ -523,6 +539,7 @@ impl Engine {
                 self.actions.push(Action::Publish(attempt));
             }
         }
+        self.dispatcher.end_turns(&self.buffer);
     }
 
     fn on_attempted(&mut self, attempt: Attempt, result: AttemptResult, now: Instant) {
@@ -691,6 +708,9 @@ impl Engine {
     }
 
     fn start_settle(&mut self, now: Instant) {
+        if self.destinations().any(|dest| self.buffer.quota(dest).awaits_settle()) {
+            self.settler.hurry();
+        }
         let is_quiet =
             self.buffer.in_flight() == 0 && self.destinations().all(|dest| !self.buffer.has_ready(dest));
         let is_running = matches!(self.lifecycle, Lifecycle::Running);

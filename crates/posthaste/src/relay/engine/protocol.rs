@@ -35,6 +35,8 @@ pub(crate) enum Input {
     IdleSet(bool),
     /// Whether [`Action::Probe`] of this destination succeeded.
     Probed(usize, bool),
+    /// The publisher of this destination has new settings.
+    Reconfigured(usize),
     /// The store hinted that there may be new records.
     Notified,
     Stop,

@@ -1,6 +1,7 @@
 //! The records in memory, in one sorted queue per key. Only the first record of a key can be dispatched, and
 //! those behind it can join its batch.
 
+mod budget;
 mod quota;
 
 use std::collections::{BTreeMap, VecDeque};
@@ -9,6 +10,7 @@ use std::time::Instant;
 
 use hashbrown::{HashMap, HashSet};
 
+pub(crate) use self::budget::Budget;
 pub(super) use self::quota::{Capacity, Quota};
 use super::invariant::ensure;
 use super::protocol::{Attempt, Group, Start, TargetId, Ticket};
@@ -205,6 +207,10 @@ impl Buffer {
 
     pub(super) fn quota(&self, dest: usize) -> &Quota {
         &self.shares[dest].quota
+    }
+
+    pub(super) fn quota_mut(&mut self, dest: usize) -> &mut Quota {
+        &mut self.shares[dest].quota
     }
 
     /// The number of records in flight.

@@ -2,6 +2,7 @@
 
 use std::time::{Duration, Instant};
 
+use super::budget::Claim;
 use crate::relay::config::Config;
 use crate::relay::engine::invariant::ensure;
 
@@ -20,9 +21,10 @@ pub(crate) struct Capacity {
 #[derive(Debug)]
 pub(crate) struct Quota {
     share: Capacity,
+    /// In a group, the share varies.
+    claim: Option<Claim>,
     max_in_flight: usize,
-    /// Fewer free rows than this are not worth a fetch.
-    min_fetch: usize,
+    page_rows: usize,
     rows: usize,
     /// The rows whose payload is in memory.
     loaded: usize,
@@ -39,11 +41,12 @@ pub(crate) struct Quota {
 impl Quota {
     pub(super) fn new(config: &Config, dest: usize) -> Self {
         let (settings, count) = (&config.settings, config.destinations.len());
-        let rows = (settings.window_rows / count).max(1);
+        let window = Capacity { rows: settings.window_rows, bytes: settings.window_bytes };
         Self {
-            share: Capacity { rows, bytes: (settings.window_bytes / count).max(1) },
+            share: Capacity { rows: (window.rows / count).max(1), bytes: (window.bytes / count).max(1) },
+            claim: config.member.as_ref().map(|member| Claim::new(member.budget(), window)),
             max_in_flight: config.destinations[dest].max_in_flight,
-            min_fetch: (rows / 4).min(settings.limits.page_rows / 2).max(1),
+            page_rows: settings.limits.page_rows,
             rows: 0,
             loaded: 0,
             bytes: 0,
@@ -53,6 +56,23 @@ impl Quota {
             congested_until: None,
             has_grown: false,
         }
+    }
+
+    /// Adapts the share to the use of the group's buffer.
+    pub(crate) fn resize(&mut self, may_grow: bool, now: Instant) {
+        if let Some(claim) = &mut self.claim {
+            self.share = claim.renew(Capacity { rows: self.rows, bytes: self.bytes }, may_grow, now);
+        }
+    }
+
+    /// Whether outcomes occupy much of a share that its group keeps small.
+    pub(crate) fn awaits_settle(&self) -> bool {
+        self.claim.is_some() && (self.rows - self.loaded) * 4 > self.share.rows
+    }
+
+    /// Fewer free rows than this are not worth a fetch.
+    fn min_fetch(&self) -> usize {
+        (self.share.rows / 4).min(self.page_rows / 2).max(1)
     }
 
     pub(super) fn add(&mut self, bytes: usize) {
@@ -96,7 +116,7 @@ impl Quota {
     /// The free space, if it is worth a fetch. It is not while pending settles are about to free more than that.
     pub(crate) fn capacity(&self) -> Option<Capacity> {
         let rows = self.share.rows - self.rows;
-        let is_worthwhile = !self.is_full() && rows >= self.min_fetch.max(self.rows - self.loaded);
+        let is_worthwhile = !self.is_full() && rows >= self.min_fetch().max(self.rows - self.loaded);
         is_worthwhile.then(|| Capacity { rows, bytes: self.share.bytes - self.bytes })
     }
 
@@ -106,7 +126,7 @@ impl Quota {
     }
 
     fn is_full(&self) -> bool {
-        self.loaded + self.min_fetch > self.share.rows || self.bytes + self.largest > self.share.bytes
+        self.loaded + self.min_fetch() > self.share.rows || self.bytes + self.largest > self.share.bytes
     }
 
     pub(crate) fn is_congested(&self) -> bool {
@@ -128,7 +148,7 @@ impl Quota {
 
     /// When the share counts as congested if it stays full.
     pub(super) fn timeout(&self) -> Option<Instant> {
-        Some(self.full_since? + SLOW_RECORD * u32::try_from(self.min_fetch).ok()?)
+        Some(self.full_since? + SLOW_RECORD * u32::try_from(self.min_fetch()).ok()?)
     }
 
     /// Updates the congestion state. Returns whether long queues should be trimmed now.

@@ -21,12 +21,14 @@ pub(super) struct Batch {
     pub(super) limiter: RateLimiter,
     /// Until when waiting could make it larger.
     pub(super) fills_until: Option<Instant>,
+    /// Whether the rate limit kept records out of it.
+    pub(super) is_rate_limited: bool,
 }
 
 impl Batch {
     pub(super) fn single(first: MessageId, mut limiter: RateLimiter, now: Instant) -> Self {
         limiter.started(now);
-        Self { first, followers: Vec::new(), limiter, fills_until: None }
+        Self { first, followers: Vec::new(), limiter, fills_until: None, is_rate_limited: false }
     }
 
     /// Adds the rest of the first record's run, and then the runs of the other keys that wait for the same target.
@@ -58,6 +60,7 @@ impl Batch {
         let (mut followers, mut bytes) = (Vec::new(), first.record.size());
         let mut limit = max_records.min(limit_of(first));
         let mut fills_until = (!buffer.quota(dest).is_crowded()).then(|| first.since + linger);
+        let mut is_rate_limited = false;
         'runs: for (index, head) in std::iter::once(first).chain(others).enumerate() {
             for next in buffer.run(head.record.id).take(run_length).skip(usize::from(index == 0)) {
                 let (size, own_limit) = (followers.len() + 2, limit_of(next));
@@ -73,7 +76,7 @@ impl Batch {
                     break 'runs;
                 }
                 if limiter.not_before(now).is_some() {
-                    fills_until = Some(first_turn + credit.min(linger));
+                    (fills_until, is_rate_limited) = (Some(first_turn + credit.min(linger)), true);
                     break 'runs;
                 }
                 limiter.started(turn(next));
@@ -82,6 +85,7 @@ impl Batch {
             }
         }
         let may_grow = !linger.is_zero() && limit == max_records && followers.len() + 1 < limit;
-        Self { first: first.record.id, followers, limiter, fills_until: fills_until.filter(|_| may_grow) }
+        let fills_until = fills_until.filter(|_| may_grow);
+        Self { first: first.record.id, followers, limiter, fills_until, is_rate_limited }
     }
 }

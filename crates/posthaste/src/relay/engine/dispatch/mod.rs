@@ -4,6 +4,7 @@ mod allowance;
 mod batch;
 mod rate_limit;
 mod recovery;
+mod turns;
 
 use std::sync::Arc;
 use std::time::Instant;
@@ -13,6 +14,8 @@ use self::allowance::{TargetCursors, allowance};
 use self::batch::Batch;
 use self::rate_limit::RateLimiter;
 use self::recovery::Recovery;
+use self::turns::Place;
+pub(crate) use self::turns::Turns;
 use super::buffer::{Buffer, Pick, Waiting};
 use super::health::Health;
 use super::protocol::{Attempt, DestinationStatus, Group, TargetId};
@@ -30,6 +33,10 @@ struct Gate {
     limiter: RateLimiter,
     /// Until when the next batch waits to fill.
     lingers_until: Option<Instant>,
+    /// Its place among the relays of a group.
+    place: Option<Place>,
+    /// Whether a record is waiting for this relay's turn.
+    awaits_turn: bool,
 }
 
 #[derive(Debug)]
@@ -47,6 +54,11 @@ impl Dispatcher {
             cursors: TargetCursors::default(),
             limiter: RateLimiter::new(destination.rate_limit),
             lingers_until: None,
+            place: config.member.as_ref().map(|member| {
+                let (turns, wake) = (member.turns(&destination.name), member.wake.clone());
+                Place::new(turns, wake, destination.max_in_flight, destination.rate_limit.is_some())
+            }),
+            awaits_turn: false,
         });
         Self { gates: gates.collect(), recovery: Recovery::default(), config }
     }
@@ -71,6 +83,7 @@ impl Dispatcher {
 
     /// Starts the next attempt, with its batch, if one may start. `may_linger`: more records may still be read.
     pub(super) fn start(&mut self, buffer: &mut Buffer, may_linger: bool, now: Instant) -> Option<Attempt> {
+        self.gates.iter_mut().for_each(|gate| gate.awaits_turn = false);
         if self.recovery.is_isolating(now) {
             return None;
         }
@@ -80,10 +93,7 @@ impl Dispatcher {
                 let is_eligible =
                     self.is_open(dest, buffer, now) && (!suspects_only || buffer.has_suspect(dest));
                 let first = is_eligible.then(|| self.choose(dest, buffer, now))??;
-                let batch = self.batch(dest, first, buffer, now);
-                let lingers_until = batch.fills_until.filter(|until| may_linger && now < *until);
-                self.gates[dest].lingers_until = lingers_until;
-                lingers_until.is_none().then_some((dest, batch))
+                Some((dest, self.due_batch(dest, first, buffer, may_linger, now)?))
             })
         };
         let (dest, batch) = choose(true).or_else(|| (!is_collecting).then(|| choose(false))?)?;
@@ -95,9 +105,53 @@ impl Dispatcher {
         Some(attempt)
     }
 
+    /// The batch that begins with a record, unless it waits to fill or for this relay's turn.
+    fn due_batch(
+        &mut self,
+        dest: usize,
+        first: MessageId,
+        buffer: &Buffer,
+        may_linger: bool,
+        now: Instant,
+    ) -> Option<Batch> {
+        let (mut place, limiter) = (self.gates[dest].place.take(), self.gates[dest].limiter);
+        let (mut due, mut lingers_until, mut awaits_turn) = (None, None, true);
+        let mut start = |limiter| {
+            let batch = self.batch(dest, first, limiter, buffer, now);
+            lingers_until = batch.fills_until.filter(|until| may_linger && now < *until);
+            // Without its place, other relays would use up the rate that the batch is waiting for.
+            awaits_turn = lingers_until.is_some() && batch.is_rate_limited;
+            due = lingers_until.is_none().then_some(batch);
+            due.as_ref().map(|batch| batch.limiter)
+        };
+        match &mut place {
+            Some(place) => place.take_turn(buffer.in_flight_to(dest), limiter, now, start),
+            None => _ = start(limiter),
+        }
+        let gate = &mut self.gates[dest];
+        (gate.place, gate.lingers_until, gate.awaits_turn) = (place, lingers_until, awaits_turn);
+        due
+    }
+
+    /// Tells the group what this relay has in flight and waits for, once nothing more can start.
+    pub(super) fn end_turns(&mut self, buffer: &Buffer) {
+        for (dest, gate) in self.gates.iter_mut().enumerate() {
+            if let Some(place) = &mut gate.place {
+                place.update(buffer.in_flight_to(dest), gate.awaits_turn);
+            }
+        }
+    }
+
     /// The batch that begins with a record. A retry, a probe and a suspect go alone.
-    fn batch(&self, dest: usize, first: MessageId, buffer: &Buffer, now: Instant) -> Batch {
-        let Gate { health, limiter, .. } = &self.gates[dest];
+    fn batch(
+        &self,
+        dest: usize,
+        first: MessageId,
+        limiter: RateLimiter,
+        buffer: &Buffer,
+        now: Instant,
+    ) -> Batch {
+        let health = &self.gates[dest].health;
         let limit_of = |it: Waiting<'_>| {
             let is_alone = it.record.attempts > 0 || it.group.is_repeat || it.is_suspect;
             if is_alone { 1 } else { health.batch_limit(it.record.id) }
@@ -105,10 +159,10 @@ impl Dispatcher {
         let batching = self.config.destinations[dest].batching.as_ref();
         let fill = |batching| {
             let first = buffer.waiting(first).filter(|it| !health.is_blocked(it.group))?;
-            Some(Batch::fill(first, batching, (buffer, dest), limit_of, *limiter, now))
+            Some(Batch::fill(first, batching, (buffer, dest), limit_of, limiter, now))
         };
         let batch = batching.filter(|_| self.recovery.allows_batches()).and_then(fill);
-        batch.unwrap_or_else(|| Batch::single(first, *limiter, now))
+        batch.unwrap_or_else(|| Batch::single(first, limiter, now))
     }
 
     fn is_open(&self, dest: usize, buffer: &Buffer, now: Instant) -> bool {
@@ -213,7 +267,10 @@ impl Dispatcher {
 
     pub(super) fn timeouts(&self, buffer: &Buffer, now: Instant) -> impl Iterator<Item = Instant> {
         let gates = self.gates.iter();
-        let own = move |gate: &Gate| gate.limiter.not_before(now).into_iter().chain(gate.lingers_until);
+        let own = move |gate: &Gate| {
+            let turn_at = gate.place.as_ref().and_then(|place| place.starts_at);
+            [gate.limiter.not_before(now), gate.lingers_until, turn_at].into_iter().flatten()
+        };
         gates
             .flat_map(move |gate| gate.health.timeouts(buffer).chain(own(gate)))
             .chain(self.recovery.timeouts())

@@ -1,0 +1,214 @@
+//! The relays of several outboxes share limits, and none delays the others.
+
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use posthaste::{
+    Admin, BatchKeys, Batching, BoxError, Destination, Message, Publisher, RelayBuilder, RelayGroup, State,
+    publish_batch_fn, publish_fn,
+};
+use tokio::time::Instant;
+
+use crate::support::*;
+
+/// An outbox with a backlog. Its name is the event type and part of every key.
+fn flooded(name: &str, messages: usize) -> TestStore {
+    let store = outbox(4);
+    enqueue(&store, &many(messages, |n| Message::new(name).aggregate(name, n % 300)));
+    store
+}
+
+fn member(group: &RelayGroup, store: &TestStore, destination: Destination) -> RelayBuilder {
+    builder(store).group(group).destination(destination).route("*", "shared")
+}
+
+fn shared(publisher: &(impl Publisher + Clone)) -> Destination {
+    Destination::new("shared", publisher.clone())
+}
+
+/// The time from the enqueue of a message until it is settled.
+async fn delivery_time(store: &TestStore) -> Duration {
+    let (started, id) = (Instant::now(), enqueue_one(store, unkeyed("quiet")));
+    within(secs(600), async {
+        while state(store, id) != State::Processed {
+            pass(millis(10)).await;
+        }
+    })
+    .await;
+    started.elapsed()
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_record_has_the_name_of_its_outbox() {
+    let names = Arc::new(Mutex::new(Vec::new()));
+    let seen = names.clone();
+    let publisher = Arc::new(publish_fn(move |record| {
+        seen.lock().unwrap().push(record.outbox().map(str::to_owned));
+        async { Ok::<_, BoxError>(()) }
+    }));
+    drain(relay(&flooded("a", 1), &publisher).outbox("north")).await;
+    drain(relay(&flooded("a", 1), &publisher)).await;
+    assert_eq!(*names.lock().unwrap(), [Some("north".to_owned()), None]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_rate_limit_is_shared_equally() {
+    let (group, publisher) = (RelayGroup::new(), CountingPublisher::new(millis(1)));
+    let join = |store: &TestStore| start(member(&group, store, shared(&publisher).rate_limit(100, secs(1))));
+    let _relays = ["a", "b", "c"].map(|name| join(&flooded(name, 300)));
+    pass(secs(3)).await;
+    let counts = ["a", "b", "c"].map(|name| publisher.published(name));
+    assert!(counts.iter().all(|count| (98..=102).contains(count)), "{counts:?}");
+    let quiet = outbox(4);
+    let _quiet = join(&quiet);
+    assert!(delivery_time(&quiet).await < secs(1));
+}
+
+#[tokio::test(start_paused = true)]
+async fn lingering_batches_share_the_rate_limit() {
+    let (group, received) = (RelayGroup::new(), Arc::new(Mutex::new(Vec::new())));
+    let (log, batching) = (received.clone(), Batching::new(50, BatchKeys::Runs).linger(millis(200)));
+    let publisher = Arc::new(publish_batch_fn(batching, move |records| {
+        log.lock().unwrap().extend(records.iter().map(|record| record.event_type.clone()));
+        async { Ok::<_, BoxError>(()) }
+    }));
+    let _relays = ["a", "b"]
+        .map(|name| start(member(&group, &flooded(name, 700), shared(&publisher).rate_limit(100, secs(1)))));
+    pass(secs(10)).await;
+    let counts = ["a", "b"].map(|name| received.lock().unwrap().iter().filter(|it| *it == name).count());
+    assert!(
+        counts.iter().all(|count| (450..=550).contains(count)) && counts[0] + counts[1] <= 1_002,
+        "{counts:?}"
+    );
+}
+
+#[tokio::test(start_paused = true)]
+async fn concurrency_is_shared_among_any_number_of_outboxes() {
+    for (outboxes, max_in_flight) in [(2, 1), (3, 8), (10, 4), (10, 32)] {
+        let (group, publisher) = (RelayGroup::new(), CountingPublisher::new(millis(5)));
+        let names: Vec<_> = (0..outboxes).map(|n| format!("outbox {n}")).collect();
+        let join = |name| {
+            start(member(&group, &flooded(name, 100), shared(&publisher)).max_in_flight(max_in_flight))
+        };
+        let _relays: Vec<_> = names.iter().map(|name| join(name)).collect();
+        within(secs(60), publisher.until_published(&names[0], 50)).await;
+        let counts: Vec<_> = names.iter().map(|name| publisher.published(name)).collect();
+        assert!(counts.iter().all(|count| (20..=75).contains(count)), "{counts:?}");
+        for name in &names {
+            within(secs(60), publisher.until_published(name, 100)).await;
+        }
+        let counts = publisher.counts();
+        assert!(
+            (max_in_flight * 3 / 4..=max_in_flight).contains(&counts.max_in_flight),
+            "{}",
+            counts.max_in_flight
+        );
+        assert!(counts.out_of_order.is_empty());
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn publishes_that_hang_leave_slots_for_other_outboxes() {
+    let group = RelayGroup::new();
+    let publisher = Arc::new(publish_fn(async |record| {
+        pass(if record.event_type == "hangs" { secs(3_600) } else { millis(1) }).await;
+        Ok::<_, BoxError>(())
+    }));
+    let join = |store: &TestStore| {
+        start(member(&group, store, shared(&publisher)).max_in_flight(16).publish_timeout(secs(600)))
+    };
+    let _relays = [(); 3].map(|()| join(&flooded("hangs", 100)));
+    pass(secs(1)).await;
+    let quiet = outbox(4);
+    let _quiet = join(&quiet);
+    assert!(delivery_time(&quiet).await < secs(1));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_relay_that_ends_frees_its_slots() {
+    let (group, stuck) = (RelayGroup::new(), CountingPublisher::new(secs(3_600)));
+    let first = start(member(&group, &flooded("a", 10), shared(&stuck)).max_in_flight(1));
+    pass(secs(1)).await;
+    let publisher = CountingPublisher::new(millis(1));
+    let _second = start(member(&group, &flooded("b", 10), shared(&publisher)).max_in_flight(1));
+    pass(secs(1)).await;
+    assert_eq!(publisher.published("b"), 0);
+    first.handle.abandon();
+    within(millis(100), publisher.until_published("b", 10)).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn stuck_outboxes_stay_within_one_buffer_and_leave_some_of_it() {
+    // Rows limit the first case, and bytes the second.
+    for (payload, limit) in [(1, 1_024), (10_000, 100)] {
+        let (group, stuck, mut stores, mut relays) =
+            (RelayGroup::new(), CountingPublisher::new(secs(3_600)), Vec::new(), Vec::new());
+        let limited =
+            |relay: RelayBuilder| relay.window_rows(1_024).window_bytes(1_000_000).publish_timeout(secs(600));
+        for _ in 0..20 {
+            let store = outbox(4);
+            enqueue(&store, &many(400, |_| unkeyed("stuck").text("x".repeat(payload))));
+            relays.push(start(limited(member(&group, &store, shared(&stuck)))));
+            stores.push(store);
+            pass(secs(1)).await;
+        }
+        let buffered = |relay: &Running| {
+            let snapshot = relay.handle.snapshot();
+            snapshot.queued + snapshot.destinations[0].in_flight
+        };
+        let total: usize = relays.iter().map(buffered).sum();
+        assert!((limit / 2..=limit).contains(&total), "{total}");
+        let publisher = CountingPublisher::new(millis(1));
+        let own = builder(&flooded("b", 500)).group(&group).publisher(publisher.clone());
+        let _relay = start(limited(own));
+        within(secs(2), publisher.until_published("b", 500)).await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_outbox_whose_database_fails_delays_no_other() {
+    let (group, publisher) = (RelayGroup::new(), CountingPublisher::new(millis(1)));
+    let (broken, quiet) = (flooded("broken", 5_000), outbox(4));
+    broken.slow_down(Op::Settle, secs(3_600));
+    let _relays = [&broken, &quiet].map(|store| start(member(&group, store, shared(&publisher))));
+    pass(secs(5)).await;
+    assert!(publisher.published("broken") < 5_000);
+    assert!(delivery_time(&quiet).await < secs(1));
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_idle_relay_checks_for_pauses_once_per_idle_poll() {
+    let (group, publisher, store) = (RelayGroup::new(), CountingPublisher::new(millis(1)), outbox(4));
+    let _relay = start(member(&group, &store, shared(&publisher)).idle_poll(secs(6)));
+    pass(secs(60)).await;
+    assert!((10..=12).contains(&store.calls(Op::Paused)), "{}", store.calls(Op::Paused));
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_idle_relay_obeys_a_pause_and_a_resume_within_a_second() {
+    for idle_for in (0..8_000).step_by(130).map(millis) {
+        let (group, publisher, store) = (RelayGroup::new(), CountingPublisher::new(millis(1)), outbox(4));
+        let relay = start(member(&group, &store, shared(&publisher)).idle_poll(secs(6)));
+        pass(millis(10) + idle_for).await;
+        assert!(store.memory().set_paused("shared", true).await.unwrap());
+        pass(secs(1)).await;
+        enqueue_one(&store, unkeyed("a"));
+        pass(secs(10)).await;
+        assert_eq!(publisher.published("a"), 0, "{idle_for:?}");
+        assert!(store.memory().set_paused("shared", false).await.unwrap());
+        within(secs(1), publisher.until_published("a", 1)).await;
+        relay.stop().await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_relay_with_a_buffered_backlog_obeys_a_pause_within_a_second() {
+    let (group, publisher, store) = (RelayGroup::new(), CountingPublisher::new(millis(1)), flooded("a", 200));
+    let _relay = start(member(&group, &store, shared(&publisher).rate_limit(10, secs(1))).idle_poll(secs(6)));
+    pass(secs(3)).await;
+    assert!(store.memory().set_paused("shared", true).await.unwrap());
+    pass(secs(1)).await;
+    let before = publisher.published("a");
+    pass(secs(10)).await;
+    assert!(before < 200 && publisher.published("a") == before, "{before}");
+}
