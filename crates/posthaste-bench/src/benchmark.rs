@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use posthaste::Publisher;
+use posthaste_connect::pool::PasswordProvider;
 
 use crate::load::MAX_MESSAGES;
 use crate::round_trip::Network;
@@ -44,6 +45,8 @@ pub struct Benchmark {
     pub poll_interval: Option<Duration>,
     /// The round trip between the relays and the server, which a proxy simulates. The server must be on this machine.
     pub round_trip: Option<Duration>,
+    /// Supplies the password of each new database connection.
+    pub password: Option<PasswordProvider>,
     pub(crate) scenario: Scenario,
     pub(crate) reporter: Arc<dyn Reporter>,
     generator: Arc<Generator>,
@@ -77,6 +80,7 @@ impl Benchmark {
             baselines: true,
             poll_interval: None,
             round_trip: None,
+            password: None,
             scenario,
             reporter,
             generator: Generator::new(load)?,
@@ -102,7 +106,7 @@ impl Benchmark {
         let relay_url = network.as_ref().map_or_else(|| database.url(), |network| network.url.clone());
         let mut has_server_cpu = true;
         for repeat in 0..load.repeats.get() {
-            let (backend, name) = database.create_backend(load, &relay_url).await?;
+            let (backend, name) = database.create_backend(load, &relay_url, self.password.as_ref()).await?;
             has_server_cpu &= backend.server_cpu().is_some();
             self.reporter.status(&format!("working in {name}"));
             let trial = Trial::new(self, &*backend, self.generator.clone());
@@ -142,6 +146,6 @@ impl Benchmark {
 
     async fn network(&self, database: &Database) -> Result<Option<Network>, Error> {
         let Some(round_trip) = self.round_trip else { return Ok(None) };
-        Network::start(database, round_trip).await.map(Some)
+        Network::start(database, round_trip, self.password.as_ref()).await.map(Some)
     }
 }

@@ -2,6 +2,8 @@
 
 use std::path::PathBuf;
 
+use posthaste_connect::pool::PasswordProvider;
+
 use crate::backend::{Backend, mysql, postgres};
 use crate::{Degraded, Error, Load};
 
@@ -40,6 +42,7 @@ impl Database {
         &self,
         load: &Load,
         relay_url: &str,
+        password: Option<&PasswordProvider>,
     ) -> Result<(Box<dyn Backend>, String), Error> {
         self.check_support(load)?;
         let name = format!("posthaste_bench_{}", &uuid::Uuid::new_v4().simple().to_string()[..16]);
@@ -49,9 +52,11 @@ impl Database {
             #[cfg(not(feature = "sqlite"))]
             Self::Sqlite(_) => return Err(Error::invalid("SQLite requires the `sqlite` feature")),
             Self::Postgres(url) => {
-                Box::new(postgres::PostgresBackend::create(url, relay_url, &name, load).await?)
+                Box::new(postgres::PostgresBackend::create(url, relay_url, password, &name, load).await?)
             }
-            Self::MySql(url) => Box::new(mysql::MySqlBackend::create(url, relay_url, &name, load).await?),
+            Self::MySql(url) => {
+                Box::new(mysql::MySqlBackend::create(url, relay_url, password, &name, load).await?)
+            }
         };
         if let Err(error) = backend.create_tables().await {
             backend.remove().await?;

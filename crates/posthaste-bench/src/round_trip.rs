@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use mysql_async::prelude::Queryable;
+use posthaste_connect::pool::PasswordProvider;
 use posthaste_connect::{ConnectionString, Engine, Host, with_address};
-use posthaste_mysql::MySqlOptions;
 use posthaste_proxy::FaultProxy;
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
@@ -36,7 +36,11 @@ pub(crate) struct Network {
 
 impl Network {
     /// Starts a proxy through which a trivial query takes `requested`.
-    pub(crate) async fn start(database: &Database, requested: Duration) -> Result<Self, Error> {
+    pub(crate) async fn start(
+        database: &Database,
+        requested: Duration,
+        password: Option<&PasswordProvider>,
+    ) -> Result<Self, Error> {
         if requested > MAX_ROUND_TRIP {
             return Err(Error::invalid(format!("--round-trip must be at most {MAX_ROUND_TRIP:?}")));
         }
@@ -56,7 +60,7 @@ impl Network {
         let proxy = FaultProxy::start(host.address(default_port));
         let url = with_address(url, &format!("{}:{}", host.name, proxy.address().port()));
         proxy.set_latency(requested / 2);
-        let fastest = probe(&url, engine).await?.into_iter().min().unwrap_or_default();
+        let fastest = probe(&url, engine, password).await?.into_iter().min().unwrap_or_default();
         // A driver-specific parameter or an environment variable can override the URL's host.
         if proxy.accepted() == 0 {
             return Err(cannot_be_proxied());
@@ -64,7 +68,7 @@ impl Network {
         // The query, the loopback interface and the proxy's timers take time too. Slower probes include noise.
         let overhead = fastest.saturating_sub(requested);
         proxy.set_latency(requested.saturating_sub(overhead) / 2);
-        let measured_ms = Latency::of(probe(&url, engine).await?).unwrap_or_default().p50_ms;
+        let measured_ms = Latency::of(probe(&url, engine, password).await?).unwrap_or_default().p50_ms;
         let round_trip = RoundTrip { requested_ms: requested.as_secs_f64() * 1e3, measured_ms };
         Ok(Self { _proxy: proxy, url, round_trip })
     }
@@ -89,15 +93,19 @@ fn cannot_be_proxied() -> Error {
 }
 
 /// Times a trivial query repeatedly, on a new connection.
-async fn probe(url: &str, engine: Engine) -> Result<Vec<Duration>, Error> {
+async fn probe(
+    url: &str,
+    engine: Engine,
+    password: Option<&PasswordProvider>,
+) -> Result<Vec<Duration>, Error> {
     let mut times = Vec::new();
     if engine == Engine::Postgres {
-        let client = postgres::connect(url).await?;
+        let client = postgres::connect(url, password).await?;
         for _ in 0..PROBES {
             times.push(timed(client.batch_execute("SELECT 1")).await?);
         }
     } else {
-        let mut conn = mysql::connect(&MySqlOptions::new(url)).await?;
+        let mut conn = mysql::connect(&mysql::options_for(url, password)).await?;
         for _ in 0..PROBES {
             times.push(timed(conn.query_drop("SELECT 1")).await?);
         }

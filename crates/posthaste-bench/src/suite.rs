@@ -10,6 +10,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Output, Stdio};
 use std::time::Duration;
 
+use posthaste_connect::Secret;
 use tokio::process::Command;
 use tokio::time::Instant;
 
@@ -33,6 +34,10 @@ pub struct Suite {
     /// Continue an interrupted suite, and retry failed benchmarks
     #[arg(long)]
     pub resume: bool,
+
+    /// The `--database-password-command` of each benchmark.
+    #[arg(skip)]
+    pub password_command: Option<Secret>,
 }
 
 impl Suite {
@@ -66,8 +71,14 @@ impl Suite {
             reporter.status(&format!("{} of {total}: {}{estimate}", total - remaining + done + 1, point.id));
             // After a suite was killed, its last benchmark may not have removed its file yet.
             let suffix = if is_sqlite { format!(".{}-{done}", std::process::id()) } else { String::new() };
-            let result =
-                run_process(program, &(database.url() + &suffix), &point.arguments, &mut stop).await?;
+            let result = run_process(
+                program,
+                &(database.url() + &suffix),
+                self.password_command.as_ref(),
+                &point.arguments,
+                &mut stop,
+            )
+            .await?;
             if let Err(error) = &result {
                 reporter.status(&format!("failed: {error}"));
             }
@@ -96,6 +107,7 @@ fn estimate(elapsed: Duration, done: usize, remaining: usize) -> String {
 async fn run_process(
     program: &Path,
     url: &str,
+    password_command: Option<&Secret>,
     arguments: &[String],
     stop: impl Future<Output = ()>,
 ) -> Result<Result<Report, String>, Error> {
@@ -105,6 +117,8 @@ async fn run_process(
         .args(arguments)
         .args(["--json", "--quiet", "--with-parent"])
         .env("POSTHASTE_DATABASE_URL", url)
+        .env_remove("POSTHASTE_DATABASE_URL_FILE")
+        .envs(password_command.map(|command| ("POSTHASTE_DATABASE_PASSWORD_COMMAND", command.expose())))
         .stdin(Stdio::piped())
         .stdout(Stdio::piped())
         .stderr(Stdio::piped())

@@ -1,7 +1,7 @@
-//! Connection strings, secret redaction, TLS, templates and message metadata, shared by the stores and destinations of
-//! [Posthaste](posthaste).
+//! Connection strings, secret redaction, TLS, reloading of credentials, templates and message metadata, shared by the stores
+//! and destinations of [Posthaste](posthaste).
 //!
-//! **Audience:** store authors and publisher authors.
+//! **Audience:** store authors and publisher authors. Applications use [`ReloadingPublisher`].
 //!
 //! This crate knows syntax and certificates. Each store or destination decides what its parameters mean. No error
 //! quotes a connection string, or any value from one other than a file name.
@@ -13,6 +13,8 @@ mod connection_string;
 mod content_type;
 mod encoding;
 mod endpoint;
+#[doc(hidden)]
+pub mod files;
 mod grace;
 mod keywords;
 mod lazy_connection;
@@ -20,7 +22,9 @@ pub mod metadata;
 mod parameters;
 #[doc(hidden)]
 pub mod pool;
+mod proxy;
 mod redact;
+mod reload;
 mod secret;
 mod template;
 mod tls;
@@ -35,10 +39,15 @@ pub use content_type::DefaultContentType;
 #[doc(hidden)]
 pub use encoding::{decode_text, without_bom};
 pub use endpoint::Endpoint;
+pub use files::watch_file;
 pub use grace::GracePeriods;
 pub use lazy_connection::LazyConnection;
 pub use parameters::{Parameters, choose};
+pub use proxy::Proxy;
+#[doc(hidden)]
+pub use proxy::ProxyServer;
 pub use redact::{is_secret_name, redact, redact_url};
+pub use reload::{ReloadingPublisher, Unauthorized};
 pub use secret::{Secret, read_text_file};
 pub use template::Template;
 pub use tls::{Tls, TlsOptions, TlsVersion, Verification, install_default_provider, is_tls_error};

@@ -2,15 +2,30 @@
 //!
 //! Connections are opened on demand. One returns to the pool only through [`Checkout::release`], so a cancelled or failed
 //! call closes its connection instead of leaving it in an unknown state.
+//!
+//! An outbox makes one call at a time for each [`Purpose`]. In a private pool, each purpose has its own slot. In a shared
+//! pool any free slot serves, within the limits of `admission.rs`. `source.rs` and `password.rs` supply the credentials.
 
-use std::sync::Arc;
+mod admission;
+mod password;
+mod source;
+
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use posthaste::Error;
 use posthaste::internal::backoff::{equal_jitter, exponential};
-use tokio::sync::{Mutex, OwnedMutexGuard};
+use tokio::sync::{OwnedMutexGuard, OwnedSemaphorePermit};
 use tokio::time::Instant;
 
+use self::admission::{Admission, Class};
+pub use self::password::PasswordProvider;
+pub use self::source::{Source, Target, read_url};
+
+/// A call that fails after this long has stalled. It is less than the lock timeouts of shared pools.
+const STALL_TIME: Duration = Duration::from_millis(200);
+const PURPOSES: usize = 4;
 const MIN_RECONNECT_DELAY: Duration = Duration::from_millis(50);
 const MAX_RECONNECT_DELAY: Duration = Duration::from_secs(1);
 
@@ -31,6 +46,18 @@ pub fn check_options(lanes: u16, connections: usize, timeouts: [Duration; 3]) ->
     Err(Error::new(posthaste::ErrorKind::InvalidInput, text))
 }
 
+/// Validates the size of a shared pool.
+///
+/// # Errors
+/// [`InvalidInput`](posthaste::ErrorKind::InvalidInput) unless it is from 2 to 1,024.
+pub fn check_max_connections(max_connections: usize) -> Result<(), Error> {
+    if (2..=1_024).contains(&max_connections) {
+        return Ok(());
+    }
+    let text = format!("max_connections is {max_connections}; it must be from 2 to 1024");
+    Err(Error::new(posthaste::ErrorKind::InvalidInput, text))
+}
+
 /// The time limit of a lease call: at most half of the lease, so that a second attempt fits before it expires.
 pub fn lease_time_limit(usual: Duration, lease: Duration) -> Duration {
     usual.min((lease / 2).max(Duration::from_millis(100)))
@@ -47,89 +74,204 @@ pub enum Purpose {
 }
 
 /// Opens the connections of a [`Pool`].
-pub trait Connector: Sync {
+pub trait Connector: Send + Sync {
     type Connection: Send;
-    /// What a slot remembers from one connection to the next.
-    type SlotState: Default + Send;
     type Error;
 
     /// The error for a checkout that exceeded its time limit.
     fn timed_out() -> Self::Error;
 
+    /// A number that differs if a server may have lost or replaced its data, or `None` if that is unknown.
+    fn server_id(connection: &Self::Connection) -> Option<u64>;
+
     /// The time that connecting may take in addition to the time limit of a checkout.
     fn connect_allowance(&self) -> Duration;
 
     /// Whether an idle connection may be used again.
-    fn is_reusable(&self, connection: &Self::Connection, state: &Self::SlotState) -> bool;
+    fn is_reusable(&self, connection: &Self::Connection) -> bool;
 
-    fn connect(
-        &self,
-        state: &mut Self::SlotState,
-    ) -> impl Future<Output = Result<Self::Connection, Self::Error>> + Send;
+    fn connect(&self) -> impl Future<Output = Result<Self::Connection, Self::Error>> + Send;
 }
 
-/// A fixed number of slots, each for one connection.
+/// One outbox's access to a fixed number of slots, each for one connection.
 pub struct Pool<C: Connector> {
+    slots: Arc<Slots<C>>,
+    /// Held during a call. The value is whether the last call stalled.
+    gates: Vec<Arc<tokio::sync::Mutex<bool>>>,
+    /// The slot of a shared pool that this outbox prefers, so that its statements are prepared on few connections.
+    home: usize,
+}
+
+struct Slots<C: Connector> {
     connector: C,
-    slots: Vec<Arc<Mutex<Slot<C>>>>,
+    /// `None` in a private pool.
+    admission: Option<Admission>,
+    /// A slot that is in use is `None`.
+    free: Mutex<Vec<Option<Slot<C>>>>,
+    /// The generation and the server of the newest connection. The generation grows when the server may have changed.
+    newest: Mutex<(u64, Option<u64>)>,
+    outboxes: AtomicUsize,
 }
 
 struct Slot<C: Connector> {
     idle: Option<C::Connection>,
-    state: C::SlotState,
+    /// The generation of the slot's connection.
+    generation: u64,
     /// Consecutive failed attempts to connect.
     failures: u32,
     retry_at: Option<Instant>,
 }
 
+/// A slot in use. Dropping it frees the slot, and then admits the next call.
+struct Claim<C: Connector> {
+    slots: Arc<Slots<C>>,
+    index: usize,
+    slot: Slot<C>,
+    /// `None` for a dedicated connection.
+    gate: Option<OwnedMutexGuard<bool>>,
+    /// When the call got its connection. `None` before that, and after it has succeeded.
+    busy_since: Option<Instant>,
+    _permits: Vec<OwnedSemaphorePermit>,
+}
+
+/// The right to open one connection outside the pool, for work that takes long or leaves session state.
+pub struct Reservation<C: Connector>(Option<Claim<C>>);
+
 /// A connection in use. Dropping it closes the connection.
 pub struct Checkout<C: Connector> {
-    slot: OwnedMutexGuard<Slot<C>>,
     pub connection: C::Connection,
     /// When all work on the connection must be complete.
     pub deadline: Instant,
-    /// Whether the connection was opened for this checkout.
-    pub is_new: bool,
+    claim: Option<Claim<C>>,
 }
 
 impl<C: Connector> Pool<C> {
-    pub fn new(connector: C, size: usize) -> Self {
-        Self { connector, slots: (0..size.max(1)).map(|_| Slot::shared()).collect() }
+    /// Creates a pool for one outbox.
+    pub fn private(connector: C, size: usize) -> Self {
+        Self::new(connector, size.clamp(1, PURPOSES), None)
+    }
+
+    /// Creates a pool for many outboxes, each of which calls [`share`](Self::share).
+    pub fn shared(connector: C, size: usize) -> Self {
+        Self::new(connector, size.max(1), Some(Admission::new(size.max(1))))
+    }
+
+    fn new(connector: C, size: usize, admission: Option<Admission>) -> Self {
+        let gates = new_gates(if admission.is_some() { PURPOSES } else { size });
+        let free = Mutex::new((0..size).map(|_| Some(Slot::default())).collect());
+        let slots =
+            Slots { connector, admission, free, newest: Mutex::default(), outboxes: AtomicUsize::new(0) };
+        Self { slots: Arc::new(slots), gates, home: 0 }
+    }
+
+    /// Another outbox's access to the same connections. In a private pool it counts as the same outbox.
+    #[must_use]
+    pub fn share(&self) -> Self {
+        let slots = self.slots.clone();
+        if self.is_shared() {
+            Self { home: slots.outboxes.fetch_add(1, Ordering::Relaxed), gates: new_gates(PURPOSES), slots }
+        } else {
+            Self { home: self.home, gates: self.gates.clone(), slots }
+        }
+    }
+
+    pub fn is_shared(&self) -> bool {
+        self.slots.admission.is_some()
     }
 
     pub fn connector(&self) -> &C {
-        &self.connector
+        &self.slots.connector
     }
 
-    /// Takes the connection for a purpose, and opens it if necessary. Waiting for it and using it must end within
-    /// `limit`, plus the connector's allowance for connecting.
+    /// Takes a connection for a purpose, and opens it if necessary. Waiting for it and using it must end within
+    /// `limit`, plus the connector's allowance for connecting. In a shared pool each of the two has that limit, so that
+    /// a long queue does not make a call abandon its connection.
     ///
     /// # Errors
     /// If connecting fails or the time limit expires.
     pub async fn checkout(&self, purpose: Purpose, limit: Duration) -> Result<Checkout<C>, C::Error> {
-        let latest = Instant::now() + limit + self.connector.connect_allowance();
-        let slot = self.slots[purpose as usize % self.slots.len()].clone();
+        let connector = self.connector();
+        let latest = Instant::now() + limit + connector.connect_allowance();
         let checkout = tokio::time::timeout_at(latest, async {
-            let mut slot = slot.lock_owned().await;
-            let idle = slot.idle.take().filter(|idle| self.connector.is_reusable(idle, &slot.state));
-            let is_new = idle.is_none();
+            let number = purpose as usize % self.gates.len();
+            let gate = self.gates[number].clone().lock_owned().await;
+            let is_stalled = *gate;
+            let class = if purpose == Purpose::Lease {
+                Class::Lease { is_stalled }
+            } else {
+                Class::Work { is_stalled }
+            };
+            let home = if self.is_shared() { self.home } else { number };
+            let mut claim = self.claim(class, home).await.ok_or_else(C::timed_out)?;
+            claim.gate = Some(gate);
+            let idle = claim.slot.idle.take().filter(|idle| connector.is_reusable(idle));
             let connection = match idle {
                 Some(connection) => connection,
-                None => slot.connect(&self.connector).await?,
+                None => claim.slot.connect(&self.slots).await?,
             };
-            Ok(Checkout { slot, connection, deadline: latest.min(Instant::now() + limit), is_new })
+            let now = Instant::now();
+            claim.busy_since = Some(now);
+            let deadline = if self.is_shared() { now + limit } else { latest.min(now + limit) };
+            Ok(Checkout { connection, deadline, claim: Some(claim) })
         });
         checkout.await.unwrap_or_else(|_elapsed| Err(C::timed_out()))
+    }
+
+    /// Makes room for a dedicated connection. It counts towards the size of a shared pool, but not of a private one.
+    ///
+    /// # Errors
+    /// If there is no room within `limit`.
+    pub async fn reserve(&self, limit: Duration) -> Result<Reservation<C>, C::Error> {
+        if !self.is_shared() {
+            return Ok(Reservation(None));
+        }
+        let claim = tokio::time::timeout(limit, self.claim(Class::Dedicated, self.home)).await;
+        let mut claim = claim.ok().flatten().ok_or_else(C::timed_out)?;
+        claim.slot.idle = None;
+        Ok(Reservation(Some(claim)))
+    }
+
+    /// Takes a free slot, starting the search at `home`. The permits or the gate guarantee that there is one.
+    async fn claim(&self, class: Class, home: usize) -> Option<Claim<C>> {
+        let permits = match &self.slots.admission {
+            Some(admission) => admission.admit(class).await,
+            None => Vec::new(),
+        };
+        let mut free = lock(&self.slots.free);
+        let (size, wants_open) = (free.len(), !matches!(class, Class::Dedicated));
+        let candidates = (0..if self.is_shared() { size } else { 1 }).map(|step| (home % size + step) % size);
+        let ranked =
+            candidates.filter_map(|index| Some((index, free[index].as_ref()?.idle.is_some() != wants_open)));
+        let (index, _) = ranked.min_by_key(|(_, is_second_choice)| *is_second_choice)?;
+        let slot = free[index].take()?;
+        Some(Claim {
+            slots: self.slots.clone(),
+            index,
+            slot,
+            gate: None,
+            busy_since: None,
+            _permits: permits,
+        })
+    }
+}
+
+fn new_gates(count: usize) -> Vec<Arc<tokio::sync::Mutex<bool>>> {
+    (0..count).map(|_| Arc::default()).collect()
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+impl<C: Connector> Default for Slot<C> {
+    fn default() -> Self {
+        Self { idle: None, generation: 0, failures: 0, retry_at: None }
     }
 }
 
 impl<C: Connector> Slot<C> {
-    fn shared() -> Arc<Mutex<Self>> {
-        Arc::new(Mutex::new(Self { idle: None, state: C::SlotState::default(), failures: 0, retry_at: None }))
-    }
-
     /// Connects at once after one failure, and with exponential backoff after more.
-    async fn connect(&mut self, connector: &C) -> Result<C::Connection, C::Error> {
+    async fn connect(&mut self, slots: &Slots<C>) -> Result<C::Connection, C::Error> {
         if let Some(retry_at) = self.retry_at {
             tokio::time::sleep_until(retry_at).await;
         }
@@ -139,101 +281,56 @@ impl<C: Connector> Slot<C> {
             let bound = exponential(MIN_RECONNECT_DELAY, doublings, MAX_RECONNECT_DELAY);
             Instant::now() + equal_jitter(bound)
         });
-        let connection = connector.connect(&mut self.state).await?;
+        let connection = slots.connector.connect().await?;
         (self.failures, self.retry_at) = (0, None);
+        // In a shared pool, an outbox that keeps losing connections must not make all others read from the start.
+        let server = C::server_id(&connection).filter(|_| slots.admission.is_some());
+        let mut newest = lock(&slots.newest);
+        *newest = (newest.0 + u64::from(server.is_none() || server != newest.1), server);
+        self.generation = newest.0;
         Ok(connection)
     }
 }
 
+impl<C: Connector> Drop for Claim<C> {
+    fn drop(&mut self) {
+        if let Some(is_stalled) = &mut self.gate {
+            **is_stalled = self.busy_since.is_some_and(|since| since.elapsed() >= STALL_TIME);
+        }
+        lock(&self.slots.free)[self.index] = Some(std::mem::take(&mut self.slot));
+    }
+}
+
+impl<C: Connector> Reservation<C> {
+    /// Wraps the dedicated connection. It is closed when it is released.
+    pub fn hold(self, connection: C::Connection, limit: Duration) -> Checkout<C> {
+        Checkout { connection, deadline: Instant::now() + limit, claim: self.0 }
+    }
+}
+
 impl<C: Connector> Checkout<C> {
-    /// Wraps a connection outside any pool, for long-running work that must not occupy a slot.
-    pub async fn dedicated(connection: C::Connection, limit: Duration) -> Self {
-        let slot = Slot::shared().lock_owned().await;
-        Self { slot, connection, deadline: Instant::now() + limit, is_new: true }
+    /// Whether the server may have restarted or changed since this last returned `true` for `seen`, which starts at 0.
+    ///
+    /// A restart closes all connections, so it suffices to report each newer connection once. Connections to two servers
+    /// that both keep running can still alternate, which the caller must detect by the server's identity.
+    pub fn is_new_to(&self, seen: &AtomicU64) -> bool {
+        let Some(claim) = &self.claim else { return true };
+        let is_new = claim.slot.generation > seen.load(Ordering::Relaxed);
+        if is_new {
+            seen.store(lock(&claim.slots.newest).0, Ordering::Relaxed);
+        }
+        is_new
     }
 
-    pub fn slot_state(&self) -> &C::SlotState {
-        &self.slot.state
-    }
-
-    pub fn slot_state_mut(&mut self) -> &mut C::SlotState {
-        &mut self.slot.state
-    }
-
-    /// Returns the connection to its slot.
-    pub fn release(mut self) {
-        self.slot.idle = Some(self.connection);
+    /// Returns the connection to its slot, after a call that succeeded or failed.
+    pub fn release(self, has_succeeded: bool) {
+        let Self { connection, claim, .. } = self;
+        if let Some(mut claim) = claim.filter(|claim| claim.gate.is_some()) {
+            claim.slot.idle = Some(connection);
+            claim.busy_since = claim.busy_since.filter(|_| !has_succeeded);
+        }
     }
 }
 
 #[cfg(test)]
-mod tests {
-    use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
-
-    use super::*;
-
-    const LIMIT: Duration = Duration::from_secs(5);
-
-    /// Numbers its attempts to connect.
-    #[derive(Default)]
-    struct Counter {
-        attempts: AtomicU32,
-        is_down: AtomicBool,
-    }
-
-    impl Connector for Counter {
-        type Connection = u32;
-        type SlotState = ();
-        type Error = &'static str;
-
-        fn timed_out() -> &'static str {
-            "timed out"
-        }
-
-        fn connect_allowance(&self) -> Duration {
-            Duration::ZERO
-        }
-
-        fn is_reusable(&self, _connection: &u32, (): &()) -> bool {
-            !self.is_down.load(Ordering::Relaxed)
-        }
-
-        async fn connect(&self, (): &mut ()) -> Result<u32, &'static str> {
-            let attempt = self.attempts.fetch_add(1, Ordering::Relaxed) + 1;
-            if self.is_down.load(Ordering::Relaxed) { Err("refused") } else { Ok(attempt) }
-        }
-    }
-
-    #[tokio::test(start_paused = true)]
-    async fn only_a_released_connection_is_reused() {
-        let pool = Pool::new(Counter::default(), 4);
-        let read = async || pool.checkout(Purpose::Read, LIMIT).await.unwrap();
-        read().await.release();
-        let reused = read().await;
-        assert_eq!((reused.connection, reused.is_new), (1, false));
-        drop(reused);
-        let replaced = read().await;
-        assert_eq!((replaced.connection, replaced.is_new), (2, true));
-    }
-
-    #[tokio::test(start_paused = true)]
-    async fn purposes_wait_for_each_other_only_in_a_small_pool() {
-        for (size, expected) in [(4, Ok(2)), (1, Err("timed out"))] {
-            let pool = Pool::new(Counter::default(), size);
-            let _read = pool.checkout(Purpose::Read, LIMIT).await.unwrap();
-            assert_eq!(pool.checkout(Purpose::Lease, LIMIT).await.map(|it| it.connection), expected);
-        }
-    }
-
-    #[tokio::test(start_paused = true)]
-    async fn reconnecting_backs_off_after_the_second_failure() {
-        let pool = Pool::new(Counter::default(), 1);
-        pool.checkout(Purpose::Read, LIMIT).await.unwrap().release();
-        pool.connector().is_down.store(true, Ordering::Relaxed);
-        for bound in [0, 0, 50, 100, 200, 400, 800, 1_000, 1_000] {
-            let started = Instant::now();
-            assert_eq!(pool.checkout(Purpose::Read, LIMIT).await.err(), Some("refused"));
-            assert!((bound / 2..=bound + 1).contains(&started.elapsed().as_millis()), "{bound}");
-        }
-    }
-}
+mod tests;

@@ -10,7 +10,7 @@ const HTTP_SCHEMES: &str = "http https";
 const TOKEN_SCHEMES: &str = "nats tls redis rediss valkey valkeys";
 const SECRET_SUFFIXES: &str = "password passwd pwd pass passphrase secret token apikey api_key api-key authorization \
     signature sig seed nkey jwt credentials creds .pem jaas.config oauthbearer.config \
-    accesskey access_key access-key";
+    accesskey access_key access-key proxy";
 
 /// Replaces the secrets in URLs, Go DSNs and `keyword=value` strings with `***`. Where the end of a secret is
 /// ambiguous, it removes too much rather than too little.
@@ -150,6 +150,7 @@ mod tests {
             ("error: argument 'u:a b@unix(/s)/d' found", "error: argument 'u:***@unix(/s)/d' found"),
             ("u:a@/d", "u:***@/d"),
             ("sqs://q?secret_access_key=a/b+c&region=r", "sqs://q?secret_access_key=***&region=r"),
+            ("pubsub://p/t?proxy=http://u:a@h:1&region=r", "pubsub://p/t?proxy=***&region=r"),
             (r"host=h password = 'a \' b' user=u", "host=h password = *** user=u"),
             ("host=h password=a&b user=u", "host=h password=*** user=u"),
             ("jdbc:mysql://h:1/d?password=a'@ b&c&user=u", "jdbc:mysql://h:1/d?password=***&user=u"),

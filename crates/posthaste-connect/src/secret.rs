@@ -1,13 +1,12 @@
 //! Secrets, and the files that hold them.
 
 use std::fmt;
-use std::fs::File;
-use std::io::{self, Read};
+use std::io;
 use std::path::Path;
 
 use posthaste::Error;
 
-use crate::{decode_text, invalid};
+use crate::{decode_text, files, invalid};
 
 const MAX_FILE_BYTES: usize = 64 * 1024;
 
@@ -53,8 +52,7 @@ impl fmt::Debug for Secret {
 /// # Errors
 /// The file is unreadable, too large or not UTF-8.
 pub fn read_text_file(path: impl AsRef<Path>, max_bytes: usize) -> io::Result<String> {
-    let mut bytes = Vec::new();
-    File::open(path)?.take(max_bytes as u64 + 1).read_to_end(&mut bytes)?;
+    let bytes = files::read(path.as_ref(), max_bytes)?;
     if bytes.len() > max_bytes {
         return Err(io::Error::other(format!("it is larger than the limit of {max_bytes} bytes")));
     }

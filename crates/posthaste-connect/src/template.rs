@@ -6,12 +6,12 @@ use posthaste::{Error, PublishError, Record};
 
 use crate::invalid;
 
-const FIELDS: &str = "event_type, aggregate_type, aggregate_id, id, message_id and header.NAME";
+const FIELDS: &str = "event_type, aggregate_type, aggregate_id, id, message_id, outbox and header.NAME";
 
 /// Text with placeholders for the fields of a record.
 ///
 /// The placeholders are `{event_type}`, `{aggregate_type}`, `{aggregate_id}`, `{id}`, `{message_id}` (the idempotency
-/// key, or else the id) and `{header.NAME}`. Write `{{` and `}}` for literal braces.
+/// key, or else the id), `{outbox}` (see [`Record::outbox`]; `outbox` if it has no name) and `{header.NAME}`. Write `{{` and `}}` for literal braces.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Template {
     setting: &'static str,
@@ -26,6 +26,7 @@ enum Part {
     AggregateId,
     Id,
     MessageId,
+    Outbox,
     Header(String),
     /// A hash of the header's value.
     HiddenHeader(String),
@@ -134,6 +135,7 @@ impl Template {
                 Part::AggregateId => append(&mut output, record.aggregate.aggregate_id()),
                 Part::Id => append(&mut output, &record.id.to_string()),
                 Part::MessageId => append(&mut output, &record.message_id()),
+                Part::Outbox => append(&mut output, record.outbox().unwrap_or("outbox")),
                 Part::Header(name) => {
                     let value = record.headers.get(name).ok_or_else(|| {
                         let setting = self.setting.replace('_', " ");
@@ -160,6 +162,7 @@ impl Part {
             "aggregate_id" => Self::AggregateId,
             "id" => Self::Id,
             "message_id" => Self::MessageId,
+            "outbox" => Self::Outbox,
             _ => Self::Header(name.strip_prefix("header.").filter(|name| !name.is_empty())?.to_owned()),
         })
     }

@@ -4,18 +4,20 @@ mod files;
 mod legacy;
 mod verifier;
 
-use std::io;
 use std::path::PathBuf;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, PoisonError};
+use std::{fmt, io};
 
 use posthaste::Error;
 use tokio_rustls::TlsConnector;
+use tokio_rustls::rustls::client::Resumption;
 use tokio_rustls::rustls::crypto::{CryptoProvider, ring};
 use tokio_rustls::rustls::pki_types::{CertificateDer, ServerName};
 use tokio_rustls::rustls::sign::SingleCertAndKey;
 use tokio_rustls::rustls::{ClientConfig, version};
 
 use self::verifier::Verifier;
+use crate::files::{Snapshot, is_recording};
 use crate::{Parameters, invalid};
 
 /// How much of the server's certificate is verified.
@@ -128,7 +130,20 @@ impl TlsOptions {
 #[derive(Debug, Clone)]
 pub struct Tls {
     options: TlsOptions,
-    initial: Arc<ClientConfig>,
+    loaded: Arc<Mutex<Loaded>>,
+}
+
+struct Loaded {
+    /// From the last files that were valid.
+    config: Arc<ClientConfig>,
+    /// The files as they were last read. Empty if a reloading publisher watches them.
+    files: Snapshot,
+}
+
+impl fmt::Debug for Loaded {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Loaded").finish_non_exhaustive()
+    }
 }
 
 impl Tls {
@@ -137,7 +152,12 @@ impl Tls {
     /// # Errors
     /// A file is unreadable or malformed, the key does not match the certificate, or there is no root to verify with.
     pub fn new(options: TlsOptions) -> Result<Self, Error> {
-        Ok(Self { initial: options.load()?, options })
+        let (config, files) = if is_recording() {
+            (options.load(), Snapshot::default())
+        } else {
+            Snapshot::default().record(|| options.load())
+        };
+        Ok(Self { loaded: Arc::new(Mutex::new(Loaded { config: config?, files })), options })
     }
 
     /// The options that this was made from.
@@ -146,16 +166,29 @@ impl Tls {
     }
 
     /// The configuration for one new connection. Files are read again, so that renewed certificates need no restart.
-    /// If that fails, their initial contents are used and a warning is logged.
+    /// If they have become invalid, their last valid contents are used and one warning is logged.
+    ///
+    /// Settings that were created for a [`ReloadingPublisher`](crate::ReloadingPublisher) leave reloading to it.
     pub fn config(&self) -> Arc<ClientConfig> {
+        let mut loaded = self.loaded.lock().unwrap_or_else(PoisonError::into_inner);
         let TlsOptions { ca_file, crl_file, cert_file, .. } = &self.options;
         if ca_file.is_none() && crl_file.is_none() && cert_file.is_none() {
-            return self.initial.clone();
+            return loaded.config.clone();
         }
-        self.options.load().unwrap_or_else(|error| {
-            tracing::warn!(%error, "cannot reload the TLS files; using those read at startup");
-            self.initial.clone()
-        })
+        let files = loaded.files.reread();
+        if files != loaded.files {
+            match files.record(|| self.options.load()).0 {
+                Ok(config) => loaded.config = config,
+                Err(error) => {
+                    tracing::warn!(%error, "cannot reload the TLS files; keeping their previous contents");
+                }
+            }
+            loaded.files = files;
+        }
+        // A resumed session would skip the check of both certificates.
+        let mut config = ClientConfig::clone(&loaded.config);
+        config.resumption = Resumption::default();
+        Arc::new(config)
     }
 
     /// A connector with the current [`config`](Self::config).

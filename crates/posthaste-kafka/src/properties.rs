@@ -2,10 +2,11 @@
 
 use std::collections::BTreeMap;
 use std::num::NonZeroU32;
+use std::path::Path;
 use std::time::Duration;
 
 use posthaste::Error;
-use posthaste_connect::{Parameters, Secret, TlsOptions, invalid};
+use posthaste_connect::{Parameters, Secret, TlsOptions, decode_text, files, invalid, watch_file};
 use rdkafka::ClientConfig;
 
 const DEFAULTS: [(&str, &str); 7] = [
@@ -29,6 +30,13 @@ const ALIASES: [(&str, &str); 6] = [
     ("delivery.timeout.ms", "message.timeout.ms"),
     ("metadata.broker.list", "bootstrap.servers"),
     ("sasl.mechanisms", "sasl.mechanism"),
+];
+
+/// Properties that name a PEM file, and those that take its content instead.
+const PEM_FILES: [(&str, &str); 3] = [
+    ("ssl.ca.location", "ssl.ca.pem"),
+    ("ssl.certificate.location", "ssl.certificate.pem"),
+    ("ssl.key.location", "ssl.key.pem"),
 ];
 
 const MECHANISMS: [&str; 3] = ["PLAIN", "SCRAM-SHA-256", "SCRAM-SHA-512"];
@@ -56,6 +64,9 @@ impl Properties {
             || scheme_has_tls
             || protocol.as_ref().is_some_and(|protocol| protocol.ends_with("ssl"));
         properties.take_tls(parameters, uses_tls)?;
+        if files::is_recording() {
+            properties.record_files()?;
+        }
         let required = match (properties.take_sasl(parameters)?, uses_tls) {
             (false, false) => "plaintext",
             (false, true) => "ssl",
@@ -113,6 +124,35 @@ impl Properties {
                 .map_err(|error| invalid(format!("{} cannot be read: {error}", path.display())))?;
             self.set(name, Some(path.to_string_lossy()));
         }
+        Ok(())
+    }
+
+    /// Has the files watched. librdkafka reads them whenever a producer is created, when they may be half-written, so it
+    /// gets their contents where it accepts that.
+    fn record_files(&mut self) -> Result<(), Error> {
+        for (location, pem) in PEM_FILES {
+            let Some(path) = self.values.get(location).map(Secret::expose) else { continue };
+            // librdkafka reports an unreadable file. The CA can also be a directory, or `probe`.
+            let bytes = files::read(Path::new(path), files::MAX_BYTES).unwrap_or_default();
+            let text = decode_text(&bytes).unwrap_or_default();
+            let blocks = text.matches("-----BEGIN ").count();
+            if blocks
+                != text
+                    .lines()
+                    .filter(|line| line.contains("-----END ") && line.trim().ends_with("-----"))
+                    .count()
+            {
+                return Err(invalid(format!("{path} is truncated")));
+            }
+            let needs_file = ["BEGIN TRUSTED", "BEGIN X509 CRL", "\0"].iter().any(|part| text.contains(part));
+            if blocks > 0 && !needs_file && bytes.len() <= files::MAX_BYTES && !self.values.contains_key(pem)
+            {
+                self.values.remove(location);
+                self.set(pem, Some(text));
+            }
+        }
+        let is_file = |name: &str| matches!(name.rsplit('.').next(), Some("location" | "file" | "keytab"));
+        self.values.iter().filter(|(name, _)| is_file(name)).for_each(|(_, path)| watch_file(path.expose()));
         Ok(())
     }
 

@@ -13,6 +13,7 @@ mod ops;
 mod options;
 #[cfg(test)]
 mod plans;
+mod pool;
 mod read;
 mod schema;
 mod settle;
@@ -22,4 +23,7 @@ mod table;
 pub use maintenance::cleanup::{Cleanup, CleanupReport};
 pub use maintenance::partitions::{PartitionPlan, PartitionReport};
 pub use options::{MySqlOptions, Partition, Payload};
+pub use pool::{MySqlPool, MySqlPools};
+#[doc(inline)]
+pub use posthaste_connect::pool::PasswordProvider;
 pub use store::MySqlStore;

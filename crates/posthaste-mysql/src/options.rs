@@ -1,9 +1,11 @@
 //! Settings of a store.
 
 use std::fmt;
+use std::path::PathBuf;
 use std::time::Duration;
 
 use posthaste::Rules;
+use posthaste_connect::pool::PasswordProvider;
 
 /// Connection and table settings for a [`MySqlStore`](crate::MySqlStore).
 ///
@@ -23,12 +25,18 @@ pub struct MySqlOptions {
     /// A `mysql://` or `mariadb://` URL that names the database. It accepts the `mysql` client's `ssl-mode`, `ssl-ca`,
     /// `ssl-cert`, `ssl-key` and `socket`. JDBC URLs and Go DSNs work too; see `docs/connecting.md`.
     pub url: String,
+    /// A file that holds the current [`url`](Self::url), and is read again for each new connection. Its content is
+    /// ignored, with a warning, if it is unusable, names another database, or weakens TLS. Default: none.
+    pub url_file: Option<PathBuf>,
+    /// Supplies the password of each new connection. An IAM token needs `enable-cleartext-plugin=true` and TLS in the URL.
+    /// Default: none.
+    pub password: Option<PasswordProvider>,
     /// The name of the outbox table, as `table` (in the database of the URL) or `database.table`. The side tables are
     /// named after it. Default: `outbox`.
     pub table: String,
     /// The number of lanes in a new outbox, from 1 to 1,024. An existing outbox keeps its lane count. Default: 64.
     pub lanes: u16,
-    /// Maximum pool size, at least 1. Default: 4.
+    /// Maximum pool size, at least 1. A store in a [`MySqlPool`](crate::MySqlPool) ignores it. Default: 4.
     pub connections: usize,
     /// Connection timeout. The URL's `connect_timeout` overrides it. Default: 3 s.
     pub connect_timeout: Duration,
@@ -70,6 +78,8 @@ impl MySqlOptions {
     pub fn new(url: impl Into<String>) -> Self {
         Self {
             url: url.into(),
+            url_file: None,
+            password: None,
             table: "outbox".to_owned(),
             lanes: 64,
             connections: 4,
@@ -87,6 +97,26 @@ impl MySqlOptions {
     /// Sets the name of the outbox table: `table` or `database.table`.
     pub fn table(mut self, table: impl Into<String>) -> Self {
         self.table = table.into();
+        self
+    }
+
+    /// Sets the file from which the URL is read again.
+    pub fn url_file(mut self, path: impl Into<PathBuf>) -> Self {
+        self.url_file = Some(path.into());
+        self
+    }
+
+    /// Sets the callback that supplies the password of each new connection.
+    ///
+    /// ```
+    /// use posthaste_mysql::{MySqlOptions, PasswordProvider};
+    ///
+    /// # async fn fetch_token() -> std::io::Result<String> { Ok("token".to_owned()) }
+    /// let url = "mysql://relay@db.internal/shop?ssl-mode=VERIFY_IDENTITY&enable-cleartext-plugin=true";
+    /// let options = MySqlOptions::new(url).password(PasswordProvider::new(|| async { fetch_token().await }));
+    /// ```
+    pub fn password(mut self, provider: PasswordProvider) -> Self {
+        self.password = Some(provider);
         self
     }
 

@@ -2,6 +2,7 @@
 
 use async_nats::ConnectOptions;
 use posthaste::Error;
+use posthaste_connect::files::is_recording;
 use posthaste_connect::{Parameters, Secret, invalid};
 
 #[derive(Debug, Clone)]
@@ -10,8 +11,8 @@ pub(crate) enum Credentials {
     Password(String, Secret),
     Token(Secret),
     Nkey(Secret),
-    /// The path of a `.creds` file, which holds a JWT and a seed.
-    File(String),
+    /// The path of a `.creds` file, which holds a JWT and a seed. Without its content, it is read for each connection.
+    File(String, Option<Secret>),
 }
 
 impl Credentials {
@@ -26,7 +27,7 @@ impl Credentials {
         let others = [
             parameters.take_secret("token")?.map(Self::Token),
             parameters.take_secret("nkey")?.map(Self::Nkey),
-            parameters.take("credentials_file").map(Self::File),
+            parameters.take("credentials_file").map(Self::from_file).transpose()?,
         ];
         let mut configured = others.into_iter().flatten().chain(login);
         let credentials = configured.next().unwrap_or(Self::None);
@@ -35,6 +36,11 @@ impl Credentials {
         }
         credentials.connect_options()?;
         Ok(credentials)
+    }
+
+    fn from_file(path: String) -> Result<Self, Error> {
+        let content = is_recording().then(|| read_file(&path)).transpose()?;
+        Ok(Self::File(path, content))
     }
 
     pub(crate) fn connect_options(&self) -> Result<ConnectOptions, Error> {
@@ -47,9 +53,8 @@ impl Credentials {
             Self::Token(token) => options.token(token.expose().into()),
             Self::Nkey(seed) if seed.expose().starts_with("SU") => options.nkey(seed.expose().into()),
             Self::Nkey(_) => return Err(invalid("nkey must be a user's seed, which begins with SU")),
-            Self::File(path) => {
-                let content =
-                    Secret::from_file(path).map_err(|error| invalid(format!("credentials_file: {error}")))?;
+            Self::File(path, content) => {
+                let content = content.clone().map_or_else(|| read_file(path), Ok)?;
                 // The client's parser needs the final line break.
                 options.credentials(&format!("{}\n", content.expose())).map_err(|_| {
                     invalid(format!("credentials_file: {path} does not hold a user JWT and seed"))
@@ -57,4 +62,8 @@ impl Credentials {
             }
         })
     }
+}
+
+fn read_file(path: &str) -> Result<Secret, Error> {
+    Secret::from_file(path).map_err(|error| invalid(format!("credentials_file: {error}")))
 }

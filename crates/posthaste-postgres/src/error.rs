@@ -76,6 +76,11 @@ impl Failure {
         matches!(self, Self::Driver(error) if error.code() == Some(&SqlState::INVALID_SQL_STATEMENT_NAME))
     }
 
+    /// Whether a lock was not granted in time.
+    pub(crate) fn is_lock_timeout(&self) -> bool {
+        matches!(self, Self::Driver(error) if error.code() == Some(&SqlState::LOCK_NOT_AVAILABLE))
+    }
+
     /// Whether the connection must be closed.
     pub(crate) fn is_fatal(&self) -> bool {
         match self {

@@ -13,6 +13,7 @@ mod ops;
 mod options;
 #[cfg(test)]
 mod plans;
+mod pool;
 mod read;
 mod schema;
 mod settle;
@@ -22,4 +23,9 @@ mod wake;
 
 pub use maintenance::partitions::{PartitionPlan, PartitionReport};
 pub use options::{Partition, PostgresOptions};
+pub use pool::{PostgresPool, PostgresPools};
+#[doc(inline)]
+pub use posthaste_connect::pool::PasswordProvider;
+#[doc(hidden)]
+pub use schema::search_path::schema_in_url;
 pub use store::PostgresStore;

@@ -1,9 +1,11 @@
 //! Settings of a store.
 
 use std::fmt;
+use std::path::PathBuf;
 use std::time::Duration;
 
 use posthaste::Rules;
+use posthaste_connect::pool::PasswordProvider;
 
 /// Connection and table settings for a [`PostgresStore`](crate::PostgresStore).
 ///
@@ -22,12 +24,18 @@ pub struct PostgresOptions {
     /// A `postgres://` URL or `key=value` connection string. libpq's parameters, environment variables and password
     /// file apply; see `docs/connecting.md`. A `schema` parameter qualifies an unqualified [`table`](Self::table).
     pub url: String,
+    /// A file that holds the current [`url`](Self::url), and is read again for each new connection. Its content is
+    /// ignored, with a warning, if it is unusable, names another database or schema, or weakens TLS. Default: none.
+    pub url_file: Option<PathBuf>,
+    /// Supplies the password of each new connection, including the one for `LISTEN`. Default: none.
+    pub password: Option<PasswordProvider>,
     /// The name of the outbox table, as `schema.table` or `table`, which is looked up in the search path. The side
     /// tables and indexes are named after it. Default: `outbox`.
     pub table: String,
     /// The number of lanes in a new outbox, from 1 to 1,024. An existing outbox keeps its lane count. Default: 64.
     pub lanes: u16,
-    /// Maximum pool size, at least 1. `LISTEN` uses one additional connection. Default: 4.
+    /// Maximum pool size, at least 1. `LISTEN` uses one additional connection. A store in a
+    /// [`PostgresPool`](crate::PostgresPool) ignores it. Default: 4.
     pub connections: usize,
     /// Connection timeout for each host. The URL's `connect_timeout` overrides it. Default: 3 s.
     pub connect_timeout: Duration,
@@ -41,6 +49,8 @@ pub struct PostgresOptions {
     pub wake: bool,
     /// A direct connection for `LISTEN`, for when [`url`](Self::url) points to a pooler. Default: none.
     pub listen_url: Option<String>,
+    /// As [`url_file`](Self::url_file), for a [`listen_url`](Self::listen_url) that is set. Default: none.
+    pub listen_url_file: Option<PathBuf>,
     /// Validation rules applied at enqueue. Default: [`Rules::default`].
     pub rules: Rules,
     /// The partition interval of a new outbox. Default: not partitioned.
@@ -64,6 +74,8 @@ impl PostgresOptions {
     pub fn new(url: impl Into<String>) -> Self {
         Self {
             url: url.into(),
+            url_file: None,
+            password: None,
             table: "outbox".to_owned(),
             lanes: 64,
             connections: 4,
@@ -72,6 +84,7 @@ impl PostgresOptions {
             migration_timeout: Duration::from_secs(10),
             wake: true,
             listen_url: None,
+            listen_url_file: None,
             rules: Rules::default(),
             partition: None,
             wake_trigger: false,
@@ -83,6 +96,26 @@ impl PostgresOptions {
     /// Sets the name of the outbox table: `table` or `schema.table`.
     pub fn table(mut self, table: impl Into<String>) -> Self {
         self.table = table.into();
+        self
+    }
+
+    /// Sets the file from which the URL is read again.
+    pub fn url_file(mut self, path: impl Into<PathBuf>) -> Self {
+        self.url_file = Some(path.into());
+        self
+    }
+
+    /// Sets the callback that supplies the password of each new connection.
+    ///
+    /// ```
+    /// use posthaste_postgres::{PasswordProvider, PostgresOptions};
+    ///
+    /// # async fn fetch_token() -> std::io::Result<String> { Ok("token".to_owned()) }
+    /// let options = PostgresOptions::new("postgres://relay@db.internal/shop?sslmode=verify-full")
+    ///     .password(PasswordProvider::new(|| async { fetch_token().await }));
+    /// ```
+    pub fn password(mut self, provider: PasswordProvider) -> Self {
+        self.password = Some(provider);
         self
     }
 

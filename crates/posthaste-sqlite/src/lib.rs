@@ -50,6 +50,7 @@ mod ops;
 mod options;
 #[cfg(test)]
 mod plans;
+mod pool;
 mod read;
 mod schema;
 mod settle;
@@ -58,6 +59,7 @@ mod table;
 
 pub use connection::fair_busy_timeout;
 pub use options::{SqliteOptions, Synchronous};
+pub use pool::SqlitePools;
 pub use rusqlite;
 pub use store::SqliteStore;
 

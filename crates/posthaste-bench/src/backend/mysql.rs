@@ -7,6 +7,7 @@ use async_trait::async_trait;
 use mysql_async::prelude::{FromRow, Queryable};
 use mysql_async::{Conn, IsolationLevel, Row, Statement, Transaction, TxOpts, Value};
 use posthaste::{Admin, Message, Outbox};
+use posthaste_connect::pool::PasswordProvider;
 use posthaste_connect::with_database;
 use posthaste_mysql::{MySqlOptions, MySqlStore, Payload};
 use tokio::sync::Mutex;
@@ -29,9 +30,15 @@ pub(crate) struct MySqlBackend {
 }
 
 impl MySqlBackend {
-    pub(crate) async fn create(url: &str, relay_url: &str, name: &str, load: &Load) -> Result<Self, Error> {
-        let mut conn = connect(&MySqlOptions::new(url)).await?;
-        let mut options = MySqlOptions::new(with_database(url, name));
+    pub(crate) async fn create(
+        url: &str,
+        relay_url: &str,
+        password: Option<&PasswordProvider>,
+        name: &str,
+        load: &Load,
+    ) -> Result<Self, Error> {
+        let mut conn = connect(&options_for(url, password)).await?;
+        let mut options = options_for(&with_database(url, name), password);
         options.payload = if load.layout == Some(Layout::Binary) { Payload::Binary } else { Payload::Json };
         options.partition = load.partition.map(|partition| match partition {
             Partition::Day => posthaste_mysql::Partition::Day,
@@ -67,6 +74,12 @@ impl MySqlBackend {
         }
         Ok(None)
     }
+}
+
+pub(crate) fn options_for(url: &str, password: Option<&PasswordProvider>) -> MySqlOptions {
+    let mut options = MySqlOptions::new(url);
+    options.password = password.cloned();
+    options
 }
 
 pub(crate) async fn connect(options: &MySqlOptions) -> Result<Conn, Error> {

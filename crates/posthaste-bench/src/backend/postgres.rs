@@ -6,6 +6,7 @@ use std::time::Duration;
 use async_trait::async_trait;
 use posthaste::tokio_postgres_0_7::Prepared;
 use posthaste::{Admin, Message, Outbox};
+use posthaste_connect::pool::PasswordProvider;
 use posthaste_postgres::{PostgresOptions, PostgresStore};
 use tokio::time::{Instant, sleep};
 use tokio_postgres::types::ToSql;
@@ -53,8 +54,15 @@ pub(crate) struct PostgresBackend {
 }
 
 impl PostgresBackend {
-    pub(crate) async fn create(url: &str, relay_url: &str, name: &str, load: &Load) -> Result<Self, Error> {
+    pub(crate) async fn create(
+        url: &str,
+        relay_url: &str,
+        password: Option<&PasswordProvider>,
+        name: &str,
+        load: &Load,
+    ) -> Result<Self, Error> {
         let mut options = PostgresOptions::new(without_schema(url)).table(format!("{name}.outbox"));
+        options.password = password.cloned();
         options.partition = load.partition.map(|partition| match partition {
             Partition::Day => posthaste_postgres::Partition::Day,
             Partition::Month => posthaste_postgres::Partition::Month,
@@ -122,8 +130,10 @@ impl PostgresBackend {
     }
 }
 
-pub(crate) async fn connect(url: &str) -> Result<Client, Error> {
-    Ok(PostgresStore::new(PostgresOptions::new(without_schema(url)))?.client().await?)
+pub(crate) async fn connect(url: &str, password: Option<&PasswordProvider>) -> Result<Client, Error> {
+    let mut options = PostgresOptions::new(without_schema(url));
+    options.password = password.cloned();
+    Ok(PostgresStore::new(options)?.client().await?)
 }
 
 /// Removes the `schema` parameter, which would conflict with the temporary schema.

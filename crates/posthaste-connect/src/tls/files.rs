@@ -1,8 +1,6 @@
 //! Loads certificates, keys and revocation lists.
 
 use std::fmt::Display;
-use std::fs::File;
-use std::io::Read;
 use std::path::Path;
 use std::sync::OnceLock;
 
@@ -14,9 +12,9 @@ use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use tokio_rustls::rustls::sign::CertifiedKey;
 
 use super::legacy;
+use crate::files::MAX_BYTES;
 use crate::invalid;
 
-const MAX_BYTES: u64 = 4 << 20;
 /// The first byte of a DER file.
 const SEQUENCE: u8 = 0x30;
 
@@ -28,9 +26,8 @@ fn read(what: &str, path: &Path) -> Result<Vec<u8>, Error> {
     if path.to_string_lossy().contains("-----BEGIN") {
         return Err(invalid(format!("the {what} must be given as a path, not as PEM text")));
     }
-    let mut bytes = Vec::new();
-    let read = File::open(path).and_then(|file| file.take(MAX_BYTES + 1).read_to_end(&mut bytes));
-    if read.map_err(|error| unusable(what, path, error))? as u64 > MAX_BYTES {
+    let bytes = crate::files::read(path, MAX_BYTES).map_err(|error| unusable(what, path, error))?;
+    if bytes.len() > MAX_BYTES {
         return Err(unusable(what, path, "it is larger than 4 MiB"));
     }
     crate::without_bom(&bytes).map(<[u8]>::to_vec).map_err(|error| unusable(what, path, error))

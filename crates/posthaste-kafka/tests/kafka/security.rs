@@ -5,7 +5,9 @@ use std::path::Path;
 use std::sync::Arc;
 
 use posthaste::Publisher;
-use posthaste_testkit::broker::{Broker, create_certificates};
+use posthaste_connect::ReloadingPublisher;
+use posthaste_kafka::{KafkaOptions, KafkaPublisher};
+use posthaste_testkit::broker::{Broker, LONG_TIMEOUT, create_certificates, eventually};
 use posthaste_testkit::record;
 use tokio::net::{TcpListener, TcpStream};
 use tokio_rustls::TlsAcceptor;
@@ -80,4 +82,26 @@ async fn tls_verifies_both_sides() {
         let error = publisher(&url).connected().await.unwrap_err();
         assert!(error.reason().contains("certificate verify failed"), "{error}");
     }
+}
+
+#[tokio::test]
+async fn reloading_follows_the_tls_files_and_ignores_half_written_ones() {
+    let (server, files) = (Server::start().await, tempfile::tempdir().unwrap());
+    create_certificates(files.path());
+    let (proxy, directory) = (tls_proxy(files.path(), server.address()).await, files.path().display());
+    server.advertise(proxy);
+    let url = format!(
+        "kafkas://{proxy}?topic=events&broker.address.family=v4&ssl.ca.location={directory}/other-ca.crt\
+         &cert_file={directory}/client.crt&key_file={directory}/client.key"
+    );
+    let factory =
+        move || Ok(KafkaPublisher::new(KafkaOptions::from_url(&url)?.publish_timeout(LONG_TIMEOUT)));
+    let reloading = ReloadingPublisher::new(factory).unwrap();
+    let error = reloading.probe().await.unwrap_err();
+    assert!(error.reason().contains("certificate verify failed"), "{error}");
+    std::fs::copy(files.path().join("ca.crt"), files.path().join("other-ca.crt")).unwrap();
+    eventually(|| async { Some(reloading.revision()).filter(|it| *it > 0).ok_or("not reloaded") }).await;
+    // The new publisher has not created its producer yet.
+    std::fs::write(files.path().join("client.key"), "-----BEGIN PRIVATE KEY-----\nMI").unwrap();
+    reloading.publish(record("r").into()).await.unwrap();
 }

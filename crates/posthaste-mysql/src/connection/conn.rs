@@ -1,10 +1,12 @@
 //! One connection: its session settings, and multi-statement queries.
 
+use std::hash::{DefaultHasher, Hash, Hasher};
 use std::time::Duration;
 
 use mysql_async::prelude::Queryable;
 use mysql_async::{Conn, Row};
 use posthaste::{Error, ErrorKind};
+use posthaste_connect::pool::Source;
 use tokio::time::Instant;
 
 use crate::connection::open::open;
@@ -17,7 +19,29 @@ const DISCONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 pub(super) struct Connection {
     conn: Option<Conn>,
     pub(super) server: Server,
+    /// Differs between servers, and survives a restart.
+    pub(super) server_id: u64,
+    /// The number of switchovers that had been noticed when the connection was opened.
+    pub(super) epoch: u32,
+    /// The revision of the credentials.
+    pub(super) revision: u64,
     pub(super) used_at: Instant,
+}
+
+/// The time limits of a connection.
+#[derive(Clone, Copy)]
+pub(super) struct Timeouts {
+    pub(super) connect: Duration,
+    pub(super) lock: Duration,
+    /// The server's `wait_timeout`. A relay that freezes or loses its network during a transaction holds locks that keep
+    /// other relays from acquiring its lanes, and by default the server would wait for hours.
+    pub(super) idle: Duration,
+}
+
+impl Timeouts {
+    pub(super) fn new(connect: Duration, lock: Duration) -> Self {
+        Self { connect, lock, idle: Duration::from_secs(lock.mul_f64(2.0).as_secs().max(1) + 1) }
+    }
 }
 
 /// The server's product and version.
@@ -38,18 +62,24 @@ pub(crate) struct ResultSet {
 impl Connection {
     /// Connects, checks the server's version and applies the session settings.
     pub(super) async fn open(
-        target: &Target,
-        limit: Duration,
-        lock_timeout: Duration,
+        source: &Source<Target>,
+        database: Option<&str>,
+        timeouts: Timeouts,
+        epoch: u32,
     ) -> Result<Self, Failure> {
-        let conn = open(target, limit).await?;
+        let (conn, revision) = open(source, database, timeouts.connect).await?;
         let server = Server { is_mariadb: false, version: (0, 0) };
-        let mut connection = Self { conn: Some(conn), server, used_at: Instant::now() };
-        let set_up = tokio::time::timeout(limit, async {
-            let version = connection.query("SELECT VERSION()").await?.pop();
-            let version = version.and_then(|mut result| result.rows.pop()).and_then(|mut row| row.take(0));
-            connection.server = Server::parse(&version.unwrap_or_else(String::new))?;
-            connection.query(&session_settings(lock_timeout)).await?;
+        let mut connection =
+            Self { conn: Some(conn), server, server_id: 0, epoch, revision, used_at: Instant::now() };
+        let set_up = tokio::time::timeout(timeouts.connect, async {
+            let sql = "SELECT VERSION(), CONCAT_WS(' ', @@server_id, @@hostname, @@port)";
+            let mut row = connection.query(sql).await?.pop().and_then(|mut result| result.rows.pop());
+            let mut text = |column| row.as_mut().and_then(|row| row.take_opt::<String, _>(column)?.ok());
+            connection.server = Server::parse(&text(0).unwrap_or_default())?;
+            let mut hasher = DefaultHasher::new();
+            text(1).hash(&mut hasher);
+            connection.server_id = hasher.finish();
+            connection.query(&session_settings(timeouts)).await?;
             Ok::<_, Failure>(())
         });
         set_up.await.unwrap_or(Err(Failure::TimedOut))?;
@@ -97,17 +127,11 @@ impl Drop for Connection {
     }
 }
 
-/// The server's `wait_timeout`. A relay that freezes or loses its network during a transaction holds locks that keep
-/// other relays from acquiring its lanes, and by default the server would wait for hours.
-pub(super) fn idle_timeout(lock_timeout: Duration) -> Duration {
-    Duration::from_secs(lock_timeout.mul_f64(2.0).as_secs().max(1) + 1)
-}
-
 /// The settings of every session, regardless of the server's defaults. Times are in UTC. Strict mode prevents silent
 /// truncation. READ COMMITTED takes no gap locks. The network timeouts close a connection that stalls while it sends a
 /// statement or receives a result.
-fn session_settings(lock_timeout: Duration) -> String {
-    let (seconds, idle_timeout) = (lock_timeout.as_secs().max(1), idle_timeout(lock_timeout).as_secs());
+fn session_settings(timeouts: Timeouts) -> String {
+    let (seconds, idle_timeout) = (timeouts.lock.as_secs().max(1), timeouts.idle.as_secs());
     format!(
         "SET SESSION TRANSACTION ISOLATION LEVEL READ COMMITTED; SET NAMES utf8mb4; \
          SET SESSION time_zone = '+00:00', SESSION autocommit = 1, \

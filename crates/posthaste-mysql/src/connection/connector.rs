@@ -1,55 +1,68 @@
 //! Opens the pool's connections, and decides when to replace them.
 
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use posthaste_connect::pool::Connector;
+use posthaste_connect::pool::{Connector, Source};
 use tokio::time::Instant;
 
-use crate::connection::conn::{Connection, idle_timeout};
+use crate::connection::conn::{Connection, Timeouts};
 use crate::connection::target::Target;
 use crate::error::Failure;
 
 /// The settings with which connections are opened.
 pub(super) struct MySqlConnector {
-    pub(super) target: Target,
-    /// Incremented when a connection finds its server read-only. That retires all connections, because they lead to the
-    /// old primary.
-    pub(super) epoch: Arc<AtomicU32>,
-    pub(super) connect_timeout: Duration,
-    pub(super) lock_timeout: Duration,
+    pub(super) source: Source<Target>,
+    /// The default database. A shared pool has none, because its outboxes may be in any.
+    pub(super) database: Option<String>,
+    pub(super) timeouts: Timeouts,
+    pub(super) failover: Arc<Failover>,
 }
 
-/// The failover state of one pool slot.
+/// What the connections of a pool have learned about switchovers.
 #[derive(Default)]
-pub(super) struct SlotState {
-    /// The epoch in which the slot's connection was opened.
-    pub(super) epoch: u32,
+pub(super) struct Failover {
+    /// Incremented when a connection finds its server read-only. That retires all connections, because they lead to the
+    /// old primary.
+    pub(super) epoch: AtomicU32,
     /// When a `read_only` server that lets this user write last caused a reconnect.
-    pub(super) reconnected_at: Option<Instant>,
+    pub(super) reconnected_at: Mutex<Option<Instant>>,
+}
+
+impl MySqlConnector {
+    pub(super) async fn open(
+        &self,
+        database: Option<&str>,
+        timeouts: Timeouts,
+    ) -> Result<Connection, Failure> {
+        Connection::open(&self.source, database, timeouts, self.failover.epoch.load(Ordering::Relaxed)).await
+    }
 }
 
 impl Connector for MySqlConnector {
     type Connection = Connection;
-    type SlotState = SlotState;
     type Error = Failure;
 
     fn timed_out() -> Failure {
         Failure::TimedOut
     }
 
+    fn server_id(connection: &Connection) -> Option<u64> {
+        Some(connection.server_id)
+    }
+
     fn connect_allowance(&self) -> Duration {
-        self.target.connect_timeout.unwrap_or_default()
+        self.source.current().connect_timeout.unwrap_or_default() + self.source.password_time()
     }
 
-    fn is_reusable(&self, connection: &Connection, state: &SlotState) -> bool {
-        state.epoch == self.epoch.load(Ordering::Relaxed)
-            && connection.used_at.elapsed() < idle_timeout(self.lock_timeout) / 2
+    fn is_reusable(&self, connection: &Connection) -> bool {
+        connection.epoch == self.failover.epoch.load(Ordering::Relaxed)
+            && connection.revision == self.source.revision()
+            && connection.used_at.elapsed() < self.timeouts.idle / 2
     }
 
-    async fn connect(&self, state: &mut SlotState) -> Result<Connection, Failure> {
-        state.epoch = self.epoch.load(Ordering::Relaxed);
-        Connection::open(&self.target, self.connect_timeout, self.lock_timeout).await
+    async fn connect(&self) -> Result<Connection, Failure> {
+        self.open(self.database.as_deref(), self.timeouts).await
     }
 }

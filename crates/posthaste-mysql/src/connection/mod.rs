@@ -18,53 +18,94 @@ use std::time::Duration;
 
 use mysql_async::Conn;
 pub(crate) use posthaste_connect::pool::Purpose;
-use posthaste_connect::pool::{Checkout, Pool};
+use posthaste_connect::pool::{Pool, Source};
 
-use self::conn::Connection;
 pub(crate) use self::conn::ResultSet;
+use self::conn::Timeouts;
 use self::connector::MySqlConnector;
 pub(crate) use self::row::{first, get, get_uuid, missing_result};
 pub(crate) use self::session::Session;
 pub(crate) use self::target::Target;
 use crate::error::Failure;
 
-/// A small pool of connections, which are opened on demand and closed whenever their state is uncertain.
-pub(crate) struct Connections(Pool<MySqlConnector>);
+/// In a shared pool, a statement on a locked table must soon free its connection. The server counts whole seconds.
+const SHARED_LOCK_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// One outbox's access to a pool of connections, which are opened on demand and closed whenever their state is uncertain.
+pub(crate) struct Connections {
+    pool: Pool<MySqlConnector>,
+    /// The database in the outbox's URL.
+    database: String,
+}
 
 impl Connections {
-    pub(crate) fn new(
-        target: Target,
-        count: usize,
+    pub(crate) fn private(
+        source: Source<Target>,
+        size: usize,
         connect_timeout: Duration,
         lock_timeout: Duration,
     ) -> Self {
-        let connector = MySqlConnector { target, epoch: Arc::default(), connect_timeout, lock_timeout };
-        Self(Pool::new(connector, count))
+        let (database, timeouts) =
+            (source.initial().database.clone(), Timeouts::new(connect_timeout, lock_timeout));
+        let connector =
+            MySqlConnector { source, database: Some(database.clone()), timeouts, failover: Arc::default() };
+        Self { pool: Pool::private(connector, size), database }
     }
 
-    pub(crate) fn target(&self) -> &Target {
-        &self.0.connector().target
+    pub(crate) fn shared(
+        source: Source<Target>,
+        size: usize,
+        connect_timeout: Duration,
+        lock_timeout: Duration,
+    ) -> Self {
+        let database = source.initial().database.clone();
+        let timeouts = Timeouts { lock: SHARED_LOCK_TIMEOUT, ..Timeouts::new(connect_timeout, lock_timeout) };
+        let connector = MySqlConnector { source, database: None, timeouts, failover: Arc::default() };
+        Self { pool: Pool::shared(connector, size), database }
     }
 
-    /// Borrows the connection for a purpose, and opens it if necessary. All work on it must end within `limit`, plus
+    /// Another outbox's access to the same connections.
+    pub(crate) fn share(&self, database: String) -> Self {
+        Self { pool: self.pool.share(), database }
+    }
+
+    /// Whether pooled connections lack a default database, so that table names must be qualified.
+    pub(crate) fn is_shared(&self) -> bool {
+        self.pool.is_shared()
+    }
+
+    pub(crate) fn database(&self) -> &str {
+        &self.database
+    }
+
+    pub(crate) fn source(&self) -> &Source<Target> {
+        &self.pool.connector().source
+    }
+
+    pub(crate) fn target(&self) -> Arc<Target> {
+        self.source().current()
+    }
+
+    /// Borrows a connection for a purpose, and opens it if necessary. All work on it must end within `limit`, plus
     /// any time that the URL allows for connecting.
     pub(crate) async fn session(&self, purpose: Purpose, limit: Duration) -> Result<Session, Failure> {
-        Ok(Session::new(self.0.checkout(purpose, limit).await?, self.0.connector().epoch.clone()))
+        Ok(Session::new(self.pool.checkout(purpose, limit).await?, self.pool.connector().failover.clone()))
     }
 
-    /// Opens a session outside the pool, for long-running work.
+    /// Opens a session outside the pool, for long-running work. It counts towards the size of a shared pool.
     pub(crate) async fn dedicated(
         &self,
         limit: Duration,
         lock_timeout: Duration,
     ) -> Result<Session, Failure> {
-        let connector = self.0.connector();
-        let connection = Connection::open(&connector.target, connector.connect_timeout, lock_timeout).await?;
-        Ok(Session::new(Checkout::dedicated(connection, limit).await, connector.epoch.clone()))
+        let (connector, reservation) = (self.pool.connector(), self.pool.reserve(limit).await?);
+        let timeouts = Timeouts::new(connector.timeouts.connect, lock_timeout);
+        let connection = connector.open(Some(&self.database), timeouts).await?;
+        Ok(Session::new(reservation.hold(connection, limit), connector.failover.clone()))
     }
 
     /// Opens a driver connection outside the pool, without the store's session settings.
     pub(crate) async fn client(&self) -> Result<Conn, Failure> {
-        open::open(self.target(), self.0.connector().connect_timeout).await
+        Ok(open::open(self.source(), Some(&self.database), self.pool.connector().timeouts.connect).await?.0)
     }
 }

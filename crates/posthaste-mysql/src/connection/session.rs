@@ -1,7 +1,7 @@
 //! A borrowed connection, with a deadline and failover detection.
 
-use std::sync::Arc;
-use std::sync::atomic::{AtomicU32, Ordering};
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, PoisonError};
 use std::time::Duration;
 
 use mysql_async::Row;
@@ -10,7 +10,7 @@ use posthaste_connect::pool::Checkout;
 use tokio::time::Instant;
 
 use crate::connection::conn::{ResultSet, Server};
-use crate::connection::connector::MySqlConnector;
+use crate::connection::connector::{Failover, MySqlConnector};
 use crate::connection::row::{first, missing_result};
 use crate::error::Failure;
 
@@ -20,28 +20,33 @@ const RECONNECT_INTERVAL: Duration = Duration::from_secs(5);
 /// A connection in use. [`finish`](Self::finish) returns it to the pool; dropping it closes it.
 pub(crate) struct Session {
     checkout: Checkout<MySqlConnector>,
-    current_epoch: Arc<AtomicU32>,
+    failover: Arc<Failover>,
     /// Whether the next round trip checks that the server is a primary.
     checks_primary: bool,
 }
 
 impl Session {
-    pub(super) fn new(checkout: Checkout<MySqlConnector>, current_epoch: Arc<AtomicU32>) -> Self {
-        Self { checkout, current_epoch, checks_primary: false }
+    pub(super) fn new(checkout: Checkout<MySqlConnector>, failover: Arc<Failover>) -> Self {
+        Self { checkout, failover, checks_primary: false }
     }
 
     pub(crate) fn server(&self) -> Server {
         self.checkout.connection.server
     }
 
-    /// Whether the connection was opened for this session.
-    pub(crate) fn is_new(&self) -> bool {
-        self.checkout.is_new
+    /// A number that differs between servers.
+    pub(crate) fn server_id(&self) -> u64 {
+        self.checkout.connection.server_id
+    }
+
+    /// Whether the server may have changed; see [`Checkout::is_new_to`].
+    pub(crate) fn is_new_to(&self, seen: &AtomicU64) -> bool {
+        self.checkout.is_new_to(seen)
     }
 
     /// The number of switchovers that had been noticed when the connection was opened.
     pub(crate) fn epoch(&self) -> u32 {
-        self.checkout.slot_state().epoch
+        self.checkout.connection.epoch
     }
 
     /// Makes the next round trip fail on a server that refuses this user's writes, since its data may be stale. That
@@ -75,17 +80,26 @@ impl Session {
         }
         // This fails unless the user is exempt from `read_only`. Then no error will ever reveal a switchover.
         self.send("START TRANSACTION READ WRITE;COMMIT").await?;
-        if self.checkout.slot_state().reconnected_at.is_none_or(|at| at.elapsed() >= RECONNECT_INTERVAL) {
+        if self.is_reconnect_due() {
             tracing::warn!("the server has read_only set; reconnecting in case the primary has changed");
-            self.checkout.slot_state_mut().reconnected_at = Some(Instant::now());
             self.retire_connections();
         }
         self.send(sql).await
     }
 
-    /// Makes the store replace each of its connections before the next use.
+    /// Limits the reconnects of the whole pool to one per interval.
+    fn is_reconnect_due(&self) -> bool {
+        let mut last = self.failover.reconnected_at.lock().unwrap_or_else(PoisonError::into_inner);
+        let is_due = last.is_none_or(|at| at.elapsed() >= RECONNECT_INTERVAL);
+        if is_due {
+            *last = Some(Instant::now());
+        }
+        is_due
+    }
+
+    /// Makes the pool replace each of its connections before the next use.
     fn retire_connections(&self) {
-        self.current_epoch.fetch_max(self.epoch().saturating_add(1), Ordering::Relaxed);
+        self.failover.epoch.fetch_max(self.epoch().saturating_add(1), Ordering::Relaxed);
     }
 
     async fn send(&mut self, sql: &str) -> Result<Vec<ResultSet>, Failure> {
@@ -109,12 +123,12 @@ impl Session {
     pub(crate) async fn finish<T>(mut self, result: Result<T, Failure>) -> Result<T, Failure> {
         self.checkout.connection.used_at = Instant::now();
         match &result {
-            Ok(_) => self.checkout.release(),
+            Ok(_) => self.checkout.release(true),
             Err(failure) if failure.is_read_only() => self.retire_connections(),
             Err(failure) if failure.is_fatal() => {}
             Err(_) => {
                 if self.query("ROLLBACK").await.is_ok() {
-                    self.checkout.release();
+                    self.checkout.release(false);
                 }
             }
         }

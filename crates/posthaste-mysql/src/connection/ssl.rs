@@ -1,5 +1,8 @@
 //! The TLS and authentication parameters of the `mysql` client and of common drivers.
 
+use std::path::PathBuf;
+
+use mysql_async::{ClientIdentity, SslOpts};
 use posthaste::Error;
 use posthaste_connect::{Parameters, Tls, TlsOptions, TlsVersion, Verification, invalid};
 
@@ -97,6 +100,26 @@ pub(crate) fn configure(parameters: &mut Parameters, is_local: bool) -> Result<(
         Disabled | OnDemand | Preferred | Required => Verification::None,
     };
     Ok((mode, Tls::new(options)?))
+}
+
+/// The driver's own TLS settings, with the current contents of their files. `None` if it cannot apply the options.
+pub(super) fn for_driver(options: &TlsOptions) -> Result<Option<SslOpts>, Error> {
+    if options.crl_file.is_some() || options.only_version.is_some() {
+        return Ok(None);
+    }
+    let ssl = if options.verification == Verification::None {
+        SslOpts::default().with_danger_accept_invalid_certs(true)
+    } else {
+        let roots = options.roots()?.iter().map(|root| root.to_vec().into()).collect();
+        SslOpts::default().with_disable_built_in_roots(true).with_root_certs(roots)
+    };
+    let Some(cert) = &options.cert_file else { return Ok(Some(ssl)) };
+    let read = |path: &PathBuf| {
+        std::fs::read(path).map_err(|error| invalid(format!("{} cannot be read: {error}", path.display())))
+    };
+    let identity =
+        ClientIdentity::new(read(cert)?.into(), read(options.key_file.as_ref().unwrap_or(cert))?.into());
+    Ok(Some(ssl.with_client_identity(Some(identity))))
 }
 
 /// The strongest mode that any parameter asks for.

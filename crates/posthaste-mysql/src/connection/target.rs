@@ -1,13 +1,14 @@
 //! Interprets a MySQL URL or Go DSN.
 
 use std::net::IpAddr;
-use std::sync::Arc;
+use std::path::{Path, PathBuf};
 use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
-use mysql_async::{Opts, OptsBuilder};
+use mysql_async::{Opts, OptsBuilder, SslOpts};
 use posthaste::Error;
-use posthaste_connect::{ConnectionString, Engine, Host, Parameters, Tls, invalid};
+use posthaste_connect::{ConnectionString, Engine, Host, Parameters, Tls, invalid, pool};
+use tokio_rustls::TlsConnector;
 
 use crate::connection::ssl::{self, SslMode};
 
@@ -28,16 +29,20 @@ const IGNORED: &str = "
     defaultFetchSize tinyInt1isBit nullCatalogMeansCurrent createDatabaseIfNotExist supportBigNumbers
     bigNumberStrings decimalNumbers tcpKeepAlive tcpNoDelay prefer_socket serverVersion permitMysqlScheme";
 
-/// A database to connect to. It does not implement `Debug`, because the driver's settings hold the password.
-#[derive(Clone)]
+/// A database to connect to, with the credentials that its files held when it was parsed. It does not implement `Debug`,
+/// because the driver's settings hold the password.
 pub(crate) struct Target {
-    /// The driver's settings, without TLS.
+    /// The driver's settings, without TLS and the database.
     pub(crate) opts: Opts,
     pub(crate) database: String,
     pub(crate) mode: SslMode,
     pub(crate) tls: Tls,
+    /// `None` if only the tunnel can apply the TLS settings.
+    pub(super) driver_tls: Option<SslOpts>,
+    #[cfg_attr(not(unix), allow(dead_code, reason = "only the tunnel uses it"))]
+    pub(super) tls_connector: TlsConnector,
     /// Set once the tunnel has succeeded where the driver's own TLS failed.
-    pub(crate) needs_tunnel: Arc<AtomicBool>,
+    pub(crate) needs_tunnel: AtomicBool,
     /// The URL's connect timeout. It replaces the store's, and does not count against an operation's time limit.
     pub(crate) connect_timeout: Option<Duration>,
 }
@@ -70,7 +75,6 @@ impl Target {
         let builder = OptsBuilder::from_opts(address)
             .user(parameters.take("user"))
             .pass(parameters.take("password").or_else(|| std::env::var("MYSQL_PWD").ok()))
-            .db_name(Some(&database))
             .enable_cleartext_plugin(cleartext)
             // By default the driver would switch from the given address to a Unix socket.
             .prefer_socket(false)
@@ -82,7 +86,48 @@ impl Target {
             .max_allowed_packet(Some(1 << 30));
         let connect_timeout = connect_timeout(&mut parameters)?;
         parameters.finish(IGNORED)?;
-        Ok(Self { opts: builder.into(), database, mode, tls, needs_tunnel: Arc::default(), connect_timeout })
+        Ok(Self {
+            opts: builder.into(),
+            database,
+            mode,
+            driver_tls: ssl::for_driver(tls.options())?.filter(|_| !is_socket),
+            tls_connector: tls.connector(),
+            tls,
+            needs_tunnel: AtomicBool::new(false),
+            connect_timeout,
+        })
+    }
+
+    /// Whether the connections of both are interchangeable, apart from their default database.
+    pub(crate) fn connects_like(&self, other: &Self) -> bool {
+        pool::Target::has_same_login(self, other)
+            && (self.opts.pass(), self.opts.enable_cleartext_plugin(), self.mode, self.tls.options())
+                == (other.opts.pass(), other.opts.enable_cleartext_plugin(), other.mode, other.tls.options())
+    }
+}
+
+impl pool::Target for Target {
+    fn files(&self) -> Vec<&Path> {
+        let tls = self.tls.options();
+        [&tls.ca_file, &tls.crl_file, &tls.cert_file, &tls.key_file]
+            .into_iter()
+            .flatten()
+            .map(PathBuf::as_path)
+            .collect()
+    }
+
+    /// A URL that is cut short can be valid, and would then lose its last parameters.
+    fn refuses(&self, new: &Self) -> Option<&'static str> {
+        if self.database != new.database {
+            return Some("it names another database");
+        }
+        (self.mode >= SslMode::Required && new.mode < self.mode).then_some("it has weaker TLS settings")
+    }
+
+    fn has_same_login(&self, other: &Self) -> bool {
+        let (own, other) = (&self.opts, &other.opts);
+        (own.user(), own.ip_or_hostname(), own.tcp_port(), own.socket())
+            == (other.user(), other.ip_or_hostname(), other.tcp_port(), other.socket())
     }
 }
 

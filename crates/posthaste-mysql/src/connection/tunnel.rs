@@ -7,7 +7,7 @@
 
 use std::io;
 
-use mysql_async::{Conn, Error, OptsBuilder, SslOpts};
+use mysql_async::{Conn, Error, Opts, OptsBuilder, SslOpts};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::net::{TcpStream, UnixListener, UnixStream};
 
@@ -17,22 +17,21 @@ const HEADER_BYTES: usize = 4;
 const TLS_REQUEST_BYTES: usize = HEADER_BYTES + 32;
 const BUFFER_BYTES: usize = 64 * 1024;
 
-pub(super) async fn connect(target: &Target) -> Result<Conn, Error> {
+pub(super) async fn connect(target: &Target, opts: &Opts) -> Result<Conn, Error> {
     if let Some(path) = target.opts.socket() {
-        return connect_over(UnixStream::connect(path).await?, target).await;
+        return connect_over(UnixStream::connect(path).await?, target, opts).await;
     }
     let server = TcpStream::connect((target.opts.ip_or_hostname(), target.opts.tcp_port())).await?;
     server.set_nodelay(true)?;
-    connect_over(server, target).await
+    connect_over(server, target, opts).await
 }
 
-async fn connect_over<S>(mut server: S, target: &Target) -> Result<Conn, Error>
+async fn connect_over<S>(mut server: S, target: &Target, opts: &Opts) -> Result<Conn, Error>
 where
     S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
 {
     let socket = LocalSocket::bind()?;
-    let opts =
-        OptsBuilder::from_opts(target.opts.clone()).socket(Some(&socket.path)).ssl_opts(SslOpts::default());
+    let opts = OptsBuilder::from_opts(opts.clone()).socket(Some(&socket.path)).ssl_opts(SslOpts::default());
     let handshake = async move {
         let mut driver = socket.accept().await?;
         driver.write_all(&read_packet(&mut server).await?).await?;
@@ -43,7 +42,7 @@ where
         }
         server.write_all(&request).await?;
         let name = target.tls.server_name(target.opts.ip_or_hostname())?;
-        let server = target.tls.connector().connect(name, server).await?;
+        let server = target.tls_connector.connect(name, server).await?;
         tokio::spawn(forward(driver, server));
         Ok(())
     };

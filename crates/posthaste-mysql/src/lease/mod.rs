@@ -8,7 +8,7 @@ mod lanes;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use mysql_async::Row;
 use posthaste::dialect::missing_rows;
@@ -47,6 +47,8 @@ pub(crate) struct Leaser {
     lane_rows: Arc<LaneRows>,
     acquirer: Acquirer,
     may_share_lanes: Arc<AtomicBool>,
+    /// The generation of connections on which the table was last checked.
+    generation: AtomicU64,
 }
 
 impl Leaser {
@@ -58,6 +60,7 @@ impl Leaser {
             lane_rows: lane_rows.clone(),
             acquirer: Acquirer::new(&table.name),
             may_share_lanes: Arc::default(),
+            generation: AtomicU64::default(),
         }
     }
 
@@ -98,7 +101,7 @@ impl Leaser {
         report: Option<&RelayReport>,
     ) -> Result<Leases, Failure> {
         session.require_primary();
-        if session.is_new() {
+        if session.is_new_to(&self.generation) {
             self.catalog.check_table(session).await?;
         }
         if self.lane_rows.count() == 0 {
@@ -203,7 +206,7 @@ impl Leaser {
         Ok(())
     }
 
-    /// The names of the paused destinations. It uses the lease connection, which is never busy for long.
+    /// The names of the paused destinations. It counts as a lease call, so that it never waits for long.
     pub(crate) async fn paused(&self) -> Result<Vec<String>, Error> {
         let operation = "reading paused destinations";
         let rows = self.table.query(Purpose::Lease, operation, &self.sql.paused_destinations.text()).await?;

@@ -86,7 +86,7 @@ pub(crate) async fn run(
         return Err(Error::new(ErrorKind::InvalidInput, "the retention must be greater than zero"));
     }
     let name = cleanup.lock_name.clone();
-    let name = name.unwrap_or_else(|| table.name.lock_name("outbox:cleanup:"));
+    let name = name.unwrap_or_else(|| table.configured.lock_name("outbox:cleanup:"));
     check_lock_name(&name)?;
     let error =
         |failure: Failure| failure.into_error(OPERATION, &format!("SELECT and DELETE on {}", table.name));

@@ -58,7 +58,7 @@ impl Reader {
 
     async fn fetch_in(&self, session: &mut Session, selection: &Selection<'_>) -> Result<Fetched, Failure> {
         let order = self.order.get_in(session).await?;
-        self.watermarks.begin_fetch(session.epoch(), order);
+        self.watermarks.begin_fetch(session.epoch(), session.server_id(), order);
         let (mut fetched, deferred) = match self.fetch_by_index_scan(session, order, selection).await? {
             Some(found) => found,
             None => self.fetch_by_snapshot(session, order, selection).await?,

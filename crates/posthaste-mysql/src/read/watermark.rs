@@ -55,8 +55,8 @@ impl RewindCheck {
 
 #[derive(Default)]
 struct State {
-    /// The connection epoch and the kind of position for which the other fields are valid.
-    scope: Option<(u32, Order)>,
+    /// The connection epoch, the server and the kind of position for which the other fields are valid.
+    scope: Option<(u32, u64, Order)>,
     resets: u32,
     horizon: Option<Horizon>,
     sealed: Option<Position>,
@@ -86,8 +86,8 @@ impl State {
     }
 }
 
-/// The horizon and the watermarks of one outbox. Only fetches use them, and those run one at a time because they share
-/// a connection.
+/// The horizon and the watermarks of one outbox. Only fetches use them, and those run one at a time because the pool
+/// grants an outbox one connection for reading.
 pub(crate) struct Watermarks {
     table: Arc<Table>,
     sql: Sql,
@@ -99,13 +99,13 @@ impl Watermarks {
         Self { table: table.clone(), sql: Sql::new(&table.name), state: Mutex::default() }
     }
 
-    /// Forgets all positions after a switchover or a conversion. A new epoch already changes the revisions.
-    pub(crate) fn begin_fetch(&self, epoch: u32, order: Order) {
+    /// Forgets all positions after a switchover, on another server, or after a conversion. A new epoch already changes the revisions.
+    pub(crate) fn begin_fetch(&self, epoch: u32, server: u64, order: Order) {
         let mut state = self.lock();
-        if let Some(old) = state.scope.replace((epoch, order))
+        if let Some(old) = state.scope.replace((epoch, server, order))
             && Some(old) != state.scope
         {
-            state.clear(old.1 != order);
+            state.clear((old.1, old.2) != (server, order));
         }
     }
 

@@ -1,3 +1,4 @@
 -- Deletes processed records instead of marking them. Only the multi-table form of DELETE accepts an index hint.
-DELETE o FROM {outbox} o FORCE INDEX (PRIMARY)
-WHERE (o.id, o.created_ts) IN (:rows) AND o.status = 0
+-- Its target has no alias, because that needs a default database, which a shared connection lacks.
+DELETE {outbox} FROM {outbox} FORCE INDEX (PRIMARY)
+WHERE (id, created_ts) IN (:rows) AND status = 0

@@ -12,10 +12,12 @@ use crate::maintenance::cleanup::{self, Cleanup, CleanupReport};
 use crate::maintenance::partitions::{self, PartitionPlan, PartitionReport};
 use crate::maintenance::repeat_until;
 use crate::options::{MySqlOptions, Partition};
+use crate::pool::MySqlPool;
 use crate::schema::{enqueue_procedure, layout, relay_health};
 use crate::store::jobs::Jobs;
 
-/// An outbox in MySQL 8.0 or MariaDB 10.6 or later. Clones share a connection pool.
+/// An outbox in MySQL 8.0 or MariaDB 10.6 or later. Clones share its connections, and so can the stores of a
+/// [`MySqlPool`].
 ///
 /// The store connects on demand and reconnects after a server restart or failover.
 #[derive(Clone)]
@@ -27,7 +29,17 @@ impl MySqlStore {
     /// # Errors
     /// [`ErrorKind::InvalidInput`](posthaste::ErrorKind::InvalidInput) if a setting is invalid.
     pub fn new(options: MySqlOptions) -> Result<Self, Error> {
-        Ok(Self(Arc::new(Jobs::new(options)?)))
+        let pool = MySqlPool::private(options.clone())?;
+        Self::in_pool(options, &pool)
+    }
+
+    /// Creates a store that uses the connections of `pool`.
+    ///
+    /// # Errors
+    /// [`ErrorKind::InvalidInput`](posthaste::ErrorKind::InvalidInput) if a setting is invalid, or if the URL and
+    /// credentials differ from the pool's in more than the database name.
+    pub fn in_pool(options: MySqlOptions, pool: &MySqlPool) -> Result<Self, Error> {
+        Ok(Self(Arc::new(Jobs::new(options, pool)?)))
     }
 
     /// Creates a store and connects immediately to verify the URL, the credentials, the server version and the layout

@@ -5,13 +5,12 @@ use std::sync::Arc;
 use posthaste::dialect::MySqlTable;
 use posthaste::internal::maintenance::Maintenance;
 use posthaste::{Error, Inbox, Outbox, Waker};
-use posthaste_connect::pool::check_options;
 
-use crate::connection::{Connections, Target};
 use crate::lease::Leaser;
 use crate::maintenance::{Deleter, Warnings};
 use crate::ops::repair::Repairer;
 use crate::options::MySqlOptions;
+use crate::pool::MySqlPool;
 use crate::read::{LargeJson, Reader};
 use crate::schema::{Catalog, LaneRows, Schema};
 use crate::settle::Settler;
@@ -34,18 +33,14 @@ pub(super) struct Jobs {
     pub(super) maintenance: Maintenance<Deleter>,
     pub(super) warnings: Arc<Warnings>,
     pub(super) repairer: Repairer,
+    /// Keeps the pool available to further stores.
+    _pool: MySqlPool,
 }
 
 impl Jobs {
-    pub(super) fn new(options: MySqlOptions) -> Result<Self, Error> {
-        let MySqlOptions { connect_timeout, statement_timeout, migration_timeout, .. } = options;
-        let timeouts = [connect_timeout, statement_timeout, migration_timeout];
-        check_options(options.lanes, options.connections, timeouts)?;
-        // The server times out first, so that the connection can be kept.
-        let lock_timeout = statement_timeout.mul_f64(0.75);
-        let (target, name) = (Target::parse(&options.url)?, MySqlTable::parse(&options.table)?);
-        let connections = Connections::new(target, options.connections, connect_timeout, lock_timeout);
-        let table = Arc::new(Table::new(name, Arc::new(connections), statement_timeout));
+    pub(super) fn new(options: MySqlOptions, pool: &MySqlPool) -> Result<Self, Error> {
+        let (connections, name) = (pool.admit(&options)?, MySqlTable::parse(&options.table)?);
+        let table = Arc::new(Table::new(name, connections, options.statement_timeout)?);
         let waker = Waker::default();
         let outbox = Outbox::new(&options.table)?.with_rules(options.rules.clone()).with_waker(waker.clone());
         let inbox = Inbox::new(&options.table)?;
@@ -72,6 +67,7 @@ impl Jobs {
             large_json,
             leaser,
             warnings,
+            _pool: pool.clone(),
         })
     }
 }

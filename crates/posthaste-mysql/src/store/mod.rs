@@ -2,6 +2,7 @@
 //! methods, and `relay.rs` and `admin.rs` implement its traits.
 
 mod admin;
+mod discovery;
 mod handle;
 mod jobs;
 mod relay;

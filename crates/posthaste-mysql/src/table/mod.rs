@@ -7,7 +7,6 @@ mod order;
 mod sql;
 pub(crate) mod value;
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use mysql_async::Row;
@@ -24,19 +23,31 @@ statements! { pub(crate) struct SharedSql { indexes, clock, bump_revisions } }
 
 /// The names of an outbox and the connections that reach it. It has no mutable state.
 pub(crate) struct Table {
+    /// The name in statements. It is qualified if the connections are shared.
     pub(crate) name: MySqlTable,
+    /// The name as it was given, from which all processes derive the same lock names.
+    pub(crate) configured: MySqlTable,
     /// The database that contains the table.
     pub(crate) database: String,
-    pub(crate) connections: Arc<Connections>,
+    pub(crate) connections: Connections,
     /// The time limit for one statement or short transaction.
     pub(crate) timeout: Duration,
     pub(crate) sql: SharedSql,
 }
 
 impl Table {
-    pub(crate) fn new(name: MySqlTable, connections: Arc<Connections>, timeout: Duration) -> Self {
-        let database = name.database().unwrap_or(&connections.target().database).to_owned();
-        Self { sql: SharedSql::new(&name), name, database, connections, timeout }
+    pub(crate) fn new(
+        configured: MySqlTable,
+        connections: Connections,
+        timeout: Duration,
+    ) -> Result<Self, Error> {
+        let database = configured.database().unwrap_or(connections.database()).to_owned();
+        let name = if connections.is_shared() {
+            MySqlTable::parse(&format!("{}.{}", MySqlTable::quote(&database), configured.unqualified()))?
+        } else {
+            configured.clone()
+        };
+        Ok(Self { sql: SharedSql::new(&name), name, configured, database, connections, timeout })
     }
 
     /// The values that identify a side table in `information_schema`, or the outbox itself for an empty suffix.

@@ -16,6 +16,7 @@ mod network;
 mod operations;
 mod partitions;
 mod plain_sql;
+mod pool;
 mod roles;
 mod sequence;
 mod simulation;

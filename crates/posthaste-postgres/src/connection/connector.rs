@@ -1,27 +1,31 @@
 //! Opens and configures the pool's connections.
 
-use std::collections::HashMap;
-use std::sync::Mutex;
+use std::hash::{DefaultHasher, Hash, Hasher};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use posthaste_connect::pool::Connector;
+use posthaste_connect::pool::{Connector, Source};
 use tokio::task::JoinHandle;
 use tokio_postgres::{Client, Statement};
 
 use super::direct::is_direct_to_primary;
 use super::open::open_client;
+use super::statements::StatementCache;
 use super::target::Target;
 use crate::error::Failure;
 
-/// Prepared statements, by their text.
-pub(super) type StatementCache = Mutex<HashMap<String, Statement>>;
-
 /// A connection and the task that drives it.
-pub(super) struct Connection {
+pub(crate) struct Connection {
     pub(super) client: Client,
     /// Present on a direct connection to a primary. Its server session is not shared, so the settings are applied
     /// once, and a statement needs neither planning nor a transaction around it.
-    pub(super) prepared: Option<StatementCache>,
+    pub(super) prepared: Option<Mutex<StatementCache<Statement>>>,
+    /// Whether a prepared statement was ever missing in this pool, which reveals a pooler that was not detected.
+    pub(super) is_pooled: Arc<AtomicBool>,
+    server_id: Option<u64>,
+    /// The revision of the credentials.
+    revision: u64,
     task: JoinHandle<()>,
 }
 
@@ -32,45 +36,61 @@ impl Drop for Connection {
     }
 }
 
-#[derive(Default)]
-pub(super) struct SlotState {
-    /// Whether a prepared statement was ever missing, which reveals a pooler that was not detected.
-    pub(super) is_pooled: bool,
-}
-
-pub(super) struct PostgresConnector {
-    pub(super) target: Target,
+pub(crate) struct PostgresConnector {
+    pub(super) source: Arc<Source<Target>>,
     /// The `SET` commands for a direct connection.
     pub(super) settings: String,
+    pub(super) is_pooled: Arc<AtomicBool>,
+    /// Only a shared pool needs to know whether a new connection leads to the same server.
+    pub(super) identifies_server: bool,
 }
 
 impl Connector for PostgresConnector {
     type Connection = Connection;
-    type SlotState = SlotState;
     type Error = Failure;
 
     fn timed_out() -> Failure {
         Failure::TimedOut
     }
 
+    fn server_id(connection: &Connection) -> Option<u64> {
+        connection.server_id
+    }
+
     fn connect_allowance(&self) -> Duration {
-        self.target.extra_time
+        self.source.current().extra_time + self.source.password_time()
     }
 
-    fn is_reusable(&self, connection: &Connection, _: &SlotState) -> bool {
-        !connection.client.is_closed()
+    fn is_reusable(&self, connection: &Connection) -> bool {
+        !connection.client.is_closed() && connection.revision == self.source.revision()
     }
 
-    async fn connect(&self, state: &mut SlotState) -> Result<Connection, Failure> {
-        let (client, task) = open_client(&self.target).await?;
-        let mut connection = Connection { client, prepared: None, task };
-        let setup = tokio::time::timeout(self.target.connect_timeout, async {
-            if !state.is_pooled && is_direct_to_primary(&connection.client).await? {
+    async fn connect(&self) -> Result<Connection, Failure> {
+        let (client, task, revision) = open_client(&self.source).await?;
+        let is_pooled = self.is_pooled.clone();
+        let mut connection =
+            Connection { client, prepared: None, is_pooled, server_id: None, revision, task };
+        let setup = tokio::time::timeout(self.source.current().connect_timeout, async {
+            if !self.is_pooled.load(Ordering::Relaxed) && is_direct_to_primary(&connection.client).await? {
                 connection.client.batch_execute(&self.settings).await?;
-                connection.prepared = Some(StatementCache::default());
+                connection.prepared = Some(Mutex::new(StatementCache::new()));
+            }
+            if self.identifies_server {
+                connection.server_id = server_id(&connection.client).await;
             }
             Ok::<_, tokio_postgres::Error>(connection)
         });
         Ok(setup.await.map_err(|_elapsed| Failure::TimedOut)??)
     }
+}
+
+/// Identifies a server until it restarts. Recovery after the crash of a backend can lose commits too. It keeps the start
+/// time, but resets the statistics.
+async fn server_id(client: &Client) -> Option<u64> {
+    let sql = "SELECT (extract(epoch FROM pg_catalog.pg_postmaster_start_time()) || ' ' \
+               || extract(epoch FROM pg_catalog.pg_stat_get_bgwriter_stat_reset_time()))";
+    let identity: String = client.query_typed(sql, &[]).await.ok()?.first()?.try_get(0).ok()?;
+    let mut hasher = DefaultHasher::new();
+    identity.hash(&mut hasher);
+    Some(hasher.finish())
 }

@@ -40,10 +40,10 @@ const VARIABLES: &[(&str, &str)] = &[
     ("PGREQUIREPEER", "requirepeer"),
 ];
 
-pub(super) fn apply(parameters: &mut Parameters) -> Result<(), Error> {
-    if let Some(service) = parameters.take("service").or_else(|| variable("PGSERVICE")) {
-        apply_service(parameters, &service)?;
-    }
+/// Returns the service file that was used, if any.
+pub(super) fn apply(parameters: &mut Parameters) -> Result<Option<PathBuf>, Error> {
+    let service = parameters.take("service").or_else(|| variable("PGSERVICE"));
+    let service_file = service.map(|service| apply_service(parameters, &service)).transpose()?;
     for (name, parameter) in VARIABLES {
         if let Some(value) = variable(name) {
             parameters.set_default(parameter, value);
@@ -52,10 +52,10 @@ pub(super) fn apply(parameters: &mut Parameters) -> Result<(), Error> {
     if variable("PGREQUIRESSL").as_deref() == Some("1") {
         parameters.set_default("sslmode", "require");
     }
-    Ok(())
+    Ok(service_file)
 }
 
-fn apply_service(parameters: &mut Parameters, service: &str) -> Result<(), Error> {
+fn apply_service(parameters: &mut Parameters, service: &str) -> Result<PathBuf, Error> {
     let user = variable("PGSERVICEFILE").map(PathBuf::from).or_else(|| in_home(".pg_service.conf"));
     let system = variable("PGSYSCONFDIR").map(|directory| Path::new(&directory).join("pg_service.conf"));
     let header = format!("[{service}]");
@@ -68,7 +68,7 @@ fn apply_service(parameters: &mut Parameters, service: &str) -> Result<(), Error
                 let (name, value) = line.split_once('=').ok_or_else(|| unusable("has a line without ="))?;
                 parameters.set_default(name, value);
             }
-            return Ok(());
+            return Ok(path);
         }
     }
     Err(invalid("its service is not defined in PGSERVICEFILE, ~/.pg_service.conf or PGSYSCONFDIR"))

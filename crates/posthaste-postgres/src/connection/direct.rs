@@ -78,20 +78,16 @@ impl<'a> TlsConnect<&'a mut Recorder> for PassThrough {
 
 #[cfg(test)]
 mod tests {
-    use std::time::Duration;
-
     use super::*;
+    use crate::connection::fixed_source;
     use crate::connection::open::open_client;
-    use crate::connection::target::Target;
 
     /// Runs the check on the URL in an environment variable.
     async fn is_direct(variable: &str, parameters: &str) -> bool {
         let url = std::env::var(variable).expect(variable);
         let separator = if url.contains('?') { '&' } else { '?' };
-        let limit = Duration::from_secs(5);
-        let target =
-            Target::parse("database", &format!("{url}{separator}{parameters}"), limit, limit).unwrap();
-        let (client, _task) = open_client(&target).await.unwrap();
+        let (client, ..) =
+            open_client(&fixed_source(&format!("{url}{separator}{parameters}"))).await.unwrap();
         is_direct_to_primary(&client).await.unwrap()
     }
 

@@ -6,7 +6,7 @@ use posthaste::Error;
 use posthaste_connect::{Parameters, invalid};
 
 /// One entry of the host list.
-#[derive(Clone)]
+#[derive(Clone, PartialEq, Eq)]
 pub(crate) struct Server {
     /// A host name, an IP address, or the directory of a Unix socket.
     pub(crate) host: String,
@@ -65,7 +65,7 @@ impl Server {
 }
 
 /// The value of `target_session_attrs`.
-#[derive(Clone, Copy, Default)]
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
 pub(super) struct SessionAttrs {
     /// A query that returns true on a matching server. Without one, every server matches.
     pub(super) query: Option<&'static str>,

@@ -1,4 +1,4 @@
-//! Connections to the server. Nothing here depends on a table, so outboxes can share one [`Connections`].
+//! Connections to the server. Nothing here depends on a table, so outboxes can share them.
 //!
 //! `target.rs` interprets a connection string, using `dialects.rs`, `defaults.rs`, `hosts.rs` and `ssl.rs`. `open.rs`
 //! connects to it. `connector.rs` applies `settings.rs` to a new connection if `direct.rs` finds no pooler in between.
@@ -14,8 +14,10 @@ mod passfile;
 mod session;
 mod settings;
 mod ssl;
+mod statements;
 mod target;
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use connector::PostgresConnector;
@@ -23,17 +25,17 @@ pub(crate) use dialects::first_schema;
 pub(crate) use direct::is_direct_to_primary;
 pub(crate) use hosts::Server;
 pub(crate) use open::open;
-use posthaste_connect::pool::Pool;
 pub(crate) use posthaste_connect::pool::Purpose;
+use posthaste_connect::pool::{Pool, Reservation, Source};
 pub(crate) use session::{Params, Query, Session};
-pub(crate) use settings::Begin;
+pub(crate) use settings::{Begin, Timeouts};
 pub(crate) use ssl::SslMode;
 pub(crate) use target::Target;
 use tokio_postgres::Client;
 
 use crate::error::Failure;
 
-/// The connections to one database, with their timeouts and transaction settings.
+/// One outbox's access to the connections of a database, with its timeouts and transaction settings.
 pub(crate) struct Connections {
     pool: Pool<PostgresConnector>,
     statement_timeout: Duration,
@@ -42,18 +44,39 @@ pub(crate) struct Connections {
 }
 
 impl Connections {
-    pub(crate) fn new(target: Target, size: usize, statement_timeout: Duration) -> Self {
-        let settings = settings::session_settings(statement_timeout);
+    pub(crate) fn private(source: Arc<Source<Target>>, size: usize, statement_timeout: Duration) -> Self {
+        Self::new(Pool::private(connector(source, statement_timeout, false), size), statement_timeout)
+    }
+
+    pub(crate) fn shared(source: Arc<Source<Target>>, size: usize, statement_timeout: Duration) -> Self {
+        Self::new(Pool::shared(connector(source, statement_timeout, true), size), statement_timeout)
+    }
+
+    /// Another outbox's access to the same connections.
+    pub(crate) fn share(&self, statement_timeout: Duration) -> Self {
+        Self::new(self.pool.share(), statement_timeout)
+    }
+
+    fn new(pool: Pool<PostgresConnector>, statement_timeout: Duration) -> Self {
+        let timeouts = Timeouts::new(statement_timeout, pool.is_shared());
         Self {
-            pool: Pool::new(PostgresConnector { target, settings }, size),
+            pool,
             statement_timeout,
-            begin_read: Begin::read(statement_timeout),
-            begin_write: Begin::write(statement_timeout),
+            begin_read: Begin::read(timeouts),
+            begin_write: Begin::write(timeouts),
         }
     }
 
-    pub(crate) fn target(&self) -> &Target {
-        &self.pool.connector().target
+    pub(crate) fn is_shared(&self) -> bool {
+        self.pool.is_shared()
+    }
+
+    pub(crate) fn source(&self) -> &Source<Target> {
+        &self.pool.connector().source
+    }
+
+    pub(crate) fn target(&self) -> Arc<Target> {
+        self.source().current()
     }
 
     pub(crate) fn begin_read(&self) -> &Begin {
@@ -73,11 +96,33 @@ impl Connections {
     /// Checks out the connection for a purpose. All work on it must end within `limit`, plus any time that the URL
     /// allows for connecting.
     pub(crate) async fn session(&self, purpose: Purpose, limit: Duration) -> Result<Session, Failure> {
-        self.pool.checkout(purpose, limit).await.map(Session::new)
+        // The occasional statements of hundreds of outboxes would evict those that run every few seconds.
+        let should_cache = !(self.is_shared() && purpose == Purpose::Other);
+        Ok(Session::new(self.pool.checkout(purpose, limit).await?, should_cache))
+    }
+
+    /// Waits until the pool has room for a [`client`](Self::client).
+    pub(crate) async fn reserve(&self, limit: Duration) -> Result<Reservation<PostgresConnector>, Failure> {
+        self.pool.reserve(limit).await
     }
 
     /// Opens a connection outside the pool, without the store's session settings.
-    pub(crate) async fn dedicated(&self) -> Result<Client, Failure> {
-        Ok(open::open_client(self.target()).await?.0)
+    pub(crate) async fn client(&self) -> Result<Client, Failure> {
+        Ok(open::open_client(self.source()).await?.0)
     }
+}
+
+fn connector(source: Arc<Source<Target>>, statement_timeout: Duration, is_shared: bool) -> PostgresConnector {
+    let settings = settings::session_settings(Timeouts::new(statement_timeout, is_shared));
+    PostgresConnector { source, settings, is_pooled: Arc::default(), identifies_server: is_shared }
+}
+
+/// The source of a URL that never changes.
+#[cfg(test)]
+fn fixed_source(url: &str) -> Arc<Source<Target>> {
+    let limit = Duration::from_secs(5);
+    Arc::new(
+        Source::new("the URL", url, None, None, move |url| Target::parse("the URL", url, limit, limit))
+            .unwrap(),
+    )
 }

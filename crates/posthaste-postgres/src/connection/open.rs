@@ -8,6 +8,8 @@ use std::io;
 use std::net::IpAddr;
 
 use posthaste::{Error, ErrorKind};
+use posthaste_connect::Secret;
+use posthaste_connect::pool::Source;
 use tokio::task::JoinHandle;
 use tokio::time::timeout;
 use tokio_postgres::config::SslMode as DriverMode;
@@ -17,27 +19,32 @@ use tokio_postgres::{Client, Config, Connection, SimpleQueryMessage, Socket};
 use tokio_postgres_rustls::MakeRustlsConnect;
 
 use super::hosts::Server;
-use super::passfile;
 use super::ssl::SslMode;
 use super::target::Target;
 use crate::error::Failure;
 
 type Connected = (Client, Connection<Socket, <MakeRustlsConnect as MakeTlsConnect<Socket>>::Stream>);
 
-/// Connects, and spawns a task that drives the connection until the client is dropped.
-pub(super) async fn open_client(target: &Target) -> Result<(Client, JoinHandle<()>), Failure> {
-    let (client, connection) = open(target).await?;
+/// Connects, and spawns a task that drives the connection until the client is dropped. Also returns the
+/// revision of the credentials.
+pub(super) async fn open_client(source: &Source<Target>) -> Result<(Client, JoinHandle<()>, u64), Failure> {
+    let ((client, connection), revision) = open(source).await?;
     let task = tokio::spawn(async move {
         if let Err(error) = connection.await {
             let error = Failure::from(error).into_error("waiting for the server", "CONNECT");
             tracing::debug!(%error, "a database connection ended");
         }
     });
-    Ok((client, task))
+    Ok((client, task, revision))
 }
 
-/// Connects to the first suitable server. The caller drives the connection.
-pub(crate) async fn open(target: &Target) -> Result<Connected, Failure> {
+/// Connects with the current credentials, and returns their revision. The caller drives the connection.
+pub(crate) async fn open(source: &Source<Target>) -> Result<(Connected, u64), Failure> {
+    source.connect(|target, password| async move { open_target(&target, password.as_ref()).await }).await
+}
+
+/// Connects to the first suitable server.
+async fn open_target(target: &Target, password: Option<&Secret>) -> Result<Connected, Failure> {
     let mut servers: Vec<_> = target.servers.iter().collect();
     if target.shuffle {
         fastrand::shuffle(&mut servers);
@@ -50,7 +57,7 @@ pub(crate) async fn open(target: &Target) -> Result<Connected, Failure> {
         });
         for address in addresses {
             let attempt = Box::pin(async {
-                let mut connected = log_in(target, server, address).await?;
+                let mut connected = log_in(target, password, server, address).await?;
                 Ok((is_suitable(&mut connected, target.session_attrs.query).await?, connected))
             });
             match timeout(target.connect_timeout, attempt).await.unwrap_or(Err(Failure::TimedOut)) {
@@ -97,12 +104,17 @@ async fn resolve(target: &Target, server: &Server) -> Result<Vec<Option<IpAddr>>
     Ok(addresses)
 }
 
-async fn log_in(target: &Target, server: &Server, address: Option<IpAddr>) -> Result<Connected, Failure> {
+async fn log_in(
+    target: &Target,
+    password: Option<&Secret>,
+    server: &Server,
+    address: Option<IpAddr>,
+) -> Result<Connected, Failure> {
     let mut config = target.config.clone();
     config.host(&server.host).port(server.port);
-    if config.get_password().is_none()
-        && let Some(password) =
-            target.password_file.as_ref().and_then(|file| passfile::lookup(file, server, &config))
+    if let Some(password) = password {
+        config.password(password.expose());
+    } else if let Some(password) = target.password_file.as_ref().and_then(|file| file.lookup(server, &config))
     {
         config.password(password);
     }
@@ -112,7 +124,7 @@ async fn log_in(target: &Target, server: &Server, address: Option<IpAddr>) -> Re
         config.hostaddr(address);
         mode = target.mode;
     }
-    let tls = MakeRustlsConnect::new((*target.tls.config()).clone());
+    let tls = target.tls_connector.clone();
     let first = match config.ssl_mode(mode.to_driver()).connect(tls.clone()).await {
         Ok(connected) => return Ok(connected),
         Err(error) => error,

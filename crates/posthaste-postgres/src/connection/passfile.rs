@@ -1,6 +1,7 @@
-//! libpq's password file. It is read for each connection, so a rotated password needs no restart.
+//! libpq's password file.
 
-use std::path::Path;
+use std::path::PathBuf;
+use std::sync::OnceLock;
 
 use tokio_postgres::Config;
 
@@ -10,20 +11,35 @@ use super::hosts::Server;
 /// The usual default socket directories, which `localhost` also matches.
 const DEFAULT_SOCKETS: [&str; 3] = ["/var/run/postgresql", "/run/postgresql", "/tmp"];
 
-pub(super) fn lookup(path: &Path, server: &Server, config: &Config) -> Option<String> {
-    let ignore =
-        |reason: &str| tracing::warn!(file = %path.display(), "ignoring the password file: {reason}");
-    let metadata = path.metadata().ok().filter(std::fs::Metadata::is_file)?;
-    #[cfg(unix)]
-    if std::os::unix::fs::MetadataExt::mode(&metadata) & 0o077 != 0 {
-        ignore("other users have access to it; run chmod 600");
-        return None;
+/// A password file as it was at its first use. A change results in a new target, and this one remains as the fallback.
+pub(super) struct PasswordFile {
+    pub(super) path: PathBuf,
+    text: OnceLock<Option<String>>,
+}
+
+impl PasswordFile {
+    pub(super) fn new(path: PathBuf) -> Self {
+        Self { path, text: OnceLock::new() }
     }
-    let text = defaults::read(path).inspect_err(|error| ignore(&error.to_string())).ok()?;
-    let (user, port) = (config.get_user()?, server.port.to_string());
-    let for_host = |host: &str| find(&text, [host, &port, config.get_dbname().unwrap_or(user), user]);
-    let by_default_name = DEFAULT_SOCKETS.contains(&server.host.as_str()).then(|| for_host("localhost"));
-    by_default_name.flatten().or_else(|| for_host(&server.host))
+
+    pub(super) fn lookup(&self, server: &Server, config: &Config) -> Option<String> {
+        let text = self.text.get_or_init(|| self.read()).as_ref()?;
+        let (user, port) = (config.get_user()?, server.port.to_string());
+        let for_host = |host: &str| find(text, [host, &port, config.get_dbname().unwrap_or(user), user]);
+        let by_default_name = DEFAULT_SOCKETS.contains(&server.host.as_str()).then(|| for_host("localhost"));
+        by_default_name.flatten().or_else(|| for_host(&server.host))
+    }
+
+    fn read(&self) -> Option<String> {
+        let ignore = |reason: &str| tracing::warn!(file = %self.path.display(), "ignoring the password file: {reason}");
+        let metadata = self.path.metadata().ok().filter(std::fs::Metadata::is_file)?;
+        #[cfg(unix)]
+        if std::os::unix::fs::MetadataExt::mode(&metadata) & 0o077 != 0 {
+            ignore("other users have access to it; run chmod 600");
+            return None;
+        }
+        defaults::read(&self.path).inspect_err(|error| ignore(&error.to_string())).ok()
+    }
 }
 
 /// The password of the first line that matches host, port, database and user.

@@ -2,6 +2,7 @@
 
 use std::pin::pin;
 use std::sync::PoisonError;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use futures_util::TryStreamExt;
 use futures_util::future::join_all;
@@ -22,20 +23,24 @@ pub(crate) type Query<'a> = (&'a str, Params<'a>);
 
 /// A connection in use. [`finish`](Self::finish) returns it to the pool. Dropping it closes the connection, which rolls
 /// back any open transaction.
-pub(crate) struct Session(Checkout<PostgresConnector>);
+pub(crate) struct Session {
+    checkout: Checkout<PostgresConnector>,
+    /// Whether its statements are worth a place in the connection's cache.
+    should_cache: bool,
+}
 
 impl Session {
-    pub(super) fn new(checkout: Checkout<PostgresConnector>) -> Self {
-        Self(checkout)
+    pub(super) fn new(checkout: Checkout<PostgresConnector>, should_cache: bool) -> Self {
+        Self { checkout, should_cache }
     }
 
     pub(crate) fn client(&self) -> &Client {
-        &self.0.connection.client
+        &self.checkout.connection.client
     }
 
-    /// Whether the connection was opened for this session.
-    pub(crate) fn is_new(&self) -> bool {
-        self.0.is_new
+    /// Whether the server may have restarted or changed; see [`Checkout::is_new_to`].
+    pub(crate) fn is_new_to(&self, seen: &AtomicU64) -> bool {
+        self.checkout.is_new_to(seen)
     }
 
     /// Applies the session's deadline to a future.
@@ -43,7 +48,7 @@ impl Session {
         &self,
         step: impl Future<Output = Result<T, E>>,
     ) -> Result<T, Failure> {
-        let result = tokio::time::timeout_at(self.0.deadline, step).await;
+        let result = tokio::time::timeout_at(self.checkout.deadline, step).await;
         result.map_err(|_elapsed| Failure::TimedOut)?.map_err(Into::into)
     }
 
@@ -70,23 +75,17 @@ impl Session {
             let queries: Vec<_> = before.iter().copied().chain([last]).collect();
             let prepared = self.prepare(&queries).await?;
             let client = self.client();
-            // Each statement is sent when it is first polled, and they are polled in order.
-            let results = join_all(before.iter().enumerate().map(async |(n, query)| {
-                let mut rows = Vec::new();
-                for_each_row(client, prepared.get(n), *query, |row| rows.push(row)).await?;
-                Ok::<_, tokio_postgres::Error>(rows)
-            }));
-            let is_direct = !prepared.is_empty();
+            let is_direct = self.checkout.connection.prepared.is_some();
             let begin = if is_direct { begin.direct(queries.len()) } else { Some(&*begin.with_settings) };
             let (started, results, count, committed) = tokio::join!(
                 biased;
                 execute(client, begin),
-                results,
+                all_rows(client, &prepared, before),
                 for_each_row(client, prepared.last(), last, on_row),
                 execute(client, begin.map(|_| "COMMIT")),
             );
             started?;
-            let results = results.into_iter().collect::<Result<Vec<_>, _>>()?;
+            let results = results?;
             let count = count?;
             committed?;
             Ok::<_, tokio_postgres::Error>((results, count))
@@ -94,19 +93,38 @@ impl Session {
         self.within(pipeline).await
     }
 
-    /// The prepared form of each statement, or none if the connection is not direct.
+    /// Begins a transaction and runs statements in it, in one round trip. Returns the rows of each, and leaves the
+    /// transaction open. `should_prepare` saves the server's planning, at the cost of round trips at the first use.
+    pub(crate) async fn begin(
+        &self,
+        begin: &Begin,
+        queries: &[Query<'_>],
+        should_prepare: bool,
+    ) -> Result<Vec<Vec<Row>>, tokio_postgres::Error> {
+        let prepared = if should_prepare { self.prepare(queries).await? } else { Vec::new() };
+        let sql = if prepared.is_empty() { &begin.with_settings } else { &begin.plain };
+        let client = self.client();
+        let (started, results) =
+            tokio::join!(biased; client.batch_execute(sql), all_rows(client, &prepared, queries));
+        started?;
+        results
+    }
+
+    /// The prepared form of each statement, or none if they are not cached or the connection is not direct.
     async fn prepare(&self, queries: &[Query<'_>]) -> Result<Vec<Statement>, tokio_postgres::Error> {
-        let Some(cache) = &self.0.connection.prepared else { return Ok(Vec::new()) };
+        let Some(cache) = self.checkout.connection.prepared.as_ref().filter(|_| self.should_cache) else {
+            return Ok(Vec::new());
+        };
         let cache = || cache.lock().unwrap_or_else(PoisonError::into_inner);
         let mut prepared = Vec::with_capacity(queries.len());
         for (sql, params) in queries {
-            let cached = cache().get(*sql).cloned();
+            let cached = cache().get(sql);
             prepared.push(if let Some(statement) = cached {
                 statement
             } else {
                 let types: Vec<_> = params.iter().map(|(_, ty)| ty.clone()).collect();
                 let statement = self.client().prepare_typed(sql, &types).await?;
-                cache().insert((*sql).to_owned(), statement.clone());
+                cache().insert(sql, statement.clone());
                 statement
             });
         }
@@ -114,13 +132,39 @@ impl Session {
     }
 
     /// Returns the connection to the pool, unless the result leaves its state uncertain.
-    pub(crate) fn finish<T>(mut self, result: Result<T, Failure>) -> Result<T, Failure> {
-        self.0.slot_state_mut().is_pooled |= result.as_ref().is_err_and(Failure::is_missing_statement);
+    pub(crate) fn finish<T>(self, result: Result<T, Failure>) -> Result<T, Failure> {
+        if result.as_ref().is_err_and(Failure::is_missing_statement) {
+            self.checkout.connection.is_pooled.store(true, Ordering::Relaxed);
+        }
         if !result.as_ref().is_err_and(Failure::is_fatal) {
-            self.0.release();
+            self.checkout.release(result.is_ok());
         }
         result
     }
+
+    /// As [`finish`](Self::finish), after work that leaves a transaction open if it fails.
+    pub(crate) async fn finish_transaction<T>(self, result: Result<T, Failure>) -> Result<T, Failure> {
+        let needs_rollback = result.as_ref().is_err_and(|failure| !failure.is_fatal());
+        if needs_rollback && self.within(self.client().batch_execute("ROLLBACK")).await.is_err() {
+            return result;
+        }
+        self.finish(result)
+    }
+}
+
+/// Pipelines statements, and returns the rows of each or the first error.
+async fn all_rows(
+    client: &Client,
+    prepared: &[Statement],
+    queries: &[Query<'_>],
+) -> Result<Vec<Vec<Row>>, tokio_postgres::Error> {
+    // Each statement is sent when it is first polled, and they are polled in order.
+    let results = join_all(queries.iter().enumerate().map(async |(n, query)| {
+        let mut rows = Vec::new();
+        for_each_row(client, prepared.get(n), *query, |row| rows.push(row)).await?;
+        Ok::<_, tokio_postgres::Error>(rows)
+    }));
+    results.await.into_iter().collect()
 }
 
 /// Runs a statement and passes on its rows as they arrive. Returns the number of rows that it wrote or returned.
@@ -152,17 +196,31 @@ async fn execute(client: &Client, sql: Option<&str>) -> Result<(), tokio_postgre
 mod tests {
     use std::time::Duration;
 
-    use crate::connection::{Connections, Purpose, Target};
+    use crate::connection::{Connections, Purpose, fixed_source};
+
+    #[tokio::test]
+    async fn a_shared_pool_does_not_cache_occasional_statements() {
+        let url = std::env::var("POSTHASTE_TEST_POSTGRES").expect("POSTHASTE_TEST_POSTGRES is not set");
+        let limit = Duration::from_secs(5);
+        let connections = Connections::shared(fixed_source(&url), 1, limit);
+        let sql = "SELECT count(*), current_setting('enable_seqscan') FROM pg_prepared_statements";
+        for (purpose, cached) in [(Purpose::Other, 0_i64), (Purpose::Read, 1)] {
+            let session = connections.session(purpose, limit).await.unwrap();
+            let rows = session.run(connections.begin_write(), &[(sql, &[])]).await;
+            let rows = session.finish(rows).unwrap();
+            assert_eq!((rows[0].get(0), rows[0].get(1)), (cached, "off"), "{purpose:?}");
+        }
+    }
 
     /// `DEALLOCATE ALL` simulates an undetected pooler that switches the server session.
     #[tokio::test]
     async fn missing_prepared_statement_disables_preparation() {
         let url = std::env::var("POSTHASTE_TEST_POSTGRES").expect("POSTHASTE_TEST_POSTGRES is not set");
         let limit = Duration::from_secs(5);
-        let connections = Connections::new(Target::parse("database", &url, limit, limit).unwrap(), 1, limit);
+        let connections = Connections::private(fixed_source(&url), 1, limit);
         let query = async || {
             let session = connections.session(Purpose::Read, limit).await.unwrap();
-            let is_prepared = session.0.connection.prepared.is_some();
+            let is_prepared = session.checkout.connection.prepared.is_some();
             let rows = session.run(connections.begin_read(), &[("SELECT 1", &[])]).await;
             session.finish(rows).map(|rows| (rows.len(), is_prepared))
         };

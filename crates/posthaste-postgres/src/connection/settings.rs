@@ -6,29 +6,45 @@
 
 use std::time::Duration;
 
+/// In a shared pool, a statement on a locked table must soon free its connection for other outboxes.
+const SHARED_LOCK_TIMEOUT: Duration = Duration::from_millis(250);
+
+/// The server's time limits.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Timeouts {
+    statement: Duration,
+    lock: Duration,
+}
+
+impl Timeouts {
+    pub(crate) fn new(statement: Duration, is_shared: bool) -> Self {
+        Self { statement, lock: if is_shared { SHARED_LOCK_TIMEOUT.min(statement) } else { statement } }
+    }
+}
+
 /// The commands that begin a transaction.
 #[derive(Debug)]
 pub(crate) struct Begin {
     /// `BEGIN`, followed by all settings as `SET LOCAL`, for a server session that may be shared.
     pub(crate) with_settings: String,
-    plain: String,
+    pub(super) plain: String,
     is_read: bool,
 }
 
 impl Begin {
-    pub(crate) fn write(timeout: Duration) -> Self {
-        Self::new("", timeout)
+    pub(crate) fn write(timeouts: Timeouts) -> Self {
+        Self::new("", timeouts)
     }
 
     /// A relay must read from a primary: a standby may lag, and does not see the primary's open transactions.
     /// `READ WRITE` makes a standby reject the transaction.
-    pub(super) fn read(timeout: Duration) -> Self {
-        Self { is_read: true, ..Self::new(" READ WRITE", timeout) }
+    pub(super) fn read(timeouts: Timeouts) -> Self {
+        Self { is_read: true, ..Self::new(" READ WRITE", timeouts) }
     }
 
-    fn new(mode: &str, timeout: Duration) -> Self {
+    fn new(mode: &str, timeouts: Timeouts) -> Self {
         let plain = format!("BEGIN ISOLATION LEVEL READ COMMITTED{mode}");
-        let settings: Vec<_> = settings(timeout).into_iter().map(|it| format!("; SET LOCAL {it}")).collect();
+        let settings: Vec<_> = settings(timeouts).into_iter().map(|it| format!("; SET LOCAL {it}")).collect();
         Self { with_settings: plain.clone() + &settings.concat() + &raw_text(true), plain, is_read: false }
     }
 
@@ -39,9 +55,9 @@ impl Begin {
 }
 
 /// The commands that configure a direct connection.
-pub(super) fn session_settings(timeout: Duration) -> String {
+pub(super) fn session_settings(timeouts: Timeouts) -> String {
     let extra = ["default_transaction_isolation = 'read committed'", "plan_cache_mode = force_generic_plan"];
-    let all = settings(timeout).into_iter().chain(extra.map(str::to_owned));
+    let all = settings(timeouts).into_iter().chain(extra.map(str::to_owned));
     all.map(|it| format!("SET {it}")).collect::<Vec<_>>().join("; ") + &raw_text(false)
 }
 
@@ -52,11 +68,15 @@ fn raw_text(is_local: bool) -> String {
     )
 }
 
-fn settings(timeout: Duration) -> Vec<String> {
-    let millis = timeout.as_millis().max(1);
-    let timeouts = ["statement_timeout", "lock_timeout", "idle_in_transaction_session_timeout"];
+fn settings(timeouts: Timeouts) -> Vec<String> {
+    let timeouts = [
+        ("statement_timeout", timeouts.statement),
+        ("lock_timeout", timeouts.lock),
+        ("idle_in_transaction_session_timeout", timeouts.statement),
+    ]
+    .map(|(name, timeout)| format!("{name} = {}", timeout.as_millis().max(1)));
     let planner = ["enable_seqscan", "enable_bitmapscan", "enable_hashjoin", "enable_mergejoin", "jit"]
         .map(|it| format!("{it} = off"));
     let parallel = ["max_parallel_workers_per_gather = 0".to_owned()];
-    timeouts.map(|it| format!("{it} = {millis}")).into_iter().chain(planner).chain(parallel).collect()
+    timeouts.into_iter().chain(planner).chain(parallel).collect()
 }

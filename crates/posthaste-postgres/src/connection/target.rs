@@ -1,19 +1,21 @@
 //! A connection string, interpreted as libpq interprets it.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use posthaste::Error;
-use posthaste_connect::{ConnectionString, Engine, Parameters, Tls, invalid};
+use posthaste_connect::{ConnectionString, Engine, Parameters, Tls, Verification, invalid, pool};
 use tokio_postgres::Config;
+use tokio_postgres::config::ChannelBinding;
+use tokio_postgres_rustls::MakeRustlsConnect;
 
 use super::defaults;
 use super::dialects;
 use super::hosts::{Server, SessionAttrs};
+use super::passfile::PasswordFile;
 use super::ssl::{self, SslMode};
 
-/// A database to connect to.
-#[derive(Clone)]
+/// A database to connect to, with the credentials that its files held when it was parsed.
 pub(crate) struct Target {
     /// The driver's settings, without host and port.
     pub(crate) config: Config,
@@ -21,8 +23,11 @@ pub(crate) struct Target {
     pub(super) shuffle: bool,
     pub(super) session_attrs: SessionAttrs,
     pub(crate) tls: Tls,
+    pub(super) tls_connector: MakeRustlsConnect,
     pub(crate) mode: SslMode,
-    pub(super) password_file: Option<PathBuf>,
+    /// `None` if the URL has a password.
+    pub(super) password_file: Option<PasswordFile>,
+    service_file: Option<PathBuf>,
     /// The time limit for each address.
     pub(super) connect_timeout: Duration,
     /// How much connecting may add to an operation's time limit. Zero unless the URL has a timeout or several hosts.
@@ -45,7 +50,7 @@ impl Target {
 
     fn interpret(url: &str, default_timeout: Duration, io_timeout: Duration) -> Result<Self, Error> {
         let mut parameters = dialects::to_libpq(ConnectionString::parse(url, Engine::Postgres)?)?;
-        defaults::apply(&mut parameters)?;
+        let service_file = defaults::apply(&mut parameters)?;
         let servers = Server::list(&mut parameters)?;
         let mut config = startup(&mut parameters);
         config.tcp_user_timeout(io_timeout).keepalives_retries(3);
@@ -63,23 +68,75 @@ impl Target {
             _ => servers.iter().map(|_| connect_timeout).sum(),
         };
         let orders = [("disable", false), ("random", true), ("false", false), ("true", true)];
+        let password_file =
+            parameters.take("passfile").map(Into::into).or_else(|| defaults::in_home(".pgpass"));
         let target = Self {
+            password_file: password_file.filter(|_| config.get_password().is_none()).map(PasswordFile::new),
+            service_file,
             config,
             servers,
             shuffle: parameters.take_choice("load_balance_hosts", &orders)?.unwrap_or(false),
             session_attrs: SessionAttrs::take(&mut parameters)?,
+            tls_connector: MakeRustlsConnect::new((*tls.config()).clone()),
             tls,
             mode,
-            password_file: parameters
-                .take("passfile")
-                .map(Into::into)
-                .or_else(|| defaults::in_home(".pgpass")),
             connect_timeout,
             extra_time,
             schema: parameters.take_all("schema").pop(),
         };
         parameters.finish(dialects::IGNORED)?;
         Ok(target)
+    }
+
+    /// Whether the connections of both are interchangeable.
+    pub(crate) fn connects_like(&self, other: &Self) -> bool {
+        use pool::Target as _;
+        (&self.config, &self.servers, self.session_attrs, self.mode, self.tls.options(), self.files())
+            == (
+                &other.config,
+                &other.servers,
+                other.session_attrs,
+                other.mode,
+                other.tls.options(),
+                other.files(),
+            )
+    }
+
+    fn database(&self) -> Option<&str> {
+        self.config.get_dbname().or(self.config.get_user())
+    }
+
+    /// Which guarantees TLS gives: encryption, a verified chain, a verified name and channel binding.
+    fn guarantees(&self) -> [bool; 4] {
+        let verification = self.tls.options().verification;
+        [
+            self.mode >= SslMode::Require,
+            verification != Verification::None,
+            verification == Verification::Full,
+            self.config.get_channel_binding() == ChannelBinding::Require,
+        ]
+    }
+}
+
+impl pool::Target for Target {
+    fn files(&self) -> Vec<&Path> {
+        let tls = self.tls.options();
+        let files = [&tls.ca_file, &tls.crl_file, &tls.cert_file, &tls.key_file, &self.service_file];
+        let password_file = self.password_file.as_ref().map(|file| &file.path);
+        files.into_iter().flatten().chain(password_file).map(PathBuf::as_path).collect()
+    }
+
+    /// A URL that is cut short can be valid, and would then lose its last parameters.
+    fn refuses(&self, new: &Self) -> Option<&'static str> {
+        if (self.database(), &self.schema) != (new.database(), &new.schema) {
+            return Some("it names another database or schema");
+        }
+        let is_weaker = self.guarantees().into_iter().zip(new.guarantees()).any(|(old, new)| old && !new);
+        is_weaker.then_some("it has weaker TLS settings")
+    }
+
+    fn has_same_login(&self, other: &Self) -> bool {
+        (self.config.get_user(), &self.servers) == (other.config.get_user(), &other.servers)
     }
 }
 
@@ -121,6 +178,19 @@ mod tests {
         let target = parse("host=h user=u schema=s sslmode='require'").unwrap();
         assert_eq!(target.schema.as_deref(), Some("s"));
         assert_eq!(target.config.get_ssl_mode(), tokio_postgres::config::SslMode::Require);
+    }
+
+    #[test]
+    fn replacement_keeps_the_outbox_and_the_tls_guarantees() {
+        let old = parse("postgres://u:p@h/d?sslmode=require&schema=s").unwrap();
+        for (url, is_refused) in [
+            ("postgres://v:q@other/d?sslmode=require&schema=s", false),
+            ("postgres://u:p@h/e?sslmode=require&schema=s", true),
+            ("postgres://u:p@h/d?sslmode=require", true),
+            ("postgres://u:p@h/d?schema=s", true),
+        ] {
+            assert_eq!(pool::Target::refuses(&old, &parse(url).unwrap()).is_some(), is_refused, "{url}");
+        }
     }
 
     #[test]

@@ -16,7 +16,7 @@ use tokio_postgres::types::Type;
 use tokio_postgres::{Client, Row};
 use uuid::Uuid;
 
-use crate::connection::{Params, Purpose};
+use crate::connection::{Params, Purpose, Session};
 use crate::error::Failure;
 use crate::schema::RowSecurity;
 use crate::schema::scripts::check_version;
@@ -66,9 +66,8 @@ impl Leaser {
         let limit = lease_time_limit(connections.time_limit(), request.duration);
         let leases = async {
             let session = connections.session(Purpose::Lease, limit).await?;
-            // After an error the session is dropped, which rolls its transaction back.
-            let leases = session.within(self.lease_on(session.client(), request, report)).await?;
-            session.finish(Ok(leases))
+            let leases = session.within(self.lease_on(&session, request, report)).await;
+            session.finish_transaction(leases).await
         };
         leases.await.map_err(|failure| self.table.error(OPERATION, failure))
     }
@@ -85,7 +84,7 @@ impl Leaser {
         self.table.run(Purpose::Lease, "releasing lanes", &queries).await.map(drop)
     }
 
-    /// The names of the paused destinations. It uses the lease connection, which is never busy for long.
+    /// The names of the paused destinations. It counts as a lease call, so that it never waits for long.
     pub(crate) async fn paused(&self) -> Result<Vec<String>, Error> {
         let sql = &self.sql.paused_destinations;
         let rows = self.table.query(Purpose::Lease, "reading paused destinations", sql, &[]).await?;
@@ -100,19 +99,20 @@ impl Leaser {
 
     async fn lease_on(
         &self,
-        client: &Client,
+        session: &Session,
         request: &LeaseRequest,
         report: Option<&RelayReport>,
     ) -> Result<Leases, Failure> {
+        let client = session.client();
         let mut has_reports = self.has_reports.load(Ordering::Relaxed);
         let json = report.and_then(|report| encode_report(report, request.duration));
-        let (rows, live) = match self.begin_and_renew(client, request, has_reports, json.as_deref()).await {
+        let (rows, live) = match self.begin_and_renew(session, request, has_reports, json.as_deref()).await {
             Err(Failure::Driver(error))
                 if has_reports && error.code() == Some(&SqlState::UNDEFINED_COLUMN) =>
             {
                 has_reports = false;
                 client.batch_execute("ROLLBACK").await?;
-                self.begin_and_renew(client, request, has_reports, None).await?
+                self.begin_and_renew(session, request, has_reports, None).await?
             }
             renewed => renewed?,
         };
@@ -141,7 +141,7 @@ impl Leaser {
     /// Renews the lease and locks the relay's lanes. Returns a row for each of its destinations, and the live relays.
     async fn begin_and_renew(
         &self,
-        client: &Client,
+        session: &Session,
         request: &LeaseRequest,
         has_reports: bool,
         report: Option<&str>,
@@ -160,21 +160,17 @@ impl Leaser {
         let (sql, renew) =
             if has_reports { (&self.sql.renew_with_report, renew) } else { (&self.sql.renew, &renew[..5]) };
         let lock: Params<'_> = &[(&relay, Type::UUID), (destinations, Type::TEXT_ARRAY)];
-        let (begun, renewed, held, live) = tokio::join!(
-            biased;
-            client.batch_execute(&self.table.connections().begin_write().with_settings),
-            client.execute_typed(sql, renew),
-            client.query_typed(&self.sql.lock_held_lanes, lock),
-            client.query_typed(&self.sql.live_relays, &[]),
-        );
-        begun?;
-        renewed?;
-        let (held, live) = (held?, live?);
+        let queries =
+            [(sql.as_str(), renew), (&self.sql.lock_held_lanes, lock), (&self.sql.live_relays, &[])];
+        // With many idle outboxes, planning these statements would be most of the server's work.
+        let connections = self.table.connections();
+        let mut results = session.begin(connections.begin_write(), &queries, connections.is_shared()).await?;
+        let (live, held) = (results.pop().unwrap_or_default(), results.pop().unwrap_or_default());
         if let Some(row) = live.first() {
             self.has_reports.store(row.get("has_reports"), Ordering::Relaxed);
         }
         if !held.iter().all(|row| row.get("is_registered")) {
-            client.execute_typed(&self.sql.register_destinations, &lock[1..]).await?;
+            session.client().execute_typed(&self.sql.register_destinations, &lock[1..]).await?;
         }
         Ok((held, live.iter().map(to_live_relay).collect()))
     }

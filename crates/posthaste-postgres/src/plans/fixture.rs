@@ -9,7 +9,7 @@ use tokio_postgres::types::{ToSql, Type};
 use tokio_postgres::{Client, NoTls};
 use uuid::Uuid;
 
-use crate::connection::Begin;
+use crate::connection::{Begin, Timeouts};
 use crate::ops::{dead_letters, destinations, inspect, repair, search, stats};
 use crate::options::{Partition, PostgresOptions};
 use crate::store::PostgresStore;
@@ -86,7 +86,8 @@ impl Fixture {
             search::Sql::new(&table).into_named(),
             stats::Sql::new(&table).into_named(),
         ];
-        let (begin, sql) = (Begin::write(TIMEOUT).with_settings, sql.into_iter().flatten().collect());
+        let (begin, sql) =
+            (Begin::write(Timeouts::new(TIMEOUT, false)).with_settings, sql.into_iter().flatten().collect());
         Self { store, client, schema, tables: tables.len() as u64, begin, sql }
     }
 

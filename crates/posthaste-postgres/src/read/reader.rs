@@ -2,7 +2,7 @@
 //! precedes that statement.
 
 use std::collections::HashMap;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 
 use posthaste::dialect::{DueSearch, Selection, fill_payloads, may_be_encoded, revision_in_epoch};
@@ -37,6 +37,8 @@ pub(crate) struct Reader {
     sequence: Arc<Sequence>,
     ctids: Arc<CtidCache>,
     rewinds: Mutex<Rewinds>,
+    /// The generation of connections that `rewinds` has accounted for.
+    generation: AtomicU64,
     /// Whether any row may have been scheduled at the last read.
     expects_scheduled: AtomicBool,
     /// Whether the last search for due rows saw any, so that the next read starts with a search.
@@ -62,6 +64,7 @@ impl Reader {
             sequence,
             ctids: Arc::default(),
             rewinds: Mutex::default(),
+            generation: AtomicU64::default(),
             expects_scheduled: AtomicBool::default(),
             expects_due: AtomicBool::default(),
         }
@@ -119,10 +122,11 @@ impl Reader {
         Ok(fetched)
     }
 
-    /// A new connection may lead to another server, so it invalidates what earlier reads have learned.
+    /// A new connection may lead to a restarted server, so it invalidates what earlier reads have learned. A change
+    /// between two running servers shows in each page.
     async fn read_session(&self) -> Result<Session, Error> {
         let session = self.table.session(Purpose::Read, OPERATION).await?;
-        if session.is_new() {
+        if session.is_new_to(&self.generation) {
             lock(&self.rewinds).restart();
         }
         Ok(session)

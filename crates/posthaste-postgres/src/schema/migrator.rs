@@ -76,7 +76,7 @@ impl Schema {
     pub(crate) async fn pending_migrations(&self) -> Result<Vec<Migration>, Error> {
         let session = self.table.session(Purpose::Other, CHECKING).await?;
         let pending = session.within(self.find_pending(session.client())).await;
-        pending.and_then(|pending| session.finish(Ok(pending))).map_err(|failure| {
+        session.finish_transaction(pending).await.map_err(|failure| {
             let (schema, history) = (self.quoted_schema(), self.table.name().qualified("migrations"));
             failure.into_error(CHECKING, &format!("USAGE on the schema {schema} and SELECT on {history}"))
         })

@@ -5,6 +5,7 @@
 
 use posthaste::Error;
 use posthaste::dialect::PostgresTable;
+use posthaste_connect::{ConnectionString, Engine};
 use tokio_postgres::Row;
 use tokio_postgres::types::Type;
 
@@ -30,10 +31,19 @@ pub(crate) async fn resolve(assumed: &Table) -> Result<(PostgresTable, Option<St
 
 /// The most likely name without a connection. Only a search path in the `options` parameter is known then.
 pub(crate) fn guess(assumed: &Table) -> PostgresTable {
-    let path = assumed.connections().target().config.get_options().and_then(search_path_option);
+    let target = assumed.connections().target();
+    let path = target.config.get_options().and_then(search_path_option);
     let name =
         path.and_then(|path| PostgresTable::new(&first_schema(&path)?, &assumed.name().derived("")).ok());
     name.unwrap_or_else(|| assumed.name().clone())
+}
+
+/// The schema that a URL selects for an unqualified table, in any of the supported ways.
+pub fn schema_in_url(url: &str) -> Option<String> {
+    let mut parameters = ConnectionString::parse(url, Engine::Postgres).ok()?.parameters;
+    parameters.alias("search_path", "currentSchema");
+    let path = parameters.take("currentSchema").or_else(|| search_path_option(parameters.get("options")?));
+    parameters.take_all("schema").pop().or_else(|| first_schema(&path?))
 }
 
 /// Chooses as `psql` would, except that an outbox that exists only in `public` stays in use.

@@ -10,17 +10,17 @@ use posthaste::dialect::PostgresTable;
 use posthaste::internal::maintenance::Retention;
 use posthaste::internal::schema::INBOX;
 use posthaste::{Error, Inbox, Migration, Outbox, Waker};
-use posthaste_connect::pool::check_options;
 
 use super::jobs::Jobs;
-use crate::connection::{Connections, Purpose, Target};
+use crate::connection::Purpose;
 use crate::maintenance::partitions::{self, PartitionPlan, PartitionReport, run_periodically};
 use crate::options::{Partition, PostgresOptions};
+use crate::pool::PostgresPool;
 use crate::schema::additions::{enqueue_function, relay_health};
 use crate::schema::{scripts, search_path};
 use crate::table::Table;
 
-/// An outbox in PostgreSQL 13 or later. Clones share a connection pool.
+/// An outbox in PostgreSQL 13 or later. Clones share its connections, and so can the stores of a [`PostgresPool`].
 ///
 /// The store connects on demand and reconnects after a server restart or failover. It needs no session state, so it
 /// works through a pooler in transaction mode.
@@ -30,7 +30,7 @@ pub struct PostgresStore(Arc<Shared>);
 /// The state that the clones of a store share.
 struct Shared {
     options: Arc<PostgresOptions>,
-    listen_target: Target,
+    pool: PostgresPool,
     waker: Waker,
     outbox: Outbox,
     inbox: Inbox,
@@ -46,26 +46,28 @@ impl PostgresStore {
     /// # Errors
     /// [`InvalidInput`](posthaste::ErrorKind::InvalidInput) if a setting is invalid.
     pub fn new(options: PostgresOptions) -> Result<Self, Error> {
-        let (connect, statement) = (options.connect_timeout, options.statement_timeout);
-        check_options(options.lanes, options.connections, [connect, statement, options.migration_timeout])?;
-        let target = Target::parse("the database URL", &options.url, connect, statement)?;
-        let name =
-            PostgresTable::parse_in(&options.table, target.schema.as_deref().unwrap_or(search_path::PUBLIC))?;
+        let pool = PostgresPool::private(options.clone())?;
+        Self::in_pool(options, &pool)
+    }
+
+    /// Creates a store that uses the connections and the listener of `pool`.
+    ///
+    /// # Errors
+    /// [`InvalidInput`](posthaste::ErrorKind::InvalidInput) if a setting is invalid, or if the URLs and credentials differ
+    /// from the pool's in more than the `schema` parameter.
+    pub fn in_pool(options: PostgresOptions, pool: &PostgresPool) -> Result<Self, Error> {
+        let (connections, schema) = pool.admit(&options)?;
+        let name = PostgresTable::parse_in(&options.table, schema.as_deref().unwrap_or(search_path::PUBLIC))?;
         // A name that is the same under two default schemas is qualified.
-        let has_schema = target.schema.is_some() || name == PostgresTable::parse_in(&options.table, "other")?;
-        let listen_target = match &options.listen_url {
-            Some(url) => Target::parse("the listen URL", url, connect, statement)?,
-            None => target.clone(),
-        };
-        let connections = Arc::new(Connections::new(target, options.connections, statement));
+        let has_schema = schema.is_some() || name == PostgresTable::parse_in(&options.table, "other")?;
         let waker = Waker::default();
         let outbox = Outbox::new(&name.to_string())?.with_rules(options.rules.clone());
         let store = Self(Arc::new(Shared {
             outbox: outbox.with_waker(waker.clone()),
             inbox: Inbox::new(&name.to_string())?,
-            configured: Table::new(name.clone(), connections),
+            configured: Table::new(name.clone(), Arc::new(connections)),
             options: Arc::new(options),
-            listen_target,
+            pool: pool.clone(),
             waker,
             jobs: OnceLock::new(),
         }));
@@ -101,7 +103,7 @@ impl PostgresStore {
     /// This method is cancel safe.
     pub async fn client(&self) -> Result<tokio_postgres::Client, Error> {
         let table = self.table().await?;
-        table.connections().dedicated().await.map_err(|failure| table.error("connecting", failure))
+        table.connections().client().await.map_err(|failure| table.error("connecting", failure))
     }
 
     /// The outbox's name, with the schema that the search path selects.
@@ -290,9 +292,9 @@ impl PostgresStore {
     }
 
     fn build_jobs(&self, name: PostgresTable, search_path_warning: Option<String>) -> Jobs {
-        let Shared { options, listen_target, waker, configured, .. } = &*self.0;
+        let Shared { options, pool, waker, configured, .. } = &*self.0;
         let table = Table::new(name, configured.connections().clone());
-        Jobs::new(table, options, listen_target.clone(), waker, search_path_warning)
+        Jobs::new(table, options, pool.listener().clone(), waker, search_path_warning)
     }
 }
 

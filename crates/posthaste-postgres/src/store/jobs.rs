@@ -5,7 +5,6 @@ use std::sync::Arc;
 use posthaste::Waker;
 use posthaste::internal::maintenance::Maintenance;
 
-use crate::connection::Target;
 use crate::lease::Leaser;
 use crate::maintenance::{Deleter, Warnings};
 use crate::options::PostgresOptions;
@@ -33,7 +32,7 @@ impl Jobs {
     pub(super) fn new(
         table: Table,
         options: &Arc<PostgresOptions>,
-        listen_target: Target,
+        listener: Arc<Listener>,
         waker: &Waker,
         search_path_warning: Option<String>,
     ) -> Self {
@@ -42,15 +41,19 @@ impl Jobs {
         let row_security = Arc::new(RowSecurity::new(table.name()));
         let sequence = Arc::new(Sequence::new(table.clone()));
         let idle_flag = Arc::new(IdleFlag::new(table.clone()));
-        let (timeout, waker) = (options.connect_timeout, waker.clone());
-        let listener = Listener::new(table.clone(), idle_flag.clone(), listen_target, timeout, waker);
         let reader = Reader::new(table.clone(), sequence.clone());
         let warnings = Arc::new(Warnings::new(table.clone(), sequence.clone(), search_path_warning));
         Self {
             schema: Schema::new(table.clone(), options.clone(), lock, row_security.clone()),
             leaser: Leaser::new(table.clone(), row_security.clone(), idle_flag.clone()),
             settler: Settler::new(table.clone(), reader.ctids().clone()),
-            notifier: Notifier::new(options.wake, idle_flag.clone(), listener),
+            notifier: Notifier::new(
+                options.wake,
+                table.name().channel(),
+                idle_flag.clone(),
+                listener,
+                waker.clone(),
+            ),
             maintenance: Maintenance::new(Deleter::new(table.clone(), idle_flag, warnings.clone())),
             table,
             lock,

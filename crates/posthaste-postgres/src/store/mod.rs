@@ -4,6 +4,7 @@
 //! implement the core's traits.
 
 mod admin;
+mod discovery;
 mod handle;
 mod jobs;
 mod relay;

@@ -11,6 +11,7 @@ use std::sync::Arc;
 use posthaste::Error;
 use posthaste::dialect::PostgresTable;
 pub(crate) use sql::statements;
+use tokio::time::Instant;
 use tokio_postgres::Row;
 
 use crate::connection::{Connections, Params, Purpose, Query, Session};
@@ -61,6 +62,8 @@ impl Table {
     }
 
     /// Runs statements in one round trip, as [`Session::run`] does, and returns the rows of the last.
+    ///
+    /// In a shared pool they wait for a lock in short attempts, between which other outboxes can use the connection.
     pub(crate) async fn run(
         &self,
         purpose: Purpose,
@@ -71,9 +74,16 @@ impl Table {
             Purpose::Read => self.connections.begin_read(),
             _ => self.connections.begin_write(),
         };
-        let session = self.session(purpose, operation).await?;
-        let rows = session.run(begin, queries).await;
-        self.finish(session, operation, rows)
+        let retry_until =
+            self.connections.is_shared().then(|| Instant::now() + self.connections.time_limit());
+        loop {
+            let session = self.session(purpose, operation).await?;
+            let rows = session.run(begin, queries).await;
+            match session.finish(rows) {
+                Err(failure) if failure.is_lock_timeout() && retry_until > Some(Instant::now()) => {}
+                rows => return rows.map_err(|failure| self.error(operation, failure)),
+            }
+        }
     }
 
     /// Runs one statement in its own transaction.

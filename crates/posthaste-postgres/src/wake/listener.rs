@@ -1,10 +1,9 @@
-//! The `LISTEN` connection.
+//! The `LISTEN` connection of a pool, which is open while any store is subscribed.
 //!
 //! Through a pooler in transaction mode, `LISTEN` succeeds but no notification arrives. The listener therefore sends
-//! itself a test notification after each `LISTEN`. Until one arrives, relays only poll.
+//! itself a test notification on each new connection. Until one arrives, relays only poll.
 
-use std::collections::BTreeSet;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -12,14 +11,14 @@ use futures_util::StreamExt;
 use posthaste::dialect::quote;
 use posthaste::internal::backoff::{equal_jitter, exponential};
 use posthaste::{Error, ErrorKind, RelayId, Waker};
-use tokio::sync::Notify;
+use posthaste_connect::pool::Source;
+use tokio::sync::{Notify, watch};
+use tokio::task::JoinSet;
 use tokio_postgres::types::Type;
 use tokio_postgres::{AsyncMessage, Client};
 
-use super::flag::IdleFlag;
-use crate::connection::{Purpose, Target, open};
+use crate::connection::{Connections, Purpose, Target, open};
 use crate::error::Failure;
-use crate::table::Table;
 
 /// The time after which the test notification counts as lost.
 const TEST_TIMEOUT: Duration = Duration::from_secs(2);
@@ -31,73 +30,113 @@ const MAX_RETEST_DELAY: Duration = Duration::from_mins(5);
 const BASE_RECONNECT_DELAY: Duration = Duration::from_millis(100);
 const MAX_RECONNECT_DELAY: Duration = Duration::from_secs(5);
 
-/// The outcome of a connection on which the test notification did not arrive.
-struct NotDelivered;
+/// Whether notifications arrive.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub(super) enum Status {
+    #[default]
+    Unknown,
+    Listening,
+    /// The test notification did not arrive.
+    NotDelivered,
+    Failed(ErrorKind, String),
+}
 
-/// Forwards the notifications of one outbox to a waker.
+/// Why a working connection was closed.
+enum Ended {
+    NotDelivered,
+    /// The URL names another user or server.
+    Outdated,
+}
+
+/// Forwards the notifications of each channel to its subscribers.
 pub(crate) struct Listener {
-    table: Arc<Table>,
-    flag: Arc<IdleFlag>,
-    target: Target,
+    source: Arc<Source<Target>>,
+    /// Sends the test notification, as a producer would.
+    connections: Arc<Connections>,
     /// The time limit for each statement on the listening connection.
     timeout: Duration,
+    state: Mutex<State>,
+    channels_changed: Notify,
+}
+
+#[derive(Default)]
+struct State {
+    channels: BTreeMap<String, Vec<Subscriber>>,
+    /// The status of the connection.
+    status: Status,
+    /// Dropping it aborts the task and closes the connection.
+    task: JoinSet<()>,
+}
+
+struct Subscriber {
     waker: Waker,
-    /// Whether the current connection has received its test notification.
-    is_listening: AtomicBool,
-    idle_relays: Mutex<BTreeSet<RelayId>>,
+    status: watch::Sender<Status>,
+}
+
+/// Keeps a subscriber registered until it is dropped.
+pub(super) struct Subscription {
+    listener: Arc<Listener>,
+    channel: String,
+    status: watch::Sender<Status>,
 }
 
 impl Listener {
-    pub(crate) fn new(
-        table: Arc<Table>,
-        flag: Arc<IdleFlag>,
-        target: Target,
-        timeout: Duration,
+    pub(crate) fn new(source: Arc<Source<Target>>, connections: Arc<Connections>, timeout: Duration) -> Self {
+        Self { source, connections, timeout, state: Mutex::default(), channels_changed: Notify::new() }
+    }
+
+    /// Wakes `waker` at each notification on a channel, and reports in `status` whether they arrive.
+    pub(super) fn subscribe(
+        self: &Arc<Self>,
+        channel: String,
         waker: Waker,
-    ) -> Self {
-        Self {
-            table,
-            flag,
-            target,
-            timeout,
-            waker,
-            is_listening: AtomicBool::new(false),
-            idle_relays: Mutex::default(),
+        status: watch::Sender<Status>,
+    ) -> Subscription {
+        let mut state = self.state();
+        if state.status != Status::Listening {
+            status.send_replace(state.status.clone());
+        }
+        state.channels.entry(channel.clone()).or_default().push(Subscriber { waker, status: status.clone() });
+        if state.task.is_empty() || state.task.try_join_next().is_some() {
+            state.task.spawn(self.clone().run());
+        }
+        self.channels_changed.notify_one();
+        Subscription { listener: self.clone(), channel, status }
+    }
+
+    fn state(&self) -> MutexGuard<'_, State> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Sets the status of the connection, and of the subscribers whose channel is affected.
+    fn report(&self, status: &Status, is_affected: impl Fn(&String) -> bool) {
+        let mut state = self.state();
+        state.status = status.clone();
+        for subscriber in state.channels.iter().filter(|(name, _)| is_affected(name)).flat_map(|(_, all)| all)
+        {
+            subscriber.status.send_if_modified(|own| std::mem::replace(own, status.clone()) != *status);
         }
     }
 
-    pub(super) fn is_listening(&self) -> bool {
-        self.is_listening.load(Ordering::Acquire)
-    }
-
-    /// Remembers a relay's state for the next connection. Returns whether it was idle before.
-    pub(super) fn set_idle(&self, relay: RelayId, idle: bool) -> bool {
-        let mut relays = self.idle_relays();
-        if idle { !relays.insert(relay) } else { relays.remove(&relay) }
-    }
-
-    fn idle_relays(&self) -> MutexGuard<'_, BTreeSet<RelayId>> {
-        self.idle_relays.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Listens and reconnects until the task is aborted.
-    pub(super) async fn run(self: Arc<Self>) {
+    async fn run(self: Arc<Self>) {
         let (mut failures, mut lost_tests) = (0_u32, 0_u32);
         loop {
             let ended = self.listen().await;
-            if self.is_listening.swap(false, Ordering::AcqRel) {
+            if self.state().status == Status::Listening {
                 (failures, lost_tests) = (0, 0);
             }
             failures = failures.saturating_add(1);
-            let delay = match ended {
-                Ok(NotDelivered) => {
+            let (status, delay) = match ended {
+                Ok(Ended::Outdated) => (Status::Unknown, Duration::ZERO),
+                Ok(Ended::NotDelivered) => {
                     if lost_tests == 0 {
                         tracing::info!(
                             "notifications are not arriving, possibly because of a pooler; polling instead"
                         );
                     }
                     lost_tests = lost_tests.saturating_add(1);
-                    exponential(MIN_RETEST_DELAY, lost_tests - 1, MAX_RETEST_DELAY)
+                    (Status::NotDelivered, exponential(MIN_RETEST_DELAY, lost_tests - 1, MAX_RETEST_DELAY))
                 }
                 Err(failure) => {
                     let error = failure.into_error("listening", "LISTEN");
@@ -105,34 +144,19 @@ impl Listener {
                         error = &error as &dyn std::error::Error,
                         "LISTEN failed; polling until it recovers"
                     );
-                    equal_jitter(exponential(BASE_RECONNECT_DELAY, failures, MAX_RECONNECT_DELAY))
+                    let delay =
+                        equal_jitter(exponential(BASE_RECONNECT_DELAY, failures, MAX_RECONNECT_DELAY));
+                    (Status::Failed(error.kind(), error.to_string()), delay)
                 }
             };
+            self.report(&status, |_| true);
             tokio::time::sleep(delay).await;
         }
     }
 
-    /// Tests whether notifications arrive, using a separate listener and waker.
-    pub(super) async fn probe(&self) -> Result<bool, Error> {
-        let Self { table, flag, target, timeout, .. } = self;
-        let probe = Self::new(table.clone(), flag.clone(), target.clone(), *timeout, Waker::default());
-        let received = async {
-            while !probe.is_listening() {
-                probe.waker.woken().await;
-            }
-        };
-        tokio::select! {
-            () = received => Ok(true),
-            ended = probe.listen() => match ended {
-                Ok(NotDelivered) => Ok(false),
-                Err(failure) => Err(failure.into_error("listening", "LISTEN")),
-            },
-        }
-    }
-
     /// Listens on one connection until it fails, or until the test shows that it receives nothing.
-    async fn listen(&self) -> Result<NotDelivered, Failure> {
-        let (client, mut connection) = open(&self.target).await?;
+    async fn listen(&self) -> Result<Ended, Failure> {
+        let ((client, mut connection), revision) = open(&self.source).await?;
         // A unique payload identifies the test notification, which producers' notifications may follow immediately.
         let (test_payload, test_received) = (RelayId::random().to_string(), Notify::new());
         let receive = async {
@@ -142,47 +166,83 @@ impl Listener {
                     if notification.payload() == test_payload {
                         test_received.notify_one();
                     }
-                    self.waker.wake();
+                    self.wake(notification.channel());
                 }
             }
             Err(Error::new(ErrorKind::Unavailable, "listening: the connection is closed").into())
         };
+        let serve = async {
+            let mut channels = BTreeSet::new();
+            self.update_channels(&client, &mut channels).await?;
+            if let Some(channel) = channels.first() {
+                self.notify(channel, &test_payload).await?;
+            }
+            if tokio::time::timeout(TEST_TIMEOUT, test_received.notified()).await.is_err() {
+                return Ok(Ended::NotDelivered);
+            }
+            tracing::debug!("listening for producers");
+            while revision == self.source.revision() {
+                self.report(&Status::Listening, |channel| channels.contains(channel));
+                let changed = tokio::time::timeout(HEALTH_CHECK_INTERVAL, self.channels_changed.notified());
+                if changed.await.is_err() {
+                    self.execute(&client, "SELECT 1").await?;
+                }
+                self.update_channels(&client, &mut channels).await?;
+            }
+            Ok(Ended::Outdated)
+        };
         tokio::select! {
             ended = receive => ended,
-            ended = self.subscribe(&client, &test_payload, &test_received) => ended,
+            ended = serve => ended,
         }
     }
 
-    /// Sends `LISTEN` and the test notification, and then checks the connection periodically.
-    async fn subscribe(
-        &self,
-        client: &Client,
-        test_payload: &str,
-        test_received: &Notify,
-    ) -> Result<NotDelivered, Failure> {
-        let channel = self.table.name().channel();
-        self.execute(client, &format!("LISTEN {}", quote(&channel))).await?;
-        let params = [(&channel as _, Type::TEXT), (&test_payload as _, Type::TEXT)];
-        self.table.query(Purpose::Other, "notifying", "SELECT pg_notify($1, $2)", &params).await?;
-        if tokio::time::timeout(TEST_TIMEOUT, test_received.notified()).await.is_err() {
-            return Ok(NotDelivered);
+    fn wake(&self, channel: &str) {
+        for subscriber in self.state().channels.get(channel).into_iter().flatten() {
+            subscriber.waker.wake();
         }
-        self.is_listening.store(true, Ordering::Release);
-        let idle_relays = self.idle_relays().clone();
-        for relay in idle_relays {
-            self.flag.set(relay, true).await?;
+    }
+
+    /// Makes the connection listen on exactly the channels that have subscribers.
+    async fn update_channels(&self, client: &Client, current: &mut BTreeSet<String>) -> Result<(), Failure> {
+        let wanted: BTreeSet<_> = self.state().channels.keys().cloned().collect();
+        let removed = current.difference(&wanted).map(|channel| format!("UNLISTEN {}", quote(channel)));
+        let added = wanted.difference(current).map(|channel| format!("LISTEN {}", quote(channel)));
+        let sql = removed.chain(added).collect::<Vec<_>>().join("; ");
+        if !sql.is_empty() {
+            self.execute(client, &sql).await?;
         }
-        // One poll finds the messages that were enqueued while nothing was listening.
-        self.waker.wake();
-        tracing::debug!("listening for producers");
-        loop {
-            tokio::time::sleep(HEALTH_CHECK_INTERVAL).await;
-            self.execute(client, "SELECT 1").await?;
-        }
+        *current = wanted;
+        Ok(())
+    }
+
+    async fn notify(&self, channel: &str, payload: &str) -> Result<(), Failure> {
+        let session = self.connections.session(Purpose::Other, self.connections.time_limit()).await?;
+        let params = [(&channel as _, Type::TEXT), (&payload as _, Type::TEXT)];
+        let sent =
+            session.run(self.connections.begin_write(), &[("SELECT pg_notify($1, $2)", &params)]).await;
+        session.finish(sent).map(drop)
     }
 
     async fn execute(&self, client: &Client, sql: &str) -> Result<(), Failure> {
         let result = tokio::time::timeout(self.timeout, client.batch_execute(sql)).await;
         Ok(result.map_err(|_elapsed| Failure::TimedOut)??)
+    }
+}
+
+impl Drop for Subscription {
+    fn drop(&mut self) {
+        let mut state = self.listener.state();
+        if let Some(subscribers) = state.channels.get_mut(&self.channel) {
+            subscribers.retain(|subscriber| !subscriber.status.same_channel(&self.status));
+            if subscribers.is_empty() {
+                state.channels.remove(&self.channel);
+            }
+        }
+        if state.channels.is_empty() {
+            *state = State::default();
+        }
+        self.status.send_replace(Status::Unknown);
+        self.listener.channels_changed.notify_one();
     }
 }

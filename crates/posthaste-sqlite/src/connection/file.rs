@@ -11,13 +11,13 @@ use super::limits::Limits;
 use crate::error;
 use crate::options::{SqliteOptions, Synchronous};
 
-/// More than one outbox has statements, so that none is prepared twice.
+/// An outbox has fewer than 80 statements, and several outboxes can share a connection.
 #[cfg(feature = "cache")]
-const STATEMENT_CACHE_CAPACITY: usize = 80;
+const STATEMENT_CACHE_CAPACITY: usize = 1_024;
 const PAGE_CACHE_KIB: u32 = 8 * 1024;
 
 /// The validated path and connection options.
-#[derive(Debug)]
+#[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Settings {
     /// Absolute, so that SQLite interprets it neither as a URI nor as `:memory:`.
     pub(crate) path: PathBuf,

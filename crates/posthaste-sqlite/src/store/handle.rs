@@ -37,11 +37,18 @@ impl SqliteStore {
     /// invalid.
     pub fn open(path: impl AsRef<Path>, options: SqliteOptions) -> Result<Self, Error> {
         let settings = Settings::new(path.as_ref(), &options)?;
+        Self::with_connections(Arc::new(Connections::start(settings)?), options)
+    }
+
+    pub(crate) fn with_connections(
+        connections: Arc<Connections>,
+        options: SqliteOptions,
+    ) -> Result<Self, Error> {
         let name = SqliteTable::new(&options.table)?;
         let (waker, clock) = (Waker::default(), options.clock);
         let outbox = Outbox::new(&options.table)?.with_waker(waker.clone()).with_clock(Arc::clone(&clock));
         let inbox = Inbox::new(&options.table)?.with_clock(Arc::clone(&clock));
-        let table = Table::new(Arc::new(Connections::start(settings)?), name, clock);
+        let table = Table::new(connections, name, clock);
         Ok(Self { jobs: Arc::new(Jobs::new(Arc::new(table))), waker, outbox, inbox })
     }
 

@@ -58,7 +58,7 @@ pub(crate) async fn maintain(
     catalog: &Catalog,
     plan: &PartitionPlan,
 ) -> Result<PartitionReport, Error> {
-    let name = plan.lock_name.clone().unwrap_or_else(|| table.name.lock_name("outbox:partitions:"));
+    let name = plan.lock_name.clone().unwrap_or_else(|| table.configured.lock_name("outbox:partitions:"));
     check_lock_name(&name)?;
     if plan.retention.is_some_and(|retention| retention.is_zero()) {
         let text = "retention is zero; leave it out to keep all partitions";

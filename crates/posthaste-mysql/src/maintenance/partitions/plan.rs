@@ -139,7 +139,8 @@ impl Partitions {
             if end > last_end && !names.contains(&name) {
                 missing.push((name, end));
             }
-            if end >= self.now + ahead {
+            // The bound is exclusive, so a partition that ends there does not cover the end of the lookahead.
+            if end > self.now + ahead {
                 return missing;
             }
             day = date(end);
@@ -186,6 +187,19 @@ mod tests {
             "only the last partition is split"
         );
         assert_eq!(some.interval(), Some(Partition::Month), "two days long");
+    }
+
+    #[test]
+    fn the_plan_is_the_same_all_day() {
+        // 2024-02-28 00:00. Two days later, a daily and a monthly partition begin.
+        let midnight = NOW - 13 * 3_600;
+        for (every, last) in [(Partition::Day, "p20240301"), (Partition::Month, "p202403")] {
+            let plan = PartitionPlan::new(every).lookahead(Duration::from_hours(48));
+            for now in [midnight, midnight + 1, midnight + DAY - 1] {
+                let missing = Partitions { now, ..existing(&[]) }.missing(&plan);
+                assert_eq!(missing.last().unwrap().0, last, "{now}");
+            }
+        }
     }
 
     #[test]

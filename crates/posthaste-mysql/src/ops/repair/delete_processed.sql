@@ -1,2 +1,2 @@
 -- Deletes locked processed rows.
-DELETE o FROM {outbox} o FORCE INDEX (PRIMARY) WHERE (o.id, o.created_ts) IN (:rows) AND o.status = 1
+DELETE {outbox} FROM {outbox} FORCE INDEX (PRIMARY) WHERE (id, created_ts) IN (:rows) AND status = 1

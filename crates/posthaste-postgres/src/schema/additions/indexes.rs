@@ -55,7 +55,8 @@ pub(super) async fn apply(table: &Table, index: &Index) -> Result<bool, Error> {
 }
 
 async fn add_index(table: &Table, index: &Index) -> Result<bool, Failure> {
-    let client = table.connections().dedicated().await?;
+    let _reservation = table.connections().reserve(BUILD_TIMEOUT).await?;
+    let client = table.connections().client().await?;
     if validity(&client, table.name(), index).await? == Some(true) {
         return Ok(false);
     }

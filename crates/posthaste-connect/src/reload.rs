@@ -1,0 +1,209 @@
+//! A publisher that is replaced when its secret, URL or certificate files change.
+
+mod generations;
+mod refusals;
+mod watcher;
+
+use std::fmt;
+use std::sync::Arc;
+use std::time::Duration;
+
+use posthaste::{BatchOutcome, Batching, Error, FailureClass, PublishError, Publisher, Record, async_trait};
+
+use self::generations::Generations;
+pub use self::refusals::Unauthorized;
+use self::watcher::Watcher;
+use crate::files::Snapshot;
+use crate::secret::Secret;
+
+/// The maximum number of publishers that one publish is tried with.
+const MAX_TRIES: usize = 4;
+
+/// Wraps a publisher, and recreates it when a file that it was created from changes.
+///
+/// It watches the files that the factory reads through [`Secret::from_file`](crate::Secret::from_file),
+/// [`read_text_file`](crate::read_text_file) or the options of a built-in publisher, and those that it names with
+/// [`watch_file`](crate::watch_file). They are compared twice a second, and after every failure other than throttling or a
+/// rejection. A failed publish is repeated if they have changed. A pipe is read only once.
+///
+/// If a file is missing or empty, or the factory fails, the current publisher stays and a warning is logged. A replaced
+/// publisher is kept until its successor has published a record, and takes the records that the successor fails. Then it
+/// is dropped, after its last publish has ended.
+///
+/// The relay keeps the [`batching`](Publisher::batching) and the [`latency_limit`](Publisher::latency_limit) of the first
+/// publisher. Give it a publish timeout of twice the publisher's own, which leaves time for a repeat.
+///
+/// ```no_run
+/// # async fn example() -> Result<(), posthaste::BoxError> {
+/// # use std::sync::Arc;
+/// # use posthaste::{BoxError, MemoryStore, Publisher, Relay, publish_fn};
+/// # fn connect(_: Secret) -> impl Publisher { publish_fn(async |_| Ok::<_, BoxError>(())) }
+/// use posthaste_connect::{ReloadingPublisher, Secret};
+///
+/// let publisher = ReloadingPublisher::new(|| Ok(connect(Secret::from_file("/run/secrets/token")?)))?;
+/// let relay = Relay::builder(Arc::new(MemoryStore::new(64))).publisher(publisher).build()?;
+/// # Ok(())
+/// # }
+/// ```
+///
+/// # Cancel safety
+/// As for the wrapped publisher.
+#[non_exhaustive]
+pub struct ReloadingPublisher<P> {
+    generations: Arc<Generations<P>>,
+    /// `None` if there is no file to watch.
+    watcher: Option<Watcher>,
+}
+
+#[derive(Clone, Copy)]
+enum Request<'a> {
+    One(&'a Arc<Record>),
+    Batch(&'a [Arc<Record>]),
+}
+
+impl<P: Publisher> ReloadingPublisher<P> {
+    /// Calls `factory` now, and on a blocking thread after each change. Its errors are logged, so they must not contain a
+    /// secret.
+    ///
+    /// # Errors
+    /// The factory fails, or there is no Tokio runtime.
+    pub fn new(factory: impl Fn() -> Result<P, Error> + Send + Sync + 'static) -> Result<Self, Error> {
+        Self::from_snapshot(&Snapshot::default(), move || Ok((factory()?, None)))
+    }
+
+    /// As [`new`](Self::new), with files that have been read already, and a factory that also returns the publisher's URL.
+    #[doc(hidden)]
+    pub fn from_snapshot(
+        files: &Snapshot,
+        factory: impl Fn() -> Result<(P, Option<Secret>), Error> + Send + Sync + 'static,
+    ) -> Result<Self, Error> {
+        let (created, files) = files.record(&factory);
+        let generations = Arc::new(Generations::new(created?));
+        let watcher =
+            files.can_change().then(|| Watcher::start(files, Arc::new(factory), generations.clone()));
+        Ok(Self { generations, watcher: watcher.transpose()? })
+    }
+
+    /// The publishers in use, the preferred one first. There is more than one until new files have been accepted.
+    pub fn publishers(&self) -> Vec<Arc<P>> {
+        self.generations.in_use()
+    }
+
+    /// The URL of the preferred publisher.
+    #[doc(hidden)]
+    pub fn url(&self) -> Option<Secret> {
+        self.generations.preferred().url.clone()
+    }
+
+    /// Stops watching the files. Returns every publisher that has not been dropped yet, for the caller to close.
+    pub fn stop(&self) -> Vec<Arc<P>> {
+        self.watcher.iter().for_each(Watcher::stop);
+        self.generations.all()
+    }
+
+    async fn send(&self, request: Request<'_>) -> BatchOutcome {
+        let (mut generation, ticket) = self.generations.begin();
+        let mut failures: Vec<(u64, BatchOutcome)> = Vec::new();
+        loop {
+            let mut outcome = match request {
+                Request::One(record) => generation.publisher.publish(record.clone()).await.into(),
+                Request::Batch(records) => generation.publisher.publish_batch(records).await,
+            };
+            let Some(watcher) = &self.watcher else { return outcome };
+            let Some(error) = total_failure(&mut outcome) else {
+                let newest = failures.iter_mut().max_by_key(|(number, _)| *number);
+                let refusal = newest.and_then(|(number, outcome)| Some((*number, &*total_failure(outcome)?)));
+                self.generations.accepted(generation.number, ticket, refusal);
+                return outcome;
+            };
+            if failures.is_empty() {
+                // Any other failure can come from credentials: receivers answer a wrong signature with 400, for example.
+                if matches!(error.class(), FailureClass::Rejected | FailureClass::Throttled { .. }) {
+                    return outcome;
+                }
+                watcher.check_now().await;
+            }
+            // A server that finds fault with a message is working, so the one that it replaces must not get the message.
+            let blames_message = error.class() == FailureClass::Failed && error.scope().is_none();
+            failures.push((generation.number, outcome));
+            let untried = self.generations.newest_except(|other| {
+                failures.iter().any(|it| it.0 == other.number)
+                    || blames_message
+                        && other.number < generation.number
+                        && other.server() != generation.server()
+            });
+            match untried {
+                Some(next) if failures.len() < MAX_TRIES => generation = next,
+                _ => return self.report(failures),
+            }
+        }
+    }
+
+    /// Chooses the failure of the preferred publisher.
+    fn report(&self, mut failures: Vec<(u64, BatchOutcome)>) -> BatchOutcome {
+        let preferred = self.generations.preferred().number;
+        let index = failures.iter().position(|(number, _)| *number == preferred).unwrap_or(0);
+        let (_, mut outcome) = failures.swap_remove(index);
+        if let Some(error) = total_failure(&mut outcome) {
+            self.generations.failed(error);
+        }
+        outcome
+    }
+}
+
+/// The first error, unless a record was accepted.
+fn total_failure(outcome: &mut BatchOutcome) -> Option<&mut PublishError> {
+    match outcome {
+        BatchOutcome::Failed(error) => Some(error),
+        BatchOutcome::Each(results) if results.iter().all(Result::is_err) => {
+            results.first_mut()?.as_mut().err()
+        }
+        _ => None,
+    }
+}
+
+#[async_trait]
+impl<P: Publisher> Publisher for ReloadingPublisher<P> {
+    async fn publish(&self, record: Arc<Record>) -> Result<(), PublishError> {
+        self.send(Request::One(&record)).await.into_first()
+    }
+
+    fn batching(&self) -> Option<Batching> {
+        self.generations.preferred().publisher.batching()
+    }
+
+    async fn publish_batch(&self, records: &[Arc<Record>]) -> BatchOutcome {
+        self.send(Request::Batch(records)).await
+    }
+
+    fn timeout_error(&self) -> PublishError {
+        self.generations.preferred().publisher.timeout_error()
+    }
+
+    fn target(&self, record: &Record) -> Option<String> {
+        self.generations.preferred().publisher.target(record)
+    }
+
+    fn latency_limit(&self) -> Option<Duration> {
+        self.generations.preferred().publisher.latency_limit()
+    }
+
+    async fn probe(&self) -> Result<(), PublishError> {
+        let mut first_error = None;
+        for publisher in self.publishers() {
+            let Err(error) = publisher.probe().await else { return Ok(()) };
+            first_error.get_or_insert(error);
+        }
+        first_error.map_or(Ok(()), Err)
+    }
+
+    fn revision(&self) -> u64 {
+        self.generations.latest_number()
+    }
+}
+
+impl<P> fmt::Debug for ReloadingPublisher<P> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("ReloadingPublisher").finish_non_exhaustive()
+    }
+}

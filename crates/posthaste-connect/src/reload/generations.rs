@@ -1,0 +1,170 @@
+//! The publishers that were created from successive contents of the files, and which of them to use.
+//!
+//! A truncated token looks like any other, and a file can change before the server does. So only a successful publish
+//! proves that the older publishers are no longer needed.
+
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use posthaste::PublishError;
+use tokio::time::Instant;
+
+use super::refusals::{Refusals, Ticket};
+use crate::secret::Secret;
+use crate::url::{Parts, split_scheme};
+
+/// The oldest publisher, which is the last one known to work, and the two newest.
+const MAX_GENERATIONS: usize = 3;
+/// While the newest publisher fails and an older one works, one publish tries the newest this often.
+const TRIAL_INTERVAL: Duration = Duration::from_secs(5);
+
+pub(super) struct Generation<P> {
+    pub(super) number: u64,
+    pub(super) publisher: Arc<P>,
+    /// Where it publishes, if that is known.
+    pub(super) url: Option<Secret>,
+}
+
+/// A new publisher and its URL, if that is known.
+pub(super) type Created<P> = (P, Option<Secret>);
+
+pub(super) struct Generations<P>(Mutex<State<P>>);
+
+struct State<P> {
+    /// Oldest first, and never empty.
+    in_use: Vec<Arc<Generation<P>>>,
+    /// No longer used for new publishes.
+    retired: Vec<Arc<Generation<P>>>,
+    /// The files whose change led to the newest publisher.
+    changed_files: String,
+    /// Set while the oldest publisher is the fallback for a newest one that fails.
+    next_trial: Option<Instant>,
+    refusals: Refusals,
+}
+
+impl<P> Generation<P> {
+    fn new(number: u64, (publisher, url): Created<P>) -> Arc<Self> {
+        Arc::new(Self { number, publisher: Arc::new(publisher), url })
+    }
+
+    /// The host and port of its URL.
+    pub(super) fn server(&self) -> Option<&str> {
+        Some(Parts::split(split_scheme(self.url.as_ref()?.expose())?.1).address)
+    }
+}
+
+impl<P> State<P> {
+    fn newest(&self) -> &Arc<Generation<P>> {
+        &self.in_use[self.in_use.len() - 1]
+    }
+
+    fn preferred(&self) -> &Arc<Generation<P>> {
+        if self.next_trial.is_some() { &self.in_use[0] } else { self.newest() }
+    }
+}
+
+impl<P> Generations<P> {
+    pub(super) fn new(created: Created<P>) -> Self {
+        Self(Mutex::new(State {
+            in_use: vec![Generation::new(0, created)],
+            retired: Vec::new(),
+            changed_files: String::new(),
+            next_trial: None,
+            refusals: Refusals::default(),
+        }))
+    }
+
+    fn lock(&self) -> MutexGuard<'_, State<P>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(super) fn latest_number(&self) -> u64 {
+        self.lock().newest().number
+    }
+
+    pub(super) fn preferred(&self) -> Arc<Generation<P>> {
+        self.lock().preferred().clone()
+    }
+
+    pub(super) fn newest_except(
+        &self,
+        is_excluded: impl Fn(&Generation<P>) -> bool,
+    ) -> Option<Arc<Generation<P>>> {
+        self.lock().in_use.iter().rfind(|generation| !is_excluded(generation)).cloned()
+    }
+
+    /// The preferred publisher is first.
+    pub(super) fn in_use(&self) -> Vec<Arc<P>> {
+        let state = self.lock();
+        let mut publishers: Vec<_> = state.in_use.iter().map(|it| it.publisher.clone()).collect();
+        if state.next_trial.is_none() {
+            publishers.reverse();
+        }
+        publishers
+    }
+
+    pub(super) fn all(&self) -> Vec<Arc<P>> {
+        let state = self.lock();
+        state.in_use.iter().chain(&state.retired).map(|it| it.publisher.clone()).collect()
+    }
+
+    /// Removes the retired publishers that have nothing in flight.
+    pub(super) fn take_unused(&self) -> Vec<Arc<Generation<P>>> {
+        let is_unused =
+            |it: &mut Arc<Generation<P>>| Arc::strong_count(it) == 1 && Arc::strong_count(&it.publisher) == 1;
+        self.lock().retired.extract_if(.., is_unused).collect()
+    }
+
+    /// Notes that the files have changed, whether or not they are valid.
+    pub(super) fn files_changed(&self) {
+        self.lock().refusals.expect_rotation();
+    }
+
+    pub(super) fn add(&self, created: Created<P>, changed_files: String) {
+        let state = &mut *self.lock();
+        let number = state.newest().number + 1;
+        state.in_use.push(Generation::new(number, created));
+        if state.in_use.len() > MAX_GENERATIONS {
+            state.retired.push(state.in_use.remove(1));
+        }
+        (state.changed_files, state.next_trial) = (changed_files, None);
+    }
+
+    /// The publisher that a publish tries first.
+    pub(super) fn begin(&self) -> (Arc<Generation<P>>, Ticket) {
+        let mut state = self.lock();
+        let is_trial = state.next_trial.is_some_and(|at| at <= Instant::now());
+        if is_trial {
+            state.next_trial = Some(Instant::now() + TRIAL_INTERVAL);
+        }
+        (if is_trial { state.newest() } else { state.preferred() }.clone(), state.refusals.ticket())
+    }
+
+    /// Records a success of generation `number`. `refusal` is the newest generation that the same publish failed with.
+    pub(super) fn accepted(&self, number: u64, ticket: Ticket, refusal: Option<(u64, &PublishError)>) {
+        let state = &mut *self.lock();
+        state.refusals.accepted(ticket);
+        let Some(index) = state.in_use.iter().position(|it| it.number == number) else { return };
+        if index > 0 {
+            state.retired.extend(state.in_use.drain(..index));
+            state.refusals.rotated();
+        }
+        let files = &state.changed_files;
+        if state.in_use.len() == 1 {
+            if state.next_trial.take().is_some() {
+                tracing::info!(%files, "the destination now accepts the reloaded files");
+            }
+        } else if let Some((_, error)) = refusal.filter(|(refused, _)| *refused == state.newest().number)
+            && state.next_trial.is_none()
+        {
+            let reason = error.reason();
+            tracing::warn!(%files, reason, "publishing fails with the reloaded files; using their previous contents");
+            state.next_trial = Some(Instant::now() + TRIAL_INTERVAL);
+        }
+    }
+
+    /// Records that a publish failed with every publisher, and may reclassify its error.
+    pub(super) fn failed(&self, error: &mut PublishError) {
+        self.lock().refusals.failed(error, Instant::now());
+    }
+}

@@ -1,0 +1,33 @@
+//! The catalog query with which the command-line tool finds outboxes by pattern.
+
+use posthaste::Error;
+
+use super::MySqlStore;
+use crate::connection::{Purpose, get};
+use crate::error::Failure;
+use crate::table::statements;
+use crate::table::value::text;
+
+const OPERATION: &str = "finding outboxes";
+
+statements! { struct Sql { discovery } }
+
+impl MySqlStore {
+    /// Lists the databases, each with `None`, and their tables, whose names match two regular expressions. The store's
+    /// own database always matches, and is returned first. System databases are omitted.
+    #[doc(hidden)]
+    pub async fn list_tables(
+        &self,
+        databases: &str,
+        tables: &str,
+    ) -> Result<(String, Vec<(String, Option<String>)>), Error> {
+        let table = &self.0.table;
+        let values =
+            [("databases", text(databases)), ("tables", text(tables)), ("own", text(&table.database))];
+        let rows =
+            table.query(Purpose::Other, OPERATION, &Sql::new(&table.name).discovery.bind(&values)).await?;
+        let names: Result<_, Failure> =
+            rows.iter().map(|row| Ok((get(row, "db")?, get(row, "name")?))).collect();
+        Ok((table.database.clone(), names.map_err(|failure| table.error(OPERATION, failure))?))
+    }
+}

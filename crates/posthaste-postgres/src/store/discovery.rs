@@ -1,0 +1,27 @@
+//! The catalog query with which the command-line tool finds outboxes by pattern.
+
+use posthaste::Error;
+use tokio_postgres::types::Type;
+
+use super::PostgresStore;
+use crate::connection::{Params, Purpose};
+use crate::table::value::text;
+
+impl PostgresStore {
+    /// Lists the schemas, each with `None`, and their tables, whose names match two regular expressions. The store's
+    /// own schema always matches, and is returned first. System schemas and partitions are omitted.
+    #[doc(hidden)]
+    pub async fn list_tables(
+        &self,
+        schemas: &str,
+        tables: &str,
+    ) -> Result<(String, Vec<(String, Option<String>)>), Error> {
+        let table = self.table().await?;
+        let own = table.name().schema();
+        let params: Params<'_> = &[(&schemas, Type::TEXT), (&tables, Type::TEXT), (&own, Type::TEXT)];
+        let sql = table.name().fill(include_str!("discovery.sql"), 0);
+        let rows = table.query(Purpose::Other, "finding outboxes", &sql, params).await?;
+        let names = rows.iter().map(|row| (text(row.get(0)), row.get::<_, Option<_>>(1).map(text)));
+        Ok((own.to_owned(), names.collect()))
+    }
+}
