@@ -11,6 +11,8 @@ use aws_smithy_types::error::operation::BuildError;
 use posthaste::{FailureScope, PublishError};
 use posthaste_connect::cloud::{is_word, network_cause};
 
+use crate::http::ProxyFailure;
+
 /// A request that failed as a whole.
 pub(crate) enum Failure {
     Refused(Refusal),
@@ -50,6 +52,9 @@ impl Failure {
 
 impl<E: ProvideErrorMetadata + Error + 'static> From<SdkError<E, HttpResponse>> for Failure {
     fn from(error: SdkError<E, HttpResponse>) -> Self {
+        if let Some(cause) = ProxyFailure::find(&error) {
+            return Self::Unreachable(cause.to_owned());
+        }
         match error.raw_response().map(|response| response.status().as_u16()) {
             // Neither a network error nor a transient one, so the SDK could not address or sign the request.
             None if matches!(&error, SdkError::DispatchFailure(it) if it.is_other() && it.as_other().is_none()) =>

@@ -19,6 +19,7 @@
 
 mod entry;
 mod failure;
+mod http;
 mod options;
 mod publisher;
 mod resource;
@@ -30,5 +31,5 @@ mod sns;
 mod sqs;
 
 pub use options::AwsOptions;
-pub use posthaste_connect::Parameters;
+pub use posthaste_connect::{Parameters, Proxy};
 pub use publisher::AwsPublisher;

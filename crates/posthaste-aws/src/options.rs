@@ -2,9 +2,11 @@
 
 use std::time::Duration;
 
+use aws_runtime::env_config::file::{EnvConfigFileKind, EnvConfigFiles};
 use posthaste::{BatchKeys, Batching, Error, MAX_DELAY};
 use posthaste_connect::cloud::{parse_endpoint, parse_url, take_batching, take_limit, take_region};
-use posthaste_connect::{DefaultContentType, Parameters, Secret, invalid};
+use posthaste_connect::files::watch_variable_or_home;
+use posthaste_connect::{DefaultContentType, Parameters, Proxy, Secret, invalid};
 
 use crate::resource::{Resource, region_in};
 use crate::service::{MAX_BYTES, Service};
@@ -26,6 +28,8 @@ pub struct AwsOptions {
     pub(crate) service: &'static Service,
     pub(crate) resource: Resource,
     pub(crate) access_key: Option<(String, Secret)>,
+    pub(crate) profile_files: EnvConfigFiles,
+    pub(crate) proxy: Option<Proxy>,
     pub(crate) batching: Batching,
     pub(crate) max_message_bytes: usize,
     pub(crate) default_content_type: DefaultContentType,
@@ -66,10 +70,14 @@ impl AwsOptions {
                 (None, None) => None,
                 _ => return Err(invalid("access_key_id and secret_access_key must be set together")),
             };
+        let profile_files =
+            if access_key.is_none() { watch_profile_files() } else { EnvConfigFiles::default() };
         let options = Self {
             service,
             resource,
             access_key,
+            profile_files,
+            proxy: Proxy::take_from(&mut parameters)?,
             batching: take_batching(&mut parameters, BATCH_LIMITS)?,
             max_message_bytes: take_limit(&mut parameters, "max_message_bytes", MAX_BYTES)?
                 .unwrap_or(service.default_max_bytes),
@@ -89,10 +97,32 @@ impl AwsOptions {
         Ok(self)
     }
 
+    /// Sets the proxy, also for STS and SSO but never for the metadata service of an instance or container. Default: none,
+    /// with one warning per process if `HTTP_PROXY` or `HTTPS_PROXY` is set.
+    #[must_use]
+    pub fn proxy(self, proxy: Proxy) -> Self {
+        Self { proxy: Some(proxy), ..self }
+    }
+
     /// Limits one publish, including loading credentials and connecting. Default: 8 s. Keep it below the relay's timeout,
     /// so that a client that stops answering is replaced.
     #[must_use]
     pub fn publish_timeout(self, timeout: Duration) -> Self {
         Self { publish_timeout: timeout.min(MAX_DELAY), ..self }
     }
+}
+
+/// The profile files. A reloading publisher gets their current contents, and any other reads them for each session.
+fn watch_profile_files() -> EnvConfigFiles {
+    let config = watch_variable_or_home("AWS_CONFIG_FILE", ".aws/config");
+    let credentials = watch_variable_or_home("AWS_SHARED_CREDENTIALS_FILE", ".aws/credentials");
+    let mut files = EnvConfigFiles::builder()
+        .include_default_config_file(config.is_none())
+        .include_default_credentials_file(credentials.is_none());
+    for (kind, text) in [(EnvConfigFileKind::Config, config), (EnvConfigFileKind::Credentials, credentials)] {
+        if let Some(text) = text {
+            files = files.with_contents(kind, text.expose());
+        }
+    }
+    files.build()
 }

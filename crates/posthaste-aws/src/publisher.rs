@@ -5,8 +5,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use posthaste::{BatchOutcome, Batching, Finding, PublishError, Publisher, Record, async_trait};
-use posthaste_connect::LazyConnection;
 use posthaste_connect::cloud::Session;
+use posthaste_connect::{LazyConnection, Proxy};
 use tokio::time::{Instant, timeout_at};
 
 use crate::entry::Entry;
@@ -29,6 +29,7 @@ pub struct AwsPublisher(Arc<Shared>);
 
 struct Shared {
     options: AwsOptions,
+    proxy: Proxy,
     /// The queue or topic, for reasons.
     subject: String,
     session: LazyConnection<Session<Box<dyn Client>>>,
@@ -38,7 +39,8 @@ impl AwsPublisher {
     /// Creates a publisher, which loads credentials and connects on first use.
     pub fn new(options: AwsOptions) -> Self {
         let subject = format!("{} {} {}", options.service.name, options.service.noun, options.resource.name);
-        Self(Arc::new(Shared { options, subject, session: LazyConnection::default() }))
+        let proxy = Proxy::or_default(options.proxy.as_ref());
+        Self(Arc::new(Shared { options, proxy, subject, session: LazyConnection::default() }))
     }
 
     /// As [`Publisher::probe`], and also returns risks and what could not be verified.
@@ -70,20 +72,27 @@ impl AwsPublisher {
         &self,
         request: impl FnOnce(Arc<Session<Box<dyn Client>>>) -> F,
     ) -> Result<T, PublishError> {
-        let Shared { options, subject, session } = &*self.0;
+        let Shared { options, proxy, subject, session } = &*self.0;
         let deadline = Instant::now() + options.publish_timeout;
         let open = session.get(Session::is_usable, || async {
-            let config = sdk::load(options).await?;
+            let config = sdk::load(options, proxy).await?;
             Ok(Session::new((options.service.client)(&config, &options.resource)))
         });
         let session = timeout_at(deadline, open)
             .await
-            .map_err(|_| PublishError::unavailable("timed out loading the AWS region and credentials"))??;
+            .map_err(|_| self.timed_out("loading the AWS region and credentials"))??;
         let result = match timeout_at(deadline, request(session.clone())).await {
             Ok(result) => result.map_err(|failure| failure.classify(subject)),
             Err(_) => Err(self.timeout_error()),
         };
         result.inspect_err(|error| session.observe(error))
+    }
+
+    fn timed_out(&self, activity: &str) -> PublishError {
+        let reason = format!("timed out {activity}");
+        let endpoint = self.0.options.resource.endpoint.as_deref().unwrap_or("https://amazonaws.com");
+        let annotated = self.0.proxy.server_for(endpoint).map(|server| server.annotate(&reason));
+        PublishError::unavailable(annotated.unwrap_or(reason))
     }
 
     fn entry(&self, index: usize, record: &Arc<Record>) -> Result<Entry, PublishError> {
@@ -156,7 +165,7 @@ impl Publisher for AwsPublisher {
     }
 
     fn timeout_error(&self) -> PublishError {
-        PublishError::unavailable(format!("timed out waiting for {}", self.0.subject))
+        self.timed_out(&format!("waiting for {}", self.0.subject))
     }
 
     fn latency_limit(&self) -> Option<Duration> {

@@ -6,21 +6,16 @@ use aws_config::{BehaviorVersion, Region, SdkConfig};
 use aws_credential_types::Credentials;
 use aws_credential_types::provider::ProvideCredentials;
 use aws_credential_types::provider::error::CredentialsError;
-use aws_smithy_http_client::tls::Provider;
-use aws_smithy_http_client::tls::rustls_provider::CryptoMode;
-use posthaste_connect::cloud::IDLE_TIMEOUT;
+use posthaste_connect::Proxy;
 
+use crate::http::{self, ProxyFailure};
 use crate::options::AwsOptions;
 
-/// Reads the environment and the profile files again on every call.
-pub(crate) async fn load(options: &AwsOptions) -> Result<SdkConfig, String> {
-    // Unlike the SDK's default client, this one uses ring, and no proxy from the environment.
-    let http_client = aws_smithy_http_client::Builder::new()
-        .pool_idle_timeout(IDLE_TIMEOUT)
-        .tls_provider(Provider::Rustls(CryptoMode::Ring))
-        .build_https();
+/// Runs the credential chain again on every call.
+pub(crate) async fn load(options: &AwsOptions, proxy: &Proxy) -> Result<SdkConfig, String> {
     let mut loader = aws_config::defaults(BehaviorVersion::latest())
-        .http_client(http_client)
+        .http_client(http::client(proxy, options.publish_timeout)?)
+        .profile_files(options.profile_files.clone())
         .retry_config(RetryConfig::disabled())
         .timeout_config(TimeoutConfig::builder().connect_timeout(options.publish_timeout).build());
     if let Some(region) = &options.resource.region {
@@ -45,13 +40,13 @@ pub(crate) async fn load(options: &AwsOptions) -> Result<SdkConfig, String> {
 
 /// The error's source is left out, because it can quote a credentials file or the output of a `credential_process`.
 fn describe(error: &CredentialsError) -> String {
-    let cause = match error {
+    let cause = ProxyFailure::find(error).unwrap_or(match error {
         CredentialsError::CredentialsNotLoaded(_) => {
             "none are in the environment, the profile, or the role of the pod, task or instance"
         }
         CredentialsError::InvalidConfiguration(_) => "the profile or the AWS_* variables are invalid",
         CredentialsError::ProviderTimedOut(_) => "their provider timed out",
         _ => "their provider failed, or its session has expired; `aws sts get-caller-identity` shows why",
-    };
+    });
     format!("cannot load AWS credentials: {cause}")
 }

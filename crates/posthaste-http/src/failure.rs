@@ -6,16 +6,20 @@ use std::time::{Duration, SystemTime};
 
 use posthaste::FailureScope::{Target, Unknown};
 use posthaste::PublishError;
-use posthaste_connect::is_tls_error;
-use reqwest::Response;
+use posthaste_connect::{ProxyServer, Unauthorized, is_tls_error};
 use reqwest::header::{DATE, HeaderMap, RETRY_AFTER};
+use reqwest::{Response, StatusCode};
 
+pub(crate) const TIMED_OUT: &str = "timed out waiting for the webhook endpoint";
+pub(crate) const CONNECT_TIMED_OUT: &str = "timed out connecting to the webhook endpoint";
 const TLS_FAILED: &str = "TLS failed";
 const MAX_RETRY_AFTER: Duration = Duration::from_hours(24);
 
+/// `forwarder` is a proxy that may have sent the response itself.
 pub(crate) fn check_status(
     response: &Response,
     unavailable: &[u16],
+    forwarder: Option<&ProxyServer>,
     now: SystemTime,
 ) -> Result<(), PublishError> {
     let status = response.status();
@@ -23,11 +27,10 @@ pub(crate) fn check_status(
         return Ok(());
     }
     let code = status.as_u16();
-    let reason = status
-        .canonical_reason()
-        .map_or_else(|| format!("HTTP {code}"), |text| format!("HTTP {code} {text}"));
+    let reason = forwarder.map_or_else(|| status_text(status), |proxy| proxy.annotate(&status_text(status)));
     let delay = retry_after(response.headers(), now);
     let error = match code {
+        407 if forwarder.is_some() => PublishError::unavailable(reason),
         429 => PublishError::throttled(delay, reason).with_scope(Target),
         502..=504 | 507 => {
             PublishError::throttled(delay, reason).with_scope(if delay.is_some() { Target } else { Unknown })
@@ -36,6 +39,7 @@ pub(crate) fn check_status(
             PublishError::throttled(delay, reason).with_scope(Unknown)
         }
         _ if unavailable.contains(&code) => PublishError::unavailable(reason).with_scope(Unknown),
+        401 => PublishError::failed(reason).with_scope(Unknown).with_source(Unauthorized::default()),
         413 | 414 | 431 if delay.is_none() => PublishError::rejected(reason),
         // These are about the message. A bad deployment, a proxy or a revoked token can cause any of the others.
         400 | 409 | 412 | 422 => PublishError::failed(reason),
@@ -47,8 +51,13 @@ pub(crate) fn check_status(
     Err(delay.into_iter().fold(error, PublishError::with_retry_after))
 }
 
+pub(crate) fn status_text(status: StatusCode) -> String {
+    let code = status.as_u16();
+    status.canonical_reason().map_or_else(|| format!("HTTP {code}"), |text| format!("HTTP {code} {text}"))
+}
+
 /// Reads seconds or an HTTP date. A date is compared with the response's `Date`, because the clocks may differ.
-fn retry_after(headers: &HeaderMap, now: SystemTime) -> Option<Duration> {
+pub(crate) fn retry_after(headers: &HeaderMap, now: SystemTime) -> Option<Duration> {
     let text = |name| headers.get(name)?.to_str().ok();
     let date = |name| httpdate::parse_http_date(text(name)?).ok();
     match text(RETRY_AFTER)?.parse::<f64>() {
@@ -59,36 +68,21 @@ fn retry_after(headers: &HeaderMap, now: SystemTime) -> Option<Duration> {
     }
 }
 
-pub(crate) fn timed_out() -> PublishError {
-    PublishError::unavailable("timed out waiting for the webhook endpoint").with_scope(Unknown)
+/// Narrows an outage that began once the request was sent, and so may be the request's fault.
+pub(crate) fn after_connecting(error: PublishError) -> PublishError {
+    // With TLS 1.3, a server refuses a client certificate after the client has finished its handshake.
+    if error.reason().starts_with(TLS_FAILED) { error } else { error.with_scope(Unknown) }
 }
 
-pub(crate) fn connect_timed_out() -> PublishError {
-    PublishError::unavailable("timed out connecting to the webhook endpoint")
-}
-
-/// A failure to connect affects every URL. Once the request is sent, it may be the request's fault.
-pub(crate) fn of_request(error: reqwest::Error) -> PublishError {
-    match (error.is_connect(), error.is_timeout()) {
-        (true, true) => connect_timed_out(),
-        (false, true) => timed_out(),
-        (true, false) => of_transport(error.without_url()),
-        (false, false) => {
-            let error = of_transport(error.without_url());
-            // With TLS 1.3, a server refuses a client certificate after the client has finished its handshake.
-            if error.reason().starts_with(TLS_FAILED) { error } else { error.with_scope(Unknown) }
-        }
+pub(crate) fn innermost_cause(mut cause: &(dyn Error + 'static)) -> String {
+    if let Some(refusal) = ProxyServer::tunnel_refusal(cause) {
+        return refusal.to_owned();
     }
-}
-
-/// An outage whose reason is the innermost cause.
-pub(crate) fn of_transport(error: impl Error + Send + Sync + 'static) -> PublishError {
-    let mut cause: &(dyn Error + 'static) = &error;
-    let reason = loop {
+    loop {
         let inner = match cause.downcast_ref::<io::Error>() {
-            Some(io) if is_tls_error(io) => break format!("{TLS_FAILED}: {io}"),
+            Some(io) if is_tls_error(io) => return format!("{TLS_FAILED}: {io}"),
             Some(io) if io.kind() == io::ErrorKind::ConnectionRefused => {
-                break "connection refused".to_owned();
+                return "connection refused".to_owned();
             }
             // `io::Error::source` skips the error that it wraps.
             Some(io) => io.get_ref().map(|inner| inner as &(dyn Error + 'static)),
@@ -96,8 +90,7 @@ pub(crate) fn of_transport(error: impl Error + Send + Sync + 'static) -> Publish
         };
         match inner {
             Some(inner) => cause = inner,
-            None => break cause.to_string(),
+            None => return cause.to_string(),
         }
-    };
-    PublishError::unavailable(reason).with_source(error)
+    }
 }

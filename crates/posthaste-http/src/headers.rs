@@ -6,7 +6,9 @@ use std::time::SystemTime;
 use posthaste::{Error, PublishError, Record};
 use posthaste_connect::metadata::{self, percent_encode};
 use posthaste_connect::{CloudEvents, invalid};
-use reqwest::header::{CONTENT_LENGTH, CONTENT_TYPE, HeaderMap, HeaderName, HeaderValue};
+use reqwest::header::{
+    CONTENT_LENGTH, CONTENT_TYPE, HeaderMap, HeaderName, HeaderValue, PROXY_AUTHORIZATION,
+};
 
 use crate::options::HttpOptions;
 use crate::signature::{self, Signer};
@@ -37,11 +39,13 @@ pub(crate) struct Headers {
     configured: HeaderMap,
     cloud_events: Option<CloudEvents>,
     signer: Signer,
+    /// Whether a proxy reads the headers.
+    is_forwarded: bool,
     has_warned_of_json: AtomicBool,
 }
 
 impl Headers {
-    pub(crate) fn new(options: &HttpOptions) -> Result<Self, Error> {
+    pub(crate) fn new(options: &HttpOptions, is_forwarded: bool) -> Result<Self, Error> {
         if options.headers.len() > MAX_HEADERS {
             return Err(invalid(format!("more than {MAX_HEADERS} headers are configured")));
         }
@@ -58,6 +62,7 @@ impl Headers {
             configured,
             cloud_events: options.cloud_events.clone(),
             signer: Signer::new(&options.secrets)?,
+            is_forwarded,
             has_warned_of_json: AtomicBool::new(false),
         })
     }
@@ -105,6 +110,10 @@ impl Headers {
         for (name, value) in &record.headers {
             let (name, value) = parse(name, value)?;
             headers.append(name, value);
+        }
+        if self.is_forwarded {
+            // It would replace the proxy's credentials, so that one message could cause an outage.
+            headers.remove(PROXY_AUTHORIZATION);
         }
         let mut set =
             |name: &str, value: &str| parse(name, value).map(|(name, value)| headers.insert(name, value));

@@ -1,5 +1,5 @@
 //! Webhooks for [Posthaste](posthaste): an HTTP publisher with [Standard Webhooks](https://www.standardwebhooks.com)
-//! signatures, and optional CloudEvents headers or batches.
+//! signatures, and optional CloudEvents headers, batches, OAuth 2 and proxies.
 //! `docs/webhooks.md` describes the requests and the failure classes.
 //!
 //! **Audience:** applications.
@@ -20,12 +20,16 @@ mod batch;
 mod body_limit;
 mod event;
 mod failure;
+mod handshake;
 mod headers;
+mod oauth;
 mod options;
 mod publisher;
 mod signature;
 mod target;
+mod transport;
 
+pub use oauth::OAuthOptions;
 pub use options::HttpOptions;
-pub use posthaste_connect::{CloudEvents, Parameters, Secret, TlsOptions};
+pub use posthaste_connect::{CloudEvents, Parameters, Proxy, Secret, TlsOptions};
 pub use publisher::HttpPublisher;

@@ -3,7 +3,9 @@
 use std::time::Duration;
 
 use posthaste::{Error, PublishError, Record};
-use posthaste_connect::{CloudEvents, DefaultContentType, Parameters, Secret, TlsOptions, invalid};
+use posthaste_connect::{CloudEvents, DefaultContentType, Parameters, Proxy, Secret, TlsOptions, invalid};
+
+use crate::oauth::OAuthOptions;
 
 /// The settings of an [`HttpPublisher`](crate::HttpPublisher). `Debug` shows no URL, secret or header value.
 #[derive(Debug, Clone)]
@@ -12,6 +14,8 @@ pub struct HttpOptions {
     pub(crate) url: Secret,
     pub(crate) secrets: Vec<Secret>,
     pub(crate) headers: Vec<(String, Secret)>,
+    pub(crate) oauth: Option<OAuthOptions>,
+    pub(crate) proxy: Option<Proxy>,
     pub(crate) cloud_events: Option<CloudEvents>,
     pub(crate) tls: TlsOptions,
     pub(crate) unavailable_statuses: Vec<u16>,
@@ -32,6 +36,8 @@ impl HttpOptions {
             url: Secret::from(url),
             secrets: Vec::new(),
             headers: Vec::new(),
+            oauth: None,
+            proxy: None,
             cloud_events: None,
             tls: TlsOptions::default(),
             unavailable_statuses: Vec::new(),
@@ -65,6 +71,8 @@ impl HttpOptions {
         if let Some(token) = settings.take_secret("token")? {
             options = options.bearer_token(token);
         }
+        options.oauth = OAuthOptions::take_from(&mut settings)?;
+        options.proxy = Proxy::take_from(&mut settings)?;
         let statuses = settings.take("unavailable_statuses").unwrap_or_default();
         let statuses: Result<_, _> =
             statuses.split_terminator(',').map(|status| status.trim().parse()).collect();
@@ -102,6 +110,19 @@ impl HttpOptions {
     /// Sends `Authorization: Bearer` with this token.
     pub fn bearer_token(self, token: impl Into<Secret>) -> Self {
         self.header("authorization", format!("Bearer {}", token.into().expose()))
+    }
+
+    /// Sends `Authorization: Bearer` with a token that is cached, refreshed before it expires, and renewed after a 401.
+    /// Token requests use this publisher's TLS settings, proxy and timeouts. It excludes any other `Authorization`.
+    pub fn oauth(mut self, oauth: OAuthOptions) -> Self {
+        self.oauth = Some(oauth);
+        self
+    }
+
+    /// Sets the proxy. Default: none, with one warning per process if `HTTP_PROXY` or `HTTPS_PROXY` is set.
+    pub fn proxy(mut self, proxy: Proxy) -> Self {
+        self.proxy = Some(proxy);
+        self
     }
 
     /// Sets the content type of payloads that were enqueued without one, such as `application/json`. Default: none.

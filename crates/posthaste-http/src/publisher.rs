@@ -1,41 +1,35 @@
 //! The publisher.
 
 use std::fmt;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use posthaste::{
     BatchOutcome, Batching, Clock, Error, MAX_DELAY, PublishError, Publisher, Record, SystemClock,
     async_trait,
 };
-use posthaste_connect::{Tls, TlsOptions, install_default_provider, invalid};
-use reqwest::header::HeaderMap;
-use reqwest::{Body, Client, Response, StatusCode, Url, redirect, retry};
-use tokio::net::TcpStream;
+use posthaste_connect::{Proxy, TlsOptions, invalid};
+use reqwest::header::{AUTHORIZATION, HeaderMap};
+use reqwest::{Body, RequestBuilder, Response, StatusCode, Url};
 use tokio::time::{Instant, timeout};
 
 use crate::batch::{self, Batch, Batcher};
 use crate::failure;
 use crate::headers::Headers;
+use crate::oauth::{Token, TokenCache, TokenEndpoint};
 use crate::options::HttpOptions;
 use crate::target::Target;
+use crate::transport::{Network, Transport};
 
 /// A response body is read, within these limits, only so that its connection can be reused.
 const MAX_BODY_BYTES: usize = 64 * 1024;
 const BODY_TIMEOUT: Duration = Duration::from_millis(250);
-/// Many servers close an idle connection after 5 s, which would race with the next request.
-const IDLE_TIMEOUT: Duration = Duration::from_secs(4);
-/// Busy connections would otherwise stay on an address that the host name no longer has.
-const MAX_POOL_AGE: Duration = Duration::from_mins(1);
-const MAX_POOL_AGE_AFTER_ERROR: Duration = Duration::from_secs(1);
-/// Longer, because one failing path must not keep the others reconnecting.
-const MAX_POOL_AGE_AFTER_STATUS: Duration = Duration::from_secs(5);
 
 /// Posts each record's payload, or [batches](HttpOptions::batch_size) of records, to a URL.
 /// A record counts as published on a 2xx response.
 ///
 /// Each URL is a [target](Publisher::target) that can fail alone. `docs/webhooks.md` lists the failure classes. Redirects
-/// are not followed. Clones share one pool of HTTP/1.1 connections.
+/// are not followed. Clones share one pool of HTTP/1.1 connections, and one OAuth token.
 ///
 /// # Cancel safety
 /// A publish may be dropped at any time. The receiver may still process it; a repeat has the same message id.
@@ -47,9 +41,8 @@ struct Inner {
     target: Target,
     headers: Headers,
     batcher: Option<Batcher>,
-    tls: Option<Tls>,
-    /// The client, and when it was created.
-    client: Mutex<(Client, Instant)>,
+    transport: Transport,
+    tokens: Option<Arc<TokenCache>>,
 }
 
 impl HttpPublisher {
@@ -63,52 +56,44 @@ impl HttpPublisher {
         if let Some(credentials) = target.authorization.take() {
             options.headers.insert(0, ("authorization".to_owned(), credentials));
         }
+        if options.oauth.is_some()
+            && options.headers.iter().any(|(name, _)| name.eq_ignore_ascii_case(AUTHORIZATION.as_str()))
+        {
+            return Err(invalid(
+                "oauth_token_url cannot be combined with token, credentials in the URL or an Authorization header",
+            ));
+        }
         // With placeholders, only one of many URLs is gone.
         if target.is_fixed() {
             options.unavailable_statuses.push(StatusCode::GONE.as_u16());
         }
-        let tls = match target.url.scheme() {
-            "https" => Some(Tls::new(options.tls.clone())?),
-            _ if options.tls == TlsOptions::default() => None,
-            _ => return Err(invalid("ca_file, cert_file and key_file need an https:// URL")),
+        let network = Network {
+            proxy: Proxy::or_default(options.proxy.as_ref()),
+            tls: &options.tls,
+            connect_timeout: options.connect_timeout.unwrap_or(options.publish_timeout),
+            request_timeout: options.publish_timeout,
         };
-        let client = Mutex::new((build_client(&options, tls.as_ref())?, Instant::now()));
-        let (headers, batcher) = (Headers::new(&options)?, Batcher::new(&options)?);
-        Ok(Self(Arc::new(Inner { options, target, headers, batcher, tls, client })))
+        let transport = Transport::new(&target.url, &network)?;
+        let endpoint = options.oauth.as_ref().map(|oauth| TokenEndpoint::new(oauth, &network)).transpose()?;
+        let uses_tls = transport.uses_tls() || endpoint.as_ref().is_some_and(TokenEndpoint::uses_tls);
+        if !uses_tls && options.tls != TlsOptions::default() {
+            return Err(invalid("ca_file, cert_file and key_file need an https:// URL"));
+        }
+        let headers = Headers::new(&options, transport.forwarder().is_some())?;
+        let (batcher, tokens) = (Batcher::new(&options)?, endpoint.map(TokenCache::new));
+        Ok(Self(Arc::new(Inner { options, target, headers, batcher, transport, tokens })))
     }
 
-    /// Checks that the server accepts a connection and a TLS handshake. Sends no request.
+    /// Checks that the server accepts a connection and a TLS handshake, and that there is an OAuth token if one is needed.
+    /// The server gets no request, except for `OPTIONS` if it uses plain HTTP behind a proxy.
     ///
     /// # Errors
     /// The reason why the endpoint is unavailable.
     pub async fn connected(&self) -> Result<(), PublishError> {
-        let Inner { options, target, tls, .. } = &*self.0;
-        let host = target.url.host_str().unwrap_or_default().trim_matches(['[', ']']);
-        let connect = async {
-            let stream =
-                TcpStream::connect((host, target.url.port_or_known_default().unwrap_or_default())).await?;
-            match tls {
-                Some(tls) => tls.connector().connect(tls.server_name(host)?, stream).await.map(drop),
-                None => Ok(()),
-            }
-        };
-        let limit = options.connect_timeout.unwrap_or(MAX_DELAY).min(options.publish_timeout);
-        timeout(limit, connect)
-            .await
-            .map_err(|_| failure::connect_timed_out())?
-            .map_err(failure::of_transport)
-    }
-
-    /// Returns the client, after replacing it if it is older than `max_age`. A new client resolves the host name, reads
-    /// the TLS files and connects again. Requests in flight finish on the old one.
-    fn client(&self, max_age: Duration) -> Client {
-        let mut current = self.0.client.lock().unwrap_or_else(PoisonError::into_inner);
-        if current.1.elapsed() >= max_age
-            && let Ok(client) = build_client(&self.0.options, self.0.tls.as_ref())
-        {
-            *current = (client, Instant::now());
+        if let Some(tokens) = &self.0.tokens {
+            tokens.get().await?;
         }
-        current.0.clone()
+        self.0.transport.probe().await
     }
 
     async fn post_payload(&self, record: Arc<Record>) -> Result<(), PublishError> {
@@ -146,15 +131,51 @@ impl HttpPublisher {
     }
 
     async fn post(&self, url: Url, headers: HeaderMap, body: Body) -> Result<Response, PublishError> {
-        let response = self.client(MAX_POOL_AGE).post(url).headers(headers).body(body).send().await;
-        response.map_err(failure::of_request).inspect_err(|_| drop(self.client(MAX_POOL_AGE_AFTER_ERROR)))
+        let request = self.0.transport.post(url).headers(headers).body(body);
+        match &self.0.tokens {
+            // Boxed, so that it does not enlarge the future of every publish.
+            Some(tokens) => Box::pin(self.send_with_token(request, tokens)).await,
+            None => self.send(request).await,
+        }
+    }
+
+    /// Repeats the request once if its token is refused and can be replaced.
+    async fn send_with_token(
+        &self,
+        request: RequestBuilder,
+        tokens: &Arc<TokenCache>,
+    ) -> Result<Response, PublishError> {
+        // Unlike `header`, `headers` replaces a message's own `Authorization`.
+        let authorize = |request: RequestBuilder, token: &Token| {
+            request.headers(HeaderMap::from_iter([(AUTHORIZATION, token.authorization.clone())]))
+        };
+        let is_refused = |response: &Response| response.status() == StatusCode::UNAUTHORIZED;
+        let (token, repeat) = (tokens.get().await?, request.try_clone());
+        let response = self.send(authorize(request, &token)).await?;
+        let Some(repeat) = repeat.filter(|_| is_refused(&response)) else { return Ok(response) };
+        let Some(token) = tokens.renew(&token).await? else { return Ok(response) };
+        drop(response);
+        let response = self.send(authorize(repeat, &token)).await?;
+        if !is_refused(&response) {
+            tokens.renewal_helped();
+        }
+        Ok(response)
+    }
+
+    async fn send(&self, request: RequestBuilder) -> Result<Response, PublishError> {
+        self.0.transport.send(request).await.map_err(|error| self.0.transport.classify(error))
     }
 
     async fn check(&self, response: Response) -> Result<(), PublishError> {
-        let result =
-            failure::check_status(&response, &self.0.options.unavailable_statuses, SystemClock.now());
+        let Inner { options, transport, .. } = &*self.0;
+        let result = failure::check_status(
+            &response,
+            &options.unavailable_statuses,
+            transport.forwarder(),
+            SystemClock.now(),
+        );
         if result.as_ref().is_err_and(|error| error.scope().is_some()) {
-            self.client(MAX_POOL_AGE_AFTER_STATUS);
+            transport.reconnect_soon();
         }
         // The status has decided. A slow or broken body only costs the connection.
         let _ = timeout(BODY_TIMEOUT, discard_body(response)).await;
@@ -200,7 +221,8 @@ impl Publisher for HttpPublisher {
     }
 
     fn timeout_error(&self) -> PublishError {
-        failure::timed_out()
+        let waiting = self.0.tokens.as_ref().and_then(|tokens| tokens.timeout_error());
+        waiting.unwrap_or_else(|| self.0.transport.timed_out())
     }
 }
 
@@ -223,25 +245,6 @@ fn check_limits(options: &HttpOptions) -> Result<(), Error> {
     } else {
         return Ok(());
     }))
-}
-
-fn build_client(options: &HttpOptions, tls: Option<&Tls>) -> Result<Client, Error> {
-    let builder = Client::builder()
-        .user_agent(concat!("posthaste/", env!("CARGO_PKG_VERSION")))
-        .redirect(redirect::Policy::none())
-        .retry(retry::never())
-        .no_proxy()
-        .pool_idle_timeout(IDLE_TIMEOUT)
-        .connect_timeout(options.connect_timeout.unwrap_or(options.publish_timeout))
-        .timeout(options.publish_timeout);
-    let builder = if let Some(tls) = tls {
-        builder.tls_backend_preconfigured(Arc::unwrap_or_clone(tls.config()))
-    } else {
-        // reqwest always sets up TLS. Plain HTTP must work on a system without root certificates.
-        install_default_provider();
-        builder.tls_certs_only([])
-    };
-    builder.build().map_err(|error| invalid("cannot create the HTTP client").with_source(error))
 }
 
 async fn discard_body(mut response: Response) {

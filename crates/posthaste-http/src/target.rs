@@ -77,7 +77,7 @@ impl Target {
     }
 }
 
-fn encode(text: &mut String, value: &str) {
+pub(crate) fn encode(text: &mut String, value: &str) {
     text.extend(utf8_percent_encode(value, ENCODED));
 }
 

@@ -2,45 +2,58 @@
 
 use std::sync::Arc;
 
-use google_cloud_auth::credentials::{self, CacheableResource, Credentials};
+use google_cloud_auth::credentials::{CacheableResource, Credentials};
 use posthaste::PublishError;
 use posthaste_connect::cloud::{IDLE_TIMEOUT, network_cause};
-use posthaste_connect::install_default_provider;
+use posthaste_connect::{ProxyServer, Tls, TlsOptions, install_default_provider};
 use reqwest::header::{CONTENT_TYPE, HeaderMap};
 use reqwest::{RequestBuilder, redirect, retry};
 
+use crate::credentials;
 use crate::options::PubSubOptions;
 use crate::response::Response;
 
-const SCOPE: &str = "https://www.googleapis.com/auth/pubsub";
 /// Far more than the ids of a full batch.
 const MAX_BODY_BYTES: usize = 1024 * 1024;
 
 pub(crate) struct Client {
     http: reqwest::Client,
     credentials: Option<Credentials>,
+    proxy: Option<ProxyServer>,
     topic_url: String,
 }
 
 impl Client {
-    /// Reads the credentials and the TLS files again on every call. Needs a Tokio runtime.
-    pub(crate) fn new(options: &PubSubOptions) -> Result<Self, String> {
+    /// Loads the credentials and the TLS files again on every call. Needs a Tokio runtime.
+    pub(crate) fn new(options: &PubSubOptions, proxy: Option<ProxyServer>) -> Result<Self, String> {
         // Both reqwest and the credentials need one.
         install_default_provider();
-        let builder = reqwest::Client::builder()
+        let mut builder = reqwest::Client::builder()
             .user_agent(concat!("posthaste/", env!("CARGO_PKG_VERSION")))
             .redirect(redirect::Policy::none())
             .retry(retry::never())
             .no_proxy()
             .pool_idle_timeout(IDLE_TIMEOUT);
-        let builder = match &options.tls {
+        let mut tls = options.tls.clone();
+        if let Some(proxy) = &proxy {
+            let parsed = reqwest::Proxy::all(proxy.url().expose());
+            builder = builder.proxy(parsed.map_err(|_| format!("invalid proxy address {proxy}"))?);
+            if proxy.uses_tls && tls.is_none() {
+                tls = Some(Tls::new(TlsOptions::default()).map_err(|error| error.to_string())?);
+            }
+        }
+        let builder = match tls {
             Some(tls) => builder.tls_backend_preconfigured(Arc::unwrap_or_clone(tls.config())),
             None => builder.tls_certs_only([]),
         };
         let path = options.topic.replace('%', "%25").replace('+', "%2B");
         Ok(Self {
             http: builder.build().map_err(|error| format!("cannot create the HTTP client: {error}"))?,
-            credentials: options.authenticate.then(load_credentials).transpose()?,
+            credentials: options
+                .authenticate
+                .then(|| credentials::load(options.credentials.as_ref()))
+                .transpose()?,
+            proxy,
             topic_url: format!("{}/v1/{path}", options.endpoint),
         })
     }
@@ -55,13 +68,25 @@ impl Client {
     }
 
     async fn send(&self, request: RequestBuilder) -> Result<Response, PublishError> {
+        let is_plain = self.topic_url.starts_with("http:");
+        let outage = |cause: String| PublishError::unavailable(format!("Pub/Sub is unreachable: {cause}"));
         let unreachable = |error: reqwest::Error| {
-            let may_be_grpc = !error.is_connect() && self.topic_url.starts_with("http:");
-            let hint =
-                if may_be_grpc { "; an emulator must serve REST on this port, not only gRPC" } else { "" };
-            PublishError::unavailable(format!("Pub/Sub is unreachable: {}{hint}", network_cause(&error)))
+            outage(match &self.proxy {
+                Some(proxy) => proxy.describe_error(&error),
+                None if is_plain && !error.is_connect() => {
+                    format!(
+                        "{}; an emulator must serve REST on this port, not only gRPC",
+                        network_cause(&error)
+                    )
+                }
+                None => network_cause(&error),
+            })
         };
         let mut response = request.headers(self.authorization().await?).send().await.map_err(unreachable)?;
+        let forwarder = self.proxy.as_ref().filter(|_| is_plain);
+        if let Some(cause) = forwarder.and_then(|proxy| proxy.describe_status(response.status().as_u16())) {
+            return Err(outage(cause));
+        }
         let mut body = Vec::new();
         while body.len() <= MAX_BODY_BYTES
             && let Some(chunk) = response.chunk().await.map_err(unreachable)?
@@ -88,18 +113,11 @@ impl Client {
             // The error is not quoted, because it contains the token service's response.
             _ => "the application default credentials are missing, invalid, expired or revoked",
         };
-        Err(PublishError::unavailable(format!("cannot get a Google access token: {cause}")))
-    }
-}
-
-fn load_credentials() -> Result<Credentials, String> {
-    credentials::Builder::default().with_scopes([SCOPE]).build().map_err(|error| {
-        // The error is not quoted, because it can contain values from the file.
-        let cause = if error.is_loading() {
-            "is missing or unreadable"
+        let hint = if self.proxy.is_some() {
+            "; token requests follow HTTPS_PROXY, not the proxy setting"
         } else {
-            "is malformed or of an unknown type"
+            ""
         };
-        format!("cannot load Google credentials: the file {cause}; check GOOGLE_APPLICATION_CREDENTIALS")
-    })
+        Err(PublishError::unavailable(format!("cannot get a Google access token: {cause}{hint}")))
+    }
 }

@@ -16,11 +16,12 @@
 //! ```
 
 mod client;
+mod credentials;
 mod message;
 mod options;
 mod publisher;
 mod response;
 
 pub use options::PubSubOptions;
-pub use posthaste_connect::Parameters;
+pub use posthaste_connect::{Parameters, Proxy};
 pub use publisher::PubSubPublisher;

@@ -4,7 +4,8 @@ use std::time::Duration;
 
 use posthaste::{BatchKeys, Batching, Error, MAX_DELAY};
 use posthaste_connect::cloud::{is_word, parse_endpoint, parse_url, take_batching, take_limit, take_region};
-use posthaste_connect::{DefaultContentType, Parameters, Tls, TlsOptions, invalid};
+use posthaste_connect::files::watch_variable_or_home;
+use posthaste_connect::{DefaultContentType, Parameters, Proxy, Secret, Tls, TlsOptions, invalid};
 
 pub(crate) const GLOBAL_ENDPOINT: &str = "https://pubsub.googleapis.com";
 const EMULATOR_VARIABLE: &str = "PUBSUB_EMULATOR_HOST";
@@ -20,7 +21,10 @@ pub struct PubSubOptions {
     pub(crate) topic: String,
     pub(crate) endpoint: String,
     pub(crate) authenticate: bool,
+    /// The credentials file's contents, for a reloading publisher. Any other reads the file for each session.
+    pub(crate) credentials: Option<Secret>,
     pub(crate) tls: Option<Tls>,
+    pub(crate) proxy: Option<Proxy>,
     pub(crate) batching: Batching,
     pub(crate) max_message_bytes: usize,
     pub(crate) default_content_type: DefaultContentType,
@@ -49,11 +53,20 @@ impl PubSubOptions {
         let topic = parse_topic(&resource)?;
         let endpoint = take_endpoint(&mut parameters, std::env::var(EMULATOR_VARIABLE).ok().as_deref())?;
         let uses_tls = endpoint.starts_with("https:");
-        let options = Self {
+        let proxy = Proxy::take_from(&mut parameters)?;
+        let is_proxy_tls = proxy
+            .as_ref()
+            .and_then(|proxy| proxy.server_for(&endpoint))
+            .is_some_and(|server| server.uses_tls);
+        let mut options = Self {
             topic,
             endpoint,
             authenticate: parameters.take_bool("authenticate")?.unwrap_or(uses_tls),
-            tls: TlsOptions::take_from(&mut parameters, uses_tls)?.map(Tls::new).transpose()?,
+            credentials: None,
+            tls: TlsOptions::take_from(&mut parameters, uses_tls || is_proxy_tls)?
+                .map(Tls::new)
+                .transpose()?,
+            proxy,
             batching: take_batching(&mut parameters, BATCH_LIMITS)?,
             max_message_bytes: take_limit(&mut parameters, "max_message_bytes", MAX_REQUEST_BYTES)?
                 .unwrap_or(MAX_REQUEST_BYTES),
@@ -61,6 +74,10 @@ impl PubSubOptions {
             publish_timeout: Duration::from_secs(8),
         };
         parameters.deny_unknown("docs/pubsub.md")?;
+        if options.authenticate {
+            let default = ".config/gcloud/application_default_credentials.json";
+            options.credentials = watch_variable_or_home("GOOGLE_APPLICATION_CREDENTIALS", default);
+        }
         Ok(options)
     }
 
@@ -71,6 +88,14 @@ impl PubSubOptions {
     pub fn default_content_type(mut self, content_type: &str) -> Result<Self, Error> {
         self.default_content_type = DefaultContentType::new(content_type)?;
         Ok(self)
+    }
+
+    /// Sets the proxy. Default: none, with one warning per process if `HTTP_PROXY` or `HTTPS_PROXY` is set.
+    ///
+    /// It does not apply to requests for access tokens, for which Google's library always follows those variables.
+    #[must_use]
+    pub fn proxy(self, proxy: Proxy) -> Self {
+        Self { proxy: Some(proxy), ..self }
     }
 
     /// Limits one publish, including fetching a token and connecting. Default: 8 s. Keep it below the relay's timeout, so

@@ -5,8 +5,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use posthaste::{BatchOutcome, Batching, Finding, PublishError, Publisher, Record, async_trait};
-use posthaste_connect::LazyConnection;
 use posthaste_connect::cloud::Session;
+use posthaste_connect::{LazyConnection, Proxy, ProxyServer};
 use tokio::time::timeout;
 
 use crate::client::Client;
@@ -28,13 +28,15 @@ pub struct PubSubPublisher(Arc<Shared>);
 
 struct Shared {
     options: PubSubOptions,
+    proxy: Option<ProxyServer>,
     session: LazyConnection<Session<Client>>,
 }
 
 impl PubSubPublisher {
     /// Creates a publisher, which loads credentials and connects on first use.
     pub fn new(options: PubSubOptions) -> Self {
-        Self(Arc::new(Shared { options, session: LazyConnection::default() }))
+        let proxy = Proxy::or_default(options.proxy.as_ref()).server_for(&options.endpoint).cloned();
+        Self(Arc::new(Shared { options, proxy, session: LazyConnection::default() }))
     }
 
     /// As [`Publisher::probe`], and also returns risks and what could not be verified.
@@ -70,9 +72,10 @@ impl PubSubPublisher {
         &self,
         request: impl FnOnce(Arc<Session<Client>>) -> F,
     ) -> Result<T, PublishError> {
-        let Shared { options, session } = &*self.0;
-        let session =
-            session.get(Session::is_usable, || async { Client::new(options).map(Session::new) }).await?;
+        let Shared { options, proxy, session } = &*self.0;
+        let session = session
+            .get(Session::is_usable, || async { Client::new(options, proxy.clone()).map(Session::new) })
+            .await?;
         let result = timeout(options.publish_timeout, request(session.clone())).await;
         result.unwrap_or_else(|_| Err(self.timeout_error())).inspect_err(|error| session.observe(error))
     }
@@ -133,7 +136,9 @@ impl Publisher for PubSubPublisher {
 
     fn timeout_error(&self) -> PublishError {
         let token = if self.0.options.authenticate { " or for a Google access token" } else { "" };
-        PublishError::unavailable(format!("timed out waiting for Pub/Sub{token}"))
+        let service =
+            self.0.proxy.as_ref().map_or_else(|| "Pub/Sub".to_owned(), |proxy| proxy.annotate("Pub/Sub"));
+        PublishError::unavailable(format!("timed out waiting for {service}{token}"))
     }
 
     fn latency_limit(&self) -> Option<Duration> {

@@ -3,6 +3,8 @@
 
 mod batches;
 mod conformance;
+mod oauth;
+mod proxy;
 mod receiver;
 mod reference;
 mod requests;

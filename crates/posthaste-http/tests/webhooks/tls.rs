@@ -1,5 +1,6 @@
 //! HTTPS with a private CA and a client certificate.
 
+use std::net::SocketAddr;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
@@ -23,8 +24,12 @@ fn identity(path: &Path, host: &str) -> CertifiedKey<KeyPair> {
     identity
 }
 
-/// Terminates mutual TLS in front of the receiver, and returns the URL.
-async fn serve(receiver: &Receiver, directory: &Path, host: &str) -> String {
+/// Terminates mutual TLS in front of a server, and returns the URL.
+pub(crate) async fn serve(upstream: SocketAddr, directory: &Path, host: &str) -> String {
+    listen(acceptor(directory, host), upstream).await
+}
+
+pub(crate) fn acceptor(directory: &Path, host: &str) -> TlsAcceptor {
     posthaste_connect::install_default_provider();
     let server = identity(&directory.join("ca_file"), host);
     let mut roots = RootCertStore::empty();
@@ -35,7 +40,10 @@ async fn serve(receiver: &Receiver, directory: &Path, host: &str) -> String {
             vec![server.cert.der().clone()],
             server.signing_key.serialize_der().try_into().unwrap(),
         );
-    let (acceptor, upstream) = (TlsAcceptor::from(Arc::new(config.unwrap())), receiver.address);
+    Arc::new(config.unwrap()).into()
+}
+
+pub(crate) async fn listen(acceptor: TlsAcceptor, upstream: SocketAddr) -> String {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let url = format!("https://{}", listener.local_addr().unwrap());
     tokio::spawn(async move {
@@ -50,7 +58,7 @@ async fn serve(receiver: &Receiver, directory: &Path, host: &str) -> String {
     url
 }
 
-fn options(url: &str, directory: &Path, files: &[&str]) -> HttpOptions {
+pub(crate) fn options(url: &str, directory: &Path, files: &[&str]) -> HttpOptions {
     let mut settings = Parameters::default();
     files.iter().for_each(|file| settings.push(file, directory.join(file).to_str().unwrap()));
     HttpOptions::from_settings(url, settings).unwrap()
@@ -62,7 +70,7 @@ async fn a_certificate_problem_is_an_outage() {
     for (host, files) in
         [("127.0.0.1", &["cert_file"][..]), ("127.0.0.1", &["ca_file"]), ("other", &["ca_file", "cert_file"])]
     {
-        let url = serve(&receiver, directory.path(), host).await;
+        let url = serve(receiver.address, directory.path(), host).await;
         let error = publish(options(&url, directory.path(), files), record("lost")).await.unwrap_err();
         assert_eq!(error.class(), FailureClass::Unavailable, "{files:?}: {error}");
     }
@@ -72,7 +80,7 @@ async fn a_certificate_problem_is_an_outage() {
 #[tokio::test]
 async fn a_replaced_certificate_is_used_without_a_restart() {
     let (receiver, directory) = (Receiver::new(), tempfile::tempdir().unwrap());
-    let url = serve(&receiver, directory.path(), "127.0.0.1").await;
+    let url = serve(receiver.address, directory.path(), "127.0.0.1").await;
     let ca_file = directory.path().join("ca_file");
     let trusted = std::fs::read(&ca_file).unwrap();
     identity(&ca_file, "outdated");

@@ -1,0 +1,164 @@
+//! The connections to one server, directly or through a proxy.
+
+use std::error::Error as StdError;
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
+
+use posthaste::{Error, PublishError};
+use posthaste_connect::{Proxy, ProxyServer, Tls, TlsOptions, install_default_provider, invalid};
+use reqwest::{Client, Method, RequestBuilder, Response, Url, redirect, retry};
+use tokio::time::{Instant, timeout};
+
+use crate::{failure, handshake};
+
+/// Many servers close an idle connection after 5 s, which would race with the next request.
+const IDLE_TIMEOUT: Duration = Duration::from_secs(4);
+/// Busy connections would otherwise stay on an address that the host name no longer has.
+const MAX_POOL_AGE: Duration = Duration::from_mins(1);
+const MAX_POOL_AGE_AFTER_ERROR: Duration = Duration::from_secs(1);
+/// Longer, because one failing path must not keep the others reconnecting.
+const MAX_POOL_AGE_AFTER_STATUS: Duration = Duration::from_secs(5);
+
+/// The settings that the receiver and the token endpoint share.
+pub(crate) struct Network<'a> {
+    pub(crate) proxy: Proxy,
+    pub(crate) tls: &'a TlsOptions,
+    pub(crate) connect_timeout: Duration,
+    pub(crate) request_timeout: Duration,
+}
+
+pub(crate) struct Transport {
+    route: Route,
+    /// The client, and when it was created.
+    client: Mutex<(Client, Instant)>,
+}
+
+struct Route {
+    url: Url,
+    proxy: Option<ProxyServer>,
+    /// For the server, the proxy or both.
+    tls: Option<Tls>,
+    connect_timeout: Duration,
+    request_timeout: Duration,
+}
+
+impl Transport {
+    /// Creates a transport for the origin of a URL without credentials.
+    pub(crate) fn new(url: &Url, network: &Network<'_>) -> Result<Self, Error> {
+        let proxy = network.proxy.server_for(url.as_str()).cloned();
+        let uses_tls = url.scheme() == "https" || proxy.as_ref().is_some_and(|proxy| proxy.uses_tls);
+        let route = Route {
+            url: url.clone(),
+            proxy,
+            tls: uses_tls.then(|| Tls::new(network.tls.clone())).transpose()?,
+            connect_timeout: network.connect_timeout,
+            request_timeout: network.request_timeout,
+        };
+        Ok(Self { client: Mutex::new((route.build_client()?, Instant::now())), route })
+    }
+
+    pub(crate) fn uses_tls(&self) -> bool {
+        self.route.tls.is_some()
+    }
+
+    /// The proxy, if it sees the requests and can answer them itself. With HTTPS it only carries a tunnel.
+    pub(crate) fn forwarder(&self) -> Option<&ProxyServer> {
+        self.route.proxy.as_ref().filter(|_| self.route.url.scheme() == "http")
+    }
+
+    /// Adds the name of the proxy, if there is one, to the reason for a failure.
+    pub(crate) fn annotate(&self, reason: &str) -> String {
+        self.route.proxy.as_ref().map_or_else(|| reason.to_owned(), |proxy| proxy.annotate(reason))
+    }
+
+    pub(crate) fn post(&self, url: Url) -> RequestBuilder {
+        self.client(MAX_POOL_AGE).post(url)
+    }
+
+    pub(crate) async fn send(&self, request: RequestBuilder) -> reqwest::Result<Response> {
+        request.send().await.inspect_err(|_| drop(self.client(MAX_POOL_AGE_AFTER_ERROR)))
+    }
+
+    /// Reports a response that suggests a broken server, whose name may lead to another one by now.
+    pub(crate) fn reconnect_soon(&self) {
+        self.client(MAX_POOL_AGE_AFTER_STATUS);
+    }
+
+    /// Checks that the server can be reached.
+    pub(crate) async fn probe(&self) -> Result<(), PublishError> {
+        let Route { url, proxy, tls, connect_timeout, request_timeout } = &self.route;
+        if let Some(proxy) = self.forwarder() {
+            return self.probe_through(proxy).await;
+        }
+        let connect = handshake::check(url, proxy.as_ref(), tls.as_ref());
+        match timeout(*connect_timeout.min(request_timeout), connect).await {
+            Ok(result) => result.map_err(|error| self.outage(error)),
+            Err(_) => Err(PublishError::unavailable(self.annotate(failure::CONNECT_TIMED_OUT))),
+        }
+    }
+
+    /// Proxies commonly allow CONNECT only to port 443, so it takes a request to test the way to a plain HTTP server.
+    async fn probe_through(&self, proxy: &ProxyServer) -> Result<(), PublishError> {
+        let mut url = self.route.url.clone();
+        url.set_query(None);
+        let response = self.send(self.client(MAX_POOL_AGE).request(Method::OPTIONS, url)).await;
+        let status = response.map_err(|error| self.outage(error.without_url()))?.status();
+        proxy.describe_status(status.as_u16()).map_or(Ok(()), |reason| Err(PublishError::unavailable(reason)))
+    }
+
+    /// The failure of a webhook request. One to connect affects every URL. Once the request is sent, it may be the
+    /// request's fault.
+    pub(crate) fn classify(&self, error: reqwest::Error) -> PublishError {
+        match (error.is_connect(), error.is_timeout()) {
+            (true, true) => PublishError::unavailable(self.annotate(failure::CONNECT_TIMED_OUT)),
+            (false, true) => self.timed_out(),
+            (true, false) => self.outage(error.without_url()),
+            (false, false) => failure::after_connecting(self.outage(error.without_url())),
+        }
+    }
+
+    pub(crate) fn timed_out(&self) -> PublishError {
+        failure::after_connecting(PublishError::unavailable(self.annotate(failure::TIMED_OUT)))
+    }
+
+    fn outage(&self, error: impl StdError + Send + Sync + 'static) -> PublishError {
+        PublishError::unavailable(self.annotate(&failure::innermost_cause(&error))).with_source(error)
+    }
+
+    /// Returns the client, after replacing it if it is older than `max_age`. A new client resolves the host name, reads
+    /// the TLS files and connects again. Requests in flight finish on the old one.
+    fn client(&self, max_age: Duration) -> Client {
+        let mut current = self.client.lock().unwrap_or_else(PoisonError::into_inner);
+        if current.1.elapsed() >= max_age
+            && let Ok(client) = self.route.build_client()
+        {
+            *current = (client, Instant::now());
+        }
+        current.0.clone()
+    }
+}
+
+impl Route {
+    fn build_client(&self) -> Result<Client, Error> {
+        let mut builder = Client::builder()
+            .user_agent(concat!("posthaste/", env!("CARGO_PKG_VERSION")))
+            .redirect(redirect::Policy::none())
+            .retry(retry::never())
+            .no_proxy()
+            .pool_idle_timeout(IDLE_TIMEOUT)
+            .connect_timeout(self.connect_timeout)
+            .timeout(self.request_timeout);
+        if let Some(proxy) = &self.proxy {
+            let parsed = reqwest::Proxy::all(proxy.url().expose());
+            builder = builder.proxy(parsed.map_err(|_| invalid(format!("invalid proxy address {proxy}")))?);
+        }
+        let builder = if let Some(tls) = &self.tls {
+            builder.tls_backend_preconfigured(Arc::unwrap_or_clone(tls.config()))
+        } else {
+            // reqwest always sets up TLS. Plain HTTP must work on a system without root certificates.
+            install_default_provider();
+            builder.tls_certs_only([])
+        };
+        builder.build().map_err(|error| invalid("cannot create the HTTP client").with_source(error))
+    }
+}
