@@ -22,7 +22,7 @@ after(async () => {
 });
 
 /**
- * Opens a server's first page. Script errors, CSP violations and requests to other origins fail the test.
+ * Opens a server's first page. Script errors, CSP violations and requests outside its base path fail the test.
  * @param {TestContext} t
  * @param {Awaited<ReturnType<typeof serve>>} server
  * @param {BrowserContextOptions} [options]
@@ -34,12 +34,12 @@ async function visit(t, server, options) {
   const problems = [];
   page.on("pageerror", (error) => problems.push(error.message));
   page.on("console", (line) => line.text().includes("Content Security Policy") && problems.push(line.text()));
-  page.on("request", (request) => request.url().startsWith(server.url) || problems.push(request.url()));
+  page.on("request", (request) => `${request.url()}/`.startsWith(server.url) || problems.push(request.url()));
   t.after(async () => {
     await Promise.all([page.close(), server.stop()]);
     assert.deepEqual(problems, []);
   });
-  await page.goto("/");
+  await page.goto(server.url);
   return page;
 }
 
@@ -148,6 +148,18 @@ test("a signed-in user pauses and resumes a destination", async (t) => {
   await page.goto("/");
   await link(row, "Resume").press("Enter");
   await confirm(page, "Resume billing", "billing resumed");
+});
+
+test("live updates, the search box and repairs work below a base path", async (t) => {
+  const { page, cli } = await open(t, {}, { POSTHASTE_UI_BASE_PATH: "ops/outbox" });
+  await page.goto("/ops/outbox");
+  cli("redrive", "--event-type", "email.*", "--yes");
+  await link(page, "Dead letters 10").click();
+  await link(page.getByRole("row", { name: "HTTP 422" }), "Redrive").click();
+  await confirm(page, "Redrive 9 messages", "9 messages redriven");
+  await page.getByRole("searchbox").fill("order/7");
+  await page.keyboard.press("Enter");
+  await page.waitForURL("/ops/outbox/timeline?aggregate=order/7");
 });
 
 test("live updates keep the focus, report an outage and wait for a click to end", async (t) => {

@@ -1,4 +1,4 @@
-//! The checks that every request passes, and the security headers of every response.
+//! The checks that every request for a page passes, and the security headers of every response.
 
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
@@ -50,7 +50,8 @@ pub(crate) enum Auth {
     LoopbackOnly,
     Basic {
         username: String,
-        password: String,
+        /// Returns the current password.
+        password: Box<dyn Fn() -> String + Send + Sync>,
     },
     External,
 }
@@ -71,7 +72,7 @@ impl Access {
             Auth::Basic { username, .. } if username.is_empty() || username.contains(':') => {
                 return Err(invalid_input("the dashboard user name must not be empty or contain a colon"));
             }
-            Auth::Basic { password, .. } if password.trim().is_empty() => {
+            Auth::Basic { password, .. } if password().trim().is_empty() => {
                 return Err(invalid_input("the dashboard password is empty"));
             }
             _ => {}
@@ -100,7 +101,7 @@ impl Access {
                     "Without authentication, the dashboard accepts only direct loopback connections.\n",
                 );
             }
-            Auth::Basic { username, password } if !has_credentials(request, username, password) => {
+            Auth::Basic { username, password } if !has_credentials(request, username, &password()) => {
                 let challenge = [(header::WWW_AUTHENTICATE, r#"Basic realm="Posthaste", charset="UTF-8""#)];
                 return Some(
                     (StatusCode::UNAUTHORIZED, challenge, "Sign in to use the dashboard.\n").into_response(),
@@ -124,14 +125,16 @@ impl Access {
 }
 
 pub(crate) async fn guard(State(access): State<Arc<Access>>, mut request: Request, next: Next) -> Response {
-    let mut response = if let Some(refusal) = access.refusal(&request) {
-        refusal
-    } else {
-        if let Auth::Basic { username, .. } = &access.auth {
-            request.extensions_mut().insert(User::new(username));
-        }
-        next.run(request).await
-    };
+    if let Some(refusal) = access.refusal(&request) {
+        return refusal;
+    }
+    if let Auth::Basic { username, .. } = &access.auth {
+        request.extensions_mut().insert(User::new(username));
+    }
+    next.run(request).await
+}
+
+pub(crate) async fn add_security_headers(mut response: Response) -> Response {
     for (name, value) in SECURITY_HEADERS {
         response.headers_mut().insert(name, HeaderValue::from_static(value));
     }
@@ -162,6 +165,7 @@ fn is_local(request: &Request) -> bool {
 fn has_credentials(request: &Request, username: &str, password: &str) -> bool {
     let expected = Sha256::digest(format!("{username}:{password}"));
     header_text(request, "authorization")
+        .filter(|_| !password.trim().is_empty())
         .and_then(|value| value.split_once(' '))
         .filter(|(scheme, _)| scheme.eq_ignore_ascii_case("basic"))
         .and_then(|(_, encoded)| STANDARD.decode(encoded.trim()).ok())
@@ -172,8 +176,15 @@ fn has_credentials(request: &Request, username: &str, password: &str) -> bool {
 fn is_same_origin(request: &Request, authority: &str) -> bool {
     match header_text(request, "sec-fetch-site") {
         Some(site) => site == "same-origin",
-        None => header_text(request, "origin")
-            .and_then(|origin| origin.split_once("://"))
-            .is_some_and(|(_, origin)| origin.eq_ignore_ascii_case(authority)),
+        None => header_text(request, "origin").and_then(|origin| origin.split_once("://")).is_some_and(
+            |(scheme, origin)| {
+                // An origin omits the default port, which a proxy may add to Host.
+                let default_port = if scheme == "https" { ":443" } else { ":80" };
+                [Some(authority), authority.strip_suffix(default_port)]
+                    .into_iter()
+                    .flatten()
+                    .any(|host| origin.eq_ignore_ascii_case(host))
+            },
+        ),
     }
 }

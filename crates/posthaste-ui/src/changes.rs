@@ -117,5 +117,15 @@ impl Change {
 fn log(cx: &Context, change: &Change, changed: u64, error: Option<&String>, message: &str) {
     let peer = cx.peer.map(|peer| peer.ip().to_string());
     let command = cx.command(&change.command());
-    tracing::info!(action = change.verb(), changed, user = cx.user, peer, command, error, "{message}");
+    let outbox = cx.app.settings.outbox.as_deref();
+    tracing::info!(
+        action = change.verb(),
+        outbox,
+        changed,
+        user = cx.user,
+        peer,
+        command,
+        error,
+        "{message}"
+    );
 }

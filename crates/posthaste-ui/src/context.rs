@@ -1,36 +1,69 @@
 //! The state shared by all requests, and the context of one request.
 
-use std::convert::Infallible;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
+use axum::Extension;
+use axum::extract::rejection::ExtensionRejection;
 use axum::extract::{ConnectInfo, FromRequestParts, OriginalUri};
 use axum::http::request::Parts;
-use posthaste::ops::{Operations, format_aggregate};
-use posthaste::{Admin, Clock, Key, MessageId, SystemClock};
+use axum::http::{Extensions, Uri};
+use posthaste::ops::{Operations, format_aggregate, shell_quote};
+use posthaste::{Admin, Clock, Key, MessageId, Route, SystemClock};
 
 use crate::access::User;
 use crate::history::Changes;
 use crate::query::Query;
 use crate::sampler::Sampler;
 
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub(crate) struct Settings {
     pub(crate) title: String,
+    /// The name of the outbox, if it is one of several.
+    pub(crate) outbox: Option<String>,
     /// The program name and global options that start every displayed command.
     pub(crate) cli: String,
     pub(crate) refresh: Duration,
     pub(crate) read_only: bool,
     pub(crate) hide_payloads: bool,
+    pub(crate) time_limit: Option<Duration>,
+    pub(crate) routes: Vec<Route>,
 }
 
+impl Settings {
+    pub(crate) fn add_cli_option(&mut self, name: &str, value: &str) {
+        let separator = if value.starts_with('-') { '=' } else { ' ' };
+        self.cli = format!("{} {name}{separator}{}", self.cli, shell_quote(value));
+    }
+
+    pub(crate) fn for_outbox(&self, name: &str) -> Self {
+        let mut settings = Self { outbox: Some(name.to_owned()), ..self.clone() };
+        settings.add_cli_option("--outbox", name);
+        settings
+    }
+
+    /// Adds the global options to the commands that a sentence quotes.
+    pub(crate) fn with_options(&self, text: &str) -> String {
+        text.replace("`posthaste ", &format!("`{} ", self.cli))
+    }
+
+    pub(crate) fn operations(&self, admin: &Arc<dyn Admin>) -> Operations {
+        let operations = Operations::new(admin.clone()).with_routes(self.routes.clone());
+        match self.time_limit {
+            Some(limit) => operations.with_time_limit(limit),
+            None => operations,
+        }
+    }
+}
+
+/// The outbox that a request is for. Pages find it in the request's extensions.
 pub(crate) struct App {
     pub(crate) admin: Arc<dyn Admin>,
     pub(crate) operations: Operations,
     pub(crate) settings: Settings,
     pub(crate) sampler: Sampler,
-    pub(crate) changes: Changes,
+    pub(crate) changes: Arc<Changes>,
 }
 
 #[derive(Clone)]
@@ -42,8 +75,8 @@ pub(crate) struct Context {
     pub(crate) peer: Option<SocketAddr>,
     /// The last path segment. axum's `Path` would also see the parameters of the mount prefix.
     pub(crate) segment: String,
-    /// The relative URL of the mount point, with a trailing slash.
-    root: String,
+    /// See [`root_url`].
+    pub(crate) root: String,
 }
 
 impl Context {
@@ -69,24 +102,29 @@ impl Context {
     }
 }
 
-impl FromRequestParts<Arc<App>> for Context {
-    type Rejection = Infallible;
+impl<S: Send + Sync> FromRequestParts<S> for Context {
+    type Rejection = ExtensionRejection;
 
-    async fn from_request_parts(parts: &mut Parts, app: &Arc<App>) -> Result<Self, Infallible> {
-        let path = parts.uri.path();
-        let full_path = parts.extensions.get::<OriginalUri>().map_or(path, |uri| uri.path());
-        let root = match full_path.rsplit_once('/') {
-            Some((_, mount)) if path == "/" && !mount.is_empty() => format!("./{mount}/"),
-            _ => format!("./{}", "../".repeat(path.matches('/').count().saturating_sub(1))),
-        };
+    async fn from_request_parts(parts: &mut Parts, state: &S) -> Result<Self, Self::Rejection> {
+        let Extension(app) = Extension::<Arc<App>>::from_request_parts(parts, state).await?;
         Ok(Self {
-            app: app.clone(),
+            app,
             query: Query::of(&parts.uri),
             now: SystemClock.now(),
             user: parts.extensions.get::<User>().map_or("anonymous", |user| &user.0).to_owned(),
             peer: parts.extensions.get::<ConnectInfo<SocketAddr>>().map(|peer| peer.0),
-            segment: path.rsplit('/').next().unwrap_or_default().to_owned(),
-            root,
+            segment: parts.uri.path().rsplit('/').next().unwrap_or_default().to_owned(),
+            root: root_url(&parts.uri, &parts.extensions),
         })
+    }
+}
+
+/// The relative URL of the mount point of the router that received `uri`, with a trailing slash.
+pub(crate) fn root_url(uri: &Uri, extensions: &Extensions) -> String {
+    let path = uri.path();
+    let full_path = extensions.get::<OriginalUri>().map_or(path, |uri| uri.path());
+    match full_path.rsplit_once('/') {
+        Some((_, mount)) if path == "/" && !mount.is_empty() => format!("./{mount}/"),
+        _ => format!("./{}", "../".repeat(path.matches('/').count().saturating_sub(1))),
     }
 }

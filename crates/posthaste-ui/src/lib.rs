@@ -17,12 +17,16 @@
 //! ```
 //!
 //! All links are relative, so it works under any prefix. `nest_service` serves the prefix with and without a trailing
-//! slash; `nest` serves it only as written.
+//! slash; `nest` serves it only as written. [`Dashboard::many`] shows several outboxes.
+//!
+//! `/healthz` answers `ok` to anyone, without a query.
 
 mod access;
+mod base_path;
 mod changes;
 mod context;
 mod history;
+mod outboxes;
 mod pages;
 mod query;
 mod rates;
@@ -34,13 +38,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use axum::{Router, middleware};
-use posthaste::ops::{Operations, shell_quote};
 use posthaste::{Admin, Error, Route};
 
 pub use self::access::User;
 use self::access::{Access, Auth};
+pub use self::base_path::BasePath;
 use self::context::{App, Settings};
-use self::history::Changes;
+pub use self::outboxes::outbox::Outbox;
+pub use self::outboxes::set::Outboxes;
 use self::query::invalid_input;
 use self::sampler::Sampler;
 
@@ -52,26 +57,64 @@ use self::sampler::Sampler;
 #[must_use]
 #[non_exhaustive]
 pub struct Dashboard {
-    admin: Arc<dyn Admin>,
-    operations: Operations,
+    source: Source,
     access: Access,
     settings: Settings,
+    base_path: BasePath,
+}
+
+enum Source {
+    Single(Arc<dyn Admin>),
+    Many(Outboxes),
 }
 
 impl Dashboard {
     /// Creates a dashboard for a store.
     pub fn new(admin: Arc<dyn Admin>) -> Self {
+        Self::with_source(Source::Single(admin), "outbox")
+    }
+
+    /// Creates a dashboard that lists outboxes, the unhealthy ones first, and has the pages of each below
+    /// `outboxes/NAME/`. The other settings apply to all of them. An outbox is queried only while it or the list is viewed.
+    ///
+    /// ```no_run
+    /// use std::sync::Arc;
+    ///
+    /// use posthaste_ui::{Dashboard, Outbox, Outboxes};
+    ///
+    /// # fn example(orders: posthaste::MemoryStore, billing: posthaste::MemoryStore) -> Result<(), posthaste::Error> {
+    /// let outboxes = Outboxes::new();
+    /// outboxes.insert(Outbox::new("orders", Arc::new(orders)));
+    /// let router = Dashboard::many(outboxes.clone()).router()?;
+    /// outboxes.insert(Outbox::new("billing", Arc::new(billing))); // also while it is served
+    /// # Ok(()) }
+    /// ```
+    pub fn many(outboxes: Outboxes) -> Self {
+        Self::with_source(Source::Many(outboxes), "All outboxes")
+    }
+
+    fn with_source(source: Source, title: &str) -> Self {
         let settings = Settings {
-            title: "outbox".to_owned(),
+            title: title.to_owned(),
+            outbox: None,
             cli: "posthaste".to_owned(),
             refresh: Duration::from_secs(5),
             read_only: false,
             hide_payloads: false,
+            time_limit: None,
+            routes: Vec::new(),
         };
-        Self { operations: Operations::new(admin.clone()), admin, access: Access::default(), settings }
+        Self { source, access: Access::default(), settings, base_path: BasePath::default() }
     }
 
-    /// Sets the name shown on every page. Default: `outbox`.
+    /// Serves the pages below a prefix, and the health path both there and at the root. Use it if the router is the whole
+    /// server, behind a proxy that keeps the prefix.
+    pub fn base_path(mut self, path: BasePath) -> Self {
+        self.base_path = path;
+        self
+    }
+
+    /// Sets the name shown on every page. Default: `outbox`, or `All outboxes`.
     pub fn title(mut self, title: impl Into<String>) -> Self {
         self.settings.title = title.into();
         self
@@ -85,7 +128,7 @@ impl Dashboard {
 
     /// Sets how long a search may scan before it returns partial results. Default: 5 seconds.
     pub fn time_limit(mut self, limit: Duration) -> Self {
-        self.operations = self.operations.with_time_limit(limit);
+        self.settings.time_limit = Some(limit);
         self
     }
 
@@ -103,19 +146,30 @@ impl Dashboard {
 
     /// Adds an option, such as `--table`, to the CLI commands that pages and logs show. Do not pass a secret.
     pub fn cli_option(mut self, name: &str, value: impl AsRef<str>) -> Self {
-        self.settings.cli = format!("{} {name} {}", self.settings.cli, shell_quote(value.as_ref()));
+        self.settings.add_cli_option(name, value.as_ref());
         self
     }
 
     /// Provides the relays' routes, so that explanations can tell which destination a message goes to.
     pub fn routes(mut self, routes: Vec<Route>) -> Self {
-        self.operations = self.operations.with_routes(routes);
+        self.settings.routes = routes;
         self
     }
 
     /// Requires HTTP Basic authentication, which sends the password unencrypted unless the server uses TLS.
-    pub fn basic_auth(mut self, username: impl Into<String>, password: impl Into<String>) -> Self {
-        self.access.auth = Auth::Basic { username: username.into(), password: password.into() };
+    pub fn basic_auth(self, username: impl Into<String>, password: impl Into<String>) -> Self {
+        let password = password.into();
+        self.basic_auth_with(username, move || password.clone())
+    }
+
+    /// Like [`basic_auth`](Self::basic_auth), for a password that changes. Every request calls `password`, so it must be
+    /// fast. While it returns a blank password, nobody can sign in.
+    pub fn basic_auth_with(
+        mut self,
+        username: impl Into<String>,
+        password: impl Fn() -> String + Send + Sync + 'static,
+    ) -> Self {
+        self.access.auth = Auth::Basic { username: username.into(), password: Box::new(password) };
         self
     }
 
@@ -131,7 +185,8 @@ impl Dashboard {
         self
     }
 
-    /// Builds the router, and starts a task that samples the database until the router and its clones are dropped.
+    /// Builds the router. For a single outbox, it starts a task that samples the database until the router and its clones
+    /// are dropped.
     ///
     /// # Errors
     /// [`ErrorKind::InvalidInput`](posthaste::ErrorKind::InvalidInput) for empty credentials, a malformed host, a host
@@ -140,14 +195,22 @@ impl Dashboard {
     /// # Panics
     /// Outside a Tokio runtime.
     pub fn router(self) -> Result<Router, Error> {
-        let Self { admin, operations, access, settings } = self;
+        let Self { source, access, settings, base_path } = self;
         let guard = middleware::from_fn_with_state(Arc::new(access.validated()?), access::guard);
         if !(Duration::from_millis(100)..=Duration::from_hours(1)).contains(&settings.refresh) {
             return Err(invalid_input("the refresh interval must be between 100ms and 1h"));
         }
-        let sampler = Sampler::start(admin.clone(), operations.clone(), settings.refresh);
-        let app = App { admin, operations, settings, sampler, changes: Changes::default() };
-        Ok(pages::router(Arc::new(app)).layer(guard))
+        let pages = match source {
+            Source::Single(admin) => {
+                let operations = settings.operations(&admin);
+                let sampler = Sampler::start(admin.clone(), operations.clone(), settings.refresh);
+                pages::single(App { admin, operations, settings, sampler, changes: Arc::default() })
+            }
+            Source::Many(outboxes) => pages::many(outboxes, settings),
+        };
+        // A layer covers only the routes that were added before it.
+        let router = base_path.with_health(base_path.mount(pages).layer(guard));
+        Ok(router.layer(middleware::map_response(access::add_security_headers)))
     }
 }
 

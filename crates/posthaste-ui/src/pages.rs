@@ -4,6 +4,7 @@ mod action;
 mod activity;
 mod dead;
 mod message;
+mod outboxes;
 mod overview;
 mod relays;
 mod search;
@@ -11,13 +12,15 @@ mod timeline;
 
 use std::sync::Arc;
 
-use axum::Router;
-use axum::http::StatusCode;
 use axum::http::header::CONTENT_TYPE;
 use axum::response::Response;
 use axum::routing::get;
+use axum::{Extension, Router, middleware};
 
-use crate::context::{App, Context};
+use self::outboxes::Site;
+use crate::context::{App, Context, Settings};
+use crate::outboxes::check::Checker;
+use crate::outboxes::set::Outboxes;
 use crate::view::layout::Page;
 
 const ASSETS: [(&str, &str, &str); 3] = [
@@ -26,8 +29,27 @@ const ASSETS: [(&str, &str, &str); 3] = [
     ("/assets/icon.svg", "image/svg+xml", include_str!("../assets/icon.svg")),
 ];
 
-pub(crate) fn router(app: Arc<App>) -> Router {
-    let mut router = Router::new()
+/// The pages of one outbox.
+pub(crate) fn single(app: App) -> Router {
+    outbox_pages().layer(Extension(Arc::new(app)))
+}
+
+/// The list of outboxes, with the pages of each below `/outboxes/NAME`.
+pub(crate) fn many(outboxes: Outboxes, settings: Settings) -> Router {
+    let site = Arc::new(Site { outboxes, settings, checker: Checker::new() });
+    Router::new()
+        .nest_service("/outboxes/{posthaste_outbox}", outbox_pages())
+        .route_layer(middleware::from_fn_with_state(site.clone(), outboxes::select))
+        .route("/", get(outboxes::list))
+        .route("/outboxes", get(outboxes::list))
+        .route("/outboxes/", get(outboxes::list))
+        .merge(assets())
+        .fallback(outboxes::not_found)
+        .with_state(site)
+}
+
+fn outbox_pages() -> Router {
+    assets()
         .route("/", get(overview::show))
         .route("/overview", get(overview::show))
         .route("/find", get(search::find))
@@ -37,13 +59,16 @@ pub(crate) fn router(app: Arc<App>) -> Router {
         .route("/dead", get(dead::show))
         .route("/relays", get(relays::show))
         .route("/activity", get(activity::show))
-        .route("/actions/{verb}", get(action::confirm).post(action::submit));
-    for (path, content_type, content) in ASSETS {
-        router = router.route(path, get(([(CONTENT_TYPE, content_type)], content)));
-    }
-    router.fallback(not_found).with_state(app)
+        .route("/actions/{verb}", get(action::confirm).post(action::submit))
+        .fallback(not_found)
+}
+
+fn assets<S: Clone + Send + Sync + 'static>() -> Router<S> {
+    ASSETS.into_iter().fold(Router::new(), |router, (path, content_type, content)| {
+        router.route(path, get(([(CONTENT_TYPE, content_type)], content)))
+    })
 }
 
 async fn not_found(cx: Context) -> Response {
-    Page::problem(StatusCode::NOT_FOUND, "Page not found", "There is no page at this address.").respond(&cx)
+    Page::not_found().respond(&cx)
 }

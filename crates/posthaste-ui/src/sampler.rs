@@ -41,7 +41,8 @@ pub(crate) struct Snapshot {
     pub(crate) history: Vec<Sample>,
 }
 
-/// The handle of the task, which ends when this is dropped.
+/// The handle of the task, which ends when this and its clones are dropped.
+#[derive(Clone)]
 pub(crate) struct Sampler {
     snapshot: watch::Receiver<Snapshot>,
     refreshes: mpsc::UnboundedSender<oneshot::Sender<()>>,

@@ -166,7 +166,7 @@ impl Proposal {
         let body = html! {
             form.card.padded.stack method="post" action=(cx.url(query.on(&format!("actions/{verb}")))) {
                 p { (self.effect) }
-                @for warning in warnings { (notice(Tone::Warn, format!("Note: {warning}."))) }
+                @for warning in warnings { (notice(Tone::Warn, format!("Note: {}.", cx.app.settings.with_options(warning)))) }
                 div.finding { small { "CLI equivalent" } (command(cx, &self.change.command())) }
                 div.row {
                     button.primary.danger[verb == "discard"] { (self.label) " " (object) }

@@ -30,7 +30,7 @@ pub(super) fn sampled_page(
         div.stack {
             @if let Some(error) = &snapshot.error {
                 (notice(Tone::Bad, html! {
-                    strong { "Cannot read the database. " } (error)
+                    strong { "Cannot read the database. " } (cx.app.settings.with_options(error))
                     @if let Some((at, _)) = &snapshot.latest { small { "Showing data from " (time(cx, *at)) "." } }
                 }))
             } @else if let Some((_, stats)) = &snapshot.latest {
@@ -47,7 +47,7 @@ fn warnings(cx: &Context, stats: &Stats, health: &Health) -> Markup {
     html! {
         @if live.is_empty() {
             (notice(Tone::Warn, html! {
-                strong { "No relay is running. " } "Messages stay in the outbox until you start " code { "posthaste relay --to DESTINATION" } "."
+                strong { "No relay is running. " } "Messages stay in the outbox until you start " code { (cx.command("posthaste relay --to DESTINATION")) } "."
             }))
         }
         @if live.iter().any(|relay| relay.unrouted > 0) {
@@ -60,7 +60,7 @@ fn warnings(cx: &Context, stats: &Stats, health: &Health) -> Markup {
         }
         @if stats.ready.capped || stats.waiting.capped {
             (notice(Tone::Info, html! {
-                "The backlog is larger than the dashboard counts. For exact numbers, run " code { "posthaste status --exact" } "."
+                "The backlog is larger than the dashboard counts. For exact numbers, run " code { (cx.command("posthaste status --exact")) } "."
             }))
         }
     }

@@ -8,7 +8,7 @@ use posthaste::ops::{Cause, parse_time};
 use posthaste::{Error, ErrorKind};
 
 use super::{Tone, badge, format, notice};
-use crate::context::Context;
+use crate::context::{Context, Settings};
 
 const SECTIONS: [(&str, &str); 5] = [
     ("overview", "Overview"),
@@ -31,6 +31,18 @@ pub(crate) struct Page {
     pub(crate) live: bool,
 }
 
+/// What surrounds a page.
+pub(crate) struct Frame<'a> {
+    pub(crate) settings: &'a Settings,
+    /// The URL that `assets/` is below.
+    pub(crate) root: &'a str,
+    /// The URL of the first page, which is the list if there are several outboxes.
+    pub(crate) home: String,
+    pub(crate) search: Markup,
+    pub(crate) sections: Markup,
+    pub(crate) banners: Markup,
+}
+
 impl Page {
     pub(crate) fn new(section: &'static str, title: impl Into<String>, body: Markup) -> Self {
         Self { section, title: title.into(), body, ..Self::default() }
@@ -38,6 +50,10 @@ impl Page {
 
     pub(crate) fn problem(status: StatusCode, title: &str, detail: impl Render) -> Self {
         Self { status, ..Self::new("", title, notice(Tone::Bad, detail)) }
+    }
+
+    pub(crate) fn not_found() -> Self {
+        Self::problem(StatusCode::NOT_FOUND, "Page not found", "There is no page at this address.")
     }
 
     pub(crate) fn error(error: &Error) -> Self {
@@ -51,31 +67,44 @@ impl Page {
         Self::problem(status, title, error.to_string())
     }
 
+    /// Responds with a page of one outbox.
     pub(crate) fn respond(self, cx: &Context) -> Response {
         let settings = &cx.app.settings;
+        let frame = Frame {
+            settings,
+            root: &cx.root,
+            home: cx.url(if settings.outbox.is_some() { "../../outboxes" } else { "overview" }),
+            search: search(cx),
+            sections: sections(cx, self.section),
+            banners: html! { (failures(cx)) (months_warnings(cx)) },
+        };
+        self.respond_in(&frame)
+    }
+
+    pub(crate) fn respond_in(self, frame: &Frame<'_>) -> Response {
+        let Frame { settings, root, .. } = frame;
         let document = html! {
             (DOCTYPE)
             html lang="en" {
                 head {
                     meta charset="utf-8";
                     meta name="viewport" content="width=device-width, initial-scale=1";
-                    title { (self.title) " · " (settings.title) " · Posthaste" }
-                    link rel="icon" href=(cx.url("assets/icon.svg"));
-                    link rel="stylesheet" href=(cx.url("assets/app.css"));
+                    title { (self.title) " · " (settings.outbox.as_ref().unwrap_or(&settings.title)) " · Posthaste" }
+                    link rel="icon" href={ (root) "assets/icon.svg" };
+                    link rel="stylesheet" href={ (root) "assets/app.css" };
                     // Not deferred: it applies the saved theme before the first paint.
-                    script src=(cx.url("assets/app.js")) {}
+                    script src={ (root) "assets/app.js" } {}
                 }
                 body {
                     a.skip.button href="#main" { "Skip to content" }
-                    (header(cx, self.section))
+                    (header(frame))
                     p.notice.bad id="offline" role="alert" { "Cannot reach the dashboard server. Retrying…" }
                     main id="main" data-refresh=[self.live.then_some(settings.refresh.as_millis())] {
                         div.row.spread {
                             div.row { h1 { (self.title) } @if self.live { span.badge.good.live {} } }
                             div.row { (self.toolbar) }
                         }
-                        (failures(cx))
-                        (months_warnings(cx))
+                        (frame.banners)
                         (self.body)
                     }
                 }
@@ -120,23 +149,45 @@ fn months_warnings(cx: &Context) -> Markup {
     html! { @for warning in warnings { (notice(Tone::Warn, format!("Note: {warning}."))) } }
 }
 
-fn header(cx: &Context, section: &str) -> Markup {
+fn search(cx: &Context) -> Markup {
+    html! {
+        form role="search" action=(cx.url("find")) {
+            input id="find" type="search" name="q" aria-label="Find a message" aria-keyshortcuts="/"
+                placeholder="Message ID, idempotency key or order/7";
+        }
+    }
+}
+
+fn sections(cx: &Context, section: &str) -> Markup {
     let dead = cx.app.sampler.dead();
+    html! {
+        @for (path, label) in SECTIONS {
+            a href=(cx.url(path)) aria-current=[(path == section).then_some("page")] {
+                (label)
+                @if path == "dead" && dead.count > 0 { " " (badge(Tone::Bad, format::count(dead))) }
+            }
+        }
+    }
+}
+
+fn header(frame: &Frame<'_>) -> Markup {
+    let settings = frame.settings;
     html! {
         header {
             div.bar {
-                a.brand href=(cx.url("overview")) {
-                    img src=(cx.url("assets/icon.svg")) alt="" width="28" height="28";
+                a.brand href=(frame.home) {
+                    img src={ (frame.root) "assets/icon.svg" } alt="" width="28" height="28";
                     "Posthaste"
                 }
                 span.instance {
-                    (cx.app.settings.title)
-                    @if cx.app.settings.read_only { " " (badge(Tone::Warn, "Read-only")) }
+                    @if let Some(name) = &settings.outbox {
+                        a href=(frame.home) { (settings.title) } " / " strong { (name) }
+                    } @else {
+                        (settings.title)
+                    }
+                    @if settings.read_only { " " (badge(Tone::Warn, "Read-only")) }
                 }
-                form role="search" action=(cx.url("find")) {
-                    input id="find" type="search" name="q" aria-label="Find a message" aria-keyshortcuts="/"
-                        placeholder="Message ID, idempotency key or order/7";
-                }
+                (frame.search)
                 button id="theme" type="button" aria-label="Switch theme" title="Switch theme" {
                     svg width="16" height="16" viewBox="0 0 16 16" aria-hidden="true" {
                         circle cx="8" cy="8" r="7" fill="none" stroke="currentColor" stroke-width="1.5" {}
@@ -144,14 +195,7 @@ fn header(cx: &Context, section: &str) -> Markup {
                     }
                 }
             }
-            nav id="sections" aria-label="Sections" {
-                @for (path, label) in SECTIONS {
-                    a href=(cx.url(path)) aria-current=[(path == section).then_some("page")] {
-                        (label)
-                        @if path == "dead" && dead.count > 0 { " " (badge(Tone::Bad, format::count(dead))) }
-                    }
-                }
-            }
+            nav id="sections" aria-label="Sections" { (frame.sections) }
         }
     }
 }

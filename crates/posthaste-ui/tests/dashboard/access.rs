@@ -1,4 +1,5 @@
 use std::net::SocketAddr;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use axum::Extension;
@@ -45,6 +46,22 @@ async fn basic_authentication_covers_every_route() {
     ] {
         let value = format!("Basic {}", STANDARD.encode(credentials));
         send(&router, "GET", "/", &[("host", host), ("authorization", &value)]).await.assert(status, &[]);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_changing_password_applies_at_once_and_a_blank_one_admits_nobody() {
+    let current = Arc::new(Mutex::new("old"));
+    let source = current.clone();
+    let builder =
+        dashboard(&MemoryStore::new(1)).basic_auth_with("ops", move || (*source.lock().unwrap()).to_owned());
+    let router = builder.router().unwrap();
+    for (password, sent, status) in
+        [("old", "old", 200), ("new", "old", 401), ("new", "new", 200), ("", "", 401)]
+    {
+        *current.lock().unwrap() = password;
+        let value = format!("Basic {}", STANDARD.encode(format!("ops:{sent}")));
+        send(&router, "GET", "/", &[("authorization", &value)]).await.assert(status, &[]);
     }
 }
 

@@ -13,16 +13,16 @@ use tokio::time::sleep;
 use crate::support::{dashboard, enqueue, get, post};
 
 /// A relay that only stores reports.
-struct Reporter(LeaseRequest);
+pub(crate) struct Reporter(LeaseRequest);
 
 impl Reporter {
-    fn new(name: &str) -> Self {
+    pub(crate) fn new(name: &str) -> Self {
         let mut request = LeaseRequest::new(RelayId::random(), Duration::from_hours(1));
         name.clone_into(&mut request.name);
         Self(request)
     }
 
-    async fn report(&self, store: &MemoryStore, fill: impl FnOnce(&mut DestinationReport)) {
+    pub(crate) async fn report(&self, store: &MemoryStore, fill: impl FnOnce(&mut DestinationReport)) {
         let (mut report, mut destination) = (RelayReport::default(), DestinationReport::default());
         "default".clone_into(&mut destination.name);
         fill(&mut destination);
@@ -31,7 +31,7 @@ impl Reporter {
     }
 }
 
-fn outage(reason: &str) -> Outage {
+pub(crate) fn outage(reason: &str) -> Outage {
     let mut outage = Outage::default();
     (outage.reason, outage.duration) = (reason.to_owned(), Duration::from_mins(21));
     outage

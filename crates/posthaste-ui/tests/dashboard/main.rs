@@ -4,6 +4,9 @@
 mod access;
 mod actions;
 mod health;
+mod outboxes;
 mod pages;
+mod probe;
+mod proxy;
 mod sampling;
 mod support;

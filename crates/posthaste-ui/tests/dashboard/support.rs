@@ -1,3 +1,4 @@
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use axum::Router;
@@ -7,6 +8,7 @@ use hyper::service::Service;
 use hyper_util::service::TowerToHyperService;
 use posthaste::{MemoryStore, Message, PublishError, Record, Relay, State, publish_fn};
 use posthaste_ui::Dashboard;
+use url::{Position, Url};
 
 pub(crate) struct Reply {
     pub(crate) status: u16,
@@ -31,6 +33,42 @@ impl Reply {
         let url = urls.find(|url| url.starts_with(prefix)).expect(&self.body);
         format!("/{}", url.split('"').next().unwrap().replace("&amp;", "&"))
     }
+
+    /// The targets of all links, assets and forms, as written.
+    pub(crate) fn urls(&self) -> impl Iterator<Item = String> {
+        let values =
+            [" href=\"", " src=\"", " action=\""].into_iter().flat_map(|name| self.body.split(name).skip(1));
+        values.map(|rest| rest.split('"').next().unwrap().replace("&amp;", "&"))
+    }
+}
+
+/// The path and query that a browser requests for a link on a page.
+pub(crate) fn resolve(page: &str, link: &str) -> String {
+    let url = Url::parse("http://localhost").unwrap().join(page).unwrap().join(link).unwrap();
+    assert_eq!(url.host_str(), Some("localhost"));
+    url[Position::BeforePath..Position::AfterQuery].to_owned()
+}
+
+/// Follows every link and redirect, asserts that each works and is below `base`, and returns the URLs.
+pub(crate) async fn crawl(router: &Router, start: &str, base: &str) -> BTreeSet<String> {
+    let (mut visited, mut queue) = (BTreeSet::new(), vec![start.to_owned()]);
+    while let Some(url) = queue.pop() {
+        if !visited.insert(url.clone()) {
+            continue;
+        }
+        assert!(
+            url.strip_prefix(base).is_some_and(|rest| rest.is_empty() || rest.starts_with(['/', '?'])),
+            "{url}"
+        );
+        let reply = get(router, &url).await;
+        if let Some(location) = reply.headers.get("location") {
+            queue.push(resolve(&url, location.to_str().unwrap()));
+        } else {
+            assert_eq!(reply.status, 200, "{url}: {}", reply.body);
+            queue.extend(reply.urls().map(|link| resolve(&url, &link)));
+        }
+    }
+    visited
 }
 
 pub(crate) fn dashboard(store: &MemoryStore) -> Dashboard {

@@ -1,0 +1,150 @@
+//! The state of one outbox in a set: its sampler while it is viewed, its changes and its latest check.
+
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::time::Duration;
+
+use posthaste::ops::Health;
+use posthaste::{Admin, Error, ErrorKind};
+use tokio::sync::watch;
+use tokio::time::{Instant, sleep_until, timeout};
+
+use super::outbox::Outbox;
+use super::summary::Summary;
+use crate::context::{App, Settings};
+use crate::history::Changes;
+use crate::sampler::Sampler;
+
+/// The list needs less precision than an outbox's own pages.
+const COUNT_LIMIT: u64 = 10_000;
+const TIMEOUT: Duration = Duration::from_secs(10);
+/// The sampler stops when the next live update is this much overdue.
+const IDLE_TIMEOUT: Duration = Duration::from_mins(1);
+/// How long the first page waits for the sample that fills its banner.
+const FIRST_SAMPLE_WAIT: Duration = Duration::from_secs(1);
+
+pub(crate) struct Member {
+    outbox: Outbox,
+    /// Whether the schema has been verified since the last failure.
+    is_migrated: AtomicBool,
+    visit: Mutex<Option<Visit>>,
+    changes: Arc<Changes>,
+    pub(super) check: watch::Sender<CheckState>,
+}
+
+/// What exists only while someone views the outbox's pages.
+#[derive(Clone)]
+struct Visit {
+    admin: Arc<dyn Admin>,
+    sampler: Sampler,
+    expires: Instant,
+}
+
+#[derive(Default)]
+pub(super) struct CheckState {
+    pub(super) summary: Option<Arc<Summary>>,
+    /// The time from which the interval to the next check counts. `None` if one is due.
+    pub(super) since: Option<Instant>,
+    pub(super) is_running: bool,
+    pub(super) is_slow: bool,
+}
+
+impl Member {
+    pub(super) fn new(outbox: Outbox) -> Self {
+        Self {
+            outbox,
+            is_migrated: AtomicBool::new(false),
+            visit: Mutex::default(),
+            changes: Arc::default(),
+            check: watch::Sender::default(),
+        }
+    }
+
+    pub(crate) fn name(&self) -> &str {
+        &self.outbox.name
+    }
+
+    /// The result of the latest check.
+    pub(crate) fn summary(&self) -> Option<Arc<Summary>> {
+        self.check.borrow().summary.clone()
+    }
+
+    /// Reads the outbox's counts and health.
+    pub(super) async fn read(&self) -> Summary {
+        let reading = bounded(async {
+            let admin = self.open().await?;
+            let stats = admin.stats(Some(COUNT_LIMIT)).await?;
+            let has_relay = stats.relays.iter().any(|relay| relay.lease_left.is_some());
+            let health = if has_relay { Health::load(&*admin, &stats).await } else { Health::default() };
+            Ok(Summary::new(stats, &health))
+        });
+        reading.await.unwrap_or_else(|error| {
+            self.is_migrated.store(false, Ordering::Relaxed);
+            Summary::failed(&error)
+        })
+    }
+
+    /// Returns the state for a request to one of the outbox's pages, and keeps its sampler running.
+    pub(crate) async fn visit(self: &Arc<Self>, settings: &Settings) -> Result<App, Error> {
+        let mut settings = settings.for_outbox(self.name());
+        settings.routes = self.outbox.routes.clone().unwrap_or(settings.routes);
+        let expires = Instant::now() + settings.refresh + IDLE_TIMEOUT;
+        let current = lock(&self.visit).as_mut().map(|visit| {
+            visit.expires = expires;
+            visit.clone()
+        });
+        let Visit { admin, sampler, .. } = match current {
+            Some(visit) => visit,
+            None => self.start_visit(&settings, expires).await?,
+        };
+        // The visitor may repair something, and then expects the list to show it.
+        self.check.send_modify(|check| check.since = None);
+        let operations = settings.operations(&admin);
+        Ok(App { admin, operations, settings, sampler, changes: self.changes.clone() })
+    }
+
+    async fn start_visit(self: &Arc<Self>, settings: &Settings, expires: Instant) -> Result<Visit, Error> {
+        let admin = bounded(self.open()).await?;
+        let start = || {
+            tokio::spawn(end_visit_when_idle(Arc::downgrade(self)));
+            let sampler = Sampler::start(admin.clone(), settings.operations(&admin), settings.refresh);
+            Visit { admin, sampler, expires }
+        };
+        let visit = lock(&self.visit).get_or_insert_with(start).clone();
+        let _ = timeout(FIRST_SAMPLE_WAIT, visit.sampler.snapshot()).await;
+        Ok(visit)
+    }
+
+    /// Ends an expired visit, or returns when it expires.
+    fn expire_visit(&self) -> Option<Instant> {
+        let mut visit = lock(&self.visit);
+        visit.take_if(|visit| visit.expires <= Instant::now());
+        visit.as_ref().map(|visit| visit.expires)
+    }
+
+    /// Opens the store, if its tables are up to date.
+    async fn open(&self) -> Result<Arc<dyn Admin>, Error> {
+        let admin = (self.outbox.open)()?;
+        if !self.is_migrated.load(Ordering::Relaxed) && !admin.pending_migrations().await?.is_empty() {
+            let text = "the tables are missing or out of date; run `posthaste migrate`";
+            return Err(Error::new(ErrorKind::NotMigrated, text));
+        }
+        self.is_migrated.store(true, Ordering::Relaxed);
+        Ok(admin)
+    }
+}
+
+async fn end_visit_when_idle(member: Weak<Member>) {
+    while let Some(expires) = member.upgrade().and_then(|member| member.expire_visit()) {
+        sleep_until(expires).await;
+    }
+}
+
+async fn bounded<T>(query: impl Future<Output = Result<T, Error>>) -> Result<T, Error> {
+    let timed_out = |_| Error::new(ErrorKind::Unavailable, format!("no response within {TIMEOUT:?}"));
+    timeout(TIMEOUT, query).await.map_err(timed_out)?
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}

@@ -1,0 +1,194 @@
+//! Several outboxes: their list, and the selection of one for the other pages.
+
+use std::cmp::Reverse;
+use std::sync::Arc;
+
+use axum::extract::{Request, State};
+use axum::http::StatusCode;
+use axum::middleware::Next;
+use axum::response::Response;
+use maud::{Markup, html};
+use posthaste::{Clock, Count, Stats, SystemClock};
+
+use crate::context::{Settings, root_url};
+use crate::outboxes::check::Checker;
+use crate::outboxes::set::{Outboxes, segment};
+use crate::outboxes::summary::{Problem, Summary};
+use crate::query::Query;
+use crate::view::layout::{Frame, Page};
+use crate::view::{Tone, badge, empty, format, notice};
+
+pub(super) struct Site {
+    pub(super) outboxes: Outboxes,
+    pub(super) settings: Settings,
+    pub(super) checker: Arc<Checker>,
+}
+
+/// The name of an outbox, and its latest check.
+type Row<'a> = (&'a str, Option<Arc<Summary>>);
+
+/// Provides the pages below `/outboxes/NAME` with the state of that outbox.
+pub(super) async fn select(State(site): State<Arc<Site>>, mut request: Request, next: Next) -> Response {
+    let root = root_url(request.uri(), request.extensions());
+    let Some(member) = request.uri().path().split('/').nth(2).and_then(|text| site.outboxes.find(text))
+    else {
+        let detail = "There is no such outbox. It may have been dropped.";
+        let page = Page::problem(StatusCode::NOT_FOUND, "Outbox not found", detail);
+        return page.respond_in(&frame(&site.settings, &root, None));
+    };
+    match member.visit(&site.settings).await {
+        Ok(app) => {
+            request.extensions_mut().insert(Arc::new(app));
+            next.run(request).await
+        }
+        Err(error) => {
+            let settings = site.settings.for_outbox(member.name());
+            let detail = settings.with_options(&error.to_string());
+            let page = Page::problem(StatusCode::SERVICE_UNAVAILABLE, "Cannot read this outbox", detail);
+            page.respond_in(&frame(&settings, &root, None))
+        }
+    }
+}
+
+pub(super) async fn not_found(State(site): State<Arc<Site>>, request: Request) -> Response {
+    let root = root_url(request.uri(), request.extensions());
+    Page::not_found().respond_in(&frame(&site.settings, &root, None))
+}
+
+pub(super) async fn list(State(site): State<Arc<Site>>, request: Request) -> Response {
+    let root = root_url(request.uri(), request.extensions());
+    let query = Query::of(request.uri());
+    let filter = query.get("name").map(str::trim);
+    let wanted = filter.unwrap_or_default().to_lowercase();
+    let mut members = site.outboxes.members();
+    members.retain(|member| member.name().to_lowercase().contains(&wanted));
+    site.checker.update(&members, site.settings.refresh).await;
+
+    let mut rows: Vec<Row<'_>> = members.iter().map(|member| (member.name(), member.summary())).collect();
+    rows.sort_by_key(|(name, summary)| {
+        (Reverse(summary.as_ref().map_or(0, |summary| summary.urgency())), summary.is_some(), *name)
+    });
+    let body = html! {
+        div.stack { @if let Some(warning) = site.outboxes.warning() { (notice(Tone::Warn, warning)) } }
+        (tiles(&rows))
+        div.card {
+            @if !rows.is_empty() {
+                (table(&site.settings, &root, &rows))
+            } @else if filter.is_some() {
+                (empty("No outboxes match", "No name contains this text."))
+            } @else {
+                (empty("No outboxes", "An outbox appears here once it has been found."))
+            }
+        }
+    };
+    let toolbar = html! { @if filter.is_some() { a.button href={ (root) "outboxes" } { "Show all" } } };
+    let page = Page { live: true, toolbar, ..Page::new("outboxes", "Outboxes", body) };
+    let sections = html! { a href={ (root) "outboxes" } aria-current="page" { "Outboxes" } };
+    page.respond_in(&Frame { sections, ..frame(&site.settings, &root, filter) })
+}
+
+fn frame<'a>(settings: &'a Settings, root: &'a str, filter: Option<&str>) -> Frame<'a> {
+    let home = format!("{root}outboxes");
+    let search = html! {
+        form role="search" action=(home) {
+            input id="find" type="search" name="name" value=[filter] aria-label="Find an outbox" aria-keyshortcuts="/"
+                placeholder="Outbox name" autocapitalize="off";
+        }
+    };
+    let sections = html! { a href=(home) { "Outboxes" } };
+    Frame { settings, root, home, search, sections, banners: Markup::default() }
+}
+
+fn tiles(rows: &[Row<'_>]) -> Markup {
+    let summaries = || rows.iter().filter_map(|(_, summary)| summary.as_deref());
+    let number = |count: usize| Count { count: count as u64, capped: false };
+    // An outbox that was not read makes the total a lower bound.
+    let total = |select: fn(&Stats) -> Count| {
+        let counts = rows.iter().map(|(_, summary)| summary.as_ref()?.stats.as_ref().map(select));
+        counts.map(|count| count.unwrap_or(Count { count: 0, capped: true })).fold(
+            Count::default(),
+            |sum, next| Count { count: sum.count + next.count, capped: sum.capped || next.capped },
+        )
+    };
+    let tile = |label: &str, count: Count, tone: Tone, description: &str| {
+        html! {
+            div.card.padded.(if count.count > 0 { tone } else { Tone::Neutral }) {
+                (label) strong { (format::count(count)) } small { (description) }
+            }
+        }
+    };
+    let unhealthy = summaries().filter(|summary| summary.urgency() > 0).count();
+    let progress = format!("{} checked", format::number(summaries().count() as u64));
+    html! {
+        div.tiles {
+            (tile("Outboxes", number(rows.len()), Tone::Neutral, &progress))
+            (tile("Unhealthy", number(unhealthy), Tone::Bad, "Listed first"))
+            (tile("Ready", total(|stats| stats.ready), Tone::Neutral, "Can be published now"))
+            (tile("Dead", total(|stats| stats.dead), Tone::Bad, "Failed or cancelled"))
+        }
+    }
+}
+
+fn table(settings: &Settings, root: &str, rows: &[Row<'_>]) -> Markup {
+    let now = SystemClock.now();
+    html! {
+        table.outboxes {
+            thead {
+                tr { th { "Outbox" } th { "State" } th { "Ready" } th { "Waiting" } th { "Dead" } th { "Lag" } th { "Relays" } th { "Checked" } }
+            }
+            tbody {
+                @for (name, summary) in rows {
+                    tr {
+                        td { a href={ (root) "outboxes/" (segment(name)) "/" } { (name) } }
+                        @if let Some(summary) = summary {
+                            td { (state(settings, name, summary)) }
+                            @if let Some(stats) = &summary.stats { (counts(stats)) } @else { td colspan="5" {} }
+                            td.muted data-label="Checked" { (format::relative(summary.at, now)) }
+                        } @else {
+                            td { (badge(Tone::Neutral, "checking")) }
+                            td colspan="6" {}
+                        }
+                    }
+                }
+            }
+        }
+    }
+}
+
+fn state(settings: &Settings, name: &str, summary: &Summary) -> Markup {
+    html! {
+        @if summary.problems.is_empty() { (badge(Tone::Good, "healthy")) }
+        @for (problem, _) in &summary.problems { (problem_badge(*problem)) " " }
+        @for (_, detail) in summary.problems.iter().filter(|(_, detail)| !detail.is_empty()) {
+            small { (settings.for_outbox(name).with_options(&format::excerpt(detail))) }
+        }
+    }
+}
+
+fn problem_badge(problem: Problem) -> Markup {
+    let (tone, label) = match problem {
+        Problem::Unreachable => (Tone::Bad, "unreachable"),
+        Problem::Unreadable => (Tone::Bad, "database error"),
+        Problem::Slow => (Tone::Warn, "no response yet"),
+        Problem::NotMigrated => (Tone::Bad, "not migrated"),
+        Problem::NoRelay => (Tone::Bad, "no relay"),
+        Problem::Unavailable => (Tone::Bad, "destination unavailable"),
+        Problem::Unsettled => (Tone::Bad, "updates refused"),
+        Problem::Degraded => (Tone::Warn, "destination degraded"),
+        Problem::Dead => (Tone::Warn, "dead letters"),
+        Problem::Lag => (Tone::Warn, "old backlog"),
+        Problem::Unrouted => (Tone::Warn, "unrouted messages"),
+        Problem::Paused => (Tone::Warn, "paused"),
+    };
+    badge(tone, label)
+}
+
+fn counts(stats: &Stats) -> Markup {
+    html! {
+        td data-label="Ready" { (format::count(stats.ready)) }
+        td data-label="Waiting" { (format::count(stats.waiting)) }
+        td data-label="Dead" { (format::count(stats.dead)) }
+        td data-label="Lag" { (format::duration(stats.oldest_ready_age.unwrap_or_default())) }
+        td data-label="Relays" { (stats.relays.iter().filter(|relay| relay.lease_left.is_some()).count()) }
+    }
+}
