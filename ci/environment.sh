@@ -6,13 +6,19 @@ for name in $(compgen -e); do
   case $name in
     POSTHASTE_TEST_* | POSTHASTE_SEED | POSTHASTE_SEEDS | POSTHASTE_HISTORY) ;;
     POSTHASTE_* | PG* | MYSQL_* | MARIADB_* | RABBITMQ_* | DATABASE_URL | RUST_LOG | NOTIFY_SOCKET | WATCHDOG_* | \
-      AWS_* | GOOGLE_* | GCE_* | PUBSUB_* | CLICOLOR* | COLUMNS | NEXTEST_RETRIES | NEXTEST_PROFILE) unset "$name" ;;
+      AWS_* | GOOGLE_* | GCE_* | PUBSUB_* | OTEL_* | CLICOLOR* | COLUMNS | NEXTEST_RETRIES | NEXTEST_PROFILE) unset "$name" ;;
   esac
 done
 
 # Cloud clients get dummy credentials, and neither read the caller's files nor ask a metadata server.
 export AWS_ACCESS_KEY_ID=test AWS_SECRET_ACCESS_KEY=test AWS_EC2_METADATA_DISABLED=true
 export AWS_CONFIG_FILE=/dev/null AWS_SHARED_CREDENTIALS_FILE=/dev/null GOOGLE_APPLICATION_CREDENTIALS=/dev/null
+
+# Downloads keep the caller's proxy, but the clients in tests reach loopback directly. Tests of the binary start it with
+# an empty environment, and set the proxy variables that they need.
+no_proxy=${no_proxy:-${NO_PROXY:-}}
+[ "$no_proxy" = '*' ] || no_proxy=127.0.0.1,localhost,::1${no_proxy:+,$no_proxy}
+export no_proxy NO_PROXY=$no_proxy
 
 # The workspaces share one target directory, so that common dependencies are built once.
 CARGO_TARGET_DIR=$(realpath -m "${CARGO_TARGET_DIR:-target}")

@@ -8,8 +8,10 @@ use crate::commands::{
     adopt, bench, cleanup, completions, config, demo, doctor, enqueue, explain, list, migrate, partitions,
     pause, purge, relay, repair, show, status, ui,
 };
-use crate::config::Sources;
+use crate::config::{Configuration, Sources};
+use crate::database::{Credentials, ListenArgs, Pools, Settings, Target};
 use crate::failure::Failure;
+use crate::numbers::connections;
 
 /// A transactional outbox: publishes committed events at least once, in order per key.
 #[derive(Debug, Parser)]
@@ -32,6 +34,7 @@ Examples:
   posthaste relay --to stdout --drain                  publish the backlog as JSON lines, then exit
   posthaste status                                     count ready, waiting and dead messages
   posthaste redrive --all                              requeue all dead letters
+  posthaste status --outboxes 'tenant_*.outbox'        show one outbox per schema, unhealthy ones first
 
 Exit codes:
   0  success
@@ -52,15 +55,67 @@ pub(crate) struct Global {
     #[arg(help_heading = "Global options")]
     database_url_file: Option<String>,
 
+    /// A shell command that prints the database password, such as an IAM token. It runs for each new connection
+    #[arg(long, global = true, value_name = "COMMAND", env = "POSTHASTE_DATABASE_PASSWORD_COMMAND")]
+    #[arg(help_heading = "Global options", hide_env_values = true)]
+    database_password_command: Option<String>,
+
     /// Outbox table name, or SCHEMA.TABLE on PostgreSQL and MySQL. Also the prefix of the side tables
     #[arg(long, global = true, value_name = "TABLE", default_value = "outbox", env = "POSTHASTE_TABLE")]
     #[arg(help_heading = "Global options")]
     pub(crate) table: String,
 
+    /// Work on every outbox that matches [SCHEMA.]TABLE, with the wildcards * and ?, as in 'tenant_*.outbox'.
+    /// Repeatable. The configuration file can also list outboxes as [outboxes.NAME]
+    #[arg(long, global = true, value_name = "PATTERN", env = "POSTHASTE_OUTBOXES", value_delimiter = ',')]
+    #[arg(help_heading = "Global options")]
+    outboxes: Vec<String>,
+
+    /// Work on only this one of many outboxes: its name in the configuration file, or its table if a pattern finds it
+    #[arg(long, global = true, value_name = "NAME", env = "POSTHASTE_OUTBOX", allow_hyphen_values = true)]
+    #[arg(help_heading = "Global options")]
+    outbox: Option<String>,
+
+    /// Maximum connections per database, which its outboxes share, from 2 to 1024
+    /// [default: 16 with many outboxes]
+    #[arg(long, global = true, value_name = "N", env = "POSTHASTE_MAX_CONNECTIONS", value_parser = connections)]
+    #[arg(help_heading = "Global options", allow_hyphen_values = true)]
+    max_connections: Option<usize>,
+
     /// Configuration file; see `posthaste config check --help`
     #[arg(long, global = true, value_name = "FILE", env = "POSTHASTE_CONFIG")]
     #[arg(help_heading = "Global options")]
     config: Option<PathBuf>,
+}
+
+impl Global {
+    /// The outbox of `--database-url` and `--table`.
+    pub(crate) fn target(self, config: &Configuration) -> Result<Target, Failure> {
+        let credentials = Credentials {
+            url_file: config.sources.file("database_url_file").map(PathBuf::from),
+            password_command: config.sources.parse("database_password_command")?,
+        };
+        let pools = (config.has_outboxes() || self.max_connections.is_some())
+            .then(|| Pools::new(self.max_connections));
+        Ok(Target {
+            url: self.database_url,
+            table: self.table,
+            settings: Settings::default(),
+            credentials,
+            pools,
+        })
+    }
+}
+
+impl Command {
+    /// The settings for `LISTEN`, if the command connects with them.
+    pub(crate) fn listen_settings(&mut self) -> Option<&mut ListenArgs> {
+        match self {
+            Self::Relay(args) => Some(&mut args.settings.listen),
+            Self::Doctor(args) => Some(&mut args.settings.listen),
+            _ => None,
+        }
+    }
 }
 
 impl Cli {

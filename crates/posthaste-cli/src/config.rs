@@ -11,6 +11,8 @@ mod effective;
 mod file;
 mod keys;
 mod nearest;
+mod outboxes;
+mod routes;
 mod routing;
 mod sources;
 mod validate;
@@ -29,6 +31,8 @@ use crate::failure::{ExitError, Failure};
 pub(crate) use self::destination::{Backoff, Destination, DestinationArgs};
 pub(crate) use self::effective::Configuration;
 pub(crate) use self::nearest::nearest;
+pub(crate) use self::outboxes::outbox_key;
+pub(crate) use self::routes::Routes;
 pub(crate) use self::sources::Sources;
 
 /// Parses the command line, the environment, and the configuration file if either of them names one.
@@ -38,19 +42,22 @@ pub(crate) fn parse(
 ) -> Result<(ArgMatches, Configuration), ExitError> {
     let parse = |command: Command| command.try_get_matches_from(arguments).map_err(ExitError::Usage);
     let mut matches = parse(command.clone())?;
-    let (mut entries, mut in_file) = (Vec::new(), Vec::new());
+    let (mut entries, mut in_file, mut configured) = (Vec::new(), Vec::new(), None);
     if let Some(path) = matches.get_one::<PathBuf>("config").filter(|path| !path.as_os_str().is_empty()) {
         let file = File::read(path)?;
         entries = file.entries()?;
         let values = defaults::check(&file, &entries, command)
             .map_err(|failure| explain(failure, arguments, &entries))?;
         in_file.extend(values.iter().map(|value| value.key.option));
-        matches = parse(defaults::with_defaults(command.clone(), &values))?;
+        matches = parse(configured.insert(defaults::with_defaults(command.clone(), &values)).clone())?;
     }
     let invalid = |failure| explain(failure, arguments, &entries);
     let routing = Routing::load(&entries, &matches).map_err(invalid)?;
-    variables::check(command, &matches, &routing).map_err(invalid)?;
-    let config = Configuration::new(&matches, &in_file, routing);
+    let mut config = Configuration::new(&matches, &in_file, routing);
+    config.outbox_names =
+        outboxes::load(&entries, configured.as_ref().unwrap_or(command), &mut config.sources)?;
+    variables::check(command, &matches, &config.routing, &config.outbox_names).map_err(invalid)?;
+    config.routing.unnamed.iter_mut().for_each(|unnamed| unnamed.follow_url_file(&config.sources));
     Ok((matches, config))
 }
 

@@ -1,9 +1,11 @@
 //! Access to the database. A new kind of database needs a scheme in `url.rs`, a file beside `sqlite.rs`, and an arm in
 //! [`Target::connect`].
 
+mod credentials;
 mod extras;
 mod handle;
 mod mysql;
+mod pools;
 mod postgres;
 mod producer;
 mod settings;
@@ -12,12 +14,16 @@ mod url;
 
 use posthaste::dialect::{RESTORE_MIGRATION, missing_rows};
 use posthaste::{Admin, Error, ErrorKind, Migration};
+use posthaste_connect::pool::read_url;
 
+pub(crate) use self::credentials::Credentials;
 pub(crate) use self::extras::{Extras, PartitionRequest};
 pub(crate) use self::handle::Database;
+pub(crate) use self::pools::Pools;
 pub(crate) use self::producer::{Inputs, Submission};
 pub(crate) use self::settings::{Layout, ListenArgs, Period, SchemaArgs, Settings};
 use self::settings::{MYSQL, POSTGRES, SQLITE};
+pub(crate) use self::sqlite::store as sqlite_store;
 pub(crate) use self::url::{DatabaseUrl, has_password};
 use crate::failure::Failure;
 
@@ -27,6 +33,9 @@ pub(crate) struct Target {
     pub(crate) url: Option<String>,
     pub(crate) table: String,
     pub(crate) settings: Settings,
+    pub(crate) credentials: Credentials,
+    /// `None` gives the outbox its own connections.
+    pub(crate) pools: Option<Pools>,
 }
 
 impl Target {
@@ -79,7 +88,7 @@ impl Target {
     pub(crate) fn migrations(&self) -> Result<Vec<Migration>, Failure> {
         match self.url.as_deref().map(DatabaseUrl::parse).transpose()? {
             None | Some(DatabaseUrl::Sqlite(_)) => {
-                self.settings.check_supported(SQLITE)?;
+                self.check_sqlite()?;
                 Ok(sqlite::unopened(&self.table)?.migration_sql())
             }
             // The stores connect lazily.
@@ -108,18 +117,37 @@ impl Target {
     }
 
     fn connect(&self, create: bool) -> Result<Database, Failure> {
-        match DatabaseUrl::parse(self.require_url()?)? {
+        let url = self.require_url()?;
+        // A command that is waiting for its only database has used no table yet, so its URL may still change in any way.
+        let file = self.credentials.url_file.as_deref().filter(|_| self.pools.is_none());
+        let rewritten = file.and_then(|file| read_url(file).ok()).filter(|new| new != url);
+        match rewritten.map(|url| self.connect_to(&url, create)) {
+            Some(Ok(database)) => Ok(database),
+            Some(Err(_)) | None => self.connect_to(url, create),
+        }
+    }
+
+    fn check_sqlite(&self) -> Result<(), Failure> {
+        if self.url.is_some() && self.credentials.password_command.is_some() {
+            let text = "--database-password-command is for PostgreSQL and MySQL; the database is SQLite";
+            return Err(Failure::bad_input(text).hint("remove the option"));
+        }
+        self.settings.check_supported(SQLITE)
+    }
+
+    fn connect_to(&self, url: &str, create: bool) -> Result<Database, Failure> {
+        match DatabaseUrl::parse(url)? {
             DatabaseUrl::Sqlite(path) => {
-                self.settings.check_supported(SQLITE)?;
-                sqlite::open(&path, &self.table, create)
+                self.check_sqlite()?;
+                sqlite::open(&path, &self.table, create, self.pools.as_ref())
             }
             DatabaseUrl::Postgres(url) => {
                 self.settings.check_supported(POSTGRES)?;
-                postgres::open(&url, &self.table, &self.settings)
+                postgres::open(&url, &self.table, &self.settings, &self.credentials, self.pools.as_ref())
             }
             DatabaseUrl::MySql(url) => {
                 self.settings.check_supported(MYSQL)?;
-                mysql::open(&url, &self.table, &self.settings)
+                mysql::open(&url, &self.table, &self.settings, &self.credentials, self.pools.as_ref())
             }
         }
     }

@@ -16,11 +16,13 @@ mod pubsub;
 mod rabbitmq;
 #[cfg(feature = "redis")]
 mod redis;
+mod reloading;
 mod setting;
 mod stdout;
 
 pub(crate) use self::kind::{BenchmarkClients, Client, Config, Kind, Spec};
 pub(crate) use self::null::Null;
+pub(crate) use self::reloading::reloading;
 pub(crate) use self::setting::{Setting, Type};
 use crate::failure::Failure;
 

@@ -8,9 +8,10 @@ use posthaste::ErrorKind;
 use posthaste_connect::redact;
 
 use crate::escape::{printable, printable_lines};
+use crate::scope;
 
 /// The error of a command.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub(crate) struct Failure {
     code: u8,
     location: Option<String>,
@@ -73,6 +74,11 @@ impl Failure {
         self.is_transient
     }
 
+    /// Whether it has a message to report, unlike a closed pipe or a failure that was already reported.
+    pub(crate) fn is_error(&self) -> bool {
+        !self.message.is_empty()
+    }
+
     /// The message, without passwords.
     pub(crate) fn text(&self) -> String {
         sanitize(&self.message)
@@ -117,7 +123,14 @@ impl From<Failure> for ExitError {
 
 /// Writes the line `label: text` to stderr, without passwords. Write errors are ignored.
 pub(crate) fn diagnostic(label: &str, text: &str) {
-    let _ = writeln!(io::stderr(), "{label}: {}", sanitize(text));
+    if !scope::defer(label, text) {
+        let _ = writeln!(io::stderr(), "{label}: {}{}", outbox_prefix(), scope::text(&sanitize(text)));
+    }
+}
+
+/// Names the outbox that a line is about, if the command works on many.
+pub(crate) fn outbox_prefix() -> String {
+    scope::name().map(|name| printable(&name) + ": ").unwrap_or_default()
 }
 
 pub(crate) fn warn(text: &str) {
@@ -138,7 +151,7 @@ pub(crate) fn sanitize(text: &str) -> String {
 
 /// Writes one line to stderr that is neither an error nor a hint.
 pub(crate) fn note(text: &str) {
-    let _ = writeln!(io::stderr(), "{}", printable_lines(&redact(text)));
+    let _ = writeln!(io::stderr(), "{}{}", outbox_prefix(), scope::text(&printable_lines(&redact(text))));
 }
 
 impl From<posthaste::Error> for Failure {

@@ -1,27 +1,44 @@
-//! The relay's liveness and readiness, for `/livez`, `/readyz` and the service manager.
+//! The liveness and readiness of the process, for `/livez`, `/readyz` and the service manager.
 
+mod relay;
+
+use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use posthaste::ops::Incident;
-use posthaste::{Clock, DestinationState, Outage, Reach, RelayHandle, Snapshot, SystemClock};
+use posthaste::{DestinationState, RelayHandle, Snapshot};
 use posthaste_connect::redact;
 use serde::Serialize;
 
-use crate::incidents::{IncidentJson, UnsettledJson};
+use self::relay::Details;
 
-/// The longest time between two iterations of a healthy event loop.
-const MAX_ITERATION_INTERVAL: Duration = Duration::from_secs(1);
-/// The time without an iteration after which the event loop needs a restart.
+/// The time without an iteration after which an event loop needs a restart.
 const STUCK_TIMEOUT: Duration = Duration::from_secs(60);
+/// How many outboxes explain why the process is not ready.
+const MAX_QUOTED_OUTBOXES: usize = 5;
 
 /// Returns a destination's known fault, if any, without publishing.
 pub(crate) type FaultCheck = Box<dyn Fn() -> Option<String> + Send + Sync>;
 
-/// The health of a relay, from startup to shutdown.
+/// Whether the process is configured with one outbox or with a set of them, which its reports then name.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Scope {
+    One,
+    Many,
+}
+
+/// The health of the relays of a process, from startup to shutdown.
 pub(crate) struct Health {
-    phase: Mutex<Phase>,
-    idle_poll: Duration,
+    state: Mutex<State>,
+    scope: Scope,
+}
+
+struct State {
+    outboxes: BTreeMap<String, Phase>,
+    checks: Vec<(String, FaultCheck)>,
+    /// Why outboxes may be missing.
+    search_failure: Option<String>,
+    is_stopping: bool,
 }
 
 enum Phase {
@@ -29,183 +46,157 @@ enum Phase {
     Starting(String),
     Running {
         relay: RelayHandle,
-        checks: Vec<(String, FaultCheck)>,
-        stopping: bool,
+        idle_poll: Duration,
     },
 }
 
-/// The response of `/readyz`.
-#[derive(Debug, Serialize)]
+/// The response of `/readyz`, and each entry of its `outboxes`.
+#[derive(Debug, Default, Serialize)]
 pub(crate) struct Readiness {
-    pub(crate) ready: bool,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    name: Option<String>,
+    ready: bool,
     /// Why the relay is not ready.
-    pub(crate) reasons: Vec<String>,
+    reasons: Vec<String>,
+    /// The faults of a process with many outboxes that is ready nevertheless.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    warnings: Option<Vec<String>>,
     #[serde(flatten, skip_serializing_if = "Option::is_none")]
     details: Option<Details>,
+    /// Those that are not ready come first.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    outboxes: Option<Vec<Self>>,
 }
 
-/// The details in `/readyz`. The age of an event that never happened is `null`.
-#[derive(Debug, Serialize)]
-struct Details {
-    lease: Lease,
-    #[serde(rename = "loop")]
-    event_loop: LastSuccess,
-    read: LastSuccess,
-    settle: LastSuccess,
-    lanes_held: usize,
-    lanes_total: usize,
-    unrouted: u64,
-    destinations: Vec<Destination>,
-    unsettled: Vec<UnsettledJson>,
-}
+impl Readiness {
+    pub(crate) fn is_ready(&self) -> bool {
+        self.ready
+    }
 
-#[derive(Debug, Serialize)]
-struct Lease {
-    seconds_left: Option<f64>,
-}
+    /// Whether the relay of an outbox is ready.
+    pub(crate) fn is_ready_for(&self, outbox: &str) -> bool {
+        let is_it = |it: &&Self| it.name.as_deref() == Some(outbox);
+        self.outboxes.as_ref().map_or(self.ready, |all| all.iter().find(is_it).is_some_and(Self::is_ready))
+    }
 
-#[derive(Debug, Serialize)]
-struct LastSuccess {
-    last_success_seconds_ago: Option<f64>,
-}
-
-#[derive(Debug, Serialize)]
-struct Destination {
-    name: String,
-    state: &'static str,
-    in_flight: usize,
-    last_success_seconds_ago: Option<f64>,
-    outage: Option<IncidentJson>,
-    failing_targets: usize,
-    targets: Vec<IncidentJson>,
-    concurrency_limit: usize,
-    standby: bool,
+    fn new(reasons: Vec<String>, details: Option<Details>) -> Self {
+        Self { ready: reasons.is_empty(), reasons, details, ..Self::default() }
+    }
 }
 
 impl Health {
-    pub(crate) fn new(idle_poll: Duration) -> Self {
-        Self { phase: Mutex::new(Phase::Starting("starting".to_owned())), idle_poll }
+    pub(crate) fn new(scope: Scope) -> Self {
+        let (outboxes, checks, search_failure) = (BTreeMap::new(), Vec::new(), Some("starting".to_owned()));
+        Self { state: Mutex::new(State { outboxes, checks, search_failure, is_stopping: false }), scope }
     }
 
-    /// Records why the relay is not running yet.
-    pub(crate) fn starting(&self, reason: &str) {
-        *self.phase() = Phase::Starting(redact(reason));
+    pub(crate) fn watch_destinations(&self, checks: Vec<(String, FaultCheck)>) {
+        self.state().checks = checks;
     }
 
-    /// Records that the relay is running, with a fault check for each destination.
-    pub(crate) fn running(&self, relay: RelayHandle, checks: Vec<(String, FaultCheck)>) {
-        *self.phase() = Phase::Running { relay, checks, stopping: false };
+    /// Records why the relay of an outbox is not running yet.
+    pub(crate) fn starting(&self, outbox: &str, reason: &str) {
+        self.state().outboxes.insert(outbox.to_owned(), Phase::Starting(redact(reason)));
+    }
+
+    pub(crate) fn running(&self, outbox: &str, relay: RelayHandle, idle_poll: Duration) {
+        self.state().outboxes.insert(outbox.to_owned(), Phase::Running { relay, idle_poll });
+    }
+
+    pub(crate) fn remove(&self, outbox: &str) {
+        self.state().outboxes.remove(outbox);
+    }
+
+    /// Records the result of a search for outboxes: `None`, or why it failed.
+    pub(crate) fn searched(&self, failure: Option<String>) {
+        self.state().search_failure = failure;
     }
 
     /// Records that shutdown has begun.
     pub(crate) fn stopping(&self) {
-        if let Phase::Running { stopping, .. } = &mut *self.phase() {
-            *stopping = true;
-        }
+        self.state().is_stopping = true;
     }
 
-    /// Whether the relay is starting or its event loop is running. Otherwise a restart may help.
+    /// Whether every relay is starting or has a running event loop. Otherwise a restart may help.
     pub(crate) fn is_alive(&self) -> bool {
-        match &*self.phase() {
+        self.state().outboxes.values().all(|phase| match phase {
             Phase::Starting(_) => true,
             // The age is `None` before the first iteration and after the last.
             Phase::Running { relay, .. } => relay.snapshot().last_turn.is_none_or(|ago| ago < STUCK_TIMEOUT),
-        }
+        })
     }
 
-    /// Whether the relay can publish, and the reasons if it cannot.
+    /// Whether the process can publish, and the reasons if it cannot.
     pub(crate) fn readiness(&self) -> Readiness {
-        let phase = self.phase();
-        let (snapshot, checks, stopping) = match &*phase {
-            Phase::Starting(reason) => {
-                return Readiness { ready: false, reasons: vec![reason.clone()], details: None };
-            }
-            Phase::Running { relay, checks, stopping } => (relay.snapshot(), checks, *stopping),
+        let state = self.state();
+        let fault = |(name, check): &(String, FaultCheck)| {
+            Some((name.clone(), format!("destination {name}: {}", redact(&check()?))))
         };
-        let mut reasons = reasons(&snapshot, self.idle_poll);
-        if stopping {
-            reasons.push("stopping".to_owned());
+        let faults: BTreeMap<_, _> = state.checks.iter().filter_map(fault).collect();
+        let (mut outboxes, mut snapshots) = (Vec::new(), Vec::new());
+        for (name, phase) in &state.outboxes {
+            let readiness = match phase {
+                Phase::Starting(reason) => Readiness::new(vec![reason.clone()], None),
+                Phase::Running { relay, idle_poll } => {
+                    let snapshot = snapshots.push_mut(relay.snapshot());
+                    let mut reasons = relay::reasons(snapshot, *idle_poll);
+                    reasons.extend(state.is_stopping.then(|| "stopping".to_owned()));
+                    let names = snapshot.report.destinations.iter().map(|destination| &destination.name);
+                    reasons.extend(names.filter_map(|name| faults.get(name).cloned()));
+                    Readiness::new(reasons, Some(Details::new(snapshot)))
+                }
+            };
+            outboxes.push(Readiness { name: (self.scope == Scope::Many).then(|| name.clone()), ..readiness });
         }
-        for (name, check) in checks {
-            reasons.extend(check().map(|fault| format!("destination {name}: {}", redact(&fault))));
+        if self.scope == Scope::One {
+            return outboxes.pop().unwrap_or_else(|| Readiness::new(vec!["starting".to_owned()], None));
         }
-        Readiness { ready: reasons.is_empty(), reasons, details: Some(Details::new(&snapshot)) }
+        let mut reasons: Vec<_> = state.is_stopping.then(|| "stopping".to_owned()).into_iter().collect();
+        reasons.extend(faults.into_values().chain(common_outages(&snapshots)));
+        combine(outboxes, reasons, state.search_failure.clone())
     }
 
-    fn phase(&self) -> MutexGuard<'_, Phase> {
-        self.phase.lock().unwrap_or_else(PoisonError::into_inner)
+    fn state(&self) -> MutexGuard<'_, State> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-/// The reasons why a relay is not ready.
-fn reasons(snapshot: &Snapshot, idle_poll: Duration) -> Vec<String> {
-    let mut reasons = Vec::new();
-    if snapshot.last_turn.is_none_or(|ago| ago > 2 * MAX_ITERATION_INTERVAL) {
-        reasons.push("the relay's event loop is not running".to_owned());
+/// The readiness of many outboxes. Some that are broken do not make the process unready, because that would block the rollouts
+/// of all the others.
+fn combine(
+    mut outboxes: Vec<Readiness>,
+    mut reasons: Vec<String>,
+    search_failure: Option<String>,
+) -> Readiness {
+    outboxes.sort_by_key(Readiness::is_ready);
+    let describe = |it: &Readiness| {
+        Some(format!("outbox {}: {}", it.name.as_ref().filter(|_| !it.ready)?, it.reasons.join("; ")))
+    };
+    let mut warnings: Vec<_> =
+        search_failure.into_iter().chain(outboxes.iter().filter_map(describe)).collect();
+    if !outboxes.iter().any(Readiness::is_ready) {
+        reasons.extend(std::mem::take(&mut warnings).into_iter().take(MAX_QUOTED_OUTBOXES));
     }
-    if snapshot.lease_left.is_none() {
-        reasons.push("no lease: the database did not respond in time".to_owned());
-    }
-    // A busy relay may stop reading, so only an idle one is checked.
-    let in_flight: usize = snapshot.destinations.iter().map(|destination| destination.in_flight).sum();
-    let is_idle = snapshot.queued + snapshot.unsettled + in_flight == 0;
-    let max_read_age = 2 * idle_poll.max(MAX_ITERATION_INTERVAL);
-    if snapshot.lanes_held > 0 && is_idle && snapshot.last_read.is_none_or(|ago| ago > max_read_age) {
-        reasons.push("no successful read for two poll intervals".to_owned());
-    }
-    if !snapshot.ready {
-        reasons.extend(snapshot.store_error.as_deref().map(redact));
-    }
-    for destination in &snapshot.destinations {
-        if matches!(destination.state, DestinationState::Unavailable { .. }) {
-            let outage =
-                snapshot.report.destination(&destination.name).and_then(|report| report.outage.as_ref());
-            let state =
-                outage.map_or_else(|| "unavailable".to_owned(), |outage| incident(outage).to_string());
-            reasons.push(redact(&format!("destination {} is {state}", destination.name)));
-        }
-    }
-    reasons
+    Readiness { warnings: Some(warnings), outboxes: Some(outboxes), ..Readiness::new(reasons, None) }
 }
 
-fn incident(outage: &Outage) -> Incident {
-    Incident::new(outage, Duration::ZERO, SystemClock.now())
-}
-
-impl Details {
-    fn new(snapshot: &Snapshot) -> Self {
-        let seconds = |time: Option<Duration>| time.map(|time| time.as_millis() as f64 / 1_000.0);
-        let last = |ago| LastSuccess { last_success_seconds_ago: seconds(ago) };
-        let destinations = snapshot.destinations.iter().map(|destination| {
-            let report = snapshot.report.destination(&destination.name).cloned().unwrap_or_default();
-            Destination {
-                name: destination.name.clone(),
-                state: destination.state.as_str(),
-                in_flight: destination.in_flight,
-                last_success_seconds_ago: seconds(destination.last_success),
-                outage: report.outage.map(|outage| IncidentJson::new(&incident(&outage))),
-                failing_targets: report.failing_targets,
-                targets: report
-                    .targets
-                    .iter()
-                    .map(|it| IncidentJson::named(&it.name, &incident(&it.outage)))
-                    .collect(),
-                concurrency_limit: report.concurrency,
-                standby: report.reach == Reach::Unreachable,
-            }
-        });
-        Self {
-            lease: Lease { seconds_left: seconds(snapshot.lease_left) },
-            event_loop: last(snapshot.last_turn),
-            read: last(snapshot.last_read),
-            settle: last(snapshot.last_settle),
-            lanes_held: snapshot.lanes_held,
-            lanes_total: snapshot.lanes_total,
-            unrouted: snapshot.unrouted,
-            destinations: destinations.collect(),
-            unsettled: snapshot.report.unsettled.iter().map(UnsettledJson::new).collect(),
+/// Describes the destinations that are unavailable for an outbox, and have accepted nothing from any other since.
+fn common_outages(snapshots: &[Snapshot]) -> impl Iterator<Item = String> {
+    let all = || {
+        snapshots.iter().flat_map(|snapshot| snapshot.destinations.iter().zip(&snapshot.report.destinations))
+    };
+    let mut outages = BTreeMap::new();
+    for (destination, report) in
+        all().filter(|(it, _)| matches!(it.state, DestinationState::Unavailable { .. }))
+    {
+        let Some(outage) = &report.outage else { continue };
+        let mut successes =
+            all().filter(|(it, _)| it.name == destination.name).filter_map(|(it, _)| it.last_success);
+        if successes.all(|ago| ago >= outage.duration) {
+            outages.insert(&destination.name, redact(&outage.reason));
         }
     }
+    outages.into_iter().map(|(name, reason)| format!("destination {name} is unavailable: {reason}"))
 }
 
 #[cfg(test)]
@@ -220,6 +211,7 @@ mod tests {
     };
     use tokio::time::Instant;
 
+    use super::relay::MAX_ITERATION_INTERVAL;
     use super::*;
 
     /// A store whose reads can be made to hang.
@@ -285,9 +277,9 @@ mod tests {
         let store = Arc::new(HangingStore { store: MemoryStore::new(4), reads_hang: AtomicBool::new(false) });
         let publisher = publish_fn(async |_| Ok::<_, PublishError>(()));
         let relay = Relay::builder(store.clone()).publisher(publisher).build().unwrap();
-        let health = Health::new(Duration::from_millis(400));
+        let health = Health::new(Scope::One);
         assert!(!health.readiness().ready, "the relay has not started");
-        health.running(relay.handle(), Vec::new());
+        health.running("outbox", relay.handle(), Duration::from_millis(400));
         let task = tokio::spawn(relay.run_until(std::future::pending()));
         wait_for_readiness(&health, true).await;
         if hang_reads {

@@ -1,7 +1,7 @@
 //! The command-line tool and standalone relay of Posthaste, a transactional outbox.
 //!
-//! [`cli`] parses the command line, a module of [`commands`] runs the command on a [`database`], and [`output`] prints
-//! the result. [`failure`] defines error messages and exit codes.
+//! [`cli`] parses the command line, a module of [`commands`] runs the command on a [`database`] or on many [`outboxes`],
+//! and [`output`] prints the result. [`failure`] defines error messages and exit codes.
 
 mod adopt;
 mod cli;
@@ -21,10 +21,13 @@ mod logging;
 mod metrics;
 mod ndjson;
 mod numbers;
+mod outboxes;
 mod output;
 mod progress;
+mod scope;
 mod service;
 mod shutdown;
+mod traces;
 mod warnings;
 
 use std::process::ExitCode;
@@ -39,8 +42,10 @@ use posthaste_connect::redact;
 use crate::cli::{Cli, Command};
 use crate::commands::config::ConfigCommand;
 use crate::config::Configuration;
-use crate::database::{Settings, Target, has_password};
+use crate::database::{Target, has_password};
 use crate::failure::{ExitError, Failure, MAX_MESSAGE_BYTES, note, sanitize, warn};
+use crate::outboxes::{Outboxes, select};
+use crate::scope::Scope;
 
 fn main() -> ExitCode {
     posthaste::internal::text::redirect_warnings(warnings::add);
@@ -66,16 +71,71 @@ fn run() -> Result<(), ExitError> {
             "the password in {option} can be seen by other users of this machine; set {variable} instead"
         ));
     }
-    let target =
-        Target { url: cli.global.database_url, table: cli.global.table, settings: Settings::default() };
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .enable_all()
         .build()
         .map_err(|error| Failure::failed(format!("cannot start the runtime's threads: {error}")))?;
-    let result = runtime.block_on(dispatch(&target, cli.command, &config));
+    let result = runtime.block_on(start(cli, config));
     // A thread that is blocked writing to a pipe must not delay the exit.
     runtime.shutdown_background();
     Ok(result?)
+}
+
+/// Decides which outboxes the command works on, and runs it.
+async fn start(Cli { global, mut command }: Cli, mut config: Configuration) -> Result<(), Failure> {
+    let target = global.target(&config)?;
+    let has_own_tables = matches!(command, Command::Demo(_) | Command::Bench(_) | Command::Completions(_));
+    if matches!(command, Command::Bench(_)) && config.sources.is_on_command_line("outbox") {
+        return Err(Failure::bad_input("bench does not use an existing outbox")
+            .hint("omit --outbox, and select the database with --database-url"));
+    }
+    if config.has_blank_patterns() {
+        return Err(Failure::bad_input("--outboxes is empty")
+            .hint("give a pattern such as 'tenant_*.outbox', or select one outbox with --table"));
+    }
+    if has_own_tables || !config.has_outboxes() && config.outbox.is_none() {
+        return dispatch(&target, command, &config).await;
+    }
+    let outboxes = Outboxes::new(target, &config)?;
+    let selected =
+        if let Command::Config(_) = command { None } else { select::requested(&outboxes, &config).await? };
+    let mut outbox = match (selected, command) {
+        (Some(outbox), single) => {
+            command = single;
+            outbox
+        }
+        (None, Command::Config(args)) => {
+            let ConfigCommand::Check(check) = args.command;
+            return commands::config::run_many(&outboxes, &check, &config, &Cli::command());
+        }
+        (None, Command::Migrate(args)) if !args.prints() => {
+            return commands::migrate::run_many(&outboxes, &args, &config).await;
+        }
+        (None, Command::Relay(args)) => return commands::relay::run_many(outboxes, *args, &config).await,
+        (None, Command::Status(args)) => return commands::status::run_many(&outboxes, &args, &config).await,
+        (None, Command::Doctor(args)) => return commands::doctor::run_many(&outboxes, &args, &config).await,
+        (None, Command::Ui(args)) => return commands::ui::run_many(outboxes, args, &config).await,
+        (None, single) => {
+            command = single;
+            select::implied(&outboxes).await?
+        }
+    };
+    if let Some(listen) = command.listen_settings() {
+        *listen = outboxes.listen_settings(&outbox.target, listen);
+    }
+    // A table that only `--table` selects has no name that `--outbox` would accept.
+    let has_name = !config.sources.is_on_command_line("table") || config.outbox_names.contains(&outbox.name);
+    config.outbox = has_name.then_some(outbox.name);
+    outbox.target.pools.take_if(|_| config.max_connections().is_none());
+    drop(outboxes);
+    let run = async {
+        // Reported here, so that the commands in its hint select the outbox.
+        dispatch(&outbox.target, command, &config).await.map_err(|failure| {
+            failure.report();
+            failure.into_silent()
+        })
+    };
+    scope::enter(Scope::selected(config.flags_for(config.outbox.as_deref())), run).await.0
 }
 
 async fn dispatch(target: &Target, command: Command, config: &Configuration) -> Result<(), Failure> {

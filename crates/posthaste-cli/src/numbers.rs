@@ -29,6 +29,12 @@ pub(crate) fn lanes(text: &str) -> Result<u16, String> {
     }
 }
 
+/// Parses a maximum number of database connections. A relay needs one to listen and one for its queries.
+pub(crate) fn connections(text: &str) -> Result<usize, String> {
+    let number = text.trim().parse().ok().filter(|number| (2..=1_024).contains(number));
+    number.ok_or_else(|| "must be a whole number from 2 to 1024".to_owned())
+}
+
 /// Parses a probability.
 pub(crate) fn probability(text: &str) -> Result<f64, String> {
     match text.trim().parse::<f64>() {

@@ -181,6 +181,12 @@ pub(crate) fn counted(count: u64, noun: &str) -> String {
     format!("{count} {noun}{}", if count == 1 { "" } else { "s" })
 }
 
+/// Lists names, abbreviating the list after `limit` of them.
+pub(crate) fn name_list(names: &[impl AsRef<str>], limit: usize) -> String {
+    let listed = names.iter().take(limit).map(AsRef::as_ref).collect::<Vec<_>>().join(", ");
+    if names.len() > limit { format!("{listed} and {} more", names.len() - limit) } else { listed }
+}
+
 pub(crate) fn messages(count: u64) -> String {
     counted(count, "message")
 }

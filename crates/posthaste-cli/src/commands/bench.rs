@@ -28,7 +28,11 @@ pub(crate) fn run<'a>(target: &'a Target, args: Args, config: &'a Configuration)
             Kind::Floor(measure) => (Scenario::Baseline, measure),
             Kind::Idle(idle) => (Scenario::Idle(idle.duration), idle.measure),
             Kind::Load(load) => load.into_benchmark(),
-            Kind::Suite(suite) => return run_suite(&database(target)?, &suite).await,
+            Kind::Suite(mut suite) => {
+                suite.password_command =
+                    target.credentials.password_command.as_ref().map(|it| it.expose().into());
+                return run_suite(&database(target)?, &suite).await;
+            }
         };
         let to = (measure.bench_to != "null").then_some(measure.bench_to);
         if to.is_some() && !scenario.publishes() {
@@ -52,6 +56,7 @@ pub(crate) fn run<'a>(target: &'a Target, args: Args, config: &'a Configuration)
         benchmark.baselines = !measure.no_floor;
         benchmark.poll_interval = poll_interval;
         benchmark.round_trip = round_trip;
+        benchmark.password = target.credentials.password_provider();
         let database = database(target)?;
         let mut clients = Vec::new();
         if let Some(to) = to {
@@ -100,7 +105,7 @@ fn database(target: &Target) -> Result<Database, Failure> {
             .hint("omit --table; the benchmark uses a temporary schema, database or file"));
     }
     Ok(match DatabaseUrl::parse(url)? {
-        DatabaseUrl::Sqlite(path) => Database::Sqlite(path),
+        DatabaseUrl::Sqlite(path) => target.check().map(|()| Database::Sqlite(path))?,
         DatabaseUrl::Postgres(url) => Database::Postgres(url),
         DatabaseUrl::MySql(url) => Database::MySql(url),
     })

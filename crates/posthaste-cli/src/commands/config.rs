@@ -1,14 +1,12 @@
 //! `posthaste config check`: validate a configuration and print the effective settings.
 
-use std::sync::Arc;
-
 use clap::{Command, Subcommand};
-use posthaste::{MemoryStore, Relay};
 
 use super::relay::{Plan, RelayArgs};
 use crate::config::Configuration;
-use crate::database::Target;
+use crate::database::{Settings, Target};
 use crate::failure::{Failure, warn};
+use crate::outboxes::{Outboxes, select};
 use crate::output::Output;
 
 #[derive(Debug, clap::Args)]
@@ -47,12 +45,33 @@ pub(crate) fn run(
     config: &Configuration,
     cli: &Command,
 ) -> Result<(), Failure> {
+    check(args, config, cli, |_, settings| target.with(settings).check())
+}
+
+pub(crate) fn run_many(
+    outboxes: &Outboxes,
+    args: &Check,
+    config: &Configuration,
+    cli: &Command,
+) -> Result<(), Failure> {
+    config.outbox.iter().try_for_each(|name| select::check_name(outboxes, name))?;
+    check(args, config, cli, |plan, settings| {
+        outboxes.with(settings).check()?;
+        plan.check_routes(outboxes)
+    })
+}
+
+fn check(
+    args: &Check,
+    config: &Configuration,
+    cli: &Command,
+    check_outboxes: impl FnOnce(&Plan, Settings) -> Result<(), Failure>,
+) -> Result<(), Failure> {
     let settings = &args.settings;
     let plan = Plan::new(settings, config)?;
-    target.with(settings.database_settings()).check()?;
-    // Building a relay validates the remaining settings. The relay is not run.
-    let builder = settings.configure(Relay::builder(Arc::new(MemoryStore::new(1))));
-    plan.attach_null_publishers(builder, settings).build()?;
+    check_outboxes(&plan, settings.database_settings())?;
+    plan.validate(settings)?;
+    crate::traces::check();
     for warning in plan.warnings() {
         warn(&format!("{}; {}", warning.message, warning.fix.unwrap_or_default()));
     }

@@ -109,6 +109,7 @@ async fn run_with_dashboard(args: &Args, path: &Path) -> Result<(), Failure> {
         .routes(Shop::routes())
         .refresh_interval(Duration::from_secs(1))
         .cli_option("--database-url", format!("sqlite:{}", path.display()));
+    args.server.start_logging();
     let _server = args.server.serve(dashboard).await?;
     print_line(format_args!("database: {}", path.display()))?;
     print_line(

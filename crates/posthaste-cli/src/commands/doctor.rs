@@ -1,11 +1,14 @@
 //! `posthaste doctor`: check the database and the destinations of a relay.
 
+mod overview;
+
 use std::time::Duration;
 
 use posthaste::{DiagnoseOptions, Finding, Severity};
 use posthaste_connect::redact;
-use serde_json::json;
+use serde_json::{Value, json};
 
+pub(crate) use self::overview::run_many;
 use super::CommandFuture;
 use super::relay::{Plan, RelayArgs};
 use crate::config::Configuration;
@@ -13,6 +16,7 @@ use crate::database::Target;
 use crate::durations;
 use crate::failure::Failure;
 use crate::output::{Output, Style, Table, counted};
+use crate::scope;
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = EXAMPLES)]
@@ -36,6 +40,10 @@ database user. It changes no data and publishes nothing.
 
 The exit code is 1 if there is an error, and 0 if there are only warnings.
 
+With many outboxes it checks each of them, and the destinations once. Identical findings are merged. With \
+--json, each finding also has `outbox` (null if it is about no single one), and outboxes[] has name, ok, errors and \
+warnings.
+
 Examples:
   posthaste doctor
   posthaste doctor --config posthaste.toml
@@ -45,28 +53,40 @@ pub(crate) fn run<'a>(target: &'a Target, args: &'a Args, config: &'a Configurat
     Box::pin(async move {
         let target = target.with(args.settings.database_settings());
         target.check()?;
-        let (mut findings, destinations) =
-            tokio::join!(database(&target, args), destinations(&args.settings, config));
-        // A destination can accept connections and still fail every publish. Both messages start with its name.
-        let name = |finding: &Finding| finding.message.split(' ').next().map(str::to_owned);
-        let failing: Vec<_> =
-            findings.iter().filter(|it| ["outage", "targets"].contains(&it.check)).map(name).collect();
-        for mut finding in destinations {
-            if finding.severity == Severity::Ok && failing.contains(&name(&finding)) {
-                finding.severity = Severity::Info;
-                finding.message = finding
-                    .message
-                    .replace("is available", "accepts connections, but relays report failures");
-            }
-            findings.push(finding);
-        }
+        let plan = Plan::new(&args.settings, config);
+        let (mut findings, destinations) = tokio::join!(database(&target, args), destinations(&plan, config));
+        findings.extend(reconcile(destinations, &findings));
         for finding in &mut findings {
-            finding.message = redact(&finding.message);
-            finding.fix = finding.fix.as_deref().map(redact);
+            redact_finding(finding);
+            finding.fix = finding.fix.as_deref().map(scope::text);
         }
         let printed = print(&findings, args.json);
         if count(&findings, Severity::Error) > 0 { Err(Failure::silent()) } else { Ok(printed?) }
     })
+}
+
+/// Qualifies the result for a destination that accepts connections and still fails every publish.
+fn reconcile<'a>(
+    mut destinations: Vec<Finding>,
+    database: impl IntoIterator<Item = &'a Finding>,
+) -> Vec<Finding> {
+    // Both messages start with the destination's name.
+    let name = |finding: &Finding| finding.message.split(' ').next().map(str::to_owned);
+    let failing: Vec<_> =
+        database.into_iter().filter(|it| ["outage", "targets"].contains(&it.check)).map(name).collect();
+    for finding in &mut destinations {
+        if finding.severity == Severity::Ok && failing.contains(&name(finding)) {
+            finding.severity = Severity::Info;
+            finding.message =
+                finding.message.replace("is available", "accepts connections, but relays report failures");
+        }
+    }
+    destinations
+}
+
+fn redact_finding(finding: &mut Finding) {
+    finding.message = redact(&finding.message);
+    finding.fix = finding.fix.as_deref().map(redact);
 }
 
 async fn database(target: &Target, args: &Args) -> Vec<Finding> {
@@ -86,9 +106,9 @@ async fn database(target: &Target, args: &Args) -> Vec<Finding> {
     }
 }
 
-async fn destinations(settings: &RelayArgs, config: &Configuration) -> Vec<Finding> {
+async fn destinations(plan: &Result<Plan, Failure>, config: &Configuration) -> Vec<Finding> {
     let check = "destination";
-    let plan = match Plan::new(settings, config) {
+    let plan = match plan {
         Ok(plan) => plan,
         Err(failure) => {
             return vec![Finding::error(check, failure.text(), failure.hint_or("correct the setting"))];
@@ -104,24 +124,34 @@ async fn destinations(settings: &RelayArgs, config: &Configuration) -> Vec<Findi
     plan.diagnose().await
 }
 
-fn count(findings: &[Finding], severity: Severity) -> u64 {
-    findings.iter().filter(|finding| finding.severity == severity).count() as u64
+fn count<'a>(findings: impl IntoIterator<Item = &'a Finding>, severity: Severity) -> u64 {
+    findings.into_iter().filter(|finding| finding.severity == severity).count() as u64
+}
+
+/// The JSON fields that count findings.
+fn totals<'a>(findings: impl Iterator<Item = &'a Finding> + Clone) -> Value {
+    let (errors, warnings) = (count(findings.clone(), Severity::Error), count(findings, Severity::Warning));
+    json!({ "ok": errors == 0, "errors": errors, "warnings": warnings })
+}
+
+fn summary<'a>(findings: impl Iterator<Item = &'a Finding> + Clone) -> String {
+    let (errors, warnings) = (count(findings.clone(), Severity::Error), count(findings, Severity::Warning));
+    format!("{}, {}", counted(errors, "error"), counted(warnings, "warning"))
+}
+
+fn finding_json(Finding { check, severity, message, fix, .. }: &Finding) -> Value {
+    json!({ "check": check, "severity": severity.as_str(), "message": message, "fix": fix })
 }
 
 fn print(findings: &[Finding], json: bool) -> std::io::Result<()> {
-    let (errors, warnings) = (count(findings, Severity::Error), count(findings, Severity::Warning));
     let mut output = Output::new();
     if json {
-        let findings = findings.iter().map(|Finding { check, severity, message, fix, .. }| {
-            json!({ "check": check, "severity": severity.as_str(), "message": message, "fix": fix })
-        });
-        let findings: Vec<_> = findings.collect();
-        output.json(
-            &json!({ "ok": errors == 0, "errors": errors, "warnings": warnings, "findings": findings }),
-        )?;
+        let mut report = totals(findings.iter());
+        report["findings"] = findings.iter().map(finding_json).collect();
+        output.json(&report)?;
     } else {
         output.table(&table(findings))?;
-        output.line(format_args!("\n{}, {}", counted(errors, "error"), counted(warnings, "warning")))?;
+        output.line(format_args!("\n{}", summary(findings.iter())))?;
     }
     output.finish()
 }

@@ -6,7 +6,6 @@ use std::num::NonZeroUsize;
 use posthaste::MessageInfo;
 use posthaste::ops::{
     BlockingKey, Cause, Explanation, Filter, Finding, Operations, Ranking, Search, format_aggregate,
-    shell_quote,
 };
 use serde_json::{Value, json};
 
@@ -19,6 +18,7 @@ use crate::escape::printable;
 use crate::failure::{Failure, diagnostic};
 use crate::numbers::at_least_one;
 use crate::output::{Output, Style, Table, messages};
+use crate::scope::append_flags;
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = EXAMPLES)]
@@ -59,8 +59,10 @@ Examples:
 
 pub(crate) fn run<'a>(target: &'a Target, args: Args, config: &'a Configuration) -> CommandFuture<'a> {
     Box::pin(async move {
-        let operations =
-            args.timeout.operations(&target.open().await?).with_routes(config.routing.relay_routes());
+        let operations = args
+            .timeout
+            .operations(&target.open().await?)
+            .with_routes(config.routing.relay_routes(config.outbox.as_ref().unwrap_or(&target.table)));
         let filter = Filter::from(args.filter);
         let mut other_conditions = filter.clone();
         match other_conditions.aggregate.take() {
@@ -111,10 +113,7 @@ async fn explain_matches(
 /// Makes the suggested commands act on the outbox that was explained.
 fn select_outbox(finding: &mut Finding, config: &Configuration) {
     for command in &mut finding.commands {
-        for (flag, value) in &config.outbox_flags {
-            let end = if command.starts_with("posthaste resume") { command.find(" -- ") } else { None };
-            command.insert_str(end.unwrap_or(command.len()), &format!(" {flag} {}", shell_quote(value)));
-        }
+        *command = append_flags(command, &config.flags_for(config.outbox.as_deref()));
     }
 }
 

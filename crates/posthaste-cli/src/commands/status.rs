@@ -1,5 +1,7 @@
 //! `posthaste status`: message counts, relays and destinations.
 
+mod overview;
+
 use std::time::Duration;
 
 use posthaste::ops::{DeliveryState, DestinationHealth, Health, Incident, capped_stats};
@@ -7,12 +9,14 @@ use posthaste::{Count, DestinationInfo, RelayInfo, Stats};
 use posthaste_connect::redact;
 use serde::Serialize;
 
+pub(crate) use self::overview::run_many;
 use super::CommandFuture;
 use crate::database::Target;
 use crate::durations::human;
-use crate::failure::warn;
+use crate::failure::{Failure, warn};
 use crate::incidents::{IncidentJson, UnsettledJson};
 use crate::output::{Output, Style, Table};
+use crate::scope;
 
 /// Counting stops here, so that its cost does not grow with the table.
 const CAP: u64 = 10_000;
@@ -54,12 +58,39 @@ With --json:
   relays[]                       id, name, lanes, destinations, unrouted, lease_left_seconds
                                  (null if expired)
 
+With many outboxes it prints one line for each, with the unhealthy ones first, and exits with 1 if one cannot \
+be read. --outbox NAME shows the details of one. With --json:
+  outboxes[]                     name, and either problems[] and the fields above, or error
+  missing[]                      the outboxes that schemas matching --outboxes do not have yet
+
 Examples:
   posthaste status
+  posthaste status --outboxes 'tenant_*.outbox'
   posthaste status --json | jq .oldest_ready_age_seconds";
 
 pub(crate) fn run<'a>(target: &'a Target, args: &'a Args) -> CommandFuture<'a> {
     Box::pin(async move {
+        let snapshot = Snapshot::load(target, args).await?;
+        let mut output = Output::new();
+        if args.json {
+            output.json(&Status::new(&snapshot))?;
+        } else {
+            print(&mut output, &snapshot)?;
+        }
+        Ok(output.finish()?)
+    })
+}
+
+/// The state of one outbox.
+struct Snapshot {
+    stats: Stats,
+    published: Option<Count>,
+    health: Health,
+    cap: Option<u64>,
+}
+
+impl Snapshot {
+    async fn load(target: &Target, args: &Args) -> Result<Self, Failure> {
         let cap = (!args.exact).then_some(CAP);
         let database = target.open().await?;
         let stats = match cap {
@@ -72,14 +103,8 @@ pub(crate) fn run<'a>(target: &'a Target, args: &'a Args) -> CommandFuture<'a> {
         });
         let health = Health::load(&*database.admin, &stats).await;
         database.print_warnings().await;
-        let mut output = Output::new();
-        if args.json {
-            output.json(&Status::new(&stats, published, &health, cap))?;
-        } else {
-            print(&mut output, &stats, published, &health)?;
-        }
-        Ok(output.finish()?)
-    })
+        Ok(Self { stats, published, health, cap })
+    }
 }
 
 #[derive(Serialize)]
@@ -132,7 +157,7 @@ struct Relay<'a> {
 }
 
 impl<'a> Status<'a> {
-    fn new(stats: &'a Stats, published: Option<Count>, health: &Health, cap: Option<u64>) -> Self {
+    fn new(&Snapshot { ref stats, published, ref health, cap }: &'a Snapshot) -> Self {
         let counts = [
             ("ready", stats.ready),
             ("waiting", stats.waiting),
@@ -204,9 +229,7 @@ fn seconds(duration: Duration) -> f64 {
 
 fn print(
     output: &mut Output,
-    stats: &Stats,
-    published: Option<Count>,
-    health: &Health,
+    &Snapshot { ref stats, published, ref health, .. }: &Snapshot,
 ) -> std::io::Result<()> {
     let mut table = Table::new();
     let mut row = |name: &str, value: String, style, remark: String| {
@@ -217,18 +240,17 @@ fn print(
         None => String::new(),
     };
     row("ready", count(stats.ready), Style::Plain, oldest);
+    let explain = scope::command("posthaste explain");
     let blocked = match stats.blocked.count {
         0 => String::new(),
-        _ => {
-            format!("{} of them blocked by an earlier message; see: posthaste explain", count(stats.blocked))
-        }
+        _ => format!("{} of them blocked by an earlier message; see: {explain}", count(stats.blocked)),
     };
     row("waiting", count(stats.waiting), Style::Plain, blocked);
     let (style, hint) = match stats.dead.count {
-        0 => (Style::Good, ""),
-        _ => (Style::Bad, "see: posthaste list --state dead"),
+        0 => (Style::Good, String::new()),
+        _ => (Style::Bad, format!("see: {}", scope::command("posthaste list --state dead"))),
     };
-    row("dead", count(stats.dead), style, hint.into());
+    row("dead", count(stats.dead), style, hint);
     let in_flight = health.in_flight().map_or_else(|| "unknown".into(), |count| count.to_string());
     row("in flight", in_flight, Style::Plain, String::new());
     let published_text = published.map_or_else(|| "unknown".into(), count);
@@ -265,7 +287,8 @@ fn print_findings(output: &mut Output, health: &Health) -> std::io::Result<()> {
     }
     let mut table = Table::new();
     for finding in findings {
-        let command = finding.commands.first().map(|command| format!("; run: {command}")).unwrap_or_default();
+        let command =
+            finding.commands.first().map(|it| format!("; run: {}", scope::command(it))).unwrap_or_default();
         table.row(vec![(redact(&finding.summary) + &command, Style::Warning)]);
     }
     output.table(&table)?;

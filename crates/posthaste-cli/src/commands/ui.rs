@@ -1,13 +1,19 @@
 //! `posthaste ui`: the web dashboard.
 
+mod discovery;
+mod password;
+
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::builder::BoolishValueParser;
 use posthaste_connect::Secret;
-use posthaste_ui::Dashboard;
+use posthaste_ui::{BasePath, Dashboard};
+use tokio::time::timeout;
 
+use self::discovery::Discovery;
+use self::password::PasswordFile;
 use super::CommandFuture;
 use crate::config::Configuration;
 use crate::database::Target;
@@ -15,6 +21,7 @@ use crate::durations;
 use crate::failure::Failure;
 use crate::http::{Limits, Server};
 use crate::logging::LogArgs;
+use crate::outboxes::Outboxes;
 use crate::output::print_line;
 use crate::shutdown::StopRequests;
 
@@ -25,6 +32,9 @@ const LIMITS: Limits = Limits {
     header_timeout: Duration::from_secs(60),
     connection_lifetime: Duration::from_hours(24),
 };
+
+/// How long the start waits for the first search for outboxes.
+const FIRST_SEARCH_WAIT: Duration = Duration::from_secs(3);
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = EXAMPLES)]
@@ -45,7 +55,7 @@ pub(crate) struct Args {
     #[arg(value_parser = durations::parse_wait, allow_hyphen_values = true)]
     time_limit: Duration,
 
-    /// Name shown on every page, such as "orders (production)" [default: the table]
+    /// Name shown on every page, such as "orders (production)" [default: the table, or "All outboxes"]
     #[arg(long, value_name = "TEXT", env = "POSTHASTE_UI_TITLE")]
     title: Option<String>,
 
@@ -62,6 +72,10 @@ pub(crate) struct ServerArgs {
     #[arg(env = "POSTHASTE_UI_LISTEN", value_parser = listen_address)]
     listen: SocketAddr,
 
+    /// Serve the pages below this path, such as /outbox, for a reverse proxy that keeps the prefix
+    #[arg(long, value_name = "PATH", default_value = "/", env = "POSTHASTE_UI_BASE_PATH")]
+    base_path: BasePath,
+
     /// User name for HTTP Basic authentication
     #[arg(long, alias = "user", value_name = "NAME", default_value = "admin", env = "POSTHASTE_UI_USERNAME")]
     username: String,
@@ -71,7 +85,7 @@ pub(crate) struct ServerArgs {
     #[arg(allow_hyphen_values = true)]
     password: Option<Secret>,
 
-    /// Read the password from a file
+    /// Read the password from a file, and again when it changes
     #[arg(long, value_name = "FILE", env = "POSTHASTE_UI_PASSWORD_FILE", conflicts_with = "password")]
     password_file: Option<PathBuf>,
 
@@ -93,28 +107,63 @@ pub(crate) struct ServerArgs {
 
 const EXAMPLES: &str = "\
 The dashboard works on the database, so it shows all relays and needs none to be running. It logs \
-every change. It serves plain HTTP: for remote access, use an SSH tunnel or a TLS proxy.
+every change. It serves plain HTTP: for remote access, use an SSH tunnel or a TLS proxy. \
+With many outboxes, its first page lists them, the unhealthy ones first. \
+For probes, /healthz answers without a password, at the root and below the base path.
 
 Examples:
   posthaste ui
   posthaste ui --read-only --hide-payloads
-  posthaste ui --listen 0.0.0.0:9187 --password-file /run/secrets/ui --allow-host outbox.example.com";
+  posthaste ui --outboxes 'tenant_*.outbox'
+  posthaste ui --listen 0.0.0.0:9187 --password-file /run/secrets/ui --allow-host outbox.example.com
+  posthaste ui --base-path /outbox --password-file /run/secrets/ui --allow-host ops.example.com";
 
 pub(crate) fn run<'a>(target: &'a Target, args: Args, config: &'a Configuration) -> CommandFuture<'a> {
     Box::pin(async move {
-        let mut dashboard = Dashboard::new(target.open().await?.admin)
-            .title(args.title.as_ref().unwrap_or(&target.table))
-            .routes(config.routing.relay_routes())
-            .time_limit(args.time_limit)
-            .refresh_interval(args.refresh);
-        if target.table != "outbox" {
-            dashboard = dashboard.cli_option("--table", &target.table);
+        let name = config.outbox.as_ref().unwrap_or(&target.table);
+        let mut dashboard =
+            Dashboard::new(target.open().await?.admin).title(name).routes(config.routing.relay_routes(name));
+        if config.outbox.is_some() {
+            dashboard = dashboard.cli_option("--outbox", name);
+        } else if target.table != "outbox" {
+            dashboard = dashboard.cli_option("--table", name);
         }
         let mut stop = StopRequests::listen()?;
-        let _server = args.server.serve(dashboard).await?;
+        args.server.start_logging();
+        let _server = args.serve(dashboard).await?;
         stop.next().await;
         Ok(())
     })
+}
+
+pub(crate) fn run_many(mut outboxes: Outboxes, args: Args, config: &Configuration) -> CommandFuture<'_> {
+    Box::pin(async move {
+        let waiting = outboxes.take_waiting();
+        outboxes.check()?;
+        args.server.start_logging();
+        let discovery = Discovery::new(&outboxes, &waiting, config);
+        // Otherwise the list shows the failure, and the search is repeated.
+        if let Ok(Err(failure)) = timeout(FIRST_SEARCH_WAIT, discovery.update()).await
+            && !failure.is_transient()
+            && config.outbox_names.is_empty()
+        {
+            return Err(failure);
+        }
+        let mut stop = StopRequests::listen()?;
+        let _server = args.serve(Dashboard::many(discovery.shown.clone())).await?;
+        tokio::select! {
+            () = stop.next() => {}
+            () = discovery.follow() => {}
+        }
+        Ok(())
+    })
+}
+
+impl Args {
+    async fn serve(&self, dashboard: Dashboard) -> Result<Server, Failure> {
+        let dashboard = self.title.iter().fold(dashboard, Dashboard::title);
+        self.server.serve(dashboard.time_limit(self.time_limit).refresh_interval(self.refresh)).await
+    }
 }
 
 impl ServerArgs {
@@ -140,19 +189,30 @@ impl ServerArgs {
         Ok(())
     }
 
-    /// Starts the server and prints its URL.
-    pub(super) async fn serve(&self, dashboard: Dashboard) -> Result<Server, Failure> {
+    pub(super) fn start_logging(&self) {
         // The demo's simulated retries would scroll the URL out of view.
         self.logs.start_with("warn,posthaste::relay=error");
-        let mut dashboard = dashboard.read_only(self.read_only).hide_payloads(self.hide_payloads);
-        if let Some(password) = &self.password {
-            dashboard = dashboard.basic_auth(&self.username, password.expose());
-        }
+    }
+
+    /// Starts the server and prints its URL.
+    pub(super) async fn serve(&self, dashboard: Dashboard) -> Result<Server, Failure> {
+        let dashboard = dashboard
+            .base_path(self.base_path.clone())
+            .read_only(self.read_only)
+            .hide_payloads(self.hide_payloads);
+        let dashboard = match (&self.password, &self.password_file) {
+            (Some(password), Some(path)) => {
+                let file = PasswordFile::new(path.clone(), password.clone());
+                dashboard.basic_auth_with(&self.username, move || file.current())
+            }
+            (Some(password), None) => dashboard.basic_auth(&self.username, password.expose()),
+            (None, _) => dashboard,
+        };
         let router = self.allow_host.iter().fold(dashboard, Dashboard::allow_host).router()?;
         let server = Server::start(self.listen, router, LIMITS)
             .await
             .map_err(|failure| failure.hint("choose another address with --listen"))?;
-        print_line(format_args!("dashboard: http://{}/", server.address))?;
+        print_line(format_args!("dashboard: http://{}{}", server.address, self.base_path))?;
         Ok(server)
     }
 }

@@ -5,8 +5,8 @@ use clap::builder::OsStr;
 
 use super::file::{Entry, File};
 use super::keys::{KEYS, Key};
-use super::routing;
 use super::validate::check_value;
+use super::{outboxes, routing};
 use crate::failure::Failure;
 
 /// A validated value from the file, with its key.
@@ -23,7 +23,7 @@ const COMMANDS: [&[&str]; 3] = [&["relay"], &["doctor"], &["config", "check"]];
 pub(crate) fn check(file: &File, entries: &[Entry], command: &Command) -> Result<Vec<FileValue>, Failure> {
     let mut file_values = Vec::new();
     for entry in entries {
-        if let Some(checked) = routing::check(file, entry) {
+        if let Some(checked) = routing::check(file, entry).or_else(|| outboxes::check(file, entry, command)) {
             checked?;
             continue;
         }
@@ -136,6 +136,7 @@ mod tests {
         check(&file, &entries, &Cli::command()).unwrap();
         let key = |entry: &Entry| match destination::locate(entry) {
             Some((_, key)) => key.split('.').next().unwrap().to_owned(),
+            None if entry.path[0] == "outboxes" => format!("database.{}", entry.path[2]),
             None => entry.name(),
         };
         let present: BTreeSet<_> = entries.iter().map(key).collect();

@@ -4,12 +4,14 @@
 
 use std::collections::BTreeMap;
 use std::num::{NonZeroU32, NonZeroUsize};
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use clap::error::{ContextKind, ContextValue};
 use clap::{Arg, Args, Command, FromArgMatches, ValueEnum};
 use posthaste::DEFAULT_DESTINATION;
-use posthaste_connect::Parameters;
+use posthaste_connect::files::is_stream;
+use posthaste_connect::{Parameters, Secret};
 
 use super::destination_keys::{self, accepts};
 use super::file::{Entry, File};
@@ -77,7 +79,9 @@ pub(crate) struct Destination {
     /// [`DEFAULT_DESTINATION`] for the one that `--to` names.
     pub(crate) name: String,
     pub(crate) args: DestinationArgs,
-    pub(super) sources: Sources,
+    pub(crate) sources: Sources,
+    /// The file that the URL came from, if it can be read again.
+    url_file: Option<PathBuf>,
 }
 
 /// A destination's options, other than tables such as `headers`.
@@ -141,7 +145,7 @@ impl Destination {
     /// The destination that `--to` names, without settings.
     pub(crate) fn unnamed() -> Self {
         let name = DEFAULT_DESTINATION.to_owned();
-        Self { name, args: DestinationArgs::default(), sources: Sources::default() }
+        Self { name, args: DestinationArgs::default(), sources: Sources::default(), url_file: None }
     }
 
     /// Merges the file's entries, the environment, and the keys and values of `--set`.
@@ -158,7 +162,7 @@ impl Destination {
             if !keys.contains(&key.replace('-', "_")) {
                 return Err(unknown_key(name, key, Failure::bad_input));
             }
-            if destination_keys::is_secret(key) {
+            if destination_keys::is_secret(key, value) {
                 let variable = variable(name, key);
                 warn(&format!(
                     "other users of this machine can see --set {key}; set {key}_file or {variable} instead"
@@ -187,7 +191,12 @@ impl Destination {
                     .hint("set `to` to the destination's URL, or `to_file` to a file that contains it"));
             }
         }
-        Ok(Self { name: name.to_owned(), args, sources })
+        Ok(Self { name: name.to_owned(), args, url_file: url_file(&sources), sources })
+    }
+
+    /// Makes the destination that `--to` names follow the relay's `--to-file`.
+    pub(super) fn follow_url_file(&mut self, relay: &Sources) {
+        self.url_file = url_file(relay);
     }
 
     /// The variables that this destination reads.
@@ -213,7 +222,8 @@ impl Destination {
         Ok(kind)
     }
 
-    /// Validates the destination and reads the files that it names, without connecting.
+    /// Validates the destination and reads the files that it names, without connecting. Its publisher reloads them when
+    /// they change.
     pub(crate) fn configure(&self, to: &str, publish_timeout: Duration) -> Result<Box<dyn Config>, Failure> {
         let kind = self.kind(to)?;
         let mut settings = Parameters::default();
@@ -222,12 +232,36 @@ impl Destination {
                 settings.push(key, &value.text);
             }
         }
-        (kind.configure)(Spec { url: to.trim(), settings, publish_timeout }).map_err(|error| {
-            match &*self.name {
+        let (to, name) = (to.to_owned(), self.name.clone());
+        // `stdout` and `null` have no URL that could change.
+        let url_file = self.url_file.clone().filter(|_| to.contains(':'));
+        destinations::reloading(move || {
+            let url = url_file.as_deref().map_or_else(|| Ok(to.clone()), |path| read_url(path, kind))?;
+            let spec = Spec { url: url.trim(), settings: settings.clone(), publish_timeout };
+            let config = (kind.configure)(spec).map_err(|error| match &*name {
                 DEFAULT_DESTINATION => Failure::from(error),
                 name => Failure::from(error).at(table(name)),
-            }
+            })?;
+            Ok((config, url.into()))
         })
+    }
+}
+
+fn url_file(sources: &Sources) -> Option<PathBuf> {
+    let path = PathBuf::from(&sources.get("to_file")?.text);
+    (!sources.is_overridden("to_file") && !is_stream(&path)).then_some(path)
+}
+
+/// Reads a URL that must be of this kind, because the destination's other settings are.
+fn read_url(path: &Path, kind: &Kind) -> Result<String, Failure> {
+    let (url, name) = (Secret::from_file(path)?.expose().to_owned(), path.display().to_string());
+    match destinations::find_kind(&url, &name)?.name {
+        _ if url.contains('\n') => Err(Failure::bad_input(format!("{name} has more than one line"))),
+        other if other != kind.name => Err(Failure::bad_input(format!(
+            "a change from {} to {other} in {name} needs a restart",
+            kind.name
+        ))),
+        _ => Ok(url),
     }
 }
 

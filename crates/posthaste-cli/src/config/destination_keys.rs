@@ -60,9 +60,12 @@ pub(super) fn options() -> impl Iterator<Item = Arg> {
     })
 }
 
-/// Whether the value of a key must not be shown.
-pub(super) fn is_secret(key: &str) -> bool {
+/// Whether the value of a key must not be shown. A proxy is a secret only if it has credentials.
+pub(super) fn is_secret(key: &str, value: &str) -> bool {
     match (find(key), table_entry(key)) {
+        _ if key == "proxy" => value.contains('@'),
+        // Assertions and other credentials have many names.
+        (_, Some(("oauth_params", _))) => true,
         (Some((_, value_type)), Some((_, entry))) => value_type.is_secret() || is_secret_name(entry),
         (Some((name, value_type)), None) => value_type.is_secret() && name == key,
         (None, _) => false,
@@ -72,6 +75,12 @@ pub(super) fn is_secret(key: &str) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[cfg(feature = "http")]
+    #[test]
+    fn every_oauth_parameter_is_secret() {
+        assert!(is_secret("oauth_params.client_assertion", "x"));
+    }
 
     #[test]
     fn a_shared_key_has_one_type() {

@@ -5,11 +5,13 @@ use std::io;
 
 use clap::{Arg, ArgMatches, Command};
 use posthaste::internal::text::is_invisible;
+use posthaste::ops::shell_quote;
 use posthaste_connect::redact_url;
 
 use super::destination::{self, Destination};
 use super::destination_keys::{is_secret, table_entry};
 use super::keys::KEYS;
+use super::outboxes::{self, outbox_key};
 use super::routing::Routing;
 use super::sources::{Source, SourcedValue, Sources};
 use crate::output::Output;
@@ -22,21 +24,57 @@ const SIGNIFICANT_WHEN_SET: [&str; 3] = ["to", "max_attempts", "settle_linger"];
 pub(crate) struct Configuration {
     pub(crate) sources: Sources,
     pub(crate) routing: Routing,
-    /// The command-line flags that selected the outbox, with passwords redacted. Suggested commands repeat them.
-    pub(crate) outbox_flags: Vec<(String, String)>,
+    /// The names of `[outboxes.NAME]`. Their settings are in `sources`.
+    pub(crate) outbox_names: Vec<String>,
+    /// The name of the one outbox among many that the command works on.
+    pub(crate) outbox: Option<String>,
+    /// The command-line flags that locate the outboxes, with passwords redacted.
+    location_flags: Vec<(&'static str, String)>,
 }
 
 impl Configuration {
     /// `in_file` lists the options that the configuration file sets.
     pub(super) fn new(matches: &ArgMatches, in_file: &[&str], routing: Routing) -> Self {
-        let flag = |option: &str| {
+        let flag = |option: &'static str| {
             let value = SourcedValue::find(matches, option, false)?;
-            (value.source == Source::CommandLine)
-                .then(|| (format!("--{}", option.replace('_', "-")), redact_url(&value.text)))
+            (value.source == Source::CommandLine).then(|| (option, redact_url(&value.text)))
         };
-        let outbox_flags =
-            ["config", "database_url", "database_url_file", "table"].into_iter().filter_map(flag).collect();
-        Self { sources: Sources::new(matches, in_file), routing, outbox_flags }
+        let options = ["config", "database_url", "database_url_file", "outboxes", "table"];
+        let location_flags = options.into_iter().filter_map(flag).collect();
+        let sources = Sources::new(matches, in_file);
+        let outbox = sources.get("outbox").map(|value| value.text.clone());
+        Self { sources, routing, outbox_names: Vec::new(), outbox, location_flags }
+    }
+
+    /// The flags that make a suggested command work on an outbox, each after a space.
+    pub(crate) fn flags_for(&self, outbox: Option<&str>) -> String {
+        let flags = self.location_flags.iter().map(|(option, value)| (*option, value.as_str()));
+        let flags = flags.filter(|(option, _)| outbox.is_none() || *option != "table");
+        flags.chain(outbox.map(|name| ("outbox", name))).fold(String::new(), |text, (option, value)| {
+            format!("{text} --{} {}", option.replace('_', "-"), shell_quote(value))
+        })
+    }
+
+    /// The patterns of `--outboxes`.
+    pub(crate) fn outbox_patterns(&self) -> Vec<&str> {
+        let patterns = self.sources.get("outboxes").into_iter().flat_map(|value| value.text.split(','));
+        patterns.map(str::trim).filter(|pattern| !pattern.is_empty()).collect()
+    }
+
+    /// Whether `--outboxes` is on the command line without a pattern, as when a shell variable is unset.
+    pub(crate) fn has_blank_patterns(&self) -> bool {
+        self.sources.values.get("outboxes").is_some_and(|value| value.source == Source::CommandLine)
+            && self.outbox_patterns().is_empty()
+    }
+
+    /// Whether outboxes are configured by name or by pattern, as opposed to the single one of `--table`.
+    pub(crate) fn has_outboxes(&self) -> bool {
+        !self.outbox_names.is_empty() || !self.outbox_patterns().is_empty()
+    }
+
+    /// The value of `--max-connections`.
+    pub(crate) fn max_connections(&self) -> Option<usize> {
+        self.sources.get("max_connections")?.text.trim().parse().ok()
     }
 
     /// Whether `--to` or `--to-file` is set, from any source.
@@ -57,8 +95,26 @@ impl Configuration {
                 output.line(format_args!("{}[{}]", if table.is_empty() { "" } else { "\n" }, key.table))?;
                 table = key.table;
             }
-            let line = key.find_option(command).and_then(|option| setting(key.name, option, &self.sources));
+            let mut line = key.find_option(command).and_then(|it| setting(key.name, it, &self.sources));
+            // This default grows with the number of outboxes, which reading the line back would prevent.
+            if key.name == "idle_poll" && self.has_outboxes() && !self.sources.is_set(key.name) {
+                line = line.map(|line| format!("# {line}"));
+            }
             output.line(line.unwrap_or_else(|| format!("# {} is not set", key.name)))?;
+        }
+        for name in &self.outbox_names {
+            output.line(format_args!("\n[outboxes.{}]", quoted_key(name)))?;
+            for key in outboxes::keys() {
+                let id = outbox_key(name, key.name);
+                if key.name == "password_command" && self.sources.is_empty(&id) {
+                    output.line("password_command = \"\"  # file")?;
+                }
+                if let Some(line) =
+                    key.find_option(command).and_then(|it| line(key.name, &id, it, &self.sources))
+                {
+                    output.line(line)?;
+                }
+            }
         }
         print_routing(output, &self.routing)
     }
@@ -73,9 +129,13 @@ fn print_routing(output: &mut Output, routing: &Routing) -> io::Result<()> {
         output.line(format_args!("\n[destinations.{}]", quoted_key(&destination.name)))?;
         print_destination(output, destination)?;
     }
-    for route in &routing.routes {
+    for route in routing.routes.iter() {
         output.line("\n[[routes]]")?;
-        for (key, value) in [("event_type", &route.event_type), ("aggregate_type", &route.aggregate_type)] {
+        for (key, value) in [
+            ("outbox", &route.outbox),
+            ("event_type", &route.event_type),
+            ("aggregate_type", &route.aggregate_type),
+        ] {
             if let Some(value) = value {
                 output.line(format_args!("{key} = {}", quoted(value)))?;
             }
@@ -102,7 +162,11 @@ fn print_destination(output: &mut Output, destination: &Destination) -> io::Resu
 
 /// The line for an option that has a value. It is a comment if reading it back would change the configuration.
 fn setting(name: &str, option: &Arg, sources: &Sources) -> Option<String> {
-    let id = option.get_id().as_str();
+    line(name, option.get_id().as_str(), option, sources)
+}
+
+/// As [`setting`], for a value that `sources` has under another id than the option's.
+fn line(name: &str, id: &str, option: &Arg, sources: &Sources) -> Option<String> {
     let value = sources.get(id)?;
     let is_comment = sources.is_overridden(id) || SIGNIFICANT_WHEN_SET.contains(&id) && !sources.is_set(id);
     let prefix = if is_comment { "# " } else { "" };
@@ -113,7 +177,8 @@ fn setting(name: &str, option: &Arg, sources: &Sources) -> Option<String> {
 fn format_value(option: &Arg, text: &str) -> String {
     let value_type = option.get_value_parser().type_id();
     match text.parse::<i64>() {
-        _ if is_secret(option.get_id().as_str()) => quoted("***"),
+        _ if option.get_id() == "database_password_command" => quoted("***"),
+        _ if is_secret(option.get_id().as_str(), text) => quoted("***"),
         _ if option.get_value_delimiter().is_some() => list(text),
         _ if value_type == TypeId::of::<bool>() => text.to_owned(),
         Ok(number) if value_type != TypeId::of::<String>() => number.to_string(),

@@ -97,6 +97,17 @@ impl File {
                     let text = "routes must be an array of tables, because their order matters";
                     return Err(self.error_at(key_offset, text).hint("start each route with [[routes]]"));
                 }
+                // An outbox may take all its settings from variables and defaults. An empty value counts as unset.
+                DeValue::Table(table) if table.is_empty() && path.len() == 2 && path[0] == "outboxes" => {
+                    let (path, value) =
+                        ([&path[..], &["table".to_owned()]].concat(), Value::Text(String::new()));
+                    entries.push(Entry { path, value, key_offset, value_offset: key_offset });
+                }
+                DeValue::Array(_) if *path == ["outboxes"] => {
+                    return Err(self.error_at(key_offset, "outboxes must be a table of named outboxes").hint(
+                        "write one [outboxes.NAME] table per outbox, or patterns as `outboxes` in [database]",
+                    ));
+                }
                 DeValue::Table(table) => self.collect_entries(path, table, entries)?,
                 DeValue::Array(array)
                     if array.iter().any(|item| matches!(item.get_ref(), DeValue::Table(_))) =>

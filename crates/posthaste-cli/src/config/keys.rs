@@ -23,7 +23,10 @@ const fn relay(name: &'static str) -> Key {
 pub(crate) const KEYS: &[Key] = &[
     key("database", "url", "database_url"),
     key("database", "url_file", "database_url_file"),
+    key("database", "password_command", "database_password_command"),
     key("database", "table", "table"),
+    key("database", "outboxes", "outboxes"),
+    key("database", "max_connections", "max_connections"),
     key("database", "listen_url", "listen_url"),
     key("database", "listen_url_file", "listen_url_file"),
     key("database", "no_listen", "no_listen"),
@@ -82,8 +85,10 @@ mod tests {
     use crate::cli::Cli;
 
     /// Options that control one invocation and have no key.
-    const INVOCATION_OPTIONS: [&str; 10] =
-        ["once", "drain", "for_time", "verbose", "quiet", "help", "version", "config", "set", "route"];
+    const INVOCATION_OPTIONS: [&str; 11] = [
+        "once", "drain", "for_time", "verbose", "quiet", "help", "version", "config", "set", "route",
+        "outbox",
+    ];
 
     #[test]
     fn every_option_of_the_relay_has_a_key_and_a_variable() {

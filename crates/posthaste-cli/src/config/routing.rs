@@ -1,4 +1,4 @@
-//! The set of destinations, and the routes to them.
+//! Loads the destinations, and the routes to them.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -8,16 +8,8 @@ use posthaste::DEFAULT_DESTINATION;
 use super::destination::{Destination, check_entry, locate, variable};
 use super::destination_keys;
 use super::file::{Entry, File, Value};
-use super::nearest::nearest;
+use super::routes::{Route, Routes};
 use crate::failure::Failure;
-
-/// A route. An absent pattern matches everything.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub(crate) struct Route {
-    pub(crate) event_type: Option<String>,
-    pub(crate) aggregate_type: Option<String>,
-    pub(crate) to: String,
-}
 
 /// The configured destinations and routes.
 #[derive(Debug, Default)]
@@ -25,11 +17,11 @@ pub(crate) struct Routing {
     /// The settings for `--to`, unless there are named destinations.
     pub(crate) unnamed: Option<Destination>,
     pub(crate) destinations: Vec<Destination>,
-    pub(crate) routes: Vec<Route>,
+    pub(crate) routes: Routes,
 }
 
 /// The keys of a route.
-pub(super) const ROUTE_KEYS: [&str; 3] = ["event_type", "aggregate_type", "to"];
+pub(super) const ROUTE_KEYS: [&str; 4] = ["outbox", "event_type", "aggregate_type", "to"];
 
 /// Validates an entry of a destination or route. Returns `None` for any other entry.
 pub(super) fn check(file: &File, entry: &Entry) -> Option<Result<(), Failure>> {
@@ -49,7 +41,10 @@ pub(super) fn check(file: &File, entry: &Entry) -> Option<Result<(), Failure>> {
 
 fn check_route(file: &File, entry: &Entry, key: &str) -> Result<(), Failure> {
     if !ROUTE_KEYS.contains(&key) {
-        return Err(file.unknown_key(entry, ["routes.event_type", "routes.aggregate_type", "routes.to"]));
+        return Err(file.unknown_key(
+            entry,
+            ["routes.outbox", "routes.event_type", "routes.aggregate_type", "routes.to"],
+        ));
     }
     match &entry.value {
         Value::Text(_) => Ok(()),
@@ -95,9 +90,8 @@ impl Routing {
         let destinations = names.into_iter().map(load).collect::<Result<Vec<_>, _>>()?;
         let overrides = command_line_routes(matches)?;
         let routes = if overrides.is_empty() { file_routes(entries)? } else { overrides };
-        let routing = Self { unnamed, destinations, routes };
-        routing.check_routes()?;
-        Ok(routing)
+        let routes = Routes::new(routes, destinations.iter().map(|it| it.name.clone()).collect())?;
+        Ok(Self { unnamed, destinations, routes })
     }
 
     pub(crate) fn is_empty(&self) -> bool {
@@ -109,36 +103,9 @@ impl Routing {
         self.destinations.iter().chain(&self.unnamed).flat_map(Destination::variables)
     }
 
-    /// The routes as a relay applies them. A single destination without routes receives everything.
-    pub(crate) fn relay_routes(&self) -> Vec<posthaste::Route> {
-        if let ([only], []) = (self.destinations.as_slice(), self.routes.as_slice()) {
-            return vec![posthaste::Route::to(&only.name)];
-        }
-        let convert = |Route { event_type, aggregate_type, to }: &Route| {
-            let route = event_type.iter().fold(posthaste::Route::to(to), posthaste::Route::event_type);
-            aggregate_type.iter().fold(route, posthaste::Route::aggregate_type)
-        };
-        self.routes.iter().map(convert).collect()
-    }
-
-    fn check_routes(&self) -> Result<(), Failure> {
-        let names = || self.destinations.iter().map(|destination| destination.name.as_str());
-        for route in &self.routes {
-            if !names().any(|name| name == route.to) {
-                let failure =
-                    Failure::bad_input(format!("a route refers to {}, which is not a destination", route.to));
-                let nearest = nearest(&route.to, names());
-                return Err(failure
-                    .hint("define it in a [destinations.NAME] table")
-                    .suggest("destination", nearest));
-            }
-        }
-        if self.routes.is_empty() && self.destinations.len() > 1 {
-            let failure = Failure::bad_input("there are several destinations but no routes");
-            return Err(failure
-                .hint("add a [[routes]] table with `to`, and optionally `event_type` or `aggregate_type`"));
-        }
-        Ok(())
+    /// The routes of an outbox, as a relay applies them.
+    pub(crate) fn relay_routes(&self, outbox: &str) -> Vec<posthaste::Route> {
+        self.routes.of(outbox)
     }
 }
 
@@ -191,7 +158,7 @@ fn command_line_routes(matches: &ArgMatches) -> Result<Vec<Route>, Failure> {
         let (pattern, to) = text.rsplit_once('=').ok_or_else(|| Failure::bad_input(usage))?;
         let mut patterns = pattern.splitn(2, '@').map(str::to_owned);
         let (event_type, aggregate_type) = (patterns.next(), patterns.next());
-        routes.push(Route { event_type, aggregate_type, to: to.trim().to_owned() });
+        routes.push(Route { outbox: None, event_type, aggregate_type, to: to.trim().to_owned() });
     }
     Ok(routes)
 }
@@ -211,6 +178,7 @@ fn file_routes(entries: &[Entry]) -> Result<Vec<Route>, Failure> {
         let route = routes.entry(entry.path[1].parse().unwrap_or_default()).or_default();
         let text = entry.value.text();
         match &*entry.path[2] {
+            "outbox" => route.outbox = Some(text),
             "event_type" => route.event_type = Some(text),
             "aggregate_type" => route.aggregate_type = Some(text),
             _ => route.to = text,

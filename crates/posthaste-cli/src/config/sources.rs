@@ -1,6 +1,7 @@
 //! The value and source of each setting, and secrets that are read from files.
 
 use std::collections::BTreeMap;
+use std::str::FromStr;
 
 use clap::ArgMatches;
 use clap::parser::ValueSource;
@@ -38,7 +39,7 @@ pub(crate) struct SourcedValue {
 }
 
 /// The values of all settings that have one, by option.
-#[derive(Debug, Default)]
+#[derive(Debug, Clone, Default)]
 pub(crate) struct Sources {
     /// Includes empty values.
     pub(super) values: BTreeMap<String, SourcedValue>,
@@ -53,7 +54,8 @@ impl Sources {
             let value = SourcedValue::find(matches, key.option, in_file.contains(&key.option))?;
             Some((key.option.to_owned(), value))
         };
-        Self { values: KEYS.iter().filter_map(value).collect(), destination: None }
+        let outbox = SourcedValue::find(matches, "outbox", false).map(|value| ("outbox".to_owned(), value));
+        Self { values: KEYS.iter().filter_map(value).chain(outbox).collect(), destination: None }
     }
 
     pub(crate) fn get(&self, option: &str) -> Option<&SourcedValue> {
@@ -63,6 +65,28 @@ impl Sources {
     /// Whether the user set the option, as opposed to leaving it at its default.
     pub(crate) fn is_set(&self, option: &str) -> bool {
         self.get(option).is_some_and(|sourced| sourced.source > Source::Default)
+    }
+
+    /// Whether the option is set to an empty value.
+    pub(crate) fn is_empty(&self, option: &str) -> bool {
+        self.values.get(option).is_some_and(|sourced| sourced.text.is_empty())
+    }
+
+    /// Parses a value that may contain a secret, which clap would quote in its error.
+    pub(crate) fn parse<T: FromStr<Err = String>>(&self, option: &str) -> Result<Option<T>, Failure> {
+        let parsed = self.get(option).map(|sourced| sourced.text.parse()).transpose();
+        parsed.map_err(|reason| Failure::bad_input(format!("{}: {reason}", self.name(option))))
+    }
+
+    /// The path in a `_file` option, unless the secret itself overrides it.
+    pub(crate) fn file(&self, file_option: &str) -> Option<&str> {
+        self.get(file_option)
+            .filter(|_| !self.is_overridden(file_option))
+            .map(|sourced| sourced.text.as_str())
+    }
+
+    pub(crate) fn is_on_command_line(&self, option: &str) -> bool {
+        self.get(option).is_some_and(|sourced| sourced.source == Source::CommandLine)
     }
 
     /// Whether a URL or secret is overridden by its `_file` option, or the reverse.

@@ -4,6 +4,7 @@ use clap::{ArgMatches, Command};
 
 use super::destination::DESTINATION_VARIABLE;
 use super::nearest::nearest;
+use super::outboxes::{self, OUTBOX_VARIABLE};
 use super::routing::Routing;
 use crate::failure::Failure;
 
@@ -12,15 +13,21 @@ const PREFIX: &str = "POSTHASTE_";
 const TEST_PREFIXES: [&str; 3] = ["POSTHASTE_TEST_", "POSTHASTE_SEED", "POSTHASTE_FAILPOINT"];
 
 /// Checks the name of every variable in the environment.
-pub(super) fn check(command: &Command, matches: &ArgMatches, routing: &Routing) -> Result<(), Failure> {
+pub(super) fn check(
+    command: &Command,
+    matches: &ArgMatches,
+    routing: &Routing,
+    outboxes: &[String],
+) -> Result<(), Failure> {
     let mut known = option_variables(command);
-    known.extend(routing.variables());
+    known.extend(routing.variables().chain(outboxes::variables(outboxes)));
     // Destinations are for relays only; other commands may run in the same environment without their file.
     let has_destinations = matches!(matches.subcommand_name(), Some("relay" | "config" | "doctor"));
     let names = std::env::vars_os().filter_map(|(name, _)| name.into_string().ok());
     let unknown = names
         .filter(|name| name.starts_with(PREFIX) && !is_foreign(name) && !known.contains(name))
-        .filter(|name| has_destinations || !name.starts_with(DESTINATION_VARIABLE));
+        .filter(|name| has_destinations || !name.starts_with(DESTINATION_VARIABLE))
+        .filter(|name| has_destinations || !outboxes.is_empty() || !name.starts_with(OUTBOX_VARIABLE));
     unknown.min().map_or(Ok(()), |name| Err(unknown_variable(&name, &known, routing)))
 }
 

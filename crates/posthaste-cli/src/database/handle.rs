@@ -2,7 +2,9 @@
 
 use std::sync::Arc;
 
-use posthaste::{Admin, Diagnose, ErrorKind, RelayId, Store};
+use posthaste::{
+    Admin, Diagnose, DueRecords, Error, ErrorKind, Keys, Lane, ReadRequest, RelayId, Scan, Store,
+};
 
 use super::extras::Extras;
 use super::producer::Producer;
@@ -37,10 +39,29 @@ impl Database {
     /// Checks that the user may write, without changing anything. Errors that a relay retries are ignored.
     pub(crate) async fn check_writable(&self) -> Result<(), Failure> {
         // An unknown relay has no lanes to release, but the call still starts a write.
-        let Err(error) = self.store.leave(RelayId::random()).await else { return Ok(()) };
-        match error.kind() {
-            ErrorKind::Unavailable | ErrorKind::Conflict | ErrorKind::Database => Ok(()),
-            _ => Err(error.into()),
-        }
+        self.store.leave(RelayId::random()).await.or_else(ignore_transient)
+    }
+
+    /// Checks that the relay's query works, which needs a privilege and every column. Errors that a relay retries are
+    /// ignored. A store remembers what it has read, so use another one for the relay.
+    pub(crate) async fn check_readable(self) -> Result<(), Failure> {
+        let request = ReadRequest {
+            scans: vec![Scan { lane: Lane(0), after: None, until: None, due: DueRecords::Skip }],
+            keys: Keys::Except(Vec::new()),
+            in_hand: Vec::new(),
+            max_rows: 1,
+            max_per_key: 1,
+            max_bytes: 1,
+            max_scanned: 1,
+            name_blocked: false,
+        };
+        self.store.read(&request).await.map(drop).or_else(ignore_transient)
+    }
+}
+
+fn ignore_transient(error: Error) -> Result<(), Failure> {
+    match error.kind() {
+        ErrorKind::Unavailable | ErrorKind::Conflict | ErrorKind::Database => Ok(()),
+        _ => Err(error.into()),
     }
 }

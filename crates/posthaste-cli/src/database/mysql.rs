@@ -8,8 +8,10 @@ use mysql_async::{IsolationLevel, TxOpts};
 use posthaste::dialect::mysql_error;
 use posthaste_mysql::{MySqlOptions, MySqlStore, Payload};
 
+use super::credentials::Credentials;
 use super::extras::Extras;
 use super::handle::Database;
+use super::pools::Pools;
 use super::producer::{Driver, Producer, Submission, is_message_error, redacted_failure};
 use super::settings::{Layout, Period, Settings};
 use crate::failure::Failure;
@@ -19,7 +21,13 @@ const DRIVER: Driver = Driver { timeout: Duration::from_secs(60), classify: mysq
 /// The payload bytes per chunk.
 const CHUNK_BYTES: usize = 1024 * 1024;
 
-pub(super) fn open(url: &str, table: &str, settings: &Settings) -> Result<Database, Failure> {
+pub(super) fn open(
+    url: &str,
+    table: &str,
+    settings: &Settings,
+    credentials: &Credentials,
+    pools: Option<&Pools>,
+) -> Result<Database, Failure> {
     let schema = &settings.schema;
     let mut options = MySqlOptions::new(url).table(table);
     options.partition = schema.partition.map(Period::mysql);
@@ -30,7 +38,12 @@ pub(super) fn open(url: &str, table: &str, settings: &Settings) -> Result<Databa
     };
     options.connect_timeout = settings.limit_timeout(options.connect_timeout);
     options.statement_timeout = settings.limit_timeout(options.statement_timeout);
-    let store = Arc::new(MySqlStore::new(options)?);
+    options.url_file.clone_from(&credentials.url_file);
+    options.password = credentials.password_provider();
+    let store = Arc::new(match pools {
+        Some(pools) => pools.mysql_store(options)?,
+        None => MySqlStore::new(options)?,
+    });
     Ok(Database::new(store.clone(), Some(Extras::MySql(store))))
 }
 

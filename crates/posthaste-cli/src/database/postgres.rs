@@ -9,8 +9,10 @@ use posthaste::dialect::postgres_error;
 use posthaste_postgres::{PostgresOptions, PostgresStore};
 use tokio_postgres::IsolationLevel;
 
+use super::credentials::Credentials;
 use super::extras::Extras;
 use super::handle::Database;
+use super::pools::Pools;
 use super::producer::{Driver, Producer, Submission, is_message_error, redacted_failure};
 use super::settings::{Period, Settings};
 use crate::failure::Failure;
@@ -23,16 +25,28 @@ const DRIVER: Driver =
 /// The payload bytes per chunk.
 const CHUNK_BYTES: usize = 4 * 1024 * 1024;
 
-pub(super) fn open(url: &str, table: &str, settings: &Settings) -> Result<Database, Failure> {
+pub(super) fn open(
+    url: &str,
+    table: &str,
+    settings: &Settings,
+    credentials: &Credentials,
+    pools: Option<&Pools>,
+) -> Result<Database, Failure> {
     let (schema, listen) = (&settings.schema, &settings.listen);
     let mut options = PostgresOptions::new(url).table(table).wake(!listen.no_listen);
     options.listen_url = listen.url().map(str::to_owned);
+    options.listen_url_file = listen.url_file();
     options.partition = schema.partition.map(Period::postgres);
     options.wake_trigger = schema.wake_trigger;
     options.lanes = schema.lanes.unwrap_or(options.lanes);
     options.connect_timeout = settings.limit_timeout(options.connect_timeout);
     options.statement_timeout = settings.limit_timeout(options.statement_timeout);
-    let store = Arc::new(PostgresStore::new(options)?);
+    options.url_file.clone_from(&credentials.url_file);
+    options.password = credentials.password_provider();
+    let store = Arc::new(match pools {
+        Some(pools) => pools.postgres_store(options)?,
+        None => PostgresStore::new(options)?,
+    });
     Ok(Database::new(store.clone(), Some(Extras::Postgres(store))))
 }
 

@@ -1,5 +1,6 @@
 //! Settings that only some databases support.
 
+use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::ValueEnum;
@@ -57,7 +58,7 @@ pub(crate) struct ListenArgs {
 
     /// Read --listen-url from this file
     #[arg(long, value_name = "FILE", env = "POSTHASTE_LISTEN_URL_FILE")]
-    listen_url_file: Option<String>,
+    pub(crate) listen_url_file: Option<String>,
 
     /// Disable LISTEN and only poll; overrides --listen-url
     #[arg(long, env = "POSTHASTE_NO_LISTEN")]
@@ -109,6 +110,11 @@ impl ListenArgs {
     /// The URL for `LISTEN`. An empty variable counts as unset.
     pub(crate) fn url(&self) -> Option<&str> {
         self.listen_url.as_deref().filter(|url| !url.is_empty())
+    }
+
+    /// The file that the URL was read from.
+    pub(super) fn url_file(&self) -> Option<PathBuf> {
+        self.listen_url_file.as_deref().filter(|path| !path.is_empty()).map(PathBuf::from)
     }
 }
 

@@ -10,6 +10,7 @@ use posthaste_sqlite::{SqliteOptions, SqliteStore};
 use rusqlite::{Connection, ErrorCode, OpenFlags, TransactionBehavior};
 
 use super::handle::Database;
+use super::pools::Pools;
 use super::producer::{Producer, Submission, WRITE_FAILED};
 use crate::failure::Failure;
 use crate::ndjson::Input;
@@ -17,13 +18,30 @@ use crate::ndjson::Input;
 /// How long to wait for another writer.
 const BUSY_TIMEOUT: Duration = Duration::from_secs(30);
 
-pub(super) fn open(path: &Path, table: &str, create: bool) -> Result<Database, Failure> {
-    let store = SqliteStore::open(path, SqliteOptions::default().table(table).create(create))?;
+pub(super) fn open(
+    path: &Path,
+    table: &str,
+    create: bool,
+    pools: Option<&Pools>,
+) -> Result<Database, Failure> {
+    let store = store(path, SqliteOptions::default().table(table).create(create), pools)?;
     if !create && !path.exists() {
         let text = format!("there is no database file {}", path.display());
         return Err(Error::new(ErrorKind::NotMigrated, text).into());
     }
     Ok(Database::new(Arc::new(store), None))
+}
+
+/// A store whose file need not exist.
+pub(crate) fn store(
+    path: &Path,
+    options: SqliteOptions,
+    pools: Option<&Pools>,
+) -> Result<SqliteStore, Error> {
+    match pools {
+        Some(pools) => pools.sqlite_store(path, options),
+        None => SqliteStore::open(path, options),
+    }
 }
 
 /// A store for generating SQL. It would open its file only at the first operation.

@@ -33,6 +33,7 @@ const SETTINGS: &[Setting] = &[
     ("access_key_id", Type::Text),
     ("secret_access_key", Type::Secret),
     ("max_message_bytes", Type::Integer),
+    ("proxy", Type::Secret),
 ];
 
 fn configure(spec: Spec<'_>) -> Result<Box<dyn Config>, Error> {

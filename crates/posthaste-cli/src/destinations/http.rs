@@ -13,7 +13,7 @@ pub(super) const KIND: Kind = Kind {
     name: "HTTP",
     schemes: &["http", "https"],
     example: "https://host/path",
-    settings: &[SETTINGS, BATCHES, TLS, CLOUD_EVENTS],
+    settings: &[SETTINGS, OAUTH, BATCHES, TLS, CLOUD_EVENTS],
     configure,
 };
 
@@ -26,6 +26,18 @@ const SETTINGS: &[Setting] = &[
     ("max_message_bytes", Type::Integer),
     ("batch_bytes", Type::Integer),
     ("connect_timeout", Type::Duration),
+    ("proxy", Type::Secret),
+];
+
+const OAUTH: &[Setting] = &[
+    ("oauth_token_url", Type::Text),
+    ("oauth_client_id", Type::Text),
+    ("oauth_client_id_file", Type::Text),
+    ("oauth_client_secret", Type::Secret),
+    ("oauth_client_auth", Type::Text),
+    ("oauth_scope", Type::List),
+    ("oauth_audience", Type::Text),
+    ("oauth_params", Type::Map),
 ];
 
 fn configure(spec: Spec<'_>) -> Result<Box<dyn Config>, Error> {

@@ -34,6 +34,7 @@ impl Kind {
 
 /// The unvalidated settings of a destination.
 pub(crate) struct Spec<'a> {
+    #[allow(dead_code, reason = "only the destinations that are Cargo features read it")]
     pub(crate) url: &'a str,
     /// The kind's settings from the file, the environment and `--set`. They override the URL's parameters.
     pub(crate) settings: Parameters,
@@ -89,6 +90,15 @@ pub(crate) trait Client: Publisher {
     async fn terminated(&self) -> String {
         std::future::pending().await
     }
+
+    /// The URL that is in use, if the destination's files have been reloaded.
+    #[cfg(feature = "otel")]
+    fn reloaded_url(&self) -> Option<posthaste_connect::Secret> {
+        None
+    }
+
+    /// Announces that the records will come from several outboxes.
+    fn expect_many_outboxes(&self) {}
 
     /// Closes the connections. May be called more than once.
     async fn close(&self) {}

@@ -22,6 +22,7 @@ const SETTINGS: &[Setting] = &[
     ("endpoint", Type::Text),
     ("authenticate", Type::Bool),
     ("max_message_bytes", Type::Integer),
+    ("proxy", Type::Secret),
 ];
 
 fn configure(spec: Spec<'_>) -> Result<Box<dyn Config>, Error> {

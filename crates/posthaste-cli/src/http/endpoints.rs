@@ -54,13 +54,13 @@ async fn liveness(State(endpoints): State<Arc<Endpoints>>) -> (StatusCode, &'sta
 
 async fn readiness(State(endpoints): State<Arc<Endpoints>>) -> Result<impl IntoResponse, StatusCode> {
     let readiness = endpoints.health.readiness();
-    let status = if readiness.ready { StatusCode::OK } else { StatusCode::SERVICE_UNAVAILABLE };
+    let status = if readiness.is_ready() { StatusCode::OK } else { StatusCode::SERVICE_UNAVAILABLE };
     let json = serde_json::to_vec(&readiness).map_err(|_| StatusCode::INTERNAL_SERVER_ERROR)?;
     Ok((status, [(CONTENT_TYPE, "application/json")], [&printable_json(&json)[..], b"\n"].concat()))
 }
 
 async fn scrape(State(endpoints): State<Arc<Endpoints>>) -> Result<impl IntoResponse, StatusCode> {
-    let ready = endpoints.health.readiness().ready;
-    let text = endpoints.metrics.scrape(ready).await.map_err(|_| StatusCode::INTERNAL_SERVER_ERROR)?;
+    let readiness = endpoints.health.readiness();
+    let text = endpoints.metrics.scrape(&readiness).await.map_err(|_| StatusCode::INTERNAL_SERVER_ERROR)?;
     Ok(([(CONTENT_TYPE, metrics::CONTENT_TYPE)], text))
 }

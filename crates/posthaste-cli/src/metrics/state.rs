@@ -2,7 +2,7 @@
 
 use std::fmt;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use posthaste::{DestinationReport, DestinationState, Reach, RelayHandle, Snapshot};
@@ -16,15 +16,25 @@ use crate::database::Extras;
 /// The collector of relay and table metrics.
 #[derive(Default)]
 pub(super) struct State {
-    pub(super) running: OnceLock<Running>,
+    running: Mutex<Option<Arc<Running>>>,
     pub(super) ready: AtomicBool,
 }
 
 /// The sources of metrics that exist once the relay is running.
-pub(crate) struct Running {
-    pub(crate) relay: RelayHandle,
-    pub(crate) table: Arc<TableStats>,
-    pub(crate) extras: Option<Extras>,
+pub(super) struct Running {
+    pub(super) relay: RelayHandle,
+    pub(super) table: Arc<TableStats>,
+    pub(super) extras: Option<Extras>,
+}
+
+impl State {
+    pub(super) fn running(&self) -> Option<Arc<Running>> {
+        self.running.lock().unwrap_or_else(PoisonError::into_inner).clone()
+    }
+
+    pub(super) fn set_running(&self, running: Running) {
+        *self.running.lock().unwrap_or_else(PoisonError::into_inner) = Some(Arc::new(running));
+    }
 }
 
 impl fmt::Debug for State {
@@ -35,7 +45,8 @@ impl fmt::Debug for State {
 
 impl Collector for State {
     fn encode(&self, encoder: DescriptorEncoder<'_>) -> fmt::Result {
-        let (running, ready) = (self.running.get(), self.ready.load(Ordering::Relaxed));
+        let (running, ready) = (self.running(), self.ready.load(Ordering::Relaxed));
+        let running = running.as_deref();
         let listening = match running.and_then(|running| running.extras.as_ref()) {
             Some(Extras::Postgres(store)) => Some(store.is_listening().into()),
             _ => None,
@@ -43,8 +54,6 @@ impl Collector for State {
         let mut encoder = Encoder(encoder);
         encoder.gauge("ready", "Whether /readyz reports ready", Some(ready.into()))?;
         encoder.gauge("listening", "Whether producers can wake the relay; if not, it polls", listening)?;
-        let version = (vec![("version", env!("CARGO_PKG_VERSION"))], 1.0);
-        encoder.gauges("build_info", "The version of this program", &mut std::iter::once(version))?;
         let snapshot = running.map(|running| running.relay.snapshot());
         encode_relay(&mut encoder, snapshot.as_ref())?;
         encode_destinations(&mut encoder, snapshot.as_ref())?;

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use posthaste::ops::capped_stats;
 use posthaste::{Admin, DestinationInfo, Stats};
-use tokio::sync::SetOnce;
+use tokio::sync::{Semaphore, SetOnce};
 use tokio::time::Instant;
 
 use super::encoder::Encoder;
@@ -18,9 +18,11 @@ const CAP: u64 = 10_000;
 const FIRST_SAMPLE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The latest statistics of the table.
-pub(crate) struct TableStats {
+pub(super) struct TableStats {
     admin: Arc<dyn Admin>,
     interval: Duration,
+    /// Limits the concurrent counts of all tables.
+    permits: Arc<Semaphore>,
     cache: Mutex<Cache>,
     /// Set when the first count has completed or failed.
     first_count: SetOnce<()>,
@@ -35,12 +37,12 @@ struct Cache {
 }
 
 impl TableStats {
-    pub(crate) fn new(admin: Arc<dyn Admin>, interval: Duration) -> Arc<Self> {
-        Arc::new(Self { admin, interval, cache: Mutex::default(), first_count: SetOnce::new() })
+    pub(super) fn new(admin: Arc<dyn Admin>, interval: Duration, permits: Arc<Semaphore>) -> Arc<Self> {
+        Arc::new(Self { admin, interval, permits, cache: Mutex::default(), first_count: SetOnce::new() })
     }
 
     /// Starts a count if one is due. Waits briefly if there are no statistics yet.
-    pub(crate) async fn refresh(self: &Arc<Self>) {
+    pub(super) async fn refresh(self: &Arc<Self>) {
         {
             let (mut cache, now) = (self.cache(), Instant::now());
             let is_due = cache.started_at.is_none_or(|started_at| now - started_at >= self.interval);
@@ -57,6 +59,7 @@ impl TableStats {
     }
 
     async fn count(self: Arc<Self>) {
+        let _permit = self.permits.acquire().await;
         // Twice the cap is enough for exact counts while no state exceeds it.
         let result = capped_stats(&*self.admin, CAP, 2 * CAP).await;
         let mut cache = self.cache();

@@ -25,7 +25,7 @@ fn config_check_needs_no_server_or_credentials_or_else_names_the_feature() {
 mod emulator {
     use std::process::{Command, Stdio};
 
-    use posthaste_testkit::broker::{Emulated, HttpStub, eventually};
+    use posthaste_testkit::broker::{Emulated, ForwardProxy, HttpStub, eventually};
     use serde_json::json;
 
     use crate::support::{Fixture, Running, numbered_lines, run};
@@ -156,6 +156,89 @@ mod emulator {
             relay.env(name, value);
             assert!(!run(relay, b"").failed_with(1, &[expected]).stderr.contains("hunter2"));
         }
+    }
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn each_service_is_reached_through_a_proxy_that_is_named_when_it_fails() {
+        for service in ["sqs", "sns", "pubsub"] {
+            let (fixture, emulated) = (Fixture::new(), Emulated::create(service, "").await);
+            let proxy = ForwardProxy::start().await;
+            let (address, name) = (emulated.address.replace("127.0.0.1", "cloud.invalid"), proxy.address);
+            let resource = if service == "sqs" { &emulated.name } else { &emulated.resource };
+            let rest = if service == "pubsub" {
+                "authenticate=false"
+            } else {
+                "access_key_id=test&secret_access_key=test"
+            };
+            let execute = |arguments: &[&str], scheme: &str| {
+                let url = format!(
+                    "{service}://{resource}?endpoint={scheme}://{address}&{rest}&proxy={}",
+                    proxy.url()
+                );
+                let mut command = command(&fixture, &emulated, &[arguments, &PATIENT].concat());
+                command.env("POSTHASTE_TO", url);
+                let result = run(command, b"");
+                assert!(!format!("{result:?}").contains("s3cret"), "{result:?}");
+                result
+            };
+            execute(&["config", "check"], "http").succeeded();
+            for (scheme, status, cause) in [
+                ("http", 407, "HTTP 407 Proxy Authentication Required"),
+                ("http", 502, "HTTP 502 Bad Gateway"),
+                ("https", 403, "CONNECT was refused"),
+            ] {
+                proxy.refuse(Some(status));
+                execute(&["relay", "--fail-fast"], scheme)
+                    .failed_with(1, &[&format!("{cause} (through proxy {name})")]);
+            }
+            assert_eq!(proxy.requests().last(), Some(&format!("CONNECT {address}")));
+            proxy.refuse(None);
+            fixture.enqueue(&numbered_lines(5, 5));
+            execute(&["relay", "--drain", "--fail-fast"], "http").succeeded();
+            assert_eq!(emulated.arrived().await.len(), 5);
+        }
+    }
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn sts_is_reached_through_the_proxy_and_container_credentials_directly() {
+        let (fixture, queue) = (Fixture::new(), Emulated::create("sqs", "").await);
+        let credentials = json!({
+            "AccessKeyId": "test", "SecretAccessKey": "test", "Token": "t",
+            "Expiration": "2999-01-01T00:00:00Z",
+        });
+        let metadata = HttpStub::start(move |_| (200, credentials.to_string())).await;
+        let proxy = ForwardProxy::start().await;
+        let start = |variables: &[(&str, &str)]| {
+            let arguments = [
+                "relay",
+                "--fail-fast",
+                "--drain",
+                "--set=proxy=env",
+                "--to",
+                &format!("sqs://{}", queue.name),
+            ];
+            let mut relay = command(&fixture, &queue, &[&arguments[..], &PATIENT].concat());
+            relay
+                .env("HTTP_PROXY", proxy.url())
+                .env("HTTPS_PROXY", proxy.url())
+                .envs(variables.iter().copied());
+            run(relay, b"")
+        };
+        start(&[("AWS_CONTAINER_CREDENTIALS_FULL_URI", &format!("http://{}/role", metadata.address))])
+            .succeeded();
+        let requests = proxy.requests();
+        assert!(
+            !requests.is_empty() && requests.iter().all(|it| it.contains(&queue.address)),
+            "{requests:?}"
+        );
+        proxy.refuse(Some(407));
+        let variables = [
+            ("AWS_WEB_IDENTITY_TOKEN_FILE", &*fixture.file("token", "t")),
+            ("AWS_ROLE_ARN", "arn:aws:iam::123456789012:role/relay"),
+            ("AWS_ENDPOINT_URL", "https://sts.invalid"),
+        ];
+        start(&variables).failed_with(1, &["cannot load AWS credentials: CONNECT was refused: HTTP 407"]);
+        assert_eq!(proxy.requests().last().unwrap(), "CONNECT sts.invalid:443");
     }
 
     fn user_credentials(tokens: &HttpStub) -> String {

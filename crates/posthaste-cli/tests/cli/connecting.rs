@@ -1,6 +1,7 @@
 //! Connection strings and TLS, against private servers and compared with their own clients.
 
 mod certificates;
+mod credentials;
 mod mysql;
 mod postgres;
 mod rabbitmq;

@@ -72,7 +72,7 @@ fn check_labels(expression: &str, known: &Labels) {
         let name = expression[..index].rsplit(|letter| !is_word_part(letter)).next().unwrap();
         for condition in expression[index + 1..].split('}').next().unwrap().split(',') {
             let (label, value) = condition.split_once('=').unwrap();
-            if label == "job" {
+            if ["job", "outbox"].contains(&label) {
                 continue;
             }
             let values = known.get(name).and_then(|labels| labels.get(label.trim_end_matches('!')));
@@ -84,9 +84,9 @@ fn check_labels(expression: &str, known: &Labels) {
     for (index, by) in expression.match_indices("by (") {
         for label in expression[index + by.len()..].split(')').next().unwrap().split(", ") {
             let is_known = named.iter().any(|name| known.get(name).is_some_and(|of| of.contains_key(label)));
-            // Prometheus itself adds the job and the instance.
+            // Prometheus itself adds the job and the instance, and only a relay with several outboxes has `outbox`.
             assert!(
-                is_known || ["job", "instance"].contains(&label),
+                is_known || ["job", "instance", "outbox"].contains(&label),
                 "{expression}: there is no label {label}"
             );
         }

@@ -1,5 +1,7 @@
 //! The binary with Kafka, NATS JetStream and Redis Streams.
 
+mod rotation;
+
 use posthaste_testkit::broker::{LONG_TIMEOUT, ServerProcess};
 use posthaste_testkit::reserve_port;
 

@@ -4,6 +4,7 @@
 pub(crate) mod receiver;
 
 mod batches;
+mod network;
 mod outages;
 
 use self::receiver::Receiver;

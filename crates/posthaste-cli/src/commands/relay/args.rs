@@ -15,7 +15,7 @@ use crate::logging::LogArgs;
 use crate::numbers::{at_least_one, at_least_one_u32};
 
 #[derive(Debug, clap::Args)]
-#[command(after_help = format!("{}\n\n{EXAMPLES}", crate::destinations::help()))]
+#[command(after_help = format!("{}\n\n{}\n\n{EXAMPLES}", crate::destinations::help(), crate::traces::HELP))]
 pub(crate) struct Args {
     #[command(flatten)]
     pub(super) until: ExitArgs,
@@ -105,6 +105,7 @@ pub(super) struct ExitArgs {
 /// Concurrency, buffer and time limits.
 #[derive(Debug, clap::Args)]
 #[command(next_help_heading = "Limits")]
+#[expect(clippy::struct_excessive_bools, reason = "they describe independent options")]
 pub(crate) struct Limits {
     /// Relay name shown by `posthaste status` [default: host and process id]
     #[arg(long, value_name = "NAME", env = "POSTHASTE_NAME", help_heading = STARTUP)]
@@ -164,10 +165,13 @@ pub(crate) struct Limits {
     #[arg(default_value = "25ms", value_parser = durations::parse, allow_hyphen_values = true)]
     poll_interval: Duration,
 
-    /// Polling interval while idle
+    /// Polling interval while idle. Unless this is set, it is 10ms per outbox if that is longer
     #[arg(long, value_name = "TIME", env = "POSTHASTE_IDLE_POLL")]
     #[arg(default_value = "500ms", value_parser = durations::parse, allow_hyphen_values = true)]
     pub(crate) idle_poll: Duration,
+
+    #[arg(skip)]
+    idle_poll_is_set: bool,
 
     /// Interval between retention cleanups. One relay runs them at a time
     #[arg(long, value_name = "TIME", env = "POSTHASTE_UPKEEP_EVERY")]
@@ -256,7 +260,7 @@ set. It waits for the database too, except with --fail-fast, --once, --drain or 
 Use stdout only to inspect or export messages: a line counts as published once it is written, even if \
 the reader never handles it. Each line has id, idempotency_key, event_type, aggregate_type, \
 aggregate_id, content_type, headers, attempt, enqueued_at, and `payload` (a string) or `payload_base64` \
-(if it is not UTF-8). A tombstone has neither. If stdout is closed, the relay exits with code 1 and \
+(if it is not UTF-8). A tombstone has neither. With several outboxes it also has `outbox`. If stdout is closed, the relay exits with code 1 and \
 unwritten messages stay pending.
 
 Examples:
@@ -278,13 +282,24 @@ impl RelayArgs {
     pub(crate) fn resolve(&mut self, sources: &Sources) -> Result<(), Failure> {
         self.failures.max_attempts_is_set = sources.is_set("max_attempts");
         self.limits.settle_linger_is_set = sources.is_set("settle_linger");
+        self.limits.idle_poll_is_set = sources.is_set("idle_poll");
         if let Some(to) = sources.secret("to", "to_file")? {
             self.to = to;
         }
         if let Some(url) = sources.secret("listen_url", "listen_url_file")? {
             self.listen.listen_url = Some(url);
+        } else {
+            // The file is unset, or `--listen-url` overrides it.
+            self.listen.listen_url_file = None;
         }
         Ok(())
+    }
+
+    /// The idle polling interval of each of this many outboxes. By default they poll at most 100 times a second together.
+    pub(super) fn idle_poll(&self, outboxes: usize) -> Duration {
+        let Limits { idle_poll, idle_poll_is_set, .. } = self.limits;
+        let shared = Duration::from_millis(10 * outboxes as u64);
+        if idle_poll_is_set { idle_poll } else { idle_poll.max(shared) }
     }
 
     /// The settings that affect database connections.
@@ -368,6 +383,14 @@ mod tests {
     struct Relay {
         #[command(flatten)]
         args: RelayArgs,
+    }
+
+    #[test]
+    fn only_the_default_idle_poll_grows_with_the_outboxes() {
+        let mut args = Relay::parse_from(["relay"]).args;
+        assert_eq!([1, 50, 500].map(|outboxes| args.idle_poll(outboxes).as_millis()), [500, 500, 5_000]);
+        args.limits.idle_poll_is_set = true;
+        assert_eq!(args.idle_poll(500).as_millis(), 500);
     }
 
     #[test]

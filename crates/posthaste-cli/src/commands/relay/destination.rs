@@ -3,26 +3,33 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::FutureExt;
 use futures_util::future::{join_all, select_all};
-use posthaste::{DEFAULT_DESTINATION, Finding, RelayBuilder, Route};
+use posthaste::{DEFAULT_DESTINATION, Finding, MemoryStore, Publisher, Relay, RelayBuilder};
 
 use super::args::RelayArgs;
-use crate::config::{Configuration, Destination, DestinationArgs, nearest};
+use crate::config::{Configuration, Destination, DestinationArgs, Routes, nearest};
+use crate::database::Database;
 use crate::destinations::{Client, Config, Kind, Null, is_stdout};
 use crate::failure::Failure;
 use crate::health::FaultCheck;
+use crate::outboxes::Outboxes;
+use crate::traces::{Address, Traces};
 
 /// A relay's validated destinations and routes.
 pub(crate) struct Plan {
     destinations: Vec<Planned>,
     /// Empty if everything goes to `--to`.
-    routes: Vec<Route>,
+    routes: Routes,
+    /// Off until `relay` starts the export.
+    pub(super) traces: Traces,
 }
 
 struct Planned {
     name: String,
     kind: &'static Kind,
     args: DestinationArgs,
+    address: Address,
     /// Longer than the publisher's own timeout, whose error is more specific.
     relay_timeout: Duration,
     /// `None` if other relays serve it. Its secret files then need not exist here.
@@ -41,7 +48,7 @@ impl Plan {
         let all = routing.unnamed.iter().chain(&routing.destinations);
         let destinations =
             all.map(|destination| Planned::new(destination, settings)).collect::<Result<_, _>>()?;
-        let plan = Self { destinations, routes: routing.relay_routes() };
+        let plan = Self { destinations, routes: routing.routes.clone(), traces: Traces::default() };
         plan.check_serve(&settings.routing.serve)?;
         if plan.served().filter(|(planned, _)| is_stdout(planned.kind)).count() > 1 {
             return Err(Failure::bad_input("only one destination can be stdout"));
@@ -64,9 +71,36 @@ impl Plan {
         self.destinations.iter().filter_map(|planned| Some((planned, planned.config.as_deref()?)))
     }
 
-    /// The names of the destinations to which this relay publishes.
-    pub(crate) fn names(&self) -> Vec<String> {
-        self.served().map(|(planned, _)| planned.name.clone()).collect()
+    /// The names of the destinations to which this relay publishes the messages of an outbox.
+    pub(super) fn names(&self, outbox: &str) -> Result<Vec<String>, Failure> {
+        let names: Vec<_> = self
+            .served()
+            .map(|(planned, _)| &planned.name)
+            .filter(|name| self.routes.may_reach(outbox, name))
+            .cloned()
+            .collect();
+        if !names.is_empty() {
+            return Ok(names);
+        }
+        Err(Failure::bad_input(format!(
+            "no route leads from the outbox {outbox} to a destination that this relay serves"
+        ))
+        .hint("add a [[routes]] table that matches it"))
+    }
+
+    /// Checks that every named outbox has a route.
+    pub(crate) fn check_routes(&self, outboxes: &Outboxes) -> Result<(), Failure> {
+        outboxes.names().iter().try_for_each(|name| self.check_route(name))
+    }
+
+    /// Checks that an outbox has a route, even if other relays serve its destination.
+    pub(crate) fn check_route(&self, outbox: &str) -> Result<(), Failure> {
+        if self.is_served_elsewhere(outbox) { Ok(()) } else { self.names(outbox).map(drop) }
+    }
+
+    /// Whether other relays serve every destination to which an outbox has a route.
+    pub(super) fn is_served_elsewhere(&self, outbox: &str) -> bool {
+        self.names(outbox).is_err() && !self.routes.of(outbox).is_empty()
     }
 
     /// Settings of the served destinations that are accepted but not applied as specified.
@@ -81,40 +115,21 @@ impl Plan {
         probes.into_iter().flatten().chain(self.warnings()).collect()
     }
 
-    /// Configures a relay that is only validated, not run.
-    pub(crate) fn attach_null_publishers(&self, builder: RelayBuilder, settings: &RelayArgs) -> RelayBuilder {
-        self.attach(builder, settings, &mut std::iter::repeat(Arc::new(Null) as Arc<dyn Client>))
+    /// Validates the settings of the relay and of each served destination, by building a relay that is not run.
+    pub(crate) fn validate(&self, settings: &RelayArgs) -> Result<(), Failure> {
+        let served = Served {
+            plan: self,
+            clients: self.served().map(|(planned, _)| (planned, Arc::new(Null) as _)).collect(),
+        };
+        let builder = settings.configure(Relay::builder(Arc::new(MemoryStore::new(1))));
+        served.attach(builder, settings, self.routes.of_any_outbox(), |_| true).build()?;
+        Ok(())
     }
 
-    /// Starts the publishers and adds them to the relay.
-    pub(super) fn start(
-        &self,
-        builder: RelayBuilder,
-        settings: &RelayArgs,
-    ) -> Result<(RelayBuilder, Served<'_>), Failure> {
+    /// Starts the publishers.
+    pub(super) fn start(&self) -> Result<Served<'_>, Failure> {
         let clients = self.served().map(|(planned, config)| Ok((planned, config.start()?)));
-        let clients = clients.collect::<Result<Vec<_>, Failure>>()?;
-        let builder = self.attach(builder, settings, &mut clients.iter().map(|(_, client)| client.clone()));
-        Ok((builder, Served(clients)))
-    }
-
-    /// `clients` yields one client per served destination, in order.
-    fn attach(
-        &self,
-        mut builder: RelayBuilder,
-        settings: &RelayArgs,
-        clients: &mut dyn Iterator<Item = Arc<dyn Client>>,
-    ) -> RelayBuilder {
-        for planned in &self.destinations {
-            builder = match planned.config.as_ref().and_then(|_| clients.next()) {
-                Some(client) if self.routes.is_empty() => {
-                    builder.publish_timeout(planned.relay_timeout).publisher(client)
-                }
-                Some(client) => builder.destination(planned.destination(client, settings)),
-                None => builder.destination(posthaste::Destination::elsewhere(&planned.name)),
-            };
-        }
-        self.routes.iter().cloned().fold(builder, RelayBuilder::route_by)
+        Ok(Served { plan: self, clients: clients.collect::<Result<_, Failure>>()? })
     }
 }
 
@@ -128,7 +143,8 @@ impl Planned {
         let kind = destination.kind(to)?;
         let config = is_served.then(|| destination.configure(to, timeout)).transpose()?;
         let relay_timeout = timeout.saturating_mul(2).min(posthaste::MAX_DELAY).max(timeout);
-        Ok(Self { name, kind, args, relay_timeout, config })
+        let address = Address::new(&name, kind, to, &destination.sources);
+        Ok(Self { name, kind, args, address, relay_timeout, config })
     }
 
     async fn diagnose(&self, config: &dyn Config) -> Vec<Finding> {
@@ -154,7 +170,7 @@ impl Planned {
         finding
     }
 
-    fn destination(&self, client: Arc<dyn Client>, settings: &RelayArgs) -> posthaste::Destination {
+    fn destination(&self, client: Arc<dyn Publisher>, settings: &RelayArgs) -> posthaste::Destination {
         let args = &self.args;
         let mut destination =
             posthaste::Destination::new(&self.name, client).publish_timeout(self.relay_timeout);
@@ -178,12 +194,45 @@ impl Planned {
 }
 
 /// The running publishers. There is at least one.
-pub(super) struct Served<'a>(Vec<(&'a Planned, Arc<dyn Client>)>);
+pub(super) struct Served<'a> {
+    plan: &'a Plan,
+    clients: Vec<(&'a Planned, Arc<dyn Client>)>,
+}
 
 impl Served<'_> {
+    /// Configures the relay of an outbox.
+    pub(super) fn relay(&self, outbox: &str, database: &Database, settings: &RelayArgs) -> RelayBuilder {
+        let builder = settings.configure(Relay::builder(database.store.clone())).outbox(outbox);
+        #[cfg(feature = "failpoints")]
+        let builder = with_test_maintenance_interval(builder);
+        let routes = &self.plan.routes;
+        self.attach(builder, settings, routes.of(outbox), |name| routes.may_reach(outbox, name))
+    }
+
+    fn attach(
+        &self,
+        mut builder: RelayBuilder,
+        settings: &RelayArgs,
+        routes: Vec<posthaste::Route>,
+        is_used: impl Fn(&str) -> bool,
+    ) -> RelayBuilder {
+        for planned in self.plan.destinations.iter().filter(|planned| is_used(&planned.name)) {
+            let client = self.clients.iter().find(|(served, _)| served.name == planned.name);
+            builder = match client.map(|(_, client)| self.plan.traces.wrap(client.clone(), &planned.address))
+            {
+                Some(client) if planned.name == DEFAULT_DESTINATION => {
+                    builder.publish_timeout(planned.relay_timeout).publisher(client)
+                }
+                Some(client) => builder.destination(planned.destination(client, settings)),
+                None => builder.destination(posthaste::Destination::elsewhere(&planned.name)),
+            };
+        }
+        routes.into_iter().fold(builder, RelayBuilder::route_by)
+    }
+
     /// Waits until every destination is reachable, or one is known not to be.
     pub(super) async fn check(&self) -> Result<(), Failure> {
-        for (Planned { name, kind, .. }, client) in &self.0 {
+        for (Planned { name, kind, .. }, client) in &self.clients {
             client.probe().await.map_err(|error| {
                 let text = format!("destination {name} ({}) cannot be reached: {error}", kind.name);
                 Failure::failed(text).hint("without --fail-fast the relay waits for it")
@@ -192,9 +241,13 @@ impl Served<'_> {
         Ok(())
     }
 
+    pub(super) fn expect_many_outboxes(&self) {
+        self.clients.iter().for_each(|(_, client)| client.expect_many_outboxes());
+    }
+
     /// The health check of each destination.
     pub(super) fn fault_checks(&self) -> Vec<(String, FaultCheck)> {
-        let clients = self.0.iter().cloned();
+        let clients = self.clients.iter().cloned();
         clients
             .map(|(planned, client)| (planned.name.clone(), Box::new(move || client.fault()) as FaultCheck))
             .collect()
@@ -202,10 +255,26 @@ impl Served<'_> {
 
     /// Completes with the reason once a destination has failed permanently.
     pub(super) async fn terminated(&self) -> String {
-        select_all(self.0.iter().map(|(_, client)| client.terminated())).await.0
+        select_all(self.clients.iter().map(|(_, client)| client.terminated())).await.0
+    }
+
+    pub(super) fn check_not_terminated(&self) -> Result<(), Failure> {
+        self.terminated().now_or_never().map_or(Ok(()), |reason| {
+            Err(Failure::failed(reason)
+                .hint("unwritten messages are still in the table, and no attempt was counted"))
+        })
     }
 
     pub(super) async fn close(&self) {
-        join_all(self.0.iter().map(|(_, client)| client.close())).await;
+        join_all(self.clients.iter().map(|(_, client)| client.close())).await;
     }
+}
+
+/// Lets crash tests shorten the maintenance interval.
+#[cfg(feature = "failpoints")]
+fn with_test_maintenance_interval(builder: RelayBuilder) -> RelayBuilder {
+    let interval = std::env::var("POSTHASTE_TEST_UPKEEP_EVERY")
+        .ok()
+        .and_then(|text| crate::durations::parse(&text).ok());
+    interval.into_iter().fold(builder, RelayBuilder::upkeep_every)
 }

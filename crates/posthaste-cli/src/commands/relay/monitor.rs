@@ -10,9 +10,9 @@ use tokio::task::JoinSet;
 use crate::database::Database;
 use crate::durations;
 use crate::failure::Failure;
-use crate::health::{FaultCheck, Health};
+use crate::health::{FaultCheck, Health, Scope};
 use crate::http::{self, Endpoints, Server};
-use crate::metrics::{Metrics, MetricsObserver, Running, TableStats};
+use crate::metrics::Metrics;
 use crate::service;
 
 /// Options of the health and metrics server.
@@ -38,49 +38,72 @@ fn address(text: &str) -> Result<SocketAddr, String> {
 pub(super) struct Monitor {
     health: Arc<Health>,
     metrics: Option<Arc<Metrics>>,
-    count_every: Duration,
+    address: Option<SocketAddr>,
+    scope: Scope,
+}
+
+/// Dropping this stops the HTTP server and the watchdog's pings.
+pub(super) struct Reporting {
     _server: Option<Server>,
     _watchdog: JoinSet<()>,
 }
 
 impl Monitor {
-    /// Starts monitoring, before the relay exists.
-    pub(super) async fn start(
-        args: &HttpArgs,
-        idle_poll: Duration,
-        destinations: &[String],
-    ) -> Result<Self, Failure> {
-        let health = Arc::new(Health::new(idle_poll));
-        let (mut metrics, mut server) = (None, None);
-        if let Some(address) = args.http {
-            let metrics = metrics.insert(Arc::new(Metrics::new(destinations))).clone();
-            server = Some(http::serve(address, Endpoints { health: health.clone(), metrics }).await?);
+    pub(super) fn new(args: &HttpArgs, scope: Scope) -> Self {
+        let metrics = args.http.map(|_| Arc::new(Metrics::new(scope, args.count_every)));
+        Self { health: Arc::new(Health::new(scope)), metrics, address: args.http, scope }
+    }
+
+    /// Starts the HTTP server and notifies the service manager. [Add](Self::add) the known outboxes first, so that the
+    /// first scrape has all their metrics.
+    pub(super) async fn start(&self) -> Result<Reporting, Failure> {
+        let mut server = None;
+        if let Some((address, metrics)) = self.address.zip(self.metrics.clone()) {
+            server = Some(http::serve(address, Endpoints { health: self.health.clone(), metrics }).await?);
         }
-        let watchdog = service::ready(health.clone());
-        Ok(Self { health, metrics, count_every: args.count_every, _server: server, _watchdog: watchdog })
+        Ok(Reporting { _server: server, _watchdog: service::ready(self.health.clone()) })
+    }
+
+    pub(super) fn watch_destinations(&self, checks: Vec<(String, FaultCheck)>) {
+        self.health.watch_destinations(checks);
+    }
+
+    /// Adds an outbox whose relay is starting.
+    pub(super) fn add(&self, outbox: &str, destinations: &[String]) {
+        self.health.starting(outbox, "starting");
+        self.metrics.iter().for_each(|metrics| metrics.add(outbox, destinations));
+    }
+
+    pub(super) fn remove(&self, outbox: &str) {
+        self.health.remove(outbox);
+        self.metrics.iter().for_each(|metrics| metrics.remove(outbox));
     }
 
     /// Adds the metrics observer, if metrics are enabled.
-    pub(super) fn observe(&self, builder: RelayBuilder) -> RelayBuilder {
-        match &self.metrics {
-            Some(metrics) => builder.observer(MetricsObserver(metrics.clone())),
-            None => builder,
+    pub(super) fn observe(&self, outbox: &str, builder: RelayBuilder) -> RelayBuilder {
+        let observer = self.metrics.as_ref().and_then(|metrics| metrics.observer(outbox));
+        observer.into_iter().fold(builder, RelayBuilder::observer)
+    }
+
+    /// Reports why the relay of an outbox cannot start yet.
+    pub(super) fn waiting(&self, outbox: &str, reason: &str) {
+        self.health.starting(outbox, reason);
+        if self.scope == Scope::One {
+            service::status(reason);
         }
     }
 
-    /// Reports why the relay cannot start yet.
-    pub(super) fn waiting(&self, reason: &str) {
-        self.health.starting(reason);
-        service::status(reason);
+    /// Reports the result of a search for outboxes: `None`, or why it failed.
+    pub(super) fn searched(&self, failure: Option<String>) {
+        self.health.searched(failure);
     }
 
-    /// Reports that the relay is running.
-    pub(super) fn running(&self, relay: &RelayHandle, database: Database, checks: Vec<(String, FaultCheck)>) {
+    /// Reports that the relay of an outbox is running.
+    pub(super) fn running(&self, outbox: &str, relay: &RelayHandle, database: Database, idle_poll: Duration) {
         if let Some(metrics) = &self.metrics {
-            let table = TableStats::new(database.admin, self.count_every);
-            metrics.attach(Running { relay: relay.clone(), table, extras: database.extras });
+            metrics.attach(outbox, relay.clone(), database);
         }
-        self.health.running(relay.clone(), checks);
+        self.health.running(outbox, relay.clone(), idle_poll);
         service::status("running");
     }
 

@@ -1,10 +1,12 @@
-//! Opens the database at startup, and retries while it is unavailable.
+//! Starts a relay: opens its database, and retries while that is unavailable.
 
 use std::time::Duration;
 
+use futures_util::FutureExt;
 use posthaste::internal::backoff::exponential;
+use posthaste::{Error, Relay, Summary};
 
-use super::monitor::Monitor;
+use super::args::ExitArgs;
 use crate::database::{Database, Target};
 use crate::failure::Failure;
 use crate::shutdown::StopRequests;
@@ -16,7 +18,7 @@ const MAX_RETRY_DELAY: Duration = Duration::from_secs(5);
 pub(super) async fn open(
     target: &Target,
     wait: bool,
-    monitor: &Monitor,
+    report: impl Fn(&str),
     requests: &mut StopRequests,
 ) -> Result<Option<Database>, Failure> {
     let mut retries = 0;
@@ -28,9 +30,9 @@ pub(super) async fn open(
         if !wait || !failure.is_transient() {
             return Err(failure);
         }
-        let delay = exponential(MIN_RETRY_DELAY, retries, MAX_RETRY_DELAY);
+        let delay = retry_delay(retries);
         tracing::warn!(reason = failure.text(), retry_in = ?delay, "the database cannot be reached; trying again");
-        monitor.waiting(&format!("waiting for the database: {}", failure.text()));
+        report(&format!("waiting for the database: {}", failure.text()));
         if requests.unless_stopped(tokio::time::sleep(delay)).await.is_none() {
             return Ok(None);
         }
@@ -38,7 +40,22 @@ pub(super) async fn open(
     }
 }
 
-async fn open_once(target: &Target) -> Result<Database, Failure> {
+pub(super) fn retry_delay(retries: u32) -> Duration {
+    exponential(MIN_RETRY_DELAY, retries, MAX_RETRY_DELAY)
+}
+
+/// Runs a relay until it is done or stopped. The caller applies `--for`.
+pub(super) async fn run(relay: Relay, until: &ExitArgs) -> Result<Summary, Error> {
+    if until.once {
+        relay.run_once().await
+    } else if until.drain {
+        relay.drain().await
+    } else {
+        relay.run_until(std::future::pending().boxed()).await
+    }
+}
+
+pub(super) async fn open_once(target: &Target) -> Result<Database, Failure> {
     let database = target.open().await?;
     // The relay retries transient errors itself, but would never recover from a read-only file.
     database.check_writable().await?;

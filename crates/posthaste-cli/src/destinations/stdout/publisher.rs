@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, HashMap};
 use std::io::{self, Write};
-use std::sync::atomic::{AtomicU8, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU8, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::thread;
 use std::time::Duration;
@@ -25,6 +25,7 @@ pub(crate) struct StdoutPublisher {
     lines: UnboundedSender<Line>,
     timeout: Duration,
     default_content_type: DefaultContentType,
+    names_outboxes: AtomicBool,
     /// Lines whose publish was cancelled while they were being written.
     in_doubt: Mutex<HashMap<MessageId, Ticket>>,
     /// The reason why the writer stopped.
@@ -66,7 +67,15 @@ impl StdoutPublisher {
         let termination = Arc::new(SetOnce::new());
         let reason = termination.clone();
         thread::Builder::new().name("stdout".into()).spawn(move || write_lines(output, receiver, &reason))?;
-        Ok(Self { lines, timeout, default_content_type, in_doubt: Mutex::default(), termination })
+        let names_outboxes = AtomicBool::new(false);
+        Ok(Self {
+            lines,
+            timeout,
+            default_content_type,
+            names_outboxes,
+            in_doubt: Mutex::default(),
+            termination,
+        })
     }
 
     /// Queues a record's line, or returns the ticket of an earlier attempt that is in doubt.
@@ -74,7 +83,8 @@ impl StdoutPublisher {
         if let Some(ticket) = self.in_doubt().remove(&record.id) {
             return Ok(ticket);
         }
-        let text = render(record).map_err(|error| {
+        let outbox = record.outbox().filter(|_| self.names_outboxes.load(Ordering::Relaxed));
+        let text = render(record, outbox).map_err(|error| {
             PublishError::rejected("the record cannot be written as JSON").with_source(error)
         })?;
         let status = Arc::new(AtomicU8::new(QUEUED));
@@ -105,6 +115,10 @@ impl Publisher for StdoutPublisher {
 
 #[async_trait]
 impl Client for StdoutPublisher {
+    fn expect_many_outboxes(&self) {
+        self.names_outboxes.store(true, Ordering::Relaxed);
+    }
+
     async fn terminated(&self) -> String {
         self.termination.wait().await.clone()
     }
@@ -199,6 +213,8 @@ fn wait_or_fail(error: io::Error) -> io::Result<()> {
 #[derive(Serialize)]
 struct RecordJson<'a> {
     id: std::fmt::Arguments<'a>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    outbox: Option<&'a str>,
     idempotency_key: Option<&'a str>,
     event_type: &'a str,
     aggregate_type: Option<&'a str>,
@@ -211,9 +227,10 @@ struct RecordJson<'a> {
     payload: PayloadFields<'a>,
 }
 
-fn render(record: &Record) -> serde_json::Result<Vec<u8>> {
+fn render(record: &Record, outbox: Option<&str>) -> serde_json::Result<Vec<u8>> {
     let line = RecordJson {
         id: format_args!("{}", record.id),
+        outbox,
         idempotency_key: record.idempotency_key.as_deref(),
         event_type: &record.event_type,
         aggregate_type: non_empty(record.aggregate.aggregate_type()),
@@ -295,7 +312,7 @@ mod tests {
     #[test]
     fn a_line_has_every_field() {
         let record = record(Some(b"{\"a\": 1.0}\n"));
-        let line = String::from_utf8(render(&record).unwrap()).unwrap();
+        let line = String::from_utf8(render(&record, None).unwrap()).unwrap();
         let expected = format!(
             r#"{{"id":"{}","idempotency_key":null,"event_type":"order.created","aggregate_type":"order","aggregate_id":"7","content_type":null,"headers":{{"tenant":"acme"}},"attempt":2,"enqueued_at":"2026-01-01T00:00:00.250Z","payload":"{{\"a\": 1.0}}\n"}}"#,
             record.id
@@ -305,7 +322,7 @@ mod tests {
 
     #[test]
     fn a_tombstone_has_no_payload_and_bytes_are_base64() {
-        let line = |payload| String::from_utf8(render(&record(payload)).unwrap()).unwrap();
+        let line = |payload| String::from_utf8(render(&record(payload), None).unwrap()).unwrap();
         assert!(!line(None).contains("payload"));
         assert!(line(Some(b"\xff")).contains(r#""payload_base64":"/w==""#));
         assert!(line(Some(b"")).contains(r#""payload":"""#));
@@ -323,7 +340,7 @@ mod tests {
         }
         fixture.open.send(Ok(())).unwrap();
         publish.await.unwrap();
-        assert_eq!(fixture.written.recv().unwrap().into_bytes(), render(&record).unwrap());
+        assert_eq!(fixture.written.recv().unwrap().into_bytes(), render(&record, None).unwrap());
     }
 
     #[tokio::test]
@@ -346,7 +363,7 @@ mod tests {
         fixture.publisher.publish(first.clone()).await.unwrap();
         fixture.publisher.publish(second.clone()).await.unwrap();
         let written: String = fixture.written.try_iter().collect();
-        let (first, second) = (render(&first).unwrap(), render(&second).unwrap());
+        let (first, second) = (render(&first, None).unwrap(), render(&second, None).unwrap());
         assert_eq!(written.into_bytes(), [first, second].concat());
     }
 

@@ -20,3 +20,16 @@ pub(super) fn install(from: &Path, name: &str, to: &Path) {
         chown(file, Some(to.metadata().unwrap().uid()), None).unwrap();
     }
 }
+
+/// Calls `connect` with a missing `client.key`, a truncated `client.crt`, and a pair that the server refuses.
+pub(super) async fn damage_client_files(directory: &Path, connect: impl AsyncFn()) {
+    let [cert, key] = ["client.crt", "client.key"].map(|name| directory.join(name));
+    connect().await;
+    std::fs::remove_file(&key).unwrap();
+    connect().await;
+    std::fs::write(&cert, "-----BEGIN CERTIFICATE-----\nMII").unwrap();
+    connect().await;
+    std::fs::copy(directory.join("self-signed.crt"), cert).unwrap();
+    std::fs::copy(directory.join("self-signed.key"), key).unwrap();
+    connect().await;
+}

@@ -163,6 +163,12 @@ async fn check_tls(script: &str, reload: &str, loads: fn(&str) -> bool) {
     server.posthaste(&url, &["enqueue", "--ndjson", "message"]).succeeded();
     assert!(server.posthaste(&url, &["relay", "--drain", "--to", "stdout"]).succeeded().contains(&payload));
     server.posthaste(&url, &BENCH).succeeded();
+
+    let (port, home) = (server.port, server.home.path().display());
+    let files = format!("ssl-cert={home}/client.crt&ssl-key={home}/client.key");
+    let url = format!("mysql://certified@127.0.0.1:{port}/shop?connect_timeout=60&{files}");
+    let store = MySqlStore::new(MySqlOptions::new(url)).unwrap();
+    certificates::damage_client_files(server.home.path(), async || drop(store.client().await.unwrap())).await;
 }
 
 #[tokio::test]

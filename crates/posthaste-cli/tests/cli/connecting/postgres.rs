@@ -240,3 +240,14 @@ async fn a_renewed_ca_file_needs_no_restart() {
     fs::copy(server.home.path().join("ca.crt"), file).unwrap();
     store.client().await.unwrap();
 }
+
+#[tokio::test]
+async fn a_client_certificate_that_does_not_work_leaves_the_previous_one_in_use() {
+    let server = Server::start();
+    let [cert, key] =
+        ["client.crt", "client.key"].map(|name| server.home.path().join(name).display().to_string());
+    let url =
+        format!("postgres://certified@$DB?connect_timeout=60&sslmode=require&sslcert={cert}&sslkey={key}");
+    let store = PostgresStore::new(PostgresOptions::new(server.expand(&url))).unwrap();
+    certificates::damage_client_files(server.home.path(), async || drop(store.client().await.unwrap())).await;
+}

@@ -1,0 +1,167 @@
+//! Runs a command on every outbox. Each database has its own concurrency limit, so that a slow one delays no other.
+
+use std::collections::BTreeMap;
+
+use futures_util::future::join_all;
+use tokio::sync::Semaphore;
+
+use super::outbox::Outbox;
+use super::set::{Outboxes, check_count};
+use crate::config::Configuration;
+use crate::database::{DatabaseUrl, Target};
+use crate::failure::{Failure, diagnostic, warn};
+use crate::output::name_list;
+use crate::scope::{self, Scope};
+
+const MAX_PER_DATABASE: usize = 8;
+/// Bounds the open files and threads.
+const MAX_CONCURRENCY: usize = 64;
+/// Notes and warnings list at most this many names.
+const MAX_LISTED: usize = 5;
+
+/// The result of a command on one outbox.
+pub(crate) struct Outcome<T> {
+    /// The outbox's name, or the patterns if the search for outboxes failed.
+    pub(crate) name: String,
+    pub(crate) result: Result<T, Failure>,
+    /// The label and text of its notes and warnings.
+    diagnostics: Vec<(String, String)>,
+}
+
+/// The results of a command on all outboxes.
+pub(crate) struct Batch<T> {
+    /// Sorted by name.
+    pub(crate) outcomes: Vec<Outcome<T>>,
+    /// The names that outboxes would have in matching schemas without one.
+    pub(crate) missing: Vec<String>,
+}
+
+/// What to do about a matching schema without an outbox.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Missing {
+    Include,
+    Report,
+}
+
+/// Runs `work` on every outbox, and prints their notes and warnings. It fails only if there is no outbox.
+pub(crate) async fn run<T>(
+    outboxes: &Outboxes,
+    config: &Configuration,
+    missing: Missing,
+    work: impl AsyncFn(&Outbox) -> Result<T, Failure>,
+) -> Result<Batch<T>, Failure> {
+    // Some checks and migrations open a connection of their own beside the pooled one.
+    let per_database = config.max_connections().map_or(usize::MAX, |max| max / 2).clamp(1, MAX_PER_DATABASE);
+    let targets = outboxes.named.iter().map(|outbox| &outbox.target).chain([&outboxes.server]);
+    // An SQLite file has one writer, and the others would time out.
+    let limit = |target: &Target| match target.url.as_deref().map(DatabaseUrl::parse) {
+        Some(Ok(DatabaseUrl::Sqlite(_))) => 1,
+        _ => per_database,
+    };
+    let limits: BTreeMap<_, _> = targets.map(|target| (&target.url, Semaphore::new(limit(target)))).collect();
+    let total = Semaphore::new(MAX_CONCURRENCY);
+    let run_one = async |outbox: &Outbox| {
+        let _permits = (limits[&outbox.target.url].acquire().await, total.acquire().await);
+        let scope = Scope::among_many(&outbox.name, config.flags_for(Some(&outbox.name)));
+        let (result, diagnostics) = scope::enter(scope, Box::pin(work(outbox))).await;
+        Outcome { name: outbox.name.clone(), result, diagnostics }
+    };
+    let discovered = async {
+        let mut matches = outboxes.find().await?;
+        if missing == Missing::Include {
+            matches.existing.append(&mut matches.missing);
+            matches.unusable.append(&mut matches.impossible);
+            check_count(outboxes.named.len() + matches.existing.len())?;
+        }
+        Ok::<_, Failure>((join_all(matches.existing.iter().map(&run_one)).await, matches))
+    };
+    let (mut outcomes, discovered) = tokio::join!(join_all(outboxes.named.iter().map(&run_one)), discovered);
+    let (mut failures, mut missing, mut unmatched) = (outboxes.invalid.clone(), Vec::new(), Vec::new());
+    match discovered {
+        Ok((discovered, matches)) => {
+            outcomes.extend(discovered);
+            failures.extend(matches.unusable);
+            missing.extend(matches.missing.into_iter().map(|outbox| outbox.name));
+            missing.extend(matches.impossible.into_iter().map(|(name, _)| name));
+            unmatched = matches.unmatched;
+        }
+        Err(failure) => failures.push((outboxes.pattern_list(), failure)),
+    }
+    let failed = |(name, failure)| Outcome { name, result: Err(failure), diagnostics: Vec::new() };
+    outcomes.extend(failures.into_iter().map(failed));
+    if outcomes.is_empty() {
+        return Err(no_match(outboxes, &missing, config));
+    }
+    outcomes.sort_by(|a, b| a.name.cmp(&b.name));
+    for pattern in unmatched {
+        warn(&format!("no outbox matches {pattern}"));
+    }
+    print_diagnostics(&outcomes, config);
+    Ok(Batch { outcomes, missing })
+}
+
+fn no_match(outboxes: &Outboxes, missing: &[String], config: &Configuration) -> Failure {
+    let hint = if missing.is_empty() {
+        "check the database URL and the pattern, which is SCHEMA.TABLE, or TABLE for the default schema. A wildcard \
+         matches only schemas and outboxes that exist"
+            .to_owned()
+    } else {
+        let text = format!("run `posthaste migrate` to create {}", name_list(missing, MAX_LISTED));
+        scope::add_flags(&text, &config.flags_for(None))
+    };
+    Failure::failed(format!("no outbox matches {}", outboxes.pattern_list())).hint(hint)
+}
+
+/// Prints each distinct note or warning once, with the outboxes that it applies to.
+fn print_diagnostics<T>(outcomes: &[Outcome<T>], config: &Configuration) {
+    let mut groups = BTreeMap::<_, Vec<_>>::new();
+    for outcome in outcomes {
+        for diagnostic in &outcome.diagnostics {
+            groups.entry(diagnostic).or_default().push(outcome.name.as_str());
+        }
+    }
+    for ((label, text), names) in groups {
+        diagnostic(label, &format!("{}: {}", name_list(&names, MAX_LISTED), advice(text, &names, config)));
+    }
+}
+
+/// Makes the commands in a text work on the first of the outboxes that it applies to.
+pub(crate) fn advice(text: &str, names: &[&str], config: &Configuration) -> String {
+    // One relay serves all outboxes.
+    let names = if text.contains("`posthaste relay ") { &[] } else { names };
+    let text = &if config.has_destination() {
+        text.replace("relay --to DESTINATION", "relay")
+    } else {
+        text.to_owned()
+    };
+    let advice = scope::add_flags(text, &config.flags_for(names.first().copied()));
+    if names.len() > 1 && advice != *text { advice + " (likewise for the others)" } else { advice }
+}
+
+/// An outbox's failure and its hint, on one line.
+pub(crate) fn explain(failure: &Failure, name: &str, config: &Configuration) -> String {
+    // The table of an outbox among many does not come from --table.
+    let hint = Some(failure.hint_or("")).filter(|hint| !hint.is_empty() && !hint.ends_with("with --table"));
+    let text = hint.map_or_else(|| failure.text(), |hint| format!("{}; {hint}", failure.text()));
+    advice(&text, &[name], config)
+}
+
+impl<T> Batch<T> {
+    /// Fails if the command failed on any outbox, and names those.
+    pub(crate) fn check(&self) -> Result<(), Failure> {
+        let failed = self.outcomes.iter().filter(|it| it.result.as_ref().is_err_and(Failure::is_error));
+        let names: Vec<_> = failed.map(|outcome| &outcome.name).collect();
+        if names.is_empty() {
+            return Ok(());
+        }
+        let (count, total) = (names.len(), self.outcomes.len());
+        Err(Failure::failed(format!("{count} of {total} outboxes failed: {}", name_list(&names, 20))))
+    }
+
+    /// Describes the matching schemas that have no outbox, if there are any.
+    pub(crate) fn missing_text(&self) -> Option<String> {
+        let names = name_list(&self.missing, 20);
+        (!self.missing.is_empty())
+            .then(|| format!("the pattern matches outboxes that do not exist yet: {names}"))
+    }
+}

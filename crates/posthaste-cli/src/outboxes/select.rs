@@ -1,0 +1,146 @@
+//! Chooses the one outbox that a command works on.
+
+use super::named::own_table;
+use super::outbox::Outbox;
+use super::set::Outboxes;
+use crate::config::{Configuration, nearest};
+use crate::database::Target;
+use crate::failure::{Failure, warn};
+use crate::output::name_list;
+
+/// Errors list at most this many names.
+const MAX_LISTED: usize = 40;
+
+/// The outbox that `--outbox` or a command-line `--table` selects. Without either, there is none.
+pub(crate) async fn requested(
+    outboxes: &Outboxes,
+    config: &Configuration,
+) -> Result<Option<Outbox>, Failure> {
+    let is_explicit = |option| config.sources.is_on_command_line(option);
+    match &config.outbox {
+        Some(_) if is_explicit("table") && is_explicit("outbox") => {
+            Err(Failure::bad_input("--outbox and --table cannot be used together").hint("remove one of them"))
+        }
+        _ if is_explicit("table") => by_table(outboxes, config).map(Some),
+        Some(name) => by_name(outboxes, name).await.map(Some),
+        None => Ok(None),
+    }
+}
+
+/// The outbox for a command that needs one and was given none. It is implied if no other can exist.
+pub(crate) async fn implied(outboxes: &Outboxes) -> Result<Outbox, Failure> {
+    let mut names = outboxes.names();
+    if let ([only], false) = (names.as_slice(), outboxes.has_patterns()) {
+        return by_name(outboxes, only).await;
+    }
+    match outboxes.find().await {
+        Ok(matches) if !matches.existing.is_empty() => {
+            names.extend(matches.existing.into_iter().map(|it| it.name));
+        }
+        _ if outboxes.has_patterns() => {
+            names.push(format!("a table that matches {}", outboxes.pattern_list()));
+        }
+        _ => {}
+    }
+    Err(Failure::bad_input("this command works on one outbox, and none is selected")
+        .hint(format!("add --outbox NAME, with one of: {}", name_list(&names, MAX_LISTED))))
+}
+
+/// Checks the name of `--outbox` without connecting.
+pub(crate) fn check_name(outboxes: &Outboxes, name: &str) -> Result<(), Failure> {
+    let names = outboxes.names();
+    if names.iter().any(|known| known == name) || could_match(outboxes, name) {
+        return Ok(());
+    }
+    Err(unknown(outboxes, name, &names))
+}
+
+/// Whether the name can be taken as a table of the global database. Without any configured outboxes, this lets a
+/// command that was printed for a discovered one run with only the database URL.
+fn could_match(outboxes: &Outboxes, name: &str) -> bool {
+    if outboxes.named.is_empty() && outboxes.invalid.is_empty() && !outboxes.has_patterns() {
+        return name == outboxes.server.table || name.contains('.');
+    }
+    outboxes.patterns.iter().any(|pattern| pattern.matches_name(name))
+}
+
+/// The outbox of `[outboxes.NAME]`, or the reason why it cannot be loaded.
+fn configured(outboxes: &Outboxes, name: &str) -> Option<Result<Outbox, Failure>> {
+    let invalid = outboxes.invalid.iter().find(|(invalid, _)| invalid == name);
+    let named = outboxes.named.iter().find(|outbox| outbox.name == name);
+    named.cloned().map(Ok).or_else(|| invalid.map(|(_, failure)| Err(failure.clone())))
+}
+
+async fn by_name(outboxes: &Outboxes, name: &str) -> Result<Outbox, Failure> {
+    if let Some(result) = configured(outboxes, name) {
+        return result;
+    }
+    let mut names = outboxes.names();
+    match outboxes.find().await {
+        Ok(matches) if outboxes.has_patterns() => {
+            if let Some(result) = matches.configured.get(name).and_then(|name| configured(outboxes, name)) {
+                return result;
+            }
+            let mut all = matches.existing.iter().chain(&matches.missing);
+            if let Some(outbox) = all.find(|outbox| outbox.name == name || outbox.target.table == name) {
+                return Ok(outbox.clone());
+            }
+            if let Some((_, failure)) = matches.unusable.into_iter().find(|(unusable, _)| unusable == name) {
+                return Err(failure);
+            }
+            names.extend(matches.existing.into_iter().map(|outbox| outbox.name));
+        }
+        // The command reports an unavailable database itself, waits for it, or needs none.
+        _ if could_match(outboxes, name) => {
+            let target = Target { table: name.to_owned(), ..outboxes.server.clone() };
+            return Ok(Outbox { name: name.to_owned(), target });
+        }
+        _ => {}
+    }
+    Err(unknown(outboxes, name, &names))
+}
+
+fn unknown(outboxes: &Outboxes, name: &str, names: &[String]) -> Failure {
+    // `nearest` gives little weight to the part before a dot, but here that is usually the part that differs.
+    let flat: Vec<_> = names.iter().map(|name| name.replace('.', "_")).collect();
+    let nearest = nearest(&name.replace('.', "_"), flat.iter().map(String::as_str));
+    let listed = name_list(names, MAX_LISTED);
+    let hint = match flat.iter().position(|flat| Some(flat.as_str()) == nearest) {
+        Some(index) => format!("the nearest outbox is {}; the outboxes are: {listed}", names[index]),
+        None if !names.is_empty() => format!("the outboxes are: {listed}"),
+        None if outboxes.has_patterns() => format!("its name must match {}", outboxes.pattern_list()),
+        None => {
+            "no outboxes are configured; pass the relay's --config or --outboxes, or use --table".to_owned()
+        }
+    };
+    Failure::bad_input(format!("there is no outbox {name:?}")).hint(hint)
+}
+
+/// The named outbox that has the table of `--table`, or else that table in the global database.
+fn by_table(outboxes: &Outboxes, config: &Configuration) -> Result<Outbox, Failure> {
+    let (server, is_explicit) = (&outboxes.server, |option| config.sources.is_on_command_line(option));
+    let mut candidates: Vec<_> = outboxes.named.iter().filter(|it| it.target.table == server.table).collect();
+    let is_on_server = |outbox: &&Outbox| outbox.target.url == server.url;
+    if is_explicit("database_url") || is_explicit("database_url_file") || candidates.iter().any(is_on_server)
+    {
+        candidates.retain(is_on_server);
+    } else if let Some((_, failure)) =
+        outboxes.invalid.iter().find(|(name, _)| own_table(name, &outboxes.sources) == Some(&server.table))
+    {
+        return Err(failure.clone());
+    }
+    match candidates.as_slice() {
+        [] => {
+            if is_explicit("outboxes") && !could_match(outboxes, &server.table) {
+                warn(&format!("--outboxes is ignored, because --table selects {}", server.table));
+            }
+            Ok(Outbox { name: server.table.clone(), target: server.clone() })
+        }
+        [only] => Ok((*only).clone()),
+        several => {
+            let names: Vec<_> = several.iter().map(|outbox| &outbox.name).collect();
+            Err(Failure::bad_input(format!("several outboxes have the table {}", server.table))
+                .hint(format!("use --outbox NAME instead, with one of: {}", name_list(&names, MAX_LISTED))))
+        }
+    }
+}

@@ -1,0 +1,209 @@
+//! All configured outboxes, and the settings that they share.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use super::discovery::{Claim, Finder, Matches};
+use super::named;
+use super::outbox::{Outbox, url};
+use super::pattern::Pattern;
+use crate::config::{Configuration, Sources};
+use crate::database::{DatabaseUrl, ListenArgs, Settings, Target};
+use crate::failure::{Failure, sanitize};
+
+/// How often a long-running command looks for new and dropped outboxes.
+pub(crate) const DISCOVERY_INTERVAL: Duration = Duration::from_secs(5);
+
+/// The maximum number of outboxes in one process.
+const MAX_OUTBOXES: usize = 2_000;
+
+/// The configured outboxes.
+#[derive(Debug, Clone)]
+pub(crate) struct Outboxes {
+    /// The global database settings. Patterns apply to its server.
+    pub(super) server: Target,
+    pub(super) named: Vec<Outbox>,
+    /// The named outboxes whose settings cannot be loaded, such as those with a missing URL file.
+    pub(super) invalid: Vec<(String, Failure)>,
+    pub(super) patterns: Vec<Pattern>,
+    pub(super) sources: Arc<Sources>,
+    /// The outboxes of [`take_waiting`](Self::take_waiting), each with its settings once they have been loaded.
+    waiting: Arc<Mutex<BTreeMap<String, Option<Target>>>>,
+    finder: Arc<Finder>,
+    /// The unusable and missing outboxes that have been logged.
+    logged: Arc<Mutex<BTreeSet<String>>>,
+}
+
+impl Outboxes {
+    /// Reads the configuration, without connecting.
+    pub(crate) fn new(server: Target, config: &Configuration) -> Result<Self, Failure> {
+        check_count(config.outbox_names.len())?;
+        let (mut named, mut invalid) = (Vec::new(), Vec::new());
+        for name in &config.outbox_names {
+            match named::load(name, &server, &config.sources) {
+                Ok(outbox) => named.push(outbox),
+                Err(failure) => invalid.push((name.clone(), failure)),
+            }
+        }
+        named::check_distinct(&named)?;
+        let patterns = config.outbox_patterns();
+        let mut parsed = Vec::new();
+        if !patterns.is_empty() {
+            let has_schemas = !matches!(DatabaseUrl::parse(server.require_url()?)?, DatabaseUrl::Sqlite(_));
+            parsed =
+                patterns.iter().map(|text| Pattern::parse(text, has_schemas)).collect::<Result<_, _>>()?;
+        }
+        let sources = Arc::new(config.sources.clone());
+        Ok(Self {
+            server,
+            named,
+            invalid,
+            patterns: parsed,
+            sources,
+            waiting: Arc::default(),
+            finder: Arc::default(),
+            logged: Arc::default(),
+        })
+    }
+
+    /// The same outboxes with other settings. Each outbox takes those that its database supports.
+    pub(crate) fn with(&self, settings: Settings) -> Self {
+        let kind = |target: &Target| url(target).map(|url| std::mem::discriminant(&url));
+        let targets = self.named.iter().map(|outbox| &outbox.target);
+        let kinds: Vec<_> = targets.chain(self.has_patterns().then_some(&self.server)).map(kind).collect();
+        // An option that applies to no outbox is an error, as it is with a single one.
+        let is_mixed = kinds.iter().any(|kind| *kind != kinds[0]);
+        let adapt = |target: &Target, mut settings: Settings| {
+            settings.listen = self.listen_settings(target, &settings.listen);
+            if is_mixed {
+                let (schema, url) = (&mut settings.schema, url(target));
+                schema.wake_trigger &= matches!(url, Some(DatabaseUrl::Postgres(_)));
+                schema.payload.take_if(|_| !matches!(url, Some(DatabaseUrl::MySql(_))));
+                if matches!(url, Some(DatabaseUrl::Sqlite(_))) {
+                    (schema.partition, schema.lanes) = (None, None);
+                }
+            }
+            target.with(settings)
+        };
+        let named = self.named.iter().map(|Outbox { name, target }| Outbox {
+            name: name.clone(),
+            target: adapt(target, settings.clone()),
+        });
+        let named = named.collect();
+        Self { named, server: adapt(&self.server, settings), finder: Arc::default(), ..self.clone() }
+    }
+
+    /// Combines an outbox's own settings for `LISTEN` with the global ones. The global listen URL leads to the global
+    /// database, so an outbox elsewhere does not use it.
+    pub(crate) fn listen_settings(&self, target: &Target, global: &ListenArgs) -> ListenArgs {
+        if !matches!(url(target), Some(DatabaseUrl::Postgres(_))) {
+            return ListenArgs::default();
+        }
+        let own = &target.settings.listen;
+        let is_inherited = own.url().is_none() && target.url == self.server.url;
+        let mut listen = if is_inherited { global.clone() } else { own.clone() };
+        listen.no_listen = own.no_listen || global.no_listen;
+        listen
+    }
+
+    /// The outboxes of `[outboxes.NAME]`.
+    pub(crate) fn named(&self) -> &[Outbox] {
+        &self.named
+    }
+
+    /// The names of all `[outboxes.NAME]`, including those whose settings cannot be loaded.
+    pub(crate) fn names(&self) -> Vec<String> {
+        let named = self.named.iter().map(|outbox| &outbox.name);
+        named.chain(self.invalid.iter().map(|(name, _)| name)).cloned().collect()
+    }
+
+    /// Removes the named outboxes whose URL file is unusable, and returns their names. A long-running command serves the
+    /// others, and [loads](Self::load) these when it can.
+    pub(crate) fn take_waiting(&mut self) -> Vec<String> {
+        let waiting = self.invalid.extract_if(.., |(name, _)| named::lacks_file(name, &self.sources));
+        let names: Vec<_> = waiting.map(|(name, _)| name).collect();
+        lock(&self.waiting).extend(names.iter().map(|name| (name.clone(), None)));
+        names
+    }
+
+    /// Reads the settings of a waiting outbox again. From then on, patterns do not match its table.
+    pub(crate) fn load(&self, name: &str) -> Result<Target, Failure> {
+        let mut target = named::load(name, &self.server, &self.sources)?.target;
+        target.settings.listen = self.listen_settings(&target, &self.server.settings.listen);
+        lock(&self.waiting).insert(name.to_owned(), Some(target.clone()));
+        Ok(target)
+    }
+
+    pub(crate) fn has_patterns(&self) -> bool {
+        !self.patterns.is_empty()
+    }
+
+    /// Validates every URL, table name and setting without connecting.
+    pub(crate) fn check(&self) -> Result<(), Failure> {
+        if let Some((_, failure)) = self.invalid.first() {
+            return Err(failure.clone());
+        }
+        for Outbox { name, target } in self.named() {
+            target.check().map_err(|failure| failure.at(format_args!("outboxes.{name}")))?;
+        }
+        if self.has_patterns() { self.server.check() } else { Ok(()) }
+    }
+
+    /// The existing tables that match the patterns now, sorted by name, without the named outboxes. A match whose name
+    /// cannot be used, or whose table does not exist yet, is logged once.
+    pub(crate) async fn discover(&self) -> Result<Vec<Outbox>, Failure> {
+        let Matches { existing, missing, unusable, .. } = self.find().await?;
+        let mut logged = lock(&self.logged);
+        for (name, failure) in unusable.iter().filter(|(name, _)| !logged.contains(name)) {
+            tracing::warn!(outbox = sanitize(name), "the outbox is ignored: {}", failure.text());
+        }
+        for Outbox { name, .. } in missing.iter().filter(|it| !logged.contains(&it.name)) {
+            tracing::info!(outbox = name, "the table does not exist yet; `posthaste migrate` creates it");
+        }
+        *logged =
+            unusable.into_iter().map(|(name, _)| name).chain(missing.into_iter().map(|it| it.name)).collect();
+        Ok(existing)
+    }
+
+    pub(super) async fn find(&self) -> Result<Matches, Failure> {
+        if !self.has_patterns() {
+            return Ok(Matches::default());
+        }
+        let matches = self.finder.find(&self.server, &self.patterns, &self.claims()).await?;
+        check_count(self.named.len() + matches.existing.len())?;
+        Ok(matches)
+    }
+
+    /// What the named outboxes take from the patterns. One without a URL yet is assumed to be in the global database if
+    /// it sets a table: its messages would otherwise be published under another name, and so by other routes.
+    fn claims(&self) -> Vec<Claim> {
+        let named = self.named.iter().map(|it| (it.name.clone(), Some(it.target.clone())));
+        let invalid = self.invalid.iter().map(|(name, _)| (name.clone(), None));
+        let claim = |(name, target): (String, Option<Target>)| {
+            let assumed = || {
+                let table = named::own_table(&name, &self.sources)?.to_owned();
+                Some(Target { table, ..self.server.clone() })
+            };
+            Claim { is_assumed: target.is_none(), target: target.or_else(assumed), name }
+        };
+        named.chain(invalid).chain(lock(&self.waiting).clone()).map(claim).collect()
+    }
+
+    /// The patterns as the user wrote them.
+    pub(super) fn pattern_list(&self) -> String {
+        self.patterns.iter().map(Pattern::text).collect::<Vec<_>>().join(", ")
+    }
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+pub(super) fn check_count(count: usize) -> Result<(), Failure> {
+    if count <= MAX_OUTBOXES {
+        return Ok(());
+    }
+    Err(Failure::bad_input(format!("there are {count} outboxes; the limit is {MAX_OUTBOXES}"))
+        .hint("divide them between several processes, each with its own --outboxes pattern"))
+}
