@@ -163,3 +163,13 @@ tests:
       - expr: count without (alertname, alertstate, severity) (ALERTS{alertname="PosthasteSettlesRefused", alertstate="firing"})
         eval_time: 15m
         exp_samples: [{labels: '{job="orders"}', value: 1}]
+
+  - name: one outbox of a relay has dead letters
+    interval: 1m
+    input_series:
+      - {series: 'posthaste_messages{job="tenants", outbox="north", state="dead"}', values: 3x60}
+      - {series: 'posthaste_messages{job="tenants", outbox="south", state="dead"}', values: 0x60}
+    promql_expr_test:
+      - expr: count without (alertname, alertstate, severity) (ALERTS{alertname="PosthasteDeadMessages", alertstate="firing"})
+        eval_time: 60m
+        exp_samples: [{labels: '{job="tenants", outbox="north"}', value: 1}]

@@ -1,12 +1,12 @@
 # Alerting rules for Prometheus. Adjust the thresholds to your needs, and prefix each runbook_url with the
-# address of your copy of this repository. Scrape the relays of each outbox under a job of their own.
+# address of your copy of this repository. An outbox is identified by its job and, if its relay has several, by `outbox`.
 groups:
   - name: posthaste
     rules:
       - alert: PosthasteNoRelay
         # A job is remembered for seven days after its last relay. Silence the alert when you retire an outbox.
         expr: >-
-          max by (job) (posthaste_relays) < 1
+          max by (job, outbox) (posthaste_relays) < 1
           or (max by (job) (last_over_time(posthaste_build_info[7d])) unless max by (job) (posthaste_build_info))
           or absent_over_time(posthaste_build_info[7d])
         for: 2m
@@ -24,7 +24,7 @@ groups:
           description: Its /readyz response gives the reason.
           runbook_url: docs/runbook.md#no-relay-is-ready
       - alert: PosthasteLag
-        expr: max by (job) (posthaste_oldest_ready_age_seconds) > 60
+        expr: max by (job, outbox) (posthaste_oldest_ready_age_seconds) > 60
         for: 5m
         labels: {severity: critical}
         annotations:
@@ -32,7 +32,7 @@ groups:
           description: A destination is down or slow, or the relays cannot keep up.
           runbook_url: docs/runbook.md#lag-is-growing
       - alert: PosthasteBlockedMessages
-        expr: max by (job) (posthaste_messages{state="blocked"}) > 0
+        expr: max by (job, outbox) (posthaste_messages{state="blocked"}) > 0
         for: 30m
         labels: {severity: warning}
         annotations:
@@ -40,7 +40,7 @@ groups:
           description: Run `posthaste explain`. Relax this alert if you delay keyed messages on purpose.
           runbook_url: docs/runbook.md#a-key-is-stuck
       - alert: PosthasteDeadMessages
-        expr: max by (job) (posthaste_messages{state="dead"}) > 0
+        expr: max by (job, outbox) (posthaste_messages{state="dead"}) > 0
         for: 1m
         labels: {severity: warning}
         annotations:
@@ -50,11 +50,11 @@ groups:
       - alert: PosthasteDestinationUnavailable
         # A relay on standby beside one that delivers has its own alert.
         expr: >-
-          max by (job, destination) (
+          max by (job, outbox, destination) (
           posthaste_destination_state{state="unavailable"} == 1 or posthaste_destination_state{state="throttled"} == 1
           or posthaste_destination_outage_seconds > 0)
-          unless (max by (job, destination) (posthaste_destination_standby) == 1
-          and min by (job, destination) (posthaste_destination_outage_seconds) == 0)
+          unless (max by (job, outbox, destination) (posthaste_destination_standby) == 1
+          and min by (job, outbox, destination) (posthaste_destination_outage_seconds) == 0)
         for: 5m
         labels: {severity: critical}
         annotations:
@@ -62,7 +62,7 @@ groups:
           description: Run `posthaste status` for the cause. Publishing resumes when it recovers.
           runbook_url: docs/runbook.md#a-destination-is-unavailable
       - alert: PosthasteTargetsFailing
-        expr: max by (job, destination) (posthaste_destination_failing_targets) > 0
+        expr: max by (job, outbox, destination) (posthaste_destination_failing_targets) > 0
         for: 10m
         labels: {severity: warning}
         annotations:
@@ -70,7 +70,7 @@ groups:
           description: Run `posthaste status` to list them. Other messages are delivered.
           runbook_url: docs/runbook.md#a-destination-is-unavailable
       - alert: PosthasteRelayCannotDeliver
-        expr: posthaste_destination_standby == 1 and on (job, destination) posthaste_destination_outage_seconds == 0
+        expr: posthaste_destination_standby == 1 and on (job, outbox, destination) posthaste_destination_outage_seconds == 0
         for: 5m
         labels: {severity: warning}
         annotations:
@@ -78,7 +78,7 @@ groups:
           description: Compare its URL, credentials and network with theirs.
           runbook_url: docs/runbook.md#a-destination-is-unavailable
       - alert: PosthasteSettlesRefused
-        expr: max by (job) (posthaste_refused_settles) > 0
+        expr: max by (job, outbox) (posthaste_refused_settles) > 0
         for: 5m
         labels: {severity: critical}
         annotations:
@@ -86,7 +86,7 @@ groups:
           description: Their keys wait. Run `posthaste status` for their ids and the error.
           runbook_url: docs/runbook.md#a-key-is-stuck
       - alert: PosthasteDestinationPaused
-        expr: max by (job, destination) (posthaste_destination_paused) == 1
+        expr: max by (job, outbox, destination) (posthaste_destination_paused) == 1
         for: 1h
         labels: {severity: info}
         annotations:
@@ -96,9 +96,9 @@ groups:
       - alert: PosthasteFailures
         # A destination that has never confirmed a message may have no published series.
         expr: >-
-          9 * sum by (job, destination) (rate(posthaste_failed_total[10m]))
-          > (sum by (job, destination) (rate(posthaste_published_total[10m]))
-          or 0 * sum by (job, destination) (rate(posthaste_failed_total[10m])))
+          9 * sum by (job, outbox, destination) (rate(posthaste_failed_total[10m]))
+          > (sum by (job, outbox, destination) (rate(posthaste_published_total[10m]))
+          or 0 * sum by (job, outbox, destination) (rate(posthaste_failed_total[10m])))
         for: 10m
         labels: {severity: warning}
         annotations:
@@ -106,7 +106,7 @@ groups:
           description: See the errors in `posthaste list --state waiting`.
           runbook_url: docs/runbook.md#dead-letters-or-failing-publishes
       - alert: PosthasteUnrouted
-        expr: max by (job) (posthaste_unrouted) > 0
+        expr: max by (job, outbox) (posthaste_unrouted) > 0
         for: 10m
         labels: {severity: warning}
         annotations:
@@ -114,21 +114,21 @@ groups:
           description: They stay pending and block their keys until a relay has a route for them.
           runbook_url: docs/runbook.md#messages-have-no-route
       - alert: PosthasteDuplicates
-        expr: sum by (job) (increase(posthaste_duplicate_risk_total[15m])) > 0
+        expr: sum by (job, outbox) (increase(posthaste_duplicate_risk_total[15m])) > 0
         labels: {severity: info}
         annotations:
           summary: Messages may have been published twice
           description: A relay lost its lease or was forced to stop while publishing.
           runbook_url: docs/runbook.md#duplicates-or-lost-leases
       - alert: PosthasteLeaseLosses
-        expr: sum by (job) (increase(posthaste_lease_losses_total[30m])) > 2
+        expr: sum by (job, outbox) (increase(posthaste_lease_losses_total[30m])) > 2
         labels: {severity: warning}
         annotations:
           summary: Relays are repeatedly losing their leases
           description: The database is slow, or a relay lacks CPU time.
           runbook_url: docs/runbook.md#duplicates-or-lost-leases
       - alert: PosthasteDatabaseFailures
-        expr: sum by (job, operation) (rate(posthaste_store_failures_total[5m])) > 0.2
+        expr: sum by (job, outbox, operation) (rate(posthaste_store_failures_total[5m])) > 0.2
         for: 5m
         labels: {severity: warning}
         annotations:
