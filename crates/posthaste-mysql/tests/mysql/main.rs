@@ -21,4 +21,5 @@ mod roles;
 mod sequence;
 mod simulation;
 mod support;
+mod teardown;
 mod upgrade;

@@ -2,6 +2,7 @@
 #![allow(clippy::missing_panics_doc, reason = "a panic fails the calling test")]
 
 mod requests;
+mod teardown;
 mod transaction;
 pub mod upgrade;
 
@@ -10,6 +11,7 @@ use posthaste::{Error, ErrorKind};
 pub use self::requests::{
     lane_token, lease_request, maintenance_request, read_request, record_ref, settle_one, settle_request,
 };
+pub use self::teardown::after_test;
 pub use self::transaction::{TransactionRequest, spawn_transaction};
 pub use crate::wait::{eventually, retry_on, until};
 

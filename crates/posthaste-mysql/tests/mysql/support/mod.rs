@@ -21,7 +21,7 @@ use posthaste::{
     ReadRequest, RelayId, SettleReport, SettleRequest, Store, UpkeepReport, UpkeepRequest,
 };
 use posthaste_mysql::{MySqlOptions, MySqlStore, Partition, Payload};
-use posthaste_testkit::helpers::{TransactionRequest, read_request, spawn_transaction};
+use posthaste_testkit::helpers::{TransactionRequest, after_test, read_request, spawn_transaction};
 use posthaste_testkit::{FixtureTransaction, Payloads, StoreFixture};
 use tokio::sync::mpsc;
 
@@ -146,19 +146,13 @@ impl Database {
 impl Drop for Database {
     fn drop(&mut self) {
         let (opts, name) = (self.server.opts(), self.name.clone());
-        // A separate thread is needed because the test's runtime may be shutting down.
-        let dropped = std::thread::spawn(move || {
-            let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
-            runtime.block_on(async {
-                let mut conn = connect(opts).await;
-                // Only a failed test can still hold a lock here.
-                conn.query_drop("SET lock_wait_timeout = 10").await?;
-                conn.query_drop(format!("DROP DATABASE {name}")).await
-            })
+        after_test(async move {
+            // A session that the server has not yet ended can still hold a lock.
+            let drop = format!("SET lock_wait_timeout = 10; DROP DATABASE {name}");
+            if let Err(error) = connect(opts).await.query_drop(drop).await {
+                eprintln!("the database of a test could not be dropped: {error}");
+            }
         });
-        if let Ok(Err(error)) = dropped.join() {
-            eprintln!("the database of a test could not be dropped: {error}");
-        }
     }
 }
 

@@ -18,7 +18,7 @@ use std::time::Duration;
 use async_trait::async_trait;
 use posthaste::{Admin, Message, Outbox, ReadRequest, Store};
 use posthaste_postgres::{Partition, PostgresOptions, PostgresStore};
-use posthaste_testkit::helpers::{TransactionRequest, read_request, spawn_transaction};
+use posthaste_testkit::helpers::{TransactionRequest, after_test, read_request, spawn_transaction};
 use posthaste_testkit::{FaultProxy, FixtureTransaction, Payloads, StoreFixture};
 use tokio::sync::mpsc;
 use tokio_postgres::{Client, NoTls};
@@ -114,22 +114,15 @@ impl Schema {
 
 impl Drop for Schema {
     fn drop(&mut self) {
-        let drop = format!("DROP SCHEMA IF EXISTS \"{}\" CASCADE", self.name);
-        let url = server_url();
-        // A separate thread is needed because the test's runtime may be shutting down.
-        let dropped = std::thread::spawn(move || {
-            let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
-            runtime.block_on(async {
-                let (client, connection) = tokio_postgres::connect(&url, NoTls).await.unwrap();
-                tokio::spawn(connection);
-                // Only a failed test can still hold a lock here.
-                client.batch_execute("SET lock_timeout = '10s'").await.unwrap();
-                client.batch_execute(&drop).await
-            })
+        // A session that the server has not yet ended can still hold a lock.
+        let drop = format!("SET lock_timeout = '10s'; DROP SCHEMA IF EXISTS \"{}\" CASCADE", self.name);
+        after_test(async move {
+            let (client, connection) = tokio_postgres::connect(&server_url(), NoTls).await.unwrap();
+            tokio::spawn(connection);
+            if let Err(error) = client.batch_execute(&drop).await {
+                eprintln!("the schema of a test could not be dropped: {error}");
+            }
         });
-        if let Ok(Err(error)) = dropped.join() {
-            eprintln!("the schema of a test could not be dropped: {error}");
-        }
     }
 }
 
