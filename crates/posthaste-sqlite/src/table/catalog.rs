@@ -43,10 +43,17 @@ impl Catalog {
         if let Err(cause) = self.check(connection) {
             return cause;
         }
-        match self.exists(connection, self.name.as_str()) {
-            Ok(false) => self.not_migrated("does not exist any more, although its side tables do"),
-            _ => error,
+        let is_missing = |name: &str| self.exists(connection, name).is_ok_and(|exists| !exists);
+        if is_missing(self.name.as_str()) {
+            return self.not_migrated("does not exist any more, although its side tables do");
         }
+        let side_tables = ["lane", "relay", "destination"].map(|suffix| self.name.derived(suffix));
+        side_tables.iter().find(|name| is_missing(name)).map_or(error, |name| {
+            let message = format!(
+                "a table is missing ({name}); create it with the statement from `posthaste migrate --print`"
+            );
+            Error::new(ErrorKind::NotMigrated, message)
+        })
     }
 
     /// The version according to the migration history, or `None` if the outbox does not exist.

@@ -1,9 +1,13 @@
-//! Side tables that a database cleaner has emptied.
+//! Side tables that a database cleaner has emptied or dropped.
 
 use super::{Db, Engine};
 use crate::support::{check_numbered, json_lines, numbered_lines};
 
-on_every_database!(migrate_restores_missing_rows, a_running_relay_reports_the_cause_and_recovers);
+on_every_database!(
+    migrate_restores_missing_rows,
+    a_relay_exits_if_a_side_table_is_missing,
+    a_running_relay_reports_the_cause_and_recovers
+);
 
 const CAUSE: &str = "rows are missing from the side tables";
 const NAMED: &str = "[destinations.out]\nto = 'stdout'\n[[routes]]\nevent_type = '*'\nto = 'out'\n";
@@ -37,6 +41,14 @@ fn migrate_restores_missing_rows(db: &Db) {
         assert_eq!(db.status()["lanes"]["total"], lanes);
     }
     assert_eq!(db.ok(&["migrate"]), "up to date\n");
+}
+
+fn a_relay_exits_if_a_side_table_is_missing(db: &Db) {
+    for table in ["outbox_relay", "outbox_lane"] {
+        db.sql(&format!("DROP TABLE {table}"));
+        let relay = db.run(&["relay", "--drain", "--to", "null"]);
+        assert!(relay.code == 1 && relay.stderr.contains("a table is missing"), "{relay:?}");
+    }
 }
 
 fn a_running_relay_reports_the_cause_and_recovers(db: &Db) {
