@@ -117,7 +117,7 @@ async fn start(Cli { global, mut command }: Cli, mut config: Configuration) -> R
         (None, Command::Ui(args)) => return commands::ui::run_many(outboxes, args, &config).await,
         (None, single) => {
             command = single;
-            select::implied(&outboxes).await?
+            select::implied(&outboxes, &config).await?
         }
     };
     if let Some(listen) = command.listen_settings() {

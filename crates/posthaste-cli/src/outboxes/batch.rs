@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use futures_util::future::join_all;
 use tokio::sync::Semaphore;
 
-use super::outbox::Outbox;
+use super::outbox::{Outbox, url};
 use super::set::{Outboxes, check_count};
 use crate::config::Configuration;
 use crate::database::{DatabaseUrl, Target};
@@ -54,8 +54,8 @@ pub(crate) async fn run<T>(
     let per_database = config.max_connections().map_or(usize::MAX, |max| max / 2).clamp(1, MAX_PER_DATABASE);
     let targets = outboxes.named.iter().map(|outbox| &outbox.target).chain([&outboxes.server]);
     // An SQLite file has one writer, and the others would time out.
-    let limit = |target: &Target| match target.url.as_deref().map(DatabaseUrl::parse) {
-        Some(Ok(DatabaseUrl::Sqlite(_))) => 1,
+    let limit = |target: &Target| match url(target) {
+        Some(DatabaseUrl::Sqlite(_)) => 1,
         _ => per_database,
     };
     let limits: BTreeMap<_, _> = targets.map(|target| (&target.url, Semaphore::new(limit(target)))).collect();
@@ -101,13 +101,18 @@ pub(crate) async fn run<T>(
 }
 
 fn no_match(outboxes: &Outboxes, missing: &[String], config: &Configuration) -> Failure {
-    let hint = if missing.is_empty() {
-        "check the database URL and the pattern, which is SCHEMA.TABLE, or TABLE for the default schema. A wildcard \
-         matches only schemas and outboxes that exist"
-            .to_owned()
-    } else {
-        let text = format!("run `posthaste migrate` to create {}", name_list(missing, MAX_LISTED));
-        scope::add_flags(&text, &config.flags_for(None))
+    let hint = match url(&outboxes.server) {
+        _ if !missing.is_empty() => {
+            let text = format!("run `posthaste migrate` to create {}", name_list(missing, MAX_LISTED));
+            scope::add_flags(&text, &config.flags_for(None))
+        }
+        Some(DatabaseUrl::Sqlite(path)) if !path.exists() => format!("there is no database file {}", path.display()),
+        Some(DatabaseUrl::Sqlite(_)) => {
+            "SQLite has no schemas, so the pattern is a table name. A wildcard matches only outboxes that exist".to_owned()
+        }
+        _ => "check the database URL and the pattern, which is SCHEMA.TABLE, or TABLE for the default schema. A wildcard \
+              matches only schemas and outboxes that exist"
+            .to_owned(),
     };
     Failure::failed(format!("no outbox matches {}", outboxes.pattern_list())).hint(hint)
 }

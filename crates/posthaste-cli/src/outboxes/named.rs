@@ -60,7 +60,7 @@ pub(super) fn lacks_file(name: &str, sources: &Sources) -> bool {
 }
 
 /// Rejects two names for one table.
-pub(super) fn check_distinct(outboxes: &[Outbox]) -> Result<(), Failure> {
+pub(super) fn check_distinct<'a>(outboxes: impl Iterator<Item = &'a Outbox>) -> Result<(), Failure> {
     let mut seen = BTreeMap::new();
     for Outbox { name, target } in outboxes {
         if let Some(other) = identity(target, None).and_then(|identity| seen.insert(identity, name)) {

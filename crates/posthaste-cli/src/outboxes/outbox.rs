@@ -28,6 +28,12 @@ pub(super) struct Identity {
     user: String,
 }
 
+/// Whether two targets spell the same table, for any user.
+pub(super) fn is_same_table(a: &Target, b: &Target) -> bool {
+    let [a, b] = [a, b].map(|target| identity(target, None).map(|it| (it.database, it.table)));
+    a.is_some() && a == b
+}
+
 /// Returns `None` if the URL or the table is invalid. `default_schema` is the schema of an unqualified table, if the
 /// server has been asked for it.
 pub(super) fn identity(target: &Target, default_schema: Option<&str>) -> Option<Identity> {

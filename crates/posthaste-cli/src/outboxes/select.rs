@@ -1,7 +1,7 @@
 //! Chooses the one outbox that a command works on.
 
 use super::named::own_table;
-use super::outbox::Outbox;
+use super::outbox::{Outbox, is_same_table};
 use super::set::Outboxes;
 use crate::config::{Configuration, nearest};
 use crate::database::Target;
@@ -28,10 +28,21 @@ pub(crate) async fn requested(
 }
 
 /// The outbox for a command that needs one and was given none. It is implied if no other can exist.
-pub(crate) async fn implied(outboxes: &Outboxes) -> Result<Outbox, Failure> {
+pub(crate) async fn implied(outboxes: &Outboxes, config: &Configuration) -> Result<Outbox, Failure> {
     let mut names = outboxes.names();
     if let ([only], false) = (names.as_slice(), outboxes.has_patterns()) {
-        return by_name(outboxes, only).await;
+        let outbox = by_name(outboxes, only).await?;
+        let on_server = Target { url: outboxes.server.url.clone(), ..outbox.target.clone() };
+        if has_explicit_url(config)
+            && on_server.url != outbox.target.url
+            && !is_same_table(&on_server, &outbox.target)
+        {
+            let text = format!("the command line names another database than that of the outbox {only}");
+            return Err(Failure::bad_input(text).hint(format!(
+                "add --outbox {only} for that outbox, or --table for a table in this database"
+            )));
+        }
+        return Ok(outbox);
     }
     match outboxes.find().await {
         Ok(matches) if !matches.existing.is_empty() => {
@@ -44,6 +55,10 @@ pub(crate) async fn implied(outboxes: &Outboxes) -> Result<Outbox, Failure> {
     }
     Err(Failure::bad_input("this command works on one outbox, and none is selected")
         .hint(format!("add --outbox NAME, with one of: {}", name_list(&names, MAX_LISTED))))
+}
+
+fn has_explicit_url(config: &Configuration) -> bool {
+    ["database_url", "database_url_file"].iter().any(|option| config.sources.is_on_command_line(option))
 }
 
 /// Checks the name of `--outbox` without connecting.
@@ -86,7 +101,7 @@ async fn by_name(outboxes: &Outboxes, name: &str) -> Result<Outbox, Failure> {
                 return Ok(outbox.clone());
             }
             if let Some((_, failure)) = matches.unusable.into_iter().find(|(unusable, _)| unusable == name) {
-                return Err(failure);
+                return Err(failure.at(name));
             }
             names.extend(matches.existing.into_iter().map(|outbox| outbox.name));
         }
@@ -119,14 +134,17 @@ fn unknown(outboxes: &Outboxes, name: &str, names: &[String]) -> Failure {
 /// The named outbox that has the table of `--table`, or else that table in the global database.
 fn by_table(outboxes: &Outboxes, config: &Configuration) -> Result<Outbox, Failure> {
     let (server, is_explicit) = (&outboxes.server, |option| config.sources.is_on_command_line(option));
-    let mut candidates: Vec<_> = outboxes.named.iter().filter(|it| it.target.table == server.table).collect();
+    let with_table = |target: &Target, table: &str| Target { table: table.to_owned(), ..target.clone() };
+    let is_selected = |target: &Target| {
+        target.table == server.table || is_same_table(target, &with_table(target, &server.table))
+    };
+    let mut candidates: Vec<_> = outboxes.named.iter().filter(|it| is_selected(&it.target)).collect();
     let is_on_server = |outbox: &&Outbox| outbox.target.url == server.url;
-    if is_explicit("database_url") || is_explicit("database_url_file") || candidates.iter().any(is_on_server)
-    {
+    if has_explicit_url(config) || candidates.iter().any(is_on_server) {
         candidates.retain(is_on_server);
-    } else if let Some((_, failure)) =
-        outboxes.invalid.iter().find(|(name, _)| own_table(name, &outboxes.sources) == Some(&server.table))
-    {
+    } else if let Some((_, failure)) = outboxes.invalid.iter().find(|(name, _)| {
+        own_table(name, &outboxes.sources).is_some_and(|table| is_selected(&with_table(server, table)))
+    }) {
         return Err(failure.clone());
     }
     match candidates.as_slice() {
@@ -136,7 +154,8 @@ fn by_table(outboxes: &Outboxes, config: &Configuration) -> Result<Outbox, Failu
             }
             Ok(Outbox { name: server.table.clone(), target: server.clone() })
         }
-        [only] => Ok((*only).clone()),
+        // The spellings differ in meaning if the user's `search_path` selects another schema.
+        [only] => Ok(Outbox { name: only.name.clone(), target: with_table(&only.target, &server.table) }),
         several => {
             let names: Vec<_> = several.iter().map(|outbox| &outbox.name).collect();
             Err(Failure::bad_input(format!("several outboxes have the table {}", server.table))

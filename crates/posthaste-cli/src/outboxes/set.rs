@@ -29,7 +29,7 @@ pub(crate) struct Outboxes {
     pub(super) patterns: Vec<Pattern>,
     pub(super) sources: Arc<Sources>,
     /// The outboxes of [`take_waiting`](Self::take_waiting), each with its settings once they have been loaded.
-    waiting: Arc<Mutex<BTreeMap<String, Option<Target>>>>,
+    waiting: Arc<Mutex<BTreeMap<String, Option<Outbox>>>>,
     finder: Arc<Finder>,
     /// The unusable and missing outboxes that have been logged.
     logged: Arc<Mutex<BTreeSet<String>>>,
@@ -46,7 +46,7 @@ impl Outboxes {
                 Err(failure) => invalid.push((name.clone(), failure)),
             }
         }
-        named::check_distinct(&named)?;
+        named::check_distinct(named.iter())?;
         let patterns = config.outbox_patterns();
         let mut parsed = Vec::new();
         if !patterns.is_empty() {
@@ -127,12 +127,15 @@ impl Outboxes {
         names
     }
 
-    /// Reads the settings of a waiting outbox again. From then on, patterns do not match its table.
+    /// Reads the settings of a waiting outbox again. From then on, no other name or pattern can have its table.
     pub(crate) fn load(&self, name: &str) -> Result<Target, Failure> {
-        let mut target = named::load(name, &self.server, &self.sources)?.target;
-        target.settings.listen = self.listen_settings(&target, &self.server.settings.listen);
-        lock(&self.waiting).insert(name.to_owned(), Some(target.clone()));
-        Ok(target)
+        let mut outbox = named::load(name, &self.server, &self.sources)?;
+        outbox.target.settings.listen = self.listen_settings(&outbox.target, &self.server.settings.listen);
+        let mut waiting = lock(&self.waiting);
+        let loaded = waiting.values().flatten().filter(|other| other.name != name);
+        named::check_distinct(self.named.iter().chain(loaded).chain([&outbox]))?;
+        waiting.insert(name.to_owned(), Some(outbox.clone()));
+        Ok(outbox.target)
     }
 
     pub(crate) fn has_patterns(&self) -> bool {
@@ -187,7 +190,9 @@ impl Outboxes {
             };
             Claim { is_assumed: target.is_none(), target: target.or_else(assumed), name }
         };
-        named.chain(invalid).chain(lock(&self.waiting).clone()).map(claim).collect()
+        let waiting =
+            lock(&self.waiting).clone().into_iter().map(|(name, it)| (name, it.map(|it| it.target)));
+        named.chain(invalid).chain(waiting).map(claim).collect()
     }
 
     /// The patterns as the user wrote them.

@@ -157,6 +157,48 @@ fn the_table_option_selects_an_outbox_and_is_not_the_default_of_named_ones() {
 }
 
 #[test]
+fn the_table_option_selects_a_named_outbox_in_any_spelling() {
+    let (schema, database) = (Schema::new().unwrap(), TestDatabase::new(Kind::MySql));
+    for (url, spellings) in [
+        ("sqlite:shop.db".to_owned(), ["orders".to_owned(), "ORDERS".to_owned()]),
+        (schema.url(), ["orders".to_owned(), format!("{}.orders", schema.name)]),
+        (database.url(), ["orders".to_owned(), format!("{}.orders", database.name)]),
+    ] {
+        for [in_file, option] in [[&spellings[0], &spellings[1]], [&spellings[1], &spellings[0]]] {
+            let routes = "[destinations.own]\nto = 'stdout'\n[[routes]]\noutbox = 'shop'\nto = 'own'";
+            let fixture =
+                configured(&format!("[outboxes.shop]\nurl = '{url}'\ntable = '{in_file}'\n{routes}"));
+            posthaste(&fixture, "migrate").succeeded();
+            posthaste(&fixture, "enqueue --event-type e --payload 1").succeeded();
+            let published = posthaste(&fixture, &format!("relay --drain --table {option}")).succeeded();
+            assert_eq!(published.lines().count(), 1, "{in_file} {option}");
+        }
+    }
+}
+
+#[test]
+fn an_outbox_is_not_implied_if_the_command_line_names_another_database() {
+    let fixture = configured("[outboxes.billing]\nurl = 'sqlite:billing.db'");
+    posthaste(&fixture, "migrate").succeeded();
+    fixture.file("url", "sqlite:other.db");
+    for option in ["--database-url sqlite:other.db", "--database-url-file url"] {
+        let command = format!("discard --all {option}");
+        posthaste(&fixture, &command).failed_with(2, &["another database", "--outbox billing", "--table"]);
+        posthaste(&fixture, &format!("{command} --outbox billing")).succeeded();
+    }
+    posthaste(&fixture, "discard --all --database-url sqlite:./billing.db").succeeded();
+}
+
+#[test]
+fn errors_name_the_outbox_or_the_file_that_a_pattern_cannot_use() {
+    let fixture = configured("[database]\noutboxes = ['t*']\n[outboxes.vip]\nurl_file = 'url'\ntable = 't1'");
+    fixture.run(&["status", "--outboxes=t*"]).failed_with(1, &["there is no database file"]);
+    fixture.ok(&["migrate", "--table=t1"]);
+    fixture.run(&["status", "--outboxes=*.*"]).failed_with(1, &["SQLite has no schemas"]);
+    posthaste(&fixture, "list --outbox t1").failed_with(1, &["error: t1: it may be the outbox vip"]);
+}
+
+#[test]
 fn the_table_of_an_outbox_without_its_url_file_is_not_taken_from_the_global_database() {
     let fixture = configured("[outboxes.vip]\nurl_file = 'vip-url'\ntable = 'outbox'");
     fixture.ok(&["migrate"]);
