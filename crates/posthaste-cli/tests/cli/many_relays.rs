@@ -100,6 +100,24 @@ fn an_outbox_waits_for_its_url_file_without_stopping_the_others() {
 }
 
 #[test]
+fn a_late_url_file_cannot_give_a_table_a_second_name() {
+    let fixture = Fixture::new();
+    let waiting = "[outboxes.early]\nurl_file = 'early-url'\n[outboxes.late]\nurl_file = 'late-url'\n";
+    let relay = HttpRelay::start(&fixture, &["--config", &configure(&fixture, &["north"], &[], waiting)]);
+    relay.until_metric(r#"posthaste_ready{outbox="north"}"#, 1.0);
+    fixture.file("early-url", fixture.url());
+    relay.until_metric(r#"posthaste_ready{outbox="early"}"#, 1.0);
+    for (other, url) in [("north", "sqlite:north.db".to_owned()), ("early", fixture.url())] {
+        fixture.file("late-url", url);
+        let conflict = format!("the outboxes {other} and late are the same table");
+        until("the conflict is named", || relay.get("/readyz").1.contains(&conflict));
+    }
+    fixture.ok(&["migrate", "--database-url", "sqlite:late.db"]);
+    fixture.file("late-url", "sqlite:late.db");
+    relay.until_metric(r#"posthaste_ready{outbox="late"}"#, 1.0);
+}
+
+#[test]
 fn a_pattern_leaves_a_table_to_the_named_outbox_that_waits_for_its_url_file() {
     let (fixture, receiver) = (Fixture::new(), Receiver::new());
     fixture.ok(&["migrate", "--table", "vip_outbox"]);
@@ -301,6 +319,31 @@ fn a_drain_names_the_outboxes_that_cannot_be_read() {
         assert_eq!((result.code, [0, 1, 2].map(has_failed)), (1, [true, true, false]), "{result:?}");
     }
     assert_eq!(tenants.0.schema().sql("SELECT status FROM {}_2.outbox"), "1");
+}
+
+#[test]
+fn a_run_that_ends_by_itself_names_the_postgres_outbox_that_stays_locked() {
+    let tenants = Tenants(Fixture::bare_on_postgres().unwrap());
+    for tenant in 0..2 {
+        tenants.create(tenant);
+        tenants.enqueue(tenant);
+    }
+    let _lock = tenants.0.schema().hold("LOCK TABLE {}_0.outbox");
+    let options = ["--outboxes", &tenants.pattern(), "--to=null", "--drain-timeout=2s"];
+    for goal in ["--drain", "--once"] {
+        let result = tenants.0.run(&[&["relay", goal], &options[..]].concat());
+        let cause = format!("error: outbox {}: gave up after 2.0s: ", tenants.table(0));
+        assert!(result.code == 1 && result.stderr.contains(&cause), "{result:?}");
+    }
+    assert_eq!(tenants.0.schema().sql("SELECT status FROM {}_1.outbox"), "1");
+
+    // Stopped by a signal instead of the deadline, so that the read has certainly failed.
+    let relay = HttpRelay::start(&tenants.0, &[&["--for=1h"], &options[..2]].concat());
+    until("the read has failed", || relay.get("/readyz").1.contains("read failed"));
+    relay.process.signal("TERM");
+    let (code, _, log) = relay.process.end();
+    let cause = format!("error: outbox {}: it was never read: ", tenants.table(0));
+    assert!(code == Some(1) && log.contains(&cause), "{log}");
 }
 
 #[test]

@@ -157,7 +157,7 @@ pub(crate) struct Limits {
     /// Time to wait for in-flight messages at shutdown
     #[arg(long, value_name = "TIME", env = "POSTHASTE_DRAIN_TIMEOUT")]
     #[arg(default_value = "30s", value_parser = durations::parse, allow_hyphen_values = true)]
-    drain_timeout: Duration,
+    pub(super) drain_timeout: Duration,
 
     /// Polling interval while messages are arriving; --idle-poll caps it. A longer one puts less load on the database,
     /// and 2ms removes most of the wait

@@ -3,9 +3,9 @@
 use std::cell::Cell;
 use std::time::Duration;
 
-use posthaste::{RelayGroup, Summary};
+use posthaste::{RelayGroup, RelayHandle, Summary};
 use tokio::sync::{Semaphore, watch};
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout};
 use tracing::Instrument;
 
 use crate::commands::relay::args::{ExitArgs, RelayArgs};
@@ -14,6 +14,7 @@ use crate::commands::relay::monitor::Monitor;
 use crate::commands::relay::start;
 use crate::commands::relay::stop::{Shutdown, Stop};
 use crate::database::{Database, Target};
+use crate::durations::human;
 use crate::failure::Failure;
 use crate::outboxes::Outboxes;
 
@@ -21,6 +22,8 @@ use crate::outboxes::Outboxes;
 const CONCURRENT_OPENINGS: usize = 4;
 /// An outbox that takes longer to open is probably locked or unreachable, and lets the next one begin.
 const SLOW_OPENING: Duration = Duration::from_millis(250);
+/// How often `--once` and `--drain` check whether an outbox's database calls fail.
+const STORE_CHECK_INTERVAL: Duration = Duration::from_millis(250);
 
 /// What the relays of all outboxes share.
 pub(super) struct Context<'a> {
@@ -128,7 +131,7 @@ impl<'a> Context<'a> {
         let target = target.cloned().map_or_else(|| self.outboxes.load(name), Ok)?;
         let opening = async {
             let database = start::open_once(&target).await?;
-            // The relay would repeat a failing read forever.
+            // The relay would repeat even a read that can never succeed.
             if !retries {
                 target.open_unchecked()?.check_readable().await?;
             }
@@ -157,10 +160,22 @@ impl<'a> Context<'a> {
         self.monitor.running(name, &relay.handle(), database, idle_poll);
         let (mut shutdown, mut running) =
             (Shutdown::new(relay.handle()), Box::pin(start::run(relay, self.until)));
+        let mut failing =
+            Box::pin(keeps_failing(shutdown.handle.clone(), self.settings.limits.drain_timeout));
+        let mut problem = None;
         let summary = loop {
             tokio::select! {
                 summary = &mut running => break summary?,
-                Ok(()) = stop.changed() => shutdown.request(*stop.borrow()),
+                Ok(()) = stop.changed() => {
+                    if self.until.for_time.is_some() {
+                        problem = problem.or_else(|| never_read(&shutdown.handle));
+                    }
+                    shutdown.request(*stop.borrow());
+                }
+                failure = &mut failing, if !self.keeps_running() && problem.is_none() => {
+                    problem = Some(failure);
+                    shutdown.request(Stop::Finish);
+                }
             }
         };
         if !self.keeps_running() {
@@ -169,6 +184,28 @@ impl<'a> Context<'a> {
                 .iter()
                 .for_each(|line| self.settings.logs.status(&format!("outbox {name}: {line}")));
         }
-        Ok(Ended { summary, failure: shutdown.check(&summary).err() })
+        Ok(Ended { summary, failure: shutdown.check(&summary).err().or(problem) })
     }
+}
+
+/// Completes once the relay's database calls have failed for `limit` without interruption.
+async fn keeps_failing(relay: RelayHandle, limit: Duration) -> Failure {
+    let mut worked_at = Instant::now();
+    loop {
+        sleep(STORE_CHECK_INTERVAL).await;
+        match relay.snapshot().store_error {
+            None => worked_at = Instant::now(),
+            Some(error) if worked_at.elapsed() >= limit => {
+                return Failure::failed(format!("gave up after {}: {error}", human(limit)));
+            }
+            Some(_) => {}
+        }
+    }
+}
+
+/// The failure of a relay whose database calls have kept it from reading at all.
+fn never_read(relay: &RelayHandle) -> Option<Failure> {
+    let snapshot = relay.snapshot();
+    let error = snapshot.store_error.filter(|_| snapshot.last_read.is_none())?;
+    Some(Failure::failed(format!("it was never read: {error}")))
 }
