@@ -6,11 +6,13 @@ use bytes::Bytes;
 use lapin::types::FieldTable;
 use posthaste::{FailureClass, Record};
 use posthaste_rabbitmq::RabbitPublisher;
+use posthaste_testkit::helpers::eventually;
 use posthaste_testkit::record;
 
 use crate::support::node::Node;
 use crate::support::{
-    self, Sandbox, outcome, publish, publish_all, publish_until, unavailable, until_published,
+    self, Sandbox, is_frame_after_close, outcome, publish, publish_all, publish_until, unavailable,
+    until_published,
 };
 
 const SMALL: usize = 40;
@@ -57,13 +59,13 @@ async fn forced_disconnects_size_limits_and_permissions_are_handled() {
     let queue = sandbox.queue("#", FieldTable::default()).await;
     let publisher = sandbox.publisher();
     until_published(&publisher, record("first")).await;
-    check_oversized_message_is_rejected_alone(&sandbox).await;
+    let rounds = check_oversized_message_is_rejected_alone(&sandbox).await;
     check_forced_disconnect(&node, &publisher).await;
     let mut arrived = sandbox.payloads(&queue).await;
     arrived.sort_unstable();
     arrived.dedup();
     let small = |round| (0..SMALL).map(move |n| format!("{round}/{n}"));
-    let mut expected: Vec<_> = (0..ROUNDS).flat_map(small).collect();
+    let mut expected: Vec<_> = (0..rounds).flat_map(small).collect();
     expected.extend(["first", "second", "third"].map(str::to_owned));
     expected.sort_unstable();
     assert_eq!(arrived, expected);
@@ -76,25 +78,33 @@ fn is_large(record: &Record) -> bool {
 }
 
 /// The broker closes the channel on an oversized message. Other publishes in flight may need a retry, but must not
-/// count as failed. Later ones must be unaffected, even when the oversized messages are retried among them.
-async fn check_oversized_message_is_rejected_alone(sandbox: &Sandbox) {
+/// count as failed. Later ones must be unaffected, even when the oversized messages are retried among them. Returns
+/// the number of rounds.
+async fn check_oversized_message_is_rejected_alone(sandbox: &Sandbox) -> usize {
     let publisher = RabbitPublisher::start(sandbox.options().channels(1)).unwrap();
     let large = || Record { payload: Some(Bytes::from(vec![b'x'; 70_000])), ..record("large") };
     let small = |round: usize| (0..SMALL).map(move |n| record(&format!("{round}/{n}")));
     let (mut waiting, mut rejected): (Vec<Record>, _) = ((0..4).map(|_| large()).collect(), 0);
-    for round in 0..ROUNDS {
+    // The round that identifies the suspects. A lost connection moves it to the next one.
+    let (mut round, mut first_round) = (0, 0);
+    while round < first_round + ROUNDS {
         // The large ones are in the middle.
         let mut batch: Vec<_> = small(round).collect();
         let half = batch.split_off(SMALL / 2);
         batch.append(&mut waiting);
         batch.extend(half);
         let results = publish_all(&publisher, batch.clone()).await;
+        if results.iter().any(is_frame_after_close) {
+            assert!(round < 20, "the connection is lost again and again");
+            first_round = round + 1;
+            eventually(|| publisher.connected()).await;
+        }
         for (record, result) in batch.into_iter().zip(results) {
             let fresh = record.aggregate.aggregate_id().starts_with(&format!("{round}/"));
             match result.as_ref().map_err(posthaste::PublishError::class) {
                 Ok(()) => assert!(!is_large(&record)),
                 Err(FailureClass::Unavailable) => {
-                    assert!(round == 0 || !fresh, "{result:?} in round {round}");
+                    assert!(round <= first_round || !fresh, "{result:?} in round {round}");
                     waiting.push(record);
                 }
                 Err(FailureClass::Rejected) => {
@@ -104,9 +114,11 @@ async fn check_oversized_message_is_rejected_alone(sandbox: &Sandbox) {
                 Err(class) => panic!("{class:?}: {result:?}"),
             }
         }
+        round += 1;
     }
     assert_eq!((rejected, waiting.len()), (4, 0));
     publisher.close().await;
+    round
 }
 
 async fn check_forced_disconnect(node: &Node, publisher: &RabbitPublisher) {

@@ -13,8 +13,8 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::time::sleep;
 
 use crate::support::{
-    Sandbox, address, failed, long_string, options, outcome, publish, publish_all, publish_until,
-    unavailable, until_published, url, with_address,
+    Sandbox, address, failed, is_frame_after_close, long_string, options, outcome, publish, publish_all,
+    publish_until, unavailable, until_published, url, with_address,
 };
 
 /// The broker confirms in batches and out of order, so each return must be matched to the right record.
@@ -174,9 +174,11 @@ async fn exchange_deleted_under_load_is_an_outage_until_it_is_recreated() {
     let load = (0..300).map(|n| record(&n.to_string()));
     let (results, ()) = tokio::join!(publish_all(&publisher, load), sandbox.delete());
     let mut confirmed = vec!["before".to_owned()];
+    let was_disconnected = results.iter().any(is_frame_after_close);
     for (n, result) in results.iter().enumerate() {
         match outcome(result) {
             Ok(()) => confirmed.push(n.to_string()),
+            Err((FailureClass::Unavailable, _)) if was_disconnected => {}
             // Deleting an exchange removes its bindings first.
             error => assert!(
                 [unavailable("exchange missing"), failed("unroutable"), unavailable("channel closed")]

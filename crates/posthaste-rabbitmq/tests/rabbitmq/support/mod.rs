@@ -160,6 +160,12 @@ pub fn outcome(result: &Result<(), PublishError>) -> Result<(), (FailureClass, S
     }
 }
 
+/// Whether the broker closed the connection because of a frame on a closed channel. When the broker closes a channel, lapin
+/// acknowledges that ahead of the channel's queued publishes, and can still send one of them afterwards.
+pub fn is_frame_after_close(result: &Result<(), PublishError>) -> bool {
+    format!("{result:?}").contains("expected 'channel.open'")
+}
+
 pub fn unavailable(reason: &str) -> Result<(), (FailureClass, String)> {
     Err((FailureClass::Unavailable, reason.to_owned()))
 }
