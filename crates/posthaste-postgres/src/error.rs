@@ -1,8 +1,8 @@
 //! Maps driver errors to [`Error`], by SQLSTATE and never by message text.
 
+use posthaste::dialect::postgres_trigger_error;
 use posthaste::dialect::{PostgresTable, postgres_error};
 use posthaste::driver::DriverError;
-use posthaste::internal::postgres_trigger_error;
 use posthaste::{Error, ErrorKind};
 use tokio_postgres::error::SqlState;
 

@@ -1,10 +1,128 @@
-//! The request and result of [`Store::fetch`](crate::Store::fetch).
+//! The requests and results of [`Store::read`](crate::Store::read) and [`Store::fetch`](crate::Store::fetch).
 
 use std::any::Any;
 use std::sync::Arc;
 
-use crate::record::Position;
-use crate::store::{Page, ReadRequest};
+use crate::record::{Key, Lane, Position, Record};
+
+/// Which records to read.
+///
+/// **Audience:** store authors.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct ReadRequest {
+    /// The ranges to read in position order, at most one per lane.
+    pub scans: Vec<Scan>,
+    /// Which keys to read. Records without a key match [`Keys::Except`] always and [`Keys::Only`] never.
+    pub keys: Keys,
+    /// Positions to exclude from the result, in ascending order.
+    #[doc(alias("excluded", "buffered"))]
+    pub in_hand: Vec<Position>,
+    /// Maximum number of records to return. Due scheduled records may use half of this limit (at least one record).
+    pub max_rows: usize,
+    /// Maximum number of records per key. The rest are skipped, so one key cannot fill the page. Does not apply to
+    /// records without a key.
+    pub max_per_key: usize,
+    /// Maximum total payload size in bytes. The first record is returned even if it exceeds this.
+    pub max_bytes: usize,
+    /// Maximum number of records to examine per scan, including skipped records.
+    pub max_scanned: usize,
+    /// Whether to report blocked keys in [`Page::blocked`].
+    pub name_blocked: bool,
+}
+
+/// A range of positions in a lane.
+///
+/// **Audience:** store authors.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Scan {
+    /// The lane.
+    pub lane: Lane,
+    /// The exclusive lower bound.
+    pub after: Option<Position>,
+    /// The inclusive upper bound.
+    pub until: Option<Position>,
+    /// Which of the lane's due scheduled records to include. They may be outside the range.
+    pub due: DueRecords,
+}
+
+/// Selects scheduled records whose delay or retry backoff has elapsed.
+///
+/// **Audience:** store authors.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum DueRecords {
+    /// None.
+    Skip,
+    /// Keyed records up to and including this position, and all records without a key.
+    UpTo(Position),
+    /// All due records. One may be published only if the scan passed its position or finished, because an earlier
+    /// record of its key could otherwise be unread.
+    All,
+}
+
+/// A filter on keys.
+///
+/// **Audience:** store authors.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Keys {
+    /// All keys except these.
+    Except(Vec<Key>),
+    /// Only these keys.
+    Only(Vec<Key>),
+}
+
+/// The result of a read.
+///
+/// **Audience:** store authors.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+pub struct Page {
+    /// The records, in position order within each lane. Omits records that are not yet due, that the request excludes,
+    /// or that follow a scheduled record of their key (waiting, due, or dead and parking the key).
+    ///
+    /// A due scheduled record is included with [`Record::held_back`] set, unless it follows another scheduled record of
+    /// its key.
+    pub records: Vec<Record>,
+    /// The progress of each scan, in request order.
+    pub reached: Vec<Reached>,
+    /// Records that were concurrently settled or deleted before they were fully loaded. Other records of their keys may
+    /// have been omitted because of them.
+    pub gone: Vec<Record>,
+    /// If requested, each key's first record that was skipped only because an earlier record of the key is scheduled.
+    /// The relay needs this to preserve order if another relay settles the earlier record.
+    pub blocked: Vec<Blocked>,
+}
+
+/// A record that is blocked by an earlier scheduled record of its key.
+///
+/// **Audience:** store authors.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Blocked {
+    /// Its lane.
+    pub lane: Lane,
+    /// Its position.
+    pub position: Position,
+    /// Its key.
+    pub key: Key,
+}
+
+/// The progress of a scan.
+///
+/// **Audience:** store authors.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[doc(alias = "ScanProgress")]
+pub struct Reached {
+    /// The last position examined. `None` if the range was empty or the page was already full.
+    pub position: Option<Position>,
+    /// Whether the scan reached the end of its range. If not, resume after `position`.
+    pub end: bool,
+    /// The lane's revision in the same snapshot. It changes when a redrive, discard or purge unblocks records, which
+    /// makes the relay rescan the lane from the start.
+    pub revision: i64,
+    /// The visibility watermark: no new record can appear at or before this position, because all transactions that
+    /// inserted there have ended. If `None`, the relay resumes from the last known watermark, so that it cannot skip a
+    /// slow transaction.
+    #[doc(alias("watermark", "visibility_watermark"))]
+    pub firm: Option<Position>,
+}
 
 /// A [`ReadRequest`] that also asks for runs of due records and resumes the search for them.
 ///

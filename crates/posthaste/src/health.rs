@@ -3,7 +3,9 @@
 use std::time::Duration;
 
 use crate::id::MessageId;
-use crate::store::DEFAULT_DESTINATION;
+
+/// The destination name used by a relay that has a single publisher and no routes.
+pub const DEFAULT_DESTINATION: &str = "default";
 
 /// The state of a relay's destinations. It is stored with each lease renewal, and contains no payload or secret.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]

@@ -52,13 +52,17 @@
 
 mod addition;
 mod admin;
-mod batch;
 mod cleaner;
 mod clock;
 mod diagnostics;
+pub mod dialect;
+pub mod driver;
 mod drivers;
 mod error;
+pub mod failpoint;
 mod fetch;
+mod glob;
+mod headers;
 mod health;
 mod id;
 #[doc(hidden)]
@@ -73,6 +77,7 @@ mod record;
 mod recovery;
 mod relay;
 mod retry;
+mod route;
 mod store;
 #[cfg(feature = "opentelemetry-0_33")]
 mod telemetry;
@@ -81,12 +86,11 @@ mod wake;
 
 pub use addition::Addition;
 pub use admin::{
-    Admin, Count, DeadSelection, DestinationInfo, Expiry, Glob, ListFilter, MessageDetails, MessageInfo,
-    Migration, Mode, Purge, PurgeReport, Purged, RelayInfo, State, Stats, unknown_destination,
+    Admin, Count, DeadSelection, DestinationInfo, Expiry, ListFilter, MessageDetails, MessageInfo, Migration,
+    Mode, Purge, PurgeReport, Purged, RelayInfo, State, Stats, unknown_destination,
 };
 /// The attribute for implementing [`Publisher`] and the other async traits of this crate.
 pub use async_trait::async_trait;
-pub use batch::{BatchKeys, BatchOutcome, Batching, PublishBatchFn, publish_batch_fn};
 pub use cleaner::{Cleaner, CleanerReport};
 pub use clock::{Clock, ManualClock, SystemClock};
 pub use diagnostics::{Diagnose, DiagnoseOptions, Finding, Severity};
@@ -107,7 +111,10 @@ pub use drivers::sqlx_0_9;
 #[cfg(feature = "tokio-postgres-0_7")]
 pub use drivers::tokio_postgres_0_7;
 pub use error::{BoxError, Error, ErrorKind};
+pub use fetch::{Blocked, DueRecords, Keys, Page, Reached, ReadRequest, Scan};
 pub use fetch::{DueCursor, DueProgress, FetchRequest, Fetched};
+pub use glob::Glob;
+pub use health::DEFAULT_DESTINATION;
 pub use health::{
     DestinationReport, Outage, Reach, RelayReport, StoredReport, TargetReport, UnsettledMessage,
 };
@@ -115,42 +122,18 @@ pub use id::{IdGenerator, MessageId};
 pub use memory::{BlockingMemoryTransaction, MemoryStore, MemoryTransaction};
 pub use message::{Due, JSON, Message};
 pub use outbox::{Inbox, Outbox, OutboxTransaction, Pending};
+pub use publisher::{BatchKeys, BatchOutcome, Batching, PublishBatchFn, publish_batch_fn};
 pub use publisher::{FailureClass, FailureScope, PublishError, PublishFn, Publisher, publish_fn};
 pub use record::{Key, Lane, Position, Record};
 pub use relay::{
     DeadPolicy, Destination, DestinationSnapshot, DestinationState, Event, Observer, Relay, RelayBuilder,
-    RelayGroup, RelayHandle, ReleaseReason, Released, Retain, Route, Snapshot, Summary, failpoint,
+    RelayGroup, RelayHandle, ReleaseReason, Released, Retain, Snapshot, Summary,
 };
 pub use retry::{Backoff, RetryPolicy};
+pub use route::Route;
 pub use store::{
-    BeginAttempt, Blocked, DEFAULT_DESTINATION, DueRecords, Hold, Keys, LaneLease, LeaseRequest, Leases,
-    Outcome, Page, Reached, ReadRequest, RecordRef, RelayId, Scan, SettleReport, SettleRequest, Settlement,
-    Store, UpkeepReport, UpkeepRequest,
+    BeginAttempt, Hold, LaneLease, LeaseRequest, Leases, Outcome, RecordRef, RelayId, SettleReport,
+    SettleRequest, Settlement, Store, UpkeepReport, UpkeepRequest,
 };
 pub use validate::{MAX_DELAY, MAX_IDEMPOTENCY_KEY_BYTES, MAX_NAME_CHARS, Rules};
 pub use wake::{Receipt, Waker};
-
-/// Building blocks for implementing [`OutboxTransaction`] for a database driver.
-///
-/// **Audience:** driver adapter authors. [`Script`](driver::Script) has an example.
-pub mod driver {
-    pub use crate::outbox::{Answer, Dialect, DriverError, ErrorCode, Progress, Script, Step, Value, Work};
-}
-
-/// SQL dialect and paging support shared by the store crates.
-///
-/// **Audience:** Posthaste's own crates. These items remain compatible, but neither applications nor other stores need
-/// them.
-pub mod dialect {
-    pub use crate::diagnostics::checks;
-    pub use crate::outbox::{
-        MySqlTable, PostgresTable, SQLITE_SCHEMA, SqliteTable, headers_from_json, key_from_bytes, literal,
-        mysql_breaks_connection, mysql_error, postgres_error, postgres_statements, quote, sqlite_code,
-        sqlite_error,
-    };
-    pub use crate::paging::{
-        DueBatch, DueEntry, DueRange, DueSearch, KeyRange, LoadedRow, PageBuilder, ScheduleIndex,
-        ScheduledRow, Selection, fill_payloads, may_be_encoded,
-    };
-    pub use crate::recovery::{RESTORE_MIGRATION, ReturnedIds, missing_rows, revision_in_epoch};
-}

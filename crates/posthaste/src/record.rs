@@ -10,8 +10,8 @@ use std::time::SystemTime;
 use bytes::Bytes;
 use hashbrown::DefaultHashBuilder;
 
+use crate::headers::headers_from_json;
 use crate::id::MessageId;
-use crate::outbox::headers_from_json;
 
 /// The header in which the triggers of `posthaste adopt` store what the outbox's columns cannot hold.
 const ADOPTED: &str = "x-outbox-adopted";

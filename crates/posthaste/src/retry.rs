@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use crate::admin::Glob;
 use crate::error::Error;
+use crate::glob::Glob;
 use crate::internal::backoff::exponential;
 
 /// The backoff and attempt limit for failed publishes.

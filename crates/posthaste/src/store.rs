@@ -6,10 +6,10 @@ use async_trait::async_trait;
 use uuid::Uuid;
 
 use crate::error::Error;
-use crate::fetch::{FetchRequest, Fetched};
-use crate::health::RelayReport;
+use crate::fetch::{FetchRequest, Fetched, Page, ReadRequest};
+use crate::health::{DEFAULT_DESTINATION, RelayReport};
 use crate::id::MessageId;
-use crate::record::{Key, Lane, Position, Record};
+use crate::record::{Lane, Position};
 
 /// The relay's interface to a database.
 ///
@@ -56,7 +56,7 @@ pub trait Store: Send + Sync + 'static {
     /// - `max_per_key` keeps the lowest positions of a key, due and unscheduled together.
     /// - Due records may fill the part of the page that unscheduled records do not need.
     /// - The search for due records does bounded work and reports where to resume. It does not move past a record that
-    ///   was left out only because the page was full. With [`Keys::Only`] it looks the keys up and uses no cursor.
+    ///   was left out only because the page was full. With [`Keys::Only`](crate::Keys::Only) it looks the keys up and uses no cursor.
     async fn fetch(&self, request: &FetchRequest) -> Result<Fetched, Error> {
         self.read(&request.read).await.map(Fetched::new)
     }
@@ -111,9 +111,6 @@ impl std::fmt::Display for RelayId {
         self.0.fmt(f)
     }
 }
-
-/// The destination name used by a relay that has a single publisher and no routes.
-pub const DEFAULT_DESTINATION: &str = "default";
 
 /// A request to acquire or renew a lease.
 ///
@@ -185,125 +182,6 @@ pub struct LaneLease {
     /// Whether this call took the lane from a relay whose lease expired. One of the lane's records may have caused that
     /// relay to crash.
     pub from_expired: bool,
-}
-
-/// Which records to read.
-///
-/// **Audience:** store authors.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct ReadRequest {
-    /// The ranges to read in position order, at most one per lane.
-    pub scans: Vec<Scan>,
-    /// Which keys to read. Records without a key match [`Keys::Except`] always and [`Keys::Only`] never.
-    pub keys: Keys,
-    /// Positions to exclude from the result, in ascending order.
-    #[doc(alias("excluded", "buffered"))]
-    pub in_hand: Vec<Position>,
-    /// Maximum number of records to return. Due scheduled records may use half of this limit (at least one record).
-    pub max_rows: usize,
-    /// Maximum number of records per key. The rest are skipped, so one key cannot fill the page. Does not apply to
-    /// records without a key.
-    pub max_per_key: usize,
-    /// Maximum total payload size in bytes. The first record is returned even if it exceeds this.
-    pub max_bytes: usize,
-    /// Maximum number of records to examine per scan, including skipped records.
-    pub max_scanned: usize,
-    /// Whether to report blocked keys in [`Page::blocked`].
-    pub name_blocked: bool,
-}
-
-/// A range of positions in a lane.
-///
-/// **Audience:** store authors.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Scan {
-    /// The lane.
-    pub lane: Lane,
-    /// The exclusive lower bound.
-    pub after: Option<Position>,
-    /// The inclusive upper bound.
-    pub until: Option<Position>,
-    /// Which of the lane's due scheduled records to include. They may be outside the range.
-    pub due: DueRecords,
-}
-
-/// Selects scheduled records whose delay or retry backoff has elapsed.
-///
-/// **Audience:** store authors.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum DueRecords {
-    /// None.
-    Skip,
-    /// Keyed records up to and including this position, and all records without a key.
-    UpTo(Position),
-    /// All due records. One may be published only if the scan passed its position or finished, because an earlier
-    /// record of its key could otherwise be unread.
-    All,
-}
-
-/// A filter on keys.
-///
-/// **Audience:** store authors.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Keys {
-    /// All keys except these.
-    Except(Vec<Key>),
-    /// Only these keys.
-    Only(Vec<Key>),
-}
-
-/// The result of a read.
-///
-/// **Audience:** store authors.
-#[derive(Debug, Clone, PartialEq, Eq, Default)]
-pub struct Page {
-    /// The records, in position order within each lane. Omits records that are not yet due, that the request excludes,
-    /// or that follow a scheduled record of their key (waiting, due, or dead and parking the key).
-    ///
-    /// A due scheduled record is included with [`Record::held_back`] set, unless it follows another scheduled record of
-    /// its key.
-    pub records: Vec<Record>,
-    /// The progress of each scan, in request order.
-    pub reached: Vec<Reached>,
-    /// Records that were concurrently settled or deleted before they were fully loaded. Other records of their keys may
-    /// have been omitted because of them.
-    pub gone: Vec<Record>,
-    /// If requested, each key's first record that was skipped only because an earlier record of the key is scheduled.
-    /// The relay needs this to preserve order if another relay settles the earlier record.
-    pub blocked: Vec<Blocked>,
-}
-
-/// A record that is blocked by an earlier scheduled record of its key.
-///
-/// **Audience:** store authors.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Blocked {
-    /// Its lane.
-    pub lane: Lane,
-    /// Its position.
-    pub position: Position,
-    /// Its key.
-    pub key: Key,
-}
-
-/// The progress of a scan.
-///
-/// **Audience:** store authors.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-#[doc(alias = "ScanProgress")]
-pub struct Reached {
-    /// The last position examined. `None` if the range was empty or the page was already full.
-    pub position: Option<Position>,
-    /// Whether the scan reached the end of its range. If not, resume after `position`.
-    pub end: bool,
-    /// The lane's revision in the same snapshot. It changes when a redrive, discard or purge unblocks records, which
-    /// makes the relay rescan the lane from the start.
-    pub revision: i64,
-    /// The visibility watermark: no new record can appear at or before this position, because all transactions that
-    /// inserted there have ended. If `None`, the relay resumes from the last known watermark, so that it cannot skip a
-    /// slow transaction.
-    #[doc(alias("watermark", "visibility_watermark"))]
-    pub firm: Option<Position>,
 }
 
 /// A request to persist an attempt before publishing.

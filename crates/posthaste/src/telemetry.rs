@@ -8,8 +8,7 @@ use opentelemetry_0_33 as opentelemetry;
 use tracing::Span;
 use tracing_opentelemetry::OpenTelemetrySpanExt;
 
-use crate::internal::traceparent::TraceParent;
-use crate::outbox::{TRACEPARENT, TRACESTATE};
+use crate::internal::traceparent::{TRACEPARENT, TRACESTATE, TraceParent};
 use crate::record::Record;
 
 /// The `traceparent` and `tracestate` of the current `tracing` span, or else of the current OpenTelemetry span.

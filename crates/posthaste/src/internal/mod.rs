@@ -13,5 +13,4 @@ pub mod traceparent;
 pub mod truncate;
 pub mod value;
 
-pub use crate::outbox::postgres_trigger_error;
 pub use crate::recovery::refused_outcome;

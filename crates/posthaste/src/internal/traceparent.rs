@@ -2,6 +2,9 @@
 
 use std::collections::BTreeMap;
 
+pub(crate) const TRACEPARENT: &str = "traceparent";
+pub(crate) const TRACESTATE: &str = "tracestate";
+
 /// The span in which a message was enqueued.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct TraceParent<'a> {
@@ -22,7 +25,7 @@ impl<'a> TraceParent<'a> {
             let in_any_case = || Some(headers.iter().find(|(key, _)| key.eq_ignore_ascii_case(name))?.1);
             headers.get(name).or_else(in_any_case).map(|value| value.trim())
         };
-        let mut parts = header("traceparent")?.split('-');
+        let mut parts = header(TRACEPARENT)?.split('-');
         let mut hex = |digits: usize| {
             let is_hex = |part: &str| part.bytes().all(|byte| matches!(byte, b'0'..=b'9' | b'a'..=b'f'));
             u128::from_str_radix(parts.next().filter(|part| part.len() == digits && is_hex(part))?, 16).ok()
@@ -32,7 +35,7 @@ impl<'a> TraceParent<'a> {
         if version == 0xff || (version == 0 && parts.next().is_some()) || trace_id == 0 || span_id == 0 {
             return None;
         }
-        let state = header("tracestate").unwrap_or_default();
+        let state = header(TRACESTATE).unwrap_or_default();
         Some(Self { trace_id, span_id, is_sampled: flags & 1 == 1, state })
     }
 }

@@ -6,9 +6,10 @@ use std::time::{Duration, SystemTime};
 use super::row::{deadline, is_older};
 use crate::admin::{DestinationInfo, RelayInfo, unknown_destination};
 use crate::error::Error;
+use crate::health::DEFAULT_DESTINATION;
 use crate::health::{RelayReport, StoredReport};
 use crate::record::Lane;
-use crate::store::{DEFAULT_DESTINATION, Hold, LaneLease, LeaseRequest, Leases, RelayId};
+use crate::store::{Hold, LaneLease, LeaseRequest, Leases, RelayId};
 
 /// The size of each destination's range of fencing tokens.
 const TOKENS_PER_DESTINATION: i64 = 1 << 48;

@@ -8,8 +8,8 @@ use bytes::Bytes;
 
 use super::row::{Blockers, Row, RowKey};
 use super::table::Table;
+use crate::fetch::{Blocked, DueRecords, Keys, Page, Reached, ReadRequest, Scan};
 use crate::record::{Key, Position, Record};
-use crate::store::{Blocked, DueRecords, Keys, Page, Reached, ReadRequest, Scan};
 
 pub(super) fn read(table: &Table, request: &ReadRequest, now: SystemTime) -> Page {
     let mut reader = Reader {

@@ -8,10 +8,11 @@ use super::read::read;
 use super::row::{Status, is_older};
 use crate::error::Error;
 use crate::fetch::{FetchRequest, Fetched};
+use crate::fetch::{Page, ReadRequest};
 use crate::health::RelayReport;
 use crate::store::{
-    BeginAttempt, LeaseRequest, Leases, Outcome, Page, ReadRequest, RelayId, SettleReport, SettleRequest,
-    Store, UpkeepReport, UpkeepRequest,
+    BeginAttempt, LeaseRequest, Leases, Outcome, RelayId, SettleReport, SettleRequest, Store, UpkeepReport,
+    UpkeepRequest,
 };
 
 #[async_trait]

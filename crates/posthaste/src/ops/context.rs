@@ -1,12 +1,12 @@
 //! Finds the causes that keep one message from being published, and the commands that resolve them.
 
-use super::action::Action;
 use super::command::format_aggregate;
-use super::entry::Entry;
 use super::filter::Filter;
 use super::finding::{Cause, Finding};
 use super::health::{Health, resume, unsettled};
 use super::time::clamp_time;
+use crate::admin::Action;
+use crate::admin::Entry;
 use crate::{Admin, DEFAULT_DESTINATION, DestinationInfo, Error, Route, State, Stats};
 
 /// Without a destination, the relay would consume the backlog by printing it.

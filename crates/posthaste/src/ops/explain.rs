@@ -2,10 +2,10 @@
 
 use super::command::format_aggregate;
 use super::context::{self, Context};
-use super::entry::Entry;
 use super::filter::{Filter, StateFilter};
 use super::finding::{Cause, Finding};
 use super::scanner::Reader;
+use crate::admin::Entry;
 use crate::{Error, Key, MessageId, Route};
 
 /// Why a message or a key is in its state.

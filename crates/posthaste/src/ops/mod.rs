@@ -25,12 +25,10 @@
 //! # }
 //! ```
 
-mod action;
 mod command;
 mod context;
 mod counter;
 mod counts;
-mod entry;
 mod explain;
 mod filter;
 mod finding;
@@ -38,18 +36,16 @@ mod health;
 mod operations;
 mod plan;
 mod ranking;
-mod scan;
+mod repair;
 mod scanner;
 mod search;
 pub mod store;
 mod time;
 
-pub use self::action::{Action, Repair};
 pub use self::command::{format_aggregate, parse_aggregate, shell_quote};
 pub use self::counter::EnqueueCounter;
 #[doc(hidden)]
 pub use self::counts::capped_stats;
-pub use self::entry::{CANCELLED, Entry};
 pub use self::explain::Explanation;
 pub use self::filter::{Filter, StateFilter};
 pub use self::finding::{Cause, Finding};
@@ -58,5 +54,7 @@ pub use self::health::{DeliveryState, DestinationHealth, Health, Incident};
 pub use self::operations::Operations;
 pub use self::plan::{Plan, Skipped};
 pub use self::ranking::{BlockingKey, ErrorGroup, Ranking};
+pub use self::repair::Repair;
 pub use self::search::{Cursor, Search, SearchPage};
 pub use self::time::parse_time;
+pub use crate::admin::{Action, CANCELLED, Entry};

@@ -4,7 +4,6 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::action::Repair;
 use super::context::Context;
 use super::counter::EnqueueCounter;
 use super::explain::{self, Explanation};
@@ -12,6 +11,7 @@ use super::filter::Filter;
 use super::finding::Finding;
 use super::plan::Plan;
 use super::ranking::{self, BlockingKey, ErrorGroup, Ranking};
+use super::repair::Repair;
 use super::scanner::{Limits, Reader};
 use super::search::{self, Search, SearchPage};
 use crate::{Admin, Error, Key, MessageId, Route};

@@ -4,11 +4,12 @@ use std::collections::{HashMap, HashSet};
 use std::fmt;
 use std::sync::Arc;
 
-use super::action::{Action, Repair};
-use super::entry::Entry;
 use super::filter::Filter;
-use super::scan::Target;
+use super::repair::Repair;
 use super::scanner::{Limits, Reader};
+use crate::admin::Action;
+use crate::admin::Entry;
+use crate::admin::Target;
 use crate::{Admin, Error, MessageId, State};
 
 const MAX_BATCH: usize = 1_000;

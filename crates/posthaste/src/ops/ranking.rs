@@ -5,10 +5,10 @@ use std::collections::{BTreeMap, HashMap};
 use std::time::SystemTime;
 
 use super::context::Context;
-use super::entry::Entry;
 use super::filter::{Filter, StateFilter};
 use super::finding::Finding;
 use super::scanner::Reader;
+use crate::admin::Entry;
 use crate::{Error, Key, MessageId, Route};
 
 /// The largest groups of messages.

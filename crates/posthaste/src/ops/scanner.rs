@@ -5,9 +5,11 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-use super::entry::Entry;
-use super::filter::Filter;
-use super::scan::{ScanPage, ScanRequest, Source};
+use super::filter::{Filter, StateFilter};
+use super::time::clamp_time;
+use crate::admin::Entry;
+use crate::admin::{ScanPage, ScanRequest, Source};
+use crate::record::Key;
 use crate::{Addition, Admin, Error, MessageId, Position};
 
 const IDS_PER_QUERY: usize = 1_000;
@@ -60,7 +62,7 @@ impl<'a> Reader<'a> {
     /// Starts a scan on the narrowest source for the filter.
     pub(super) async fn scan(self, filter: &'a Filter) -> Result<Scanner<'a>, Error> {
         filter.check()?;
-        let mut request = ScanRequest::new(filter, self.limits.rows);
+        let mut request = scan_request(filter, self.limits.rows);
         let mut missing_index = None;
         if !filter.ids.is_empty() {
             request.source = Source::Ids(filter.ids.clone());
@@ -141,5 +143,30 @@ impl Scanner<'_> {
         let matches = self.filter.matcher();
         rows.retain(|(_, entry)| matches(entry));
         Ok(rows)
+    }
+}
+
+fn scan_request(filter: &Filter, rows: usize) -> ScanRequest {
+    // This character may have replaced invalid UTF-8, in which case the database cannot match the string.
+    const LOSSY: char = char::REPLACEMENT_CHARACTER;
+    let is_exact = |key: &Key| !key.aggregate_type().contains(LOSSY) && !key.aggregate_id().contains(LOSSY);
+    let parts = filter.event_type.iter().flat_map(|glob| glob.as_str().split(['*', '?', LOSSY]));
+    let longest_part = parts.filter(|part| !part.is_empty()).max_by_key(|part| part.len());
+    ScanRequest {
+        source: match filter.state.map(StateFilter::status) {
+            Some(StateFilter::Pending) => Source::Pending,
+            Some(StateFilter::Dead) => Source::Dead,
+            _ => Source::All,
+        },
+        rows,
+        only_processed: filter.state == Some(StateFilter::Processed),
+        only_failed: filter.error.is_some()
+            || filter.exact_error.as_ref().is_some_and(|text| !text.is_empty()),
+        aggregate: filter.aggregate.clone().filter(is_exact),
+        idempotency_key: filter.idempotency_key.clone(),
+        event_type_part: longest_part.map(str::to_owned),
+        since: filter.since.map(clamp_time),
+        until: filter.until.map(clamp_time),
+        ..ScanRequest::default()
     }
 }

@@ -3,9 +3,9 @@
 use std::fmt;
 use std::str::FromStr;
 
-use super::entry::Entry;
 use super::filter::Filter;
 use super::scanner::{Reader, Scanner};
+use crate::admin::Entry;
 use crate::{Error, Position};
 
 /// Steps start small, because the first one usually fills the page.

@@ -6,9 +6,9 @@
 //! `operations_conformance!` in `posthaste-testkit` tests an implementation.
 
 use super::filter::Filter;
-pub use super::scan::{Enqueued, ScanPage, ScanRequest, Source, Target};
 use super::scanner::{Limits, Reader};
 use super::search::{self, Search};
+pub use crate::admin::{Enqueued, ScanPage, ScanRequest, Source, Target, unsupported};
 use crate::{Admin, Error, ListFilter, MessageInfo};
 
 /// Implements [`Admin::list`] with [`Admin::scan_messages`].
@@ -30,9 +30,4 @@ pub async fn list(admin: &dyn Admin, list: &ListFilter) -> Result<Vec<MessageInf
     )
     .await?;
     Ok(page.messages.into_iter().map(|entry| entry.info).collect())
-}
-
-/// The error for an operation that a store does not implement.
-pub fn unsupported(operation: &str) -> Error {
-    Error::invalid_input(format!("this store does not support {operation}"))
 }

@@ -6,7 +6,6 @@
 mod batch;
 mod due;
 mod failure;
-mod headers;
 mod inbox;
 mod mysql;
 mod name;
@@ -22,7 +21,6 @@ use std::sync::{Arc, OnceLock};
 #[cfg(any(feature = "tokio-postgres-0_7", feature = "mysql_async-0_37"))]
 pub(crate) use failure::Origin;
 pub use failure::{DriverError, ErrorCode};
-pub use headers::{headers_from_json, key_from_bytes};
 pub use inbox::Inbox;
 pub use mysql::{MySqlTable, mysql_breaks_connection, mysql_error};
 pub use postgres::{
@@ -31,8 +29,6 @@ pub use postgres::{
 pub use script::{Answer, Dialect, Progress, Script, Step, Value, Work};
 pub(crate) use script::{Memory, run_script};
 pub use sqlite::{SQLITE_SCHEMA, SqliteTable, sqlite_code, sqlite_error};
-#[cfg(feature = "opentelemetry-0_33")]
-pub(crate) use trace::{TRACEPARENT, TRACESTATE};
 pub use transaction::{OutboxTransaction, Pending};
 
 use self::script::{Call, Io};

@@ -3,6 +3,7 @@
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 
+use crate::internal::traceparent::TRACEPARENT;
 use crate::message::Message;
 
 /// The headers that the current span adds to enqueued messages. Empty without the OpenTelemetry feature.
@@ -10,10 +11,6 @@ use crate::message::Message;
 pub(crate) struct TraceContext {
     headers: Vec<(&'static str, String)>,
 }
-
-pub(crate) const TRACEPARENT: &str = "traceparent";
-#[cfg(any(test, feature = "opentelemetry-0_33"))]
-pub(crate) const TRACESTATE: &str = "tracestate";
 
 impl TraceContext {
     /// The context of the current span.
@@ -46,6 +43,7 @@ impl TraceContext {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::internal::traceparent::TRACESTATE;
 
     #[test]
     fn an_explicit_traceparent_takes_precedence() {

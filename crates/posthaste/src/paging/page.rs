@@ -4,9 +4,9 @@ use bytes::Bytes;
 use hashbrown::{HashMap, HashSet};
 
 use super::selection::{Selection, is_ordered};
+use crate::fetch::{Blocked, Page, Reached};
 use crate::id::MessageId;
 use crate::record::{Key, Lane, Position, Record};
-use crate::store::{Blocked, Page, Reached};
 
 /// A record read from the database, possibly without its payload.
 ///

@@ -7,9 +7,9 @@ use super::page::{Omitted, PageBuilder};
 use super::runs::{Goal, Runs};
 use super::selection::{Selection, is_ordered};
 use crate::fetch::{DueCursor, DueProgress, Fetched};
+use crate::fetch::{DueRecords, Keys, Scan};
 use crate::id::MessageId;
 use crate::record::{Key, Lane, Position};
-use crate::store::{DueRecords, Keys, Scan};
 
 /// The number of index entries after which a fetch stops searching.
 const BUDGET: usize = 4_096;

@@ -3,8 +3,8 @@
 use hashbrown::HashSet;
 
 use crate::fetch::{DueCursor, FetchRequest};
+use crate::fetch::{DueRecords, Keys, ReadRequest};
 use crate::record::{Key, Lane, Position};
-use crate::store::{DueRecords, Keys, ReadRequest};
 
 /// A read or fetch request, indexed for testing rows against it.
 ///

@@ -10,15 +10,18 @@ use super::engine::protocol::Goal;
 use super::events::{Hooks, Observer, Sampling};
 use super::group::{Member, RelayGroup};
 use super::handle::RelayHandle;
-use super::route::{Route, Routing};
+use super::routing::Routing;
 use super::settings::{DeadPolicy, Limits, Retain, Settings};
 use super::snapshot::Summary;
-use crate::admin::{Admin, Glob};
+use crate::admin::Admin;
 use crate::error::Error;
+use crate::glob::Glob;
+use crate::health::DEFAULT_DESTINATION;
 use crate::publisher::{FailureClass, PublishError, Publisher};
 use crate::record::{OutboxName, Record};
 use crate::retry::RetryPolicy;
-use crate::store::{DEFAULT_DESTINATION, Store};
+use crate::route::Route;
+use crate::store::Store;
 
 /// Publishes an outbox's messages at least once, in order per key.
 ///

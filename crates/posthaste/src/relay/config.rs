@@ -2,7 +2,7 @@
 
 use super::destination::DestinationConfig;
 use super::group::Member;
-use super::route::Routing;
+use super::routing::Routing;
 use super::settings::Settings;
 use crate::record::{OutboxName, Record};
 use crate::retry::RetryPolicy;

@@ -6,13 +6,13 @@ use std::time::Duration;
 
 use super::events::guard;
 use super::settings::Settings;
-use crate::admin::Glob;
-use crate::batch::Batching;
 use crate::error::Error;
+use crate::glob::Glob;
+use crate::health::DEFAULT_DESTINATION;
+use crate::publisher::Batching;
 use crate::publisher::Publisher;
 use crate::record::Record;
 use crate::retry::{RetryPolicies, RetryPolicy};
-use crate::store::DEFAULT_DESTINATION;
 use crate::validate::MAX_DELAY;
 
 /// The maximum length of a name.

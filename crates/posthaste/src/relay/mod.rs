@@ -3,15 +3,16 @@
 //! `engine` makes the decisions and `driver` performs the I/O. The other modules are the public interface.
 
 mod builder;
+mod capacity;
 mod config;
 mod destination;
 mod driver;
 mod engine;
 mod events;
-pub mod failpoint;
 mod group;
 mod handle;
-mod route;
+mod rate_limit;
+mod routing;
 mod settings;
 mod snapshot;
 
@@ -20,6 +21,5 @@ pub use self::destination::Destination;
 pub use self::events::{Event, Observer, ReleaseReason, Released};
 pub use self::group::RelayGroup;
 pub use self::handle::RelayHandle;
-pub use self::route::Route;
 pub use self::settings::{DeadPolicy, Retain};
 pub use self::snapshot::{DestinationSnapshot, DestinationState, Snapshot, Summary};

@@ -10,11 +10,11 @@ use tracing::Instrument;
 
 use super::shared::Shared;
 use super::tasks::store_call;
-use crate::batch::{BatchOutcome, no_results};
+use crate::failpoint;
+use crate::publisher::{BatchOutcome, no_results};
 use crate::publisher::{HANDLER_PANICKED, PublishError, Publisher};
 use crate::record::Record;
 use crate::relay::engine::protocol::{Attempt, AttemptResult};
-use crate::relay::failpoint;
 use crate::store::{BeginAttempt, RelayId};
 
 pub(super) struct Attempted {

@@ -12,16 +12,17 @@ use tracing::Instrument;
 
 use super::attempt;
 use super::heartbeat::{Grant, Heartbeat};
+use super::pause_polling;
 use super::publish::{Completed, Publishing};
 use super::report::{Reporter, report_results};
 use super::shared::{Shared, Stop};
 use super::tasks::{Call, result_of};
 use crate::error::{Error, ErrorKind};
+use crate::failpoint;
 use crate::fetch::{FetchRequest, Fetched};
 use crate::relay::engine::Engine;
 use crate::relay::engine::protocol::{Action, Goal, Input, Notice};
 use crate::relay::events::{Event, ReleaseReason};
-use crate::relay::failpoint;
 use crate::relay::settings::Retain;
 use crate::store::{RelayId, SettleReport, SettleRequest, Settlement, Store};
 
@@ -183,7 +184,7 @@ impl EventLoop {
                 fetched.page.records.iter_mut().for_each(|record| record.set_outbox(outbox));
             }
             if result.as_ref().is_ok_and(|fetched| !fetched.page.records.is_empty()) {
-                shared.pauses.catch_up(&shared).await;
+                pause_polling::catch_up(&shared).await;
             }
             result
         };

@@ -9,7 +9,7 @@ use tokio::time::Instant;
 use super::shared::Shared;
 use super::tasks::store_call;
 use crate::error::Error;
-use crate::relay::failpoint;
+use crate::failpoint;
 use crate::retry::full_jitter;
 use crate::store::{Hold, LaneLease, LeaseRequest, Leases, RelayId};
 

@@ -4,9 +4,9 @@ use std::sync::Arc;
 
 use super::shared::Shared;
 use super::tasks::store_call;
+use crate::failpoint;
 use crate::internal::maintenance::{BATCH_DELAY, BATCH_ROWS};
 use crate::relay::events::Event;
-use crate::relay::failpoint;
 use crate::relay::settings::Retain;
 use crate::store::{RelayId, UpkeepRequest};
 

@@ -4,6 +4,7 @@ mod attempt;
 mod event_loop;
 mod heartbeat;
 mod maintenance;
+mod pause_polling;
 mod pauses;
 mod publish;
 mod report;
@@ -43,7 +44,7 @@ async fn run_tasks(shared: Arc<Shared>, goal: Goal) -> Result<Summary, Error> {
         Err(error) if is_fatal(&error) => return Err(error),
         Err(_) => {}
         Ok(_) => {
-            if let Some(error) = shared.pauses.poll(&shared).await.err().filter(is_fatal) {
+            if let Some(error) = pause_polling::poll(&shared).await.err().filter(is_fatal) {
                 leave(&shared, &heartbeat).await;
                 return Err(error);
             }
@@ -53,7 +54,7 @@ async fn run_tasks(shared: Arc<Shared>, goal: Goal) -> Result<Summary, Error> {
     let (mut background, lease) = (JoinSet::new(), heartbeat.clone());
     background
         .spawn(supervise("lease", shared.clone(), move |shared| lease.clone().renew_periodically(shared)));
-    background.spawn(supervise("pauses", shared.clone(), pauses::run));
+    background.spawn(supervise("pauses", shared.clone(), pause_polling::run));
     background.spawn(supervise("upkeep", shared.clone(), move |shared| maintenance::run(shared, relay)));
     background.spawn(supervise("sampling", shared.clone(), sampling::run));
     supervise("loop", shared.clone(), |shared| EventLoop::new(shared, relay, heartbeat.clone(), goal).run())

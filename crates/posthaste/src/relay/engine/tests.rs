@@ -5,9 +5,10 @@ use std::time::Duration;
 use self::Event::*;
 use super::notation::{at, name, number, page, record};
 use super::*;
-use crate::batch::{BatchKeys, Batching};
 use crate::error::ErrorKind;
-use crate::store::{LaneLease, Reached};
+use crate::fetch::Reached;
+use crate::publisher::{BatchKeys, Batching};
+use crate::store::LaneLease;
 
 const LEASE_MS: u64 = 10_000;
 

@@ -1,7 +1,6 @@
 //! The records in memory, in one sorted queue per key. Only the first record of a key can be dispatched, and
 //! those behind it can join its batch.
 
-mod budget;
 mod quota;
 
 use std::collections::{BTreeMap, VecDeque};
@@ -10,8 +9,7 @@ use std::time::Instant;
 
 use hashbrown::{HashMap, HashSet};
 
-pub(crate) use self::budget::Budget;
-pub(super) use self::quota::{Capacity, Quota};
+pub(super) use self::quota::Quota;
 use super::invariant::ensure;
 use super::protocol::{Attempt, Group, Start, TargetId, Ticket};
 use crate::id::MessageId;

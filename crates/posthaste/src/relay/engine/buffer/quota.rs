@@ -2,20 +2,14 @@
 
 use std::time::{Duration, Instant};
 
-use super::budget::Claim;
+use crate::relay::capacity::Capacity;
 use crate::relay::config::Config;
 use crate::relay::engine::invariant::ensure;
+use crate::relay::group::Claim;
 
 /// A full share that drains more slowly than one record in this time is congested.
 const SLOW_RECORD: Duration = Duration::from_micros(200);
 const CONGESTION_PERIOD: Duration = Duration::from_secs(10);
-
-/// Free space.
-#[derive(Debug, Clone, Copy)]
-pub(crate) struct Capacity {
-    pub(crate) rows: usize,
-    pub(crate) bytes: usize,
-}
 
 /// A record counts against its own destination: its row until it is settled, its bytes until it is published.
 #[derive(Debug)]

@@ -2,10 +2,10 @@
 
 use std::time::{Duration, Instant};
 
-use super::rate_limit::RateLimiter;
-use crate::batch::{BatchKeys, Batching};
 use crate::id::MessageId;
+use crate::publisher::{BatchKeys, Batching};
 use crate::relay::engine::buffer::{Buffer, Waiting};
+use crate::relay::rate_limit::RateLimiter;
 
 /// For each record that a batch can take, this many ready records are examined for those of its target.
 const SCANNED_PER_RECORD: usize = 16;

@@ -2,9 +2,7 @@
 
 mod allowance;
 mod batch;
-mod rate_limit;
 mod recovery;
-mod turns;
 
 use std::sync::Arc;
 use std::time::Instant;
@@ -12,16 +10,15 @@ use std::time::Instant;
 pub(super) use self::allowance::TARGET_CURSORS;
 use self::allowance::{TargetCursors, allowance};
 use self::batch::Batch;
-use self::rate_limit::RateLimiter;
 use self::recovery::Recovery;
-use self::turns::Place;
-pub(crate) use self::turns::Turns;
 use super::buffer::{Buffer, Pick, Waiting};
 use super::health::Health;
 use super::protocol::{Attempt, DestinationStatus, Group, TargetId};
 use crate::id::MessageId;
 use crate::record::Record;
 use crate::relay::config::Config;
+use crate::relay::group::Place;
+use crate::relay::rate_limit::RateLimiter;
 
 /// Everything that can keep attempts to one destination from starting.
 #[derive(Debug)]

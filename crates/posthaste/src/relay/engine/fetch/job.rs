@@ -6,9 +6,9 @@ use std::time::Instant;
 use hashbrown::HashMap;
 
 use super::deferred::Cursor;
+use crate::fetch::{Blocked, Page, Reached, Scan};
 use crate::fetch::{DueCursor, DueProgress, Fetched};
 use crate::record::{Key, Lane, Position, Record};
-use crate::store::{Blocked, Page, Reached, Scan};
 
 /// The cursors that a fetch advances.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -9,14 +9,15 @@ use super::exclusions::Exclusions;
 use super::job::{Job, LanePage, LanePlan};
 use super::span::{Span, before};
 use super::tail::{DueSearch, Observation, Tail, UnscannedDue};
+use crate::fetch::{DueRecords, Reached, Scan};
 use crate::id::MessageId;
 use crate::record::{Key, Lane, Position, Record};
-use crate::relay::engine::buffer::{Buffer, Capacity, Metadata};
+use crate::relay::capacity::Capacity;
+use crate::relay::engine::buffer::{Buffer, Metadata};
 use crate::relay::engine::dispatch::Dispatcher;
 use crate::relay::engine::invariant::ensure;
 use crate::relay::engine::protocol::Group;
-use crate::relay::route::{Routed, Routing};
-use crate::store::{DueRecords, Reached, Scan};
+use crate::relay::routing::{Routed, Routing};
 
 /// With a smaller buffer, the tail sees too few keys at a time to get past a backlog of them. Up to this many keys then keep
 /// their own cursors, and stay skipped, until the tail is at its end.

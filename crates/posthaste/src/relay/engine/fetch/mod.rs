@@ -31,13 +31,14 @@ use self::poll::{Poll, Polled};
 pub(super) use self::probe::{Probe, Verdict};
 use self::revision::RevisionCheck;
 use self::sweep::SweepPacer;
-use super::buffer::{Buffer, Capacity, Quota};
+use super::buffer::{Buffer, Quota};
 use super::dispatch::{Dispatcher, TARGET_CURSORS};
 use super::protocol::Ticket;
+use crate::fetch::{DueRecords, Keys, Reached, ReadRequest};
 use crate::fetch::{FetchRequest, Fetched};
 use crate::record::{Key, Lane, Position};
+use crate::relay::capacity::Capacity;
 use crate::relay::config::Config;
-use crate::store::{DueRecords, Keys, Reached, ReadRequest};
 
 const MIN_SCAN_ROWS: usize = 16;
 /// The minimum assumed cost of a fetch, and the pause of a job whose fetch admitted nothing.

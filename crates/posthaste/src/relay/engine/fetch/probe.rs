@@ -7,9 +7,9 @@ use hashbrown::HashMap;
 use super::job::LanePage;
 use super::members::fingerprint;
 use crate::fetch::{DueCursor, FetchRequest, Fetched};
+use crate::fetch::{DueRecords, Keys, ReadRequest, Scan};
 use crate::record::{Lane, Position, Record};
 use crate::relay::settings::Limits;
-use crate::store::{DueRecords, Keys, ReadRequest, Scan};
 
 const PAGE_BYTES: usize = 1024 * 1024;
 /// How much more memory a waiting key takes here than as the member of a cursor.

@@ -3,8 +3,8 @@
 use std::time::{Duration, Instant};
 
 use crate::fetch::FetchRequest;
+use crate::fetch::{Keys, ReadRequest, Scan};
 use crate::record::Lane;
-use crate::store::{Keys, ReadRequest, Scan};
 
 const INTERVAL: Duration = Duration::from_millis(500);
 

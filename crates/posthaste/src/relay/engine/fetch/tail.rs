@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
+use crate::fetch::Reached;
 use crate::fetch::{DueCursor, DueProgress};
 use crate::record::Position;
-use crate::store::Reached;
 
 /// After a pass, the next waits this many times as long as the pass spent on fetches that admitted nothing.
 const COOLDOWN_FACTOR: u32 = 10;

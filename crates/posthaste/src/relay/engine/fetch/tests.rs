@@ -1,9 +1,10 @@
 //! Tests of [`LaneReader`]: tables of pages, with the buffered records and deferred keys after each.
 
 use super::*;
+use crate::relay::Destination;
 use crate::relay::engine::notation::{at, key, name, number, page};
-use crate::relay::route::Routing;
-use crate::relay::{Destination, Route};
+use crate::relay::routing::Routing;
+use crate::route::Route;
 
 /// A job, the rows that it returns, and the position that its scan reached.
 type Fetch = (Job, &'static str, i64);

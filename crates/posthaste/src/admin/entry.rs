@@ -1,6 +1,8 @@
 //! A message in a search result.
 
-use crate::{Key, Lane, MessageId, MessageInfo, Position, State};
+use super::message::{MessageInfo, State};
+use crate::id::MessageId;
+use crate::record::{Key, Lane, Position};
 
 /// The error of a message that was cancelled.
 pub const CANCELLED: &str = "cancelled by an operator";
@@ -44,20 +46,20 @@ impl Entry {
         self.info.state == State::Dead && self.error() == CANCELLED
     }
 
-    pub(super) fn is_pending(&self) -> bool {
+    pub(crate) fn is_pending(&self) -> bool {
         matches!(self.info.state, State::Ready | State::Waiting)
     }
 
-    pub(super) fn error(&self) -> &str {
+    pub(crate) fn error(&self) -> &str {
         self.info.last_error.as_deref().unwrap_or_default()
     }
 
-    pub(super) fn aggregate(&self) -> Key {
+    pub(crate) fn aggregate(&self) -> Key {
         Key::new(&self.info.aggregate_type, &self.info.aggregate_id)
     }
 
     /// Sorts in publishing order.
-    pub(super) fn order(&self) -> Position {
+    pub(crate) fn order(&self) -> Position {
         Position { major: self.sequence, minor: self.info.id.as_uuid().as_u128() }
     }
 }

@@ -6,7 +6,7 @@ use std::time::Instant;
 
 use tokio::sync::Notify;
 
-use super::rate_limit::RateLimiter;
+use crate::relay::rate_limit::RateLimiter;
 
 /// A relay's requests in flight, and when it began to wait. The lowest goes first.
 type Rank = (usize, u64);
@@ -25,7 +25,7 @@ struct Queue {
 
 /// One relay's place in the queue.
 #[derive(Debug)]
-pub(super) struct Place {
+pub(crate) struct Place {
     turns: Arc<Turns>,
     wake: Arc<Notify>,
     max_in_flight: usize,
@@ -34,11 +34,11 @@ pub(super) struct Place {
     /// Set while it waits.
     ticket: Option<u64>,
     /// When the rate limit lets it start, if it is next.
-    pub(super) starts_at: Option<Instant>,
+    pub(crate) starts_at: Option<Instant>,
 }
 
 impl Place {
-    pub(super) fn new(
+    pub(crate) fn new(
         turns: Arc<Turns>,
         wake: Arc<Notify>,
         max_in_flight: usize,
@@ -49,7 +49,7 @@ impl Place {
 
     /// Joins the queue. If it is this relay's turn, calls `start` with the group's rate limiter, which is `unused` at first.
     /// `start` returns the limiter after the request that it starts, or `None` to keep the place.
-    pub(super) fn take_turn(
+    pub(crate) fn take_turn(
         &mut self,
         in_flight: usize,
         unused: RateLimiter,
@@ -76,7 +76,7 @@ impl Place {
     }
 
     /// Reports the requests in flight, and leaves the queue unless the relay still `waits`.
-    pub(super) fn update(&mut self, in_flight: usize, waits: bool) {
+    pub(crate) fn update(&mut self, in_flight: usize, waits: bool) {
         if (in_flight, waits) != (self.in_flight, self.ticket.is_some()) {
             let turns = self.turns.clone();
             let mut queue = turns.lock();

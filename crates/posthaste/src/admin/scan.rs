@@ -6,9 +6,8 @@ use std::time::{Duration, SystemTime};
 use uuid::Uuid;
 
 use super::entry::Entry;
-use super::filter::{Filter, StateFilter};
-use super::time::clamp_time;
-use crate::{Key, Lane, MessageId, Position};
+use crate::id::MessageId;
+use crate::record::{Key, Lane, Position};
 
 /// The rows that a scan reads.
 ///
@@ -62,36 +61,10 @@ pub struct ScanRequest {
     pub since: Option<SystemTime>,
     /// Hint: the latest enqueue time, inclusive.
     pub until: Option<SystemTime>,
-    pub(super) after: Option<Position>,
+    pub(crate) after: Option<Position>,
 }
 
 impl ScanRequest {
-    pub(super) fn new(filter: &Filter, rows: usize) -> Self {
-        // This character may have replaced invalid UTF-8, in which case the database cannot match the string.
-        const LOSSY: char = char::REPLACEMENT_CHARACTER;
-        let is_exact =
-            |key: &Key| !key.aggregate_type().contains(LOSSY) && !key.aggregate_id().contains(LOSSY);
-        let parts = filter.event_type.iter().flat_map(|glob| glob.as_str().split(['*', '?', LOSSY]));
-        let longest_part = parts.filter(|part| !part.is_empty()).max_by_key(|part| part.len());
-        Self {
-            source: match filter.state.map(StateFilter::status) {
-                Some(StateFilter::Pending) => Source::Pending,
-                Some(StateFilter::Dead) => Source::Dead,
-                _ => Source::All,
-            },
-            rows,
-            only_processed: filter.state == Some(StateFilter::Processed),
-            only_failed: filter.error.is_some()
-                || filter.exact_error.as_ref().is_some_and(|text| !text.is_empty()),
-            aggregate: filter.aggregate.clone().filter(is_exact),
-            idempotency_key: filter.idempotency_key.clone(),
-            event_type_part: longest_part.map(str::to_owned),
-            since: filter.since.map(clamp_time),
-            until: filter.until.map(clamp_time),
-            ..Self::default()
-        }
-    }
-
     /// The start of a scan by sequence number. The edge must be strictly beyond it.
     pub fn start_sequence(&self) -> i64 {
         self.after.map_or(if self.descending { i64::MAX } else { i64::MIN }, |after| after.major)
@@ -117,7 +90,7 @@ impl ScanRequest {
     }
 
     /// Compares in the direction of the scan.
-    pub(super) fn compare(&self, a: Position, b: Position) -> Ordering {
+    pub(crate) fn compare(&self, a: Position, b: Position) -> Ordering {
         if self.descending { b.cmp(&a) } else { a.cmp(&b) }
     }
 }
@@ -129,8 +102,8 @@ impl ScanRequest {
 #[non_exhaustive]
 pub struct ScanPage {
     /// The rows in scan order, each with its scan key.
-    pub(super) rows: Vec<(Position, Entry)>,
-    pub(super) edge: Option<Position>,
+    pub(crate) rows: Vec<(Position, Entry)>,
+    pub(crate) edge: Option<Position>,
 }
 
 impl ScanPage {
@@ -179,8 +152,8 @@ pub struct Target {
 #[derive(Debug, Clone, Copy)]
 #[non_exhaustive]
 pub struct Enqueued {
-    pub(super) count: u64,
-    pub(super) mark: i64,
+    pub(crate) count: u64,
+    pub(crate) mark: i64,
 }
 
 impl Enqueued {

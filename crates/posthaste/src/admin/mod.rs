@@ -1,19 +1,23 @@
 //! The administrative interface of a store.
 
-use std::collections::BTreeMap;
-use std::time::{Duration, SystemTime};
+mod action;
+mod entry;
+mod message;
+mod scan;
+
+use std::time::Duration;
 
 use async_trait::async_trait;
-use bytes::Bytes;
-use wildmatch::WildMatch;
 
+pub use self::action::Action;
+pub use self::entry::{CANCELLED, Entry};
+pub use self::message::{MessageDetails, MessageInfo, State};
+pub use self::scan::{Enqueued, ScanPage, ScanRequest, Source, Target};
 use crate::addition::Addition;
 use crate::error::Error;
+use crate::glob::Glob;
 use crate::health::StoredReport;
 use crate::id::MessageId;
-use crate::ops::Action;
-use crate::ops::store::{Enqueued, ScanPage, ScanRequest, Target, unsupported};
-use crate::record::Lane;
 
 /// The administrative interface of a store: migrations, statistics and repairs.
 ///
@@ -154,6 +158,11 @@ pub trait Admin: Send + Sync + 'static {
     }
 }
 
+/// The error for an operation that a store does not implement.
+pub fn unsupported(operation: &str) -> Error {
+    Error::invalid_input(format!("this store does not support {operation}"))
+}
+
 /// The error for a destination that no relay has served. It lists the `known` ones.
 ///
 /// **Audience:** store authors.
@@ -173,31 +182,6 @@ pub struct Migration {
     pub name: String,
     /// Its SQL statements.
     pub sql: String,
-}
-
-/// The state of a message, as an operator sees it.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
-pub enum State {
-    /// Pending, and may be published now.
-    Ready,
-    /// Pending, but delayed, in backoff, or blocked by an earlier message of its key.
-    Waiting,
-    /// Dead-lettered or cancelled.
-    Dead,
-    /// Published and retained.
-    Processed,
-}
-
-impl State {
-    /// The name in lower case.
-    pub fn as_str(self) -> &'static str {
-        match self {
-            Self::Ready => "ready",
-            Self::Waiting => "waiting",
-            Self::Dead => "dead",
-            Self::Processed => "processed",
-        }
-    }
 }
 
 /// A count that may have stopped at a cap.
@@ -271,50 +255,6 @@ pub struct ListFilter {
     pub event_type: Option<Glob>,
     /// The maximum number of messages to return.
     pub limit: usize,
-}
-
-/// A message, without its payload.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct MessageInfo {
-    /// Its id.
-    pub id: MessageId,
-    /// Its state.
-    pub state: State,
-    /// Its event type.
-    pub event_type: String,
-    /// The type of its aggregate, or an empty string.
-    pub aggregate_type: String,
-    /// The id of its aggregate, or an empty string.
-    pub aggregate_id: String,
-    /// How many attempts failed, or were made before it was dead-lettered.
-    pub attempts: u32,
-    /// When it was enqueued.
-    pub enqueued_at: SystemTime,
-    /// When its delay or backoff ends.
-    pub next_attempt_at: Option<SystemTime>,
-    /// When it was processed or dead-lettered.
-    pub settled_at: Option<SystemTime>,
-    /// Why the last attempt failed.
-    pub last_error: Option<String>,
-}
-
-/// A message with its payload and headers.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct MessageDetails {
-    /// Its summary.
-    pub info: MessageInfo,
-    /// Its lane.
-    pub lane: Lane,
-    /// Its content type.
-    pub content_type: Option<String>,
-    /// Its headers.
-    pub headers: BTreeMap<String, String>,
-    /// Its idempotency key.
-    pub idempotency_key: Option<String>,
-    /// Its payload.
-    pub payload: Option<Bytes>,
-    /// The earlier message of its key that blocks it: one that is waiting, or dead and parking the key.
-    pub blocked_by: Option<MessageId>,
 }
 
 /// Which dead messages to redrive or discard.
@@ -418,37 +358,5 @@ impl PurgeReport {
     /// Creates a report, for implementations of [`Admin`].
     pub fn new(purged: Purged, locked: u64) -> Self {
         Self { purged, locked }
-    }
-}
-
-/// A pattern for event types. `*` matches any characters, `?` matches one, and all others match themselves.
-///
-/// ```
-/// use posthaste::Glob;
-///
-/// assert!(Glob::new("order.*").matches("order.created"));
-/// assert!(!Glob::new("order.?").matches("order.created"));
-/// ```
-#[derive(Debug, Clone)]
-pub struct Glob {
-    text: String,
-    pattern: WildMatch,
-}
-
-impl Glob {
-    /// Creates a pattern. Every string is valid.
-    pub fn new(text: impl Into<String>) -> Self {
-        let text = text.into();
-        Self { pattern: WildMatch::new(&text), text }
-    }
-
-    /// Whether an event type matches.
-    pub fn matches(&self, event_type: &str) -> bool {
-        self.pattern.matches(event_type)
-    }
-
-    /// The pattern as it was given.
-    pub fn as_str(&self) -> &str {
-        &self.text
     }
 }

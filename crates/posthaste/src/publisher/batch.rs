@@ -1,21 +1,16 @@
 //! Publishing several records in one request.
 
-use std::fmt;
-use std::sync::Arc;
 use std::time::Duration;
 
-use async_trait::async_trait;
-
-use crate::error::{BoxError, Error};
-use crate::publisher::{PublishError, Publisher, handler_error};
-use crate::record::Record;
+use super::error::PublishError;
+use crate::error::Error;
 use crate::validate::MAX_DELAY;
 
-/// The batches that a publisher takes. See [`Publisher::batching`].
+/// The batches that a publisher takes. See [`Publisher::batching`](crate::Publisher::batching).
 ///
 /// **Audience:** publisher authors, and applications that write a handler.
 ///
-/// All records of a batch have the same [target](Publisher::target).
+/// All records of a batch have the same [target](crate::Publisher::target).
 ///
 /// ```
 /// use posthaste::{BatchKeys, Batching};
@@ -31,7 +26,7 @@ pub struct Batching {
     pub max_records: usize,
     /// The keys that a batch may hold.
     pub keys: BatchKeys,
-    /// The maximum sum of [`Record::size`] in a batch. A larger record is published alone.
+    /// The maximum sum of [`Record::size`](crate::Record::size) in a batch. A larger record is published alone.
     pub max_bytes: usize,
     /// How long a record may wait for its batch to fill.
     pub linger: Duration,
@@ -43,7 +38,7 @@ impl Batching {
         Self { max_records, keys, max_bytes: usize::MAX, linger: Duration::ZERO }
     }
 
-    /// Limits the sum of [`Record::size`] in a batch.
+    /// Limits the sum of [`Record::size`](crate::Record::size) in a batch.
     ///
     /// If the destination limits the encoded size, the publisher can also send only the records that fit, and return
     /// [`BatchOutcome::prefix`].
@@ -87,7 +82,7 @@ pub enum BatchKeys {
     OneRun,
 }
 
-/// The result of [`Publisher::publish_batch`].
+/// The result of [`Publisher::publish_batch`](crate::Publisher::publish_batch).
 ///
 /// **Audience:** publisher authors, and applications that write a handler.
 #[derive(Debug)]
@@ -114,7 +109,7 @@ impl BatchOutcome {
         Self::Each((0..accepted).map(|_| Ok(())).chain(error.map(Err)).collect())
     }
 
-    /// The result of the first record, for a [`Publisher::publish`] that sends a batch of one.
+    /// The result of the first record, for a [`Publisher::publish`](crate::Publisher::publish) that sends a batch of one.
     ///
     /// # Errors
     /// The batch or its first record failed.
@@ -140,64 +135,5 @@ impl From<()> for BatchOutcome {
 impl From<Result<(), PublishError>> for BatchOutcome {
     fn from(result: Result<(), PublishError>) -> Self {
         result.map_or_else(Self::Failed, Self::from)
-    }
-}
-
-/// Creates a [`Publisher`] from an async closure that handles a batch.
-///
-/// The closure returns `Ok(())` if it handled every record, or `Ok` of a [`BatchOutcome`] to report single records. An
-/// error [fails the batch](BatchOutcome::Failed), and is classified as for [`publish_fn`](crate::publish_fn).
-///
-/// ```
-/// use posthaste::{BatchKeys, Batching, BoxError, publish_batch_fn};
-///
-/// let handler = publish_batch_fn(Batching::new(500, BatchKeys::Runs), |records| async move {
-///     println!("indexing {} records in one transaction", records.len());
-///     Ok::<_, BoxError>(())
-/// });
-/// # let _: Box<dyn posthaste::Publisher> = Box::new(handler);
-/// ```
-pub fn publish_batch_fn<F, Fut, T, E>(batching: Batching, handler: F) -> PublishBatchFn<F>
-where
-    F: Fn(Vec<Arc<Record>>) -> Fut + Send + Sync + 'static,
-    Fut: Future<Output = Result<T, E>> + Send,
-    T: Into<BatchOutcome>,
-    E: Into<BoxError>,
-{
-    PublishBatchFn { batching, handler }
-}
-
-/// The publisher returned by [`publish_batch_fn`].
-#[non_exhaustive]
-pub struct PublishBatchFn<F> {
-    batching: Batching,
-    handler: F,
-}
-
-impl<F> fmt::Debug for PublishBatchFn<F> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_tuple("PublishBatchFn").field(&self.batching).finish()
-    }
-}
-
-#[async_trait]
-impl<F, Fut, T, E> Publisher for PublishBatchFn<F>
-where
-    F: Fn(Vec<Arc<Record>>) -> Fut + Send + Sync + 'static,
-    Fut: Future<Output = Result<T, E>> + Send,
-    T: Into<BatchOutcome>,
-    E: Into<BoxError>,
-{
-    async fn publish(&self, record: Arc<Record>) -> Result<(), PublishError> {
-        self.publish_batch(&[record]).await.into_first()
-    }
-
-    fn batching(&self) -> Option<Batching> {
-        Some(self.batching)
-    }
-
-    async fn publish_batch(&self, records: &[Arc<Record>]) -> BatchOutcome {
-        let result = (self.handler)(records.to_vec()).await;
-        result.map_or_else(|error| BatchOutcome::Failed(handler_error(error.into())), Into::into)
     }
 }

@@ -1,11 +1,17 @@
 //! Limits that the relays of several outboxes share.
 
+mod budget;
+mod turns;
+
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, PoisonError};
 
 use tokio::sync::Notify;
 
-use super::engine::{Budget, Turns};
+use self::budget::Budget;
+pub(super) use self::budget::Claim;
+pub(super) use self::turns::Place;
+use self::turns::Turns;
 
 /// Makes the relays of several outboxes apply their limits to their combined use, and divide them fairly.
 ///

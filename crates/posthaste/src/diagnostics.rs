@@ -1,7 +1,5 @@
 //! Health checks of an outbox's database, as `posthaste doctor` runs them.
 
-pub mod checks;
-
 use std::time::Duration;
 
 use async_trait::async_trait;

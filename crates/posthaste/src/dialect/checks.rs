@@ -5,9 +5,9 @@
 use std::error::Error as _;
 use std::time::Duration;
 
-use super::Finding;
 use crate::addition::Addition;
 use crate::admin::{Admin, Count, Migration, Stats};
+use crate::diagnostics::Finding;
 use crate::error::{Error, ErrorKind};
 use crate::ops::Health;
 use crate::recovery::RESTORE_MIGRATION;

@@ -1,148 +1,11 @@
-//! The publisher trait and its errors.
+//! The error of a publish, and its classification.
 
 use std::borrow::Cow;
 use std::fmt;
-use std::sync::Arc;
 use std::time::Duration;
 
-use async_trait::async_trait;
-use futures_util::future::BoxFuture;
-
-use crate::batch::{BatchOutcome, Batching};
 use crate::error::BoxError;
-use crate::record::Record;
 use crate::retry::RetryPolicy;
-
-/// A destination or handler that records are published to.
-///
-/// **Audience:** publisher authors. Applications pass a publisher to the relay, or create one with [`publish_fn`].
-///
-/// Return `Ok` only after the destination has accepted the record, for example with a broker acknowledgement or a 2xx
-/// response. The relay then marks it processed. `publisher_conformance!` in `posthaste-testkit` tests this contract.
-///
-/// # Cancel safety
-/// The relay drops the future when the publish timeout expires, when its lease is lost, and when a shutdown is
-/// abandoned. The record may then be published again.
-#[async_trait]
-pub trait Publisher: Send + Sync + 'static {
-    /// Publishes one record. The relay calls it concurrently, but never for two records of the same key.
-    async fn publish(&self, record: Arc<Record>) -> Result<(), PublishError>;
-
-    /// The batches that [`publish_batch`](Self::publish_batch) takes. The relay asks once, when it is built. With the
-    /// default, `None`, it publishes one record at a time.
-    fn batching(&self) -> Option<Batching> {
-        None
-    }
-
-    /// Publishes records in one request. The records of each key are in order, and no other call has any of their keys.
-    ///
-    /// The relay calls it for two or more records, and [`publish`](Self::publish) for a single one, such as a retry. A
-    /// batch takes one slot of `max_in_flight` and has one publish timeout. The default publishes the records one after
-    /// another, until one fails.
-    async fn publish_batch(&self, records: &[Arc<Record>]) -> BatchOutcome {
-        for (accepted, record) in records.iter().enumerate() {
-            if let Err(error) = self.publish(record.clone()).await {
-                return BatchOutcome::prefix(accepted, Some(error));
-            }
-        }
-        BatchOutcome::Accepted
-    }
-
-    /// The failure to report when the relay's publish timeout expires.
-    ///
-    /// The default counts a failed attempt, which suits a handler that hangs on one record. A publisher for a server
-    /// should return [`PublishError::unavailable`], so that a hung server dead-letters nothing.
-    fn timeout_error(&self) -> PublishError {
-        PublishError::failed(HANDLER_TIMED_OUT)
-    }
-
-    /// The name of the part of the destination that receives a record and can fail alone, such as a URL path, a topic
-    /// partition or a routing key. The default, `None`, treats the destination as one part.
-    ///
-    /// The relay backs off and limits concurrency for each target separately, as [`FailureScope`] describes. It calls
-    /// this for every record that it reads, so it must be cheap and must not block. The name is logged and shown to
-    /// operators, so it must not contain a secret.
-    fn target(&self, _record: &Record) -> Option<String> {
-        None
-    }
-
-    /// The time within which the destination must answer, usually the publisher's own timeout. The relay's publish timeout
-    /// applies if it is shorter.
-    ///
-    /// With a limit, the relay finds the concurrency that the destination can sustain: it starts with a few publishes, adds
-    /// more while answers come well within the limit, and reduces them after timeouts and throttling. With the default,
-    /// `None`, it starts with `max_in_flight`.
-    fn latency_limit(&self) -> Option<Duration> {
-        None
-    }
-
-    /// Checks, without publishing, that the destination can be reached. The default checks nothing.
-    ///
-    /// A relay that has left its lanes to another relay calls it to learn when to take them back.
-    async fn probe(&self) -> Result<(), PublishError> {
-        Ok(())
-    }
-
-    /// A number that changes whenever the publisher takes new settings, such as reloaded credentials. Within a second, the
-    /// relay then ends the pauses of the destination and its targets. It is called often, so it must be cheap.
-    fn revision(&self) -> u64 {
-        0
-    }
-}
-
-impl<P: Publisher + ?Sized> Publisher for Arc<P> {
-    // Written without `#[async_trait]`, which would box the future a second time.
-    fn publish<'this, 'future>(
-        &'this self,
-        record: Arc<Record>,
-    ) -> BoxFuture<'future, Result<(), PublishError>>
-    where
-        'this: 'future,
-        Self: 'future,
-    {
-        P::publish(self, record)
-    }
-
-    fn batching(&self) -> Option<Batching> {
-        P::batching(self)
-    }
-
-    fn publish_batch<'this, 'records, 'future>(
-        &'this self,
-        records: &'records [Arc<Record>],
-    ) -> BoxFuture<'future, BatchOutcome>
-    where
-        'this: 'future,
-        'records: 'future,
-        Self: 'future,
-    {
-        P::publish_batch(self, records)
-    }
-
-    fn timeout_error(&self) -> PublishError {
-        P::timeout_error(self)
-    }
-
-    fn target(&self, record: &Record) -> Option<String> {
-        P::target(self, record)
-    }
-
-    fn latency_limit(&self) -> Option<Duration> {
-        P::latency_limit(self)
-    }
-
-    fn probe<'this, 'future>(&'this self) -> BoxFuture<'future, Result<(), PublishError>>
-    where
-        'this: 'future,
-        Self: 'future,
-    {
-        P::probe(self)
-    }
-
-    fn revision(&self) -> u64 {
-        P::revision(self)
-    }
-}
 
 /// Why a record was not published. The class decides how the relay retries.
 ///
@@ -171,7 +34,7 @@ pub enum FailureClass {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 #[non_exhaustive]
 pub enum FailureScope {
-    /// The record's [target](Publisher::target) currently accepts nothing, for example because its queue is full or it
+    /// The record's [target](crate::Publisher::target) currently accepts nothing, for example because its queue is full or it
     /// has a rate limit. Its records wait while the relay probes it with one at a time. Other targets continue.
     ///
     /// With [`PublishError::failed`], attempts count once the grace period is over, or if `max_attempts` is explicit.
@@ -336,57 +199,3 @@ impl std::error::Error for PublishError {
         self.source.as_deref().map(|source| source as &(dyn std::error::Error + 'static))
     }
 }
-
-/// Creates a [`Publisher`] from an async closure.
-///
-/// An error of the closure counts as [`FailureClass::Failed`] with the reason `handler failed`, whatever its text;
-/// a [`PublishError`] is passed through unchanged.
-///
-/// ```
-/// use posthaste::{PublishError, publish_fn};
-///
-/// let handler = publish_fn(|record| async move {
-///     if record.event_type == "order.created" { Ok(()) } else { Err(PublishError::rejected("unknown event type")) }
-/// });
-/// # let _: Box<dyn posthaste::Publisher> = Box::new(handler);
-/// ```
-pub fn publish_fn<F, Fut, E>(handler: F) -> PublishFn<F>
-where
-    F: Fn(Arc<Record>) -> Fut + Send + Sync + 'static,
-    Fut: Future<Output = Result<(), E>> + Send,
-    E: Into<BoxError>,
-{
-    PublishFn(handler)
-}
-
-/// The publisher returned by [`publish_fn`].
-pub struct PublishFn<F>(F);
-
-impl<F> fmt::Debug for PublishFn<F> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("PublishFn")
-    }
-}
-
-#[async_trait]
-impl<F, Fut, E> Publisher for PublishFn<F>
-where
-    F: Fn(Arc<Record>) -> Fut + Send + Sync + 'static,
-    Fut: Future<Output = Result<(), E>> + Send,
-    E: Into<BoxError>,
-{
-    async fn publish(&self, record: Arc<Record>) -> Result<(), PublishError> {
-        (self.0)(record).await.map_err(|error| handler_error(error.into()))
-    }
-}
-
-pub(crate) fn handler_error(error: BoxError) -> PublishError {
-    match error.downcast::<PublishError>() {
-        Ok(error) => *error,
-        Err(source) => PublishError::failed(HANDLER_FAILED).with_source(source),
-    }
-}
-
-pub(crate) const HANDLER_FAILED: &str = "handler failed";
-pub(crate) const HANDLER_PANICKED: &str = "handler panicked";
-pub(crate) const HANDLER_TIMED_OUT: &str = "handler timed out";

@@ -3,7 +3,7 @@
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
-use super::quota::Capacity;
+use crate::relay::capacity::Capacity;
 
 /// A claim asks for this multiple of its recent use. Below four, its quota would always count as crowded.
 const HEADROOM: usize = 8;
@@ -29,7 +29,7 @@ impl Budget {
 
 /// The part of a budget that one destination of one relay may fill.
 #[derive(Debug)]
-pub(super) struct Claim {
+pub(crate) struct Claim {
     budget: Arc<Budget>,
     window: Capacity,
     granted: usize,
@@ -38,7 +38,7 @@ pub(super) struct Claim {
 }
 
 impl Claim {
-    pub(super) fn new(budget: Arc<Budget>, window: Capacity) -> Self {
+    pub(crate) fn new(budget: Arc<Budget>, window: Capacity) -> Self {
         budget.totals().claims += 1;
         Self { budget, window, granted: 0, recent_use: 0, decays_at: None }
     }
@@ -47,7 +47,7 @@ impl Claim {
     ///
     /// A claim takes at most half of what the others have left, so there is always some for the next. Busy claims converge to
     /// equal shares, and leave a quarter of the budget to the idle ones.
-    pub(super) fn renew(&mut self, used: Capacity, may_grow: bool, now: Instant) -> Capacity {
+    pub(crate) fn renew(&mut self, used: Capacity, may_grow: bool, now: Instant) -> Capacity {
         let Capacity { rows: all_rows, bytes: all_bytes } = self.window;
         let used = used.rows.max(scale(used.bytes, all_rows, all_bytes));
         if self.decays_at.is_none_or(|at| now >= at) {

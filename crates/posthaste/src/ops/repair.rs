@@ -1,68 +1,10 @@
-//! The kinds of repair, and the messages to which each applies.
+//! A repair, and the messages to which it applies.
 
 use std::time::Duration;
 
-use super::entry::Entry;
 use super::filter::{Filter, StateFilter};
-use crate::{Error, State};
-
-/// A change that an operator makes to messages.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
-#[non_exhaustive]
-pub enum Action {
-    /// Turns pending messages into dead letters with the error [`CANCELLED`](super::CANCELLED). Their keys continue without
-    /// them, and a redrive restores them, due immediately. A message that a relay has already read may still be delivered.
-    Cancel,
-    /// Ends the delay or backoff of pending messages. They keep their attempt count and their place in the key's order.
-    Retry,
-    /// Makes processed messages pending again, with no attempts and with the same id, idempotency key and position.
-    ///
-    /// They are published in their original order per key, before the key's newer pending messages. A newer message can
-    /// come first if a relay has already read it, or between two batches; pause the destination to prevent that.
-    /// A broker or [`Inbox`](crate::Inbox) that still remembers the id treats the message as a duplicate.
-    Replay,
-    /// Makes dead messages pending again, with no attempts and at their original position.
-    Redrive,
-    /// Deletes dead messages.
-    Discard,
-    /// Deletes processed messages, and dead ones with [`Repair::include_dead`].
-    Purge,
-}
-
-impl Action {
-    /// The name of the subcommand.
-    pub fn as_str(self) -> &'static str {
-        match self {
-            Self::Cancel => "cancel",
-            Self::Retry => "retry",
-            Self::Replay => "replay",
-            Self::Redrive => "redrive",
-            Self::Discard => "discard",
-            Self::Purge => "purge",
-        }
-    }
-
-    /// The word for reports, such as "cancelled".
-    pub fn past_tense(self) -> &'static str {
-        match self {
-            Self::Cancel => "cancelled",
-            Self::Retry => "retried",
-            Self::Replay => "replayed",
-            Self::Redrive => "redriven",
-            Self::Discard => "discarded",
-            Self::Purge => "purged",
-        }
-    }
-
-    fn state(self) -> StateFilter {
-        match self {
-            Self::Cancel => StateFilter::Pending,
-            Self::Retry => StateFilter::Waiting,
-            Self::Replay | Self::Purge => StateFilter::Processed,
-            Self::Redrive | Self::Discard => StateFilter::Dead,
-        }
-    }
-}
+use crate::admin::{Action, Entry, State};
+use crate::error::Error;
 
 /// An action and the messages to apply it to.
 #[derive(Debug, Clone)]
@@ -102,7 +44,7 @@ impl Repair {
                 ))
             }
             Some(state) => {
-                let (action, eligible) = (self.action.as_str(), self.action.state());
+                let (action, eligible) = (self.action.as_str(), required_state(self.action));
                 Err(Error::invalid_input(format!(
                     "{action} applies to {eligible} messages, not to {state} ones"
                 )))
@@ -112,7 +54,7 @@ impl Repair {
 
     fn eligible(&self) -> impl Iterator<Item = StateFilter> {
         let dead = (self.action == Action::Purge && self.include_dead).then_some(StateFilter::Dead);
-        [self.action.state()].into_iter().chain(dead)
+        [required_state(self.action)].into_iter().chain(dead)
     }
 
     pub(super) fn applies_to(&self, entry: &Entry) -> bool {
@@ -127,7 +69,16 @@ impl Repair {
             (Action::Retry, State::Ready, _) => "is already due and may be in flight".to_owned(),
             (Action::Retry, _, Some(blocker)) => format!("is not delayed itself, but blocked by {blocker}"),
             (Action::Cancel, ..) if entry.is_cancelled() => "is already cancelled".to_owned(),
-            (action, state, _) => format!("is {}, not {}", state.as_str(), action.state()),
+            (action, state, _) => format!("is {}, not {}", state.as_str(), required_state(action)),
         }
+    }
+}
+
+fn required_state(action: Action) -> StateFilter {
+    match action {
+        Action::Cancel => StateFilter::Pending,
+        Action::Retry => StateFilter::Waiting,
+        Action::Replay | Action::Purge => StateFilter::Processed,
+        Action::Redrive | Action::Discard => StateFilter::Dead,
     }
 }

@@ -8,7 +8,7 @@ use crate::relay::destination::RateLimit;
 const SLACK: Duration = Duration::from_millis(10);
 
 #[derive(Debug, Clone, Copy)]
-pub(super) struct RateLimiter {
+pub(crate) struct RateLimiter {
     spacing: Option<Duration>,
     /// When the next attempt would start with even spacing.
     next: Option<Instant>,
