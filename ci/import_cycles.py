@@ -1,7 +1,8 @@
 """Fails if modules of a crate import each other: import_cycles.py SRC_DIRECTORY…
 
 Within each module, the children (with everything below them) and the module's own code must form an acyclic graph. Comments,
-inline test modules and `pub use` re-exports of a module's own children are not imports.
+inline test modules and `pub use` re-exports of a module's own children are not imports. An import through such a re-export
+counts as an import of the child.
 """
 
 import re
@@ -45,8 +46,14 @@ def paths(code: str, start: int) -> Iterator[Module]:
         previous = token
 
 
-def resolve(path: Module, origin: Module, modules: set[Module]) -> Module | None:
-    """The innermost module that a path names, or None if it is outside the crate."""
+def reexports(code: str) -> dict[str, Module]:
+    """The path of each item that a module re-exports from its children, by name."""
+    starts = (match.start() + match[0].index("use ") + len("use ") for match in REEXPORT.finditer(code))
+    return {path[-1]: path for start in starts for path in paths(code, start)}
+
+
+def resolve(path: Module, origin: Module, modules: dict[Module, dict[str, Module]]) -> Module | None:
+    """The innermost module that a path names, or None if it is outside the crate. Each module has its re-exports."""
     if path[0] not in ("crate", "self", "super") and (*origin, path[0]) not in modules:
         return None
     target = origin
@@ -55,6 +62,8 @@ def resolve(path: Module, origin: Module, modules: set[Module]) -> Module | None
             target = () if name == "crate" else target[:-1]
         elif (*target, name) in modules:
             target = (*target, name)
+        elif name in modules[target]:
+            return resolve(modules[target][name], target, modules)
         elif name != "self":
             break
     return target
@@ -63,11 +72,13 @@ def resolve(path: Module, origin: Module, modules: set[Module]) -> Module | None
 def cycles(source: Path) -> Iterator[str]:
     files = {module_of(file, source): file for file in sorted(source.rglob("*.rs"))}
     graphs: dict[Module, dict[Module, dict[Module, Path]]] = defaultdict(lambda: defaultdict(dict))
+    codes = {module: NOT_CODE.sub("", file.read_text()) for module, file in files.items()}
+    modules = {module: reexports(code) for module, code in codes.items()}
     for origin, file in files.items():
-        code = REEXPORT.sub("", NOT_CODE.sub("", file.read_text()))
+        code = REEXPORT.sub("", codes[origin])
         for start in PATH_START.finditer(code):
             for path in paths(code, start.start()):
-                target = resolve(path, origin, set(files))
+                target = resolve(path, origin, modules)
                 if target is not None and target != origin:
                     depth = next(n for n in range(len(origin) + 1) if origin[: n + 1] != target[: n + 1])
                     graphs[origin[:depth]][origin[: depth + 1]][target[: depth + 1]] = file

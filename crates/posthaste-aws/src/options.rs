@@ -5,7 +5,7 @@ use std::time::Duration;
 use aws_runtime::env_config::file::{EnvConfigFileKind, EnvConfigFiles};
 use posthaste::{BatchKeys, Batching, Error, MAX_DELAY};
 use posthaste_connect::cloud::{parse_endpoint, parse_url, take_batching, take_limit, take_region};
-use posthaste_connect::files::watch_variable_or_home;
+use posthaste_connect::watch_variable_or_home;
 use posthaste_connect::{DefaultContentType, Parameters, Proxy, Secret, invalid};
 
 use crate::resource::{Resource, region_in};

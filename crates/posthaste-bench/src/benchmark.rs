@@ -4,35 +4,13 @@ use std::num::NonZeroU64;
 use std::sync::Arc;
 use std::time::Duration;
 
-use posthaste::Publisher;
 use posthaste_connect::pool::PasswordProvider;
 
 use crate::load::MAX_MESSAGES;
 use crate::round_trip::Network;
 use crate::scenario::{server_load, stand_in};
-use crate::trial::Trial;
-use crate::{Database, Error, Generator, Load, Report, Reporter, Run, Scenario};
-
-/// The timeout that a [`Destination`]'s publishers should have. It is long, because a repeated publish invalidates a run.
-pub const PUBLISH_TIMEOUT: Duration = Duration::from_secs(45);
-
-/// A real destination for the relays of a benchmark.
-#[non_exhaustive]
-pub struct Destination {
-    /// Its kind in reports, such as `amqp`.
-    pub name: &'static str,
-    /// The publisher that the relays use.
-    pub publisher: Arc<dyn Publisher>,
-    /// The publisher that is measured without a relay or database.
-    pub baseline: Arc<dyn Publisher>,
-}
-
-impl Destination {
-    /// Creates a destination. The two publishers may be the same.
-    pub fn new(name: &'static str, publisher: Arc<dyn Publisher>, baseline: Arc<dyn Publisher>) -> Self {
-        Self { name, publisher, baseline }
-    }
-}
+use crate::trial::{Settings, Trial};
+use crate::{Database, Destination, Error, Generator, Load, Report, Reporter, Run, Scenario};
 
 /// A scenario and its parameters.
 #[non_exhaustive]
@@ -47,8 +25,8 @@ pub struct Benchmark {
     pub round_trip: Option<Duration>,
     /// Supplies the password of each new database connection.
     pub password: Option<PasswordProvider>,
-    pub(crate) scenario: Scenario,
-    pub(crate) reporter: Arc<dyn Reporter>,
+    scenario: Scenario,
+    reporter: Arc<dyn Reporter>,
     generator: Arc<Generator>,
 }
 
@@ -109,7 +87,7 @@ impl Benchmark {
             let (backend, name) = database.create_backend(load, &relay_url, self.password.as_ref()).await?;
             has_server_cpu &= backend.server_cpu().is_some();
             self.reporter.status(&format!("working in {name}"));
-            let trial = Trial::new(self, &*backend, self.generator.clone());
+            let trial = Trial::new(self.settings(), &*backend, self.generator.clone());
             // Alternating the order cancels out a drift in the machine's speed.
             let work =
                 async { Ok((backend.version().await?, self.scenario.run(&trial, repeat % 2 == 0).await?)) };
@@ -142,6 +120,16 @@ impl Benchmark {
             median,
             runs,
         })
+    }
+
+    fn settings(&self) -> Settings<'_> {
+        Settings {
+            destination: self.destination.as_ref(),
+            baselines: self.baselines,
+            poll_interval: self.poll_interval,
+            round_trip: self.round_trip,
+            reporter: &self.reporter,
+        }
     }
 
     async fn network(&self, database: &Database) -> Result<Option<Network>, Error> {

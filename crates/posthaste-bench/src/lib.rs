@@ -13,6 +13,7 @@ mod benchmark;
 mod cost;
 mod database;
 mod degraded;
+mod destination;
 mod error;
 mod gauge;
 mod generator;
@@ -31,11 +32,12 @@ mod suite;
 mod table;
 mod trial;
 
-pub use benchmark::{Benchmark, Destination, PUBLISH_TIMEOUT};
+pub use benchmark::Benchmark;
 #[doc(hidden)]
 pub use cost::{Cost, RateCost, Usage};
 pub use database::Database;
 pub use degraded::Degraded;
+pub use destination::{Destination, PUBLISH_TIMEOUT};
 pub use error::Error;
 pub use gauge::Gauge;
 pub use generator::Generator;

@@ -25,11 +25,11 @@ pub(crate) struct Recorder {
 
 impl Recorder {
     pub(crate) fn new(ledger: Arc<Ledger>, trial: &Trial<'_>) -> Arc<Self> {
-        let benchmark = trial.benchmark;
+        let settings = trial.settings;
         Arc::new(Self {
             ledger,
-            destination: benchmark.destination.as_ref().map(|destination| destination.publisher.clone()),
-            reporter: benchmark.reporter.clone(),
+            destination: settings.destination.map(|destination| destination.publisher.clone()),
+            reporter: settings.reporter.clone(),
             durations: Mutex::default(),
             first_failure: Once::new(),
             injects_failures: trial.load().degraded == Some(Degraded::Failing),

@@ -96,10 +96,10 @@ fn build(trial: &Trial<'_>, recorder: Arc<Recorder>) -> Result<Relay, Error> {
         _ => builder.publisher(recorder),
     };
     // If the lease expired on a saturated machine, the repeated publishes would invalidate the run.
-    if trial.benchmark.destination.is_some() && load.relays.get() == 1 {
+    if trial.settings.destination.is_some() && load.relays.get() == 1 {
         builder = builder.lease(Duration::from_mins(2));
     }
-    if let Some(interval) = trial.benchmark.poll_interval {
+    if let Some(interval) = trial.settings.poll_interval {
         builder = builder.poll_interval(interval);
     }
     if let Some(outcomes) = load.settle_batch {

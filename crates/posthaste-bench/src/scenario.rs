@@ -49,7 +49,7 @@ impl Scenario {
     /// Warms up, and measures the scenario and its baselines.
     pub(crate) async fn run(self, trial: &Trial<'_>, baselines_first: bool) -> Result<Run, Error> {
         if let (Self::Enqueue | Self::Drain | Self::Mixed, Some(load)) = (self, trial.load().for_warm_up()) {
-            let warm_up = Trial::new(trial.benchmark, trial.backend, Generator::new(load)?);
+            let warm_up = Trial::new(trial.settings, trial.backend, Generator::new(load)?);
             self.measure(&warm_up, baselines_first).await?;
             if trial.load().velmie_stand_in {
                 stand_in::run(&warm_up).await?;
@@ -82,8 +82,8 @@ impl Scenario {
     /// Returns the name and throughput of each baseline.
     async fn baselines(self, trial: &Trial<'_>) -> Result<Vec<(String, f64)>, Error> {
         let load = trial.load();
-        Ok(match (self, &trial.benchmark.destination) {
-            _ if !trial.benchmark.baselines || load.degraded.is_some() => Vec::new(),
+        Ok(match (self, trial.settings.destination) {
+            _ if !trial.settings.baselines || load.degraded.is_some() => Vec::new(),
             (Self::Drain, _) if load.velmie_stand_in => stand_in::run(trial).await?,
             (Self::Drain, None) => vec![baseline::update(trial).await?],
             (Self::Drain, Some(to)) => {

@@ -8,20 +8,30 @@ use posthaste::{LeaseRequest, Message, RelayId};
 
 use crate::backend::{Backend, Count, OpenTransaction, Table};
 use crate::degraded::{DEGRADED, DELAY};
-use crate::{Benchmark, Degraded, Error, Generator, Load, Writer, watch};
+use crate::{Degraded, Destination, Error, Generator, Load, Reporter, Writer, watch};
 
 /// After this many rows, a checkpoint keeps their dirty pages from being flushed during the measurement.
 const MIN_CHECKPOINT_ROWS: u64 = 10_000;
 
+/// The settings of a [`Benchmark`](crate::Benchmark) that its runs need.
+#[derive(Clone, Copy)]
+pub(crate) struct Settings<'a> {
+    pub(crate) destination: Option<&'a Destination>,
+    pub(crate) baselines: bool,
+    pub(crate) poll_interval: Option<Duration>,
+    pub(crate) round_trip: Option<Duration>,
+    pub(crate) reporter: &'a Arc<dyn Reporter>,
+}
+
 pub(crate) struct Trial<'a> {
-    pub(crate) benchmark: &'a Benchmark,
+    pub(crate) settings: Settings<'a>,
     pub(crate) backend: &'a dyn Backend,
     pub(crate) generator: Arc<Generator>,
 }
 
 impl<'a> Trial<'a> {
-    pub(crate) fn new(benchmark: &'a Benchmark, backend: &'a dyn Backend, generator: Arc<Generator>) -> Self {
-        Self { benchmark, backend, generator }
+    pub(crate) fn new(settings: Settings<'a>, backend: &'a dyn Backend, generator: Arc<Generator>) -> Self {
+        Self { settings, backend, generator }
     }
 
     pub(crate) fn load(&self) -> &Load {
@@ -36,7 +46,7 @@ impl<'a> Trial<'a> {
         count: impl Fn() -> u64,
         work: impl Future<Output = Result<T, Error>>,
     ) -> Result<T, Error> {
-        let mut show = self.benchmark.reporter.progress(total, what);
+        let mut show = self.settings.reporter.progress(total, what);
         let count = || {
             let done = count();
             show(done);

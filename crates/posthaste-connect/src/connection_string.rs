@@ -86,7 +86,7 @@ impl ConnectionString {
         let text = text.trim();
         let (scheme, rest) = split_scheme(text).unwrap_or(("", text));
         if scheme.is_empty() && engine == Engine::Postgres {
-            return Ok(Self { parameters: keywords::parse(text)?, ..Self::default() });
+            return Ok(Self { parameters: parse_keywords(text)?, ..Self::default() });
         }
         let is_go = scheme.is_empty();
         let parts = Parts::split(rest);
@@ -185,6 +185,19 @@ pub fn with_address(url: &str, new: &str) -> String {
     } else {
         format!("{head}tcp({new}){path}{query}")
     }
+}
+
+fn parse_keywords(mut text: &str) -> Result<Parameters, Error> {
+    let mut parameters = Parameters::default();
+    while !text.trim_start().is_empty() {
+        let (name, rest) = keywords::split_keyword(text)
+            .ok_or_else(|| invalid("expected keyword=value; put a value with spaces in single quotes"))?;
+        let (value, rest) =
+            keywords::split_value(rest).ok_or_else(|| invalid("a single quote is not closed"))?;
+        parameters.push(name, value);
+        text = rest;
+    }
+    Ok(parameters)
 }
 
 #[cfg(test)]

@@ -7,7 +7,7 @@ use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use crate::secret::{Secret, read_text_file};
+use crate::encoding::decode_text;
 
 /// The size limit of a certificate file, or of any other file that has no smaller one.
 pub const MAX_BYTES: usize = 4 << 20;
@@ -139,10 +139,14 @@ pub fn watch_file(path: impl AsRef<Path>) {
     }
 }
 
-/// Watches the file that a variable names, or else the one at `default` in the home directory. Returns its text if it is
-/// watched and readable. The caller must keep that, because it may have to outlast the file.
-pub fn watch_variable_or_home(variable: &str, default: &str) -> Option<Secret> {
-    let named = std::env::var_os(variable).map(PathBuf::from);
-    let path = named.or_else(|| Some(std::env::home_dir()?.join(default)))?;
-    (is_recording() && !is_stream(&path)).then(|| read_text_file(&path, MAX_BYTES).ok())?.map(Secret::from)
+/// Reads a text file with a size limit, so that a wrong path cannot exhaust memory. Removes a byte order mark.
+///
+/// # Errors
+/// The file is unreadable, too large or not UTF-8.
+pub fn read_text_file(path: impl AsRef<Path>, max_bytes: usize) -> io::Result<String> {
+    let bytes = read(path.as_ref(), max_bytes)?;
+    if bytes.len() > max_bytes {
+        return Err(io::Error::other(format!("it is larger than the limit of {max_bytes} bytes")));
+    }
+    decode_text(&bytes).map(str::to_owned)
 }

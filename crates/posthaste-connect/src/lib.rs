@@ -39,7 +39,7 @@ pub use content_type::DefaultContentType;
 #[doc(hidden)]
 pub use encoding::{decode_text, without_bom};
 pub use endpoint::Endpoint;
-pub use files::watch_file;
+pub use files::{read_text_file, watch_file};
 pub use grace::GracePeriods;
 pub use lazy_connection::LazyConnection;
 pub use parameters::{Parameters, choose};
@@ -48,7 +48,9 @@ pub use proxy::Proxy;
 pub use proxy::ProxyServer;
 pub use redact::{is_secret_name, redact, redact_url};
 pub use reload::{ReloadingPublisher, Unauthorized};
-pub use secret::{Secret, read_text_file};
+pub use secret::Secret;
+#[doc(hidden)]
+pub use secret::watch_variable_or_home;
 pub use template::Template;
 pub use tls::{Tls, TlsOptions, TlsVersion, Verification, install_default_provider, is_tls_error};
 pub use unroutable::UnroutablePolicy;

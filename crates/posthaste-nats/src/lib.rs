@@ -19,6 +19,7 @@ mod lookup;
 mod message;
 mod options;
 mod publisher;
+mod subject;
 
 pub use options::NatsOptions;
 pub use posthaste_connect::Parameters;

@@ -8,7 +8,7 @@ use posthaste_connect::{
 };
 
 use crate::credentials::Credentials;
-use crate::message::check_subject;
+use crate::subject::check_subject;
 
 const DEFAULT_PORT: u16 = 4222;
 

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use posthaste::{BatchKeys, Batching, Error, MAX_DELAY};
 use posthaste_connect::cloud::{is_word, parse_endpoint, parse_url, take_batching, take_limit, take_region};
-use posthaste_connect::files::watch_variable_or_home;
+use posthaste_connect::watch_variable_or_home;
 use posthaste_connect::{DefaultContentType, Parameters, Proxy, Secret, Tls, TlsOptions, invalid};
 
 pub(crate) const GLOBAL_ENDPOINT: &str = "https://pubsub.googleapis.com";

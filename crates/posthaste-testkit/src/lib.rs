@@ -35,6 +35,7 @@ mod invariants;
 #[cfg(unix)]
 pub mod network;
 pub mod publisher;
+mod requests;
 mod run;
 mod shared;
 pub mod simulation;

@@ -75,7 +75,7 @@ pub(super) async fn mixed(trial: &Trial<'_>) -> Result<Run, Error> {
     };
     let work = async {
         // A relay needs dozens of round trips to start, which would determine the high percentiles.
-        if trial.benchmark.round_trip.is_some() && load.degraded.is_none() {
+        if trial.settings.round_trip.is_some() && load.degraded.is_none() {
             relays.start_and_run_during(work).await
         } else {
             relays.run_during(work).await

@@ -43,7 +43,7 @@ pub(crate) fn messages_in(duration: Duration, rate: NonZeroU64) -> NonZeroU64 {
 pub(super) async fn run(trial: &Trial<'_>, duration: Duration, producer_first: bool) -> Result<Run, Error> {
     let (load, gauge, mut rates) = (trial.load(), Gauge::start(), Vec::new());
     for &rate in &load.rates {
-        trial.benchmark.reporter.status(&format!("measuring at {rate} msgs/s"));
+        trial.settings.reporter.status(&format!("measuring at {rate} msgs/s"));
         let (warm_up, measured) = (messages_in(duration / 5, rate), messages_in(duration, rate).get());
         let cost_of = async |system| {
             let phase = |has_relay| Phase { system, has_relay, rate, warm_up, measured };
@@ -77,7 +77,7 @@ impl Phase {
             .map(|(all, overhead)| (all - overhead).max(0.0) / self.measured as f64 * achieved);
         if achieved < self.rate.get() as f64 * MIN_ACHIEVED_SHARE {
             let text = format!("enqueued only {achieved:.0} of {} msgs/s; raise --producers", self.rate);
-            trial.benchmark.reporter.warn(&text);
+            trial.settings.reporter.warn(&text);
         }
         Ok((usage, latency))
     }
@@ -86,7 +86,7 @@ impl Phase {
     async fn run(self, parent: &Trial<'_>) -> Result<(Usage, Option<Latency>), Error> {
         let messages = self.warm_up.saturating_add(self.measured);
         let load = Load { messages, rate: Some(self.rate), ..parent.load().clone() };
-        let trial = &Trial::new(parent.benchmark, parent.backend, Generator::new(load)?);
+        let trial = &Trial::new(parent.settings, parent.backend, Generator::new(load)?);
         // Overlapping transactions of one key have no defined order.
         let ledger = Arc::new(trial.generator.ledger(trial.load().producers.get() == 1).with_times());
         let expected = if self.has_relay { messages.get() } else { 0 };

@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use posthaste::{ErrorKind, LeaseRequest, Outcome, RelayId};
 
-use super::requests::{read_request, record_ref, settle_one};
 use crate::StoreFixture;
+use crate::requests::{read_request, record_ref, settle_one};
 
 const LEASE: Duration = Duration::from_mins(10);
 

@@ -8,7 +8,7 @@ use posthaste::{
 };
 
 use super::NetworkFixture;
-use crate::helpers::{maintenance_request, read_request, settle_one};
+use crate::requests::{maintenance_request, read_request, settle_one};
 
 const DAY: Duration = Duration::from_hours(24);
 

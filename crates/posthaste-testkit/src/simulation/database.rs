@@ -19,7 +19,7 @@ use tokio::time::Instant;
 use super::config::{Config, Fetch, Profile, Watermark};
 use super::oracle::Oracle;
 use super::sequence::Sequence;
-use crate::helpers::settle_one;
+use crate::requests::settle_one;
 use crate::shared::Shared;
 use crate::{FixtureTransaction, VirtualClock};
 

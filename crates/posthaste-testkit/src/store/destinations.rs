@@ -12,7 +12,7 @@ use super::fixture::StoreFixture;
 use super::support::{
     LONG, all_lanes, check_sum, enqueue_and_read, fair_share, keyed, keys_in_one_lane, ok, read_all,
 };
-use crate::helpers::record_ref;
+use crate::requests::record_ref;
 use crate::run::run_concurrently;
 
 /// A relay that serves some destinations.

@@ -12,7 +12,7 @@ use super::support::{
     LONG, NOTHING, Relay, check_sum, dead, delayed, enqueue_and_find, enqueue_and_join, enqueue_and_read,
     find_now, keyed, labels, ok, read_all, retry, show, show_all, unkeyed, with_outcome,
 };
-use crate::helpers::{record_ref, settle_one};
+use crate::requests::{record_ref, settle_one};
 
 #[track_caller]
 fn assert_stale(report: &SettleReport, lanes: &[Lane]) {

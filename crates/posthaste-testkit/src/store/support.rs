@@ -11,7 +11,7 @@ use posthaste::{
 };
 
 use super::fixture::{FixtureTransaction, StoreFixture};
-use crate::helpers::{read_request, record_ref};
+use crate::requests::{read_request, record_ref};
 
 /// A duration that does not expire during a slow test.
 pub(super) const LONG: Duration = Duration::from_mins(30);

@@ -10,7 +10,7 @@ use super::support::{
     LONG, Relay, VERY_LONG, dead, enqueue, enqueue_many, exists, find, keyed, ok, read_all, refused, retry,
     stats, unkeyed, with_outcome,
 };
-use crate::helpers::maintenance_request;
+use crate::requests::maintenance_request;
 use crate::run::run_concurrently;
 
 const DAY: Duration = Duration::from_hours(24);

@@ -70,7 +70,7 @@ fn verdicts_match_openssl_except_for_unsupported_features() {
         (issue(directory, "leaf", Some("intermediate")), issue(directory, "direct", Some("root")));
 
     let now = UnixTime::since_unix_epoch(Duration::from_secs(UnixTime::now().as_secs() + 10 * 86_400));
-    let algorithms = crate::tls::provider().signature_verification_algorithms.all;
+    let algorithms = crate::tls::provider::provider().signature_verification_algorithms.all;
     let load = |file: &String| CertificateDer::from_pem_file(directory.join(file)).unwrap();
     let (mut accepted, mut differences) = (0, Vec::new());
     for root in &roots {

@@ -1,4 +1,5 @@
 //! Constructors for store requests.
+#![allow(clippy::missing_panics_doc, reason = "a panic fails the calling test")]
 
 use std::time::Duration;
 
