@@ -1,4 +1,4 @@
-"""Lists the public API of the published crates: cargo metadata | listing.py RUSTDOC_JSON_DIRECTORY
+"""Lists the public API of the published crates: cargo metadata | listing.py RUSTDOC_JSON_DIRECTORY [OMITTED_CRATE…]
 
 A compatible change only adds lines. Sets that must not grow share one line: the fields or variants of an exhaustive type, and the
 required items of a trait. Items appear under their public paths and types under their bare names, so private modules can move.
@@ -116,7 +116,8 @@ class Crate:
         if crate != "posthaste_proxy":
             return []
         other = Crate(crate)
-        (item,) = (each for each in other.items(other.root["inner"]["module"]["items"]) if each["name"] == name)
+        uses = (each["inner"]["use"] for each in other.items(other.root["inner"]["module"]["items"]))
+        (item,) = other.items(each["id"] for each in uses if each["name"] == name)
         return list(other.lines(path, item))
 
     def closed_set(self, path, item, what, ids, has_hidden):
@@ -179,7 +180,7 @@ def main():
     lines = set()
     for package in json.load(sys.stdin)["packages"]:
         for target in package["targets"]:
-            if "lib" in target["kind"] and package["publish"] != []:
+            if "lib" in target["kind"] and package["publish"] != [] and target["name"] not in sys.argv[2:]:
                 name = target["name"]
                 crate = Crate(name)
                 lines.update(crate.lines(name, crate.root))

@@ -1,7 +1,8 @@
 //! One connection through the proxy.
 
 use std::io;
-use std::sync::{Arc, PoisonError};
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -10,12 +11,24 @@ use tokio::net::tcp::{ReadHalf, WriteHalf};
 use tokio::sync::{mpsc, watch};
 use tokio::time::Instant;
 
-use super::{Fault, Shared, timer};
+use crate::fault::Fault;
+use crate::timer;
 
 /// How often a throttled connection lets a piece through.
 const PIECES_PER_SECOND: u64 = 50;
 /// How many chunks can be in transit in each direction of a connection with latency.
 const MAX_CHUNKS_IN_TRANSIT: usize = 4_096;
+
+/// The state that the proxy shares with its connections.
+pub(crate) struct Shared {
+    pub(crate) fault: watch::Sender<Fault>,
+    pub(crate) server: Mutex<String>,
+    /// The one-way latency of new connections.
+    pub(crate) latency: Mutex<Duration>,
+    /// How many connections are open now.
+    pub(crate) open: watch::Sender<usize>,
+    pub(crate) accepted: AtomicU64,
+}
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Direction {
@@ -23,15 +36,15 @@ enum Direction {
     ToClient,
 }
 
-impl Fault {
-    /// Whether the fault closes existing connections.
-    fn ends_connections(self) -> bool {
-        matches!(self, Self::Reset | Self::Refuse | Self::HalfClose)
-    }
+/// Counts a new connection, and serves it on its own task.
+pub(crate) fn spawn(client: TcpStream, shared: &Arc<Shared>) {
+    // In this order, so that a connection that is accepted but not open is one that has ended.
+    let open = Open::new(shared.open.clone());
+    shared.accepted.fetch_add(1, Ordering::SeqCst);
+    tokio::spawn(serve(client, shared.clone(), open));
 }
 
-pub(super) async fn serve(mut client: TcpStream, shared: Arc<Shared>) {
-    let _open = Open::new(&shared.open);
+async fn serve(mut client: TcpStream, shared: Arc<Shared>, _open: Open) {
     let mut faults = shared.fault.subscribe();
     // A connection that nothing comes through has not reached the server.
     let Ok(fault) = faults.wait_for(|fault| *fault != Fault::Blackhole).await.map(|fault| *fault) else {
@@ -152,16 +165,16 @@ async fn piece(faults: &mut watch::Receiver<Fault>, direction: Direction, there:
 }
 
 /// Counts a connection while it is open.
-struct Open<'a>(&'a watch::Sender<usize>);
+struct Open(watch::Sender<usize>);
 
-impl<'a> Open<'a> {
-    fn new(open: &'a watch::Sender<usize>) -> Self {
+impl Open {
+    fn new(open: watch::Sender<usize>) -> Self {
         open.send_modify(|open| *open += 1);
         Self(open)
     }
 }
 
-impl Drop for Open<'_> {
+impl Drop for Open {
     fn drop(&mut self) {
         self.0.send_modify(|open| *open -= 1);
     }

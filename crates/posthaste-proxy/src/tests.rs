@@ -209,3 +209,19 @@ async fn nothing_is_left_of_a_proxy_that_is_dropped() {
     assert!(timeout(ENOUGH, client.read_u8()).await.unwrap().is_err());
     assert!(TcpStream::connect(address).await.is_err());
 }
+
+#[test]
+fn an_accepted_connection_counts_as_open_at_once() {
+    let proxy = FaultProxy::start("127.0.0.1:1");
+    // It keeps the connections open, and away from the server.
+    proxy.set(Fault::Blackhole);
+    std::thread::scope(|scope| {
+        let connect = |_| std::net::TcpStream::connect(proxy.address()).unwrap();
+        let _clients = scope.spawn(move || (0..200).map(connect).collect::<Vec<_>>());
+        let mut accepted = 0;
+        while accepted < 200 {
+            accepted = proxy.accepted();
+            assert!(proxy.open() as u64 >= accepted);
+        }
+    });
+}

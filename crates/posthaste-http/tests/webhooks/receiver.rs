@@ -2,7 +2,6 @@
 
 use std::collections::BTreeMap;
 use std::net::{Ipv4Addr, SocketAddr};
-use std::sync::atomic::{AtomicUsize, Ordering::SeqCst};
 use std::sync::{Arc, Mutex};
 use std::thread::JoinHandle;
 
@@ -59,27 +58,51 @@ struct Refusal {
     count: usize,
 }
 
+/// One lock covers all of it, so a test that sees a request counted also finds it stored or refused.
+#[derive(Default)]
+struct State {
+    requests: Vec<Request>,
+    refusals: BTreeMap<String, Refusal>,
+    received: usize,
+    max_body: Option<usize>,
+}
+
+impl State {
+    fn answer(&mut self, uri: &Uri, map: &HeaderMap, body: Bytes) -> (StatusCode, HeaderMap) {
+        self.received += 1;
+        if self.max_body.is_some_and(|max| body.len() > max) {
+            return (StatusCode::PAYLOAD_TOO_LARGE, HeaderMap::new());
+        }
+        if let Some(status) = map.get("reply-status") {
+            return (StatusCode::from_bytes(status.as_bytes()).unwrap(), HeaderMap::new());
+        }
+        if let Some(refusal) = self.refusals.get_mut(uri.path()) {
+            refusal.count += 1;
+            return (refusal.status, refusal.headers.clone());
+        }
+        let text = |name| map.get_all(name).iter().map(|value| str::from_utf8(value.as_bytes()).unwrap());
+        let headers =
+            map.keys().map(|name| (name.to_string(), text(name).collect::<Vec<_>>().join(", "))).collect();
+        let request = Request { uri: uri.to_string(), headers, body };
+        if let Some(status) = request.events().iter().find_map(|event| event.headers.get("reply-status")) {
+            return (status.parse().unwrap(), HeaderMap::new());
+        }
+        self.requests.push(request);
+        (StatusCode::NO_CONTENT, HeaderMap::new())
+    }
+}
+
 /// Stores each POST and answers 204, unless a message's `reply-status` header asks for a refusal or its path has one.
 pub(crate) struct Receiver {
     pub(crate) address: SocketAddr,
-    requests: Arc<Mutex<Vec<Request>>>,
-    refusals: Arc<Mutex<BTreeMap<String, Refusal>>>,
-    received: Arc<AtomicUsize>,
-    max_body: Arc<AtomicUsize>,
+    state: Arc<Mutex<State>>,
     server: Mutex<Option<(oneshot::Sender<()>, JoinHandle<()>)>>,
 }
 
 impl Receiver {
     pub(crate) fn new() -> Self {
         let address = (Ipv4Addr::LOCALHOST, posthaste_testkit::reserve_port()).into();
-        let receiver = Self {
-            address,
-            requests: Arc::default(),
-            refusals: Arc::default(),
-            received: Arc::default(),
-            max_body: Arc::new(usize::MAX.into()),
-            server: Mutex::default(),
-        };
+        let receiver = Self { address, state: Arc::default(), server: Mutex::default() };
         receiver.start();
         receiver
     }
@@ -89,62 +112,39 @@ impl Receiver {
     }
 
     pub(crate) fn requests(&self) -> Vec<Request> {
-        self.requests.lock().unwrap().clone()
+        self.state.lock().unwrap().requests.clone()
     }
 
     /// The number of requests, including refused ones.
     pub(crate) fn received(&self) -> usize {
-        self.received.load(SeqCst)
+        self.state.lock().unwrap().received
     }
 
     /// Answers larger requests with 413.
     pub(crate) fn limit_bodies(&self, bytes: usize) {
-        self.max_body.store(bytes, SeqCst);
+        self.state.lock().unwrap().max_body = Some(bytes);
     }
 
     /// Answers all requests for a path with this status and `Retry-After`.
     pub(crate) fn refuse(&self, path: &str, status: u16, retry_after: Option<u32>) {
         let headers = retry_after.into_iter().map(|seconds| (RETRY_AFTER, seconds.into())).collect();
         let refusal = Refusal { status: StatusCode::from_u16(status).unwrap(), headers, count: 0 };
-        self.refusals.lock().unwrap().insert(path.to_owned(), refusal);
+        self.state.lock().unwrap().refusals.insert(path.to_owned(), refusal);
     }
 
     /// The number of requests that the path has refused.
     pub(crate) fn refused(&self, path: &str) -> usize {
-        self.refusals.lock().unwrap()[path].count
+        self.state.lock().unwrap().refusals[path].count
     }
 
     pub(crate) fn accept(&self, path: &str) {
-        self.refusals.lock().unwrap().remove(path);
+        self.state.lock().unwrap().refusals.remove(path);
     }
 
     pub(crate) fn start(&self) {
-        let (requests, refusals) = (self.requests.clone(), self.refusals.clone());
-        let (received, max_body) = (self.received.clone(), self.max_body.clone());
+        let state = self.state.clone();
         let handler = move |uri: Uri, map: HeaderMap, body: Bytes| async move {
-            received.fetch_add(1, SeqCst);
-            if body.len() > max_body.load(SeqCst) {
-                return (StatusCode::PAYLOAD_TOO_LARGE, HeaderMap::new());
-            }
-            if let Some(status) = map.get("reply-status") {
-                return (StatusCode::from_bytes(status.as_bytes()).unwrap(), HeaderMap::new());
-            }
-            if let Some(refusal) = refusals.lock().unwrap().get_mut(uri.path()) {
-                refusal.count += 1;
-                return (refusal.status, refusal.headers.clone());
-            }
-            let text = |name| map.get_all(name).iter().map(|value| str::from_utf8(value.as_bytes()).unwrap());
-            let headers = map
-                .keys()
-                .map(|name| (name.to_string(), text(name).collect::<Vec<_>>().join(", ")))
-                .collect();
-            let request = Request { uri: uri.to_string(), headers, body };
-            if let Some(status) = request.events().iter().find_map(|event| event.headers.get("reply-status"))
-            {
-                return (status.parse().unwrap(), HeaderMap::new());
-            }
-            requests.lock().unwrap().push(request);
-            (StatusCode::NO_CONTENT, HeaderMap::new())
+            state.lock().unwrap().answer(&uri, &map, body)
         };
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
         let socket = TcpSocket::new_v4().unwrap();

@@ -114,3 +114,20 @@ fn invalid_options_are_refused_without_showing_secrets() {
         assert!(!format!("{error:?} {options:?}").contains("s3cret"), "{error:?}");
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_receiver_has_stored_every_request_that_it_has_counted() {
+    let receiver = Receiver::new();
+    let publisher = crate::publisher(HttpOptions::new(receiver.url("/")));
+    let sending = tokio::spawn(async move {
+        for _ in 0..50 {
+            publisher.publish(record("r").into()).await.unwrap();
+        }
+    });
+    while !sending.is_finished() {
+        let counted = receiver.received();
+        assert!(receiver.requests().len() >= counted);
+    }
+    sending.await.unwrap();
+    assert_eq!(receiver.received(), 50);
+}

@@ -58,8 +58,9 @@ async fn serve(stream: TcpStream, respond: Arc<Respond>, log: Shared<Vec<String>
         .lines()
         .find_map(|line| line.to_ascii_lowercase().strip_prefix("content-length: ")?.parse().ok());
     (&mut stream).take(length.unwrap_or(0)).read_to_string(&mut request).await?;
+    // A test may wait for an effect of `respond`, and then expects to find the request.
+    log.lock().push(request.clone());
     let (status, body) = respond(&request);
-    log.lock().push(request);
     let response = format!(
         "HTTP/1.1 {status} Stub\r\nconnection: close\r\ncontent-length: {}\r\n\r\n{body}",
         body.len()
