@@ -1,7 +1,7 @@
 //! `posthaste adopt` on every database.
 
 mod backlog;
-mod client;
+pub(crate) mod client;
 mod forwarding;
 mod go_outbox;
 mod lifecycle;

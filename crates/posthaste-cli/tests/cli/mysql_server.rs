@@ -65,6 +65,11 @@ impl TestDatabase {
         self.try_sql(sql).unwrap()
     }
 
+    /// Like `sql`, without replacing `{}`.
+    pub(crate) fn raw_sql(&self, sql: &str) {
+        execute(self.kind, sql).unwrap();
+    }
+
     /// Like `sql`, for a statement that may fail.
     pub(crate) fn try_sql(&self, sql: &str) -> Result<String, Error> {
         execute(self.kind, &sql.replace("{}", &self.name))

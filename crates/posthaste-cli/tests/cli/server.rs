@@ -30,9 +30,13 @@ impl Schema {
     /// Creates a schema. A missing server fails the test.
     #[expect(clippy::unnecessary_wraps, reason = "the same signature as the store fixtures")]
     pub(crate) fn new() -> Option<Self> {
-        let name = format!("posthaste_test_{}", uuid::Uuid::new_v4().simple());
-        match execute(&format!("CREATE SCHEMA {name}")) {
-            Ok(_) => Some(Self { name }),
+        Some(Self::named(format!("posthaste_test_{}", uuid::Uuid::new_v4().simple())))
+    }
+
+    /// Creates a schema, and replaces one that a killed run has left. No other test may use the name.
+    pub(crate) fn named(name: String) -> Self {
+        match execute(&format!("DROP SCHEMA IF EXISTS {name} CASCADE; CREATE SCHEMA {name}")) {
+            Ok(_) => Self { name },
             Err(error) => panic!("no PostgreSQL at {}: {error}", server_url()),
         }
     }

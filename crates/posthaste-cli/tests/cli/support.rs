@@ -43,7 +43,11 @@ impl Fixture {
 
     /// A schema on PostgreSQL without tables.
     pub(crate) fn bare_on_postgres() -> Option<Self> {
-        Some(Self { schema: Some(Schema::new()?), ..Self::bare() })
+        Some(Self::bare_in(Schema::new()?))
+    }
+
+    pub(crate) fn bare_in(schema: Schema) -> Self {
+        Self { schema: Some(schema), ..Self::bare() }
     }
 
     /// A migrated schema on PostgreSQL.

@@ -9,12 +9,12 @@ use crate::mysql_server::Kind;
 use crate::support::{Fixture, RunResult};
 
 /// The columns of [`Db::create_events`].
-pub(super) const EVENTS: &str = "--from events --id-column id --topic-column topic --key-column account --payload-column body \
+pub(crate) const EVENTS: &str = "--from events --id-column id --topic-column topic --key-column account --payload-column body \
     --headers-column meta --content-type-column mime --available-at-column due --status-column state --sent-value sent \
     --dead-value dead --error-column error";
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Engine {
+pub(crate) enum Engine {
     Sqlite,
     Postgres,
     MySql,
@@ -22,9 +22,9 @@ pub(super) enum Engine {
 }
 
 /// A migrated outbox.
-pub(super) struct Db {
-    pub(super) engine: Engine,
-    pub(super) fixture: Fixture,
+pub(crate) struct Db {
+    pub(crate) engine: Engine,
+    pub(crate) fixture: Fixture,
 }
 
 enum Link {
@@ -33,19 +33,19 @@ enum Link {
     MySql(mysql_async::Conn),
 }
 
-pub(super) struct Client {
+pub(crate) struct Client {
     link: Link,
     runtime: Runtime,
 }
 
 impl Db {
-    pub(super) fn new(engine: Engine) -> Self {
+    pub(crate) fn new(engine: Engine) -> Self {
         let db = Self::bare(engine);
         db.fixture.ok(&["migrate"]);
         db
     }
 
-    pub(super) fn bare(engine: Engine) -> Self {
+    pub(crate) fn bare(engine: Engine) -> Self {
         let fixture = match engine {
             Engine::Sqlite => Fixture::bare(),
             Engine::Postgres => Fixture::bare_on_postgres().unwrap(),
@@ -55,11 +55,11 @@ impl Db {
         Self { engine, fixture }
     }
 
-    pub(super) fn is_mysql(&self) -> bool {
+    pub(crate) fn is_mysql(&self) -> bool {
         matches!(self.engine, Engine::MySql | Engine::MariaDb)
     }
 
-    pub(super) fn pick<T>(&self, sqlite: T, postgres: T, mysql: T) -> T {
+    pub(crate) fn pick<T>(&self, sqlite: T, postgres: T, mysql: T) -> T {
         match self.engine {
             Engine::Sqlite => sqlite,
             Engine::Postgres => postgres,
@@ -67,12 +67,12 @@ impl Db {
         }
     }
 
-    pub(super) fn connect(&self) -> Client {
+    pub(crate) fn connect(&self) -> Client {
         self.connect_to(&self.fixture.url())
     }
 
     /// A connection with standard SQL's quotes and string literals.
-    pub(super) fn connect_to(&self, url: &str) -> Client {
+    pub(crate) fn connect_to(&self, url: &str) -> Client {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
         let (link, setup) = runtime.block_on(async {
             match self.engine {
@@ -99,25 +99,25 @@ impl Db {
         client
     }
 
-    pub(super) fn sql(&self, sql: &str) {
+    pub(crate) fn sql(&self, sql: &str) {
         self.connect().execute(sql);
     }
 
-    pub(super) fn value(&self, sql: &str) -> String {
+    pub(crate) fn value(&self, sql: &str) -> String {
         self.connect().value(sql)
     }
 
-    pub(super) fn run(&self, line: &str) -> RunResult {
+    pub(crate) fn run(&self, line: &str) -> RunResult {
         self.fixture.run(&line.split_whitespace().collect::<Vec<_>>())
     }
 
     /// Runs `adopt --json`, which must succeed.
-    pub(super) fn adopt(&self, options: &str) -> Value {
+    pub(crate) fn adopt(&self, options: &str) -> Value {
         serde_json::from_str(&self.run(&format!("adopt --json {options}")).succeeded()).unwrap()
     }
 
     /// Creates a home-made outbox with a status.
-    pub(super) fn create_events(&self, name: &str) {
+    pub(crate) fn create_events(&self, name: &str) {
         let id = self.pick("INTEGER", "bigserial", "BIGINT AUTO_INCREMENT");
         let time = self.pick("TEXT", "timestamptz", "DATETIME");
         self.sql(&format!(
@@ -127,7 +127,7 @@ impl Db {
     }
 
     /// Creates the table of Debezium's documentation, under a name that needs quotes.
-    pub(super) fn create_debezium(&self) {
+    pub(crate) fn create_debezium(&self) {
         let (id, payload) = self.pick(("BLOB", "TEXT"), ("uuid", "jsonb"), ("BINARY(16)", "JSON"));
         self.sql(&format!(
             "CREATE TABLE \"Outbox'Event\" (id {id} PRIMARY KEY, aggregatetype VARCHAR(255) NOT NULL, \
@@ -136,7 +136,7 @@ impl Db {
     }
 
     /// A version 4 UUID as an SQL literal for [`create_debezium`](Self::create_debezium), and as text.
-    pub(super) fn uuid(&self, number: u8) -> (String, String) {
+    pub(crate) fn uuid(&self, number: u8) -> (String, String) {
         let text = format!("ff47e190-0402-4048-bc2c-89dd54343c{number:02x}");
         let bytes = format!("X'{}'", text.replace('-', ""));
         (self.pick(bytes.clone(), format!("'{text}'"), bytes), text)
@@ -146,18 +146,18 @@ impl Db {
 impl Client {
     /// Runs statements, and returns the number of rows that the last one affected.
     #[track_caller]
-    pub(super) fn execute(&mut self, sql: &str) -> u64 {
+    pub(crate) fn execute(&mut self, sql: &str) -> u64 {
         self.try_run(sql, false).unwrap().0
     }
 
     /// The first value of a query.
     #[track_caller]
-    pub(super) fn value(&mut self, sql: &str) -> String {
+    pub(crate) fn value(&mut self, sql: &str) -> String {
         self.try_run(sql, true).unwrap().1
     }
 
     /// The id that the driver reports for the last INSERT.
-    pub(super) fn insert_id(&self) -> Option<u64> {
+    pub(crate) fn insert_id(&self) -> Option<u64> {
         match &self.link {
             Link::Sqlite(connection) => connection.last_insert_rowid().try_into().ok(),
             Link::MySql(conn) => conn.last_insert_id(),
@@ -165,7 +165,7 @@ impl Client {
         }
     }
 
-    pub(super) fn try_run(
+    pub(crate) fn try_run(
         &mut self,
         sql: &str,
         is_query: bool,
@@ -203,6 +203,6 @@ impl Client {
 }
 
 /// The text in one field of each message.
-pub(super) fn field<'a>(messages: &'a [Value], name: &str) -> Vec<&'a str> {
+pub(crate) fn field<'a>(messages: &'a [Value], name: &str) -> Vec<&'a str> {
     messages.iter().map(|message| message[name].as_str().unwrap_or_default()).collect()
 }

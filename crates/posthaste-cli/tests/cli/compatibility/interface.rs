@@ -1,14 +1,15 @@
-//! Released flags, variables, configuration keys, JSON fields, metrics and routes still exist.
+//! Released flags, variables, JSON fields, metrics and routes still exist.
 
 use std::collections::BTreeSet;
-use std::process::{Command, Stdio};
+use std::process::Stdio;
 
 use serde_json::Value;
 
 use super::{Binary, CURRENT, recorded, releases};
 use crate::http::HttpRelay;
-use crate::support::{Fixture, json_lines, run, until_some};
+use crate::support::{Fixture, json_lines, run, until_matches, until_some};
 use crate::ui::Ui;
+use crate::webhooks::receiver::Receiver;
 
 /// The interface of a binary, one entry per line of `released/COMMIT/interface.txt`.
 #[derive(Default)]
@@ -65,13 +66,13 @@ impl Interface {
         }
     }
 
-    fn add_metrics(&mut self, text: &str) {
+    fn add_metrics(&mut self, label_kind: &str, text: &str) {
         for line in text.lines() {
             if let Some(family) = line.strip_prefix("# TYPE ") {
                 self.0.insert(format!("metric {family}"));
             } else if let Some((name, labels)) = line.split_once('{').filter(|_| !line.starts_with('#')) {
                 let labels = labels.split("\",").filter_map(|pair| pair.split_once('='));
-                self.0.extend(labels.map(|(label, _)| format!("label {name} {label}")));
+                self.0.extend(labels.map(|(label, _)| format!("{label_kind} {name} {label}")));
             }
         }
     }
@@ -86,7 +87,7 @@ impl Interface {
         relay.until_metric("posthaste_messages{state=\"waiting\"}", 1.0);
         let ready = until_some("readiness", || Some(relay.readiness()).filter(|it| it.0 == 200));
         self.add_json("readyz", &ready.1);
-        self.add_metrics(&relay.get("/metrics").1);
+        self.add_metrics("label", &relay.get("/metrics").1);
         let routes =
             ["/", "/livez", "/readyz", "/metrics"].into_iter().filter(|route| relay.get(route).0 != 404);
         self.0.extend(routes.map(|route| format!("route {route}")));
@@ -117,11 +118,7 @@ impl Interface {
             "replay --event-type bytes --yes",
             "purge --event-type text --yes",
         ] {
-            let arguments: Vec<_> = command.split(' ').chain(["--json"]).collect();
-            let result = run(binary.command(&arguments), b"");
-            let lines = json_lines(&result.stdout);
-            assert!(!lines.is_empty(), "{command}: {result:?}");
-            lines.iter().for_each(|line| self.add_json(arguments[0], line));
+            self.add_output(command.split(' ').next().unwrap(), binary, command);
         }
     }
 
@@ -138,10 +135,114 @@ impl Interface {
             };
             requests.extend(["GET", "POST"].map(|method| format!("{method} /actions/{verb}?{query}")));
         }
-        for request in requests {
-            let response = ui.send(&request, "");
-            self.0.insert(format!("dashboard {request} {}", response.split(' ').nth(1).unwrap()));
+        self.add_responses("dashboard", &ui, &requests);
+    }
+
+    fn add_responses(&mut self, kind: &str, ui: &Ui, requests: &[impl AsRef<str>]) {
+        for request in requests.iter().map(AsRef::as_ref) {
+            let response = ui.send(request, "");
+            self.0.insert(format!("{kind} {request} {}", response.split(' ').nth(1).unwrap()));
         }
+    }
+
+    /// Runs a command with `--json`, and adds its output under `path`.
+    fn add_output(&mut self, path: &str, binary: &Binary<'_>, command: &str) {
+        let arguments: Vec<_> = command.split(' ').chain(["--json"]).collect();
+        let result = run(binary.command(&arguments), b"");
+        let lines = json_lines(&result.stdout);
+        assert!(!lines.is_empty(), "{command}: {result:?}");
+        lines.iter().for_each(|line| self.add_json(path, line));
+    }
+
+    fn add_adoption(&mut self, path: &str) {
+        let binary = Binary { path, fixture: &Fixture::bare() };
+        binary.ok(&["migrate"]);
+        let table =
+            "CREATE TABLE events (id INTEGER PRIMARY KEY, payload TEXT); INSERT INTO events VALUES (1, 'x')";
+        rusqlite::Connection::open(binary.fixture.database()).unwrap().execute_batch(table).unwrap();
+        for options in ["--event-type e --backlog --dry-run", "--event-type e --backlog", "--undo"] {
+            self.add_output("adopt", &binary, &format!("adopt --from events {options}"));
+        }
+    }
+
+    /// Adds the reports of a destination and of a target that have asked the relay to wait for an hour.
+    fn add_outages(&mut self, path: &str) {
+        let (binary, receiver) = (Binary { path, fixture: &Fixture::bare() }, Receiver::new());
+        binary.ok(&["migrate"]);
+        receiver.refuse("/whole", 503, Some(3_600));
+        receiver.refuse("/part", 429, Some(3_600));
+        let configuration = format!(
+            "[destinations.whole]\nto = '{}'\n[destinations.part]\nto = '{}'\n\
+             [[routes]]\nevent_type = 'whole'\nto = 'whole'\n[[routes]]\nto = 'part'",
+            receiver.url("/whole"),
+            receiver.url("/{event_type}"),
+        );
+        let configuration = binary.fixture.file("relay.toml", configuration);
+        binary.enqueue(OUTAGE_MESSAGES);
+        let arguments = [
+            "relay",
+            "--http",
+            "127.0.0.1:0",
+            "--lease",
+            "3s",
+            "--publish-timeout",
+            "2m",
+            "--config",
+            &configuration,
+        ];
+        let relay = HttpRelay::new(binary.start(&arguments, Stdio::piped()));
+        let status = || serde_json::from_str::<Value>(&binary.ok(&["status", "--json"])).unwrap();
+        let status = until_matches("both are reported", status, |status| {
+            let [part, whole] = [0, 1].map(|index| &status["destinations"][index]);
+            [&part["targets"][0], &whole["outage"]].iter().all(|it| it["retry_in_seconds"].is_number())
+                && status["published"] == 1
+        });
+        self.add_json("status.destinations", &status["destinations"]);
+        self.add_json("readyz", &relay.readiness().1);
+        self.add_metrics("label", &relay.get("/metrics").1);
+        self.add_output("explain", &binary, "explain");
+    }
+
+    /// Adds what differs with many outboxes, one of which is broken.
+    fn add_many_outboxes(&mut self, path: &str) {
+        let binary = Binary { path, fixture: &Fixture::bare() };
+        binary.ok(&["migrate"]);
+        binary.enqueue(MESSAGES);
+        binary
+            .fixture
+            .file("many.toml", "[outboxes.shop]\ntable = 'outbox'\n[outboxes.broken]\ntable = 'missing'");
+        let start = |command: &str| {
+            binary.start(
+                &command.split(' ').chain(["--config", "many.toml"]).collect::<Vec<_>>(),
+                Stdio::piped(),
+            )
+        };
+        let mut relay = HttpRelay::new(start("relay --http 127.0.0.1:0 --count-every 50ms --lease 2m"));
+        for _ in 0..2 {
+            self.add_json("relay(many)", &serde_json::from_str(&relay.process.line()).unwrap());
+        }
+        relay.until_metric("posthaste_settled_total{outbox=\"shop\"}", 2.0);
+        relay.until_metric("posthaste_messages{outbox=\"shop\",state=\"waiting\"}", 1.0);
+        let ready = until_matches(
+            "ready with a warning",
+            || relay.readiness(),
+            |it| it.0 == 200 && it.1["warnings"][0].is_string(),
+        );
+        self.add_json("readyz(many)", &ready.1);
+        self.add_metrics("label(many)", &relay.get("/metrics").1);
+        self.add_output("status(many)", &binary, "status --config many.toml");
+        self.add_output("doctor(many)", &binary, "doctor --config many.toml --to null");
+
+        let pages = "/healthz /ops/healthz /ops /ops/ /ops/outboxes /ops/outboxes/ /ops/outboxes/shop/ /ops/outboxes/shop/overview \
+            /ops/outboxes/shop/find?q=k /ops/outboxes/shop/messages /ops/outboxes/shop/dead /ops/outboxes/shop/relays \
+            /ops/outboxes/shop/activity /ops/outboxes/shop/timeline?aggregate=a/1 \
+            /ops/outboxes/shop/messages/01890a5d-ac96-774b-bcce-b302099a8057";
+        let mut requests: Vec<_> = pages.split(' ').map(|page| format!("GET {page}")).collect();
+        requests.extend(
+            ["GET", "POST"]
+                .map(|method| format!("{method} /ops/outboxes/shop/actions/pause?destination=default")),
+        );
+        self.add_responses("dashboard(many)", &Ui::new(start("ui --listen 0 --base-path /ops")), &requests);
     }
 }
 
@@ -156,6 +257,11 @@ const MESSAGES: &str = r#"{"event_type":"text","aggregate_type":"a","aggregate_i
 
 const BLOCKED_MESSAGES: &str = r#"{"event_type":"blocker","aggregate_type":"b","aggregate_id":"1","delay":"1h"}
 {"event_type":"blocked","aggregate_type":"b","aggregate_id":"1"}
+"#;
+
+const OUTAGE_MESSAGES: &str = r#"{"event_type":"whole"}
+{"event_type":"part"}
+{"event_type":"healthy"}
 "#;
 
 pub(super) fn interface_of(path: &str) -> BTreeSet<String> {
@@ -175,47 +281,28 @@ pub(super) fn interface_of(path: &str) -> BTreeSet<String> {
         let shown = binary.ok(&["show", "--json", message["id"].as_str().unwrap()]);
         interface.add_json("show", &serde_json::from_str(&shown).unwrap());
     }
-    // The first release has neither.
+    // Since 0.1.1.
     if interface.0.contains("flag posthaste explain --json") {
         interface.add_operations(&binary);
         interface.add_dashboard(&binary);
     }
-    interface.0
-}
-
-/// A directory with the files that the recorded configurations name.
-fn configuration_directory() -> Fixture {
-    const SEED: &str = "SUACSSL3UAHUDXKFSNVUZRF5UHPMWZ6BFDTJ7M6USDXIEDNPPQYYYCU3VY";
-    let fixture = Fixture::bare();
-    fixture.file("database-url", "postgres://127.0.0.1:1/shop");
-    fixture.file("destination-url", "null");
-    fixture.file("secret", "whsec_MfKQ9r8GKYqrTwjUPD8ILPZIo2LaLaSw");
-    fixture.file("headers", "x-tenant: acme");
-    fixture.file("nkey", SEED);
-    let section = |name, text| format!("-----BEGIN {name}-----\n{text}\n------END {name}------\n");
-    fixture.file("credentials", section("NATS USER JWT", "a.b.c") + &section("USER NKEY SEED", SEED));
-    let certificate =
-        "req -x509 -newkey ec -pkeyopt ec_paramgen_curve:prime256v1 -nodes -subj /CN=relay -keyout -";
-    let mut openssl = Command::new("openssl");
-    openssl.args(certificate.split(' '));
-    fixture.file("client.pem", run(openssl, b"").succeeded());
-    fixture
-}
-
-/// Checks that every key of a release's configuration files takes effect.
-pub(super) fn check_configuration(path: &str, release: &str) {
-    let fixture = configuration_directory();
-    for text in recorded(release, "configurations.txt").split("\n---\n") {
-        let file = fixture.file("posthaste.toml", text);
-        let mut command = Binary { path, fixture: &fixture }.command(&["config", "check", "--config", &file]);
-        command.env_remove("POSTHASTE_DATABASE_URL");
-        let effective = run(command, b"").succeeded();
-        for setting in text.lines() {
-            let redacted = format!("{} = \"***\"", setting.split(' ').next().unwrap());
-            let is_shown = |line: &str| line.starts_with(setting) || line.starts_with(&redacted);
-            assert!(effective.lines().any(is_shown), "no {setting} in {effective}");
-        }
+    // Since 0.1.2.
+    if interface.0.contains("flag posthaste adopt --json") {
+        interface.add_responses(
+            "dashboard",
+            &Ui::new(binary.start(&["ui", "--listen", "0"], Stdio::piped())),
+            &["GET /healthz"],
+        );
+        interface.add_output(
+            "bench(load)",
+            &binary,
+            "bench load --rates 20 --for 500ms --repeats 1 --database-url sqlite:bench.db",
+        );
+        interface.add_adoption(path);
+        interface.add_outages(path);
+        interface.add_many_outboxes(path);
     }
+    interface.0
 }
 
 #[test]
@@ -226,9 +313,4 @@ fn released_flags_variables_fields_metrics_and_routes_exist() {
         let missing: Vec<_> = released.lines().filter(|entry| !current.contains(*entry)).collect();
         assert!(missing.is_empty(), "removed or changed since {release}: {missing:#?}");
     }
-}
-
-#[test]
-fn released_configuration_keys_are_accepted() {
-    releases().for_each(|release| check_configuration(CURRENT, &release));
 }

@@ -1,10 +1,15 @@
 //! Each released binary alongside the current one. `./test full mixed` builds them and runs these tests.
 
 use std::fs::{self, File};
+use std::process::Stdio;
 
-use super::interface::{check_configuration, interface_of};
-use super::{ADD_INDEX, Binary, CURRENT, FIRST_RELEASE, recorded, releases};
-use crate::support::{Fixture, Running, check_numbered, json_lines, numbered_lines};
+use serde_json::Value;
+
+use super::configuration::check_configuration;
+use super::interface::interface_of;
+use super::{ADD_INDEX, Binary, CURRENT, FIRST_RELEASE, has_adoption, recorded, releases};
+use crate::adopt::client::{Db, EVENTS, Engine, field};
+use crate::support::{Fixture, Running, check_numbered, json_lines, numbered_lines, until, until_matches};
 
 fn released_binary(release: &str) -> String {
     let directory = std::env::var("POSTHASTE_TEST_RELEASED_BINARIES");
@@ -78,6 +83,77 @@ fn the_release_works_on_new_tables(fixture: &Fixture, _database: &str, release: 
     assert_eq!(json_lines(&old.ok(&["relay", "--drain"]))[0]["idempotency_key"], "k");
 }
 
+on_each_database!(
+    #[ignore = "needs the released binary"]
+    each_version_reads_the_reports_of_the_other
+);
+
+fn each_version_reads_the_reports_of_the_other(fixture: &Fixture, _database: &str, release: &str) {
+    if !has_adoption(release) {
+        return;
+    }
+    let (old, new) = (Binary { path: &released_binary(release), fixture }, Binary { path: CURRENT, fixture });
+    old.ok(&["migrate"]);
+    old.ok(&["enqueue", "--event-type", "e"]);
+    let url = format!("http://127.0.0.1:{}", posthaste_testkit::reserve_port());
+    for (writer, reader) in [(&old, &new), (&new, &old)] {
+        let relay = writer.start(&["relay", "--lease=3s", "--to", &url], Stdio::null());
+        let status = || serde_json::from_str::<Value>(&reader.ok(&["status", "--json"])).unwrap();
+        until_matches("the outage", status, |it| {
+            it["destinations"][0]["outage"].to_string().contains("connection refused")
+        });
+        stop(relay);
+    }
+}
+
+#[test]
+#[ignore = "needs the released binary"]
+fn both_versions_serve_a_table_that_either_has_adopted() {
+    for release in releases().filter(|release| has_adoption(release)) {
+        let old = released_binary(&release);
+        for engine in [Engine::Sqlite, Engine::Postgres, Engine::MySql, Engine::MariaDb] {
+            println!("{engine:?}");
+            share_an_adopted_table(&Db::bare(engine), &old, CURRENT);
+            share_an_adopted_table(&Db::bare(engine), CURRENT, &old);
+        }
+    }
+}
+
+/// The first version adopts a table. The second one joins as a relay of many outboxes, takes over, and undoes the adoption.
+fn share_an_adopted_table(db: &Db, first: &str, second: &str) {
+    let fixture = &db.fixture;
+    let (first, second) = (Binary { path: first, fixture }, Binary { path: second, fixture });
+    let output = || File::options().create(true).append(true).open(fixture.path("published")).unwrap();
+    let published = || json_lines(&fs::read_to_string(fixture.path("published")).unwrap());
+    // The type is too long for the outbox, so the trigger stores it in a header for the relay to restore.
+    let topic = "x".repeat(200);
+    let produce = |round: usize| {
+        let row = |n: usize| format!("('{topic}', 'k{}', '{}')", n % 20, n / 20);
+        let rows: Vec<_> = (round * 100..(round + 1) * 100).map(row).collect();
+        db.sql(&format!("INSERT INTO events (topic, account, body) VALUES {}", rows.join(", ")));
+    };
+
+    first.ok(&["migrate"]);
+    db.create_events("events");
+    produce(0);
+    first.ok(&format!("adopt {EVENTS}").split_whitespace().collect::<Vec<_>>());
+    let relay = first.start(&["relay"], output());
+    let successor = second.start(&["relay", "--outboxes", "outbox"], output());
+    fixture
+        .wait_for_status("shared by both relays", |status| status["relays"].as_array().unwrap().len() == 2);
+    produce(1);
+    stop(relay);
+    produce(2);
+    until("everything is published", || published().len() >= 300);
+    stop(successor);
+    assert_eq!(check_numbered(&published(), 300), 0, "duplicates");
+    assert_eq!(field(&published(), "event_type"), [topic.as_str(); 300]);
+
+    second.ok(&["adopt", "--from", "events", "--undo"]);
+    produce(3);
+    assert_eq!(db.value("SELECT count(*) FROM events WHERE state = 'new'"), "100");
+}
+
 #[test]
 #[ignore = "needs the released binary"]
 fn the_recorded_interface_matches_the_release() {
@@ -86,7 +162,7 @@ fn the_recorded_interface_matches_the_release() {
         let actual: String = interface_of(&binary).into_iter().map(|entry| entry + "\n").collect();
         let path = format!("{}/interface-{release}.txt", env!("CARGO_TARGET_TMPDIR"));
         fs::write(&path, &actual).unwrap();
-        check_configuration(&binary, &release);
+        check_configuration(&binary, &release, |_| true);
         assert!(actual == recorded(&release, "interface.txt"), "the recorded interface differs from {path}");
     }
 }

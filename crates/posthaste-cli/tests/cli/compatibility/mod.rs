@@ -47,16 +47,24 @@ macro_rules! on_each_database {
     };
 }
 
+mod adoption;
+mod configuration;
 mod interface;
 mod mixed;
 mod upgrade;
+mod versions;
 
 const CURRENT: &str = env!("CARGO_BIN_EXE_posthaste");
 const ADD_INDEX: [&str; 3] = ["migrate", "--add", "idempotency-key-index"];
 
 const RECORDS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/cli/compatibility/released");
-/// This release has no schema additions, enqueue routines or cancelled messages.
+/// 0.1.0 has no schema additions, enqueue routines or cancelled messages.
 const FIRST_RELEASE: &str = "986bd30";
+
+/// Whether a release has adopted tables, relay reports and many outboxes, which came with 0.1.2.
+fn has_adoption(release: &str) -> bool {
+    ![FIRST_RELEASE, "e17e3aa"].contains(&release)
+}
 
 /// The commits of all releases, or the one in `POSTHASTE_TEST_RELEASE`. Prints each, to identify it in failures.
 fn releases() -> impl Iterator<Item = String> {
@@ -70,6 +78,21 @@ fn releases() -> impl Iterator<Item = String> {
 
 fn recorded(release: &str, name: &str) -> String {
     std::fs::read_to_string(format!("{RECORDS}/{release}/{name}")).unwrap()
+}
+
+/// The name of the schema or database in which the tables were recorded.
+const RECORDED_SCHEMA: &str = "posthaste_fixture";
+
+/// Loads a recorded dump into the fixture's schema or database.
+fn load(fixture: &Fixture, database: &str, dump: &str) {
+    match database {
+        "sqlite" => rusqlite::Connection::open(fixture.database()).unwrap().execute_batch(dump).unwrap(),
+        "postgres" => drop(fixture.schema().raw_sql(&dump.replace(RECORDED_SCHEMA, &fixture.schema().name))),
+        _ => {
+            let name = &fixture.mysql().name;
+            fixture.mysql().raw_sql(&format!("USE {name}; {}", dump.replace(RECORDED_SCHEMA, name)));
+        }
+    }
 }
 
 /// One version of the binary, on a test's database.

@@ -5,18 +5,11 @@ use posthaste_mysql::{MySqlOptions, MySqlStore};
 use posthaste_postgres::{PostgresOptions, PostgresStore};
 use serde_json::{Value, json};
 
-use super::{FIRST_RELEASE, recorded};
+use super::{FIRST_RELEASE, load, recorded};
 use crate::support::Fixture;
 
 fn restore(fixture: &Fixture, database: &str, release: &str) {
-    let sql = recorded(release, &format!("{database}.sql"));
-    match database {
-        "sqlite" => rusqlite::Connection::open(fixture.database()).unwrap().execute_batch(&sql).unwrap(),
-        "postgres" => {
-            drop(fixture.schema().raw_sql(&sql.replace("posthaste_fixture", &fixture.schema().name)));
-        }
-        _ => drop(fixture.mysql().sql(&format!("USE {{}}; {}", sql.replace("posthaste_fixture", "{}")))),
-    }
+    load(fixture, database, &recorded(release, &format!("{database}.sql")));
 }
 
 #[tokio::main(flavor = "current_thread")]

@@ -1,0 +1,103 @@
+//! An adopted table, its triggers and a relay's report keep working as a released binary wrote them (`ci/record-fixtures`).
+
+use serde_json::{Value, json};
+
+use super::{has_adoption, load, recorded, releases};
+use crate::adopt::client::{Db, EVENTS, Engine, field};
+use crate::server::Schema;
+use crate::support::{Fixture, until};
+
+fn restore(engine: Engine, database: &str, release: &str) -> Db {
+    let db = match engine {
+        // The names of the triggers contain a hash of the schema's name.
+        Engine::Postgres => {
+            Db { engine, fixture: Fixture::bare_in(Schema::named("posthaste_adopted".into())) }
+        }
+        _ => Db::bare(engine),
+    };
+    load(&db.fixture, database, &recorded(release, &format!("{database}-adopted.sql")));
+    db
+}
+
+fn adoption_severity(db: &Db) -> Value {
+    let report: Value = serde_json::from_str(&db.run("doctor --json").stdout).unwrap();
+    let mut findings = report["findings"].as_array().unwrap().iter();
+    findings.find(|it| it["check"] == "adoption").map_or(Value::Null, |it| it["severity"].clone())
+}
+
+/// The stored rows, those that the released triggers forward now, and the trigger that deletes old rows.
+fn check_forwarding(db: &Db) {
+    assert_eq!(adoption_severity(db), "ok");
+    db.sql("INSERT INTO events (topic, account, body) VALUES ('new', 'a', 'grüße')");
+    assert_eq!(db.value("SELECT count(*) FROM events WHERE state <> 'sent'"), "0");
+
+    let published = db.fixture.drain();
+    let long = "x".repeat(200);
+    assert_eq!(field(&published, "event_type"), ["imported", "forwarded", &long, "new"]);
+    assert_eq!(field(&published, "idempotency_key"), ["3", "5", "6", "7"]);
+    assert_eq!(field(&published, "aggregate_id"), ["a"; 4]);
+    assert_eq!(field(&published, "payload"), ["grüße"; 4]);
+    assert_eq!(published[1]["content_type"], "text/plain");
+    assert_eq!(published[1]["headers"], json!({ "tenant": "acme" }));
+    assert_eq!(field(&db.fixture.list(&["--state", "dead"]), "last_error"), ["no route"]);
+    assert_eq!(field(&db.fixture.list(&["--state", "waiting"]), "event_type"), ["delayed"]);
+
+    let _relay = db.fixture.start(&["relay", "--keep-idempotency-keys", "1ms", "--upkeep-every", "100ms"]);
+    until("only the row from before the adoption is left", || db.value("SELECT count(*) FROM events") == "1");
+}
+
+fn check_undo(db: &Db) {
+    db.adopt("--from events --undo");
+    db.sql("INSERT INTO events (topic, account) VALUES ('undone', 'a')");
+    assert_eq!(db.value("SELECT topic FROM events WHERE state = 'new'"), "undone");
+    assert_eq!(adoption_severity(db), Value::Null);
+}
+
+/// The recorded relay was killed while its webhook refused connections.
+fn check_report(db: &Db) {
+    db.sql(&format!(
+        "UPDATE outbox_relay SET leased_until = {}",
+        db.pick("7258118400000", "'2200-01-01'", "'2200-01-01'")
+    ));
+    let status = db.fixture.status();
+    assert_eq!(status["destinations"][0]["state"], "unavailable", "{status}");
+    assert!(status["destinations"][0]["outage"]["reason"].as_str().unwrap().contains("connection refused"));
+}
+
+fn check(engine: Engine, database: &str) {
+    for release in releases().filter(|release| has_adoption(release)) {
+        let db = restore(engine, database, &release);
+        assert_eq!(db.run("migrate --check").succeeded(), "up to date\n");
+        check_forwarding(&db);
+        check_undo(&db);
+        drop(db);
+
+        let db = restore(engine, database, &release);
+        db.run("migrate").succeeded();
+        assert_eq!(db.adopt(EVENTS)["imported"], 0);
+        check_forwarding(&db);
+        drop(db);
+
+        check_report(&restore(engine, database, &release));
+    }
+}
+
+#[test]
+fn sqlite() {
+    check(Engine::Sqlite, "sqlite");
+}
+
+#[test]
+fn postgres() {
+    check(Engine::Postgres, "postgres");
+}
+
+#[test]
+fn mysql() {
+    check(Engine::MySql, "mysql");
+}
+
+#[test]
+fn mariadb() {
+    check(Engine::MariaDb, "mariadb");
+}
