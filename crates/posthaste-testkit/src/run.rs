@@ -1,9 +1,15 @@
 //! The runner of conformance tests.
 
+use std::pin::Pin;
 use std::time::Duration;
 
 /// Runs a test on a new runtime, and panics if it exceeds the limit.
 pub(crate) fn run(limit: Duration, behaviour: impl Future<Output = ()>) {
+    run_boxed(limit, Box::pin(behaviour));
+}
+
+/// It is not generic, so that the runtime's code is not compiled again for each of a suite's hundreds of tests.
+fn run_boxed(limit: Duration, behaviour: Pin<Box<dyn Future<Output = ()> + '_>>) {
     let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build();
     let runtime = runtime.unwrap_or_else(|error| panic!("no runtime for the test: {error}"));
     let in_time = runtime.block_on(async { tokio::time::timeout(limit, behaviour).await });
