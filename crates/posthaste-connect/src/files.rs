@@ -7,8 +7,6 @@ use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use crate::encoding::decode_text;
-
 /// The size limit of a certificate file, or of any other file that has no smaller one.
 pub const MAX_BYTES: usize = 4 << 20;
 
@@ -137,16 +135,4 @@ pub fn watch_file(path: impl AsRef<Path>) {
         // The code that uses the file reports its errors.
         let _ = read(path.as_ref(), MAX_BYTES);
     }
-}
-
-/// Reads a text file with a size limit, so that a wrong path cannot exhaust memory. Removes a byte order mark.
-///
-/// # Errors
-/// The file is unreadable, too large or not UTF-8.
-pub fn read_text_file(path: impl AsRef<Path>, max_bytes: usize) -> io::Result<String> {
-    let bytes = read(path.as_ref(), max_bytes)?;
-    if bytes.len() > max_bytes {
-        return Err(io::Error::other(format!("it is larger than the limit of {max_bytes} bytes")));
-    }
-    decode_text(&bytes).map(str::to_owned)
 }

@@ -27,6 +27,7 @@ mod redact;
 mod reload;
 mod secret;
 mod template;
+mod text_file;
 mod tls;
 mod unroutable;
 mod url;
@@ -39,7 +40,7 @@ pub use content_type::DefaultContentType;
 #[doc(hidden)]
 pub use encoding::{decode_text, without_bom};
 pub use endpoint::Endpoint;
-pub use files::{read_text_file, watch_file};
+pub use files::watch_file;
 pub use grace::GracePeriods;
 pub use lazy_connection::LazyConnection;
 pub use parameters::{Parameters, choose};
@@ -52,6 +53,7 @@ pub use secret::Secret;
 #[doc(hidden)]
 pub use secret::watch_variable_or_home;
 pub use template::Template;
+pub use text_file::read_text_file;
 pub use tls::{Tls, TlsOptions, TlsVersion, Verification, install_default_provider, is_tls_error};
 pub use unroutable::UnroutablePolicy;
 pub use url::escape_credentials;

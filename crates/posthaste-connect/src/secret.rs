@@ -5,8 +5,8 @@ use std::path::{Path, PathBuf};
 
 use posthaste::Error;
 
-use crate::files::{MAX_BYTES, is_recording, is_stream, read_text_file};
-use crate::invalid;
+use crate::files::{MAX_BYTES, is_recording, is_stream};
+use crate::{invalid, read_text_file};
 
 const MAX_FILE_BYTES: usize = 64 * 1024;
 

@@ -111,19 +111,23 @@ pub use drivers::sqlx_0_9;
 #[cfg(feature = "tokio-postgres-0_7")]
 pub use drivers::tokio_postgres_0_7;
 pub use error::{BoxError, Error, ErrorKind};
-pub use fetch::{Blocked, DueRecords, Keys, Page, Reached, ReadRequest, Scan};
-pub use fetch::{DueCursor, DueProgress, FetchRequest, Fetched};
+pub use fetch::{
+    Blocked, DueCursor, DueProgress, DueRecords, FetchRequest, Fetched, Keys, Page, Reached, ReadRequest,
+    Scan,
+};
 pub use glob::Glob;
-pub use health::DEFAULT_DESTINATION;
 pub use health::{
-    DestinationReport, Outage, Reach, RelayReport, StoredReport, TargetReport, UnsettledMessage,
+    DEFAULT_DESTINATION, DestinationReport, Outage, Reach, RelayReport, StoredReport, TargetReport,
+    UnsettledMessage,
 };
 pub use id::{IdGenerator, MessageId};
 pub use memory::{BlockingMemoryTransaction, MemoryStore, MemoryTransaction};
 pub use message::{Due, JSON, Message};
 pub use outbox::{Inbox, Outbox, OutboxTransaction, Pending};
-pub use publisher::{BatchKeys, BatchOutcome, Batching, PublishBatchFn, publish_batch_fn};
-pub use publisher::{FailureClass, FailureScope, PublishError, PublishFn, Publisher, publish_fn};
+pub use publisher::{
+    BatchKeys, BatchOutcome, Batching, FailureClass, FailureScope, PublishBatchFn, PublishError, PublishFn,
+    Publisher, publish_batch_fn, publish_fn,
+};
 pub use record::{Key, Lane, Position, Record};
 pub use relay::{
     DeadPolicy, Destination, DestinationSnapshot, DestinationState, Event, Observer, Relay, RelayBuilder,

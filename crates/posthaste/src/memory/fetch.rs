@@ -7,8 +7,9 @@ use std::time::SystemTime;
 use super::read::{is_requested, payload_bytes, requests_due, scan_range};
 use super::row::Row;
 use super::table::Table;
-use crate::fetch::{Blocked, DueRecords, Keys, Page, Reached, Scan};
-use crate::fetch::{DueCursor, DueProgress, FetchRequest, Fetched};
+use crate::fetch::{
+    Blocked, DueCursor, DueProgress, DueRecords, FetchRequest, Fetched, Keys, Page, Reached, Scan,
+};
 use crate::record::{Key, Position, Record};
 
 /// The order in which due rows are searched.

@@ -6,8 +6,7 @@ use std::time::{Duration, SystemTime};
 use super::row::{deadline, is_older};
 use crate::admin::{DestinationInfo, RelayInfo, unknown_destination};
 use crate::error::Error;
-use crate::health::DEFAULT_DESTINATION;
-use crate::health::{RelayReport, StoredReport};
+use crate::health::{DEFAULT_DESTINATION, RelayReport, StoredReport};
 use crate::record::Lane;
 use crate::store::{Hold, LaneLease, LeaseRequest, Leases, RelayId};
 

@@ -7,8 +7,7 @@ use super::fetch::fetch;
 use super::read::read;
 use super::row::{Status, is_older};
 use crate::error::Error;
-use crate::fetch::{FetchRequest, Fetched};
-use crate::fetch::{Page, ReadRequest};
+use crate::fetch::{FetchRequest, Fetched, Page, ReadRequest};
 use crate::health::RelayReport;
 use crate::store::{
     BeginAttempt, LeaseRequest, Leases, Outcome, RelayId, SettleReport, SettleRequest, Store, UpkeepReport,

@@ -5,8 +5,7 @@ use super::filter::Filter;
 use super::finding::{Cause, Finding};
 use super::health::{Health, resume, unsettled};
 use super::time::clamp_time;
-use crate::admin::Action;
-use crate::admin::Entry;
+use crate::admin::{Action, Entry};
 use crate::{Admin, DEFAULT_DESTINATION, DestinationInfo, Error, Route, State, Stats};
 
 /// Without a destination, the relay would consume the backlog by printing it.

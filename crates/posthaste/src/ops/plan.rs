@@ -7,9 +7,7 @@ use std::sync::Arc;
 use super::filter::Filter;
 use super::repair::Repair;
 use super::scanner::{Limits, Reader};
-use crate::admin::Action;
-use crate::admin::Entry;
-use crate::admin::Target;
+use crate::admin::{Action, Entry, Target};
 use crate::{Admin, Error, MessageId, State};
 
 const MAX_BATCH: usize = 1_000;

@@ -7,8 +7,7 @@ use tokio::time::Instant;
 
 use super::filter::{Filter, StateFilter};
 use super::time::clamp_time;
-use crate::admin::Entry;
-use crate::admin::{ScanPage, ScanRequest, Source};
+use crate::admin::{Entry, ScanPage, ScanRequest, Source};
 use crate::record::Key;
 use crate::{Addition, Admin, Error, MessageId, Position};
 

@@ -6,8 +6,7 @@ use super::index::{DueBatch, DueRange, ScheduleIndex};
 use super::page::{Omitted, PageBuilder};
 use super::runs::{Goal, Runs};
 use super::selection::{Selection, is_ordered};
-use crate::fetch::{DueCursor, DueProgress, Fetched};
-use crate::fetch::{DueRecords, Keys, Scan};
+use crate::fetch::{DueCursor, DueProgress, DueRecords, Fetched, Keys, Scan};
 use crate::id::MessageId;
 use crate::record::{Key, Lane, Position};
 

@@ -2,8 +2,7 @@
 
 use hashbrown::HashSet;
 
-use crate::fetch::{DueCursor, FetchRequest};
-use crate::fetch::{DueRecords, Keys, ReadRequest};
+use crate::fetch::{DueCursor, DueRecords, FetchRequest, Keys, ReadRequest};
 use crate::record::{Key, Lane, Position};
 
 /// A read or fetch request, indexed for testing rows against it.

@@ -48,6 +48,7 @@ macro_rules! on_each_database {
 }
 
 mod adoption;
+mod api;
 mod configuration;
 mod interface;
 mod mixed;

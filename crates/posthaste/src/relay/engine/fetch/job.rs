@@ -6,8 +6,7 @@ use std::time::Instant;
 use hashbrown::HashMap;
 
 use super::deferred::Cursor;
-use crate::fetch::{Blocked, Page, Reached, Scan};
-use crate::fetch::{DueCursor, DueProgress, Fetched};
+use crate::fetch::{Blocked, DueCursor, DueProgress, Fetched, Page, Reached, Scan};
 use crate::record::{Key, Lane, Position, Record};
 
 /// The cursors that a fetch advances.

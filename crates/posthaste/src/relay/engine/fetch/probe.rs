@@ -6,8 +6,7 @@ use hashbrown::HashMap;
 
 use super::job::LanePage;
 use super::members::fingerprint;
-use crate::fetch::{DueCursor, FetchRequest, Fetched};
-use crate::fetch::{DueRecords, Keys, ReadRequest, Scan};
+use crate::fetch::{DueCursor, DueRecords, FetchRequest, Fetched, Keys, ReadRequest, Scan};
 use crate::record::{Lane, Position, Record};
 use crate::relay::settings::Limits;
 

@@ -2,8 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use crate::fetch::FetchRequest;
-use crate::fetch::{Keys, ReadRequest, Scan};
+use crate::fetch::{FetchRequest, Keys, ReadRequest, Scan};
 use crate::record::Lane;
 
 const INTERVAL: Duration = Duration::from_millis(500);

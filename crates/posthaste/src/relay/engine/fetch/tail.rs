@@ -3,8 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
-use crate::fetch::Reached;
-use crate::fetch::{DueCursor, DueProgress};
+use crate::fetch::{DueCursor, DueProgress, Reached};
 use crate::record::Position;
 
 /// After a pass, the next waits this many times as long as the pass spent on fetches that admitted nothing.

@@ -1,0 +1,18 @@
+//! Text files with a size limit.
+
+use std::io;
+use std::path::Path;
+
+use crate::{decode_text, files};
+
+/// Reads a text file with a size limit, so that a wrong path cannot exhaust memory. Removes a byte order mark.
+///
+/// # Errors
+/// The file is unreadable, too large or not UTF-8.
+pub fn read_text_file(path: impl AsRef<Path>, max_bytes: usize) -> io::Result<String> {
+    let bytes = files::read(path.as_ref(), max_bytes)?;
+    if bytes.len() > max_bytes {
+        return Err(io::Error::other(format!("it is larger than the limit of {max_bytes} bytes")));
+    }
+    decode_text(&bytes).map(str::to_owned)
+}
