@@ -46,16 +46,19 @@ need_tools() {
   step "tools and dependencies"
   cargo --version
   cargo nextest --version >/dev/null 2>&1 || retry_download cargo install --locked cargo-nextest
-  need_programs kill:procps openssl:openssl flock:util-linux update-ca-certificates:ca-certificates
-  # For librdkafka.
+  need_programs kill:procps openssl:openssl flock:util-linux update-ca-certificates:ca-certificates python3:python3
+  retry_download cargo fetch
+}
+
+# What librdkafka needs to be built.
+need_kafka_toolchain() {
   need_programs make:make g++:g++ pkg-config:pkg-config
   pkg-config --exists openssl zlib || retry_download install_packages libssl-dev zlib1g-dev
-  retry_download cargo fetch
 }
 
 # Installs the pinned Python and Node.js packages, and exports the variables by which tests find them.
 need_script_packages() {
-  need_programs python3:python3 node:nodejs npm:npm
+  need_programs node:nodejs npm:npm
   python3 -c 'import ensurepip' 2>/dev/null || retry_download install_packages python3-venv
   POSTHASTE_TEST_PYTHON=$(retry_download ci/python/install)
   POSTHASTE_TEST_NODE_MODULES=$(retry_download ci/node/install)
@@ -64,6 +67,7 @@ need_script_packages() {
 
 # Diesel's blocking connections link to the C clients.
 need_client_libraries() {
+  need_programs pkg-config:pkg-config
   pkg-config --exists libpq 2>/dev/null || need_programs pg_config:libpq-dev
   pkg-config --exists libmariadb 2>/dev/null || pkg-config --exists mysqlclient 2>/dev/null ||
     need_programs mysql_config:libmariadb-dev

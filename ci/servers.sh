@@ -94,12 +94,6 @@ need_servers() {
     launch rabbitmq "$scratch/rabbitmq" $((port + 2))
     provide POSTHASTE_TEST_RABBITMQ "amqp://guest:guest@127.0.0.1:$((port + 2))"
   fi
-  # Without Python 3.14 the script says what to install, and only the tests of the cloud destinations fail.
-  if [ -z "${POSTHASTE_TEST_CLOUD:-}" ] && ci/cloud-server installable; then
-    retry_download ci/cloud-server install >/dev/null
-    launch cloud $((port + 6))
-    provide POSTHASTE_TEST_CLOUD "127.0.0.1:$((port + 6))"
-  fi
   [ -n "${POSTHASTE_TEST_POSTGRES:-}" ] || start_postgres $((port + 4))
   if [ -z "${POSTHASTE_TEST_POSTGRES_POOLER:-}" ]; then
     ci/pgbouncer make "$scratch/pgbouncer" $((port + 5)) "$POSTHASTE_TEST_POSTGRES"
@@ -109,9 +103,22 @@ need_servers() {
   await mysql "$port"
   await mariadb $((port + 1))
   await rabbitmq $((port + 2))
-  await cloud $((port + 6))
   for server in "${started_variables[@]}"; do echo "$server=${!server##*@}"; done
   servers_running=yes
+}
+
+# Starts the servers, and the emulators of the cloud services.
+need_emulators() {
+  need_servers
+  # Without Python 3.14 the script says what to install, and only the tests of the cloud destinations fail.
+  [ -z "${POSTHASTE_TEST_CLOUD:-}" ] && ci/cloud-server installable || return 0
+  step "emulators"
+  retry_download ci/cloud-server install >/dev/null
+  local port
+  port=$(free_ports)
+  launch cloud "$port"
+  provide POSTHASTE_TEST_CLOUD "127.0.0.1:$port"
+  await cloud "$port"
 }
 
 stop_servers() {
