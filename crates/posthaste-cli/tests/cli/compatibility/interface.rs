@@ -154,6 +154,49 @@ impl Interface {
         lines.iter().for_each(|line| self.add_json(path, line));
     }
 
+    /// Adds the aliases that work. The help omits some of them.
+    fn add_aliases(&mut self, binary: &Binary<'_>) {
+        for alias in ALIASES {
+            let arguments: Vec<_> = alias.split(' ').chain(["-h"]).collect();
+            if run(binary.command(&arguments), b"").code == 0 {
+                self.0.insert(format!("alias posthaste {alias}"));
+            }
+        }
+    }
+
+    /// Adds the variables that are named after an outbox or a destination.
+    fn add_named_variables(&mut self, binary: &Binary<'_>) {
+        let file = binary
+            .fixture
+            .file("named.toml", "[outboxes.shop]\ntable = 'a'\n[destinations.hook]\nto = 'null'");
+        for (variable, value) in
+            [("POSTHASTE_OUTBOX_SHOP_TABLE", "b"), ("POSTHASTE_DESTINATION_HOOK_MAX_IN_FLIGHT", "7")]
+        {
+            let mut command = binary.command(&["config", "check", "--config", &file]);
+            command
+                .env_remove("POSTHASTE_DATABASE_URL")
+                .env(variable, value)
+                .args(["--database-url", "sqlite:a.db"]);
+            let effective = run(command, b"").succeeded();
+            let settings = effective.lines().filter_map(|line| line.strip_suffix("  # environment"));
+            self.0.extend(settings.map(|setting| format!("variable {variable}={value} {setting}")));
+        }
+    }
+
+    fn add_benchmarks(&mut self, binary: &Binary<'_>) {
+        let small = "--messages 100 --warm-up 10";
+        for (name, options) in [
+            ("enqueue", small),
+            ("floor", small),
+            ("mixed", small),
+            ("idle", "--for 300ms"),
+            ("load", "--rates 20 --for 500ms"),
+        ] {
+            let command = format!("bench {name} {options} --repeats 1 --database-url sqlite:bench.db");
+            self.add_output(&format!("bench({name})"), binary, &command);
+        }
+    }
+
     fn add_adoption(&mut self, path: &str) {
         let binary = Binary { path, fixture: &Fixture::bare() };
         binary.ok(&["migrate"]);
@@ -250,6 +293,23 @@ fn between<'a>(text: &'a str, start: &str, end: &[char]) -> Option<&'a str> {
     text.split_once(start)?.1.split(end).next()
 }
 
+const ALIASES: [&str; 14] = [
+    "adopt --key-column c",
+    "adopt --topic-column c",
+    "bench baseline",
+    "bench drain --no-baseline",
+    "bench latency",
+    "completion",
+    "list --cursor 0-00000000000000000000000000000000",
+    "list --newest",
+    "list --reverse",
+    "list --time-limit 1s",
+    "partitions --period day",
+    "ui --bind 0",
+    "ui --timeout 1s",
+    "ui --user u",
+];
+
 const MESSAGES: &str = r#"{"event_type":"text","aggregate_type":"a","aggregate_id":"1","payload":"x","content_type":"text/plain"}
 {"event_type":"bytes","payload_base64":"/w==","headers":{"name":"value"},"idempotency_key":"k"}
 {"event_type":"delayed","id":"01890a5d-ac96-774b-bcce-b302099a8057","delay":"1h"}
@@ -293,11 +353,9 @@ pub(super) fn interface_of(path: &str) -> BTreeSet<String> {
             &Ui::new(binary.start(&["ui", "--listen", "0"], Stdio::piped())),
             &["GET /healthz"],
         );
-        interface.add_output(
-            "bench(load)",
-            &binary,
-            "bench load --rates 20 --for 500ms --repeats 1 --database-url sqlite:bench.db",
-        );
+        interface.add_aliases(&binary);
+        interface.add_named_variables(&binary);
+        interface.add_benchmarks(&binary);
         interface.add_adoption(path);
         interface.add_outages(path);
         interface.add_many_outboxes(path);
