@@ -48,8 +48,14 @@ def paths(code: str, start: int) -> Iterator[Module]:
 
 def reexports(code: str) -> dict[str, Module]:
     """The path of each item that a module re-exports from its children, by name."""
-    starts = (match.start() + match[0].index("use ") + len("use ") for match in REEXPORT.finditer(code))
-    return {path[-1]: path for start in starts for path in paths(code, start)}
+    found: dict[str, Module] = {}
+    for statement in REEXPORT.findall(code):
+        aliases = dict(re.findall(r"(\w+) as (\w+)", statement))
+        for path in paths(statement, statement.index("use ") + len("use ")):
+            if path[-1] == "*":
+                sys.exit(f"cannot follow a glob; name the items: {statement}")
+            found[aliases.get(path[-1], path[-1])] = path
+    return found
 
 
 def resolve(path: Module, origin: Module, modules: dict[Module, dict[str, Module]]) -> Module | None:
@@ -71,6 +77,8 @@ def resolve(path: Module, origin: Module, modules: dict[Module, dict[str, Module
 
 def cycles(source: Path) -> Iterator[str]:
     files = {module_of(file, source): file for file in sorted(source.rglob("*.rs"))}
+    if not files:
+        sys.exit(f"no Rust files in {source}")
     graphs: dict[Module, dict[Module, dict[Module, Path]]] = defaultdict(lambda: defaultdict(dict))
     codes = {module: NOT_CODE.sub("", file.read_text()) for module, file in files.items()}
     modules = {module: reexports(code) for module, code in codes.items()}
